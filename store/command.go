@@ -29,7 +29,7 @@ const (
 // FeatureLevel is the highest feature level that this program supports. It
 // increases with each release that changes what the log may contain or how
 // Apply decides.
-const FeatureLevel = 4
+const FeatureLevel = 5
 
 // SchemaRecord is the key of the record that holds a tenant's schema source.
 const SchemaRecord = "schema"
