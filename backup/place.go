@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"path/filepath"
 	"strings"
@@ -48,6 +49,9 @@ func Split(location string) (place, name string) {
 func OpenPlace(location string, o Options) (Place, error) {
 	if IsS3(location) {
 		return openBucket(location, o)
+	}
+	if o.Endpoint != "" {
+		return nil, fmt.Errorf("%s is not in a bucket, so the S3 endpoint has no effect; expected s3://BUCKET/PREFIX", location)
 	}
 	return directory(location), nil
 }

@@ -202,6 +202,8 @@ func (c *Config) validateAccess(host string) error {
 		return errors.New("--join-ca requires --tls-cert and --tls-key: without them, the node asks the --join addresses in plaintext")
 	case c.Open && c.KeysFile != "":
 		return errors.New("--open allows clients without a key, --keys-file requires one: use only one of them")
+	case c.Open && c.TLSClientCA != "":
+		return errors.New("--open allows clients without a certificate, --tls-client-ca requires one: use only one of them")
 	case system.IsLoopback(host):
 		return nil
 	case c.TLSCert == "" && !c.Insecure:

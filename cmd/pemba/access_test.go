@@ -190,10 +190,13 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 	}
 	first := key("app")
 	s := startServe(t, "--keys-file", file)
-	for given, want := range map[string]string{"": "requires a key", "pk1_wrong": "the key is not valid", first: "leader"} {
+	for given, want := range map[string]string{"": "the value is empty", "pk1_wrong": "the key is not valid", first: "leader"} {
 		if _, said := s.client("--key", given); !strings.Contains(said, want) {
 			t.Errorf("key %q: %s", given, said)
 		}
+	}
+	if _, said := s.client(); !strings.Contains(said, "requires a key") {
+		t.Errorf("without a key: %s", said)
 	}
 	second := key("app")
 	awaitThat(t, func() bool { status, _ := s.client("--key", second); return status == exitOK })

@@ -43,8 +43,8 @@ lost. It contains all changes, and the calls that this node refused.`,
 	})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if t.dir != "" {
-			if t.follow || cmd.Flags().Changed("addr") {
-				return usage(cmd, "--data-dir cannot be used with --follow or --addr")
+			if err := refuseFlags(cmd, "with --data-dir", append(connectionFlags, "follow")...); err != nil {
+				return err
 			}
 			return t.readDir(cmd.Context())
 		}

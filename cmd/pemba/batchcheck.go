@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -32,6 +33,9 @@ func (a *app) checkLines(ctx context.Context, s *servers, o *checkOptions) error
 	}
 	if err := b.flush(ctx); err != nil {
 		return err
+	}
+	if !b.pinned { // exit status 0 would mean "allowed"
+		return errors.New("standard input has no question; expected lines such as doc:readme view user:ann")
 	}
 	if !b.all {
 		return exitStatus(exitNo)

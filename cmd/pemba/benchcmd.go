@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -89,8 +90,8 @@ starts a server in a temporary directory, loads the data, and stops it at the en
   pemba bench --op check --dist zipf --json`,
 		Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if o.spawn && cmd.Flags().Changed("addr") {
-				return usage(cmd, "--spawn starts its own server and cannot be used with --addr")
+			if err := o.refuseIgnored(cmd); err != nil {
+				return err
 			}
 			if !cmd.Flags().Changed("compare") && o.rate > 0 {
 				o.compare = false
@@ -100,6 +101,20 @@ starts a server in a temporary directory, loads the data, and stops it at the en
 	})
 	o.addFlags(cmd)
 	return cmd
+}
+
+// refuseIgnored refuses flags that have no effect with the others.
+func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
+	if o.spawn {
+		err = refuseFlags(cmd, "with --spawn, which starts its own server", connectionFlags...)
+	}
+	if o.loadOnly {
+		err = cmp.Or(err, refuseFlags(cmd, "with --load-only", "op", "compare", "callers", "rate", "duration", "rounds", "batch", "in-flight", "mix", "order", "dist", "verify", "out"))
+	}
+	if !slices.Contains(o.ops, "mixed") {
+		err = cmp.Or(err, refuseFlags(cmd, "without --op mixed", "mix"))
+	}
+	return err
 }
 
 func (o *benchOptions) addFlags(cmd *cobra.Command) {

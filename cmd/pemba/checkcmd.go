@@ -35,8 +35,8 @@ line, all at the same revision. The exit status is 0 if all are allowed.`,
   pemba check doc:readme edit user:ann --context '{"hour": 9}' --explain
   pemba check doc:readme view user:ann --contextual group:eng#member@user:ann`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 && args[0] == "-" {
-				return nil
+			if len(args) > 0 && args[0] == "-" {
+				return exactArgs(1)(cmd, args)
 			}
 			return exactArgs(3)(cmd, args)
 		},

@@ -46,8 +46,8 @@ exit status is 1. Use it in scripts that restart one node at a time.`,
 		Args: exactArgs(0),
 	}, func(ctx context.Context, s *servers, _ []string) error {
 		request := &pb.StatusRequest{Nodes: !alone, Hash: hash}
-		if voters != 0 && (!wait || alone) {
-			return errors.New("--voters requires --wait and cannot be used with --alone")
+		if voters != 0 && alone {
+			return errors.New("--voters cannot be used with --alone")
 		}
 		if wait {
 			return a.waitForCluster(ctx, s, request, voters)

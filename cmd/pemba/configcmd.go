@@ -86,6 +86,7 @@ comments. Secrets are replaced with "***".`,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return printConfig(a.out, cmd.Flags(), o.from)
 		},
+		Annotations: map[string]string{printsFlags: "true"},
 	}
 	o = addNodeFlags(cmd)
 	return cmd
@@ -121,9 +122,9 @@ func printConfig(w io.Writer, flags *pflag.FlagSet, from origins) error {
 
 // yamlValue returns the value of a flag on one line, without secrets.
 func yamlValue(f *pflag.Flag) *yaml.Node {
-	if list, ok := f.Value.(pflag.SliceValue); ok {
+	if list, ok := listOf(f); ok {
 		n := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
-		for _, item := range list.GetSlice() {
+		for _, item := range list {
 			n.Content = append(n.Content, textNode(redact(item)))
 		}
 		return n

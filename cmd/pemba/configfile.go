@@ -35,6 +35,7 @@ func addConfig(cmd *cobra.Command, from origins) {
 	var file string
 	cmd.Flags().StringVar(&file, "config", "", "read flags from this YAML `FILE`, for example \"data-dir: /var/lib/pemba\"; flags and variables override it")
 	fromEnv(cmd, "config")
+	strictFlags(cmd.Flags())
 	before := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		if err := before(cmd, args); err != nil {
@@ -138,7 +139,7 @@ func (s *setting) set(flags *pflag.FlagSet) error {
 	if f == nil || notInConfig[s.name] {
 		return s.unknown(flags)
 	}
-	list, isList := f.Value.(pflag.SliceValue)
+	_, isList := listOf(f)
 	switch {
 	case s.value.Kind == yaml.ScalarNode && s.value.Tag == "!!null":
 		return fmt.Errorf("%s: %s has no value; delete the line to use the default", s.place, s.name)
@@ -157,7 +158,7 @@ func (s *setting) set(flags *pflag.FlagSet) error {
 		}
 		values = append(values, item.Value)
 	}
-	if err := list.Replace(values); err != nil {
+	if err := f.Value.(*strictValue).replace(values); err != nil {
 		return fmt.Errorf("%s: %s: %s", s.place, s.name, valueMistake(f, err))
 	}
 	return nil

@@ -63,7 +63,7 @@ func TestLogLevel_NamesTheAllowedValues(t *testing.T) {
 			t.Errorf("%s: %v, %v", text, l, err)
 		}
 	}
-	for _, text := range []string{"loud", "", "info+2"} {
+	for _, text := range []string{"loud", "info+2"} {
 		root := newRoot(&app{})
 		root.SetArgs([]string{"serve", "--log-level", text})
 		err := root.Execute()

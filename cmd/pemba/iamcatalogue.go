@@ -32,6 +32,9 @@ func (a *app) catalogueReadCommand() *cobra.Command {
 		if !shipped {
 			return fromServer(cmd, args)
 		}
+		if err := refuseFlags(cmd, "with --shipped", connectionFlags...); err != nil {
+			return err
+		}
 		_, err := a.out.Write(catalogue.ShippedSource())
 		return err
 	}

@@ -43,6 +43,11 @@ func (o *identityOptions) add(cmd *cobra.Command) {
 	before := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		o.keyFileGiven, o.tokenGiven = f.Changed("iam-key-file"), f.Changed("iam-token")
+		if o.keyFileGiven || o.tokenGiven {
+			if err := refuseFlags(cmd, "with --iam-key-file or --iam-token", "iam-login-file"); err != nil {
+				return err
+			}
+		}
 		return before(cmd, args)
 	}
 }

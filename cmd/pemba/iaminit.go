@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -50,7 +49,10 @@ If the server requires keys, the command needs one: $PEMBA_KEY_FILE or $PEMBA_KE
 	before := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		if !cmd.Flags().Changed("key") {
-			a.keyFile = os.Getenv(envName("key-file")) // the flag of that name is the file to make
+			var err error
+			if a.keyFile, err = lookupEnv(envName("key-file")); err != nil { // the flag of that name is the file to make
+				return err
+			}
 		}
 		return before(cmd, args)
 	}

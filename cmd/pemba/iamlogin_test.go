@@ -50,7 +50,7 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 	organization := strings.Fields(made)[1]
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
 	staff := iamOutput(t, s, "federation", "create", "staff", "--organization", organization, "--issuer", issuer.URL, "--client-id", "pemba", "--create-users")
-	t.Setenv("PEMBA_IAM_KEY_FILE", "")
+	os.Unsetenv("PEMBA_IAM_KEY_FILE")
 	t.Setenv("PEMBA_IAM_LOGIN_FILE", file)
 	for _, flow := range [][]string{{"--federation", staff}, {"--federation", staff, "--device"}} {
 		issuer.SignIn(map[string]any{"sub": "ann", "exp": time.Now().Add(time.Minute).Unix()})
@@ -89,7 +89,7 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 	if status, said := signIn(t, s, file, "--federation", staff); status != 0 || !strings.Contains(said, "unset it to act as this user") {
 		t.Errorf("with a key file: %d %s", status, said)
 	}
-	t.Setenv("PEMBA_IAM_KEY_FILE", "")
+	os.Unsetenv("PEMBA_IAM_KEY_FILE")
 
 	issuer.SignIn(map[string]any{"sub": "ann", "exp": time.Now().Add(-time.Hour).Unix()})
 	if status, said := signIn(t, s, file, "--federation", staff); status == 0 || !strings.Contains(said, "ID token: it has expired") {

@@ -57,8 +57,7 @@ func addRestrictions(cmd *cobra.Command) {
 	f.String("reads", "", "maximum `NUMBER` of tuples read per second on each node")
 }
 
-// restrictionsOf returns the given restrictions as they stand in a keys file. An empty value is
-// one, too: it is an error there, and not a key that may do everything.
+// restrictionsOf returns the given restrictions as they stand in a keys file.
 func restrictionsOf(cmd *cobra.Command) []string {
 	var words []string
 	for _, name := range []string{"may", "tenants", "expires", "rate", "reads"} {

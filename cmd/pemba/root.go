@@ -36,6 +36,7 @@ from a schema and tuples, as in Google's Zanzibar paper. "pemba serve" runs a no
 other commands are clients.
 
 The description of a flag names its environment variable. A flag overrides its variable.
+An argument, flag or variable that is given but empty is an error.
 The exit status is 0 for success or "allowed", 1 for a negative result (denied,
 conditional, or a failed validation), and 2 or more for an error.`
 	root.SilenceErrors, root.SilenceUsage = true, true
@@ -53,7 +54,7 @@ conditional, or a failed validation), and 2 or more for an error.`
 			onlyHolds(cmd)
 		}
 	}
-	refuseRepeated(root)
+	strict(root)
 	return root
 }
 
@@ -107,7 +108,7 @@ func flagMistake(err error) string {
 
 // valueMistake says what f takes. The flags of pemba's own types say it in err.
 func valueMistake(f *pflag.Flag, err error) string {
-	if errors.Is(err, errRepeated) {
+	if errors.As(err, new(strictError)) {
 		return err.Error()
 	}
 	switch f.Value.Type() {
@@ -217,9 +218,12 @@ func fromEnv(cmd *cobra.Command, names ...string) {
 }
 
 func setFromEnv(cmd *cobra.Command, f *pflag.Flag) error {
-	value, ok := os.LookupEnv(envName(f.Name))
-	if !ok || f.Changed || value == "" {
+	if f.Changed {
 		return nil
+	}
+	value, err := lookupEnv(envName(f.Name))
+	if value == "" {
+		return err
 	}
 	if err := f.Value.Set(value); err != nil {
 		return usage(cmd, fmt.Sprintf("%s=%q: %s", envName(f.Name), value, valueMistake(f, err)))

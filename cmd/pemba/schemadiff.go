@@ -51,6 +51,9 @@ is not enough for all of them, the numbers are those of a sample.`,
 		if len(args) == 2 && o.wantsImpact() {
 			return errors.New("--impact compares access to stored objects; omit OLDFILE to ask a server")
 		} else if len(args) == 2 {
+			if err := refuseFlags(cmd, "with two files", append(connectionFlags, "tenant", "at", "at-least", "latest")...); err != nil {
+				return err
+			}
 			return a.diffFiles(cmd.Context(), args[0], args[1])
 		}
 		return a.dialled(func(ctx context.Context, s *servers, args []string) error {

@@ -22,8 +22,18 @@ import (
 
 // TestMain lets the test binary be the program that scripts and tests start.
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){"pemba": main})
+	testscript.Main(m, map[string]func(){"pemba": func() {
+		for _, variable := range os.Environ() {
+			if name, ok := strings.CutSuffix(variable, "="+unsetValue); ok {
+				os.Unsetenv(name)
+			}
+		}
+		main()
+	}})
 }
+
+// unsetValue marks a variable that the program must not see, because testscript cannot remove one.
+const unsetValue = "(unset)"
 
 // TestScripts runs testdata/script, which doubles as the manual. Beside
 // testscript's own commands:
@@ -31,6 +41,7 @@ func TestMain(m *testing.M) {
 //	await FILE            wait until a server has written its address to FILE; set PEMBA_ADDR to it
 //	exits STATUS PROGRAM ARGS...   run a program that ends with this exit status
 //	save NAME             set a variable to what the last command printed
+//	unset NAME            remove a variable; pemba refuses an empty one
 //	interrupt LINE PROGRAM ARGS... run a program with LINE on its standard input, which stays
 //	                      open, send SIGINT when it prints something, and want status 130
 //	next PROGRAM ARGS...  run a program with the flag that the file more tells: "more: --cursor C"
@@ -56,6 +67,7 @@ func TestScripts(t *testing.T) {
 			"await":     await,
 			"exits":     exits,
 			"save":      save,
+			"unset":     func(ts *testscript.TestScript, _ bool, args []string) { ts.Setenv(args[0], unsetValue) },
 			"interrupt": interrupt,
 			"retry":     retryUntil,
 			"until":     until,

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
-	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -95,10 +94,8 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 }
 
 // complete sets the fields of the configuration whose values differ from those of the flags.
-func (o *serveOptions) complete(isGiven func(flag string) bool) error {
+func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	switch {
-	case o.Addr == "":
-		return errors.New(`--grpc-addr "": expected HOST:PORT, for example 127.0.0.1:50051`)
 	case o.horizon <= 0:
 		return fmt.Errorf("--horizon %s: it must be positive, for example 1h", o.horizon)
 	case o.AuditKeep <= 0:
@@ -126,9 +123,11 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) error {
 	}
 	o.Backup.Keep = int(orNone(int64(o.Backup.Keep)))
 	o.AuditSize = int64(o.auditSize)
-	o.IAM.MasterKey = os.Getenv(masterKeyVariable)
 	o.Version = versionText()
-	return nil
+	if o.IAM.MasterKeyFile == "" {
+		o.IAM.MasterKey, err = lookupEnv(masterKeyVariable)
+	}
+	return err
 }
 
 // serve runs a node until ctx ends or the node fails.

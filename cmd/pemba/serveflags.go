@@ -45,13 +45,13 @@ func addClusterFlags(cmd *cobra.Command, c *server.ClusterConfig) {
 	f.StringVar(&c.AdvertiseAddr, "advertise-addr", "", "address of the node port as other nodes see it, `HOST:PORT`; prefer a name that does not change")
 	f.StringSliceVar(&c.Join, "join", nil, "client addresses of the cluster to join, `HOST:PORT,...`; names are resolved again at each attempt")
 	f.StringVar(&c.JoinCA, "join-ca", "", "`FILE` with the authorities to trust at the --join addresses (default: those of the system and of --node-tls-ca)")
-	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "with --join: number of new nodes that form a cluster, once all --join addresses answer and none belongs to a cluster; remove this flag when the cluster exists")
+	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "number of new nodes that form a cluster, once all --join addresses answer and none belongs to a cluster; remove this flag when the cluster exists")
 	f.BoolVar(&c.Nonvoter, "nonvoter", false, "join as a read replica without a vote")
 	f.StringVar(&c.TLSCert, "node-tls-cert", "", "`FILE` with the certificate for TLS between nodes; reloaded when it changes")
 	f.StringVar(&c.TLSKey, "node-tls-key", "", "`FILE` with the private key of --node-tls-cert")
 	f.StringVar(&c.TLSCA, "node-tls-ca", "", "`FILE` with the authorities that sign the nodes' certificates")
 	f.StringSliceVar(&c.Names, "node-names", nil, "`NAMES` in certificates to accept from other nodes")
-	f.BoolVar(&c.Insecure, "insecure-nodes", false, "allow plaintext between nodes; anybody who can reach --raft-addr can then read and write everything")
+	f.BoolVar(&c.Insecure, "insecure-nodes", false, "with --raft-addr: allow plaintext between nodes; anybody who can reach --raft-addr can then read and write everything")
 	fromEnv(cmd, "raft-addr", "advertise-addr", "join", "join-ca", "bootstrap-expect", "nonvoter", "node-tls-cert", "node-tls-key", "node-tls-ca", "node-names", "insecure-nodes")
 }
 
@@ -59,9 +59,9 @@ func addClusterFlags(cmd *cobra.Command, c *server.ClusterConfig) {
 func addBackupFlags(cmd *cobra.Command, c *server.BackupConfig) {
 	f := cmd.Flags()
 	f.StringVar(&c.To, "backup-to", "", "back up the cluster regularly to this directory or bucket, `DIR|s3://BUCKET/PREFIX`; one of the nodes with this flag does it")
-	f.DurationVar(&c.Every, "backup-every", 24*time.Hour, "time between two backups, counted from midnight UTC")
-	f.IntVar(&c.Keep, "backup-keep", 7, "`NUMBER` of this cluster's archives to keep in --backup-to; 0 = all")
-	f.StringSliceVar(&c.EncryptTo, "backup-encrypt-to", nil, "encrypt the archives for these age `RECIPIENTS`, age1...")
+	f.DurationVar(&c.Every, "backup-every", 24*time.Hour, "with --backup-to: time between two backups, counted from midnight UTC")
+	f.IntVar(&c.Keep, "backup-keep", 7, "with --backup-to: `NUMBER` of this cluster's archives to keep; 0 = all")
+	f.StringSliceVar(&c.EncryptTo, "backup-encrypt-to", nil, "with --backup-to: encrypt the archives for these age `RECIPIENTS`, age1...")
 	fromEnv(cmd, "backup-to", "backup-every", "backup-keep", "backup-encrypt-to")
 }
 

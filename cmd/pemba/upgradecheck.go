@@ -44,6 +44,9 @@ upgrade would fail.`,
 	f.StringVar(&u.config, "config", "", "`FILE` with the configuration of a node")
 	f.StringVar(&u.backups, "backups", "", "directory or bucket with archives, `DIR|s3://BUCKET/PREFIX`")
 	u.add(cmd)
+	for _, name := range []string{"identity", "s3-endpoint"} {
+		f.Lookup(name).Usage = "with --backups: " + f.Lookup(name).Usage
+	}
 	return cmd
 }
 
@@ -144,6 +147,7 @@ func (u *upgradeCheck) checkConfig(ctx context.Context) {
 		return
 	}
 	cmd := (&app{out: io.Discard, err: u.app.err}).configCheckCommand()
+	strict(cmd)
 	cmd.SilenceErrors, cmd.SilenceUsage = true, true
 	cmd.SetArgs([]string{"--config", u.config})
 	if err := cmd.ExecuteContext(ctx); err != nil {

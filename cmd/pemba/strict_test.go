@@ -1,0 +1,135 @@
+package main
+
+import (
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// allCommands returns cmd and all commands below it.
+func allCommands(cmd *cobra.Command) []*cobra.Command {
+	all := []*cobra.Command{cmd}
+	for _, below := range cmd.Commands() {
+		all = append(all, allCommands(below)...)
+	}
+	return all
+}
+
+func TestStrict_EveryFlagRefusesAnEmptyValue(t *testing.T) {
+	// These clear a field.
+	mayBeEmpty := []string{"--description", "--title", "pemba iam resource update --account", "pemba iam resource update --node-account"}
+	for _, cmd := range allCommands(newRoot(&app{})) {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			name := cmd.CommandPath() + " --" + f.Name
+			if slices.ContainsFunc(mayBeEmpty, func(end string) bool { return strings.HasSuffix(name, end) }) {
+				if err := cmd.ParseFlags([]string{"--" + f.Name, ""}); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
+				return
+			}
+			for _, value := range []string{"", " "} {
+				if err := cmd.ParseFlags([]string{"--" + f.Name + "=" + value}); err == nil || !strings.Contains(flagMistake(err), "the value is empty") {
+					t.Errorf("%s %q: %v", name, value, err)
+				}
+			}
+		})
+	}
+}
+
+func TestStrict_EveryCommandRefusesEmptyAndSurplusArguments(t *testing.T) {
+	for _, cmd := range allCommands(newRoot(&app{})) {
+		if err := cmd.RunE(cmd, []string{"a", ""}); err == nil || !strings.Contains(err.Error(), "argument 2 is empty") {
+			t.Errorf("%s with an empty argument: %v", cmd.CommandPath(), err)
+		}
+		if !cmd.HasSubCommands() && !strings.Contains(cmd.Use, "...") && cmd.ValidateArgs(strings.Fields("a b c d e")) == nil {
+			t.Errorf("%s ignores arguments", cmd.CommandPath())
+		}
+	}
+}
+
+func TestStrict_EveryVariableRefusesAnEmptyValue(t *testing.T) {
+	refused := map[string]bool{}
+	for _, cmd := range allCommands(newRoot(&app{})) {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			name := envName(f.Name)
+			if !strings.Contains(f.Usage, "[$"+name+"]") {
+				return
+			}
+			t.Setenv(name, "")
+			defer os.Unsetenv(name)
+			err := cmd.PreRunE(cmd, nil)
+			if err == nil {
+				t.Errorf("%s ignores an empty $%s", cmd.CommandPath(), name)
+			}
+			// Some commands miss a required flag first.
+			refused[name] = refused[name] || err != nil && strings.Contains(err.Error(), "$"+name+" is set but empty")
+		})
+	}
+	for name, ok := range refused {
+		if !ok {
+			t.Errorf("no error names $%s", name)
+		}
+	}
+}
+
+func TestStrict_EveryKeyOfTheConfigurationRefusesAnEmptyValue(t *testing.T) {
+	cmd := &cobra.Command{}
+	addNodeFlags(cmd)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		for _, value := range []string{``, `""`, `[]`, `[""]`} {
+			settings, err := parseConfig("pemba.yaml", []byte(f.Name+": "+value))
+			if err != nil || settings[0].set(cmd.Flags()) == nil {
+				t.Errorf("%s: %s is accepted, or not YAML: %v", f.Name, value, err)
+			}
+		}
+	})
+}
+
+func TestStrict_RefusesIgnoredInput(t *testing.T) {
+	for line, want := range map[string]string{
+		"config check --backup-every 1h":                                 "--backup-every requires --backup-to",
+		"config check --backup-keep 0":                                   "--backup-keep requires --backup-to",
+		"config check --trace-ratio 1":                                   "--trace-ratio requires --otlp-endpoint",
+		"config check --insecure-nodes":                                  "--insecure-nodes requires --raft-addr",
+		"config check --join a:1,,b:1":                                   "the list has an empty item",
+		"config check --open --open=false":                               "the flag is repeated",
+		"config check --open --tls-client-ca a --tls-cert b --tls-key c": "use only one of them",
+		"key new a --out --may=check":                                    "the value is missing",
+		"iam folder update a --labels a=1 --labels b=2,a=3":              `the key "a" is repeated`,
+		"iam kinds --iam-token a --iam-login-file b":                     "--iam-login-file has no effect",
+		"iam catalogue read --shipped --addr a:1":                        "--addr has no effect with --shipped",
+		"audit --data-dir a --key b":                                     "--key has no effect with --data-dir",
+		"schema diff a b --tenant c":                                     "--tenant has no effect with two files",
+		"check - view user:ann":                                          "takes 1 argument, got 3",
+		"check -":                                                        "standard input has no question",
+		"bench --zipf 2":                                                 "--zipf requires --dist zipf",
+		"bench --cache-size 0":                                           "--cache-size requires --spawn",
+		"bench --mix check=1":                                            "--mix has no effect",
+		"bench --load-only --out a":                                      "--out has no effect",
+		"backup list . --s3-endpoint http://a":                           "the S3 endpoint has no effect",
+		"cluster upgrade-check --identity a":                             "--identity requires --backups",
+		"cluster status --wait=false --voters 3":                         "--voters requires --wait",
+	} {
+		var out strings.Builder
+		status := (&app{in: strings.NewReader("\n"), out: &out, err: &out}).run(t.Context(), strings.Fields(line))
+		if status != exitError || !strings.Contains(out.String(), want) {
+			t.Errorf("%s: status %d, %q; want %q", line, status, &out, want)
+		}
+	}
+}
+
+func TestStrict_RefusesIgnoredAndEmptyVariablesOfANode(t *testing.T) {
+	for name, value := range map[string]string{"PEMBA_BACKUP_EVERY": "1h", masterKeyVariable: ""} {
+		t.Run(name, func(t *testing.T) {
+			t.Setenv(name, value)
+			var out strings.Builder
+			if status := (&app{out: &out, err: &out}).run(t.Context(), []string{"config", "check"}); status != exitError {
+				t.Errorf("status %d, %q", status, &out)
+			}
+		})
+	}
+}
