@@ -41,8 +41,8 @@ schema: |-
 
     permission edit = (owner + editor + folder->edit) - blocked
     permission view = (viewer + owner + editor + folder->view) - blocked
-    permission share = owner + (editor & folder->edit)
-    permission delete = owner + folder.any(edit)
+    permission share = (owner + (editor & folder->edit)) - blocked
+    permission delete = (owner + folder.any(edit)) - blocked
   }
 
 relationships: |-
@@ -68,6 +68,7 @@ relationships: |-
   document:poster#owner@user:ann
   document:poster#viewer@user:*
   document:poster#blocked@user:rex
+  document:poster#owner@user:rex
 
   // A document shared with a guest until a date, and with a team during office hours.
   document:budget#folder@folder:plans
@@ -109,6 +110,9 @@ assertions:
     # A blocked user cannot view shared or public documents
     - document:welcome#view@user:rex
     - document:poster#view@user:rex
+    # Not even a blocked owner can share or delete
+    - document:poster#share@user:rex
+    - document:poster#delete@user:rex
     # A viewer cannot edit, and a link only allows viewing
     - document:welcome#edit@user:ben
     - document:poster#edit@user:stranger

@@ -6,7 +6,8 @@
 #
 # Permissions have two layers. Those named ..._access collect access and pass it
 # down; the application does not check them. Those that it checks (read, edit,
-# share, ...) subtract once, at the end, what a suspended member or a frozen
+# share, ...) require once, at the end, that the user still belongs to the
+# organization, add the guests, and subtract what a suspended member or a frozen
 # organization loses.
 #
 #   pemba validate examples/saas.yaml
@@ -76,7 +77,8 @@ schema: |-
     permission comment_access = edit_access + granted->comment
     permission delete_access = manage_access + granted->delete
     permission export_access = manage_access + granted->export
-    permission read_access = manage_access + granted->read + (support_case & platform->assist)
+    permission read_access = manage_access + granted->read
+    permission support = support_case & platform->assist
 
     // Who cannot read anything, and who cannot change anything.
     permission barred = suspended
@@ -98,7 +100,8 @@ schema: |-
     relation lead: user
     relation member: user | team#member
 
-    permission manage = (lead + organization->manage_access) - organization->barred
+    // A lead who has left the organization, or is suspended, does not belong to it.
+    permission manage = (lead + organization->manage_access) & organization->belong
     // Who may grant roles to this team.
     permission mention = organization->belong
   }
@@ -149,17 +152,20 @@ schema: |-
     permission comment_access = edit_access + granted->comment + organization->comment_access
     permission delete_access = manage_access + granted->delete + organization->delete_access
     permission export_access = manage_access + granted->export + organization->export_access
-    permission read_access = viewer + guest + comment_access + granted->read + organization->read_access
+    permission read_access = viewer + comment_access + granted->read + organization->read_access
 
+    // Roles count only for users who belong to the organization. Others can only visit.
+    permission belong = organization->belong
+    permission visit = guest + organization->support
     permission barred = organization->barred
     permission closed = organization->closed
     permission share_links = organization->share_links
 
-    permission read = read_access - barred
-    permission add_document = edit_access - closed
-    permission manage = manage_access - closed
+    permission read = ((read_access & belong) + visit) - barred
+    permission add_document = (edit_access & belong) - closed
+    permission manage = (manage_access & belong) - closed
     // A customer who does not pay can still export their data.
-    permission export = (export_access & organization->export_feature) - barred
+    permission export = export_access & belong & organization->export_feature
   }
 
   definition document {
@@ -167,19 +173,23 @@ schema: |-
     relation author: user
     relation editor: user | user with expiration | team#member
     relation viewer: user | user with expiration | team#member | organization#belong
+    // Users outside the organization. Their access always expires.
+    relation guest_editor: user with expiration
+    relation guest_viewer: user with expiration
     relation link: user:* with opened_link | user:* with opened_link and expiration
 
     permission edit_access = author + editor + project->edit_access
     permission comment_access = edit_access + project->comment_access
-    permission read_access = viewer + comment_access + project->read_access + (link & project->share_links)
+    permission read_access = viewer + comment_access + project->read_access
+    permission visit = guest_viewer + guest_editor + project->visit + (link & project->share_links)
 
-    permission read = read_access - project->barred
-    permission comment = comment_access - project->closed
-    permission edit = edit_access - project->closed
+    permission read = ((read_access & project->belong) + visit) - project->barred
+    permission comment = ((comment_access & project->belong) + guest_editor) - project->closed
+    permission edit = ((edit_access & project->belong) + guest_editor) - project->closed
     // A guest who may edit cannot share.
-    permission share = (author + project->manage_access) - project->closed
+    permission share = ((author + project->manage_access) & project->belong) - project->closed
     // An author can delete the document while they work in the project.
-    permission delete = ((author & project->edit_access) + project->delete_access) - project->closed
+    permission delete = (((author & project->edit_access) + project->delete_access) & project->belong) - project->closed
   }
 
 relationships: |-
@@ -205,6 +215,9 @@ relationships: |-
   organization:acme#member@user:mona
   organization:acme#member@user:arne
   organization:acme#member@user:wim
+  organization:acme#member@user:rolf
+  organization:acme#member@user:pam
+  organization:acme#member@user:pia
   organization:acme#member@user:sue
   organization:acme#suspended@user:sue
 
@@ -268,11 +281,19 @@ relationships: |-
   document:roadmap#link@user:*[opened_link:{"link":"r7Yq"}]
   document:budget#project@project:apollo
   document:budget#author@user:sue
-  document:budget#editor@user:cora[expiration:2099-01-01T00:00:00Z]
-  document:budget#viewer@user:finn
+  document:budget#guest_editor@user:cora[expiration:2099-01-01T00:00:00Z]
+  document:budget#guest_viewer@user:finn[expiration:2099-01-01T00:00:00Z]
   document:budget#link@user:*[opened_link:{"link":"b2Kd"}][expiration:2021-01-01T00:00:00Z]
   document:welcome#project@project:handbook
   document:welcome#author@user:emma
+
+  // lars has left acme, but the other tuples were not deleted.
+  team:acme/product#lead@user:lars
+  team:acme/product#member@user:lars
+  role_binding:acme/5#holder@user:lars
+  project:apollo#manager@user:lars
+  document:roadmap#author@user:lars
+  document:budget#editor@user:lars
 
   // Support: sven has a case, the case of sita has expired, and stan has one but has left the vendor.
   organization:acme#support_case@user:sven[break_glass:{"ticket":"T-481"}][expiration:2099-01-01T00:00:00Z]
@@ -383,7 +404,8 @@ assertions:
     - project:handbook#delete_access@user:pam
     - project:apollo#export_access@user:arne
     - project:handbook#export_access@user:pam
-    - project:apollo#read_access@user:gus
+    - project:apollo#visit@user:gus
+    - project:apollo#belong@user:emma
     - project:handbook#read_access@user:pam
     - project:apollo#barred@user:sue
     - project:cedar/ops#closed@user:carl
@@ -409,7 +431,8 @@ assertions:
     # Documents
     - document:roadmap#edit_access@user:emma
     - document:roadmap#comment_access@user:dan
-    - document:roadmap#read_access@user:gus
+    - document:roadmap#read_access@user:dan
+    - document:roadmap#visit@user:gus
     - document:roadmap#read@user:emma
     - document:roadmap#read@user:gus
     - document:roadmap#read@user:dan
@@ -429,6 +452,7 @@ assertions:
     # By link
     - 'document:roadmap#read@user:stranger with {"opened": ["x1", "r7Yq"]}'
     # Support
+    - 'organization:acme#support@user:sven with {"working_on": "T-481", "second_factor": true}'
     - 'document:roadmap#read@user:sven with {"working_on": "T-481", "second_factor": true}'
   assertCaveated:
     # The usage of the plan is unknown
@@ -436,10 +460,10 @@ assertions:
     - organization:birch#add_project@user:bea
     # The links that the session has opened are unknown
     - document:roadmap#read@user:stranger
-    - document:roadmap#read_access@user:stranger
+    - document:roadmap#visit@user:stranger
     # Support, with a part of the context
-    - 'organization:acme#read_access@user:sven with {"working_on": "T-481"}'
-    - 'project:apollo#read_access@user:sven with {"second_factor": true}'
+    - 'organization:acme#support@user:sven with {"working_on": "T-481"}'
+    - 'project:apollo#visit@user:sven with {"second_factor": true}'
     - project:apollo#read@user:sven
     - document:welcome#read@user:sven
   assertFalse:
@@ -491,6 +515,21 @@ assertions:
     - team:cedar/all#manage@user:max
     - project:cedar/ops#export@user:max
     - 'document:roadmap#read@user:sue with {"opened": ["r7Yq"]}'
+    # A former member has no access, whatever was granted
+    - team:acme/product#manage@user:lars
+    - project:apollo#belong@user:lars
+    - project:apollo#visit@user:lars
+    - project:apollo#read@user:lars
+    - project:apollo#add_document@user:lars
+    - project:apollo#manage@user:lars
+    - project:apollo#export@user:lars
+    - project:handbook#export@user:lars
+    - document:budget#visit@user:lars
+    - document:budget#read@user:lars
+    - document:budget#comment@user:lars
+    - document:budget#edit@user:lars
+    - document:roadmap#share@user:lars
+    - document:roadmap#delete@user:lars
     # A frozen organization cannot change content
     - organization:cedar#add_project@user:cleo
     - organization:cedar#define_role@user:cleo
@@ -547,6 +586,7 @@ assertions:
     - document:roadmap#comment@user:gus
     - document:roadmap#comment@user:arne
     - document:roadmap#edit@user:dan
+    - document:budget#edit@user:finn
     - document:budget#share@user:cora
     - document:roadmap#delete@user:wim
     - document:budget#delete@user:cora
@@ -563,6 +603,7 @@ assertions:
     - 'document:roadmap#read@user:sita with {"working_on": "T-112", "second_factor": true, "opened": []}'
     - 'document:roadmap#read@user:stan with {"working_on": "T-481", "second_factor": true, "opened": []}'
     - platform:main#assist@user:stan
+    - organization:acme#support@user:stan
     - 'document:roadmap#edit@user:sven with {"working_on": "T-481", "second_factor": true}'
     - 'project:birch/web#read@user:sven with {"working_on": "T-481", "second_factor": true}'
 
@@ -572,38 +613,37 @@ validation:
     - "[user:olga] is <organization:acme#owner>"
   role_binding:acme/1#comment:
     - "[user:dan] is <team:acme/design#member>"
+    - "[user:lars] is <team:acme/product#member>"
     - "[user:lea] is <team:acme/product#member>"
     - "[user:rita] is <role_binding:acme/1#holder>"
   organization:acme#read_access:
     - "[user:adam] is <organization:acme#admin>"
     - "[user:arne] is <role_binding:acme/2#holder>"
     - "[user:olga] is <organization:acme#owner>"
-    - "[user:sven[...]] is <organization:acme#support_case>/<platform:main#engineer>"
     - "[user:rolf] is <role_binding:acme/4#holder>"
     - "[user:wim] is <role_binding:acme/3#holder>"
   project:apollo#read:
     - "[user:adam] is <organization:acme#admin>"
-    - "[user:arne] is <role_binding:acme/2#holder>"
-    - "[user:dan] is <team:acme/design#member>"
-    - "[user:emma] is <project:apollo#contributor>"
+    - "[user:arne] is <organization:acme#member>/<role_binding:acme/2#holder>"
+    - "[user:dan] is <organization:acme#member>/<team:acme/design#member>"
+    - "[user:emma] is <organization:acme#member>/<project:apollo#contributor>"
     - "[user:gus] is <project:apollo#guest>"
-    - "[user:lea] is <team:acme/product#member>"
-    - "[user:mona] is <project:apollo#manager>"
+    - "[user:lea] is <organization:acme#member>/<team:acme/product#member>"
+    - "[user:mona] is <organization:acme#member>/<project:apollo#manager>"
     - "[user:olga] is <organization:acme#owner>"
-    - "[user:rita] is <role_binding:acme/1#holder>"
+    - "[user:rita] is <organization:acme#member>/<role_binding:acme/1#holder>"
     - "[user:sven[...]] is <organization:acme#support_case>/<platform:main#engineer>"
-    - "[user:rolf] is <role_binding:acme/4#holder>"
-    - "[user:wim] is <role_binding:acme/3#holder>"
+    - "[user:rolf] is <organization:acme#member>/<role_binding:acme/4#holder>"
+    - "[user:wim] is <organization:acme#member>/<role_binding:acme/3#holder>"
   document:roadmap#delete:
     - "[user:adam] is <organization:acme#admin>"
-    - "[user:arne] is <role_binding:acme/2#holder>"
-    - "[user:emma] is <document:roadmap#author>/<project:apollo#contributor>"
-    - "[user:mona] is <project:apollo#manager>"
+    - "[user:arne] is <organization:acme#member>/<role_binding:acme/2#holder>"
+    - "[user:emma] is <document:roadmap#author>/<organization:acme#member>/<project:apollo#contributor>"
+    - "[user:mona] is <organization:acme#member>/<project:apollo#manager>"
     - "[user:olga] is <organization:acme#owner>"
   # Open to the whole organization: the userset itself is one of the subjects.
   document:welcome#read:
     - "[organization:acme#belong] is <project:handbook#viewer>"
-    - "[team:acme/design#member] is <project:handbook#contributor>"
     - "[user:adam] is <organization:acme#admin>"
     - "[user:arne] is <organization:acme#member>/<role_binding:acme/2#holder>"
     - "[user:bill] is <organization:acme#biller>"
@@ -612,13 +652,13 @@ validation:
     - "[user:lea] is <organization:acme#member>"
     - "[user:mona] is <organization:acme#member>"
     - "[user:olga] is <organization:acme#owner>"
-    - "[user:pam] is <role_binding:acme/5#holder>"
-    - "[user:pia] is <role_binding:acme/6#holder>"
+    - "[user:pam] is <organization:acme#member>/<role_binding:acme/5#holder>"
+    - "[user:pia] is <organization:acme#member>/<role_binding:acme/6#holder>"
     - "[user:rita] is <organization:acme#member>"
-    - "[user:rolf] is <role_binding:acme/4#holder>"
+    - "[user:rolf] is <organization:acme#member>/<role_binding:acme/4#holder>"
     - "[user:sven[...]] is <organization:acme#support_case>/<platform:main#engineer>"
     - "[user:wim] is <organization:acme#member>/<role_binding:acme/3#holder>"
   # Links are not allowed, so the tuple of the link gives nobody access.
   document:cedar/runbook#read:
-    - "[user:carl] is <document:cedar/runbook#author>/<project:cedar/ops#contributor>"
+    - "[user:carl] is <document:cedar/runbook#author>/<organization:cedar#member>/<project:cedar/ops#contributor>"
     - "[user:cleo] is <organization:cedar#owner>"
