@@ -37,6 +37,14 @@ func (r *Replica) Check(ctx context.Context, q client.CheckRequest) (client.Answ
 		return client.Answer{}, err
 	}
 	defer func() { <-r.remote }()
+	var err error
+	q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
+		_, err := r.client.Check(ctx, q)
+		return err
+	})
+	if err != nil {
+		return client.Answer{}, err
+	}
 	return r.client.Check(ctx, q)
 }
 
@@ -89,6 +97,14 @@ func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client
 		return client.BatchAnswer{}, err
 	}
 	defer func() { <-r.remote }()
+	var err error
+	q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
+		_, err := r.client.BatchCheck(ctx, q)
+		return err
+	})
+	if err != nil {
+		return client.BatchAnswer{}, err
+	}
 	return r.client.BatchCheck(ctx, q)
 }
 

@@ -31,7 +31,17 @@ func (r *Replica) ListObjects(ctx context.Context, q client.ListObjectsRequest) 
 				Consistency: at, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
 		})
-	}, r.client.ListObjects(ctx, q))
+	}, func() (remote iter.Seq2[client.Listed, error], err error) {
+		q := q // the list may be iterated again
+		if q.Cursor == "" {
+			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
+				first := q
+				first.Limit, first.Page = 1, nil
+				return firstError(r.client.ListObjects(ctx, first))
+			})
+		}
+		return r.client.ListObjects(ctx, q), err
+	})
 }
 
 // ListSubjects lists the subjects that have a permission on an object, as Client.ListSubjects
@@ -50,7 +60,25 @@ func (r *Replica) ListSubjects(ctx context.Context, q client.ListSubjectsRequest
 				Context: question.Context, Contextual: contextual, Consistency: at, Prefix: q.IDPrefix, Limit: max(q.Limit, 0),
 			})
 		})
-	}, r.client.ListSubjects(ctx, q))
+	}, func() (remote iter.Seq2[client.Listed, error], err error) {
+		q := q // the list may be iterated again
+		if q.Cursor == "" {
+			q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
+				first := q
+				first.Limit, first.Page = 1, nil
+				return firstError(r.client.ListSubjects(ctx, first))
+			})
+		}
+		return r.client.ListSubjects(ctx, q), err
+	})
+}
+
+// firstError returns the error with which a list begins, if any.
+func firstError(list iter.Seq2[client.Listed, error]) error {
+	for _, err := range list {
+		return err
+	}
+	return nil
 }
 
 func (r *Replica) routeList(tenant string, asked client.Consistency, typ, permission, cursor string, page *client.Page) (d *dataset, at authz.Consistency, why reason) {
@@ -65,7 +93,7 @@ func (r *Replica) routeList(tenant string, asked client.Consistency, typ, permis
 }
 
 // list yields the results of the copy, if it has all of them, and otherwise those of the cluster.
-func (r *Replica) list(fromCopy func() ([]client.Listed, reason), remote iter.Seq2[client.Listed, error]) iter.Seq2[client.Listed, error] {
+func (r *Replica) list(fromCopy func() ([]client.Listed, reason), fromCluster func() (iter.Seq2[client.Listed, error], error)) iter.Seq2[client.Listed, error] {
 	return func(yield func(client.Listed, error) bool) {
 		results, why := fromCopy()
 		if why == local {
@@ -82,6 +110,11 @@ func (r *Replica) list(fromCopy func() ([]client.Listed, reason), remote iter.Se
 			return
 		}
 		defer func() { <-r.remote }()
+		remote, err := fromCluster()
+		if err != nil {
+			yield(client.Listed{}, err)
+			return
+		}
 		remote(yield)
 	}
 }

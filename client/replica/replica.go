@@ -34,8 +34,9 @@ type Config struct {
 	// TYPE#PERMISSION. It copies only the tuples that they depend on. Default: all.
 	Permissions []string
 
-	// MaxStaleness is the maximum age of the copy. When it is older, because the servers do not
-	// answer, the Replica asks the cluster. Default 10 s.
+	// MaxStaleness is the maximum age of the data in any answer, local or remote, unless the
+	// question selects its revision with Exactly or a cursor. When the copy is older, the Replica
+	// asks the cluster for the latest revision. Default 10 s.
 	MaxStaleness time.Duration
 
 	// MaxRemote is the maximum number of questions that wait for the cluster. More fail with

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
@@ -85,6 +86,24 @@ func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, at
 		return nil, at, isStale
 	}
 	return d, at, local
+}
+
+// remoteConsistency returns the consistency with which the cluster is asked, so that its answer is
+// not older than MaxStaleness either: servers have their own bound, which may be longer.
+// ask sends the question with the consistency that was asked for.
+func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked client.Consistency, ask func() error) (client.Consistency, error) {
+	if asked.IsLatest() || asked.IsExact() {
+		return asked, nil
+	}
+	if d, at, why := r.route(tenant, asked); why == local {
+		if p, err := d.reader.Viewpoint(ctx, d.tenant, at); err == nil { // the copy is recent enough, and has the token's revision
+			return client.AtLeast(p.Token), nil
+		}
+	}
+	if asked == client.AtLeast(asked.Token()) {
+		return client.Latest(), ask() // Latest includes every valid token, but would hide that one is invalid
+	}
+	return client.Latest(), nil
 }
 
 // covers reports whether the copy has the tuples that a permission depends on.

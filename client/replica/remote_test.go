@@ -1,0 +1,76 @@
+package replica
+
+import (
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/client"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/server"
+)
+
+// A server without a leader cannot know about revocations, but answers for its own MaxStaleness.
+func TestReplica_BoundsTheAgeOfRemoteAnswers(t *testing.T) {
+	t.Parallel()
+	w := newWorldWith(t, server.Config{MaxStaleness: time.Hour, Cluster: server.ClusterConfig{RaftAddr: "127.0.0.1:0"}}, "")
+	token := w.touch("invoice:i#payer@user:ann")
+	other, err := server.Open(t.Context(), server.Config{
+		DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler), NodeID: "n2",
+		Cluster: server.ClusterConfig{RaftAddr: "127.0.0.1:0", Join: []string{w.server.Addr()}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	await(t, "two voters", func() bool {
+		s, _ := pb.NewClusterServiceClient(w.Conn()).Status(within(t), &pb.StatusRequest{})
+		return len(s.GetMembers()) == 2 && s.GetMembers()[0].GetVoter() && s.GetMembers()[1].GetVoter()
+	})
+	recent := w.open(Config{Permissions: []string{"document#view"}})
+	stale, err := Open(t.Context(), w.Client, Config{MaxStaleness: time.Nanosecond})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stale.Close()
+	if err := other.Close(); err != nil {
+		t.Fatal(err)
+	}
+
+	q := ask(t, "invoice:i#pay@user:ann", client.Any())
+	for name, question := range map[string]func(context.Context, *Replica, client.Consistency) error{
+		"check": func(ctx context.Context, r *Replica, at client.Consistency) error {
+			_, err := r.Check(ctx, client.CheckRequest{Object: q.Object, Permission: "pay", Subject: q.Subject, Consistency: at})
+			return err
+		},
+		"batch": func(ctx context.Context, r *Replica, at client.Consistency) error {
+			_, err := r.BatchCheck(ctx, client.BatchRequest{Questions: []client.Question{{Object: q.Object, Permission: "pay", Subject: q.Subject}}, Consistency: at})
+			return err
+		},
+		"objects": func(ctx context.Context, r *Replica, at client.Consistency) error {
+			return firstError(r.ListObjects(ctx, client.ListObjectsRequest{Type: "invoice", Permission: "pay", Subject: q.Subject, Consistency: at}))
+		},
+		"subjects": func(ctx context.Context, r *Replica, at client.Consistency) error {
+			return firstError(r.ListSubjects(ctx, client.ListSubjectsRequest{Object: q.Object, Permission: "pay", SubjectType: "user", Consistency: at}))
+		},
+	} {
+		for _, at := range []client.Consistency{{}, client.Any(), client.AtLeast(token)} {
+			if err := question(within(t), recent, at); err != nil {
+				t.Errorf("%s at %v, with a recent copy: %v", name, at, err)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			if err := question(ctx, stale, at); err == nil {
+				t.Errorf("%s at %v: an answer from data that is too old", name, at)
+			}
+			cancel()
+		}
+		if err := question(within(t), stale, client.Exactly(token)); err != nil {
+			t.Errorf("%s at its own revision: %v", name, err)
+		}
+	}
+	// A server that is behind the copy must not answer.
+	if at, _ := recent.remoteConsistency(within(t), defaultTenant, client.Any(), nil); at.Token() == "" {
+		t.Errorf("with a recent copy, the cluster is asked at %v", at)
+	}
+}
