@@ -126,7 +126,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if err != nil {
 			return nil, unverified(err)
 		}
-		if err := p.mustBeIssuedTo(claims); err != nil {
+		if err := claims.CheckClient(p.ClientIDs); err != nil {
 			return nil, err
 		}
 		c := s.systemChange(ctx, v) // may use the memory reserve: people must sign in to delete data

@@ -135,6 +135,7 @@ func TestExchange_RefusesImpostors(t *testing.T) {
 		"no token":                    {"ann", false},
 		"another client":              {w.idToken(map[string]any{"aud": "shop"}), true},
 		"issued to another client":    {w.idToken(map[string]any{"azp": "shop"}), true},
+		"of another client_id":        {w.idToken(map[string]any{"client_id": "shop"}), true},
 		"issued to no client":         {w.idToken(map[string]any{"azp": 1}), true},
 		"another issuer, same key":    {w.idToken(map[string]any{"iss": stranger.URL}), true},
 		"expired":                     {w.idToken(map[string]any{"exp": now - 300}), true},

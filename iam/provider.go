@@ -3,7 +3,6 @@ package iam
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -191,10 +190,11 @@ func providerKey(federationID string) string {
 // nameIn returns the name of the user whom verified claims are about.
 func (p *Provider) nameIn(claims *oidc.Claims) (string, error) {
 	claim := p.nameClaim()
-	name, _ := claims.All[claim].(string)
+	value, err := claims.Lookup(claim)
+	name, _ := value.(string)
 	switch {
-	case claim == "email" && verifiedEmail(claims) == "":
-		return "", &IDTokenError{IsSigned: true, Err: errors.New("it has no verified email address")}
+	case err != nil:
+		return "", err
 	case name == "" || !isText(name, maxLogin):
 		return "", &IDTokenError{IsSigned: true, Err: fmt.Errorf("its claim %q is not a name of 1 to %d bytes of printable text", claim, maxLogin)}
 	}
@@ -203,32 +203,18 @@ func (p *Provider) nameIn(claims *oidc.Claims) (string, error) {
 
 // verifiedEmail returns the user's email address if the issuer has verified it, else "".
 func verifiedEmail(claims *oidc.Claims) string {
-	email, _ := claims.All["email"].(string)
-	if claims.All["email_verified"] != true || !isText(email, maxEmail) {
+	value, err := claims.Lookup("email")
+	email, _ := value.(string)
+	if err != nil || !isText(email, maxEmail) {
 		return ""
 	}
 	return email
 }
 
-// mustBeIssuedTo refuses an ID token that the issuer gave to another party than an accepted
-// client (OpenID Connect Core 1.0, 3.1.3.7). With some issuers, strangers can choose the
-// audience: every Google service account gets ID tokens for any.
-func (p *Provider) mustBeIssuedTo(claims *oidc.Claims) error {
-	party, given := claims.All["azp"]
-	if client, _ := party.(string); given && !slices.Contains(p.ClientIDs, client) {
-		return &IDTokenError{IsSigned: true, Err: fmt.Errorf("it was issued to %q, which is not an accepted client", fmt.Sprint(party))}
-	}
-	return nil
-}
-
 // clientOf returns the accepted client that verified claims are for.
 func (p *Provider) clientOf(claims *oidc.Claims) string {
-	all, isList := claims.All["aud"].([]any)
-	if !isList {
-		all = []any{claims.All["aud"]}
-	}
 	for _, id := range p.ClientIDs {
-		if slices.Contains(all, any(id)) {
+		if slices.Contains(claims.Audience, id) {
 			return id
 		}
 	}

@@ -93,13 +93,29 @@ func (c *callers) ofToken(ctx context.Context, table *callerTable, token string)
 		return guard.Client{}, invalidIDToken(errors.New("its subject is not a name of up to 255 printable characters"))
 	}
 	client := guard.Client{Name: "oidc:" + claims.Subject, Shown: guard.ShownIDToken, Expires: claims.Expiry}
-	for _, line := range table.claims {
-		if hasClaim(claims.All[line.claim], line.value) {
-			client.Rights = line.rights
-			return client, nil
+	// The first line that matches decides, also if it refuses the token: a later one may allow more.
+	var line claimLine
+	var unverified error
+	for _, l := range table.claims {
+		if value, err := claims.Lookup(l.claim); hasClaim(value, l.value) {
+			line, unverified = l, err
+			break
 		}
 	}
-	return client, unlisted("the ID token of", claims.Subject, "oidc:CLAIM=VALUE")
+	// A line for the client itself, such as oidc:azp=ci, accepts that client.
+	if err := claims.CheckClient(c.tokens.clients); err != nil && line.claim != claims.ClientClaim() {
+		refused := invalidIDToken(errors.Unwrap(err))
+		refused.Fix = "get one for an accepted client, or add this client to the server's --oidc-clients"
+		return client, refused
+	}
+	switch {
+	case unverified != nil:
+		return client, invalidIDToken(errors.Unwrap(unverified))
+	case line.rights == nil:
+		return client, unlisted("the ID token of", claims.Subject, "oidc:CLAIM=VALUE")
+	}
+	client.Rights = line.rights
+	return client, nil
 }
 
 // maxSubject is the length of a subject in OpenID Connect Core 1.0, section 2.

@@ -117,7 +117,7 @@ func TestCallers_WithIDTokens(t *testing.T) {
 		Name: "oidc:ann", Credential: "ID token", Scopes: []string{"check", "read", "write", "schema", "watch", "tenant", "audit"}, Tenants: []string{"shop-*"},
 		RequestsPerSecond: 100, ReadsPerSecond: 2000, ExpireTime: timestamppb.New(end),
 	})
-	c.expect("a claim with one text", issuer.Token(claims(map[string]any{"email": "ann@example.com"})),
+	c.expect("a claim with one text", issuer.Token(claims(map[string]any{"email": "ann@example.com", "email_verified": true})),
 		&pembav1.WhoAmIResponse{Name: "oidc:ann", Credential: "ID token", Scopes: []string{"audit"}, ExpireTime: timestamppb.New(tokenEnd)})
 	c.expect("no line", issuer.Token(claims(map[string]any{"groups": []string{"platform2", "Platform"}})), name("UNLISTED_CALLER"))
 	c.expect("an expired line", issuer.Token(claims(map[string]any{"sub": "eve"})), name("EXPIRED_KEY"))
@@ -153,13 +153,15 @@ func TestOIDCConfig_Validate(t *testing.T) {
 		want   string
 	}{
 		{OIDCConfig{}, "", ""},
-		{OIDCConfig{"https://login.example.com", "pemba"}, "keys", ""},
-		{OIDCConfig{"http://127.0.0.1:8080/realm", "pemba"}, "keys", ""},
-		{OIDCConfig{"https://login.example.com", ""}, "keys", "must be used together"},
-		{OIDCConfig{"", "pemba"}, "keys", "must be used together"},
-		{OIDCConfig{"https://login.example.com", "pemba"}, "", "requires --keys-file"},
-		{OIDCConfig{"http://login.example.com", "pemba"}, "keys", "expected an https URL"},
-		{OIDCConfig{"login.example.com", "pemba"}, "keys", "expected an https URL"},
+		{OIDCConfig{Clients: []string{"ci"}}, "keys", "requires --oidc-issuer"},
+		{OIDCConfig{Issuer: "https://login.example.com", Audience: "pemba", Clients: []string{""}}, "keys", "is empty"},
+		{OIDCConfig{Issuer: "https://login.example.com", Audience: "pemba"}, "keys", ""},
+		{OIDCConfig{Issuer: "http://127.0.0.1:8080/realm", Audience: "pemba"}, "keys", ""},
+		{OIDCConfig{Issuer: "https://login.example.com", Audience: ""}, "keys", "must be used together"},
+		{OIDCConfig{Issuer: "", Audience: "pemba"}, "keys", "must be used together"},
+		{OIDCConfig{Issuer: "https://login.example.com", Audience: "pemba"}, "", "requires --keys-file"},
+		{OIDCConfig{Issuer: "http://login.example.com", Audience: "pemba"}, "keys", "expected an https URL"},
+		{OIDCConfig{Issuer: "login.example.com", Audience: "pemba"}, "keys", "expected an https URL"},
 	} {
 		err := c.config.validate(c.keys)
 		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {

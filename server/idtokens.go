@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,11 +23,28 @@ type OIDCConfig struct {
 
 	// Audience must be one of the token's audiences.
 	Audience string
+
+	// Clients are the IDs of the clients to which tokens may have been issued, besides Audience.
+	Clients []string
+}
+
+// maxTokenBytes returns the size of the largest ID token that clients may send.
+func (c *OIDCConfig) maxTokenBytes() int {
+	if c.Issuer == "" {
+		return 0
+	}
+	return oidc.MaxToken
 }
 
 func (c *OIDCConfig) validate(keysFile string) error {
 	if c.Issuer == "" && c.Audience == "" {
+		if len(c.Clients) > 0 {
+			return errors.New("--oidc-clients requires --oidc-issuer and --oidc-audience")
+		}
 		return nil
+	}
+	if slices.Contains(c.Clients, "") {
+		return errors.New("--oidc-clients: a client ID is empty")
 	}
 	if c.Issuer == "" || c.Audience == "" {
 		return errors.New("--oidc-issuer and --oidc-audience must be used together")
@@ -45,19 +63,22 @@ func (c *OIDCConfig) validate(keysFile string) error {
 // verified again for verifyAfter.
 type idTokens struct {
 	config   OIDCConfig
+	clients  []string // accepted ones, with the audience
 	verifier *oidc.Verifier
 	log      *slog.Logger
 
 	mu     sync.RWMutex
 	valid  map[string]*oidc.Claims // guarded by mu; verified tokens
+	size   int                     // guarded by mu; bytes of the tokens in valid
 	since  time.Time               // guarded by mu; when valid was empty
 	warned time.Time               // guarded by mu; when the log last said that tokens cannot be verified
 }
 
 const (
-	verifyAfter = time.Minute
-	maxValid    = 4096        // tokens
-	warnPause   = time.Minute // between log lines about tokens that cannot be verified: anybody can send some
+	verifyAfter  = time.Minute
+	maxValid     = 4096        // tokens
+	maxValidSize = 16 << 20    // bytes of these
+	warnPause    = time.Minute // between log lines about tokens that cannot be verified: anybody can send some
 )
 
 // newIDTokens returns nil if there is no issuer.
@@ -69,7 +90,7 @@ func newIDTokens(log *slog.Logger, c OIDCConfig) *idTokens {
 	if u, err := url.Parse(c.Issuer); err == nil && u.Scheme == "http" {
 		config.AllowHosts = []string{u.Hostname()} // this machine
 	}
-	return &idTokens{config: c, verifier: oidc.New(config), log: log}
+	return &idTokens{config: c, clients: append([]string{c.Audience}, c.Clients...), verifier: oidc.New(config), log: log}
 }
 
 // verify returns the claims of a valid token. Do not change them.
@@ -97,10 +118,11 @@ func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, erro
 		}
 		return nil, &authz.Error{Code: authz.Unavailable, Reason: "ISSUER_UNAVAILABLE", Message: "the keys of the OpenID issuer are not available", Fix: "try again later", Err: err}
 	}
-	if now.Sub(t.since) >= verifyAfter || len(t.valid) >= maxValid {
-		t.valid, t.since = map[string]*oidc.Claims{}, now
+	if now.Sub(t.since) >= verifyAfter || len(t.valid) >= maxValid || t.size >= maxValidSize {
+		t.valid, t.size, t.since = map[string]*oidc.Claims{}, 0, now
 	}
 	t.valid[token] = claims
+	t.size += len(token)
 	return claims, nil
 }
 

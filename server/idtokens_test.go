@@ -1,15 +1,23 @@
 package server
 
 import (
+	"fmt"
+	"maps"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 )
 
 func TestIDTokens_AreVerifiedAgain(t *testing.T) {
 	issuer := oidctest.New(t)
-	tokens := newIDTokens(discard, OIDCConfig{issuer.URL, "pemba"})
+	tokens := newIDTokens(discard, OIDCConfig{Issuer: issuer.URL, Audience: "pemba"})
 	token := issuer.Token(map[string]any{"sub": "ann", "aud": "pemba", "exp": time.Now().Add(time.Hour).Unix()})
 	first, err := tokens.verify(t.Context(), token)
 	if err != nil {
@@ -26,5 +34,97 @@ func TestIDTokens_AreVerifiedAgain(t *testing.T) {
 	second.Expiry = time.Now()
 	if third, err := tokens.verify(t.Context(), token); err != nil || third == second {
 		t.Errorf("after the expiry: not verified, %v", err)
+	}
+}
+
+// idToken returns a token of ann for the audience pemba, with further claims.
+func idToken(issuer *oidctest.Issuer, more map[string]any) string {
+	claims := map[string]any{"sub": "ann", "aud": "pemba", "exp": time.Now().Add(time.Hour).Unix()}
+	maps.Copy(claims, more)
+	return issuer.Token(claims)
+}
+
+func TestIDTokens_FollowTheRulesOfTheIAM(t *testing.T) {
+	issuer := oidctest.New(t)
+	c := dial(t, open(t, Config{OIDC: OIDCConfig{Issuer: issuer.URL, Audience: "pemba", Clients: []string{"cli"}}, KeysFile: writeFile(t,
+		"oidc:email=ann@example.com may=tenant",
+		"oidc:phone_number=+15550100 may=tenant",
+		"oidc:user.email=ann@example.com may=tenant",
+		"oidc:azp=ci may=write",
+		"oidc:client_id=job may=write",
+		"oidc:groups=staff may=read",
+		"oidc:realm_access.roles=clerk may=check",
+		"oidc:kubernetes.io.pod.name=web may=watch",
+		"oidc:https://example.com/roles=clerk may=audit",
+	)}))
+	type claims = map[string]any
+	const invalid, unlisted = "INVALID_ID_TOKEN", "UNLISTED_CALLER"
+	for _, test := range []struct {
+		claims claims
+		want   string // scope or reason
+	}{
+		{claims{"email": "ann@example.com", "email_verified": true}, "tenant"},
+		{claims{"email": "ann@example.com", "email_verified": false}, invalid},
+		{claims{"email": "ann@example.com", "email_verified": "false"}, invalid},
+		{claims{"email": []string{"ann@example.com"}}, invalid},
+		{claims{"email": "ann@example.com", "groups": "staff"}, invalid},
+		{claims{"email": "bob@example.com", "groups": "staff"}, "read"},
+		{claims{"phone_number": "+15550100", "phone_number_verified": true}, "tenant"},
+		{claims{"phone_number": "+15550100", "email_verified": true}, invalid},
+		{claims{"user": claims{"email": "ann@example.com", "email_verified": true}}, "tenant"},
+		{claims{"user": claims{"email": "ann@example.com"}, "email_verified": true}, invalid},
+
+		{claims{"groups": "staff", "azp": "pemba"}, "read"},
+		{claims{"groups": "staff", "azp": "cli"}, "read"},
+		{claims{"groups": "staff", "azp": "shop"}, invalid},
+		{claims{"groups": "staff", "azp": 1}, invalid},
+		{claims{"groups": "staff", "client_id": "shop"}, invalid},
+		{claims{"azp": "shop"}, invalid},
+		{claims{"azp": "ci"}, "write"},
+		{claims{"client_id": "job"}, "write"},
+		{claims{"azp": "shop", "client_id": "job"}, invalid},
+		{claims{"azp": "ci", "email": "ann@example.com", "email_verified": true}, invalid},
+
+		{claims{"realm_access": claims{"roles": []string{"x", "clerk"}}}, "check"},
+		{claims{"realm_access": "clerk", "roles": "clerk"}, unlisted},
+		{claims{"kubernetes.io": claims{"pod": claims{"name": "web"}}}, "watch"},
+		{claims{"https://example.com/roles": []string{"clerk"}}, "audit"},
+	} {
+		me := c.whoami(idToken(issuer, test.claims))
+		got := strings.Join(me.GetScopes(), ",")
+		if got == "" {
+			got = me.GetName()
+		}
+		if got != test.want {
+			t.Errorf("%v: %s, want %s", test.claims, got, test.want)
+		}
+	}
+}
+
+func TestIDTokens_CanHave1000Groups(t *testing.T) {
+	issuer := oidctest.New(t)
+	var groups []string
+	for i := range 1000 {
+		groups = append(groups, fmt.Sprintf("%090d", i))
+	}
+	token := idToken(issuer, map[string]any{"groups": groups})
+	c := dial(t, open(t, Config{OIDC: OIDCConfig{Issuer: issuer.URL, Audience: "pemba"}, KeysFile: writeFile(t, "oidc:groups="+groups[999]+" may=check")}))
+	if name := c.whoami(token).GetName(); name != "oidc:ann" {
+		t.Errorf("gRPC: %q", name)
+	}
+	r, err := http.NewRequest(http.MethodPost, "http://"+c.conn.Target()+"/pemba.v1.CallerService/WhoAmI", strings.NewReader("{}"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header = http.Header{"Authorization": {"Bearer " + token}, "Content-Type": {"application/json"}}
+	reply, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if reply.Body.Close(); reply.StatusCode != http.StatusOK {
+		t.Errorf("HTTP: %s", reply.Status)
+	}
+	if _, err := healthpb.NewHealthClient(c.conn).Check(c.as(token), &healthpb.HealthCheckRequest{}); status.Code(err) != codes.InvalidArgument {
+		t.Errorf("long headers without authentication: %v", err)
 	}
 }

@@ -265,7 +265,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	layer := s.openLayer(node, service)
 	front := guard.New(guard.Config{
 		Log: s.log, TLS: tlsConfig(s.tls), ClientCAs: clientCAs(s.tls), Clients: s.callers.clients(), Meter: m.meter, Tracer: m.tracer,
-		Refused: node.Refused, AllowOrigins: c.AllowOrigins, LogSlow: c.LogSlow,
+		Refused: node.Refused, AllowOrigins: c.AllowOrigins, LogSlow: c.LogSlow, MaxTokenBytes: c.OIDC.maxTokenBytes(),
 	})
 	front.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(alive), SelfAuthenticating: true})
 	api := native.Register(front, native.Config{Service: service, Version: c.Version})

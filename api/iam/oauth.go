@@ -23,8 +23,8 @@ const (
 	typeAccess    = "urn:ietf:params:oauth:token-type:access_token"
 )
 
-// maxTokenRequest is the maximum size of the body of a token request, in bytes.
-const maxTokenRequest = 64 << 10
+// maxTokenRequest is the maximum size of the body of a token request, in bytes. An ID token has up to 128 KiB.
+const maxTokenRequest = 144 << 10
 
 // maxLogged bounds why a request was rejected, in bytes: anybody can write it to the log.
 const maxLogged = 1 << 10

@@ -50,6 +50,8 @@ func transportText(e *remoteError) string {
 		return fmt.Sprintf("%s is not a node of pemba, or has an earlier version without this command; set --addr to an upgraded node", e.addr)
 	case code == codes.Unimplemented && strings.HasPrefix(text, "unknown method "):
 		return fmt.Sprintf("%s has a version of pemba without this command; use the address of a node that has been upgraded", e.addr)
+	case code == codes.Internal && strings.Contains(text, "header list size"):
+		return fmt.Sprintf("the key or ID token is too long for %s; servers with --oidc-issuer accept ID tokens of up to 128 KiB", e.addr)
 	case code == codes.ResourceExhausted:
 		return text + "; send smaller requests"
 	}

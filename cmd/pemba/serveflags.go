@@ -23,10 +23,11 @@ func addAccessFlags(cmd *cobra.Command, c *server.Config) {
 	f.StringVar(&c.KeysFile, "keys-file", "", "require a key in this `FILE`, which \"pemba key new\" writes; reloaded when it changes")
 	f.StringVar(&c.OIDC.Issuer, "oidc-issuer", "", "accept ID tokens of the OpenID Connect issuer at this `URL` in place of keys; lines \"oidc:CLAIM=VALUE may=...\" of --keys-file say what they allow")
 	f.StringVar(&c.OIDC.Audience, "oidc-audience", "", "with --oidc-issuer: `AUDIENCE` that ID tokens must be for")
+	f.StringSliceVar(&c.OIDC.Clients, "oidc-clients", nil, "with --oidc-issuer: also accept ID tokens that were issued to these `CLIENTS` (claim azp or client_id), besides the one named like the audience")
 	f.StringSliceVar(&c.AllowOrigins, "allow-origin", nil, "accept requests from browsers for web applications at these `URLS`, such as https://app.example.com")
 	f.BoolVar(&c.Insecure, "insecure", false, "allow plaintext on a non-loopback address")
 	f.BoolVar(&c.Open, "open", false, "allow clients without a key or certificate on a non-loopback address")
-	fromEnv(cmd, "tls-cert", "tls-key", "tls-client-ca", "keys-file", "oidc-issuer", "oidc-audience", "allow-origin", "insecure", "open")
+	fromEnv(cmd, "tls-cert", "tls-key", "tls-client-ca", "keys-file", "oidc-issuer", "oidc-audience", "oidc-clients", "allow-origin", "insecure", "open")
 }
 
 // addTelemetryFlags adds the flags for metrics, probes and traces.

@@ -21,15 +21,8 @@ var algorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }
 
-// maxToken is the largest token in bytes.
-const maxToken = 32 << 10
-
-// Claims are the verified claims of an ID token.
-type Claims struct {
-	Subject string
-	Expiry  time.Time
-	All     map[string]any // as JSON, with "sub" and "exp"
-}
+// MaxToken is the size of the largest token in bytes: enough for 1,000 groups with names of 90 bytes.
+const MaxToken = 128 << 10
 
 // Error says why a token is rejected.
 type Error struct {
@@ -83,8 +76,8 @@ func (v *Verifier) VerifyWithKeys(ctx context.Context, issuer, keySetURL string,
 }
 
 func (v *Verifier) verify(ctx context.Context, from source, issuer string, audiences []string, token string) (*Claims, error) {
-	if len(token) > maxToken {
-		return nil, &Error{Err: fmt.Errorf("it has %d bytes, at most %d are allowed", len(token), maxToken)}
+	if len(token) > MaxToken {
+		return nil, &Error{Err: fmt.Errorf("it has %d bytes, at most %d are allowed", len(token), MaxToken)}
 	}
 	t, err := jwt.ParseSigned(token, algorithms)
 	if err != nil {
@@ -96,20 +89,20 @@ func (v *Verifier) verify(ctx context.Context, from source, issuer string, audie
 	}
 	var standard jwt.Claims
 	c := &Claims{}
-	if err := t.Claims(key, &standard, &c.All); err != nil {
+	if err := t.Claims(key, &standard, &c.all); err != nil {
 		return nil, &Error{Err: err}
 	}
 	if err := v.check(&standard, issuer, audiences); err != nil {
 		return nil, &Error{IsSigned: true, Err: err}
 	}
-	c.Subject, c.Expiry = standard.Subject, standard.Expiry.Time()
+	c.Subject, c.Audience, c.Expiry = standard.Subject, standard.Audience, standard.Expiry.Time()
 	return c, nil
 }
 
 // UnverifiedIssuer returns the issuer that a token names, "" if it is not a token. Anybody
 // can name any issuer: use it only to select what to verify the token with.
 func UnverifiedIssuer(token string) string {
-	if len(token) > maxToken {
+	if len(token) > MaxToken {
 		return ""
 	}
 	t, err := jwt.ParseSigned(token, algorithms)

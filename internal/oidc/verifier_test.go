@@ -124,7 +124,7 @@ func newVerifier(c *clock) *Verifier {
 func TestVerify_AcceptsValidTokensOnly(t *testing.T) {
 	p, other, v := newProvider(t), newProvider(t), newVerifier(new(clock))
 	claims, err := v.Verify(t.Context(), p.URL, []string{"cli", "app"}, p.token(t, "k1", nil))
-	if err != nil || claims.Subject != "ann" || claims.All["email"] != "ann@example.com" || !claims.Expiry.Equal(noon.Add(time.Hour)) {
+	if err != nil || claims.Subject != "ann" || claims.all["email"] != "ann@example.com" || !claims.Expiry.Equal(noon.Add(time.Hour)) {
 		t.Fatalf("%+v, %v", claims, err)
 	}
 	good := p.token(t, "k1", nil)
@@ -148,7 +148,7 @@ func TestVerify_AcceptsValidTokensOnly(t *testing.T) {
 		"no expiry":         {p.token(t, "k1", func(c map[string]any) { delete(c, "exp") }), true},
 		"expired":           {p.token(t, "k1", func(c map[string]any) { c["exp"] = noon.Add(-2 * time.Minute).Unix() }), true},
 		"not valid yet":     {p.token(t, "k1", func(c map[string]any) { c["nbf"] = noon.Add(2 * time.Minute).Unix() }), true},
-		"larger than limit": {good + strings.Repeat("A", maxToken), false},
+		"larger than limit": {good + strings.Repeat("A", MaxToken), false},
 	} {
 		claims, err := v.Verify(t.Context(), p.URL, []string{"app"}, test.token)
 		var rejected *Error

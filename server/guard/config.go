@@ -28,6 +28,10 @@ type Config struct {
 	// ClusterService.Discover never need a key.
 	Clients Clients
 
+	// MaxTokenBytes is the room for a long bearer token, beyond the 16 KiB that the headers of any
+	// request may have. 0 = none.
+	MaxTokenBytes int
+
 	// Refused records calls in the audit trail that end with UNAUTHENTICATED or PERMISSION_DENIED
 	// or exceed a limit of the caller's key. nil = they are not recorded.
 	Refused func(audit.Refusal)

@@ -19,7 +19,6 @@ import (
 )
 
 const (
-	maxHeaderBytes   = 16 << 10         // of one request; HTTP/2 compresses them, and all open requests of a connection keep theirs
 	connectTimeout   = 10 * time.Second // for the handshakes of a new connection, and for the headers of an HTTP request
 	keepaliveTime    = 2 * time.Minute  // an idle gRPC connection is probed after this; one of HTTP is closed
 	keepaliveTimeout = 20 * time.Second // a connection is closed when a probe is not answered
@@ -67,9 +66,9 @@ func New(c Config) *Server {
 	s.SlowLog = newSlowLog(c.Log, c.LogSlow, s.guard.whoAsks)
 	s.guard.slow = s.SlowLog
 	s.port = newPort(c, s.stopping)
-	s.grpc = grpc.NewServer(
+	options := []grpc.ServerOption{
 		grpc.MaxRecvMsgSize(c.MaxRequestBytes),
-		grpc.MaxHeaderListSize(maxHeaderBytes),
+		grpc.MaxHeaderListSize(uint32(maxHeaderBytes + c.MaxTokenBytes)),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.ConnectionTimeout(connectTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
@@ -81,14 +80,18 @@ func New(c Config) *Server {
 		grpc.StreamInterceptor(s.endless),
 		grpc.ForceServerCodecV2(countingCodec{}),
 		grpc.Creds(s.port),
-	)
+	}
+	if c.MaxTokenBytes > 0 {
+		options = append(options, grpc.InTapHandle(limitAnonymousHeaders))
+	}
+	s.grpc = grpc.NewServer(options...)
 	s.http = &http.Server{
 		Handler:           s.paths,
 		ReadHeaderTimeout: connectTimeout,
 		ReadTimeout:       c.MaxStall,
 		WriteTimeout:      2 * c.MaxStall, // from the end of the headers, so with the time for the answer
 		IdleTimeout:       keepaliveTime,
-		MaxHeaderBytes:    maxHeaderBytes - 4<<10, // net/http reads 4 to 8 KiB more
+		MaxHeaderBytes:    maxHeaderBytes + c.MaxTokenBytes - 4<<10, // net/http reads 4 to 8 KiB more
 		ErrorLog:          slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), LocalAddr: c.LocalAddr(), AuthInfo: c.(*conn).info})
