@@ -53,6 +53,7 @@ type Trail struct {
 	changes  *log
 	refused  *log
 	refusals refusals
+	applied  uint64 // see AppliedAtOpen
 
 	line    []byte        // used by Changed only
 	now     atomic.Int64  // the cluster's time, Unix nanoseconds; 0 = not known yet
@@ -78,6 +79,7 @@ func Open(dir string, o Options) (*Trail, error) {
 	if t.refused, err = openLog(filepath.Join(dir, "refused"), ofRefused); err != nil {
 		return nil, err
 	}
+	t.applied = t.changes.last.at
 	if !o.ReadOnly {
 		if err := t.changes.dropIncomplete(); err != nil {
 			return nil, fmt.Errorf("open the audit trail: %w", err)
@@ -126,6 +128,15 @@ func (t *Trail) Applied(revision uint64, now int64) {
 		t.changes.complete(revision)
 		t.now.Store(now)
 	}
+}
+
+// AppliedAtOpen returns the newest revision that the files showed to be applied when the trail was
+// opened. After a crash, the revisions of the last second may be missing. It is 0 for a nil Trail.
+func (t *Trail) AppliedAtOpen() uint64 {
+	if t == nil {
+		return 0
+	}
+	return t.applied
 }
 
 // Restored says that the state was replaced by a snapshot at a revision. The changes up to

@@ -527,7 +527,7 @@ func TestBatchCheck_EachAnswersByItself(t *testing.T) {
 }
 
 func FuzzParseToken(f *testing.F) {
-	f.Add(position{clusterDigest("x"), 1, 2, 3}.text())
+	f.Add(position{store.ClusterDigest("x"), 1, 2, 3}.text())
 	f.Fuzz(func(t *testing.T, s string) {
 		if p, err := parseToken(s); err == nil && p.text() != s {
 			t.Fatalf("%q is read as %+v, which is %q", s, p, p.text())

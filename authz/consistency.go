@@ -114,13 +114,17 @@ func (s *Service) catchUp(ctx context.Context) error {
 	return nil
 }
 
+const tokenField = "consistency.token"
+
 func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency) (store.View, error) {
-	const field = "consistency.token"
 	p, err := parseToken(c.Token)
 	if err != nil {
-		return store.View{}, malformedToken(field, c.Token)
+		return store.View{}, malformedToken(tokenField, c.Token)
 	}
-	if err := s.awaitToken(ctx, p, tenant, field, c.Token); err != nil {
+	if err := s.awaitToken(ctx, p, tenant, tokenField, c.Token); err != nil {
+		if c.Level == AtLeast {
+			return s.viewAfterRestore(ctx, tenant, c.Token, p, err)
+		}
 		return store.View{}, err
 	}
 	at := p.revision
@@ -135,7 +139,7 @@ func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency)
 	case err != nil:
 		return v, s.viewError(err)
 	case v.Incarnation() != p.tenant: // deleted and created again during the wait
-		return v, otherTenant(field, c.Token)
+		return v, otherTenant(tokenField, c.Token)
 	}
 	return v, nil
 }
@@ -166,10 +170,10 @@ func (s *Service) checkCluster(p position, field, token string) error {
 	switch digest, incarnation := s.clusterIncarnation(); {
 	case p.cluster != digest:
 		return &Error{Code: Invalid, Reason: "FOREIGN_TOKEN", Field: field, Value: token,
-			Message: "the token belongs to another cluster", Fix: "use a token from this cluster"}
+			Message: "the token belongs to another cluster, or is from before a restore", Fix: "use a token from this cluster"}
 	case p.incarnation != incarnation:
 		return &Error{Code: Invalid, Reason: "OLD_INCARNATION", Field: field, Value: token,
-			Message: "the token is from before this cluster was restored", Fix: "read again and use the token of that response"}
+			Message: "the token is from before this cluster was recovered", Fix: "read again and use the token of that response"}
 	}
 	return nil
 }

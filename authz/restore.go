@@ -28,9 +28,10 @@ const (
 
 // RestoreRequest begins the restore of a tenant.
 type RestoreRequest struct {
-	Tenant string // a new name
-	Source string // identifies the data; has the form of an import ID
-	Schema string // "" = the tenant has none
+	Tenant string   // a new name
+	Source string   // identifies the data; has the form of an import ID
+	Schema string   // "" = the tenant has none
+	Tokens []string // the newest ones that the data contains; see NewestTokens
 }
 
 // BeginRestore creates a tenant that is closed to all calls but Import with Restoring,
@@ -47,6 +48,13 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 		return nodeError(member.ErrLevel)
 	}
 	records := []store.RecordUpdate{{Key: restoreRecord, Value: []byte(r.Source)}}
+	if len(r.Tokens) > 0 {
+		record, err := predecessorsOf(r.Tokens)
+		if err != nil {
+			return err
+		}
+		records = append(records, store.RecordUpdate{Key: store.PredecessorsRecord, Value: record})
+	}
 	if r.Schema != "" {
 		if _, _, err := s.compileStandalone(ctx, r.Schema, schema.MaxSource); err != nil {
 			return err

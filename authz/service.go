@@ -29,6 +29,9 @@ type Options struct {
 	// age, and reports whether it could. It is called only for data older than
 	// DefaultMaxStaleness. nil = such questions are refused.
 	TellAge func(ctx context.Context, age time.Duration) bool
+	// ForeignTokensLatest makes AtLeast read with Latest, instead of failing, if its token is of a
+	// lost write or of another cluster.
+	ForeignTokensLatest bool
 	// Limits bound the work of one question. Zero fields mean the defaults of
 	// package graph.
 	Limits graph.Limits
@@ -68,6 +71,7 @@ type core struct {
 	turns   *turns
 	graphs  graphs
 	copies  copies
+	foreign foreignTokens
 	cluster atomic.Pointer[clusterName]
 	issued  [64]atomic.Pointer[issuedToken] // by tenant incarnation
 
@@ -107,7 +111,7 @@ func (s *Service) clusterIncarnation() (digest [16]byte, incarnation uint64) {
 	id, incarnation := s.node.Store().Cluster()
 	name := s.cluster.Load()
 	if name == nil || name.id != id {
-		name = &clusterName{id, clusterDigest(id)}
+		name = &clusterName{id, store.ClusterDigest(id)}
 		s.cluster.Store(name)
 	}
 	return name.digest, incarnation

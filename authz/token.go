@@ -1,7 +1,6 @@
 package authz
 
 import (
-	"crypto/sha256"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
@@ -29,11 +28,6 @@ var (
 	errMalformed = errors.New("malformed token")
 	castagnoli   = crc32.MakeTable(crc32.Castagnoli)
 )
-
-func clusterDigest(id string) [16]byte {
-	sum := sha256.Sum256([]byte(id))
-	return [16]byte(sum[:])
-}
 
 func (p position) text() string {
 	raw := make([]byte, 0, 64)

@@ -134,12 +134,12 @@ func TestRecover_MakesOneMemberGoOn(t *testing.T) {
 			l.kill(id)
 		}
 		got, err := Recover(cfgs["n3"])
-		if err != nil || got.Incarnation != 2 || fmt.Sprint(got.Lost) != "[n1 n2]" {
+		if err != nil || got.Incarnation <= 1 || fmt.Sprint(got.Lost) != "[n1 n2]" {
 			t.Fatalf("%+v, %v", got, err)
 		}
 		n := l.start(t, cfgs["n3"])
 		l.ready(t, "n3")
-		if id, incarnation := n.Store().Cluster(); id != cluster || incarnation != 2 || !has(t, n, 49) || !has(t, n, 100) {
+		if id, incarnation := n.Store().Cluster(); id != cluster || incarnation != got.Incarnation || !has(t, n, 49) || !has(t, n, 100) {
 			t.Errorf("cluster %s (was %s), incarnation %d", id, cluster, incarnation)
 		}
 		propose(t, n, write(200))
@@ -161,7 +161,7 @@ func TestRecover_MakesOneMemberGoOn(t *testing.T) {
 		l.kill("n3") // the incarnation changes only once
 		l.start(t, cfgs["n3"])
 		l.ready(t, "n3")
-		if _, incarnation := l.nodes["n3"].Store().Cluster(); incarnation != 2 {
+		if _, incarnation := l.nodes["n3"].Store().Cluster(); incarnation != got.Incarnation {
 			t.Errorf("incarnation %d after a restart", incarnation)
 		}
 		l.end(t)
@@ -187,11 +187,12 @@ func TestRecover_InterruptedIsNotForgotten(t *testing.T) {
 		n.Close()
 		t.Fatal("it starts")
 	}
-	if r, err := Recover(cfg); err != nil || r.Incarnation != 2 {
+	r, err := Recover(cfg)
+	if err != nil || r.Incarnation <= 1 {
 		t.Fatal(r, err)
 	}
 	n = open(t, cfg)
-	if _, incarnation := n.Store().Cluster(); incarnation != 2 || !has(t, n, 1) {
+	if _, incarnation := n.Store().Cluster(); incarnation != r.Incarnation || !has(t, n, 1) {
 		t.Errorf("incarnation %d", incarnation)
 	}
 	if id := n.disk.identity.get(); id.Generation == 0 || id.Recovery != nil {

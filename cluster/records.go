@@ -11,7 +11,7 @@ import (
 
 // systemTenant holds the cluster's own records. It is created when it is first
 // needed; a single node has none.
-const systemTenant = "_pemba"
+const systemTenant = store.SystemTenant
 
 const (
 	memberKey  = "member/"  // + node ID: a record

@@ -15,6 +15,9 @@ type recovery struct {
 	// Incarnation is the cluster's new incarnation. 0 = the log has not been
 	// replaced yet, and Recover must be called again.
 	Incarnation uint64 `json:"incarnation"`
+	// Committed is the newest revision that the node knew to be committed. The
+	// old cluster may have replaced later entries of this log by other writes.
+	Committed uint64 `json:"committed,omitempty"`
 	// Lost contains the IDs, and Addrs the node ports, of the cluster's other
 	// members.
 	Lost  []string `json:"lost"`
@@ -32,9 +35,10 @@ type Recovered struct {
 // Recover makes the node in cfg's data directory, which must not be running,
 // the only member of its cluster. It is for clusters that have lost their
 // quorum for good. Acknowledged writes that are not on this disk are lost, and
-// entries that were never committed may take effect. After the next start, all
-// existing consistency tokens are refused. The other members must not run
-// again; they can join with new data directories.
+// entries that were never committed may take effect. Consistency tokens stay
+// valid for "at least" up to the last write that this node knew to be
+// committed. The other members must not run again; they can join with new data
+// directories.
 func Recover(cfg Config) (Recovered, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -73,9 +77,12 @@ func (n *Node) recover() (r Recovered, err error) {
 	if id == "" {
 		return r, errors.New("the data directory has no cluster data")
 	}
-	incarnation++
-	next := *n.disk.identity.get().Recovery
-	next.Incarnation = incarnation
+	// A counter would give two nodes that are both recovered the same incarnation,
+	// and each would accept the other's tokens. Microseconds fit a JSON number.
+	self := n.disk.identity.get()
+	incarnation = max(incarnation+1, self.Generation/1000)
+	next := *self.Recovery
+	next.Incarnation, next.Committed = incarnation, min(next.Committed, n.store.Revision())
 	err = n.disk.identity.change(func(me *identity) error {
 		me.ClusterID, me.Joining, me.Plan, me.Recovery = id, "", nil, &next
 		return nil
@@ -86,9 +93,16 @@ func (n *Node) recover() (r Recovered, err error) {
 // beginRecovery saves that the log is about to be replaced, and which members
 // are lost, including those of an interrupted attempt.
 func (n *Node) beginRecovery(members []raft.Server) error {
+	snapshot, err := n.disk.snaps.newest()
+	if err != nil {
+		return err
+	}
 	return n.disk.identity.change(func(id *identity) error {
-		var next recovery
+		// Raft does not store its commit index, but snapshots and the audit trail
+		// contain only what was applied.
+		next := recovery{Committed: max(snapshot, n.disk.trail.AppliedAtOpen())}
 		if id.Recovery != nil {
+			next.Committed = id.Recovery.Committed // the earlier attempt has applied the whole log
 			next.Lost, next.Addrs = slices.Clone(id.Recovery.Lost), slices.Clone(id.Recovery.Addrs)
 		}
 		if id.Recovery == nil || id.Recovery.Incarnation != 0 {
@@ -137,14 +151,21 @@ func (id *identity) checkRecovered() error {
 	return nil
 }
 
-// finishRecovery invalidates older tokens and deletes the records of lost
-// members, if this node has just been recovered.
+// finishRecovery begins the new incarnation, with the old one as its
+// predecessor, and deletes the records of lost members, if this node has just
+// been recovered.
 func (n *Node) finishRecovery() error {
 	id := n.disk.identity.get()
 	if id.Recovery == nil {
 		return nil
 	}
-	if _, now := n.store.Cluster(); now < id.Recovery.Incarnation {
+	if cluster, now := n.store.Cluster(); now < id.Recovery.Incarnation {
+		old := store.Predecessor{Cluster: store.ClusterDigest(cluster), Incarnation: now, Revision: id.Recovery.Committed}
+		e := recordEdit{node: n}
+		e.set(store.PredecessorsRecord, store.AppendPredecessor(n.systemRecord(store.PredecessorsRecord), old))
+		if err := e.commit(); err != nil {
+			return err
+		}
 		c := store.Command{Kind: store.KindIncarnation, NewIncarnation: id.Recovery.Incarnation, Actor: actor}
 		if _, err := n.proposeHere(c); err != nil {
 			return err

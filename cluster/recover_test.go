@@ -2,9 +2,14 @@ package cluster
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/store"
 )
 
 // recovered stops all nodes of a cluster of three and makes n3 its only member.
@@ -171,6 +176,10 @@ func TestRecover_OfTwoRecoveredNodesTheLaterStays(t *testing.T) {
 			l.heal()
 			<-time.After(10 * time.Second)
 			l.staysOut(t, "n3")
+			_, winner := l.nodes["n1"].Store().Cluster()
+			if _, loser := l.nodes["n3"].Store().Cluster(); loser >= winner {
+				t.Errorf("the tokens of the lost side have incarnation %d, the others %d", loser, winner)
+			}
 			propose(t, l.nodes["n1"].Node, write(2))
 			for _, id := range []string{"n2", "n3"} {
 				if l.nodes[id] != nil {
@@ -196,5 +205,43 @@ func TestVoteStatus_CallsChangeNothing(t *testing.T) {
 		<-time.After(time.Minute)
 		l.leaderOf(t, ids...)
 		propose(t, l.nodes["n1"].Node, write(1))
+	})
+}
+
+// A leader that was cut off has entries that the majority has replaced by other writes. Their tokens
+// have the same revisions, and must not count as contained.
+func TestRecover_PredecessorEndsAtTheLastCommittedWrite(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.trio(t, func(c *Config) { c.AuditDir = t.TempDir() })
+		id := l.leaderOf(t, ids...)
+		n, cfg := l.nodes[id].Node, l.nodes[id].cfg
+		kept := propose(t, n, write(1)).Revision
+		l.cut(id)
+		for i := range 5 {
+			if _, err := n.Submit(t.Context(), write(10+i)); err != nil {
+				t.Fatal(err)
+			}
+			<-time.After(10 * time.Millisecond)
+		}
+		rest := followers(id, ids)
+		propose(t, l.nodes[l.leaderOf(t, rest...)].Node, write(2))
+		cluster, _ := n.Store().Cluster()
+		for _, id := range ids {
+			l.kill(id)
+		}
+		var r Recovered
+		for range 2 { // the first attempt applies the whole log
+			r = must(Recover(cfg))
+			cfg.Disk.Log = raft.NewInmemStore() // it is empty now; InmemStore miscounts if an empty log is cut
+		}
+		if r.Revision <= kept {
+			t.Fatalf("the log ends at %d, without uncommitted entries", r.Revision)
+		}
+		n = l.start(t, cfg)
+		l.ready(t, id)
+		got := slices.Collect(must(n.Store().View(systemTenant, 0)).Predecessors())
+		if want := (store.Predecessor{Cluster: store.ClusterDigest(cluster), Incarnation: 1, Revision: kept}); len(got) != 1 || got[0] != want {
+			t.Errorf("%v, want %v", got, want)
+		}
 	})
 }

@@ -57,21 +57,26 @@ func Restore(cfg Config, load func(s *store.Store, cluster string) ([]store.Comm
 	return Restored{id, s.Revision()}, nil
 }
 
-// refound makes a loaded state that of a new cluster without members.
+// refound makes a loaded state that of a new cluster without members. Of the old cluster's own
+// records, only its predecessors remain, and it becomes the newest of them.
 func refound(s *store.Store, id string, commands []store.Command) error {
-	if old, _ := s.Cluster(); old == "" {
+	old, incarnation := s.Cluster()
+	if old == "" {
 		return errors.New("the state is empty")
 	}
-	s.Refound(id, newSecret())
-	if _, has := s.Tenant(systemTenant); has {
+	var predecessors []byte
+	if v, err := s.View(systemTenant, 0); err == nil {
+		predecessors, _, _ = v.Record(store.PredecessorsRecord)
 		commands = append(commands, store.Command{Kind: store.KindDeleteTenant, Tenant: systemTenant, Actor: actor})
 	}
-	if len(commands) == 0 {
-		return nil
-	}
-	e := store.Entry{Commands: commands}
-	for _, out := range s.Apply(s.Revision()+1, e.Append(nil)) {
-		if err := out.Err(); err != nil {
+	predecessors = store.AppendPredecessor(predecessors, store.Predecessor{Cluster: store.ClusterDigest(old), Incarnation: incarnation, Revision: s.Revision()})
+	commands = append(commands,
+		store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor},
+		store.Command{Kind: store.KindWrite, Tenant: systemTenant, Actor: actor, Records: []store.RecordUpdate{{Key: store.PredecessorsRecord, Value: predecessors}}})
+	s.Refound(id, newSecret())
+	for _, c := range commands { // one entry cannot delete and create the same tenant
+		e := store.Entry{Commands: []store.Command{c}}
+		if err := s.Apply(s.Revision()+1, e.Append(nil))[0].Err(); err != nil {
 			return err
 		}
 	}

@@ -58,7 +58,7 @@ func TestRestore_CreatesANewClusterWithTheState(t *testing.T) {
 				t.Errorf("tuple %d is missing", i)
 			}
 		}
-		if _, ok := n.Store().Tenant(systemTenant); ok {
+		if n.systemRecord(memberKey+"n1") != nil {
 			t.Error("it has the members of the old cluster")
 		}
 		propose(t, n, write(11))

@@ -83,6 +83,11 @@ type Config struct {
 	// how old it is. The IAM layer and watches never use older data. Default 10 s.
 	MaxStaleness time.Duration
 
+	// ForeignTokens says what happens to a request with consistency at least whose token is of a
+	// lost write or of another cluster: "error", or "latest" to read the newest data instead.
+	// Default "error".
+	ForeignTokens string
+
 	// AuditKeep is how long records of the audit trail are kept. Default 90 days.
 	AuditKeep time.Duration
 
@@ -124,6 +129,7 @@ func (c Config) withDefaults() Config {
 	c.CacheSize = cmp.Or(c.CacheSize, min(64<<20, c.MemoryLimit/16))
 	c.MaxDepth = cmp.Or(c.MaxDepth, graph.DefaultDepth)
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, authz.DefaultMaxStaleness)
+	c.ForeignTokens = cmp.Or(c.ForeignTokens, "error")
 	c.ShutdownTimeout = cmp.Or(c.ShutdownTimeout, 10*time.Second)
 	c.Backup.Every, c.Backup.Keep = cmp.Or(c.Backup.Every, 24*time.Hour), cmp.Or(c.Backup.Keep, 7)
 	if c.Log == nil {
@@ -180,6 +186,9 @@ func (c *Config) validate() error {
 	}
 	if c.MaxStaleness < 2*time.Second || c.MaxStaleness > 24*time.Hour {
 		return fmt.Errorf("--max-staleness %s: it must be between 2s and 24h", c.MaxStaleness)
+	}
+	if c.ForeignTokens != "error" && c.ForeignTokens != "latest" {
+		return fmt.Errorf("--foreign-tokens %q: expected error or latest", c.ForeignTokens)
 	}
 	if c.MinReplicaVersion != "" && !authz.IsVersion(c.MinReplicaVersion) {
 		return fmt.Errorf("--min-replica-version %q: expected a version like v1.2.3", c.MinReplicaVersion)

@@ -39,6 +39,7 @@ func (m *measured) collect(out chan<- prometheus.Metric) {
 	e.streams(m.native.Stats())
 	e.load(m.service.Load())
 	e.copies(m.service.Copies())
+	e.foreignTokens(m.service.ForeignTokens())
 	e.node(m.service, m.version)
 	e.store(m.store.Stats())
 	e.cache(m.checker.Stats())
@@ -121,6 +122,12 @@ func (e metricsTo) load(l authz.Load) {
 func (e metricsTo) copies(n int, lag time.Duration) {
 	e.gauge("pemba_copies", "Programs that copy a tenant and answer checks themselves.", float64(n))
 	e.gauge("pemba_copies_lag_seconds", "How long ago the slowest copy had received everything; about a second without load.", lag.Seconds())
+}
+
+func (e metricsTo) foreignTokens(refused, latest uint64) {
+	const name, help = "pemba_foreign_tokens_total", "Requests with at least whose token is of a lost write or another cluster, by result."
+	e.counter(name, help, refused, "result", "error")
+	e.counter(name, help, latest, "result", "latest")
 }
 
 var raftStates = []string{"leader", "follower", "candidate", "shutdown"}

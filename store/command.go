@@ -50,9 +50,9 @@ const (
 	KindDeleteTenant
 	// KindHorizon raises the horizon, the oldest readable revision, to Horizon.
 	KindHorizon
-	// KindIncarnation sets the cluster's incarnation to NewIncarnation, which
-	// invalidates all older consistency tokens (after a restore or a recovery
-	// from a lost quorum).
+	// KindIncarnation sets the cluster's incarnation to NewIncarnation, after a
+	// recovery from a lost quorum. Older consistency tokens then belong to
+	// another history; see Predecessor.
 	KindIncarnation
 	// KindOpenTenant renames the tenant RestoringPrefix+Tenant to Tenant, whose
 	// incarnation is the command's revision. Incarnation is that of the former.

@@ -36,11 +36,12 @@ var ErrTooLarge = errors.New("the data needs more memory than allowed")
 // is complete, unless Drop has been called.
 func (s *Store) Restore(r io.Reader) error { return s.restore(r, "") }
 
-// RestoreTenant is like Restore, but omits all tenants except one, which may not exist.
+// RestoreTenant is like Restore, but omits all tenants except one, which may not exist, and
+// SystemTenant.
 func (s *Store) RestoreTenant(r io.Reader, tenant string) error { return s.restore(r, tenant) }
 
-// Refound makes a restored state that of a new cluster with this UUID and secret, to which
-// all existing consistency tokens and cursors are foreign. Call it before the first view.
+// Refound makes a restored state that of a new cluster with this UUID and secret. Call it
+// before the first view.
 func (s *Store) Refound(clusterID string, secret []byte) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -300,7 +301,7 @@ func (l *loader) takeTenant(r *reader) error {
 		return err
 	}
 	l.got++
-	if l.omits = l.only != "" && l.only != name; l.omits {
+	if l.omits = l.only != "" && l.only != name && name != SystemTenant; l.omits {
 		return nil
 	}
 	ts := &tenantState{info: TenantInfo{name, incarnation}}

@@ -1,17 +1,19 @@
 package store
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // selection restricts a Capture to a part of a tenant.
 type selection struct {
 	shapes map[ShapeID]bool // of the included tuples; nil = all
-	record string           // the only record
 }
 
 // CaptureCopy captures one tenant for readers outside the cluster: its schema and the
-// stored tuples of some object types (nil = all) at the newest revision. The snapshot
-// contains no history, request IDs, other records or cluster secret. The error is a
-// *TenantError or ErrDropped.
+// stored tuples of some object types (nil = all) at the newest revision, and its and the
+// cluster's predecessors. The snapshot contains no history, request IDs, other records or
+// cluster secret. The error is a *TenantError or ErrDropped.
 func (s *Store) CaptureCopy(tenant string, incarnation uint64, types []string) (*Capture, error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -25,7 +27,11 @@ func (s *Store) CaptureCopy(tenant string, incarnation uint64, types []string) (
 			revision: st.revision, horizon: st.revision, time: st.time, clusterID: st.clusterID, incarnation: st.incarnation,
 		},
 		tenants:   []captured{ts.capture()},
-		selection: &selection{record: SchemaRecord},
+		selection: &selection{},
+	}
+	if system := st.tenant(SystemTenant); system != nil && system != ts && system.gen.Load().records.at(PredecessorsRecord, st.revision) != nil {
+		c.tenants = append(c.tenants, system.capture())
+		slices.SortFunc(c.tenants, func(a, b captured) int { return strings.Compare(a.info.Name, b.info.Name) })
 	}
 	if types != nil {
 		c.selection.shapes = map[ShapeID]bool{}
@@ -69,4 +75,6 @@ func (g *generation) ofTypes(types []string) func(yield func(ShapeTraits, int64)
 func (p *selection) hasFact(f *fact) bool { return p == nil || p.shapes == nil || p.shapes[f.shape] }
 
 // hasRecord reports whether the snapshot includes a record.
-func (p *selection) hasRecord(key string) bool { return p == nil || p.record == key }
+func (p *selection) hasRecord(key string) bool {
+	return p == nil || key == SchemaRecord || key == PredecessorsRecord
+}

@@ -15,7 +15,7 @@ import (
 func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestoreRequest) (*pembav1.BeginRestoreResponse, error) {
 	ctx, cancel := s.bounded(ctx)
 	defer cancel()
-	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema()}
+	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema(), Tokens: r.GetTokens()}
 	if err := s.service.BeginRestore(ctx, guard.Caller(ctx), request); err != nil {
 		return nil, err
 	}

@@ -23,9 +23,9 @@ func (a *app) clusterRecoverCommand() *cobra.Command {
 		Long: `Make a stopped node the only member of its cluster. Use this only if the majority of
 the voters is lost permanently.
 
-Acknowledged writes that are not on this disk are lost, and all existing consistency
-tokens become invalid. The other members must stay down. They can join again with new
-data directories; keep the old ones aside.
+Acknowledged writes that are not on this disk are lost, and their consistency tokens
+become invalid. The other members must stay down. They can join again with new data
+directories; keep the old ones aside.
 
 Recover the node with the most data: while the nodes run, "pemba cluster status
 --alone" prints the last index of each node's log. Copy the data directory first. When
@@ -34,7 +34,7 @@ case, restore the copy.`,
 		Args: exactArgs(0),
 		RunE: func(*cobra.Command, []string) error {
 			if !yes {
-				return fmt.Errorf("recovering %s loses all data that only the other members have, and invalidates all tokens; confirm with --yes", dir)
+				return fmt.Errorf("recovering %s loses all data that only the other members have; confirm with --yes", dir)
 			}
 			if _, err := os.Stat(filepath.Join(dir, "node.json")); err != nil {
 				return fmt.Errorf("recover %s: node.json: %w; --data-dir must be the data directory of a node", dir, system.RootCause(err))

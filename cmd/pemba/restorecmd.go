@@ -34,8 +34,9 @@ or s3://BUCKET/NAME. Then start the node; others can join it. To restore a singl
 into a running cluster, use "pemba tenant restore".
 
 The new cluster has its own ID. It can run beside the old one, whose nodes cannot join it,
-and refuses consistency tokens, cursors, IAM tokens and logins from before. What was deleted
-after the backup exists again, including keys and access bindings of the IAM.
+and refuses cursors, IAM tokens and logins from before. Consistency tokens of the writes in
+the archive stay valid for "at least". What was deleted after the backup exists again,
+including keys and access bindings of the IAM.
 
 The directory must be new or empty. Nothing is written if the archive is damaged or needs a
 later version of pemba.`,

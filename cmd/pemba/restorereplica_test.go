@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -26,6 +27,10 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 			t.Fatalf("%v: %v\n%s", args, err, out)
 		}
 	}
+	stored, err := exec.Command("pemba", "tuple", "write", "--addr", c.addr, "doc:b#viewer@user:ann").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
 	run("backup", "--addr", c.addr, "--out", archive)
 
 	service, err := client.Dial(client.Config{Addrs: []string{c.addr}})
@@ -37,7 +42,8 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := service.Write(soon(t), client.WriteRequest{Updates: []client.Update{{Op: client.Touch, Tuple: later}}}); err != nil {
+	lost, err := service.Write(soon(t), client.WriteRequest{Updates: []client.Update{{Op: client.Touch, Tuple: later}}})
+	if err != nil {
 		t.Fatal(err)
 	}
 	r, err := replica.Open(soon(t), service, replica.Config{})
@@ -68,6 +74,14 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 			t.Fatalf("allowed by the old cluster's data after %v: %+v", took, r.Status())
 		case err == nil && !a.Allowed() && r.Status().Local > local: // by the copy of the new cluster
 			t.Logf("after %v", took)
+			local, question.Consistency = r.Status().Local, client.AtLeast(strings.TrimSpace(string(stored)))
+			if _, err := r.Check(soon(t), question); err != nil || r.Status().Local == local {
+				t.Errorf("the copy does not answer with a token from before the backup: %v, %+v", err, r.Status())
+			}
+			question.Consistency = client.AtLeast(lost)
+			if _, err := r.Check(soon(t), question); err == nil {
+				t.Error("the token of a lost write is accepted")
+			}
 			c.kill()
 			return
 		}

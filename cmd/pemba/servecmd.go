@@ -77,6 +77,7 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 	f.StringVar(&o.MinReplicaVersion, "min-replica-version", "", "oldest `VERSION` of pemba with which programs may copy tenants to answer checks, such as v1.2.3 (default: any)")
 	f.DurationVar(&o.horizon, "horizon", time.Hour, "how long old revisions stay readable")
 	f.DurationVar(&o.MaxStaleness, "max-staleness", authz.DefaultMaxStaleness, "how long a node that has lost the leader answers requests with consistency any or at least, at most 24h; such answers miss recent writes, including revocations")
+	f.StringVar(&o.ForeignTokens, "foreign-tokens", "error", "`MODE` for requests with at least whose token is of a write that was lost in a restore, or of another cluster: error, or latest to answer from the newest data")
 	f.DurationVar(&o.AuditKeep, "audit-keep", 90*24*time.Hour, "how long to keep records of the audit trail")
 	f.Var(&o.auditSize, "audit-size", "maximum size of the audit trail on disk; the oldest records are deleted first")
 	f.DurationVar(&o.drain, "shutdown-timeout", 10*time.Second, "time for open requests to finish when the node stops")
@@ -88,7 +89,7 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 	addClusterFlags(cmd, &o.Cluster)
 	addBackupFlags(cmd, &o.Backup)
 	addIAMFlags(cmd, &o.IAM)
-	fromEnv(cmd, "data-dir", "grpc-addr", "addr-file", "load", "node-id", "memory-limit", "cache-size", "schema-cache-size", "max-depth", "min-replica-version", "horizon", "max-staleness", "audit-keep", "audit-size", "shutdown-timeout", "log-level", "log-format", "log-slow")
+	fromEnv(cmd, "data-dir", "grpc-addr", "addr-file", "load", "node-id", "memory-limit", "cache-size", "schema-cache-size", "max-depth", "min-replica-version", "horizon", "max-staleness", "foreign-tokens", "audit-keep", "audit-size", "shutdown-timeout", "log-level", "log-format", "log-slow")
 	addConfig(cmd, o.from)
 	return o
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/backup"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
@@ -40,8 +41,8 @@ All requests for the new tenant fail until it is complete, because a part of its
 grant access that the others deny. If the command is interrupted, repeat it to continue, or
 delete the new tenant.
 
-Tuples keep their caveats and expiry times. The schema history, request IDs and tokens of the
-old tenant are not restored.`,
+Tuples keep their caveats and expiry times. The schema history and request IDs are not
+restored. Consistency tokens of the writes in the archive stay valid for --at-least.`,
 		Example: `  pemba tenant restore nightly.backup --tenant shop --as shop-old
   pemba tenant diff shop-old shop`,
 		Args: exactArgs(1),
@@ -61,7 +62,11 @@ func (r *tenantRestore) run(ctx context.Context, s *servers, args []string) erro
 	if err := hasTenant(&archive.Manifest, from); err != nil {
 		return err
 	}
-	v, err := tenantIn(ctx, archive, from)
+	data, err := tenantIn(ctx, archive, from)
+	if err != nil {
+		return err
+	}
+	v, err := data.View(from, 0)
 	if err != nil {
 		return err
 	}
@@ -71,7 +76,7 @@ func (r *tenantRestore) run(ctx context.Context, s *servers, args []string) erro
 		tuples += n
 	}
 	source := sourceOf(&archive.Manifest, from)
-	begin := &pb.BeginRestoreRequest{Tenant: to, Source: source, Schema: string(schema)}
+	begin := &pb.BeginRestoreRequest{Tenant: to, Source: source, Schema: string(schema), Tokens: authz.NewestTokens(data, v)}
 	if _, err := ask(ctx, s.persist, pb.NewTenantServiceClient, pb.TenantServiceClient.BeginRestore, begin); codeOf(err) == codes.AlreadyExists && r.as == "" {
 		return &hinted{error: err, hint: "existing tenants do not change; restore it under a new name with --as"}
 	} else if err != nil {
@@ -110,17 +115,14 @@ func hasTenant(m *backup.Manifest, name string) error {
 }
 
 // tenantIn loads one tenant of an archive.
-func tenantIn(ctx context.Context, a *backup.Archive, name string) (store.View, error) {
+func tenantIn(ctx context.Context, a *backup.Archive, name string) (*store.Store, error) {
 	snapshot, err := a.Snapshot(ctx)
 	if err != nil {
-		return store.View{}, err
+		return nil, err
 	}
 	defer snapshot.Close()
 	s := store.New(store.Options{})
-	if err := s.RestoreTenant(snapshot, name); err != nil {
-		return store.View{}, err
-	}
-	return s.View(name, 0)
+	return s, s.RestoreTenant(snapshot, name)
 }
 
 // sourceOf identifies the data of a tenant in an archive, so that a restore can continue only

@@ -164,7 +164,7 @@ type StatusResponse struct {
 	HorizonRevision uint64 `protobuf:"varint,9,opt,name=horizon_revision,json=horizonRevision,proto3" json:"horizon_revision,omitempty"`
 	// UUID of the cluster, part of every token; empty = there is no cluster yet.
 	ClusterId string `protobuf:"bytes,10,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Increases when the cluster is restored or recovered; part of every token.
+	// 1 at first; each recovery sets a higher number. Part of every token.
 	Incarnation uint64 `protobuf:"varint,11,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	// Time since the last contact with a leader; on the leader, with a majority.
 	LastContact *durationpb.Duration `protobuf:"bytes,12,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`

@@ -135,7 +135,8 @@ type Consistency_AtLeast struct {
 	// A revision that is not older than this token. Waits for it until the deadline.
 	// Like any, it may miss later writes, and fails on a node without a leader.
 	// Store the token of a write with the content that it protects, and send it
-	// here: then no check for this content uses older permissions.
+	// here: then no check for this content uses older permissions. After a restore or
+	// a recovery, the tokens of all writes that the data still contains stay valid here.
 	AtLeast string `protobuf:"bytes,2,opt,name=at_least,json=atLeast,proto3,oneof"`
 }
 

@@ -382,7 +382,10 @@ type BeginRestoreRequest struct {
 	// "_", "." and ":". Parts of different data cannot be mixed. Required.
 	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
 	// Schema of the tenant; empty = it has none, and no tuples.
-	Schema        string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
+	Schema string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
+	// Consistency tokens of the data that is being restored, at most 1,000: the newest one of each
+	// cluster and tenant that it descends from. The new tenant accepts them, and older ones, in at_least.
+	Tokens        []string `protobuf:"bytes,4,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -436,6 +439,13 @@ func (x *BeginRestoreRequest) GetSchema() string {
 		return x.Schema
 	}
 	return ""
+}
+
+func (x *BeginRestoreRequest) GetTokens() []string {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
 }
 
 // BeginRestoreResponse means that tuples can be imported.
@@ -784,11 +794,12 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\")\n" +
 	"\x13DeleteTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
-	"\x14DeleteTenantResponse\"]\n" +
+	"\x14DeleteTenantResponse\"u\n" +
 	"\x13BeginRestoreRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
-	"\x06schema\x18\x03 \x01(\tR\x06schema\"\x16\n" +
+	"\x06schema\x18\x03 \x01(\tR\x06schema\x12\x16\n" +
+	"\x06tokens\x18\x04 \x03(\tR\x06tokens\"\x16\n" +
 	"\x14BeginRestoreResponse\"^\n" +
 	"\x14FinishRestoreRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +

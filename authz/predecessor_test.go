@@ -1,0 +1,183 @@
+package authz
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"log/slog"
+	"testing"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// archive returns what a backup of w contains.
+func (w *world) archive() []byte {
+	w.t.Helper()
+	var b bytes.Buffer
+	if _, err := w.node.Store().Capture().WriteTo(&b); err != nil {
+		w.t.Fatal(err)
+	}
+	return b.Bytes()
+}
+
+// restored returns a new cluster with the data of an archive. Its revision has passed those of all
+// other worlds.
+func (w *world) restored(archive []byte, o Options) *world {
+	w.t.Helper()
+	c := cluster.Config{DataDir: w.t.TempDir(), MinFreeDisk: -1, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}
+	_, err := cluster.Restore(c, func(s *store.Store, _ string) ([]store.Command, error) {
+		return nil, s.Restore(bytes.NewReader(archive))
+	})
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	node, err := cluster.Open(w.t.Context(), c)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(func() { node.Close() })
+	next := &world{New(node, w.checker, o), w.t}
+	for i := 0; node.Store().Revision() <= w.node.Store().Revision()+2; i++ {
+		next.touch(fmt.Sprintf("doc:other#viewer@user:u%d", i))
+	}
+	return next
+}
+
+// restoreTenant restores the default tenant of an archive, without its tuples.
+func (w *world) restoreTenant(archive []byte, name string) {
+	w.t.Helper()
+	data := store.New(store.Options{})
+	if err := data.RestoreTenant(bytes.NewReader(archive), DefaultTenant); err != nil {
+		w.t.Fatal(err)
+	}
+	v, err := data.View(DefaultTenant, 0)
+	if err == nil {
+		err = w.BeginRestore(w.t.Context(), ann, RestoreRequest{Tenant: name, Source: "s", Schema: docs, Tokens: NewestTokens(data, v)})
+	}
+	if err == nil {
+		_, err = w.FinishRestore(w.t.Context(), ann, RestoreEnd{Tenant: name, Source: "s"})
+	}
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+// wantAtLeast checks the outcome of a question with a token: "denied" means that it is accepted.
+func (w *world) wantAtLeast(tenant, token, want string) {
+	w.t.Helper()
+	r := ask("doc:none", "view", "user:ann")
+	r.Tenant, r.Consistency = tenant, Consistency{AtLeast, token}
+	if got := w.decide(r); got != want {
+		w.t.Errorf("%s, want %s", got, want)
+	}
+}
+
+func TestPredecessors_ChainOfRestores(t *testing.T) {
+	a := newWorld(t)
+	first := a.touch("doc:a#viewer@user:u1")
+	early := a.archive()
+	second := a.touch("doc:a#viewer@user:u2")
+	late := a.archive()
+	third := a.touch("doc:a#viewer@user:u3")
+
+	b, twin, later := a.restored(early, Options{}), a.restored(early, Options{}), a.restored(late, Options{})
+	ofB, ofTwin := b.touch("doc:a#viewer@user:b"), twin.touch("doc:a#viewer@user:twin")
+	archive := b.archive()
+	lostOfB := b.touch("doc:a#viewer@user:lost")
+	c := b.restored(archive, Options{})
+
+	for _, w := range []*world{b, twin, c} {
+		w.wantAtLeast("", first, "denied")
+		w.wantAtLeast("", second, "FOREIGN_TOKEN")
+		w.wantAtLeast("", third, "FOREIGN_TOKEN")
+	}
+	later.wantAtLeast("", second, "denied")
+	later.wantAtLeast("", third, "FOREIGN_TOKEN")
+	c.wantAtLeast("", ofB, "denied")
+	c.wantAtLeast("", lostOfB, "FOREIGN_TOKEN")
+	c.wantAtLeast("", ofTwin, "FOREIGN_TOKEN")
+	twin.wantAtLeast("", ofB, "FOREIGN_TOKEN")
+	a.wantAtLeast("", ofB, "FOREIGN_TOKEN")
+	if refused, latest := c.ForeignTokens(); refused != 4 || latest != 0 {
+		t.Errorf("%d refused, %d latest", refused, latest)
+	}
+
+	r := ask("doc:a", "view", "user:u1")
+	r.Consistency = Consistency{Exactly, first}
+	if got := b.decide(r); got != "FOREIGN_TOKEN" {
+		t.Error("exactly:", got)
+	}
+	if _, err := b.Watch(t.Context(), WatchRequest{From: first}); err == nil {
+		t.Error("a watch resumes in another history")
+	}
+}
+
+func TestPredecessors_Tenants(t *testing.T) {
+	a := newWorld(t)
+	first := a.touch("doc:a#viewer@user:u1")
+	early := a.archive()
+	second := a.touch("doc:a#viewer@user:u2")
+	b := a.restored(a.archive(), Options{})
+	ofB := b.touch("doc:a#viewer@user:b")
+	archive := b.archive()
+	lostOfB := b.touch("doc:a#viewer@user:lost")
+	remove := func() {
+		t.Helper()
+		if err := b.DeleteTenant(t.Context(), ann, "shop"); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	b.restoreTenant(archive, "shop")
+	b.wantAtLeast("shop", second, "denied")
+	b.wantAtLeast("shop", ofB, "denied")
+	b.wantAtLeast("shop", lostOfB, "OLD_INCARNATION")
+	c := b.restored(b.archive(), Options{})
+	c.wantAtLeast("shop", ofB, "denied")
+	c.wantAtLeast("shop", lostOfB, "FOREIGN_TOKEN") // although the cluster contains it
+	c.wantAtLeast("", lostOfB, "denied")
+
+	remove()
+	b.restoreTenant(early, "shop")
+	b.wantAtLeast("shop", first, "denied")
+	b.wantAtLeast("shop", second, "FOREIGN_TOKEN")
+
+	remove()
+	if _, err := b.CreateTenant(t.Context(), ann, "shop"); err != nil {
+		t.Fatal(err)
+	}
+	b.wantAtLeast("shop", first, "OTHER_TENANT")
+	b.wantAtLeast("shop", ofB, "OTHER_TENANT")
+
+	err := b.BeginRestore(t.Context(), ann, RestoreRequest{Tenant: "new", Source: "s", Tokens: []string{""}})
+	if reasonOf(t, err) != "MALFORMED_TOKEN" {
+		t.Error(err)
+	}
+}
+
+func TestForeignTokensLatest_AppliesToLostWritesAndOtherClusters(t *testing.T) {
+	a := newWorld(t)
+	kept := a.touch("doc:a#viewer@user:u1")
+	ofShop, err := a.CreateTenant(t.Context(), ann, "shop")
+	if err != nil {
+		t.Fatal(err)
+	}
+	archive := a.archive()
+	lost := a.touch("doc:a#viewer@user:u2")
+	b := a.restored(archive, Options{ForeignTokensLatest: true})
+	b.wantAtLeast("", kept, "denied")
+	b.wantAtLeast("", lost, "denied")
+	b.wantAtLeast("", newWorld(t).touch("doc:a#viewer@user:u3"), "denied")
+	b.wantAtLeast("", ofShop, "OTHER_TENANT")
+	b.wantAtLeast("shop", b.touch("doc:a#viewer@user:u4"), "OTHER_TENANT")
+	b.wantAtLeast("", "x", "MALFORMED_TOKEN")
+	r := ask("doc:a", "view", "user:u2")
+	r.Consistency = Consistency{Exactly, lost}
+	if got := b.decide(r); got != "FOREIGN_TOKEN" {
+		t.Error("exactly:", got)
+	}
+	if refused, latest := b.ForeignTokens(); refused != 0 || latest != 2 {
+		t.Errorf("%d refused, %d latest", refused, latest)
+	}
+}
