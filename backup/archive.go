@@ -63,17 +63,23 @@ type Archive struct {
 }
 
 // Open opens the archive at location, a file or s3://BUCKET/NAME, and verifies all of it. If it
-// is damaged, the error is ErrDamaged. ctx also applies to later reads.
+// is damaged, the error is ErrDamaged. It refuses archives of later versions. ctx also applies to
+// later reads.
 func Open(ctx context.Context, location string, o Options) (*Archive, error) {
 	dir, name := Split(location)
 	place, err := OpenPlace(dir, o)
 	if err != nil {
 		return nil, err
 	}
-	return openIn(ctx, place, name, o)
+	a, err := openIn(ctx, place, name, o)
+	if err == nil && a.Manifest.Level > store.FeatureLevel {
+		return nil, fmt.Errorf("%s needs feature level %d, but this version of pemba has %d; use the version that wrote it, %s",
+			location, a.Manifest.Level, store.FeatureLevel, a.Manifest.Version)
+	}
+	return a, err
 }
 
-// openIn is Open for an archive in a place.
+// openIn opens and verifies an archive in a place.
 func openIn(ctx context.Context, p Place, name string, o Options) (*Archive, error) {
 	a := &Archive{place: p, name: name, options: o}
 	r, err := a.read(ctx)

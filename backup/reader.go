@@ -19,6 +19,8 @@ var (
 	ErrDamaged = errors.New("the archive is damaged")
 	// ErrEncrypted means that an archive cannot be read without an identity.
 	ErrEncrypted = errors.New("the archive is encrypted; reading it needs the identity of a recipient")
+
+	errNotArchive = errors.New("this is not an archive of pemba")
 )
 
 func damaged(format string, args ...any) error {
@@ -78,7 +80,7 @@ func checkMagic(in *bufio.Reader) error {
 	case err != nil && err != io.EOF:
 		return err
 	}
-	return errors.New("this is not an archive of pemba")
+	return errNotArchive
 }
 
 // readHead reads the lines before the body.

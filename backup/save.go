@@ -59,15 +59,19 @@ func List(ctx context.Context, p Place, o Options) ([]Entry, error) {
 			continue
 		}
 		e := Entry{File: f}
-		a := &Archive{place: p, name: f.Name, options: o}
-		if r, err := a.read(ctx); err != nil {
-			e.Err = err
-		} else {
-			e.Manifest = r.Manifest
-			r.Close()
-		}
+		e.Manifest, e.Err = manifestOf(ctx, p, f.Name, o)
 		out = append(out, e)
 	}
 	slices.SortStableFunc(out, func(a, b Entry) int { return a.Manifest.Time.Compare(b.Manifest.Time) })
 	return out, ctx.Err()
+}
+
+// manifestOf reads the manifest of an archive.
+func manifestOf(ctx context.Context, p Place, name string, o Options) (Manifest, error) {
+	r, err := (&Archive{place: p, name: name, options: o}).read(ctx)
+	if err != nil {
+		return Manifest{}, err
+	}
+	defer r.Close()
+	return r.Manifest, nil
 }

@@ -1,10 +1,7 @@
 package backup
 
 import (
-	"context"
 	"encoding/json"
-	"slices"
-	"strings"
 	"time"
 )
 
@@ -75,27 +72,4 @@ func (s *State) IsDue(now time.Time, every time.Duration, answers func(node stri
 		return true
 	}
 	return s.Outcome == Failed && now.Sub(s.Ended) >= min(retryAfter, every)
-}
-
-// Prune deletes the oldest archives of a cluster, so that keep are left. newest has just been
-// verified; only older ones are deleted. It returns their names.
-func Prune(ctx context.Context, p Place, newest *Manifest, keep int) (deleted []string, err error) {
-	files, err := p.List(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var older []string
-	for _, f := range files {
-		if strings.HasPrefix(f.Name, prefixOf(newest.Cluster)) && strings.HasSuffix(f.Name, nameSuffix) && f.Name < newest.Name() {
-			older = append(older, f.Name)
-		}
-	}
-	slices.Sort(older)
-	for _, name := range older[:max(len(older)-keep+1, 0)] {
-		if err := p.Remove(ctx, name); err != nil {
-			return deleted, err
-		}
-		deleted = append(deleted, name)
-	}
-	return deleted, nil
 }

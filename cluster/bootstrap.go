@@ -60,10 +60,13 @@ func (p *BootstrapPlan) check(expect int) error {
 }
 
 // Promise saves p as this node's plan, or returns why it must not.
-func (s *Service) Promise(_ context.Context, p BootstrapPlan) error {
+func (s *Service) Promise(ctx context.Context, p BootstrapPlan) error {
 	n := s.node
 	if err := p.check(n.cfg.BootstrapExpect); err != nil {
 		return err
+	}
+	if err := n.checkBootstrap(ctx); err != nil {
+		return &RefusedError{"NOT_FRESH", fmt.Sprintf("node %s does not bootstrap an empty cluster", n.cfg.NodeID), "its log says why"}
 	}
 	return n.noteIdentity(n.disk.identity.change(func(id *identity) error {
 		switch {
@@ -79,6 +82,18 @@ func (s *Service) Promise(_ context.Context, p BootstrapPlan) error {
 		id.Plan = &p
 		return nil
 	}))
+}
+
+// checkBootstrap returns why this node must not take part in creating an empty
+// cluster.
+func (n *Node) checkBootstrap(ctx context.Context) error {
+	switch {
+	case n.cfg.Restores:
+		return ErrRestoreDue
+	case n.cfg.CheckBootstrap != nil:
+		return n.cfg.CheckBootstrap(ctx)
+	}
+	return nil
 }
 
 // planBootstrap returns the plan that this node should propose. It returns nil
@@ -110,11 +125,17 @@ func (n *Node) planBootstrap(infos []NodeInfo, q *BootstrapPlan) *BootstrapPlan 
 // bootstrapStep makes one attempt to create a cluster. It runs on fresh nodes
 // and on proposers whose plan is not complete.
 func (n *Node) bootstrapStep(ctx context.Context, infos []NodeInfo) error {
+	q := n.disk.identity.get().Plan
+	if err := n.checkBootstrap(ctx); err != nil {
+		if q != nil {
+			err = errors.Join(err, n.withdraw(q))
+		}
+		return err
+	}
 	if len(infos)+1 > 2*n.cfg.BootstrapExpect-1 {
 		return fmt.Errorf("found %d nodes to bootstrap a cluster of %d; the limit is %d, otherwise two clusters could be bootstrapped; "+
 			"use fewer --join addresses or a larger --bootstrap-expect", len(infos)+1, n.cfg.BootstrapExpect, 2*n.cfg.BootstrapExpect-1)
 	}
-	q := n.disk.identity.get().Plan
 	if q != nil {
 		err := n.collectPromises(ctx, *q)
 		if err == nil {
@@ -131,6 +152,22 @@ func (n *Node) bootstrapStep(ctx context.Context, infos []NodeInfo) error {
 		return n.withdraw(q)
 	}
 	return n.missingFounders(infos)
+}
+
+// restoreStep ends the start of the node with ErrRestoreDue if enough nodes have
+// answered that they belong to no cluster. A DNS name may not list all nodes yet,
+// and the missing ones may have the data.
+func (n *Node) restoreStep(infos []NodeInfo) error {
+	if len(infos)+1 < n.cfg.BootstrapExpect {
+		return fmt.Errorf("found %d of %d nodes; waiting for the others before this node restores a backup", len(infos)+1, n.cfg.BootstrapExpect)
+	}
+	if q := n.disk.identity.get().Plan; q != nil {
+		if err := n.withdraw(q); err != nil {
+			return err
+		}
+	}
+	n.failStart(ErrRestoreDue)
+	return nil
 }
 
 // missingFounders returns an error that lists the available nodes if there are
@@ -161,9 +198,9 @@ func (id *identity) proposes() bool {
 func (n *Node) mayWithdraw(id *identity) bool { return id.proposes() && !n.hasLog() }
 
 // withdraw abandons this node's plan, so that founders that have promised it
-// can follow another proposer.
+// can follow another proposer or join a restored cluster.
 func (n *Node) withdraw(q *BootstrapPlan) error {
-	n.log.Info("another node bootstraps the cluster", "withdrawn", q.Cluster)
+	n.log.Info("withdraw the proposal to create a cluster", "cluster", q.Cluster)
 	return n.noteIdentity(n.disk.identity.change(func(id *identity) error {
 		if n.mayWithdraw(id) {
 			id.Plan = nil

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"net"
@@ -31,6 +32,14 @@ type Config struct {
 	Join            []string // client addresses of nodes that may know the cluster
 	BootstrapExpect int      // number of fresh nodes that create a cluster together, once all of Join answer; 0 = join a cluster, or create one alone
 	Nonvoter        bool     // a read replica, without a vote
+
+	// CheckBootstrap returns why this node must not take part in creating an empty
+	// cluster now. It is called before each attempt. nil = it always may.
+	CheckBootstrap func(context.Context) error
+	// Restores makes a fresh node return ErrRestoreDue where it could create a
+	// cluster: at once without Join, otherwise when all of Join, and at least
+	// BootstrapExpect nodes, answer that they belong to none.
+	Restores bool
 
 	DeadVoterAfter    time.Duration // voters that have been silent for so long are removed; 0 = never
 	DeadNonvoterAfter time.Duration // the same for nonvoters; 72 h, negative = never

@@ -136,12 +136,15 @@ func (n *Node) findCluster(ctx context.Context) error {
 		for _, s := range clusters {
 			return n.askToJoin(ctx, s)
 		}
-	case n.cfg.BootstrapExpect > 0:
+	case n.cfg.BootstrapExpect > 0, n.cfg.Restores:
 		// A member whose disk is not mounted looks fresh. Do not create a
 		// cluster before every address has had the chance to report an existing
 		// one.
 		if err := errors.Join(checkFresh(infos), err); err != nil {
 			return fmt.Errorf("waiting to bootstrap a cluster until every --join address answers and belongs to no cluster: %w", err)
+		}
+		if n.cfg.Restores {
+			return n.restoreStep(infos)
 		}
 		return n.bootstrapStep(ctx, infos)
 	}

@@ -120,6 +120,11 @@ func Start(cfg Config) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
+	if cfg.Restores && cfg.Disk == nil {
+		if err := removeInterrupted(cfg.DataDir); err != nil {
+			return nil, fmt.Errorf("open node: %w", err)
+		}
+	}
 	d, err := openDisk(&cfg)
 	if err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
@@ -255,6 +260,9 @@ func (n *Node) startRaft(stable raft.StableStore) (err error) {
 		return fmt.Errorf("read raft state: %w", err)
 	}
 	if !has && n.bootstrapsAlone() {
+		if err := n.checkBootstrap(context.Background()); err != nil {
+			return err
+		}
 		self := raft.Server{ID: conf.LocalID, Address: n.transport.LocalAddr()}
 		err := raft.BootstrapCluster(conf, n.logs, stable, snaps, n.transport, raft.Configuration{Servers: []raft.Server{self}})
 		if err != nil {

@@ -15,6 +15,10 @@ import (
 // ErrNotEmpty is returned by Restore for a directory that contains something.
 var ErrNotEmpty = errors.New("the directory is not empty")
 
+// ErrRestoreDue ends the start of a node with Config.Restores: there is no cluster. Close the
+// node, call Restore, and start it again.
+var ErrRestoreDue = errors.New("there is no cluster, so this node has to restore one")
+
 // stagingDir is the directory in a data directory in which Restore prepares its files. They
 // are moved when they are complete, node.json last: without it, no node starts with them.
 const stagingDir = "restore.tmp"
@@ -31,30 +35,47 @@ type Restored struct {
 	Revision  uint64
 }
 
+// A Loader loads a state, for example from a backup, into an empty store, and returns commands
+// to apply to it. cluster is the ID of the new cluster.
+type Loader func(s *store.Store, cluster string) ([]store.Command, error)
+
 // Restore creates the first node of a new cluster in cfg.DataDir, which must not exist or be
-// empty. load loads the state, for example from a backup, into an empty store, and returns
-// commands to apply to it; cluster is the ID of the new cluster. Nothing is written before
-// load has returned. After an error, the directory is as it was before.
-func Restore(cfg Config, load func(s *store.Store, cluster string) ([]store.Command, error)) (Restored, error) {
+// empty; the files of a node that never belonged to a cluster are deleted first. Nothing is
+// written before load has returned, and nothing remains after an error.
+func Restore(cfg Config, load Loader) (Restored, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return Restored{}, fmt.Errorf("restore: %w", err)
 	}
-	if err := checkEmpty(cfg.DataDir); err != nil {
+	if err = removeFresh(cfg); err == nil {
+		err = checkEmpty(cfg.DataDir)
+	}
+	if err != nil {
 		return Restored{}, fmt.Errorf("restore to %s: %w", cfg.DataDir, err)
 	}
 	s, id := store.New(cfg.Store), newUUID()
-	commands, err := load(s, id)
-	if err != nil {
+	if err := load.into(s, id); err != nil {
 		return Restored{}, err
-	}
-	if err := refound(s, id, commands); err != nil {
-		return Restored{}, fmt.Errorf("restore: %w", err)
 	}
 	if err := createRestored(&cfg, s); err != nil {
 		return Restored{}, fmt.Errorf("restore to %s: %w", cfg.DataDir, err)
 	}
 	return Restored{id, s.Revision()}, nil
+}
+
+// CheckRestore returns why Restore would refuse what load loads. It writes nothing.
+func CheckRestore(load Loader) error { return load.into(store.New(store.Options{}), newUUID()) }
+
+// into gives s the state of the new cluster id.
+func (load Loader) into(s *store.Store, id string) error {
+	commands, err := load(s, id)
+	if err != nil {
+		return err
+	}
+	if err := refound(s, id, commands); err != nil {
+		return fmt.Errorf("restore: %w", err)
+	}
+	return nil
 }
 
 // refound makes a loaded state that of a new cluster without members. Of the old cluster's own
@@ -81,6 +102,47 @@ func refound(s *store.Store, id string, commands []store.Command) error {
 		}
 	}
 	return nil
+}
+
+// removeFresh deletes the files of cfg's node if it has only waited for a cluster. After a crash in
+// between, the rest is still the directory of a fresh node.
+func removeFresh(cfg Config) error {
+	text, _ := (&dataDir{path: cfg.DataDir}).Load()
+	if id, err := readIdentity(text, cfg.NodeID); err != nil || stageOf(id, false) != Fresh {
+		return nil // checkEmpty decides
+	}
+	d, err := openState(&cfg)
+	if err != nil {
+		return err
+	}
+	defer d.close()
+	last, logErr := d.log.LastIndex()
+	covered, err := d.snaps.newest()
+	if err := errors.Join(logErr, err); err != nil || stageOf(d.dir.id, last > 0 || covered > 0) != Fresh {
+		return err
+	}
+	for _, name := range append([]string{"audit", "node.json.tmp"}, stateFiles...) {
+		if err := os.RemoveAll(d.dir.file(name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeInterrupted deletes what an interrupted Restore has left in path, if there is nothing else.
+func removeInterrupted(path string) (err error) {
+	dir := &dataDir{path: path}
+	if _, err := os.Stat(dir.file(stagingDir)); err != nil {
+		return nil
+	}
+	if dir.lock, err = lockFile(dir.file("LOCK")); err != nil {
+		return err
+	}
+	defer dir.close()
+	if checkEmpty(path) != nil {
+		return nil
+	}
+	return dir.removeRestored()
 }
 
 // checkEmpty returns ErrNotEmpty if dir contains more than an interrupted Restore has left.
@@ -151,9 +213,10 @@ func createRestored(cfg *Config, s *store.Store) (err error) {
 	return err
 }
 
-// removeRestored removes what Restore has written. checkEmpty has returned nil.
+// removeRestored removes what Restore has written. checkEmpty has returned nil. stagingDir
+// comes last, because it marks the others as incomplete.
 func (d *dataDir) removeRestored() error {
-	for _, name := range append([]string{stagingDir}, stateFiles...) {
+	for _, name := range append(slices.Clone(stateFiles), stagingDir) {
 		if err := os.RemoveAll(d.file(name)); err != nil {
 			return err
 		}

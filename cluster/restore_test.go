@@ -2,12 +2,15 @@ package cluster
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -156,6 +159,13 @@ func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 		if _, err := Start(quiet(dir)); !errors.As(err, &corrupt) {
 			t.Errorf("start with %d files moved: %v", moved, err)
 		}
+		if moved == 1 { // a node that restores by itself begins again
+			cfg := quiet(dir)
+			cfg.Restores = true
+			if _, err := Start(cfg); !errors.Is(err, ErrRestoreDue) {
+				t.Errorf("start to restore with %d files moved: %v", moved, err)
+			}
+		}
 		r, err := Restore(quiet(dir), loading(file))
 		if err != nil {
 			t.Fatalf("with %d files moved: %v", moved, err)
@@ -177,4 +187,71 @@ func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 			t.Error(diff)
 		}
 	}
+}
+
+// One founder that must not bootstrap stops all, whether it would propose the plan or not.
+func TestCheckBootstrap_OfOneFounderStopsAll(t *testing.T) {
+	for _, refusing := range []string{"n1", "n3"} {
+		labTest(t, func(t *testing.T, l *lab) {
+			ids := []string{"n1", "n2", "n3"}
+			cfgs := map[string]Config{}
+			for _, id := range ids {
+				cfg := l.config(id, ids...)
+				cfg.BootstrapExpect = 3
+				cfgs[id] = cfg
+				if id == refusing {
+					cfg.CheckBootstrap = func(context.Context) error { return errors.New("there are archives") }
+				}
+				l.start(t, cfg)
+			}
+			<-time.After(time.Minute)
+			for _, id := range ids {
+				if l.nodes[id].hasLog() {
+					t.Errorf("%s has a log", id)
+				}
+			}
+			if err := l.nodes[refusing].JoinError(); err == nil || !strings.Contains(err.Error(), "there are archives") {
+				t.Error(err)
+			}
+			l.kill(refusing)
+			l.start(t, cfgs[refusing])
+			l.ready(t, ids...)
+		})
+	}
+}
+
+func TestRestores_IsDueOnlyIfAllNodesAnswerAndHaveNoCluster(t *testing.T) {
+	isDue := func(t *testing.T, n *Node) bool {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		return errors.Is(n.AwaitReady(ctx), ErrRestoreDue)
+	}
+	start := func(t *testing.T, l *lab, id string, expect int, join ...string) *Node {
+		cfg := l.config(id, join...)
+		cfg.BootstrapExpect, cfg.Restores = expect, id == "n2"
+		return l.start(t, cfg)
+	}
+	labTest(t, func(t *testing.T, l *lab) {
+		start(t, l, "n1", 0, "n1", "n2", "n3")
+		n := start(t, l, "n2", 0, "n1", "n2", "n3")
+		if isDue(t, n) {
+			t.Error("due although n3 does not answer")
+		}
+		start(t, l, "n3", 0, "n1", "n2", "n3")
+		if !isDue(t, n) {
+			t.Error("not due:", n.JoinError())
+		}
+	})
+	labTest(t, func(t *testing.T, l *lab) {
+		if isDue(t, start(t, l, "n2", 3, "n2")) {
+			t.Error("due with one of three nodes")
+		}
+	})
+	labTest(t, func(t *testing.T, l *lab) {
+		start(t, l, "n1", 0)
+		l.ready(t, "n1")
+		if n := start(t, l, "n2", 2, "n1", "n2"); isDue(t, n) || !n.Ready() {
+			t.Error("it does not join the existing cluster")
+		}
+	})
 }

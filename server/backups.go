@@ -31,6 +31,10 @@ type BackupConfig struct {
 
 	// EncryptTo are the age recipients of the archives. nil = they are not encrypted.
 	EncryptTo []string
+
+	// BootstrapEmpty lets new nodes create an empty cluster although To holds archives, which are
+	// then those of other clusters, or cannot be listed.
+	BootstrapEmpty bool
 }
 
 // shortestBackupPeriod is the shortest time between two backups.
@@ -41,6 +45,9 @@ func (c *BackupConfig) validate() error {
 	if c.To == "" {
 		if len(c.EncryptTo) > 0 {
 			return errors.New("--backup-encrypt-to requires --backup-to")
+		}
+		if c.BootstrapEmpty {
+			return errors.New("--bootstrap-empty requires --backup-to")
 		}
 		return nil
 	}
@@ -216,7 +223,7 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 		b.log.Info("deleted old backups", "names", deleted)
 	}
 	if err != nil { // not a failed backup, which would be repeated
-		b.log.Error("cannot delete old backups", "err", err)
+		b.log.Error("some old backups are damaged or cannot be deleted", "err", err)
 	}
 	return nil
 }

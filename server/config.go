@@ -117,6 +117,7 @@ type Config struct {
 	LogSlow time.Duration
 
 	Backup    BackupConfig
+	Restore   RestoreConfig
 	Cluster   ClusterConfig
 	IAM       IAMConfig
 	Telemetry TelemetryConfig
@@ -179,6 +180,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := CheckNodeID(c.NodeID); err != nil {
+		return err
+	}
+	if err := c.validateRestore(); err != nil {
 		return err
 	}
 	if c.MemoryLimit < leastMemory {

@@ -62,7 +62,10 @@ func Open(ctx context.Context, c Config) (*Server, error) {
 	s.stop = stop
 	go func() {
 		defer close(s.done)
-		s.err = s.run(running)
+		if s.err = s.run(running, false); errors.Is(s.err, cluster.ErrRestoreDue) {
+			s.jobs = newJobs()
+			s.err = s.run(running, true)
+		}
 	}()
 	select {
 	case <-s.ready:
@@ -113,7 +116,8 @@ func (s *Server) Close() error {
 }
 
 // run is the life of a server: it returns nil after ctx has ended, or why the server cannot continue.
-func (s *Server) run(ctx context.Context) error {
+// With restore, it first creates the data directory from a backup.
+func (s *Server) run(ctx context.Context, restore bool) error {
 	if err := s.config.validate(); err != nil {
 		return err
 	}
@@ -129,6 +133,13 @@ func (s *Server) run(ctx context.Context) error {
 		return err
 	}
 	defer m.close()
+	if restore { // now, so that liveness probes are answered
+		if err := s.restore(ctx); ctx.Err() != nil {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
 	// A second server started by mistake fails at once.
 	listener, err := s.listen()
 	if err != nil {
@@ -188,6 +199,7 @@ func (s *Server) openNode(ctx context.Context, listener net.Listener) (*cluster.
 		NodeID: o.NodeID, DataDir: o.DataDir, HorizonWindow: o.HistoryRetention, MemoryLimit: o.MemoryLimit,
 		AuditKeep: o.AuditKeep, AuditSize: o.AuditSize,
 		Version: o.Version, MaxDepth: o.MaxDepth, RoleCatalogue: catalogue.Number, Logger: s.log,
+		CheckBootstrap: o.checkBootstrap(), Restores: o.restores(),
 	}
 	if err := s.join(&c, listener.Addr().String()); err != nil {
 		return nil, err

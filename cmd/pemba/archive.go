@@ -9,7 +9,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/backup"
-	"github.com/pemba-authz/pemba/store"
 )
 
 // archiveFlags say how to read archives.
@@ -45,9 +44,6 @@ func (f *archiveFlags) open(ctx context.Context, location string) (*backup.Archi
 	switch {
 	case err != nil:
 		return nil, err
-	case a.Manifest.Level > store.FeatureLevel:
-		return nil, fmt.Errorf("%s needs feature level %d, but this version of pemba has %d; use the version that wrote it, %s",
-			location, a.Manifest.Level, store.FeatureLevel, a.Manifest.Version)
 	case a.Manifest.Encrypted && a.Manifest.Tuples == nil:
 		return nil, errors.New("the archive is encrypted; use --identity with the age identity of one of its recipients")
 	}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,30 +11,45 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// An archive of a later version is refused before anything is written.
-func TestRestore_RefusesArchivesOfALaterVersion(t *testing.T) {
-	dir := t.TempDir()
-	archive, data := filepath.Join(dir, "later.backup"), filepath.Join(dir, "data")
-	f, err := os.Create(archive)
-	if err != nil {
-		t.Fatal(err)
+// These archives have the right checksums. restore refuses them before anything is written.
+func TestBackupVerify_RefusesWhatRestoreRefuses(t *testing.T) {
+	snapshot := func(commands ...store.Command) func(io.Writer) error {
+		return func(w io.Writer) error {
+			s := store.New(store.Options{})
+			if len(commands) > 0 {
+				s.Apply(1, (&store.Entry{Commands: commands}).Append(nil))
+			}
+			_, err := s.Capture().WriteTo(w)
+			return err
+		}
 	}
-	w, err := backup.NewWriter(f, backup.Manifest{Level: store.FeatureLevel + 1, Version: "9.0"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := store.New(store.Options{}).Capture().WriteTo(w); err != nil {
-		t.Fatal(err)
-	}
-	if err := w.Close(); err != nil {
-		t.Fatal(err)
-	}
-	root := newRoot(&app{err: os.Stderr})
-	root.SetArgs([]string{"restore", archive, "--data-dir", data})
-	if err := root.Execute(); err == nil || !strings.Contains(err.Error(), "needs feature level") || !strings.Contains(err.Error(), "9.0") {
-		t.Errorf("%v", err)
-	}
-	if _, err := os.Stat(data); !os.IsNotExist(err) {
-		t.Errorf("the data directory: %v", err)
+	good := snapshot(store.Command{Kind: store.KindInit, ClusterID: "c", Tenant: "default"})
+	for _, c := range []struct {
+		manifest backup.Manifest
+		body     func(io.Writer) error
+		want     string
+	}{
+		{backup.Manifest{Cluster: "c", Incarnation: 1, Revision: 1, Level: store.FeatureLevel + 1, Version: "9.0"}, good, "use the version that wrote it, 9.0"},
+		{backup.Manifest{Cluster: "c", Incarnation: 1, Revision: 2}, good, "its manifest does not describe its data"},
+		{backup.Manifest{Cluster: "c"}, func(w io.Writer) error { _, err := io.WriteString(w, "no snapshot"); return err }, "snapshot"},
+		{backup.Manifest{}, snapshot(), "the state is empty"},
+	} {
+		dir := t.TempDir()
+		archive, data := filepath.Join(dir, "a.backup"), filepath.Join(dir, "data")
+		var file strings.Builder
+		w, err := backup.NewWriter(&file, c.manifest)
+		if err != nil || c.body(w) != nil || w.Close() != nil || os.WriteFile(archive, []byte(file.String()), 0o600) != nil {
+			t.Fatal("cannot write the archive", err)
+		}
+		for _, args := range [][]string{{"restore", archive, "--data-dir", data}, {"backup", "verify", archive}} {
+			root := newRoot(&app{out: io.Discard, err: os.Stderr})
+			root.SetArgs(args)
+			if err := root.Execute(); err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("%s: %v, want %s", args[0], err, c.want)
+			}
+		}
+		if _, err := os.Stat(data); !os.IsNotExist(err) {
+			t.Errorf("the data directory: %v", err)
+		}
 	}
 }

@@ -14,7 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/backup"
+	"github.com/pemba-authz/pemba/internal/gc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/server"
 )
 
 func (a *app) backupCommand() *cobra.Command {
@@ -245,9 +247,10 @@ func tuplesIn(m *backup.Manifest) string {
 func (a *app) backupVerifyCommand() *cobra.Command {
 	return a.readingBackups(&cobra.Command{
 		Use:   "verify ARCHIVE",
-		Short: "Read a whole archive and report whether it is undamaged",
-		Long: `Read a whole archive, verify its checksums, and print what it contains. An encrypted archive
-can be verified without its --identity; with it, the command also decrypts the archive.`,
+		Short: "Read a whole archive and report whether it can be restored",
+		Long: `Verify the checksums of an archive, load it into memory as "pemba restore" does, and print
+what it contains. Nothing is written. Without its --identity, only the checksums and the
+version of an encrypted archive can be verified.`,
 		Example: "  pemba backup verify nightly.backup",
 	}, a.verifyBackup)
 }
@@ -258,6 +261,13 @@ func (a *app) verifyBackup(ctx context.Context, location string, o backup.Option
 		return err
 	}
 	m := &archive.Manifest
+	gc.Tune(gc.MemoryLimit())
+	switch err := server.CheckRestore(ctx, archive); {
+	case errors.Is(err, backup.ErrEncrypted):
+		fmt.Fprintln(a.err, "note: the archive is encrypted, so only its checksums were verified; use --identity to verify that it can be restored")
+	case err != nil:
+		return err
+	}
 	if a.json {
 		return printJSON(a.out, m)
 	}

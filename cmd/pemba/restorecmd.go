@@ -11,10 +11,8 @@ import (
 
 	"github.com/pemba-authz/pemba/backup"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/internal/gc"
 	"github.com/pemba-authz/pemba/server"
-	"github.com/pemba-authz/pemba/store"
 )
 
 // restoring restores a whole cluster. It works on files and needs no server.
@@ -59,26 +57,16 @@ func (r *restoring) run(ctx context.Context, location string) error {
 		return err
 	}
 	gc.Tune(gc.MemoryLimit())
-	var m *backup.Manifest
-	c := cluster.Config{DataDir: r.dir, NodeID: r.id, Logger: slog.New(slog.NewTextHandler(r.app.err, &slog.HandlerOptions{Level: slog.LevelWarn}))}
-	restored, err := cluster.Restore(c, func(s *store.Store, id string) ([]store.Command, error) {
-		archive, err := r.open(ctx, location)
-		if err != nil {
-			return nil, err
-		}
-		m = &archive.Manifest
-		if err := archive.Restore(ctx, s); err != nil {
-			return nil, err
-		}
-		if _, has := s.Tenant(iam.Tenant); !has {
-			return nil, nil
-		}
-		return []store.Command{{Kind: store.KindWrite, Tenant: iam.Tenant, Actor: "system:restore", Records: iam.RestoredRecords(id)}}, nil
-	})
+	archive, err := r.open(ctx, location)
 	if err != nil {
 		return err
 	}
-	return r.report(m, restored)
+	log := slog.New(slog.NewTextHandler(r.app.err, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	restored, err := server.Restore(ctx, archive, r.dir, r.id, log)
+	if err != nil {
+		return err
+	}
+	return r.report(&archive.Manifest, restored)
 }
 
 // report says what was restored, and how to continue.

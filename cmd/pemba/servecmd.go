@@ -88,6 +88,7 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 	addTelemetryFlags(cmd, &o.Telemetry)
 	addClusterFlags(cmd, &o.Cluster)
 	addBackupFlags(cmd, &o.Backup)
+	addRestoreFlags(cmd, &o.Restore)
 	addIAMFlags(cmd, &o.IAM)
 	fromEnv(cmd, "data-dir", "grpc-addr", "addr-file", "load", "node-id", "memory-limit", "cache-size", "schema-cache-size", "max-depth", "min-replica-version", "horizon", "max-staleness", "foreign-tokens", "audit-keep", "audit-size", "shutdown-timeout", "log-level", "log-format", "log-slow")
 	addConfig(cmd, o.from)

@@ -63,7 +63,17 @@ func addBackupFlags(cmd *cobra.Command, c *server.BackupConfig) {
 	f.DurationVar(&c.Every, "backup-every", 24*time.Hour, "with --backup-to: time between two backups, counted from midnight UTC")
 	f.IntVar(&c.Keep, "backup-keep", 7, "with --backup-to: `NUMBER` of this cluster's archives to keep; 0 = all")
 	f.StringSliceVar(&c.EncryptTo, "backup-encrypt-to", nil, "with --backup-to: encrypt the archives for these age `RECIPIENTS`, age1...")
-	fromEnv(cmd, "backup-to", "backup-every", "backup-keep", "backup-encrypt-to")
+	f.BoolVar(&c.BootstrapEmpty, "bootstrap-empty", false, "let new nodes create an empty cluster although --backup-to holds archives of other clusters; remove this flag when the cluster exists")
+	fromEnv(cmd, "backup-to", "backup-every", "backup-keep", "backup-encrypt-to", "bootstrap-empty")
+}
+
+// addRestoreFlags adds the flags with which new nodes restore a backup.
+func addRestoreFlags(cmd *cobra.Command, c *server.RestoreConfig) {
+	f := cmd.Flags()
+	f.StringVar(&c.From, "restore-from", "", "if the node has no data and no --join address belongs to a cluster, restore this archive or the newest one in this place, `ARCHIVE|DIR|s3://BUCKET/PREFIX`")
+	f.StringVar(&c.Node, "restore-node", "", "with --restore-from and --join: `ID` of the one node that restores; the others join it")
+	f.StringVar(&c.Identity, "restore-identity", "", "with --restore-from: `FILE` with the age identity of an encrypted archive")
+	fromEnv(cmd, "restore-from", "restore-node", "restore-identity")
 }
 
 // addIAMFlags adds the flags of a node's IAM layer.

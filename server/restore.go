@@ -1,0 +1,146 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"runtime/debug"
+	"sync"
+
+	"github.com/pemba-authz/pemba/backup"
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// RestoreConfig makes new nodes restore a backup instead of bootstrapping an empty cluster. It has no
+// effect on a node that belongs to a cluster or finds one to join. All nodes can have the same.
+type RestoreConfig struct {
+	// From is an archive, or a directory or s3://BUCKET/PREFIX with the archives of one cluster, of
+	// which the newest is used. "" = none.
+	From string
+
+	// Node is the ID of the node that restores; the others join it. It is required with
+	// ClusterConfig.Join. Default this node.
+	Node string
+
+	// Identity is the file with the age identity of an encrypted archive. It is read only for a restore.
+	Identity string
+}
+
+// validateRestore refuses a restore that would never begin, or could begin on several nodes.
+func (c *Config) validateRestore() error {
+	r, joins := &c.Restore, len(c.Cluster.Join) > 0
+	switch {
+	case r.From == "" && (r.Node != "" || r.Identity != ""):
+		return errors.New("--restore-node and --restore-identity require --restore-from")
+	case r.From == "":
+		return nil
+	case c.Backup.BootstrapEmpty:
+		return errors.New("--restore-from and --bootstrap-empty cannot be used together: a new cluster either has the data of a backup or is empty")
+	case joins && r.Node == "":
+		return errors.New("--restore-from with --join requires --restore-node, the ID of the one node that restores; the others join it")
+	case r.Node != "" && CheckNodeID(r.Node) != nil:
+		return fmt.Errorf("--restore-node %q: expected the --node-id of a node", r.Node)
+	case !joins && !c.restores():
+		return fmt.Errorf("--restore-node %s: this is node %s, which needs --join to find the restored cluster", r.Node, c.NodeID)
+	case c.Cluster.Nonvoter && c.restores():
+		return errors.New("--restore-node names this node, but a read replica (--nonvoter) forms no cluster")
+	}
+	if _, err := backup.OpenPlace(r.From, backup.Options{}); err != nil {
+		return fmt.Errorf("--restore-from: %w", err)
+	}
+	return nil
+}
+
+// restores reports whether this is the node that restores a backup if there is no cluster.
+func (c *Config) restores() bool {
+	return c.Restore.From != "" && cmp.Or(c.Restore.Node, c.NodeID) == c.NodeID
+}
+
+// checkBootstrap returns the function for cluster.Config.CheckBootstrap. If there are archives, an
+// empty cluster most likely means that all disks were lost, and it would look healthy.
+func (c *Config) checkBootstrap() func(context.Context) error {
+	open := sync.OnceValues(func() (backup.Place, error) { return backup.OpenPlace(c.Backup.To, backup.Options{}) })
+	return func(ctx context.Context) error {
+		if c.Restore.From != "" {
+			return fmt.Errorf("waiting for node %s to restore a backup (--restore-node)", cmp.Or(c.Restore.Node, c.NodeID))
+		}
+		if c.Backup.To == "" || c.Backup.BootstrapEmpty {
+			return nil
+		}
+		place, err := open()
+		archive := ""
+		if err == nil {
+			archive, err = backup.Any(ctx, place)
+		}
+		switch {
+		case archive != "":
+			return fmt.Errorf("this node has no data, but --backup-to holds archives of another cluster, such as %s; "+
+				"mount the node's disk, restore with --restore-from, or create an empty cluster with --bootstrap-empty", archive)
+		case err != nil && !errors.Is(err, os.ErrNotExist):
+			return fmt.Errorf("this node has no data and cannot tell whether --backup-to holds archives of an earlier cluster: %w; "+
+				"fix that, or create an empty cluster with --bootstrap-empty", err)
+		}
+		return nil
+	}
+}
+
+// restore creates the data directory from Config.Restore.
+func (s *Server) restore(ctx context.Context) (err error) {
+	c := &s.config
+	var o backup.Options
+	if c.Restore.Identity != "" {
+		if o.Identities, err = backup.ReadIdentities(c.Restore.Identity); err != nil {
+			return fmt.Errorf("--restore-identity: %w", err)
+		}
+	}
+	location, err := backup.Newest(ctx, c.Restore.From, o)
+	if err != nil {
+		return fmt.Errorf("--restore-from: %w", err)
+	}
+	s.log.Info("restoring a backup because there is no cluster", "archive", location)
+	archive, err := backup.Open(ctx, location, o)
+	if err != nil {
+		return fmt.Errorf("--restore-from: %w", err)
+	}
+	restored, err := Restore(ctx, archive, c.DataDir, c.NodeID, s.log)
+	if errors.Is(err, backup.ErrEncrypted) {
+		return fmt.Errorf("--restore-from: %w; use --restore-identity", err)
+	}
+	if err != nil {
+		return fmt.Errorf("--restore-from: %w", err)
+	}
+	debug.FreeOSMemory() // the node loads the data again
+	s.log.Warn("restored a backup as a new cluster; revoke again what was revoked after its time",
+		"archive", location, "as_of", archive.Manifest.Time, "old_cluster", archive.Manifest.Cluster, "cluster", restored.ClusterID)
+	return nil
+}
+
+// Restore creates the data directory of the first node of a new cluster from an archive. The
+// directory must be new or empty, or that of a node that never belonged to a cluster.
+func Restore(ctx context.Context, a *backup.Archive, dataDir, nodeID string, log *slog.Logger) (cluster.Restored, error) {
+	return cluster.Restore(cluster.Config{DataDir: dataDir, NodeID: nodeID, Logger: log}, loader(ctx, a))
+}
+
+// CheckRestore returns why Restore would refuse an archive. It loads all data into memory and writes
+// nothing.
+func CheckRestore(ctx context.Context, a *backup.Archive) error {
+	return cluster.CheckRestore(loader(ctx, a))
+}
+
+// loader returns the function that loads an archive for package cluster.
+func loader(ctx context.Context, a *backup.Archive) cluster.Loader {
+	return func(s *store.Store, id string) ([]store.Command, error) {
+		if err := a.Restore(ctx, s); err != nil {
+			return nil, err
+		}
+		if _, has := s.Tenant(iam.Tenant); !has {
+			return nil, nil
+		}
+		return []store.Command{{Kind: store.KindWrite, Tenant: iam.Tenant, Actor: "system:restore", Records: iam.RestoredRecords(id)}}, nil
+	}
+}
