@@ -24,6 +24,7 @@ const (
 	DeleteTenant Kind = "delete_tenant" // with all its data
 	Recover      Kind = "recover"       // the cluster was recovered from one node; later writes may be lost
 	Refused      Kind = "refused"       // calls without valid credentials or without the right to call
+	KeysFile     Kind = "keys_file"     // a node loaded its keys file; Node and Message say which, and what has changed
 	Gap          Kind = "gap"           // revisions whose records no member has
 	Copy         Kind = "copy"          // a client started to copy a tenant; the fields are those of refused calls
 )

@@ -39,6 +39,9 @@ func (n *Node) Written(ctx context.Context, tenant string, incarnation, revision
 // Refused records a refused call in the audit trail, or one of another Kind.
 func (n *Node) Refused(r audit.Refusal) { n.disk.trail.Refused(r) }
 
+// KeysChanged records a change of the keys file in the audit trail.
+func (n *Node) KeysChanged(change string) { n.disk.trail.KeysChanged(change) }
+
 func (n *Node) otherMembers() []raft.Server {
 	var out []raft.Server
 	for _, m := range n.members() {

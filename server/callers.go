@@ -35,6 +35,23 @@ func openCallers(log *slog.Logger, c *Config) (*callers, error) {
 	return &callers{table, newIDTokens(log, c.OIDC)}, nil
 }
 
+// reload reads the keys file again, if there is one, and passes each change to record.
+func (c *callers) reload(isPeriodic bool, record func(change string)) {
+	if c == nil {
+		return
+	}
+	before, hadFailed := c.table.current(), c.table.failed.Load()
+	c.table.check(isPeriodic)
+	if c.table.failed.Load() && !hadFailed {
+		record("cannot be loaded completely") // not the error, which may quote a key
+	}
+	if after := c.table.current(); after != before {
+		for _, change := range after.changesSince(before) {
+			record(change)
+		}
+	}
+}
+
 // clients returns find; nil = clients need no key.
 func (c *callers) clients() guard.Clients {
 	if c == nil {
@@ -46,6 +63,8 @@ func (c *callers) clients() guard.Clients {
 var (
 	errExpired = &authz.Error{Code: authz.Unauthenticated, Reason: "EXPIRED_KEY", Message: "the key, or what the keys file allows the caller, has expired",
 		Fix: `use a new key, or change "expires=" in the server's keys file`}
+	errBrokenKeysFile = &authz.Error{Code: authz.PermissionDenied, Reason: "UNLISTED_CALLER", Message: "the server's keys file is broken, and the line for this ID token has changed",
+		Fix: "fix the line that the server's log names"}
 	errIAMToken = &authz.Error{Code: authz.Unauthenticated, Reason: guard.ErrWrongKey.Reason, Message: "an IAM token is not a key of this server",
 		Fix: `IAM tokens are for the IAM's API; for all others, "pemba key new" creates a key`}
 )
@@ -94,21 +113,23 @@ func (c *callers) ofToken(ctx context.Context, table *callerTable, token string)
 	}
 	client := guard.Client{Name: "oidc:" + claims.Subject, Shown: guard.ShownIDToken, Expires: claims.Expiry}
 	// The first line that matches decides, also if it refuses the token: a later one may allow more.
-	var line claimLine
+	var line callerLine
 	var unverified error
 	for _, l := range table.claims {
-		if value, err := claims.Lookup(l.claim); hasClaim(value, l.value) {
+		if value, err := claims.Lookup(l.name); hasClaim(value, l.value) {
 			line, unverified = l, err
 			break
 		}
 	}
 	// A line for the client itself, such as oidc:azp=ci, accepts that client.
-	if err := claims.CheckClient(c.tokens.clients); err != nil && line.claim != claims.ClientClaim() {
+	if err := claims.CheckClient(c.tokens.clients); err != nil && line.name != claims.ClientClaim() {
 		refused := invalidIDToken(errors.Unwrap(err))
 		refused.Fix = "get one for an accepted client, or add this client to the server's --oidc-clients"
 		return client, refused
 	}
 	switch {
+	case line.isRefused:
+		return client, errBrokenKeysFile
 	case unverified != nil:
 		return client, invalidIDToken(errors.Unwrap(unverified))
 	case line.rights == nil:

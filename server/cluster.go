@@ -141,7 +141,6 @@ func (s *Server) join(c *cluster.Config, addr string) error {
 		return err
 	}
 	c.NodeTLS = nodeTLSConfig(s.nodeTLS)
-	s.jobs.every(reloadEvery, s.nodeTLS.reload)
 	return nil
 }
 

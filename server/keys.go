@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/pemba-authz/pemba/server/guard"
@@ -60,7 +61,8 @@ func checkKeyName(name string) error {
 // need no slow hash.
 type keyTable struct {
 	hashes  [][4]uint64
-	clients []guard.Client // of hashes; a client may have several keys
+	clients []guard.Client  // of hashes; a client may have several keys
+	lastUse []*atomic.Int64 // of hashes, as Unix time
 }
 
 func words(sum [sha256.Size]byte) (w [4]uint64) {
@@ -70,8 +72,8 @@ func words(sum [sha256.Size]byte) (w [4]uint64) {
 	return w
 }
 
-// verify returns the client that has this key. It compares all hashes without
-// branches, so that its duration says nothing about the keys.
+// verify returns the client that has this key, and notes the use. It compares all hashes without
+// branches, so that its duration says nothing about other keys.
 func (t *keyTable) verify(key string) (guard.Client, bool) {
 	if len(key) > maxKeyLen {
 		return guard.Client{}, false
@@ -87,6 +89,9 @@ func (t *keyTable) verify(key string) (guard.Client, bool) {
 	}
 	if found == 0 {
 		return guard.Client{}, false
+	}
+	if now, last := time.Now().Unix(), t.lastUse[found-1]; last.Load() != now { // processors rarely write to the same cache line
+		last.Store(now)
 	}
 	return t.clients[found-1], true
 }

@@ -20,7 +20,7 @@ func TestKeys_EachKeyHasItsName(t *testing.T) {
 		keys[key] = name
 		fmt.Fprintf(&file, "%s\t# no comment\n\n", line)
 	}
-	table, err := (&keysFile{name: "keys"}).parse([]byte(file.String()))
+	table, err := (&keysFile{name: "keys"}).parse([]byte(file.String()), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -38,7 +38,7 @@ func TestKeys_EachKeyHasItsName(t *testing.T) {
 
 func TestKeys_LookingUpAllocatesNothing(t *testing.T) {
 	key := "pk1_" + strings.Repeat("k", 43)
-	table, err := (&keysFile{name: "keys"}).parse([]byte(keyLine("app", key)))
+	table, err := (&keysFile{name: "keys"}).parse([]byte(keyLine("app", key)), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -55,7 +55,7 @@ func BenchmarkKeys(b *testing.B) {
 			key = fmt.Sprintf("pk1_%043d", i)
 			fmt.Fprintln(&file, keyLine("app", key))
 		}
-		table, err := (&keysFile{name: "keys"}).parse([]byte(file.String()))
+		table, err := (&keysFile{name: "keys"}).parse([]byte(file.String()), nil)
 		if err != nil {
 			b.Fatal(err)
 		}

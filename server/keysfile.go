@@ -1,8 +1,7 @@
 package server
 
 import (
-	"bufio"
-	"bytes"
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -17,20 +16,6 @@ import (
 	"github.com/pemba-authz/pemba/server/guard"
 )
 
-// A callerTable is what a keys file says.
-type callerTable struct {
-	keyTable
-	certificates map[string]*authz.Rights // by name
-	claims       []claimLine              // in the order of the file: the first that matches counts
-	lines        int
-}
-
-// A claimLine gives rights to callers whose ID token has a value in a claim.
-type claimLine struct {
-	claim, value string
-	rights       *authz.Rights
-}
-
 // A keysFile reads a keys file each time it changes. "#" begins a comment. The lines are:
 //
 //	NAME HASH [RESTRICTION...]
@@ -42,16 +27,14 @@ type keysFile struct {
 	name        string
 	hasClientCA bool // clients can have certificates
 	hasIssuer   bool // clients can have ID tokens
-
-	// rights are those of the last table, by line. A line that has not changed keeps its rights:
-	// the streams of its callers stay open, and its limits are not reset. Only parse uses it.
-	rights map[string]*authz.Rights
 }
 
 // loadKeys reads the keys file of a configuration.
 func loadKeys(log *slog.Logger, c *Config) (*reloader[callerTable], error) {
 	f := &keysFile{name: c.KeysFile, hasClientCA: c.TLSClientCA != "", hasIssuer: c.OIDC.Issuer != ""}
-	loaded, err := newReloader(log, func(contents [][]byte) (*callerTable, error) { return f.parse(contents[0]) }, c.KeysFile)
+	loaded, err := newReloader(log, func(contents [][]byte, previous *callerTable) (*callerTable, error) {
+		return f.parse(contents[0], previous)
+	}, c.KeysFile)
 	if err != nil {
 		return nil, err
 	}
@@ -67,68 +50,84 @@ func loadKeys(log *slog.Logger, c *Config) (*reloader[callerTable], error) {
 	return loaded, nil
 }
 
-// parse parses a file. An unknown word is an error, because it might be a restriction.
-func (f *keysFile) parse(data []byte) (*callerTable, error) {
-	t := &callerTable{certificates: map[string]*authz.Rights{}}
-	rights := map[string]*authz.Rights{}
-	lines := bufio.NewScanner(bytes.NewReader(data))
-	for n := 1; lines.Scan(); n++ {
-		text, _, _ := strings.Cut(lines.Text(), "#")
+// parse parses a file. previous is the table in effect, nil at the start. If the file is broken, parse
+// returns its first error with what is left of previous: removals take effect, and no caller gains a right.
+func (f *keysFile) parse(data []byte, previous *callerTable) (*callerTable, error) {
+	lines, err := f.validLines(string(data))
+	switch {
+	case err == nil:
+		return newCallerTable(lines, previous), nil
+	case previous == nil:
+		return nil, err
+	}
+	return newCallerTable(previous.restrictedBy(lines), previous), fmt.Errorf("%w; until that is fixed, callers can only lose rights", err)
+}
+
+// validLines returns the lines that can be parsed, including duplicates, and the first error.
+func (f *keysFile) validLines(text string) (lines []callerLine, first error) {
+	seen := map[callerID]bool{}
+	for i, text := range strings.Split(text, "\n") {
+		text, _, _ = strings.Cut(text, "#")
 		fields := strings.Fields(text)
 		if len(fields) == 0 {
 			continue
 		}
-		if err := f.add(t, fields, rights); err != nil {
-			return nil, fmt.Errorf("%s:%d: %w", f.name, n, err)
+		l, err := f.parseLine(fields)
+		if err == nil {
+			if seen[l.id()] {
+				err = duplicateError(&l)
+			}
+			lines, seen[l.id()] = append(lines, l), true
 		}
-		t.lines++
-	}
-	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("read %s: %w", f.name, err)
+		if err != nil {
+			first = cmp.Or(first, fmt.Errorf("%s:%d: %w", f.name, i+1, err))
+		}
 	}
 	switch {
-	case t.lines == 0:
-		return nil, fmt.Errorf("%s has no keys, so no client could connect; \"pemba key new NAME --keys-file %s\" adds one", f.name, f.name)
-	case t.lines > maxKeys:
-		return nil, fmt.Errorf("%s has %d keys; the limit is %d", f.name, t.lines, maxKeys)
+	case first != nil:
+	case len(lines) == 0:
+		first = fmt.Errorf("%s has no keys, so no client can connect; \"pemba key new NAME --keys-file %s\" adds one", f.name, f.name)
+	case len(lines) > maxKeys:
+		first = fmt.Errorf("%s has %d keys; the limit is %d", f.name, len(lines), maxKeys)
 	}
-	f.rights = rights
-	return t, nil
+	return lines, first
 }
 
-// add adds a line to a table, and its rights to those by line.
-func (f *keysFile) add(t *callerTable, fields []string, rights map[string]*authz.Rights) error {
+func duplicateError(l *callerLine) error {
+	switch l.kind {
+	case guard.ShownKey:
+		return errors.New("duplicate key")
+	case guard.ShownCertificate:
+		return fmt.Errorf("duplicate certificate %q", l.name)
+	}
+	return fmt.Errorf("duplicate %s", l.label())
+}
+
+// parseLine parses the words of a line. An unknown word is an error, because it might be a restriction.
+func (f *keysFile) parseLine(fields []string) (callerLine, error) {
 	kind, who, hasKind := strings.Cut(fields[0], ":")
 	isKey := !hasKind
 	restrictions := fields[1:]
 	switch {
 	case isKey && len(fields) == 1:
-		return errors.New(`1 word; expected NAME HASH, as "pemba key new NAME" prints it`)
+		return callerLine{}, errors.New(`1 word; expected NAME HASH, as "pemba key new NAME" prints it`)
 	case isKey:
 		restrictions = fields[2:]
 	case !slices.ContainsFunc(restrictions, func(word string) bool { return strings.HasPrefix(word, "may=") }):
-		return errors.New(`"may=" is missing; to allow everything, write "may=all"`)
+		return callerLine{}, errors.New(`"may=" is missing; to allow everything, write "may=all"`)
 	}
 	r, err := parseRights(restrictions)
-	if err != nil {
-		return err
+	switch {
+	case err != nil:
+		return callerLine{}, err
+	case isKey:
+		return parseKey(fields[0], fields[1], r)
+	case kind == "cert":
+		return f.parseCertificate(unescapeName(who), r)
+	case kind == "oidc":
+		return f.parseClaim(unescapeName(who), r)
 	}
-	line := strings.Join(fields, " ")
-	if was := f.rights[line]; was != nil {
-		r = was
-	}
-	rights[line] = r
-	if isKey {
-		return t.addKey(fields[0], fields[1], r)
-	}
-	who = unescapeName(who)
-	switch kind {
-	case "cert":
-		return f.addCertificate(t, who, r)
-	case "oidc":
-		return f.addClaim(t, who, r)
-	}
-	return fmt.Errorf("%q: expected NAME HASH, cert:NAME or oidc:CLAIM=VALUE", fields[0])
+	return callerLine{}, fmt.Errorf("%q: expected NAME HASH, cert:NAME or oidc:CLAIM=VALUE", fields[0])
 }
 
 // escapeName writes the name of a certificate or a claim as one word of a keys file.
@@ -141,48 +140,36 @@ func unescapeName(word string) string {
 	return strings.NewReplacer("%25", "%", "%20", " ", "%23", "#").Replace(word)
 }
 
-func (t *callerTable) addKey(name, hash string, r *authz.Rights) error {
+func parseKey(name, hash string, r *authz.Rights) (callerLine, error) {
 	if err := checkKeyName(name); err != nil {
-		return err
+		return callerLine{}, err
 	}
 	sum, err := hex.DecodeString(hash)
 	if err != nil || len(sum) != sha256.Size {
-		return errors.New(`the second word is not a SHA-256 hash in hexadecimal; expected NAME HASH, as "pemba key new NAME" prints it`)
+		return callerLine{}, errors.New(`the second word is not a SHA-256 hash in hexadecimal; expected NAME HASH, as "pemba key new NAME" prints it`)
 	}
-	w := words([sha256.Size]byte(sum))
-	if slices.Contains(t.hashes, w) {
-		return errors.New("duplicate key")
-	}
-	t.hashes, t.clients = append(t.hashes, w), append(t.clients, guard.Client{Name: name, Shown: guard.ShownKey, Rights: r})
-	return nil
+	return callerLine{kind: guard.ShownKey, name: name, hash: [sha256.Size]byte(sum), rights: r}, nil
 }
 
-func (f *keysFile) addCertificate(t *callerTable, name string, r *authz.Rights) error {
-	_, again := t.certificates[name]
+func (f *keysFile) parseCertificate(name string, r *authz.Rights) (callerLine, error) {
 	switch {
 	case !f.hasClientCA:
-		return errors.New("cert: requires --tls-client-ca")
+		return callerLine{}, errors.New("cert: requires --tls-client-ca")
 	case name == "":
-		return errors.New("expected cert:NAME, with the first URI or DNS name of the certificate, or else its common name")
-	case again:
-		return fmt.Errorf("duplicate certificate %q", name)
+		return callerLine{}, errors.New("expected cert:NAME, with the first URI or DNS name of the certificate, or else its common name")
 	}
-	t.certificates[name] = r
-	return nil
+	return callerLine{kind: guard.ShownCertificate, name: name, rights: r}, nil
 }
 
-func (f *keysFile) addClaim(t *callerTable, text string, r *authz.Rights) error {
+func (f *keysFile) parseClaim(text string, r *authz.Rights) (callerLine, error) {
 	claim, value, _ := strings.Cut(text, "=")
 	switch {
 	case !f.hasIssuer:
-		return errors.New("oidc: requires --oidc-issuer and --oidc-audience")
+		return callerLine{}, errors.New("oidc: requires --oidc-issuer and --oidc-audience")
 	case claim == "" || value == "":
-		return errors.New("expected oidc:CLAIM=VALUE, for example oidc:groups=platform")
-	case slices.ContainsFunc(t.claims, func(l claimLine) bool { return l.claim == claim && l.value == value }):
-		return fmt.Errorf("duplicate oidc:%s", text)
+		return callerLine{}, errors.New("expected oidc:CLAIM=VALUE, for example oidc:groups=platform")
 	}
-	t.claims = append(t.claims, claimLine{claim, value, r})
-	return nil
+	return callerLine{kind: guard.ShownIDToken, name: claim, value: value, rights: r}, nil
 }
 
 // parseRights reads restrictions, each as NAME=VALUE. Without any, it returns nil: everything is

@@ -57,12 +57,12 @@ func TestKeysFile_ABrokenLineIsNamed(t *testing.T) {
 		strings.Replace(good, "app", "app:", 1):         `"may=" is missing`,
 		strings.Replace(good, "app ", "cert:a may=", 1): "unknown scope",
 	} {
-		if _, err := (&keysFile{name: "keys", hasClientCA: true, hasIssuer: true}).parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := (&keysFile{name: "keys", hasClientCA: true, hasIssuer: true}).parse([]byte(text), nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}
 	}
 	for text, want := range map[string]string{"cert:a may=all": "keys:1: cert: requires --tls-client-ca", "oidc:a=b may=all": "keys:1: oidc: requires --oidc-issuer"} {
-		if _, err := (&keysFile{name: "keys"}).parse([]byte(text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := (&keysFile{name: "keys"}).parse([]byte(text), nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %s", text, err, want)
 		}
 	}
@@ -72,7 +72,7 @@ func TestKeysFile_ABrokenLineIsNamed(t *testing.T) {
 func TestKeysFile_NamesCanHaveSpaces(t *testing.T) {
 	const certificate, group = "Billing Service #1 (100%)", "Platform Team"
 	text := fmt.Sprintf("cert:%s may=check\noidc:groups=%s may=read", escapeName(certificate), escapeName(group))
-	table, err := (&keysFile{name: "keys", hasClientCA: true, hasIssuer: true}).parse([]byte(text))
+	table, err := (&keysFile{name: "keys", hasClientCA: true, hasIssuer: true}).parse([]byte(text), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func TestCallers_NameTheMissingLineAsAFileHasIt(t *testing.T) {
 // Files of earlier versions have names of certificates with "%", such as URIs.
 func TestKeysFile_KeepsOtherUsesOfPercent(t *testing.T) {
 	for _, name := range []string{"100%", "https://example.com/caf%C3%A9"} {
-		table, err := (&keysFile{name: "keys", hasClientCA: true}).parse([]byte("cert:" + name + " may=check"))
+		table, err := (&keysFile{name: "keys", hasClientCA: true}).parse([]byte("cert:"+name+" may=check"), nil)
 		if err != nil || table.certificates[name] == nil {
 			t.Errorf("%s is read as %v, %v", name, table, err)
 		}
@@ -121,7 +121,7 @@ func TestKeysFile_HalfALineGivesNoRights(t *testing.T) {
 		if err := os.WriteFile(file, []byte(step.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		table.reload()
+		table.check(true)
 		client, ok := table.current().verify("k")
 		if !ok || client.Rights == nil || strings.Join(client.Rights.Scopes.Names(), " ") != step.want {
 			t.Errorf("after %q: %+v, want %s", step.text, client.Rights, step.want)
@@ -167,17 +167,18 @@ func TestParseRights(t *testing.T) {
 // unused again. Lines that have not changed must not cause that.
 func TestKeysFile_LinesKeepTheirRightsUntilTheyChange(t *testing.T) {
 	f := &keysFile{name: "keys", hasClientCA: true}
+	var table *callerTable
 	rightsOf := func(text string) []*authz.Rights {
 		t.Helper()
-		table, err := f.parse([]byte(text))
-		if err != nil {
+		var err error
+		if table, err = f.parse([]byte(text), table); err != nil {
 			t.Fatal(err)
 		}
 		return []*authz.Rights{table.clients[0].Rights, table.clients[1].Rights, table.certificates["c"]}
 	}
 	first, second := keyLine("a", "1")+" rate=1", keyLine("b", "2")+" rate=1"
 	before := rightsOf(first + "\n" + second + "\ncert:c may=check")
-	if _, err := f.parse([]byte(first + " x")); err == nil {
+	if _, err := f.parse([]byte(first+" x"), nil); err == nil {
 		t.Error("a broken file is loaded")
 	}
 	after := rightsOf("# more\n" + first + "   # same\n" + second + " may=check\ncert:c may=check")

@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/iam"
 	"github.com/pemba-authz/pemba/internal/telemetry"
+	"github.com/pemba-authz/pemba/server/guard"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -28,6 +29,7 @@ type measured struct {
 	layer   *layer
 	tls     *reloader[tlsServer] // of the client port, nil = plaintext
 	nodeTLS *reloader[nodeTLS]   // of the node port, nil = plaintext
+	callers *callers             // nil = no keys file
 	backups func() []byte        // see cluster.Node.BackupRecord
 	joining func() error         // see cluster.Node.JoinError
 }
@@ -49,12 +51,19 @@ func (m *measured) collect(out chan<- prometheus.Metric) {
 	if m.layer.Service != nil {
 		e.credentials(m.layer.CredentialCounts(), m.layer.countsKeys)
 	}
-	const expiry, when = "pemba_tls_certificate_expiry_timestamp_seconds", "Expiry of a port's certificate, as Unix time."
 	if m.tls != nil {
-		e.gauge(expiry, when, float64(m.tls.current().expires.Unix()), "port", "client")
+		t := m.tls.current()
+		e.certificates("client", t.expires, t.authorityExpires)
+		e.reloadFailed("client_tls", m.tls.failed.Load())
 	}
 	if m.nodeTLS != nil {
-		e.gauge(expiry, when, float64(m.nodeTLS.current().pair.Leaf.NotAfter.Unix()), "port", "node")
+		t := m.nodeTLS.current()
+		e.certificates("node", t.pair.Leaf.NotAfter, t.authorityExpires)
+		e.reloadFailed("node_tls", m.nodeTLS.failed.Load())
+	}
+	if m.callers != nil {
+		e.keys(m.callers.table.current())
+		e.reloadFailed("keys", m.callers.table.failed.Load())
 	}
 }
 
@@ -195,6 +204,36 @@ func (e metricsTo) cache(s check.Stats) {
 	e.counter("pemba_walks_total", "Questions evaluated without the cache.", s.Walks)
 	e.counter("pemba_walk_steps_total", "Steps of these evaluations.", s.Steps)
 	e.counter("pemba_walk_reads_total", "Tuple reads of these evaluations.", s.Reads)
+}
+
+func (e metricsTo) reloadFailed(files string, failed bool) {
+	e.gauge("pemba_reload_failed", "1 while the keys file or the TLS files of a port cannot be loaded completely.", truth(failed), "files", files)
+}
+
+func (e metricsTo) certificates(port string, expires, authorityExpires time.Time) {
+	e.gauge("pemba_tls_certificate_expiry_timestamp_seconds", "Expiry of a port's certificate, as Unix time.", float64(expires.Unix()), "port", port)
+	if !authorityExpires.IsZero() {
+		e.gauge("pemba_tls_authority_expiry_timestamp_seconds", "Earliest expiry of the authorities that a port trusts or sends in its chain, as Unix time.",
+			float64(authorityExpires.Unix()), "port", port)
+	}
+}
+
+func (e metricsTo) keys(t *callerTable) {
+	seen := map[string]bool{} // an equal series would fail the scrape
+	for _, l := range t.lines {
+		key := strings.ToValidUTF8(l.label(), "?")
+		if l.isRefused || seen[key] {
+			continue
+		}
+		seen[key] = true
+		if l.rights != nil && !l.rights.Expires.IsZero() {
+			e.gauge("pemba_key_expiry_timestamp_seconds", "Expiry of a line of the keys file, as Unix time.", float64(l.rights.Expires.Unix()), "key", key)
+		}
+		if l.kind == guard.ShownKey {
+			e.gauge("pemba_key_last_use_timestamp_seconds", "When a client last sent a key to this node, as Unix time; 0 = not since the node started.",
+				float64(l.lastUse.Load()), "key", key)
+		}
+	}
 }
 
 // backups are about those that any node has made on schedule.

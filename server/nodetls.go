@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/system"
@@ -18,24 +19,29 @@ type nodeTLS struct {
 	pair  tls.Certificate
 	roots *x509.CertPool
 	names []string
+
+	authorityExpires time.Time // see authorityExpiry
 }
 
 // loadNodeTLS reads the files of c, and warns of a certificate that other nodes would refuse.
 func loadNodeTLS(log *slog.Logger, c *ClusterConfig) (*reloader[nodeTLS], error) {
-	return newReloader(log, func(contents [][]byte) (*nodeTLS, error) {
-		pair, err := system.ParseCertificate(contents[0], contents[1], c.TLSCert, c.TLSKey)
-		if err != nil {
-			return nil, err
+	return newReloader(log, func(contents [][]byte, previous *nodeTLS) (*nodeTLS, error) {
+		pair, pairErr := system.ParseCertificate(contents[0], contents[1], c.TLSCert, c.TLSKey)
+		if pairErr != nil {
+			if previous == nil {
+				return nil, pairErr
+			}
+			pair = previous.pair // the removal of an authority must still take effect
 		}
 		roots, err := system.ParseAuthorities(contents[2], c.TLSCA)
 		if err != nil {
-			return nil, err
+			return nil, err // a node always needs an authority, so this is no removal
 		}
-		n := &nodeTLS{pair, roots, c.Names}
+		n := &nodeTLS{pair, roots, c.Names, authorityExpiry(&pair, contents[2])}
 		if err := n.verifyOwn(); err != nil {
 			log.Warn("nodes with the same --node-tls-ca and --node-names would refuse this node", "certificate", c.TLSCert, "err", err)
 		}
-		return n, nil
+		return n, pairErr
 	}, c.TLSCert, c.TLSKey, c.TLSCA)
 }
 

@@ -44,7 +44,8 @@ type Server struct {
 	oldMaster *credential.MasterKey
 	policy    *policy // to write before the node is ready; nil = none
 
-	jobs *jobs // such as reading files again; they end after the node
+	jobs    *jobs         // they end after the node
+	reloads chan struct{} // capacity 1; see Reload
 
 	addr      string        // of clients; this and adminAddr are set before ready is closed
 	adminAddr string        // "" = nowhere
@@ -82,7 +83,7 @@ func Open(ctx context.Context, c Config) (*Server, error) {
 
 func newServer(c Config) *Server {
 	c = c.withDefaults()
-	return &Server{config: c, log: c.Log, jobs: newJobs(), ready: make(chan struct{}), done: make(chan struct{})}
+	return &Server{config: c, log: c.Log, jobs: newJobs(), reloads: make(chan struct{}, 1), ready: make(chan struct{}), done: make(chan struct{})}
 }
 
 // Addr is the address, HOST:PORT, at which the server answers clients.
@@ -166,16 +167,12 @@ func (s *Server) load() (err error) {
 		if s.tls, err = loadTLS(s.log, c.TLSCert, c.TLSKey, c.TLSClientCA); err != nil {
 			return err
 		}
-		s.jobs.every(reloadEvery, s.tls.reload)
 		if err := s.tls.current().refusesNodes(); err != nil && len(c.Cluster.Join) > 0 {
 			s.log.Warn("nodes with the same --tls-client-ca refuse this node when it joins; add the authority of --tls-cert to that file", "certificate", c.TLSCert, "err", err)
 		}
 	}
 	if s.callers, err = openCallers(s.log, c); err != nil {
 		return err
-	}
-	if s.callers != nil {
-		s.jobs.every(reloadEvery, s.callers.table.reload)
 	}
 	if c.Load != "" {
 		s.policy, err = readPolicy(s.log, c.Load)
@@ -254,6 +251,8 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 			err = fmt.Errorf("close %s: %w", c.DataDir, closeErr)
 		}
 	}()
+	stopFollowing := s.followFiles(node.KeysChanged)
+	defer stopFollowing()
 	checker, err := check.New(check.Options{MaxCost: c.CacheSize})
 	if err != nil {
 		return fmt.Errorf("create the cache: %w", err)
@@ -287,7 +286,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	}
 	layer.register(front, c.Cluster.reachable(s.addr))
 	m.measured.Store(&measured{
-		version: c.Version, meter: m.meter, native: api, service: service, checker: checker, store: node.Store(), layer: layer, tls: s.tls, nodeTLS: s.nodeTLS,
+		version: c.Version, meter: m.meter, native: api, service: service, checker: checker, store: node.Store(), layer: layer, tls: s.tls, nodeTLS: s.nodeTLS, callers: s.callers,
 		backups: node.BackupRecord, joining: node.JoinError,
 	})
 	s.jobs.every(healthEvery, updateHealth(service, front))

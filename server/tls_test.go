@@ -73,8 +73,8 @@ func TestTLS_FollowsItsFilesAndKeepsThemWhenTheyBreak(t *testing.T) {
 	client := &tls.Config{RootCAs: pool, NextProtos: []string{"h2"}}
 	expect := func(when string, serial int64, logged int) {
 		t.Helper()
-		f.reload()
-		f.reload() // says nothing new
+		f.check(true)
+		f.check(true) // says nothing new
 		if got := serialAt(t, listener.Addr().String(), client); got != serial {
 			t.Errorf("%s: certificate %d is shown, want %d", when, got, serial)
 		}

@@ -99,7 +99,8 @@ func protoAudit(p *audit.Page) *pembav1.ReadAuditTrailResponse {
 }
 
 var auditKinds = map[audit.Kind]pembav1.AuditRecord_Kind{
-	audit.Write: pembav1.AuditRecord_KIND_WRITE, audit.CreateTenant: pembav1.AuditRecord_KIND_CREATE_TENANT,
+	audit.KeysFile: pembav1.AuditRecord_KIND_KEYS_FILE,
+	audit.Write:    pembav1.AuditRecord_KIND_WRITE, audit.CreateTenant: pembav1.AuditRecord_KIND_CREATE_TENANT,
 	audit.DeleteTenant: pembav1.AuditRecord_KIND_DELETE_TENANT, audit.Recover: pembav1.AuditRecord_KIND_RECOVER,
 	audit.Refused: pembav1.AuditRecord_KIND_REFUSED, audit.Gap: pembav1.AuditRecord_KIND_GAP,
 	audit.Copy: pembav1.AuditRecord_KIND_COPY,
@@ -116,6 +117,9 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 		if !r.Last.IsZero() {
 			out.Refused.LastTime = timestamppb.New(r.Last)
 		}
+	}
+	if r.Kind == audit.KeysFile {
+		out.KeysFile = &pembav1.KeysFileChange{NodeId: r.Node, Message: r.Message}
 	}
 	return out
 }

@@ -222,7 +222,7 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitThat(t, func() bool { return strings.Contains(s.log.String(), "has no keys") })
-	if status, said := s.client("--key", second); status != exitOK {
+	if status, said := s.client("--key", second); status != exitError || !strings.Contains(said, "the key is not valid") {
 		t.Errorf("after the file was emptied: %s", said)
 	}
 	if logged := s.log.String(); strings.Contains(logged, first) || strings.Contains(logged, second) {

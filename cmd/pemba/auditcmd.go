@@ -191,6 +191,9 @@ func recordText(r *audit.Record) string {
 	case audit.Copy:
 		fmt.Fprintf(&b, "%s from %s: copy %s%s\n", r.Caller, r.Address, r.Tenant, repeatedText(r))
 		return b.String()
+	case audit.KeysFile:
+		fmt.Fprintf(&b, "keys file of %s: %s\n", r.Node, r.Message)
+		return b.String()
 	case audit.Refused:
 		fmt.Fprintf(&b, "%s from %s was refused by %s: %s %s", r.Caller, r.Address, r.Node, r.Method, r.Code)
 		if r.Message != "" {
@@ -229,7 +232,8 @@ var kindTexts = map[audit.Kind]string{
 }
 
 var recordKinds = map[pb.AuditRecord_Kind]audit.Kind{
-	pb.AuditRecord_KIND_WRITE: audit.Write, pb.AuditRecord_KIND_CREATE_TENANT: audit.CreateTenant, pb.AuditRecord_KIND_DELETE_TENANT: audit.DeleteTenant,
+	pb.AuditRecord_KIND_KEYS_FILE: audit.KeysFile,
+	pb.AuditRecord_KIND_WRITE:     audit.Write, pb.AuditRecord_KIND_CREATE_TENANT: audit.CreateTenant, pb.AuditRecord_KIND_DELETE_TENANT: audit.DeleteTenant,
 	pb.AuditRecord_KIND_RECOVER: audit.Recover, pb.AuditRecord_KIND_REFUSED: audit.Refused, pb.AuditRecord_KIND_GAP: audit.Gap,
 	pb.AuditRecord_KIND_COPY: audit.Copy,
 }
@@ -244,6 +248,9 @@ func recordFrom(p *pb.AuditRecord) audit.Record {
 	}
 	for _, t := range p.GetWritten() {
 		r.Written = append(r.Written, tupleFrom(t).String())
+	}
+	if c := p.GetKeysFile(); c != nil {
+		r.Node, r.Message = c.GetNodeId(), c.GetMessage()
 	}
 	if c := p.GetRefused(); c != nil {
 		r.Node, r.Method, r.Code, r.Reason, r.Message, r.Count = c.GetNodeId(), c.GetMethod(), c.GetCode(), c.GetReason(), c.GetMessage(), int(c.GetCount())

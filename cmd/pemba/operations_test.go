@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -83,8 +84,10 @@ func TestDocs_FlagsAndVariablesAreThere(t *testing.T) {
 func TestOperations_MetricsAreThere(t *testing.T) {
 	ca := testcerts.New(t)
 	cert, key := ca.Issue("server", 2)
-	s := startServe(t, "--tls-cert", cert, "--tls-key", key, "--backup-to", t.TempDir())
-	s.client("--tls-ca", ca.File)
+	keys := filepath.Join(t.TempDir(), "keys")
+	_, secret, _ := pemba("", "key", "new", "ops", "--expires", "2200-01-01", "--keys-file", keys)
+	s := startServe(t, "--tls-cert", cert, "--tls-key", key, "--tls-client-ca", ca.File, "--keys-file", keys, "--backup-to", t.TempDir())
+	s.client("--tls-ca", ca.File, "--tls-cert", cert, "--tls-key", key, "--key", secret)
 	served := ""
 	for !strings.Contains(served, "pemba_backup_size_bytes") { // the first backup starts at once
 		_, served = s.get(t, "/metrics")

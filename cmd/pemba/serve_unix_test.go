@@ -3,12 +3,14 @@
 package main
 
 import (
+	"bufio"
 	"errors"
 	"log/slog"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -99,5 +101,29 @@ func TestServe_WhileItWaitsForOthers(t *testing.T) {
 	}
 	if err := cmd.Wait(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestServe_ReloadsOnSIGHUP(t *testing.T) {
+	cmd := exec.Command("pemba", "serve", "--data-dir", t.TempDir(), "--grpc-addr", "127.0.0.1:0", "--admin-addr", "off")
+	out := must(cmd.StdoutPipe())
+	cmd.Stderr = cmd.Stdout
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	watchdog := time.AfterFunc(time.Minute, func() { cmd.Process.Kill() })
+	defer watchdog.Stop()
+	reloaded := false
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		switch line := lines.Text(); {
+		case strings.HasPrefix(line, "pemba serves"):
+			cmd.Process.Signal(syscall.SIGHUP)
+		case strings.Contains(line, "reloading the keys file"):
+			reloaded = true
+			cmd.Process.Signal(syscall.SIGTERM)
+		}
+	}
+	if err := cmd.Wait(); err != nil || !reloaded {
+		t.Errorf("reloaded = %v, %v", reloaded, err)
 	}
 }

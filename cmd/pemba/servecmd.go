@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"os"
+	"os/signal"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,8 +46,8 @@ func (a *app) serveCommand() *cobra.Command {
 		Short: "Run a node",
 		Long: `Run a node, which keeps all data in memory and on disk and serves gRPC. When it is
 ready, it prints its address and that of the web console. On SIGINT or SIGTERM, it
-finishes open requests and stops; a second signal stops it immediately. It refuses to
-start with damaged data.`,
+finishes open requests and stops; a second signal stops it immediately. On SIGHUP, it
+reloads its keys file and certificates. It refuses to start with damaged data.`,
 		Example: `  pemba serve
   pemba serve --load examples/docs.yaml
   pemba serve --data-dir /var/lib/pemba --grpc-addr 127.0.0.1:50051
@@ -136,6 +139,9 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 func (a *app) serve(ctx context.Context, o *serveOptions) error {
 	o.Log = a.log(o)
 	gc.Tune(uint64(o.MemoryLimit))
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP) // also while the node starts
+	defer signal.Stop(hangups)
 	node, err := server.Open(ctx, o.Config)
 	if errors.Is(err, server.ErrNotReady) {
 		return nil // it was asked to stop while it waited for other nodes
@@ -149,11 +155,16 @@ func (a *app) serve(ctx context.Context, o *serveOptions) error {
 		}
 	}
 	fmt.Fprintf(a.out, "pemba serves gRPC on %s, data in %s\nconsole: %s\n", node.Addr(), o.DataDir, node.ConsoleURL())
-	select {
-	case <-ctx.Done():
-	case <-node.Done():
+	for {
+		select {
+		case <-hangups:
+			node.Reload()
+		case <-ctx.Done():
+			return node.Close()
+		case <-node.Done():
+			return node.Close()
+		}
 	}
-	return node.Close()
 }
 
 // log returns the log of a node.

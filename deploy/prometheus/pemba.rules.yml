@@ -90,6 +90,25 @@ groups:
         annotations:
           summary: The certificate of the {{ $labels.port }} port of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-certificate-expires
+      - alert: PembaAuthorityExpires
+        expr: pemba_tls_authority_expiry_timestamp_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate authority of the {{ $labels.port }} port of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-certificate-authority-expires
+      - alert: PembaKeyExpires
+        expr: min by (key) (pemba_key_expiry_timestamp_seconds) - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: The key {{ $labels.key }} expires in {{ $value | humanizeDuration }}.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-key-expires
+      - alert: PembaReloadFailed
+        expr: pemba_reload_failed == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Node {{ $labels.instance }} cannot load its files ({{ $labels.files }}) and would not start again.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-reload-fails
       - alert: PembaClockOff
         expr: pemba_clock_off_seconds != 0
         for: 2m

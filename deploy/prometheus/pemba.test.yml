@@ -23,6 +23,9 @@ tests:
       - {series: 'pemba_request_duration_seconds_bucket{instance="n1",method="Check",le="0.01"}', values: 0+100x200}
       - {series: 'pemba_request_duration_seconds_bucket{instance="n1",method="Check",le="+Inf"}', values: 0+100x200}
       - {series: 'pemba_tls_certificate_expiry_timestamp_seconds{instance="n1",port="client"}', values: 9e9x200}
+      - {series: 'pemba_tls_authority_expiry_timestamp_seconds{instance="n1",port="node"}', values: 3e6x200}
+      - {series: 'pemba_key_expiry_timestamp_seconds{instance="n1",key="app 1a2b3c4d"}', values: 2e6x200}
+      - {series: 'pemba_reload_failed{instance="n1",files="keys"}', values: 0x200}
       - {series: 'pemba_clock_off_seconds{instance="n1"}', values: 0x200}
       - {series: 'pemba_audit_gaps{instance="n1"}', values: 1x200}
       - {series: 'pemba_backup_failed{instance="n1"}', values: 0x200}
@@ -48,6 +51,9 @@ tests:
       - {series: 'pemba_request_duration_seconds_bucket{instance="n1",method="Check",le="0.1"}', values: 0+100x200}
       - {series: 'pemba_request_duration_seconds_bucket{instance="n1",method="Check",le="+Inf"}', values: 0+100x200}
       - {series: 'pemba_tls_certificate_expiry_timestamp_seconds{instance="n1",port="client"}', values: 86400x200}
+      - {series: 'pemba_tls_authority_expiry_timestamp_seconds{instance="n1",port="node"}', values: 2e6x200}
+      - {series: 'pemba_key_expiry_timestamp_seconds{instance="n1",key="app 1a2b3c4d"}', values: 86400x200}
+      - {series: 'pemba_reload_failed{instance="n1",files="keys"}', values: 1x200}
       - {series: 'pemba_clock_off_seconds{instance="n1"}', values: -3x200}
       - {series: 'pemba_audit_gaps{instance="n1"}', values: 0x100 1x100}
       - {series: 'pemba_backup_failed{instance="n1"}', values: 1x200}
@@ -57,6 +63,7 @@ tests:
         eval_time: 45m
         exp_samples:
           - {labels: '{alertname="PembaAuditGap"}', value: 1}
+          - {labels: '{alertname="PembaAuthorityExpires"}', value: 1}
           - {labels: '{alertname="PembaBackupFailed"}', value: 1}
           - {labels: '{alertname="PembaBackupOld"}', value: 1}
           - {labels: '{alertname="PembaCertificateExpires"}', value: 1}
@@ -64,11 +71,13 @@ tests:
           - {labels: '{alertname="PembaDiskLow"}', value: 1}
           - {labels: '{alertname="PembaElections"}', value: 1}
           - {labels: '{alertname="PembaErrors"}', value: 1}
+          - {labels: '{alertname="PembaKeyExpires"}', value: 1}
           - {labels: '{alertname="PembaLags"}', value: 1}
           - {labels: '{alertname="PembaMemoryLow"}', value: 1}
           - {labels: '{alertname="PembaNoLeader"}', value: 1}
           - {labels: '{alertname="PembaNodeNotReady"}', value: 1}
           - {labels: '{alertname="PembaOverloaded"}', value: 1}
+          - {labels: '{alertname="PembaReloadFailed"}', value: 1}
           - {labels: '{alertname="PembaSlowChecks"}', value: 1}
           - {labels: '{alertname="PembaSnapshotsDoNotFinish"}', value: 1}
           - {labels: '{alertname="PembaStoreFull"}', value: 1}

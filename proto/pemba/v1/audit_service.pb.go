@@ -43,6 +43,8 @@ const (
 	AuditRecord_KIND_GAP AuditRecord_Kind = 6
 	// A client began to copy a tenant, or resumed it. The call is described in "refused".
 	AuditRecord_KIND_COPY AuditRecord_Kind = 7
+	// A node loaded its keys file, at its start or after a change.
+	AuditRecord_KIND_KEYS_FILE AuditRecord_Kind = 8
 )
 
 // Enum value maps for AuditRecord_Kind.
@@ -56,6 +58,7 @@ var (
 		5: "KIND_REFUSED",
 		6: "KIND_GAP",
 		7: "KIND_COPY",
+		8: "KIND_KEYS_FILE",
 	}
 	AuditRecord_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":   0,
@@ -66,6 +69,7 @@ var (
 		"KIND_REFUSED":       5,
 		"KIND_GAP":           6,
 		"KIND_COPY":          7,
+		"KIND_KEYS_FILE":     8,
 	}
 )
 
@@ -295,6 +299,8 @@ type AuditRecord struct {
 	Refused *RefusedCall `protobuf:"bytes,14,opt,name=refused,proto3" json:"refused,omitempty"`
 	// The last revision before a gap.
 	AfterRevision uint64 `protobuf:"varint,15,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
+	// The change of a keys file.
+	KeysFile      *KeysFileChange `protobuf:"bytes,16,opt,name=keys_file,json=keysFile,proto3" json:"keys_file,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -434,6 +440,68 @@ func (x *AuditRecord) GetAfterRevision() uint64 {
 	return 0
 }
 
+func (x *AuditRecord) GetKeysFile() *KeysFileChange {
+	if x != nil {
+		return x.KeysFile
+	}
+	return nil
+}
+
+// KeysFileChange describes a change of the keys file of one node.
+type KeysFileChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ID of the node.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// What has changed, for people. It never contains a key.
+	Message       string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeysFileChange) Reset() {
+	*x = KeysFileChange{}
+	mi := &file_pemba_v1_audit_service_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeysFileChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeysFileChange) ProtoMessage() {}
+
+func (x *KeysFileChange) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_audit_service_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeysFileChange.ProtoReflect.Descriptor instead.
+func (*KeysFileChange) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_audit_service_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *KeysFileChange) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *KeysFileChange) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
 // RefusedCall describes one or more equal calls.
 type RefusedCall struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -458,7 +526,7 @@ type RefusedCall struct {
 
 func (x *RefusedCall) Reset() {
 	*x = RefusedCall{}
-	mi := &file_pemba_v1_audit_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_audit_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -470,7 +538,7 @@ func (x *RefusedCall) String() string {
 func (*RefusedCall) ProtoMessage() {}
 
 func (x *RefusedCall) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_audit_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_audit_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -483,7 +551,7 @@ func (x *RefusedCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedCall.ProtoReflect.Descriptor instead.
 func (*RefusedCall) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_audit_service_proto_rawDescGZIP(), []int{3}
+	return file_pemba_v1_audit_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RefusedCall) GetNodeId() string {
@@ -551,7 +619,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\x16ReadAuditTrailResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.pemba.v1.AuditRecordR\arecords\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
-	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\"\x9f\x05\n" +
+	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\"\xea\x05\n" +
 	"\vAuditRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.pemba.v1.AuditRecord.KindR\x04kind\x12.\n" +
@@ -570,7 +638,8 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\x06schema\x18\f \x01(\tR\x06schema\x12\x14\n" +
 	"\x05event\x18\r \x01(\fR\x05event\x12/\n" +
 	"\arefused\x18\x0e \x01(\v2\x15.pemba.v1.RefusedCallR\arefused\x12%\n" +
-	"\x0eafter_revision\x18\x0f \x01(\x04R\rafterRevision\"\x9d\x01\n" +
+	"\x0eafter_revision\x18\x0f \x01(\x04R\rafterRevision\x125\n" +
+	"\tkeys_file\x18\x10 \x01(\v2\x18.pemba.v1.KeysFileChangeR\bkeysFile\"\xb1\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -580,7 +649,11 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\fKIND_RECOVER\x10\x04\x12\x10\n" +
 	"\fKIND_REFUSED\x10\x05\x12\f\n" +
 	"\bKIND_GAP\x10\x06\x12\r\n" +
-	"\tKIND_COPY\x10\a\"\xd3\x01\n" +
+	"\tKIND_COPY\x10\a\x12\x12\n" +
+	"\x0eKIND_KEYS_FILE\x10\b\"C\n" +
+	"\x0eKeysFileChange\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
+	"\amessage\x18\x02 \x01(\tR\amessage\"\xd3\x01\n" +
 	"\vRefusedCall\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x12\n" +
@@ -605,35 +678,37 @@ func file_pemba_v1_audit_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_audit_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_v1_audit_service_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_pemba_v1_audit_service_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_pemba_v1_audit_service_proto_goTypes = []any{
 	(AuditRecord_Kind)(0),          // 0: pemba.v1.AuditRecord.Kind
 	(*ReadAuditTrailRequest)(nil),  // 1: pemba.v1.ReadAuditTrailRequest
 	(*ReadAuditTrailResponse)(nil), // 2: pemba.v1.ReadAuditTrailResponse
 	(*AuditRecord)(nil),            // 3: pemba.v1.AuditRecord
-	(*RefusedCall)(nil),            // 4: pemba.v1.RefusedCall
-	(*timestamppb.Timestamp)(nil),  // 5: google.protobuf.Timestamp
-	(*Object)(nil),                 // 6: pemba.v1.Object
-	(*Tuple)(nil),                  // 7: pemba.v1.Tuple
+	(*KeysFileChange)(nil),         // 4: pemba.v1.KeysFileChange
+	(*RefusedCall)(nil),            // 5: pemba.v1.RefusedCall
+	(*timestamppb.Timestamp)(nil),  // 6: google.protobuf.Timestamp
+	(*Object)(nil),                 // 7: pemba.v1.Object
+	(*Tuple)(nil),                  // 8: pemba.v1.Tuple
 }
 var file_pemba_v1_audit_service_proto_depIdxs = []int32{
-	5,  // 0: pemba.v1.ReadAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
-	5,  // 1: pemba.v1.ReadAuditTrailRequest.until:type_name -> google.protobuf.Timestamp
-	6,  // 2: pemba.v1.ReadAuditTrailRequest.object:type_name -> pemba.v1.Object
+	6,  // 0: pemba.v1.ReadAuditTrailRequest.since:type_name -> google.protobuf.Timestamp
+	6,  // 1: pemba.v1.ReadAuditTrailRequest.until:type_name -> google.protobuf.Timestamp
+	7,  // 2: pemba.v1.ReadAuditTrailRequest.object:type_name -> pemba.v1.Object
 	3,  // 3: pemba.v1.ReadAuditTrailResponse.records:type_name -> pemba.v1.AuditRecord
 	0,  // 4: pemba.v1.AuditRecord.kind:type_name -> pemba.v1.AuditRecord.Kind
-	5,  // 5: pemba.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
-	7,  // 6: pemba.v1.AuditRecord.deleted:type_name -> pemba.v1.Tuple
-	7,  // 7: pemba.v1.AuditRecord.written:type_name -> pemba.v1.Tuple
-	4,  // 8: pemba.v1.AuditRecord.refused:type_name -> pemba.v1.RefusedCall
-	5,  // 9: pemba.v1.RefusedCall.last_time:type_name -> google.protobuf.Timestamp
-	1,  // 10: pemba.v1.AuditService.ReadAuditTrail:input_type -> pemba.v1.ReadAuditTrailRequest
-	2,  // 11: pemba.v1.AuditService.ReadAuditTrail:output_type -> pemba.v1.ReadAuditTrailResponse
-	11, // [11:12] is the sub-list for method output_type
-	10, // [10:11] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	6,  // 5: pemba.v1.AuditRecord.time:type_name -> google.protobuf.Timestamp
+	8,  // 6: pemba.v1.AuditRecord.deleted:type_name -> pemba.v1.Tuple
+	8,  // 7: pemba.v1.AuditRecord.written:type_name -> pemba.v1.Tuple
+	5,  // 8: pemba.v1.AuditRecord.refused:type_name -> pemba.v1.RefusedCall
+	4,  // 9: pemba.v1.AuditRecord.keys_file:type_name -> pemba.v1.KeysFileChange
+	6,  // 10: pemba.v1.RefusedCall.last_time:type_name -> google.protobuf.Timestamp
+	1,  // 11: pemba.v1.AuditService.ReadAuditTrail:input_type -> pemba.v1.ReadAuditTrailRequest
+	2,  // 12: pemba.v1.AuditService.ReadAuditTrail:output_type -> pemba.v1.ReadAuditTrailResponse
+	12, // [12:13] is the sub-list for method output_type
+	11, // [11:12] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_audit_service_proto_init() }
@@ -648,7 +723,7 @@ func file_pemba_v1_audit_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_audit_service_proto_rawDesc), len(file_pemba_v1_audit_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   4,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
