@@ -20,7 +20,8 @@ format: a schema, tuples (relationships), assertions (assertTrue, assertCaveated
 assertFalse, each optionally 'object#permission@subject with {"context": "json"}') and the
 expected subjects of permissions (validation). The command prints every line that is
 wrong, and for a failed assertion the reason for the actual decision. The exit status is
-then 1.`,
+then 1. It also warns of IDs in assertions that appear in no tuple, because they may be
+misspelled.`,
 		Example: "  pemba validate examples/docs.yaml",
 		Args:    cobra.MatchAll(minArgs(1), oneStdin),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -39,6 +40,7 @@ type verdict struct {
 	Assertions int      `json:"assertions"`
 	Expected   int      `json:"expected"`
 	Mistakes   []string `json:"mistakes,omitempty"` // "file:line: what", in the order of the file
+	Warnings   []string `json:"warnings,omitempty"` // like Mistakes, but the file is OK
 	Reasons    []string `json:"reasons,omitempty"`  // for each mistake why the answer is another one, "" = it is no failed assertion
 }
 
@@ -67,6 +69,9 @@ func (a *app) validateFiles(ctx context.Context, names []string) error {
 func (a *app) printVerdict(v verdict) error {
 	if a.json {
 		return printJSON(a.out, v)
+	}
+	for _, w := range v.Warnings {
+		fmt.Fprintln(a.err, w)
 	}
 	for i, m := range v.Mistakes {
 		fmt.Fprintln(a.out, m)
@@ -102,6 +107,9 @@ func judge(ctx context.Context, name string, data []byte) (verdict, error) {
 		if r.IsSchemaValid {
 			v.Reasons = append(v.Reasons, m.Reason)
 		}
+	}
+	for _, w := range r.Warnings {
+		v.Warnings = append(v.Warnings, oneLine(w.Error()))
 	}
 	if r.IsSchemaValid {
 		v.Tuples, v.Assertions, v.Expected = len(f.Tuples), len(f.Assertions), len(f.Expected)

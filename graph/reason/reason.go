@@ -22,6 +22,8 @@ type Reason struct {
 	// missing side of an intersection. Without any, no path leads from the subject to the object.
 	Access []Access
 
+	Unknown []Unknown // of the question
+
 	Remedies []Remedy // see FindRemedies
 	IsCut    bool     // there may be more Remedies
 
@@ -56,6 +58,7 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Questio
 	if e.Root == nil {
 		return r, err
 	}
+	r.Unknown = FindUnknown(ctx, v, q)
 	r.isRelation = !g.Schema().Definition(q.Object.Type).Relation(q.Permission).IsPermission()
 	if err != nil || e.Decision != graph.Denied {
 		r.Access = []Access{accessOf(e, nil)}

@@ -13,6 +13,9 @@ import (
 // maxLines is the number of lines of a reason with its remedies.
 const maxLines = 12
 
+// maxUnknown is the number of lines for unknown IDs.
+const maxUnknown = 2
+
 // String returns the reason for people with up to maxShown remedies, in at most maxLines lines:
 //
 //	no: user:emma cannot view page:salaries
@@ -40,13 +43,16 @@ func (r *Reason) String() string {
 	default:
 		out.add("  no path leads from %s to %s#%s", r.subjects(), r.Object, r.Permission)
 	}
-	var remedies text
-	remedies.remedies(r)
-	if limit := maxLines - len(remedies); len(out) > limit {
+	var end text
+	for _, u := range r.Unknown[:min(len(r.Unknown), maxUnknown)] {
+		end.labelled("note", u.String())
+	}
+	end.remedies(r)
+	if limit := maxLines - len(end); len(out) > limit {
 		out[limit-1] = fmt.Sprintf("  ... %d more lines", len(out)-limit+1)
 		out = out[:limit]
 	}
-	return strings.Join(append(out, remedies...), "\n") + "\n"
+	return strings.Join(append(out, end...), "\n") + "\n"
 }
 
 // WriteText writes the reason and then the complete explanation. The error is w's.

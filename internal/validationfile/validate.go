@@ -18,6 +18,7 @@ type Result struct {
 	IsSchemaValid bool          // otherwise nothing else was checked
 	Tuples        []tuple.Tuple // that the schema allows
 	Mistakes      Errors        // in the order of the file
+	Warnings      Errors        // about IDs that appear in no tuple, where that is no mistake yet
 	Held          []int         // the lines of assertions and expected subjects without a mistake
 }
 
@@ -41,11 +42,19 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 	}
 	var lines []int
 	for _, a := range f.Assertions {
-		r.Mistakes = append(r.Mistakes, w.assert(ctx, f.Name, a)...)
+		mistakes := w.assert(ctx, f.Name, a)
+		if q, _, err := a.Question(); err == nil && mistakes == nil { // otherwise the reason says it
+			r.Warnings = append(r.Warnings, w.unknown(ctx, f.Name, a.Line, w.question(q, nil))...)
+		}
+		r.Mistakes = append(r.Mistakes, mistakes...)
 		lines = append(lines, a.Line)
 	}
 	for _, e := range f.Expected {
 		r.Mistakes = append(r.Mistakes, w.expect(ctx, f.Name, e)...)
+		object, _, _ := strings.Cut(e.Target.Text, "#")
+		if o, err := tuple.ParseObject(object); err == nil {
+			r.Warnings = append(r.Warnings, w.unknown(ctx, f.Name, e.Target.Line, &graph.Question{Object: o})...)
+		}
 		for _, subject := range e.Subjects {
 			lines = append(lines, subject.Line)
 		}
@@ -54,12 +63,26 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	slices.SortStableFunc(r.Mistakes, func(a, b *Error) int { return a.Line - b.Line })
+	warned := map[string]bool{}
+	r.Warnings = slices.DeleteFunc(r.Warnings, func(w *Error) bool { // once for each ID
+		again := warned[w.Text]
+		warned[w.Text] = true
+		return again
+	})
 	failed := map[int]bool{}
 	for _, m := range r.Mistakes {
 		failed[m.Line] = true
 	}
 	r.Held = slices.DeleteFunc(lines, func(line int) bool { return failed[line] })
 	return r, nil
+}
+
+// unknown warns of IDs that appear in no tuple: with a misspelled one, an assertFalse tests nothing.
+func (w *world) unknown(ctx context.Context, file string, line int, q *graph.Question) (warnings Errors) {
+	for _, u := range reason.FindUnknown(ctx, w.view, q) {
+		warnings = append(warnings, &Error{Name: file, Line: line, Text: "warning: " + u.String()})
+	}
+	return warnings
 }
 
 var asserted = map[string]graph.Decision{

@@ -1,0 +1,59 @@
+package reason
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Unknown is an object or subject that appears in no tuple. Often its ID is misspelled.
+type Unknown struct {
+	tuple.Object
+	Similar string // the ID in lower case, if that appears in a tuple
+}
+
+func (u Unknown) String() string {
+	if u.Similar == "" {
+		return fmt.Sprintf("%s appears in no tuple", u.Object)
+	}
+	return fmt.Sprintf("%s appears in no tuple, but %s:%s does", u.Object, u.Type, u.Similar)
+}
+
+// FindUnknown returns the object and the subjects of q that appear in no stored or contextual
+// tuple, expired or not. It returns nothing if ctx ends.
+func FindUnknown(ctx context.Context, v store.View, q *graph.Question) []Unknown {
+	appears := func(o tuple.Object) bool {
+		found := slices.ContainsFunc(q.Contextual, func(t tuple.Tuple) bool { return t.Object == o || t.Subject.Object() == o })
+		for _, f := range [...]tuple.Filter{{Type: o.Type, ID: o.ID}, {SubjectType: o.Type, SubjectID: o.ID}} {
+			v.Scan(f, nil, func() bool { return !found && ctx.Err() == nil }, func(tuple.Tuple) bool {
+				found = true
+				return false
+			})
+		}
+		return found
+	}
+	var objects []tuple.Object
+	for _, s := range q.Subjects {
+		objects = append(objects, s.Object())
+	}
+	var out []Unknown
+	for _, o := range append(objects, q.Object) {
+		if o.ID == "" || appears(o) || slices.ContainsFunc(out, func(u Unknown) bool { return u.Object == o }) {
+			continue
+		}
+		u := Unknown{Object: o}
+		if lower := strings.ToLower(o.ID); appears(tuple.Object{Type: o.Type, ID: lower}) {
+			u.Similar = lower
+		}
+		out = append(out, u)
+	}
+	if ctx.Err() != nil {
+		return nil
+	}
+	return out
+}
