@@ -29,7 +29,7 @@ const (
 // SchemaDiff describes the effect of writing a schema.
 type SchemaDiff struct {
 	Changes  []Change
-	Orphans  []Orphans // tuples that must be deleted first
+	Orphans  []Orphans // tuples that must be deleted or rewritten first
 	Warnings []Warning
 	Text     string // human-readable list of changes
 	Token    string
@@ -69,19 +69,19 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	d := &SchemaDiff{Warnings: warningsOf(found), Token: s.token(v)}
 	old := &schema.Schema{}
 	var inForce *graph.Graph
-	var removed []store.EmptyShape
+	change := &schemaChange{}
 	if _, _, written := v.Record(store.SchemaRecord); written {
 		if inForce, _, err = s.graphOf(ctx, v); err != nil {
 			return nil, err
 		}
-		old, removed = inForce.Schema(), inForce.Removed(next)
+		old, change = inForce.Schema(), s.schemaChangeOf(inForce, next)
 	}
 	t, err := s.takeTurn(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer t.release()
-	if d.Orphans, err = orphansOf(ctx, t, v, removed); err != nil {
+	if d.Orphans, _, err = change.orphans(ctx, t, v, s.timeOf(v)); err != nil {
 		return nil, err
 	}
 	if d.Changes, err = schema.Diff(func() error { return t.Pause(ctx) }, old, next.Schema()); err != nil {

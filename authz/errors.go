@@ -133,8 +133,11 @@ func caveatError(e *graph.CaveatError) *Error {
 			Message: fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, clip(field.Value)), Fix: field.Fix,
 			Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
 	}
-	return &Error{Code: FailedPrecondition, Reason: "CAVEAT_FAILED", Message: e.Error(),
-		Fix:      "the expression of the caveat fails with these values; correct the expression or the context",
+	fix := "the expression of the caveat fails with these values; correct the expression or the context"
+	if errors.As(e.Err, new(*graph.StoredContextError)) {
+		fix = "the caveat has changed since the tuple was written; write the tuple again with a context that fits"
+	}
+	return &Error{Code: FailedPrecondition, Reason: "CAVEAT_FAILED", Message: e.Error(), Fix: fix,
 		Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
 }
 

@@ -10,23 +10,17 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestDeleteMatching_TakesWhatHasExpired: expired tuples are stored and can block a
-// schema change, but reads do not show them, so callers could not delete them one by
-// one.
+// TestDeleteMatching_TakesWhatHasExpired: expired tuples are stored, but reads do not
+// show them, so callers could not delete them one by one.
 func TestDeleteMatching_TakesWhatHasExpired(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:old[expiration:2001-01-01T00:00:00Z]", "doc:b#viewer@user:ann")
-	bare := strings.Replace(docs, " | user with expiration", "", 1)
-	if _, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: bare}); reasonOf(t, err) != "SCHEMA_ORPHANS_TUPLES" {
-		t.Fatal(err)
-	}
 	var done Deletion
 	f := tuple.Filter{Type: "doc", ID: "a"}
 	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: f}, func(d Deletion) error { done = d; return nil })
 	if err != nil || done.Deleted != 1 || !done.Complete {
 		t.Fatalf("%+v, %v", done, err)
 	}
-	w.schema(bare)
 }
 
 // TestDeleteMatching_OfExpiredSparesTheOthers, including a tuple that is renewed

@@ -2,8 +2,6 @@ package authz
 
 import (
 	"context"
-	"fmt"
-	"strings"
 
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
@@ -65,87 +63,4 @@ func (s *Service) SchemaHistory(ctx context.Context, tenant string, c Consistenc
 		versions = append(versions, SchemaVersion{s.token(at), len(text)})
 	}
 	return versions, s.token(v), nil
-}
-
-// Orphans are stored tuples of one shape that a schema does not allow.
-type Orphans struct {
-	Shape    string // as written by store.EmptyShape
-	Count    int64
-	Examples []string // some of the tuples
-}
-
-// maxExamples is the maximum number of orphans that are listed per shape.
-const maxExamples = 10
-
-// orphansOf counts the stored tuples of the given shapes. Each shape may take tens
-// of milliseconds.
-func orphansOf(ctx context.Context, t *turn, v store.View, classes []store.EmptyShape) ([]Orphans, error) {
-	var out []Orphans
-	for _, class := range classes {
-		if err := t.Pause(ctx); err != nil {
-			return nil, contextError(err)
-		}
-		sample, n := v.ShapeTuples(class, maxExamples)
-		if n == 0 {
-			continue
-		}
-		o := Orphans{Shape: class.String(), Count: n}
-		for _, t := range sample {
-			o.Examples = append(o.Examples, t.String())
-		}
-		out = append(out, o)
-	}
-	return out, nil
-}
-
-// orphansError lists the tuples because of which a schema was refused.
-func (s *Service) orphansError(ctx context.Context, o store.Outcome, c *store.Command) *Error {
-	e := outcomeError(o, c)
-	if s.node.Wait(ctx, o.Revision) != nil {
-		return e
-	}
-	v, err := s.node.Store().View(c.Tenant, 0)
-	if err != nil {
-		return e
-	}
-	var total int64
-	var classes, examples []string
-	t, err := s.takeTurn(ctx)
-	if err != nil {
-		return e
-	}
-	defer t.release()
-	orphans, err := orphansOf(ctx, t, v, c.Empty)
-	if err != nil {
-		return e
-	}
-	for _, found := range orphans {
-		total += found.Count
-		classes = append(classes, fmt.Sprintf("%s (%d)", found.Shape, found.Count))
-		examples = append(examples, found.Examples...)
-	}
-	if len(examples) == 0 { // deleted since
-		return e
-	}
-	e.Message = fmt.Sprintf("the new schema does not allow %s of %s", tuplesText(total), clipList(classes))
-	e.Metadata = map[string]string{"count": fmt.Sprint(total), "shapes": clipList(classes)}
-	if RightsOf(ctx).May(ScopeRead) {
-		e.Message += ", for example " + strings.Join(examples[:min(len(examples), 3)], ", ")
-		e.Metadata["examples"] = strings.Join(examples[:min(len(examples), maxExamples)], " ")
-	}
-	return e
-}
-
-func tuplesText(n int64) string {
-	if n == 1 {
-		return "1 stored tuple"
-	}
-	return fmt.Sprintf("%d stored tuples", n)
-}
-
-func clipList(texts []string) string {
-	if n := len(texts); n > maxExamples {
-		return strings.Join(texts[:maxExamples], ", ") + fmt.Sprintf(" and %d more", n-maxExamples)
-	}
-	return strings.Join(texts, ", ")
 }

@@ -172,16 +172,7 @@ func (v *ReservedView) Pause(ctx context.Context) error {
 }
 
 // filterOf selects the tuple with key k.
-func filterOf(k tuple.Key) tuple.Filter {
-	f := tuple.Filter{
-		Type: k.Object.Type, ID: k.Object.ID, Relation: k.Relation,
-		SubjectType: k.Subject.Type, SubjectID: k.Subject.ID, SubjectRelation: k.Subject.Relation,
-	}
-	if f.SubjectRelation == "" {
-		f.SubjectRelation = tuple.Plain
-	}
-	return f
-}
+func filterOf(k tuple.Key) tuple.Filter { return k.Filter() }
 
 // RequirementKind is the type of a Requirement.
 type RequirementKind uint8

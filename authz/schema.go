@@ -2,6 +2,7 @@ package authz
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/pemba-authz/pemba/graph"
@@ -38,7 +39,7 @@ func warningsOf(found []schema.Warning) []Warning {
 }
 
 // WriteSchema replaces the schema. It fails if the new schema does not allow all
-// stored tuples.
+// stored tuples and their contexts. It deletes expired tuples that it does not allow.
 func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaRequest) (token string, warnings []Warning, err error) {
 	name, err := s.tenantName(ctx, r.Tenant)
 	if err != nil {
@@ -49,10 +50,14 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 		return "", nil, err
 	}
 	warnings = warningsOf(found)
-	var caughtUp bool
+	var caughtUp, raced bool
 	for range maxRevalidations {
 		seen := s.node.Store().Revision()
 		c, err := s.schemaCommand(ctx, name, by, &r, next)
+		if err == errDeletedExpired {
+			raced = true
+			continue
+		}
 		if err != nil {
 			if caughtUp {
 				return "", nil, err
@@ -73,20 +78,33 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 		switch {
 		case out.Code == store.OK:
 			return s.tokenAt(c.Incarnation, out.Revision), warnings, nil
-		case out.Code == store.CodePrecondition && r.IfUnchangedSince != "":
+		case out.Code == store.CodePrecondition && !isRace(out, &c) && r.IfUnchangedSince != "":
 			return "", nil, &Error{Code: FailedPrecondition, Reason: "SCHEMA_CHANGED", Field: "if_unchanged_since", Value: r.IfUnchangedSince,
 				Message: "the schema has changed since: " + out.Detail, Fix: "read it again and merge your changes"}
-		case out.Code == store.CodeShapeInUse:
-			return "", nil, s.orphansError(ctx, out, &c)
-		case out.Code != store.CodeSchemaChanged && out.Code != store.CodePrecondition && out.Code != store.CodeTenantIncarnation:
+		case !isRace(out, &c) && out.Code != store.CodeSchemaChanged && out.Code != store.CodePrecondition && out.Code != store.CodeTenantIncarnation:
 			return "", nil, outcomeError(out, &c)
 		}
 		if err := s.node.Wait(ctx, out.Revision); err != nil {
 			return "", nil, nodeError(err)
 		}
+		raced = isRace(out, &c)
 	}
-	return "", nil, schemaBusy()
+	e := schemaBusy()
+	if raced {
+		e.Message, e.Fix = "tuples that the new schema affects keep being written", "pause these writes, or add a caveat with another name instead of changing one"
+	}
+	return "", nil, e
 }
+
+// isRace reports whether a schema command has failed because of tuples that may have been
+// written since the search for orphans.
+func isRace(o store.Outcome, c *store.Command) bool {
+	return o.Code == store.CodeShapeInUse ||
+		(o.Code == store.CodePrecondition || o.Code == store.CodeHorizon) && c.Preconditions[o.Index].Kind == store.PreParamsUnwritten
+}
+
+// errDeletedExpired says that schemaCommand must be called again.
+var errDeletedExpired = errors.New("expired tuples were deleted")
 
 // schemaCommand returns a command that replaces this node's current schema, on the
 // condition that no tuples are stored that the new one does not allow.
@@ -100,22 +118,31 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 		return c, err
 	}
 	c.Incarnation = v.Incarnation()
-	if _, _, written := v.Record(store.SchemaRecord); written {
-		old, rev, err := s.graphOf(ctx, v)
-		if err != nil {
-			return c, err
-		}
-		c.SchemaRevision, c.Empty = rev, old.Removed(next)
-	}
+	_, _, written := v.Record(store.SchemaRecord)
 	since := v.Revision()
 	if r.IfUnchangedSince != "" {
 		if since, err = s.since(ctx, tenant, r.IfUnchangedSince, "if_unchanged_since"); err != nil {
 			return c, err
 		}
-	} else if c.SchemaRevision != 0 {
+	}
+	if !written || r.IfUnchangedSince != "" { // concurrent writes of the first schema must not overwrite each other
+		c.Preconditions = []store.Precondition{{Kind: store.PreRecordUnchanged, Record: store.SchemaRecord, Since: since}}
+	}
+	if !written {
 		return c, nil
 	}
-	// Concurrent writes of the first schema must not overwrite each other.
-	c.Preconditions = []store.Precondition{{Kind: store.PreRecordUnchanged, Record: store.SchemaRecord, Since: since}}
-	return c, nil
+	old, rev, err := s.graphOf(ctx, v)
+	if err != nil {
+		return c, err
+	}
+	if c.SchemaRevision = rev; rev > since {
+		return c, nil // the precondition fails, and the caller must hear of that first
+	}
+	change := s.schemaChangeOf(old, next)
+	change.require(&c, v.Revision())
+	hadExpired, err := s.clearOrphans(ctx, by, v, change)
+	if err == nil && hadExpired {
+		err = errDeletedExpired
+	}
+	return c, err
 }

@@ -208,6 +208,9 @@ func (n *Node) start() error {
 	go n.serveReads()
 	go n.retainHistory()
 	go n.compact()
+	if n.cfg.HorizonWindow > 0 {
+		n.loops.Go(n.deleteExpired)
+	}
 	n.loops.Go(n.watchClock)
 	n.loops.Go(n.watchLeader)
 	n.loops.Go(n.transport.pump)

@@ -43,6 +43,11 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 	case w.err != nil:
 		return value{level: aborted}
 	case err != nil:
+		if values, _ := tuple.DecodeContext([]byte(stored)); values != nil {
+			if misfit := checkStored(t.caveat, values); misfit != nil {
+				err = misfit // not the question's mistake
+			}
+		}
 		return w.fail(&CaveatError{t.name, w.tupleOf(object, sh, &seenTuple{subject: subject}).String(), err})
 	case len(missing) > 0:
 		return value{level: conditional, open: w.openNames(missing)}
@@ -58,6 +63,11 @@ func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, 
 	if stored != "" {
 		if args, err = tuple.DecodeContext([]byte(stored)); err != nil {
 			return false, nil, err
+		}
+		for name := range args {
+			if !t.caveat.HasParam(name) { // if it was renamed, the question could supply its own value
+				return false, nil, checkStored(t.caveat, args)
+			}
 		}
 		for name, arg := range w.caveats.context {
 			if _, own := args[name]; !own {

@@ -85,28 +85,48 @@ func checkContext(tr *trait, context string) error {
 // check that there are no such tuples.
 func (g *Graph) Removed(next *Graph) []store.EmptyShape {
 	var out []store.EmptyShape
-	for p := range g.programs {
-		all := g.programs[p].shapes
-		for i := all.from; i < all.to; i++ {
-			out = append(out, g.removed(int32(p), &g.shapes[i], next)...)
-		}
+	for whole, sh := range g.allShapes {
+		out = append(out, removed(whole, sh, next.shapeLike(whole))...)
 	}
 	return out
 }
 
-func (g *Graph) removed(p int32, sh *shape, next *Graph) []store.EmptyShape {
-	whole := store.EmptyShape{
-		Type: g.types[g.programs[p].typ].name, Relation: g.programs[p].name,
-		SubjectType: g.types[sh.typ].name, Wildcard: sh.form == wildcard,
+// allShapes yields the shapes that g allows, with their names.
+func (g *Graph) allShapes(yield func(store.EmptyShape, *shape) bool) {
+	for p := range g.programs {
+		all := g.programs[p].shapes
+		for i := all.from; i < all.to; i++ {
+			sh := &g.shapes[i]
+			whole := store.EmptyShape{
+				Type: g.types[g.programs[p].typ].name, Relation: g.programs[p].name,
+				SubjectType: g.types[sh.typ].name, Wildcard: sh.form == wildcard,
+			}
+			if sh.form == userset {
+				whole.SubjectRelation = g.programs[sh.program].name
+			}
+			if !yield(whole, sh) {
+				return
+			}
+		}
 	}
-	if sh.form == userset {
-		whole.SubjectRelation = g.programs[sh.program].name
-	}
-	subject := tuple.Subject{Type: whole.SubjectType, ID: "x", Relation: whole.SubjectRelation}
-	if whole.Wildcard {
+}
+
+// shapeLike returns the shape with the names of e, nil if the schema does not allow it.
+func (g *Graph) shapeLike(e store.EmptyShape) *shape {
+	subject := tuple.Subject{Type: e.SubjectType, ID: "x", Relation: e.SubjectRelation}
+	if e.Wildcard {
 		subject.ID = tuple.Wildcard
 	}
-	kept := next.shapeOf(whole.Type, whole.Relation, subject)
+	return g.shapeOf(e.Type, e.Relation, subject)
+}
+
+// hasTrait reports whether sh allows a trait like t, which may be of another schema.
+func (sh *shape) hasTrait(t trait) bool {
+	return slices.ContainsFunc(sh.caveats, func(k trait) bool { return k.name == t.name && k.expiring == t.expiring })
+}
+
+// removed returns the parts of whole that sh allows and kept does not.
+func removed(whole store.EmptyShape, sh, kept *shape) []store.EmptyShape {
 	if kept == nil {
 		whole.AnyCaveat, whole.AnyExpiring = true, true
 		return []store.EmptyShape{whole}
@@ -124,8 +144,7 @@ func (g *Graph) removed(p int32, sh *shape, next *Graph) []store.EmptyShape {
 		gone("", true)
 	}
 	for _, t := range sh.caveats {
-		same := func(k trait) bool { return k.name == t.name && k.expiring == t.expiring }
-		if !slices.ContainsFunc(kept.caveats, same) {
+		if !kept.hasTrait(t) {
 			gone(t.name, t.expiring)
 		}
 	}

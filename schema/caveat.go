@@ -42,7 +42,8 @@ const (
 type CompiledCaveat struct {
 	caveat  *Caveat
 	params  map[string]ParamType
-	matches bool // the expression matches patterns, whose cost CEL underestimates
+	unused  []Param // by the expression
+	matches bool    // the expression matches patterns, whose cost CEL underestimates
 	brief   programs
 	whole   func() (programs, error) // created on first use
 	unknown map[string]*cel.AttributePatternType
@@ -66,7 +67,7 @@ func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
 		return nil, Errors{ErrorAt(c.BodyPos, "", "%v", err)}
 	}
 	out := &CompiledCaveat{
-		caveat: c, matches: usesPatterns(ast), brief: brief,
+		caveat: c, unused: unusedParams(c, ast), matches: usesPatterns(ast), brief: brief,
 		whole: sync.OnceValues(func() (programs, error) {
 			env, ast, errs := checkCaveat(c) // check again instead of keeping both, because most caveats never need them
 			if len(errs) > 0 {
@@ -113,6 +114,23 @@ func (c *CompiledCaveat) Body() string { return c.caveat.Body }
 func (c *CompiledCaveat) HasParam(name string) bool {
 	_, ok := c.params[name]
 	return ok
+}
+
+// Params returns the names of the parameters, sorted.
+func (c *CompiledCaveat) Params() []string { return sortedNames(c.caveat.Params) }
+
+// ParamType returns the type of a parameter as schemas write it, "" if there is no such
+// parameter.
+func (c *CompiledCaveat) ParamType(name string) string {
+	if t, ok := c.params[name]; ok {
+		return t.String()
+	}
+	return ""
+}
+
+// Uses reports whether the expression uses a parameter of that name.
+func (c *CompiledCaveat) Uses(name string) bool {
+	return c.HasParam(name) && !slices.ContainsFunc(c.unused, func(p Param) bool { return p.Name == name })
 }
 
 // Eval evaluates the caveat. args holds JSON values as returned by

@@ -200,7 +200,7 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 			return a.fail(CodeAlreadyExists, i, u.Tuple.Key().String())
 		}
 	}
-	replaced, out := a.replaced(g, c.Updates)
+	replaced, out := a.replaced(g, c)
 	if out.Code != OK {
 		return out
 	}

@@ -144,6 +144,12 @@ func (p *Precondition) append(dst []byte) []byte {
 		dst = append(dst, flag(p.Value != nil))
 		dst = appendString(dst, string(p.Value))
 	}
+	if p.Kind == PreParamsUnwritten {
+		dst = binary.AppendUvarint(dst, uint64(len(p.Params)))
+		for _, param := range p.Params {
+			dst = appendString(appendString(dst, param.Caveat), param.Name)
+		}
+	}
 	return dst
 }
 
@@ -331,6 +337,9 @@ func (r *reader) precondition() Precondition {
 		} else if !there {
 			p.Value = nil
 		}
+	}
+	if p.Kind == PreParamsUnwritten {
+		p.Params = list(r, MaxParams, 2, func() Param { return Param{r.string(), r.string()} })
 	}
 	return p
 }

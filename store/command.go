@@ -16,6 +16,7 @@ const (
 	MaxWideFilters   = 8 // distinct precondition filters without an object ID
 	MaxRecords       = 1_000
 	MaxEmptyShapes   = 10_000
+	MaxParams        = 10_000 // of one precondition
 	MaxCommandBytes  = 1 << 20
 	MaxCounts        = 100
 	MaxEvent         = 64 << 10 // bytes
@@ -153,7 +154,14 @@ const (
 	// PreRecordEquals requires that Record has exactly Value or, if Value is
 	// nil, that it does not exist. It does not depend on the horizon.
 	PreRecordEquals
+	// PreParamsUnwritten requires that no live tuple that was written after Since
+	// stores a value for one of Params. It may also fail for a key of that name
+	// within a value. Its cost grows with the writes after Since. Needs level 5.
+	PreParamsUnwritten
 )
+
+// Param is a parameter of a caveat.
+type Param struct{ Caveat, Name string }
 
 // Precondition must hold before the command's own changes.
 type Precondition struct {
@@ -162,8 +170,9 @@ type Precondition struct {
 	Record   string
 	Object   tuple.Object
 	Relation string
-	Since    uint64 // a revision, at or above the horizon
-	Value    []byte // PreRecordEquals: nil = no record, empty = an empty record
+	Since    uint64  // a revision, at or above the horizon
+	Value    []byte  // PreRecordEquals: nil = no record, empty = an empty record
+	Params   []Param // PreParamsUnwritten
 }
 
 // IsAboutAnyType reports whether p's filter selects tuples without naming an
@@ -294,8 +303,11 @@ func (c *Command) writeBounds() error {
 		return fmt.Errorf("%d shapes to be empty in one write; at most %d", len(c.Empty), MaxEmptyShapes)
 	}
 	for i, p := range c.Preconditions {
-		if p.Kind < PreTuplesMatch || p.Kind > PreRecordEquals {
+		if p.Kind < PreTuplesMatch || p.Kind > PreParamsUnwritten {
 			return fmt.Errorf("precondition %d: unknown kind %d", i, p.Kind)
+		}
+		if len(p.Params) > MaxParams {
+			return fmt.Errorf("%d changed parameters of caveats in one write; at most %d", len(p.Params), MaxParams)
 		}
 	}
 	again, _, isAgain := FirstDuplicate(c.Updates)
@@ -364,6 +376,8 @@ func (p Precondition) validate() error {
 			return &tuple.FieldError{Field: "relation", Value: p.Relation, Fix: "a row is an object and a relation"}
 		}
 		return p.Object.Validate("object")
+	case PreParamsUnwritten:
+		return nil
 	}
 	return fmt.Errorf("unknown kind %d", p.Kind)
 }

@@ -224,9 +224,13 @@ func (g *generation) indexPairs(f *fact, ref uint32) {
 	g.addPair(ref)
 }
 
+// addExtra stores the extra of the next fact, if it needs one.
 func (g *generation) addExtra(v version, older uint32) uint32 {
 	if v.expires == 0 && v.caveat == 0 && older == 0 {
 		return 0
+	}
+	if v.expires != 0 {
+		g.expiries.add(g.facts.len()+1, v.expires)
 	}
 	ref, x := g.extras.next()
 	x.expires, x.caveat, x.older = v.expires, v.caveat, older

@@ -51,6 +51,7 @@ type generation struct {
 	extras    slab[extra]
 	sharedEnd uint32 // writer only: result of the last endedAt; 0 = none
 	bigRows   slab[bigRow]
+	expiries  expiryIndex
 	pairs     shardedTable   // (object, shape, subject) -> newest version, for long rows only; see maxScanned
 	counts    slab[counters] // writer only; of rows from smallRow on
 

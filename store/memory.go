@@ -11,7 +11,7 @@ type Memory struct {
 	Rows    int64 // nodes' records, and the rows in both directions
 	Spare   int64 // the unused part of Rows
 	Names   int64 // IDs and caveat contexts
-	Index   int64 // from names to nodes, and to the tuples of long rows
+	Index   int64 // from names to nodes, to the tuples of long rows, and to those that expire
 	Changes int64 // change logs
 	Copies  int64 // unfinished compactions
 }
@@ -29,7 +29,7 @@ func (m *Memory) add(g *generation) {
 	}
 	m.Spare += 8 * int64(g.nodes.unused)
 	m.Names += g.strings.bytes()
-	m.Index += g.nodeIndex.bytes() + g.pairs.bytes()
+	m.Index += g.nodeIndex.bytes() + g.pairs.bytes() + 8*int64(cap(g.expiries))
 	m.Changes += g.log.creations.bytes() + g.log.changes.bytes()
 	if h := g.compaction; h != nil {
 		m.Copies += h.bytes()

@@ -3,6 +3,8 @@ package store
 import (
 	"bytes"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -24,7 +26,7 @@ func (a *applier) preconditions(g *generation, ps []Precondition) Outcome {
 			} else if !matches && p.Kind == PreTuplesMatch {
 				broken = "no tuple matches the filter"
 			}
-		case PreRecordUnchanged, PreRowUnchanged:
+		case PreRecordUnchanged, PreRowUnchanged, PreParamsUnwritten:
 			if p.Since < a.state.horizon {
 				return a.fail(CodeHorizon, i, fmt.Sprintf("revision %d lies below the horizon %d", p.Since, a.state.horizon))
 			}
@@ -57,11 +59,14 @@ func (a *applier) recordMismatch(g *generation, p *Precondition) string {
 	return ""
 }
 
-// lastChange returns the revision at which p's record or row last changed, 0 if
+// lastChange returns the revision at which p's record, row or parameters last changed, 0 if
 // it is not above the horizon.
 func (g *generation) lastChange(p *Precondition) uint64 {
-	if p.Kind == PreRecordUnchanged {
+	switch p.Kind {
+	case PreRecordUnchanged:
 		return g.records.changed(p.Record)
+	case PreParamsUnwritten:
+		return g.lastWritten(p.Params, p.Since)
 	}
 	last := uint64(0)
 	if obj := g.node(g.syms.Lookup(p.Object.Type), p.Object.ID); obj != 0 {
@@ -71,6 +76,26 @@ func (g *generation) lastChange(p *Precondition) uint64 {
 		}
 	}
 	return last
+}
+
+// lastWritten returns the revision that created the newest live tuple with a value
+// for one of params, 0 if it is not after since. Contexts are canonical JSON, so it
+// finds keys without a decoder, which might differ between nodes.
+func (g *generation) lastWritten(params []Param, since uint64) uint64 {
+	keys := map[Sym][]string{}
+	for _, p := range params {
+		caveat := g.syms.Lookup(p.Caveat)
+		keys[caveat] = append(keys[caveat], `"`+p.Name+`":`)
+	}
+	old, _ := g.limit(since) // since is not below the horizon
+	for ref := g.facts.len(); ref > old; ref-- {
+		x := g.extra(g.facts.at(ref))
+		caveat, context := g.caveat(x.caveat)
+		if context != "" && x.deleted.Load() == 0 && slices.ContainsFunc(keys[caveat], func(key string) bool { return strings.Contains(context, key) }) {
+			return g.log.createdAt(ref)
+		}
+	}
+	return 0
 }
 
 // shapeFilter holds a filter's type and relation fields as symbols, 0 = any.

@@ -8,8 +8,10 @@ import (
 )
 
 // replaced returns the tuples that the OpReplace updates delete: the live
-// tuples of the same objects and relations that are in no update.
-func (a *applier) replaced(g *generation, updates []Update) ([]uint32, Outcome) {
+// tuples of the same objects and relations that are in no update. From level 5
+// on, it leaves expired ones alone, so that they do not count towards MaxReplaced.
+func (a *applier) replaced(g *generation, c *Command) ([]uint32, Outcome) {
+	updates := c.Updates
 	if !slices.ContainsFunc(updates, func(u Update) bool { return u.Op == OpReplace }) {
 		return nil, Outcome{}
 	}
@@ -26,7 +28,7 @@ func (a *applier) replaced(g *generation, updates []Update) ([]uint32, Outcome) 
 		}
 		done[f] = true
 		for ref := range g.liveOf(f) {
-			if named[ref] {
+			if named[ref] || c.Level >= 5 && a.expired(g, g.facts.at(ref)) {
 				continue
 			}
 			if len(gone) == MaxReplaced {

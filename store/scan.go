@@ -173,40 +173,32 @@ func (v View) scanAll(f tuple.Filter, after uint32, to *scanSink) {
 	}
 }
 
-// sampleVersions bounds how many versions ShapeTuples reads: some tens of
-// milliseconds. Tests change it.
-var sampleVersions = uint32(8 << 20)
-
-// ShapeTuples returns the number of live tuples of a class, including expired
-// ones, and up to most of them, oldest first. It shows what prevents a schema
-// change.
-//
-// It reads at most 8 Mi versions, so the sample may be incomplete in larger
-// tenants. The number is exact, except that it may include a write that is
-// being applied. If tuples of this shape have changed since the view's
-// revision, the number is a lower bound: those that were found among the
-// versions read.
-func (v View) ShapeTuples(e EmptyShape, most int) (sample []tuple.Tuple, n int64) {
-	c := v.g.class(e)
-	if c.shape == 0 {
-		return nil, 0
+// ScanShapes yields the tuples of some shapes, including expired ones, oldest first, each with
+// the index of the first shape that selects it. It shows what prevents a schema change. It reads
+// nothing if the counters say that there are no such tuples, and otherwise all versions once.
+// Like Scan, it calls keepGoing every ScanStep versions, and it ends if that returns false.
+func (v View) ScanShapes(shapes []EmptyShape, keepGoing func() bool, yield func(shape int, f Fact) bool) {
+	classes := make([]class, len(shapes))
+	var wanted [][]int // by ShapeID: indexes of classes
+	for i, e := range shapes {
+		c := v.g.class(e)
+		if classes[i] = c; c.shape != 0 && (v.g.countClass(c) > 0 || v.LastChange(c.shape) > v.rev) {
+			wanted = append(wanted, make([][]int, max(0, int(c.shape)+1-len(wanted)))...)
+			wanted[c.shape] = append(wanted[c.shape], i)
+		}
 	}
-	counted := v.LastChange(c.shape) <= v.rev
-	if counted {
-		n = v.g.countClass(c)
-	}
-	seen := int64(0)
-	for ref, last := uint32(1), min(v.limit, sampleVersions); ref <= last; ref++ {
-		if counted && seen >= min(n, int64(most)) {
-			return sample, n
+	for ref := uint32(1); wanted != nil && ref <= v.limit; ref++ {
+		if ref%ScanStep == 0 && !keepGoing() {
+			return
 		}
 		f := v.g.facts.at(ref)
-		if f.shape != c.shape || v.g.endedBy(f, v.rev) || !c.has(v.g.traitsOf(f)) {
+		if int(f.shape) >= len(wanted) || wanted[f.shape] == nil || v.g.endedBy(f, v.rev) {
 			continue
 		}
-		if seen++; seen <= int64(most) {
-			sample = append(sample, v.Tuple(v.g.value(f)))
+		traits := v.g.traitsOf(f)
+		at := slices.IndexFunc(wanted[f.shape], func(i int) bool { return classes[i].has(traits) })
+		if at >= 0 && !yield(wanted[f.shape][at], v.g.value(f)) {
+			return
 		}
 	}
-	return sample, max(n, seen)
 }

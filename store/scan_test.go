@@ -119,8 +119,8 @@ func TestScan_ReportsATupleThatIsNotThere(t *testing.T) {
 	}
 }
 
-// TestShapeTuples_AgreesWithTheScan asks for classes at random revisions.
-func TestShapeTuples_AgreesWithTheScan(t *testing.T) {
+// TestScanShapes_AgreesWithTheScan asks for classes at random revisions.
+func TestScanShapes_AgreesWithTheScan(t *testing.T) {
 	eachSeed(t, 100, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(4)) {
 			for name, s := range h.stores {
@@ -138,27 +138,15 @@ func TestShapeTuples_AgreesWithTheScan(t *testing.T) {
 						want = append(want, tp)
 					}
 				}
-				most := h.r.IntN(4)
-				got, n := v.ShapeTuples(e, most)
-				if diff := cmp.Diff(want[:min(most, len(want))], got); n != int64(len(want)) || diff != "" && most > 0 {
-					t.Fatalf("%s store, revision %d, %s: %d of %d: %s", name, rev, e, n, len(want), diff)
+				var got []tuple.Tuple
+				v.ScanShapes([]EmptyShape{e}, func() bool { return true }, func(_ int, f Fact) bool {
+					got = append(got, v.Tuple(f))
+					return true
+				})
+				if diff := cmp.Diff(want, got); diff != "" {
+					t.Fatalf("%s store, revision %d, %s: %s", name, rev, e, diff)
 				}
 			}
 		}
 	})
-}
-
-func TestShapeTuples_ReadsABoundedNumberOfVersions(t *testing.T) {
-	defer func(old uint32) { sampleVersions = old }(sampleVersions)
-	sampleVersions = 2
-	s := ready(t)
-	apply(t, s, 2, write(t, OpTouch, "doc:a#viewer@user:x", "doc:b#viewer@user:x", "doc:c#viewer@user:x", "doc:d#viewer@user:x"))
-	e := EmptyShape{Type: "doc", Relation: "viewer", SubjectType: "user"}
-	if sample, n := must[View](t)(s.View("default", 2)).ShapeTuples(e, 3); len(sample) != 2 || n != 4 {
-		t.Errorf("newest view: %v of %d", sample, n)
-	}
-	apply(t, s, 3, write(t, OpDelete, "doc:a#viewer@user:x"))
-	if sample, n := must[View](t)(s.View("default", 2)).ShapeTuples(e, 3); len(sample) != 2 || n != 2 {
-		t.Errorf("older view: %v of %d", sample, n)
-	}
 }

@@ -519,7 +519,7 @@ func TestCommand_ValidateNamesTheField(t *testing.T) {
 		"a cluster needs a secret":                  {Kind: KindInit, ClusterID: "c", Tenant: "t"},
 		"needs a secret of 16 to 64 bytes":          {Kind: KindInit, ClusterID: "c", Tenant: "t", ClusterSecret: secret[:15]},
 		"of 16 to 64 bytes":                         {Kind: KindInit, ClusterID: "c", Tenant: "t", ClusterSecret: make([]byte, 65)},
-		"precondition 0: unknown kind 6":            {Kind: KindWrite, Tenant: "t", Preconditions: []Precondition{{Kind: 6}}},
+		"precondition 0: unknown kind 99":           {Kind: KindWrite, Tenant: "t", Preconditions: []Precondition{{Kind: 99}}},
 		"precondition 0: a record's key":            {Kind: KindWrite, Tenant: "t", Preconditions: []Precondition{{Kind: PreRecordEquals}}},
 		`tenant "":`:                                {Kind: KindWrite},
 		`tenant "a/b":`:                             {Kind: KindCreateTenant, Tenant: "a/b"},

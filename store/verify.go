@@ -67,6 +67,11 @@ func (v *verifier) facts() error {
 		if !reached[ref] && v.g.newest(f.object, f.shape, f.subject) != ref {
 			return fmt.Errorf("tuple version %d is not found by its key", ref)
 		}
+		if block := int(ref / expiryBlock); d == 0 && x.expires != 0 {
+			if due, ok := v.g.expiries.due(block, x.expires); !ok || due != block {
+				return fmt.Errorf("tuple version %d is not found by its expiry", ref)
+			}
+		}
 		if x.older == 0 {
 			continue
 		}

@@ -97,6 +97,18 @@ func (f Filter) Validate() error {
 	return nil
 }
 
+// Filter returns the filter that selects only the tuple with this key.
+func (k Key) Filter() Filter {
+	f := Filter{
+		Type: k.Object.Type, ID: k.Object.ID, Relation: k.Relation,
+		SubjectType: k.Subject.Type, SubjectID: k.Subject.ID, SubjectRelation: k.Subject.Relation,
+	}
+	if f.SubjectRelation == "" {
+		f.SubjectRelation = Plain
+	}
+	return f
+}
+
 // Matches reports whether f selects t.
 func (f Filter) Matches(t Tuple) bool {
 	rel := f.SubjectRelation

@@ -122,7 +122,7 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 		reply.Changes = append(reply.Changes, protoSchemaChange(c))
 	}
 	for _, o := range d.Orphans {
-		reply.Orphans = append(reply.Orphans, &pembav1.OrphanedTuples{Shape: o.Shape, Count: o.Count, Examples: o.Examples})
+		reply.Orphans = append(reply.Orphans, &pembav1.OrphanedTuples{Shape: o.Shape, Count: o.Count, Examples: o.Examples, Problem: o.Problem, Fix: o.Fix})
 	}
 	if r.GetImpact() {
 		reply.Impact = protoImpact(d.Impact)

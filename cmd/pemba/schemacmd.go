@@ -27,8 +27,9 @@ func (a *app) schemaWriteCommand() *cobra.Command {
 		Short: "Replace the tenant's schema; print the consistency token",
 		Long: `Replace the tenant's schema with a file in the SpiceDB schema language, with the schema
 of a validation file (*.yaml, *.yml), or with standard input for "-". The server refuses
-a schema that does not allow all stored tuples. "pemba schema diff" shows these tuples
-and all other changes in advance.`,
+a schema that does not allow all stored tuples, or that would void values that they store
+for a caveat. "pemba schema diff" shows these tuples and all other changes in advance.
+Expired tuples that the schema does not allow are deleted.`,
 		Args: exactArgs(1),
 	}, a.writeSchemaFile)
 }

@@ -19,15 +19,16 @@ import (
 func (a *app) schemaDiffCommand() *cobra.Command {
 	o := &diffOptions{}
 	cmd := a.client(&cobra.Command{
-		Use:   "diff FILE [OLDFILE]",
+		Use:   "diff [OLD] NEW",
 		Short: "Compare a schema with the current one",
-		Long: `Compare the schema in FILE with the tenant's current schema or, without a server, with
-the one in OLDFILE. It prints the permissions and relations that are new, gone, wider (no
+		Long: `Compare the schema in the file NEW with the tenant's current schema or, without a server, with
+the one in the file OLD. It prints the permissions and relations that are new, gone, wider (no
 subject loses access), narrower (no subject gains access) or different, and what else is
 affected.
 
-The command also counts and shows stored tuples that the new schema does not allow. The
-server would refuse the schema, and the exit status is 1.
+The command also counts and shows stored tuples that the new schema does not allow, or whose
+context no longer fits their caveat. The server would refuse the schema, and the
+exit status is 1.
 
 With --impact, the server compares who has access to the stored objects under both schemas,
 and the command shows who would gain and lose which permission, as if these tuples were
@@ -35,7 +36,7 @@ deleted. The server compares objects in random order for 2 s, or for --impact-ti
 is not enough for all of them, the numbers are those of a sample.`,
 		Example: `  pemba schema diff new.zed
   pemba schema diff new.zed --impact
-  pemba schema diff new.zed old.zed`,
+  pemba schema diff old.zed new.zed`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return minArgs(1)(cmd, args)
@@ -49,7 +50,7 @@ is not enough for all of them, the numbers are those of a sample.`,
 			return err
 		}
 		if len(args) == 2 && o.wantsImpact() {
-			return errors.New("--impact compares access to stored objects; omit OLDFILE to ask a server")
+			return errors.New("--impact compares access to stored objects; omit OLD to ask a server")
 		} else if len(args) == 2 {
 			if err := refuseFlags(cmd, "with two files", append(connectionFlags, "tenant", "at", "at-least", "latest")...); err != nil {
 				return err
@@ -129,14 +130,17 @@ func (a *app) printDiff(reply *pb.DiffSchemaResponse) error {
 			fmt.Fprintln(a.out, "\nThe server would refuse this schema, because it does not allow these stored tuples:")
 		}
 		fmt.Fprintf(a.out, "  %s: %s, for example %s\n", o.GetShape(), tuplesText(int(o.GetCount())), strings.Join(o.GetExamples(), ", "))
+		if o.GetProblem() != "" {
+			fmt.Fprintf(a.out, "    they have %s\n    %s\n", o.GetProblem(), o.GetFix())
+		}
 	}
 	return nil
 }
 
 // diffFiles compares two files. Their mistakes are an error: there is no answer.
-func (a *app) diffFiles(ctx context.Context, name, oldName string) error {
+func (a *app) diffFiles(ctx context.Context, oldName, name string) error {
 	var schemas [2]*schema.Schema
-	for i, file := range []string{name, oldName} {
+	for i, file := range []string{oldName, name} {
 		source, first, err := a.schemaSource(file)
 		if err != nil {
 			return err
@@ -147,7 +151,7 @@ func (a *app) diffFiles(ctx context.Context, name, oldName string) error {
 		}
 		schemas[i] = parsed
 	}
-	changes, err := schema.Diff(ctx.Err, schemas[1], schemas[0])
+	changes, err := schema.Diff(ctx.Err, schemas[0], schemas[1])
 	if err != nil {
 		return err
 	}

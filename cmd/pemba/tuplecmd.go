@@ -20,6 +20,7 @@ func (a *app) tupleCommand() *cobra.Command {
 func (a *app) tupleWriteCommand() *cobra.Command {
 	var o writeOptions
 	var create, replace bool
+	var since string
 	cmd := a.asking(&cobra.Command{
 		Use:   "write TUPLE...",
 		Short: "Write tuples; print the consistency token",
@@ -33,7 +34,11 @@ response is lost, the batch is sent again but written only once.
 
 --replace also deletes all other tuples with the same objects and relations, for example
 to move a folder to a new parent. This is one atomic write of up to 10,000 tuples, which
-can delete as many.`,
+can delete as many.
+
+Use --if-unchanged-since to rewrite tuples that you have read at a token. A batch then
+fails if another caller has changed a tuple with one of its objects and relations since,
+so that you cannot undo a revocation. Read them again and repeat the command.`,
 		Example: `  pemba tuple write doc:readme#viewer@user:ann 'doc:readme#viewer@group:eng#member'
   pemba tuple write --replace folder:plans#parent@folder:2030
   pemba tuple write - < tuples.txt`,
@@ -41,10 +46,16 @@ can delete as many.`,
 			if replace && (create || cmd.Flags().Changed("batch")) {
 				return usage(cmd, "--replace cannot be used with --create or --batch")
 			}
+			if since != "" && (replace || o.batch > maxGuardedBatch) {
+				return usage(cmd, "--if-unchanged-since cannot be used with --replace or a --batch above 1000")
+			}
 			return cobra.MatchAll(minArgs(1), oneStdin)(cmd, args)
 		},
 	}, func(ctx context.Context, s *servers, args []string) error {
 		o.operation = pb.Update_OPERATION_TOUCH
+		if since != "" {
+			o.guard = &rowGuard{since, map[guardedRow]string{}}
+		}
 		switch {
 		case create:
 			o.operation = pb.Update_OPERATION_CREATE
@@ -55,6 +66,7 @@ can delete as many.`,
 	})
 	cmd.Flags().BoolVar(&create, "create", false, "fail if a tuple exists already")
 	cmd.Flags().BoolVar(&replace, "replace", false, "delete all other tuples with the same objects and relations")
+	cmd.Flags().StringVar(&since, "if-unchanged-since", "", "fail if the same relations of the same objects have changed since this `TOKEN`")
 	o.add(cmd)
 	return cmd
 }

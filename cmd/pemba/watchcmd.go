@@ -19,7 +19,8 @@ func (a *app) tupleWatchCommand() *cobra.Command {
 		Short: "Print changes of tuples and schemas as they happen",
 		Long: `Print changes as they happen, until Ctrl-C. All revisions are complete, in order and
 without gaps. "+ TUPLE" is a tuple that is new or has a new caveat or expiry, "- TUPLE" is a
-deleted tuple, and "schema changed" a new schema. When a tuple expires, nothing is printed.
+deleted tuple, and "schema changed" a new schema. When a tuple expires, nothing is printed
+until the cluster deletes it.
 With --tokens, "token TOKEN" follows each revision. Such a line also appears from time to
 time without changes; everything up to this token has been printed.
 

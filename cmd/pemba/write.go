@@ -26,6 +26,7 @@ type writeOptions struct {
 	operation pb.Update_Operation
 	batch     int
 	print     bool
+	guard     *rowGuard
 }
 
 func (o *writeOptions) add(cmd *cobra.Command) {
@@ -130,7 +131,7 @@ func (w *writer) noteExpired() {
 // add puts t into the batch, and sends the batch when it is full.
 func (w *writer) add(ctx context.Context, t tuple.Tuple, from input) error {
 	u := &pb.Update{Operation: w.options.operation, Tuple: tupleMessage(t)}
-	size := proto.Size(u)
+	size := proto.Size(&pb.WriteRequest{Updates: []*pb.Update{u}, Preconditions: w.options.guard.preconditions(u)})
 	isWhole := w.options.operation == pb.Update_OPERATION_REPLACE // a second write would delete what the first one wrote
 	isFull := w.bytes+size > maxBatchBytes
 	if isWhole && (isFull || len(w.updates) == maxBatch) {
@@ -159,11 +160,13 @@ func (w *writer) flush(ctx context.Context) error {
 		return fmt.Errorf("create a request ID: %w", err)
 	}
 	request := &pb.WriteRequest{Tenant: w.app.tenant, Updates: w.updates, RequestId: id.String()}
+	request.Preconditions = w.options.guard.preconditions(w.updates...)
 	reply, err := ask(ctx, w.servers.persist, pb.NewTupleServiceClient, pb.TupleServiceClient.Write, request)
 	if err != nil {
 		return w.servers.inDoubt(placed(err, w.from), w.options.doubt(len(w.updates)))
 	}
 	w.token = reply.GetToken()
+	w.options.guard.wrote(w.updates, w.token)
 	if w.options.print {
 		for _, u := range w.updates {
 			fmt.Fprintln(w.app.out, tupleFrom(u.GetTuple()))

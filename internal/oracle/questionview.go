@@ -123,6 +123,11 @@ func (w *World) caveatValue(q *graph.Question, t tuple.Tuple) Value {
 		if err != nil {
 			return Failed
 		}
+		for name, value := range stored {
+			if w.Caveats[t.Caveat].Check(name, value) != nil {
+				return Failed
+			}
+		}
 		maps.Copy(args, stored)
 	}
 	holds, missing, err := w.Caveats[t.Caveat].Eval(args)

@@ -80,7 +80,7 @@ func oneTuple(r *rand.Rand, s *schema.Schema, odd bool) (tuple.Tuple, bool) {
 	return t, true
 }
 
-// storedContext returns values for some of a caveat's parameters.
+// storedContext returns values for some of a caveat's parameters. If odd, a few do not fit.
 func storedContext(r *rand.Rand, s *schema.Schema, caveat string, odd bool) string {
 	wrong := map[bool]int{true: 1}[odd]
 	i := slices.IndexFunc(s.Caveats, func(c *schema.Caveat) bool { return c.Name == caveat })
@@ -89,6 +89,9 @@ func storedContext(r *rand.Rand, s *schema.Schema, caveat string, odd bool) stri
 		if r.IntN(100) < 40 {
 			parts = append(parts, fmt.Sprintf("%q:%s", p.Name, literal(r, p, wrong)))
 		}
+	}
+	if odd && r.IntN(100) < 2 {
+		parts = append(parts, `"renamed":1`)
 	}
 	text, err := tuple.CanonicalContext([]byte("{" + strings.Join(parts, ",") + "}"))
 	if err != nil {

@@ -1081,7 +1081,12 @@ type OrphanedTuples struct {
 	// How many there are.
 	Count int64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	// Some of them, as text.
-	Examples      []string `protobuf:"bytes,3,rep,name=examples,proto3" json:"examples,omitempty"`
+	Examples []string `protobuf:"bytes,3,rep,name=examples,proto3" json:"examples,omitempty"`
+	// If the schema allows their form: what the first of them has that does not fit its
+	// caveat. Human-readable.
+	Problem string `protobuf:"bytes,4,opt,name=problem,proto3" json:"problem,omitempty"`
+	// What to do before the schema can be written. Human-readable.
+	Fix           string `protobuf:"bytes,5,opt,name=fix,proto3" json:"fix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1135,6 +1140,20 @@ func (x *OrphanedTuples) GetExamples() []string {
 		return x.Examples
 	}
 	return nil
+}
+
+func (x *OrphanedTuples) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *OrphanedTuples) GetFix() string {
+	if x != nil {
+		return x.Fix
+	}
+	return ""
 }
 
 // SchemaHistoryRequest asks for the schemas of a tenant.
@@ -1455,11 +1474,13 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\fKIND_REMOVED\x10\x02\x12\x10\n" +
 	"\fKIND_WIDENED\x10\x03\x12\x11\n" +
 	"\rKIND_NARROWED\x10\x04\x12\x10\n" +
-	"\fKIND_CHANGED\x10\x05\"X\n" +
+	"\fKIND_CHANGED\x10\x05\"\x84\x01\n" +
 	"\x0eOrphanedTuples\x12\x14\n" +
 	"\x05shape\x18\x01 \x01(\tR\x05shape\x12\x14\n" +
 	"\x05count\x18\x02 \x01(\x03R\x05count\x12\x1a\n" +
-	"\bexamples\x18\x03 \x03(\tR\bexamples\"g\n" +
+	"\bexamples\x18\x03 \x03(\tR\bexamples\x12\x18\n" +
+	"\aproblem\x18\x04 \x01(\tR\aproblem\x12\x10\n" +
+	"\x03fix\x18\x05 \x01(\tR\x03fix\"g\n" +
 	"\x14SchemaHistoryRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x127\n" +
 	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"b\n" +

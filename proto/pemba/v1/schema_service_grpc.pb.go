@@ -33,7 +33,8 @@ const (
 // SchemaService writes and reads the schema of a tenant.
 type SchemaServiceClient interface {
 	// WriteSchema replaces the tenant's schema. The new schema must allow all stored
-	// tuples.
+	// tuples, and its caveats must fit the contexts that they store. Expired tuples that it
+	// does not allow are deleted.
 	WriteSchema(ctx context.Context, in *WriteSchemaRequest, opts ...grpc.CallOption) (*WriteSchemaResponse, error)
 	// ReadSchema returns the schema at a revision, as it was written.
 	// FAILED_PRECONDITION if the tenant has no schema.
@@ -114,7 +115,8 @@ func (c *schemaServiceClient) SchemaHistory(ctx context.Context, in *SchemaHisto
 // SchemaService writes and reads the schema of a tenant.
 type SchemaServiceServer interface {
 	// WriteSchema replaces the tenant's schema. The new schema must allow all stored
-	// tuples.
+	// tuples, and its caveats must fit the contexts that they store. Expired tuples that it
+	// does not allow are deleted.
 	WriteSchema(context.Context, *WriteSchemaRequest) (*WriteSchemaResponse, error)
 	// ReadSchema returns the schema at a revision, as it was written.
 	// FAILED_PRECONDITION if the tenant has no schema.

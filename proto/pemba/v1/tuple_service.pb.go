@@ -596,8 +596,8 @@ type DeleteMatchingRequest struct {
 	Filter *TupleFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
 	// Maximum number of tuples to delete; 0 = 1,000,000.
 	Limit uint64 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
-	// Delete only expired tuples. They have no effect on checks, but they stay stored, and
-	// a new schema must still allow them, until they are deleted or replaced.
+	// Delete only expired tuples. They have no effect on checks, and the cluster deletes them
+	// by itself when they have been expired for longer than the history retention.
 	ExpiredOnly   bool `protobuf:"varint,4,opt,name=expired_only,json=expiredOnly,proto3" json:"expired_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

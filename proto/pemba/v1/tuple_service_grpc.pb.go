@@ -57,7 +57,8 @@ type TupleServiceClient interface {
 	// those that match a filter. Expired tuples are omitted.
 	Export(ctx context.Context, in *ExportRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportResponse], error)
 	// Watch streams all changes, in order and by whole revisions, until the client cancels.
-	// The expiry of a tuple is not a change. A client that reads too slowly gets the reason
+	// The expiry of a tuple is not a change, but its later deletion by the cluster is.
+	// A client that reads too slowly gets the reason
 	// SLOW_READER and, in the metadata "token", where to resume. A node that has lost its
 	// leader ends its watches with the reason STALE after ten seconds: resume from
 	// the last token on another node.
@@ -217,7 +218,8 @@ type TupleServiceServer interface {
 	// those that match a filter. Expired tuples are omitted.
 	Export(*ExportRequest, grpc.ServerStreamingServer[ExportResponse]) error
 	// Watch streams all changes, in order and by whole revisions, until the client cancels.
-	// The expiry of a tuple is not a change. A client that reads too slowly gets the reason
+	// The expiry of a tuple is not a change, but its later deletion by the cluster is.
+	// A client that reads too slowly gets the reason
 	// SLOW_READER and, in the metadata "token", where to resume. A node that has lost its
 	// leader ends its watches with the reason STALE after ten seconds: resume from
 	// the last token on another node.

@@ -1,0 +1,237 @@
+package authz
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	maxExamples     = 10  // orphans that are listed per shape
+	maxExampleBytes = 300 // of an orphan in an error
+	// paramsLevel is the feature level that added store.PreParamsUnwritten.
+	paramsLevel = 5
+	// maxCheckedContexts bounds the results that a search for orphans remembers.
+	maxCheckedContexts = 4096
+)
+
+// Orphans are stored tuples of one shape that a schema does not allow. Expired ones do not count.
+type Orphans struct {
+	Shape    string // as written by store.EmptyShape
+	Count    int64
+	Examples []string // some of the tuples
+	Problem  string   // if the schema allows the shape: what is wrong with the first tuple's context
+	Fix      string
+}
+
+// schemaChange is what a new schema requires of the stored tuples.
+type schemaChange struct {
+	// shapes are those that the schema no longer allows, followed by those of changed caveats.
+	shapes  []store.EmptyShape
+	caveats []*graph.CaveatChange // by index in shapes; nil = the shape is no longer allowed
+	// checksContexts says that the cluster can notice writes that race with the check of stored
+	// contexts. Otherwise no tuple may have a changed caveat, which the store's counters ensure.
+	checksContexts bool
+}
+
+func (s *Service) schemaChangeOf(old, next *graph.Graph) *schemaChange {
+	c := &schemaChange{shapes: old.Removed(next), checksContexts: s.node.FeatureLevel() >= paramsLevel}
+	c.caveats = make([]*graph.CaveatChange, len(c.shapes))
+	for _, caveat := range old.ChangedCaveats(next) {
+		for _, shape := range caveat.Shapes {
+			c.shapes, c.caveats = append(c.shapes, shape), append(c.caveats, caveat)
+		}
+	}
+	return c
+}
+
+// require makes cmd fail if orphans have been written since a view that had none.
+func (c *schemaChange) require(cmd *store.Command, since uint64) {
+	var params []store.Param
+	for i, caveat := range c.caveats {
+		if caveat == nil || !c.checksContexts {
+			cmd.Empty = append(cmd.Empty, c.shapes[i])
+		} else if i == 0 || caveat != c.caveats[i-1] {
+			for _, name := range caveat.Params {
+				params = append(params, store.Param{Caveat: caveat.Caveat, Name: name})
+			}
+		}
+	}
+	if params != nil {
+		cmd.Preconditions = append(cmd.Preconditions, store.Precondition{Kind: store.PreParamsUnwritten, Params: params, Since: since})
+	}
+}
+
+// each yields the orphans of v, including expired ones, with the index of their shape and, if
+// there is one, the problem of their context.
+func (c *schemaChange) each(ctx context.Context, t *turn, v store.View, yield func(int, store.Fact, *graph.StoredContextError) bool) error {
+	checked := map[store.CaveatRef]*graph.StoredContextError{}
+	var ended error
+	keepGoing := func() bool {
+		ended = t.Pause(ctx)
+		return ended == nil
+	}
+	v.ScanShapes(c.shapes, keepGoing, func(i int, f store.Fact) bool {
+		if c.caveats[i] == nil {
+			return yield(i, f, nil)
+		}
+		problem, ok := checked[f.Caveat]
+		if !ok {
+			if len(checked) == maxCheckedContexts {
+				clear(checked)
+			}
+			_, stored := v.Caveat(f.Caveat)
+			problem = c.caveats[i].Check(stored)
+			checked[f.Caveat] = problem
+		}
+		return problem == nil && c.checksContexts || yield(i, f, problem)
+	})
+	if ended != nil {
+		return contextError(ended)
+	}
+	return nil
+}
+
+// orphans returns the orphans of v at a time, and whether there are expired ones as well.
+func (c *schemaChange) orphans(ctx context.Context, t *turn, v store.View, now int64) (found []Orphans, hasExpired bool, err error) {
+	all := make([][2]Orphans, len(c.shapes)) // those with a problem, and the others
+	err = c.each(ctx, t, v, func(i int, f store.Fact, problem *graph.StoredContextError) bool {
+		if f.Expires != 0 && f.Expires <= now {
+			hasExpired = true
+			return true
+		}
+		o := &all[i][0]
+		if problem == nil {
+			o = &all[i][1]
+		}
+		if o.Count == 0 {
+			*o = c.describe(i, problem)
+		}
+		if o.Count++; o.Count <= maxExamples {
+			o.Examples = append(o.Examples, v.Tuple(f).String())
+		}
+		return true
+	})
+	for _, pair := range all {
+		found = append(found, pair[:]...)
+	}
+	return slices.DeleteFunc(found, func(o Orphans) bool { return o.Count == 0 }), hasExpired, err
+}
+
+// describe returns the texts for the orphans of shape i.
+func (c *schemaChange) describe(i int, problem *graph.StoredContextError) Orphans {
+	o := Orphans{Shape: c.shapes[i].String()}
+	if c.caveats[i] == nil {
+		o.Fix = "delete these tuples first, or keep the subject types of the relation"
+		return o
+	}
+	o.Fix = fmt.Sprintf(`migrate in three steps: add the new caveat under another name and allow it beside %s; `+
+		`rewrite the tuples with it ("pemba tuple write --if-unchanged-since"); remove %[1]s`, c.caveats[i].Caveat)
+	if problem != nil {
+		o.Problem = fmt.Sprintf("a value for %q, %s", problem.Param, problem.Problem)
+	} else {
+		o.Problem = "a caveat whose parameters cannot change until every member of the cluster supports checking stored values"
+		o.Fix = "upgrade all members, or " + o.Fix
+	}
+	return o
+}
+
+// clearOrphans returns an error if v has orphans that have not expired. Otherwise it deletes the
+// expired ones, so that the schema in force allows all stored tuples, and reports whether there
+// were any: then v is outdated.
+func (s *Service) clearOrphans(ctx context.Context, by Caller, v store.View, c *schemaChange) (hadExpired bool, err error) {
+	t, now := &turn{turns: s.turns}, s.timeOf(v)
+	defer t.release()
+	found, hadExpired, err := c.orphans(ctx, t, v, now)
+	switch {
+	case err != nil:
+		return false, err
+	case len(found) > 0:
+		return false, orphansError(ctx, found)
+	case !hadExpired:
+		return false, nil
+	}
+	var keys []tuple.Key
+	var failed error
+	flush := func() bool {
+		t.release() // do not hold a slot while waiting for the writes
+		failed, keys = s.deleteExpired(ctx, by, v, keys), keys[:0]
+		return failed == nil
+	}
+	err = c.each(ctx, t, v, func(_ int, f store.Fact, _ *graph.StoredContextError) bool {
+		keys = append(keys, v.Tuple(f).Key())
+		return len(keys) < store.MaxPreconditions || flush()
+	})
+	if err == nil && failed == nil {
+		flush()
+	}
+	return true, cmp.Or(err, failed)
+}
+
+// deleteExpired deletes tuples of v's tenant and waits until this node has applied that. It is no
+// error if some remain because one was renewed.
+func (s *Service) deleteExpired(ctx context.Context, by Caller, v store.View, keys []tuple.Key) error {
+	each := store.Command{Kind: store.KindWrite, Tenant: v.Tenant(), Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address}
+	for _, c := range store.DeleteExpired(each, keys) {
+		out, err := s.replicate(ctx, c)
+		if err != nil {
+			return proposeError(err)
+		}
+		if err := s.node.Wait(ctx, out.Revision); err != nil {
+			return nodeError(err)
+		}
+	}
+	return nil
+}
+
+// orphansError lists the tuples because of which a schema is refused.
+func orphansError(ctx context.Context, orphans []Orphans) *Error {
+	var total int64
+	var shapes, examples, fixes []string
+	for _, o := range orphans {
+		total += o.Count
+		shape := fmt.Sprintf("%s (%d)", o.Shape, o.Count)
+		if o.Problem != "" {
+			shape += " with " + o.Problem
+		}
+		shapes, examples = append(shapes, shape), append(examples, o.Examples...)
+		if len(fixes) < 2 && !slices.Contains(fixes, o.Fix) {
+			fixes = append(fixes, o.Fix)
+		}
+	}
+	e := &Error{
+		Code: FailedPrecondition, Reason: "SCHEMA_ORPHANS_TUPLES", Field: "schema", Value: orphans[0].Shape,
+		Message: fmt.Sprintf("the new schema does not allow %s of %s", tuplesText(total), clipList(shapes)), Fix: strings.Join(fixes, "; also "),
+		Metadata: map[string]string{"count": fmt.Sprint(total), "shapes": clipList(shapes)},
+	}
+	if RightsOf(ctx).May(ScopeRead) {
+		for i, text := range examples[:min(len(examples), maxExamples)] {
+			if len(text) > maxExampleBytes { // errors travel in headers
+				examples[i] = strings.ToValidUTF8(text[:maxExampleBytes], "") + "..."
+			}
+		}
+		e.Message += ", for example " + strings.Join(examples[:min(len(examples), 3)], ", ")
+		e.Metadata["examples"] = strings.Join(examples[:min(len(examples), maxExamples)], " ")
+	}
+	return e
+}
+
+func tuplesText(n int64) string {
+	if n == 1 {
+		return "1 stored tuple"
+	}
+	return fmt.Sprintf("%d stored tuples", n)
+}
+
+func clipList(texts []string) string {
+	if n := len(texts); n > maxExamples {
+		return strings.Join(texts[:maxExamples], ", ") + fmt.Sprintf(" and %d more", n-maxExamples)
+	}
+	return strings.Join(texts, ", ")
+}

@@ -1,0 +1,114 @@
+package graph
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// StoredContextError means that a tuple stores a value that does not fit the tuple's caveat.
+type StoredContextError struct {
+	Param   string
+	Problem string // completes "a value for Param, ..."
+}
+
+func (e *StoredContextError) Error() string {
+	return fmt.Sprintf("the tuple stores a value for %q, %s", e.Param, e.Problem)
+}
+
+// checkStored returns an error for the first stored value, by name, that c does not accept.
+func checkStored(c *schema.CompiledCaveat, stored map[string]any) *StoredContextError {
+	for _, name := range slices.Sorted(maps.Keys(stored)) {
+		if !c.HasParam(name) {
+			return &StoredContextError{name, "which is not a parameter of the caveat"}
+		}
+		if c.Check(name, stored[name]) != nil {
+			return &StoredContextError{name, "which does not have the type " + c.ParamType(name)}
+		}
+	}
+	return nil
+}
+
+// CaveatChange is a change of a caveat that may void values that tuples store.
+type CaveatChange struct {
+	Caveat string
+	Params []string           // only contexts with one of these are affected
+	Shapes []store.EmptyShape // of the tuples with this caveat that both schemas allow
+
+	next    *schema.CompiledCaveat
+	dropped []string // parameters that the expression no longer uses
+	added   []string // parameters that it begins to use
+}
+
+// ChangedCaveats returns the caveats whose stored contexts a schema write must check before it
+// replaces g by next, by name.
+func (g *Graph) ChangedCaveats(next *Graph) []*CaveatChange {
+	changes := map[string]*CaveatChange{}
+	for name, old := range g.caveats {
+		if now := next.caveats[name]; now != nil {
+			changes[name] = changeOf(old, now)
+		}
+	}
+	for whole, sh := range g.allShapes {
+		kept := next.shapeLike(whole)
+		for _, t := range sh.caveats {
+			if kept != nil && kept.hasTrait(t) {
+				whole.Caveat, whole.Expiring = t.name, t.expiring
+				changes[t.name].Shapes = append(changes[t.name].Shapes, whole)
+			}
+		}
+	}
+	var out []*CaveatChange
+	for _, name := range slices.Sorted(maps.Keys(changes)) {
+		if c := changes[name]; len(c.Params) > 0 && len(c.Shapes) > 0 {
+			out = append(out, c)
+		}
+	}
+	return out
+}
+
+func changeOf(old, next *schema.CompiledCaveat) *CaveatChange {
+	c := &CaveatChange{Caveat: old.Name(), next: next}
+	for _, name := range next.Params() {
+		if next.Uses(name) && !old.Uses(name) {
+			c.added = append(c.added, name)
+		}
+	}
+	for _, name := range old.Params() {
+		isDropped := old.Uses(name) && !next.Uses(name)
+		if isDropped {
+			c.dropped = append(c.dropped, name)
+		}
+		if old.ParamType(name) != next.ParamType(name) || isDropped && len(c.added) > 0 {
+			c.Params = append(c.Params, name)
+		}
+	}
+	return c
+}
+
+// Check returns an error if the change would void a value of a stored context: its parameter is
+// gone, has a type that the value does not have, or is replaced in the expression by one that
+// requests would supply.
+func (c *CaveatChange) Check(context string) *StoredContextError {
+	if !slices.ContainsFunc(c.Params, func(name string) bool { return strings.Contains(context, name) }) {
+		return nil
+	}
+	stored, _ := tuple.DecodeContext([]byte(context)) // it was valid when it was stored
+	has := func(name string) bool { _, ok := stored[name]; return ok }
+	if !slices.ContainsFunc(c.Params, has) {
+		return nil
+	}
+	if err := checkStored(c.next, stored); err != nil {
+		return err
+	}
+	dropped, open := slices.IndexFunc(c.dropped, has), slices.IndexFunc(c.added, func(name string) bool { return !has(name) })
+	if dropped >= 0 && open >= 0 {
+		return &StoredContextError{c.dropped[dropped], fmt.Sprintf("which the expression ignores, while requests could choose %q", c.added[open])}
+	}
+	return nil
+}
