@@ -40,6 +40,9 @@ func (w *world) explain(a asked) explained {
 	} else {
 		got.Err = err.Error()
 	}
+	if w.searchMode() == graph.SearchRandomly && strings.HasPrefix(a.answer.Err, "caveat ") && strings.HasPrefix(got.Err, "caveat ") {
+		a.answer.Err = got.Err // of several tuples whose caveats fail, either may be found first
+	}
 	if diff := cmp.Diff(a.answer, got); diff != "" || x.why.Err != got.Err {
 		x.fail("explained (-check +explain), Err %q:\n%s", x.why.Err, diff)
 	}
