@@ -180,8 +180,11 @@ func (t *auditing) print(p *audit.Page) error {
 	return t.out.Flush()
 }
 
-// recordText formats a record for people.
-func recordText(r *audit.Record) string {
+// recordText formats a record for people. Callers choose some of its text, which must not look like
+// another record.
+func recordText(record *audit.Record) string {
+	r := new(*record)
+	r.Caller, r.Message = escape(r.Caller, ""), escape(r.Message, "")
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s ", r.Time.Format("2006-01-02T15:04:05.000Z07:00"))
 	switch r.Kind {

@@ -111,7 +111,11 @@ func rows[R proto.Message](a *app, columns string, fetch func(token string) (pag
 				}
 				continue
 			}
-			fmt.Fprintln(w, strings.Join(cells(r), "\t"))
+			row := cells(r)
+			for i := range row {
+				row[i] = a.cell(row[i])
+			}
+			fmt.Fprintln(w, strings.Join(row, "\t"))
 		}
 		token = next
 	}
@@ -141,7 +145,7 @@ func (a *app) facts(m proto.Message, pairs ...string) error {
 	w := tabwriter.NewWriter(a.out, 0, 0, 2, ' ', 0)
 	for i := 0; i+1 < len(pairs); i += 2 {
 		if pairs[i+1] != "" {
-			fmt.Fprintf(w, "%s\t%s\n", pairs[i], pairs[i+1])
+			fmt.Fprintf(w, "%s\t%s\n", pairs[i], a.cell(pairs[i+1]))
 		}
 	}
 	return w.Flush()

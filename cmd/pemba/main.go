@@ -35,6 +35,7 @@ func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 }
 
 func (a *app) run(ctx context.Context, args []string) int {
+	a.out, a.err = escaping(a.out), escaping(a.err)
 	root, stderr := newRoot(a), a.err
 	root.SetArgs(args)
 	root.SetIn(a.in)

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"io"
-	"os"
 	"time"
 )
 
@@ -21,20 +20,12 @@ const progressPause = 200 * time.Millisecond
 
 // progress counts what on standard error, if that is a terminal.
 func (a *app) progress(what string) *progress {
-	if !isTerminal(a.err) {
+	t, ok := a.err.(*terminal)
+	if !ok {
 		return nil
 	}
 	now := time.Now()
-	return &progress{to: a.err, what: what, start: now, last: now}
-}
-
-func isTerminal(stream any) bool {
-	f, ok := stream.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
+	return &progress{to: t.raw, what: what, start: now, last: now}
 }
 
 // begin sets the count from before this command, which does not count for the rate.

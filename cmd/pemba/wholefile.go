@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -14,6 +15,7 @@ import (
 // replaced but written, from the beginning.
 type wholeFile struct {
 	*os.File
+	out   io.Writer // to File; nil = nothing was written yet
 	name  string
 	moved bool // Commit renames File to name
 }
@@ -35,6 +37,17 @@ func newWholeFile(name string) (*wholeFile, error) {
 	}
 	return f, f.wrong(err)
 }
+
+// Write escapes what goes to a terminal, such as /dev/stdout.
+func (f *wholeFile) Write(p []byte) (int, error) {
+	if f.out == nil {
+		f.out = escaping(f.File)
+	}
+	return f.out.Write(p)
+}
+
+// WriteString is like Write.
+func (f *wholeFile) WriteString(s string) (int, error) { return f.Write([]byte(s)) }
 
 // Commit closes the file. It flushes a regular file to disk and renames it.
 func (f *wholeFile) Commit() (err error) {
