@@ -27,6 +27,9 @@ const (
 	KeysFile     Kind = "keys_file"     // a node loaded its keys file; Node and Message say which, and what has changed
 	Gap          Kind = "gap"           // revisions whose records no member has
 	Copy         Kind = "copy"          // a client started to copy a tenant; the fields are those of refused calls
+	Export       Kind = "export"        // a client started to export a tenant; likewise
+	Backup       Kind = "backup"        // a backup of the cluster was started; likewise
+	Credential   Kind = "credential"    // a caller got a token or an ephemeral key of another account; likewise
 )
 
 // Record is an entry of the trail. Its JSON form is what the files contain.
@@ -52,6 +55,7 @@ type Record struct {
 	Event []byte `json:"event,omitempty"`
 
 	// Of refused calls:
+	Incarnation uint64 `json:"incarnation,omitempty"` // of Tenant at that time; 0 = there was none, or it is unknown
 
 	Node    string    `json:"node,omitempty"`   // that refused them
 	Method  string    `json:"method,omitempty"` // SERVICE/METHOD, or the pattern of an HTTP path

@@ -85,7 +85,7 @@ func Open(dir string, o Options) (*Trail, error) {
 			return nil, fmt.Errorf("open the audit trail: %w", err)
 		}
 	}
-	t.refusals = refusals{node: o.Node, log: t.refused, last: t.refused.last.at}
+	t.refusals = refusals{node: o.Node, log: t.refused, last: t.refused.last.at, since: map[refusalKey]*Record{}, of: map[sender]int{}}
 	t.refused.complete(t.refusals.last) // a crash may have come before the log said so
 	if len(t.changes.gaps()) > 0 && !o.ReadOnly {
 		t.lack()

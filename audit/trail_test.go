@@ -326,6 +326,46 @@ func TestTrail_AClientCannotHideRefusedCallsOfOthers(t *testing.T) {
 	}
 }
 
+func TestTrail_OthersCannotHideTheRefusalOfANamedCaller(t *testing.T) {
+	for _, other := range []string{Anonymous, "mallory"} {
+		trail := open(t, t.TempDir(), Options{})
+		for i := range 2 * maxRefusals {
+			trail.Refused(Refusal{Call: Call{Caller: other, Event: fmt.Append(nil, i)}, Address: fmt.Sprint("192.0.2.", i%7), Reason: "FLOOD"})
+		}
+		trail.Refused(Refusal{Call: Call{Caller: "billing"}, Address: "192.0.2.1", Reason: "MISSING_SCOPE"}) // behind the same proxy
+		if got := read(t, trail, Query{Caller: "billing"}, nil); got != "MISSING_SCOPE×1" {
+			t.Errorf("after calls of %s: %q", other, got)
+		}
+		closed(t, trail)
+	}
+}
+
+func TestTrail_AnonymousCallersCannotFillTheLog(t *testing.T) {
+	const size = 64 << 20
+	trail := open(t, t.TempDir(), Options{Size: size})
+	defer closed(t, trail)
+	for minute := range 30 {
+		for i := range maxRefusals {
+			trail.Refused(Refusal{Call: Call{Event: fmt.Append(nil, minute)}, Address: fmt.Sprint(i), Reason: "FLOOD"})
+		}
+		trail.refusals.flush()
+	}
+	bytes := 0
+	for at := uint64(0); ; {
+		p, err := trail.RefusedPart(t.Context(), at)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if p.After == p.Until {
+			break
+		}
+		bytes, at = bytes+len(p.Lines), p.Until
+	}
+	if bytes == 0 || bytes > size/8/4 {
+		t.Errorf("%d bytes", bytes)
+	}
+}
+
 // A client that has made many refused calls can still not copy a tenant without its name in the trail.
 func TestTrail_AClientCannotHideItsCopies(t *testing.T) {
 	trail := open(t, t.TempDir(), Options{})

@@ -14,7 +14,8 @@ import (
 )
 
 // Audit reads the audit trail of the whole cluster, reserved tenants included. Callers that are
-// limited to some tenants see the records of those, and which records are missing.
+// limited to some tenants see the records of those, but not of deleted tenants with the same names,
+// and which records are missing.
 func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	page, err := s.node.Audit(ctx, q)
 	if errors.Is(err, audit.ErrPosition) {
@@ -24,9 +25,31 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 		return nil, auditError(ctx, err)
 	}
 	if rights := RightsOf(ctx); rights != nil && rights.Tenants != nil {
-		page.Records = slices.DeleteFunc(page.Records, func(r audit.Record) bool { return r.Kind != audit.Gap && (r.Tenant == "" || !rights.Reaches(r.Tenant)) })
+		ctx, cancel := context.WithTimeout(ctx, auditWait)
+		defer cancel()
+		if err := s.catchUp(ctx); err != nil { // this node may still have the deleted tenant
+			return nil, err
+		}
+		page.Records = slices.DeleteFunc(page.Records, func(r audit.Record) bool {
+			return r.Kind != audit.Gap && !(rights.Reaches(r.Tenant) && s.isOfCurrentTenant(&r))
+		})
 	}
 	return page, nil
+}
+
+// auditWait bounds the wait for a leader, because a stream of records has no deadline.
+const auditWait = 10 * time.Second
+
+// isOfCurrentTenant reports whether a record is about the tenant that has its name now. The incarnation
+// of a tenant is the revision of its first change.
+func (s *Service) isOfCurrentTenant(r *audit.Record) bool {
+	t, ok := s.node.Store().Tenant(r.Tenant)
+	return ok && max(r.Revision, r.Incarnation) >= t.Incarnation
+}
+
+// recordCall records a call that changes nothing, but gives the caller much data.
+func (s *Service) recordCall(kind audit.Kind, by Caller, tenant, method string) {
+	s.node.Refused(audit.Refusal{Kind: kind, Call: audit.Call{Caller: by.Name, Tenant: tenant}, Address: by.Address, Method: method})
 }
 
 func auditError(ctx context.Context, err error) *Error {
@@ -69,6 +92,12 @@ func (s *Service) addWritten(ctx context.Context, v store.View, t *turn, e *Expl
 		e.Written[key], e.Why.Written[key] = r, text
 	}
 	return nil
+}
+
+// Record records a call about the tenant that changes nothing.
+func (l *ReservedTenant) Record(r audit.Refusal) {
+	r.Tenant = l.tenant
+	l.node.Refused(r)
 }
 
 // Audit reads the tenant's part of the audit trail.

@@ -106,7 +106,7 @@ func (s *Service) Copy(ctx context.Context, by Caller, r CopyRequest) (*Copy, er
 		c.types = append([]string{}, r.Types...)
 		c.starts = !c.hasTypes(needed)
 	}
-	s.node.Refused(audit.Refusal{Kind: audit.Copy, Call: audit.Call{Caller: by.Name, Tenant: name}, Address: by.Address, Method: "pemba.v1.TupleService/Copy"})
+	s.recordCall(audit.Copy, by, name, "pemba.v1.TupleService/Copy")
 	c.complete.Store(time.Now().UnixNano())
 	s.copies.add(c)
 	if !c.starts {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -50,8 +51,8 @@ func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 }
 
 // Export is like Read, but also returns the schema and allows an empty filter, which
-// selects all tuples.
-func (s *Service) Export(ctx context.Context, r ReadRequest) (*Reading, error) {
+// selects all tuples. The audit trail records it.
+func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Reading, error) {
 	d := newDigest("export")
 	d.add(r.Tenant)
 	all := r.Filter == tuple.Filter{}
@@ -69,6 +70,7 @@ func (s *Service) Export(ctx context.Context, r ReadRequest) (*Reading, error) {
 	}
 	text, _, _ := reading.page.view.Record(store.SchemaRecord)
 	reading.Schema = string(text)
+	s.recordCall(audit.Export, by, reading.page.view.Tenant(), "pemba.v1.TupleService/Export")
 	return reading, nil
 }
 

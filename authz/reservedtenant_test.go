@@ -306,8 +306,11 @@ func TestLayer_IsClosedToOthers(t *testing.T) {
 			_, err := w.ListSubjects(ctx, ListSubjectsRequest{Tenant: "_test", Object: thing, Permission: "viewer", Type: "user"})
 			return err
 		},
-		"read":   func(ctx context.Context) error { _, err := w.Read(ctx, ReadRequest{Tenant: "_test"}); return err },
-		"export": func(ctx context.Context) error { _, err := w.Export(ctx, ReadRequest{Tenant: "_test"}); return err },
+		"read": func(ctx context.Context) error { _, err := w.Read(ctx, ReadRequest{Tenant: "_test"}); return err },
+		"export": func(ctx context.Context) error {
+			_, err := w.Export(ctx, ann, ReadRequest{Tenant: "_test"})
+			return err
+		},
 		"write": func(ctx context.Context) error {
 			_, err := w.Write(ctx, ann, WriteRequest{Tenant: "_test", Updates: tuples})
 			return err

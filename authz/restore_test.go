@@ -91,7 +91,7 @@ func (w *world) questions(tenant string) map[string]string {
 		"viewpoint":   func() error { _, err := w.Viewpoint(ctx, tenant, Consistency{}); return err },
 		"permissions": func() error { _, err := w.ListPermissions(ctx, check); return err },
 		"read":        func() error { _, err := w.Read(ctx, ReadRequest{Tenant: tenant, Filter: all}); return err },
-		"export":      func() error { _, err := w.Export(ctx, ReadRequest{Tenant: tenant}); return err },
+		"export":      func() error { _, err := w.Export(ctx, ann, ReadRequest{Tenant: tenant}); return err },
 		"watch":       func() error { _, err := w.Watch(ctx, WatchRequest{Tenant: tenant}); return err },
 		"schema":      func() error { _, _, err := w.ReadSchema(ctx, tenant, Consistency{}); return err },
 		"history":     func() error { _, _, err := w.SchemaHistory(ctx, tenant, Consistency{}); return err },

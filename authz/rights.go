@@ -91,6 +91,14 @@ func (r *Rights) Reaches(tenant string) bool {
 	})
 }
 
+// ForeignTenant returns the tenant that an error is about if the caller may not use it, otherwise "".
+func (r *Rights) ForeignTenant(e *Error) string {
+	if (e.Reason == "UNKNOWN_TENANT" || e.Reason == "TENANT_OUT_OF_SCOPE") && store.ValidTenant(e.Value) && !r.Reaches(e.Value) {
+		return e.Value
+	}
+	return ""
+}
+
 // ValidTenantPattern reports whether a text can be one of Tenants.
 func ValidTenantPattern(pattern string) bool {
 	prefix, any := strings.CutSuffix(pattern, "*")

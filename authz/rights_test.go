@@ -89,7 +89,7 @@ func TestRights_ForeignTenantsDoNotExist(t *testing.T) {
 			return err
 		},
 		"export": func(ctx context.Context, tenant string) error {
-			_, err := w.Export(ctx, ReadRequest{Tenant: tenant})
+			_, err := w.Export(ctx, ann, ReadRequest{Tenant: tenant})
 			return err
 		},
 		"continue a list": func(ctx context.Context, tenant string) error {
@@ -210,6 +210,40 @@ func TestRights_AuditShowsOnlyTheCallersTenants(t *testing.T) {
 	}
 }
 
+func TestRights_AuditHidesAnEarlierTenantOfTheSameName(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	check := func(when string, want ...string) {
+		t.Helper()
+		page, err := w.Audit(WithRights(ctx, &Rights{Tenants: []string{"shop"}}), audit.Query{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, r := range page.Records {
+			got = append(got, r.Caller+" "+string(r.Kind))
+		}
+		slices.Sort(got)
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("%s: %s", when, diff)
+		}
+	}
+	for _, by := range []Caller{{Name: "first"}, {Name: "second"}} {
+		w.node.Refused(audit.Refusal{Call: audit.Call{Caller: "early", Tenant: "shop"}})
+		if _, err := w.CreateTenant(ctx, by, "shop"); err != nil {
+			t.Fatal(err)
+		}
+		w.node.Refused(audit.Refusal{Call: audit.Call{Caller: by.Name, Tenant: "shop"}})
+		if _, err := w.node.ReadIndex(ctx); err != nil {
+			t.Fatal(err)
+		}
+		check("after its creation", by.Name+" create_tenant", by.Name+" refused")
+		if err := w.DeleteTenant(ctx, by, "shop"); err != nil {
+			t.Fatal(err)
+		}
+		check("after its deletion")
+	}
+}
+
 func TestLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Rights{Rate: NewLimit(100), Reads: NewLimit(1000)}
@@ -320,7 +354,7 @@ func TestLimit_CountsTheReadsOfQuestions(t *testing.T) {
 			return err
 		},
 		"export": func(ctx context.Context) error {
-			r, err := w.Export(ctx, ReadRequest{})
+			r, err := w.Export(ctx, ann, ReadRequest{})
 			if err == nil {
 				err = r.Each(ctx, func(tuple.Tuple) bool { return true })
 			}

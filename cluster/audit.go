@@ -37,7 +37,12 @@ func (n *Node) Written(ctx context.Context, tenant string, incarnation, revision
 }
 
 // Refused records a refused call in the audit trail, or one of another Kind.
-func (n *Node) Refused(r audit.Refusal) { n.disk.trail.Refused(r) }
+func (n *Node) Refused(r audit.Refusal) {
+	if t, ok := n.store.Tenant(r.Tenant); ok {
+		r.Incarnation = t.Incarnation
+	}
+	n.disk.trail.Refused(r)
+}
 
 // KeysChanged records a change of the keys file in the audit trail.
 func (n *Node) KeysChanged(change string) { n.disk.trail.KeysChanged(change) }

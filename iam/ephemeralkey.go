@@ -62,6 +62,11 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 	if err != nil {
 		return nil, err
 	}
+	if claims.SubjectID != caller.Subject.ID {
+		if err := s.recordCredential(v, call, caller, ephemeralKeyEvent, r.AccountID); err != nil {
+			return nil, err
+		}
+	}
 	call.Seen = seen
 	session := &credential.Session{AccessKeyID: credential.NewID(ephemeralPrefix), Name: r.SessionName, Claims: claims}
 	token, secret := data.sessions.SignSession(session)

@@ -81,6 +81,8 @@ const (
 	loginEvent             = "CreateRefreshToken" // also if it replaces another one
 	leakedLoginEvent       = "RevokeLeakedRefreshToken"
 	revokeTokenEvent       = "RevokeToken"
+	impersonationEvent     = "CreateTokenForAccount"
+	ephemeralKeyEvent      = "CreateEphemeralKey"
 	gapEvent               = "LostEvents" // events are missing, and no member has them
 )
 

@@ -186,6 +186,26 @@ func TestEvents_WithoutOperations(t *testing.T) {
 	}
 }
 
+func TestEvents_OfCredentialsForAnotherAccount(t *testing.T) {
+	s := newSite(t)
+	robot := s.newAccount("robot", s.folder())
+	if _, _, _, err := s.CreateTokenFor(t.Context(), s.owner, robot.ID); err != nil {
+		t.Fatal(err)
+	}
+	for _, id := range []string{robot.ID, ""} { // a key for the caller is no event
+		must(s.CreateEphemeralKey(t.Context(), s.owner, EphemeralKeyRequest{AccountID: id, SessionName: "x"}))(t)
+	}
+	var got []string
+	for _, e := range s.events(s.owner, Resource{}) {
+		if e.Record.Kind == audit.Credential {
+			got = append(got, strings.TrimPrefix(e.Type(), eventPrefix)+" "+e.SubjectNames.Name+" "+e.Name)
+		}
+	}
+	if want := []string{"iam.CreateIamToken default robot", "iam.CreateEphemeralAccessKey default robot"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestEvents_OfADeletion(t *testing.T) {
 	s := newSite(t)
 	f := s.newFolder("f")

@@ -27,6 +27,8 @@ var eventTypes = map[string]string{
 	"CreateAccessKey":    "iam.CreateAccessKey",
 	"UpdateAccessKey":    "iam.UpdateAccessKey",
 	"DeleteAccessKey":    "iam.DeleteAccessKey",
+	impersonationEvent:   "iam.CreateIamToken",
+	ephemeralKeyEvent:    "iam.CreateEphemeralAccessKey",
 	revokeTokenEvent:     "iam.RevokeIamToken",
 	loginEvent:           "iam.credential.CreateRefreshTokenForSubject",
 	"RevokeRefreshToken": "iam.credential.RevokeRefreshTokenForSubject",

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/iam/credential"
 )
@@ -68,7 +69,33 @@ func (s *Service) CreateTokenFor(ctx context.Context, call *Call, accountID stri
 		return "", 0, "", err
 	}
 	token, expiresAt, consistency, err = s.mint(v, claims, caller.ExpiresAt)
-	return token, expiresAt, consistency, orPrecondition(err)
+	if err == nil {
+		err = s.recordCredential(v, call, caller, impersonationEvent, accountID)
+	}
+	if err != nil {
+		return "", 0, "", orPrecondition(err)
+	}
+	return token, expiresAt, consistency, nil
+}
+
+// recordCredential tells the audit trail that a caller gets a credential of another account. It is not
+// stored, so there is no change to record.
+func (s *Service) recordCredential(v *authz.ReservedView, call *Call, caller *Caller, kind, accountID string) (err error) {
+	// Equal events are counted, so there is nothing that the caller can vary.
+	e := &Event{Kind: kind, Method: call.Method}
+	e.by(caller)
+	if e.Path, err = pathOf(v, Resource{ServiceAccountKind, accountID}); err != nil {
+		return err
+	}
+	account, _ := v.Record(accountKey(accountID))
+	if e.Name, err = nameIn(account); err != nil {
+		return err
+	}
+	s.tenant.Record(audit.Refusal{
+		Kind: audit.Credential, Call: audit.Call{Caller: caller.Subject.String(), Event: encode(e)},
+		Address: call.Address, Method: strings.TrimPrefix(call.Method, "/"), Message: "for " + Subject{ServiceAccount, accountID}.String(),
+	})
+	return nil
 }
 
 // impersonate returns the claims of a credential with which a caller acts as another

@@ -205,7 +205,7 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	if err != nil {
 		return err
 	}
-	source, err := b.service.Backup(ctx, b.version)
+	source, err := b.service.Backup(ctx, authz.Caller{Name: "system:backup"}, b.version)
 	if err != nil {
 		return err
 	}

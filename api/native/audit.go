@@ -103,7 +103,8 @@ var auditKinds = map[audit.Kind]pembav1.AuditRecord_Kind{
 	audit.Write:    pembav1.AuditRecord_KIND_WRITE, audit.CreateTenant: pembav1.AuditRecord_KIND_CREATE_TENANT,
 	audit.DeleteTenant: pembav1.AuditRecord_KIND_DELETE_TENANT, audit.Recover: pembav1.AuditRecord_KIND_RECOVER,
 	audit.Refused: pembav1.AuditRecord_KIND_REFUSED, audit.Gap: pembav1.AuditRecord_KIND_GAP,
-	audit.Copy: pembav1.AuditRecord_KIND_COPY,
+	audit.Copy: pembav1.AuditRecord_KIND_COPY, audit.Export: pembav1.AuditRecord_KIND_EXPORT,
+	audit.Backup: pembav1.AuditRecord_KIND_BACKUP, audit.Credential: pembav1.AuditRecord_KIND_CREDENTIAL,
 }
 
 func protoRecord(r *audit.Record) *pembav1.AuditRecord {
@@ -112,7 +113,7 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 		RequestId: r.RequestID, Deleted: protoTuples(r.Deleted), Written: protoTuples(r.Written), RecordKeys: r.Records, Schema: r.Schema, Event: r.Event,
 		AfterRevision: r.After,
 	}
-	if r.Kind == audit.Refused || r.Kind == audit.Copy {
+	if r.Count > 0 { // a call
 		out.Refused = &pembav1.RefusedCall{NodeId: r.Node, Method: r.Method, Code: r.Code, Reason: r.Reason, Message: r.Message, Count: uint64(r.Count)}
 		if !r.Last.IsZero() {
 			out.Refused.LastTime = timestamppb.New(r.Last)

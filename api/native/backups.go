@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/server/guard"
 )
 
 const (
@@ -24,7 +25,7 @@ func (s *clusterServer) Backup(_ *pembav1.BackupRequest, stream grpc.ServerStrea
 	defer cancel()
 	bounded, release := s.bounded(ctx)
 	defer release()
-	source, err := s.service.Backup(bounded, s.version)
+	source, err := s.service.Backup(bounded, guard.Caller(ctx), s.version)
 	if err != nil {
 		return stopped(ctx, err)
 	}

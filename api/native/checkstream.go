@@ -247,7 +247,8 @@ func (s *permissionServer) streamAnswer(ctx context.Context, asked *pembav1.Stre
 	}()
 	reply, err := s.streamDecide(ctx, asked)
 	if err != nil {
-		return s.streamError(asked.GetId(), stopped(ctx, err))
+		reply = s.streamError(asked.GetId(), stopped(ctx, err))
+		guard.RecordItem(ctx, codes.Code(reply.GetError().GetCode()), err)
 	}
 	return reply
 }

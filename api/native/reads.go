@@ -66,7 +66,7 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 	}
 	defer leave()
 	ctx, cancel := s.bounded(stream.Context())
-	reading, err := s.service.Export(ctx, authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor})
+	reading, err := s.service.Export(ctx, guard.Caller(ctx), authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor})
 	cancel()
 	if err != nil {
 		return atConsistency(err, consistency)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/pemba-authz/pemba/audit"
 	"github.com/pemba-authz/pemba/authz"
 )
 
@@ -65,7 +66,7 @@ func Caller(ctx context.Context) authz.Caller {
 			caller.Address = host
 		}
 	}
-	caller.Name = cmp.Or(ClientOf(ctx).Name, "anonymous")
+	caller.Name = cmp.Or(ClientOf(ctx).Name, audit.Anonymous)
 	return caller
 }
 

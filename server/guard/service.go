@@ -170,7 +170,7 @@ func (g guard) stream(s Service, method string, inner grpc.StreamHandler) grpc.S
 			span.Text("pemba.caller", caller.Name)
 		}
 		ctx, slow = log.Begin(ctx)
-		counted := newCountedStream(stream, ctx, bytes, g.patience)
+		counted := newCountedStream(stream, g.withItemRecorder(ctx, caller, name), bytes, g.patience)
 		counted.slow = slow
 		defer counted.end()
 		if err := inner(srv, counted); err != nil {

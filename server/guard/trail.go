@@ -34,8 +34,7 @@ func (g guard) answer(ctx context.Context, c Client, s Service, method string, e
 
 // record records a refused call, and ignores others. It is the only place that does.
 func (g guard) record(ctx context.Context, c Client, method string, code codes.Code, err error) {
-	name := refusedCodes[code]
-	if name == "" || g.refused == nil {
+	if refusedCodes[code] == "" && code != codes.NotFound || g.refused == nil {
 		return
 	}
 	var e *authz.Error
@@ -45,8 +44,30 @@ func (g guard) record(ctx context.Context, c Client, method string, code codes.C
 	if code == codes.ResourceExhausted && !authz.IsOverLimit(e) {
 		return
 	}
+	call := audit.CallOf(ctx)
+	if tenant := c.Rights.ForeignTenant(e); tenant != "" { // the caller is told that it does not exist
+		call.Tenant, code = tenant, codes.PermissionDenied
+		e = &authz.Error{Reason: "TENANT_OUT_OF_SCOPE", Message: "the caller may not use the tenant " + tenant}
+	} else if code == codes.NotFound {
+		return
+	}
 	caller := Caller(ctx)
-	r := audit.Refusal{Call: audit.CallOf(ctx), Address: caller.Address, Method: method, Code: name, Reason: e.Reason, Message: e.Message}
+	r := audit.Refusal{Call: call, Address: caller.Address, Method: method, Code: refusedCodes[code], Reason: e.Reason, Message: e.Message}
 	r.Caller = cmp.Or(r.Caller, c.Name, caller.Name)
 	g.refused(r)
+}
+
+type itemRecorderKey struct{}
+
+// withItemRecorder returns the context of a stream, in which RecordItem works.
+func (g guard) withItemRecorder(ctx context.Context, c Client, method string) context.Context {
+	return context.WithValue(ctx, itemRecorderKey{}, func(code codes.Code, err error) { g.record(ctx, c, method, code, err) })
+}
+
+// RecordItem records the error of one message in the audit trail, if the message was refused and its
+// stream continues.
+func RecordItem(ctx context.Context, code codes.Code, err error) {
+	if record, ok := ctx.Value(itemRecorderKey{}).(func(codes.Code, error)); ok {
+		record(code, err)
+	}
 }

@@ -45,20 +45,30 @@ const (
 	AuditRecord_KIND_COPY AuditRecord_Kind = 7
 	// A node loaded its keys file, at its start or after a change.
 	AuditRecord_KIND_KEYS_FILE AuditRecord_Kind = 8
+	// A client began to export a tenant, or resumed it. The call is described in "refused".
+	AuditRecord_KIND_EXPORT AuditRecord_Kind = 9
+	// A backup of the cluster began. The call is described in "refused".
+	AuditRecord_KIND_BACKUP AuditRecord_Kind = 10
+	// A caller got an IAM token or an ephemeral key of another account. The call is described in
+	// "refused".
+	AuditRecord_KIND_CREDENTIAL AuditRecord_Kind = 11
 )
 
 // Enum value maps for AuditRecord_Kind.
 var (
 	AuditRecord_Kind_name = map[int32]string{
-		0: "KIND_UNSPECIFIED",
-		1: "KIND_WRITE",
-		2: "KIND_CREATE_TENANT",
-		3: "KIND_DELETE_TENANT",
-		4: "KIND_RECOVER",
-		5: "KIND_REFUSED",
-		6: "KIND_GAP",
-		7: "KIND_COPY",
-		8: "KIND_KEYS_FILE",
+		0:  "KIND_UNSPECIFIED",
+		1:  "KIND_WRITE",
+		2:  "KIND_CREATE_TENANT",
+		3:  "KIND_DELETE_TENANT",
+		4:  "KIND_RECOVER",
+		5:  "KIND_REFUSED",
+		6:  "KIND_GAP",
+		7:  "KIND_COPY",
+		8:  "KIND_KEYS_FILE",
+		9:  "KIND_EXPORT",
+		10: "KIND_BACKUP",
+		11: "KIND_CREDENTIAL",
 	}
 	AuditRecord_Kind_value = map[string]int32{
 		"KIND_UNSPECIFIED":   0,
@@ -70,6 +80,9 @@ var (
 		"KIND_GAP":           6,
 		"KIND_COPY":          7,
 		"KIND_KEYS_FILE":     8,
+		"KIND_EXPORT":        9,
+		"KIND_BACKUP":        10,
+		"KIND_CREDENTIAL":    11,
 	}
 )
 
@@ -619,7 +632,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\x16ReadAuditTrailResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.pemba.v1.AuditRecordR\arecords\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
-	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\"\xea\x05\n" +
+	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\"\xa1\x06\n" +
 	"\vAuditRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.pemba.v1.AuditRecord.KindR\x04kind\x12.\n" +
@@ -639,7 +652,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\x05event\x18\r \x01(\fR\x05event\x12/\n" +
 	"\arefused\x18\x0e \x01(\v2\x15.pemba.v1.RefusedCallR\arefused\x12%\n" +
 	"\x0eafter_revision\x18\x0f \x01(\x04R\rafterRevision\x125\n" +
-	"\tkeys_file\x18\x10 \x01(\v2\x18.pemba.v1.KeysFileChangeR\bkeysFile\"\xb1\x01\n" +
+	"\tkeys_file\x18\x10 \x01(\v2\x18.pemba.v1.KeysFileChangeR\bkeysFile\"\xe8\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -650,7 +663,11 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\fKIND_REFUSED\x10\x05\x12\f\n" +
 	"\bKIND_GAP\x10\x06\x12\r\n" +
 	"\tKIND_COPY\x10\a\x12\x12\n" +
-	"\x0eKIND_KEYS_FILE\x10\b\"C\n" +
+	"\x0eKIND_KEYS_FILE\x10\b\x12\x0f\n" +
+	"\vKIND_EXPORT\x10\t\x12\x0f\n" +
+	"\vKIND_BACKUP\x10\n" +
+	"\x12\x13\n" +
+	"\x0fKIND_CREDENTIAL\x10\v\"C\n" +
 	"\x0eKeysFileChange\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\"\xd3\x01\n" +
