@@ -19,7 +19,7 @@ func subjectMessage(s tuple.Subject) *pb.Subject {
 
 func tupleMessage(t tuple.Tuple) *pb.Tuple {
 	p := &pb.Tuple{Object: objectMessage(t.Object), Relation: t.Relation, Subject: subjectMessage(t.Subject)}
-	if t.Caveat != "" {
+	if t.Caveat != "" || t.Context != "" { // the server refuses a context without a caveat, instead of granting unconditionally
 		p.Caveat = &pb.Caveat{Name: t.Caveat, ContextJson: t.Context}
 	}
 	if t.Expires != 0 {

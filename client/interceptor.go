@@ -23,7 +23,7 @@ type Rule struct {
 	// not learn which objects exist.
 	NotFound bool
 
-	// Public allows every call without a check.
+	// Public allows every call if there is no Check.
 	Public bool
 }
 
@@ -42,7 +42,7 @@ func UnaryInterceptor(c Checker, rules Rules) grpc.UnaryServerInterceptor {
 // StreamInterceptor protects the streaming methods of a gRPC server like UnaryInterceptor.
 func StreamInterceptor(c Checker, rules Rules) grpc.StreamServerInterceptor {
 	return func(service any, stream grpc.ServerStream, info *grpc.StreamServerInfo, method grpc.StreamHandler) error {
-		if rule := rules[info.FullMethod]; rule.Check != nil && !rule.Public && !info.IsClientStream {
+		if rule := rules[info.FullMethod]; rule.Check != nil && !info.IsClientStream {
 			// The generated code receives the only request before it calls the method.
 			return method(service, &checkedStream{stream, func(request any) error {
 				return rules.allow(stream.Context(), c, info.FullMethod, request)
@@ -71,7 +71,7 @@ func (s *checkedStream) RecvMsg(message any) error {
 // allow returns nil if a caller may call a method, otherwise the status of the call.
 func (r Rules) allow(ctx context.Context, c Checker, method string, request any) error {
 	rule := r[method]
-	if rule.Public {
+	if rule.Public && rule.Check == nil {
 		return nil
 	}
 	if rule.Check == nil {

@@ -79,6 +79,7 @@ func TestInterceptors_CallTheMethodOnlyIfAllowed(t *testing.T) {
 		{"no rule", "ann", nil, codes.PermissionDenied},
 		{"empty rule", "ann", client.Rules{check: {}, list: {}, duplex: {}}, codes.PermissionDenied},
 		{"public", "ben", client.Rules{check: {Public: true}, list: {Public: true}, duplex: {Public: true}}, codes.AlreadyExists},
+		{"public with a check", "ben", client.Rules{check: {Check: one, Public: true}, list: {Check: one, Public: true}, duplex: stream("ben")}, codes.PermissionDenied},
 		{"hidden", "ben", client.Rules{check: {Check: one, NotFound: true}, list: {Check: one, NotFound: true}, duplex: {Check: stream("ben").Check, NotFound: true}}, codes.NotFound},
 	} {
 		t.Run(ask.name, func(t *testing.T) {

@@ -49,6 +49,14 @@ func TestWrite_HoldsToItsPreconditions(t *testing.T) {
 	}
 }
 
+func TestWrite_RefusesAContextWithoutCaveat(t *testing.T) {
+	c, grant := open(t, Config{}), parse(t, "doc:a#viewer@user:ann")
+	grant.Context = `{"limit":1}`
+	if _, err := c.Write(t.Context(), WriteRequest{Updates: []Update{{Touch, grant}}}); err == nil {
+		t.Error("the tuple was written without a condition")
+	}
+}
+
 func TestWrite_ReplaceLeavesOneSubject(t *testing.T) {
 	c := open(t, Config{})
 	touch(t, c, "doc:a#viewer@user:ann", "doc:a#viewer@user:bob")

@@ -226,6 +226,10 @@ func (w *accessWorld) request(t *testing.T, name string, d protoreflect.MessageD
 			value = "iam"
 		case f.Name() == "resource" && strings.HasSuffix(name, "/SetQuotaLimit"):
 			value = []proto.Message{w.cloud()}
+		case f.Name() == "fields" && strings.HasSuffix(name, "/UpdateRole"):
+			value = []string{"permissions"}
+		case f.Name() == "fields":
+			value = []string{"service_account_id"}
 		case f.Name() == "resource_id":
 			value = w.resourceID(name)
 		case f.Name() == "federation_id" && strings.HasSuffix(name, "/AddUser"): // who adds a user account

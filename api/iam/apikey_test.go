@@ -56,7 +56,7 @@ func TestAPIKeys_CheckScopesAndExpiry(t *testing.T) {
 	s := open(t)
 	keys := iamv1.NewApiKeyServiceClient(s.conn)
 	for _, r := range []*iamv1.CreateApiKeyRequest{
-		{Scopes: []string{"none"}}, {Scope: "none"}, {ExpiresAt: timestamppb.New(time.Now().Add(-time.Hour))},
+		{Scopes: []string{"none"}}, {Scope: "none"}, {ExpiresAt: timestamppb.New(time.Now().Add(-time.Hour))}, {ExpiresAt: &timestamppb.Timestamp{}},
 	} {
 		_, err := keys.Create(s.ctx, r)
 		refused(t, err, "InvalidArgument INVALID_FIELD")

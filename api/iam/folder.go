@@ -66,7 +66,7 @@ func deletionOf(t *timestamppb.Timestamp) int64 {
 	if t == nil {
 		return 0
 	}
-	return max(timeOf(t), 1)
+	return timeOf(t)
 }
 
 func protoFolder(f *core.Folder) *resv1.Folder {

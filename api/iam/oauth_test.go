@@ -115,6 +115,8 @@ func TestToken_ExchangesAndRefreshes(t *testing.T) {
 	refused(t, err, "Unauthenticated INVALID_REFRESH_TOKEN")
 	_, err = iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(w.ctx, &iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RefreshToken{}})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
+	_, err = iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(w.ctx, &iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RevokeFilter{RevokeFilter: &iamv1.RevokeFilter{}}})
+	refused(t, err, "InvalidArgument INVALID_FIELD")
 }
 
 func TestToken_RefusesBadInput(t *testing.T) {

@@ -120,7 +120,7 @@ func timeOf(t *timestamppb.Timestamp) int64 {
 	if t == nil {
 		return 0
 	}
-	return t.AsTime().UnixNano()
+	return max(t.AsTime().UnixNano(), 1) // an empty timestamp is long past, not "never"
 }
 
 func internal(what string, err error) *authz.Error {

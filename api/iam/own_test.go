@@ -76,6 +76,10 @@ func TestAdmin_CustomRoleLives(t *testing.T) {
 	}
 	_, err := s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{RoleId: made.GetId(), Fields: []string{"owner"}})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
+	_, err = s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{RoleId: made.GetId(), Permissions: got.GetPermissions()})
+	refused(t, err, "InvalidArgument INVALID_FIELD")
+	_, err = s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{OrganizationId: s.OrganizationID, Shipped: true})
+	refused(t, err, "InvalidArgument INVALID_FIELD")
 	listed := must(s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{OrganizationId: s.OrganizationID}))(t).GetRoles()
 	if len(listed) != 1 || listed[0].GetId() != made.GetId() || listed[0].GetPermissions() != nil {
 		t.Error(listed)
@@ -112,6 +116,8 @@ func TestAdmin_ResourceIsRegisteredAndForgotten(t *testing.T) {
 	}
 	_, err := s.admin.UpdateResource(s.ctx, &pb.UpdateResourceRequest{Resource: group, Fields: []string{"parent"}})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
+	_, err = s.admin.UpdateResource(s.ctx, &pb.UpdateResourceRequest{Resource: group, ServiceAccountId: other})
+	refused(t, err, "InvalidArgument INVALID_FIELD")
 	must(s.admin.UnregisterResource(s.ctx, &pb.UnregisterResourceRequest{Resource: group}))(t)
 	_, err = s.admin.GetResource(s.ctx, &pb.GetResourceRequest{Resource: group})
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
@@ -131,7 +137,7 @@ func TestAdmin_ResourceIsRegisteredForAUser(t *testing.T) {
 	r.UserIamToken = owner
 	must(s.admin.RegisterResource(ctx, r))(t)
 	other, _ := s.account(t, "other")
-	update := &pb.UpdateResourceRequest{Resource: r.GetResource(), ServiceAccountId: other}
+	update := &pb.UpdateResourceRequest{Resource: r.GetResource(), ServiceAccountId: other, Fields: []string{"service_account_id"}}
 	refused(t, only(s.admin.UpdateResource(ctx, update)), "PermissionDenied PERMISSION_DENIED")
 	update.UserIamToken = owner
 	must(s.admin.UpdateResource(ctx, update))(t)

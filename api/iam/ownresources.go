@@ -50,7 +50,7 @@ func (o own) updateResource(ctx context.Context, call *core.Call, r *pb.UpdateRe
 		}
 	}
 	if len(fields) == 0 {
-		fields = []string{core.FieldAccount, core.FieldNodeAccount}
+		return nil, invalid("fields", "the list is empty", "name the fields to update")
 	}
 	if err := actFor(call, r.GetUserIamToken()); err != nil {
 		return nil, err

@@ -38,7 +38,7 @@ func (o own) updateRole(ctx context.Context, call *core.Call, r *pb.UpdateRoleRe
 		}
 	}
 	if len(fields) == 0 {
-		fields = []string{core.FieldName, core.FieldDescription, core.FieldPermissions}
+		return nil, invalid("fields", "the list is empty", "name the fields to update")
 	}
 	op, err := o.iam.UpdateRole(ctx, call, core.RoleUpdate{
 		ID: r.GetRoleId(), Name: r.GetName(), Description: r.GetDescription(), Permissions: r.GetPermissions(), Fields: fields,
@@ -64,6 +64,9 @@ func (o own) getRole(ctx context.Context, call *core.Call, r *pb.GetRoleRequest)
 }
 
 func (o own) listRoles(ctx context.Context, call *core.Call, r *pb.ListRolesRequest) (*pb.ListRolesResponse, error) {
+	if r.GetShipped() && r.GetOrganizationId() != "" {
+		return nil, invalid("shipped", "predefined roles belong to no organization", "set only one of shipped and organization_id")
+	}
 	filter := core.RoleFilter{OrganizationID: r.GetOrganizationId(), Shipped: r.GetShipped()}
 	roles, next, err := o.iam.Roles(ctx, call, filter, pageOf(r.GetPageSize(), r.GetPageToken()))
 	if err != nil {

@@ -28,8 +28,8 @@ func (s refreshTokenService) list(ctx context.Context, call *core.Call, r *iamv1
 
 func (s refreshTokenService) revoke(ctx context.Context, call *core.Call, r *iamv1.RevokeRefreshTokenRequest) (*operation.Operation, error) {
 	f := r.GetRevokeFilter()
-	if f == nil && r.GetRefreshTokenId() == "" && r.GetRefreshToken() == "" { // would be all
-		return nil, invalid("filter", "the refresh token is missing", "set its ID, the token itself or a filter")
+	if f.GetSubjectId()+f.GetClientId()+f.GetClientInstanceInfo()+r.GetRefreshTokenId()+r.GetRefreshToken() == "" { // would be all of the caller
+		return nil, invalid("filter", "the refresh token is missing", "set its ID, the token itself or a field of the filter")
 	}
 	op, err := s.iam.RevokeLogins(ctx, call, core.LoginFilter{
 		ID: r.GetRefreshTokenId(), RefreshToken: r.GetRefreshToken(),

@@ -13,7 +13,7 @@ import (
 )
 
 // check returns an error if a request violates its rules. If the request has an update mask, it
-// checks only the fields in the mask; an empty mask means all fields.
+// checks only the fields in the mask; no mask means all fields.
 func (r *rules) check(m protoreflect.Message) error {
 	paths, err := r.maskOf(m)
 	if err != nil {
@@ -28,6 +28,9 @@ func (r *rules) maskOf(m protoreflect.Message) ([]string, error) {
 		return nil, nil
 	}
 	mask, _ := m.Get(r.mask).Message().Interface().(*fieldmaskpb.FieldMask)
+	if m.Has(r.mask) && len(mask.GetPaths()) == 0 { // would be all
+		return nil, invalid(maskName, "the mask is empty", "name the fields to update")
+	}
 	for _, path := range mask.GetPaths() {
 		if !r.masked[path] {
 			return nil, invalid(maskName, fmt.Sprintf("there is no field %q that can be updated", shorten(path)), "use field names from the .proto file of the request")

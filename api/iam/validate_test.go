@@ -106,6 +106,7 @@ func TestMask_SaysWhichFieldsCount(t *testing.T) {
 		given proto.Message
 	}{
 		{"a field that is not there", "update_mask", &iamv1.UpdateServiceAccountRequest{ServiceAccountId: "a", UpdateMask: mask("names")}},
+		{"an empty mask", "update_mask", &iamv1.UpdateServiceAccountRequest{ServiceAccountId: "a", UpdateMask: mask()}},
 		{"a part of a field", "update_mask", &iamv1.UpdateServiceAccountRequest{ServiceAccountId: "a", UpdateMask: mask("labels.k")}},
 		{"the id", "update_mask", &iamv1.UpdateServiceAccountRequest{ServiceAccountId: "a", UpdateMask: mask("service_account_id")}},
 		{"everything", "update_mask", &iamv1.UpdateServiceAccountRequest{ServiceAccountId: "a", UpdateMask: mask("*")}},

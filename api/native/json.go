@@ -39,7 +39,7 @@ var streamPaths = func() map[string]bool {
 
 // transcoding serves jsonServices over HTTP/1.1.
 func (b base) transcoding() guard.Transcoding {
-	t := guard.Transcoding{Adapt: adaptJSON, Refuse: b.refuse}
+	t := guard.Transcoding{Adapt: adaptJSON, NoQuery: true, Refuse: b.refuse}
 	for _, s := range jsonServices {
 		t.Services = append(t.Services, s.ServiceName)
 		t.Patterns = append(t.Patterns, "/"+s.ServiceName+"/")

@@ -89,7 +89,7 @@ func TestValidate_NamesTheLineOfAMistake(t *testing.T) {
 		{schema + "validation:\n  doc:a:\n    - x\n", "f:5: doc:a: expected object#permission"},
 		{schema + "validation:\n  doc:a#viewer:\n    - user:ann\n", `f:6: doc:a#viewer: "user:ann": an expected subject looks like`},
 		{schema + "validation:\n  doc:a#owner: []\n", `type "doc" has no relation or permission "owner"`},
-		{schema + "schemaFile: absent.zed\n", "f:4: read schemaFile absent.zed: no such file or directory"},
+		{"schemaFile: absent.zed\n", "f:1: read schemaFile absent.zed: no such file or directory"},
 	} {
 		got := mistakes(t, c.file)
 		if len(got) != 1 || !strings.Contains(got[0], c.want) {

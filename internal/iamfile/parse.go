@@ -150,6 +150,10 @@ func (p *parser) name(k *Kind, name string, line int) bool {
 
 // field reads one field of a declaration.
 func (p *parser) field(d *Declaration, key, value *yaml.Node) {
+	if value.Tag == "!!null" && slices.Contains(d.Kind.fieldNames(), key.Value) { // often a variable of a template that was not set
+		p.wrong(key.Line, `%s has no value; give one, write "", [] or {} to empty it, or delete the line to leave it as it is`, key.Value)
+		return
+	}
 	if f, ok := d.Kind.field(key.Value); ok {
 		p.value(d, f, value)
 		return
@@ -283,9 +287,11 @@ func (p *parser) about(d *Declaration) {
 			p.wrong(d.Line, "%s %s: quota %s: %v", d.Kind.Noun, d.Name(), id, err)
 		}
 	}
-	if at, _ := d.Fields["expires_at"].(string); at != "" {
+	if at, given := d.Fields["expires_at"].(string); at == "never" {
+		d.Fields["expires_at"] = ""
+	} else if given {
 		if t, err := time.Parse(time.RFC3339, at); err != nil {
-			p.wrong(d.Line, "%s %s: expires_at %q: expected a time, for example 2030-01-31T00:00:00Z", d.Kind.Noun, d.Name(), at)
+			p.wrong(d.Line, "%s %s: expires_at %q: expected never or a time, for example 2030-01-31T00:00:00Z", d.Kind.Noun, d.Name(), at)
 		} else {
 			d.Fields["expires_at"] = t.UTC().Format(time.RFC3339)
 		}

@@ -24,7 +24,10 @@ func TestParse_NamesEveryMistakeWithItsLine(t *testing.T) {
 		{"alias", "organizations: {acme: {title: &a x, description: *a}}", "f:1: expected text here; aliases are not supported"},
 		{"merge", "organizations: {acme: &a {}, b: {<<: *a}}", `f:1: unknown field "<<"; use title, description, labels, quotas, users, federations, roles, clouds, groups, bindings, authoritative_roles`},
 		{"label", "clouds:\n  acme/prod:\n    labels: {A: b}", "f:2: cloud prod: invalid label key: use 1 to 63 lowercase letters, digits, '-' and '_', beginning with a letter"},
-		{"expiry", "folders:\n  a/b/c:\n    service_accounts:\n      ci: {expires_at: soon}", `f:4: service account ci: expires_at "soon": expected a time, for example 2030-01-31T00:00:00Z`},
+		{"expiry", "folders:\n  a/b/c:\n    service_accounts:\n      ci: {expires_at: soon}", `f:4: service account ci: expires_at "soon": expected never or a time, for example 2030-01-31T00:00:00Z`},
+		{"empty expiry", "folders: {a/b/c: {service_accounts: {ci: {expires_at: ''}}}}", `f:1: service account ci: expires_at "": expected never or a time, for example 2030-01-31T00:00:00Z`},
+		{"no expiry", "folders: {a/b/c: {service_accounts: {ci: {expires_at: never}}}}", ""},
+		{"no value", "organizations:\n  acme:\n    clouds:", `f:3: clouds has no value; give one, write "", [] or {} to empty it, or delete the line to leave it as it is`},
 		{"flag", "organizations:\n  a:\n    federations:\n      f:\n        create_users: maybe", "f:5: create_users: expected true or false"},
 		{"quotas", "clouds:\n  a/b:\n    quotas: {iam.serviceAccounts.count: many, iam.apiKeys.count: -1, resource-manager.clouds.count: 1}",
 			"f:2: cloud b: quota iam.apiKeys.count: invalid limit: use 0 to 1,000,000,000, or none\n" +
@@ -34,7 +37,7 @@ func TestParse_NamesEveryMistakeWithItsLine(t *testing.T) {
 		{"all of them", "clouds:\n  a/b: {x: 1}\n  c: {}", `f:2: unknown field "x"; use description, labels, quotas, folders, bindings, authoritative_roles` + "\n" + `f:3: "c": write the name of the cloud here as ORGANIZATION/NAME`},
 		{"too long", strings.Repeat("#", maxFile+1), "f:1: the file has 16777217 bytes, the limit is 16777216; divide it"},
 		{"empty", "", ""},
-		{"empty sections", "organizations:\n  acme:\n    clouds:\n    users: []", ""},
+		{"empty sections", "organizations:\n  acme:\n    clouds: {}\n    users: []", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, mistakes := Parse("f", []byte(c.file))
@@ -46,7 +49,7 @@ func TestParse_NamesEveryMistakeWithItsLine(t *testing.T) {
 }
 
 func TestParse_KeepsSectionsThatAreEmpty(t *testing.T) {
-	found, _ := Parse("f", []byte("organizations:\n  acme:\n    clouds:\n    users: []\n    groups: {a: {members: []}, b: }"))
+	found, _ := Parse("f", []byte("organizations:\n  acme:\n    clouds: {}\n    users: []\n    groups: {a: {members: []}, b: }"))
 	d := found[0]
 	if d.Below[Cloud] == nil || d.Below[User] == nil || d.Below[Role] != nil {
 		t.Errorf("%+v; want clouds and users, and no roles", d.Below)

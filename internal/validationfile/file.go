@@ -4,8 +4,10 @@
 package validationfile
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -83,7 +85,15 @@ func ParseText(data []byte) (*File, error) { return parse(&File{isText: true}, d
 
 func parse(f *File, data []byte) (*File, error) {
 	var root yaml.Node
-	if err := yaml.Unmarshal(data, &root); err != nil {
+	documents := yaml.NewDecoder(bytes.NewReader(data))
+	err := documents.Decode(&root)
+	for err == nil {
+		var next yaml.Node
+		if err = documents.Decode(&next); err == nil && next.Content[0].Tag != "!!null" {
+			return nil, f.wrong(&next, "there is more than one YAML document; use a file for each")
+		}
+	}
+	if !errors.Is(err, io.EOF) {
 		line := 1
 		if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
 			fmt.Sscan(m[1], &line)
@@ -93,7 +103,14 @@ func parse(f *File, data []byte) (*File, error) {
 	if len(root.Content) == 0 || root.Content[0].Kind != yaml.MappingNode {
 		return nil, &Error{Name: f.Name, Line: 1, Text: "a validation file must be a mapping with the keys schema, relationships, assertions and validation"}
 	}
+	seen := map[string]int{}
 	for key, value := range pairs(root.Content[0]) {
+		if first := seen[key.Value]; first > 0 {
+			return nil, f.wrong(key, "duplicate key %q; the first is in line %d", key.Value, first)
+		}
+		if seen[key.Value] = key.Line; seen["schema"] > 0 && seen["schemaFile"] > 0 {
+			return nil, f.wrong(key, "use only one of schema and schemaFile")
+		}
 		if err := f.part(key, value); err != nil {
 			return nil, err
 		}

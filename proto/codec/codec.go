@@ -20,7 +20,11 @@ import (
 )
 
 // Codec is gRPC's codec "proto". It is safe for concurrent use.
-type Codec struct{}
+type Codec struct {
+	// RefuseUnknown makes unknown fields in messages of pemba's public APIs an *UnknownFieldError. It is
+	// for servers: a field of a later version may narrow a request, and must not be ignored.
+	RefuseUnknown bool
+}
 
 var _ encoding.CodecV2 = Codec{}
 
@@ -129,7 +133,7 @@ func finished(b []byte, pooled *[]byte) mem.BufferSlice {
 // Unmarshal decodes data into the message v. A BatchCheckRequest or BatchCheckResponse gets the memory of an
 // earlier one that was returned with ReturnToVTPool. What the generated code does not accept, the
 // protobuf library decides.
-func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
+func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if m, layout := messageOf(v); m != nil {
 		b := data.Materialize() // a copy, which the message's strings refer to
 		m.Reset()
@@ -143,7 +147,7 @@ func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
 		if layout.isPlain(b) && m.UnmarshalVTUnsafe(b) == nil {
 			return nil
 		}
-		return proto.Unmarshal(b, m)
+		return c.unmarshal(b, m)
 	}
 	m, ok := v.(proto.Message)
 	if !ok {
@@ -151,5 +155,5 @@ func (Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	}
 	b := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer b.Free()
-	return proto.Unmarshal(b.ReadOnlyData(), m)
+	return c.unmarshal(b.ReadOnlyData(), m)
 }

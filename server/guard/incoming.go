@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/proto/codec"
 )
 
@@ -51,7 +52,12 @@ func (c countingCodec) Unmarshal(data mem.BufferSlice, v any) error {
 		in.refused = tooManyObjects(most)
 		return nil
 	}
-	return c.Codec.Unmarshal(data, in.into)
+	err := codec.Codec{RefuseUnknown: true}.Unmarshal(data, in.into)
+	if unknown, ok := err.(*codec.UnknownFieldError); ok {
+		in.refused = &authz.Error{Code: authz.Invalid, Reason: "UNKNOWN_FIELD", Message: unknown.Error(), Fix: "omit the field, or upgrade the server"}
+		return nil
+	}
+	return err
 }
 
 // weigh counts the bytes of the message, or sets refused.

@@ -43,6 +43,9 @@ type Transcoding struct {
 	// request as the client has sent it. Required.
 	Refuse func(http.ResponseWriter, *http.Request, *authz.Error)
 
+	// NoQuery refuses POST requests with query parameters, which the services would ignore.
+	NoQuery bool
+
 	// SelfAuthenticating and MaxRequestBytes are those of Handler.
 	SelfAuthenticating bool
 	MaxRequestBytes    int
@@ -68,6 +71,10 @@ func (s *Server) Transcode(t Transcoding) {
 		panic(fmt.Errorf("guard: transcode %v: %w", t.Patterns, err))
 	}
 	answer := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if t.NoQuery && r.Method == http.MethodPost && r.URL.RawQuery != "" {
+			r.Context().Value(translationKey{}).(*translation).err = errQuery
+			return
+		}
 		media := r.Header.Get("Content-Type") // as Adapt has left it
 		if strings.Contains(media, "json") {  // gRPC's codec counts the objects of others
 			r.Body = &jsonBody{ReadCloser: r.Body, most: objectsIn(cmp.Or(t.MaxRequestBytes, s.MaxRequestBytes))}
@@ -86,6 +93,8 @@ func (s *Server) Transcode(t Transcoding) {
 		s.paths.Handle(pattern, s.guard.transcoded(h, t.Refuse))
 	}
 }
+
+var errQuery = &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: "this path takes no query parameters", Fix: "send all fields in the body"}
 
 // strictJSON rejects unknown fields, since a misspelled one would be ignored, and writes fields
 // with default values, which scripts look for.
@@ -280,13 +289,16 @@ func (t *translation) refusal(r *http.Request) error {
 
 // complaints finds what vanguard and protojson say about a request, without the values that
 // they quote, which may be secrets. The quotes are escaped in JSON.
-var complaints = regexp.MustCompile(`(?:\(line \d+:\d+\): )?(?:unknown field in field path|unknown field|duplicate field|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
+var complaints = regexp.MustCompile(`(?:\(line \d+:\d+\): )?(?:unknown field in field path|unknown field|duplicate field|empty field|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
 	`|(?:\(line \d+:\d+\): )?invalid value for \w+ field \w+|\(line \d+:\d+\)|compressed requests are not supported|request should have no body`)
 
 func (t *translation) complaint() string {
 	found := strings.ReplaceAll(complaints.FindString(t.text.String()), `\`, "")
 	if strings.HasSuffix(found, ")") { // only a position: protojson quotes what it did not expect there
 		found += ": not valid JSON, or not what the API expects here"
+	}
+	if strings.HasPrefix(found, "empty field") {
+		found += ": give it a value, or omit it"
 	}
 	return cmp.Or(found, "it is incomplete or not valid JSON")
 }

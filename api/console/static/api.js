@@ -45,12 +45,15 @@ export async function list(method, request) {
   });
 }
 
+// omitEmpty leaves out empty strings: the server refuses them in fields such as the tenant.
+const omitEmpty = (_, value) => (value === "" ? undefined : value);
+
 // inTenant adds the tenant. ExplainRequest has it in its check.
 const inTenant = (request) => (request.check ? { ...request, check: inTenant(request.check) } : { tenant: tenant.name, ...request });
 
 async function send(method, request) {
   await tenant.loading;
-  return post("/pemba.v1." + method, JSON.stringify(method === "TenantService/ListTenants" ? request : inTenant(request)));
+  return post("/pemba.v1." + method, JSON.stringify(method === "TenantService/ListTenants" ? request : inTenant(request), omitEmpty));
 }
 
 // post returns the response to a request, with the key of this tab.

@@ -231,7 +231,7 @@ type UpdateResourceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required.
 	Resource *Resource `protobuf:"bytes,1,opt,name=resource,proto3" json:"resource,omitempty"`
-	// Fields to update: "service_account_id", "node_service_account_id". Empty = both.
+	// Fields to update: "service_account_id", "node_service_account_id". Required.
 	Fields []string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
 	// See RegisterResourceRequest.
 	ServiceAccountId string `protobuf:"bytes,3,opt,name=service_account_id,json=serviceAccountId,proto3" json:"service_account_id,omitempty"`

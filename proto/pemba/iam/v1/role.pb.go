@@ -264,7 +264,7 @@ type UpdateRoleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required.
 	RoleId string `protobuf:"bytes,1,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
-	// Fields to update: "name", "description", "permissions". Empty = all.
+	// Fields to update: "name", "description", "permissions". Required.
 	Fields []string `protobuf:"bytes,2,rep,name=fields,proto3" json:"fields,omitempty"`
 	// See CreateRoleRequest; empty = unchanged.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`

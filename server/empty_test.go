@@ -1,0 +1,55 @@
+package server
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+func TestJSON_RefusesEmptyAndIgnoredInput(t *testing.T) {
+	s := open(t, Config{})
+	for _, c := range []struct{ path, body, want string }{
+		{"SchemaService/WriteSchema", `{"tenant": "", "schema": "definition user {}"}`, `empty field \"tenant\"`},
+		{"SchemaService/WriteSchema", `{"if_unchanged_since": "", "schema": "definition user {}"}`, `empty field \"if_unchanged_since\"`},
+		{"SchemaService/WriteSchema?tenant=acme", `{"schema": "definition user {}"}`, "query parameters"},
+		{"PermissionService/Explain", `{"check": {"tenant": ""}}`, `empty field \"tenant\"`},
+		{"TupleService/Read", `{"filter": {"type": "doc", "subject": {"type": "user", "id": ""}}}`, `empty field \"id\"`},
+		{"TupleService/Write", `{"preconditions": [{"tuplesMatch": {"type": "doc", "id": ""}}]}`, `empty field \"id\"`},
+		{"TupleService/Export?tenant=acme", `{}`, "query parameters"},
+		{"TenantService/ListTenants", `{"pageToken": ""}`, `"default"`},
+	} {
+		reply, err := http.Post("http://"+s.Addr()+"/pemba.v1."+c.path, "application/json", strings.NewReader(c.body))
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, _ := io.ReadAll(reply.Body)
+		reply.Body.Close()
+		if !strings.Contains(string(text), c.want) {
+			t.Errorf("%s %s: %s", c.path, c.body, text)
+		}
+	}
+}
+
+// A later client may send a field that narrows a request.
+func TestGRPC_RefusesUnknownFields(t *testing.T) {
+	c := dial(t, open(t, Config{}))
+	object, filter := &pb.Object{Type: "doc", Id: "a"}, &pb.TupleFilter{Type: "doc"}
+	create := &pb.CreateTenantRequest{Name: "acme"}
+	for _, m := range []proto.Message{object, filter, create} {
+		m.ProtoReflect().SetUnknown([]byte{0xf8, 0x3f, 1}) // field 1023
+	}
+	for method, request := range map[string]proto.Message{
+		pb.PermissionService_Check_FullMethodName:     &pb.CheckRequest{Object: object},
+		pb.TupleService_DeleteMatching_FullMethodName: &pb.DeleteMatchingRequest{Filter: filter},
+		pb.TenantService_CreateTenant_FullMethodName:  create,
+	} {
+		if _, err := c.send("", method, request); infoOf(err).GetReason() != "UNKNOWN_FIELD" {
+			t.Errorf("%s: %v", method, err)
+		}
+	}
+}
