@@ -47,7 +47,7 @@ func addClusterFlags(cmd *cobra.Command, c *server.ClusterConfig) {
 	f.StringSliceVar(&c.Join, "join", nil, "client addresses of the cluster to join, `HOST:PORT,...`; names are resolved again at each attempt")
 	f.StringVar(&c.JoinCA, "join-ca", "", "`FILE` with the authorities to trust at the --join addresses (default: those of the system and of --node-tls-ca)")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "number of new nodes that form a cluster, once all --join addresses answer and none belongs to a cluster; remove this flag when the cluster exists")
-	f.BoolVar(&c.Nonvoter, "nonvoter", false, "join as a read replica without a vote")
+	f.BoolVar(&c.Nonvoter, "nonvoter", false, "with --join: join as a read replica without a vote")
 	f.StringVar(&c.TLSCert, "node-tls-cert", "", "`FILE` with the certificate for TLS between nodes; reloaded when it changes")
 	f.StringVar(&c.TLSKey, "node-tls-key", "", "`FILE` with the private key of --node-tls-cert")
 	f.StringVar(&c.TLSCA, "node-tls-ca", "", "`FILE` with the authorities that sign the nodes' certificates")

@@ -95,6 +95,7 @@ func TestStrict_RefusesIgnoredInput(t *testing.T) {
 		"config check --backup-keep 0":                                   "--backup-keep requires --backup-to",
 		"config check --trace-ratio 1":                                   "--trace-ratio requires --otlp-endpoint",
 		"config check --insecure-nodes":                                  "--insecure-nodes requires --raft-addr",
+		"config check --raft-addr 127.0.0.1:1 --nonvoter":                "--nonvoter requires --join",
 		"config check --join a:1,,b:1":                                   "the list has an empty item",
 		"config check --open --open=false":                               "the flag is repeated",
 		"config check --open --tls-client-ca a --tls-cert b --tls-key c": "use only one of them",
