@@ -13,63 +13,62 @@ type Filter struct {
 
 // ParseFilter parses type[:id][#relation][@type[:id][#relation]]. The object may be
 // omitted if the subject has an ID: "doc#viewer" selects all viewers of docs,
-// "@user:eve" all tuples with the subject user:eve.
+// "@user:eve" all tuples with the subject user:eve. A part that is announced but empty, as in
+// "doc:", is an error.
+//
+// An object's ID may contain "@". It is read as part of the ID if a mail domain or no type name
+// follows it, as in "crew:night@shop.example". Every ID can be written if relation and subject
+// follow it, for which "*" means any: "repo:git@example.com:api#*@*".
 func ParseFilter(s string) (Filter, error) {
 	var f Filter
-	obj, sub, hasSub := s, "", false
-	// IDs may contain "@". It is a separator only after "#relation", or, without
-	// "#relation", after a type without ID.
-	if hash := strings.IndexByte(s, '#'); hash >= 0 && !strings.Contains(s[:hash], "@") {
-		rest := s[hash+1:]
-		f.Relation, sub, hasSub = strings.Cut(rest, "@")
-		if f.Relation == "" {
-			return Filter{}, &FieldError{"filter", s, "'#' must be followed by a relation; " + filterFix}
-		}
-		obj = s[:hash]
-	} else {
-		obj, sub, hasSub = cutFilterSubject(s)
+	object, subject, hasSubject := cutFilterSubject(s)
+	object, relation, hasRelation := strings.Cut(object, "#")
+	if relation != Wildcard {
+		f.Relation = relation
 	}
-	f.Type, f.ID, _ = strings.Cut(obj, ":")
-	if hasSub {
-		styp, rest, hasID := strings.Cut(sub, ":")
-		if hasID {
-			f.SubjectID, f.SubjectRelation, _ = strings.Cut(rest, "#")
-		} else {
-			styp, f.SubjectRelation, _ = strings.Cut(styp, "#")
-		}
-		f.SubjectType = styp
-		if styp == "" {
-			return Filter{}, &FieldError{"filter", s, filterFix}
-		}
+	var hasID, hasSubjectID, hasSubjectRelation bool
+	f.Type, f.ID, hasID = strings.Cut(object, ":")
+	if subject == Wildcard {
+		subject, hasSubject = "", false
+	}
+	subject, f.SubjectRelation, hasSubjectRelation = strings.Cut(subject, "#")
+	f.SubjectType, f.SubjectID, hasSubjectID = strings.Cut(subject, ":")
+	switch {
+	case hasID && f.ID == "" || hasSubjectID && f.SubjectID == "":
+		return Filter{}, &FieldError{"filter", s, "':' must be followed by an ID; to match every ID, omit the ':'"}
+	case hasRelation && relation == "" || hasSubjectRelation && f.SubjectRelation == "":
+		return Filter{}, &FieldError{"filter", s, "'#' must be followed by a relation; " + filterFix}
+	case hasSubject && f.SubjectType == "":
+		return Filter{}, &FieldError{"filter", s, "'@' must be followed by a type; " + filterFix}
 	}
 	return f, f.Validate()
 }
 
 const filterFix = "expected type[:id][#relation][@type[:id][#relation]], for example doc#viewer, doc:readme@user:ann or @user:ann"
 
-// cutFilterSubject splits "type[:id]@type..." at the first "@type:", or else at the
-// last "@type". If an ID with "@" makes that ambiguous, callers can add the
-// relation.
-func cutFilterSubject(s string) (obj, sub string, ok bool) {
-	obj = s
-	for i := range len(s) {
-		if s[i] != '@' {
+// cutFilterSubject splits a filter at the "@" that begins its subject.
+func cutFilterSubject(s string) (object, subject string, found bool) {
+	head, tail, _ := strings.Cut(s, "#") // IDs do not contain "#"
+	if relation, subject, found := strings.Cut(tail, "@"); found || relation == Wildcard {
+		return head + "#" + relation, subject, found
+	}
+	for i := range len(head) {
+		if head[i] != '@' {
 			continue
 		}
-		typ := s[i+1:]
-		end := strings.IndexAny(typ, ":#@")
-		if end >= 0 {
-			typ = typ[:end]
-		}
-		if !ValidType(typ) {
-			continue
-		}
-		obj, sub, ok = s[:i], s[i+1:], true
-		if end >= 0 && sub[end] == ':' {
-			break
+		typ, _, hasID := strings.Cut(head[i+1:], ":")
+		isInID := strings.Contains(head[:i], ":")
+		if !isInID || ValidType(typ) && (hasID || !strings.Contains(typ, ".")) {
+			return s[:i], s[i+1:], true
 		}
 	}
-	return obj, sub, ok
+	return s, "", false
+}
+
+// IsBroad reports whether f has a type without an ID, for the object or the subject. A program that
+// forgets to set an ID produces such a filter, so deletions must confirm it.
+func (f Filter) IsBroad() bool {
+	return f.Type != "" && f.ID == "" || f.SubjectType != "" && f.SubjectID == "" || f.ID == "" && f.SubjectID == ""
 }
 
 // Validate checks names and IDs, and that f has an object type or a subject.

@@ -105,3 +105,6 @@ func (t Tuple) Append(dst []byte) []byte {
 	}
 	return dst
 }
+
+// IsConditional reports whether t has a caveat or an expiry.
+func (t Tuple) IsConditional() bool { return t.Caveat != "" || t.Expires != 0 }

@@ -70,31 +70,73 @@ func TestParseTuple_NamesWhatIsWrong(t *testing.T) {
 
 func TestParseFilter_ReadsEveryForm(t *testing.T) {
 	for text, want := range map[string]Filter{
-		"doc":                            {Type: "doc"},
-		"doc:a":                          {Type: "doc", ID: "a"},
-		"doc#viewer":                     {Type: "doc", Relation: "viewer"},
-		"doc:a#viewer":                   {Type: "doc", ID: "a", Relation: "viewer"},
-		"doc@user":                       {Type: "doc", SubjectType: "user"},
-		"doc:a@user:x":                   {Type: "doc", ID: "a", SubjectType: "user", SubjectID: "x"},
-		"doc:a@user:x@y.org":             {Type: "doc", ID: "a", SubjectType: "user", SubjectID: "x@y.org"},
-		"doc#viewer@user:x@y.org":        {Type: "doc", Relation: "viewer", SubjectType: "user", SubjectID: "x@y.org"},
-		"doc#viewer@user:*":              {Type: "doc", Relation: "viewer", SubjectType: "user", SubjectID: "*"},
-		"doc:a#viewer@group#member":      {Type: "doc", ID: "a", Relation: "viewer", SubjectType: "group", SubjectRelation: "member"},
-		"doc@group:g#member":             {Type: "doc", SubjectType: "group", SubjectID: "g", SubjectRelation: "member"},
-		"doc#viewer@group#...":           {Type: "doc", Relation: "viewer", SubjectType: "group", SubjectRelation: Plain},
-		"@user:eve":                      {SubjectType: "user", SubjectID: "eve"},
-		"@group:eng#member":              {SubjectType: "group", SubjectID: "eng", SubjectRelation: "member"},
-		"#viewer@user:*":                 {Relation: "viewer", SubjectType: "user", SubjectID: "*"},
-		"doc:a:b#viewer@user:c:d#member": {Type: "doc", ID: "a:b", Relation: "viewer", SubjectType: "user", SubjectID: "c:d", SubjectRelation: "member"},
+		"doc":                               {Type: "doc"},
+		"doc:a":                             {Type: "doc", ID: "a"},
+		"doc#viewer":                        {Type: "doc", Relation: "viewer"},
+		"doc:a#viewer":                      {Type: "doc", ID: "a", Relation: "viewer"},
+		"doc@user":                          {Type: "doc", SubjectType: "user"},
+		"doc:a@user:x":                      {Type: "doc", ID: "a", SubjectType: "user", SubjectID: "x"},
+		"doc:a@user:x@y.org":                {Type: "doc", ID: "a", SubjectType: "user", SubjectID: "x@y.org"},
+		"doc#viewer@user:x@y.org":           {Type: "doc", Relation: "viewer", SubjectType: "user", SubjectID: "x@y.org"},
+		"doc#viewer@user:*":                 {Type: "doc", Relation: "viewer", SubjectType: "user", SubjectID: "*"},
+		"doc:a#viewer@group#member":         {Type: "doc", ID: "a", Relation: "viewer", SubjectType: "group", SubjectRelation: "member"},
+		"doc@group:g#member":                {Type: "doc", SubjectType: "group", SubjectID: "g", SubjectRelation: "member"},
+		"doc#viewer@group#...":              {Type: "doc", Relation: "viewer", SubjectType: "group", SubjectRelation: Plain},
+		"@user:eve":                         {SubjectType: "user", SubjectID: "eve"},
+		"@group:eng#member":                 {SubjectType: "group", SubjectID: "eng", SubjectRelation: "member"},
+		"#viewer@user:*":                    {Relation: "viewer", SubjectType: "user", SubjectID: "*"},
+		"crew:night@shop.example":           {Type: "crew", ID: "night@shop.example"},
+		"crew:night@shop.example#hand":      {Type: "crew", ID: "night@shop.example", Relation: "hand"},
+		"crew:night@shop.example@user:ida":  {Type: "crew", ID: "night@shop.example", SubjectType: "user", SubjectID: "ida"},
+		"@crew:night@shop.example#hand":     {SubjectType: "crew", SubjectID: "night@shop.example", SubjectRelation: "hand"},
+		"doc:a@user":                        {Type: "doc", ID: "a", SubjectType: "user"},
+		"doc:a@user#*":                      {Type: "doc", ID: "a@user"},
+		"repo:git@example.com:api#reader@*": {Type: "repo", ID: "git@example.com:api", Relation: "reader"},
+		"doc:a:b#viewer@user:c:d#member":    {Type: "doc", ID: "a:b", Relation: "viewer", SubjectType: "user", SubjectID: "c:d", SubjectRelation: "member"},
 	} {
 		got, err := ParseFilter(text)
 		if err != nil || got != want {
 			t.Errorf("%s: %+v, %v; want %+v", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", ":a", "doc#", "#viewer", "doc#viewer@", "doc#viewer@:x", "do c", "@user", "@group#member", ":a@user:eve"} {
+	for _, text := range []string{"", ":a", "doc#", "#viewer", "doc#viewer@", "doc#viewer@:x", "do c", "@user", "@group#member", ":a@user:eve",
+		"doc:", "doc:#viewer", "doc:#viewer@user:ann", "doc:@user:ann", "doc#viewer@user:", "doc:a@user:", "doc:a@group:#member", "@group:eng#", "doc@", "@*", "#*@*",
+	} {
 		if f, err := ParseFilter(text); err == nil {
 			t.Errorf("%q is read as %+v", text, f)
+		}
+	}
+}
+
+func FuzzParseFilter_NamesEveryID(f *testing.F) {
+	for _, id := range []string{"a", "ann@example.com", "root@localhost", "git@example.com:api", "@", "a@user:b@group:c", ":", "*@*", "a[b]"} {
+		f.Add(id)
+	}
+	f.Fuzz(func(t *testing.T, id string) {
+		if !ValidID(id) {
+			return
+		}
+		for text, want := range map[string]Filter{
+			"doc:" + id + "#*":            {Type: "doc", ID: id},
+			"doc:" + id + "#viewer@*":     {Type: "doc", ID: id, Relation: "viewer"},
+			"doc:" + id + "#*@user:" + id: {Type: "doc", ID: id, SubjectType: "user", SubjectID: id},
+			"@user:" + id:                 {SubjectType: "user", SubjectID: id},
+			"doc@group:" + id + "#member": {Type: "doc", SubjectType: "group", SubjectID: id, SubjectRelation: "member"},
+		} {
+			if got, err := ParseFilter(text); err != nil || got != want {
+				t.Errorf("%s: %+v, %v; want %+v", text, got, err, want)
+			}
+		}
+	})
+}
+
+func TestFilter_IsBroadWithoutAnID(t *testing.T) {
+	for text, want := range map[string]bool{
+		"doc": true, "doc#viewer": true, "doc#viewer@user:ann": true, "doc:a#viewer@user": true, "doc:a@group#member": true,
+		"doc:a": false, "doc:a#viewer": false, "@user:ann": false, "doc:a@user:*": false,
+	} {
+		if f, err := ParseFilter(text); err != nil || f.IsBroad() != want {
+			t.Errorf("%s: broad %v, %v", text, f.IsBroad(), err)
 		}
 	}
 }
