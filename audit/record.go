@@ -50,6 +50,11 @@ type Record struct {
 	Records []string `json:"records,omitempty"` // keys of named records that were written or deleted
 	Schema  string   `json:"schema,omitempty"`  // text of the new schema
 
+	// Consistency tokens of the tenant before and after the revision of a write. They are not stored:
+	// package authz sets them while they are valid.
+	TokenBefore string `json:"token_before,omitempty"`
+	TokenAfter  string `json:"token_after,omitempty"`
+
 	// Event is what the package that made the change, or refused the call, says about
 	// it in its own format.
 	Event []byte `json:"event,omitempty"`
@@ -67,6 +72,13 @@ type Record struct {
 
 	// After is the last revision before a gap.
 	After uint64 `json:"after,omitempty"`
+}
+
+// ClusterIncarnation returns the incarnation of the cluster in which a change was made.
+func (r *Record) ClusterIncarnation() uint64 {
+	number, _, _ := strings.Cut(r.ID, "-")
+	n, _ := strconv.ParseUint(number, 10, 64) // 0 if the record is no change
+	return n
 }
 
 // position orders the records of a log: by revision, and by command within one. Refused

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/audit"
@@ -34,6 +35,9 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 			return r.Kind != audit.Gap && !(rights.Reaches(r.Tenant) && s.isOfCurrentTenant(&r))
 		})
 	}
+	for i := range page.Records {
+		s.addTokens(&page.Records[i])
+	}
 	return page, nil
 }
 
@@ -50,6 +54,17 @@ func (s *Service) isOfCurrentTenant(r *audit.Record) bool {
 // recordCall records a call that changes nothing, but gives the caller much data.
 func (s *Service) recordCall(kind audit.Kind, by Caller, tenant, method string) {
 	s.node.Refused(audit.Refusal{Kind: kind, Call: audit.Call{Caller: by.Name, Tenant: tenant}, Address: by.Address, Method: method})
+}
+
+// addTokens sets the tokens of a write, unless its tenant is gone or reserved, or the cluster has been
+// restored since.
+func (s *Service) addTokens(r *audit.Record) {
+	_, incarnation := s.clusterIncarnation()
+	tenant, ok := s.node.Store().Tenant(r.Tenant)
+	if r.Kind != audit.Write || !ok || strings.HasPrefix(r.Tenant, "_") || r.Revision <= tenant.Incarnation || r.ClusterIncarnation() != incarnation {
+		return
+	}
+	r.TokenBefore, r.TokenAfter = s.tokenAt(tenant.Incarnation, r.Revision-1), s.tokenAt(tenant.Incarnation, r.Revision)
 }
 
 func auditError(ctx context.Context, err error) *Error {

@@ -1,10 +1,12 @@
 package authz
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -24,6 +26,7 @@ type DeleteMatchingRequest struct {
 	Tenant  string
 	Filter  tuple.Filter
 	Limit   uint64 // tuples; 0 = 1,000,000
+	All     bool   // confirms a broad filter; see tuple.Filter.IsBroad
 	Expired bool   // only tuples whose expiry has passed
 }
 
@@ -33,50 +36,108 @@ type Deletion struct {
 	Complete bool   // all matching tuples of the first view are deleted
 	Atomic   bool   // set at the end: one write deleted all of them
 	Token    string // of the first view without them
+	Start    string // token of the view before the deletion
+	// Unsafe names the relations, as type#relation, for which no order of the writes is safe; see
+	// OrderUpdates. It is reported before the first write.
+	Unsafe []string
 }
 
 // DeleteMatching deletes the tuples that the filter selects in the latest view,
 // including expired ones. It calls progress after each write and at the end.
 //
 // It is atomic if all tuples fit into one write: 10,000, or 500 if Expired is set.
-// Otherwise it needs several writes, and after an error the tuples that progress has
-// reported are deleted. A tuple that is written again during the call may also be
-// deleted, unless Expired is set. Tuples of a new tenant with the same name are
-// never deleted.
+// Otherwise it needs several writes, which take access away first and give it last, and
+// after an error the tuples that progress has reported are deleted. A tuple that is written
+// again during the call may also be deleted, unless Expired is set. Tuples of a new tenant
+// with the same name are never deleted.
 func (s *Service) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchingRequest, progress func(Deletion) error) error {
 	reading, err := s.Read(ctx, ReadRequest{Tenant: r.Tenant, Filter: r.Filter, Consistency: Consistency{Level: Latest}})
 	if err != nil {
 		return err
 	}
+	if r.Filter.IsBroad() && !r.All {
+		return &Error{Code: Invalid, Reason: "BROAD_FILTER", Field: "all",
+			Message: "the filter has a type without an ID, so it matches every ID of that type", Fix: "set the ID, or confirm the deletion with all"}
+	}
 	reading.expired = true // expired tuples are stored and can block a schema change
 	d := &deleting{
 		service: s, reading: reading, by: by, tenant: r.Tenant, incarnation: reading.page.view.Incarnation(), expired: r.Expired,
-		progress: progress, done: Deletion{Token: reading.Token},
+		progress: progress, done: Deletion{Token: reading.Token, Start: reading.Token}, left: cmp.Or(r.Limit, defaultDeletions),
 	}
-	limit := r.Limit
-	if limit == 0 {
-		limit = defaultDeletions
+	steps, err := d.plan(ctx)
+	if err == nil && len(d.done.Unsafe) > 0 {
+		err = progress(d.done)
 	}
-	full, failed := false, error(nil)
-	err = reading.Each(ctx, func(t tuple.Tuple) bool {
-		if r.Expired && (t.Expires == 0 || t.Expires > reading.page.now) {
+	for i := 0; err == nil && i < len(steps) && !d.atLimit; i++ {
+		err = d.deleteStep(ctx, steps[i])
+	}
+	if err == nil {
+		err = d.flush(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	d.done.Complete, d.done.Atomic = !d.atLimit, d.writes <= 1
+	return progress(d.done)
+}
+
+// each yields the tuples to delete.
+func (d *deleting) each(ctx context.Context, yield func(tuple.Tuple) bool) error {
+	d.reading.begun = false
+	return d.reading.Each(ctx, func(t tuple.Tuple) bool {
+		return d.expired && (t.Expires == 0 || t.Expires > d.reading.page.now) || yield(t)
+	})
+}
+
+// plan returns the steps that have tuples to delete, in their order, and sets done.Unsafe.
+func (d *deleting) plan(ctx context.Context) ([]schema.Step, error) {
+	var changes []schema.TupleChange
+	seen := map[schema.TupleChange]bool{}
+	n, size := 0, 0
+	err := d.each(ctx, func(t tuple.Tuple) bool {
+		if n++; n <= maxAtomicDeletes {
+			size += keySize(t)
+		}
+		if c := changeOf(Update{Op: Delete, Tuple: t}); !seen[c] {
+			seen[c], changes = true, append(changes, c)
+		}
+		return true
+	})
+	if err != nil {
+		return nil, err
+	}
+	order := d.reading.page.graph.Dependencies()
+	if isAtomic := n <= maxAtomicDeletes && size < deleteBytes && uint64(n) <= d.left; !isAtomic && !d.expired {
+		d.done.Unsafe = order.Unsafe(changes, false)
+	}
+	var steps []schema.Step
+	for _, c := range changes {
+		steps = append(steps, order.Step(c))
+	}
+	slices.Sort(steps)
+	return slices.Compact(steps), nil
+}
+
+// deleteStep deletes the tuples of one step, up to the limit.
+func (d *deleting) deleteStep(ctx context.Context, step schema.Step) error {
+	order := d.reading.page.graph.Dependencies()
+	var failed error
+	err := d.each(ctx, func(t tuple.Tuple) bool {
+		if order.Step(changeOf(Update{Op: Delete, Tuple: t})) != step {
 			return true
 		}
-		if full = d.done.Deleted+uint64(len(d.batch)) == limit; full {
+		if d.atLimit = d.left == 0; d.atLimit {
 			return false
 		}
+		d.left--
 		failed = d.add(ctx, t)
 		return failed == nil
 	})
-	if err = errors.Join(err, failed); err != nil {
-		return err
-	}
-	if err := d.flush(ctx); err != nil {
-		return err
-	}
-	d.done.Complete, d.done.Atomic = !full, d.writes <= 1
-	return progress(d.done)
+	return errors.Join(err, failed)
 }
+
+// keySize returns the encoded size of a tuple's key, including length prefixes.
+func keySize(t tuple.Tuple) int { return len(t.Key().String()) + 16 }
 
 // deleting is the state of one DeleteMatching call.
 type deleting struct {
@@ -88,15 +149,17 @@ type deleting struct {
 	expired     bool // delete only tuples that are still expired
 	progress    func(Deletion) error
 
-	done   Deletion
-	writes int
-	batch  []Update
-	size   int // total size of the keys in batch, bytes
+	done    Deletion
+	left    uint64 // tuples until the limit
+	atLimit bool   // there are more tuples than the limit
+	writes  int
+	batch   []Update
+	size    int // total size of the keys in batch, bytes
 }
 
 func (d *deleting) add(ctx context.Context, t tuple.Tuple) error {
 	d.batch = append(d.batch, Update{Op: Delete, Tuple: tuple.Tuple{Object: t.Object, Relation: t.Relation, Subject: t.Subject}})
-	size := len(t.Key().String()) + 16 // encoded size, including length prefixes
+	size := keySize(t)
 	most := deleteBatch
 	switch {
 	case d.expired:
@@ -119,10 +182,11 @@ func (d *deleting) flush(ctx context.Context) error {
 		if d.expired {
 			r.Preconditions = absentOrExpired(d.batch)
 		}
-		token, err := d.service.write(ctx, d.by, r, d.incarnation)
+		result, err := d.service.write(ctx, d.by, r, d.incarnation)
 		if err == nil {
 			d.writes++
-			d.done.Deleted, d.done.Token = d.done.Deleted+uint64(len(d.batch)), token
+			d.done.Deleted += uint64(len(d.batch) - result.Counts.Unchanged)
+			d.done.Token = result.Token
 			d.batch, d.size = d.batch[:0], 0
 			return d.progress(d.done)
 		}

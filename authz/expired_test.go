@@ -17,7 +17,7 @@ func TestDeleteMatching_TakesWhatHasExpired(t *testing.T) {
 	w.touch("doc:a#viewer@user:old[expiration:2001-01-01T00:00:00Z]", "doc:b#viewer@user:ann")
 	var done Deletion
 	f := tuple.Filter{Type: "doc", ID: "a"}
-	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: f}, func(d Deletion) error { done = d; return nil })
+	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Filter: f, All: true}, func(d Deletion) error { done = d; return nil })
 	if err != nil || done.Deleted != 1 || !done.Complete {
 		t.Fatalf("%+v, %v", done, err)
 	}
@@ -36,7 +36,7 @@ func TestDeleteMatching_OfExpiredSparesTheOthers(t *testing.T) {
 	w.touch(texts...)
 	first := true
 	var done Deletion
-	r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, Expired: true}
+	r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true, Expired: true}
 	err := w.DeleteMatching(t.Context(), ann, r, func(d Deletion) error {
 		if done = d; first {
 			first = false

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/pemba-authz/pemba/member"
 	"github.com/pemba-authz/pemba/store"
@@ -34,13 +35,15 @@ type ImportRequest struct {
 // An import with an ID stores its progress in a record. Each batch updates the
 // record, on the condition that it has the value of the previous batch. So batches
 // take effect in order and only once, and a second import with the same ID makes the
-// first one fail. See importrecord.go.
+// first one fail. An import without an ID has a record, too, under a random name. See
+// importrecord.go.
 type Import struct {
 	service     *Service
 	by          Caller
 	tenant      string
 	incarnation uint64
-	key         string   // of the record, "" = none
+	key         string   // of the record
+	resumable   bool     // the caller has given an ID
 	nonce       [16]byte // distinguishes runs with the same ID
 
 	added    uint64            // sequence number of the last added batch
@@ -52,6 +55,7 @@ type Import struct {
 	durable uint64
 	kept    []byte // the record's value after the last durable batch
 	token   string
+	counts  WriteCounts // of this run's durable batches
 }
 
 type importBatch struct {
@@ -80,11 +84,11 @@ func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Impo
 		return nil, err
 	}
 	i := &Import{service: s, by: by, tenant: name, incarnation: v.Incarnation(), inFlight: make(chan *importBatch, importWindow)}
-	if r.ID == "" {
+	if i.resumable = r.ID != ""; !i.resumable {
 		if r.Resume {
 			return nil, &Error{Code: Invalid, Reason: "MISSING_FIELD", Field: "import_id", Message: "import_id is missing", Fix: "set it to the ID of the import to resume"}
 		}
-		return i, nil
+		r.ID = rand.Text()
 	}
 	if !validImportID(r.ID) {
 		return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "import_id", Value: r.ID,
@@ -127,6 +131,9 @@ func (i *Import) takeOver(ctx context.Context) error {
 // view that includes it; 0 and "" = none. Call it from the goroutine that calls
 // Next.
 func (i *Import) Progress() (sequence uint64, token string) { return i.durable, i.token }
+
+// Counts returns what the durable batches of this run did. Call it from the goroutine that calls Next.
+func (i *Import) Counts() WriteCounts { return i.counts }
 
 // Add submits a batch. It blocks while importWindow batches are in flight. An error
 // refers to this batch only.
@@ -183,10 +190,8 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	if c.Incarnation != i.incarnation {
 		return unknownTenant(i.tenant)
 	}
-	if i.key != "" {
-		own := i.recordCommand(b.value, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: b.before})
-		c.Records, c.Preconditions = own.Records, own.Preconditions
-	}
+	own := i.recordCommand(b.value, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: b.before})
+	c.Records, c.Preconditions = own.Records, own.Preconditions
 	b.command = c
 	if b.pending, err = i.service.node.Submit(ctx, c); err != nil {
 		return inBatch(proposeError(err))
@@ -241,6 +246,7 @@ func (i *Import) settle(ctx context.Context, b *importBatch) (rev uint64, err er
 		case err != nil:
 			return 0, inBatch(proposeError(err))
 		case out.Code == store.OK:
+			i.counts.Add(out.Counts())
 			return out.Revision, nil
 		case out.Code == store.CodePrecondition:
 			return 0, &Error{Code: FailedPrecondition, Reason: "IMPORT_CONFLICT", Field: "import_id", Value: strings.TrimPrefix(i.key, importKey),
@@ -259,8 +265,7 @@ func (i *Import) settle(ctx context.Context, b *importBatch) (rev uint64, err er
 }
 
 // resubmit waits until all batches in flight are settled and then submits them again in
-// order. That is safe: batches after a failed one have also failed, or, without an
-// ID, may be repeated.
+// order. That is safe: batches after a failed one have also failed.
 func (i *Import) resubmit(ctx context.Context) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -279,9 +284,6 @@ func (i *Import) resubmit(ctx context.Context) error {
 
 // Finish deletes the progress record of an import whose batches are all durable.
 func (i *Import) Finish(ctx context.Context) error {
-	if i.key == "" {
-		return nil
-	}
 	out, err := i.service.replicate(ctx, i.recordCommand(nil, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: i.kept}))
 	if err != nil {
 		return proposeError(err)
@@ -290,4 +292,15 @@ func (i *Import) Finish(ctx context.Context) error {
 		return outcomeError(out, &store.Command{Tenant: i.tenant})
 	}
 	return nil
+}
+
+// Abandon deletes the progress record of a failed import that cannot be resumed. That also stops its
+// batches in flight. If it fails, a later import deletes the record.
+func (i *Import) Abandon(ctx context.Context) {
+	if i.resumable {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	_, _ = i.service.replicate(ctx, i.recordCommand(nil))
 }

@@ -79,10 +79,10 @@ func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
 		forget.Records = append(forget.Records, store.RecordUpdate{Key: key, Delete: true})
 		forget.Preconditions = append(forget.Preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: key, Value: value})
 	}
-	if left >= maxImports {
+	if left >= maxImports && i.resumable {
 		return &Error{Code: FailedPrecondition, Reason: "TOO_MANY_IMPORTS", Field: "import_id",
 			Message: fmt.Sprintf("this tenant has %d unfinished imports, which is the limit", left),
-			Fix:     fmt.Sprintf("finish some of them, or import without an ID; an import is forgotten %d days after its last batch", int(importLife.Hours()/24))}
+			Fix:     fmt.Sprintf("finish some of them; an import is forgotten %d days after its last batch", int(importLife.Hours()/24))}
 	}
 	if len(forget.Records) > 0 {
 		// On failure, a later import deletes them.

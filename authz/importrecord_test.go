@@ -98,7 +98,7 @@ func TestImport_UnfinishedOnesAreBounded(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	w.begin(ImportRequest{ID: "7", Resume: true})
-	w.begin(ImportRequest{})
+	w.begin(ImportRequest{}).Abandon(t.Context())
 	fill(time.Now().Add(-2 * importLife))
 	for i := range 3 { // each start deletes some of them
 		w.begin(ImportRequest{ID: fmt.Sprintf("more%d", i)})

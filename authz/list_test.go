@@ -2,7 +2,6 @@ package authz
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -208,8 +207,8 @@ func TestDeleteMatching_OfASubject(t *testing.T) {
 		if err := w.DeleteMatching(t.Context(), ann, r, func(d Deletion) error { done = d; return nil }); err != nil {
 			t.Fatal(err)
 		}
-		done.Token = ""
-		if revisions := w.node.Store().Revision() - from; done != tt.want || (revisions == 1) != tt.want.Atomic {
+		done.Token, done.Start = "", ""
+		if revisions := w.node.Store().Revision() - from; !cmp.Equal(done, tt.want) || (revisions == 1) != tt.want.Atomic {
 			t.Errorf("%.5s: %+v in %d revisions", tt.subject, done, revisions)
 		}
 	}
@@ -235,7 +234,7 @@ func TestDeleteMatching_StopsAtItsLimit(t *testing.T) {
 			if d.Token == "" {
 				t.Error("a deletion without a token")
 			}
-			d.Token = ""
+			d.Token, d.Start = "", ""
 			steps = append(steps, d)
 			return nil
 		})
@@ -254,7 +253,7 @@ func TestDeleteMatching_StopsAtItsLimit(t *testing.T) {
 	if diff := cmp.Diff([]string{"doc:b#viewer@user:1"}, w.all()); diff != "" {
 		t.Error(diff)
 	}
-	if got := run(5); !slices.Equal(got, []Deletion{{Complete: true, Atomic: true}}) {
+	if got := run(5); !cmp.Equal(got, []Deletion{{Complete: true, Atomic: true}}) {
 		t.Errorf("with nothing left: %+v", got)
 	}
 }

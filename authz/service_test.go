@@ -140,7 +140,7 @@ func TestDeleteMatching_SparesATenantCreatedAnew(t *testing.T) {
 	}
 	fill()
 	first := true
-	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Tenant: "shop", Filter: tuple.Filter{Type: "doc"}}, func(Deletion) error {
+	err := w.DeleteMatching(t.Context(), ann, DeleteMatchingRequest{Tenant: "shop", Filter: tuple.Filter{Type: "doc"}, All: true}, func(Deletion) error {
 		if first {
 			first = false
 			if err := w.DeleteTenant(t.Context(), ann, "shop"); err != nil {

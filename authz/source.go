@@ -51,6 +51,7 @@ type operator interface {
 	HoldLevel(ctx context.Context, hold bool, caller, address string) (level int, err error)
 	Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, keepOn func() bool) ([]*audit.Record, time.Time, error)
+	AuditedWrites(ctx context.Context, tenant string, after, until uint64) (records []audit.Record, next uint64, err error)
 	Refused(r audit.Refusal)
 }
 

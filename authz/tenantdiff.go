@@ -18,10 +18,10 @@ type DiffTenantsRequest struct {
 	Cursor   string // of an earlier answer to the same request
 }
 
-// Difference is a tuple that only one of two tenants has, or that has another caveat or expiry
-// in each of them.
+// Difference is a tuple that only one of two tenants or revisions has, or that has another caveat
+// or expiry in each of them.
 type Difference struct {
-	Old, New *tuple.Tuple // nil = the tenant does not have it
+	Old, New *tuple.Tuple // nil = it does not exist there
 }
 
 // TenantDiff is a streamed comparison of two tenants at one revision. It looks up each tuple

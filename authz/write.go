@@ -34,10 +34,11 @@ type Update = store.Update
 type PreconditionKind uint8
 
 const (
-	TuplesMatch     PreconditionKind = iota + 1 // Filter selects at least one tuple
-	TuplesAbsent                                // Filter selects no tuple
-	RowUnchanged                                // no tuple of (Object, Relation) has changed after Since
-	SchemaUnchanged                             // the schema has not changed after Since
+	TuplesMatch      PreconditionKind = iota + 1 // Filter selects at least one tuple
+	TuplesAbsent                                 // Filter selects no tuple
+	RowUnchanged                                 // no tuple of (Object, Relation) has changed after Since
+	SchemaUnchanged                              // the schema has not changed after Since
+	UpdatesUnchanged                             // no tuple that the write updates has changed after Since
 )
 
 // Precondition is a condition for a write to take effect.
@@ -63,18 +64,33 @@ type WriteRequest struct {
 //
 // An expiry in the past is valid: it ends an existing tuple with the same key.
 func (s *Service) Write(ctx context.Context, by Caller, r WriteRequest) (token string, err error) {
+	result, err := s.write(ctx, by, r, 0)
+	return result.Token, err
+}
+
+// WriteCounts says what writes did to tuples.
+type WriteCounts = store.WriteCounts
+
+// WriteResult is the result of a write.
+type WriteResult struct {
+	Token  string
+	Counts WriteCounts // all 0 if the leader has an earlier version
+}
+
+// WriteWithCounts is like Write, and also says what the write did.
+func (s *Service) WriteWithCounts(ctx context.Context, by Caller, r WriteRequest) (WriteResult, error) {
 	return s.write(ctx, by, r, 0)
 }
 
 // write is like Write, for one incarnation of the tenant; 0 = the current one.
-func (s *Service) write(ctx context.Context, by Caller, r WriteRequest, incarnation uint64) (token string, err error) {
+func (s *Service) write(ctx context.Context, by Caller, r WriteRequest, incarnation uint64) (WriteResult, error) {
 	name, err := s.tenantName(ctx, r.Tenant)
 	if err != nil {
-		return "", err
+		return WriteResult{}, err
 	}
 	if r.RequestID != "" {
 		if _, err := store.RequestTime(r.RequestID); err != nil {
-			return "", tupleError(err)
+			return WriteResult{}, tupleError(err)
 		}
 	}
 	var caughtUp bool
@@ -82,40 +98,40 @@ func (s *Service) write(ctx context.Context, by Caller, r WriteRequest, incarnat
 		seen := s.node.Store().Revision()
 		c, err := s.writeCommand(ctx, name, by, r)
 		if incarnation != 0 && c.Incarnation > incarnation {
-			return "", unknownTenant(name)
+			return WriteResult{}, unknownTenant(name)
 		}
 		if err != nil {
 			if kept, ok := s.earlierOutcome(&c); ok {
-				return s.outcomeToken(&c, kept)
+				return s.writeResult(&c, kept)
 			}
 			if caughtUp {
-				return "", err
+				return WriteResult{}, err
 			}
 			if caughtUp, err = s.mayRevalidate(ctx, seen, err); caughtUp {
 				continue
 			}
-			return "", err
+			return WriteResult{}, err
 		}
 		out, err := s.replicate(ctx, c)
 		if err != nil {
-			return "", proposeError(err)
+			return WriteResult{}, proposeError(err)
 		}
 		if out.Code != store.CodeSchemaChanged && out.Code != store.CodeTenantIncarnation {
-			return s.outcomeToken(&c, out)
+			return s.writeResult(&c, out)
 		}
 		if err := s.node.Wait(ctx, out.Revision); err != nil {
-			return "", nodeError(err)
+			return WriteResult{}, nodeError(err)
 		}
 	}
-	return "", schemaBusy()
+	return WriteResult{}, schemaBusy()
 }
 
-// outcomeToken converts the outcome of c to a token or an error.
-func (s *Service) outcomeToken(c *store.Command, out store.Outcome) (token string, err error) {
+// writeResult converts the outcome of c to a result or an error.
+func (s *Service) writeResult(c *store.Command, out store.Outcome) (WriteResult, error) {
 	if out.Code != store.OK {
-		return "", outcomeError(out, c)
+		return WriteResult{}, outcomeError(out, c)
 	}
-	return s.tokenAt(c.Incarnation, out.Revision), nil
+	return WriteResult{s.tokenAt(c.Incarnation, out.Revision), out.Counts()}, nil
 }
 
 // mayRevalidate reports whether a write that this node refused at revision seen
@@ -177,7 +193,7 @@ func (s *Service) writeCommand(ctx context.Context, tenant string, by Caller, r 
 	if err != nil {
 		return c, err
 	}
-	c.SchemaRevision = rev
+	c.SchemaRevision, c.Revokes = rev, onlyRevokes(g, v, r.Updates)
 	if err := s.validatePreconditions(ctx, g, tenant, r.Preconditions); err != nil {
 		return c, err
 	}
@@ -251,6 +267,8 @@ func preconditions(in []Precondition) ([]store.Precondition, error) {
 			sp.Kind = store.PreRowUnchanged
 		case SchemaUnchanged:
 			sp.Kind, sp.Record = store.PreRecordUnchanged, store.SchemaRecord
+		case UpdatesUnchanged:
+			sp.Kind = store.PreUpdatesUnchanged
 		default:
 			return nil, internal(fmt.Errorf("precondition kind %d", p.Kind))
 		}
@@ -267,7 +285,7 @@ func preconditions(in []Precondition) ([]store.Precondition, error) {
 }
 
 // isSince reports whether p uses a token.
-func (p *Precondition) isSince() bool { return p.Kind == RowUnchanged || p.Kind == SchemaUnchanged }
+func (p *Precondition) isSince() bool { return p.Kind != TuplesMatch && p.Kind != TuplesAbsent }
 
 // validatePreconditions validates filters against the schema, and tokens against the
 // cluster.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -17,21 +18,34 @@ type Deletion struct {
 }
 
 // DeleteMatching deletes the tuples that match f, including expired ones. Up to 10,000
-// tuples are deleted atomically, more in several writes. Matching tuples that are written
+// tuples are deleted atomically, more in several writes, grants before bans. Matching tuples that are written
 // during the call may be deleted, too. The error is an *Error. Tuples that were deleted
 // before an error stay deleted; repeat the call to delete the rest.
+//
+// A filter with a type but no ID, for the object or the subject, is refused with the reason
+// BROAD_FILTER: an ID that is empty by mistake would match every ID. See DeleteAllMatching.
 //
 // To remove a user, delete all tuples with that subject:
 //
 //	c.DeleteMatching(ctx, "", tuple.Filter{SubjectType: "user", SubjectID: "eve"})
 func (c *Client) DeleteMatching(ctx context.Context, tenant string, f tuple.Filter) (Deletion, error) {
+	if f.Validate() == nil && f.IsBroad() { // a server of an earlier version would accept it
+		return Deletion{}, &Error{Code: codes.InvalidArgument, Reason: "BROAD_FILTER",
+			Message: "the filter has a type without an ID, so it matches every ID of that type", Fix: "set the ID, or call DeleteAllMatching"}
+	}
+	return c.DeleteAllMatching(ctx, tenant, f)
+}
+
+// DeleteAllMatching is like DeleteMatching, and also accepts a filter with a type but no ID, which
+// matches every ID of that type.
+func (c *Client) DeleteAllMatching(ctx context.Context, tenant string, f tuple.Filter) (Deletion, error) {
 	var d Deletion
 	tenant = c.tenant(tenant)
 	calls, before, complete := 0, uint64(0), false
 	stream := &flow[pb.DeleteMatchingResponse]{client: c, patience: silence}
 	stream.open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteMatchingResponse], error) {
 		calls, before = calls+1, d.Deleted
-		return pb.NewTupleServiceClient(conn).DeleteMatching(ctx, &pb.DeleteMatchingRequest{Tenant: tenant, Filter: filterMessage(f)})
+		return pb.NewTupleServiceClient(conn).DeleteMatching(ctx, &pb.DeleteMatchingRequest{Tenant: tenant, Filter: filterMessage(f), All: true})
 	}
 	stream.take = func(m *pb.DeleteMatchingResponse) next {
 		d = Deletion{before + m.GetDeleted(), m.GetAtomic() && calls == 1, m.GetToken()}

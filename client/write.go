@@ -32,7 +32,7 @@ type Update struct {
 }
 
 // A Precondition must hold when a write is applied, or the write fails. See TuplesMatch,
-// TuplesAbsent, RowUnchanged and SchemaUnchanged.
+// TuplesAbsent, RowUnchanged, SchemaUnchanged and UpdatesUnchanged.
 type Precondition struct{ message *pb.Precondition }
 
 // TuplesMatch holds if at least one tuple matches f.
@@ -57,6 +57,12 @@ func SchemaUnchanged(since string) Precondition {
 	return Precondition{&pb.Precondition{Condition: &pb.Precondition_SchemaUnchanged{SchemaUnchanged: since}}}
 }
 
+// UpdatesUnchanged holds if no tuple that the write updates has been written or deleted since the
+// view of a consistency token.
+func UpdatesUnchanged(since string) Precondition {
+	return Precondition{&pb.Precondition{Condition: &pb.Precondition_UpdatesUnchanged{UpdatesUnchanged: since}}}
+}
+
 // A WriteRequest changes tuples atomically.
 type WriteRequest struct {
 	Tenant        string
@@ -74,19 +80,37 @@ type WriteRequest struct {
 // ID if a server fails or the outcome is unknown. After an error with the Reason
 // UnknownOutcome the change may or may not take effect; after any other error it does not.
 func (c *Client) Write(ctx context.Context, r WriteRequest) (token string, err error) {
+	result, err := c.WriteWithCounts(ctx, r)
+	return result.Token, err
+}
+
+// A WriteResult says what a write did. The counts are all 0 while the leader runs a version that
+// does not count.
+type WriteResult struct {
+	Token     string // consistency token of the first view with the change
+	Created   int    // tuples that did not exist, or had expired
+	Changed   int    // tuples whose caveat, context or expiry was replaced
+	Deleted   int    // tuples that were deleted, also by Replace
+	Unchanged int    // updates without effect, such as the deletion of a tuple that does not exist
+}
+
+// WriteWithCounts is like Write, and also says what the write did. Use it to notice that a
+// revocation found nothing to delete.
+func (c *Client) WriteWithCounts(ctx context.Context, r WriteRequest) (WriteResult, error) {
 	message, err := c.writeMessage(&r)
 	if err != nil {
-		return "", err
+		return WriteResult{}, err
 	}
 	ctx, cancel := c.bound(ctx)
 	defer cancel()
 	w := write{client: c, message: message, servers: c.failover(int(c.start.Load()))}
 	err = w.servers.run(ctx, func(s *server) (*server, error) { return s, w.attempt(ctx, s) })
 	if err != nil {
-		return "", w.failed(err)
+		return WriteResult{}, w.failed(err)
 	}
 	c.tokens.note(message.GetTenant(), w.reply.GetToken())
-	return w.reply.GetToken(), nil
+	n := w.reply.GetCounts()
+	return WriteResult{w.reply.GetToken(), int(n.GetCreated()), int(n.GetChanged()), int(n.GetDeleted()), int(n.GetUnchanged())}, nil
 }
 
 func (c *Client) writeMessage(r *WriteRequest) (*pb.WriteRequest, error) {

@@ -264,3 +264,11 @@ func TestWrite_ARefusalIsNotRepeated(t *testing.T) {
 	}
 	w.same(t, 1)
 }
+
+func TestDeleteMatching_RefusesAnEmptyID(t *testing.T) {
+	c := dial(t, Config{Addrs: []string{(&fake{}).serve(t)}})
+	var e *Error
+	if _, err := c.DeleteMatching(t.Context(), "", tuple.Filter{Type: "doc", ID: "a", SubjectType: "user"}); !errors.As(err, &e) || e.Reason != "BROAD_FILTER" {
+		t.Error(err)
+	}
+}

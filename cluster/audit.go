@@ -36,6 +36,14 @@ func (n *Node) Written(ctx context.Context, tenant string, incarnation, revision
 	return n.disk.trail.Written(ctx, tenant, incarnation, revision, tuples, keepOn)
 }
 
+// AuditedWrites reads the writes of a tenant from the audit trail; see audit.Trail.Writes.
+func (n *Node) AuditedWrites(ctx context.Context, tenant string, after, until uint64) ([]audit.Record, uint64, error) {
+	if n.disk.trail == nil {
+		return nil, 0, ErrNoTrail
+	}
+	return n.disk.trail.Writes(ctx, tenant, after, until)
+}
+
 // Refused records a refused call in the audit trail, or one of another Kind.
 func (n *Node) Refused(r audit.Refusal) {
 	if t, ok := n.store.Tenant(r.Tenant); ok {

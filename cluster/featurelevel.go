@@ -11,8 +11,8 @@ import (
 // store.OpReplace, preconditions without an object type, and deletions in full
 // tenants (store.Command.Level). Level 3 added the IAM's credentials other than
 // authorized keys; the log has not changed. Level 4 added store.Count, events and
-// store.KindOpenTenant. Level 5 added store.PreParamsUnwritten, and store.OpReplace
-// leaves expired tuples alone.
+// store.KindOpenTenant. Level 5 added store.PreParamsUnwritten, store.PreUpdatesUnchanged and
+// store.Command.Revokes, and store.OpReplace leaves expired tuples alone.
 const featureLevel = store.FeatureLevel
 
 // levelOf returns the feature level that every member must have before c may be
@@ -26,7 +26,7 @@ func levelOf(c *store.Command) int {
 	case store.KindOpenTenant:
 		return 4
 	case store.KindWrite:
-		if slices.ContainsFunc(c.Preconditions, func(p store.Precondition) bool { return p.Kind == store.PreParamsUnwritten }) {
+		if slices.ContainsFunc(c.Preconditions, func(p store.Precondition) bool { return p.Kind >= store.PreParamsUnwritten }) {
 			return 5
 		}
 		if len(c.Counts) > 0 {

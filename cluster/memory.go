@@ -26,7 +26,8 @@ const (
 	// Thresholds, as shares of a voter's memory limit.
 	shortMemory      = 0.5  // history retention is shortened from here
 	minHistoryMemory = 0.6  // history retention is at its minimum from here
-	fullMemory       = 0.65 // no data can be added from here
+	fullMemory       = 0.65 // only data that revokes access can be added from here
+	exhaustedMemory  = 0.7  // no data can be added from here
 
 	maxMemory    = 0.85        // limit for data and unfinished compactions together
 	minRetention = time.Minute // shortest history retention
@@ -204,11 +205,11 @@ func (n *Node) fullestVoter() *voterMemory {
 	return fullest
 }
 
-// checkMemory returns ErrStoreFull while a voter is full. It is called for
-// every group of commands and must be fast.
-func (n *Node) checkMemory() error {
+// checkMemory returns ErrStoreFull while a voter uses at least this share of its limit. It is
+// called for every command and must be fast.
+func (n *Node) checkMemory(limit float64) error {
 	r := n.memory.fullest.Load()
-	if r == nil || r.Share() < fullMemory {
+	if r == nil || r.Share() < limit {
 		return nil
 	}
 	return fmt.Errorf("%w: node %s uses %d of %d MiB, and needs the rest to work", ErrStoreFull, r.id, r.Used>>20, r.Limit>>20)

@@ -148,3 +148,23 @@ func TestMemory_ShortensTheHistory(t *testing.T) {
 		closed(t, n)
 	})
 }
+
+// Commands that revoke access have a reserve, through every node, and that has a limit, too.
+func TestMemory_HasAReserveForRevocations(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		used := memories{}
+		ids := l.trio(t, used.limited)
+		eventually(t, "the newest level", func() bool { return l.nodes[l.leaderOf(t, ids...)].FeatureLevel() == featureLevel })
+		ban := write(1)
+		ban.Revokes = true
+		for percent, want := range map[int64]error{66: nil, 71: ErrStoreFull} {
+			used[ids[0]].Store(percent)
+			<-time.After(3 * memoryPace)
+			for _, id := range ids {
+				if _, err := l.nodes[id].Propose(t.Context(), ban); !errors.Is(err, want) {
+					t.Errorf("at %d %% through %s: %v", percent, id, err)
+				}
+			}
+		}
+	})
+}

@@ -44,11 +44,12 @@ type proposal struct {
 	timed bool   // its time was set by a leader, as the log requires
 	// Accepted even if the store is full: it adds no data, or the caller asked
 	// for it.
-	reserved bool
-	state    atomic.Uint32
-	done     chan struct{} // closed after out and err are set
-	out      store.Outcome
-	err      error
+	reserved  bool
+	maxMemory float64 // otherwise, the share of a voter's memory from which it is refused
+	state     atomic.Uint32
+	done      chan struct{} // closed after out and err are set
+	out       store.Outcome
+	err       error
 }
 
 // States of a proposal. It is queued until the proposer takes it or its caller
@@ -131,7 +132,10 @@ func (n *Node) submit(ctx context.Context, c store.Command, p *proposal) (pendin
 		return pending{}, notProposed(err)
 	}
 	p.timed, p.done = n.IsLeader() && n.clock.isKnown(), make(chan struct{})
-	p.reserved = p.reserved || !adds(&c)
+	p.reserved, p.maxMemory = p.reserved || !adds(&c), fullMemory
+	if c.Revokes {
+		p.maxMemory = exhaustedMemory
+	}
 	if p.timed {
 		c.Time = n.clock.now()
 	} else {
@@ -340,9 +344,9 @@ func (q *proposer) drain() bool {
 // those that do not fit into a full store; on a follower, commands that have
 // already been forwarded.
 func (q *proposer) sendable(group []*proposal) []*proposal {
-	keep, full := group[:0], q.node.checkMemory()
+	keep := group[:0]
 	for _, p := range group {
-		switch {
+		switch full := q.node.checkMemory(p.maxMemory); {
 		case q.to.local && !p.timed || !q.to.local && p.here:
 			p.finish(store.Outcome{}, notProposed(ErrNotLeader))
 		case q.to.local && !p.reserved && full != nil:

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -159,4 +160,14 @@ func (g *Graph) DependsOnTypes(typ, permission string) ([]string, error) {
 		types[g.syms.Name(g.syms.Shape(id).Type)] = true
 	}
 	return slices.Sorted(maps.Keys(types)), nil
+}
+
+// Dependencies says which tuples give access and which take it away.
+func (g *Graph) Dependencies() *schema.Dependencies {
+	d := g.polarities.Load()
+	if d == nil {
+		d = schema.NewDependencies(g.schema)
+		g.polarities.Store(d)
+	}
+	return d
 }

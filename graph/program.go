@@ -38,8 +38,9 @@ type Graph struct {
 	looping []bool // by rewrite: see computeLoops
 
 	// Computed when first needed.
-	depends  atomic.Pointer[map[dependsKey]dependsOn]
-	backward atomic.Pointer[map[int32]*backward]
+	depends    atomic.Pointer[map[dependsKey]dependsOn]
+	backward   atomic.Pointer[map[int32]*backward]
+	polarities atomic.Pointer[schema.Dependencies]
 
 	searchMode atomic.Int32
 }

@@ -183,7 +183,7 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 			return a.fail(CodeSchemaChanged, 0, "")
 		}
 	}
-	if out := a.preconditions(g, c.Preconditions); out.Code != OK {
+	if out := a.preconditions(g, c); out.Code != OK {
 		return out
 	}
 	counted, out := a.counted(g, c.Counts)
@@ -211,8 +211,9 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 		a.noteDeleted(g, ref)
 		g.delete(ref, a.rev)
 	}
+	n := WriteCounts{Deleted: len(replaced)}
 	for _, u := range c.Updates {
-		a.update(g, u)
+		a.update(g, u, &n)
 	}
 	for _, r := range c.Records {
 		a.record(g, r)
@@ -220,7 +221,7 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 	for _, r := range counted {
 		a.record(g, r)
 	}
-	return Outcome{Revision: a.rev}
+	return Outcome{Revision: a.rev, Detail: n.detail()}
 }
 
 // live reports whether a tuple with t's key exists and has not expired.
@@ -234,24 +235,34 @@ func (a *applier) expired(g *generation, f *fact) bool {
 	return at != 0 && at <= a.state.time
 }
 
-func (a *applier) update(g *generation, u Update) {
+// update applies u and counts it in n.
+func (a *applier) update(g *generation, u Update, n *WriteCounts) {
 	if u.Op == OpDelete {
 		ref := g.newestOf(u.Tuple)
 		if f := g.fact(ref); f != nil && g.deleted(f) == 0 {
 			a.noteDeleted(g, ref)
 			g.delete(ref, a.rev)
+			n.Deleted++
+		} else {
+			n.Unchanged++
 		}
 		return
 	}
 	v := g.version(u.Tuple, a.rev)
 	ref := g.newest(v.object, v.shape, v.subject)
+	count := &n.Created
 	if f := g.fact(ref); f != nil && g.deleted(f) == 0 {
 		if x := g.extra(f); x.caveat == v.caveat && x.expires == v.expires {
+			n.Unchanged++
 			return
+		}
+		if !a.expired(g, f) {
+			count = &n.Changed
 		}
 		a.noteDeleted(g, ref)
 		g.delete(ref, a.rev)
 	}
+	*count++
 	a.noteWritten(u.Tuple)
 	g.create(v)
 }

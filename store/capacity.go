@@ -1,8 +1,8 @@
 package store
 
 // reservedShare: one in 64 of a tenant's tuple versions is reserved for writes
-// that delete something. Revoking access may have to add a tuple, too, as in
-// the IAM layer, which records its operations.
+// that delete something or revoke access. Revoking may have to add a tuple, such
+// as a ban, or an operation of the IAM layer.
 const reservedShare = 64
 
 // softLimit returns the number of tuple versions up to which a tenant accepts
@@ -31,7 +31,7 @@ func (a *applier) hasCapacity(g *generation, c *Command, replaces bool) bool {
 	n := c.creations()
 	versions := g.versions() + n
 	return n == 0 || versions <= a.store.opts.softLimit() ||
-		versions <= a.store.opts.MaxVersions && (replaces || a.deletes(g, c))
+		versions <= a.store.opts.MaxVersions && (replaces || c.Revokes || a.deletes(g, c))
 }
 
 // deletes reports whether c deletes an existing tuple or record.

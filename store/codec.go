@@ -108,6 +108,9 @@ func (c *Command) Append(dst []byte) []byte {
 			dst = appendString(dst, n.Limit)
 		}
 	}
+	if c.Level >= 5 {
+		dst = append(dst, flag(c.Revokes))
+	}
 	return dst
 }
 
@@ -298,6 +301,9 @@ func (r *reader) command() Command {
 	if c.Level >= 4 {
 		c.Event = r.clone()
 		c.Counts = list(r, MaxCounts, 3, r.countUpdate)
+	}
+	if c.Level >= 5 {
+		c.Revokes = r.byte() != 0
 	}
 	return c
 }

@@ -91,6 +91,9 @@ type Command struct {
 	Records        []RecordUpdate
 	Empty          []EmptyShape // schema changes: no live tuple may have one of these shapes
 	Counts         []Count      // needs level 4
+	// Revokes says that the updates can only take access away, so they may use the reserve of a
+	// full store. It is lost below level 5.
+	Revokes bool
 
 	// Event describes the command for the audit trail, in the format of the package
 	// that proposes it. Apply ignores it, and it is lost below level 4.
@@ -158,6 +161,9 @@ const (
 	// stores a value for one of Params. It may also fail for a key of that name
 	// within a value. Its cost grows with the writes after Since. Needs level 5.
 	PreParamsUnwritten
+	// PreUpdatesUnchanged requires that no tuple with the key of one of the command's
+	// updates was written or deleted after Since. Needs level 5.
+	PreUpdatesUnchanged
 )
 
 // Param is a parameter of a caveat.
@@ -303,7 +309,7 @@ func (c *Command) writeBounds() error {
 		return fmt.Errorf("%d shapes to be empty in one write; at most %d", len(c.Empty), MaxEmptyShapes)
 	}
 	for i, p := range c.Preconditions {
-		if p.Kind < PreTuplesMatch || p.Kind > PreParamsUnwritten {
+		if p.Kind < PreTuplesMatch || p.Kind > PreUpdatesUnchanged {
 			return fmt.Errorf("precondition %d: unknown kind %d", i, p.Kind)
 		}
 		if len(p.Params) > MaxParams {
@@ -371,6 +377,8 @@ func (p Precondition) validate() error {
 		return p.Filter.Validate()
 	case PreRecordUnchanged, PreRecordEquals:
 		return validRecordKey(p.Record)
+	case PreUpdatesUnchanged:
+		return nil
 	case PreRowUnchanged:
 		if !tuple.ValidName(p.Relation) {
 			return &tuple.FieldError{Field: "relation", Value: p.Relation, Fix: "a row is an object and a relation"}

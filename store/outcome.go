@@ -53,7 +53,7 @@ type Outcome struct {
 	Code     Code
 	Revision uint64 // at which it took effect or failed; for a replay, that of the first time
 	Index    int    // the update, precondition or shape that Code refers to
-	Detail   string // the cause, for people
+	Detail   string // the cause, for people; for OK, see Counts
 	Replayed bool   // answered from the stored outcome of the request ID
 }
 

@@ -9,11 +9,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// preconditions checks ps in order, and each distinct filter once.
-func (a *applier) preconditions(g *generation, ps []Precondition) Outcome {
+// preconditions checks c's preconditions in order, and each distinct filter once.
+func (a *applier) preconditions(g *generation, c *Command) Outcome {
 	asked := map[tuple.Filter]bool{}
-	for i := range ps {
-		p, broken := &ps[i], ""
+	for i := range c.Preconditions {
+		p, broken := &c.Preconditions[i], ""
 		switch p.Kind {
 		case PreTuplesMatch, PreTuplesAbsent:
 			matches, known := asked[p.Filter]
@@ -26,11 +26,13 @@ func (a *applier) preconditions(g *generation, ps []Precondition) Outcome {
 			} else if !matches && p.Kind == PreTuplesMatch {
 				broken = "no tuple matches the filter"
 			}
-		case PreRecordUnchanged, PreRowUnchanged, PreParamsUnwritten:
+		case PreRecordUnchanged, PreRowUnchanged, PreParamsUnwritten, PreUpdatesUnchanged:
 			if p.Since < a.state.horizon {
 				return a.fail(CodeHorizon, i, fmt.Sprintf("revision %d lies below the horizon %d", p.Since, a.state.horizon))
 			}
-			if changed := g.lastChange(p); changed > p.Since {
+			if p.Kind == PreUpdatesUnchanged {
+				broken = g.changedUpdate(c.Updates, p.Since)
+			} else if changed := g.lastChange(p); changed > p.Since {
 				broken = fmt.Sprintf("changed at revision %d", changed)
 			}
 		case PreRecordEquals:
@@ -55,6 +57,18 @@ func (a *applier) recordMismatch(g *generation, p *Precondition) string {
 		return fmt.Sprintf("the record is there since revision %d", r.created)
 	case !bytes.Equal(r.value, p.Value):
 		return fmt.Sprintf("the record has another value since revision %d", r.created)
+	}
+	return ""
+}
+
+// changedUpdate describes the first update whose tuple was written or deleted after since, "" if there is none.
+func (g *generation) changedUpdate(updates []Update, since uint64) string {
+	for i := range updates {
+		if ref := g.newestOf(updates[i].Tuple); ref != 0 {
+			if changed := max(g.log.createdAt(ref), g.deleted(g.facts.at(ref))); changed > since {
+				return fmt.Sprintf("%s changed at revision %d", updates[i].Tuple.Key(), changed)
+			}
+		}
 	}
 	return ""
 }

@@ -111,7 +111,7 @@ func protoRecord(r *audit.Record) *pembav1.AuditRecord {
 	out := &pembav1.AuditRecord{
 		Id: r.ID, Kind: auditKinds[r.Kind], Time: timestamppb.New(r.Time), Revision: r.Revision, Tenant: r.Tenant, Caller: r.Caller, Address: r.Address,
 		RequestId: r.RequestID, Deleted: protoTuples(r.Deleted), Written: protoTuples(r.Written), RecordKeys: r.Records, Schema: r.Schema, Event: r.Event,
-		AfterRevision: r.After,
+		AfterRevision: r.After, TokenBefore: r.TokenBefore, TokenAfter: r.TokenAfter,
 	}
 	if r.Count > 0 { // a call
 		out.Refused = &pembav1.RefusedCall{NodeId: r.Node, Method: r.Method, Code: r.Code, Reason: r.Reason, Message: r.Message, Count: uint64(r.Count)}

@@ -22,7 +22,7 @@ definition doc { relation viewer: user with expiration | user:* with expiration 
 		t.Fatal(err)
 	}
 	f.touch(t, "doc:a#viewer@user:ann"+old, "doc:a#viewer@user:*"+old, "doc:a#viewer@group:g#member"+old, "doc:b#viewer@user:*[expiration:2100-01-01T00:00:00Z]")
-	stream, err := f.tuples.DeleteMatching(deadline(t), &pembav1.DeleteMatchingRequest{Filter: filterText(t, "doc"), ExpiredOnly: true})
+	stream, err := f.tuples.DeleteMatching(deadline(t), &pembav1.DeleteMatchingRequest{Filter: filterText(t, "doc"), All: true, ExpiredOnly: true})
 	var last *pembav1.DeleteMatchingResponse
 	for err == nil {
 		var reply *pembav1.DeleteMatchingResponse

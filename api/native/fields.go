@@ -98,6 +98,8 @@ func atPreconditions(err error, preconditions []*pembav1.Precondition) error {
 			err = renamed(err, field+".since", field+".row_unchanged.since")
 		case *pembav1.Precondition_SchemaUnchanged:
 			err = renamed(err, field+".since", field+".schema_unchanged")
+		case *pembav1.Precondition_UpdatesUnchanged:
+			err = renamed(err, field+".since", field+".updates_unchanged")
 		}
 	}
 	return err

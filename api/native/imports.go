@@ -32,6 +32,7 @@ func (s *tupleServer) Import(stream importStream) error {
 		return err
 	}
 	if err := s.sendProgress(stream, run, false); err != nil {
+		run.Abandon(ctx)
 		return err
 	}
 	received := make(chan error, 1)
@@ -45,6 +46,7 @@ func (s *tupleServer) Import(stream importStream) error {
 			return s.sendProgress(stream, run, true)
 		}
 	}
+	run.Abandon(ctx)
 	return stopped(ctx, err)
 }
 
@@ -104,7 +106,7 @@ func (s *tupleServer) settleImport(ctx context.Context, stream importStream, run
 
 func (s *tupleServer) sendProgress(stream importStream, run *authz.Import, complete bool) error {
 	sequence, token := run.Progress()
-	reply := &pembav1.ImportResponse{DurableSequence: sequence, Token: token, Complete: complete}
+	reply := &pembav1.ImportResponse{DurableSequence: sequence, Token: token, Complete: complete, Counts: protoCounts(run.Counts())}
 	return sendWithin(stream, reply, s.streams.stall)
 }
 

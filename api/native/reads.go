@@ -2,6 +2,7 @@ package native
 
 import (
 	"context"
+	"slices"
 
 	"google.golang.org/grpc"
 
@@ -114,11 +115,45 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 		return err
 	}
 	defer leave()
-	request := authz.DeleteMatchingRequest{Tenant: r.GetTenant(), Filter: filter, Limit: r.GetLimit(), Expired: r.GetExpiredOnly()}
+	request := authz.DeleteMatchingRequest{Tenant: r.GetTenant(), Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Expired: r.GetExpiredOnly()}
 	ctx, cancel := s.streams.lasting(stream.Context())
 	defer cancel()
 	err = s.service.DeleteMatching(ctx, guard.Caller(ctx), request, func(d authz.Deletion) error {
-		return sendWithin(stream, &pembav1.DeleteMatchingResponse{Deleted: d.Deleted, Complete: d.Complete, Atomic: d.Atomic, Token: d.Token}, s.streams.stall)
+		return sendWithin(stream, &pembav1.DeleteMatchingResponse{
+			Deleted: d.Deleted, Complete: d.Complete, Atomic: d.Atomic, Token: d.Token, StartToken: d.Start, UnsafeRelations: d.Unsafe,
+		}, s.streams.stall)
+	})
+	return stopped(ctx, err)
+}
+
+// ReadChanges streams the changes between two tokens.
+func (s *tupleServer) ReadChanges(r *pembav1.ReadChangesRequest, stream grpc.ServerStreamingServer[pembav1.ReadChangesResponse]) error {
+	filter, err := anyFilterOf("filter", r.GetFilter())
+	if err != nil {
+		return err
+	}
+	if _, err := tokenOf("from", r.GetFrom()); err != nil {
+		return err
+	}
+	leave, err := s.streams.reads.take(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer leave()
+	ctx, cancel := s.streams.lasting(stream.Context())
+	defer cancel()
+	request := authz.ChangesRequest{Tenant: r.GetTenant(), From: r.GetFrom(), To: r.GetTo(), Filter: filter}
+	err = s.service.ReadChanges(ctx, request, func(part authz.Changes) error {
+		for chunk := range slices.Chunk(part.Tuples, readBatch/2) { // each has up to two tuples
+			reply := &pembav1.ReadChangesResponse{}
+			for _, d := range chunk {
+				reply.Changes = append(reply.Changes, protoDifference(d))
+			}
+			if err := sendWithin(stream, reply, s.streams.stall); err != nil {
+				return err
+			}
+		}
+		return sendWithin(stream, &pembav1.ReadChangesResponse{SchemaChanged: part.Schema, Token: part.Token}, s.streams.stall)
 	})
 	return stopped(ctx, err)
 }

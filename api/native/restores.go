@@ -58,7 +58,7 @@ func (s *tenantServer) DiffTenants(r *pembav1.DiffTenantsRequest, stream grpc.Se
 		}
 		reply := &pembav1.DiffTenantsResponse{Cursor: diff.Cursor()}
 		for _, d := range found {
-			reply.Differences = append(reply.Differences, &pembav1.TupleDifference{Old: maybeTuple(d.Old), New: maybeTuple(d.New)})
+			reply.Differences = append(reply.Differences, protoDifference(d))
 		}
 		if err := sendWithin(stream, reply, s.streams.stall); err != nil {
 			return err
@@ -66,6 +66,10 @@ func (s *tenantServer) DiffTenants(r *pembav1.DiffTenantsRequest, stream grpc.Se
 		more = reply.Cursor != ""
 	}
 	return nil
+}
+
+func protoDifference(d authz.Difference) *pembav1.TupleDifference {
+	return &pembav1.TupleDifference{Old: maybeTuple(d.Old), New: maybeTuple(d.New)}
 }
 
 // maybeTuple is protoTuple for a tuple that may be nil.

@@ -22,11 +22,34 @@ func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pemb
 	}
 	ctx, cancel := s.bounded(ctx)
 	defer cancel()
-	token, err := s.service.Write(ctx, guard.Caller(ctx), request)
+	result, err := s.service.WriteWithCounts(ctx, guard.Caller(ctx), request)
 	if err != nil {
 		return nil, atPreconditions(err, r.GetPreconditions())
 	}
-	return &pembav1.WriteResponse{Token: token}, nil
+	return &pembav1.WriteResponse{Token: result.Token, Counts: protoCounts(result.Counts)}, nil
+}
+
+func protoCounts(n authz.WriteCounts) *pembav1.WriteCounts {
+	return &pembav1.WriteCounts{Created: uint64(n.Created), Changed: uint64(n.Changed), Deleted: uint64(n.Deleted), Unchanged: uint64(n.Unchanged)}
+}
+
+// OrderUpdates says in which order to make a change that needs several writes.
+func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesRequest) (*pembav1.OrderUpdatesResponse, error) {
+	write, err := writeRequestOf(&pembav1.WriteRequest{Updates: r.GetUpdates()})
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	order, err := s.service.OrderUpdates(ctx, authz.OrderRequest{Tenant: r.GetTenant(), Updates: write.Updates, Schema: r.GetSchema()})
+	if err != nil {
+		return nil, err
+	}
+	reply := &pembav1.OrderUpdatesResponse{UnsafeRelations: order.Unsafe, SchemaChanges: order.SchemaChanges}
+	for _, u := range order.Updates {
+		reply.Updates = append(reply.Updates, &pembav1.OrderedUpdate{Step: uint32(u.Step), Replaces: u.Replaces, RelationMayReplace: u.RelationMayReplace})
+	}
+	return reply, nil
 }
 
 func writeRequestOf(r *pembav1.WriteRequest) (authz.WriteRequest, error) {
@@ -94,6 +117,9 @@ func preconditionOf(field string, p *pembav1.Precondition) (authz.Precondition, 
 	case *pembav1.Precondition_SchemaUnchanged:
 		precondition.Kind = authz.SchemaUnchanged
 		precondition.Since, err = tokenOf(field+".schema_unchanged", c.SchemaUnchanged)
+	case *pembav1.Precondition_UpdatesUnchanged:
+		precondition.Kind = authz.UpdatesUnchanged
+		precondition.Since, err = tokenOf(field+".updates_unchanged", c.UpdatesUnchanged)
 	default:
 		err = missing(field, "set one of its conditions")
 	}

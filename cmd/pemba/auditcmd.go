@@ -30,7 +30,8 @@ func (a *app) auditCommand() *cobra.Command {
 tenants, members and IAM data, and every refused call. A refused call had no valid
 credentials or no right to call; a denied check is an answer and is not recorded.
 "+ TUPLE" is a tuple that is new or has a new caveat or expiry, "- TUPLE" is one that was
-deleted or replaced. Values of IAM records are never recorded.
+deleted or replaced. "tokens" are the consistency tokens before and after a write, for "pemba
+tuple undo". Values of IAM records are never recorded.
 
 With --json, each record is one line, and some have a token: --from TOKEN continues after
 that record on any node. If the connection breaks, the command resumes automatically.
@@ -211,6 +212,9 @@ func recordText(record *audit.Record) string {
 		b.WriteString(" from " + r.Address)
 	}
 	fmt.Fprintf(&b, ": %s %s, revision %d\n", kindTexts[r.Kind], r.Tenant, r.Revision)
+	if r.TokenAfter != "" {
+		fmt.Fprintf(&b, "  tokens %s %s\n", r.TokenBefore, r.TokenAfter)
+	}
 	for _, c := range r.Deleted {
 		b.WriteString("  - " + c + "\n")
 	}
@@ -247,6 +251,7 @@ func recordFrom(p *pb.AuditRecord) audit.Record {
 	r := audit.Record{
 		ID: p.GetId(), Kind: recordKinds[p.GetKind()], Time: p.GetTime().AsTime(), Revision: p.GetRevision(), Tenant: p.GetTenant(), Caller: p.GetCaller(),
 		Address: p.GetAddress(), RequestID: p.GetRequestId(), Records: p.GetRecordKeys(), Schema: p.GetSchema(), Event: p.GetEvent(), After: p.GetAfterRevision(),
+		TokenBefore: p.GetTokenBefore(), TokenAfter: p.GetTokenAfter(),
 	}
 	for _, t := range p.GetDeleted() {
 		r.Deleted = append(r.Deleted, tupleFrom(t).String())

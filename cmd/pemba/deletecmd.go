@@ -1,8 +1,12 @@
 package main
 
 import (
+	"bufio"
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,63 +16,96 @@ import (
 
 func (a *app) tupleDeleteCommand() *cobra.Command {
 	o := writeOptions{operation: pb.Update_OPERATION_DELETE}
-	var filter string
-	var limit uint64
-	cmd := a.asking(&cobra.Command{
+	d := &deletion{app: a}
+	d.cmd = a.asking(&cobra.Command{
 		Use:   "delete TUPLE... | --filter FILTER",
 		Short: "Delete tuples; print the consistency token",
 		Long: `Delete tuples, written as object#relation@subject. "-" reads them from standard
-input, one per line. Deleting a tuple that does not exist is not an error.
+input, one per line. Deleting a tuple that does not exist is not an error; standard error
+counts it as unchanged.
 
 --filter deletes all tuples that match a filter (see "pemba tuple read"), or at most
---limit. Up to 10,000 tuples are deleted atomically. Larger deletions take several
-writes, and the command says so: others may see a part of the tuples, and after a
-failure a part stays deleted. Repeat the command to continue. Tuples that are written
-during the deletion may also be deleted.
+--limit, and prints a command that undoes it. A filter with a type but no ID, such as
+doc#viewer@user:ann, needs --all. --dry-run shows what would be deleted.
+
+Up to 10,000 tuples are deleted atomically. Larger deletions take several writes, and the
+command says so: others may see a part of the tuples, and after a failure a part stays
+deleted. Repeat the command to continue. Tuples that are written during the deletion may
+also be deleted.
+
+` + orderHelp + `
 
 To remove a user or a group, delete the tuples with it as the subject and also those
 with it as the object.`,
 		Example: `  pemba tuple delete doc:readme#viewer@user:ann
   pemba tuple read 'doc:readme' | pemba tuple delete -
   pemba tuple delete --filter @user:eve
+  pemba tuple delete --filter doc#viewer --dry-run
   pemba tuple delete --filter @group:eng && pemba tuple delete --filter group:eng`,
 		Args: func(cmd *cobra.Command, args []string) error {
-			filtered := cmd.Flags().Changed("filter")
 			switch {
-			case filtered && len(args) > 0:
+			case !cmd.Flags().Changed("filter"):
+				return cobra.MatchAll(minArgs(1), oneStdin)(cmd, args)
+			case len(args) > 0:
 				return usage(cmd, "--filter cannot be used together with tuples")
-			case filtered:
-				return nil
-			case cmd.Flags().Changed("limit"):
-				return usage(cmd, "--limit requires --filter")
+			case cmd.Flags().Changed("limit") && d.limit == 0:
+				return usage(cmd, "--limit 0 would delete everything that matches; omit it for that")
 			}
-			return cobra.MatchAll(minArgs(1), oneStdin)(cmd, args)
+			return refuseFlags(cmd, "with --filter", "batch", "print")
 		},
 	}, func(ctx context.Context, s *servers, args []string) error {
 		if len(args) == 0 {
-			return a.deleteMatching(ctx, s, filter, limit)
+			return d.deleteMatching(ctx, s)
 		}
 		return a.writeTuples(ctx, s, args, o)
 	})
-	o.add(cmd)
-	cmd.Flags().StringVar(&filter, "filter", "", "delete the tuples that match this `FILTER`")
-	cmd.Flags().Uint64Var(&limit, "limit", 0, "with --filter: delete at most this number of tuples; 0 = no limit")
-	return cmd
+	o.add(d.cmd)
+	f := d.cmd.Flags()
+	f.StringVar(&d.filterText, "filter", "", "delete the tuples that match this `FILTER`")
+	f.Uint64Var(&d.limit, "limit", 0, "with --filter: delete at most this number of tuples")
+	f.BoolVar(&d.all, "all", false, "with --filter: confirm that a type without an ID means every ID")
+	f.BoolVar(&d.dryRun, "dry-run", false, "with --filter: print the number of matching tuples and a sample, and delete nothing; needs the scope read")
+	return d.cmd
 }
 
-func (a *app) deleteMatching(ctx context.Context, s *servers, filter string, limit uint64) error {
-	f, err := tuple.ParseFilter(filter)
-	if err != nil {
+// deletion deletes what a filter selects, in as many calls as it takes.
+type deletion struct {
+	app         *app
+	cmd         *cobra.Command
+	filterText  string
+	limit       uint64 // 0 = none
+	all, dryRun bool
+
+	filter   tuple.Filter
+	progress *progress
+	calls    int
+	before   uint64 // deleted by the calls before this one
+	deleted  uint64 // deleted by all calls
+	complete bool
+	atomic   bool
+	warned   bool
+	start    string // token of the view before the first call that has answered
+	token    string
+}
+
+func (d *deletion) deleteMatching(ctx context.Context, s *servers) (err error) {
+	a := d.app
+	switch d.filter, err = tuple.ParseFilter(d.filterText); {
+	case err != nil:
 		return err
+	case d.dryRun:
+		return d.preview(ctx, s)
+	case d.filter.IsBroad() && !d.all: // a server of an earlier version would accept it
+		return fmt.Errorf("--filter %q has a type without an ID, so it matches every ID of that type; see what it matches with --dry-run, and confirm with --all", d.filterText)
 	}
-	d := &deletion{app: a, filter: f, limit: limit, progress: a.progress("tuples deleted")}
+	d.progress = a.progress("tuples deleted")
 	err = d.run(ctx, s)
 	d.progress.done(int64(d.deleted))
 	if err != nil {
 		return d.failed(err)
 	}
 	if a.json {
-		return printJSON(a.out, map[string]any{"deleted": d.deleted, "complete": d.complete, "atomic": d.atomic, "token": d.token})
+		return printJSON(a.out, map[string]any{"deleted": d.deleted, "complete": d.complete, "atomic": d.atomic, "start_token": d.start, "token": d.token})
 	}
 	if d.complete {
 		fmt.Fprintf(a.err, "deleted %s\n", tuplesText(int(d.deleted)))
@@ -78,25 +115,60 @@ func (a *app) deleteMatching(ctx context.Context, s *servers, filter string, lim
 	if !d.atomic {
 		fmt.Fprintln(a.err, "note: this deletion was not atomic; other clients may have seen a part of the tuples")
 	}
+	if hint := d.undoHint(); hint != "" {
+		fmt.Fprintln(a.err, hint)
+	}
 	if d.token != "" {
 		fmt.Fprintln(a.out, d.token)
 	}
 	return nil
 }
 
-// deletion deletes what a filter selects, in as many calls as it takes.
-type deletion struct {
-	app      *app
-	filter   tuple.Filter
-	limit    uint64 // 0 = none
-	progress *progress
+// undoHint names the command that restores the deleted tuples, "" = there is none.
+func (d *deletion) undoHint() string {
+	if d.deleted == 0 || d.start == "" {
+		return ""
+	}
+	words := []string{"undo with:", d.cmd.Parent().CommandPath(), "undo", d.start, d.token, "--filter", shellWord(d.filterText), "--only", deletedTuple}
+	if d.app.tenant != "" {
+		words = append(words, "--tenant", shellWord(d.app.tenant))
+	}
+	return strings.Join(append(words, givenFlags(d.cmd, func(name string) bool { return slices.Contains(connectionFlags, name) })...), " ")
+}
 
-	calls    int
-	before   uint64 // deleted by the calls before this one
-	deleted  uint64 // deleted by all calls
-	complete bool
-	atomic   bool
-	token    string
+// maxSample is the number of tuples that --dry-run prints.
+const maxSample = 10
+
+// preview prints what the filter matches. It only reads, so no server of any version deletes anything.
+func (d *deletion) preview(ctx context.Context, s *servers) error {
+	var sample []*pb.Tuple
+	count := uint64(0)
+	r := &read{app: d.app, filter: d.filter, consistency: &pb.Consistency{Level: &pb.Consistency_Latest{Latest: &pb.Consistency_LatestLevel{}}}}
+	r.visit = func(tuples []*pb.Tuple) error {
+		count += uint64(len(tuples))
+		sample = append(sample, tuples[:min(len(tuples), maxSample-len(sample))]...)
+		return nil
+	}
+	if err := r.run(ctx, s); err != nil {
+		return err
+	}
+	if d.app.json {
+		texts := []string{}
+		for _, m := range sample {
+			texts = append(texts, tupleFrom(m).String())
+		}
+		return printJSON(d.app.out, map[string]any{"matching": count, "sample": texts})
+	}
+	if d.limit > 0 && d.limit < count {
+		fmt.Fprintf(d.app.out, "would delete %d of %s", d.limit, tuplesText(int(count)))
+	} else {
+		fmt.Fprintf(d.app.out, "would delete %s", tuplesText(int(count)))
+	}
+	if count > maxSample {
+		fmt.Fprint(d.app.out, ", for example")
+	}
+	fmt.Fprintln(d.app.out)
+	return d.app.printTuples(bufio.NewWriter(d.app.out), sample)
 }
 
 func (d *deletion) run(ctx context.Context, s *servers) error {
@@ -118,12 +190,17 @@ func (d *deletion) run(ctx context.Context, s *servers) error {
 
 func (d *deletion) request() *pb.DeleteMatchingRequest {
 	d.calls, d.before = d.calls+1, d.deleted
-	return &pb.DeleteMatchingRequest{Tenant: d.app.tenant, Filter: filterMessage(d.filter), Limit: d.limit}
+	return &pb.DeleteMatchingRequest{Tenant: d.app.tenant, Filter: filterMessage(d.filter), Limit: d.limit, All: d.all}
 }
 
 func (d *deletion) take(reply *pb.DeleteMatchingResponse) error {
 	d.deleted, d.complete = d.before+reply.GetDeleted(), reply.GetComplete()
 	d.atomic = reply.GetAtomic() && d.calls == 1 // an interrupted call may have deleted some
+	d.start = cmp.Or(d.start, reply.GetStartToken())
+	if unsafe := reply.GetUnsafeRelations(); len(unsafe) > 0 && !d.warned {
+		d.warned = true
+		d.app.warnUnsafe(mixedRelations, unsafe)
+	}
 	if reply.GetToken() != "" {
 		d.token = reply.GetToken()
 	}
@@ -131,21 +208,17 @@ func (d *deletion) take(reply *pb.DeleteMatchingResponse) error {
 	return nil
 }
 
-// failed adds to err how many tuples were deleted before it.
+// failed adds to err how many tuples were deleted before it, and how to restore them.
 func (d *deletion) failed(err error) error {
 	switch {
 	case broken(err):
-		return fmt.Errorf("%s %s deleted, and possibly more, before this error; repeat the command to continue: %w",
+		err = fmt.Errorf("%s %s deleted, and possibly more, before this error; repeat the command to continue: %w",
 			tuplesText(int(d.deleted)), wereText(d.deleted), err)
 	case d.deleted > 0:
-		return fmt.Errorf("%s %s deleted before this error: %w", tuplesText(int(d.deleted)), wereText(d.deleted), err)
+		err = fmt.Errorf("%s %s deleted before this error: %w", tuplesText(int(d.deleted)), wereText(d.deleted), err)
+	}
+	if hint := d.undoHint(); hint != "" {
+		return &hinted{error: err, hint: hint, always: true}
 	}
 	return err
-}
-
-func wereText(n uint64) string {
-	if n == 1 {
-		return "was"
-	}
-	return "were"
 }

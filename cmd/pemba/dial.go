@@ -123,6 +123,27 @@ func (s *servers) persist(ctx context.Context, r request) error {
 	}
 }
 
+// throttled is like persist, and also waits while the caller is over its rate limit.
+func (s *servers) throttled(ctx context.Context, r request) error {
+	end, doubt := time.Now().Add(s.timeout), false
+	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+		err := s.persist(ctx, r)
+		doubt = doubt || s.doubt
+		if s.doubt = doubt; !isOverLimit(err) || time.Until(end) < pause {
+			return err
+		}
+		if err := sleep(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// isOverLimit reports whether a server refused a request because of a rate limit of the caller.
+func isOverLimit(err error) bool {
+	reason := remoteReason(err)
+	return reason == "RATE_LIMIT" || reason == "READS_RATE_LIMIT"
+}
+
 // round sends a request to each server once, until one answers. The remaining servers share the
 // remaining time equally, so that a server that hangs does not use all of it.
 func (s *servers) round(ctx context.Context, end time.Time, r request) error {

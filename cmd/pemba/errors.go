@@ -99,9 +99,9 @@ func (e *remoteError) withDetails(text string) string {
 	return text
 }
 
-// updateIndex matches the path of an element of a request: an update of a write or its precondition
-// (see rowGuard), a tuple of an import, or an access binding or member of a change.
-var updateIndex = regexp.MustCompile(`(?:updates|preconditions|batch\.tuples|access_bindings|access_binding_deltas|member_deltas)\[(\d+)\]`)
+// updateIndex matches the path of an element of a request: an update of a write, a tuple of an import,
+// or an access binding or member of a change.
+var updateIndex = regexp.MustCompile(`(?:updates|batch\.tuples|access_bindings|access_binding_deltas|member_deltas)\[(\d+)\]`)
 
 // atInput puts the place of the update that field names before text, and replaces the paths of other
 // updates in text by their places. It returns the new text and the field, "" = text names it.

@@ -52,7 +52,7 @@ func (t *transfer) exchange(stream importStream, w *silence) error {
 }
 
 // wanted returns the channel of the next batch, nil = there is none, or too many are in flight.
-func (t *transfer) wanted() <-chan *importBatch {
+func (t *transfer) wanted() <-chan *updateBatch {
 	if t.source.ended || len(t.window) >= maxUnanswered {
 		return nil
 	}
@@ -64,12 +64,15 @@ func (t *transfer) answered(reply *pb.ImportResponse) {
 		t.token = reply.GetToken()
 	}
 	t.settle(reply.GetDurableSequence())
-	t.complete = reply.GetComplete()
+	t.complete, t.counts = reply.GetComplete(), t.earlier.plus(reply.GetCounts())
 }
 
 // sendBatch sends a batch. receive returns the error of a broken stream.
-func sendBatch(stream importStream, b *importBatch) {
-	batch := &pb.ImportBatch{Sequence: b.sequence, Tuples: b.tuples}
+func sendBatch(stream importStream, b *updateBatch) {
+	batch := &pb.ImportBatch{Sequence: b.sequence, Tuples: make([]*pb.Tuple, len(b.updates))}
+	for i, u := range b.updates {
+		batch.Tuples[i] = u.GetTuple()
+	}
 	_ = stream.Send(&pb.ImportRequest{Part: &pb.ImportRequest_Batch{Batch: batch}})
 }
 

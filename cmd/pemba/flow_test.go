@@ -307,7 +307,7 @@ func TestDeleteMatching_GoesOnUntilNothingIsLeft(t *testing.T) {
 		act{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 2, Token: "t2"}}, end: errGone},
 		act{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 3, Token: "t5"}}}, // the server's own limit
 		act{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 1, Complete: true, Token: "t6"}}})
-	code, out, said := pemba("", "tuple", "delete", "--filter", "doc", "--addr", addr)
+	code, out, said := pemba("", "tuple", "delete", "--filter", "doc", "--all", "--addr", addr)
 	if code != exitOK || out != "t6\n" || !strings.HasPrefix(said, "deleted 6 tuples\nnote: this deletion was not atomic") || len(s.asked) != 3 {
 		t.Errorf("status %d, %d asked, %s%s", code, len(s.asked), out, said)
 	}
@@ -323,7 +323,7 @@ func TestDeleteMatching_ALimitStandsNoRepetition(t *testing.T) {
 		"pemba: 0 tuples were deleted, and possibly more, before this error; repeat the command to continue: no server answers at ",
 		"deleted 3 tuples and reached --limit; there may be more\n",
 	} {
-		if _, _, said := pemba("", "tuple", "delete", "--filter", "doc", "--limit", "3", "--addr", addr); !strings.HasPrefix(said, want) {
+		if _, _, said := pemba("", "tuple", "delete", "--filter", "doc", "--all", "--limit", "3", "--addr", addr); !strings.HasPrefix(said, want) {
 			t.Error(said)
 		}
 	}

@@ -3,76 +3,62 @@ package main
 import (
 	"bytes"
 	"context"
-	"fmt"
+	"crypto/sha256"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/internal/validationfile"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 func (a *app) importCommand() *cobra.Command {
-	return a.asking(&cobra.Command{
+	o := &importOptions{}
+	var cmd *cobra.Command
+	cmd = a.asking(&cobra.Command{
 		Use:   "import FILE",
 		Short: "Write the schema and the tuples of a validation file; print the consistency token",
-		Long: `Write the schema of a validation file and then, in atomic batches, its tuples. Existing
-tuples are replaced, and other tuples stay. Nothing is written if the schema is invalid or
-does not allow one of the tuples. The assertions are only used by "pemba validate".`,
+		Long: `Write the schema of a validation file, and then its tuples as "pemba tuple import" does.
+Existing tuples are replaced, and other tuples stay. Nothing is written if the schema is invalid
+or does not allow one of the tuples. The assertions are only used by "pemba validate".
+
+` + orderHelp + `
+There is also a warning if the file changes the schema of a tenant that has tuples.`,
 		Example: "  pemba import examples/cloud.yaml",
 		Args:    exactArgs(1),
-	}, func(ctx context.Context, s *servers, args []string) error { return a.importFile(ctx, s, args[0]) })
+	}, func(ctx context.Context, s *servers, args []string) error {
+		in, err := a.readPolicy(args[0])
+		if err != nil {
+			return err
+		}
+		return a.load(ctx, s, cmd, o, in)
+	})
+	o.add(cmd)
+	return cmd
 }
 
 // readPolicy reads the schema and the tuples of a validation file.
-func (a *app) readPolicy(name string) (schema string, tuples []tuple.Tuple, from []input, err error) {
+func (a *app) readPolicy(name string) (*importInput, error) {
 	data, err := a.readFile(name)
 	if err != nil {
-		return "", nil, nil, err
+		return nil, err
 	}
-	if !bytes.HasSuffix(data, []byte("\n")) {
-		return "", nil, nil, &validationfile.Error{Name: name, Line: 1 + bytes.Count(data, []byte("\n")), Text: errUnfinished.Error()}
+	if len(data) > 0 && !bytes.HasSuffix(data, []byte("\n")) {
+		return nil, &validationfile.Error{Name: name, Line: 1 + bytes.Count(data, []byte("\n")), Text: errUnfinished.Error()}
 	}
 	file, err := validationfile.Parse(name, data)
 	if err != nil {
-		return "", nil, nil, err
+		return nil, err
 	}
-	if tuples, _, err = file.Check(); err != nil {
-		return "", nil, nil, err
+	if _, _, err = file.Check(); err != nil {
+		return nil, err
 	}
-	for _, at := range file.Tuples {
-		from = append(from, input{at.Text, name, at.Line})
-	}
-	return file.Schema.Text, tuples, from, nil
-}
-
-func (a *app) importFile(ctx context.Context, s *servers, name string) error {
-	schema, tuples, from, err := a.readPolicy(name)
-	if err != nil {
-		return err
-	}
-	token, err := a.writeSchema(ctx, s, schema)
-	if err != nil {
-		return err
-	}
-	w := a.writer(s, writeOptions{operation: pb.Update_OPERATION_TOUCH, batch: defaultBatch})
-	shown := a.progress("tuples")
-	for i, t := range tuples {
-		if err := w.add(ctx, t, from[i]); err != nil {
-			return w.failed(err)
+	digest := sha256.Sum256(data)
+	return &importInput{name: name, digest: digest[:], schema: file.Schema.Text, tuples: func(visit func(update) error) error {
+		for _, at := range file.Tuples {
+			if err := visit(update{input{at.Text, name, at.Line}, pb.Update_OPERATION_TOUCH}); err != nil {
+				return err
+			}
 		}
-		shown.show(int64(w.written))
-	}
-	if err := w.flush(ctx); err != nil {
-		return w.failed(err)
-	}
-	shown.done(int64(w.written))
-	if w.token != "" {
-		token = w.token
-	}
-	if a.json {
-		return printJSON(a.out, map[string]any{"tuples": w.written, "token": token})
-	}
-	fmt.Fprintln(a.out, token)
-	return nil
+		return nil
+	}}, nil
 }

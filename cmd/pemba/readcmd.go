@@ -22,7 +22,10 @@ func (a *app) tupleReadCommand() *cobra.Command {
 filter is type[:id][#relation][@type[:id][#relation]]. The part before "@" can be omitted
 if the subject has an ID: "@user:eve" matches all tuples with the subject user:eve.
 "@type#..." matches subjects that are not usersets. "-" reads one filter per line from
-standard input. All tuples are read at the same revision.`,
+standard input. All tuples are read at the same revision.
+
+An ID may be a mail address: "group:eng@example.com". For any other ID with "@", write
+relation and subject, too; "*" means any: "repo:git@example.com:api#*@*".`,
 		Example: `  pemba tuple read 'doc#viewer'
   pemba tuple read 'doc:readme'
   pemba tuple read @user:eve
@@ -53,7 +56,8 @@ func (a *app) readTuples(ctx context.Context, s *servers, args []string, p *page
 		return err
 	}
 	for _, f := range filters {
-		r := &read{app: a, filter: f, consistency: consistency, limit: p.limit, cursor: p.cursor, out: out}
+		r := &read{app: a, filter: f, consistency: consistency, limit: p.limit, cursor: p.cursor}
+		r.visit = func(tuples []*pb.Tuple) error { return a.printTuples(out, tuples) }
 		if err := r.run(ctx, s); err != nil {
 			return err
 		}
@@ -78,12 +82,12 @@ func (a *app) filters(ctx context.Context, args []string) ([]tuple.Filter, error
 	return slices.Clip(filters), nil
 }
 
-// read prints the tuples of one filter.
+// read visits the tuples of one filter.
 type read struct {
 	app         *app
 	filter      tuple.Filter
 	consistency *pb.Consistency
-	out         *bufio.Writer
+	visit       func([]*pb.Tuple) error
 
 	limit  uint32 // of what is left, 0 = none
 	full   bool   // the limit is reached
@@ -124,7 +128,7 @@ func (r *read) take(reply *pb.ReadResponse) error {
 		r.full = came >= r.limit
 		r.limit -= min(came, r.limit)
 	}
-	return r.app.printTuples(r.out, reply.GetTuples())
+	return r.visit(reply.GetTuples())
 }
 
 // printTuples prints tuples as "tuple write -" and "tuple import" read them.

@@ -42,7 +42,7 @@ func (r *retry) progressed() {
 // next selects the next server and waits until the next attempt may begin. If there is none, it returns
 // the most informative error so far. err is that of the last attempt.
 func (r *retry) next(ctx context.Context, err error) error {
-	if ctx.Err() != nil || !broken(err) || r.once && r.sent {
+	if ctx.Err() != nil || !broken(err) && !(r.begun && isOverLimit(err)) || r.once && r.sent {
 		return err
 	}
 	r.said = reasoned(r.said, err)

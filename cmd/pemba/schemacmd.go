@@ -92,7 +92,7 @@ func (a *app) writeSchemaFile(ctx context.Context, s *servers, args []string) er
 	if err != nil {
 		return err
 	}
-	token, err := a.writeSchema(ctx, s, source)
+	token, err := a.writeSchema(ctx, s, s.call, source)
 	if err != nil {
 		return err
 	}
@@ -104,9 +104,9 @@ func (a *app) writeSchemaFile(ctx context.Context, s *servers, args []string) er
 }
 
 // writeSchema writes source; warnings go to standard error.
-func (a *app) writeSchema(ctx context.Context, s *servers, source string) (token string, err error) {
+func (a *app) writeSchema(ctx context.Context, s *servers, send how, source string) (token string, err error) {
 	request := &pb.WriteSchemaRequest{Tenant: a.tenant, Schema: source}
-	reply, err := ask(ctx, s.call, pb.NewSchemaServiceClient, pb.SchemaServiceClient.WriteSchema, request)
+	reply, err := ask(ctx, send, pb.NewSchemaServiceClient, pb.SchemaServiceClient.WriteSchema, request)
 	if err != nil {
 		return "", s.inDoubt(err, "it is unknown whether the schema was written; writing it again is safe")
 	}

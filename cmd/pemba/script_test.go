@@ -143,6 +143,9 @@ func interrupt(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(err)
 	printed := bufio.NewReader(output)
 	line, err := printed.ReadString('\n')
+	if strings.HasPrefix(line, "warning: ") {
+		line, err = printed.ReadString('\n')
+	}
 	ts.Check(err)
 	ts.Logf("%s", line)
 	ts.Check(cmd.Process.Signal(os.Interrupt))

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +17,14 @@ const (
 	changedTuple = "changed"
 	addedTuple   = "added"
 )
+
+// checkDifferenceKind checks the value of --only.
+func checkDifferenceKind(kind string) error {
+	if !slices.Contains([]string{"", deletedTuple, changedTuple, addedTuple}, kind) {
+		return fmt.Errorf("--only %q: expected %s, %s or %s", kind, deletedTuple, changedTuple, addedTuple)
+	}
+	return nil
+}
 
 func (a *app) tenantDiffCommand() *cobra.Command {
 	d := &tenantDiff{app: a}
@@ -33,7 +40,8 @@ one. Both are read at the same revision. Each line is a difference:
 
 With --only, the command prints just the tuples, as input for "pemba tuple write" and "pemba
 tuple delete": deleted tuples, changed tuples as they were in OLD, or added tuples. Read them
-first: they include what was deleted or added on purpose.`,
+first: they include what was deleted or added on purpose, and lack bans that were written after
+the backup and deleted since. To revert a wrong change, prefer "pemba tuple undo".`,
 		Example: `  pemba tenant diff shop-old shop
   pemba tenant diff shop-old shop --only deleted | pemba tuple write - --tenant shop
   pemba tenant diff shop-old shop --only added | pemba tuple delete - --tenant shop`,
@@ -54,8 +62,8 @@ type tenantDiff struct {
 }
 
 func (d *tenantDiff) run(ctx context.Context, s *servers, args []string) error {
-	if kinds := []string{"", deletedTuple, changedTuple, addedTuple}; !slices.Contains(kinds, d.only) {
-		return fmt.Errorf("--only %q: expected %s", d.only, strings.Join(kinds[1:3], ", ")+" or "+kinds[3])
+	if err := checkDifferenceKind(d.only); err != nil {
+		return err
 	}
 	d.out = bufio.NewWriter(d.app.out)
 	f := &flow[pb.TenantServiceClient, pb.DiffTenantsRequest, pb.DiffTenantsResponse]{

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -137,12 +135,9 @@ func (r *tenantRestore) load(ctx context.Context, s *servers, v store.View, to, 
 	if tuples > 0 {
 		app := *r.app
 		app.tenant = to
-		input, lines := io.Pipe()
-		defer input.Close() // ends writeTuples
-		go func() { _ = lines.CloseWithError(writeTuples(lines, v)) }()
 		t := &transfer{
 			app: &app, servers: s, options: &importOptions{id: source, resume: true, batch: defaultBatch, restoring: true},
-			input: input, progress: r.app.progress("tuples"),
+			input: updatesAt(v), progress: r.app.progress("tuples"),
 		}
 		err := t.run(ctx)
 		t.progress.done(int64(t.durable))
@@ -155,16 +150,14 @@ func (r *tenantRestore) load(ctx context.Context, s *servers, v store.View, to, 
 	return reply.GetToken(), err
 }
 
-// writeTuples writes all tuples at v, one per line.
-func writeTuples(w io.Writer, v store.View) error {
-	var err error
-	for t := range v.Tuples(tuple.Filter{}) {
-		if _, err = io.WriteString(w, t.String()+"\n"); err != nil {
-			break
+// updatesAt returns all tuples at v. Their order does not matter, because the tenant is closed until it is complete.
+func updatesAt(v store.View) updateSource {
+	return func(visit func(update) error) error {
+		for t := range v.Tuples(tuple.Filter{}) {
+			if err := visit(update{input{text: t.String()}, pb.Update_OPERATION_TOUCH}); err != nil {
+				return err
+			}
 		}
-	}
-	if errors.Is(err, io.ErrClosedPipe) {
 		return nil
 	}
-	return err
 }

@@ -21,16 +21,17 @@ type transfer struct {
 	app      *app
 	servers  *servers
 	options  *importOptions
-	input    io.Reader
-	name     string // of input
+	input    updateSource
 	progress *progress
 
 	source   *batchSource   // nil until a server says where to begin
-	window   []*importBatch // read and not durable, oldest first
+	window   []*updateBatch // read and not durable, oldest first
 	acked    bool           // a batch of this run is durable
 	durable  uint64
-	token    string // of the first view with everything durable
-	closed   bool   // a server was told that everything had been sent
+	token    string      // of the first view with everything durable
+	counts   writeCounts // of the durable batches whose answers have come
+	earlier  writeCounts // the same, of the streams before the current one
+	closed   bool        // a server was told that everything had been sent
 	complete bool
 }
 
@@ -44,8 +45,7 @@ func (t *transfer) run(ctx context.Context) error {
 		}
 	}()
 	r := t.servers.retry()
-	// Without an ID, a batch from a broken stream could take effect after its repetition.
-	r.begun, r.once = t.options.id != "", t.options.id == ""
+	r.begun = true
 	for {
 		before := t.durable
 		err := t.attempt(ctx, r)
@@ -79,7 +79,7 @@ func (t *transfer) attempt(ctx context.Context, r *retry) error {
 		return w.error(t.servers.remote(err))
 	}
 	w.end()
-	r.sent = true
+	t.earlier = t.counts
 	if err := t.begin(w.ctx, conn, first.GetDurableSequence()); err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (t *transfer) begin(ctx context.Context, conn grpc.ClientConnInterface, dur
 	if t.source == nil {
 		t.durable = durable
 		t.progress.begin(int64(durable))
-		t.source = readBatches(t.input, t.name, t.options.batch, durable)
+		t.source = readBatches(t.input, t.options.batch, durable)
 		return nil
 	}
 	switch {
@@ -130,7 +130,7 @@ func (t *transfer) sameTenant(ctx context.Context, conn grpc.ClientConnInterface
 }
 
 func (t *transfer) unanswered(sequence uint64) bool {
-	return slices.ContainsFunc(t.window, func(b *importBatch) bool { return b.sequence == sequence })
+	return slices.ContainsFunc(t.window, func(b *updateBatch) bool { return b.sequence == sequence })
 }
 
 // settled reports whether everything of the input is durable.
@@ -159,10 +159,7 @@ func (t *transfer) failed(err error, resume string) error {
 	if t.durable > 0 {
 		err = fmt.Errorf("%s %s written before this error: %w", tuplesText(int(t.durable)), wereText(t.durable), err)
 	}
-	switch {
-	case resume == "" && len(t.window) > 0:
-		return &hinted{error: err, hint: "more tuples may have been written; importing everything again is safe", always: true}
-	case resume == "" || t.durable == 0:
+	if t.durable == 0 && (len(t.window) == 0 || !broken(err)) {
 		return err
 	}
 	return &hinted{error: err, hint: "resume with: " + resume, always: true}

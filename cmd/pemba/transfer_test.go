@@ -176,7 +176,7 @@ func TestImport_GoesOnByItselfWhereverItBreaks(t *testing.T) {
 				s.breakAt, s.written = at, written
 				addr := serveImporter(t, s)
 				status, out, said := pemba("", "tuple", "import", name, "--batch", fmt.Sprint(batch), "--addr", addr)
-				if status != exitOK || out != fmt.Sprintf("t%d\n", tuples) || said != "" {
+				if status != exitOK || out != fmt.Sprintf("t%d\n", tuples) || strings.Contains(said, "pemba: ") {
 					t.Errorf("broken at %d, written %v: status %d, %s%s", at, written, status, out, said)
 				}
 				if diff := cmp.Diff(want, s.stored); diff != "" {
@@ -280,12 +280,11 @@ func TestImport_DoesNotGoOnInATenantThatHasForgottenIt(t *testing.T) {
 	}
 }
 
-func TestImport_WithoutAnIDEndsWhenItBreaks(t *testing.T) {
+func TestImport_OfStandardInputResumes(t *testing.T) {
 	s := newImporter()
 	s.breakAt, s.written = 2, true
 	status, out, said := pemba("a:1#b@c:d\na:2#b@c:d\na:3#b@c:d\n", "tuple", "import", "-", "--batch", "1", "--addr", serveImporter(t, s))
-	if status != exitError || out != "" || !strings.HasPrefix(said, "pemba: 1 tuple was written before this error: no server answers") ||
-		!strings.HasSuffix(said, "\nmore tuples may have been written; importing everything again is safe\n") || len(s.starts) != 1 {
+	if status != exitOK || out != "t3\n" || len(s.starts) != 2 || !strings.HasPrefix(said, "warning: the server is too old to order the writes") {
 		t.Errorf("status %d, %d starts, %s%s", status, len(s.starts), out, said)
 	}
 }
@@ -300,19 +299,15 @@ func TestImport_TheLaterOfTwoLinesWins(t *testing.T) {
 	}
 }
 
-func TestImport_WritesWhatStandsBeforeAMistakeAndNamesItsLine(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "bad")
-	if err := os.WriteFile(name, []byte("a:1#b@c:d\n\na:2#b@c:d\nnonsense\na:3#b@c:d\n"), 0o600); err != nil {
-		t.Fatal(err)
+// A position counts tuples in their order, so it must not be used with another one.
+func TestImport_HasAnotherIDForAnotherOrder(t *testing.T) {
+	bans, grants := updateKind{typ: "doc", relation: "banned"}, updateKind{typ: "doc", relation: "viewer"}
+	id := func(banStep uint32, banCount uint64) string {
+		p := &plan{steps: map[updateKind]uint32{bans: banStep, grants: 2}, counts: map[updateKind]uint64{bans: banCount, grants: 5}}
+		return withLayout("night", p.layout())
 	}
-	s := newImporter()
-	status, _, said := pemba("", "tuple", "import", name, "--addr", serveImporter(t, s))
-	if status != exitError || len(s.stored) != 2 || !strings.Contains(said, "2 tuples were written before this error: "+name+":4: tuple \"nonsense\"") {
-		t.Errorf("status %d, %v, %s", status, s.stored, said)
-	}
-	// The corrected file has another content; with the ID, the import continues.
-	if !regexp.MustCompile(`\nresume with: pemba tuple import \S+ --addr \S+ --id [0-9a-f]{16}-bad --resume\n$`).MatchString(said) {
-		t.Error(said)
+	if id(2, 1) != "night" || id(0, 1) == "night" || id(0, 1) == id(0, 2) {
+		t.Error(id(2, 1), id(0, 1), id(0, 2))
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 )
 
 func (a *app) tupleCommand() *cobra.Command {
-	cmd := group("tuple", "Write, delete, read, import, export and watch tuples")
+	cmd := group("tuple", "Write, delete, undo, read, import, export and watch tuples")
 	cmd.AddCommand(
-		a.tupleWriteCommand(), a.tupleDeleteCommand(), a.tupleReadCommand(),
+		a.tupleWriteCommand(), a.tupleDeleteCommand(), a.tupleUndoCommand(), a.tupleReadCommand(),
 		a.tupleImportCommand(), a.tupleExportCommand(), a.tupleWatchCommand(),
 	)
 	return cmd
@@ -20,24 +20,26 @@ func (a *app) tupleCommand() *cobra.Command {
 func (a *app) tupleWriteCommand() *cobra.Command {
 	var o writeOptions
 	var create, replace bool
-	var since string
 	cmd := a.asking(&cobra.Command{
 		Use:   "write TUPLE...",
 		Short: "Write tuples; print the consistency token",
 		Long: `Write tuples, written as object#relation@subject[caveat:{context}][expiration:time]. "-"
 reads them from standard input, one per line; blank lines and lines that begin with "//"
 are skipped. Existing tuples are replaced, so it is safe to repeat a write. With --create,
-an existing tuple is an error.
+an existing tuple is an error. Standard error says how many tuples were created, changed
+and left as they were.
 
-The tuples are written in atomic batches of --batch. Each batch has a request ID: if the
-response is lost, the batch is sent again but written only once.
+All input is read first, and then written in atomic batches of --batch. Each batch has a
+request ID: if the response is lost, the batch is sent again but written only once.
+
+` + orderHelp + `
 
 --replace also deletes all other tuples with the same objects and relations, for example
 to move a folder to a new parent. This is one atomic write of up to 10,000 tuples, which
 can delete as many.
 
 Use --if-unchanged-since to rewrite tuples that you have read at a token. A batch then
-fails if another caller has changed a tuple with one of its objects and relations since,
+fails if another caller has written or deleted one of its tuples since,
 so that you cannot undo a revocation. Read them again and repeat the command.`,
 		Example: `  pemba tuple write doc:readme#viewer@user:ann 'doc:readme#viewer@group:eng#member'
   pemba tuple write --replace folder:plans#parent@folder:2030
@@ -46,16 +48,13 @@ so that you cannot undo a revocation. Read them again and repeat the command.`,
 			if replace && (create || cmd.Flags().Changed("batch")) {
 				return usage(cmd, "--replace cannot be used with --create or --batch")
 			}
-			if since != "" && (replace || o.batch > maxGuardedBatch) {
-				return usage(cmd, "--if-unchanged-since cannot be used with --replace or a --batch above 1000")
+			if o.since != "" && replace {
+				return usage(cmd, "--if-unchanged-since cannot be used with --replace")
 			}
 			return cobra.MatchAll(minArgs(1), oneStdin)(cmd, args)
 		},
 	}, func(ctx context.Context, s *servers, args []string) error {
 		o.operation = pb.Update_OPERATION_TOUCH
-		if since != "" {
-			o.guard = &rowGuard{since, map[guardedRow]string{}}
-		}
 		switch {
 		case create:
 			o.operation = pb.Update_OPERATION_CREATE
@@ -66,7 +65,7 @@ so that you cannot undo a revocation. Read them again and repeat the command.`,
 	})
 	cmd.Flags().BoolVar(&create, "create", false, "fail if a tuple exists already")
 	cmd.Flags().BoolVar(&replace, "replace", false, "delete all other tuples with the same objects and relations")
-	cmd.Flags().StringVar(&since, "if-unchanged-since", "", "fail if the same relations of the same objects have changed since this `TOKEN`")
+	cmd.Flags().StringVar(&o.since, "if-unchanged-since", "", "fail if one of the tuples has been written or deleted since this `TOKEN`")
 	o.add(cmd)
 	return cmd
 }

@@ -1,10 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pemba-authz/pemba/internal/system"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // importOptions say how tuples are imported.
@@ -38,9 +38,11 @@ or in the format of "pemba tuple read --json"; blank lines and lines that begin 
 are skipped. Existing tuples are replaced. If the input contains a tuple twice, the later
 line counts. The schema must already exist.
 
-All input is read before the first tuple is written; standard input is copied to a
+All input is read before the first tuple is written; large standard input is copied to a
 temporary file in $TMPDIR. Truncated input is refused: an export without its last line, or
 a last line without a newline.
+
+` + orderHelp + `
 
 The tuples are written in atomic batches, one after the other. The cluster stores the
 progress under the ID of the import, which is derived from the content and the name of
@@ -54,111 +56,105 @@ continues behind the last durable batch.`,
 	}, func(ctx context.Context, s *servers, args []string) error {
 		return a.importTuples(ctx, s, cmd, args[0], o)
 	})
-	cmd.Flags().StringVar(&o.id, "id", "", "ID of the import, for --resume (default: derived from the file; none for standard input)")
-	cmd.Flags().BoolVar(&o.resume, "resume", false, "continue behind the last durable batch of the import with this ID")
-	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
+	o.add(cmd)
 	return cmd
 }
 
+func (o *importOptions) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&o.id, "id", "", "ID of the import, for --resume (default: derived from the input)")
+	cmd.Flags().BoolVar(&o.resume, "resume", false, "continue behind the last durable batch of the import with this ID")
+	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
+}
+
 func (a *app) importTuples(ctx context.Context, s *servers, cmd *cobra.Command, name string, o *importOptions) error {
+	data, release, err := a.openInput(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer release()
+	sum := sha256.New()
+	if _, err := io.Copy(sum, io.NewSectionReader(data, 0, data.Size())); err != nil {
+		return fmt.Errorf("read %s: %w", name, system.RootCause(err))
+	}
+	file := name
+	if name == "-" {
+		file = ""
+	}
+	return a.load(ctx, s, cmd, o, &importInput{name: name, digest: sum.Sum(nil), tuples: updatesOf(ctx, data, file, pb.Update_OPERATION_TOUCH)})
+}
+
+// openInput opens a file, or standard input for "-", so that it can be read several times.
+func (a *app) openInput(ctx context.Context, name string) (data *io.SectionReader, release func(), err error) {
+	if name == "-" {
+		if data, release, err = spool(ctx, a.in); err != nil {
+			return nil, nil, fmt.Errorf("read standard input: %w", err)
+		}
+		return data, release, nil
+	}
+	file, err := os.Open(name)
+	if err == nil {
+		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+			return io.NewSectionReader(file, 0, info.Size()), func() { file.Close() }, nil
+		}
+		defer file.Close()
+		data, release, err = spool(ctx, file)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("read %s: %w", name, system.RootCause(err))
+	}
+	return data, release, nil
+}
+
+// importInput is what an import writes.
+type importInput struct {
+	name   string // of the file, "-" = standard input
+	digest []byte // of its content
+	schema string // is written first, "" = none
+	tuples updateSource
+}
+
+// load runs an import and prints its result.
+func (a *app) load(ctx context.Context, s *servers, cmd *cobra.Command, o *importOptions, in *importInput) error {
 	if err := checkBatch(o.batch); err != nil {
 		return err
 	}
-	in, id, err := a.openImport(ctx, name)
+	p, err := newPlan(in.tuples, o.batch)
+	if err == nil {
+		err = a.order(ctx, s, p, in.schema)
+	}
 	if err != nil {
 		return err
 	}
-	defer in.Close()
-	given := o.id != ""
-	if !given {
-		o.id = id
+	id := cmp.Or(o.id, fmt.Sprintf("%.8x-%s", in.digest, cleanName(in.name)))
+	t := &transfer{
+		app: a, servers: s, input: p.ordered, progress: a.progress("tuples"),
+		options: &importOptions{id: withLayout(id, p.layout()), resume: o.resume, batch: o.batch},
 	}
-	if o.resume && o.id == "" {
-		return errors.New("--resume requires the --id of the import to continue")
+	if in.schema != "" {
+		if t.token, err = a.writeSchema(ctx, s, s.throttled, in.schema); err != nil {
+			return err
+		}
 	}
-	t := &transfer{app: a, servers: s, options: o, input: in, name: name, progress: a.progress("tuples")}
-	err = t.run(ctx)
-	t.progress.done(int64(t.durable))
+	if p.total > 0 || in.schema == "" {
+		err = t.run(ctx)
+		t.progress.done(int64(t.durable))
+	}
 	if err != nil {
 		// If the file must be corrected first, its new content would have another ID.
-		return t.failed(err, resumeCommand(cmd, name, o.id, given || !broken(err)))
+		return t.failed(err, resumeCommand(cmd, in.name, id, o.id != "" || !broken(err)))
 	}
-	if a.json {
-		return printJSON(a.out, map[string]any{"tuples": t.durable, "token": t.token})
-	}
-	if t.token != "" {
-		fmt.Fprintln(a.out, t.token)
-	}
-	return nil
+	return a.printResult(writeResult{t.token, t.durable, t.counts})
 }
 
-// openImport opens the input of an import and returns the ID with which it can be resumed. It refuses
-// truncated input before anything is written. Input that can be read only once, such as a pipe, is
-// copied to a temporary file and has no ID.
-func (a *app) openImport(ctx context.Context, name string) (file *os.File, id string, err error) {
-	if name == "-" {
-		if file, err = copyInput(ctx, a.in); err != nil {
-			return nil, "", fmt.Errorf("read standard input: %w", err)
-		}
-		_, err = verifyInput(file, "")
-		return file, "", err
+// withLayout returns the ID under which the cluster stores the progress. If the order of the tuples has changed,
+// because the schema or the file has, the import starts again instead of skipping the wrong ones.
+func withLayout(id, layout string) string {
+	if layout == "" {
+		return id
 	}
-	if file, err = os.Open(name); err != nil {
-		return nil, "", fmt.Errorf("read %s: %w", name, system.RootCause(err))
-	}
-	info, err := file.Stat()
-	if err == nil && !info.Mode().IsRegular() {
-		defer file.Close()
-		file, err = copyInput(ctx, file)
-	}
-	if err != nil {
-		return nil, "", fmt.Errorf("read %s: %w", name, system.RootCause(err))
-	}
-	digest, err := verifyInput(file, name)
-	if info.Mode().IsRegular() {
-		id = digest + "-" + cleanName(name)
-	}
-	return file, id, err
-}
-
-// copyInput copies r to a temporary file that is deleted when it is closed.
-func copyInput(ctx context.Context, r io.Reader) (*os.File, error) {
-	file, err := os.CreateTemp("", "pemba-import-*")
-	if err != nil {
-		return nil, err
-	}
-	os.Remove(file.Name()) // now, so that nothing is left however the process ends
-	copied := make(chan error, 1)
-	go func() {
-		_, err := io.Copy(file, r)
-		copied <- err
-	}()
-	select {
-	case err = <-copied:
-	case <-ctx.Done():
-		err = context.Cause(ctx)
-	}
-	if err != nil {
-		file.Close()
-		return nil, err
-	}
-	return file, nil
-}
-
-// verifyInput reads all lines of a file, returns a digest of them and goes back to the
-// beginning. If it returns an error, the file is closed.
-func verifyInput(file *os.File, name string) (digest string, err error) {
-	sum := sha256.New()
-	if _, err = file.Seek(0, io.SeekStart); err == nil {
-		err = readLines(io.TeeReader(file, sum), name, func(input) bool { return true })
-	}
-	if err == nil {
-		_, err = file.Seek(0, io.SeekStart)
-	}
-	if err != nil {
-		file.Close()
-	}
-	return hex.EncodeToString(sum.Sum(nil)[:8]), err
+	const maxKept = 100 // IDs have up to 128 bytes
+	sum := sha256.Sum256([]byte(id + "\n" + layout))
+	return fmt.Sprintf("%s.%x", id[:min(len(id), maxKept)], sum[:8])
 }
 
 var notInID = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
@@ -170,26 +166,31 @@ func cleanName(file string) string {
 	return name[:min(len(name), most)]
 }
 
-// resumeCommand is the command line that continues an import, "" = that is not possible. It
-// contains the ID if the file alone is not enough.
+// resumeCommand is the command line that continues an import. It contains the ID if the file alone is
+// not enough.
 func resumeCommand(cmd *cobra.Command, file, id string, named bool) string {
-	if id == "" {
-		return ""
-	}
-	words := []string{cmd.CommandPath(), shellWord(file)}
-	cmd.Flags().Visit(func(f *pflag.Flag) {
-		switch {
-		case f.Name == "id" || f.Name == "resume":
-		case f.Value.Type() == "bool":
-			words = append(words, "--"+f.Name)
-		default:
-			words = append(words, "--"+f.Name, shellWord(f.Value.String()))
-		}
-	})
+	words := append([]string{cmd.CommandPath(), shellWord(file)}, givenFlags(cmd, func(name string) bool { return name != "id" && name != "resume" })...)
 	if named {
 		words = append(words, "--id", shellWord(id))
 	}
 	return strings.Join(append(words, "--resume"), " ")
+}
+
+// givenFlags returns the wanted flags of the command line as words for a shell. It does not repeat secrets,
+// because standard error often goes to a log.
+func givenFlags(cmd *cobra.Command, wanted func(name string) bool) (words []string) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		switch {
+		case !wanted(f.Name):
+		case f.Name == "key":
+			words = append(words, "--key", "KEY")
+		case f.Value.Type() != "bool":
+			words = append(words, "--"+f.Name, shellWord(f.Value.String()))
+		case f.Value.String() == "true":
+			words = append(words, "--"+f.Name)
+		}
+	})
+	return words
 }
 
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:,@%+=-]+$`)

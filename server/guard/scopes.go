@@ -21,6 +21,8 @@ var scopes = map[string]authz.Scopes{
 	"pemba.v1.TupleService/Copy":           authz.ScopeRead | authz.ScopeWatch,
 	"pemba.v1.TupleService/Write":          authz.ScopeWrite,
 	"pemba.v1.TupleService/DeleteMatching": authz.ScopeWrite,
+	"pemba.v1.TupleService/OrderUpdates":   authz.ScopeWrite,
+	"pemba.v1.TupleService/ReadChanges":    authz.ScopeRead,
 	"pemba.v1.TupleService/Import":         authz.ScopeWrite,
 
 	"pemba.v1.SchemaService/ReadSchema":     authz.ScopeRead,

@@ -312,6 +312,11 @@ type AuditRecord struct {
 	Refused *RefusedCall `protobuf:"bytes,14,opt,name=refused,proto3" json:"refused,omitempty"`
 	// The last revision before a gap.
 	AfterRevision uint64 `protobuf:"varint,15,opt,name=after_revision,json=afterRevision,proto3" json:"after_revision,omitempty"`
+	// Consistency token of the tenant before the revision of a write. Empty if the tenant is
+	// reserved or deleted, or the cluster has been restored since.
+	TokenBefore string `protobuf:"bytes,20,opt,name=token_before,json=tokenBefore,proto3" json:"token_before,omitempty"`
+	// The same, at that revision. Several writes can share a revision.
+	TokenAfter string `protobuf:"bytes,21,opt,name=token_after,json=tokenAfter,proto3" json:"token_after,omitempty"`
 	// The change of a keys file.
 	KeysFile      *KeysFileChange `protobuf:"bytes,16,opt,name=keys_file,json=keysFile,proto3" json:"keys_file,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -451,6 +456,20 @@ func (x *AuditRecord) GetAfterRevision() uint64 {
 		return x.AfterRevision
 	}
 	return 0
+}
+
+func (x *AuditRecord) GetTokenBefore() string {
+	if x != nil {
+		return x.TokenBefore
+	}
+	return ""
+}
+
+func (x *AuditRecord) GetTokenAfter() string {
+	if x != nil {
+		return x.TokenAfter
+	}
+	return ""
 }
 
 func (x *AuditRecord) GetKeysFile() *KeysFileChange {
@@ -632,7 +651,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\x16ReadAuditTrailResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.pemba.v1.AuditRecordR\arecords\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
-	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\"\xa1\x06\n" +
+	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\"\xe5\x06\n" +
 	"\vAuditRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.pemba.v1.AuditRecord.KindR\x04kind\x12.\n" +
@@ -651,7 +670,10 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\x06schema\x18\f \x01(\tR\x06schema\x12\x14\n" +
 	"\x05event\x18\r \x01(\fR\x05event\x12/\n" +
 	"\arefused\x18\x0e \x01(\v2\x15.pemba.v1.RefusedCallR\arefused\x12%\n" +
-	"\x0eafter_revision\x18\x0f \x01(\x04R\rafterRevision\x125\n" +
+	"\x0eafter_revision\x18\x0f \x01(\x04R\rafterRevision\x12!\n" +
+	"\ftoken_before\x18\x14 \x01(\tR\vtokenBefore\x12\x1f\n" +
+	"\vtoken_after\x18\x15 \x01(\tR\n" +
+	"tokenAfter\x125\n" +
 	"\tkeys_file\x18\x10 \x01(\v2\x18.pemba.v1.KeysFileChangeR\bkeysFile\"\xe8\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +

@@ -41,6 +41,7 @@ type Error struct {
 	//   - INVALID_CONTEXT: a caveat cannot use a value of the context;
 	//   - INVALID_SCHEMA: the metadata has line, column and hint;
 	//   - DUPLICATE_UPDATE, INVALID_WRITE, TOO_LARGE: of a write;
+	//   - BROAD_FILTER: a deletion's filter has a type without an ID, and "all" is not set;
 	//   - MALFORMED_TOKEN, FOREIGN_TOKEN, OLD_INCARNATION, OTHER_TENANT: the token is
 	//     malformed, or belongs to another cluster, to this one before it was
 	//     restored, or to another tenant;
@@ -83,6 +84,8 @@ type Error struct {
 	//     OTHER_FOUNDERS, REMOVED, ADDRESS_IN_USE, NO_NODE_PORT, NOT_CAUGHT_UP, NOT_A_VOTER,
 	//     LAST_VOTER, QUORUM, SILENT, TRANSFERRING, HEIR_FAILED (FAILED_PRECONDITION): of an
 	//     operation on the members;
+	//   - CHANGES_UNAVAILABLE (OUT_OF_RANGE): neither the history nor the audit trail has
+	//     all of the requested changes;
 	//   - TOKEN_AHEAD, TOKEN_TOO_OLD, CURSOR_TOO_OLD (OUT_OF_RANGE): the revision does
 	//     not exist yet, or is no longer readable;
 	//   - DEPTH_LIMIT, NESTING_LIMIT, READS_LIMIT, NODES_LIMIT, TIME_LIMIT,

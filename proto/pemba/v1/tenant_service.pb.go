@@ -716,62 +716,6 @@ func (x *DiffTenantsResponse) GetCursor() string {
 	return ""
 }
 
-// TupleDifference is a tuple that only one tenant has, or that has another caveat or expiry in
-// each of them.
-type TupleDifference struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the older tenant; absent = it was added.
-	Old *Tuple `protobuf:"bytes,1,opt,name=old,proto3" json:"old,omitempty"`
-	// In the newer tenant; absent = it was deleted.
-	New           *Tuple `protobuf:"bytes,2,opt,name=new,proto3" json:"new,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *TupleDifference) Reset() {
-	*x = TupleDifference{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[13]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *TupleDifference) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*TupleDifference) ProtoMessage() {}
-
-func (x *TupleDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[13]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use TupleDifference.ProtoReflect.Descriptor instead.
-func (*TupleDifference) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{13}
-}
-
-func (x *TupleDifference) GetOld() *Tuple {
-	if x != nil {
-		return x.Old
-	}
-	return nil
-}
-
-func (x *TupleDifference) GetNew() *Tuple {
-	if x != nil {
-		return x.New
-	}
-	return nil
-}
-
 var File_pemba_v1_tenant_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tenant_service_proto_rawDesc = "" +
@@ -814,10 +758,7 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"j\n" +
 	"\x13DiffTenantsResponse\x12;\n" +
 	"\vdifferences\x18\x01 \x03(\v2\x19.pemba.v1.TupleDifferenceR\vdifferences\x12\x16\n" +
-	"\x06cursor\x18\x02 \x01(\tR\x06cursor\"W\n" +
-	"\x0fTupleDifference\x12!\n" +
-	"\x03old\x18\x01 \x01(\v2\x0f.pemba.v1.TupleR\x03old\x12!\n" +
-	"\x03new\x18\x02 \x01(\v2\x0f.pemba.v1.TupleR\x03new2\xe8\x03\n" +
+	"\x06cursor\x18\x02 \x01(\tR\x06cursor2\xe8\x03\n" +
 	"\rTenantService\x12M\n" +
 	"\fCreateTenant\x12\x1d.pemba.v1.CreateTenantRequest\x1a\x1e.pemba.v1.CreateTenantResponse\x12J\n" +
 	"\vListTenants\x12\x1c.pemba.v1.ListTenantsRequest\x1a\x1d.pemba.v1.ListTenantsResponse\x12M\n" +
@@ -838,7 +779,7 @@ func file_pemba_v1_tenant_service_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_tenant_service_proto_rawDescData
 }
 
-var file_pemba_v1_tenant_service_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_pemba_v1_tenant_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_pemba_v1_tenant_service_proto_goTypes = []any{
 	(*CreateTenantRequest)(nil),   // 0: pemba.v1.CreateTenantRequest
 	(*CreateTenantResponse)(nil),  // 1: pemba.v1.CreateTenantResponse
@@ -854,30 +795,27 @@ var file_pemba_v1_tenant_service_proto_goTypes = []any{
 	(*DiffTenantsRequest)(nil),    // 11: pemba.v1.DiffTenantsRequest
 	(*DiffTenantsResponse)(nil),   // 12: pemba.v1.DiffTenantsResponse
 	(*TupleDifference)(nil),       // 13: pemba.v1.TupleDifference
-	(*Tuple)(nil),                 // 14: pemba.v1.Tuple
 }
 var file_pemba_v1_tenant_service_proto_depIdxs = []int32{
 	4,  // 0: pemba.v1.ListTenantsResponse.tenants:type_name -> pemba.v1.Tenant
 	13, // 1: pemba.v1.DiffTenantsResponse.differences:type_name -> pemba.v1.TupleDifference
-	14, // 2: pemba.v1.TupleDifference.old:type_name -> pemba.v1.Tuple
-	14, // 3: pemba.v1.TupleDifference.new:type_name -> pemba.v1.Tuple
-	0,  // 4: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
-	2,  // 5: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
-	5,  // 6: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
-	7,  // 7: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
-	9,  // 8: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
-	11, // 9: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
-	1,  // 10: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
-	3,  // 11: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
-	6,  // 12: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
-	8,  // 13: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
-	10, // 14: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
-	12, // 15: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
-	10, // [10:16] is the sub-list for method output_type
-	4,  // [4:10] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	0,  // 2: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
+	2,  // 3: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
+	5,  // 4: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
+	7,  // 5: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
+	9,  // 6: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
+	11, // 7: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
+	1,  // 8: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
+	3,  // 9: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
+	6,  // 10: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
+	8,  // 11: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
+	10, // 12: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
+	12, // 13: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
+	8,  // [8:14] is the sub-list for method output_type
+	2,  // [2:8] is the sub-list for method input_type
+	2,  // [2:2] is the sub-list for extension type_name
+	2,  // [2:2] is the sub-list for extension extendee
+	0,  // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tenant_service_proto_init() }
@@ -892,7 +830,7 @@ func file_pemba_v1_tenant_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tenant_service_proto_rawDesc), len(file_pemba_v1_tenant_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -431,6 +431,62 @@ func (x *SubjectFilter) GetRelation() string {
 	return ""
 }
 
+// TupleDifference is a tuple that differs between an older and a newer state, such as two
+// tenants or two revisions.
+type TupleDifference struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the older state; absent = it was added.
+	Old *Tuple `protobuf:"bytes,1,opt,name=old,proto3" json:"old,omitempty"`
+	// In the newer state; absent = it was deleted.
+	New           *Tuple `protobuf:"bytes,2,opt,name=new,proto3" json:"new,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TupleDifference) Reset() {
+	*x = TupleDifference{}
+	mi := &file_pemba_v1_tuple_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TupleDifference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TupleDifference) ProtoMessage() {}
+
+func (x *TupleDifference) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TupleDifference.ProtoReflect.Descriptor instead.
+func (*TupleDifference) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *TupleDifference) GetOld() *Tuple {
+	if x != nil {
+		return x.Old
+	}
+	return nil
+}
+
+func (x *TupleDifference) GetNew() *Tuple {
+	if x != nil {
+		return x.New
+	}
+	return nil
+}
+
 var File_pemba_v1_tuple_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tuple_proto_rawDesc = "" +
@@ -460,7 +516,10 @@ const file_pemba_v1_tuple_proto_rawDesc = "" +
 	"\rSubjectFilter\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
-	"\brelation\x18\x03 \x01(\tR\brelationB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"\brelation\x18\x03 \x01(\tR\brelation\"W\n" +
+	"\x0fTupleDifference\x12!\n" +
+	"\x03old\x18\x01 \x01(\v2\x0f.pemba.v1.TupleR\x03old\x12!\n" +
+	"\x03new\x18\x02 \x01(\v2\x0f.pemba.v1.TupleR\x03newB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_tuple_proto_rawDescOnce sync.Once
@@ -474,7 +533,7 @@ func file_pemba_v1_tuple_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_tuple_proto_rawDescData
 }
 
-var file_pemba_v1_tuple_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
+var file_pemba_v1_tuple_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_pemba_v1_tuple_proto_goTypes = []any{
 	(*Object)(nil),                // 0: pemba.v1.Object
 	(*Subject)(nil),               // 1: pemba.v1.Subject
@@ -482,19 +541,22 @@ var file_pemba_v1_tuple_proto_goTypes = []any{
 	(*Tuple)(nil),                 // 3: pemba.v1.Tuple
 	(*TupleFilter)(nil),           // 4: pemba.v1.TupleFilter
 	(*SubjectFilter)(nil),         // 5: pemba.v1.SubjectFilter
-	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
+	(*TupleDifference)(nil),       // 6: pemba.v1.TupleDifference
+	(*timestamppb.Timestamp)(nil), // 7: google.protobuf.Timestamp
 }
 var file_pemba_v1_tuple_proto_depIdxs = []int32{
 	0, // 0: pemba.v1.Tuple.object:type_name -> pemba.v1.Object
 	1, // 1: pemba.v1.Tuple.subject:type_name -> pemba.v1.Subject
 	2, // 2: pemba.v1.Tuple.caveat:type_name -> pemba.v1.Caveat
-	6, // 3: pemba.v1.Tuple.expires:type_name -> google.protobuf.Timestamp
+	7, // 3: pemba.v1.Tuple.expires:type_name -> google.protobuf.Timestamp
 	5, // 4: pemba.v1.TupleFilter.subject:type_name -> pemba.v1.SubjectFilter
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	3, // 5: pemba.v1.TupleDifference.old:type_name -> pemba.v1.Tuple
+	3, // 6: pemba.v1.TupleDifference.new:type_name -> pemba.v1.Tuple
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tuple_proto_init() }
@@ -508,7 +570,7 @@ func file_pemba_v1_tuple_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tuple_proto_rawDesc), len(file_pemba_v1_tuple_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   6,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -137,7 +137,7 @@ func (x TupleChange_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TupleChange_Operation.Descriptor instead.
 func (TupleChange_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{16, 0}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{22, 0}
 }
 
 // WriteRequest is one atomic change.
@@ -283,6 +283,7 @@ type Precondition struct {
 	//	*Precondition_TuplesAbsent
 	//	*Precondition_RowUnchanged_
 	//	*Precondition_SchemaUnchanged
+	//	*Precondition_UpdatesUnchanged
 	Condition     isPrecondition_Condition `protobuf_oneof:"condition"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -361,6 +362,15 @@ func (x *Precondition) GetSchemaUnchanged() string {
 	return ""
 }
 
+func (x *Precondition) GetUpdatesUnchanged() string {
+	if x != nil {
+		if x, ok := x.Condition.(*Precondition_UpdatesUnchanged); ok {
+			return x.UpdatesUnchanged
+		}
+	}
+	return ""
+}
+
 type isPrecondition_Condition interface {
 	isPrecondition_Condition()
 }
@@ -385,6 +395,13 @@ type Precondition_SchemaUnchanged struct {
 	SchemaUnchanged string `protobuf:"bytes,4,opt,name=schema_unchanged,json=schemaUnchanged,proto3,oneof"`
 }
 
+type Precondition_UpdatesUnchanged struct {
+	// No tuple in the updates of this request has been written or deleted since this token,
+	// whose revision must be readable. FAILED_PRECONDITION with reason LEVEL while a node
+	// of the cluster runs a version without this condition.
+	UpdatesUnchanged string `protobuf:"bytes,5,opt,name=updates_unchanged,json=updatesUnchanged,proto3,oneof"`
+}
+
 func (*Precondition_TuplesMatch) isPrecondition_Condition() {}
 
 func (*Precondition_TuplesAbsent) isPrecondition_Condition() {}
@@ -393,11 +410,15 @@ func (*Precondition_RowUnchanged_) isPrecondition_Condition() {}
 
 func (*Precondition_SchemaUnchanged) isPrecondition_Condition() {}
 
+func (*Precondition_UpdatesUnchanged) isPrecondition_Condition() {}
+
 // WriteResponse means that the change is durable.
 type WriteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Token of the first revision with the change, also if request_id was repeated.
-	Token         string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	Token string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// What the write did; if request_id was repeated, what it did the first time.
+	Counts        *WriteCounts `protobuf:"bytes,2,opt,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -439,6 +460,425 @@ func (x *WriteResponse) GetToken() string {
 	return ""
 }
 
+func (x *WriteResponse) GetCounts() *WriteCounts {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
+// WriteCounts says what writes did. All are 0 while the leader runs a version that does
+// not count.
+type WriteCounts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Tuples that did not exist, or had expired.
+	Created uint64 `protobuf:"varint,1,opt,name=created,proto3" json:"created,omitempty"`
+	// Tuples whose caveat, context or expiry was replaced.
+	Changed uint64 `protobuf:"varint,2,opt,name=changed,proto3" json:"changed,omitempty"`
+	// Tuples that were deleted, also by OPERATION_REPLACE.
+	Deleted uint64 `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// Updates without effect: the tuple existed as it was written, or was to be deleted and
+	// did not exist.
+	Unchanged     uint64 `protobuf:"varint,4,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WriteCounts) Reset() {
+	*x = WriteCounts{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WriteCounts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WriteCounts) ProtoMessage() {}
+
+func (x *WriteCounts) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WriteCounts.ProtoReflect.Descriptor instead.
+func (*WriteCounts) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *WriteCounts) GetCreated() uint64 {
+	if x != nil {
+		return x.Created
+	}
+	return 0
+}
+
+func (x *WriteCounts) GetChanged() uint64 {
+	if x != nil {
+		return x.Changed
+	}
+	return 0
+}
+
+func (x *WriteCounts) GetDeleted() uint64 {
+	if x != nil {
+		return x.Deleted
+	}
+	return 0
+}
+
+func (x *WriteCounts) GetUnchanged() uint64 {
+	if x != nil {
+		return x.Unchanged
+	}
+	return 0
+}
+
+// OrderUpdatesRequest describes a change that needs several writes.
+type OrderUpdatesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the tenant; empty = "default".
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// 1 to 10,000 updates of the change: at least one for each object type, relation and
+	// operation that it has. They are validated as in a write. OPERATION_REPLACE is not
+	// allowed.
+	Updates []*Update `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
+	// The schema that is written before the updates; empty = none. Needs the scope "schema".
+	Schema        string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OrderUpdatesRequest) Reset() {
+	*x = OrderUpdatesRequest{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OrderUpdatesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OrderUpdatesRequest) ProtoMessage() {}
+
+func (x *OrderUpdatesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OrderUpdatesRequest.ProtoReflect.Descriptor instead.
+func (*OrderUpdatesRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *OrderUpdatesRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *OrderUpdatesRequest) GetUpdates() []*Update {
+	if x != nil {
+		return x.Updates
+	}
+	return nil
+}
+
+func (x *OrderUpdatesRequest) GetSchema() string {
+	if x != nil {
+		return x.Schema
+	}
+	return ""
+}
+
+// OrderUpdatesResponse is the order of a change.
+type OrderUpdatesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One for each update of the request, in its order.
+	Updates []*OrderedUpdate `protobuf:"bytes,1,rep,name=updates,proto3" json:"updates,omitempty"`
+	// The relations, as "type#relation", for which no order is safe, because they can both
+	// give access and take it away. Empty = the order of the steps is safe, unless an update
+	// replaces a caveat or an expiry, or the schema changes.
+	UnsafeRelations []string `protobuf:"bytes,2,rep,name=unsafe_relations,json=unsafeRelations,proto3" json:"unsafe_relations,omitempty"`
+	// What the request's schema changes, if the tenant has tuples: relations and permissions
+	// as "type#name", types and caveats by name.
+	SchemaChanges []string `protobuf:"bytes,3,rep,name=schema_changes,json=schemaChanges,proto3" json:"schema_changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OrderUpdatesResponse) Reset() {
+	*x = OrderUpdatesResponse{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OrderUpdatesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OrderUpdatesResponse) ProtoMessage() {}
+
+func (x *OrderUpdatesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OrderUpdatesResponse.ProtoReflect.Descriptor instead.
+func (*OrderUpdatesResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *OrderUpdatesResponse) GetUpdates() []*OrderedUpdate {
+	if x != nil {
+		return x.Updates
+	}
+	return nil
+}
+
+func (x *OrderUpdatesResponse) GetUnsafeRelations() []string {
+	if x != nil {
+		return x.UnsafeRelations
+	}
+	return nil
+}
+
+func (x *OrderUpdatesResponse) GetSchemaChanges() []string {
+	if x != nil {
+		return x.SchemaChanges
+	}
+	return nil
+}
+
+// OrderedUpdate is the place of an update in a change.
+type OrderedUpdate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 0 takes access away, 1 can do both, 2 gives access. Apply lower steps first. All
+	// updates with the same object type, relation and operation have the same step.
+	Step uint32 `protobuf:"varint,1,opt,name=step,proto3" json:"step,omitempty"`
+	// The update would replace the caveat, context or expiry of a stored tuple, which can
+	// both give access and take it away.
+	Replaces bool `protobuf:"varint,2,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	// Other updates of this relation may do that. Ask about them, too.
+	RelationMayReplace bool `protobuf:"varint,3,opt,name=relation_may_replace,json=relationMayReplace,proto3" json:"relation_may_replace,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *OrderedUpdate) Reset() {
+	*x = OrderedUpdate{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OrderedUpdate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OrderedUpdate) ProtoMessage() {}
+
+func (x *OrderedUpdate) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OrderedUpdate.ProtoReflect.Descriptor instead.
+func (*OrderedUpdate) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *OrderedUpdate) GetStep() uint32 {
+	if x != nil {
+		return x.Step
+	}
+	return 0
+}
+
+func (x *OrderedUpdate) GetReplaces() bool {
+	if x != nil {
+		return x.Replaces
+	}
+	return false
+}
+
+func (x *OrderedUpdate) GetRelationMayReplace() bool {
+	if x != nil {
+		return x.RelationMayReplace
+	}
+	return false
+}
+
+// ReadChangesRequest selects changes.
+type ReadChangesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the tenant; empty = "default".
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Token: only changes after its revision. Required.
+	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
+	// Token: only changes up to its revision. Empty = up to the latest.
+	To string `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
+	// Only tuples that match; absent = all.
+	Filter        *TupleFilter `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadChangesRequest) Reset() {
+	*x = ReadChangesRequest{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadChangesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadChangesRequest) ProtoMessage() {}
+
+func (x *ReadChangesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadChangesRequest.ProtoReflect.Descriptor instead.
+func (*ReadChangesRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ReadChangesRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *ReadChangesRequest) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *ReadChangesRequest) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *ReadChangesRequest) GetFilter() *TupleFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+// ReadChangesResponse is one part of the changes.
+type ReadChangesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The next changes; may be empty.
+	Changes []*TupleDifference `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	// True if the schema has changed since the previous token.
+	SchemaChanged bool `protobuf:"varint,2,opt,name=schema_changed,json=schemaChanged,proto3" json:"schema_changed,omitempty"`
+	// Everything up to this token has been sent, so you can resume from here. The last
+	// message has one; others may not.
+	Token         string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadChangesResponse) Reset() {
+	*x = ReadChangesResponse{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadChangesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadChangesResponse) ProtoMessage() {}
+
+func (x *ReadChangesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadChangesResponse.ProtoReflect.Descriptor instead.
+func (*ReadChangesResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ReadChangesResponse) GetChanges() []*TupleDifference {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *ReadChangesResponse) GetSchemaChanged() bool {
+	if x != nil {
+		return x.SchemaChanged
+	}
+	return false
+}
+
+func (x *ReadChangesResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
 // ReadRequest selects tuples.
 type ReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -459,7 +899,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +911,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +924,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{4}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReadRequest) GetTenant() string {
@@ -538,7 +978,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +990,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +1003,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{5}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReadResponse) GetTuples() []*Tuple {
@@ -598,14 +1038,18 @@ type DeleteMatchingRequest struct {
 	Limit uint64 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
 	// Delete only expired tuples. They have no effect on checks, and the cluster deletes them
 	// by itself when they have been expired for longer than the history retention.
-	ExpiredOnly   bool `protobuf:"varint,4,opt,name=expired_only,json=expiredOnly,proto3" json:"expired_only,omitempty"`
+	ExpiredOnly bool `protobuf:"varint,4,opt,name=expired_only,json=expiredOnly,proto3" json:"expired_only,omitempty"`
+	// Confirms a filter that has a type without an ID, for the object or the subject.
+	// Otherwise such a filter is refused with the reason BROAD_FILTER, because an ID that is
+	// empty by mistake would select every ID.
+	All           bool `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeleteMatchingRequest) Reset() {
 	*x = DeleteMatchingRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -617,7 +1061,7 @@ func (x *DeleteMatchingRequest) String() string {
 func (*DeleteMatchingRequest) ProtoMessage() {}
 
 func (x *DeleteMatchingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -630,7 +1074,7 @@ func (x *DeleteMatchingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMatchingRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMatchingRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{6}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DeleteMatchingRequest) GetTenant() string {
@@ -661,6 +1105,13 @@ func (x *DeleteMatchingRequest) GetExpiredOnly() bool {
 	return false
 }
 
+func (x *DeleteMatchingRequest) GetAll() bool {
+	if x != nil {
+		return x.All
+	}
+	return false
+}
+
 // DeleteMatchingResponse is the progress of the deletion.
 type DeleteMatchingResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -671,14 +1122,19 @@ type DeleteMatchingResponse struct {
 	// Token of the first revision without them.
 	Token string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
 	// True in the last message if the deletion was atomic.
-	Atomic        bool `protobuf:"varint,4,opt,name=atomic,proto3" json:"atomic,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Atomic bool `protobuf:"varint,4,opt,name=atomic,proto3" json:"atomic,omitempty"`
+	// Token of the revision before the deletion.
+	StartToken string `protobuf:"bytes,5,opt,name=start_token,json=startToken,proto3" json:"start_token,omitempty"`
+	// As in OrderUpdatesResponse. If there are any, the first message is sent before the
+	// first write.
+	UnsafeRelations []string `protobuf:"bytes,6,rep,name=unsafe_relations,json=unsafeRelations,proto3" json:"unsafe_relations,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *DeleteMatchingResponse) Reset() {
 	*x = DeleteMatchingResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -690,7 +1146,7 @@ func (x *DeleteMatchingResponse) String() string {
 func (*DeleteMatchingResponse) ProtoMessage() {}
 
 func (x *DeleteMatchingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -703,7 +1159,7 @@ func (x *DeleteMatchingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMatchingResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMatchingResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DeleteMatchingResponse) GetDeleted() uint64 {
@@ -734,6 +1190,20 @@ func (x *DeleteMatchingResponse) GetAtomic() bool {
 	return false
 }
 
+func (x *DeleteMatchingResponse) GetStartToken() string {
+	if x != nil {
+		return x.StartToken
+	}
+	return ""
+}
+
+func (x *DeleteMatchingResponse) GetUnsafeRelations() []string {
+	if x != nil {
+		return x.UnsafeRelations
+	}
+	return nil
+}
+
 // ImportRequest is one message of an import: first a start, then batches.
 type ImportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -750,7 +1220,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -762,7 +1232,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -775,7 +1245,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ImportRequest) GetPart() isImportRequest_Part {
@@ -842,7 +1312,7 @@ type ImportStart struct {
 
 func (x *ImportStart) Reset() {
 	*x = ImportStart{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -854,7 +1324,7 @@ func (x *ImportStart) String() string {
 func (*ImportStart) ProtoMessage() {}
 
 func (x *ImportStart) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -867,7 +1337,7 @@ func (x *ImportStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportStart.ProtoReflect.Descriptor instead.
 func (*ImportStart) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ImportStart) GetTenant() string {
@@ -912,7 +1382,7 @@ type ImportBatch struct {
 
 func (x *ImportBatch) Reset() {
 	*x = ImportBatch{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -924,7 +1394,7 @@ func (x *ImportBatch) String() string {
 func (*ImportBatch) ProtoMessage() {}
 
 func (x *ImportBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -937,7 +1407,7 @@ func (x *ImportBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportBatch.ProtoReflect.Descriptor instead.
 func (*ImportBatch) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ImportBatch) GetSequence() uint64 {
@@ -964,14 +1434,16 @@ type ImportResponse struct {
 	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	// True in the last message, after the client has ended its side of the stream
 	// and everything is durable.
-	Complete      bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
+	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
+	// What the durable batches of this call did.
+	Counts        *WriteCounts `protobuf:"bytes,4,opt,name=counts,proto3" json:"counts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ImportResponse) Reset() {
 	*x = ImportResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1455,7 @@ func (x *ImportResponse) String() string {
 func (*ImportResponse) ProtoMessage() {}
 
 func (x *ImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1468,7 @@ func (x *ImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResponse.ProtoReflect.Descriptor instead.
 func (*ImportResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ImportResponse) GetDurableSequence() uint64 {
@@ -1020,6 +1492,13 @@ func (x *ImportResponse) GetComplete() bool {
 	return false
 }
 
+func (x *ImportResponse) GetCounts() *WriteCounts {
+	if x != nil {
+		return x.Counts
+	}
+	return nil
+}
+
 // ExportRequest selects what to export.
 type ExportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1038,7 +1517,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1529,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1542,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ExportRequest) GetTenant() string {
@@ -1111,7 +1590,7 @@ type ExportResponse struct {
 
 func (x *ExportResponse) Reset() {
 	*x = ExportResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1123,7 +1602,7 @@ func (x *ExportResponse) String() string {
 func (*ExportResponse) ProtoMessage() {}
 
 func (x *ExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1136,7 +1615,7 @@ func (x *ExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse.ProtoReflect.Descriptor instead.
 func (*ExportResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ExportResponse) GetSchema() string {
@@ -1186,7 +1665,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1677,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1690,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WatchRequest) GetTenant() string {
@@ -1259,7 +1738,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1271,7 +1750,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1284,7 +1763,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *WatchResponse) GetChanges() []*TupleChange {
@@ -1321,7 +1800,7 @@ type TupleChange struct {
 
 func (x *TupleChange) Reset() {
 	*x = TupleChange{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1333,7 +1812,7 @@ func (x *TupleChange) String() string {
 func (*TupleChange) ProtoMessage() {}
 
 func (x *TupleChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1346,7 +1825,7 @@ func (x *TupleChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TupleChange.ProtoReflect.Descriptor instead.
 func (*TupleChange) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *TupleChange) GetOperation() TupleChange_Operation {
@@ -1380,7 +1859,7 @@ type Precondition_RowUnchanged struct {
 
 func (x *Precondition_RowUnchanged) Reset() {
 	*x = Precondition_RowUnchanged{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1392,7 +1871,7 @@ func (x *Precondition_RowUnchanged) String() string {
 func (*Precondition_RowUnchanged) ProtoMessage() {}
 
 func (x *Precondition_RowUnchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1448,19 +1927,47 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\x10OPERATION_CREATE\x10\x01\x12\x13\n" +
 	"\x0fOPERATION_TOUCH\x10\x02\x12\x14\n" +
 	"\x10OPERATION_DELETE\x10\x03\x12\x15\n" +
-	"\x11OPERATION_REPLACE\x10\x04\"\xfa\x02\n" +
+	"\x11OPERATION_REPLACE\x10\x04\"\xa9\x03\n" +
 	"\fPrecondition\x12:\n" +
 	"\ftuples_match\x18\x01 \x01(\v2\x15.pemba.v1.TupleFilterH\x00R\vtuplesMatch\x12<\n" +
 	"\rtuples_absent\x18\x02 \x01(\v2\x15.pemba.v1.TupleFilterH\x00R\ftuplesAbsent\x12J\n" +
 	"\rrow_unchanged\x18\x03 \x01(\v2#.pemba.v1.Precondition.RowUnchangedH\x00R\frowUnchanged\x12+\n" +
-	"\x10schema_unchanged\x18\x04 \x01(\tH\x00R\x0fschemaUnchanged\x1aj\n" +
+	"\x10schema_unchanged\x18\x04 \x01(\tH\x00R\x0fschemaUnchanged\x12-\n" +
+	"\x11updates_unchanged\x18\x05 \x01(\tH\x00R\x10updatesUnchanged\x1aj\n" +
 	"\fRowUnchanged\x12(\n" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x1a\n" +
 	"\brelation\x18\x02 \x01(\tR\brelation\x12\x14\n" +
 	"\x05since\x18\x03 \x01(\tR\x05sinceB\v\n" +
-	"\tcondition\"%\n" +
+	"\tcondition\"T\n" +
 	"\rWriteResponse\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\tR\x05token\"\xbb\x01\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\x12-\n" +
+	"\x06counts\x18\x02 \x01(\v2\x15.pemba.v1.WriteCountsR\x06counts\"y\n" +
+	"\vWriteCounts\x12\x18\n" +
+	"\acreated\x18\x01 \x01(\x04R\acreated\x12\x18\n" +
+	"\achanged\x18\x02 \x01(\x04R\achanged\x12\x18\n" +
+	"\adeleted\x18\x03 \x01(\x04R\adeleted\x12\x1c\n" +
+	"\tunchanged\x18\x04 \x01(\x04R\tunchanged\"q\n" +
+	"\x13OrderUpdatesRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
+	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12\x16\n" +
+	"\x06schema\x18\x03 \x01(\tR\x06schema\"\x9b\x01\n" +
+	"\x14OrderUpdatesResponse\x121\n" +
+	"\aupdates\x18\x01 \x03(\v2\x17.pemba.v1.OrderedUpdateR\aupdates\x12)\n" +
+	"\x10unsafe_relations\x18\x02 \x03(\tR\x0funsafeRelations\x12%\n" +
+	"\x0eschema_changes\x18\x03 \x03(\tR\rschemaChanges\"q\n" +
+	"\rOrderedUpdate\x12\x12\n" +
+	"\x04step\x18\x01 \x01(\rR\x04step\x12\x1a\n" +
+	"\breplaces\x18\x02 \x01(\bR\breplaces\x120\n" +
+	"\x14relation_may_replace\x18\x03 \x01(\bR\x12relationMayReplace\"\x7f\n" +
+	"\x12ReadChangesRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\x12-\n" +
+	"\x06filter\x18\x04 \x01(\v2\x15.pemba.v1.TupleFilterR\x06filter\"\x87\x01\n" +
+	"\x13ReadChangesResponse\x123\n" +
+	"\achanges\x18\x01 \x03(\v2\x19.pemba.v1.TupleDifferenceR\achanges\x12%\n" +
+	"\x0eschema_changed\x18\x02 \x01(\bR\rschemaChanged\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\tR\x05token\"\xbb\x01\n" +
 	"\vReadRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12-\n" +
 	"\x06filter\x18\x02 \x01(\v2\x15.pemba.v1.TupleFilterR\x06filter\x127\n" +
@@ -1470,17 +1977,21 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\fReadResponse\x12'\n" +
 	"\x06tuples\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x16\n" +
-	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"\x97\x01\n" +
+	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"\xa9\x01\n" +
 	"\x15DeleteMatchingRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12-\n" +
 	"\x06filter\x18\x02 \x01(\v2\x15.pemba.v1.TupleFilterR\x06filter\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x04R\x05limit\x12!\n" +
-	"\fexpired_only\x18\x04 \x01(\bR\vexpiredOnly\"|\n" +
+	"\fexpired_only\x18\x04 \x01(\bR\vexpiredOnly\x12\x10\n" +
+	"\x03all\x18\x05 \x01(\bR\x03all\"\xc8\x01\n" +
 	"\x16DeleteMatchingResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12\x14\n" +
 	"\x05token\x18\x03 \x01(\tR\x05token\x12\x16\n" +
-	"\x06atomic\x18\x04 \x01(\bR\x06atomic\"u\n" +
+	"\x06atomic\x18\x04 \x01(\bR\x06atomic\x12\x1f\n" +
+	"\vstart_token\x18\x05 \x01(\tR\n" +
+	"startToken\x12)\n" +
+	"\x10unsafe_relations\x18\x06 \x03(\tR\x0funsafeRelations\"u\n" +
 	"\rImportRequest\x12-\n" +
 	"\x05start\x18\x01 \x01(\v2\x15.pemba.v1.ImportStartH\x00R\x05start\x12-\n" +
 	"\x05batch\x18\x02 \x01(\v2\x15.pemba.v1.ImportBatchH\x00R\x05batchB\x06\n" +
@@ -1492,11 +2003,12 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\trestoring\x18\x04 \x01(\bR\trestoring\"R\n" +
 	"\vImportBatch\x12\x1a\n" +
 	"\bsequence\x18\x01 \x01(\x04R\bsequence\x12'\n" +
-	"\x06tuples\x18\x02 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\"m\n" +
+	"\x06tuples\x18\x02 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\"\x9c\x01\n" +
 	"\x0eImportResponse\x12)\n" +
 	"\x10durable_sequence\x18\x01 \x01(\x04R\x0fdurableSequence\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x1a\n" +
-	"\bcomplete\x18\x03 \x01(\bR\bcomplete\"\xa7\x01\n" +
+	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x12-\n" +
+	"\x06counts\x18\x04 \x01(\v2\x15.pemba.v1.WriteCountsR\x06counts\"\xa7\x01\n" +
 	"\rExportRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x127\n" +
 	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x12\x16\n" +
@@ -1522,12 +2034,14 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\tOperation\x12\x19\n" +
 	"\x15OPERATION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11OPERATION_TOUCHED\x10\x01\x12\x15\n" +
-	"\x11OPERATION_DELETED\x10\x022\xcf\x03\n" +
+	"\x11OPERATION_DELETED\x10\x022\xec\x04\n" +
 	"\fTupleService\x128\n" +
 	"\x05Write\x12\x16.pemba.v1.WriteRequest\x1a\x17.pemba.v1.WriteResponse\x127\n" +
 	"\x04Read\x12\x15.pemba.v1.ReadRequest\x1a\x16.pemba.v1.ReadResponse0\x01\x12U\n" +
 	"\x0eDeleteMatching\x12\x1f.pemba.v1.DeleteMatchingRequest\x1a .pemba.v1.DeleteMatchingResponse0\x01\x12?\n" +
-	"\x06Import\x12\x17.pemba.v1.ImportRequest\x1a\x18.pemba.v1.ImportResponse(\x010\x01\x12=\n" +
+	"\x06Import\x12\x17.pemba.v1.ImportRequest\x1a\x18.pemba.v1.ImportResponse(\x010\x01\x12M\n" +
+	"\fOrderUpdates\x12\x1d.pemba.v1.OrderUpdatesRequest\x1a\x1e.pemba.v1.OrderUpdatesResponse\x12L\n" +
+	"\vReadChanges\x12\x1c.pemba.v1.ReadChangesRequest\x1a\x1d.pemba.v1.ReadChangesResponse0\x01\x12=\n" +
 	"\x06Export\x12\x17.pemba.v1.ExportRequest\x1a\x18.pemba.v1.ExportResponse0\x01\x12:\n" +
 	"\x05Watch\x12\x16.pemba.v1.WatchRequest\x1a\x17.pemba.v1.WatchResponse0\x01\x129\n" +
 	"\x04Copy\x12\x15.pemba.v1.CopyRequest\x1a\x16.pemba.v1.CopyResponse(\x010\x01B5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
@@ -1545,7 +2059,7 @@ func file_pemba_v1_tuple_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_tuple_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_tuple_service_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_pemba_v1_tuple_service_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(Update_Operation)(0),             // 0: pemba.v1.Update.Operation
 	(TupleChange_Operation)(0),        // 1: pemba.v1.TupleChange.Operation
@@ -1553,69 +2067,86 @@ var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(*Update)(nil),                    // 3: pemba.v1.Update
 	(*Precondition)(nil),              // 4: pemba.v1.Precondition
 	(*WriteResponse)(nil),             // 5: pemba.v1.WriteResponse
-	(*ReadRequest)(nil),               // 6: pemba.v1.ReadRequest
-	(*ReadResponse)(nil),              // 7: pemba.v1.ReadResponse
-	(*DeleteMatchingRequest)(nil),     // 8: pemba.v1.DeleteMatchingRequest
-	(*DeleteMatchingResponse)(nil),    // 9: pemba.v1.DeleteMatchingResponse
-	(*ImportRequest)(nil),             // 10: pemba.v1.ImportRequest
-	(*ImportStart)(nil),               // 11: pemba.v1.ImportStart
-	(*ImportBatch)(nil),               // 12: pemba.v1.ImportBatch
-	(*ImportResponse)(nil),            // 13: pemba.v1.ImportResponse
-	(*ExportRequest)(nil),             // 14: pemba.v1.ExportRequest
-	(*ExportResponse)(nil),            // 15: pemba.v1.ExportResponse
-	(*WatchRequest)(nil),              // 16: pemba.v1.WatchRequest
-	(*WatchResponse)(nil),             // 17: pemba.v1.WatchResponse
-	(*TupleChange)(nil),               // 18: pemba.v1.TupleChange
-	(*Precondition_RowUnchanged)(nil), // 19: pemba.v1.Precondition.RowUnchanged
-	(*Tuple)(nil),                     // 20: pemba.v1.Tuple
-	(*TupleFilter)(nil),               // 21: pemba.v1.TupleFilter
-	(*Consistency)(nil),               // 22: pemba.v1.Consistency
-	(*Object)(nil),                    // 23: pemba.v1.Object
-	(*CopyRequest)(nil),               // 24: pemba.v1.CopyRequest
-	(*CopyResponse)(nil),              // 25: pemba.v1.CopyResponse
+	(*WriteCounts)(nil),               // 6: pemba.v1.WriteCounts
+	(*OrderUpdatesRequest)(nil),       // 7: pemba.v1.OrderUpdatesRequest
+	(*OrderUpdatesResponse)(nil),      // 8: pemba.v1.OrderUpdatesResponse
+	(*OrderedUpdate)(nil),             // 9: pemba.v1.OrderedUpdate
+	(*ReadChangesRequest)(nil),        // 10: pemba.v1.ReadChangesRequest
+	(*ReadChangesResponse)(nil),       // 11: pemba.v1.ReadChangesResponse
+	(*ReadRequest)(nil),               // 12: pemba.v1.ReadRequest
+	(*ReadResponse)(nil),              // 13: pemba.v1.ReadResponse
+	(*DeleteMatchingRequest)(nil),     // 14: pemba.v1.DeleteMatchingRequest
+	(*DeleteMatchingResponse)(nil),    // 15: pemba.v1.DeleteMatchingResponse
+	(*ImportRequest)(nil),             // 16: pemba.v1.ImportRequest
+	(*ImportStart)(nil),               // 17: pemba.v1.ImportStart
+	(*ImportBatch)(nil),               // 18: pemba.v1.ImportBatch
+	(*ImportResponse)(nil),            // 19: pemba.v1.ImportResponse
+	(*ExportRequest)(nil),             // 20: pemba.v1.ExportRequest
+	(*ExportResponse)(nil),            // 21: pemba.v1.ExportResponse
+	(*WatchRequest)(nil),              // 22: pemba.v1.WatchRequest
+	(*WatchResponse)(nil),             // 23: pemba.v1.WatchResponse
+	(*TupleChange)(nil),               // 24: pemba.v1.TupleChange
+	(*Precondition_RowUnchanged)(nil), // 25: pemba.v1.Precondition.RowUnchanged
+	(*Tuple)(nil),                     // 26: pemba.v1.Tuple
+	(*TupleFilter)(nil),               // 27: pemba.v1.TupleFilter
+	(*TupleDifference)(nil),           // 28: pemba.v1.TupleDifference
+	(*Consistency)(nil),               // 29: pemba.v1.Consistency
+	(*Object)(nil),                    // 30: pemba.v1.Object
+	(*CopyRequest)(nil),               // 31: pemba.v1.CopyRequest
+	(*CopyResponse)(nil),              // 32: pemba.v1.CopyResponse
 }
 var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteRequest.updates:type_name -> pemba.v1.Update
 	4,  // 1: pemba.v1.WriteRequest.preconditions:type_name -> pemba.v1.Precondition
 	0,  // 2: pemba.v1.Update.operation:type_name -> pemba.v1.Update.Operation
-	20, // 3: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
-	21, // 4: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
-	21, // 5: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
-	19, // 6: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
-	21, // 7: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
-	22, // 8: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
-	20, // 9: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
-	21, // 10: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
-	11, // 11: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
-	12, // 12: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
-	20, // 13: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
-	22, // 14: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
-	21, // 15: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
-	20, // 16: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
-	21, // 17: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
-	18, // 18: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
-	1,  // 19: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
-	20, // 20: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
-	23, // 21: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
-	2,  // 22: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
-	6,  // 23: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
-	8,  // 24: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
-	10, // 25: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
-	14, // 26: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
-	16, // 27: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
-	24, // 28: pemba.v1.TupleService.Copy:input_type -> pemba.v1.CopyRequest
-	5,  // 29: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
-	7,  // 30: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
-	9,  // 31: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
-	13, // 32: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
-	15, // 33: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
-	17, // 34: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
-	25, // 35: pemba.v1.TupleService.Copy:output_type -> pemba.v1.CopyResponse
-	29, // [29:36] is the sub-list for method output_type
-	22, // [22:29] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	26, // 3: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
+	27, // 4: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
+	27, // 5: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
+	25, // 6: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
+	6,  // 7: pemba.v1.WriteResponse.counts:type_name -> pemba.v1.WriteCounts
+	3,  // 8: pemba.v1.OrderUpdatesRequest.updates:type_name -> pemba.v1.Update
+	9,  // 9: pemba.v1.OrderUpdatesResponse.updates:type_name -> pemba.v1.OrderedUpdate
+	27, // 10: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
+	28, // 11: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
+	27, // 12: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
+	29, // 13: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
+	26, // 14: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
+	27, // 15: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
+	17, // 16: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
+	18, // 17: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
+	26, // 18: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
+	6,  // 19: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
+	29, // 20: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
+	27, // 21: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
+	26, // 22: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
+	27, // 23: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
+	24, // 24: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
+	1,  // 25: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
+	26, // 26: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
+	30, // 27: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
+	2,  // 28: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
+	12, // 29: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
+	14, // 30: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
+	16, // 31: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
+	7,  // 32: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
+	10, // 33: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
+	20, // 34: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
+	22, // 35: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
+	31, // 36: pemba.v1.TupleService.Copy:input_type -> pemba.v1.CopyRequest
+	5,  // 37: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
+	13, // 38: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
+	15, // 39: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
+	19, // 40: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
+	8,  // 41: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
+	11, // 42: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
+	21, // 43: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
+	23, // 44: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
+	32, // 45: pemba.v1.TupleService.Copy:output_type -> pemba.v1.CopyResponse
+	37, // [37:46] is the sub-list for method output_type
+	28, // [28:37] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tuple_service_proto_init() }
@@ -1631,8 +2162,9 @@ func file_pemba_v1_tuple_service_proto_init() {
 		(*Precondition_TuplesAbsent)(nil),
 		(*Precondition_RowUnchanged_)(nil),
 		(*Precondition_SchemaUnchanged)(nil),
+		(*Precondition_UpdatesUnchanged)(nil),
 	}
-	file_pemba_v1_tuple_service_proto_msgTypes[8].OneofWrappers = []any{
+	file_pemba_v1_tuple_service_proto_msgTypes[14].OneofWrappers = []any{
 		(*ImportRequest_Start)(nil),
 		(*ImportRequest_Batch)(nil),
 	}
@@ -1642,7 +2174,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tuple_service_proto_rawDesc), len(file_pemba_v1_tuple_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   18,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,8 @@ const (
 	TupleService_Read_FullMethodName           = "/pemba.v1.TupleService/Read"
 	TupleService_DeleteMatching_FullMethodName = "/pemba.v1.TupleService/DeleteMatching"
 	TupleService_Import_FullMethodName         = "/pemba.v1.TupleService/Import"
+	TupleService_OrderUpdates_FullMethodName   = "/pemba.v1.TupleService/OrderUpdates"
+	TupleService_ReadChanges_FullMethodName    = "/pemba.v1.TupleService/ReadChanges"
 	TupleService_Export_FullMethodName         = "/pemba.v1.TupleService/Export"
 	TupleService_Watch_FullMethodName          = "/pemba.v1.TupleService/Watch"
 	TupleService_Copy_FullMethodName           = "/pemba.v1.TupleService/Copy"
@@ -44,15 +46,28 @@ type TupleServiceClient interface {
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error)
 	// DeleteMatching deletes the tuples that match a filter, including expired ones. Up to
 	// 10,000 tuples whose keys take less than 768 KiB (500 with expired_only) are deleted
-	// atomically. Larger deletions take several writes, and the last message says so. There
-	// is a message for each durable write. After a failure, repeat the call to continue.
+	// atomically. Larger deletions take several writes, and the last message says so. They
+	// delete grants before bans; see OrderUpdates. There is a message for each durable
+	// write. After a failure, repeat the call to continue.
 	// Tuples that are written during the deletion may also be deleted, unless expired_only
 	// is set.
 	DeleteMatching(ctx context.Context, in *DeleteMatchingRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DeleteMatchingResponse], error)
 	// Import writes batches of tuples, one after the other, each atomically. Existing tuples
 	// are replaced. Each batch has a sequence number, and the responses have the last
 	// durable one. An import with an ID can be resumed there by another call.
+	//
+	// Checks see each batch as soon as it is written, and the caller chooses their order.
+	// Send tuples that take access away first; OrderUpdates says which these are.
 	Import(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ImportRequest, ImportResponse], error)
+	// OrderUpdates says in which order to make a change that needs several writes, so that
+	// no subject temporarily gains access: first what takes access away, last what gives
+	// it. It writes nothing.
+	OrderUpdates(ctx context.Context, in *OrderUpdatesRequest, opts ...grpc.CallOption) (*OrderUpdatesResponse, error)
+	// ReadChanges streams the changes of tuples between two tokens, oldest first, each with
+	// the tuple before and after it. Changes that are older than the history come from the
+	// audit trail, which needs the scope "audit". If any are missing there, the error has
+	// the reason CHANGES_UNAVAILABLE.
+	ReadChanges(ctx context.Context, in *ReadChangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadChangesResponse], error)
 	// Export streams the schema and the tuples of a tenant at one revision, optionally only
 	// those that match a filter. Expired tuples are omitted.
 	Export(ctx context.Context, in *ExportRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportResponse], error)
@@ -138,9 +153,38 @@ func (c *tupleServiceClient) Import(ctx context.Context, opts ...grpc.CallOption
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TupleService_ImportClient = grpc.BidiStreamingClient[ImportRequest, ImportResponse]
 
+func (c *tupleServiceClient) OrderUpdates(ctx context.Context, in *OrderUpdatesRequest, opts ...grpc.CallOption) (*OrderUpdatesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OrderUpdatesResponse)
+	err := c.cc.Invoke(ctx, TupleService_OrderUpdates_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tupleServiceClient) ReadChanges(ctx context.Context, in *ReadChangesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadChangesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[3], TupleService_ReadChanges_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ReadChangesRequest, ReadChangesResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type TupleService_ReadChangesClient = grpc.ServerStreamingClient[ReadChangesResponse]
+
 func (c *tupleServiceClient) Export(ctx context.Context, in *ExportRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExportResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[3], TupleService_Export_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[4], TupleService_Export_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -159,7 +203,7 @@ type TupleService_ExportClient = grpc.ServerStreamingClient[ExportResponse]
 
 func (c *tupleServiceClient) Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[4], TupleService_Watch_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[5], TupleService_Watch_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -178,7 +222,7 @@ type TupleService_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 
 func (c *tupleServiceClient) Copy(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CopyRequest, CopyResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[5], TupleService_Copy_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[6], TupleService_Copy_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -205,15 +249,28 @@ type TupleServiceServer interface {
 	Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error
 	// DeleteMatching deletes the tuples that match a filter, including expired ones. Up to
 	// 10,000 tuples whose keys take less than 768 KiB (500 with expired_only) are deleted
-	// atomically. Larger deletions take several writes, and the last message says so. There
-	// is a message for each durable write. After a failure, repeat the call to continue.
+	// atomically. Larger deletions take several writes, and the last message says so. They
+	// delete grants before bans; see OrderUpdates. There is a message for each durable
+	// write. After a failure, repeat the call to continue.
 	// Tuples that are written during the deletion may also be deleted, unless expired_only
 	// is set.
 	DeleteMatching(*DeleteMatchingRequest, grpc.ServerStreamingServer[DeleteMatchingResponse]) error
 	// Import writes batches of tuples, one after the other, each atomically. Existing tuples
 	// are replaced. Each batch has a sequence number, and the responses have the last
 	// durable one. An import with an ID can be resumed there by another call.
+	//
+	// Checks see each batch as soon as it is written, and the caller chooses their order.
+	// Send tuples that take access away first; OrderUpdates says which these are.
 	Import(grpc.BidiStreamingServer[ImportRequest, ImportResponse]) error
+	// OrderUpdates says in which order to make a change that needs several writes, so that
+	// no subject temporarily gains access: first what takes access away, last what gives
+	// it. It writes nothing.
+	OrderUpdates(context.Context, *OrderUpdatesRequest) (*OrderUpdatesResponse, error)
+	// ReadChanges streams the changes of tuples between two tokens, oldest first, each with
+	// the tuple before and after it. Changes that are older than the history come from the
+	// audit trail, which needs the scope "audit". If any are missing there, the error has
+	// the reason CHANGES_UNAVAILABLE.
+	ReadChanges(*ReadChangesRequest, grpc.ServerStreamingServer[ReadChangesResponse]) error
 	// Export streams the schema and the tuples of a tenant at one revision, optionally only
 	// those that match a filter. Expired tuples are omitted.
 	Export(*ExportRequest, grpc.ServerStreamingServer[ExportResponse]) error
@@ -249,6 +306,12 @@ func (UnimplementedTupleServiceServer) DeleteMatching(*DeleteMatchingRequest, gr
 }
 func (UnimplementedTupleServiceServer) Import(grpc.BidiStreamingServer[ImportRequest, ImportResponse]) error {
 	return status.Error(codes.Unimplemented, "method Import not implemented")
+}
+func (UnimplementedTupleServiceServer) OrderUpdates(context.Context, *OrderUpdatesRequest) (*OrderUpdatesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method OrderUpdates not implemented")
+}
+func (UnimplementedTupleServiceServer) ReadChanges(*ReadChangesRequest, grpc.ServerStreamingServer[ReadChangesResponse]) error {
+	return status.Error(codes.Unimplemented, "method ReadChanges not implemented")
 }
 func (UnimplementedTupleServiceServer) Export(*ExportRequest, grpc.ServerStreamingServer[ExportResponse]) error {
 	return status.Error(codes.Unimplemented, "method Export not implemented")
@@ -327,6 +390,35 @@ func _TupleService_Import_Handler(srv interface{}, stream grpc.ServerStream) err
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TupleService_ImportServer = grpc.BidiStreamingServer[ImportRequest, ImportResponse]
 
+func _TupleService_OrderUpdates_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OrderUpdatesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TupleServiceServer).OrderUpdates(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TupleService_OrderUpdates_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TupleServiceServer).OrderUpdates(ctx, req.(*OrderUpdatesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TupleService_ReadChanges_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ReadChangesRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(TupleServiceServer).ReadChanges(m, &grpc.GenericServerStream[ReadChangesRequest, ReadChangesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type TupleService_ReadChangesServer = grpc.ServerStreamingServer[ReadChangesResponse]
+
 func _TupleService_Export_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ExportRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -367,6 +459,10 @@ var TupleService_ServiceDesc = grpc.ServiceDesc{
 			MethodName: "Write",
 			Handler:    _TupleService_Write_Handler,
 		},
+		{
+			MethodName: "OrderUpdates",
+			Handler:    _TupleService_OrderUpdates_Handler,
+		},
 	},
 	Streams: []grpc.StreamDesc{
 		{
@@ -384,6 +480,11 @@ var TupleService_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _TupleService_Import_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "ReadChanges",
+			Handler:       _TupleService_ReadChanges_Handler,
+			ServerStreams: true,
 		},
 		{
 			StreamName:    "Export",

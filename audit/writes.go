@@ -1,0 +1,68 @@
+package audit
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+)
+
+// ErrGap says that the trail lacks the records of some revisions.
+var ErrGap = errors.New("the audit trail does not have them")
+
+// Writes returns the writes of a tenant at the revisions in (after, next], oldest first, where next is
+// greater than after and at most until. until must have been applied. If the revisions that follow after are
+// missing, the error is ErrGap, or ErrFilling while other members may still supply them.
+func (t *Trail) Writes(ctx context.Context, tenant string, after, until uint64) (records []Record, next uint64, err error) {
+	if err := t.changes.await(ctx, until); err != nil {
+		return nil, 0, err
+	}
+	p, err := t.changes.part(after, false)
+	switch isMissing := p.After != after || p.Until <= after; {
+	case err != nil:
+		return nil, 0, err
+	case isMissing && t.missing.Load():
+		return nil, 0, ErrFilling
+	case isMissing:
+		return nil, 0, ErrGap
+	}
+	if !hasRecord(p.Lines) { // Fill covers the revisions before the beginning of the trail with such a part
+		if begun, err := t.changes.hasRecordUpTo(after); err != nil || !begun {
+			return nil, 0, cmp.Or(err, ErrGap)
+		}
+	}
+	next = min(p.Until, until)
+	field := appendText([]byte(`,"tenant":`), tenant)
+	for line := range bytes.Lines(p.Lines[:offsetAfter(p.Lines, next)]) {
+		if !bytes.Contains(line, field) { // faster than decoding
+			continue
+		}
+		var r Record
+		if err := json.Unmarshal(line, &r); err != nil {
+			return nil, 0, fmt.Errorf("read the audit trail: %w", err)
+		}
+		if r.Kind == Write && r.Tenant == tenant {
+			records = append(records, r)
+		}
+	}
+	return records, next, nil
+}
+
+func hasRecord(lines []byte) bool { return bytes.Contains(lines, []byte(lineStart)) }
+
+// hasRecordUpTo reports whether the oldest record is at or before a revision.
+func (l *log) hasRecordUpTo(revision uint64) (bool, error) {
+	for at := uint64(0); at < revision; {
+		p, err := l.part(at, false)
+		if err != nil || p.After == p.Until {
+			return false, err
+		}
+		if hasRecord(p.Lines[:offsetAfter(p.Lines, revision)]) {
+			return true, nil
+		}
+		at = p.Until
+	}
+	return false, nil
+}
