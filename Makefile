@@ -15,7 +15,7 @@ SEED     ?=
 BENCH    ?= .
 TOOLS    := bin/tools
 SIM      := Oracle|History|Crash|Sim
-RACY     := ./store ./graph ./check ./cluster ./authz ./api/native ./server/guard ./client
+RACY     := ./store ./graph ./check ./cluster ./internal/authz ./internal/api/native ./internal/api/guard ./client
 # Tests without goroutines that take long under the race detector.
 NOT_RACY := Rows_OfAnySize|Store_AgreesWithModel|SharedUnionsStaySmall|DepthIsThatOfCheck|Roles_AgreeWith|StepsAreBounded|WhatARowPasses|ATupleTakesLittle|RevisionsOfAnySize|AreTheSameEverywhere|OrderIsThatOfTheView|PagesAreTheWhole|AgreeWithTheModel|AgreesWithTheScan|AreThoseOfTheTuples|ReplaceRefuses
 
@@ -39,8 +39,8 @@ test: lint ## Lint, then run all tests, the concurrent packages also under the r
 
 .PHONY: sdktest
 sdktest: bin/plain/pemba ## Drive pemba and examples/instancegroups with the Go SDKs of the cloud vendor and of AWS, in modules of their own
-	$(GO) -C api/iam/sdktest vet ./...
-	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba $(GO) -C api/iam/sdktest test -vet=off -count=1 ./...
+	$(GO) -C internal/api/iam/sdktest vet ./...
+	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba $(GO) -C internal/api/iam/sdktest test -vet=off -count=1 ./...
 	$(GO) -C examples/instancegroups vet ./...
 	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba $(GO) -C examples/instancegroups test -vet=off -count=1 ./...
 
@@ -51,17 +51,17 @@ bin/plain/pemba:
 
 .PHONY: sdktest-v1
 sdktest-v1: bin/plain/pemba ## Like sdktest, also with version 1 of the vendor's SDK, which takes minutes to compile
-	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba $(GO) -C api/iam/sdktest test -count=1 -tags sdkv1 ./...
+	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba $(GO) -C internal/api/iam/sdktest test -count=1 -tags sdkv1 ./...
 
 .PHONY: nodetest
 nodetest: build $(TOOLS)/buf ## Call the JSON API with the npm package @connectrpc/connect-node (needs node and npm)
 	$(TOOLS)/buf build proto -o bin/pemba.binpb
-	api/native/nodetest/run.sh bin/pemba bin/pemba.binpb
+	internal/api/native/nodetest/run.sh bin/pemba bin/pemba.binpb
 
 .PHONY: browsertest
 browsertest: bin/plain/pemba $(TOOLS)/axe.min.js ## Drive the web console with headless Chromium (CHROMIUM= names another browser; needs npm), in a module of its own
-	$(GO) -C api/console/browsertest vet ./...
-	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba AXE=$(CURDIR)/$(TOOLS)/axe.min.js $(GO) -C api/console/browsertest test -count=1 ./...
+	$(GO) -C internal/api/console/browsertest vet ./...
+	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba AXE=$(CURDIR)/$(TOOLS)/axe.min.js $(GO) -C internal/api/console/browsertest test -count=1 ./...
 
 .PHONY: alerttest
 alerttest: ## Test the alert rules (needs promtool, from Debian's package prometheus)
@@ -99,16 +99,16 @@ upgrade-test: ## Upgrade a cluster of an earlier version under load, hold the fe
 	rm -rf bin/from && mkdir -p bin/from && git archive $(FROM) | tar -x -C bin/from
 	CGO_ENABLED=0 $(GO) -C bin/from build -tags faults -o ../pemba-from ./cmd/pemba
 	rm -rf bin/from
-	PEMBA_FROM=$(CURDIR)/bin/pemba-from $(GO) test -count=1 -v -timeout 30m -run '^TestUpgrade$$' ./internal/histories
+	PEMBA_FROM=$(CURDIR)/bin/pemba-from $(GO) test -count=1 -v -timeout 30m -run '^TestUpgrade$$' ./internal/testing/histories
 
 .PHONY: proto
-proto: $(TOOLS)/buf $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-go-grpc $(TOOLS)/protoc-gen-go-vtproto $(TOOLS)/protoc-gen-openapiv2 ## Format, lint and generate proto/ and api/native/openapi.json
+proto: $(TOOLS)/buf $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-go-grpc $(TOOLS)/protoc-gen-go-vtproto $(TOOLS)/protoc-gen-openapiv2 ## Format, lint and generate proto/ and internal/api/native/openapi.json
 	$(TOOLS)/buf format -w
 	$(TOOLS)/buf lint
 	$(TOOLS)/buf generate
 	$(TOOLS)/buf generate --template buf.gen.codec.yaml
 	$(TOOLS)/buf generate --template buf.gen.openapi.yaml
-	$(GO) run ./internal/openapi bin/openapi.swagger.json api/native/openapi.json
+	$(GO) run ./internal/openapi bin/openapi.swagger.json internal/api/native/openapi.json
 
 .PHONY: bench
 bench: build ## Run the hot-path benchmarks (BENCH= narrows), then check beside echo, cache off and on; results in bench-*
@@ -181,8 +181,8 @@ $(TOOLS)/protoc-gen-go: go.mod go.sum
 	$(GO) build -o $@ google.golang.org/protobuf/cmd/protoc-gen-go
 
 # The lock file has the hash of the package.
-$(TOOLS)/axe.min.js: api/console/browsertest/package-lock.json
+$(TOOLS)/axe.min.js: internal/api/console/browsertest/package-lock.json
 	mkdir -p $(TOOLS)/axe
-	cp api/console/browsertest/package.json $< $(TOOLS)/axe
+	cp internal/api/console/browsertest/package.json $< $(TOOLS)/axe
 	npm ci --prefix $(TOOLS)/axe --ignore-scripts --no-audit --no-fund
 	cp $(TOOLS)/axe/node_modules/axe-core/axe.min.js $@

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/backup"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/backup"
 )
 
 // BenchmarkBackup measures backups of a population to a file, and Raft snapshots of it, in turns. It

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/api/node"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/api/node"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/api/native"
-	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/server/guard"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/api/native"
+	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // BenchmarkMerged compares ways to ask one node, in turns: Check of package client

@@ -18,8 +18,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"github.com/pemba-authz/pemba/api/node"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/api/node"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )

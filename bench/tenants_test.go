@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/api/native"
-	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/server/guard"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/api/native"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

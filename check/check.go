@@ -14,8 +14,8 @@ import (
 	"github.com/dgraph-io/ristretto/v2"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/faulty"
-	"github.com/pemba-authz/pemba/internal/stripe"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/internal/system/stripe"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -4,7 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/faulty"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/pemba-authz/pemba/internal/allocations"
+	"github.com/pemba-authz/pemba/internal/testing/allocations"
 	"github.com/pemba-authz/pemba/proto/codec"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )

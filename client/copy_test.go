@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/testserver"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
 // Without MaxAge, a copy does not flood the server with pings.

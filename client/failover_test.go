@@ -12,8 +12,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
-	"github.com/pemba-authz/pemba/internal/freeport"
-	"github.com/pemba-authz/pemba/internal/testserver"
+	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/testserver"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
 // A random history: callers write, check tuples that they have written and tuples that do not

@@ -10,8 +10,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"github.com/pemba-authz/pemba/audit"
-	"github.com/pemba-authz/pemba/internal/faulty"
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
 // disk is the persistent state of a node: the files of a data directory, or

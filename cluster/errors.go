@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/pemba-authz/pemba/member"
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/store"
 )
 

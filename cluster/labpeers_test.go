@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/audit"
 )
 
 var errNoLink = errors.New("no link")

@@ -1,6 +1,6 @@
 package cluster
 
-import "github.com/pemba-authz/pemba/member"
+import "github.com/pemba-authz/pemba/cluster/member"
 
 // What a node says about itself and its cluster is in package member, which does not need
 // Raft.

@@ -14,11 +14,11 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/internal/descriptors"
+	"github.com/pemba-authz/pemba/internal/system/descriptors"
 )
 
 // port is the single port for connections between members. Inside TLS, if
-// enabled, the first byte selects Raft or the service of package api/node. So
+// enabled, the first byte selects Raft or the service of package internal/api/node. So
 // the address in Raft's configuration is sufficient to reach both.
 type port struct {
 	net.Listener
@@ -210,7 +210,7 @@ func (p *port) introduce(conn net.Conn, kind byte) error {
 	return nil
 }
 
-// dialNode connects to the service of package api/node at addr.
+// dialNode connects to the service of package internal/api/node at addr.
 func (p *port) dialNode(ctx context.Context, addr string) (net.Conn, error) {
 	return p.dial(ctx, addr, forNode)
 }

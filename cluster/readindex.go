@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/internal/faulty"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
 // readIndex finds the revision up to which a linearizable read must wait (Raft

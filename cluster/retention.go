@@ -3,7 +3,7 @@ package cluster
 import (
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/faulty"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -12,7 +12,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/audit"
 )
 
 // forgetAudit does to a node's audit trail what a power failure may do at worst: only what was

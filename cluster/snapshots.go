@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/audit"
 )
 
 // snapshotStore is Raft's snapshot store, but stricter. If Raft cannot read a

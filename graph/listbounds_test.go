@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/allocations"
+	"github.com/pemba-authz/pemba/internal/testing/allocations"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/pemba-authz/pemba/internal/faulty"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
 

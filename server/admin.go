@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/pemba-authz/pemba/internal/descriptors"
 	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/internal/system/descriptors"
 )
 
 // listenAdmin opens the listener. It is nil if it is switched off, or if it is optional

@@ -20,7 +20,7 @@ import (
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 
-	"github.com/pemba-authz/pemba/internal/testcerts"
+	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
 
 // get asks a server's admin listener.

@@ -11,9 +11,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/backup"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/backup"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

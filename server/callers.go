@@ -10,8 +10,8 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/server/guard"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // callers authenticates clients and finds their rights.

@@ -18,10 +18,10 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/internal/testcerts"
+	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/server/guard"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // A callerLine is a valid line of a keys file.

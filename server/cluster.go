@@ -9,8 +9,8 @@ import (
 	"net"
 	"strings"
 
-	"github.com/pemba-authz/pemba/api/node"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/api/node"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

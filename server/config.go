@@ -9,12 +9,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pemba-authz/pemba/api/console"
-	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/gc"
+	"github.com/pemba-authz/pemba/internal/api/console"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/server/guard"
+	"github.com/pemba-authz/pemba/internal/system/gc"
 )
 
 // Config configures a node. Only DataDir is required; the zero value of any other field is its default.

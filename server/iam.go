@@ -9,15 +9,15 @@ import (
 	"strings"
 	"time"
 
-	apiiam "github.com/pemba-authz/pemba/api/iam"
-	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/iam"
-	"github.com/pemba-authz/pemba/iam/catalogue"
-	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	apiiam "github.com/pemba-authz/pemba/internal/api/iam"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/oidc"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/server/guard"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -12,12 +12,12 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
-	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
 // newToken exchanges an assertion for an IAM token through the vendor's API, whose messages
-// only api/iam imports.
+// only internal/api/iam imports.
 func newToken(ctx context.Context, t *testing.T, conn *grpc.ClientConn, jwt string) (string, error) {
 	t.Helper()
 	var messages [2]protoreflect.Message

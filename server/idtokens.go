@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc"
 	"github.com/pemba-authz/pemba/internal/system"
 )

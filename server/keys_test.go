@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/allocations"
+	"github.com/pemba-authz/pemba/internal/testing/allocations"
 )
 
 func TestKeys_EachKeyHasItsName(t *testing.T) {

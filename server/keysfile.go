@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/server/guard"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // A keysFile reads a keys file each time it changes. "#" begins a comment. The lines are:

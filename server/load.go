@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 
-	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/validationfile"
 	"github.com/pemba-authz/pemba/store"

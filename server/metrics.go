@@ -7,14 +7,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc/codes"
 
-	apiiam "github.com/pemba-authz/pemba/api/iam"
-	"github.com/pemba-authz/pemba/api/native"
-	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/backup"
 	"github.com/pemba-authz/pemba/check"
-	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	apiiam "github.com/pemba-authz/pemba/internal/api/iam"
+	"github.com/pemba-authz/pemba/internal/api/native"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/telemetry"
-	"github.com/pemba-authz/pemba/server/guard"
 	"github.com/pemba-authz/pemba/store"
 )
 

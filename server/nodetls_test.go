@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/testcerts"
+	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
 
 // TestNodeTLS_WarnsOfACertificateThatPeersWouldRefuse: peers have the same

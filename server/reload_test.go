@@ -13,9 +13,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
-	"github.com/pemba-authz/pemba/internal/testcerts"
+	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

@@ -10,9 +10,9 @@ import (
 	"runtime/debug"
 	"sync"
 
-	"github.com/pemba-authz/pemba/backup"
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/store"
 )
 

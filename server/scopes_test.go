@@ -29,8 +29,8 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/pemba-authz/pemba/authz"
-	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
 	iampb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -234,7 +234,7 @@ func TestScopes_OfEveryMethod(t *testing.T) {
 		var out strings.Builder
 		for _, method := range c.methods(k.of["all"]) {
 			if why := c.ask(k.of["all"], method).GetReason(); why == "NO_SCOPE" {
-				t.Errorf("%s has no row in server/guard/scopes.go", method)
+				t.Errorf("%s has no row in internal/api/guard/scopes.go", method)
 			}
 			needed := map[string]bool{}
 			for _, scope := range scopes {

@@ -11,17 +11,17 @@ import (
 	"net/http"
 	"net/netip"
 
-	"github.com/pemba-authz/pemba/api/console"
-	"github.com/pemba-authz/pemba/api/native"
-	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/iam/catalogue"
-	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/descriptors"
+	"github.com/pemba-authz/pemba/internal/api/console"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/api/native"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/server/guard"
+	"github.com/pemba-authz/pemba/internal/system/descriptors"
 )
 
 // ErrFailed ends a server whose node cannot continue, for example because its disk failed. End

@@ -18,7 +18,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/store"
 )
 

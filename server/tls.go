@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/server/guard"
 )
 
 // A tlsServer is the TLS side of a port: certificate, key and, if clients must

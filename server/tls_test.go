@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/internal/testcerts"
+	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

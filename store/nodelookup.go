@@ -3,7 +3,7 @@ package store
 import (
 	"unsafe"
 
-	"github.com/pemba-authz/pemba/internal/prefetch"
+	"github.com/pemba-authz/pemba/internal/system/prefetch"
 )
 
 // lookupBatch is the number of lookups that proceed step by step in parallel,

@@ -3,7 +3,7 @@ package store
 import (
 	"unsafe"
 
-	"github.com/pemba-authz/pemba/internal/prefetch"
+	"github.com/pemba-authz/pemba/internal/system/prefetch"
 )
 
 // NodeNames stores the IDs of nodes in ids, which has the same length. For many

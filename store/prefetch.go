@@ -3,7 +3,7 @@ package store
 import (
 	"unsafe"
 
-	"github.com/pemba-authz/pemba/internal/prefetch"
+	"github.com/pemba-authz/pemba/internal/system/prefetch"
 )
 
 // Prefetch starts to load n's record into the processor's cache.

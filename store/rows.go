@@ -4,7 +4,7 @@ import (
 	"math/bits"
 	"unsafe"
 
-	"github.com/pemba-authz/pemba/internal/prefetch"
+	"github.com/pemba-authz/pemba/internal/system/prefetch"
 )
 
 // Rows iterates over those rows of an object that are relevant to a search:

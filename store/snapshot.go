@@ -10,7 +10,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/pemba-authz/pemba/internal/faulty"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
 // Format of the snapshot file: a magic line, then sections. Each section starts

@@ -10,13 +10,13 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/pemba-authz/pemba/api/native"
-	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/api/native"
+	"github.com/pemba-authz/pemba/internal/authz"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/server/guard"
 )
 
 // BenchmarkUnary reports the allocations of a Check over gRPC, in client and server

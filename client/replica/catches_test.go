@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/faulty"
+	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
 // TestHistory_CatchesBug injects a lost change in 10,000 into the server. The comparison of

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/freeport"
-	"github.com/pemba-authz/pemba/internal/testserver"
+	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
 // While one server after the other is killed, the copy continues on another one, without a new

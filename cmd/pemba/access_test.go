@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
-	"github.com/pemba-authz/pemba/internal/testcerts"
+	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

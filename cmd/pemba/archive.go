@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pemba-authz/pemba/backup"
+	"github.com/pemba-authz/pemba/internal/backup"
 )
 
 // archiveFlags say how to read archives.

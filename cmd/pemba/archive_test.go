@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/backup"
+	"github.com/pemba-authz/pemba/internal/backup"
 	"github.com/pemba-authz/pemba/store"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/internal/gc"
+	"github.com/pemba-authz/pemba/internal/system/gc"
 )
 
 // benchOptions say what is measured.

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/pemba-authz/pemba/internal/testserver"
+	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

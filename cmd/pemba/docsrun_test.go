@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/freeport"
 )
 
 // mark stands between what two commands print.

@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/pemba-authz/pemba/internal/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/pemba-authz/pemba/iam"
-	"github.com/pemba-authz/pemba/iam/catalogue"
-	"github.com/pemba-authz/pemba/iam/credential"
-	"github.com/pemba-authz/pemba/internal/iamfile"
+	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
 )
 
 // applyOptions are the flags of apply.

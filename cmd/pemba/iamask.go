@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/internal/iam"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

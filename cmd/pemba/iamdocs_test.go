@@ -67,7 +67,7 @@ func isAboutMe(err error) bool {
 // here and in the module that tests the SDK.
 func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
 	var compiled strings.Builder
-	for _, file := range []string{"iamdocs_test.go", "../../api/iam/sdktest/example_test.go"} {
+	for _, file := range []string{"iamdocs_test.go", "../../internal/api/iam/sdktest/example_test.go"} {
 		source, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pemba-authz/pemba/internal/iamfile"
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
 )
 
 func (a *app) iamExportCommand() *cobra.Command {

@@ -18,7 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/internal/iamfile"
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 
-	"github.com/pemba-authz/pemba/iam"
-	"github.com/pemba-authz/pemba/internal/iamfile"
+	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

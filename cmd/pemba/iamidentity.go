@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 
-	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

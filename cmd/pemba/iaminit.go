@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

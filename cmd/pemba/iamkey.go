@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 
-	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

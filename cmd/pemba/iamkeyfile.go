@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/pemba-authz/pemba/iam/credential"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/system"
 )
 

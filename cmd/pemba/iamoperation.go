@@ -12,7 +12,7 @@ import (
 	rmpb "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/pemba-authz/pemba/iam"
+	"github.com/pemba-authz/pemba/internal/iam"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 

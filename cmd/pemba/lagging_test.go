@@ -13,10 +13,10 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 
-	"github.com/pemba-authz/pemba/api/node"
-	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/api/node"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/oracle"
-	"github.com/pemba-authz/pemba/internal/random"
+	"github.com/pemba-authz/pemba/internal/testing/random"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pemba-authz/pemba/authz"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

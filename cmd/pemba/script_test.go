@@ -17,7 +17,7 @@ import (
 	"filippo.io/age"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/pemba-authz/pemba/internal/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/freeport"
 )
 
 // TestMain lets the test binary be the program that scripts and tests start.

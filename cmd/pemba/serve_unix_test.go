@@ -20,7 +20,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/freeport"
 )
 
 // startsForEver is a data directory with which a node never finishes its start: the

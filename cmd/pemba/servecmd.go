@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/pemba-authz/pemba/authz"
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/gc"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/system/gc"
 	"github.com/pemba-authz/pemba/server"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/audit"
+	"github.com/pemba-authz/pemba/internal/audit"
 )
 
 func TestTerminal_EscapesHoweverTheTextIsSplit(t *testing.T) {

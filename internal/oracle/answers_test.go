@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/random"
+	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"

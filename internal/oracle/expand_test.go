@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/random"
+	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

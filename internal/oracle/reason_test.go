@@ -7,7 +7,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/reason"
-	"github.com/pemba-authz/pemba/internal/random"
+	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/tuple"
 )
 

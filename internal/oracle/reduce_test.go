@@ -194,7 +194,7 @@ func smallerChildren(children []schema.Expr, with func([]schema.Expr) schema.Exp
 	return out
 }
 
-// scenario returns c as a file for internal/scenario. Its flag -rewrite adds the
+// scenario returns c as a file for internal/testing/scenario. Its flag -rewrite adds the
 // expected output.
 func (c testCase) scenario(why string) string {
 	var b strings.Builder

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
-	"github.com/pemba-authz/pemba/internal/random"
+	"github.com/pemba-authz/pemba/internal/testing/random"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"

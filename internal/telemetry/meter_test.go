@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/allocations"
+	"github.com/pemba-authz/pemba/internal/testing/allocations"
 )
 
 func TestBucketOf_IsTheFirstBoundThatIsNotBelow(t *testing.T) {

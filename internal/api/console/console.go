@@ -1,0 +1,44 @@
+// Package console serves the web console: static pages that ask the native API from the
+// browser. It decides nothing and changes nothing.
+package console
+
+import (
+	"embed"
+	"io/fs"
+	"net/http"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+)
+
+// Path is the path of the console on the client port.
+const Path = "/console/"
+
+//go:embed static
+var embedded embed.FS
+
+// policy lets pages use only what this server serves, and no inline code. No page may frame them.
+const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+
+// Register adds the console to a server. The pages need no key, what they ask does.
+func Register(to *guard.Server) {
+	files, err := fs.Sub(embedded, "static")
+	if err != nil {
+		panic(err) // the directory is embedded
+	}
+	serve := http.StripPrefix(Path, http.FileServerFS(files))
+	to.Handle(guard.Handler{Pattern: "GET " + Path, SelfAuthenticating: true, Handler: protected(serve.ServeHTTP)})
+}
+
+// protected adds the headers that protect the pages.
+func protected(serve http.HandlerFunc) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		h := w.Header()
+		h.Set("Content-Security-Policy", policy)
+		h.Set("X-Content-Type-Options", "nosniff")
+		h.Set("Referrer-Policy", "no-referrer")
+		h.Set("Cross-Origin-Opener-Policy", "same-origin")
+		h.Set("Cache-Control", "no-cache") // another version may answer the next request
+		serve(w, r)
+	})
+}

@@ -1,0 +1,163 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/validationfile"
+)
+
+const (
+	maxText      = 1 << 20          // bytes of a validation file
+	maxTuples    = 10_000           // what one write can hold
+	maxPlayTime  = 10 * time.Second // to check a file
+	playPath     = Path + "play"
+	playFilesURL = Path + "files.js"
+)
+
+// A File is a validation file with the name that people see.
+type File struct {
+	Name string
+	Text []byte
+}
+
+// A Playground is a page of the console on which people edit validation files and see at once
+// what follows from them. The valid ones replace the default tenant, so that the other pages
+// work on it, too.
+type Playground struct {
+	module  []byte // files.js
+	service *authz.Service
+	mu      sync.Mutex // held while a file is checked and loaded
+}
+
+// NewPlayground returns a playground that offers files, the first one at the start. An error is
+// one in a file.
+func NewPlayground(files ...File) (*Playground, error) {
+	sections := make([]*validationfile.Sections, len(files))
+	for i, f := range files {
+		var err error
+		if sections[i], err = validationfile.Cut(f.Name, f.Text); err != nil {
+			return nil, err
+		}
+	}
+	text, err := json.Marshal(sections)
+	if err != nil {
+		return nil, fmt.Errorf("encode the files: %w", err)
+	}
+	return &Playground{module: fmt.Appendf(nil, "export const files = %s;\n", text)}, nil
+}
+
+// Register adds the playground to a server that has the console. Its callers can replace the
+// default tenant of service.
+func (p *Playground) Register(to *guard.Server, service *authz.Service) {
+	p.service = service
+	to.Handle(
+		guard.Handler{Pattern: "GET " + playFilesURL, SelfAuthenticating: true, Handler: protected(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
+			_, _ = w.Write(p.module) // fails only if the client is gone
+		})},
+		guard.Handler{Pattern: "POST " + playPath, MaxRequestBytes: maxText, Handler: protected(p.serve)},
+	)
+}
+
+// An outcome is the response to a validation file. Lines count from 1.
+type outcome struct {
+	IsSchemaValid bool      `json:"isSchemaValid"` // otherwise nothing else was checked, and nothing was loaded
+	Mistakes      []mistake `json:"mistakes"`
+	Held          []int     `json:"held"` // lines of assertions and expected subjects
+}
+
+type mistake struct {
+	Line   int    `json:"line"`
+	Column int    `json:"column"` // 0 = unknown
+	Text   string `json:"text"`
+	Reason string `json:"reason"` // of a failed assertion
+}
+
+func (p *Playground) serve(w http.ResponseWriter, r *http.Request) {
+	text, err := io.ReadAll(r.Body)
+	var o *outcome
+	if err == nil {
+		o, err = p.load(r.Context(), text)
+	}
+	if err != nil {
+		guard.WriteError(w, asDomainError(err))
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(o) // fails only if the client is gone
+}
+
+func asDomainError(err error) *authz.Error {
+	if e := (*authz.Error)(nil); errors.As(err, &e) {
+		return e
+	}
+	if long := (*http.MaxBytesError)(nil); errors.As(err, &long) {
+		return &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Message: "the text is too long", Fix: fmt.Sprintf("the limit is %d bytes", long.Limit)}
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return &authz.Error{Code: authz.DeadlineExceeded, Reason: "DEADLINE_EXCEEDED", Message: fmt.Sprintf("the assertions take more than %s", maxPlayTime), Fix: "remove some of them"}
+	}
+	return &authz.Error{Code: authz.Internal, Reason: "INTERNAL", Message: err.Error(), Err: err} // the caller owns the server
+}
+
+// load checks a validation file and, if its schema is valid, replaces the default tenant.
+func (p *Playground) load(ctx context.Context, text []byte) (*outcome, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, maxPlayTime)
+	defer cancel()
+	f, err := validationfile.ParseText(text)
+	if wrong := (*validationfile.Error)(nil); errors.As(err, &wrong) {
+		return outcomeOf(&validationfile.Result{Mistakes: validationfile.Errors{wrong}}), nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(f.Tuples) > maxTuples {
+		wrong := &validationfile.Error{Line: f.Tuples[maxTuples].Line, Text: fmt.Sprintf("the playground takes at most %d tuples", maxTuples)}
+		return outcomeOf(&validationfile.Result{Mistakes: validationfile.Errors{wrong}}), nil
+	}
+	r, err := f.Validate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if r.IsSchemaValid {
+		if err := p.replace(ctx, f.Schema.Text, r); err != nil {
+			return nil, fmt.Errorf("load the file: %w", err)
+		}
+	}
+	return outcomeOf(r), nil
+}
+
+// replace deletes the default tenant and creates it again, because a tenant keeps the history of
+// its data for an hour.
+func (p *Playground) replace(ctx context.Context, schema string, r *validationfile.Result) error {
+	ctx = context.WithoutCancel(ctx) // a client that is gone must not leave an empty tenant
+	by := guard.Caller(ctx)
+	err := p.service.DeleteTenant(ctx, by, authz.DefaultTenant)
+	if e := (*authz.Error)(nil); err != nil && (!errors.As(err, &e) || e.Code != authz.NotFound) {
+		return err
+	}
+	if _, err := p.service.CreateTenant(ctx, by, authz.DefaultTenant); err != nil {
+		return err
+	}
+	_, err = p.service.LoadTenant(ctx, by, authz.DefaultTenant, schema, r.Tuples)
+	return err
+}
+
+func outcomeOf(r *validationfile.Result) *outcome {
+	o := &outcome{IsSchemaValid: r.IsSchemaValid, Held: append([]int{}, r.Held...), Mistakes: []mistake{}}
+	for _, m := range r.Mistakes {
+		o.Mistakes = append(o.Mistakes, mistake{m.Line, m.Column, m.Text, m.Reason})
+	}
+	return o
+}

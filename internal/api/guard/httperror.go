@@ -1,0 +1,125 @@
+package guard
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// statuses gives domain errors and gRPC codes their HTTP statuses, as google.rpc.Code does.
+// The first row of a status is what metrics count it as.
+var statuses = []struct {
+	domain authz.Code
+	grpc   codes.Code
+	http   int
+}{
+	{authz.Invalid, codes.InvalidArgument, http.StatusBadRequest},
+	{authz.FailedPrecondition, codes.FailedPrecondition, http.StatusBadRequest},
+	{authz.OutOfRange, codes.OutOfRange, http.StatusBadRequest},
+	{authz.Unauthenticated, codes.Unauthenticated, http.StatusUnauthorized},
+	{authz.PermissionDenied, codes.PermissionDenied, http.StatusForbidden},
+	{authz.NotFound, codes.NotFound, http.StatusNotFound},
+	{authz.AlreadyExists, codes.AlreadyExists, http.StatusConflict},
+	{authz.Aborted, codes.Aborted, http.StatusConflict},
+	{authz.ResourceExhausted, codes.ResourceExhausted, http.StatusTooManyRequests},
+	{authz.Canceled, codes.Canceled, 499}, // nginx's "client closed request"
+	{authz.Internal, codes.Internal, http.StatusInternalServerError},
+	{authz.UnknownOutcome, codes.Unknown, http.StatusInternalServerError},
+	{authz.Unavailable, codes.Unavailable, http.StatusServiceUnavailable},
+	{authz.DeadlineExceeded, codes.DeadlineExceeded, http.StatusGatewayTimeout},
+}
+
+// HTTPStatus returns the HTTP status of a gRPC code.
+func HTTPStatus(code codes.Code) int {
+	for _, row := range statuses {
+		if row.grpc == code {
+			return row.http
+		}
+	}
+	if code == codes.Unimplemented {
+		return http.StatusNotImplemented
+	}
+	return http.StatusInternalServerError
+}
+
+// codeOf returns the gRPC code that a response counts as.
+func codeOf(status int) codes.Code {
+	for _, row := range statuses {
+		if row.http == status {
+			return row.grpc
+		}
+	}
+	switch {
+	case status < 400:
+		return codes.OK
+	case status < 500:
+		return codes.InvalidArgument
+	}
+	return codes.Internal
+}
+
+// domainError returns the domain error in err; what is none is internal.
+func domainError(err error) *authz.Error {
+	if e := (*authz.Error)(nil); errors.As(err, &e) {
+		return e
+	}
+	return &authz.Error{Code: authz.Internal, Reason: "INTERNAL", Message: internalText, Err: err}
+}
+
+// Reasons of refusals for which HTTP has a status of its own.
+const (
+	tooLong     = "TOO_LONG"
+	wrongMethod = "WRONG_METHOD"
+)
+
+// statusOf returns the HTTP status of an error.
+func statusOf(e *authz.Error) int {
+	switch e.Reason {
+	case tooLong:
+		return http.StatusRequestEntityTooLarge
+	case wrongMethod:
+		return http.StatusMethodNotAllowed
+	}
+	for _, row := range statuses {
+		if row.domain == e.Code {
+			return row.http
+		}
+	}
+	return http.StatusInternalServerError
+}
+
+// WriteHeader writes the status of an error, for a body with JSON.
+func WriteHeader(w http.ResponseWriter, e *authz.Error) {
+	status := statusOf(e)
+	if status == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+}
+
+// WriteError writes an error as JSON, with the names of pemba.v1.Error.
+func WriteError(w http.ResponseWriter, e *authz.Error) {
+	Failed(w, e)
+	WriteHeader(w, e)
+	_ = json.NewEncoder(w).Encode(struct { // fails only if the client is gone
+		Reason  string `json:"reason"`
+		Message string `json:"message"`
+		Field   string `json:"field,omitempty"`
+		Fix     string `json:"fix,omitempty"`
+	}{e.Reason, e.Message, e.Field, e.Fix})
+}
+
+// unknownPath handles requests for paths that no front door has.
+var unknownPath = Handler{Pattern: "/", SelfAuthenticating: true, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	WriteError(w, nothingFor(r))
+})}
+
+func nothingFor(r *http.Request) *authz.Error {
+	return &authz.Error{Code: authz.NotFound, Reason: "UNKNOWN_PATH", Message: "this server has nothing at this path for " + r.Method,
+		Fix: "check path and method; some methods are available only over gRPC"}
+}

@@ -1,0 +1,382 @@
+package guard
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/telemetry"
+	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
+)
+
+// does is a service that does something.
+func does(name string, do func(context.Context) error) Service {
+	return Service{Status: written, Desc: &grpc.ServiceDesc{
+		ServiceName: name, HandlerType: (*any)(nil),
+		Methods: []grpc.MethodDesc{{MethodName: "Do", Handler: func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+			if err := decode(&emptypb.Empty{}); err != nil {
+				return nil, err
+			}
+			return &emptypb.Empty{}, do(ctx)
+		}}},
+	}}
+}
+
+// A request is sent in all protocols.
+type request struct {
+	headers map[string]string
+	bytes   int // of the body
+}
+
+// ways are the protocols. They return the reason of a refusal, "" = there is none.
+var ways = map[string]func(*testing.T, *site, request) string{
+	"gRPC": func(t *testing.T, s *site, r request) string {
+		ctx := deadline(t)
+		for name, value := range r.headers {
+			ctx = metadata.AppendToOutgoingContext(ctx, name, value)
+		}
+		err := s.grpc.Invoke(ctx, "/a.Service/Do", wrapperspb.Bytes(make([]byte, r.bytes)), &emptypb.Empty{})
+		if err != nil {
+			return status.Convert(err).Message()
+		}
+		return ""
+	},
+	"HTTP": func(t *testing.T, s *site, r request) string {
+		return post(t, s, "/do", make([]byte, r.bytes), r.headers)
+	},
+	"HTTP to gRPC": func(t *testing.T, s *site, r request) string {
+		return post(t, s, "/json/do", append(bytes.Repeat([]byte(" "), r.bytes), "{}"...), r.headers)
+	},
+}
+
+// post sends a request and returns the reason of a refusal, by the guard or by a gRPC service.
+func post(t *testing.T, s *site, path string, body []byte, headers map[string]string) string {
+	t.Helper()
+	sent, err := http.NewRequest("POST", s.url+path, bytes.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, value := range headers {
+		sent.Header.Set(name, value)
+	}
+	got, err := s.http.Do(sent)
+	if err != nil {
+		return err.Error()
+	}
+	defer got.Body.Close()
+	var refusal struct{ Reason, Message string }
+	if err := json.NewDecoder(got.Body).Decode(&refusal); err != nil && !errors.Is(err, io.EOF) {
+		t.Errorf("%d: %v", got.StatusCode, err)
+	}
+	reason := cmp.Or(refusal.Reason, refusal.Message)
+	if (got.StatusCode == http.StatusOK) != (reason == "") {
+		t.Errorf("status %d with reason %q", got.StatusCode, reason)
+	}
+	return reason
+}
+
+// onAll runs a test with all protocols, in plaintext and with TLS. do is what the handlers do.
+func onAll(t *testing.T, c Config, do func(context.Context), test func(t *testing.T, s *site, ask func(request) string)) {
+	t.Helper()
+	onBoth(t, c, func(s *Server) {
+		s.Register(does("a.Service", func(ctx context.Context) error { do(ctx); return nil }))
+		s.Handle(Handler{Pattern: "POST /do", Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { do(r.Context()) })})
+		s.Transcode(toService)
+	}, func(t *testing.T, s *site) {
+		for name, ask := range ways {
+			t.Run(name, func(t *testing.T) { test(t, s, func(r request) string { return ask(t, s, r) }) })
+		}
+	})
+}
+
+func nothing(context.Context) {}
+
+func TestRules_Keys(t *testing.T) {
+	var caller authz.Caller
+	onAll(t, Config{Clients: Keys(right)}, func(ctx context.Context) { caller = Caller(ctx) }, func(t *testing.T, _ *site, ask func(request) string) {
+		for key, want := range map[string]string{"": "NO_KEY", "Basic right": "NO_KEY", "Bearer wrong": "WRONG_KEY", "Bearer right": ""} {
+			r := request{headers: map[string]string{"authorization": key}}
+			if got := ask(r); got != want {
+				t.Errorf("%q: got %q, want %q", key, got, want)
+			}
+		}
+		if want := (authz.Caller{Name: "app", Address: "127.0.0.1"}); caller != want {
+			t.Errorf("the caller is %+v", caller)
+		}
+	})
+}
+
+func TestRules_CertificatesNameTheCaller(t *testing.T) {
+	var caller authz.Caller
+	onAll(t, Config{}, func(ctx context.Context) { caller = Caller(ctx) }, func(t *testing.T, s *site, ask func(request) string) {
+		want := "anonymous"
+		if s.tls != nil {
+			want = "billing"
+		}
+		if got := ask(request{}); got != "" || caller.Name != want {
+			t.Errorf("got %q, the caller is %+v, want %s", got, caller, want)
+		}
+	})
+}
+
+func TestRules_Bytes(t *testing.T) {
+	const most = 64 << 10
+	onAll(t, Config{MaxBytes: most, MaxRequestBytes: 100 << 10}, nothing, func(t *testing.T, s *site, ask func(request) string) {
+		if got := ask(request{bytes: 200 << 10}); got == "" {
+			t.Error("a request above the limit is served")
+		}
+		if !s.guard.changes.take(t.Context(), most) {
+			t.Fatal("no bytes")
+		}
+		if got := ask(request{bytes: 10 << 10}); got != "TOO_MANY_BYTES" {
+			t.Errorf("beside other large requests: got %q", got)
+		}
+		if got := ask(request{bytes: 100}); got != "" {
+			t.Errorf("a small request: got %q", got)
+		}
+		s.guard.changes.give(t.Context(), most)
+		if got := ask(request{bytes: 90 << 10}); got != "" {
+			t.Errorf("a large request, alone: got %q", got)
+		}
+	})
+}
+
+// A body counts before it arrives. Strangers who announce large ones and send nothing must not
+// use up the bytes of those who have a key.
+func TestHTTP_StrangersDoNotHoldUpOthers(t *testing.T) {
+	const most = 64 << 10
+	reading := make(chan bool)
+	onBoth(t, Config{Clients: Keys(right), MaxBytes: most}, func(s *Server) {
+		s.Register(does("a.Service", func(context.Context) error { return nil }))
+		s.Handle(Handler{Pattern: "POST /open", SelfAuthenticating: true, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			reading <- true
+			_, _ = io.Copy(io.Discard, r.Body)
+		})})
+	}, func(t *testing.T, s *site) {
+		write(t, s.connect(t, "http/1.1"), fmt.Sprintf("POST /open HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", most))
+		<-reading
+		if got := ways["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer right"}, bytes: 10 << 10}); got != "" {
+			t.Errorf("a call with a key: got %q", got)
+		}
+	})
+}
+
+// The same goes for a caller with restrictions: its announcements leave bytes for others.
+func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
+	const most = 1 << 20 // net/http reads up to 256 KiB of a body before it writes a refusal
+	greedy := &authz.Rights{Scopes: authz.AllScopes}
+	find := func(_ context.Context, key, _ string) (Client, error) {
+		if key == "greedy" {
+			return Client{Name: key, Rights: greedy}, nil
+		}
+		return Client{Name: key}, nil
+	}
+	onBoth(t, Config{Clients: find, MaxBytes: most}, func(s *Server) {
+		s.Register(does("a.Service", func(context.Context) error { return nil }))
+		s.Transcode(toService)
+	}, func(t *testing.T, s *site) {
+		announce := func() net.Conn {
+			c := s.connect(t, "http/1.1")
+			write(t, c, fmt.Sprintf("POST /json/do HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer greedy\r\nContent-Length: %d\r\n\r\n", most/2))
+			return c
+		}
+		announce()
+		for s.guard.changes.held.Load() == 0 {
+			<-time.After(time.Millisecond)
+		}
+		got, err := http.ReadResponse(bufio.NewReader(announce()), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer got.Body.Close()
+		if got.StatusCode != http.StatusTooManyRequests {
+			t.Errorf("more than its share: status %d", got.StatusCode)
+		}
+		if got := ways["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer other"}, bytes: 300 << 10}); got != "" {
+			t.Errorf("another caller: got %q", got)
+		}
+	})
+}
+
+func TestRules_PanicsMetricsAndTraces(t *testing.T) {
+	tracer, spans := recorded.New(0)
+	onAll(t, Config{Meter: &telemetry.Meter{}, Tracer: tracer}, func(context.Context) { panic("secret detail") }, func(t *testing.T, s *site, ask func(request) string) {
+		const parent = "00f067aa0ba902b7"
+		if got := ask(request{headers: map[string]string{"traceparent": "00-4bf92f3577b34da6a3ce929d0e0e4736-" + parent + "-01"}}); got != "INTERNAL" {
+			t.Errorf("got %q", got)
+		}
+		method, name := "Do", "a.Service/Do"
+		if strings.HasSuffix(t.Name(), "/HTTP") {
+			method, name = "POST /do", "http/POST /do"
+		}
+		i := slices.IndexFunc(s.Meter.Stats(), func(m telemetry.MethodStats) bool { return m.Method == method })
+		if i < 0 || s.Meter.Stats()[i].Codes[codes.Internal] == 0 {
+			t.Errorf("it was not counted: %+v", s.Meter.Stats())
+		}
+		if _, traced := spans.Below(parent)[name]; !traced || spans.Failure(name) != "INTERNAL" {
+			t.Errorf("got spans %v, failure %q", spans.Below(parent), spans.Failure(name))
+		}
+	})
+}
+
+// Requests of foreign web pages. gRPC is not within a browser's reach.
+func TestHTTP_ForeignPages(t *testing.T) {
+	for _, c := range []struct {
+		clients      Clients
+		host, origin string
+		want         string
+	}{
+		{nil, "", "", ""},
+		{nil, "localhost:1", "http://localhost:1", ""},
+		{nil, "", "https://evil.example", "FOREIGN_ORIGIN"},
+		{nil, "evil.example", "http://evil.example", "FOREIGN_HOST"},
+		{Keys(right), "pemba.example", "https://pemba.example", ""},
+		{Keys(right), "pemba.example", "https://evil.example", "FOREIGN_ORIGIN"},
+	} {
+		onBoth(t, Config{Clients: c.clients}, func(s *Server) {
+			s.Handle(Handler{Pattern: "/do", Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
+		}, func(t *testing.T, s *site) {
+			r, err := http.NewRequest("POST", s.url+"/do", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Host = c.host
+			r.Header.Set("Authorization", "Bearer right")
+			if c.origin != "" {
+				r.Header.Set("Origin", c.origin)
+			}
+			got, err := s.http.Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer got.Body.Close()
+			var refusal struct{ Reason string }
+			_ = json.NewDecoder(got.Body).Decode(&refusal) // an answer has no body
+			if refusal.Reason != c.want || len(got.Header.Values("Access-Control-Allow-Origin")) != 0 {
+				t.Errorf("%+v: got %d, %q", c, got.StatusCode, refusal.Reason)
+			}
+		})
+	}
+}
+
+// Browsers ask before they send what a page of another origin wants to.
+func TestHTTP_AllowedOrigins(t *testing.T) {
+	onBoth(t, Config{Clients: Keys(right), AllowOrigins: []string{"https://app.example"}}, func(s *Server) {
+		s.Handle(Handler{Pattern: "/do", Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
+	}, func(t *testing.T, s *site) {
+		for _, c := range []struct {
+			method, origin string
+			status         int
+			allowed        string
+		}{
+			{"OPTIONS", "https://app.example", 204, "https://app.example"},
+			{"OPTIONS", "https://evil.example", 204, ""},
+			{"POST", "https://app.example", 200, "https://app.example"},
+			{"POST", "https://evil.example", 403, ""},
+			{"POST", "", 200, ""},
+		} {
+			r, err := http.NewRequest(c.method, s.url+"/do", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Header.Set("Access-Control-Request-Method", "POST")
+			r.Header.Set("Access-Control-Request-Headers", "authorization")
+			r.Header.Set("Authorization", "Bearer right")
+			if c.origin != "" {
+				r.Header.Set("Origin", c.origin)
+			}
+			got, err := s.http.Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got.Body.Close()
+			if allowed := got.Header.Get("Access-Control-Allow-Origin"); got.StatusCode != c.status || allowed != c.allowed ||
+				c.method == "OPTIONS" && (got.Header.Get("Access-Control-Allow-Headers") != "") != (c.allowed != "") {
+				t.Errorf("%s from %q: got %d, %v", c.method, c.origin, got.StatusCode, got.Header)
+			}
+		}
+	})
+}
+
+func TestHTTP_BadRequests(t *testing.T) {
+	onBoth(t, Config{Clients: Keys(right)}, nil, func(t *testing.T, s *site) {
+		get := func(header int) *http.Response {
+			t.Helper()
+			r, err := http.NewRequest("GET", s.url+"/none", nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.Header.Set("X-Long", strings.Repeat("x", header))
+			got, err := s.http.Do(r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { got.Body.Close() })
+			return got
+		}
+		got := get(15 << 10)
+		var refusal struct{ Reason, Message, Fix string }
+		if err := json.NewDecoder(got.Body).Decode(&refusal); err != nil || got.StatusCode != http.StatusNotFound ||
+			got.Header.Get("Content-Type") != "application/json" || refusal.Reason != "UNKNOWN_PATH" || refusal.Fix == "" {
+			t.Errorf("an unknown path: %d, %+v, %v", got.StatusCode, refusal, err)
+		}
+		if got := get(21 << 10); got.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
+			t.Errorf("headers of 21 KiB: %d", got.StatusCode)
+		}
+	})
+}
+
+// A panic after the beginning of the answer must not pass for its end.
+func TestHTTP_PanicInTheMiddleBreaksTheAnswer(t *testing.T) {
+	onBoth(t, Config{}, func(s *Server) {
+		s.Handle(Handler{Pattern: "/do", Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, "begun")
+			panic("secret detail")
+		})})
+	}, func(t *testing.T, s *site) {
+		r, err := s.http.Get(s.url + "/do")
+		if err == nil {
+			defer r.Body.Close()
+			_, err = io.ReadAll(r.Body)
+		}
+		if err == nil {
+			t.Error("the answer is complete")
+		}
+	})
+}
+
+func TestHTTP_FrontDoorWritesRefusals(t *testing.T) {
+	onBoth(t, Config{Clients: Keys(right)}, func(s *Server) {
+		s.Handle(Handler{Pattern: "/own", Handler: http.NotFoundHandler(), Refuse: func(w http.ResponseWriter, e *authz.Error) {
+			http.Error(w, e.Reason, http.StatusTeapot)
+		}})
+	}, func(t *testing.T, s *site) {
+		r, err := s.http.Get(s.url + "/own")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Body.Close()
+		if r.StatusCode != http.StatusTeapot {
+			t.Errorf("got %d", r.StatusCode)
+		}
+	})
+}

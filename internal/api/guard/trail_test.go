@@ -1,0 +1,66 @@
+package guard
+
+import (
+	"context"
+	"net/http"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// Refused calls are recorded once, by the guard and by front doors, over gRPC and HTTP.
+func TestTrail_RecordsRefusedCalls(t *testing.T) {
+	var got []audit.Refusal
+	s := New(Config{Clients: Keys(right), Refused: func(r audit.Refusal) { got = append(got, r) }})
+	denied := &authz.Error{Code: authz.PermissionDenied, Reason: "NO_RIGHT", Message: "no"}
+	self := echo("a.Self")
+	self.SelfAuthenticating = true
+	self.Desc.Methods[0].Handler = func(_ any, ctx context.Context, _ func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+		audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam", Event: []byte("e")})
+		return nil, denied
+	}
+	s.Register(echo("a.Plain"), self, echo("a.Service"))
+	s.Transcode(toService)
+	s.Handle(
+		Handler{Pattern: "/keyed"},
+		Handler{Pattern: "/self", SelfAuthenticating: true, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			Failed(w, denied)
+			w.WriteHeader(http.StatusBadRequest)
+		})},
+		Handler{Pattern: "/fine", SelfAuthenticating: true, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})},
+	)
+	c := client(t, s)
+	for _, method := range []string{"/a.Plain/Do", "/a.Self/Do"} {
+		if err := c.Invoke(withKey(deadline(t), "Bearer wrong"), method, &emptypb.Empty{}, &emptypb.Empty{}); err == nil {
+			t.Errorf("%s is not refused", method)
+		}
+	}
+	for _, path := range []string{"/keyed", "/self", "/fine", "/json/do"} {
+		r, err := http.Get("http://" + c.Target() + path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Body.Close()
+	}
+	want := []audit.Refusal{
+		{Method: "a.Plain/Do", Code: "UNAUTHENTICATED", Reason: "WRONG_KEY", Message: ErrWrongKey.Message},
+		{Method: "a.Self/Do", Code: "PERMISSION_DENIED", Reason: "NO_RIGHT", Message: "no", Call: audit.Call{Caller: "user:ann", Tenant: "_iam", Event: []byte("e")}},
+		{Method: "/keyed", Code: "UNAUTHENTICATED", Reason: "NO_KEY", Message: ErrNoKey.Message},
+		{Method: "/self", Code: "PERMISSION_DENIED", Reason: "NO_RIGHT", Message: "no"},
+		{Method: "/json/", Code: "UNAUTHENTICATED", Reason: "NO_KEY", Message: ErrNoKey.Message},
+	}
+	for i := range want {
+		want[i].Address = "127.0.0.1"
+		if want[i].Caller == "" {
+			want[i].Caller = "anonymous"
+		}
+	}
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Error(diff)
+	}
+}

@@ -1,0 +1,304 @@
+package guard
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strings"
+	"sync"
+	"time"
+
+	"connectrpc.com/connect"
+	"connectrpc.com/vanguard"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/telemetry"
+)
+
+// A Transcoding also serves gRPC services to HTTP clients. A request with JSON becomes a call of the
+// registered service in this process, which passes the service's guard.
+type Transcoding struct {
+	// Services are the full names of registered services. Their definitions are linked.
+	Services []string
+
+	// Patterns are the services' paths, for http.ServeMux.
+	Patterns []string
+
+	// Adapt wraps the handler that translates requests, to change them before and the
+	// responses after it. Required.
+	Adapt func(http.Handler) http.Handler
+
+	// Refuse writes why a request reaches no service, in the front door's format. It gets the
+	// request as the client has sent it. Required.
+	Refuse func(http.ResponseWriter, *http.Request, *authz.Error)
+
+	// NoQuery refuses POST requests with query parameters, which the services would ignore.
+	NoQuery bool
+
+	// SelfAuthenticating and MaxRequestBytes are those of Handler.
+	SelfAuthenticating bool
+	MaxRequestBytes    int
+}
+
+// Transcode adds paths for HTTP/1.1 that lead to gRPC services. Like http.ServeMux, it panics
+// if they are invalid.
+func (s *Server) Transcode(t Transcoding) {
+	var services []*vanguard.Service
+	for _, name := range t.Services {
+		services = append(services, vanguard.NewService(name, http.HandlerFunc(s.call)))
+		if err := s.transcodeUnary(name); err != nil {
+			panic(fmt.Errorf("guard: transcode %s: %w", name, err))
+		}
+	}
+	translator, err := vanguard.NewTranscoder(services,
+		vanguard.WithCodec(strictJSON),
+		vanguard.WithCompression(vanguard.CompressionGzip, nil /* responses are not compressed */, func() connect.Decompressor { return uncompressed{} }),
+		vanguard.WithDefaultServiceOptions(vanguard.WithTargetProtocols(vanguard.ProtocolGRPC), vanguard.WithTargetCodecs(vanguard.CodecProto),
+			vanguard.WithNoTargetCompression()),
+	)
+	if err != nil {
+		panic(fmt.Errorf("guard: transcode %v: %w", t.Patterns, err))
+	}
+	answer := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if t.NoQuery && r.Method == http.MethodPost && r.URL.RawQuery != "" {
+			r.Context().Value(translationKey{}).(*translation).err = errQuery
+			return
+		}
+		media := r.Header.Get("Content-Type") // as Adapt has left it
+		if strings.Contains(media, "json") {  // gRPC's codec counts the objects of others
+			r.Body = &jsonBody{ReadCloser: r.Body, most: objectsIn(cmp.Or(t.MaxRequestBytes, s.MaxRequestBytes))}
+		}
+		if strings.HasPrefix(media, "application/connect+") || strings.HasPrefix(media, "application/grpc") {
+			r.Body = &framedBody{ReadCloser: r.Body}
+		}
+		if m := s.unaryFor(r); m != nil {
+			m.serve(r.Context().Value(translationKey{}).(*translation), r)
+			return
+		}
+		translator.ServeHTTP(w, r)
+	})
+	for _, pattern := range t.Patterns {
+		h := Handler{Pattern: pattern, Handler: t.Adapt(answer), SelfAuthenticating: t.SelfAuthenticating, MaxRequestBytes: t.MaxRequestBytes}
+		s.paths.Handle(pattern, s.guard.transcoded(h, t.Refuse))
+	}
+}
+
+var errQuery = &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: "this path takes no query parameters", Fix: "send all fields in the body"}
+
+// strictJSON rejects unknown fields, since a misspelled one would be ignored, and writes fields
+// with default values, which scripts look for.
+func strictJSON(types vanguard.TypeResolver) vanguard.Codec {
+	return jsonCodec{vanguard.JSONCodec{
+		MarshalOptions:   protojson.MarshalOptions{Resolver: types, EmitDefaultValues: true},
+		UnmarshalOptions: protojson.UnmarshalOptions{Resolver: types},
+	}}
+}
+
+// jsonCodec ends messages with a newline, for terminals.
+type jsonCodec struct{ vanguard.JSONCodec }
+
+func (c jsonCodec) MarshalAppend(base []byte, m proto.Message) ([]byte, error) {
+	text, err := c.JSONCodec.MarshalAppend(base, m)
+	return append(text, '\n'), err
+}
+
+// uncompressed rejects compressed requests: vanguard does not limit what they become.
+type uncompressed struct{}
+
+func (uncompressed) Reset(io.Reader) error {
+	return errors.New("compressed requests are not supported")
+}
+func (uncompressed) Read([]byte) (int, error) { return 0, io.EOF }
+func (uncompressed) Close() error             { return nil }
+
+// transcoded returns a handler that translates requests. Only those that reach no service count
+// as HTTP requests in metrics.
+func (g guard) transcoded(h Handler, refuse func(http.ResponseWriter, *http.Request, *authz.Error)) http.Handler {
+	open := g.clients == nil
+	g = g.of(&h)
+	refused := g.meter.Method(httpService, h.Pattern, false)
+	return http.HandlerFunc(func(to http.ResponseWriter, r *http.Request) {
+		w := &response{ResponseWriter: to}
+		calling := func() context.Context { return audit.WithCall(metadata.NewIncomingContext(r.Context(), headersOf(r))) }
+		err := g.foreign(r, open)
+		var caller Client
+		if err == nil && g.clients != nil { // before the body is read
+			if caller, err = g.identify(calling()); err == nil {
+				err = caller.Rights.WithinLimits()
+			}
+			r = r.WithContext(authz.WithRights(r.Context(), caller.Rights))
+		}
+		if err == nil {
+			err = g.translate(h.Handler, w, r)
+		}
+		if err != nil {
+			call := refused.Begin()
+			defer func() {
+				g.record(calling(), caller, methodOf(r, h.Pattern), w.code(), w.err)
+				call.End(uint32(codeOf(w.status)))
+			}()
+			asked := h
+			asked.Refuse = func(w http.ResponseWriter, e *authz.Error) { refuse(w, r, e) }
+			g.refuse(asked, w, telemetry.Span{}, domainError(err))
+		}
+	})
+}
+
+// methodOf returns the method that a request names in its path, and otherwise the pattern: only
+// a bounded number of names may get into the audit trail.
+func methodOf(r *http.Request, pattern string) string {
+	if name := strings.TrimPrefix(r.URL.Path, "/"); isMethod(name) {
+		return name
+	}
+	return pattern
+}
+
+// translate calls the service, or returns why it does not.
+func (g guard) translate(translator http.Handler, w *response, r *http.Request) (err error) {
+	defer recovered(&err)
+	t := &translation{response: w, began: time.Now(), patience: g.patience}
+	// r must keep its body: net/http looks there whether the next request begins after this one.
+	changed := r.WithContext(context.WithValue(r.Context(), translationKey{}, t))
+	changed.Header, changed.URL = r.Header.Clone(), new(*r.URL)
+	give, err := g.hold(w, changed)
+	if err != nil {
+		return err
+	}
+	t.give = sync.OnceFunc(give)
+	defer t.give()
+	translator.ServeHTTP(t, changed)
+	return t.refusal(r)
+}
+
+// A translation is the response to a request that vanguard translates. Until the service is
+// called, it keeps what vanguard writes: that is why the request cannot be translated.
+type translation struct {
+	*response
+	give     func() // the bytes of the body back
+	began    time.Time
+	patience time.Duration // with a client that does not read
+
+	called bool // the service has the request
+	status int  // of vanguard's refusal, 0 = none
+	text   bytes.Buffer
+	err    error // of reading the body
+}
+
+type translationKey struct{}
+
+func (t *translation) WriteHeader(status int) {
+	if t.called {
+		delete(t.Header(), "Date") // gRPC suppresses it
+		t.response.WriteHeader(status)
+		return
+	}
+	t.status = cmp.Or(t.status, status)
+}
+
+func (t *translation) Write(b []byte) (int, error) {
+	if !t.called {
+		return t.text.Write(b)
+	}
+	// Streams may take longer than net/http's limit for a response, twice the patience.
+	if now := time.Now(); now.Sub(t.began) > t.patience {
+		if err := http.NewResponseController(t.response).SetWriteDeadline(now.Add(t.patience)); err != nil {
+			return 0, err
+		}
+	}
+	return t.response.Write(b)
+}
+
+// Flush is for vanguard, which would otherwise unwrap the response.
+func (t *translation) Flush() {
+	if t.called {
+		_ = http.NewResponseController(t.response).Flush() // fails only if the client is gone
+	}
+}
+
+// refuse says why the request cannot be translated.
+func (t *translation) refuse(err error) {
+	t.status = http.StatusBadRequest
+	t.text.WriteString(err.Error())
+}
+
+// begin says that the service gets the request.
+func (t *translation) begin() {
+	t.give() // the service counts the message from now on
+	t.called = true
+	// The limit for the request's body would end the context of a longer call.
+	_ = http.NewResponseController(t.response).SetReadDeadline(time.Time{}) // fails only if the client is gone
+}
+
+// call calls a gRPC service with a request that vanguard translates while it is read. It is
+// read here, because gRPC reads while it writes, and both would change the response.
+func (s *Server) call(w http.ResponseWriter, r *http.Request) {
+	t := r.Context().Value(translationKey{}).(*translation)
+	message, err := io.ReadAll(r.Body)
+	_ = r.Body.Close() // returns vanguard's buffers
+	if err != nil || t.status != 0 {
+		t.err = err
+		return
+	}
+	if len(message) == 0 {
+		message = make([]byte, 5) // the frame of an empty message
+	}
+	t.begin()
+	r.Body = io.NopCloser(bytes.NewReader(message))
+	r.Header.Del("Grpc-Encoding") // the client's; gRPC would compress the response
+	if p, ok := peer.FromContext(r.Context()); ok {
+		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
+			r.TLS = &info.State
+		}
+	}
+	s.grpc.ServeHTTP(w, r)
+}
+
+// refusal says why no service was called, nil = one was.
+func (t *translation) refusal(r *http.Request) error {
+	if t.called {
+		return nil
+	}
+	if long := (*http.MaxBytesError)(nil); errors.As(t.err, &long) {
+		return &authz.Error{Code: authz.Invalid, Reason: tooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", long.Limit)}
+	}
+	if e := (*authz.Error)(nil); errors.As(t.err, &e) {
+		return e
+	}
+	switch t.status {
+	case http.StatusNotFound:
+		return nothingFor(r)
+	case http.StatusHTTPVersionNotSupported:
+		return &authz.Error{Code: authz.Invalid, Reason: "GRPC_ONLY", Message: "clients of this method send a stream, which is possible only over gRPC", Fix: "use a gRPC client"}
+	case http.StatusMethodNotAllowed:
+		return &authz.Error{Code: authz.Invalid, Reason: wrongMethod, Message: "this path does not support the HTTP method " + r.Method, Fix: "use " + t.Header().Get("Allow")}
+	}
+	return &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: "the request cannot be read: " + t.complaint(),
+		Fix: "compare the request with the API reference", Err: t.err}
+}
+
+// complaints finds what vanguard and protojson say about a request, without the values that
+// they quote, which may be secrets. The quotes are escaped in JSON.
+var complaints = regexp.MustCompile(`(?:\(line \d+:\d+\): )?(?:unknown field in field path|unknown field|duplicate field|empty field|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
+	`|(?:\(line \d+:\d+\): )?invalid value for \w+ field \w+|\(line \d+:\d+\)|compressed requests are not supported|request should have no body`)
+
+func (t *translation) complaint() string {
+	found := strings.ReplaceAll(complaints.FindString(t.text.String()), `\`, "")
+	if strings.HasSuffix(found, ")") { // only a position: protojson quotes what it did not expect there
+		found += ": not valid JSON, or not what the API expects here"
+	}
+	if strings.HasPrefix(found, "empty field") {
+		found += ": give it a value, or omit it"
+	}
+	return cmp.Or(found, "it is incomplete or not valid JSON")
+}

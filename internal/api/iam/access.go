@@ -1,0 +1,235 @@
+package iam
+
+import (
+	"context"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// Limits that access_service.proto promises.
+const (
+	maxIAMToken         = 4096 // bytes
+	maxAPIKey           = 256  // bytes
+	maxConsistencyToken = 256  // bytes
+)
+
+// accessServer is pemba.iam.v1.AccessService. Its callers are services, which are
+// admitted by the server's keys.
+type accessServer struct {
+	pb.UnimplementedAccessServiceServer
+	door *door
+}
+
+func (d *door) accessService() Mounted {
+	return Mounted{Desc: &pb.AccessService_ServiceDesc, Impl: &accessServer{door: d}, Status: d.status, Question: true}
+}
+
+// Authenticate returns the owner of a token, an API key or a signature.
+func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	authenticate, err := s.authentication(r)
+	if err != nil {
+		return nil, err
+	}
+	at, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.patient(ctx, at)
+	defer cancel()
+	c, err := authenticate(ctx, at)
+	if err != nil {
+		return nil, accessError(err, at)
+	}
+	return &pb.AuthenticateResponse{Caller: pbCaller(c)}, nil
+}
+
+// authentication returns what authenticates the identity in a request.
+func (s *accessServer) authentication(r *pb.AuthenticateRequest) (func(context.Context, authz.Consistency) (*core.Caller, error), error) {
+	token, apiKey, signature := r.GetIamToken(), r.GetApiKey(), r.GetSignature()
+	switch {
+	case apiKey != "" && (token != "" || signature != nil):
+		return nil, invalid("api_key", "another identity is set, too", "send only one of them")
+	case token != "" && signature != nil:
+		return nil, invalid("signature", "iam_token is set, too", "send only one of them")
+	case signature != nil:
+		g, err := signatureOf(signature)
+		return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
+			return s.door.iam.AuthenticateSignature(ctx, g, at)
+		}, err
+	case apiKey != "":
+		return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
+			return s.door.iam.AuthenticateAPIKey(ctx, apiKey, at)
+		}, checkAPIKey(apiKey)
+	}
+	return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
+		return s.door.iam.Authenticate(ctx, token, at)
+	}, checkToken(token)
+}
+
+// Authorize answers one question.
+func (s *accessServer) Authorize(ctx context.Context, r *pb.AuthorizeRequest) (*pb.AuthorizeResponse, error) {
+	ask, err := authorizeRequestOf(r)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.patient(ctx, ask.Consistency)
+	defer cancel()
+	answer, err := s.door.iam.Authorize(ctx, ask)
+	if err != nil {
+		return nil, accessError(err, ask.Consistency)
+	}
+	out := &pb.AuthorizeResponse{Decision: decisionOf(answer.Allowed), Caller: pbCaller(answer.Caller), Token: answer.Token}
+	if ask.Explain {
+		out.ResourcePath = pbResources(answer.Path)
+		if answer.Binding != nil {
+			out.Grant = pbGrant(*answer.Binding)
+		}
+		out.MissingScope = pbMissingScope(answer.MissingScope)
+	}
+	return out, nil
+}
+
+func pbMissingScope(m *core.MissingScope) *pb.MissingScope {
+	if m == nil {
+		return nil
+	}
+	return &pb.MissingScope{AnyOf: m.AnyOf}
+}
+
+func authorizeRequestOf(r *pb.AuthorizeRequest) (*core.AuthorizeRequest, error) {
+	ask := &core.AuthorizeRequest{Permission: r.GetPermission(), Explain: r.GetExplain()}
+	var err error
+	switch who := r.GetIdentity().(type) {
+	case *pb.AuthorizeRequest_IamToken:
+		ask.Token, err = who.IamToken, checkToken(who.IamToken)
+	case *pb.AuthorizeRequest_ApiKey:
+		ask.APIKey, err = who.ApiKey, checkAPIKey(who.ApiKey)
+	case *pb.AuthorizeRequest_Signature:
+		ask.Signature, err = signatureOf(who.Signature)
+	case *pb.AuthorizeRequest_Subject:
+		ask.Subject, err = givenSubject(who.Subject.GetType(), who.Subject.GetId())
+	case *pb.AuthorizeRequest_Anonymous:
+	default:
+		err = noIdentity()
+	}
+	if err != nil {
+		return nil, err
+	}
+	if ask.Consistency, err = consistencyOf(r.GetConsistency()); err != nil {
+		return nil, err
+	}
+	ask.Path, err = pathOf("resource_path", r.GetResourcePath())
+	return ask, err
+}
+
+// BulkAuthorize answers several questions.
+func (s *accessServer) BulkAuthorize(ctx context.Context, r *pb.BulkAuthorizeRequest) (*pb.BulkAuthorizeResponse, error) {
+	ask, err := bulkOf(r)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.patient(ctx, ask.Consistency)
+	defer cancel()
+	answer, err := s.door.iam.BulkAuthorize(ctx, ask)
+	if err != nil {
+		return nil, accessError(err, ask.Consistency)
+	}
+	out := &pb.BulkAuthorizeResponse{Allowed: true, Caller: pbCaller(answer.Caller), Token: answer.Token}
+	for i := range answer.Results {
+		result := &answer.Results[i]
+		out.Allowed = out.Allowed && result.Allowed
+		out.Results = append(out.Results, actionResult(result))
+	}
+	return out, nil
+}
+
+func actionResult(r *core.ActionResult) *pb.ActionResult {
+	out := &pb.ActionResult{Decision: decisionOf(r.Allowed), Permission: r.Permission, ResourcePath: pbResources(r.Path), Index: uint32(r.Index),
+		MissingScope: pbMissingScope(r.MissingScope)}
+	if r.Binding != nil {
+		out.Grant = pbGrant(*r.Binding)
+	}
+	return out
+}
+
+// patient limits how long a request without a deadline may wait.
+func (s *accessServer) patient(ctx context.Context, at authz.Consistency) (context.Context, context.CancelFunc) {
+	if at.Level == authz.Any {
+		return ctx, func() {}
+	}
+	return s.door.bounded(ctx)
+}
+
+// bulkOf translates a BulkAuthorizeRequest.
+func bulkOf(r *pb.BulkAuthorizeRequest) (*core.BulkRequest, error) {
+	ask := &core.BulkRequest{Explain: r.GetExplain()}
+	var err error
+	switch who := r.GetIdentity().(type) {
+	case *pb.BulkAuthorizeRequest_IamToken:
+		ask.Token, err = who.IamToken, checkToken(who.IamToken)
+	case *pb.BulkAuthorizeRequest_ApiKey:
+		ask.APIKey, err = who.ApiKey, checkAPIKey(who.ApiKey)
+	case *pb.BulkAuthorizeRequest_Signature:
+		ask.Signature, err = signatureOf(who.Signature)
+	case *pb.BulkAuthorizeRequest_Subject:
+		ask.Subject, err = givenSubject(who.Subject.GetType(), who.Subject.GetId())
+	case *pb.BulkAuthorizeRequest_Anonymous:
+	default:
+		err = noIdentity()
+	}
+	if err != nil {
+		return nil, err
+	}
+	switch r.GetResultFilter() {
+	case pb.BulkAuthorizeRequest_RESULT_FILTER_UNSPECIFIED:
+		ask.Filter = core.AllResults
+	case pb.BulkAuthorizeRequest_RESULT_FILTER_FIRST_FAILED:
+		ask.Filter = core.FirstFailed
+	case pb.BulkAuthorizeRequest_RESULT_FILTER_ALL_FAILED:
+		ask.Filter = core.AllFailed
+	default:
+		return nil, invalid("result_filter", "unknown filter", "leave it out, or ask for FIRST_FAILED or ALL_FAILED")
+	}
+	if ask.Consistency, err = consistencyOf(r.GetConsistency()); err != nil {
+		return nil, err
+	}
+	return ask, questionsOf(r, ask)
+}
+
+// questionsOf translates the actions and the matrix of a request.
+func questionsOf(r *pb.BulkAuthorizeRequest, ask *core.BulkRequest) error {
+	for i, a := range r.GetActions() {
+		path, err := pathOf(at("actions", i)+".resource_path", a.GetResourcePath())
+		if err != nil {
+			return err
+		}
+		ask.Actions = append(ask.Actions, core.Action{Permission: a.GetPermission(), Path: path})
+	}
+	ask.Permissions = r.GetMatrix().GetPermissions()
+	for i, p := range r.GetMatrix().GetResourcePaths() {
+		path, err := pathOf(at("matrix.resource_paths", i)+".path", p.GetPath())
+		if err != nil {
+			return err
+		}
+		ask.Paths = append(ask.Paths, path)
+	}
+	return nil
+}
+
+// decisionOf translates a decision. No other code returns DECISION_ALLOWED.
+func decisionOf(allowed bool) pembav1.Decision {
+	if allowed {
+		return pembav1.Decision_DECISION_ALLOWED
+	}
+	return pembav1.Decision_DECISION_DENIED
+}
+
+func pbCaller(c *core.Caller) *pb.Caller {
+	return &pb.Caller{
+		Subject: pbSubject(c.Subject), Impersonator: pbSubject(c.Impersonator),
+		KeyId: c.KeyID, TokenId: c.TokenID, ExpiresAt: c.ExpiresAt, SessionName: c.SessionName,
+	}
+}

@@ -1,0 +1,162 @@
+package iam
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// checkToken refuses IAM tokens of an invalid length. An empty one would mean an anonymous
+// caller.
+func checkToken(token string) error {
+	switch {
+	case token == "":
+		return missing("iam_token", "send the caller's token, or set anonymous")
+	case len(token) > maxIAMToken:
+		return invalid("iam_token", "it is longer than 4,096 bytes", "send the token as the caller sent it")
+	}
+	return nil
+}
+
+// checkAPIKey is checkToken for API keys.
+func checkAPIKey(secret string) error {
+	switch {
+	case secret == "":
+		return missing("api_key", "send the caller's API key, or set anonymous")
+	case len(secret) > maxAPIKey:
+		return invalid("api_key", "it is longer than 256 bytes", "send the API key as the caller sent it")
+	}
+	return nil
+}
+
+// signatureOf translates a signature and checks the limits of signature.proto. Their values
+// come from the caller, but client/sigv4 passes on no others.
+func signatureOf(g *pb.Signature) (*core.Signature, error) {
+	for _, f := range []struct {
+		name, value string
+		min, max    int
+	}{
+		{"access_key_id", g.GetAccessKeyId(), 1, 64}, {"session_token", g.GetSessionToken(), 0, 4096}, {"string_to_sign", g.GetStringToSign(), 1, 512},
+		{"signature", g.GetSignature(), 64, 64}, {"region", g.GetRegion(), 1, 64}, {"service", g.GetService(), 1, 64},
+	} {
+		switch {
+		case f.value == "" && f.min > 0:
+			return nil, missing("signature."+f.name, "set it as client/sigv4 does")
+		case len(f.value) < f.min || len(f.value) > f.max:
+			return nil, invalid("signature."+f.name, "it has the wrong length", fmt.Sprintf("send %d to %d bytes", f.min, f.max))
+		}
+	}
+	if g.GetSignedAt() <= 0 {
+		return nil, missing("signature.signed_at", "set it to the time of the signature")
+	}
+	if life := g.GetExpiresIn(); life < 0 || life > 7*24*60*60 {
+		return nil, invalid("signature.expires_in", "it is out of range", "send 0 to 604,800 seconds")
+	}
+	return &core.Signature{
+		AccessKeyID: g.GetAccessKeyId(), SessionToken: g.GetSessionToken(), StringToSign: g.GetStringToSign(), Signature: g.GetSignature(),
+		SignedAt: g.GetSignedAt(), ExpiresIn: g.GetExpiresIn(), Region: g.GetRegion(), Service: g.GetService(),
+	}, nil
+}
+
+// givenSubject translates a subject that a service says has authenticated; an
+// empty one would be an anonymous caller.
+func givenSubject(typ, id string) (core.Subject, error) {
+	switch {
+	case typ == "":
+		return core.Subject{}, missing("subject.type", "set it to userAccount, serviceAccount or federatedUser")
+	case id == "":
+		return core.Subject{}, missing("subject.id", "set it to the ID of the subject")
+	}
+	return core.Subject{Type: core.SubjectType(typ), ID: id}, nil
+}
+
+func noIdentity() error {
+	return missing("identity", "set iam_token, api_key, signature, subject or anonymous")
+}
+
+// missing says that a required field is absent.
+func missing(field, fix string) error {
+	return &authz.Error{Code: authz.Invalid, Reason: "MISSING_FIELD", Field: field, Message: field + " is missing", Fix: fix}
+}
+
+// at names one element of a repeated field.
+func at(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]" }
+
+func noPath(field string) error {
+	return missing(field, "set it to the resource to check")
+}
+
+func halfResource(field string) error {
+	return missing(field, "a resource needs a kind and an ID")
+}
+
+// pathOf translates a resource path.
+func pathOf(field string, path []*pb.Resource) ([]core.Resource, error) {
+	if len(path) == 0 {
+		return nil, noPath(field)
+	}
+	out := make([]core.Resource, len(path))
+	for i, r := range path {
+		if out[i] = ownResource(r); out[i].Kind == "" || out[i].ID == "" {
+			return nil, halfResource(at(field, i))
+		}
+	}
+	return out, nil
+}
+
+// consistencyOf translates a consistency; absent = any.
+func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
+	switch level := c.GetLevel().(type) {
+	case nil, *pembav1.Consistency_Any:
+		return authz.Consistency{Level: authz.Any}, nil
+	case *pembav1.Consistency_Latest:
+		return authz.Consistency{Level: authz.Latest}, nil
+	case *pembav1.Consistency_AtLeast:
+		return withToken(authz.AtLeast, "consistency.at_least", level.AtLeast)
+	case *pembav1.Consistency_Exactly:
+		return withToken(authz.Exactly, "consistency.exactly", level.Exactly)
+	}
+	return authz.Consistency{}, invalid("consistency", "unknown level", "use any, at_least, exactly or latest")
+}
+
+func withToken(level authz.Level, field, token string) (authz.Consistency, error) {
+	switch {
+	case token == "":
+		return authz.Consistency{}, missing(field, "send the token of an earlier response")
+	case len(token) > maxConsistencyToken:
+		return authz.Consistency{}, invalid(field, "a token has at most 256 bytes", "send it exactly as you received it")
+	}
+	return authz.Consistency{Level: level, Token: token}, nil
+}
+
+// accessError sets the field of an error about a consistency token to the path in the request.
+func accessError(err error, c authz.Consistency) error {
+	var e *authz.Error
+	if !errors.As(err, &e) {
+		return err
+	}
+	moved := *e
+	switch {
+	case c.Level == authz.AtLeast && aboutToken(e):
+		moved.Field = "consistency.at_least"
+	case c.Level == authz.Exactly && aboutToken(e):
+		moved.Field = "consistency.exactly"
+	case strings.HasSuffix(e.Field, "].type"): // of a path
+		moved.Field = strings.TrimSuffix(e.Field, "type") + "kind"
+	default:
+		return err
+	}
+	return &moved
+}
+
+// aboutToken reports whether an error is about a consistency token. This includes an unreadable
+// revision, because only a token can name one.
+func aboutToken(e *authz.Error) bool {
+	return strings.HasPrefix(e.Field, "consistency") || e.Code == authz.OutOfRange && e.Field == ""
+}

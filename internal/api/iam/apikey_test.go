@@ -1,0 +1,141 @@
+package iam
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/fieldmaskpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func TestAPIKeys_LiveAndDie(t *testing.T) {
+	s := open(t)
+	keys := iamv1.NewApiKeyServiceClient(s.conn)
+	id, _ := s.account(t, "robot")
+	until := timestamppb.New(time.Now().Add(time.Hour))
+	made := must(keys.Create(s.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: id, Description: "first", ExpiresAt: until}))(t)
+	key := made.GetApiKey()
+	if key.GetServiceAccountId() != id || key.GetDescription() != "first" || key.GetCreatedAt() == nil || !key.GetExpiresAt().AsTime().Equal(until.AsTime()) {
+		t.Errorf("made %v", key)
+	}
+	if !regexp.MustCompile(`^AQVN[A-Za-z0-9_-]{35,38}$`).MatchString(made.GetSecret()) { // what secret scanners search for
+		t.Errorf("secret %s", made.GetSecret())
+	}
+	op := must(keys.Update(s.ctx, &iamv1.UpdateApiKeyRequest{ApiKeyId: key.GetId(), Description: "second", UpdateMask: &fieldmaskpb.FieldMask{Paths: []string{"description", "expires_at"}}}))(t)
+	if got := response[*iamv1.ApiKey](t, op); got.GetDescription() != "second" || got.GetExpiresAt() != nil || meta[*iamv1.UpdateApiKeyMetadata](t, op).GetApiKeyId() != key.GetId() {
+		t.Errorf("updated to %v", got)
+	}
+	if got := must(keys.Get(s.ctx, &iamv1.GetApiKeyRequest{ApiKeyId: key.GetId()}))(t); got.GetMaskedSecret() != key.GetMaskedSecret() || got.GetDescription() != "second" {
+		t.Errorf("read %v", got)
+	}
+	if got := must(keys.List(s.ctx, &iamv1.ListApiKeysRequest{ServiceAccountId: id}))(t); len(got.GetApiKeys()) != 1 {
+		t.Errorf("listed %v", got)
+	}
+	if got := must(keys.ListOperations(s.ctx, &iamv1.ListApiKeyOperationsRequest{ApiKeyId: key.GetId()}))(t); len(got.GetOperations()) != 2 {
+		t.Errorf("operations %v", got)
+	}
+	op = must(keys.Delete(s.ctx, &iamv1.DeleteApiKeyRequest{ApiKeyId: key.GetId()}))(t)
+	response[*emptypb.Empty](t, op)
+	_, err := keys.Get(s.ctx, &iamv1.GetApiKeyRequest{ApiKeyId: key.GetId()})
+	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
+}
+
+func TestAPIKeys_CheckScopesAndExpiry(t *testing.T) {
+	s := open(t)
+	keys := iamv1.NewApiKeyServiceClient(s.conn)
+	for _, r := range []*iamv1.CreateApiKeyRequest{
+		{Scopes: []string{"none"}}, {Scope: "none"}, {ExpiresAt: timestamppb.New(time.Now().Add(-time.Hour))}, {ExpiresAt: &timestamppb.Timestamp{}},
+	} {
+		_, err := keys.Create(s.ctx, r)
+		refused(t, err, "InvalidArgument INVALID_FIELD")
+	}
+}
+
+func TestAccess_TakesAPIKeys(t *testing.T) {
+	s := openOwn(t)
+	made := must(iamv1.NewApiKeyServiceClient(s.conn).Create(s.ctx, &iamv1.CreateApiKeyRequest{Scopes: []string{"yc.logging.write"}}))(t)
+	secret := made.GetSecret()
+	caller := must(s.access.Authenticate(s.service, &pb.AuthenticateRequest{ApiKey: secret, Consistency: latestView()}))(t).GetCaller()
+	if caller.GetSubject().GetId() != s.AccountID || caller.GetKeyId() != made.GetApiKey().GetId() {
+		t.Errorf("caller %v", caller)
+	}
+	path := []*pb.Resource{s.folder()}
+	ask := &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_ApiKey{ApiKey: secret}, Permission: "logging.records.write", ResourcePath: path, Explain: true}
+	if got := must(s.access.Authorize(s.service, ask))(t); got.GetDecision() != allowed || got.GetMissingScope() != nil || got.GetGrant() == nil {
+		t.Errorf("got %v", got)
+	}
+	ask.Permission = "logging.records.read"
+	if got := must(s.access.Authorize(s.service, ask))(t); got.GetDecision() != denied || !slices.Equal(got.GetMissingScope().GetAnyOf(), []string{"pemba.services"}) {
+		t.Errorf("got %v", got)
+	}
+	got := must(s.access.BulkAuthorize(s.service, &pb.BulkAuthorizeRequest{
+		Identity: &pb.BulkAuthorizeRequest_ApiKey{ApiKey: secret}, Explain: true,
+		Matrix: &pb.Matrix{Permissions: []string{"logging.records.write", "viewer"}, ResourcePaths: []*pb.ResourcePath{{Path: path}}},
+	}))(t).GetResults()
+	if len(got) != 2 || got[0].GetDecision() != allowed || got[1].GetDecision() != denied || got[1].GetMissingScope() == nil {
+		t.Errorf("got %v", got)
+	}
+	for want, r := range map[string]*pb.AuthenticateRequest{
+		"InvalidArgument INVALID_FIELD": {ApiKey: secret, IamToken: "t1.x.y"}, "Unauthenticated INVALID_API_KEY": {ApiKey: "AQVN"},
+	} {
+		failed(t, only(s.access.Authenticate(s.service, r)), want)
+	}
+	failed(t, only(s.access.Authenticate(s.service, &pb.AuthenticateRequest{ApiKey: strings.Repeat("x", 257)})), "InvalidArgument INVALID_FIELD")
+	failed(t, only(s.access.Authorize(s.service, &pb.AuthorizeRequest{Identity: &pb.AuthorizeRequest_ApiKey{}, Permission: "viewer", ResourcePath: path})), "InvalidArgument MISSING_FIELD")
+}
+
+func TestEscalation_ByAPIKeys(t *testing.T) {
+	w := openStage(t, false)
+	keys := iamv1.NewApiKeyServiceClient(w.conn)
+	_, editor := w.someone(t, "editor", given{"editor", w.organization()})
+	_, user := w.someone(t, "user", given{"iam.serviceAccounts.user", accountResource(w.robot)})
+	create := func(id string) func(context.Context) error {
+		return func(ctx context.Context) error {
+			return only(keys.Create(ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: id}))
+		}
+	}
+	until := timestamppb.New(time.Now().Add(time.Hour))
+	owners := must(keys.Create(w.ctx, &iamv1.CreateApiKeyRequest{Scopes: []string{"yc.logging.write"}, ExpiresAt: until}))(t)
+	update := func(r *iamv1.UpdateApiKeyRequest, field string) func(context.Context) error {
+		r.ApiKeyId, r.UpdateMask = owners.GetApiKey().GetId(), &fieldmaskpb.FieldMask{Paths: []string{field}}
+		return func(ctx context.Context) error { return only(keys.Update(ctx, r)) }
+	}
+	w.run(t, []attempt{
+		{"an editor creates a key of an owner", create(w.AccountID), w.ctx, editor, core.OrganizationOwner, w.organization()},
+		{"who may use an account creates a key of it", create(w.robot), editor, user, "iam.apiKeys.create", accountResource(w.robot)},
+		{"an editor widens the scope of an owner's key", update(&iamv1.UpdateApiKeyRequest{Scopes: []string{"pemba.services"}}, "scopes"),
+			w.ctx, editor, core.OrganizationOwner, w.organization()},
+		{"an editor extends an owner's key", update(&iamv1.UpdateApiKeyRequest{}, "expires_at"), w.ctx, editor, core.OrganizationOwner, w.organization()},
+		{"an editor deletes an owner's key", func(ctx context.Context) error {
+			return only(keys.Delete(ctx, &iamv1.DeleteApiKeyRequest{ApiKeyId: owners.GetApiKey().GetId()}))
+		}, w.ctx, editor, core.CloudOwner, w.cloud()},
+	})
+
+	// A token from impersonation leaves no key behind, and widens none.
+	mine := must(keys.Create(w.ctx, &iamv1.CreateApiKeyRequest{ServiceAccountId: w.robot, Scopes: []string{"yc.logging.write"}}))(t)
+	token := must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: w.robot}))(t)
+	must(w.bind(w.ctx, accountResource(w.robot), plusBinding("editor", "serviceAccount", w.robot)))(t)
+	robot := w.as(t, token.GetIamToken())
+	refused(t, create("")(robot), "PermissionDenied IMPERSONATION_CHAIN")
+	refused(t, only(keys.Update(robot, &iamv1.UpdateApiKeyRequest{ApiKeyId: mine.GetApiKey().GetId(), Scopes: []string{"pemba.services"}})), "PermissionDenied IMPERSONATION_CHAIN")
+
+	// The managing API does not take API keys, however they are sent.
+	for _, scheme := range []string{"Api-Key ", "Bearer "} {
+		ctx := metadata.AppendToOutgoingContext(deadline(t), "authorization", scheme+mine.GetSecret())
+		if err := create("")(ctx); status.Code(err) != codes.Unauthenticated || !strings.Contains(err.Error(), "IAM token") {
+			t.Errorf("%s: %v", scheme, err)
+		}
+	}
+}

@@ -1,0 +1,38 @@
+package iam
+
+import (
+	"log/slog"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	core "github.com/pemba-authz/pemba/internal/iam"
+)
+
+// Config configures the services.
+type Config struct {
+	// Service is the IAM layer. Required.
+	Service *core.Service
+
+	// Address is the client address of this node, HOST:PORT. ApiEndpointService returns it as the
+	// address of all services. Required for that service.
+	Address string
+
+	// Log is for errors that clients must not see. nil = slog.Default().
+	Log *slog.Logger
+
+	// MaxWait is how long requests without a deadline may take. Default 30 s.
+	MaxWait time.Duration
+}
+
+func (c Config) withDefaults() Config {
+	if c.Log == nil {
+		c.Log = slog.Default()
+	}
+	if c.MaxWait <= 0 {
+		c.MaxWait = 30 * time.Second
+	}
+	return c
+}
+
+// A Mounted service can be registered with a guard.Server.
+type Mounted = guard.Service

@@ -1,0 +1,144 @@
+package iam
+
+import (
+	"context"
+	"crypto/sha256"
+	"log/slog"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
+
+	core "github.com/pemba-authz/pemba/internal/iam"
+)
+
+// A door surrounds every method of the vendor's API: it reads the metadata of the request, checks
+// the message against the rules of its .proto file, and sets the headers of the answer.
+type door struct {
+	iam     *core.Service
+	log     *slog.Logger
+	maxWait time.Duration
+}
+
+// A method is one RPC of a hand-built service.
+type method struct {
+	name       string
+	rules      *rules // of its request
+	make       func() proto.Message
+	do         func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error)
+	hasSecrets bool   // its request may have some; see parametersOf
+	open       bool   // callers need not authenticate: tokens in metadata are not read
+	lacks      string // why the method is not implemented, "" = it is
+}
+
+// rpc makes a method of a function.
+func rpc[Q any, R interface {
+	*Q
+	proto.Message
+}, A proto.Message](name string, do func(context.Context, *core.Call, R) (A, error)) method {
+	request := R(new(Q)).ProtoReflect().Descriptor()
+	return method{
+		name: name, rules: rulesOf(request), hasSecrets: hasSecrets(request),
+		make: func() proto.Message { return R(new(Q)) },
+		do: func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error) {
+			return do(ctx, call, r.(R))
+		},
+	}
+}
+
+// opened returns m without authentication.
+func opened(m method) method {
+	m.open = true
+	return m
+}
+
+// lacking returns methods that are not implemented, with the reason.
+func lacking(why string, names ...string) []method {
+	var out []method
+	for _, name := range names {
+		out = append(out, method{name: name, lacks: why})
+	}
+	return out
+}
+
+// service returns a gRPC service with these methods. file is the path of its .proto file.
+func (d *door) service(name, file string, methods ...method) Mounted {
+	desc := &grpc.ServiceDesc{ServiceName: name, HandlerType: (*any)(nil), Metadata: file}
+	for _, m := range methods {
+		full := "/" + name + "/" + m.name
+		desc.Methods = append(desc.Methods, grpc.MethodDesc{
+			MethodName: m.name,
+			// The server has no interceptors for unary calls.
+			Handler: func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+				return d.serve(ctx, full, &m, decode)
+			},
+		})
+	}
+	return Mounted{Desc: desc, Impl: d, Status: d.status, SelfAuthenticating: true}
+}
+
+// serve answers one request.
+func (d *door) serve(ctx context.Context, full string, m *method, decode func(any) error) (any, error) {
+	in := readMetadata(ctx)
+	answer, err := d.answer(ctx, full, m, &in, decode)
+	headers := metadata.Pairs(requestIDHeader, in.call.RequestID)
+	if in.call.Seen != "" {
+		headers.Set(tokenHeader, in.call.Seen)
+	}
+	// If the request was too large, gRPC has already answered.
+	if headerErr := grpc.SetHeader(ctx, headers); headerErr != nil && err == nil {
+		d.log.Warn("cannot send headers", "method", full, "error", headerErr)
+	}
+	if err != nil {
+		if d.iam != nil {
+			d.iam.DescribeRefusal(ctx, &in.call, err)
+		}
+		return nil, d.failed(full, in.call.RequestID, err)
+	}
+	return answer, nil
+}
+
+func (d *door) answer(ctx context.Context, full string, m *method, in *incoming, decode func(any) error) (proto.Message, error) {
+	if m.lacks != "" {
+		return nil, unimplemented(m.lacks)
+	}
+	if in.err != nil && !(m.open && in.unauthenticated()) {
+		return nil, in.err
+	}
+	if m.open {
+		in.call.Token = ""
+	}
+	r := m.make()
+	if err := decode(r); err != nil {
+		return nil, err
+	}
+	if err := m.rules.check(r.ProtoReflect()); err != nil {
+		return nil, err
+	}
+	if in.call.Idempotency != "" {
+		in.call.Request = digest(full, r)
+	}
+	in.call.Method, in.call.Parameters = full, func() []byte { return parametersOf(r, m.hasSecrets) }
+	ctx, cancel := d.bounded(ctx)
+	defer cancel()
+	return m.do(ctx, &in.call, r)
+}
+
+// bounded limits ctx to maxWait if the caller has set no deadline.
+func (d *door) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, d.maxWait)
+}
+
+// digest returns a hash that identifies a request. It may differ between versions of pemba, because
+// retries arrive within the lifetime of the idempotency key.
+func digest(method string, r proto.Message) [32]byte {
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(r)
+	if err != nil {
+		data = nil // a message that was decoded can be encoded
+	}
+	return sha256.Sum256(append([]byte(method+"\x00"), data...))
+}

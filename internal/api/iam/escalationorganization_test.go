@@ -1,0 +1,71 @@
+package iam
+
+import (
+	"context"
+	"testing"
+
+	"github.com/yandex-cloud/go-genproto/yandex/cloud/access"
+	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	orgv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
+	resv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+// The owner of another organization is no operator.
+func TestEscalation_ByTheOwnerOfAnotherOrganization(t *testing.T) {
+	w := openStage(t, false)
+	there := w.neighbour(t)
+	_, public := sharedKey()
+	doomed := must(w.admin.CreateOrganization(w.ctx, &pb.CreateOrganizationRequest{Name: "doomed", PublicKey: public}))(t).GetOrganizationId()
+	source := must(w.admin.GetCatalogue(w.ctx, &pb.GetCatalogueRequest{}))(t).GetSource()
+	vm := &pb.RegisterResourceRequest{Resource: resource("compute.instance", "vm"), Parent: resource(core.FolderKind, there.folder)}
+	refused(t, only(w.admin.RegisterResource(there.ctx, vm)), "PermissionDenied NOT_REGISTRAR")
+	w.run(t, []attempt{
+		{"creates organizations", func(ctx context.Context) error {
+			return only(w.admin.CreateOrganization(ctx, &pb.CreateOrganizationRequest{Name: "three", PublicKey: public}))
+		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
+		{"deletes organizations", func(ctx context.Context) error {
+			return only(w.admin.DeleteOrganization(ctx, &pb.DeleteOrganizationRequest{OrganizationId: doomed}))
+		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
+		{"replaces the catalogue", func(ctx context.Context) error {
+			return only(w.admin.SetCatalogue(ctx, &pb.SetCatalogueRequest{Source: source}))
+		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
+		{"rotates the signing key", func(ctx context.Context) error {
+			return only(w.admin.RotateSigningKey(ctx, &pb.RotateSigningKeyRequest{}))
+		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
+		{"makes its own account a registrar", func(ctx context.Context) error {
+			return only(w.admin.AddRegistrar(ctx, &pb.AddRegistrarRequest{Registrar: &pb.Registrar{Service: "compute", ServiceAccountId: there.account}}))
+		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
+		{"lists registrars", func(ctx context.Context) error {
+			return only(w.admin.ListRegistrars(ctx, &pb.ListRegistrarsRequest{}))
+		}, w.ctx, there.ctx, core.OrganizationOwner, w.organization()},
+		{"creates a key for the operator", func(ctx context.Context) error {
+			return only(w.admin.AddKey(ctx, &pb.AddKeyRequest{ServiceAccountId: w.AccountID, PublicKey: public}))
+		}, w.ctx, there.ctx, "iam.keys.create", accountResource(w.AccountID)},
+		{"makes its own account the owner", func(ctx context.Context) error {
+			return only(w.orgs.UpdateAccessBindings(ctx, &access.UpdateAccessBindingsRequest{ResourceId: w.OrganizationID, AccessBindingDeltas: vendorDeltas(core.OrganizationOwner, w.robot)}))
+		}, w.ctx, there.ctx, "organization-manager.organizations.updateAccessBindings", w.organization()},
+		{"renames the first organization", func(ctx context.Context) error {
+			return only(w.orgs.Update(ctx, &orgv1.UpdateOrganizationRequest{OrganizationId: w.OrganizationID, Description: "x", UpdateMask: mask("description")}))
+		}, w.ctx, there.ctx, "organization-manager.organizations.update", w.organization()},
+		{"lists users", func(ctx context.Context) error {
+			return only(w.admin.ListUsers(ctx, &pb.ListUsersRequest{OrganizationId: w.OrganizationID}))
+		}, w.ctx, there.ctx, "organization-manager.users.list", w.organization()},
+	})
+	// An operator has no role there.
+	lacks(t, only(w.folders.Get(w.ctx, &resv1.GetFolderRequest{FolderId: there.folder})), folders+"get", resource(core.FolderKind, there.folder))
+	if got := must(w.orgs.List(there.ctx, &orgv1.ListOrganizationsRequest{}))(t).GetOrganizations(); len(got) != 1 || got[0].GetId() != there.organization {
+		t.Errorf("listed %v", got)
+	}
+}
+
+// The key would outlive the revocation of the token.
+func TestEscalation_ByCreatingAnOrganizationWithATokenFromImpersonation(t *testing.T) {
+	w := openStage(t, false)
+	_, public := sharedKey()
+	operator, _ := w.someone(t, "operator", given{core.OrganizationOwner, w.organization()})
+	token := must(w.tokens.CreateForServiceAccount(w.ctx, &iamv1.CreateIamTokenForServiceAccountRequest{ServiceAccountId: operator}))(t).GetIamToken()
+	refused(t, only(w.admin.CreateOrganization(w.as(t, token), &pb.CreateOrganizationRequest{Name: "three", PublicKey: public})), "PermissionDenied IMPERSONATION_CHAIN")
+}

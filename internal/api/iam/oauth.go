@@ -1,0 +1,259 @@
+package iam
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	core "github.com/pemba-authz/pemba/internal/iam"
+)
+
+// Parameters of token requests (RFC 6749 and RFC 8693).
+const (
+	grantExchange = "urn:ietf:params:oauth:grant-type:token-exchange"
+	grantRefresh  = "refresh_token"
+	typeIDToken   = "urn:ietf:params:oauth:token-type:id_token"
+	typeAccess    = "urn:ietf:params:oauth:token-type:access_token"
+)
+
+// maxTokenRequest is the maximum size of the body of a token request, in bytes. An ID token has up to 128 KiB.
+const maxTokenRequest = 144 << 10
+
+// maxLogged bounds why a request was rejected, in bytes: anybody can write it to the log.
+const maxLogged = 1 << 10
+
+// tokenReply is a response of the token endpoint (RFC 6749, 5.1; RFC 8693, 2.2.1).
+type tokenReply struct {
+	AccessToken     string `json:"access_token"`
+	IssuedTokenType string `json:"issued_token_type,omitempty"`
+	TokenType       string `json:"token_type"`
+	ExpiresIn       int64  `json:"expires_in"` // seconds
+	RefreshToken    string `json:"refresh_token,omitempty"`
+}
+
+// oauthError is an error of the token endpoint (RFC 6749, 5.2).
+type oauthError struct {
+	status      int
+	Code        string `json:"error"`
+	Description string `json:"error_description,omitempty"`
+}
+
+func (e *oauthError) Error() string { return e.Code + ": " + e.Description }
+
+func badRequest(code, description string) *oauthError {
+	return &oauthError{http.StatusBadRequest, code, description}
+}
+
+const (
+	invalidRequest = "invalid_request"
+	invalidGrant   = "invalid_grant"
+	invalidTarget  = "invalid_target" // RFC 8693
+)
+
+// TokenHandler returns the handler of POST /oauth/token: it exchanges ID tokens and refresh
+// tokens for IAM tokens. Callers need no other authentication.
+func TokenHandler(c Config) guard.Handler {
+	c = c.withDefaults()
+	d := &door{iam: c.Service, log: c.Log, maxWait: c.MaxWait}
+	return guard.Handler{
+		Pattern: "POST /oauth/token", Handler: http.HandlerFunc(d.serveToken), Refuse: refuseToken,
+		SelfAuthenticating: true, MaxRequestBytes: maxTokenRequest,
+	}
+}
+
+func (d *door) serveToken(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := d.bounded(r.Context())
+	defer cancel()
+	call := readMetadata(ctx).call
+	call.Token, call.Stale = "", false
+	reply, err := d.token(r.WithContext(ctx), &call)
+	w.Header().Set(requestIDHeader, call.RequestID)
+	if err != nil {
+		e := tokenError(err)
+		if refused := refusedLogin(err, e); refused != nil {
+			d.iam.DescribeRefusal(ctx, &call, refused)
+			guard.Failed(w, refused)
+		}
+		if e.status == http.StatusInternalServerError {
+			d.log.Error("request failed", "method", r.URL.Path, "request", call.RequestID, "error", err, "cause", causeOf(err))
+		} else {
+			d.log.Info("token request rejected", "request", call.RequestID, "address", call.Address,
+				"error", shortenTo(err.Error(), maxLogged), "cause", shortenTo(causeOf(err).Error(), maxLogged))
+		}
+		writeToken(w, e.status, e)
+		return
+	}
+	if call.Seen != "" {
+		w.Header().Set(tokenHeader, call.Seen)
+	}
+	writeToken(w, http.StatusOK, reply)
+}
+
+// refusedLogin returns the error of a request without a valid ID token or refresh token, for the
+// audit trail; nil = it failed for another reason. Its readers learn as much as the client.
+func refusedLogin(err error, said *oauthError) *authz.Error {
+	refused := &authz.Error{Code: authz.Unauthenticated, Message: said.Description}
+	if grant := (*grantError)(nil); errors.As(err, &grant) {
+		refused.Reason = domainError(grant).Reason
+	} else if token := (*core.IDTokenError)(nil); errors.As(err, &token) {
+		refused.Reason = "INVALID_ID_TOKEN"
+	} else {
+		return nil
+	}
+	return refused
+}
+
+func writeToken(w http.ResponseWriter, status int, body any) {
+	w.Header().Set("Content-Type", "application/json")
+	w.Header().Set("Cache-Control", "no-store")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body) // fails only if the client is gone
+}
+
+// refuseToken writes a refusal of the guard.
+func refuseToken(w http.ResponseWriter, err *authz.Error) {
+	e := tokenError(err)
+	writeToken(w, e.status, e)
+}
+
+func (d *door) token(r *http.Request, call *core.Call) (*tokenReply, error) {
+	form, err := tokenForm(r)
+	if err != nil {
+		return nil, err
+	}
+	reply := &tokenReply{TokenType: "Bearer"}
+	var session *core.Session
+	switch grant := form.Get("grant_type"); grant {
+	case grantExchange:
+		if err := checkExchange(form); err != nil {
+			return nil, err
+		}
+		reply.IssuedTokenType = typeAccess
+		session, err = d.iam.Exchange(r.Context(), call, form.Get("audience"), form.Get("subject_token"))
+	case grantRefresh:
+		if !form.Has("refresh_token") {
+			return nil, badRequest(invalidRequest, "refresh_token is missing")
+		}
+		if session, err = d.iam.Refresh(r.Context(), call, form.Get("refresh_token"), true); isUnauthenticated(err) {
+			return nil, &grantError{err}
+		}
+	case "":
+		return nil, badRequest(invalidRequest, "grant_type is missing")
+	default:
+		return nil, badRequest("unsupported_grant_type", "use "+grantExchange+" or "+grantRefresh)
+	}
+	if err != nil {
+		return nil, err
+	}
+	reply.AccessToken, reply.RefreshToken = session.Token, session.RefreshToken
+	reply.ExpiresIn = max(0, session.ExpiresAt-time.Now().Unix())
+	return reply, nil
+}
+
+// tokenForm reads the parameters of a request. Those without a value count as omitted.
+func tokenForm(r *http.Request) (url.Values, error) {
+	body, err := io.ReadAll(r.Body) // the guard limits it
+	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
+		return nil, badRequest(invalidRequest, fmt.Sprintf("the body has more than %d bytes", tooLarge.Limit))
+	}
+	if err != nil {
+		return nil, badRequest(invalidRequest, "the body ends too early")
+	}
+	form, err := url.ParseQuery(string(body))
+	if err != nil {
+		return nil, badRequest(invalidRequest, "the body is not application/x-www-form-urlencoded")
+	}
+	for name, values := range form {
+		if len(values) > 1 {
+			return nil, badRequest(invalidRequest, "a parameter is repeated: "+shorten(name))
+		}
+		if values[0] == "" {
+			delete(form, name)
+		}
+	}
+	return form, nil
+}
+
+// checkExchange refuses requests other than for an IAM token in exchange for an ID token.
+func checkExchange(form url.Values) error {
+	switch {
+	case !form.Has("subject_token"):
+		return badRequest(invalidRequest, "subject_token is missing")
+	case form.Get("subject_token_type") != typeIDToken:
+		return badRequest(invalidRequest, "subject_token_type must be "+typeIDToken)
+	case form.Has("requested_token_type") && form.Get("requested_token_type") != typeAccess:
+		return badRequest(invalidRequest, "requested_token_type must be "+typeAccess)
+	case form.Has("actor_token"):
+		return badRequest(invalidRequest, "actor_token is not supported")
+	case form.Has("resource"):
+		return badRequest(invalidTarget, "resource is not supported; use audience")
+	}
+	return nil
+}
+
+// grantError is the rejection of a refresh token.
+type grantError struct{ error }
+
+func (e *grantError) Unwrap() error { return e.error }
+
+func isUnauthenticated(err error) bool {
+	var e *authz.Error
+	return errors.As(err, &e) && e.Code == authz.Unauthenticated
+}
+
+// unsignedText describes every error that is found before the signature of an ID token is
+// verified. Its sender may be anybody, and must not learn anything about the issuer or the
+// network.
+const unsignedText = "the ID token is not valid here; the server's log has the reason under the ID in the response header x-request-id"
+
+// tokenError translates an error.
+func tokenError(err error) *oauthError {
+	var (
+		own   *oauthError
+		grant *grantError
+		token *core.IDTokenError
+	)
+	switch {
+	case errors.As(err, &own):
+		return plain(own)
+	case errors.As(err, &grant):
+		return plain(badRequest(invalidGrant, domainError(grant).Message))
+	case errors.As(err, &token) && token.IsSigned:
+		return plain(badRequest(invalidRequest, token.Error()))
+	case token != nil:
+		return badRequest(invalidRequest, unsignedText)
+	}
+	switch e := domainError(err); e.Code {
+	case authz.Internal:
+		return &oauthError{http.StatusInternalServerError, "server_error", "see the server's log for details"}
+	case authz.Unavailable, authz.ResourceExhausted, authz.Aborted, authz.DeadlineExceeded, authz.Canceled, authz.UnknownOutcome:
+		return plain(&oauthError{http.StatusServiceUnavailable, "temporarily_unavailable", e.Error()})
+	default:
+		code := invalidRequest
+		if e.Reason == core.UnknownAudience {
+			code = invalidTarget
+		}
+		return plain(badRequest(code, e.Error()))
+	}
+}
+
+// plain replaces the characters that RFC 6749 does not allow in a description.
+func plain(e *oauthError) *oauthError {
+	e.Description = strings.Map(func(r rune) rune {
+		switch {
+		case r == '"':
+			return '\''
+		case r < ' ' || r > '~' || r == '\\':
+			return '?'
+		}
+		return r
+	}, e.Description)
+	return e
+}

@@ -1,0 +1,239 @@
+package iam
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/json"
+	"io"
+	"log/slog"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+	"time"
+
+	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	samlv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1/saml"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	core "github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+)
+
+// A tokenSite is a site whose federation signs in with an issuer in this process.
+type tokenSite struct {
+	*site
+	issuer     *oidctest.Provider
+	federation string
+	url        string
+}
+
+func openTokens(t *testing.T) *tokenSite {
+	t.Helper()
+	w := &tokenSite{site: open(t), issuer: oidctest.NewProvider(t)}
+	w.federation = w.site.federation(t, "staff").GetId()
+	must(w.federations().AddUserAccounts(w.ctx, &samlv1.AddFederatedUserAccountsRequest{FederationId: w.federation, NameIds: []string{"ann"}}))(t)
+	w.provide(t, w.issuer.URL)
+	w.url = "http://" + w.conn.Target() + "/oauth/token"
+	return w
+}
+
+func (w *tokenSite) provide(t *testing.T, issuer string) {
+	t.Helper()
+	call := &core.Call{Token: w.token(t, w.key)}
+	if _, err := w.iam.SetProvider(deadline(t), call, w.federation, core.Provider{Issuer: issuer, ClientIDs: []string{"pemba"}}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (w *tokenSite) idToken(change map[string]any) string {
+	claims := map[string]any{"aud": "pemba", "sub": "ann", "exp": time.Now().Add(time.Hour).Unix()}
+	maps.Copy(claims, change)
+	return w.issuer.Token(claims)
+}
+
+// exchange returns the parameters of a request for ann.
+func (w *tokenSite) exchange(change url.Values) url.Values {
+	form := url.Values{"grant_type": {grantExchange}, "subject_token": {w.idToken(nil)}, "subject_token_type": {typeIDToken}, "audience": {w.federation}}
+	maps.Copy(form, change)
+	return form
+}
+
+// post sends a request and decodes the reply.
+func (w *tokenSite) post(t *testing.T, body string) (status int, reply map[string]any) {
+	t.Helper()
+	return w.postBody(t, strings.NewReader(body))
+}
+
+func (w *tokenSite) postBody(t *testing.T, body io.Reader) (status int, reply map[string]any) {
+	t.Helper()
+	r, err := http.Post(w.url, "application/x-www-form-urlencoded", body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Body.Close()
+	data, err := io.ReadAll(r.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(data, &reply); err != nil {
+		t.Fatalf("%s: %v", data, err)
+	}
+	if r.Header.Get("Cache-Control") != "no-store" || r.Header.Get("Content-Type") != "application/json" {
+		t.Errorf("headers %v", r.Header)
+	}
+	return r.StatusCode, reply
+}
+
+func TestToken_ExchangesAndRefreshes(t *testing.T) {
+	w := openTokens(t)
+	status, reply := w.post(t, w.exchange(nil).Encode())
+	if status != http.StatusOK || reply["token_type"] != "Bearer" || reply["issued_token_type"] != typeAccess || reply["expires_in"].(float64) < 12*3600-60 {
+		t.Fatal(status, reply)
+	}
+	ctx := w.as(t, reply["access_token"].(string))
+	own := must(iamv1.NewRefreshTokenServiceClient(w.conn).List(ctx, &iamv1.ListRefreshTokensRequest{}))(t).GetRefreshTokens()
+	if len(own) != 1 || own[0].GetClientId() != "pemba" {
+		t.Error(own)
+	}
+	refreshToken := reply["refresh_token"].(string)
+	status, reply = w.post(t, url.Values{"grant_type": {grantRefresh}, "refresh_token": {refreshToken}, "unknown": {"ignored"}}.Encode())
+	if status != http.StatusOK || reply["access_token"] == "" || reply["refresh_token"] != nil || reply["issued_token_type"] != nil {
+		t.Error(status, reply)
+	}
+
+	// The SDKs send the refresh token where the vendor has an OAuth token.
+	made := must(w.tokens.Create(deadline(t), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: refreshToken}}))(t)
+	ctx = w.as(t, made.GetIamToken())
+	op := must(iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(ctx, &iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: refreshToken}}))(t)
+	if gone := response[*iamv1.RevokeRefreshTokenResponse](t, op); len(gone.GetRefreshTokenIds()) != 1 || gone.GetRefreshTokenIds()[0] != own[0].GetId() {
+		t.Error(gone)
+	}
+	_, err := w.tokens.Create(deadline(t), &iamv1.CreateIamTokenRequest{Identity: &iamv1.CreateIamTokenRequest_YandexPassportOauthToken{YandexPassportOauthToken: refreshToken}})
+	refused(t, err, "Unauthenticated INVALID_REFRESH_TOKEN")
+	_, err = iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(w.ctx, &iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RefreshToken{}})
+	refused(t, err, "InvalidArgument INVALID_FIELD")
+	_, err = iamv1.NewRefreshTokenServiceClient(w.conn).Revoke(w.ctx, &iamv1.RevokeRefreshTokenRequest{Filter: &iamv1.RevokeRefreshTokenRequest_RevokeFilter{RevokeFilter: &iamv1.RevokeFilter{}}})
+	refused(t, err, "InvalidArgument INVALID_FIELD")
+}
+
+func TestToken_RefusesBadInput(t *testing.T) {
+	w := openTokens(t)
+	stranger := oidctest.NewProvider(t)
+	exp := time.Now().Add(time.Hour).Unix()
+	for what, c := range map[string]struct {
+		body, code, description string // part of it
+	}{
+		"nothing":                  {"", invalidRequest, "grant_type"},
+		"not a form":               {"%zz", invalidRequest, "urlencoded"},
+		"another grant":            {"grant_type=password", "unsupported_grant_type", "token-exchange"},
+		"a repeated parameter":     {w.exchange(nil).Encode() + "&audience=" + w.federation, invalidRequest, "repeated: audience"},
+		"a repeated, unknown one":  {w.exchange(nil).Encode() + "&x=1&x=2", invalidRequest, "repeated: x"},
+		"no token":                 {w.exchange(url.Values{"subject_token": {""}}).Encode(), invalidRequest, "subject_token is missing"},
+		"another type":             {w.exchange(url.Values{"subject_token_type": {typeAccess}}).Encode(), invalidRequest, "subject_token_type"},
+		"a request for an ID":      {w.exchange(url.Values{"requested_token_type": {typeIDToken}}).Encode(), invalidRequest, "requested_token_type"},
+		"a body above 144 KiB":     {w.exchange(url.Values{"x": {strings.Repeat("x", maxTokenRequest)}}).Encode(), invalidRequest, "the limit is 147456"},
+		"an unknown audience":      {w.exchange(url.Values{"audience": {"none"}}).Encode(), invalidTarget, "federation"},
+		"user accounts, no issuer": {w.exchange(url.Values{"audience": {""}}).Encode(), invalidTarget, "federation"},
+		"another issuer":           {w.exchange(url.Values{"subject_token": {stranger.Token(map[string]any{"aud": "pemba", "sub": "ann", "exp": exp})}}).Encode(), invalidRequest, unsignedText},
+		"no JWT":                   {w.exchange(url.Values{"subject_token": {"x"}}).Encode(), invalidRequest, unsignedText},
+		"another client":           {w.exchange(url.Values{"subject_token": {w.idToken(map[string]any{"aud": "shop"})}}).Encode(), invalidRequest, "audience is ['shop']"},
+		"an unknown user":          {w.exchange(url.Values{"subject_token": {w.idToken(map[string]any{"sub": "böb\""})}}).Encode(), invalidRequest, "no user 'b?b?'"},
+		"no refresh token":         {"grant_type=refresh_token", invalidRequest, "refresh_token is missing"},
+		"a wrong refresh token":    {"grant_type=refresh_token&refresh_token=x", invalidGrant, "invalid"},
+	} {
+		status, reply := w.post(t, c.body)
+		description, _ := reply["error_description"].(string)
+		if status != http.StatusBadRequest || reply["error"] != c.code || !strings.Contains(description, c.description) {
+			t.Errorf("%s: %d %v", what, status, reply)
+		}
+	}
+	// The length of this one is not known in advance.
+	status, reply := w.postBody(t, io.MultiReader(strings.NewReader("x="), strings.NewReader(strings.Repeat("x", maxTokenRequest))))
+	if status != http.StatusBadRequest || reply["error"] != invalidRequest || !strings.Contains(reply["error_description"].(string), "more than 147456 bytes") {
+		t.Error(status, reply)
+	}
+}
+
+// Strangers must not be able to fill the disk.
+func TestToken_LogsLittle(t *testing.T) {
+	w := openTokens(t)
+	var log bytes.Buffer
+	h := TokenHandler(Config{Service: w.iam, Log: slog.New(slog.NewTextHandler(&log, nil))}).Handler
+	encode := base64.RawURLEncoding.EncodeToString
+	token := encode([]byte(`{"alg":"ES256","kid":"`+strings.Repeat("x", 20_000)+`"}`)) + "." + encode([]byte("{}")) + "." + encode(make([]byte, 64))
+	r := httptest.NewRequestWithContext(t.Context(), "POST", "/oauth/token", strings.NewReader(w.exchange(url.Values{"subject_token": {token}}).Encode()))
+	h.ServeHTTP(httptest.NewRecorder(), r)
+	if !strings.Contains(log.String(), "has no key") || log.Len() > 4<<10 {
+		t.Errorf("%d bytes: %.200s", log.Len(), &log)
+	}
+}
+
+// Regardless of what an issuer does, the reply comes in time and tells nothing about it.
+func TestToken_MisbehavingIssuers(t *testing.T) {
+	for what, keys := range map[string]http.HandlerFunc{
+		"hangs": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
+		"is down": func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, "internal secret", http.StatusInternalServerError)
+		},
+		"sends an endless body": endless,
+		"redirects to this machine": func(w http.ResponseWriter, r *http.Request) {
+			http.Redirect(w, r, "http://127.0.0.1:1/keys", http.StatusFound)
+		},
+		"redirects to the metadata": func(w http.ResponseWriter, r *http.Request) {
+			http.Redirect(w, r, "https://169.254.169.254/", http.StatusFound)
+		},
+		"has no keys, or other ones ": func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"keys":[]}`) },
+	} {
+		t.Run(what, func(t *testing.T) {
+			t.Parallel()
+			w := openTokens(t)
+			w.issuer.ServeKeys(keys)
+			status, reply := w.post(t, w.exchange(nil).Encode())
+			if status != http.StatusBadRequest || reply["error"] != invalidRequest || reply["error_description"] != unsignedText {
+				t.Error(status, reply)
+			}
+		})
+	}
+}
+
+func endless(w http.ResponseWriter, _ *http.Request) {
+	for {
+		if _, err := w.Write(make([]byte, 1<<16)); err != nil {
+			return
+		}
+	}
+}
+
+func TestToken_FollowsTheIssuersKeys(t *testing.T) {
+	w := openTokens(t)
+	old := w.exchange(nil)
+	w.issuer.Rotate()
+	if status, reply := w.post(t, w.exchange(nil).Encode()); status != http.StatusOK {
+		t.Error("with the new key:", reply)
+	}
+	if status, reply := w.post(t, old.Encode()); status != http.StatusBadRequest || reply["error_description"] != unsignedText {
+		t.Error("with the old key:", reply)
+	}
+}
+
+func TestRefuseToken_WritesOAuthErrors(t *testing.T) {
+	for _, c := range []struct {
+		err    *authz.Error
+		status int
+		code   string
+	}{
+		{&authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Message: "too long"}, http.StatusBadRequest, invalidRequest},
+		{&authz.Error{Code: authz.ResourceExhausted, Message: "busy"}, http.StatusServiceUnavailable, "temporarily_unavailable"},
+		{&authz.Error{Code: authz.Internal, Message: "secret"}, http.StatusInternalServerError, "server_error"},
+	} {
+		w := httptest.NewRecorder()
+		refuseToken(w, c.err)
+		var got oauthError
+		if err := json.Unmarshal(w.Body.Bytes(), &got); err != nil || w.Code != c.status || got.Code != c.code || strings.Contains(got.Description, "secret") {
+			t.Errorf("%v: %d %+v, %v", c.err, w.Code, got, err)
+		}
+	}
+}

@@ -1,0 +1,217 @@
+package iam
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/audit"
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func (o own) listAuditEvents(ctx context.Context, call *core.Call, r *pb.ListAuditEventsRequest) (*pb.ListAuditEventsResponse, error) {
+	q := core.EventQuery{Page: pageOf(r.GetPageSize(), r.GetPageToken()), Since: instant(r.GetSince()), Until: instant(r.GetUntil())}
+	if r.GetResource() != nil {
+		var err error
+		if q.On, err = givenResource("resource", r.GetResource()); err != nil {
+			return nil, err
+		}
+	}
+	page, err := o.iam.Events(ctx, call, q)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.ListAuditEventsResponse{Events: list(page.Events, pbEvent), NextPageToken: page.Next, MissingMembers: page.Missing}, nil
+}
+
+func instant(t *timestamppb.Timestamp) time.Time {
+	if t == nil {
+		return time.Time{}
+	}
+	return t.AsTime()
+}
+
+// pbEvent translates an event to the form of the vendor's audit logs.
+func pbEvent(e *core.RecordedEvent) *pb.AuditEvent {
+	source, _, _ := strings.Cut(strings.TrimPrefix(e.Type(), "yandex.cloud.audit."), ".")
+	out := &pb.AuditEvent{
+		EventId: e.Record.ID, EventSource: source, EventType: e.Type(), EventTime: timestamppb.New(e.Record.Time),
+		ResourceMetadata:  pathOfEvent(e),
+		RequestMetadata:   &pb.AuditRequestMetadata{RemoteAddress: e.Record.Address, UserAgent: e.UserAgent, RequestId: e.RequestID},
+		RequestParameters: parametersIn(e.Parameters),
+		EventStatus:       "DONE",
+	}
+	if e.Status != core.EventDone {
+		out.EventStatus = string(e.Status)
+	}
+	if e.Operation != "" {
+		out.Response = object(map[string]any{"operation_id": e.Operation})
+	}
+	if e.Subject != (core.Subject{}) {
+		out.Authentication = authenticationOf(e)
+		out.Authorization = &pb.AuditAuthorization{Authorized: proto.Bool(true)}
+	}
+	switch e.Record.Kind {
+	case audit.Refused:
+		refuse(out, e.Record)
+	case audit.Gap:
+		out.EventStatus, out.Error = "ERROR", &pb.AuditError{Code: int32(codes.DataLoss), Message: "events before this one are lost: no member of the cluster has them"}
+	}
+	out.Details = object(detailsOf(e))
+	return out
+}
+
+// refuse adds why a call was refused.
+func refuse(out *pb.AuditEvent, r *audit.Record) {
+	code := codes.Unauthenticated
+	if out.Authentication == nil {
+		out.Authentication = &pb.AuditAuthentication{}
+	}
+	isKnown := r.Code == "PERMISSION_DENIED"
+	out.Authentication.Authenticated, out.Authorization = proto.Bool(isKnown), nil
+	if isKnown {
+		code, out.Authorization = codes.PermissionDenied, &pb.AuditAuthorization{Authorized: proto.Bool(false)}
+	}
+	out.EventStatus = "ERROR"
+	out.Error = &pb.AuditError{Code: int32(code), Message: r.Message, Details: []*structpb.Struct{object(map[string]any{"reason": r.Reason})}}
+}
+
+func pathOfEvent(e *core.RecordedEvent) *pb.AuditResourceMetadata {
+	if len(e.Path) == 0 {
+		return nil
+	}
+	out := &pb.AuditResourceMetadata{}
+	for i, r := range slices.Backward(e.Path) {
+		out.Path = append(out.Path, &pb.AuditResource{ResourceType: r.Kind, ResourceId: r.ID, ResourceName: e.PathNames[i]})
+	}
+	return out
+}
+
+func authenticationOf(e *core.RecordedEvent) *pb.AuditAuthentication {
+	out := &pb.AuditAuthentication{
+		Authenticated: proto.Bool(true), SubjectType: auditType(e.Subject.Type), SubjectId: e.Subject.ID, SubjectName: e.SubjectNames.Name,
+		FederationId: e.SubjectNames.FederationID, FederationName: e.SubjectNames.FederationName,
+	}
+	if out.FederationId != "" {
+		out.FederationType = "PRIVATE_FEDERATION"
+	}
+	if e.TokenID != "" || e.KeyID != "" {
+		out.TokenInfo = &pb.AuditTokenInfo{
+			IamTokenId: e.TokenID, KeyId: e.KeyID,
+			ImpersonatorId: e.Impersonator.ID, ImpersonatorType: auditType(e.Impersonator.Type), ImpersonatorName: e.ImpersonatorNames.Name,
+		}
+	}
+	return out
+}
+
+// auditType returns the name of a subject type in the vendor's audit logs.
+func auditType(t core.SubjectType) string {
+	return map[core.SubjectType]string{
+		core.UserAccount: "YANDEX_PASSPORT_USER_ACCOUNT", core.FederatedUser: "FEDERATED_USER_ACCOUNT", core.ServiceAccount: "SERVICE_ACCOUNT",
+		core.GroupSubject: "GROUP", core.System: "SYSTEM",
+	}[t]
+}
+
+// detailsOf returns the IDs and names of what an event is about, and what has changed.
+func detailsOf(e *core.RecordedEvent) map[string]any {
+	out := map[string]any{}
+	for i, r := range e.Path {
+		if i > 0 && r.Kind != core.ServiceAccountKind { // keys also name their account
+			break
+		}
+		noun := snakeCase(r.Kind[strings.LastIndexByte(r.Kind, '.')+1:])
+		out[noun+"_id"] = r.ID
+		if e.PathNames[i] != "" {
+			out[noun+"_name"] = e.PathNames[i]
+		}
+	}
+	switch {
+	case strings.HasSuffix(e.Kind, "FederatedUserAccounts"):
+		out["subject_ids"] = texts(e.Users)
+	case len(e.Users) > 0:
+		out["subject_id"] = e.Users[0]
+	}
+	if len(e.Logins) > 0 {
+		out["refresh_token_ids"] = texts(e.Logins)
+	}
+	if e.Revoked != "" {
+		out["token_id"] = e.Revoked
+	}
+	if e.For != (core.Subject{}) {
+		out["on_behalf_of"] = map[string]any{"subject_id": e.For.ID, "subject_type": auditType(e.For.Type)}
+	}
+	if r := e.Record; r.Count > 1 {
+		out["count"], out["last_time"] = r.Count, r.Last.Format(time.RFC3339Nano)
+	}
+	addChanges(out, e)
+	return out
+}
+
+func addChanges(out map[string]any, e *core.RecordedEvent) {
+	add := func(list string, row map[string]any) {
+		all, _ := out[list].([]any)
+		out[list] = append(all, row)
+	}
+	for _, d := range e.Bindings {
+		row := map[string]any{"action": action(d.Remove), "access_binding": map[string]any{
+			"role_id": d.RoleID, "subject_id": d.Subject.ID, "subject_type": auditType(d.Subject.Type),
+		}}
+		if d.Resource != e.Path[0] {
+			row["resource_type"], row["resource_id"] = d.Resource.Kind, d.Resource.ID
+		}
+		add("access_binding_deltas", row)
+	}
+	for _, d := range e.Members {
+		add("member_deltas", map[string]any{"action": action(d.Remove), "subject_id": d.Member.ID, "subject_type": auditType(d.Member.Type)})
+	}
+	for _, r := range e.Deleted {
+		add("deleted_resources", map[string]any{"resource_type": r.Kind, "resource_id": r.ID})
+	}
+}
+
+func action(remove bool) string {
+	if remove {
+		return "REMOVE"
+	}
+	return "ADD"
+}
+
+func texts(all []string) []any {
+	out := make([]any, 0, len(all))
+	for _, s := range all {
+		out = append(out, s)
+	}
+	return out
+}
+
+// snakeCase translates "serviceAccount" to "service_account".
+func snakeCase(s string) string {
+	var out strings.Builder
+	for _, c := range s {
+		if c >= 'A' && c <= 'Z' {
+			out.WriteByte('_')
+			c += 'a' - 'A'
+		}
+		out.WriteRune(c)
+	}
+	return out.String()
+}
+
+// object returns a JSON object, nil if it is empty.
+func object(fields map[string]any) *structpb.Struct {
+	if len(fields) == 0 {
+		return nil
+	}
+	out, err := structpb.NewStruct(fields)
+	if err != nil {
+		return nil // it contains only types that can be encoded
+	}
+	return out
+}

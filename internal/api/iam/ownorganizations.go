@@ -1,0 +1,31 @@
+package iam
+
+import (
+	"context"
+
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func (o own) createOrganization(ctx context.Context, call *core.Call, r *pb.CreateOrganizationRequest) (*pb.CreateOrganizationResponse, error) {
+	if r.GetName() == "" {
+		return nil, invalid("name", "it is missing", "set it to the name of the new organization")
+	}
+	op, err := o.iam.CreateOrganization(ctx, call, core.InitializeRequest{
+		OrganizationName: r.GetName(), CloudName: r.GetCloudName(), FolderName: r.GetFolderName(),
+		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(),
+	})
+	return made(op, err, func(op *core.Operation) *pb.CreateOrganizationResponse {
+		f := op.Initialized
+		return &pb.CreateOrganizationResponse{
+			OrganizationId: f.OrganizationID, CloudId: f.CloudID, FolderId: f.FolderID, ServiceAccountId: f.AccountID, KeyId: f.KeyID, OperationId: op.ID,
+		}
+	})
+}
+
+func (o own) deleteOrganization(ctx context.Context, call *core.Call, r *pb.DeleteOrganizationRequest) (*pb.DeleteOrganizationResponse, error) {
+	op, err := o.iam.DeleteOrganization(ctx, call, r.GetOrganizationId(), deletionOf(r.GetDeleteAfter()))
+	return made(op, err, func(op *core.Operation) *pb.DeleteOrganizationResponse {
+		return &pb.DeleteOrganizationResponse{OperationId: op.ID}
+	})
+}

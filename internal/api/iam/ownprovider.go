@@ -1,0 +1,24 @@
+package iam
+
+import (
+	"context"
+
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func (o own) getIdentityProvider(ctx context.Context, call *core.Call, r *pb.GetIdentityProviderRequest) (*pb.GetIdentityProviderResponse, error) {
+	p, err := o.iam.Provider(ctx, call, r.GetFederationId())
+	if err != nil {
+		return nil, err
+	}
+	return &pb.GetIdentityProviderResponse{IdentityProvider: &pb.IdentityProvider{Issuer: p.Issuer, ClientIds: p.ClientIDs, NameClaim: p.NameClaim}}, nil
+}
+
+func (o own) setIdentityProvider(ctx context.Context, call *core.Call, r *pb.SetIdentityProviderRequest) (*pb.SetIdentityProviderResponse, error) {
+	p := r.GetIdentityProvider()
+	op, err := o.iam.SetProvider(ctx, call, r.GetFederationId(), core.Provider{Issuer: p.GetIssuer(), ClientIDs: p.GetClientIds(), NameClaim: p.GetNameClaim()})
+	return made(op, err, func(op *core.Operation) *pb.SetIdentityProviderResponse {
+		return &pb.SetIdentityProviderResponse{OperationId: op.ID}
+	})
+}

@@ -1,0 +1,36 @@
+package iam
+
+import (
+	"context"
+
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func ownRegistrar(r *pb.Registrar) core.Registrar {
+	return core.Registrar{Service: r.GetService(), AccountID: r.GetServiceAccountId()}
+}
+
+func (o own) addRegistrar(ctx context.Context, call *core.Call, r *pb.AddRegistrarRequest) (*pb.AddRegistrarResponse, error) {
+	op, err := o.iam.AddRegistrar(ctx, call, ownRegistrar(r.GetRegistrar()))
+	return made(op, err, func(op *core.Operation) *pb.AddRegistrarResponse {
+		return &pb.AddRegistrarResponse{OperationId: op.ID}
+	})
+}
+
+func (o own) removeRegistrar(ctx context.Context, call *core.Call, r *pb.RemoveRegistrarRequest) (*pb.RemoveRegistrarResponse, error) {
+	op, err := o.iam.RemoveRegistrar(ctx, call, ownRegistrar(r.GetRegistrar()))
+	return made(op, err, func(op *core.Operation) *pb.RemoveRegistrarResponse {
+		return &pb.RemoveRegistrarResponse{OperationId: op.ID}
+	})
+}
+
+func (o own) listRegistrars(ctx context.Context, call *core.Call, _ *pb.ListRegistrarsRequest) (*pb.ListRegistrarsResponse, error) {
+	all, err := o.iam.Registrars(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.ListRegistrarsResponse{Registrars: list(all, func(r core.Registrar) *pb.Registrar {
+		return &pb.Registrar{Service: r.Service, ServiceAccountId: r.AccountID}
+	})}, nil
+}

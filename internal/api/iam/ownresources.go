@@ -1,0 +1,97 @@
+package iam
+
+import (
+	"context"
+
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func pbPlaced(r *core.Registered) *pb.PlacedResource {
+	return &pb.PlacedResource{Resource: pbResource(r.Resource), Parent: pbResource(r.Parent), ServiceAccountId: r.AccountID, NodeServiceAccountId: r.NodeAccountID}
+}
+
+func (o own) registerResource(ctx context.Context, call *core.Call, r *pb.RegisterResourceRequest) (*pb.RegisterResourceResponse, error) {
+	on, err := givenResource("resource", r.GetResource())
+	if err != nil {
+		return nil, err
+	}
+	parent, err := givenResource("parent", r.GetParent())
+	if err != nil {
+		return nil, err
+	}
+	if err := actFor(call, r.GetUserIamToken()); err != nil {
+		return nil, err
+	}
+	op, err := o.iam.Register(ctx, call, on, parent, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()})
+	return made(op, err, func(op *core.Operation) *pb.RegisterResourceResponse {
+		return &pb.RegisterResourceResponse{OperationId: op.ID}
+	})
+}
+
+// actFor sets the user for whom a service makes a call, by the user's token; "" = none.
+func actFor(call *core.Call, userToken string) error {
+	if len(userToken) > maxIAMToken {
+		return invalid("user_iam_token", "it is too long to be an IAM token", "send the user's token without \"Bearer\"")
+	}
+	call.UserToken = userToken
+	return nil
+}
+
+func (o own) updateResource(ctx context.Context, call *core.Call, r *pb.UpdateResourceRequest) (*pb.UpdateResourceResponse, error) {
+	on, err := givenResource("resource", r.GetResource())
+	if err != nil {
+		return nil, err
+	}
+	fields := r.GetFields()
+	for _, f := range fields {
+		if f != core.FieldAccount && f != core.FieldNodeAccount {
+			return nil, invalid("fields", "unknown field "+shorten(f), `use "service_account_id" or "node_service_account_id"`)
+		}
+	}
+	if len(fields) == 0 {
+		return nil, invalid("fields", "the list is empty", "name the fields to update")
+	}
+	if err := actFor(call, r.GetUserIamToken()); err != nil {
+		return nil, err
+	}
+	op, err := o.iam.UpdateResource(ctx, call, on, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()}, fields)
+	return made(op, err, func(op *core.Operation) *pb.UpdateResourceResponse {
+		return &pb.UpdateResourceResponse{OperationId: op.ID}
+	})
+}
+
+func (o own) unregisterResource(ctx context.Context, call *core.Call, r *pb.UnregisterResourceRequest) (*pb.UnregisterResourceResponse, error) {
+	on, err := givenResource("resource", r.GetResource())
+	if err != nil {
+		return nil, err
+	}
+	op, err := o.iam.Unregister(ctx, call, on)
+	return made(op, err, func(op *core.Operation) *pb.UnregisterResourceResponse {
+		return &pb.UnregisterResourceResponse{OperationId: op.ID}
+	})
+}
+
+func (o own) getResource(ctx context.Context, call *core.Call, r *pb.GetResourceRequest) (*pb.GetResourceResponse, error) {
+	on, err := givenResource("resource", r.GetResource())
+	if err != nil {
+		return nil, err
+	}
+	placed, err := o.iam.Resource(ctx, call, on)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.GetResourceResponse{Resource: pbPlaced(placed)}, nil
+}
+
+func (o own) listResources(ctx context.Context, call *core.Call, r *pb.ListResourcesRequest) (*pb.ListResourcesResponse, error) {
+	parent, err := givenResource("parent", r.GetParent())
+	if err != nil {
+		return nil, err
+	}
+	placed, next, err := o.iam.Resources(ctx, call, parent, r.GetKind(), pageOf(r.GetPageSize(), r.GetPageToken()))
+	if err != nil {
+		return nil, err
+	}
+	return &pb.ListResourcesResponse{Resources: list(placed, pbPlaced), NextPageToken: next}, nil
+}

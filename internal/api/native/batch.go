@@ -1,0 +1,109 @@
+package native
+
+import (
+	"context"
+	"slices"
+	"sync"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// batchRoom is memory for the questions of a batch and their results.
+type batchRoom struct {
+	questions []authz.Question
+	results   []authz.BatchResult
+}
+
+var batchRooms = sync.Pool{New: func() any { return new(batchRoom) }}
+
+// mostKept bounds the questions that a room keeps memory for.
+const mostKept = 256
+
+func (b *batchRoom) release() {
+	if cap(b.questions) <= mostKept {
+		clear(b.questions)
+		clear(b.results)
+		batchRooms.Put(b)
+	}
+}
+
+// BatchCheck answers several questions at one view. It takes r, whose memory is reused.
+func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheckRequest) (*pembav1.BatchCheckResponse, error) {
+	defer r.ReturnToVTPool()
+	room := batchRooms.Get().(*batchRoom)
+	defer room.release()
+	if err := room.translate(r.GetItems()); err != nil {
+		return nil, err
+	}
+	contextual, err := contextualTuplesOf(r.GetContextualTuples())
+	if err != nil {
+		return nil, err
+	}
+	asked, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	ctx, span := s.tracer.Part(ctx, "check")
+	p, err := s.service.Viewpoint(ctx, r.GetTenant(), asked)
+	if err == nil {
+		p.CheckAll(ctx, room.questions, contextual, room.results)
+	}
+	if span.Traced() {
+		traceBatch(span, room.results, p, err)
+	}
+	if err != nil {
+		return nil, atConsistency(err, asked)
+	}
+	reply := &pembav1.BatchCheckResponse{Results: s.batchResults(room.results), Token: p.Token, DecisionTime: &timestamppb.Timestamp{}}
+	reply.DecisionTime.Seconds, reply.DecisionTime.Nanos = seconds(p.Time)
+	return reply, nil
+}
+
+// translate makes questions of items, and room for as many results.
+func (b *batchRoom) translate(items []*pembav1.BatchCheckItem) error {
+	n := len(items)
+	if n == 0 {
+		return missing("items", "send at least one check")
+	}
+	if n > maxItems {
+		return tooMany("items", n, maxItems)
+	}
+	b.questions = slices.Grow(b.questions[:0], n)
+	b.results = slices.Grow(b.results[:0], n)[:n]
+	for i, item := range items {
+		field := ""
+		if item.GetContextJson() != "" {
+			field = at("items", i) + ".context_json"
+		}
+		question, err := questionOf(field, item)
+		if err != nil {
+			return err
+		}
+		b.questions = append(b.questions, question)
+	}
+	return nil
+}
+
+// batchResults makes all results in one allocation.
+func (s *permissionServer) batchResults(from []authz.BatchResult) []*pembav1.BatchCheckResult {
+	room := make([]struct {
+		result pembav1.BatchCheckResult
+		work   pembav1.Work
+	}, len(from))
+	results := make([]*pembav1.BatchCheckResult, len(from))
+	for i := range from {
+		f, r := &from[i], &room[i].result
+		if results[i] = r; f.Err != nil {
+			r.Error = s.itemError(at("items", i), f.Err)
+			continue
+		}
+		r.Decision, r.MissingContext, r.Work = decisionOf(f.Decision), f.Missing, &room[i].work
+		r.Work.Steps, r.Work.Reads = count(f.Steps), count(f.Reads)
+	}
+	return results
+}

@@ -1,0 +1,34 @@
+package native
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A callerServer is pemba.v1.CallerService.
+type callerServer struct {
+	pembav1.UnimplementedCallerServiceServer
+}
+
+// WhoAmI describes the caller.
+func (callerServer) WhoAmI(ctx context.Context, _ *pembav1.WhoAmIRequest) (*pembav1.WhoAmIResponse, error) {
+	c := guard.ClientOf(ctx)
+	out := &pembav1.WhoAmIResponse{Name: c.Name, Credential: c.Shown, Scopes: authz.AllScopes.Names()}
+	expires := c.Expires
+	if r := c.Rights; r != nil {
+		out.Scopes, out.Tenants = r.Scopes.Names(), r.Tenants
+		out.RequestsPerSecond, out.ReadsPerSecond = uint32(r.Rate.PerSecond()), uint32(r.Reads.PerSecond())
+		if !r.Expires.IsZero() && (expires.IsZero() || r.Expires.Before(expires)) {
+			expires = r.Expires
+		}
+	}
+	if !expires.IsZero() {
+		out.ExpireTime = timestamppb.New(expires)
+	}
+	return out, nil
+}

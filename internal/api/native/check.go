@@ -1,0 +1,91 @@
+package native
+
+import (
+	"context"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// Check answers one question.
+func (s *permissionServer) Check(ctx context.Context, r *pembav1.CheckRequest) (*pembav1.CheckResponse, error) {
+	request, err := checkRequestOf(r)
+	if err != nil {
+		return nil, err
+	}
+	if request.Consistency.Level != authz.Any {
+		var cancel context.CancelFunc
+		ctx, cancel = s.bounded(ctx)
+		defer cancel()
+	}
+	ctx, span := s.tracer.Part(ctx, "check")
+	var answer authz.Answer
+	p, err := s.service.Viewpoint(ctx, request.Tenant, request.Consistency)
+	if err == nil {
+		answer, err = p.CheckWith(ctx, &request.Question, request.Contextual)
+	}
+	if span.Traced() {
+		traceCheck(span, answer, p, err)
+	}
+	if err != nil {
+		return nil, atConsistency(err, request.Consistency)
+	}
+	return newCheckResponse(&answer, p.Token, p.Time), nil
+}
+
+func checkRequestOf(r *pembav1.CheckRequest) (request authz.CheckRequest, err error) {
+	switch {
+	case r.GetObject() == nil:
+		return request, missing("object", "set it to the object to check")
+	case r.GetPermission() == "":
+		return request, missingPermission()
+	case r.GetSubject() == nil:
+		return request, missing("subject", "set it to the subject to check")
+	}
+	request.Tenant = r.GetTenant()
+	if request.Question, err = questionOf("context_json", r); err != nil {
+		return request, err
+	}
+	if request.Contextual, err = contextualTuplesOf(r.GetContextualTuples()); err != nil {
+		return request, err
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	return request, err
+}
+
+// questionMessage is a CheckRequest or an item of a batch.
+type questionMessage interface {
+	GetObject() *pembav1.Object
+	GetPermission() string
+	GetSubject() *pembav1.Subject
+	GetContextJson() string
+}
+
+// questionOf translates a question; contextField is the path of its context.
+func questionOf(contextField string, m questionMessage) (authz.Question, error) {
+	context, err := contextOf(contextField, m.GetContextJson())
+	return authz.Question{
+		Object: objectOf(m.GetObject()), Permission: m.GetPermission(), Subject: subjectOf(m.GetSubject()), Context: context,
+	}, err
+}
+
+func missingPermission() error {
+	return missing("permission", "set it to a permission or relation of the object's type")
+}
+
+// newCheckResponse makes a reply and its parts in one allocation.
+func newCheckResponse(a *authz.Answer, token string, time int64) *pembav1.CheckResponse {
+	reply := &struct {
+		response pembav1.CheckResponse
+		work     pembav1.Work
+		time     timestamppb.Timestamp
+	}{}
+	r := &reply.response
+	r.Decision, r.MissingContext, r.Token = decisionOf(a.Decision), a.Missing, token
+	r.Work, r.DecisionTime = &reply.work, &reply.time
+	r.Work.Steps, r.Work.Reads = count(a.Steps), count(a.Reads)
+	r.DecisionTime.Seconds, r.DecisionTime.Nanos = seconds(time)
+	return r
+}

@@ -1,0 +1,163 @@
+package native
+
+import (
+	"errors"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/proto/codec"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	maxCopyPermissions = 1000
+	maxCopyTypes       = 10_000
+	maxCopyVersion     = 128
+	copyMessage        = 1 << 20 // bytes of entries in one message
+)
+
+// Copy streams a snapshot of a tenant and its changes.
+func (s *tupleServer) Copy(stream grpc.BidiStreamingServer[pembav1.CopyRequest, pembav1.CopyResponse]) error {
+	leave, err := s.streams.watches.take(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer leave()
+	ctx, cancel := s.streams.lasting(stream.Context())
+	defer cancel()
+	first, err := firstOf(ctx, stream)
+	if err != nil {
+		return err
+	}
+	request, err := copyRequestOf(first.GetStart())
+	if err != nil {
+		return err
+	}
+	starting, done := s.bounded(ctx)
+	c, err := s.service.Copy(starting, guard.Caller(ctx), request)
+	done()
+	if err != nil {
+		return err
+	}
+	c.Ping(first.GetPing())
+	go func() { // until the stream ends
+		defer cancel()
+		for {
+			r, err := stream.Recv()
+			if err != nil {
+				return
+			}
+			c.Ping(r.GetPing())
+		}
+	}()
+	return sendSteadily(stream, s.streams.stall, func(send func(any) error) error {
+		defer c.Close()
+		for {
+			part, err := c.Next(ctx)
+			if err != nil {
+				return stopped(ctx, err)
+			}
+			if err := sendCopy(send, &part); err != nil {
+				return err
+			}
+		}
+	})
+}
+
+func copyRequestOf(r *pembav1.CopyStart) (authz.CopyRequest, error) {
+	request := authz.CopyRequest{
+		Tenant: r.GetTenant(), Permissions: r.GetPermissions(), From: r.GetFrom(), Types: r.GetObjectTypes(), Version: r.GetVersion(),
+	}
+	switch {
+	case r == nil:
+		return request, missing("start", "the first message starts the copy")
+	case len(request.From) > maxTokenBytes:
+		return request, tooLong("start.from", len(request.From), maxTokenBytes)
+	case len(request.Version) > maxCopyVersion:
+		return request, tooLong("start.version", len(request.Version), maxCopyVersion)
+	case len(request.Types) > maxCopyTypes:
+		return request, tooMany("start.object_types", len(request.Types), maxCopyTypes)
+	case len(request.Permissions) > maxCopyPermissions:
+		return request, tooMany("start.permissions", len(request.Permissions), maxCopyPermissions)
+	}
+	for i, p := range request.Permissions {
+		if typ, name, ok := strings.Cut(p, "#"); !ok || !tuple.ValidType(typ) || !tuple.ValidName(name) {
+			return request, invalid(at("start.permissions", i), p, "TYPE#PERMISSION, for example document#view")
+		}
+	}
+	for i, typ := range request.Types {
+		if !tuple.ValidType(typ) { // copies with equal types share their changes, so "a b" must not pass for two types
+			return request, invalid(at("start.object_types", i), typ, "the types that the copy's first message had")
+		}
+	}
+	return request, nil
+}
+
+func sendCopy(send func(any) error, part *authz.CopyPart) error {
+	if part.Changes != nil {
+		messages, err := encodeChanges(part.Changes)
+		for _, m := range messages {
+			if err := send(m); err != nil {
+				return err
+			}
+		}
+		return err
+	}
+	reply := &pembav1.CopyResponse{Token: part.Token}
+	if part.First || part.Snapshot != nil {
+		reply.Snapshot = &pembav1.CopySnapshot{First: part.First, ObjectTypes: part.Types, Data: part.Snapshot}
+		if part.First {
+			reply.Snapshot.Tuples = uint64(part.Tuples)
+		}
+	}
+	if part.Counted {
+		reply.Tuples = proto.Uint64(uint64(part.Tuples))
+	}
+	if part.Ping != 0 {
+		reply.Ping, reply.Age, reply.Time = part.Ping, durationpb.New(part.Age), timestamppb.New(time.Unix(0, part.Time))
+	}
+	return send(reply)
+}
+
+// encodedChanges are messages of limited size, the last of which has the token.
+type encodedChanges struct {
+	messages []codec.Encoded
+	err      error
+}
+
+// encodeChanges encodes changes once for all copies.
+func encodeChanges(c *authz.CopyChanges) ([]codec.Encoded, error) {
+	out := c.Encoded(func() any {
+		out := &encodedChanges{}
+		reply, left := &pembav1.CopyResponse{}, copyMessage
+		end := func() {
+			m, err := proto.Marshal(reply)
+			out.messages, out.err = append(out.messages, m), errors.Join(out.err, err)
+			reply, left = &pembav1.CopyResponse{}, copyMessage
+		}
+		for _, r := range c.Revisions {
+			for len(r.Entry) > left { // rare: one revision may change very many tuples
+				reply.Revisions = append(reply.Revisions, &pembav1.CopyRevision{Revision: r.Revision, Entry: r.Entry[:left], Incomplete: true})
+				r.Entry = r.Entry[left:]
+				end()
+			}
+			reply.Revisions = append(reply.Revisions, &pembav1.CopyRevision{Revision: r.Revision, Entry: r.Entry})
+			left -= len(r.Entry)
+		}
+		reply.Token = c.Token
+		if c.Counted {
+			reply.Tuples = proto.Uint64(uint64(c.Tuples))
+		}
+		end()
+		return out
+	}).(*encodedChanges)
+	return out.messages, out.err
+}

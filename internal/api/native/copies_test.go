@@ -1,0 +1,79 @@
+package native
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+func TestCopyRequest_HasValidTypes(t *testing.T) {
+	for typ, isValid := range map[string]bool{"group": true, "folder group": false, "": false} {
+		r := &pembav1.CopyStart{Permissions: []string{"folder#view"}, From: "a token", ObjectTypes: []string{typ}}
+		if _, err := copyRequestOf(r); (err == nil) != isValid {
+			t.Errorf("%q: %v", typ, err)
+		}
+	}
+}
+
+func TestEncodeChanges_SplitsLargeRevisions(t *testing.T) {
+	large := bytes.Repeat([]byte("0123456789"), copyMessage/4)
+	changes := &authz.CopyChanges{Token: "end", Revisions: []authz.CopyRevision{{Revision: 1, Entry: []byte("a")}, {Revision: 2, Entry: large}, {Revision: 3, Entry: []byte("b")}}}
+	messages, err := encodeChanges(changes)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := map[uint64][]byte{}
+	for i, m := range messages {
+		reply := &pembav1.CopyResponse{}
+		if err := proto.Unmarshal(m, reply); err != nil || len(m) > copyMessage+1000 {
+			t.Fatalf("%d bytes, %v", len(m), err)
+		}
+		for _, r := range reply.GetRevisions() {
+			got[r.GetRevision()] = append(got[r.GetRevision()], r.GetEntry()...)
+		}
+		if isLast := i == len(messages)-1; (reply.GetToken() == "end") != isLast {
+			t.Errorf("message %d of %d has token %q", i+1, len(messages), reply.GetToken())
+		}
+	}
+	if len(got) != 3 || string(got[1]) != "a" || !bytes.Equal(got[2], large) || string(got[3]) != "b" {
+		t.Errorf("%d revisions in %d messages", len(got), len(messages))
+	}
+}
+
+// A stalledStream never sends its second message.
+type stalledStream struct {
+	grpc.ServerStream
+	sent int
+	end  chan struct{}
+}
+
+func (s *stalledStream) SendMsg(any) error {
+	if s.sent++; s.sent > 1 {
+		<-s.end
+	}
+	return nil
+}
+
+func TestSendSteadily_CutsSlowReadersOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stream := &stalledStream{end: make(chan struct{})}
+		defer close(stream.end)
+		begun := time.Now()
+		err := sendSteadily(stream, time.Minute, func(send func(any) error) error {
+			<-time.After(time.Hour) // without a message, the client is not slow
+			return errors.Join(send(1), send(2))
+		})
+		var told *authz.Error
+		if took := time.Since(begun) - time.Hour; !errors.As(err, &told) || told.Reason != "SLOW_READER" || took < time.Minute || took > 2*time.Minute {
+			t.Errorf("%v after %v", err, took)
+		}
+	})
+}

@@ -1,0 +1,117 @@
+package native
+
+import (
+	"context"
+	"errors"
+	"io"
+	"runtime"
+	"strings"
+	"testing"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+const cheap, expensive = "doc:cheap#viewer@user:ann", "doc:expensive#viewer@user:ann"
+
+// withExpensive returns a server for a cheap and an expensive question.
+func withExpensive(t *testing.T, caller func(context.Context) (string, bool)) *fixture {
+	f, _ := serverWith(t, t.TempDir(), guard.Config{}, func(*Config) {}, authz.Options{Caller: caller})
+	schema := `
+caveat loops(l list<int>) { l.all(x, l.all(y, x + y < 3)) }
+definition user {}
+definition doc { relation viewer: user | user with loops }`
+	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: schema}); err != nil {
+		t.Fatal(err)
+	}
+	f.touch(t, cheap, expensive+`[loops:{"l":[1`+strings.Repeat(",1", 100)+`]}]`)
+	return f
+}
+
+// With the header pemba-cheap-only, an expensive question ends immediately; in a batch
+// only that one does.
+func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
+	f := withExpensive(t, guard.CallerOf(nil))
+	if got := f.ask(t, expensive, nil); got.GetDecision() != allowed {
+		t.Fatalf("without the header: %v", got)
+	}
+	ctx := metadata.AppendToOutgoingContext(deadline(t), "pemba-cheap-only", "1")
+	if got, err := f.permissions.Check(ctx, asks(t, cheap)); err != nil || got.GetDecision() != allowed {
+		t.Errorf("a cheap one: %v, %v", got, err)
+	}
+	if _, err := f.permissions.Check(ctx, asks(t, expensive)); failureOf(err) != (failure{codes.FailedPrecondition, "EXPENSIVE", "", true}) {
+		t.Errorf("an expensive one: %v", err)
+	}
+	var items []*pembav1.BatchCheckItem
+	for _, q := range []string{cheap, expensive, cheap} {
+		r := asks(t, q)
+		items = append(items, &pembav1.BatchCheckItem{Object: r.GetObject(), Permission: r.GetPermission(), Subject: r.GetSubject()})
+	}
+	batch, err := f.permissions.BatchCheck(ctx, &pembav1.BatchCheckRequest{Items: items})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range []string{"", "EXPENSIVE", ""} {
+		if got := batch.GetResults()[i]; got.GetError().GetReason() != want || want == "" && got.GetDecision() != allowed {
+			t.Errorf("item %d: %v", i, got)
+		}
+	}
+	stream, err := f.permissions.StreamCheck(ctx)
+	if err == nil {
+		err = stream.Send(streamed(t, 1, expensive, nil))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := stream.Recv(); err != nil || got.GetError().GetReason() != "EXPENSIVE" {
+		t.Errorf("on a stream: %v, %v", got, err)
+	}
+}
+
+// Expensive questions that wait for their turn do not block the questions behind them
+// on the same stream.
+func TestStreamCheck_AnswersBehindExpensiveQuestions(t *testing.T) {
+	turn, ready := make(chan struct{}), false // ready is set before the questions are sent
+	f := withExpensive(t, func(ctx context.Context) (string, bool) {
+		if ready {
+			select {
+			case <-turn:
+			case <-ctx.Done():
+			}
+		}
+		return "", false
+	})
+	ready = true
+	stream, err := f.permissions.StreamCheck(deadline(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	last := uint64(3 * runtime.GOMAXPROCS(0))
+	for id := range last {
+		if err := stream.Send(streamed(t, id, expensive, nil)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := stream.Send(streamed(t, last, cheap, nil)); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := stream.Recv(); err != nil || got.GetId() != last {
+		t.Fatalf("the first answer is %v, %v, want that of the cheap question", got, err)
+	}
+	close(turn)
+	if err := stream.CloseSend(); err != nil {
+		t.Fatal(err)
+	}
+	for range last {
+		if got, err := stream.Recv(); err != nil || got.GetCheck().GetDecision() != allowed {
+			t.Errorf("an expensive question: %v, %v", got, err)
+		}
+	}
+	if _, err := stream.Recv(); !errors.Is(err, io.EOF) {
+		t.Errorf("at the end: %v", err)
+	}
+}

@@ -1,0 +1,227 @@
+package native
+
+import (
+	"context"
+	"math"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+const (
+	// maxNodes bounds the tree of an expansion.
+	maxNodes = 100_000
+	// maxLevels bounds how deep trees and explanations nest. Clients of most
+	// languages refuse messages of more than 100 levels; above the root of a tree
+	// is the reply, below its last node a tuple with its parts.
+	maxLevels = 90
+)
+
+// Expand returns the tree behind a permission.
+func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest) (*pembav1.ExpandResponse, error) {
+	request, err := expandRequestOf(r)
+	if err != nil {
+		return nil, err
+	}
+	leave, err := s.streams.reads.take(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	var reply *pembav1.ExpandResponse
+	err = s.service.Expand(ctx, request, func(e *authz.Expansion) error {
+		e.Tree.Cut(maxLevels)
+		var text strings.Builder
+		if err := e.Tree.WriteText(&text); err != nil {
+			return err
+		}
+		reply = &pembav1.ExpandResponse{
+			Tree: protoTree(e.Tree), Text: text.String(),
+			Work:  &pembav1.Work{Steps: count(e.Cost.Steps), Reads: count(e.Cost.Reads)},
+			Token: e.Token, DecisionTime: timestamppb.New(time.Unix(0, e.Time)),
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, atConsistency(err, request.Consistency)
+	}
+	return reply, nil
+}
+
+func expandRequestOf(r *pembav1.ExpandRequest) (request authz.ExpandRequest, err error) {
+	switch {
+	case r.GetObject() == nil:
+		return request, missing("object", "set it to an object")
+	case r.GetPermission() == "":
+		return request, missingPermission()
+	case r.GetMaxNodes() > maxNodes:
+		return request, tooMany("max_nodes", int(r.GetMaxNodes()), maxNodes)
+	}
+	request = authz.ExpandRequest{
+		Tenant: r.GetTenant(), Object: objectOf(r.GetObject()), Permission: r.GetPermission(),
+		Depth: int(r.GetDepth()), MaxNodes: int(r.GetMaxNodes()),
+	}
+	if request.Context, err = contextOf("context_json", r.GetContextJson()); err != nil {
+		return request, err
+	}
+	if request.Contextual, err = contextualTuplesOf(r.GetContextualTuples()); err != nil {
+		return request, err
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	return request, err
+}
+
+// protoTree translates a tree. Kinds and caveat states have the same numbers on
+// both sides.
+func protoTree(t *authz.Tree) *pembav1.ExpandNode {
+	n := &pembav1.ExpandNode{
+		Kind: pembav1.ExpandNode_Kind(t.Kind), Relation: t.Relation, Text: t.Text,
+		Caveat: pembav1.ExpandNode_CaveatState(t.Caveat), MissingContext: t.Missing, Error: t.Err,
+	}
+	if t.Object.Type != "" {
+		n.Object = &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID}
+	}
+	if t.Tuple != nil {
+		n.Tuple = protoTuple(*t.Tuple)
+	}
+	for _, c := range t.Children {
+		n.Children = append(n.Children, protoTree(c))
+	}
+	return n
+}
+
+// Explain answers one question and says why.
+func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainRequest) (*pembav1.ExplainResponse, error) {
+	if r.GetCheck() == nil {
+		return nil, missing("check", "send a valid check request")
+	}
+	request, err := checkRequestOf(r.GetCheck())
+	if err != nil {
+		return nil, belowField("check", err)
+	}
+	leave, err := s.streams.reads.take(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer leave()
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	e, err := s.service.Explain(ctx, authz.ExplainRequest{
+		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(),
+	})
+	if err != nil {
+		return nil, belowField("check", atConsistency(err, request.Consistency))
+	}
+	e.Why.Root.Cut(maxLevels)
+	var text strings.Builder
+	if err := e.Why.WriteText(&text); err != nil {
+		return nil, err
+	}
+	reply := &pembav1.ExplainResponse{Answer: newCheckResponse(&e.Answer, e.Token, e.Time), Why: protoStep(e.Why.Root), Text: text.String(), Reason: protoReason(e)}
+	for i := range e.Why.Remedies {
+		reply.Remedies = append(reply.Remedies, protoRemedy(e.Why, &e.Why.Remedies[i]))
+	}
+	reply.RemediesTruncated = e.Why.IsCut
+	if !e.AuditSince.IsZero() {
+		reply.AuditSince = timestamppb.New(e.AuditSince)
+	}
+	if e.Err != nil {
+		reply.Answer.Decision, reply.Error = pembav1.Decision_DECISION_UNSPECIFIED, s.itemError("check", e.Err)
+		return reply, nil
+	}
+	if e.IsSufficient {
+		reply.Sufficient = &pembav1.SufficientTuples{}
+		for _, t := range e.Sufficient {
+			reply.Sufficient.Tuples = append(reply.Sufficient.Tuples, protoTuple(t))
+		}
+	}
+	if e.Since != math.MinInt64 {
+		reply.Since = timestamppb.New(time.Unix(0, e.Since))
+	}
+	if e.Until != math.MaxInt64 {
+		reply.Until = timestamppb.New(time.Unix(0, e.Until))
+	}
+	return reply, nil
+}
+
+// protoStep translates an explanation. Kinds and outcomes have the same numbers
+// on both sides.
+func protoStep(t *authz.Step) *pembav1.ExplainStep {
+	n := &pembav1.ExplainStep{
+		Kind: pembav1.ExplainStep_Kind(t.Kind), Outcome: pembav1.ExplainStep_Outcome(t.Outcome), Relation: t.Relation, Text: t.Text,
+		Expired: t.Expired, Contextual: t.Contextual, MissingContext: t.Missing, Error: t.Err, Note: t.Note,
+	}
+	if t.Object.Type != "" {
+		n.Object = &pembav1.Object{Type: t.Object.Type, Id: t.Object.ID}
+	}
+	if t.Tuple != nil {
+		n.Tuple = protoTuple(*t.Tuple)
+	}
+	n.Caveat = protoCaveatUse(t.Caveat)
+	for _, c := range t.Children {
+		n.Children = append(n.Children, protoStep(c))
+	}
+	return n
+}
+
+func protoCaveatUse(c *authz.CaveatUse) *pembav1.ExplainStep_CaveatUse {
+	if c == nil {
+		return nil
+	}
+	return &pembav1.ExplainStep_CaveatUse{
+		Name: c.Name, Expression: c.Expression, ContextJson: c.Context,
+		Outcome: pembav1.ExplainStep_Outcome(c.Outcome), MissingContext: c.Missing, Error: c.Err,
+	}
+}
+
+func protoReason(e *authz.Explained) *pembav1.Reason {
+	p := &pembav1.Reason{Text: e.Why.String()}
+	for _, a := range e.Why.Access {
+		p.Access = append(p.Access, &pembav1.Reason_Access{
+			GrantedBy: protoPaths(e, a.Paths), CancelledBy: protoPaths(e, a.Excluded), Missing: a.Missing, Truncated: a.IsCut,
+		})
+	}
+	return p
+}
+
+func protoPaths(e *authz.Explained, paths []authz.Path) []*pembav1.Reason_Path {
+	out := make([]*pembav1.Reason_Path, len(paths))
+	for i, p := range paths {
+		out[i] = &pembav1.Reason_Path{}
+		for _, s := range p {
+			t := &pembav1.Reason_PathTuple{Tuple: protoTuple(*s.Tuple), Expired: s.Expired, Contextual: s.Contextual, Caveat: protoCaveatUse(s.Caveat)}
+			if r := e.Written[s.Tuple.Key()]; r != nil && !s.Contextual {
+				t.Written = &pembav1.Reason_Written{Time: timestamppb.New(r.Time), Caller: r.Caller, Revision: r.Revision}
+			}
+			out[i].Tuples = append(out[i].Tuples, t)
+		}
+	}
+	return out
+}
+
+func protoRemedy(r *authz.Reason, m *authz.Remedy) *pembav1.Remedy {
+	p := &pembav1.Remedy{
+		Permissions: protoEffect(&m.Permissions), Objects: protoEffect(&m.Objects), Subjects: protoEffect(&m.Subjects), Text: r.Effects(m),
+	}
+	for _, t := range m.Changes {
+		if authz.IsDeletion(t) {
+			t.Expires = 0
+			p.Delete = append(p.Delete, protoTuple(t))
+		} else {
+			p.Add = append(p.Add, protoTuple(t))
+		}
+	}
+	return p
+}
+
+func protoEffect(e *authz.Effect) *pembav1.Remedy_Effect {
+	return &pembav1.Remedy_Effect{
+		GainedCount: int64(e.Gained.Count), Gained: e.Gained.Some, LostCount: int64(e.Lost.Count), Lost: e.Lost.Some, Truncated: e.IsCut,
+	}
+}

@@ -1,0 +1,66 @@
+package native
+
+import (
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+const (
+	defaultImpactTime = 2 * time.Second
+	maxImpactTime     = 30 * time.Second
+)
+
+// impactTimeOf returns how long to compare who has access; 0 = not at all.
+func impactTimeOf(r *pembav1.DiffSchemaRequest) (time.Duration, error) {
+	const field = "impact_time"
+	d := r.GetImpactTime()
+	switch {
+	case d == nil && r.GetImpact():
+		return defaultImpactTime, nil
+	case d == nil:
+		return 0, nil
+	case !r.GetImpact():
+		return 0, invalid(field, d.AsDuration().String(), "set impact, too")
+	case !d.IsValid() || d.AsDuration() <= 0 || d.AsDuration() > maxImpactTime:
+		return 0, invalid(field, d.AsDuration().String(), "use a time of up to 30s")
+	}
+	return d.AsDuration(), nil
+}
+
+func protoImpact(all []authz.PermissionImpact) *pembav1.SchemaImpact {
+	out := &pembav1.SchemaImpact{Text: authz.ImpactText(all)}
+	for _, p := range all {
+		out.Permissions = append(out.Permissions, &pembav1.PermissionImpact{
+			Type: p.Type, Permission: p.Name, Compared: int64(p.Compared), Objects: int64(p.Objects),
+			GainedCount: int64(p.Gained.Count), Gained: protoAccessChanges(p.Gained.Some),
+			LostCount: int64(p.Lost.Count), Lost: protoAccessChanges(p.Lost.Some),
+		})
+	}
+	return out
+}
+
+func protoAccessChanges(all []authz.AccessChange) []*pembav1.AccessChange {
+	out := make([]*pembav1.AccessChange, len(all))
+	for i, a := range all {
+		out[i] = &pembav1.AccessChange{
+			Object: &pembav1.Object{Type: a.Object.Type, Id: a.Object.ID}, Subject: &pembav1.Subject{Type: a.Subject.Type, Id: a.Subject.ID},
+			Before: decisionOfOutcome(a.Before), After: decisionOfOutcome(a.After),
+		}
+	}
+	return out
+}
+
+// decisionOfOutcome translates an outcome. Outcomes have the numbers of the API.
+func decisionOfOutcome(o authz.Outcome) pembav1.Decision {
+	switch pembav1.ExplainStep_Outcome(o) {
+	case pembav1.ExplainStep_OUTCOME_ALLOWED:
+		return pembav1.Decision_DECISION_ALLOWED
+	case pembav1.ExplainStep_OUTCOME_CONDITIONAL:
+		return pembav1.Decision_DECISION_CONDITIONAL
+	case pembav1.ExplainStep_OUTCOME_DENIED:
+		return pembav1.Decision_DECISION_DENIED
+	}
+	return pembav1.Decision_DECISION_UNSPECIFIED
+}

@@ -1,0 +1,51 @@
+package native
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// ListPermissions returns what a subject may do with an object.
+func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListPermissionsRequest) (*pembav1.ListPermissionsResponse, error) {
+	request := authz.CheckRequest{Tenant: r.GetTenant()}
+	request.Object, request.Subject = objectOf(r.GetObject()), subjectOf(r.GetSubject())
+	var err error
+	switch {
+	case r.GetObject() == nil:
+		err = missing("object", "set it to an object")
+	case r.GetSubject() == nil:
+		err = missing("subject", "set it to the subject to check")
+	default:
+		request.Context, err = contextOf("context_json", r.GetContextJson())
+	}
+	if err == nil {
+		request.Contextual, err = contextualTuplesOf(r.GetContextualTuples())
+	}
+	if err == nil {
+		request.Consistency, err = consistencyOf(r.GetConsistency())
+	}
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	a, err := s.service.ListPermissions(ctx, request)
+	if err != nil {
+		return nil, atConsistency(err, request.Consistency)
+	}
+	reply := &pembav1.ListPermissionsResponse{Token: a.Token, DecisionTime: timestamppb.New(time.Unix(0, a.Time))}
+	for i := range a.Permissions {
+		p := &a.Permissions[i]
+		listed := &pembav1.ListedPermission{Name: p.Name, Decision: decisionOf(p.Decision), MissingContext: p.Missing}
+		if p.Err != nil {
+			listed.Decision, listed.Error = pembav1.Decision_DECISION_UNSPECIFIED, s.itemError(p.Name, p.Err)
+		}
+		reply.Permissions = append(reply.Permissions, listed)
+	}
+	return reply, nil
+}

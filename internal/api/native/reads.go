@@ -1,0 +1,159 @@
+package native
+
+import (
+	"context"
+	"slices"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// readBatch is how many tuples one message of a stream carries at most.
+const readBatch = 256
+
+// Read streams tuples at one view.
+func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingServer[pembav1.ReadResponse]) error {
+	if r.GetFilter() == nil {
+		return missing("filter", "set at least the type of the objects or a subject")
+	}
+	filter, err := filterOf("filter", r.GetFilter())
+	if err != nil {
+		return err
+	}
+	request := authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Limit: int(r.GetLimit())}
+	if request.Cursor, err = cursorOf(r.GetCursor()); err != nil {
+		return err
+	}
+	if request.Consistency, err = consistencyOf(r.GetConsistency()); err != nil {
+		return err
+	}
+	leave, err := s.streams.reads.take(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer leave()
+	ctx, cancel := s.bounded(stream.Context())
+	reading, err := s.service.Read(ctx, request)
+	cancel() // the view is chosen; sending it takes as long as the client takes
+	if err != nil {
+		return atConsistency(err, request.Consistency)
+	}
+	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
+		return sendResting(stream, &pembav1.ReadResponse{Tuples: tuples, Token: reading.Token, Cursor: cursor}, s.streams.stall, reading.ReleaseSlot)
+	})
+}
+
+// Export streams the schema and all tuples at one view.
+func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreamingServer[pembav1.ExportResponse]) error {
+	filter, err := anyFilterOf("filter", r.GetFilter())
+	if err != nil {
+		return err
+	}
+	cursor, err := cursorOf(r.GetCursor())
+	if err != nil {
+		return err
+	}
+	consistency, err := consistencyOf(r.GetConsistency())
+	if err != nil {
+		return err
+	}
+	leave, err := s.streams.reads.take(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer leave()
+	ctx, cancel := s.bounded(stream.Context())
+	reading, err := s.service.Export(ctx, guard.Caller(ctx), authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor})
+	cancel()
+	if err != nil {
+		return atConsistency(err, consistency)
+	}
+	schema := reading.Schema
+	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
+		reply := &pembav1.ExportResponse{Schema: schema, Tuples: tuples, Token: reading.Token, Cursor: cursor}
+		schema = ""
+		return sendResting(stream, reply, s.streams.stall, reading.ReleaseSlot)
+	})
+}
+
+// sendTuples sends what is read in messages, at least one.
+func sendTuples(ctx context.Context, reading *authz.Reading, send func(tuples []*pembav1.Tuple, cursor string) error) error {
+	var batch []*pembav1.Tuple
+	var failed error
+	err := reading.Each(ctx, func(t tuple.Tuple) bool {
+		batch = append(batch, protoTuple(t))
+		if len(batch) == readBatch {
+			failed = send(batch, reading.Cursor())
+			batch = nil
+		}
+		return failed == nil
+	})
+	switch {
+	case failed != nil:
+		return failed
+	case err != nil:
+		return err
+	}
+	return send(batch, reading.Cursor())
+}
+
+// DeleteMatching deletes what a filter selects.
+func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream grpc.ServerStreamingServer[pembav1.DeleteMatchingResponse]) error {
+	if r.GetFilter() == nil {
+		return missing("filter", "set at least the type of the objects or a subject")
+	}
+	filter, err := filterOf("filter", r.GetFilter())
+	if err != nil {
+		return err
+	}
+	leave, err := s.streams.reads.take(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer leave()
+	request := authz.DeleteMatchingRequest{Tenant: r.GetTenant(), Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Expired: r.GetExpiredOnly()}
+	ctx, cancel := s.streams.lasting(stream.Context())
+	defer cancel()
+	err = s.service.DeleteMatching(ctx, guard.Caller(ctx), request, func(d authz.Deletion) error {
+		return sendWithin(stream, &pembav1.DeleteMatchingResponse{
+			Deleted: d.Deleted, Complete: d.Complete, Atomic: d.Atomic, Token: d.Token, StartToken: d.Start, UnsafeRelations: d.Unsafe,
+		}, s.streams.stall)
+	})
+	return stopped(ctx, err)
+}
+
+// ReadChanges streams the changes between two tokens.
+func (s *tupleServer) ReadChanges(r *pembav1.ReadChangesRequest, stream grpc.ServerStreamingServer[pembav1.ReadChangesResponse]) error {
+	filter, err := anyFilterOf("filter", r.GetFilter())
+	if err != nil {
+		return err
+	}
+	if _, err := tokenOf("from", r.GetFrom()); err != nil {
+		return err
+	}
+	leave, err := s.streams.reads.take(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer leave()
+	ctx, cancel := s.streams.lasting(stream.Context())
+	defer cancel()
+	request := authz.ChangesRequest{Tenant: r.GetTenant(), From: r.GetFrom(), To: r.GetTo(), Filter: filter}
+	err = s.service.ReadChanges(ctx, request, func(part authz.Changes) error {
+		for chunk := range slices.Chunk(part.Tuples, readBatch/2) { // each has up to two tuples
+			reply := &pembav1.ReadChangesResponse{}
+			for _, d := range chunk {
+				reply.Changes = append(reply.Changes, protoDifference(d))
+			}
+			if err := sendWithin(stream, reply, s.streams.stall); err != nil {
+				return err
+			}
+		}
+		return sendWithin(stream, &pembav1.ReadChangesResponse{SchemaChanged: part.Schema, Token: part.Token}, s.streams.stall)
+	})
+	return stopped(ctx, err)
+}

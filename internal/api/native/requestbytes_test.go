@@ -1,0 +1,127 @@
+package native
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/emptypb"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// largeWrite has about that many bytes.
+func largeWrite(t *testing.T, n int) *pembav1.WriteRequest {
+	t.Helper()
+	r := &pembav1.WriteRequest{}
+	for i := range n / 40 {
+		r.Updates = append(r.Updates, updates(t, pembav1.Update_OPERATION_TOUCH, fmt.Sprintf("doc:large%09d#viewer@user:ann", i))...)
+	}
+	return r
+}
+
+func largeBatch(t *testing.T, n int) *pembav1.BatchCheckRequest {
+	t.Helper()
+	q := asks(t, "doc:a#view@user:ann")
+	r := &pembav1.BatchCheckRequest{}
+	for range n / 25 {
+		r.Items = append(r.Items, &pembav1.BatchCheckItem{Object: q.GetObject(), Permission: q.GetPermission(), Subject: q.GetSubject()})
+	}
+	return r
+}
+
+// A keeper keeps requests until it is told to release them.
+type keeper struct{ kept, release chan struct{} }
+
+func newKeeper() *keeper { return &keeper{make(chan struct{}), make(chan struct{})} }
+
+func (k *keeper) service(name string, question bool) guard.Service {
+	return guard.Service{Question: question, Desc: &grpc.ServiceDesc{
+		ServiceName: name, HandlerType: (*any)(nil),
+		Methods: []grpc.MethodDesc{{MethodName: "Keep", Handler: func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+			if err := decode(&emptypb.Empty{}); err != nil {
+				return nil, err
+			}
+			k.kept <- struct{}{}
+			<-k.release
+			return &emptypb.Empty{}, nil
+		}}},
+	}}
+}
+
+// take sends n bytes, which are under way until the returned function has been called.
+func (k *keeper) take(t *testing.T, conn *grpc.ClientConn, name string, n int) (give func()) {
+	answered := make(chan error, 1)
+	go func() {
+		answered <- conn.Invoke(deadline(t), "/"+name+"/Keep", wrapperspb.Bytes(make([]byte, n)), &emptypb.Empty{})
+	}()
+	<-k.kept
+	return func() {
+		close(k.release)
+		if err := <-answered; err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// TestLargeRequests_AreRefusedWhileTooManyAreUnderWay, to be tried again; small
+// ones are not, nor are questions for the sake of writes.
+func TestLargeRequests_AreRefusedWhileTooManyAreUnderWay(t *testing.T) {
+	const most = 64 << 10
+	var service *authz.Service
+	f, _ := serverWith(t, t.TempDir(), guard.Config{}, func(c *Config) { service = c.Service }, authz.Options{})
+	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
+		t.Fatal(err)
+	}
+	s := newServer(guard.Config{MaxBytes: most}, Config{Service: service})
+	changes, questions := newKeeper(), newKeeper()
+	s.Register(changes.service("a.Changes", false), questions.service("a.Questions", true))
+	conn := start(t, s)
+	f.tuples, f.permissions = pembav1.NewTupleServiceClient(conn), pembav1.NewPermissionServiceClient(conn)
+	refused := func(what string, err error) {
+		t.Helper()
+		if got := failureOf(err); got.Code != codes.ResourceExhausted || got.Reason != "TOO_MANY_BYTES" || !got.Fix || retryOf(err) == 0 {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	giveChanges := changes.take(t, conn, "a.Changes", most)
+	_, err := f.tuples.Write(deadline(t), largeWrite(t, 10<<10))
+	refused("a large write", err)
+	f.touch(t, "doc:a#viewer@user:ann")
+	if _, err := f.permissions.BatchCheck(deadline(t), largeBatch(t, 10<<10)); err != nil {
+		t.Errorf("a batch beside large writes: %v", err)
+	}
+	giveQuestions := questions.take(t, conn, "a.Questions", most)
+	_, err = f.permissions.BatchCheck(deadline(t), largeBatch(t, 10<<10))
+	refused("a large batch", err)
+	if got := f.ask(t, "doc:a#view@user:ann", nil); got.GetDecision() != pembav1.Decision_DECISION_ALLOWED {
+		t.Errorf("a small question: %v", got)
+	}
+	giveChanges()
+	giveQuestions()
+	// This needs all bytes, so the others have been given back.
+	if _, err := f.tuples.Write(deadline(t), largeWrite(t, 100<<10)); err != nil {
+		t.Errorf("a write that is larger than the bound, alone: %v", err)
+	}
+	if _, err := f.permissions.BatchCheck(deadline(t), largeBatch(t, 10<<10)); err != nil {
+		t.Error(err)
+	}
+}
+
+// retryOf is how long a status says to wait before another try, 0 = it does not.
+func retryOf(err error) time.Duration {
+	for _, d := range status.Convert(err).Details() {
+		if r, ok := d.(*errdetails.RetryInfo); ok {
+			return r.GetRetryDelay().AsDuration()
+		}
+	}
+	return 0
+}

@@ -1,0 +1,81 @@
+package native
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// BeginRestore creates a tenant that only an import can reach.
+func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestoreRequest) (*pembav1.BeginRestoreResponse, error) {
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema(), Tokens: r.GetTokens()}
+	if err := s.service.BeginRestore(ctx, guard.Caller(ctx), request); err != nil {
+		return nil, err
+	}
+	return &pembav1.BeginRestoreResponse{}, nil
+}
+
+// FinishRestore opens a restored tenant.
+func (s *tenantServer) FinishRestore(ctx context.Context, r *pembav1.FinishRestoreRequest) (*pembav1.FinishRestoreResponse, error) {
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	end := authz.RestoreEnd{Tenant: r.GetTenant(), Source: r.GetSource(), Tuples: int64(r.GetTuples())}
+	token, err := s.service.FinishRestore(ctx, guard.Caller(ctx), end)
+	if err != nil {
+		return nil, err
+	}
+	return &pembav1.FinishRestoreResponse{Token: token}, nil
+}
+
+// DiffTenants streams what differs between two tenants.
+func (s *tenantServer) DiffTenants(r *pembav1.DiffTenantsRequest, stream grpc.ServerStreamingServer[pembav1.DiffTenantsResponse]) error {
+	cursor, err := cursorOf(r.GetCursor())
+	if err != nil {
+		return err
+	}
+	leave, err := s.streams.reads.take(stream.Context())
+	if err != nil {
+		return err
+	}
+	defer leave()
+	ctx, cancel := s.bounded(stream.Context())
+	diff, err := s.service.DiffTenants(ctx, authz.DiffTenantsRequest{Old: r.GetTenant(), New: r.GetNewTenant(), Cursor: cursor})
+	cancel()
+	if err != nil {
+		return err
+	}
+	for more := true; more; {
+		found, err := diff.Next(stream.Context())
+		if err != nil {
+			return err
+		}
+		reply := &pembav1.DiffTenantsResponse{Cursor: diff.Cursor()}
+		for _, d := range found {
+			reply.Differences = append(reply.Differences, protoDifference(d))
+		}
+		if err := sendWithin(stream, reply, s.streams.stall); err != nil {
+			return err
+		}
+		more = reply.Cursor != ""
+	}
+	return nil
+}
+
+func protoDifference(d authz.Difference) *pembav1.TupleDifference {
+	return &pembav1.TupleDifference{Old: maybeTuple(d.Old), New: maybeTuple(d.New)}
+}
+
+// maybeTuple is protoTuple for a tuple that may be nil.
+func maybeTuple(t *tuple.Tuple) *pembav1.Tuple {
+	if t == nil {
+		return nil
+	}
+	return protoTuple(*t)
+}

@@ -1,0 +1,150 @@
+package native
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// A changing client has other rights from one moment to the next.
+type changing struct{ rights atomic.Pointer[authz.Rights] }
+
+func (c *changing) find(context.Context, string, string) (guard.Client, error) {
+	return guard.Client{Name: "app", Shown: guard.ShownKey, Rights: c.rights.Load()}, nil
+}
+
+// serveLimited returns a server whose client has these rights once there is a schema with a tuple.
+func serveLimited(t *testing.T, r *authz.Rights) (*fixture, *changing) {
+	t.Helper()
+	c := &changing{}
+	f, _ := serverWith(t, t.TempDir(), guard.Config{Clients: c.find, Recheck: 10 * time.Millisecond}, func(*Config) {}, authz.Options{})
+	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
+		t.Fatal(err)
+	}
+	f.touch(t, "doc:a#viewer@user:anna")
+	c.rights.Store(r)
+	return f, c
+}
+
+// Open streams end when the rights of their client change, also if it may open them again.
+func TestRights_ChangesReachOpenStreams(t *testing.T) {
+	before := &authz.Rights{Scopes: authz.AllScopes}
+	lost, changed := failure{codes.PermissionDenied, "MISSING_SCOPE", "", true}, failure{codes.Unavailable, "RIGHTS_CHANGED", "", true}
+	for after, want := range map[*authz.Rights]failure{{Scopes: authz.ScopeAudit}: lost, {Scopes: authz.AllScopes, Tenants: []string{"other"}}: changed, nil: changed} {
+		f, c := serveLimited(t, before)
+		watch, err := f.tuples.Watch(deadline(t), &pembav1.WatchRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		checks := f.checkStream(t)
+		if err := checks.Send(streamed(t, 1, "doc:a#view@user:anna", nil)); err != nil {
+			t.Fatal(err)
+		}
+		for name, receive := range map[string]func() error{
+			"watch":  func() error { _, err := watch.Recv(); return err },
+			"checks": func() error { _, err := checks.Recv(); return err },
+		} {
+			if err := receive(); err != nil {
+				t.Fatal(name, err)
+			}
+		}
+		c.rights.Store(after)
+		_, err = checks.Recv()
+		if got := failureOf(err); got != want {
+			t.Errorf("checks: %+v, want %+v", got, want)
+		}
+		for err = nil; err == nil; _, err = watch.Recv() {
+		}
+		if got := failureOf(err); got != want {
+			t.Errorf("watch: %+v, want %+v", got, want)
+		}
+	}
+}
+
+func TestRights_RequestsAboveTheLimit(t *testing.T) {
+	f, c := serveLimited(t, nil)
+	r := &authz.Rights{Scopes: authz.AllScopes, Rate: authz.NewLimit(3)}
+	c.rights.Store(r)
+	checks := f.checkStream(t)
+	ask := func() *pembav1.StreamCheckResponse {
+		t.Helper()
+		err := checks.Send(streamed(t, 1, "doc:a#view@user:anna", nil))
+		if err != nil {
+			t.Fatal(err)
+		}
+		reply, err := checks.Recv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return reply
+	}
+	if reply := ask(); reply.GetCheck() == nil {
+		t.Errorf("within the limit: %v", reply)
+	}
+	batch := &pembav1.BatchCheckRequest{}
+	for range 900 { // five minutes' worth
+		batch.Items = append(batch.Items, &pembav1.BatchCheckItem{Object: &pembav1.Object{Type: "doc", Id: "a"}, Permission: "view", Subject: &pembav1.Subject{Type: "user", Id: "anna"}})
+	}
+	if _, err := f.permissions.BatchCheck(deadline(t), batch); err != nil {
+		t.Fatal(err)
+	}
+	_, err := f.permissions.Check(deadline(t), asks(t, "doc:a#view@user:anna"))
+	if got := failureOf(err); got != (failure{codes.ResourceExhausted, "RATE_LIMIT", "", true}) || retryOf(err) < time.Minute || retryOf(err) > 5*time.Minute {
+		t.Errorf("after a batch: %+v, retry after %v", got, retryOf(err))
+	}
+	if e := ask().GetError(); e.GetReason() != "RATE_LIMIT" || e.GetRetry().AsDuration() < time.Minute {
+		t.Errorf("in a stream: %v", e)
+	}
+	reply, err := http.Post("http://"+f.conn.Target()+"/pemba.v1.PermissionService/Check", "application/json", strings.NewReader("refused unread"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reply.Body.Close()
+	if seconds := reply.Header.Get("Retry-After"); reply.StatusCode != http.StatusTooManyRequests || len(seconds) < 2 {
+		t.Errorf("over HTTP: status %d, Retry-After %q", reply.StatusCode, seconds)
+	}
+}
+
+// Streams of services without data count their messages, too.
+func TestRights_MessagesOfBareStreamsCount(t *testing.T) {
+	f, _ := serveLimited(t, &authz.Rights{Scopes: authz.AllScopes, Rate: authz.NewLimit(1)})
+	stream, err := f.bench.StreamEcho(deadline(t))
+	for err == nil { // a slow test may send some within the limit
+		_ = stream.Send(&pembav1.StreamCheckRequest{}) // Recv returns the stream's error
+		_, err = stream.Recv()
+	}
+	if got := failureOf(err); got.Reason != "RATE_LIMIT" {
+		t.Errorf("got %+v, want RATE_LIMIT", got)
+	}
+}
+
+// A caller that keeps its streams open leaves places for others.
+func TestRights_OneCallerDoesNotGetAllPlaces(t *testing.T) {
+	callers := map[string]*authz.Rights{"greedy": {Scopes: authz.AllScopes}, "other": {Scopes: authz.AllScopes}}
+	find := func(_ context.Context, key, _ string) (guard.Client, error) {
+		return guard.Client{Name: key, Shown: guard.ShownKey, Rights: callers[key]}, nil
+	}
+	f, _ := serverWith(t, t.TempDir(), guard.Config{Clients: find}, func(c *Config) { c.MaxWatches = 4 }, authz.Options{})
+	watch := func(key string) error {
+		stream, err := f.tuples.Watch(metadata.AppendToOutgoingContext(deadline(t), "authorization", "Bearer "+key), &pembav1.WatchRequest{})
+		if err == nil {
+			_, err = stream.Recv()
+		}
+		return err
+	}
+	for _, want := range []struct{ key, reason string }{{"greedy", ""}, {"greedy", ""}, {"greedy", ""}, {"greedy", "TOO_MANY_STREAMS"}, {"other", ""}, {"other", "TOO_MANY_STREAMS"}} {
+		if err := watch(want.key); reason(err) != want.reason || (err == nil) != (want.reason == "") {
+			t.Errorf("%s: got %v, want %q", want.key, err, want.reason)
+		}
+	}
+}

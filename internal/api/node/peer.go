@@ -1,0 +1,143 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/audit"
+	nodev1 "github.com/pemba-authz/pemba/proto/pemba/node/v1"
+)
+
+// peer is the client for another member.
+type peer struct {
+	peers *Peers
+	addr  string
+}
+
+// ask calls the node and converts the answer or the Failure in its error.
+func ask[Q, R, T any](ctx context.Context, p *peer, call func(nodev1.NodeServiceClient, context.Context, Q, ...grpc.CallOption) (R, error), question Q, in func(R) T) (T, error) {
+	var none T
+	c, err := p.peers.conn(p.addr)
+	if err != nil {
+		return none, err
+	}
+	reply, err := call(nodev1.NewNodeServiceClient(c), ctx, question)
+	if err != nil {
+		return none, errorIn(err)
+	}
+	return in(reply), nil
+}
+
+// errorIn returns the Failure that err carries, or err if there is none.
+func errorIn(err error) error {
+	for _, d := range status.Convert(err).Details() {
+		if f, ok := d.(*nodev1.Failure); ok {
+			return failureIn(f)
+		}
+	}
+	return err
+}
+
+func nothing[R any](R) struct{} { return struct{}{} }
+
+func (p *peer) ReadIndex(ctx context.Context) (uint64, error) {
+	return ask(ctx, p, nodev1.NodeServiceClient.ReadIndex, &nodev1.ReadIndexRequest{}, (*nodev1.ReadIndexResponse).GetRevision)
+}
+
+func (p *peer) Info(ctx context.Context) (cluster.NodeInfo, error) {
+	return ask(ctx, p, nodev1.NodeServiceClient.Discover, &nodev1.DiscoverRequest{}, func(r *nodev1.DiscoverResponse) cluster.NodeInfo { return nodeInfoIn(r) })
+}
+
+func (p *peer) Promise(ctx context.Context, promise cluster.BootstrapPlan) error {
+	_, err := ask(ctx, p, nodev1.NodeServiceClient.Promise, planOut(promise), nothing[*nodev1.PromiseResponse])
+	return err
+}
+
+func (p *peer) Join(ctx context.Context, r cluster.JoinRequest) (cluster.Joined, error) {
+	return ask(ctx, p, nodev1.NodeServiceClient.Join, joinOut(r), joinedIn)
+}
+
+func (p *peer) Invite(ctx context.Context, addr string) error {
+	_, err := ask(ctx, p, nodev1.NodeServiceClient.Invite, &nodev1.InviteRequest{Address: addr}, nothing[*nodev1.InviteResponse])
+	return err
+}
+
+func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error) {
+	r := &nodev1.OperateRequest{Kind: string(o.Kind), Id: o.ID, Force: o.Force, Caller: o.Caller, Address: o.Address}
+	leader, err := ask(ctx, p, nodev1.NodeServiceClient.Operate, r, (*nodev1.OperateResponse).GetLeaderId)
+	if _, isStatus := status.FromError(err); isStatus && err != nil { // a connection error: the request may have arrived
+		err = fmt.Errorf("%w: %w", cluster.ErrUnknownOutcome, err)
+	}
+	return leader, err
+}
+
+func (p *peer) Status(ctx context.Context) (cluster.NodeStatus, error) {
+	return ask(ctx, p, nodev1.NodeServiceClient.Status, &nodev1.StatusRequest{}, statusIn)
+}
+
+func (p *peer) Mark(ctx context.Context, marker string) error {
+	_, err := ask(ctx, p, nodev1.NodeServiceClient.Mark, &nodev1.MarkRequest{Marker: marker}, nothing[*nodev1.MarkResponse])
+	return err
+}
+
+func (p *peer) Hash(ctx context.Context, marker string) (cluster.StateHash, error) {
+	return ask(ctx, p, nodev1.NodeServiceClient.Hash, &nodev1.HashRequest{Marker: marker}, func(r *nodev1.HashResponse) cluster.StateHash {
+		h := cluster.StateHash{Revision: r.GetRevision()}
+		copy(h.Sum[:], r.GetSum())
+		return h
+	})
+}
+
+// maxAudit bounds the compressed records of the audit trail in one message, in bytes.
+const maxAudit = 256 << 20
+
+func (p *peer) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, error) {
+	read := func(c nodev1.NodeServiceClient, ctx context.Context, r *nodev1.ReadAuditRequest, _ ...grpc.CallOption) (*nodev1.ReadAuditResponse, error) {
+		return c.ReadAudit(ctx, r, grpc.MaxCallRecvMsgSize(maxAudit))
+	}
+	reply, err := ask(ctx, p, read, &nodev1.ReadAuditRequest{Refused: refused, Position: at}, func(r *nodev1.ReadAuditResponse) *nodev1.ReadAuditResponse { return r })
+	if err != nil {
+		return audit.Part{}, err
+	}
+	lines, err := audit.Decompress(reply.GetLines())
+	return audit.Part{After: reply.GetAfter(), Until: reply.GetUntil(), Lines: lines}, err
+}
+
+// Propose opens a stream. gRPC connects first and fails fast if it cannot, so
+// nothing but headers has been sent after an error.
+func (p *peer) Propose(ctx context.Context) (cluster.Proposals, error) {
+	c, err := p.peers.conn(p.addr)
+	if err != nil {
+		return nil, err
+	}
+	stream, err := nodev1.NewNodeServiceClient(c).Propose(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return proposals{stream}, nil
+}
+
+// proposals implements cluster.Proposals.
+type proposals struct {
+	stream grpc.BidiStreamingClient[nodev1.ProposeRequest, nodev1.ProposeResponse]
+}
+
+func (s proposals) Send(g cluster.Group) error {
+	return s.stream.Send(&nodev1.ProposeRequest{Entry: g.Entry, Reserved: g.Reserved})
+}
+
+func (s proposals) Recv() ([]cluster.Result, error) {
+	reply, err := s.stream.Recv()
+	if err != nil {
+		return nil, err
+	}
+	results := make([]cluster.Result, len(reply.GetResults()))
+	for i, r := range reply.GetResults() {
+		results[i] = resultIn(r)
+	}
+	return results, nil
+}

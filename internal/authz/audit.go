@@ -1,0 +1,122 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Audit reads the audit trail of the whole cluster, reserved tenants included. Callers that are
+// limited to some tenants see the records of those, but not of deleted tenants with the same names,
+// and which records are missing.
+func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	page, err := s.node.Audit(ctx, q)
+	if errors.Is(err, audit.ErrPosition) {
+		return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "from", Value: q.From, Message: err.Error(), Fix: "send what an earlier answer has returned"}
+	}
+	if err != nil {
+		return nil, auditError(ctx, err)
+	}
+	if rights := RightsOf(ctx); rights != nil && rights.Tenants != nil {
+		ctx, cancel := context.WithTimeout(ctx, auditWait)
+		defer cancel()
+		if err := s.catchUp(ctx); err != nil { // this node may still have the deleted tenant
+			return nil, err
+		}
+		page.Records = slices.DeleteFunc(page.Records, func(r audit.Record) bool {
+			return r.Kind != audit.Gap && !(rights.Reaches(r.Tenant) && s.isOfCurrentTenant(&r))
+		})
+	}
+	for i := range page.Records {
+		s.addTokens(&page.Records[i])
+	}
+	return page, nil
+}
+
+// auditWait bounds the wait for a leader, because a stream of records has no deadline.
+const auditWait = 10 * time.Second
+
+// isOfCurrentTenant reports whether a record is about the tenant that has its name now. The incarnation
+// of a tenant is the revision of its first change.
+func (s *Service) isOfCurrentTenant(r *audit.Record) bool {
+	t, ok := s.node.Store().Tenant(r.Tenant)
+	return ok && max(r.Revision, r.Incarnation) >= t.Incarnation
+}
+
+// recordCall records a call that changes nothing, but gives the caller much data.
+func (s *Service) recordCall(kind audit.Kind, by Caller, tenant, method string) {
+	s.node.Refused(audit.Refusal{Kind: kind, Call: audit.Call{Caller: by.Name, Tenant: tenant}, Address: by.Address, Method: method})
+}
+
+// addTokens sets the tokens of a write, unless its tenant is gone or reserved, or the cluster has been
+// restored since.
+func (s *Service) addTokens(r *audit.Record) {
+	_, incarnation := s.clusterIncarnation()
+	tenant, ok := s.node.Store().Tenant(r.Tenant)
+	if r.Kind != audit.Write || !ok || strings.HasPrefix(r.Tenant, "_") || r.Revision <= tenant.Incarnation || r.ClusterIncarnation() != incarnation {
+		return
+	}
+	r.TokenBefore, r.TokenAfter = s.tokenAt(tenant.Incarnation, r.Revision-1), s.tokenAt(tenant.Incarnation, r.Revision)
+}
+
+func auditError(ctx context.Context, err error) *Error {
+	switch {
+	case errors.Is(err, audit.ErrFilling):
+		return &Error{Code: Unavailable, Reason: "AUDIT_INCOMPLETE", Message: err.Error(), Fix: "ask another node, or try again in a minute"}
+	case errors.Is(err, member.ErrNoTrail):
+		return &Error{Code: FailedPrecondition, Reason: "NO_AUDIT_TRAIL", Message: err.Error(), Fix: "start it with a data directory"}
+	case ctx.Err() != nil:
+		return contextError(ctx.Err())
+	}
+	return internal(err)
+}
+
+// longestSearch bounds the search for who wrote the tuples of a reason.
+const longestSearch = 30 * time.Second
+
+// addWritten adds to e when and by whom the stored tuples of its reason were written. t is the
+// question's turn.
+func (s *Service) addWritten(ctx context.Context, v store.View, t *turn, e *Explained) error {
+	tuples := e.Why.Stored()
+	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, longestSearch))
+	defer cancel()
+	t.release() // the trail may wait for the state machine
+	records, since, err := s.node.Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })
+	if err != nil {
+		return auditError(ctx, err)
+	}
+	e.Written, e.AuditSince, e.Why.Written = map[tuple.Key]*audit.Record{}, since, map[tuple.Key]string{}
+	for i, r := range records {
+		key, text := tuples[i].Key(), "at an unknown time"
+		switch {
+		case r != nil && r.Caller != "":
+			text = fmt.Sprintf("at %s by %s", r.Time.Format(time.RFC3339), r.Caller)
+		case r != nil:
+			text = "at " + r.Time.Format(time.RFC3339)
+		case !since.IsZero():
+			text = "before " + since.Format(time.RFC3339)
+		}
+		e.Written[key], e.Why.Written[key] = r, text
+	}
+	return nil
+}
+
+// Record records a call about the tenant that changes nothing.
+func (l *ReservedTenant) Record(r audit.Refusal) {
+	r.Tenant = l.tenant
+	l.node.Refused(r)
+}
+
+// Audit reads the tenant's part of the audit trail.
+func (l *ReservedTenant) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	q.Tenant = l.tenant
+	return l.Service.Audit(ctx, q)
+}

@@ -1,0 +1,170 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// ChangesRequest selects the changes of tuples between two tokens.
+type ChangesRequest struct {
+	Tenant string
+	From   string       // only changes after its revision
+	To     string       // only changes up to its revision; "" = up to the latest
+	Filter tuple.Filter // zero = all tuples
+}
+
+// Changes holds the changes of some consecutive revisions.
+type Changes struct {
+	Tuples []Difference // oldest first; a tuple may occur several times
+	Schema bool         // the schema changed
+	Token  string       // of the last revision
+}
+
+// ReadChanges calls yield with all requested changes, oldest first, and at least once. They come from
+// the history and, beyond it, from the audit trail, which needs ScopeAudit. If any are missing, it fails
+// with the reason CHANGES_UNAVAILABLE.
+func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(Changes) error) error {
+	v, err := s.view(ctx, r.Tenant, Consistency{Level: Latest})
+	if err != nil {
+		return err
+	}
+	at, until, err := s.changesRange(ctx, v, r)
+	if err != nil {
+		return err
+	}
+	for {
+		var part Changes
+		if at < until {
+			if part, at, err = s.nextChanges(ctx, v, at, until); err != nil {
+				return err
+			}
+		}
+		spendReads(ctx, len(part.Tuples))
+		part.Tuples = slices.DeleteFunc(part.Tuples, func(d Difference) bool { return !r.Filter.Matches(d.tuple()) })
+		part.Token = s.tokenAt(v.Incarnation(), at)
+		if err := yield(part); err != nil || at == until {
+			return err
+		}
+	}
+}
+
+// changesRange validates r and returns the revisions of its tokens.
+func (s *Service) changesRange(ctx context.Context, v store.View, r ChangesRequest) (after, until uint64, err error) {
+	if r.Filter != (tuple.Filter{}) {
+		g, _, err := s.graphOf(ctx, v)
+		if err != nil {
+			return 0, 0, err
+		}
+		if err := checkFilter(g, r.Filter); err != nil {
+			return 0, 0, err
+		}
+	}
+	if after, err = s.since(ctx, v.Tenant(), r.From, "from"); err != nil || r.To == "" {
+		return after, max(after, v.Revision()), err
+	}
+	if until, err = s.since(ctx, v.Tenant(), r.To, "to"); err == nil && until < after {
+		err = &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "to", Message: "the second token is older than the first", Fix: "swap them"}
+	}
+	return after, until, err
+}
+
+// nextChanges returns the changes of v's tenant in (after, next], where after < next <= until.
+func (s *Service) nextChanges(ctx context.Context, v store.View, after, until uint64) (part Changes, next uint64, err error) {
+	t, err := s.takeTurn(ctx)
+	if err != nil {
+		return part, 0, err
+	}
+	defer t.release()
+	part, next, err = s.historyChanges(v, after, until)
+	if errors.Is(err, store.ErrHorizon) {
+		t.release() // the trail may wait for the state machine
+		return s.auditedChanges(ctx, v, after, max(min(until, s.node.Store().Horizon()), after+1))
+	}
+	if err != nil {
+		return part, 0, s.viewError(err)
+	}
+	return part, next, nil
+}
+
+func (s *Service) historyChanges(v store.View, after, until uint64) (part Changes, next uint64, err error) {
+	revisions, next, err := s.node.Store().Changes(v.Tenant(), v.Incarnation(), after, min(until, after+watchStep), maxWatched)
+	if err != nil {
+		return part, 0, err
+	}
+	for _, r := range revisions {
+		before, err := s.node.Store().View(v.Tenant(), r.Revision-1)
+		if err != nil {
+			return part, 0, err
+		}
+		part.Schema = part.Schema || r.Schema
+		for _, c := range r.Tuples {
+			var d Difference
+			if old, ok := before.Stored(c.Tuple.Key()); ok {
+				d.Old = &old
+			}
+			if !c.Deleted {
+				d.New = &c.Tuple
+			}
+			part.Tuples = append(part.Tuples, d)
+		}
+	}
+	return part, next, nil
+}
+
+func (s *Service) auditedChanges(ctx context.Context, v store.View, after, until uint64) (part Changes, next uint64, err error) {
+	if err := RightsOf(ctx).Require(ScopeAudit, "reading changes that are older than the history"); err != nil {
+		return part, 0, err
+	}
+	records, next, err := s.node.AuditedWrites(ctx, v.Tenant(), after, until)
+	if errors.Is(err, audit.ErrGap) || errors.Is(err, member.ErrNoTrail) {
+		return part, 0, &Error{Code: OutOfRange, Reason: "CHANGES_UNAVAILABLE",
+			Message: fmt.Sprintf("the changes after revision %d are older than the history, and %v", after, err),
+			Fix:     `restore the tenant from a backup under another name, and compare the two with "pemba tenant diff"`}
+	}
+	if err != nil {
+		return part, 0, auditError(ctx, err)
+	}
+	for i := range records {
+		part.Schema = part.Schema || records[i].Schema != ""
+		if part.Tuples, err = appendDifferences(part.Tuples, &records[i]); err != nil {
+			return part, 0, internal(fmt.Errorf("record %s of the audit trail: %w", records[i].ID, err))
+		}
+	}
+	return part, next, nil
+}
+
+// appendDifferences appends the changes of an audit record. A tuple that was replaced is one change.
+func appendDifferences(all []Difference, r *audit.Record) ([]Difference, error) {
+	index := make(map[tuple.Key]int, len(r.Deleted))
+	for i, text := range slices.Concat(r.Deleted, r.Written) {
+		t, err := tuple.ParseTuple(text)
+		at, isReplaced := index[t.Key()]
+		switch {
+		case err != nil:
+			return nil, err
+		case i < len(r.Deleted):
+			index[t.Key()] = len(all)
+			all = append(all, Difference{Old: &t})
+		case isReplaced:
+			all[at].New = &t
+		default:
+			all = append(all, Difference{New: &t})
+		}
+	}
+	return all, nil
+}
+
+// tuple returns one of the two versions.
+func (d Difference) tuple() tuple.Tuple {
+	if d.Old != nil {
+		return *d.Old
+	}
+	return *d.New
+}

@@ -1,0 +1,87 @@
+package authz
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func (w *world) changes(ctx context.Context, r ChangesRequest) (texts []string, err error) {
+	err = w.ReadChanges(ctx, r, func(part Changes) error {
+		for _, d := range part.Tuples {
+			texts = append(texts, fmt.Sprint(d.Old, " > ", d.New))
+		}
+		return nil
+	})
+	return texts, err
+}
+
+func (w *world) forgetHistory(token string) {
+	p, _ := parseToken(token)
+	if _, err := w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.revision}); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func TestReadChanges_AreTheSameInHistoryAndAuditTrail(t *testing.T) {
+	w := newWorld(t)
+	from := w.touch("doc:a#viewer@user:ann", "doc:a#viewer@user:ben")
+	middle := w.touch(`doc:a#viewer@user:ann[near:{"most":1}]`, "doc:b#viewer@user:ann")
+	to, err := w.Write(t.Context(), ann, WriteRequest{Updates: append(updates(t, Delete, "doc:a#viewer@user:ben"), updates(t, Touch, "doc:a#banned@user:eve")...)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	last := w.touch("doc:a#viewer@user:later")
+	want := []string{`doc:a#viewer@user:ann > doc:a#viewer@user:ann[near:{"most":1}]`, "doc:a#viewer@user:ben > <nil>", "<nil> > doc:a#banned@user:eve"}
+	r := ChangesRequest{From: from, To: to, Filter: tuple.Filter{Type: "doc", ID: "a"}}
+	for _, horizon := range []string{from, middle, last} {
+		w.forgetHistory(horizon)
+		got, err := w.changes(t.Context(), r)
+		if diff := cmp.Diff(want, got); err != nil || diff != "" {
+			t.Errorf("%v %s", err, diff)
+		}
+	}
+	if _, err := w.changes(WithRights(t.Context(), &Rights{Scopes: ScopeRead}), r); reasonOf(t, err) != "MISSING_SCOPE" {
+		t.Errorf("without the scope audit: %v", err)
+	}
+}
+
+// lateTrail is a node whose audit trail begins after a revision.
+type lateTrail struct {
+	Node
+	trail *audit.Trail
+}
+
+func (n lateTrail) AuditedWrites(ctx context.Context, tenant string, after, until uint64) ([]audit.Record, uint64, error) {
+	return n.trail.Writes(ctx, tenant, after, until)
+}
+
+func TestReadChanges_RefusesAGap(t *testing.T) {
+	w := newWorld(t)
+	from, to := w.touch("doc:a#viewer@user:ann"), w.touch("doc:a#banned@user:ann")
+	w.forgetHistory(to)
+	trail, err := audit.Open(t.TempDir(), audit.Options{Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer trail.Close()
+	trail.Restored(w.node.Store().Revision())
+	trail.Applied(w.node.Store().Revision()+1, 1)
+	late := &world{New(lateTrail{w.node, trail}, w.checker, Options{}), t}
+	if _, err := late.changes(t.Context(), ChangesRequest{From: from, To: to}); reasonOf(t, err) != "AUDIT_INCOMPLETE" {
+		t.Errorf("while other members may have the records: %v", err)
+	}
+	if err := trail.Fill(t.Context(), nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := late.changes(t.Context(), ChangesRequest{From: from, To: to}); reasonOf(t, err) != "CHANGES_UNAVAILABLE" {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,227 @@
+package authz
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/system/faulty"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// Level is the required freshness of an answer.
+type Level uint8
+
+const (
+	// Any answers immediately from local data, which may be up to
+	// Options.MaxStaleness old.
+	Any Level = iota
+	// AtLeast answers from the token's revision or a later one. It waits for the
+	// revision until the request's deadline. Like Any, it refuses data that is older than
+	// Options.MaxStaleness: an old token must not allow older data than no token would.
+	AtLeast
+	// Exactly answers from the token's revision.
+	Exactly
+	// Latest includes every write that was acknowledged before the request.
+	Latest
+)
+
+// Consistency is a level with a token, which AtLeast and Exactly require.
+type Consistency struct {
+	Level Level
+	Token string
+}
+
+// view returns the view of tenant that satisfies c.
+func (s *Service) view(ctx context.Context, tenant string, c Consistency) (store.View, error) {
+	name, err := s.tenantName(ctx, tenant)
+	if err != nil {
+		return store.View{}, err
+	}
+	switch c.Level {
+	case Any:
+		err = s.checkAge(ctx)
+	case Latest:
+		err = s.catchUp(ctx)
+	default:
+		return s.viewOfToken(ctx, name, c)
+	}
+	if err != nil {
+		return store.View{}, err
+	}
+	v, err := s.node.Store().View(name, 0)
+	if err != nil {
+		return v, s.viewError(err)
+	}
+	return v, nil
+}
+
+// freshLimit returns the maximum age of data that need not be announced.
+func (s *Service) freshLimit() time.Duration {
+	return min(s.opts.MaxStaleness, DefaultMaxStaleness)
+}
+
+// checkFresh returns an error if local data may be older than freshLimit.
+func (s *Service) checkFresh() error {
+	if !s.node.Ready() {
+		return notReady()
+	}
+	if s.node.LastContact() > s.freshLimit() && !faulty.StaleAny {
+		return stale(s.freshLimit())
+	}
+	return nil
+}
+
+// checkAge returns an error if local data may be too old for an answer with consistency
+// Any or AtLeast. It tells the caller if the data is older than usual. After a restart, the age is
+// unknown and counts as infinite until the node has had contact with a leader.
+func (s *Service) checkAge(ctx context.Context) error {
+	err := s.checkFresh()
+	if err == nil || s.own != "" || s.opts.MaxStaleness <= DefaultMaxStaleness || !s.node.Ready() {
+		return err
+	}
+	age := s.node.LastContact()
+	if age > s.opts.MaxStaleness {
+		return stale(s.opts.MaxStaleness)
+	}
+	if s.opts.TellAge == nil || !s.opts.TellAge(ctx, age) {
+		return err
+	}
+	return nil
+}
+
+func stale(limit time.Duration) *Error {
+	return &Error{Code: Unavailable, Reason: "STALE",
+		Message: fmt.Sprintf("this node has had no contact with a leader for more than %v", limit), Fix: "try another node"}
+}
+
+// freshFor returns how long this node stays fresh without contact to a leader, but
+// at least 10 ms, to prevent busy loops.
+func (s *Service) freshFor() time.Duration {
+	return max(s.freshLimit()-s.node.LastContact(), 10*time.Millisecond)
+}
+
+func notReady() *Error {
+	return &Error{Code: Unavailable, Reason: "NOT_READY", Message: "this node is still catching up", Fix: "try another node, or try again later"}
+}
+
+// catchUp waits until the store includes every write that was acknowledged before
+// the call.
+func (s *Service) catchUp(ctx context.Context) error {
+	if err := s.readIndex(ctx); err != nil {
+		return nodeError(err)
+	}
+	return nil
+}
+
+const tokenField = "consistency.token"
+
+func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency) (store.View, error) {
+	p, err := parseToken(c.Token)
+	if err != nil {
+		return store.View{}, malformedToken(tokenField, c.Token)
+	}
+	if err := s.awaitToken(ctx, p, tenant, tokenField, c.Token); err != nil {
+		if c.Level == AtLeast {
+			return s.viewAfterRestore(ctx, tenant, c.Token, p, err)
+		}
+		return store.View{}, err
+	}
+	at := p.revision
+	if c.Level == AtLeast {
+		if err := s.checkAge(ctx); err != nil {
+			return store.View{}, err
+		}
+		at = 0
+	}
+	v, err := s.node.Store().View(tenant, at)
+	switch {
+	case err != nil:
+		return v, s.viewError(err)
+	case v.Incarnation() != p.tenant: // deleted and created again during the wait
+		return v, otherTenant(tokenField, c.Token)
+	}
+	return v, nil
+}
+
+// awaitToken waits until the store has applied p's revision, then checks that p belongs
+// to this cluster and tenant. It fails immediately if the cluster has not committed
+// the revision. The order matters: a node that lags may not know the tenant or the
+// restore yet, so it must not refuse the token before.
+func (s *Service) awaitToken(ctx context.Context, p position, tenant, field, token string) error {
+	if !s.node.Ready() {
+		return notReady()
+	}
+	digest, incarnation := s.clusterIncarnation()
+	if p.cluster == digest && p.incarnation >= incarnation && p.revision > s.node.Store().Revision() && !faulty.NoWait {
+		if err := s.awaitRevision(ctx, p.revision); err != nil {
+			return nodeError(err)
+		}
+	}
+	if err := s.checkCluster(p, field, token); err != nil {
+		return err
+	}
+	return s.checkTenant(p, tenant, field, token)
+}
+
+// checkCluster checks that p belongs to this cluster and was issued after the last
+// restore.
+func (s *Service) checkCluster(p position, field, token string) error {
+	switch digest, incarnation := s.clusterIncarnation(); {
+	case p.cluster != digest:
+		return &Error{Code: Invalid, Reason: "FOREIGN_TOKEN", Field: field, Value: token,
+			Message: "the token belongs to another cluster, or is from before a restore", Fix: "use a token from this cluster"}
+	case p.incarnation != incarnation:
+		return &Error{Code: Invalid, Reason: "OLD_INCARNATION", Field: field, Value: token,
+			Message: "the token is from before this cluster was recovered", Fix: "read again and use the token of that response"}
+	}
+	return nil
+}
+
+// checkTenant checks that p belongs to the current incarnation of the tenant.
+func (s *Service) checkTenant(p position, tenant, field, token string) error {
+	info, ok := s.node.Store().Tenant(tenant)
+	switch {
+	case !ok:
+		return s.unknownTenant(tenant)
+	case info.Incarnation != p.tenant:
+		return otherTenant(field, token)
+	case p.revision < p.tenant: // cannot have been issued
+		return malformedToken(field, token)
+	}
+	return nil
+}
+
+func malformedToken(field, token string) *Error {
+	return &Error{Code: Invalid, Reason: "MALFORMED_TOKEN", Field: field, Value: token,
+		Message: "this is not a consistency token", Fix: "send the token exactly as you received it"}
+}
+
+func otherTenant(field, token string) *Error {
+	return &Error{Code: Invalid, Reason: "OTHER_TENANT", Field: field, Value: token,
+		Message: "the token belongs to another tenant, or to one that was deleted and created again", Fix: "use a token of this tenant"}
+}
+
+// issuedToken caches the token of the newest revision. Questions between two writes
+// share it.
+type issuedToken struct {
+	position
+	text string
+}
+
+// token returns the token of v's revision.
+func (s *Service) token(v store.View) string {
+	return s.tokenAt(v.Incarnation(), v.Revision())
+}
+
+func (s *Service) tokenAt(tenant, rev uint64) string {
+	digest, incarnation := s.clusterIncarnation()
+	p := position{digest, incarnation, tenant, rev}
+	slot := &s.issued[tenant%uint64(len(s.issued))]
+	if last := slot.Load(); last != nil && last.position == p {
+		return last.text
+	}
+	next := &issuedToken{p, p.text()}
+	slot.Store(next)
+	return next.text
+}

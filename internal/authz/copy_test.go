@@ -1,0 +1,271 @@
+package authz
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// startCopy starts a copy that ends with the test.
+func (w *world) startCopy(r CopyRequest) *Copy {
+	w.t.Helper()
+	c, err := w.Copy(w.t.Context(), ann, r)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.t.Cleanup(c.Close)
+	return c
+}
+
+// next returns the next message that f accepts.
+func (c *Copy) next(t *testing.T, f func(CopyPart) bool) CopyPart {
+	t.Helper()
+	for {
+		part, err := c.Next(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if f(part) {
+			return part
+		}
+	}
+}
+
+// load restores the snapshot of a copy.
+func (c *Copy) load(t *testing.T) (*store.Store, CopyPart) {
+	t.Helper()
+	var data bytes.Buffer
+	last := c.next(t, func(p CopyPart) bool {
+		data.Write(p.Snapshot)
+		return p.Token != ""
+	})
+	s := store.New(store.Options{})
+	if err := s.Restore(&data); err != nil {
+		t.Fatal(err)
+	}
+	return s, last
+}
+
+// isChange accepts messages with changes, or only with a position.
+func isChange(p CopyPart) bool { return p.Changes != nil }
+
+func TestCopy_SendsASnapshotAndThenChanges(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:bob")
+	c := w.startCopy(CopyRequest{})
+	s, last := c.load(t)
+	if n, rev, err := s.CountTuples(DefaultTenant, 0, nil); n != 2 || err != nil || last.Token != w.tokenAt(c.incarnation, rev) || !last.Counted || last.Tuples != 2 {
+		t.Fatalf("%d tuples at revision %d, %v; the last message is %+v", n, rev, err, last)
+	}
+	if len(s.Secret()) > 0 || s.Horizon() != s.Revision() || len(s.Tenants()) != 1 {
+		t.Error("the snapshot contains a secret, history or other tenants")
+	}
+	c.Ping(1)
+	part := c.next(t, func(p CopyPart) bool { return p.Ping == 1 })
+	if part.Token != last.Token || part.Time == 0 || !part.Counted || part.Tuples != 2 {
+		t.Errorf("without changes: %+v", part)
+	}
+	w.touch("doc:a#viewer@user:eve")
+	apply(t, s, c.next(t, isChange))
+	if n, _, _ := s.CountTuples(DefaultTenant, 0, nil); n != 3 {
+		t.Errorf("%d tuples after the change", n)
+	}
+	w.schema(docs + "\ndefinition robot {}")
+	apply(t, s, c.next(t, isChange))
+	v, err := s.View(DefaultTenant, 0)
+	if text, _, _ := v.Record(store.SchemaRecord); err != nil || !strings.Contains(string(text), "robot") {
+		t.Errorf("the schema after its change: %s, %v", text, err)
+	}
+	// Another tenant's change moves only the position.
+	if _, err := w.CreateTenant(t.Context(), ann, "other"); err != nil {
+		t.Fatal(err)
+	}
+	position := c.next(t, isChange).Changes.Revisions[0]
+	if e, err := store.DecodeEntry(position.Entry); err != nil || len(e.Commands) > 0 || position.Revision <= s.Revision() {
+		t.Errorf("the position: %+v, %v", e, err)
+	}
+	page, err := w.Audit(t.Context(), audit.Query{Caller: ann.Name})
+	if err != nil || !slices.ContainsFunc(page.Records, func(r audit.Record) bool { return r.Kind == audit.Copy && r.Tenant == DefaultTenant }) {
+		t.Errorf("the start is not in the audit trail: %v, %v", page, err)
+	}
+}
+
+func apply(t *testing.T, s *store.Store, part CopyPart) {
+	t.Helper()
+	for _, r := range part.Changes.Revisions {
+		for _, out := range s.Apply(r.Revision, r.Entry) {
+			if err := out.Err(); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+}
+
+// The answer to a ping promises that the client has everything that the node had.
+func TestCopy_AnswersPingsAfterTheChanges(t *testing.T) {
+	w := newWorld(t)
+	c := w.startCopy(CopyRequest{})
+	c.load(t)
+	for n := range uint64(20) {
+		w.touch(fmt.Sprintf("doc:a#viewer@user:u%d", n))
+		needed := w.node.Store().Revision()
+		c.Ping(n + 1)
+		if c.next(t, func(p CopyPart) bool { return p.Ping == n+1 }); c.at < needed {
+			t.Fatalf("ping %d was answered at revision %d, before %d", n+1, c.at, needed)
+		}
+	}
+}
+
+func TestCopy_Resumes(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@user:ann")
+	c := w.startCopy(CopyRequest{Permissions: []string{"group#member"}})
+	first := c.next(t, func(p CopyPart) bool { return p.First })
+	if !slices.Equal(first.Types, []string{"group"}) {
+		t.Fatalf("types %v", first.Types)
+	}
+	token := first.Token
+	w.touch("group:eng#member@user:ann", "doc:b#viewer@user:ann")
+	again := w.startCopy(CopyRequest{Permissions: []string{"group#member"}, From: token, Types: first.Types})
+	part := again.next(t, func(p CopyPart) bool { return p.Changes != nil || p.First })
+	if part.First {
+		t.Fatal("a resumed copy begins again")
+	}
+	if e, err := store.DecodeEntry(part.Changes.Revisions[0].Entry); err != nil || len(e.Commands[0].Updates) != 1 {
+		t.Errorf("after the token: %+v, %v", e, err)
+	}
+	// A copy without the types that it needs starts again.
+	again = w.startCopy(CopyRequest{Permissions: []string{"doc#viewer"}, From: token, Types: first.Types})
+	if part := again.next(t, func(p CopyPart) bool { return p.Changes != nil || p.First }); !part.First {
+		t.Errorf("with other types: %+v", part)
+	}
+	if _, err := w.Copy(t.Context(), ann, CopyRequest{From: "nonsense"}); reasonOf(t, err) != "MALFORMED_TOKEN" {
+		t.Errorf("with a malformed token: %v", err)
+	}
+	if _, err := w.Copy(t.Context(), ann, CopyRequest{Permissions: []string{"doc#viewr"}}); reasonOf(t, err) != "UNKNOWN_RELATION" || !strings.Contains(err.Error(), "viewer") {
+		t.Errorf("with an unknown permission: %v", err)
+	}
+}
+
+func TestCopy_SharesSnapshots(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@user:ann")
+	load := func(r CopyRequest) *copySnapshot {
+		t.Helper()
+		c := w.startCopy(r)
+		if err := c.begin(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		w.copies.sending <- struct{}{}
+		s := c.snapshot
+		c.load(t)
+		return s
+	}
+	first := load(CopyRequest{})
+	if load(CopyRequest{}) != first {
+		t.Error("a second snapshot within a minute")
+	}
+	if load(CopyRequest{Permissions: []string{"group#member"}}) == first {
+		t.Error("a partial copy gets everything")
+	}
+	w.schema(docs + "\ndefinition robot {}")
+	if load(CopyRequest{}) == first {
+		t.Error("a snapshot with an old schema")
+	}
+	for range maxSnapshots {
+		w.copies.sending <- struct{}{}
+	}
+	c := w.startCopy(CopyRequest{})
+	if part, err := c.Next(t.Context()); err != nil || part.First || part.Snapshot != nil {
+		t.Errorf("while others are being sent: %+v, %v", part, err)
+	}
+	<-w.copies.sending
+	c.next(t, func(p CopyPart) bool { return p.First })
+}
+
+func TestCopy_EndsWithTheLeader(t *testing.T) {
+	w := newWorld(t)
+	c := w.startCopy(CopyRequest{})
+	c.load(t)
+	if err := w.node.(*cluster.Node).Close(); err != nil {
+		t.Fatal(err)
+	}
+	for {
+		if _, err := c.Next(t.Context()); err != nil {
+			if reason := reasonOf(t, err); reason != "SHUTTING_DOWN" && reason != "STALE" {
+				t.Errorf("on a closed node: %v", err)
+			}
+			return
+		}
+	}
+}
+
+func TestCompareVersions(t *testing.T) {
+	ordered := []string{"", "v0.9.0", "v1.0.0-rc.1", "v1.0.0", "v1.0.2", "v1.0.10", "v1.2.0", "v2.0.0"}
+	for i, a := range ordered {
+		for j, b := range ordered {
+			if got := compareVersions(a, b); got != cmp.Compare(i, j) {
+				t.Errorf("%q and %q: %d", a, b, got)
+			}
+		}
+	}
+	if IsVersion("1.2") || IsVersion("devel") || !IsVersion("v1.2.3") {
+		t.Error("IsVersion")
+	}
+}
+
+// Copies at different positions share a feed, and none misses or repeats a revision.
+func TestCopyFeed_HasEveryRevisionOnce(t *testing.T) {
+	w := newWorld(t)
+	type reader struct {
+		*Copy
+		revisions []uint64
+	}
+	var readers []*reader
+	from := w.tokenAt(w.incarnationOf(DefaultTenant), w.node.Store().Revision())
+	for range 3 {
+		readers = append(readers, &reader{Copy: w.startCopy(CopyRequest{From: from})})
+	}
+	if readers[0].feed != readers[1].feed {
+		t.Error("two copies have different feeds")
+	}
+	var want []uint64
+	read := func(r *reader, until uint64) {
+		t.Helper()
+		for r.at < until {
+			for _, x := range r.next(t, isChange).Changes.Revisions {
+				if len(x.Entry) > len(noChanges) {
+					r.revisions = append(r.revisions, x.Revision)
+				}
+			}
+		}
+	}
+	random := rand.New(rand.NewPCG(1, 1))
+	for i := range 3 * maxFeed {
+		w.touch(fmt.Sprintf("doc:d%d#viewer@user:ann", i))
+		want = append(want, w.node.Store().Revision())
+		read(readers[0], want[i]) // so that each change is in a message of its own
+		if r := readers[1]; random.IntN(5) == 0 {
+			read(r, want[random.IntN(len(want))])
+		}
+	}
+	for i, r := range readers { // the last one is far behind
+		read(r, want[len(want)-1])
+		if !slices.Equal(r.revisions, want) {
+			t.Errorf("copy %d has %v, want %v", i, r.revisions, want)
+		}
+	}
+}
+
+func (w *world) incarnationOf(tenant string) uint64 {
+	info, _ := w.node.Store().Tenant(tenant)
+	return info.Incarnation
+}

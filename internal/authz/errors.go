@@ -1,0 +1,250 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Code classifies an Error. Each front door translates it to its protocol.
+type Code uint8
+
+const (
+	Invalid            Code = iota + 1 // the request is invalid, regardless of stored data
+	NotFound                           // the tenant does not exist
+	AlreadyExists                      // a tuple or tenant that should be created exists
+	FailedPrecondition                 // stored data does not allow the request
+	OutOfRange                         // the revision is not readable
+	PermissionDenied                   // the caller may not do this, or no caller may
+	Unavailable                        // this node cannot answer at the moment
+	ResourceExhausted                  // a limit or the load of the node does not allow it
+	UnknownOutcome                     // the write may or may not take effect
+	DeadlineExceeded
+	Canceled
+	Internal
+	Unauthenticated // the caller could not be authenticated
+	Aborted         // too many conflicts with concurrent changes
+)
+
+// Error is the type of all errors that a Service returns.
+type Error struct {
+	Code     Code
+	Reason   string            // stable, UPPER_SNAKE_CASE
+	Field    string            // path in the request, "" = none
+	Value    string            // the invalid value, as given
+	Message  string            // what is wrong, one line
+	Fix      string            // what to do, "" = unknown
+	Metadata map[string]string // details for programs
+	Retry    time.Duration     // when to retry; 0 = depends on the code
+	Err      error             // cause, not for clients
+}
+
+// Error returns what is wrong and then what to do, for people.
+func (e *Error) Error() string {
+	if e.Fix == "" {
+		return e.Message
+	}
+	return e.Message + ": " + e.Fix
+}
+
+func (e *Error) Unwrap() error { return e.Err }
+
+// at returns e with path prepended to its field.
+func (e *Error) at(path string) *Error {
+	moved := *e
+	if moved.Field == "" {
+		moved.Field = path
+	} else {
+		moved.Field = path + "." + moved.Field
+	}
+	return &moved
+}
+
+func internal(err error) *Error {
+	return &Error{Code: Internal, Reason: "INTERNAL", Message: "internal error", Err: err}
+}
+
+// fieldError converts an error about one value.
+func fieldError(e *tuple.FieldError) *Error {
+	return &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: e.Field, Value: e.Value,
+		Message: fmt.Sprintf("%s %q is not valid", e.Field, clip(e.Value)), Fix: e.Fix, Err: e}
+}
+
+func clip(s string) string {
+	if len(s) > 80 {
+		return strings.ToValidUTF8(s[:80], "") + "..."
+	}
+	return s
+}
+
+// questionError converts an error of the graph about a question.
+func questionError(err error) *Error {
+	var (
+		field      *tuple.FieldError
+		unknown    *schema.UnknownError
+		contextual *graph.ContextualError
+		limit      *graph.LimitError
+		cycle      *graph.NegativeCycleError
+		caveat     *graph.CaveatError
+	)
+	switch {
+	case errors.As(err, &contextual):
+		return tupleError(contextual.Err).at(fmt.Sprintf("contextual_tuples[%d]", contextual.Index))
+	case errors.As(err, &unknown):
+		return unknownError(unknown)
+	case errors.As(err, &caveat):
+		return caveatError(caveat)
+	case errors.As(err, &field):
+		return fieldError(field)
+	case errors.As(err, &limit):
+		return limitError(limit)
+	case errors.As(err, &cycle):
+		return &Error{Code: FailedPrecondition, Reason: "NEGATIVE_CYCLE", Message: err.Error(),
+			Fix: "a permission must not depend on its own negation; remove the cycle from the tuples", Err: err}
+	}
+	return contextError(err)
+}
+
+func unknownError(e *schema.UnknownError) *Error {
+	reason := "UNKNOWN_RELATION"
+	if strings.HasSuffix(e.Field, "type") {
+		reason = "UNKNOWN_TYPE"
+	}
+	fix := e.Hint
+	if fix == "" {
+		fix = "use a name from the schema, or add it there"
+	}
+	return &Error{Code: Invalid, Reason: reason, Field: e.Field, Value: e.Value,
+		Message: e.Problem(), Fix: fix, Err: e}
+}
+
+func caveatError(e *graph.CaveatError) *Error {
+	var field *tuple.FieldError
+	if errors.As(e.Err, &field) {
+		return &Error{Code: Invalid, Reason: "INVALID_CONTEXT", Field: "context", Value: field.Value,
+			Message: fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, clip(field.Value)), Fix: field.Fix,
+			Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
+	}
+	fix := "the expression of the caveat fails with these values; correct the expression or the context"
+	if errors.As(e.Err, new(*graph.StoredContextError)) {
+		fix = "the caveat has changed since the tuple was written; write the tuple again with a context that fits"
+	}
+	return &Error{Code: FailedPrecondition, Reason: "CAVEAT_FAILED", Message: e.Error(), Fix: fix,
+		Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
+}
+
+func limitError(e *graph.LimitError) *Error {
+	out := &Error{Code: FailedPrecondition, Reason: strings.ToUpper(e.Limit) + "_LIMIT", Message: e.Error(),
+		Fix: "the check follows too many tuples; look for a long chain or a relation with very many tuples behind this object", Err: e,
+		Metadata: map[string]string{"limit": fmt.Sprint(e.Max)}}
+	switch e.Limit {
+	case "depth":
+		out.Fix = "look for a long chain of tuples behind this object, or start all nodes with a higher --max-depth"
+	case "nodes":
+		out.Fix = "use a smaller depth or a higher limit of nodes"
+	case "contextual":
+		out.Code, out.Reason, out.Field = Invalid, "TOO_MANY", "contextual_tuples"
+		out.Fix = fmt.Sprintf("send at most %d", e.Max)
+	}
+	return out
+}
+
+// tupleError converts an error about a tuple that cannot be stored or used.
+func tupleError(err error) *Error {
+	var (
+		field   *tuple.FieldError
+		refused *schema.NotAllowedError
+	)
+	switch {
+	case errors.As(err, &refused):
+		fix := refused.Hint
+		if fix == "" {
+			fix = "change the tuple or the schema"
+		}
+		return &Error{Code: Invalid, Reason: "NOT_IN_SCHEMA", Field: refused.Field, Value: refused.Value,
+			Message: refused.What(), Fix: fix, Err: err}
+	case errors.As(err, &field):
+		return fieldError(field)
+	}
+	return internal(err)
+}
+
+// contextError converts the error of a request's context. If the context's cause is
+// an *Error, for example because a front door stops, it returns that. All other
+// errors are internal.
+func contextError(err error) *Error {
+	var told *Error
+	switch {
+	case errors.As(err, &told):
+		return told
+	case errors.Is(err, context.DeadlineExceeded):
+		return &Error{Code: DeadlineExceeded, Reason: "DEADLINE_EXCEEDED", Message: "the deadline passed before the request was finished",
+			Fix: "use a longer deadline", Err: err}
+	case errors.Is(err, context.Canceled):
+		return &Error{Code: Canceled, Reason: "CANCELED", Message: "the client canceled the request", Err: err}
+	}
+	return internal(err)
+}
+
+// nodeError converts an error of the node.
+func nodeError(err error) *Error {
+	is := func(target error) bool { return errors.Is(err, target) }
+	switch {
+	case is(member.ErrUnknownOutcome):
+		return &Error{Code: UnknownOutcome, Reason: "UNKNOWN_OUTCOME", Message: "the outcome of the write is unknown",
+			Fix: "repeat it with the same request ID", Err: err}
+	case is(member.ErrNotLeader):
+		return &Error{Code: Unavailable, Reason: "NO_LEADER", Message: "the cluster has no leader at the moment",
+			Fix: "try again later", Err: err}
+	case is(member.ErrLevel):
+		return &Error{Code: FailedPrecondition, Reason: "LEVEL", Message: "not every member of the cluster supports this yet",
+			Fix: "upgrade all members", Err: err}
+	case is(member.ErrOverloaded):
+		return &Error{Code: ResourceExhausted, Reason: "OVERLOADED", Message: "too many writes are waiting",
+			Fix: "send fewer writes at a time and try again", Err: err}
+	case is(member.ErrTooLarge):
+		return &Error{Code: Invalid, Reason: "TOO_LARGE", Field: "updates", Message: fmt.Sprintf("the write is larger than %d bytes", store.MaxCommandBytes),
+			Fix: "send fewer or smaller tuples at a time", Err: err}
+	case is(member.ErrDiskFull):
+		return &Error{Code: Unavailable, Reason: "DISK_FULL", Message: "the node accepts no writes because its disk is almost full",
+			Fix: "free space on the disk of the data directory", Err: err}
+	case is(member.ErrStoreFull):
+		return &Error{Code: ResourceExhausted, Reason: "STORE_FULL", Message: "a node's memory is almost full, so the cluster takes no new data",
+			Fix: "delete data, or give the nodes more memory", Err: err}
+	case is(member.ErrFuture):
+		return &Error{Code: OutOfRange, Reason: "TOKEN_AHEAD", Message: "the token is ahead of the cluster",
+			Fix: "use a token from this cluster", Err: err}
+	case is(member.ErrClosed), is(member.ErrFailed):
+		return &Error{Code: Unavailable, Reason: "SHUTTING_DOWN", Message: "this node is shutting down", Fix: "try another node", Err: err}
+	}
+	return contextError(err)
+}
+
+// viewError converts the error of a view that cannot be read.
+func (c *core) viewError(err error) *Error {
+	var tenant *store.TenantError
+	switch {
+	case errors.As(err, &tenant):
+		return c.unknownTenant(tenant.Tenant)
+	case errors.Is(err, store.ErrDropped):
+		return notReady()
+	case errors.Is(err, store.ErrHorizon):
+		return &Error{Code: OutOfRange, Reason: "TOKEN_TOO_OLD", Message: "the token's revision is no longer readable",
+			Fix: "read with a newer token or another consistency", Err: err}
+	}
+	return internal(err)
+}
+
+func unknownTenant(name string) *Error {
+	name = strings.TrimPrefix(strings.TrimPrefix(name, unreachable), store.RestoringPrefix)
+	return &Error{Code: NotFound, Reason: "UNKNOWN_TENANT", Field: "tenant", Value: name,
+		Message: fmt.Sprintf("there is no tenant %q", clip(name)), Fix: "use an existing tenant; \"pemba whoami\" shows which ones the caller may use"}
+}

@@ -1,0 +1,152 @@
+package authz
+
+import (
+	"context"
+	"time"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/reason"
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// ExpandRequest asks for the tree of a permission.
+type ExpandRequest struct {
+	Tenant      string
+	Object      tuple.Object
+	Permission  string
+	Context     map[string]any
+	Contextual  []tuple.Tuple
+	Consistency Consistency
+	Depth       int // maximum depth in tuples; negative = unlimited
+	MaxNodes    int // 0 = default of package graph
+}
+
+// Expansion is a tree with the view that it was read from.
+type Expansion struct {
+	Tree     *graph.Tree
+	Cost     graph.Cost
+	Token    string
+	Revision uint64
+	Time     int64
+}
+
+// Expand computes the tree of a permission, calls use with it, and returns use's
+// error. The question keeps its turn during use, because converting a large tree
+// takes as long as computing it.
+func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
+	v, err := s.view(ctx, r.Tenant, r.Consistency)
+	if err != nil {
+		return err
+	}
+	g, _, err := s.graphOf(ctx, v)
+	if err != nil {
+		return err
+	}
+	now, t := s.timeOf(v), &turn{turns: s.turns}
+	defer t.release()
+	tree, cost, err := g.Expand(ctx, v, &graph.ExpandQuestion{
+		Object: r.Object, Permission: r.Permission, Context: r.Context, Contextual: r.Contextual,
+		Now: now, Limits: s.opts.Limits, Turn: t, Depth: r.Depth, MaxNodes: r.MaxNodes,
+	})
+	spendReads(ctx, cost.Reads)
+	if err == nil {
+		err = t.Pause(ctx)
+	}
+	if err != nil {
+		return questionError(err)
+	}
+	return use(&Expansion{Tree: tree, Cost: cost, Token: s.token(v), Revision: v.Revision(), Time: now})
+}
+
+// Types of expansions and explanations.
+type (
+	Tree        = graph.Tree
+	TreeKind    = graph.TreeKind
+	Explanation = graph.Explanation
+	Step        = graph.Step
+	StepKind    = graph.StepKind
+	Outcome     = graph.Outcome
+	CaveatUse   = graph.CaveatUse
+	Reason      = reason.Reason
+	Path        = reason.Path
+	Effect      = reason.Effect
+	Remedy      = reason.Remedy
+)
+
+// IsDeletion reports whether a change of a Remedy deletes the tuple.
+func IsDeletion(t tuple.Tuple) bool { return t.Expires == graph.Hidden }
+
+// Explained is an answer with an explanation.
+type Explained struct {
+	CheckAnswer
+	Why *Reason
+	Err error // an *Error, if Check would fail; then there is no decision
+
+	// Sufficient are tuples with which alone the answer is the same, if IsSufficient.
+	Sufficient   []tuple.Tuple
+	IsSufficient bool
+
+	// Written has the changes that wrote the stored tuples of Why, if requested. A nil one is
+	// older than AuditSince, or unknown if that is zero.
+	Written    map[tuple.Key]*audit.Record
+	AuditSince time.Time
+}
+
+// ExplainRequest asks why a question has its answer.
+type ExplainRequest struct {
+	CheckRequest
+	Remedies   bool // also search for remedies
+	Sufficient bool // also look for the tuples that a test needs
+	Audit      bool // also look into the audit trail, which requires ScopeAudit
+}
+
+// Explain answers a question like Check, without the cache, and returns the reasons.
+func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, error) {
+	if r.Audit {
+		if err := RightsOf(ctx).Require(ScopeAudit, "the audit trail"); err != nil {
+			return nil, err
+		}
+	}
+	v, err := s.view(ctx, r.Tenant, r.Consistency)
+	if err != nil {
+		return nil, err
+	}
+	g, _, err := s.graphOf(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	now, t := s.timeOf(v), &turn{turns: s.turns}
+	defer t.release()
+	q := graph.Question{
+		Object: r.Object, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
+		Context: r.Context, Contextual: r.Contextual, Now: now, Limits: s.opts.Limits, Turn: t,
+	}
+	why, err := reason.Explain(ctx, g, v, &q)
+	defer func() { spendReads(ctx, why.Spent) }()
+	if why.Root == nil {
+		return nil, questionError(err)
+	}
+	if r.Remedies {
+		if err := why.FindRemedies(ctx, g, v, &q); err != nil {
+			return nil, questionError(err)
+		}
+	}
+	out := &Explained{CheckAnswer: CheckAnswer{Token: s.token(v), Revision: v.Revision(), Time: now}, Why: why}
+	if r.Audit {
+		if err := s.addWritten(ctx, v, t, out); err != nil {
+			return nil, err
+		}
+	}
+	out.Answer = Answer{Decision: why.Decision, Missing: why.Missing, Steps: why.Steps, Reads: why.Reads, Since: why.Since, Until: why.Until}
+	if err != nil {
+		out.Err = questionError(err)
+		return out, nil
+	}
+	if r.Sufficient {
+		if out.Sufficient, out.IsSufficient, err = why.Sufficient(ctx, g, &q); err != nil {
+			return nil, questionError(err)
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,96 @@
+package authz
+
+import (
+	"context"
+	"errors"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+)
+
+// NodeInfo is how a node describes itself to nodes that look for a cluster.
+type NodeInfo = member.NodeInfo
+
+// NodeStatus is the status of a member as seen by others.
+type NodeStatus = member.NodeStatus
+
+// NodeInfo describes this node. It also works while the node is not ready.
+func (s *Service) NodeInfo() NodeInfo { return s.node.Info() }
+
+// Nodes returns the status of all members. With hash, each member hashes its state
+// at one common revision, which blocks its writes during that time.
+func (s *Service) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
+	nodes, err := s.node.Nodes(ctx, hash)
+	if err != nil {
+		return nil, operationError(err)
+	}
+	return nodes, nil
+}
+
+// AddNode adds the empty node that serves clients at clientAddr to the cluster and
+// returns its ID.
+func (s *Service) AddNode(ctx context.Context, clientAddr string) (id string, err error) {
+	id, err = s.node.AddNode(ctx, clientAddr)
+	if err != nil {
+		return "", operationError(err)
+	}
+	return id, nil
+}
+
+// RemoveNode permanently removes a member. force removes it even if too few voters
+// respond.
+func (s *Service) RemoveNode(ctx context.Context, by Caller, id string, force bool) error {
+	_, err := s.operate(ctx, by, member.Operation{Kind: member.Remove, ID: id, Force: force})
+	return err
+}
+
+// PromoteNode makes a nonvoter that has caught up a voter.
+func (s *Service) PromoteNode(ctx context.Context, by Caller, id string) error {
+	_, err := s.operate(ctx, by, member.Operation{Kind: member.Promote, ID: id})
+	return err
+}
+
+// DemoteNode makes a voter a nonvoter.
+func (s *Service) DemoteNode(ctx context.Context, by Caller, id string, force bool) error {
+	_, err := s.operate(ctx, by, member.Operation{Kind: member.Demote, ID: id, Force: force})
+	return err
+}
+
+// TransferLeadership makes the voter to the leader ("" = any voter) and returns the
+// new leader.
+func (s *Service) TransferLeadership(ctx context.Context, to string) (leader string, err error) {
+	return s.operate(ctx, Caller{}, member.Operation{Kind: member.Transfer, ID: to})
+}
+
+// HoldLevel keeps the cluster's feature level as it is, or lets it rise again, and returns it.
+func (s *Service) HoldLevel(ctx context.Context, by Caller, hold bool) (level int, err error) {
+	level, err = s.node.HoldLevel(ctx, hold, by.Name, by.Address)
+	if err != nil {
+		return 0, operationError(err)
+	}
+	return level, nil
+}
+
+func (s *Service) operate(ctx context.Context, by Caller, o member.Operation) (answer string, err error) {
+	o.Caller, o.Address = by.Name, by.Address
+	if answer, err = s.node.Operate(ctx, o); err != nil {
+		return "", operationError(err)
+	}
+	return answer, nil
+}
+
+// operationError converts the error of a failed operation.
+func operationError(err error) *Error {
+	var refused interface { // a *cluster.RefusedError
+		error
+		Refusal() (reason, message, fix string)
+	}
+	if errors.As(err, &refused) {
+		reason, message, fix := refused.Refusal()
+		return &Error{Code: FailedPrecondition, Reason: reason, Message: message, Fix: fix, Err: err}
+	}
+	e := nodeError(err)
+	if e.Reason == "UNKNOWN_OUTCOME" {
+		e.Message, e.Fix = "the outcome of the operation is unknown", "check the members before you try again"
+	}
+	return e
+}

@@ -1,0 +1,163 @@
+package authz
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// ReadRequest asks for the tuples that a filter selects.
+type ReadRequest struct {
+	Tenant      string
+	Filter      tuple.Filter
+	Consistency Consistency // must be Any if Cursor is set
+	Limit       int         // maximum number of tuples; 0 = unlimited
+	Cursor      string      // of an earlier answer to the same request
+}
+
+// Reading is a streamed list of tuples at one view. The order is the same on every
+// node. It holds memory until it is garbage collected. Not safe for concurrent use.
+type Reading struct {
+	Token  string
+	Schema string // set by Export
+
+	page    *page
+	turn    turn
+	filter  tuple.Filter
+	limit   int
+	expired bool      // also yield expired tuples
+	last    tuple.Key // last yielded tuple
+	begun   bool      // last is set
+	done    bool      // there are no more tuples
+}
+
+// Read returns the stored tuples that the filter selects, without expired ones.
+func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
+	d := newDigest("read")
+	d.add(r.Tenant)
+	d.addFilter(r.Filter)
+	reading, err := s.reading(ctx, &r, d.sum())
+	if err != nil {
+		return nil, err
+	}
+	if err := checkFilter(reading.page.graph, r.Filter); err != nil {
+		return nil, err
+	}
+	return reading, nil
+}
+
+// Export is like Read, but also returns the schema and allows an empty filter, which
+// selects all tuples. The audit trail records it.
+func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Reading, error) {
+	d := newDigest("export")
+	d.add(r.Tenant)
+	all := r.Filter == tuple.Filter{}
+	if !all {
+		d.addFilter(r.Filter)
+	}
+	reading, err := s.reading(ctx, &r, d.sum())
+	if err != nil {
+		return nil, err
+	}
+	if !all {
+		if err := checkFilter(reading.page.graph, r.Filter); err != nil {
+			return nil, err
+		}
+	}
+	text, _, _ := reading.page.view.Record(store.SchemaRecord)
+	reading.Schema = string(text)
+	s.recordCall(audit.Export, by, reading.page.view.Tenant(), "pemba.v1.TupleService/Export")
+	return reading, nil
+}
+
+func (s *Service) reading(ctx context.Context, asked *ReadRequest, query [16]byte) (*Reading, error) {
+	p, err := s.page(ctx, asked.Tenant, asked.Consistency, asked.Cursor, query)
+	if err != nil {
+		return nil, err
+	}
+	r := &Reading{Token: s.token(p.view), page: p, turn: turn{turns: s.turns}, filter: asked.Filter, limit: asked.Limit}
+	if len(p.place) > 0 {
+		t, err := tuple.ParseTuple(string(p.place))
+		if err != nil {
+			return nil, internal(fmt.Errorf("cursor of a read: %w", err))
+		}
+		r.last, r.begun = t.Key(), true
+	}
+	return r, nil
+}
+
+// Each yields tuples until the limit is reached, yield returns false or ctx ends. It
+// checks ctx regularly even if the filter selects nothing. Errors have type *Error;
+// after an error, Cursor continues after the last yielded tuple. yield must call
+// ReleaseSlot before it blocks.
+func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error {
+	defer r.turn.release()
+	var after *tuple.Key
+	if r.begun {
+		from := r.last
+		after = &from
+	}
+	left, stopped, reads := r.limit, false, 0
+	defer func() { spendReads(ctx, reads) }()
+	var ended error
+	canContinue := func() bool {
+		ended = r.turn.Pause(ctx)
+		return ended == nil
+	}
+	found := r.page.view.Scan(r.filter, after, canContinue, func(t tuple.Tuple) bool {
+		reads++
+		if !r.expired && t.Expires != 0 && t.Expires <= r.page.now {
+			return true
+		}
+		if r.limit > 0 && left == 0 { // there are more tuples
+			stopped = true
+			return false
+		}
+		left--
+		r.last, r.begun = t.Key(), true
+		stopped = !yield(t)
+		return !stopped
+	})
+	switch {
+	case !found:
+		return internal(fmt.Errorf("cursor of a read is behind %s, which its view does not have", r.last))
+	case stopped:
+		return nil
+	case ended != nil:
+		return contextError(ended)
+	case ctx.Err() != nil:
+		return contextError(context.Cause(ctx))
+	}
+	r.done = true
+	return nil
+}
+
+// ReleaseSlot is like List.ReleaseSlot.
+func (r *Reading) ReleaseSlot() { r.turn.release() }
+
+// Cursor returns a cursor that continues after the last tuple, or "" at the end.
+func (r *Reading) Cursor() string {
+	switch {
+	case r.done:
+		return ""
+	case r.begun:
+		return r.page.cursor([]byte(r.last.String()))
+	}
+	return r.page.cursor(nil)
+}
+
+// checkFilter refuses filters with names that the schema does not have.
+func checkFilter(g *graph.Graph, f tuple.Filter) *Error {
+	err := f.Validate()
+	if err == nil {
+		err = g.Schema().CheckFilter(f)
+	}
+	if err == nil {
+		return nil
+	}
+	return questionError(err)
+}

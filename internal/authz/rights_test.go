@@ -1,0 +1,387 @@
+package authz
+
+import (
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func TestRights_Reaches(t *testing.T) {
+	for _, c := range []struct {
+		patterns, yes, no string
+	}{
+		{"", "default shop _iam", ""},
+		{"shop", "shop", "default shop2 sho Shop _iam"},
+		{"shop-*,acme", "shop- shop-a acme", "shop acme2 _iam"},
+		{"*", "default shop", "_iam"},
+		{"_iam", "_iam", "default _iam2"},
+		{"_*", "", "_iam _"},
+	} {
+		r := &Rights{}
+		if c.patterns != "" {
+			r.Tenants = strings.Split(c.patterns, ",")
+		}
+		for texts, want := range map[string]bool{c.yes: true, c.no: false} {
+			for _, tenant := range strings.Fields(texts) {
+				if r.Reaches(tenant) != want {
+					t.Errorf("%q reaches %q: %v", c.patterns, tenant, !want)
+				}
+			}
+		}
+	}
+	if nobody := (*Rights)(nil); !nobody.Reaches("_iam") || !nobody.May(AllScopes) {
+		t.Error("nil is restricted")
+	}
+}
+
+// A tenant that the caller may not use is for every method like one that does not exist.
+func TestRights_ForeignTenantsDoNotExist(t *testing.T) {
+	w := newWorld(t)
+	token := w.touch("doc:a#viewer@user:ann")
+	limited := WithRights(t.Context(), &Rights{Scopes: AllScopes, Tenants: []string{"shop*"}})
+	if _, err := w.CreateTenant(limited, ann, "shop"); err != nil {
+		t.Fatal(err)
+	}
+	page, err := w.ListObjects(t.Context(), ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}, Limit: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cursor := page.Cursor()
+	check := func(c Consistency) func(context.Context, string) error {
+		return func(ctx context.Context, tenant string) error {
+			r := ask("doc:a", "view", "user:ann")
+			r.Tenant, r.Consistency = tenant, c
+			_, err := w.Check(ctx, r)
+			return err
+		}
+	}
+	for name, call := range map[string]func(ctx context.Context, tenant string) error{
+		"check any":    check(Consistency{}),
+		"check latest": check(Consistency{Level: Latest}),
+		"check token":  check(Consistency{Level: AtLeast, Token: token}),
+		"write": func(ctx context.Context, tenant string) error {
+			_, err := w.Write(ctx, ann, WriteRequest{Tenant: tenant, Updates: updates(t, Touch, "doc:a#viewer@user:eve")})
+			return err
+		},
+		"write schema": func(ctx context.Context, tenant string) error {
+			_, _, err := w.WriteSchema(ctx, ann, WriteSchemaRequest{Tenant: tenant, Source: docs})
+			return err
+		},
+		"watch": func(ctx context.Context, tenant string) error {
+			_, err := w.Watch(ctx, WatchRequest{Tenant: tenant})
+			return err
+		},
+		"watch from": func(ctx context.Context, tenant string) error {
+			_, err := w.Watch(ctx, WatchRequest{Tenant: tenant, From: token})
+			return err
+		},
+		"import": func(ctx context.Context, tenant string) error {
+			_, err := w.Import(ctx, ann, ImportRequest{Tenant: tenant, ID: "i"})
+			return err
+		},
+		"export": func(ctx context.Context, tenant string) error {
+			_, err := w.Export(ctx, ann, ReadRequest{Tenant: tenant})
+			return err
+		},
+		"continue a list": func(ctx context.Context, tenant string) error {
+			_, err := w.ListObjects(ctx, ListObjectsRequest{Tenant: tenant, Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}, Cursor: cursor})
+			return err
+		},
+		"delete": func(ctx context.Context, tenant string) error { return w.DeleteTenant(ctx, ann, tenant) },
+	} {
+		foreign, none := call(limited, DefaultTenant), call(t.Context(), "nowhere")
+		if foreign == nil || none == nil {
+			t.Errorf("%s: %v, %v", name, foreign, none)
+			continue
+		}
+		if got, want := strings.ReplaceAll(text(t, foreign), DefaultTenant, "nowhere"), text(t, none); got != want {
+			t.Errorf("%s: %s, want %s", name, got, want)
+		}
+		if name == "delete" {
+			continue
+		}
+		if err := call(limited, "shop"); err != nil && reasonOf(t, err) == "UNKNOWN_TENANT" {
+			t.Errorf("%s of the caller's own tenant: %v", name, err)
+		}
+	}
+	if got := w.decide(ask("doc:a", "view", "user:ann")); got != "allowed" {
+		t.Errorf("the foreign tenant has changed: %s", got)
+	}
+	if listed, more, err := w.Tenants(limited, "", 1); err != nil || len(listed) != 1 || listed[0].Name != "shop" || more {
+		t.Errorf("listed: %v, %v, %v", listed, more, err)
+	}
+	if err := w.DeleteTenant(limited, ann, "shop"); err != nil {
+		t.Error(err)
+	}
+	for _, name := range []string{DefaultTenant, "nowhere"} {
+		if _, err := w.CreateTenant(limited, ann, name); err == nil || reasonOf(t, err) != "TENANT_OUT_OF_SCOPE" {
+			t.Errorf("create %s: %v", name, err)
+		}
+	}
+}
+
+// A key for some tenants can restore those, and sees no others that are being restored.
+func TestRights_RestoredTenants(t *testing.T) {
+	w := newWorld(t)
+	limited := WithRights(t.Context(), &Rights{Scopes: AllScopes, Tenants: []string{"shop-*"}})
+	for name, ctx := range map[string]context.Context{"shop-old": limited, "acme-old": t.Context()} {
+		if err := w.BeginRestore(ctx, ann, RestoreRequest{Tenant: name, Source: "backup", Schema: docs}); err != nil {
+			t.Fatal(name, err)
+		}
+	}
+	if got := w.Restoring(limited); !slices.Equal(got, []string{"shop-old"}) {
+		t.Errorf("listed: %v", got)
+	}
+	if err := w.DeleteTenant(limited, ann, "acme-old"); err == nil || reasonOf(t, err) != "UNKNOWN_TENANT" {
+		t.Errorf("delete another tenant: %v", err)
+	}
+	r := ask("doc:a", "view", "user:ann")
+	r.Tenant = "acme-old"
+	if _, err := w.Check(limited, r); err == nil || reasonOf(t, err) != "UNKNOWN_TENANT" {
+		t.Errorf("ask another tenant: %v", err)
+	}
+	if _, err := w.FinishRestore(limited, ann, RestoreEnd{Tenant: "shop-old", Source: "backup"}); err != nil {
+		t.Error(err)
+	}
+}
+
+// text returns all that a client sees of an error.
+func text(t *testing.T, err error) string {
+	t.Helper()
+	reasonOf(t, err)
+	e := *err.(*Error)
+	e.Err = nil
+	data, jsonErr := json.Marshal(e)
+	if jsonErr != nil {
+		t.Fatal(jsonErr)
+	}
+	return string(data)
+}
+
+// Who wrote the tuples of an explanation is part of the audit trail.
+func TestRights_ExplanationsNeedTheScopeOfWhatTheyShow(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@user:ann")
+	r := ExplainRequest{CheckRequest: ask("doc:a", "view", "user:ann"), Audit: true}
+	for scopes, want := range map[Scopes]string{ScopeRead: "MISSING_SCOPE", ScopeRead | ScopeAudit: ""} {
+		got := ""
+		if _, err := w.Explain(WithRights(t.Context(), &Rights{Scopes: scopes}), r); err != nil {
+			got = reasonOf(t, err)
+		}
+		if got != want {
+			t.Errorf("with %v: %q, want %q", scopes.Names(), got, want)
+		}
+	}
+}
+
+func TestRights_AuditShowsOnlyTheCallersTenants(t *testing.T) {
+	w := newWorld(t)
+	for _, name := range []string{"shop", "acme"} {
+		if _, err := w.CreateTenant(t.Context(), ann, name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.node.Refused(audit.Refusal{Method: "a method of the cluster"}) // of no tenant
+	for tenants, want := range map[string][]string{"shop": {"shop"}, "*": {"default", "shop", "acme"}} {
+		page, err := w.Audit(WithRights(t.Context(), &Rights{Tenants: []string{tenants}}), audit.Query{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		seen := map[string]bool{}
+		for _, r := range page.Records {
+			seen[r.Tenant] = true
+		}
+		expected := map[string]bool{}
+		for _, name := range want {
+			expected[name] = true
+		}
+		if diff := cmp.Diff(expected, seen); diff != "" {
+			t.Errorf("%s: %s", tenants, diff)
+		}
+	}
+}
+
+func TestRights_AuditHidesAnEarlierTenantOfTheSameName(t *testing.T) {
+	w, ctx := newWorld(t), t.Context()
+	check := func(when string, want ...string) {
+		t.Helper()
+		page, err := w.Audit(WithRights(ctx, &Rights{Tenants: []string{"shop"}}), audit.Query{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for _, r := range page.Records {
+			got = append(got, r.Caller+" "+string(r.Kind))
+		}
+		slices.Sort(got)
+		if diff := cmp.Diff(want, got); diff != "" {
+			t.Errorf("%s: %s", when, diff)
+		}
+	}
+	for _, by := range []Caller{{Name: "first"}, {Name: "second"}} {
+		w.node.Refused(audit.Refusal{Call: audit.Call{Caller: "early", Tenant: "shop"}})
+		if _, err := w.CreateTenant(ctx, by, "shop"); err != nil {
+			t.Fatal(err)
+		}
+		w.node.Refused(audit.Refusal{Call: audit.Call{Caller: by.Name, Tenant: "shop"}})
+		if _, err := w.node.ReadIndex(ctx); err != nil {
+			t.Fatal(err)
+		}
+		check("after its creation", by.Name+" create_tenant", by.Name+" refused")
+		if err := w.DeleteTenant(ctx, by, "shop"); err != nil {
+			t.Fatal(err)
+		}
+		check("after its deletion")
+	}
+}
+
+func TestLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &Rights{Rate: NewLimit(100), Reads: NewLimit(1000)}
+		ctx := WithRights(t.Context(), r)
+		admitted := func() (n int) {
+			for r.Admit() == nil {
+				n++
+			}
+			return n
+		}
+		expect := func(when string, got, want int) {
+			t.Helper()
+			if got != want {
+				t.Errorf("%s: %d requests are admitted, want %d", when, got, want)
+			}
+		}
+		expect("at first", admitted(), 100)
+		err := r.Admit().(*Error)
+		if err.Reason != "RATE_LIMIT" || err.Code != ResourceExhausted || err.Retry != 10*time.Millisecond {
+			t.Errorf("got %+v", err)
+		}
+		<-time.After(err.Retry)
+		expect("after the delay", admitted(), 1)
+		<-time.After(500 * time.Millisecond)
+		expect("after half a second", admitted(), 50)
+		<-time.After(time.Hour)
+		if r.Admit() != nil {
+			t.Error("an unused limit does not admit")
+		}
+		CountChecks(ctx, 200) // a batch of that many checks, more than one second's
+		if err := r.Admit().(*Error); err.Retry != 1010*time.Millisecond {
+			t.Errorf("after a batch: %+v", err)
+		}
+		<-time.After(time.Hour)
+		spendReads(ctx, 3000)
+		if err := r.Admit().(*Error); err.Reason != "READS_RATE_LIMIT" || err.Retry != 2*time.Second || !strings.Contains(err.Fix, "try again in 2s,") {
+			t.Errorf("after many reads: %+v", err)
+		}
+		<-time.After(2 * time.Second)
+		expect("when they are paid", admitted(), 100)
+		begun := time.Now()
+		for range 10 { // as the batches of an import do
+			if err := r.await(ctx); err != nil {
+				t.Error(err)
+			}
+		}
+		if took := time.Since(begun); took != 100*time.Millisecond {
+			t.Errorf("waiting for ten requests took %v", took)
+		}
+		ended, cancel := context.WithCancel(ctx)
+		cancel()
+		if err := r.await(ended); err != context.Canceled {
+			t.Errorf("waiting without a caller: %v", err)
+		}
+	})
+	if err := (*Rights)(nil).Admit(); err != nil {
+		t.Error(err)
+	}
+}
+
+// What questions say that they read counts, also if they end with an error.
+func TestLimit_CountsTheReadsOfQuestions(t *testing.T) {
+	w := newWorld(t)
+	var members []string
+	for _, name := range strings.Fields("a b c d e f g h") {
+		members = append(members, "group:g#member@user:"+name)
+	}
+	w.touch(append(members, "doc:a#viewer@group:g#member", "doc:b#viewer@user:ann")...)
+	const limit = 1000
+	spent := func(question func(ctx context.Context)) int {
+		r := &Rights{Reads: NewLimit(limit)}
+		now := sinceStart()
+		r.Reads.full.Store(now + int64(time.Hour)) // so that time adds nothing
+		question(WithRights(t.Context(), r))
+		return int(time.Duration(r.Reads.full.Load()-now-int64(time.Hour)) * limit / time.Second)
+	}
+	var reads int
+	if n := spent(func(ctx context.Context) {
+		a, err := w.Check(ctx, ask("doc:a", "view", "user:h"))
+		if reads = a.Reads; err != nil {
+			t.Error(err)
+		}
+	}); n != reads || n == 0 {
+		t.Errorf("a check: %d, want %d", n, reads)
+	}
+	if n := spent(func(ctx context.Context) {
+		r := ask("doc:a", "view", "user:h")
+		a, err := w.BatchCheck(ctx, BatchRequest{Questions: []Question{r.Question, r.Question}})
+		if reads = a.Results[0].Reads + a.Results[1].Reads; err != nil {
+			t.Error(err)
+		}
+	}); n != reads || n == 0 {
+		t.Errorf("a batch: %d, want %d", n, reads)
+	}
+	for name, question := range map[string]func(ctx context.Context) error{
+		"list objects": func(ctx context.Context) error {
+			l, err := w.ListObjects(ctx, ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "h"}})
+			if err == nil {
+				err = l.Each(ctx, func(Listed) bool { return true })
+			}
+			return err
+		},
+		"list subjects": func(ctx context.Context) error {
+			l, err := w.ListSubjects(ctx, ListSubjectsRequest{Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Type: "user"})
+			if err == nil {
+				err = l.Each(ctx, func(Listed) bool { return true })
+			}
+			return err
+		},
+		"export": func(ctx context.Context) error {
+			r, err := w.Export(ctx, ann, ReadRequest{})
+			if err == nil {
+				err = r.Each(ctx, func(tuple.Tuple) bool { return true })
+			}
+			return err
+		},
+		"expand": func(ctx context.Context) error {
+			return w.Expand(ctx, ExpandRequest{Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view"}, func(*Expansion) error { return nil })
+		},
+		"explain": func(ctx context.Context) error {
+			_, err := w.Explain(ctx, ExplainRequest{CheckRequest: ask("doc:b", "view", "user:h"), Remedies: true})
+			return err
+		},
+	} {
+		if n := spent(func(ctx context.Context) {
+			if err := question(ctx); err != nil {
+				t.Errorf("%s: %v", name, err)
+			}
+		}); n == 0 {
+			t.Errorf("%s reads nothing", name)
+		}
+	}
+	w.Service.opts.Limits.Reads = 1
+	if n := spent(func(ctx context.Context) {
+		if _, err := w.Explain(ctx, ExplainRequest{CheckRequest: ask("doc:a", "view", "user:h")}); err == nil {
+			t.Error("explained beyond the limit")
+		}
+	}); n == 0 {
+		t.Error("an explanation that fails reads nothing")
+	}
+}

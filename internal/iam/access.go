@@ -1,0 +1,316 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Reasons says whether a subject has a permission or a role on a resource, and lists
+// every binding that grants it.
+type Reasons struct {
+	Allowed  bool
+	Path     []Resource  // the resource and its ancestors, the resource first
+	Bindings []BindingAt // nearest first; Subject is the subject itself or one of its groups
+	Token    string      // consistency token of the view
+}
+
+// mayAsk refuses callers that ask about the access of another subject without
+// permission to list the resource's bindings.
+func (s *Service) mayAsk(ctx context.Context, v *authz.ReservedView, caller *Caller, who Subject, on Resource) error {
+	permission, err := s.permissionOn(v, on, "listAccessBindings")
+	if err != nil || who == caller.Subject {
+		return err
+	}
+	return caller.must(ctx, v, permission, on)
+}
+
+// Why returns the bindings that give a subject a permission or a role on a resource.
+// Callers may ask about themselves; to ask about others they need permission to list
+// the resource's bindings.
+func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string, on Resource) (*Reasons, error) {
+	if err := who.check("subject"); err != nil {
+		return nil, err
+	}
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.mayAsk(ctx, v, caller, who, on); err != nil {
+		return nil, err
+	}
+	asked, err := s.schemaName(v, name)
+	if err != nil {
+		return nil, err
+	}
+	m, err := s.memberships(v, who)
+	if err != nil {
+		return nil, err
+	}
+	out := &Reasons{Token: v.Token}
+	answer, err := v.CheckSet(ctx, on.object(), asked, m.subjects())
+	if err != nil {
+		return nil, err
+	}
+	out.Allowed = answer.Decision == authz.Allowed
+	if out.Path, err = pathOf(v, on); err != nil {
+		return nil, err
+	}
+	for w := range m.effectiveBindings(v, out.Path) {
+		if ok, err := s.gives(v, w.RoleID, name); err != nil {
+			return nil, err
+		} else if ok {
+			out.Bindings = append(out.Bindings, w.BindingAt)
+		}
+	}
+	if out.Allowed != (len(out.Bindings) > 0) {
+		return nil, broken("say why", fmt.Errorf("%s has %s on %s: %v, by %d bindings", who, name, on, out.Allowed, len(out.Bindings)))
+	}
+	return out, nil
+}
+
+// subjects returns the subject with all its groups.
+func (m membership) subjects() []tuple.Subject {
+	var out []tuple.Subject
+	for t := range m {
+		out = append(out, t)
+	}
+	return out
+}
+
+// gives reports whether a role is or includes the role name, or grants the
+// permission name.
+func (s *Service) gives(v *authz.ReservedView, role, name string) (bool, error) {
+	if role == name {
+		return true, nil
+	}
+	r, err := s.roleAt(v, role)
+	if err != nil || r == nil {
+		return false, err
+	}
+	if r.has(name) {
+		return true, nil
+	}
+	for _, included := range r.Includes {
+		if ok, err := s.gives(v, included, name); err != nil || ok {
+			return ok, err
+		}
+	}
+	return false, nil
+}
+
+// Who lists the subjects that have a permission or a role on a resource: users,
+// service accounts, groups and system groups. It returns only subjects with bindings
+// of their own; members of a listed group are not expanded.
+func (s *Service) Who(ctx context.Context, call *Call, name string, on Resource, p Page) ([]Subject, string, error) {
+	l, err := s.list(ctx, call, p, "who "+name+" "+on.String())
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.must(ctx, on, "listAccessBindings"); err != nil {
+		return nil, "", err
+	}
+	asked, err := s.schemaName(l.view, name)
+	if err != nil {
+		return nil, "", err
+	}
+	all, err := subjectsOf(ctx, l.view, asked, on)
+	if err != nil {
+		return nil, "", err
+	}
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+var subjectTypes = []tuple.Subject{
+	{Type: "iam." + string(UserAccount)}, {Type: "iam." + string(FederatedUser)}, {Type: "iam." + string(ServiceAccount)},
+	{Type: groupType, Relation: memberRelation}, {Type: "iam." + string(System)},
+}
+
+func subjectsOf(ctx context.Context, v *authz.ReservedView, asked string, on Resource) ([]Subject, error) {
+	var all []Subject
+	for _, t := range subjectTypes {
+		ids, err := v.SubjectsOf(ctx, on.object(), asked, t.Type, t.Relation)
+		if err != nil {
+			return nil, err
+		}
+		slices.Sort(ids)
+		for _, id := range ids {
+			all = append(all, subjectOf(tuple.Subject{Type: t.Type, ID: id, Relation: t.Relation}))
+		}
+	}
+	return all, nil
+}
+
+// What lists the bindings that apply to a subject on a resource, including inherited
+// ones, nearest first. Without a resource it lists all bindings of the subject and
+// its groups. Callers who ask about another subject see only the bindings in
+// organizations whose bindings they may list.
+func (s *Service) What(ctx context.Context, call *Call, who Subject, on Resource, p Page) ([]BindingAt, string, error) {
+	if err := who.check("subject"); err != nil {
+		return nil, "", err
+	}
+	l, err := s.list(ctx, call, p, "what "+who.String()+" "+on.String())
+	if err != nil {
+		return nil, "", err
+	}
+	m, err := s.memberships(l.view, who)
+	if err != nil {
+		return nil, "", err
+	}
+	var all []BindingAt
+	if on == (Resource{}) {
+		all, err = l.visibleGrants(ctx, m, who)
+	} else {
+		all, err = l.bindingsOn(ctx, m, who, on)
+	}
+	if err != nil {
+		return nil, "", err
+	}
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+func (l *listing) bindingsOn(ctx context.Context, m membership, who Subject, on Resource) ([]BindingAt, error) {
+	if err := l.s.mayAsk(ctx, l.now, l.caller, who, on); err != nil {
+		return nil, err
+	}
+	path, err := pathOf(l.view, on)
+	if err != nil {
+		return nil, err
+	}
+	var out []BindingAt
+	for w := range m.effectiveBindings(l.view, path) {
+		out = append(out, w.BindingAt)
+	}
+	return out, nil
+}
+
+// visibleGrants returns the bindings of m in organizations whose bindings the caller
+// may list, or all of them if callers ask about themselves. Bindings of public
+// groups are listed only if the question is about such a group.
+func (l *listing) visibleGrants(ctx context.Context, m membership, who Subject) ([]BindingAt, error) {
+	for _, public := range []tuple.Subject{everybody, authenticated} {
+		if public != who.tuple() {
+			delete(m, public)
+		}
+	}
+	all, err := m.grants(ctx, l.view)
+	if err != nil || who == l.caller.Subject {
+		return withoutOrganization(all), err
+	}
+	may := map[string]bool{}
+	var out []BindingAt
+	for _, g := range all {
+		ok, asked := may[g.organization]
+		if !asked {
+			if ok, err = l.caller.allows(ctx, l.now, listOrganizationBindings, Resource{OrganizationKind, g.organization}); err != nil {
+				return nil, err
+			}
+			may[g.organization] = ok
+		}
+		if ok {
+			out = append(out, g.BindingAt)
+		}
+	}
+	return out, nil
+}
+
+const listOrganizationBindings = "organization-manager.organizations.listAccessBindings"
+
+// grant is a binding and the organization that contains its resource.
+type grant struct {
+	BindingAt
+	organization string
+}
+
+func withoutOrganization(grants []grant) []BindingAt {
+	out := make([]BindingAt, len(grants))
+	for i, g := range grants {
+		out[i] = g.BindingAt
+	}
+	return out
+}
+
+// grants returns all bindings of m's subjects, ordered by resource.
+func (m membership) grants(ctx context.Context, v *authz.ReservedView) ([]grant, error) {
+	defer v.ShareTurn()()
+	var out []grant
+	for who := range m {
+		f := tuple.Filter{Type: resourceType, SubjectType: who.Type, SubjectID: who.ID, SubjectRelation: plain(who)}
+		for t := range v.Tuples(f) {
+			if err := v.Pause(ctx); err != nil {
+				return nil, err
+			}
+			if !isRole(t.Relation) {
+				continue
+			}
+			b := bindingOf(t)
+			top, _, err := organizationAbove(v, b.Resource)
+			if err != nil {
+				return nil, err
+			}
+			out = append(out, grant{b, top.ID})
+		}
+	}
+	slices.SortFunc(out, func(a, b grant) int {
+		if n := strings.Compare(a.Resource.String(), b.Resource.String()); n != 0 {
+			return n
+		}
+		return compareBindings(a.Binding, b.Binding)
+	})
+	return out, nil
+}
+
+// SubjectBindings lists the bindings of a subject and its groups on an organization
+// and everything below it.
+func (s *Service) SubjectBindings(ctx context.Context, call *Call, subjectID, organizationID string, p Page) ([]BindingAt, string, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, "", err
+	}
+	l, err := s.list(ctx, call, p, "subject "+subjectID+" "+organizationID)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.must(ctx, Resource{OrganizationKind, organizationID}, "listAccessBindings"); err != nil {
+		return nil, "", err
+	}
+	who, err := subjectWithID(l.view, subjectID)
+	if err != nil {
+		return nil, "", err
+	}
+	m, err := s.memberships(l.view, who)
+	if err != nil {
+		return nil, "", err
+	}
+	all, err := m.grants(ctx, l.view)
+	if err != nil {
+		return nil, "", err
+	}
+	all = slices.DeleteFunc(all, func(g grant) bool { return g.organization != organizationID })
+	from, to, next := l.cut(len(all))
+	return withoutOrganization(all[from:to]), next, nil
+}
+
+// subjectWithID returns the subject with an ID, whose type it looks up.
+func subjectWithID(v *authz.ReservedView, id string) (Subject, error) {
+	if system := (Subject{System, id}); system.check("subject_id") == nil {
+		return system, nil
+	}
+	if _, ok := v.Record(accountKey(id)); ok {
+		return Subject{ServiceAccount, id}, nil
+	}
+	if _, ok := v.Record(groupKey(id)); ok {
+		return Subject{GroupSubject, id}, nil
+	}
+	var u User
+	if found, err := load(v, userKey(id), &u); err != nil || found {
+		return u.Subject(), err
+	}
+	return Subject{}, &Error{Code: authz.NotFound, Reason: "SUBJECT_NOT_FOUND", Field: "subject_id", Value: id,
+		Message: "unknown subject " + id, Fix: "check the ID"}
+}

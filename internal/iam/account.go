@@ -1,0 +1,238 @@
+package iam
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+)
+
+// Account is a service account.
+type Account struct {
+	ID        string `json:"id"`
+	FolderID  string `json:"folderId"`
+	CloudID   string `json:"cloudId"`   // scope of the name
+	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
+	About
+	Suspended bool  `json:"suspended,omitempty"`
+	ExpiresAt int64 `json:"expiresAt,omitempty"` // Unix nanoseconds, 0 = never
+}
+
+func (a *Account) resource() Resource { return Resource{ServiceAccountKind, a.ID} }
+
+func (a *Account) subject() Subject { return Subject{ServiceAccount, a.ID} }
+
+// AccountUpdate changes the named fields of an account.
+type AccountUpdate struct {
+	ID string
+	About
+	ExpiresAt int64
+	Fields    []string // FieldName, FieldDescription, FieldLabels, FieldExpiresAt
+}
+
+// CreateAccount creates a service account in a folder.
+func (s *Service) CreateAccount(ctx context.Context, call *Call, folder string, about About, expiresAt int64) (*Operation, error) {
+	if err := checkID("folder_id", folder); err != nil {
+		return nil, err
+	}
+	if err := about.check(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "CreateServiceAccount", "Create service account", func(c *change) error {
+		in := Resource{FolderKind, folder}
+		f, err := c.activeFolder(folder)
+		if err != nil {
+			return err
+		}
+		if err := c.require("iam.serviceAccounts.create", in); err != nil {
+			return err
+		}
+		a := &Account{ID: credential.NewID("aje"), FolderID: folder, CloudID: f.CloudID, CreatedAt: c.view.Time, About: about, ExpiresAt: expiresAt}
+		if err := c.checkExpiry(expiresAt); err != nil {
+			return err
+		}
+		if err := c.claim(Resource{CloudKind, f.CloudID}, ServiceAccountKind, a.Name, a.ID); err != nil {
+			return err
+		}
+		c.putAccount(a)
+		c.add(a.resource().below(in))
+		c.op.Resource, c.op.Parent, c.op.Account = a.resource(), in, a
+		return nil
+	})
+}
+
+func (c *change) checkExpiry(ns int64) error {
+	if ns != 0 && ns <= c.view.Time {
+		return invalid("expires_at", "", "the time is in the past", "use a time in the future, or none")
+	}
+	return nil
+}
+
+// putAccount writes an account and, if it is suspended or expires, the record that
+// stops it from authenticating.
+func (c *change) putAccount(a *Account) {
+	c.put(accountKey(a.ID), a)
+	if a.Suspended || a.ExpiresAt != 0 {
+		c.put(disabledKey(a.ID), disabled{a.Suspended, a.ExpiresAt})
+	} else {
+		c.drop(disabledKey(a.ID))
+	}
+}
+
+// account reads an account for a change. The caller needs a permission on it.
+func (c *change) account(id, permission string) (*Account, error) {
+	if err := checkID("service_account_id", id); err != nil {
+		return nil, err
+	}
+	var a Account
+	r := Resource{ServiceAccountKind, id}
+	if found, err := c.load(accountKey(id), &a); err != nil || !found {
+		return nil, orNotFound(err, r)
+	}
+	return &a, c.require(permission, r)
+}
+
+// Account returns a service account.
+func (s *Service) Account(ctx context.Context, call *Call, id string) (*Account, error) {
+	if err := checkID("service_account_id", id); err != nil {
+		return nil, err
+	}
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.mustGet(ctx, v, caller, Resource{ServiceAccountKind, id}, "get"); err != nil {
+		return nil, err
+	}
+	var a Account
+	if found, err := load(v, accountKey(id), &a); err != nil || !found {
+		return nil, orNotFound(err, Resource{ServiceAccountKind, id})
+	}
+	return &a, nil
+}
+
+// Accounts lists the service accounts of a folder by name. If name is set, it
+// returns only the account with that name.
+func (s *Service) Accounts(ctx context.Context, call *Call, folder, name string, p Page) ([]*Account, string, error) {
+	if err := checkID("folder_id", folder); err != nil {
+		return nil, "", err
+	}
+	in := Resource{FolderKind, folder}
+	l, err := s.list(ctx, call, p, "accounts "+folder+" "+name)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.mustHave(ctx, "iam.serviceAccounts.list", in); err != nil {
+		return nil, "", err
+	}
+	var all []*Account
+	for _, id := range children(l.view, in, ServiceAccountKind) {
+		var a Account
+		if found, err := load(l.view, accountKey(id), &a); err != nil {
+			return nil, "", err
+		} else if found && (name == "" || a.Name == name) {
+			all = append(all, &a)
+		}
+	}
+	slices.SortFunc(all, func(a, b *Account) int { return byName(&a.About, &b.About, a.ID, b.ID) })
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+// UpdateAccount changes an account's metadata.
+func (s *Service) UpdateAccount(ctx context.Context, call *Call, u AccountUpdate) (*Operation, error) {
+	if err := u.About.checkUpdate(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "UpdateServiceAccount", "Update service account", func(c *change) error {
+		a, err := c.account(u.ID, "iam.serviceAccounts.update")
+		if err != nil {
+			return err
+		}
+		name := a.Name
+		a.update(u.About, u.Fields)
+		if slices.Contains(u.Fields, FieldExpiresAt) {
+			if err := c.checkExpiry(u.ExpiresAt); err != nil {
+				return err
+			}
+			if err := c.mayChangeExpiry(a, u.ExpiresAt); err != nil {
+				return err
+			}
+			a.ExpiresAt = u.ExpiresAt
+		}
+		if err := c.rename(Resource{CloudKind, a.CloudID}, ServiceAccountKind, name, a.Name, a.ID); err != nil {
+			return err
+		}
+		c.putAccount(a)
+		c.op.Resource, c.op.Account = a.resource(), a
+		return nil
+	})
+}
+
+// mayChangeExpiry refuses callers that may not change an account's expiry time.
+func (c *change) mayChangeExpiry(a *Account, expiresAt int64) error {
+	if expiresAt == a.ExpiresAt {
+		return nil
+	}
+	if expiresAt == 0 || a.ExpiresAt != 0 && expiresAt > a.ExpiresAt {
+		return c.mayActAs(a.subject())
+	}
+	if err := c.mayRemoveAccess(a.subject()); err != nil {
+		return err
+	}
+	return c.mustShareAllOwnerRoles(a.subject())
+}
+
+// SuspendAccount stops an account from authenticating until ReactivateAccount.
+func (s *Service) SuspendAccount(ctx context.Context, call *Call, id string) (*Operation, error) {
+	return s.switchAccount(ctx, call, id, true, "SuspendServiceAccount", "Suspend service account", "iam.serviceAccounts.suspend")
+}
+
+// ReactivateAccount reverses SuspendAccount.
+func (s *Service) ReactivateAccount(ctx context.Context, call *Call, id string) (*Operation, error) {
+	return s.switchAccount(ctx, call, id, false, "ReactivateServiceAccount", "Reactivate service account", "iam.serviceAccounts.reactivate")
+}
+
+func (s *Service) switchAccount(ctx context.Context, call *Call, id string, suspend bool, kind, description, permission string) (*Operation, error) {
+	return s.change(ctx, call, kind, description, func(c *change) error {
+		a, err := c.account(id, permission)
+		if err != nil {
+			return err
+		}
+		if a.Suspended == suspend {
+			return precondition("ACCOUNT_STATE", "the service account is already in this state", "no change is necessary")
+		}
+		may := c.mayActAs // the account regains all its access
+		if suspend {
+			may = c.mayRemoveAccess
+		}
+		if err := may(a.subject()); err != nil {
+			return err
+		}
+		a.Suspended, c.write.Reserved = suspend, suspend
+		c.putAccount(a)
+		c.op.Resource, c.op.Account = a.resource(), a
+		return nil
+	})
+}
+
+// DeleteAccount deletes an account, its keys, the bindings on it and the bindings
+// that name it as subject.
+func (s *Service) DeleteAccount(ctx context.Context, call *Call, id string) (*Operation, error) {
+	op, err := s.change(ctx, call, "DeleteServiceAccount", "Delete service account", func(c *change) error {
+		a, err := c.account(id, "iam.serviceAccounts.delete")
+		if err != nil {
+			return err
+		}
+		if err := c.mustBeUnused(a); err != nil {
+			return err
+		}
+		c.release(Resource{CloudKind, a.CloudID}, ServiceAccountKind, a.Name)
+		c.drop(accountKey(id))
+		c.drop(disabledKey(id))
+		c.op.Resource = a.resource()
+		return c.removeReferences(a.resource(), a.subject())
+	})
+	a := Account{ID: id}
+	return s.finish(ctx, op, err, deletion{Resource: a.resource(), Subject: a.subject()})
+}

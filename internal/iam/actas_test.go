@@ -1,0 +1,154 @@
+package iam
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// takeovers tries every way to gain the access of a service account. The account is
+// suspended and about to expire when they start.
+func (w *town) takeovers(call *Call, account Subject) map[string]error {
+	ctx := w.t.Context()
+	errs := map[string]error{}
+	_, errs["let it authenticate again"] = w.ReactivateAccount(ctx, call, account.ID)
+	w.put(disabledKey(account.ID), map[string]bool{}) // restore the state after every result
+	w.commit(false)
+	_, errs["let it live longer"] = w.UpdateAccount(ctx, call, AccountUpdate{ID: account.ID, Fields: []string{FieldExpiresAt}})
+	_, errs["add a key"] = w.AddKey(ctx, call, account.ID, "", otherKeys().public)
+	_, _, errs["create a key"] = w.CreateKey(ctx, call, account.ID, "", 2048)
+	_, _, errs["create an access key"] = w.CreateAccessKey(ctx, call, account.ID, "")
+	_, errs["create an ephemeral key"] = w.CreateEphemeralKey(ctx, call, EphemeralKeyRequest{AccountID: account.ID, SessionName: "x"})
+	_, _, _, errs["create a token"] = w.CreateTokenFor(ctx, call, account.ID)
+	_, errs["run as it"] = w.Register(ctx, call, Resource{"compute.instance", "vm" + account.ID}, w.folder, RunsAs{AccountID: account.ID})
+	return errs
+}
+
+// target creates an account that takeovers can use.
+func (w *town) target(name string) Subject {
+	a := &Account{ID: name, FolderID: w.folder.ID, CloudID: w.cloud.ID, Suspended: true, ExpiresAt: time.Now().UnixNano() + int64(time.Hour)}
+	w.put(accountKey(name), a)
+	w.put(disabledKey(name), disabled{a.Suspended, a.ExpiresAt})
+	w.below(a.resource(), w.folder)
+	return a.subject()
+}
+
+// With Config.Strict, an editor cannot grant admin. Creating a key for an account
+// with that role must not be a way around it.
+func TestActAs_StrictRequiresAllRolesOfTheAccount(t *testing.T) {
+	w := newTown(t, true)
+	keeper := w.addAccount("keeper", w.folder)
+	w.grant("iam.admin", keeper, w.folder)
+	w.put(registrarsKey, map[string][]string{"compute": {"keeper"}})
+	deployer, member, plain := w.target("deployer"), w.target("member"), w.target("plain")
+	w.grant("compute.admin", deployer, w.folder)
+	w.grant("compute.viewer", w.addGroup("computing", w.org, member), w.folder)
+	w.grant("iam.viewer", plain, w.folder)
+	w.commit(false)
+
+	for _, account := range []Subject{deployer, member} {
+		for what, err := range w.takeovers(w.as(keeper), account) {
+			if reason(err) != "PERMISSION_DENIED" {
+				t.Errorf("%s of %s, which has more: %v", what, account, err)
+			}
+		}
+	}
+	for what, err := range w.takeovers(w.as(keeper), plain) {
+		if err != nil {
+			t.Errorf("%s of an account that has less: %v", what, err)
+		}
+	}
+
+	// Stopping an attack requires no more than the permission for it.
+	k, err := w.AddKey(t.Context(), w.as(w.lord), deployer.ID, "", otherKeys().public)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = w.DeleteKey(t.Context(), w.as(keeper), k.ID)
+	w.refused(err, "")
+	_, err = w.UpdateAccount(t.Context(), w.as(keeper), AccountUpdate{ID: deployer.ID, ExpiresAt: time.Now().UnixNano() + int64(30*time.Minute), Fields: []string{FieldExpiresAt}})
+	w.refused(err, "")
+	w.put(accountKey(deployer.ID), &Account{ID: deployer.ID, FolderID: w.folder.ID, CloudID: w.cloud.ID})
+	w.commit(false)
+	_, err = w.SuspendAccount(t.Context(), w.as(keeper), deployer.ID)
+	w.refused(err, "")
+}
+
+// Only owners can delete a cloud or grant a custom role that permits it. A folder's
+// admin must not gain that permission by creating a key for an account that has the
+// role, or by joining a group.
+func TestActAs_OwnersPermissionsRequireThem(t *testing.T) {
+	w := newTown(t, false)
+	op, err := w.CreateRole(t.Context(), w.as(w.boss), w.org.ID, "deleter", "", []string{"resource-manager.clouds.delete"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	direct, member := w.target("direct"), w.target("member")
+	deleters := w.addGroup("deleters", w.org, member)
+	w.grant("organization-manager.groups.admin", w.admin, w.org)
+	w.commit(false)
+	if err := w.update(w.boss, w.cloud, plus(op.Role.ID, direct), plus(op.Role.ID, deleters)); err != nil {
+		t.Fatal(err)
+	}
+	for _, account := range []Subject{direct, member} {
+		for what, err := range w.takeovers(w.as(w.admin), account) {
+			if r := reason(err); r != "PERMISSION_DENIED" && r != "NOT_REGISTRAR" {
+				t.Errorf("%s of %s: %v", what, account, err)
+			}
+		}
+	}
+	join := []MemberDelta{{Member: w.admin}}
+	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.admin), deleters.ID, join)
+	w.refused(err, "PERMISSION_DENIED")
+	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.lord), deleters.ID, join)
+	w.refused(err, "PERMISSION_DENIED") // has the permission, but may not change members
+	_, err = w.UpdateGroupMembers(t.Context(), w.as(w.boss), deleters.ID, join)
+	w.refused(err, "")
+	_, err = w.AddKey(t.Context(), w.as(w.lord), direct.ID, "", otherKeys().public)
+	w.refused(err, "")
+}
+
+// Registrars can register resources in all organizations. An admin of a registrar's
+// folder must not gain that by creating a key for it.
+func TestActAs_RegistrarsRequireARegistrar(t *testing.T) {
+	w := newTown(t, false)
+	compute := w.target("compute-service")
+	w.put(registrarsKey, map[string][]string{"compute": {compute.ID}})
+	w.grant("iam.serviceAccounts.keyAdmin", compute, w.folder)
+	w.commit(false)
+	for what, err := range w.takeovers(w.as(w.admin), compute) {
+		if reason(err) != "NOT_REGISTRAR" {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+	_, err := w.AddKey(t.Context(), w.as(w.boss), compute.ID, "", otherKeys().public) // an operator
+	w.refused(err, "")
+	_, err = w.AddKey(t.Context(), w.as(compute), "", "", otherKeys().public)
+	w.refused(err, "")
+}
+
+// Credentials created with an impersonated token would outlive its revocation.
+func TestActAs_NotWithATokenByImpersonation(t *testing.T) {
+	w := newTown(t, false)
+	third := w.target("third")
+	w.put(registrarsKey, map[string][]string{"compute": {w.admin.ID}})
+	w.commit(false)
+	token, _, _, err := w.CreateTokenFor(t.Context(), w.as(w.boss), w.admin.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, account := range []Subject{third, w.admin} {
+		for what, err := range w.takeovers(&Call{Token: token}, account) {
+			if account == w.admin && (what == "let it authenticate again" || what == "let it live longer") {
+				continue // it is not suspended and does not expire
+			}
+			if reason(err) != "IMPERSONATION_CHAIN" {
+				t.Errorf("%s of %s: %v", what, account, err)
+			}
+		}
+	}
+	if _, err := w.Authenticate(t.Context(), token, authz.Consistency{Level: authz.Latest}); err != nil {
+		t.Error("the token is good for nothing else, either:", err)
+	}
+}

@@ -1,0 +1,268 @@
+package iam
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+)
+
+// APIKey is a secret text with which a service account authenticates to services. Only its
+// hash is stored.
+type APIKey struct {
+	ID          string   `json:"id"` // follows from the secret; see credential.HashedID
+	AccountID   string   `json:"accountId"`
+	CreatedAt   int64    `json:"createdAt"` // Unix nanoseconds
+	Description string   `json:"description,omitempty"`
+	Scopes      []string `json:"scopes,omitempty"`    // none = the default ones
+	ExpiresAt   int64    `json:"expiresAt,omitempty"` // Unix nanoseconds, 0 = never
+	Masked      string   `json:"masked"`              // end of the secret
+	Hash        []byte   `json:"hash"`                // SHA-256 of the secret
+
+	LastUsedAt int64 `json:"-"` // Unix nanoseconds, 0 = never; see lastuse.go
+
+	// Token is a consistency token of a view that includes a newly created key. It
+	// is not stored.
+	Token string `json:"-"`
+}
+
+func (k *APIKey) resource() Resource { return Resource{APIKeyKind, k.ID} }
+
+// APIKeyUpdate changes the named fields of an API key.
+type APIKeyUpdate struct {
+	ID          string
+	Description string
+	Scopes      []string
+	ExpiresAt   int64
+	Fields      []string // FieldDescription, FieldScopes, FieldExpiresAt
+}
+
+// maxScopes is the maximum number of scopes of an API key.
+const maxScopes = 100
+
+// CreateAPIKey creates an API key for k.AccountID ("" = the caller's own account) with the
+// description, scopes and expiry of k. It returns the secret and does not store it, so a
+// call that repeats an idempotency key fails.
+func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (made *APIKey, secret string, err error) {
+	if err := checkDescription(k.Description); err != nil {
+		return nil, "", err
+	}
+	secret = credential.NewAPIKey()
+	id, hash := credential.HashedID(apiKeyPrefix, secret)
+	op, err := s.change(ctx, call, "CreateApiKey", "Create API key", func(c *change) error {
+		if err := s.mustSupportCredentials(); err != nil {
+			return err
+		}
+		a, err := c.keyAccount(k.AccountID, "iam.apiKeys.create")
+		if err != nil {
+			return err
+		}
+		if err := c.checkScopes(k.Scopes); err != nil {
+			return err
+		}
+		if err := c.checkExpiry(k.ExpiresAt); err != nil {
+			return err
+		}
+		k := k
+		k.ID, k.AccountID, k.CreatedAt, k.Masked, k.Hash = id, a.ID, c.view.Time, credential.MaskSecret(secret), hash[:]
+		c.put(apiKeyKey(id), &k)
+		c.add(k.resource().below(a.resource()))
+		c.op.Resource, c.op.Parent, c.op.APIKey = k.resource(), a.resource(), &k
+		return nil
+	})
+	if err != nil {
+		return nil, "", err
+	}
+	if op.APIKey.ID != id {
+		return nil, "", keyMadeBefore(op.APIKey.ID)
+	}
+	op.APIKey.Token = op.Token
+	return op.APIKey, secret, nil
+}
+
+// checkScopes refuses scopes that the catalogue does not have.
+func (c *change) checkScopes(scopes []string) error {
+	if len(scopes) > maxScopes {
+		return invalid("scopes", "", fmt.Sprintf("there are %d scopes; the limit is %d", len(scopes), maxScopes), "use fewer")
+	}
+	known, err := c.s.catalogueAt(c.view)
+	if err != nil {
+		return err
+	}
+	for i, id := range scopes {
+		if !known.HasScope(id) {
+			return invalid(fmt.Sprintf("scopes[%d]", i), id, "unknown scope", `"pemba iam api-key scopes" lists all scopes`)
+		}
+	}
+	return nil
+}
+
+// APIKeyScopes lists the scopes that API keys can have.
+func (s *Service) APIKeyScopes(ctx context.Context, call *Call, p Page) ([]string, string, error) {
+	l, err := s.list(ctx, call, p, "scopes")
+	if err != nil {
+		return nil, "", err
+	}
+	known, err := s.catalogueAt(l.view)
+	if err != nil {
+		return nil, "", err
+	}
+	var ids []string
+	for _, scope := range known.Scopes() {
+		ids = append(ids, scope.ID)
+	}
+	from, to, next := l.cut(len(ids))
+	return ids[from:to], next, nil
+}
+
+// apiKeyAt reads an API key, nil = there is none.
+func apiKeyAt(v *authz.ReservedView, id string) (*APIKey, error) {
+	var k APIKey
+	if found, err := load(v, apiKeyKey(id), &k); err != nil || !found {
+		return nil, err
+	}
+	var err error
+	k.LastUsedAt, err = lastUse(v, id)
+	return &k, err
+}
+
+// APIKey returns an API key. An account may see its own.
+func (s *Service) APIKey(ctx context.Context, call *Call, id string) (*APIKey, error) {
+	return ownedKey(ctx, s, call, "api_key_id", Resource{APIKeyKind, id}, apiKeyAt)
+}
+
+// APIKeys lists the API keys of an account ("" = the caller's own), newest first. Accounts
+// may list their own keys.
+func (s *Service) APIKeys(ctx context.Context, call *Call, accountID string, p Page) ([]*APIKey, string, error) {
+	return ownedKeys(ctx, s, call, accountID, APIKeyKind, "iam.apiKeys.list", p, apiKeyAt)
+}
+
+// apiKey reads an API key that is to be changed, by a caller who has a permission on it.
+func (c *change) apiKey(id, permission string) (*APIKey, error) {
+	return changedKey(c, "api_key_id", Resource{APIKeyKind, id}, permission, apiKeyAt)
+}
+
+// UpdateAPIKey changes an API key. Who changes its scopes or expiry must be allowed to
+// create it.
+func (s *Service) UpdateAPIKey(ctx context.Context, call *Call, u APIKeyUpdate) (*Operation, error) {
+	if err := checkDescription(u.Description); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "UpdateApiKey", "Update API key", func(c *change) error {
+		k, err := c.apiKey(u.ID, "iam.apiKeys.update")
+		if err != nil {
+			return err
+		}
+		if slices.Contains(u.Fields, FieldDescription) {
+			k.Description = u.Description
+		}
+		if slices.Contains(u.Fields, FieldScopes) && !slices.Equal(k.Scopes, u.Scopes) {
+			if err := c.checkScopes(u.Scopes); err != nil {
+				return err
+			}
+			if err := c.mayActAs(Subject{ServiceAccount, k.AccountID}); err != nil {
+				return err
+			}
+			k.Scopes = u.Scopes
+		}
+		if slices.Contains(u.Fields, FieldExpiresAt) && k.ExpiresAt != u.ExpiresAt {
+			if err := c.checkExpiry(u.ExpiresAt); err != nil {
+				return err
+			}
+			if err := c.mayActAs(Subject{ServiceAccount, k.AccountID}); err != nil {
+				return err
+			}
+			k.ExpiresAt = u.ExpiresAt
+		}
+		c.put(apiKeyKey(k.ID), k)
+		c.op.Resource, c.op.APIKey = k.resource(), k
+		return nil
+	})
+}
+
+// DeleteAPIKey deletes an API key. Services refuse it from then on.
+func (s *Service) DeleteAPIKey(ctx context.Context, call *Call, id string) (*Operation, error) {
+	return s.change(ctx, call, "DeleteApiKey", "Delete API key", func(c *change) error {
+		k, err := c.apiKey(id, "iam.apiKeys.delete")
+		if err != nil {
+			return err
+		}
+		return c.deleteOwnedKey(k.resource(), k.AccountID)
+	})
+}
+
+// apiKeyCaller returns the caller that an API key authenticates at a view.
+func (s *Service) apiKeyCaller(v *authz.ReservedView, secret string) (*Caller, error) {
+	key := callerKey{apiKey: sha256.Sum256([]byte(secret))}
+	c := s.callers.find(v, key)
+	if c == nil {
+		var err error
+		if c, err = s.newAPIKeyCaller(v, key, secret); err != nil {
+			s.countRefusedAPIKey(v, secret, err)
+			return nil, err
+		}
+	}
+	s.credentials.count(Authenticated, ofAPIKey, c.Subject.ID, c.KeyID, nil)
+	s.uses.noteCaller(c, v.Time)
+	return c, nil
+}
+
+func (s *Service) countRefusedAPIKey(v *authz.ReservedView, secret string, err error) {
+	id, _ := credential.HashedID(apiKeyPrefix, secret)
+	account, _ := parentOf(v, Resource{APIKeyKind, id}) // "" = there is no such key
+	s.credentials.count(Authenticated, ofAPIKey, account.ID, id, err)
+}
+
+func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret string) (*Caller, error) {
+	id, hash := credential.HashedID(apiKeyPrefix, secret)
+	k, err := apiKeyAt(v, id)
+	switch {
+	case err != nil:
+		return nil, err
+	case k == nil || !hmac.Equal(k.Hash, hash[:]):
+		return nil, unauthenticated("INVALID_API_KEY", "the API key is unknown or has been deleted", "use another one")
+	case k.ExpiresAt != 0 && k.ExpiresAt <= v.Time:
+		return nil, unauthenticated("API_KEY_EXPIRED", "the API key has expired", "extend its expiry or use another one")
+	}
+	c := &Caller{
+		Subject: Subject{ServiceAccount, k.AccountID}, KeyID: id, ExpiresAt: k.ExpiresAt / 1e9, until: k.ExpiresAt, scoped: true, scopes: k.Scopes,
+		dependsOn: []authz.Requirement{{Kind: authz.RecordUnchanged, Record: apiKeyKey(id)}},
+	}
+	if err := c.mustBeUsable(v, c.Subject); err != nil {
+		return nil, err
+	}
+	return c, s.complete(v, key, c)
+}
+
+// AuthenticateAPIKey returns the caller that an API key authenticates.
+func (s *Service) AuthenticateAPIKey(ctx context.Context, secret string, at authz.Consistency) (*Caller, error) {
+	v, err := s.view(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	return s.apiKeyCaller(v, secret)
+}
+
+// inScope reports whether the caller's credential can be used for a permission.
+func (c *Caller) inScope(known *catalogue.Catalogue, permission string) bool {
+	return !c.scoped || known.InScope(c.scopes, permission)
+}
+
+// MissingScope says that the scopes of an API key do not include a permission.
+type MissingScope struct {
+	AnyOf []string // the scopes that do; none = API keys cannot be used for it
+}
+
+// missingScope returns nil if the caller's credential can be used for a permission.
+func (s *Service) missingScope(v *authz.ReservedView, c *Caller, permission string) (*MissingScope, error) {
+	known, err := s.catalogueAt(v)
+	if err != nil || c.inScope(known, permission) {
+		return nil, err
+	}
+	return &MissingScope{known.ScopesWith(permission)}, nil
+}

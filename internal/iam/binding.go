@@ -1,0 +1,82 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Binding grants a role to a subject on a resource.
+type Binding struct {
+	RoleID  string  `json:"roleId"`
+	Subject Subject `json:"subject"`
+}
+
+// BindingAt is a binding and its resource.
+type BindingAt struct {
+	Resource Resource `json:"resource"`
+	Binding
+}
+
+// BindingDelta adds a binding or removes one.
+type BindingDelta struct {
+	Remove  bool    `json:"remove,omitempty"`
+	Binding Binding `json:"binding"`
+}
+
+// Limits of bindings.
+const (
+	MaxBindings      = 1000 // per resource
+	MaxBindingDeltas = 1000 // per call
+)
+
+func compareBindings(a, b Binding) int {
+	return cmp.Or(cmp.Compare(a.RoleID, b.RoleID), cmp.Compare(a.Subject.Type, b.Subject.Type), cmp.Compare(a.Subject.ID, b.Subject.ID))
+}
+
+// tuple returns the tuple that stores the binding.
+func (b BindingAt) tuple() tuple.Tuple {
+	return tuple.Tuple{Object: b.Resource.object(), Relation: catalogue.RelationOf(b.RoleID), Subject: b.Subject.tuple()}
+}
+
+// bindingOf converts a tuple of a role relation back to a binding.
+func bindingOf(t tuple.Tuple) BindingAt {
+	return BindingAt{resourceOf(t.Object.ID), Binding{roleOf(t.Relation), subjectOf(t.Subject)}}
+}
+
+// isRole reports whether a relation stores bindings of a role.
+func isRole(relation string) bool { return strings.HasPrefix(relation, rolePrefix) }
+
+// roleOf returns the role of a role relation. Role IDs contain no '_'.
+func roleOf(relation string) string {
+	return strings.ReplaceAll(strings.TrimPrefix(relation, rolePrefix), "_", "-")
+}
+
+// bindingsOn returns the bindings on a resource, sorted by role and subject.
+func bindingsOn(v *authz.ReservedView, on Resource) []Binding {
+	var out []Binding
+	for t := range v.TuplesOf(on.object(), isRole) {
+		out = append(out, bindingOf(t).Binding)
+	}
+	slices.SortFunc(out, compareBindings)
+	return out
+}
+
+// Bindings lists the bindings on a resource, sorted by role and subject.
+func (s *Service) Bindings(ctx context.Context, call *Call, on Resource, p Page) ([]Binding, string, error) {
+	l, err := s.list(ctx, call, p, "bindings "+on.String())
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.must(ctx, on, "listAccessBindings"); err != nil {
+		return nil, "", err
+	}
+	all := bindingsOn(l.view, on)
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}

@@ -1,0 +1,289 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// bindingsLife is how long the record of a resource's last binding change is kept.
+// It must exceed the time between reading a view and committing a change.
+const bindingsLife = time.Hour
+
+// bindingsKey holds the ID of the operation that last changed the bindings of a
+// resource. SetBindings requires it to be unchanged at commit.
+func bindingsKey(on Resource) string { return "bindings/" + on.String() }
+
+// SetBindings replaces all bindings of a resource, including those that are added
+// concurrently.
+func (s *Service) SetBindings(ctx context.Context, call *Call, on Resource, bindings []Binding) (*Operation, error) {
+	if len(bindings) > MaxBindings {
+		return nil, tooManyBindings(0, len(bindings), on) // replaces all
+	}
+	for i, b := range bindings {
+		if err := b.check(); err != nil {
+			return nil, at(setField(i), err)
+		}
+	}
+	return s.change(ctx, call, "SetAccessBindings", "Set access bindings", func(c *change) error {
+		b, err := c.beginBindings(on)
+		if err != nil {
+			return err
+		}
+		return b.set(bindings)
+	})
+}
+
+// UpdateBindings adds and removes bindings on a resource. If several deltas name the
+// same binding, the last one counts. Adding an existing binding or removing a
+// missing one has no effect.
+func (s *Service) UpdateBindings(ctx context.Context, call *Call, on Resource, deltas []BindingDelta) (*Operation, error) {
+	if len(deltas) == 0 || len(deltas) > MaxBindingDeltas {
+		return nil, invalid("access_binding_deltas", "", "a call can change 1 to 1000 access bindings", "use several calls")
+	}
+	for i, d := range deltas {
+		if err := d.Binding.check(); err != nil {
+			return nil, at(updateField(i), err)
+		}
+	}
+	return s.change(ctx, call, "UpdateAccessBindings", "Update access bindings", func(c *change) error {
+		b, err := c.beginBindings(on)
+		if err != nil {
+			return err
+		}
+		return b.update(deltas)
+	})
+}
+
+func setField(i int) string    { return fmt.Sprintf("access_bindings[%d]", i) }
+func updateField(i int) string { return fmt.Sprintf("access_binding_deltas[%d].access_binding", i) }
+
+func tooManyBindings(has, n int, on Resource) *Error {
+	return &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_BINDINGS", Value: on.String(),
+		Message: fmt.Sprintf("%s would have %d access bindings; the limit is %d", on, n, MaxBindings), Fix: "grant roles to groups instead of single subjects",
+		Err: &LimitError{"iam.accessBindings.count", MaxBindings, int64(has), int64(n)}}
+}
+
+// check refuses a malformed binding. It reads no stored data.
+func (b *Binding) check() error {
+	if b.RoleID == "" || len(b.RoleID) > maxRoleID {
+		return invalid("role_id", b.RoleID, "invalid role ID", "use a role from \"pemba iam roles list\"")
+	}
+	return b.Subject.check("subject")
+}
+
+// bindings is a change of the bindings on one resource.
+type bindings struct {
+	c            *change
+	on           Resource
+	organization string // that contains the resource
+	before       map[Binding]bool
+	now          int               // number of bindings after the change
+	adds         bool              // a binding is added
+	gone         []BindingAt       // bindings that are removed
+	subjects     map[Subject]error // result of checking each subject
+	grants       map[string]error  // result of mayGrant for each role
+}
+
+// beginBindings checks that the caller may change bindings on a resource.
+func (c *change) beginBindings(on Resource) (*bindings, error) {
+	permission, err := c.s.permissionOn(c.view, on, "updateAccessBindings")
+	if err != nil {
+		return nil, err
+	}
+	if err := c.require(permission, on); err != nil {
+		return nil, err
+	}
+	b := &bindings{c: c, on: on, before: map[Binding]bool{}, subjects: map[Subject]error{}, grants: map[string]error{}}
+	if b.organization, err = c.organizationOf(on); err != nil {
+		return nil, err
+	}
+	for _, old := range bindingsOn(c.view, on) {
+		b.before[old] = true
+	}
+	b.now = len(b.before)
+	c.op.Resource = on
+	c.put(bindingsKey(on), c.op.ID)
+	c.expire(bindingsKey(on), bindingsLife)
+	return b, nil
+}
+
+// organizationOf returns the organization of a resource and requires that the resource
+// still exists at commit.
+func (c *change) organizationOf(on Resource) (organization string, err error) {
+	top, ok, err := organizationAbove(c.view, on)
+	if err != nil || !ok {
+		return "", orNotFound(err, on)
+	}
+	if on == top {
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: organizationKey(on.ID)})
+		return on.ID, nil
+	}
+	parent, _ := parentOf(c.view, on)
+	c.requireTuple(on.below(parent).Key())
+	return top.ID, nil
+}
+
+// requireTuple requires that a tuple still exists at commit.
+func (c *change) requireTuple(k tuple.Key) {
+	if !c.needed[k] {
+		c.needed[k] = true
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleThere, Key: k})
+	}
+}
+
+// set replaces all bindings. It writes no tuple for bindings that stay: the
+// requirements on bindingsKey and on their subjects guarantee that they still exist.
+func (b *bindings) set(wanted []Binding) error {
+	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: bindingsKey(b.on)})
+	stays := map[Binding]bool{}
+	for i, w := range wanted {
+		if stays[w] {
+			continue
+		}
+		stays[w] = true
+		if err := b.mustBeSubject(w.Subject); err != nil {
+			return at(setField(i), err)
+		}
+		if b.before[w] {
+			continue
+		}
+		if err := b.add(w); err != nil {
+			return at(setField(i), err)
+		}
+	}
+	for _, old := range bindingsOn(b.c.view, b.on) {
+		if stays[old] {
+			continue
+		}
+		if err := b.remove(old); err != nil {
+			return err
+		}
+	}
+	return b.finish()
+}
+
+// update applies deltas. It writes all of them, even those without effect at this
+// view, because a concurrent change may commit first.
+func (b *bindings) update(deltas []BindingDelta) error {
+	last := map[Binding]int{}
+	for i, d := range deltas {
+		last[d.Binding] = i
+	}
+	for i, d := range deltas {
+		if last[d.Binding] != i {
+			continue
+		}
+		do := b.add
+		if d.Remove {
+			do = b.remove
+		}
+		if err := do(d.Binding); err != nil {
+			return at(updateField(i), err)
+		}
+	}
+	return b.finish()
+}
+
+// add adds a binding after checking that the role fits the resource and that the
+// caller may grant it.
+func (b *bindings) add(w Binding) error {
+	r, err := b.role(w.RoleID)
+	if err != nil {
+		return err
+	}
+	if err := r.mustApplyTo(b.on, w.Subject); err != nil {
+		return err
+	}
+	if err := b.mustBeSubject(w.Subject); err != nil {
+		return err
+	}
+	if err := b.mayGrant(r); err != nil {
+		return err
+	}
+	b.c.add(BindingAt{b.on, w}.tuple())
+	b.adds = true
+	if !b.before[w] {
+		b.now++
+		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Binding: w})
+	}
+	return nil
+}
+
+// mayGrant calls change.mayGrant once per role.
+func (b *bindings) mayGrant(r *Role) error {
+	err, known := b.grants[r.ID]
+	if !known {
+		err = b.c.mayGrant(r, b.on)
+		b.grants[r.ID] = err
+	}
+	return err
+}
+
+// remove removes a binding if the caller may revoke it. An existing binding can be
+// removed even if its role can no longer be granted here.
+func (b *bindings) remove(w Binding) error {
+	r, err := b.role(w.RoleID)
+	switch {
+	case isNoRole(err) && b.before[w]:
+		r = &Role{ID: w.RoleID}
+	case err != nil:
+		return err
+	}
+	if r.owner {
+		if err := b.c.require(r.ID, b.on); err != nil {
+			return err
+		}
+	}
+	b.c.remove(BindingAt{b.on, w}.tuple())
+	b.gone = append(b.gone, BindingAt{b.on, w})
+	if b.before[w] {
+		b.now--
+		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Remove: true, Binding: w})
+	}
+	return nil
+}
+
+func (b *bindings) finish() error {
+	b.c.write.Reserved = !b.adds
+	if b.now > MaxBindings && b.now > len(b.before) { // concurrent updates can exceed the limit
+		return tooManyBindings(len(b.before), b.now, b.on)
+	}
+	return b.c.keepOwners(b.gone)
+}
+
+// role returns a role of the catalogue or of the resource's organization.
+func (b *bindings) role(id string) (*Role, error) {
+	r, err := b.c.s.roleAt(b.c.view, id)
+	if err != nil {
+		return nil, err
+	}
+	if r == nil || r.OrganizationID != "" && r.OrganizationID != b.organization {
+		return nil, &Error{Code: authz.Invalid, Reason: "ROLE_NOT_FOUND", Field: "role_id", Value: id,
+			Message: fmt.Sprintf("there is no role %q in this organization", id), Fix: "\"pemba iam roles list\" shows all roles"}
+	}
+	return r, nil
+}
+
+func isNoRole(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Reason == "ROLE_NOT_FOUND"
+}
+
+// mustApplyTo refuses a role that cannot be granted on this kind of resource or to this
+// type of subject.
+func (r *Role) mustApplyTo(on Resource, who Subject) error {
+	if !r.isFor(on.Kind) {
+		return &Error{Code: authz.Invalid, Reason: "ROLE_NOT_FOR_KIND", Field: "role_id", Value: r.ID,
+			Message: fmt.Sprintf("role %s cannot be granted on a %s", r.ID, on.Kind), Fix: "grant it on one of " + strings.Join(r.Kinds, ", ")}
+	}
+	if r.owner && who.Type == System {
+		return invalid("subject", who.String(), "only users, service accounts and groups can be owners", "grant the role to one of these")
+	}
+	return nil
+}

@@ -1,0 +1,112 @@
+package iam
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// CancelOperation cancels a pending deletion of a folder, cloud or organization: the resource
+// becomes active again and all operations that wait for its deletion end as
+// canceled. The caller needs permission to delete the resource. No other operation
+// can be canceled. It returns the operation with that ID.
+func (s *Service) CancelOperation(ctx context.Context, call *Call, id string) (*Operation, error) {
+	for range maxTries {
+		c, err := s.begin(ctx, call)
+		if err != nil {
+			return nil, err
+		}
+		op, err := c.cancel(id)
+		if err != nil {
+			return nil, err
+		}
+		if op.Token, err = s.tenant.Commit(ctx, c.by(), c.write); !isConflict(err) {
+			return op, err
+		}
+	}
+	return nil, &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the operation keeps changing", Fix: "try again later"}
+}
+
+func (c *change) cancel(id string) (*Operation, error) {
+	var op Operation
+	found, err := load(c.view, operationKey(id), &op)
+	if err != nil || !found {
+		return nil, orElse(err, noOperation(id))
+	}
+	// Other callers must not learn about the operation's state.
+	if op.CreatedBy != c.caller.Subject.ID {
+		if err := c.mayDelete(op.Resource); err != nil {
+			return nil, err
+		}
+	}
+	if op.Done {
+		return nil, precondition("OPERATION_DONE", "the operation has finished", "it can no longer be canceled")
+	}
+	d := deletion{Resource: op.Resource}
+	if found, err := c.load(d.key(), &d); err != nil || !found || !slices.Contains(d.Operations, id) {
+		return nil, orElse(err, precondition("OPERATION_RUNS", "the operation cannot be canceled", "wait until it has finished"))
+	}
+	if err := c.revive(op.Resource); err != nil {
+		return nil, err
+	}
+	if err := c.end(&d, true); err != nil {
+		return nil, err
+	}
+	path, err := op.path(c.view)
+	if err != nil {
+		return nil, err
+	}
+	op.Done, op.Canceled, op.ModifiedAt = true, true, c.view.Time
+	e := c.call.event(op.Kind)
+	e.Status, e.Operation = EventCancelled, op.ID
+	e.by(c.caller)
+	if err := c.locate(e, path); err != nil {
+		return nil, err
+	}
+	c.tell(e)
+	return &op, nil
+}
+
+// orElse returns err if it is not nil, else e.
+func orElse(err error, e *Error) error {
+	if err != nil {
+		return err
+	}
+	return e
+}
+
+// revive reactivates a folder, cloud or organization that is pending deletion.
+func (c *change) revive(r Resource) error {
+	status := Active
+	switch r.Kind {
+	case FolderKind:
+		f, err := c.folder(r.ID, "resource-manager.folders.delete")
+		if err != nil {
+			return err
+		}
+		status, f.Status, f.DeleteAfter = f.Status, Active, 0
+		c.put(folderKey(r.ID), f)
+	case CloudKind:
+		cloud, err := c.cloud(r.ID, "resource-manager.clouds.delete")
+		if err != nil {
+			return err
+		}
+		status, cloud.Status, cloud.DeleteAfter = cloud.Status, Active, 0
+		c.put(cloudKey(r.ID), cloud)
+	case OrganizationKind:
+		if err := c.mayDelete(r); err != nil {
+			return err
+		}
+		var o Organization
+		if found, err := c.load(organizationKey(r.ID), &o); err != nil || !found {
+			return orNotFound(err, r)
+		}
+		status, o.Status, o.DeleteAfter = o.Status, Active, 0
+		c.put(organizationKey(r.ID), &o)
+	}
+	if status != PendingDeletion {
+		return precondition("OPERATION_RUNS", "the deletion has started", "wait until it has finished")
+	}
+	return nil
+}

@@ -1,0 +1,143 @@
+package iam
+
+import (
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// runJob adds to the change as much of a job as one command can hold, and reports
+// whether that completes the job. After an error, the collected writes are still
+// valid and may be committed.
+func (w *cascade) runJob(d *deletion) (gone bool, err error) {
+	switch d.Resource.Kind {
+	case FederationKind:
+		return w.deleteFederation(d)
+	case FolderKind, CloudKind:
+	case OrganizationKind:
+		if d.Subject != (Subject{}) {
+			return w.removeSubjectFrom(d.Resource, d.Subject)
+		}
+	default:
+		return w.removeAll(d.Resource, d.Subject), nil
+	}
+	for _, r := range withClouds(w.c.view, d.Resource) {
+		if !w.removeOwnerBindings(r) {
+			return false, nil
+		}
+	}
+	return w.deleteSubtree(d.Resource)
+}
+
+// withClouds returns a resource and the clouds in it.
+func withClouds(v *authz.ReservedView, r Resource) []Resource {
+	all := []Resource{r}
+	for _, id := range children(v, r, CloudKind) {
+		all = append(all, Resource{CloudKind, id})
+	}
+	return all
+}
+
+// removeOwnerBindings removes the bindings on a cloud or organization that is being deleted.
+// This happens in earlier commands, so that later ones need not preserve an owner for it.
+func (w *cascade) removeOwnerBindings(r Resource) (gone bool) {
+	keep := parentRelation
+	if r.Kind == OrganizationKind {
+		keep = userRelation // lists the users to be deleted
+	}
+	all := w.removeTuples(tuple.Filter{Type: resourceType, ID: r.String()}, keep)
+	return all && len(w.gone) == 0
+}
+
+// deleteSubtree deletes a resource and everything below it, leaves first.
+func (w *cascade) deleteSubtree(r Resource) (gone bool, err error) {
+	to := r.subject()
+	for t := range w.c.view.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: to.Type, SubjectID: to.ID}) {
+		if w.isFull() {
+			return false, nil
+		}
+		if gone, err := w.deleteSubtree(resourceOf(t.Object.ID)); err != nil || !gone {
+			return false, err
+		}
+	}
+	if w.isFull() {
+		return false, nil
+	}
+	return w.deleteLeaf(r)
+}
+
+// deleteLeaf deletes a resource without children.
+func (w *cascade) deleteLeaf(r Resource) (gone bool, err error) {
+	c := w.c
+	switch r.Kind {
+	case CloudKind:
+		var cloud Cloud
+		if found, err := c.load(cloudKey(r.ID), &cloud); err != nil {
+			return false, err
+		} else if found {
+			c.drop(cloudKey(r.ID))
+			c.dropLimits(r)
+			c.release(Resource{OrganizationKind, cloud.OrganizationID}, CloudKind, cloud.Name)
+			if err := c.countCloudLess(cloud.OrganizationID); err != nil {
+				return false, err
+			}
+		}
+	case FolderKind:
+		var f Folder
+		if found, err := c.load(folderKey(r.ID), &f); err != nil {
+			return false, err
+		} else if found {
+			c.drop(folderKey(r.ID))
+			c.release(Resource{CloudKind, f.CloudID}, FolderKind, f.Name)
+		}
+	case OrganizationKind:
+		return w.deleteOrganization(r)
+	case GroupKind:
+		return w.deleteGroup(r)
+	case FederationKind:
+		return w.deleteFederation(&deletion{Resource: r, Subject: (&Federation{ID: r.ID}).users()})
+	case ServiceAccountKind:
+		return w.deleteAccount(r)
+	case KeyKind, APIKeyKind, AccessKeyKind:
+		c.dropCredential(r)
+	case WorkloadFederationKind:
+		return w.deleteWorkloadFederation(r)
+	case FederatedCredentialKind: // removeResource drops its record
+	default:
+		c.recheckLater(r, Subject{})
+	}
+	return w.removeResource(r), nil
+}
+
+// deleteAccount deletes a service account. An account with an owner's role needs a command
+// of its own, because the check for remaining owners reads the view before the
+// command.
+func (w *cascade) deleteAccount(r Resource) (gone bool, err error) {
+	c, who := w.c, Subject{ServiceAccount, r.ID}
+	if c.hasOwnerRole(who) {
+		if len(c.write.Updates) > 0 {
+			return false, nil
+		}
+		if err := c.keepOwnersWithout(who); err != nil {
+			return false, err
+		}
+	}
+	var a Account
+	if found, err := c.load(accountKey(r.ID), &a); err != nil {
+		return false, err
+	} else if found {
+		c.drop(accountKey(r.ID))
+		c.drop(disabledKey(r.ID))
+		c.release(Resource{CloudKind, a.CloudID}, ServiceAccountKind, a.Name)
+		c.recheckLater(r, who)
+	}
+	return w.removeAll(r, who), nil
+}
+
+// hasOwnerRole reports whether a subject has an owner's role through a direct
+// binding.
+func (c *change) hasOwnerRole(who Subject) bool {
+	for range ownerBindings(c.view, who) {
+		return true
+	}
+	return false
+}

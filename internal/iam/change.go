@@ -1,0 +1,235 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// maxTries is how often a change is evaluated again after a conflict.
+const maxTries = 10
+
+// change is one attempt at a change: the view it reads, the writes it collects, and
+// the requirements that must still hold at commit. Not safe for concurrent use.
+type change struct {
+	ctx    context.Context
+	s      *Service
+	call   *Call
+	view   *authz.ReservedView
+	caller *Caller
+	user   *Caller // for whom the caller acts, nil = itself
+	op     *Operation
+	write  authz.ReservedWrite
+
+	needed         map[tuple.Key]bool // tuples that are already in write.Require
+	operationBytes int64              // size of the stored operation
+	uncounted      bool               // the commit requires that no change counts resources; see mustCount
+	told           int                // users in c.op that events of earlier commands have named
+}
+
+// change evaluates and commits a change and retries it after conflicts. It calls do
+// once per attempt; do checks permissions with require, collects the writes, and
+// fills the operation.
+func (s *Service) change(ctx context.Context, call *Call, kind, description string, do func(c *change) error) (*Operation, error) {
+	call.kind = kind
+	var last error
+	for range maxTries {
+		c, err := s.begin(ctx, call)
+		if err != nil {
+			return nil, err
+		}
+		if done, err := c.repeated(); err != nil || done != nil {
+			if done != nil {
+				call.Seen = done.Token
+			}
+			return done, err
+		}
+		c.op = &Operation{
+			ID: credential.NewID("aje"), Kind: kind, Description: description, Done: true,
+			CreatedAt: c.view.Time, ModifiedAt: c.view.Time, CreatedBy: c.caller.Subject.ID, Impersonator: c.caller.Impersonator,
+		}
+		if err := do(c); err != nil {
+			return nil, err
+		}
+		c.record()
+		e, err := c.event()
+		if err != nil {
+			return nil, err
+		}
+		c.tell(e)
+		c.op.Token, last = s.tenant.Commit(ctx, c.by(), c.write)
+		if last == nil {
+			s.operations.count(c.operationBytes)
+			call.Seen = c.op.Token
+			return c.op, nil
+		}
+		if !isConflict(last) {
+			return nil, c.overLimit(last)
+		}
+	}
+	return nil, &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the data that this change depends on keeps changing", Fix: "try again later", Err: last}
+}
+
+// begin reads the latest view and authenticates the caller.
+func (s *Service) begin(ctx context.Context, call *Call) (*change, error) {
+	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	if err != nil {
+		return nil, err
+	}
+	caller, err := s.callerOfCall(v, call)
+	if err != nil {
+		return nil, err
+	}
+	if caller.IsAnonymous() {
+		return nil, unauthenticated("NO_TOKEN", "changes require authentication", "send an IAM token")
+	}
+	c := &change{
+		ctx: ctx, s: s, call: call, view: v, caller: caller, needed: map[tuple.Key]bool{},
+		write: authz.ReservedWrite{At: v, Require: append([]authz.Requirement(nil), caller.dependsOn...)},
+	}
+	return c, c.authenticateUser()
+}
+
+// as sets the caller of a change that the system makes for a caller.
+func (c *change) as(caller *Caller) *change {
+	c.caller = caller
+	return c
+}
+
+// by returns the change's caller for the audit log.
+func (c *change) by() authz.Caller {
+	name := c.caller.Subject.String()
+	if c.caller.Impersonator != (Subject{}) {
+		name += " impersonated by " + c.caller.Impersonator.String()
+	}
+	if c.user != nil {
+		name += " for " + c.user.Subject.String()
+	}
+	return authz.Caller{Name: name, Address: c.call.Address}
+}
+
+// require returns an error if the caller lacks a permission, and makes the commit
+// fail if they have lost it by then.
+func (c *change) require(permission string, on Resource) error {
+	ok, err := c.has(permission, on)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return denied(c.caller.Subject, permission, on)
+	}
+	return nil
+}
+
+// has is like require, but reports the result, for changes that several permissions
+// or roles allow. The commit requires the permission only if the result is true.
+func (c *change) has(name string, on Resource) (bool, error) {
+	by, err := c.s.witness(c.ctx, c.view, c.caller, name, on)
+	if err != nil || by == nil {
+		return false, err
+	}
+	c.requireTuples(by.keys)
+	return true, nil
+}
+
+// load reads a record and makes the commit fail if the record has changed or
+// appeared by then.
+func (c *change) load(key string, out any) (bool, error) {
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})
+	return load(c.view, key, out)
+}
+
+func (c *change) put(key string, v any) { c.putBytes(key, encode(v)) }
+
+func (c *change) putBytes(key string, value []byte) {
+	c.write.Records = append(c.write.Records, authz.RecordUpdate{Key: key, Value: value})
+}
+
+func (c *change) drop(key string) {
+	c.write.Records = append(c.write.Records, authz.RecordUpdate{Key: key, Delete: true})
+}
+
+// add writes a tuple. The tuple may already exist.
+func (c *change) add(t tuple.Tuple) {
+	c.write.Updates = append(c.write.Updates, authz.Update{Op: authz.Touch, Tuple: t})
+	c.count(t, 1)
+}
+
+// remove deletes a tuple. The tuple may be missing.
+func (c *change) remove(t tuple.Tuple) {
+	c.write.Updates = append(c.write.Updates, authz.Update{Op: authz.Delete, Tuple: t})
+	c.count(t, -1)
+}
+
+// claim reserves a name in a scope for id and refuses a name that is taken.
+func (c *change) claim(scope Resource, kind, name, id string) error {
+	if name == "" {
+		return nil
+	}
+	key := nameKey(scope, kind, name)
+	if _, taken := c.view.Record(key); taken {
+		return exists("name", name, fmt.Sprintf("another %s in %s already has the name %q", kind, scope, name))
+	}
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: key})
+	c.putBytes(key, []byte(id))
+	return nil
+}
+
+// release frees a name that claim reserved.
+func (c *change) release(scope Resource, kind, name string) {
+	if name != "" {
+		c.drop(nameKey(scope, kind, name))
+	}
+}
+
+// rename replaces id's name in a scope.
+func (c *change) rename(scope Resource, kind, from, to, id string) error {
+	if from == to {
+		return nil
+	}
+	c.release(scope, kind, from)
+	return c.claim(scope, kind, to, id)
+}
+
+// repeated returns the operation of an earlier call with the same idempotency key.
+func (c *change) repeated() (*Operation, error) {
+	if c.call.Idempotency == "" {
+		return nil, nil
+	}
+	var done idempotent
+	found, err := c.load(c.idempotencyKey(), &done)
+	if err != nil || !found {
+		return nil, err
+	}
+	if done.Request != c.call.Request {
+		return nil, &Error{Code: authz.Invalid, Reason: "IDEMPOTENCY_KEY_REUSED", Field: "idempotency-key", Value: c.call.Idempotency,
+			Message: "the idempotency key was already used for another request", Fix: "use a new key for each different request"}
+	}
+	var op Operation
+	if found, err = load(c.view, operationKey(done.Operation), &op); err != nil {
+		return nil, err
+	} else if !found {
+		return nil, &Error{Code: authz.AlreadyExists, Reason: "REQUEST_REPEATED", Field: "idempotency-key", Value: c.call.Idempotency,
+			Message: fmt.Sprintf("this request was already completed, and its operation %s has been deleted", done.Operation), Fix: "read the resource to see the result"}
+	}
+	op.Token = c.view.Token
+	return &op, nil
+}
+
+// at prefixes the field of an error with a path in the request.
+func at(path string, err error) error {
+	var e *Error
+	if err == nil || !errors.As(err, &e) {
+		return err
+	}
+	moved := *e
+	moved.Field = path
+	if e.Field != "" {
+		moved.Field += "." + e.Field
+	}
+	return &moved
+}

@@ -1,0 +1,128 @@
+package iam
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// DeleteOrganization deletes an organization with everything in it, and the users who belong to
+// no other one. See DeleteFolder. The caller must be an operator. The first organization, whose
+// owners are the operators, cannot be deleted.
+func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string, deleteAfter int64) (*Operation, error) {
+	if err := checkID("organization_id", id); err != nil {
+		return nil, err
+	}
+	op, err := s.change(ctx, call, "DeleteOrganization", "Delete organization", func(c *change) error {
+		if err := c.mustOperate(); err != nil {
+			return err
+		}
+		if err := s.mustSupportCredentials(); err != nil {
+			return err
+		}
+		first := c.op.Resource
+		if id == first.ID {
+			return precondition("FIRST_ORGANIZATION", "the first organization cannot be deleted", "delete its clouds instead")
+		}
+		var o Organization
+		if found, err := c.load(organizationKey(id), &o); err != nil || !found {
+			return orNotFound(err, Resource{OrganizationKind, id})
+		}
+		var err error
+		if o.Status, o.DeleteAfter, err = c.deleteLater(o.resource(), o.Status, deleteAfter); err != nil {
+			return err
+		}
+		c.op.Above = []Resource{first} // where operators find it
+		c.put(organizationKey(id), &o)
+		return nil
+	})
+	return s.finish(ctx, op, err, deletion{Resource: Resource{OrganizationKind, id}})
+}
+
+// deleteOrganization deletes an organization without clouds, groups and federations: first its
+// users, then its custom roles.
+func (w *cascade) deleteOrganization(r Resource) (gone bool, err error) {
+	c := w.c
+	for t := range c.view.Tuples(tuple.Filter{Type: resourceType, ID: r.String(), Relation: userRelation}) {
+		if w.gone[t.Key()] { // deleted with a federation
+			continue
+		}
+		if w.isFull() {
+			return false, nil
+		}
+		if err := w.deleteMember(t); err != nil {
+			return false, err
+		}
+	}
+	if len(c.write.Updates) > 0 {
+		return false, nil // a role is deleted when nothing refers to it any more
+	}
+	if gone, err := w.deleteRoles(r); err != nil || !gone {
+		return false, err
+	}
+	var ids []string
+	if _, err := c.load(organizationsKey, &ids); err != nil {
+		return false, err
+	}
+	c.put(organizationsKey, slices.DeleteFunc(ids, func(id string) bool { return id == r.ID }))
+	for _, key := range []string{organizationKey(r.ID), cloudsKey(r.ID), roleCountKey(r.ID), departuresKey(r.ID)} {
+		c.drop(key)
+	}
+	c.dropLimits(r)
+	return w.removeResource(r), nil
+}
+
+// deleteMember removes a user from an organization that is being deleted. t lists the user.
+func (w *cascade) deleteMember(t tuple.Tuple) error {
+	c, in := w.c, resourceOf(t.Object.ID)
+	var u User
+	found, err := c.load(userKey(t.Subject.ID), &u)
+	if err != nil {
+		return err
+	}
+	if u.leave(in.ID); found && len(u.Organizations) > 0 {
+		c.put(userKey(u.ID), &u)
+	} else if err := w.deleteUser(t.Subject.ID); err != nil {
+		return err
+	}
+	if !w.gone[t.Key()] {
+		w.gone[t.Key()] = true
+		c.remove(t)
+	}
+	return nil
+}
+
+// deleteRoles deletes as many custom roles of an organization as one command can hold.
+func (w *cascade) deleteRoles(in Resource) (gone bool, err error) {
+	c := w.c
+	ids, err := c.customRoleIDs()
+	if err != nil {
+		return false, err
+	}
+	var kept []string
+	grants := 0
+	for _, id := range ids {
+		var r Role
+		if _, err := load(c.view, roleKey(id), &r); err != nil {
+			return false, err
+		}
+		if r.OrganizationID != in.ID || w.isFull() {
+			kept = append(kept, id)
+			continue
+		}
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: roleKey(id)})
+		c.write.Unbound = append(c.write.Unbound, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(id)})
+		c.drop(roleKey(id))
+		c.release(in, RoleKind, r.Name)
+		grants += len(r.Permissions)
+	}
+	if len(kept) == len(ids) {
+		return true, nil
+	}
+	c.put(customRolesKey, kept)
+	c.write.WriteSchema = true
+	return false, c.countGrants(-grants)
+}

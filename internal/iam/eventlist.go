@@ -1,0 +1,358 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// maxEventPage is the size of the records on a page of events, in bytes, unless it has only one.
+const maxEventPage = 1 << 20
+
+// EventQuery selects events.
+type EventQuery struct {
+	On           Resource  // and everything below it, zero = all
+	Since, Until time.Time // at or after Since, and before Until; zero = no limit
+	Page         Page
+}
+
+// EventPage is a page of events, oldest first.
+type EventPage struct {
+	Events  []*RecordedEvent // may be empty although more follow
+	Next    string           // token of the next page, "" = there are no more
+	Missing []string         // IDs of members whose refused calls are missing
+}
+
+// RecordedEvent is an event with its record in the audit trail. It contains only what its
+// reader may see.
+type RecordedEvent struct {
+	Event
+	Record *audit.Record
+
+	PathNames         []string // of the resources in Path, "" = unknown; current ones except the first
+	SubjectNames      Names
+	ImpersonatorNames Names
+
+	Bindings []BindingAtDelta
+	Members  []MemberDelta
+	Deleted  []Resource // together with the resource of the event
+}
+
+// Names are the current names of a subject. Other organizations than its own do not see them.
+type Names struct {
+	Name           string
+	FederationID   string
+	FederationName string
+}
+
+// BindingAtDelta is a change of a binding.
+type BindingAtDelta struct {
+	Remove bool
+	BindingAt
+}
+
+// Events returns events of the audit trail on whose resource the caller has the permission
+// listEvents. If the resource no longer exists, its nearest ancestor that does counts.
+func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventPage, error) {
+	if q.Page.Size < 0 || q.Page.Size > MaxPage {
+		return nil, badPageSize(q.Page.Size)
+	}
+	if err := cmp.Or(checkMoment("since", q.Since), checkMoment("until", q.Until)); err != nil {
+		return nil, err
+	}
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	r := eventReader{ctx: ctx, view: v, caller: caller, on: q.On, may: map[Resource]bool{}}
+	if err := s.prepare(&r); err != nil {
+		return nil, err
+	}
+	for limit := cmp.Or(int(q.Page.Size), DefaultPage); ; limit /= 2 {
+		r.size, r.err = 0, nil
+		page, err := s.readTrail(ctx, audit.Query{Since: q.Since, Until: q.Until, From: q.Page.Token, Match: r.selects, Limit: limit})
+		if err = cmp.Or(r.err, err); err != nil {
+			return nil, err
+		}
+		if r.size <= maxEventPage || limit == 1 {
+			return r.page(page)
+		}
+	}
+}
+
+// readTrail reads a page of the audit trail. One call reads at a time: a page can take seconds of
+// CPU, also for callers who may see nothing of it.
+func (s *Service) readTrail(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	busy := &Error{Code: authz.ResourceExhausted, Reason: "AUDIT_BUSY", Message: "this node is busy reading the audit trail for other callers", Fix: "try again later"}
+	if err := enter(ctx, s.readingTrail, busy); err != nil {
+		return nil, err
+	}
+	defer func() { <-s.readingTrail }()
+	page, err := s.tenant.Audit(ctx, q)
+	return page, at("page_token", err)
+}
+
+// checkMoment refuses times that the audit trail cannot encode. Zero is valid.
+func checkMoment(field string, t time.Time) error {
+	if t.IsZero() || t.Year() >= 1970 && t.Year() <= 2261 {
+		return nil
+	}
+	return invalid(field, t.Format(time.RFC3339), "the time is out of range", "use a time between 1970 and 2261, or none")
+}
+
+// prepare checks what the caller must be allowed to do at all.
+func (s *Service) prepare(r *eventReader) error {
+	now, err := s.catalogueAt(r.view)
+	if err != nil {
+		return err
+	}
+	if !now.HasPermission(listEvents) { // until all members know it
+		return levelTooLow()
+	}
+	if r.first, err = firstOrganization(r.view); err != nil || r.on == (Resource{}) {
+		return err
+	}
+	if !isThere(r.view, r.on) {
+		return nil
+	}
+	return r.caller.must(r.ctx, r.view, listEvents, r.on)
+}
+
+// eventReader reads a page of events for a caller.
+type eventReader struct {
+	ctx    context.Context
+	view   *authz.ReservedView
+	caller *Caller
+	on     Resource
+	first  Resource // organization
+
+	may  map[Resource]bool // results of maySee
+	size int               // of the selected records
+	err  error
+}
+
+// selects reports whether a record has an event that the caller wants and may see.
+func (r *eventReader) selects(record *audit.Record) bool {
+	e, err := r.eventIn(record)
+	if err != nil || e == nil || r.on != (Resource{}) && !slices.Contains(e.Path, r.on) && !isDeletion(record, r.on) {
+		r.err = cmp.Or(r.err, err)
+		return false
+	}
+	on, ok, err := scopeOf(r.view, e.Path)
+	if ok && err == nil {
+		ok, err = r.maySee(on)
+	}
+	if err != nil {
+		r.err = cmp.Or(r.err, err)
+		return false
+	}
+	if ok {
+		r.size += sizeOf(record)
+	}
+	return ok
+}
+
+// eventIn returns the event of a record, nil = it has none. Events without a path belong to
+// the first organization.
+func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
+	if len(record.Event) == 0 {
+		return nil, nil
+	}
+	var e Event
+	if err := json.Unmarshal(record.Event, &e); err != nil {
+		return nil, broken("read the event "+record.ID, err)
+	}
+	if len(e.Path) == 0 {
+		e.Path = []Resource{r.first}
+	}
+	return &e, nil
+}
+
+// isDeletion reports whether a change has deleted a resource.
+func isDeletion(record *audit.Record, r Resource) bool {
+	parent := r.object().String() + "#" + parentRelation + "@"
+	return slices.ContainsFunc(record.Deleted, func(t string) bool { return strings.HasPrefix(t, parent) })
+}
+
+func sizeOf(record *audit.Record) int {
+	size := len(record.Event) + len(record.Message)
+	for _, tuples := range [][]string{record.Deleted, record.Written} {
+		for _, t := range tuples {
+			size += len(t)
+		}
+	}
+	return size
+}
+
+// scopeOf returns the nearest resource on the path of an event that still exists there. Other
+// services choose the IDs of their resources, so a deleted one may exist again elsewhere.
+func scopeOf(v *authz.ReservedView, path []Resource) (Resource, bool, error) {
+	for i, r := range path {
+		if r.Kind == OrganizationKind {
+			if isThere(v, r) {
+				return r, true, nil
+			}
+			continue
+		}
+		now, err := pathOf(v, r)
+		if err != nil {
+			return Resource{}, false, err
+		}
+		if len(now) > 1 && slices.Equal(now, path[i:]) {
+			return r, true, nil
+		}
+	}
+	return Resource{}, false, nil
+}
+
+// maySee reports whether a resource exists and the caller may read its events.
+func (r *eventReader) maySee(on Resource) (bool, error) {
+	ok, known := r.may[on]
+	if known {
+		return ok, nil
+	}
+	if !isThere(r.view, on) {
+		r.may[on] = false
+		return false, nil
+	}
+	ok, err := r.caller.allows(r.ctx, r.view, listEvents, on)
+	r.may[on] = ok
+	return ok, err
+}
+
+// page translates a page of records.
+func (r *eventReader) page(from *audit.Page) (*EventPage, error) {
+	page := &EventPage{Missing: from.Missing}
+	if !from.End {
+		page.Next = from.Next
+	}
+	for i := range from.Records {
+		e, err := r.read(&from.Records[i])
+		if err != nil {
+			return nil, err
+		}
+		page.Events = append(page.Events, e)
+	}
+	return page, nil
+}
+
+func (r *eventReader) read(record *audit.Record) (*RecordedEvent, error) {
+	if record.Kind == audit.Gap {
+		return &RecordedEvent{Record: record, Event: Event{Kind: gapEvent}}, nil
+	}
+	e, err := r.eventIn(record)
+	if err != nil {
+		return nil, err
+	}
+	out := &RecordedEvent{Record: record, Event: *e}
+	for i, on := range e.Path {
+		name := e.Name
+		if i > 0 {
+			value, _ := r.view.Record(namedRecord(on))
+			if name, err = nameIn(value); err != nil {
+				return nil, err
+			}
+		}
+		out.PathNames = append(out.PathNames, name)
+	}
+	var in Resource
+	if i := slices.IndexFunc(e.Path, func(p Resource) bool { return p.Kind == OrganizationKind }); i >= 0 {
+		in = e.Path[i]
+	}
+	if out.SubjectNames, err = subjectNames(r.view, e.Subject, in); err != nil {
+		return nil, err
+	}
+	if out.ImpersonatorNames, err = subjectNames(r.view, e.Impersonator, in); err != nil {
+		return nil, err
+	}
+	return out, r.addChanges(out)
+}
+
+// subjectNames returns the names of a subject, if it belongs to an organization.
+func subjectNames(v *authz.ReservedView, who Subject, in Resource) (out Names, err error) {
+	if who.Type == ServiceAccount {
+		path, err := pathOf(v, Resource{ServiceAccountKind, who.ID})
+		if err != nil || path[len(path)-1] != in {
+			return out, err
+		}
+		value, _ := v.Record(accountKey(who.ID))
+		out.Name, err = nameIn(value)
+		return out, err
+	}
+	var u User
+	if _, err := load(v, userKey(who.ID), &u); err != nil || !slices.Contains(u.Organizations, in.ID) {
+		return out, err
+	}
+	out.Name, out.FederationID = u.Login, u.FederationID
+	if u.FederationID == "" {
+		return out, nil
+	}
+	value, _ := v.Record(federationKey(u.FederationID))
+	out.FederationName, err = nameIn(value)
+	return out, err
+}
+
+// addChanges adds what the tuples of a command say about bindings, members and deletions.
+// Bindings on other resources are included if the caller may read their events, too.
+func (r *eventReader) addChanges(e *RecordedEvent) error {
+	replaced := map[tuple.Key]bool{}
+	for _, text := range e.Record.Written {
+		t, err := tuple.ParseTuple(text)
+		if err != nil {
+			return broken("read the event "+e.Record.ID, err)
+		}
+		replaced[t.Key()] = true
+	}
+	for _, text := range e.Record.Deleted {
+		t, err := tuple.ParseTuple(text)
+		if err != nil {
+			return broken("read the event "+e.Record.ID, err)
+		}
+		if replaced[t.Key()] {
+			delete(replaced, t.Key())
+		} else if err := r.addChange(e, t.Key(), true); err != nil {
+			return err
+		}
+	}
+	for _, text := range e.Record.Written {
+		if t, _ := tuple.ParseTuple(text); replaced[t.Key()] {
+			if err := r.addChange(e, t.Key(), false); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *eventReader) addChange(e *RecordedEvent, k tuple.Key, removed bool) error {
+	on := resourceOf(k.Object.ID)
+	switch {
+	case k.Object.Type == groupType:
+		on = Resource{GroupKind, k.Object.ID}
+	case k.Object.Type != resourceType:
+		return nil
+	case k.Relation == parentRelation && removed && on != e.Path[0]:
+		e.Deleted = append(e.Deleted, on)
+		return nil
+	case !isRole(k.Relation):
+		return nil
+	}
+	if on != e.Path[0] {
+		if ok, err := r.maySee(on); err != nil || !ok {
+			return err
+		}
+	}
+	if k.Object.Type == groupType {
+		e.Members = append(e.Members, MemberDelta{Remove: removed, Member: subjectOf(k.Subject)})
+		return nil
+	}
+	e.Bindings = append(e.Bindings, BindingAtDelta{removed, BindingAt{on, Binding{roleOf(k.Relation), subjectOf(k.Subject)}}})
+	return nil
+}

@@ -1,0 +1,362 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+)
+
+// events returns all events that a caller may see on a resource, zero = anywhere.
+func (s *site) events(call *Call, on Resource) []*RecordedEvent {
+	s.t.Helper()
+	var all []*RecordedEvent
+	for token := ""; ; {
+		page, err := s.Events(s.t.Context(), call, EventQuery{On: on, Page: Page{Token: token}})
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		all = append(all, page.Events...)
+		if token = page.Next; token == "" {
+			return all
+		}
+	}
+}
+
+// typesOf returns the types of events without their common prefix, with their status.
+func typesOf(events []*RecordedEvent) []string {
+	var names []string
+	for _, e := range events {
+		names = append(names, strings.TrimSpace(strings.TrimPrefix(e.Type(), eventPrefix)+" "+string(e.Status)))
+	}
+	return names
+}
+
+// Section 1.7: the events of the vendor's audit logs, under their names.
+func TestFacts_1_7_AuditEvents(t *testing.T) {
+	w := newStaff(t, Federation{About: About{Name: "staff"}}, "")
+	s, ctx := w.site, t.Context()
+	f := s.newFolder("f")
+	robot := s.newAccount("robot", f)
+	account := Resource{ServiceAccountKind, robot.ID}
+	named := func(name string) About { return About{Name: name, Description: "changed"} }
+	description := []string{FieldDescription}
+	viewer := []BindingDelta{{Binding: Binding{"viewer", robot}}}
+	var last Resource // that a row has created
+	create := func(op *Operation, err error) error {
+		if err == nil {
+			last = op.Resource
+		}
+		return err
+	}
+	only := func(_ *Operation, err error) error { return err }
+	for _, row := range []struct {
+		name string
+		do   func() error
+	}{
+		{"iam.CreateServiceAccount", func() error { return create(s.CreateAccount(ctx, s.owner, f.ID, named("a"), 0)) }},
+		{"iam.UpdateServiceAccount", func() error {
+			return only(s.UpdateAccount(ctx, s.owner, AccountUpdate{ID: last.ID, About: named("a"), Fields: description}))
+		}},
+		{"iam.SuspendServiceAccount", func() error { return only(s.SuspendAccount(ctx, s.owner, last.ID)) }},
+		{"iam.ReactivateServiceAccount", func() error { return only(s.ReactivateAccount(ctx, s.owner, last.ID)) }},
+		{"iam.DeleteServiceAccount", func() error { return only(s.DeleteAccount(ctx, s.owner, last.ID)) }},
+		{"iam.SetServiceAccountAccessBindings", func() error { return only(s.SetBindings(ctx, s.owner, account, nil)) }},
+		{"iam.UpdateServiceAccountAccessBindings", func() error { return only(s.UpdateBindings(ctx, s.owner, account, viewer)) }},
+		{"iam.CreateKey", func() error {
+			k, err := s.AddKey(ctx, s.owner, robot.ID, "", otherKeys().public)
+			last = k.resource()
+			return err
+		}},
+		{"iam.UpdateKey", func() error { return only(s.UpdateKey(ctx, s.owner, last.ID, "x", description)) }},
+		{"iam.DeleteKey", func() error { return only(s.DeleteKey(ctx, s.owner, last.ID)) }},
+		{"iam.CreateApiKey", func() error { k, _ := s.newAPIKey(robot); last = k.resource(); return nil }},
+		{"iam.UpdateApiKey", func() error {
+			return only(s.UpdateAPIKey(ctx, s.owner, APIKeyUpdate{ID: last.ID, Description: "x", Fields: description}))
+		}},
+		{"iam.DeleteApiKey", func() error { return only(s.DeleteAPIKey(ctx, s.owner, last.ID)) }},
+		{"iam.CreateAccessKey", func() error { k, _ := s.newAccessKey(robot); last = k.resource(); return nil }},
+		{"iam.UpdateAccessKey", func() error { return only(s.UpdateAccessKey(ctx, s.owner, last.ID, "x", description)) }},
+		{"iam.DeleteAccessKey", func() error { return only(s.DeleteAccessKey(ctx, s.owner, last.ID)) }},
+		{"iam.workload.oidc.CreateFederation", func() error {
+			return create(s.CreateWorkloadFederation(ctx, s.owner, WorkloadFederation{
+				FolderID: f.ID, About: named("ci"), Issuer: "https://example.com", KeySetURL: "https://example.com/keys", Audiences: []string{"a"}}))
+		}},
+		{"iam.workload.oidc.UpdateFederation", func() error {
+			return only(s.UpdateWorkloadFederation(ctx, s.owner, WorkloadFederationUpdate{WorkloadFederation: WorkloadFederation{ID: last.ID}, Fields: description}))
+		}},
+		{"iam.workload.oidc.SetFederationAccessBindings", func() error { return only(s.SetBindings(ctx, s.owner, last, nil)) }},
+		{"iam.workload.oidc.UpdateFederationAccessBindings", func() error { return only(s.UpdateBindings(ctx, s.owner, last, viewer)) }},
+		{"iam.workload.CreateFederatedCredential", func() error {
+			op, err := s.CreateFederatedCredential(ctx, s.owner, robot.ID, last.ID, "job")
+			if err == nil {
+				_, err = s.DeleteFederatedCredential(ctx, s.owner, op.Resource.ID) // the next row
+			}
+			return err
+		}},
+		{"iam.workload.DeleteFederatedCredential", nil},
+		{"iam.workload.oidc.DeleteFederation", func() error { return only(s.DeleteWorkloadFederation(ctx, s.owner, last.ID)) }},
+		{"iam.CreateFederation", func() error {
+			return create(s.CreateFederation(ctx, s.owner, Federation{OrganizationID: s.OrganizationID, About: named("other")}))
+		}},
+		{"iam.UpdateFederation", func() error {
+			return only(s.UpdateFederation(ctx, s.owner, FederationUpdate{Federation: Federation{ID: last.ID}, Fields: description}))
+		}},
+		{"iam.AddFederatedUserAccounts", func() error { return only(s.AddFederationUsers(ctx, s.owner, w.ID, []string{"ann"})) }},
+		{"iam.credential.CreateRefreshTokenForSubject", func() error { w.signIn("ann"); return nil }},
+		{"iam.RevokeIamToken", func() error {
+			_, _, err := s.RevokeToken(ctx, &Call{}, s.as(robot).Token)
+			return err
+		}},
+		{"resourcemanager.CreateCloud", func() error { return create(s.CreateCloud(ctx, s.owner, s.OrganizationID, named("c"))) }},
+		{"resourcemanager.UpdateCloud", func() error {
+			return only(s.UpdateCloud(ctx, s.owner, CloudUpdate{ID: last.ID, About: named("c"), Fields: description}))
+		}},
+		{"resourcemanager.UpdateCloudAccessBindings", func() error { return only(s.UpdateBindings(ctx, s.owner, last, viewer)) }},
+		{"resourcemanager.SetCloudAccessBindings", func() error {
+			return only(s.SetBindings(ctx, s.owner, last, []Binding{{CloudOwner, s.root()}}))
+		}},
+		{"resourcemanager.DeleteCloud STARTED", func() error { return only(s.DeleteCloud(ctx, s.owner, last.ID, 0)) }},
+		{"resourcemanager.CreateFolder", func() error { last = s.newFolder("g"); return nil }},
+		{"resourcemanager.UpdateFolder", func() error {
+			return only(s.UpdateFolder(ctx, s.owner, FolderUpdate{ID: last.ID, About: named("g"), Fields: description}))
+		}},
+		{"resourcemanager.SetFolderAccessBindings", func() error { return only(s.SetBindings(ctx, s.owner, last, nil)) }},
+		{"resourcemanager.UpdateFolderAccessBindings", func() error { return only(s.UpdateBindings(ctx, s.owner, last, viewer)) }},
+		{"resourcemanager.DeleteFolder STARTED", func() error { return only(s.DeleteFolder(ctx, s.owner, last.ID, 0)) }},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			before := len(s.events(s.owner, Resource{}))
+			if row.do == nil {
+				before-- // the row before has done it
+			} else if err := row.do(); err != nil {
+				t.Fatal(err)
+			}
+			all := s.events(s.owner, Resource{})
+			if got := typesOf(all[before:]); len(got) == 0 || got[0] != row.name {
+				t.Fatalf("got %q", got)
+			}
+			e := all[before]
+			if e.Subject == (Subject{}) || e.Path[len(e.Path)-1] != s.organization() {
+				t.Errorf("by %v on %v", e.Subject, e.Path)
+			}
+		})
+	}
+}
+
+// Changes without an operation, and those that the server makes itself.
+func TestEvents_WithoutOperations(t *testing.T) {
+	w := newStaff(t, Federation{CreateUsers: true}, "")
+	s := w.site
+	session := w.signIn("ann")
+	w.clock.Add(int64(25 * 24 * time.Hour)) // the refresh token ends soon, so it is replaced
+	s.renew()
+	if _, err := w.refresh(session.RefreshToken); err != nil {
+		t.Fatal(err)
+	}
+	w.clock.Add(int64(2 * time.Minute))
+	if _, err := w.refresh(session.RefreshToken); err == nil {
+		t.Fatal("a replaced refresh token is still valid")
+	}
+	s.done(s.RotateSigningKey(t.Context(), s.owner))
+	s.pass(13 * time.Hour)
+	next := Config{Master: credential.NewMasterKey(), Old: s.config.Master}
+	if err := s.open(next).Reseal(t.Context(), s.config.Master); err != nil {
+		t.Fatal(err)
+	}
+	third := s.open(Config{Master: credential.NewMasterKey()})
+	if err := third.AbandonMaster(t.Context(), next.Master.Fingerprint()); err != nil {
+		t.Fatal(err)
+	}
+	s.Service = third
+	s.renew()
+	want := []string{
+		"iam.CreateSigningKey", "iam.Initialize", "iam.CreateFederation", "iam.SetIdentityProvider",
+		"iam.credential.CreateRefreshTokenForSubject", "iam.credential.CreateRefreshTokenForSubject", "iam.RevokeLeakedCredential",
+		"iam.RotateSigningKey", "iam.DeleteSigningKeys", "iam.ReplaceMasterKey", "iam.AbandonMasterKey",
+	}
+	if got := typesOf(s.events(s.owner, Resource{})); !slices.Equal(got, want) {
+		t.Errorf("got %q\nwant %q", got, want)
+	}
+}
+
+func TestEvents_OfCredentialsForAnotherAccount(t *testing.T) {
+	s := newSite(t)
+	robot := s.newAccount("robot", s.folder())
+	if _, _, _, err := s.CreateTokenFor(t.Context(), s.owner, robot.ID); err != nil {
+		t.Fatal(err)
+	}
+	for _, id := range []string{robot.ID, ""} { // a key for the caller is no event
+		must(s.CreateEphemeralKey(t.Context(), s.owner, EphemeralKeyRequest{AccountID: id, SessionName: "x"}))(t)
+	}
+	var got []string
+	for _, e := range s.events(s.owner, Resource{}) {
+		if e.Record.Kind == audit.Credential {
+			got = append(got, strings.TrimPrefix(e.Type(), eventPrefix)+" "+e.SubjectNames.Name+" "+e.Name)
+		}
+	}
+	if want := []string{"iam.CreateIamToken default robot", "iam.CreateEphemeralAccessKey default robot"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestEvents_OfADeletion(t *testing.T) {
+	s := newSite(t)
+	f := s.newFolder("f")
+	robot := s.newAccount("robot", f, "viewer")
+	account := Resource{ServiceAccountKind, robot.ID}
+	s.done(s.CancelOperation(t.Context(), s.owner, must(s.DeleteFolder(t.Context(), s.owner, f.ID, 0))(t).ID))
+	s.done(s.DeleteFolder(t.Context(), s.owner, f.ID, 1))
+	all := s.events(s.owner, f)
+	const name = "resourcemanager.DeleteFolder"
+	if got := typesOf(all); !slices.Equal(got[len(got)-5:], []string{name + " STARTED", name + " CANCELLED", name + " STARTED", name + " RUNNING", name}) {
+		t.Errorf("got %q", got)
+	}
+	running, done := all[len(all)-2], all[len(all)-1]
+	if len(running.Bindings) != 1 || !running.Bindings[0].Remove || running.Bindings[0].Binding != (Binding{"viewer", robot}) {
+		t.Errorf("removed bindings %v", running.Bindings)
+	}
+	if !slices.Equal(done.Deleted, []Resource{account}) || done.Name != "f" || done.Subject != (Subject{}) || done.Operation != all[len(all)-3].Operation {
+		t.Errorf("%+v", done)
+	}
+	// The deletion of the folder is an event of the account, too.
+	if got := typesOf(s.events(s.owner, account)); got[0] != "iam.CreateServiceAccount" || got[len(got)-1] != name {
+		t.Errorf("events of the account: %q", got)
+	}
+}
+
+// Who may see an event depends on the nearest ancestor that still exists.
+func TestEvents_NeedARole(t *testing.T) {
+	s := newSite(t)
+	f, vm := s.newFolder("f"), Resource{"compute.instance", "vm"}
+	onFolder, onCloud, nobody := s.newAccount("on-folder", s.folder()), s.newAccount("on-cloud", s.folder()), s.newAccount("nobody", s.folder())
+	s.give("auditor", onFolder, f)
+	s.give("iam.auditor", onCloud, s.cloud())
+	s.done(s.Register(t.Context(), s.owner, vm, f, RunsAs{}))
+	sees := func(who Subject) string {
+		return fmt.Sprint(typesOf(s.events(s.as(who), Resource{})))
+	}
+	const onF = "resourcemanager.CreateFolder resourcemanager.UpdateFolderAccessBindings iam.RegisterResource"
+	if got := sees(onFolder); got != "["+onF+"]" {
+		t.Error("on the folder:", got)
+	}
+	if got := sees(nobody); got != "[]" {
+		t.Error("without a role:", got)
+	}
+	_, err := s.Events(t.Context(), s.as(nobody), EventQuery{On: f})
+	s.refuses("PERMISSION_DENIED", err)
+	_, err = s.Events(t.Context(), &Call{}, EventQuery{})
+	s.refuses("NO_TOKEN", err)
+
+	// Services choose the IDs of their resources: the next owner of the ID must not see what
+	// has happened to the last one.
+	s.done(s.Unregister(t.Context(), s.owner, vm))
+	s.done(s.Register(t.Context(), s.owner, vm, s.folder(), RunsAs{}))
+	next := s.newAccount("next", s.folder())
+	s.give("auditor", next, vm)
+	if got := sees(next); got != "[iam.RegisterResource compute.UpdateInstanceAccessBindings]" {
+		t.Error("on the next resource:", got)
+	}
+	s.done(s.DeleteFolder(t.Context(), s.owner, f.ID, 1))
+	if got := sees(onFolder); got != "[]" {
+		t.Error("on a deleted folder:", got)
+	}
+	if got := sees(onCloud); !strings.Contains(got, "iam.RegisterResource iam.UnregisterResource iam.RegisterResource") {
+		t.Error("on the cloud:", got)
+	}
+}
+
+func TestEvents_OfAnotherOrganizationAreHidden(t *testing.T) {
+	s := newSite(t)
+	made := s.done(s.CreateOrganization(t.Context(), s.owner, InitializeRequest{OrganizationName: "two", PublicPEM: otherKeys().public})).Initialized
+	there, in := s.withKey(made.KeyID, made.AccountID, otherKeys()), Resource{OrganizationKind, made.OrganizationID}
+	s.done(s.CreateFolder(t.Context(), there, made.CloudID, About{Name: "secret"}))
+	ann := s.newUser("ann")
+	s.done(s.AddUser(t.Context(), there, made.OrganizationID, User{Type: UserAccount, Login: "ann"}))
+	if _, _, err := s.RevokeToken(t.Context(), &Call{}, s.as(ann).Token); err != nil {
+		t.Fatal(err)
+	}
+	if got := typesOf(s.events(there, Resource{})); !slices.Equal(got, []string{"resourcemanager.CreateFolder", "organizationmanager.CreateMembership"}) {
+		t.Errorf("the other organization sees %q", got)
+	}
+	check := func(when string) {
+		t.Helper()
+		for _, e := range s.events(s.owner, Resource{}) {
+			if slices.Contains(e.Path, in) && e.Kind != "DeleteOrganization" || len(e.Deleted) > 0 || e.Name == "secret" {
+				t.Errorf("%s, the operator sees %+v", when, e)
+			}
+		}
+	}
+	check("before the deletion")
+	_, err := s.Events(t.Context(), s.owner, EventQuery{On: in})
+	s.refuses("PERMISSION_DENIED", err)
+	s.done(s.DeleteOrganization(t.Context(), s.owner, made.OrganizationID, 1))
+	check("after the deletion")
+	if got := typesOf(s.events(s.owner, Resource{})); got[len(got)-1] != "organizationmanager.DeleteOrganization" {
+		t.Errorf("the operator sees %q", got)
+	}
+}
+
+func TestEvents_ComeInPages(t *testing.T) {
+	s := newSite(t)
+	for i := range 5 {
+		s.newFolder(fmt.Sprint("f", i))
+	}
+	all := typesOf(s.events(s.owner, Resource{}))
+	var got []string
+	q := EventQuery{Page: Page{Size: 2}}
+	for more := true; more; more = q.Page.Token != "" {
+		page, err := s.Events(t.Context(), s.owner, q)
+		if err != nil || len(page.Events) > 2 {
+			t.Fatal(len(page.Events), err)
+		}
+		got, q.Page.Token = append(got, typesOf(page.Events)...), page.Next
+	}
+	if !slices.Equal(got, all) {
+		t.Errorf("got %q, want %q", got, all)
+	}
+	for _, p := range []Page{{Size: -1}, {Size: MaxPage + 1}, {Token: "x"}} {
+		if _, err := s.Events(t.Context(), s.owner, EventQuery{Page: p}); err == nil || err.(*Error).Code != authz.Invalid {
+			t.Errorf("%+v: %v", p, err)
+		}
+	}
+}
+
+func must[A any](a A, err error) func(testing.TB) A {
+	return func(t testing.TB) A {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return a
+	}
+}
+
+// The position of the next page contains the time, and JSON has no year 10000.
+func TestEvents_RefusesTimesOutOfRange(t *testing.T) {
+	s := newSite(t)
+	for _, far := range []time.Time{time.Unix(1<<50, 0), time.Unix(-1<<50, 0)} {
+		for _, q := range []EventQuery{{Since: far}, {Until: far}} {
+			_, err := s.Events(t.Context(), s.owner, q)
+			s.refuses("INVALID_FIELD", err)
+		}
+	}
+}
+
+func TestEvents_OneCallReadsAtATime(t *testing.T) {
+	s := newSite(t)
+	s.readingTrail <- struct{}{}
+	ctx, cancel := context.WithDeadline(t.Context(), time.Unix(0, 0))
+	defer cancel()
+	_, err := s.readTrail(ctx, audit.Query{})
+	s.refuses("AUDIT_BUSY", err)
+	<-s.readingTrail
+	s.events(s.owner, Resource{})
+	s.events(s.owner, Resource{})
+}

@@ -1,0 +1,237 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// FederatedCredential lets one workload of a federation act as a service account.
+type FederatedCredential struct {
+	ID           string `json:"id"`
+	AccountID    string `json:"accountId"`
+	FederationID string `json:"federationId"`
+	Workload     string `json:"workload"`  // "sub" of its ID tokens, exactly
+	CreatedAt    int64  `json:"createdAt"` // Unix nanoseconds
+}
+
+const (
+	// federatedCredentialPrefix begins the IDs of federated credentials, so that
+	// Claims.KeyID shows what a token was made with.
+	federatedCredentialPrefix = "ajw"
+
+	// maxFederatedCredentials is the maximum number per account and per federation. A
+	// change of a federation examines all accounts that it is linked to.
+	maxFederatedCredentials = 200
+
+	maxWorkload = 1000 // characters
+)
+
+func (k *FederatedCredential) resource() Resource { return Resource{FederatedCredentialKind, k.ID} }
+
+// listed returns the tuple that adds the credential to those of its federation.
+func (k *FederatedCredential) listed() tuple.Tuple {
+	return tuple.Tuple{Object: credentialsOf(k.FederationID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: federatedCredentialKey(k.ID)}}
+}
+
+// federatedCredentialID is the inverse of federatedCredentialKey.
+func federatedCredentialID(key string) string {
+	return strings.TrimPrefix(key, federatedCredentialKey(""))
+}
+
+// CreateFederatedCredential links a workload of a federation to an account of the same
+// organization. The caller needs permissions on both, and must be allowed to act as the
+// account.
+func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, accountID, federationID, workload string) (*Operation, error) {
+	if workload == "" || !isText(workload, maxWorkload*utf8.UTFMax) || utf8.RuneCountInString(workload) > maxWorkload {
+		return nil, invalid("external_subject_id", workload, "invalid subject", "use the claim \"sub\" of the workload's ID tokens: 1 to 1,000 printable characters")
+	}
+	return s.change(ctx, call, "CreateFederatedCredential", "Create federated credential", func(c *change) error {
+		a, err := c.account(accountID, "iam.federatedCredentials.create")
+		if err != nil {
+			return err
+		}
+		if err := c.mayActAs(a.subject()); err != nil {
+			return err
+		}
+		f, err := c.workloadFederation(federationID, "iam.workloadIdentityFederations.use")
+		if err != nil {
+			return err
+		}
+		if err := c.mustShareOrganization(a, f); err != nil {
+			return err
+		}
+		k := &FederatedCredential{ID: credential.NewID(federatedCredentialPrefix), AccountID: a.ID, FederationID: f.ID, Workload: workload, CreatedAt: c.view.Time}
+		if err := c.mustFit(k); err != nil {
+			return err
+		}
+		c.put(federatedCredentialKey(k.ID), k)
+		c.add(k.resource().below(a.resource()))
+		c.add(k.listed())
+		c.op.Resource, c.op.Parent, c.op.FederatedCredential = k.resource(), a.resource(), k
+		return nil
+	})
+}
+
+// mustShareOrganization refuses an account and a federation of different organizations.
+// Their folders must be active.
+func (c *change) mustShareOrganization(a *Account, f *WorkloadFederation) error {
+	var organizations [2]string
+	for i, id := range []string{a.FolderID, f.FolderID} {
+		folder, err := c.activeFolder(id)
+		if err != nil {
+			return err
+		}
+		cloud, err := c.activeCloud(folder.CloudID)
+		if err != nil {
+			return err
+		}
+		organizations[i] = cloud.OrganizationID
+	}
+	if organizations[0] != organizations[1] {
+		return precondition("OTHER_ORGANIZATION", fmt.Sprintf("%s and %s belong to different organizations", a.resource(), f.resource()), "create a federation in the organization of the service account")
+	}
+	return nil
+}
+
+// mustFit refuses a credential that exists or for which there is no room. The commit
+// requires that no other credential has been added to the federation.
+func (c *change) mustFit(k *FederatedCredential) error {
+	list := credentialsOf(k.FederationID)
+	c.write.Require = append(c.write.Require, c.sameRow(list, holdsRelation))
+	n := 0
+	for range c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {
+		n++
+	}
+	of, err := federatedCredentials(c.view, k.AccountID)
+	if err != nil {
+		return err
+	}
+	for _, other := range of {
+		if other.FederationID == k.FederationID && other.Workload == k.Workload {
+			return exists("external_subject_id", k.Workload, fmt.Sprintf("the federated credential %s already links this subject to the service account", other.ID))
+		}
+	}
+	if max(n, len(of)) >= maxFederatedCredentials {
+		return precondition("TOO_MANY_CREDENTIALS", fmt.Sprintf("a service account and a workload identity federation can each have at most %d federated credentials", maxFederatedCredentials),
+			"delete one, or use another account or another federation with the same issuer")
+	}
+	return nil
+}
+
+// federatedCredentials returns the federated credentials of an account, newest first.
+func federatedCredentials(v *authz.ReservedView, accountID string) ([]*FederatedCredential, error) {
+	var all []*FederatedCredential
+	for _, id := range children(v, Resource{ServiceAccountKind, accountID}, FederatedCredentialKind) {
+		var k FederatedCredential
+		if found, err := load(v, federatedCredentialKey(id), &k); err != nil {
+			return nil, err
+		} else if found {
+			all = append(all, &k)
+		}
+	}
+	return all, nil
+}
+
+// FederatedCredential returns a federated credential.
+func (s *Service) FederatedCredential(ctx context.Context, call *Call, id string) (*FederatedCredential, error) {
+	var k FederatedCredential
+	if err := s.get(ctx, call, "federated_credential_id", Resource{FederatedCredentialKind, id}, federatedCredentialKey(id), &k); err != nil {
+		return nil, err
+	}
+	return &k, nil
+}
+
+// FederatedCredentials lists the federated credentials of an account, newest first.
+func (s *Service) FederatedCredentials(ctx context.Context, call *Call, accountID string, p Page) ([]*FederatedCredential, string, error) {
+	if err := checkID("service_account_id", accountID); err != nil {
+		return nil, "", err
+	}
+	l, err := s.list(ctx, call, p, "federated credentials "+accountID)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.mustHave(ctx, "iam.federatedCredentials.list", Resource{ServiceAccountKind, accountID}); err != nil {
+		return nil, "", err
+	}
+	all, err := federatedCredentials(l.view, accountID)
+	if err != nil {
+		return nil, "", err
+	}
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+// DeleteFederatedCredential deletes a federated credential. Tokens that were issued for it
+// become invalid.
+func (s *Service) DeleteFederatedCredential(ctx context.Context, call *Call, id string) (*Operation, error) {
+	if err := checkID("federated_credential_id", id); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "DeleteFederatedCredential", "Delete federated credential", func(c *change) error {
+		k := FederatedCredential{ID: id}
+		if found, err := c.load(federatedCredentialKey(id), &k); err != nil || !found {
+			return orNotFound(err, k.resource())
+		}
+		if err := c.require("iam.federatedCredentials.delete", k.resource()); err != nil {
+			return err
+		}
+		if err := c.mustShareAllOwnerRoles(Subject{ServiceAccount, k.AccountID}); err != nil {
+			return err
+		}
+		c.op.Resource, c.op.Parent = k.resource(), Resource{ServiceAccountKind, k.AccountID}
+		return c.removeReferences(k.resource(), Subject{}) // with its record
+	})
+}
+
+// mustBeFederated refuses a token if its federated credential has been deleted, or if its
+// federation has been deleted, is disabled or has been since the token was issued.
+func (c *Caller) mustBeFederated(v *authz.ReservedView, claims *credential.Claims) error {
+	var k FederatedCredential
+	var f WorkloadFederation
+	found, err := load(v, federatedCredentialKey(claims.KeyID), &k)
+	if err == nil && found {
+		found, err = load(v, workloadFederationKey(k.FederationID), &f)
+	}
+	switch {
+	case err != nil:
+		return err
+	case !found:
+		return unauthenticated("KEY_DELETED", "the federated credential that was used to create the token has been deleted", "link the workload to the service account again")
+	case f.Disabled || claims.IssuedAt <= f.DisabledAt/1e9:
+		return unauthenticated("FEDERATION_DISABLED", "the workload identity federation has been disabled since the token was created", "get a new token once it is enabled")
+	}
+	for _, key := range []string{federatedCredentialKey(k.ID), workloadFederationKey(f.ID)} {
+		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})
+	}
+	return nil
+}
+
+// removeFederatedCredential deletes a federated credential: first the bindings on it, then
+// in one command its record and its places in the lists of its account and its federation.
+func (w *cascade) removeFederatedCredential(id string) bool {
+	k := FederatedCredential{ID: id}
+	resource := tuple.Filter{Type: resourceType, ID: k.resource().String()}
+	if !w.removeTuples(resource, parentRelation) || w.isFull() {
+		return false
+	}
+	lists := tuple.Filter{Type: expiryType, SubjectType: recordType, SubjectID: federatedCredentialKey(id), SubjectRelation: tuple.Plain}
+	for _, f := range []tuple.Filter{resource, lists} {
+		for t := range w.c.view.Tuples(f) {
+			if w.gone[t.Key()] {
+				continue
+			}
+			w.gone[t.Key()] = true
+			w.c.remove(t)
+			if t.Object.Type == expiryType {
+				w.c.drop(federatedCredentialKey(id))
+			}
+		}
+	}
+	return true
+}

@@ -1,0 +1,330 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Federation is a set of users of an organization whom an identity provider
+// authenticates.
+type Federation struct {
+	ID             string `json:"id"`
+	OrganizationID string `json:"organizationId"`
+	CreatedAt      int64  `json:"createdAt"` // Unix nanoseconds
+	About
+	CreateUsers bool         `json:"createUsers,omitempty"` // at their first login
+	IgnoreCase  bool         `json:"ignoreCase,omitempty"`  // names are stored in lower case; fixed while there are users
+	Provider    Provider     `json:"provider,omitzero"`
+	SAML        SAMLSettings `json:"saml,omitzero"`
+	Deleting    bool         `json:"deleting,omitempty"` // its users cannot authenticate
+}
+
+// SAMLSettings are stored for clients of the vendor's API, which require them. They have no
+// effect.
+type SAMLSettings struct {
+	Issuer              string `json:"issuer,omitempty"`
+	URL                 string `json:"url,omitempty"`
+	Binding             int32  `json:"binding,omitempty"`      // number in the vendor's API
+	CookieMaxAge        int64  `json:"cookieMaxAge,omitempty"` // nanoseconds
+	EncryptedAssertions bool   `json:"encryptedAssertions,omitempty"`
+	ForceAuthentication bool   `json:"forceAuthentication,omitempty"`
+}
+
+func (f *Federation) resource() Resource { return Resource{FederationKind, f.ID} }
+
+// users is the system group of the federation's users.
+func (f *Federation) users() Subject { return Subject{System, "group:federation:" + f.ID + ":users"} }
+
+// nameID returns the form in which the federation stores a user's name. Characters whose
+// lower-case form has another upper-case form, such as the Kelvin sign, stay as they are:
+// otherwise two names of the identity provider could be one user.
+func (f *Federation) nameID(name string) string {
+	if !f.IgnoreCase {
+		return name
+	}
+	return strings.Map(func(r rune) rune {
+		if lower := unicode.ToLower(r); unicode.ToUpper(lower) == r {
+			return lower
+		}
+		return r
+	}, name)
+}
+
+// federationAt returns a federation at a view, nil if it does not exist. Earlier versions
+// stored only the ID of its organization.
+func federationAt(v *authz.ReservedView, id string) (*Federation, error) {
+	data, found := v.Record(federationKey(id))
+	if !found {
+		return nil, nil
+	}
+	if len(data) > 0 && data[0] != '{' {
+		return &Federation{ID: id, OrganizationID: string(data)}, nil
+	}
+	var f Federation
+	_, err := load(v, federationKey(id), &f)
+	return &f, err
+}
+
+// federationRecord reads a federation. The change fails if it has changed when it commits.
+func (c *change) federationRecord(id string) (*Federation, error) {
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: federationKey(id)})
+	return federationAt(c.view, id)
+}
+
+// federationOf returns the federation of a user, nil if who has none. The change fails if it
+// has changed when it commits.
+func (c *change) federationOf(who Subject) (*Federation, error) {
+	if who.Type != FederatedUser {
+		return nil, nil
+	}
+	var u User
+	if found, err := load(c.view, userKey(who.ID), &u); err != nil || !found {
+		return nil, err
+	}
+	return c.federationRecord(u.FederationID)
+}
+
+// federation reads a federation for a change. The caller needs a permission on it.
+func (c *change) federation(id, permission string) (*Federation, error) {
+	if err := checkID("federation_id", id); err != nil {
+		return nil, err
+	}
+	f, err := c.federationRecord(id)
+	if err != nil || f == nil {
+		return nil, orNotFound(err, Resource{FederationKind, id})
+	}
+	if err := c.require(permission, f.resource()); err != nil {
+		return nil, err
+	}
+	if f.Deleting {
+		return nil, beingDeleted(f.resource())
+	}
+	return f, nil
+}
+
+// FederationUpdate changes the named fields of a federation.
+type FederationUpdate struct {
+	Federation
+	Fields []string // FieldName, FieldDescription, FieldLabels and the following
+}
+
+// Fields of a federation, as named in updates.
+const (
+	FieldCreateUsers  = "auto_create_account_on_login"
+	FieldIgnoreCase   = "case_insensitive_name_ids"
+	FieldSAMLIssuer   = "issuer"
+	FieldSAMLURL      = "sso_url"
+	FieldSAMLBinding  = "sso_binding"
+	FieldCookieMaxAge = "cookie_max_age"
+	FieldSAMLSecurity = "security_settings"
+)
+
+// CreateFederation creates a federation in an organization. Its users can sign in after
+// SetProvider.
+func (s *Service) CreateFederation(ctx context.Context, call *Call, f Federation) (*Operation, error) {
+	if err := checkID("organization_id", f.OrganizationID); err != nil {
+		return nil, err
+	}
+	if err := f.About.check(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "CreateFederation", "Create federation", func(c *change) error {
+		if err := s.mustSupportCredentials(); err != nil {
+			return err
+		}
+		in := Resource{OrganizationKind, f.OrganizationID}
+		if _, err := c.activeOrganization(in.ID); err != nil {
+			return err
+		}
+		if err := c.require("organization-manager.federations.create", in); err != nil {
+			return err
+		}
+		made := f
+		made.ID, made.CreatedAt, made.Provider = credential.NewID("bpf"), c.view.Time, Provider{}
+		if err := c.claim(in, FederationKind, made.Name, made.ID); err != nil {
+			return err
+		}
+		c.put(federationKey(made.ID), &made)
+		c.add(made.resource().below(in))
+		c.op.Resource, c.op.Parent, c.op.Federation = made.resource(), in, &made
+		return nil
+	})
+}
+
+// Federation returns a federation.
+func (s *Service) Federation(ctx context.Context, call *Call, id string) (*Federation, error) {
+	var f Federation
+	if err := s.get(ctx, call, "federation_id", Resource{FederationKind, id}, federationKey(id), &f); err != nil {
+		return nil, err
+	}
+	return &f, nil
+}
+
+// Federations lists the federations of an organization by name. If name is set, it returns
+// only the federation with that name.
+func (s *Service) Federations(ctx context.Context, call *Call, organizationID, name string, p Page) ([]*Federation, string, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, "", err
+	}
+	in := Resource{OrganizationKind, organizationID}
+	l, err := s.list(ctx, call, p, "federations "+organizationID+" "+name)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.mustHave(ctx, "organization-manager.federations.list", in); err != nil {
+		return nil, "", err
+	}
+	var all []*Federation
+	for _, id := range children(l.view, in, FederationKind) {
+		if f, err := federationAt(l.view, id); err != nil {
+			return nil, "", err
+		} else if f != nil && (name == "" || f.Name == name) {
+			all = append(all, f)
+		}
+	}
+	slices.SortFunc(all, func(a, b *Federation) int { return byName(&a.About, &b.About, a.ID, b.ID) })
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+// UpdateFederation changes a federation's metadata and settings, but not how its users sign
+// in: see SetProvider.
+func (s *Service) UpdateFederation(ctx context.Context, call *Call, u FederationUpdate) (*Operation, error) {
+	if err := u.About.checkUpdate(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "UpdateFederation", "Update federation", func(c *change) error {
+		if err := s.mustSupportCredentials(); err != nil {
+			return err
+		}
+		f, err := c.federation(u.ID, "organization-manager.federations.update")
+		if err != nil {
+			return err
+		}
+		name := f.Name
+		f.update(u.About, u.Fields)
+		if slices.Contains(u.Fields, FieldIgnoreCase) && f.IgnoreCase != u.IgnoreCase {
+			if err := c.mustHaveNoUsers(f); err != nil {
+				return err
+			}
+			f.IgnoreCase = u.IgnoreCase
+		}
+		if slices.Contains(u.Fields, FieldCreateUsers) {
+			f.CreateUsers = u.CreateUsers
+		}
+		f.SAML.update(&u.SAML, u.Fields)
+		if err := c.rename(Resource{OrganizationKind, f.OrganizationID}, FederationKind, name, f.Name, f.ID); err != nil {
+			return err
+		}
+		c.put(federationKey(f.ID), f)
+		c.op.Resource, c.op.Federation = f.resource(), f
+		return nil
+	})
+}
+
+func (s *SAMLSettings) update(u *SAMLSettings, fields []string) {
+	for _, field := range fields {
+		switch field {
+		case FieldSAMLIssuer:
+			s.Issuer = u.Issuer
+		case FieldSAMLURL:
+			s.URL = u.URL
+		case FieldSAMLBinding:
+			s.Binding = u.Binding
+		case FieldCookieMaxAge:
+			s.CookieMaxAge = u.CookieMaxAge
+		case FieldSAMLSecurity:
+			s.EncryptedAssertions, s.ForceAuthentication = u.EncryptedAssertions, u.ForceAuthentication
+		}
+	}
+}
+
+// mustHaveNoUsers refuses to change how names are compared while there are names.
+func (c *change) mustHaveNoUsers(f *Federation) error {
+	c.write.Require = append(c.write.Require, c.sameRow(f.resource().object(), userRelation))
+	for range usersOf(c.view, f) {
+		return precondition("FEDERATION_HAS_USERS", fmt.Sprintf("%s has users, so %s is fixed", f.resource(), FieldIgnoreCase), "create another federation")
+	}
+	return nil
+}
+
+// DeleteFederation deletes a federation and its users with everything that refers to them.
+// Its users can no longer authenticate when the call returns, even if the operation is not
+// done. An organization or cloud whose last owner is one of them is a reason to refuse.
+func (s *Service) DeleteFederation(ctx context.Context, call *Call, id string) (*Operation, error) {
+	gone := Federation{ID: id}
+	op, err := s.change(ctx, call, "DeleteFederation", "Delete federation", func(c *change) error {
+		f, err := c.federation(id, "organization-manager.federations.delete")
+		if err != nil {
+			return err
+		}
+		if err := c.mayRemoveUsers(f.OrganizationID, func(u *User) bool { return u.FederationID == id }); err != nil {
+			return err
+		}
+		c.write.Reserved = true
+		f.Deleting = true
+		c.put(federationKey(id), f)
+		c.saveJob(&deletion{Resource: f.resource(), Subject: f.users(), Operations: []string{c.op.ID}})
+		c.op.Resource, c.op.Parent, c.op.Done = f.resource(), Resource{OrganizationKind, f.OrganizationID}, false
+		return nil
+	})
+	return s.finish(ctx, op, err, deletion{Resource: gone.resource(), Subject: gone.users()})
+}
+
+// deleteFederation deletes the users of a federation and then the federation.
+func (w *cascade) deleteFederation(d *deletion) (gone bool, err error) {
+	c := w.c
+	f, err := c.federationRecord(d.Resource.ID)
+	if err != nil || f == nil {
+		return err == nil, err
+	}
+	for who := range usersOf(c.view, f) {
+		if w.isFull() {
+			return false, nil
+		}
+		if err := w.deleteUser(who.ID); err != nil {
+			return false, err
+		}
+	}
+	if w.isFull() || !w.removeAll(d.Resource, d.Subject) {
+		return false, nil
+	}
+	c.release(Resource{OrganizationKind, f.OrganizationID}, FederationKind, f.Name)
+	c.drop(federationKey(f.ID))
+	return true, nil
+}
+
+// usersOf yields the users of a federation, newest first.
+func usersOf(v *authz.ReservedView, f *Federation) func(yield func(Subject) bool) {
+	return func(yield func(Subject) bool) {
+		for t := range v.Tuples(tuple.Filter{Type: resourceType, ID: f.resource().String(), Relation: userRelation}) {
+			if !yield(subjectOf(t.Subject)) {
+				return
+			}
+		}
+	}
+}
+
+// everyUserOf is usersOf with the users of earlier versions whom convertFederations has yet to
+// add. It reads all federated users of the organization.
+func everyUserOf(v *authz.ReservedView, f *Federation) ([]Subject, error) {
+	var all []Subject
+	in := Resource{OrganizationKind, f.OrganizationID}
+	for t := range v.Tuples(tuple.Filter{Type: resourceType, ID: in.String(), Relation: userRelation, SubjectType: "iam." + string(FederatedUser)}) {
+		var u User
+		if _, err := load(v, userKey(t.Subject.ID), &u); err != nil {
+			return nil, err
+		}
+		if u.FederationID == f.ID {
+			all = append(all, u.Subject())
+		}
+	}
+	return all, nil
+}

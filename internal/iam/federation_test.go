@@ -1,0 +1,267 @@
+package iam
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// newFederation creates a federation of the first organization.
+func (s *site) newFederation(f Federation) *Federation {
+	s.t.Helper()
+	f.OrganizationID = s.OrganizationID
+	if f.Name == "" {
+		f.Name = "staff"
+	}
+	return s.done(s.CreateFederation(s.t.Context(), s.owner, f)).Federation
+}
+
+func (s *site) newFederatedUser(f *Federation, name string) Subject {
+	s.t.Helper()
+	return s.done(s.AddFederationUsers(s.t.Context(), s.owner, f.ID, []string{name})).Users[0].Subject()
+}
+
+func TestFederation_LivesAndDiesWithItsUsers(t *testing.T) {
+	s := newSite(t)
+	f := s.newFederation(Federation{SAML: SAMLSettings{Issuer: "i", URL: "u", Binding: 1}})
+	s.done(s.UpdateFederation(t.Context(), s.owner, FederationUpdate{Federation: Federation{ID: f.ID, CreateUsers: true, About: About{Description: "all"}}, Fields: []string{FieldDescription, FieldCreateUsers}}))
+	f.CreateUsers, f.Description = true, "all"
+	got, err := s.Federation(t.Context(), s.owner, f.ID)
+	if diff := cmp.Diff(f, got); diff != "" || err != nil {
+		t.Fatal(diff, err)
+	}
+	if all, _, err := s.Federations(t.Context(), s.owner, s.OrganizationID, "staff", Page{}); err != nil || len(all) != 1 {
+		t.Error(all, err)
+	}
+	ann := s.newFederatedUser(f, "ann")
+	s.newGroup("crew", ann)
+	s.give("viewer", ann, s.folder())
+	s.give("viewer", f.users(), s.cloud())
+	call := s.as(ann)
+	s.done(s.DeleteFederation(t.Context(), s.owner, f.ID))
+	_, err = s.Cloud(t.Context(), call, s.CloudID)
+	s.refuses("ACCOUNT_DELETED", err)
+	_, err = s.Federation(t.Context(), s.owner, f.ID)
+	s.refuses("RESOURCE_NOT_FOUND", err)
+	for _, id := range []string{ann.ID, f.ID} {
+		if left := s.traces(id); len(left) > 0 {
+			t.Errorf("left: %v", left)
+		}
+	}
+	s.newFederation(Federation{}) // the name is free
+}
+
+// A federation with more users than one command can delete is deleted in several. Its users
+// cannot authenticate from the first one on.
+func TestDeleteFederation_InSeveralCommands(t *testing.T) {
+	s := newSite(t)
+	defer func(n int) { cascadeRecords = n }(cascadeRecords)
+	cascadeRecords = 5
+	f := s.newFederation(Federation{})
+	var names []string
+	for i := range 2*usersChanged + 1 {
+		names = append(names, fmt.Sprint("user", i))
+	}
+	op := s.done(s.AddFederationUsers(t.Context(), s.owner, f.ID, names))
+	if len(op.Users) != len(names) {
+		t.Fatal(len(op.Users))
+	}
+	s.done(s.DeleteFederation(t.Context(), s.owner, f.ID))
+	if left, _, err := s.Users(t.Context(), s.owner, s.OrganizationID, Page{}); err != nil || len(left) > 0 {
+		t.Error(len(left), err)
+	}
+	s.pass(0)
+	for _, u := range op.Users {
+		if left := s.traces(u.ID); len(left) > 0 {
+			t.Fatalf("left: %v", left)
+		}
+	}
+}
+
+func TestFederationUsers_ComeAndGo(t *testing.T) {
+	s := newSite(t)
+	f, other := s.newFederation(Federation{}), s.newFederation(Federation{About: About{Name: "other"}})
+	op := s.done(s.AddFederationUsers(t.Context(), s.owner, f.ID, []string{"ann", "bob", "ann"}))
+	again := s.done(s.AddFederationUsers(t.Context(), s.owner, f.ID, []string{"bob"}))
+	ann, bob := op.Users[0].ID, op.Users[1].ID
+	if len(op.Users) != 2 || again.Users[0].ID != bob {
+		t.Fatal(op.Users, again.Users)
+	}
+	stranger := s.newFederatedUser(other, "ann").ID
+	if found, _, err := s.FederationUsers(t.Context(), s.owner, f.ID, "ann", Page{}); err != nil || len(found) != 1 || found[0].ID != ann {
+		t.Error(found, err)
+	}
+	call := s.as(Subject{FederatedUser, ann})
+	suspended := s.done(s.SuspendFederationUsers(t.Context(), s.owner, f.ID, []string{ann, stranger}, "on leave"))
+	if !slices.Equal(suspended.SubjectIDs, []string{ann}) || !slices.Equal(suspended.MissingIDs, []string{stranger}) || suspended.Reason != "on leave" {
+		t.Error(suspended)
+	}
+	_, err := s.User(t.Context(), call, bob)
+	s.refuses("ACCOUNT_SUSPENDED", err)
+	s.done(s.ReactivateFederationUsers(t.Context(), s.owner, f.ID, []string{ann}))
+	if _, err := s.User(t.Context(), call, bob); err != nil {
+		t.Error(err)
+	}
+	gone := s.done(s.DeleteFederationUsers(t.Context(), s.owner, f.ID, []string{ann, stranger, "none"}))
+	if !slices.Equal(gone.SubjectIDs, []string{ann}) || !slices.Equal(gone.MissingIDs, []string{stranger, "none"}) {
+		t.Error(gone)
+	}
+	if left, _, err := s.FederationUsers(t.Context(), s.owner, f.ID, "", Page{}); err != nil || len(left) != 1 || left[0].ID != bob {
+		t.Error(left, err)
+	}
+	if left := s.traces(ann); len(left) > 0 {
+		t.Errorf("left: %v", left)
+	}
+}
+
+// The same idempotency key must not add anything twice, in any of the commands.
+func TestFederationUsers_ManyAtOnceAndAgain(t *testing.T) {
+	s := newSite(t)
+	f := s.newFederation(Federation{})
+	names := make([]string, MaxFederationUsers)
+	for i := range names {
+		names[i] = fmt.Sprint("user", i)
+	}
+	call := *s.owner
+	call.Idempotency = "k"
+	first := s.done(s.AddFederationUsers(t.Context(), &call, f.ID, names))
+	second := s.done(s.AddFederationUsers(t.Context(), &call, f.ID, names))
+	if len(first.Users) != len(names) || first.ID != second.ID {
+		t.Error(len(first.Users), first.ID, second.ID)
+	}
+	s.done(s.AddFederationUsers(t.Context(), s.owner, f.ID, []string{"one more"}))
+	s.done(s.SetProvider(t.Context(), s.owner, f.ID, sso)) // looks at all of them
+	var ids []string
+	for _, u := range first.Users {
+		ids = append(ids, u.ID)
+	}
+	if op := s.done(s.DeleteFederationUsers(t.Context(), s.owner, f.ID, ids)); len(op.SubjectIDs) != len(ids) {
+		t.Error(len(op.SubjectIDs))
+	}
+	_, err := s.AddFederationUsers(t.Context(), s.owner, f.ID, append(names, "one more"))
+	s.refuses("INVALID_FIELD", err)
+}
+
+func TestFederation_NamesInLowerCase(t *testing.T) {
+	s := newSite(t)
+	f, exact := s.newFederation(Federation{IgnoreCase: true}), s.newFederation(Federation{About: About{Name: "exact"}})
+	ann := s.newFederatedUser(f, "Ann.Ë@Example.com")
+	if u, err := s.User(t.Context(), s.owner, ann.ID); err != nil || u.Login != "ann.ë@example.com" {
+		t.Error(u, err)
+	}
+	if same := s.newFederatedUser(f, "ANN.ë@example.COM"); same != ann {
+		t.Error(same)
+	}
+	// The Kelvin sign and the dotted capital I have an ASCII letter as lower case.
+	kim := s.newFederatedUser(f, "kim")
+	for _, name := range []string{"\u212aim", "k\u0130m"} {
+		if other := s.newFederatedUser(f, name); other == kim {
+			t.Errorf("%q is kim", name)
+		}
+	}
+	if s.newFederatedUser(exact, "ann") == s.newFederatedUser(exact, "Ann") {
+		t.Error("case is ignored")
+	}
+	_, err := s.UpdateFederation(t.Context(), s.owner, FederationUpdate{Federation: Federation{ID: exact.ID, IgnoreCase: true}, Fields: []string{FieldIgnoreCase}})
+	s.refuses("FEDERATION_HAS_USERS", err)
+}
+
+// Neither deleting a federation, nor deleting or suspending its users, may leave an
+// organization or a cloud without an owner, or take the role from an owner without having it.
+func TestFederation_KeepsOwners(t *testing.T) {
+	s := newSite(t)
+	f := s.newFederation(Federation{})
+	ann, bob := s.newFederatedUser(f, "ann"), s.newFederatedUser(f, "bob")
+	s.give(OrganizationOwner, ann, s.organization())
+	s.give(OrganizationOwner, bob, s.organization())
+	admin := s.newAccount("admin", s.folder())
+	s.give("organization-manager.admin", admin, s.organization())
+	removals := func(call *Call) map[string]error {
+		errs := map[string]error{}
+		_, errs["delete the federation"] = s.DeleteFederation(t.Context(), call, f.ID)
+		_, errs["delete users"] = s.DeleteFederationUsers(t.Context(), call, f.ID, []string{ann.ID, bob.ID})
+		_, errs["suspend users"] = s.SuspendFederationUsers(t.Context(), call, f.ID, []string{ann.ID, bob.ID}, "")
+		return errs
+	}
+	for what, err := range removals(s.as(admin)) {
+		if reason(err) != "PERMISSION_DENIED" {
+			t.Errorf("an admin may %s: %v", what, err)
+		}
+	}
+	s.done(s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Remove: true, Binding: Binding{OrganizationOwner, s.root()}}}))
+	for what, err := range removals(s.as(ann)) {
+		if reason(err) != "LAST_OWNER" {
+			t.Errorf("an owner may %s: %v", what, err)
+		}
+	}
+	s.done(s.SuspendFederationUsers(t.Context(), s.as(ann), f.ID, []string{bob.ID}, ""))
+	_, err := s.ReactivateFederationUsers(t.Context(), s.as(admin), f.ID, []string{bob.ID})
+	s.refuses("PERMISSION_DENIED", err)
+	s.done(s.ReactivateFederationUsers(t.Context(), s.as(ann), f.ID, []string{bob.ID}))
+}
+
+func TestFederation_NeedsPermissions(t *testing.T) {
+	s := newSite(t)
+	f := s.newFederation(Federation{})
+	nobody := s.as(s.newAccount("nobody", s.folder()))
+	errs := map[string]error{}
+	_, errs["create"] = s.CreateFederation(t.Context(), nobody, Federation{OrganizationID: s.OrganizationID, About: About{Name: "x"}})
+	_, errs["get"] = s.Federation(t.Context(), nobody, f.ID)
+	_, _, errs["list"] = s.Federations(t.Context(), nobody, s.OrganizationID, "", Page{})
+	_, errs["update"] = s.UpdateFederation(t.Context(), nobody, FederationUpdate{Federation: *f})
+	_, errs["delete"] = s.DeleteFederation(t.Context(), nobody, f.ID)
+	_, errs["add users"] = s.AddFederationUsers(t.Context(), nobody, f.ID, []string{"ann"})
+	_, _, errs["list users"] = s.FederationUsers(t.Context(), nobody, f.ID, "", Page{})
+	_, errs["set the provider"] = s.SetProvider(t.Context(), nobody, f.ID, Provider{})
+	_, errs["set the provider of user accounts"] = s.SetProvider(t.Context(), nobody, "", Provider{})
+	for what, err := range errs {
+		if reason(err) != "PERMISSION_DENIED" {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}
+
+// Earlier versions stored the ID of a federation's organization and nothing else.
+func TestConvertFederations_KeepsIDs(t *testing.T) {
+	w := newTown(t, false)
+	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("old"), Value: []byte("org")})
+	joe := w.addUser(User{ID: "joe", Type: FederatedUser, FederationID: "old", Login: "joe", Organizations: []string{"org"}})
+	w.updates = append(w.updates, authz.Update{Op: authz.Touch, Tuple: userTuple(w.org, joe)})
+	elsewhere := w.addOrganization("elsewhere")
+	w.below(Resource{FederationKind, "old"}, elsewhere) // by a registrar
+	w.put(maintenanceKey, maintenanceRecord{Hour: 1 << 40})
+	w.commit(false)
+	if err := w.maintain(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	f, err := w.Federation(t.Context(), w.as(w.boss), "old")
+	if err != nil || f.ID != "old" || f.OrganizationID != "org" || f.Provider.isSet() {
+		t.Fatal(f, err)
+	}
+	if parent, _ := parentOf(w.now(), f.resource()); parent != w.org {
+		t.Error("it is in", parent)
+	}
+	users, _, err := w.FederationUsers(t.Context(), w.as(w.boss), "old", "", Page{})
+	if err != nil || len(users) != 1 || users[0].ID != "joe" {
+		t.Error(users, err)
+	}
+	_, err = w.Provider(t.Context(), &Call{}, "old")
+	w.refused(err, "NO_IDENTITY_PROVIDER")
+	_, err = w.SetProvider(t.Context(), w.as(w.boss), "old", sso)
+	w.refused(err, "")
+	if _, done := w.now().Record(convertedKey); !done {
+		t.Error("it is not known to be done")
+	}
+
+	// One without users is found when it gets one.
+	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("empty"), Value: []byte("org")})
+	w.commit(false)
+	_, err = w.AddUser(t.Context(), w.as(w.boss), "org", User{Type: FederatedUser, Login: "ann", FederationID: "empty"})
+	w.refused(err, "")
+	_, err = w.Federation(t.Context(), w.as(w.boss), "empty")
+	w.refused(err, "")
+}

@@ -1,0 +1,304 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+)
+
+// MaxFederationUsers is the maximum number of users in one call.
+const MaxFederationUsers = 1000
+
+// Users that one command adds, and those that it removes, suspends or reactivates.
+const (
+	usersAdded   = 300
+	usersChanged = 40
+)
+
+// changeUsers changes many users of a federation. One command cannot hold all of them, so
+// the change is not atomic; repeating it completes it. Each command has an operation, and
+// the last one, which is returned, names everything that was changed.
+func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description, permission, federationID string, all []string, size int,
+	do func(c *change, f *Federation, some []string) error) (op *Operation, err error) {
+	if len(all) == 0 || len(all) > MaxFederationUsers {
+		return nil, invalid("subject_ids", "", fmt.Sprintf("a call can change 1 to %d users", MaxFederationUsers), "use several calls")
+	}
+	n := 0
+	call.kind = kind
+	for some := range slices.Chunk(all, size) {
+		part, before := *call, op
+		if n++; call.Idempotency != "" && n > 1 {
+			part.Idempotency = fmt.Sprintf("%s\x00%d", call.Idempotency, n)
+		}
+		if op, err = s.change(ctx, &part, kind, description, func(c *change) error {
+			f, err := c.federation(federationID, permission)
+			if err != nil {
+				return err
+			}
+			c.op.Resource = f.resource()
+			if before != nil {
+				c.op.Users, c.op.SubjectIDs, c.op.MissingIDs = slices.Clone(before.Users), slices.Clone(before.SubjectIDs), slices.Clone(before.MissingIDs)
+				c.told = len(before.Users) + len(before.SubjectIDs)
+			}
+			return do(c, f, some)
+		}); err != nil {
+			return nil, err
+		}
+		call.Seen = part.Seen
+	}
+	return op, nil
+}
+
+// AddFederationUsers adds users with these names to a federation. Users who exist already
+// stay as they are, and the operation names them, too.
+func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federationID string, names []string) (*Operation, error) {
+	for i, name := range names {
+		u := User{Type: FederatedUser, Login: name, FederationID: "any"}
+		if err := u.check(); err != nil {
+			return nil, at(fmt.Sprintf("name_ids[%d]", i), err)
+		}
+	}
+	return s.changeUsers(ctx, call, "AddFederatedUserAccounts", "Add users to federation", "organization-manager.federations.addUserAccounts", federationID, names, usersAdded,
+		func(c *change, f *Federation, some []string) error {
+			if err := s.mustSupportCredentials(); err != nil {
+				return err
+			}
+			if _, err := c.activeOrganization(f.OrganizationID); err != nil {
+				return err
+			}
+			seen := map[string]bool{}
+			for _, name := range some {
+				name = f.nameID(name)
+				if seen[name] {
+					continue
+				}
+				seen[name] = true
+				u, err := c.federatedUser(f, name)
+				if err != nil {
+					return err
+				}
+				if u == nil {
+					if u, err = c.createFederatedUser(f, name, ""); err != nil {
+						return err
+					}
+				}
+				c.op.Users = append(c.op.Users, u)
+			}
+			return nil
+		})
+}
+
+// federatedUser returns the user of a federation with a name, nil if there is none.
+func (c *change) federatedUser(f *Federation, name string) (*User, error) {
+	u := User{Type: FederatedUser, FederationID: f.ID}
+	id, found := c.view.Record(nameKey(u.loginScope(), userKind, name))
+	if !found {
+		return nil, nil
+	}
+	return userAt(c.view, string(id))
+}
+
+// createFederatedUser creates a user of a federation. name is a result of f.nameID.
+func (c *change) createFederatedUser(f *Federation, name, email string) (*User, error) {
+	u := &User{ID: credential.NewID("aje"), Type: FederatedUser, CreatedAt: c.view.Time, Organizations: []string{f.OrganizationID},
+		FederationID: f.ID, Login: name, Email: email}
+	return u, c.createUser(u)
+}
+
+// createUser stores a new user.
+func (c *change) createUser(u *User) error {
+	if err := c.claim(u.loginScope(), userKind, u.Login, u.ID); err != nil {
+		return at("login", err)
+	}
+	c.put(userKey(u.ID), u)
+	for _, id := range u.Organizations {
+		c.add(userTuple(Resource{OrganizationKind, id}, u.Subject()))
+	}
+	if u.FederationID != "" {
+		c.add(userTuple(Resource{FederationKind, u.FederationID}, u.Subject()))
+	}
+	return nil
+}
+
+// FederationUsers lists the users of a federation, newest first. If name is set, it returns
+// only the user with that name.
+func (s *Service) FederationUsers(ctx context.Context, call *Call, id, name string, p Page) ([]*User, string, error) {
+	if err := checkID("federation_id", id); err != nil {
+		return nil, "", err
+	}
+	l, err := s.list(ctx, call, p, "federated users "+id+" "+name)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.mustHave(ctx, "organization-manager.federations.listUserAccounts", Resource{FederationKind, id}); err != nil {
+		return nil, "", err
+	}
+	f, err := federationAt(l.view, id)
+	if err != nil || f == nil {
+		return nil, "", orNotFound(err, Resource{FederationKind, id})
+	}
+	var ids []string
+	if name == "" {
+		for who := range usersOf(l.view, f) {
+			ids = append(ids, who.ID)
+		}
+	} else if id, found := l.view.Record(nameKey((&User{Type: FederatedUser, FederationID: id}).loginScope(), userKind, f.nameID(name))); found {
+		ids = []string{string(id)}
+	}
+	return l.users(ids)
+}
+
+// usersWithIDs returns the users of a federation among ids, without duplicates. The operation
+// names them, and the IDs of all others.
+func (c *change) usersWithIDs(f *Federation, ids []string) ([]*User, error) {
+	var out []*User
+	for _, id := range ids {
+		if slices.Contains(c.op.SubjectIDs, id) || slices.Contains(c.op.MissingIDs, id) {
+			continue
+		}
+		var u User
+		found, err := c.load(userKey(id), &u)
+		if err != nil {
+			return nil, err
+		}
+		if !found || u.FederationID != f.ID {
+			c.op.MissingIDs = append(c.op.MissingIDs, id)
+			continue
+		}
+		c.op.SubjectIDs = append(c.op.SubjectIDs, id)
+		out = append(out, &u)
+	}
+	return out, nil
+}
+
+// DeleteFederationUsers deletes users of a federation with everything that refers to them.
+func (s *Service) DeleteFederationUsers(ctx context.Context, call *Call, federationID string, ids []string) (*Operation, error) {
+	return s.changeUsers(ctx, call, "DeleteFederatedUserAccounts", "Delete users of federation", "organization-manager.federations.deleteUserAccounts", federationID, ids, usersChanged,
+		func(c *change, f *Federation, some []string) error {
+			users, err := c.usersWithIDs(f, some)
+			if err != nil {
+				return err
+			}
+			if err := c.mayRemoveUsers(f.OrganizationID, isOneOf(users)); err != nil {
+				return err
+			}
+			c.write.Reserved = true
+			w := newCascade(c)
+			for _, u := range users {
+				if err := w.deleteUser(u.ID); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+}
+
+// SuspendFederationUsers stops users of a federation from authenticating until
+// ReactivateFederationUsers. reason is for the operation.
+func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federationID string, ids []string, reason string) (*Operation, error) {
+	return s.changeUsers(ctx, call, "SuspendFederatedUserAccounts", "Suspend users of federation", "organization-manager.federations.suspendUserAccounts", federationID, ids, usersChanged,
+		func(c *change, f *Federation, some []string) error {
+			users, err := c.usersWithIDs(f, some)
+			if err != nil {
+				return err
+			}
+			if err := c.mayRemoveUsers(f.OrganizationID, isOneOf(users)); err != nil {
+				return err
+			}
+			c.write.Reserved, c.op.Reason = true, reason
+			for _, u := range users {
+				c.put(disabledKey(u.ID), disabled{Suspended: true})
+			}
+			return nil
+		})
+}
+
+// ReactivateFederationUsers reverses SuspendFederationUsers. The users regain all their
+// access, so the caller must be allowed to act as each of them.
+func (s *Service) ReactivateFederationUsers(ctx context.Context, call *Call, federationID string, ids []string) (*Operation, error) {
+	return s.changeUsers(ctx, call, "ReactivateFederatedUserAccounts", "Reactivate users of federation", "organization-manager.federations.reactivateUserAccounts", federationID, ids, usersChanged,
+		func(c *change, f *Federation, some []string) error {
+			users, err := c.usersWithIDs(f, some)
+			if err != nil {
+				return err
+			}
+			for _, u := range users {
+				if err := c.mayActAs(u.Subject()); err != nil {
+					return err
+				}
+				c.drop(disabledKey(u.ID))
+			}
+			return nil
+		})
+}
+
+func isOneOf(users []*User) func(*User) bool {
+	return func(u *User) bool { return slices.ContainsFunc(users, func(o *User) bool { return o.ID == u.ID }) }
+}
+
+// mayRemoveUsers refuses to take access from users if the organization or one of its clouds
+// would have no other owner. Where one of them is an owner, the caller must be one, too.
+func (c *change) mayRemoveUsers(organizationID string, isGone func(*User) bool) error {
+	for _, r := range withClouds(c.view, Resource{OrganizationKind, organizationID}) {
+		if err := c.keepOtherOwners(r, "these users", func(who Subject) (bool, error) {
+			var u User
+			found, err := load(c.view, userKey(who.ID), &u)
+			return found && who == u.Subject() && isGone(&u), err
+		}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteUser deletes a user with everything that refers to them. What does not fit into the
+// command is left to a job: without the user's record it grants nothing.
+func (w *cascade) deleteUser(id string) error {
+	c := w.c
+	var u User
+	if found, err := c.load(userKey(id), &u); err != nil || !found {
+		return err
+	}
+	c.dropUser(&u)
+	if !w.removeSubject(u.Subject()) {
+		c.saveJob(&deletion{Subject: u.Subject()})
+	}
+	c.recheckLater(Resource{}, u.Subject())
+	return nil
+}
+
+// dropUser deletes the records of a user.
+func (c *change) dropUser(u *User) {
+	c.drop(userKey(u.ID))
+	c.release(u.loginScope(), userKind, u.Login)
+	if _, found := c.view.Record(disabledKey(u.ID)); found {
+		c.drop(disabledKey(u.ID))
+	}
+}
+
+// joinFederation refuses a new user of a federation that does not exist or belongs to
+// another organization. Its users would otherwise receive everything that the other
+// organization granted to the federation.
+func (c *change) joinFederation(u *User, organizationID string) error {
+	f, err := c.federationRecord(u.FederationID)
+	switch {
+	case err != nil:
+		return err
+	case f == nil && c.s.mustSupportCredentials() != nil:
+		c.putBytes(federationKey(u.FederationID), []byte(organizationID)) // as earlier versions do
+		return nil
+	case f == nil:
+		return invalid("federation_id", u.FederationID, "there is no such federation", "create it first, or check the ID")
+	case f.OrganizationID != organizationID:
+		return invalid("federation_id", u.FederationID, "the federation belongs to another organization", "use one of this organization")
+	case f.Deleting:
+		return beingDeleted(f.resource())
+	}
+	if c.s.mustSupportCredentials() == nil {
+		c.convertFederation(f) // if it had no users, nothing has done so yet
+	}
+	u.Login = f.nameID(u.Login)
+	return nil
+}

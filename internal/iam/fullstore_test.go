@@ -1,0 +1,94 @@
+package iam
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// While the store is full, access can be revoked but not granted. A revocation also
+// writes an operation.
+func TestFullStore_TakesRevocations(t *testing.T) {
+	s := newSite(t)
+	ctx := t.Context()
+	in := s.newFolder("f")
+	viewer := func(who Subject) Binding { return Binding{RoleID: "viewer", Subject: who} }
+	suspended, deleted, bound := s.newAccount("suspended", in, "viewer"), s.newAccount("deleted", in, "viewer"), s.newAccount("bound", in, "viewer")
+	group := s.newGroup("g", bound)
+	key, err := s.AddKey(ctx, s.owner, bound.ID, "", rootKeys().public)
+	if err != nil {
+		t.Fatal(err)
+	}
+	token := s.as(bound)
+	registrar := Registrar{Service: "compute", AccountID: bound.ID}
+	s.done(s.AddRegistrar(ctx, s.owner, registrar))
+	vm := Resource{"compute.instance", "vm"}
+	s.done(s.Register(ctx, s.owner, vm, in, RunsAs{AccountID: suspended.ID}))
+	made := s.done(s.CreateRole(ctx, s.owner, s.OrganizationID, "reader", "", []string{"compute.instances.get", "compute.instances.list"}))
+
+	s.full.Store(true)
+	err = nil
+	for i, end := 0, time.Now().Add(time.Minute); err == nil && time.Now().Before(end); i++ {
+		_, err = s.CreateFolder(ctx, s.owner, s.CloudID, About{Name: fmt.Sprint("new-", i)})
+	}
+	if e := s.refuses("STORE_FULL", err); e.Code != authz.ResourceExhausted {
+		t.Error(e.Code)
+	}
+	_, err = s.UpdateBindings(ctx, s.owner, in, []BindingDelta{{Binding: viewer(group.subject())}})
+	s.refuses("STORE_FULL", err)
+	_, err = s.UpdateGroupMembers(ctx, s.owner, group.ID, []MemberDelta{{Member: suspended}})
+	s.refuses("STORE_FULL", err)
+
+	for name, revoke := range map[string]func() error{
+		"a binding": func() error {
+			_, err := s.UpdateBindings(ctx, s.owner, in, []BindingDelta{{Remove: true, Binding: viewer(bound)}})
+			return err
+		},
+		"a member": func() error {
+			_, err := s.UpdateGroupMembers(ctx, s.owner, group.ID, []MemberDelta{{Remove: true, Member: bound}})
+			return err
+		},
+		"a token": func() error {
+			_, _, err := s.RevokeToken(ctx, &Call{}, token.Token)
+			return err
+		},
+		"a registrar": func() error {
+			_, err := s.RemoveRegistrar(ctx, s.owner, registrar)
+			return err
+		},
+		"a resource's account": func() error {
+			_, err := s.UpdateResource(ctx, s.owner, vm, RunsAs{}, []string{FieldAccount})
+			return err
+		},
+		"a role's permission": func() error {
+			_, err := s.UpdateRole(ctx, s.owner, RoleUpdate{ID: made.Resource.ID, Fields: []string{FieldPermissions}, Permissions: []string{"compute.instances.get"}})
+			return err
+		},
+		"a key": func() error {
+			_, err := s.DeleteKey(ctx, s.owner, key.ID)
+			return err
+		},
+		"an account's use": func() error {
+			_, err := s.SuspendAccount(ctx, s.owner, suspended.ID)
+			return err
+		},
+		"an account": func() error {
+			_, err := s.DeleteAccount(ctx, s.owner, deleted.ID)
+			return err
+		},
+	} {
+		if err := revoke(); err != nil {
+			t.Errorf("take %s away: %v", name, err)
+		}
+	}
+	_, err = s.ReactivateAccount(ctx, s.owner, suspended.ID)
+	s.refuses("STORE_FULL", err)
+	s.done(s.DeleteFolder(ctx, s.owner, in.ID, s.clock.Load()))
+	var e *Error
+	if _, err := s.Account(ctx, s.owner, bound.ID); !errors.As(err, &e) || e.Code != authz.NotFound {
+		t.Errorf("in a folder that was deleted: %v", err)
+	}
+}

@@ -1,0 +1,210 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+)
+
+// Group is a set of users and service accounts of one organization. Roles can be
+// granted to it.
+type Group struct {
+	ID             string `json:"id"`
+	OrganizationID string `json:"organizationId"`
+	CreatedAt      int64  `json:"createdAt"` // Unix nanoseconds
+	About
+}
+
+func (g *Group) resource() Resource { return Resource{GroupKind, g.ID} }
+
+// GroupUpdate changes the named fields of a group.
+type GroupUpdate struct {
+	ID string
+	About
+	Fields []string // FieldName, FieldDescription, FieldLabels
+}
+
+// CreateGroup creates a group in an organization. Names of groups may contain
+// capital letters, dots and '_'.
+func (s *Service) CreateGroup(ctx context.Context, call *Call, organizationID string, about About) (*Operation, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, err
+	}
+	if err := checkGroupName(about.Name); err != nil {
+		return nil, err
+	}
+	if err := about.checkRest(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "CreateGroup", "Create group", func(c *change) error {
+		in := Resource{OrganizationKind, organizationID}
+		if _, err := c.activeOrganization(organizationID); err != nil {
+			return err
+		}
+		if err := c.require("organization-manager.groups.create", in); err != nil {
+			return err
+		}
+		g := &Group{ID: credential.NewID("aje"), OrganizationID: organizationID, CreatedAt: c.view.Time, About: about}
+		if err := c.claim(in, GroupKind, g.Name, g.ID); err != nil {
+			return err
+		}
+		c.put(groupKey(g.ID), g)
+		c.add(g.resource().below(in))
+		c.op.Resource, c.op.Parent, c.op.Group = g.resource(), in, g
+		return nil
+	})
+}
+
+func checkGroupName(name string) error {
+	if groupNamePattern.MatchString(name) {
+		return nil
+	}
+	return invalid("name", name, "invalid group name", "use 1 to 63 letters, digits, '-', '_' and '.', beginning with a letter and ending with a letter or digit")
+}
+
+// group reads a group for a change. The caller needs a permission on it.
+func (c *change) group(id, permission string) (*Group, error) {
+	if err := checkID("group_id", id); err != nil {
+		return nil, err
+	}
+	var g Group
+	found, err := c.load(groupKey(id), &g)
+	if err != nil || !found {
+		return nil, orNotFound(err, Resource{GroupKind, id})
+	}
+	return &g, c.require(permission, g.resource())
+}
+
+// Group returns a group.
+func (s *Service) Group(ctx context.Context, call *Call, id string) (*Group, error) {
+	var g Group
+	if err := s.get(ctx, call, "group_id", Resource{GroupKind, id}, groupKey(id), &g); err != nil {
+		return nil, err
+	}
+	return &g, nil
+}
+
+// Groups lists the groups of an organization by name. If name is set, it returns
+// only the group with that name.
+func (s *Service) Groups(ctx context.Context, call *Call, organizationID, name string, p Page) ([]*Group, string, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, "", err
+	}
+	in := Resource{OrganizationKind, organizationID}
+	l, err := s.list(ctx, call, p, "groups "+organizationID+" "+name)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.mustHave(ctx, "organization-manager.groups.list", in); err != nil {
+		return nil, "", err
+	}
+	var all []*Group
+	for _, id := range children(l.view, in, GroupKind) {
+		var g Group
+		if found, err := load(l.view, groupKey(id), &g); err != nil {
+			return nil, "", err
+		} else if found && (name == "" || g.Name == name) {
+			all = append(all, &g)
+		}
+	}
+	slices.SortFunc(all, func(a, b *Group) int { return byName(&a.About, &b.About, a.ID, b.ID) })
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+// UpdateGroup changes a group's metadata.
+func (s *Service) UpdateGroup(ctx context.Context, call *Call, u GroupUpdate) (*Operation, error) {
+	if u.Name != "" {
+		if err := checkGroupName(u.Name); err != nil {
+			return nil, err
+		}
+	}
+	if err := u.About.checkRest(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "UpdateGroup", "Update group", func(c *change) error {
+		g, err := c.group(u.ID, "organization-manager.groups.update")
+		if err != nil {
+			return err
+		}
+		name := g.Name
+		g.update(u.About, u.Fields)
+		if err := c.rename(Resource{OrganizationKind, g.OrganizationID}, GroupKind, name, g.Name, g.ID); err != nil {
+			return err
+		}
+		c.put(groupKey(g.ID), g)
+		c.op.Resource, c.op.Group = g.resource(), g
+		return nil
+	})
+}
+
+// DeleteGroup deletes a group with its memberships and bindings. If the group has an
+// owner's role, the caller must have the same role.
+func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Operation, error) {
+	op, err := s.change(ctx, call, "DeleteGroup", "Delete group", func(c *change) error {
+		g, err := c.group(id, "organization-manager.groups.delete")
+		if err != nil {
+			return err
+		}
+		c.release(Resource{OrganizationKind, g.OrganizationID}, GroupKind, g.Name)
+		c.drop(groupKey(id))
+		c.op.Resource = g.resource()
+		// Members must not change until the commit: a deleted group must not grant
+		// anything.
+		c.write.Require = append(c.write.Require, c.sameRow(g.members(), memberRelation))
+		return c.removeReferences(g.resource(), g.subject())
+	})
+	g := Group{ID: id}
+	return s.finish(ctx, op, err, deletion{Resource: g.resource(), Subject: g.subject()})
+}
+
+// deleteGroup deletes a group as a part of its organization.
+func (w *cascade) deleteGroup(r Resource) (gone bool, err error) {
+	c, g := w.c, Group{ID: r.ID}
+	if found, err := c.load(groupKey(r.ID), &g); err != nil {
+		return false, err
+	} else if found {
+		c.drop(groupKey(r.ID))
+		c.release(Resource{OrganizationKind, g.OrganizationID}, GroupKind, g.Name)
+		c.recheckLater(r, g.subject())
+	}
+	return w.removeAll(r, g.subject()), nil
+}
+
+func (g *Group) subject() Subject { return Subject{GroupSubject, g.ID} }
+
+// maxGroupBindings is the maximum number of bindings that mayGrantAllRolesOf examines.
+const maxGroupBindings = 1_000
+
+// mayGrantAllRolesOf refuses callers that could not grant everything that a group or a
+// service account holds: for adding members to the group, and for acting as the account.
+func (c *change) mayGrantAllRolesOf(who Subject) error {
+	roles := map[string]*Role{} // by ID; nil = nothing to check
+	n := 0
+	for t := range c.view.Tuples(grantedTo(who)) {
+		if !isRole(t.Relation) {
+			continue
+		}
+		b := bindingOf(t)
+		role, known := roles[b.RoleID]
+		if !known {
+			var err error
+			if role, err = c.restrictedRole(b.RoleID); err != nil {
+				return err
+			}
+			roles[b.RoleID] = role
+		}
+		if role == nil {
+			continue
+		}
+		if n++; n > maxGroupBindings {
+			return precondition("TOO_MANY_BINDINGS", fmt.Sprintf("%s has more than %d access bindings, which is too many to check whether you have the same permissions", who, maxGroupBindings), "distribute them over several groups or accounts")
+		}
+		if err := c.mayGrant(role, b.Resource); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,138 @@
+package iam
+
+import (
+	"fmt"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// maxLevels is the maximum depth of resources below an organization.
+const maxLevels = 16
+
+// parentOf returns the parent of a resource.
+func parentOf(v *authz.ReservedView, r Resource) (Resource, bool) {
+	up, found, _ := v.First(&parentRow, r.String())
+	return resourceOf(up), found
+}
+
+// pathOf returns a resource and its ancestors, the resource first.
+func pathOf(v *authz.ReservedView, r Resource) ([]Resource, error) {
+	path := []Resource{r}
+	for {
+		up, ok := parentOf(v, r)
+		if !ok {
+			return path, nil
+		}
+		if len(path) == maxLevels {
+			return nil, broken("find the path of a resource", fmt.Errorf("more than %d levels above %s", maxLevels, path[0]))
+		}
+		path, r = append(path, up), up
+	}
+}
+
+// organizationAbove returns the organization that contains r, or r if it is one.
+func organizationAbove(v *authz.ReservedView, r Resource) (Resource, bool, error) {
+	path, err := pathOf(v, r)
+	if err != nil {
+		return Resource{}, false, err
+	}
+	for _, p := range path {
+		if p.Kind == OrganizationKind {
+			return p, true, nil
+		}
+	}
+	return Resource{}, false, nil
+}
+
+// children returns the direct children of r of a kind, newest first.
+func children(v *authz.ReservedView, r Resource, kind string) []string {
+	to := r.subject()
+	var ids []string
+	for t := range v.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: to.Type, SubjectID: to.ID}) {
+		if child := resourceOf(t.Object.ID); child.Kind == kind {
+			ids = append(ids, child.ID)
+		}
+	}
+	return ids
+}
+
+// activeOrganization reads the organization in which a change creates something. It must be
+// active now and at commit.
+func (c *change) activeOrganization(id string) (*Organization, error) {
+	var o Organization
+	found, err := c.load(organizationKey(id), &o)
+	if err != nil || !found {
+		return nil, orNotFound(err, Resource{OrganizationKind, id})
+	}
+	if o.Status != Active {
+		return nil, beingDeleted(o.resource())
+	}
+	return &o, nil
+}
+
+// activeCloud is like activeOrganization, for a cloud and its organization.
+func (c *change) activeCloud(id string) (*Cloud, error) {
+	var cloud Cloud
+	found, err := c.load(cloudKey(id), &cloud)
+	if err != nil || !found {
+		return nil, orNotFound(err, Resource{CloudKind, id})
+	}
+	if cloud.Status != Active {
+		return nil, beingDeleted(cloud.resource())
+	}
+	_, err = c.activeOrganization(cloud.OrganizationID)
+	return &cloud, err
+}
+
+// activeFolder is like activeCloud, for a folder and its cloud.
+func (c *change) activeFolder(id string) (*Folder, error) {
+	var f Folder
+	found, err := c.load(folderKey(id), &f)
+	if err != nil || !found {
+		return nil, orNotFound(err, Resource{FolderKind, id})
+	}
+	if f.Status != Active {
+		return nil, beingDeleted(f.resource())
+	}
+	_, err = c.activeCloud(f.CloudID)
+	return &f, err
+}
+
+// mustBeActive refuses to create anything in a resource that does not exist or has
+// an ancestor that is not active, and requires the same at commit. It returns the
+// resource and its ancestors, the resource first.
+func (c *change) mustBeActive(in Resource) ([]Resource, error) {
+	path, err := pathOf(c.view, in)
+	if err != nil {
+		return nil, err
+	}
+	if path[len(path)-1].Kind != OrganizationKind {
+		return nil, notFound(in)
+	}
+	for _, r := range path {
+		switch r.Kind {
+		case FolderKind:
+			_, err = c.activeFolder(r.ID)
+		case CloudKind:
+			_, err = c.activeCloud(r.ID)
+		case OrganizationKind:
+			_, err = c.activeOrganization(r.ID)
+		default:
+			c.write.Require = append(c.write.Require, c.sameRow(r.object(), parentRelation))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return path, nil
+}
+
+// sameRow requires that the tuples of an object and relation are unchanged.
+func (c *change) sameRow(o tuple.Object, relation string) authz.Requirement {
+	return authz.Requirement{Kind: authz.RowSame, Key: tuple.Key{Object: o, Relation: relation}}
+}
+
+func beingDeleted(r Resource) *Error {
+	return precondition("BEING_DELETED", fmt.Sprintf("%s is being deleted", r), "use another one, or cancel the deletion before it starts")
+}

@@ -1,0 +1,129 @@
+package iamfile
+
+import (
+	"context"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/iam"
+)
+
+// Credential lets a workload of a workload identity federation act as a service account.
+type Credential struct {
+	ID         string // "" = it does not exist yet
+	Federation *Node
+	Workload   string // as the issuer names it
+}
+
+// textIn writes the credential as a file does for an account: FEDERATION SUBJECT.
+func (c *Credential) textIn(account *Node) string {
+	name := c.Federation.Name
+	if folder := c.Federation.Parent; folder != account.Parent {
+		name = folder.Name + "/" + name
+		if cloud := folder.Parent; cloud != account.above(Cloud) {
+			name = cloud.Name + "/" + name
+		}
+	}
+	return name + " " + c.Workload
+}
+
+// credentials returns those of an account whose federations the caller may see.
+func (t *tree) credentials(ctx context.Context, account *Node) []*Credential {
+	if account.ID == "" || t.err != nil {
+		return nil
+	}
+	all, err := t.server.Credentials(ctx, account)
+	if t.failed(account, err) {
+		return nil
+	}
+	var out []*Credential
+	for _, c := range all {
+		if t.byID[c.Federation.ID] == nil {
+			denied := t.denied
+			t.loadAll(ctx, account.above(Organization), WorkloadFederation)
+			t.denied = denied
+		}
+		if c.Federation = t.byID[c.Federation.ID]; c.Federation != nil {
+			out = append(out, c)
+		}
+	}
+	return out
+}
+
+// resolveCredential finds the federation of a credential that a file lists.
+func (p *planner) resolveCredential(ctx context.Context, account *Node, m Mention) *Credential {
+	name, workload, ok := strings.Cut(m.Text, " ")
+	path := strings.Split(name, "/")
+	if !ok || len(path) > 3 {
+		p.wrong(m.Place, "%q: expected FEDERATION SUBJECT, for example github repo:acme/shop:ref:refs/heads/main", m.Text)
+		return nil
+	}
+	in := account.Parent
+	if len(path) == 3 {
+		in = p.find(ctx, account.above(Organization), Cloud, path[0])
+	} else if len(path) == 2 {
+		in = account.above(Cloud)
+	}
+	if in != nil && len(path) > 1 {
+		in = p.find(ctx, in, Folder, path[len(path)-2])
+	}
+	var f *Node
+	if in != nil {
+		f = p.find(ctx, in, WorkloadFederation, path[len(path)-1])
+	}
+	if f == nil {
+		p.wrong(m.Place, "there is no workload identity federation %s; declare it, or write FOLDER/NAME or CLOUD/FOLDER/NAME if it is elsewhere", name)
+		return nil
+	}
+	p.mentioned[f] = m.Place
+	return &Credential{Federation: f, Workload: workload}
+}
+
+// changeCredentials plans to change the federated credentials of an account.
+func (p *planner) changeCredentials(ctx context.Context, n *Node) []*Step {
+	if n.Want.Credentials == nil {
+		return nil
+	}
+	now, want := map[string]*Credential{}, map[string]bool{}
+	for _, c := range p.credentials(ctx, n) {
+		now[c.textIn(n)] = c
+	}
+	var steps []*Step
+	for _, m := range n.Want.Credentials {
+		c := p.resolveCredential(ctx, n, m)
+		if c == nil {
+			continue
+		}
+		if text := c.textIn(n); !want[text] {
+			want[text] = true
+			if now[text] == nil {
+				steps = append(steps, &Step{Action: Link, Node: n, Credential: c})
+			}
+		}
+	}
+	for _, text := range sortedKeys(now) {
+		switch {
+		case want[text]:
+		case !p.Prune:
+			p.Unlisted++
+		case n.ID == p.Caller.ID:
+			p.keep("federated credential %s of %s: it runs this command", text, n)
+		default:
+			steps = append(steps, &Step{Action: Unlink, Node: n, Credential: now[text]})
+		}
+	}
+	return steps
+}
+
+// signsInCaller reports whether the account that runs the command may use a federation.
+func (p *planner) signsInCaller(ctx context.Context, federation *Node) bool {
+	if p.Caller.Type != iam.ServiceAccount {
+		return false
+	}
+	all, err := p.server.Credentials(ctx, &Node{Kind: Account, ID: p.Caller.ID})
+	for _, c := range all {
+		if err == nil && c.Federation.ID == federation.ID {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,299 @@
+package iamfile
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pemba-authz/pemba/internal/iam"
+)
+
+// maxFile bounds a file, in bytes.
+const maxFile = 16 << 20
+
+// Parse reads a file and returns its declarations, or everything that is wrong with it.
+func Parse(name string, data []byte) ([]*Declaration, []Mistake) {
+	p := parser{file: name}
+	if len(data) > maxFile {
+		p.wrong(1, "the file has %d bytes, the limit is %d; divide it", len(data), maxFile)
+		return nil, p.mistakes
+	}
+	var all []*Declaration
+	for documents := yaml.NewDecoder(bytes.NewReader(data)); ; {
+		var root yaml.Node
+		if err := documents.Decode(&root); errors.Is(err, io.EOF) {
+			return all, p.mistakes
+		} else if err != nil {
+			p.notYAML(err)
+			return nil, p.mistakes
+		}
+		all = append(all, p.document(root.Content[0])...)
+	}
+}
+
+type parser struct {
+	file     string
+	mistakes []Mistake
+}
+
+func (p *parser) wrong(line int, format string, args ...any) {
+	p.mistakes = append(p.mistakes, Mistake{Place{p.file, line}, fmt.Sprintf(format, args...)})
+}
+
+var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
+
+func (p *parser) notYAML(err error) {
+	text, line := err.Error(), 1
+	if m := yamlLine.FindStringSubmatch(text); m != nil {
+		text = text[len(m[0]):]
+		if n, err := strconv.Atoi(m[1]); err == nil {
+			line = n
+		}
+	}
+	p.wrong(line, "not YAML: %s", text)
+}
+
+func (p *parser) document(n *yaml.Node) []*Declaration {
+	var all []*Declaration
+	p.keys(n, func(key, value *yaml.Node) {
+		at := slices.IndexFunc(levels, func(k *Kind) bool { return k.Section == key.Value })
+		if at < 0 {
+			p.wrong(key.Line, "unknown field %q; a file begins with organizations, clouds or folders", key.Value)
+			return
+		}
+		all = append(all, p.section(levels[at], at+1, value)...)
+	})
+	return all
+}
+
+// keys visits a mapping. It reports duplicate keys and what is no mapping.
+func (p *parser) keys(n *yaml.Node, visit func(key, value *yaml.Node)) {
+	if n.Tag == "!!null" {
+		return
+	}
+	if n.Kind != yaml.MappingNode {
+		p.wrong(n.Line, "expected names or fields here, each followed by a colon%s", noAlias(n))
+		return
+	}
+	seen := map[string]int{}
+	for i := 0; i+1 < len(n.Content); i += 2 {
+		key := n.Content[i]
+		if first, ok := seen[key.Value]; ok {
+			p.wrong(key.Line, "duplicate name %q; the first is in line %d", key.Value, first)
+			continue
+		}
+		seen[key.Value] = key.Line
+		visit(key, n.Content[i+1])
+	}
+}
+
+func noAlias(n *yaml.Node) string {
+	if n.Kind == yaml.AliasNode {
+		return "; aliases are not supported"
+	}
+	return ""
+}
+
+// section reads declarations of one kind. Their names consist of this number of parts.
+func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
+	all := []*Declaration{} // not nil: an empty section is one, too
+	if k.IsList {
+		for _, m := range p.list(n) {
+			if p.name(k, m.Text, m.Line) {
+				all = append(all, &Declaration{Kind: k, Place: m.Place, Path: []string{m.Text}})
+			}
+		}
+		return all
+	}
+	p.keys(n, func(key, value *yaml.Node) {
+		d := &Declaration{Kind: k, Place: Place{p.file, key.Line}, Path: strings.Split(key.Value, "/"), Fields: Fields{}, Below: map[*Kind][]*Declaration{}}
+		if len(d.Path) != parts {
+			p.wrong(key.Line, "%q: write the name of the %s here as %s", key.Value, k.Noun, []string{"NAME", "ORGANIZATION/NAME", "ORGANIZATION/CLOUD/NAME"}[parts-1])
+			return
+		}
+		for i, name := range d.Path {
+			of := k
+			if parts > 1 {
+				of = levels[i]
+			}
+			if !p.name(of, name, key.Line) {
+				return
+			}
+		}
+		p.keys(value, func(key, value *yaml.Node) { p.field(d, key, value) })
+		p.about(d)
+		all = append(all, d)
+	})
+	return all
+}
+
+func (p *parser) name(k *Kind, name string, line int) bool {
+	kind := cmp.Or(k.Resource, iam.RoleKind)
+	if k.IsList {
+		kind = "" // a login
+	}
+	err := iam.CheckName(kind, name)
+	if err != nil {
+		p.wrong(line, "%s %q: %v", k.Noun, name, err)
+	}
+	return err == nil
+}
+
+// field reads one field of a declaration.
+func (p *parser) field(d *Declaration, key, value *yaml.Node) {
+	if value.Tag == "!!null" && slices.Contains(d.Kind.fieldNames(), key.Value) { // often a variable of a template that was not set
+		p.wrong(key.Line, `%s has no value; give one, write "", [] or {} to empty it, or delete the line to leave it as it is`, key.Value)
+		return
+	}
+	if f, ok := d.Kind.field(key.Value); ok {
+		p.value(d, f, value)
+		return
+	}
+	for _, below := range d.Kind.Below {
+		if below.Section == key.Value {
+			d.Below[below] = p.section(below, 1, value)
+			return
+		}
+	}
+	switch {
+	case key.Value == "members" && d.Kind == Group:
+		d.Members = p.list(value)
+	case key.Value == "federated_credentials" && d.Kind == Account:
+		d.Credentials = p.list(value)
+	case key.Value == "bindings" && d.Kind.Binds:
+		p.keys(value, func(role, subjects *yaml.Node) {
+			for _, m := range p.list(subjects) {
+				d.Bindings = append(d.Bindings, Binding{Mention{role.Value, Place{p.file, role.Line}}, m})
+			}
+		})
+	case key.Value == "authoritative_roles" && d.Kind.Binds:
+		if d.AllAuthoritative = value.Kind == yaml.ScalarNode && value.Value == "all"; !d.AllAuthoritative {
+			d.Authoritative = p.list(value)
+		}
+	default:
+		p.wrong(key.Line, "unknown field %q; use %s", key.Value, strings.Join(d.Kind.fieldNames(), ", "))
+	}
+}
+
+func (k *Kind) fieldNames() []string {
+	var names []string
+	for _, f := range k.Fields {
+		names = append(names, f.Name)
+	}
+	for _, below := range k.Below {
+		names = append(names, below.Section)
+	}
+	switch k {
+	case Group:
+		names = append(names, "members")
+	case Account:
+		names = append(names, "federated_credentials")
+	}
+	if k.Binds {
+		names = append(names, "bindings", "authoritative_roles")
+	}
+	return names
+}
+
+// value reads the value of a field.
+func (p *parser) value(d *Declaration, f Field, n *yaml.Node) {
+	switch f.Empty.(type) {
+	case string:
+		if text, ok := p.text(n); ok {
+			d.Fields[f.Name] = text
+		}
+	case bool:
+		on, err := strconv.ParseBool(n.Value)
+		if err != nil {
+			p.wrong(n.Line, "%s: expected true or false", f.Name)
+		}
+		d.Fields[f.Name] = on
+	case []string:
+		list := []string{}
+		for _, m := range p.list(n) {
+			list = append(list, m.Text)
+		}
+		d.Fields[f.Name] = list
+	case map[string]string:
+		values := map[string]string{}
+		p.keys(n, func(key, value *yaml.Node) { values[key.Value], _ = p.text(value) })
+		d.Fields[f.Name] = values
+	}
+}
+
+func (p *parser) text(n *yaml.Node) (text string, ok bool) {
+	if n.Kind != yaml.ScalarNode {
+		p.wrong(n.Line, "expected text here%s", noAlias(n))
+		return "", false
+	}
+	if n.Tag == "!!null" {
+		return "", true
+	}
+	return n.Value, true
+}
+
+// list reads a list of texts. It reports duplicates.
+func (p *parser) list(n *yaml.Node) []Mention {
+	out := []Mention{} // not nil: an empty list is one, too
+	if n.Tag == "!!null" {
+		return out
+	}
+	if n.Kind != yaml.SequenceNode {
+		p.wrong(n.Line, "expected a list here, for example [a, b]%s", noAlias(n))
+		return out
+	}
+	seen := map[string]bool{}
+	for _, item := range n.Content {
+		text, ok := p.text(item)
+		switch {
+		case !ok:
+		case text == "":
+			p.wrong(item.Line, "an item of the list is empty")
+		case seen[text]:
+			p.wrong(item.Line, "duplicate %q", text)
+		default:
+			out = append(out, Mention{text, Place{p.file, item.Line}})
+		}
+		seen[text] = true
+	}
+	return out
+}
+
+// about checks the fields that the server would refuse later.
+func (p *parser) about(d *Declaration) {
+	text, _ := d.Fields["description"].(string)
+	labels, _ := d.Fields["labels"].(map[string]string)
+	if err := iam.CheckAbout(text, labels); err != nil {
+		p.wrong(d.Line, "%s %s: %v", d.Kind.Noun, d.Name(), err)
+	}
+	limits, _ := d.Fields["quotas"].(map[string]string)
+	for _, id := range sortedKeys(limits) {
+		var limit *int64
+		if n, err := strconv.ParseInt(limits[id], 10, 64); err == nil {
+			limit = &n
+		} else if limits[id] != NoLimit {
+			p.wrong(d.Line, "%s %s: quota %s: expected a number or %s, not %q", d.Kind.Noun, d.Name(), id, NoLimit, limits[id])
+		}
+		if err := iam.CheckQuota(d.Kind.Resource, id, limit); err != nil {
+			p.wrong(d.Line, "%s %s: quota %s: %v", d.Kind.Noun, d.Name(), id, err)
+		}
+	}
+	if at, given := d.Fields["expires_at"].(string); at == "never" {
+		d.Fields["expires_at"] = ""
+	} else if given {
+		if t, err := time.Parse(time.RFC3339, at); err != nil {
+			p.wrong(d.Line, "%s %s: expires_at %q: expected never or a time, for example 2030-01-31T00:00:00Z", d.Kind.Noun, d.Name(), at)
+		} else {
+			d.Fields["expires_at"] = t.UTC().Format(time.RFC3339)
+		}
+	}
+}

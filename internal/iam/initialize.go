@@ -1,0 +1,184 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// InitializeRequest names a new organization with its cloud, folder and account. An empty
+// name means "default".
+type InitializeRequest struct {
+	OrganizationName string
+	CloudName        string
+	FolderName       string
+	AccountName      string
+	PublicPEM        string // public half of the account's authorized key
+}
+
+// Initialized describes what Initialize or CreateOrganization has created.
+type Initialized struct {
+	OrganizationID string `json:"organizationId"`
+	CloudID        string `json:"cloudId"`
+	FolderID       string `json:"folderId"`
+	AccountID      string `json:"accountId"`
+	KeyID          string `json:"keyId"`
+	Token          string `json:"-"` // consistency token of a view that includes all of it
+}
+
+// initializedKey holds the Initialized value.
+const initializedKey = "founded"
+
+// Initialize initializes the IAM: its tenant, the built-in catalogue, a signing key
+// sealed with this node's master key, and the first organization, cloud and folder
+// with a service account that owns them and has an authorized key. It is safe to
+// repeat after a crash or an unknown outcome. Once everything exists, it fails with
+// ALREADY_INITIALIZED; if the request names the same public key, the error's
+// metadata contains the Initialized value. The front door decides who may call this.
+func (s *Service) Initialize(ctx context.Context, by authz.Caller, r InitializeRequest) (*Initialized, error) {
+	bits, err := r.check()
+	if err != nil {
+		return nil, err
+	}
+	if err := s.tenant.Create(ctx, by); err != nil {
+		return nil, err
+	}
+	for range maxTries {
+		v, err := s.tenant.View(ctx, authz.Consistency{Level: authz.Latest})
+		if err != nil {
+			return nil, err
+		}
+		if !v.HasSchema() {
+			if err := s.initializeSchema(ctx, by, &v); err != nil && !isConflict(err) {
+				return nil, err
+			}
+			continue
+		}
+		f, err := s.initializeOrganization(ctx, by, &v, &r, bits)
+		if !isConflict(err) {
+			return f, err
+		}
+	}
+	return nil, &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the IAM is being initialized by another caller", Fix: "try again later"}
+}
+
+// check sets the default names and returns the size of the key in bits.
+func (r *InitializeRequest) check() (bits int, err error) {
+	public, err := credential.ParsePublicKey(r.PublicPEM)
+	if err != nil {
+		return 0, invalid("public_key", "", err.Error(), "send a public RSA key")
+	}
+	for _, name := range []*string{&r.OrganizationName, &r.CloudName, &r.FolderName, &r.AccountName} {
+		*name = cmp.Or(*name, "default")
+		if err := checkName(*name); err != nil {
+			return 0, err
+		}
+	}
+	return public.N.BitLen(), nil
+}
+
+// initializeSchema writes the catalogue and the secrets.
+func (s *Service) initializeSchema(ctx context.Context, by authz.Caller, v *authz.ReservedView) error {
+	c := s.systemChange(ctx, v)
+	key, err := newSealedKey(s.config.Master, v.Time)
+	if err != nil {
+		return err
+	}
+	source := catalogue.ShippedSource()
+	switch {
+	case s.mustSupportCredentials() != nil:
+		source = catalogue.SourceForOlderNodes(1)
+	case s.mustSupport(accountsLevel) != nil:
+		source = catalogue.SourceForOlderNodes(2)
+	}
+	c.putBytes(catalogueKey, zip(source))
+	c.putBytes(masterKey, []byte(s.config.Master.Fingerprint()))
+	c.put(signingKey, keyringRecord{Current: key.ID, Keys: []sealedKey{key}})
+	c.put(maintenanceKey, maintenanceRecord{Hour: hourOf(v.Time)})
+	if s.mustSupportCredentials() == nil {
+		c.putBytes(convertedKey, []byte("yes"))
+	}
+	if s.tenant.FeatureLevel() >= quotaLevel {
+		c.putBytes(countingKey, []byte(counted))
+	}
+	c.write.WriteSchema = true
+	c.tell(&Event{Kind: createSigningKeyEvent})
+	_, err = s.tenant.Commit(ctx, by, c.write)
+	return err
+}
+
+// initializeOrganization creates the first organization, or returns the existing one.
+func (s *Service) initializeOrganization(ctx context.Context, by authz.Caller, v *authz.ReservedView, r *InitializeRequest, bits int) (*Initialized, error) {
+	if err := s.CheckMaster(ctx); err != nil {
+		return nil, err
+	}
+	c := s.systemChange(ctx, v)
+	var was Initialized
+	found, err := c.load(initializedKey, &was)
+	if err != nil {
+		return nil, err
+	}
+	if found {
+		return nil, alreadyInitialized(v, &was, r.PublicPEM)
+	}
+	f, err := c.addOrganization(r, bits)
+	if err != nil {
+		return nil, err
+	}
+	c.put(organizationsKey, []string{f.OrganizationID})
+	c.put(initializedKey, f)
+	c.tell(&Event{Kind: initializeEvent, Path: []Resource{{OrganizationKind, f.OrganizationID}}, Name: r.OrganizationName})
+	f.Token, err = s.tenant.Commit(ctx, by, c.write)
+	return f, err
+}
+
+// addOrganization writes an organization with a cloud, a folder, and a service account that
+// owns them and has an authorized key of this size.
+func (c *change) addOrganization(r *InitializeRequest, bits int) (*Initialized, error) {
+	const description = "created with the organization"
+	at := c.view.Time
+	f := &Initialized{OrganizationID: credential.NewID("bpf"), CloudID: credential.NewID("b1g"), FolderID: credential.NewID("b1g"),
+		AccountID: credential.NewID("aje"), KeyID: credential.NewID(keyPrefix)}
+	o := &Organization{ID: f.OrganizationID, CreatedAt: at, About: About{Name: r.OrganizationName}}
+	cloud := &Cloud{ID: f.CloudID, OrganizationID: o.ID, CreatedAt: at, About: About{Name: r.CloudName}}
+	folder := &Folder{ID: f.FolderID, CloudID: cloud.ID, CreatedAt: at, About: About{Name: r.FolderName}}
+	a := &Account{ID: f.AccountID, FolderID: folder.ID, CloudID: cloud.ID, CreatedAt: at, About: About{Name: r.AccountName, Description: description}}
+	k := &Key{ID: f.KeyID, AccountID: a.ID, CreatedAt: at, Description: description, Bits: bits, PublicPEM: r.PublicPEM}
+
+	c.put(organizationKey(o.ID), o)
+	c.put(cloudKey(cloud.ID), cloud)
+	c.put(folderKey(folder.ID), folder)
+	c.putAccount(a)
+	c.put(keyKey(k.ID), k)
+	for _, t := range []tuple.Tuple{
+		cloud.resource().below(o.resource()), folder.resource().below(cloud.resource()),
+		a.resource().below(folder.resource()), k.resource().below(a.resource()),
+		roleTuple(OrganizationOwner, o.resource(), a.subject()), roleTuple(CloudOwner, cloud.resource(), a.subject()),
+	} {
+		c.add(t)
+	}
+	for _, err := range []error{
+		c.countClouds(o.ID, 1), c.claim(o.resource(), CloudKind, cloud.Name, cloud.ID), c.claim(cloud.resource(), FolderKind, folder.Name, folder.ID),
+		c.claim(cloud.resource(), ServiceAccountKind, a.Name, a.ID),
+	} {
+		if err != nil {
+			return nil, err
+		}
+	}
+	return f, nil
+}
+
+func alreadyInitialized(v *authz.ReservedView, f *Initialized, publicPEM string) error {
+	e := precondition("ALREADY_INITIALIZED", "the IAM is already initialized", "use the key of an owner")
+	var k Key
+	if found, err := load(v, keyKey(f.KeyID), &k); err == nil && found && k.PublicPEM == publicPEM {
+		e.Fix = "it was initialized with this key: continue with it"
+		e.Metadata = map[string]string{"organization_id": f.OrganizationID, "cloud_id": f.CloudID, "folder_id": f.FolderID,
+			"service_account_id": f.AccountID, "key_id": f.KeyID}
+	}
+	return e
+}

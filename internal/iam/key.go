@@ -1,0 +1,228 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+)
+
+// Key is an authorized key of a service account. Only its public half is stored.
+type Key struct {
+	ID          string `json:"id"`
+	AccountID   string `json:"accountId"`
+	CreatedAt   int64  `json:"createdAt"` // Unix nanoseconds
+	Description string `json:"description,omitempty"`
+	Bits        int    `json:"bits"` // 2048 to 4096
+	PublicPEM   string `json:"publicPem"`
+
+	LastUsedAt int64 `json:"-"` // Unix nanoseconds, 0 = never; see lastuse.go
+
+	// Token is a consistency token of a view that includes a newly created key. It
+	// is not stored.
+	Token string `json:"-"`
+}
+
+func (k *Key) resource() Resource { return Resource{KeyKind, k.ID} }
+
+// ownAccount returns account, or the caller's own account if that is "".
+func (c *Caller) ownAccount(account string) (string, error) {
+	if account != "" {
+		return account, checkID("service_account_id", account)
+	}
+	if c.Subject.Type != ServiceAccount {
+		return "", invalid("service_account_id", "", "the caller is not a service account and has no keys", "set the ID of a service account")
+	}
+	return c.Subject.ID, nil
+}
+
+// CreateKey generates an RSA key of 2048 (0 = 2048) or 4096 bits for an account (""
+// = the caller's own). It returns the private half as PEM and does not store it, so
+// a call that repeats an idempotency key fails. A node generates one key at a time;
+// a call fails if it cannot start before its deadline.
+func (s *Service) CreateKey(ctx context.Context, call *Call, accountID, description string, bits int) (k *Key, privatePEM string, err error) {
+	bits = cmp.Or(bits, 2048)
+	if bits != 2048 && bits != 4096 {
+		return nil, "", invalid("key_algorithm", fmt.Sprint(bits), credential.ErrKeyBits.Error(), "use RSA_2048 or RSA_4096")
+	}
+	if err := checkDescription(description); err != nil {
+		return nil, "", err
+	}
+	if err := s.mayCreateKey(ctx, call, accountID); err != nil {
+		return nil, "", err
+	}
+	private, public, err := s.generateKey(ctx, bits)
+	if err != nil {
+		return nil, "", err
+	}
+	k, err = s.addKey(ctx, call, accountID, Key{Description: description, Bits: bits, PublicPEM: public})
+	if err != nil {
+		return nil, "", err
+	}
+	if k.PublicPEM != public {
+		return nil, "", keyMadeBefore(k.ID)
+	}
+	return k, credential.LabelPrivateKey(k.ID, private), nil
+}
+
+func keyMadeBefore(id string) *Error {
+	return &Error{Code: authz.AlreadyExists, Reason: "KEY_MADE_BEFORE", Value: id, Metadata: map[string]string{"key_id": id},
+		Message: fmt.Sprintf("this call already created key %s, and its secret cannot be returned again", id), Fix: "delete this key and repeat the call with a new idempotency key"}
+}
+
+// mayCreateKey checks the caller's permission before the key is generated, which
+// takes seconds.
+func (s *Service) mayCreateKey(ctx context.Context, call *Call, accountID string) error {
+	c, err := s.begin(ctx, call)
+	if err != nil {
+		return err
+	}
+	done, err := c.repeated()
+	if err != nil {
+		return err
+	}
+	if done != nil && done.Key != nil {
+		return keyMadeBefore(done.Key.ID)
+	}
+	_, err = c.keyAccount(accountID, "iam.keys.create")
+	return err
+}
+
+// keyAccount reads an account ("" = the caller's own) for which a key is to be created. The
+// caller needs a permission on it and must be allowed to act as it.
+func (c *change) keyAccount(accountID, permission string) (*Account, error) {
+	accountID, err := c.caller.ownAccount(accountID)
+	if err != nil {
+		return nil, err
+	}
+	a, err := c.account(accountID, permission)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.mayActAs(a.subject()); err != nil {
+		return nil, err
+	}
+	_, err = c.activeFolder(a.FolderID)
+	return a, err
+}
+
+// enter takes a place in a semaphore. It returns busy if the deadline passes first.
+func enter(ctx context.Context, semaphore chan struct{}, busy *Error) error {
+	select {
+	case semaphore <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		if errors.Is(ctx.Err(), context.Canceled) {
+			return &Error{Code: authz.Canceled, Reason: "CANCELED", Message: "the call was canceled", Err: ctx.Err()}
+		}
+		return busy
+	}
+}
+
+// generateKey generates a key. One call runs at a time.
+func (s *Service) generateKey(ctx context.Context, bits int) (private, public string, err error) {
+	busy := &Error{Code: authz.ResourceExhausted, Reason: "KEY_MAKER_BUSY", Message: "this node is busy creating other keys", Fix: "try again, or create the key yourself and send the public key"}
+	if err := enter(ctx, s.makingKey, busy); err != nil {
+		return "", "", err
+	}
+	defer func() { <-s.makingKey }()
+	private, public, err = credential.GenerateKey(bits)
+	if err != nil {
+		return "", "", broken("make a key", err)
+	}
+	return private, public, nil
+}
+
+// AddKey adds an authorized key to an account ("" = the caller's own). The caller
+// keeps the private half.
+func (s *Service) AddKey(ctx context.Context, call *Call, accountID, description, publicPEM string) (*Key, error) {
+	if err := checkDescription(description); err != nil {
+		return nil, err
+	}
+	public, err := credential.ParsePublicKey(publicPEM)
+	if err != nil {
+		return nil, invalid("public_key", "", err.Error(), "send a public RSA key")
+	}
+	return s.addKey(ctx, call, accountID, Key{Description: description, Bits: public.N.BitLen(), PublicPEM: publicPEM})
+}
+
+func (s *Service) addKey(ctx context.Context, call *Call, accountID string, key Key) (*Key, error) {
+	op, err := s.change(ctx, call, "CreateKey", "Create key", func(c *change) error {
+		a, err := c.keyAccount(accountID, "iam.keys.create")
+		if err != nil {
+			return err
+		}
+		k := key
+		k.ID, k.AccountID, k.CreatedAt = credential.NewID(keyPrefix), a.ID, c.view.Time
+		c.put(keyKey(k.ID), &k)
+		c.add(k.resource().below(a.resource()))
+		c.op.Resource, c.op.Parent, c.op.Key = k.resource(), a.resource(), &k
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	op.Key.Token = op.Token
+	return op.Key, nil
+}
+
+// key reads a key that is to be changed, by a caller who has a permission on it.
+func (c *change) key(id, permission string) (*Key, error) {
+	return changedKey(c, "key_id", Resource{KeyKind, id}, permission, keyAt)
+}
+
+// keyAt reads an authorized key, nil = there is none.
+func keyAt(v *authz.ReservedView, id string) (*Key, error) {
+	var k Key
+	if found, err := load(v, keyKey(id), &k); err != nil || !found {
+		return nil, err
+	}
+	var err error
+	k.LastUsedAt, err = lastUse(v, id)
+	return &k, err
+}
+
+// Key returns an authorized key. An account may see its own.
+func (s *Service) Key(ctx context.Context, call *Call, id string) (*Key, error) {
+	return ownedKey(ctx, s, call, "key_id", Resource{KeyKind, id}, keyAt)
+}
+
+// Keys lists the authorized keys of an account ("" = the caller's own), newest
+// first. Accounts may list their own keys.
+func (s *Service) Keys(ctx context.Context, call *Call, accountID string, p Page) ([]*Key, string, error) {
+	return ownedKeys(ctx, s, call, accountID, KeyKind, "iam.keys.list", p, keyAt)
+}
+
+// UpdateKey changes a key's description, if fields names it.
+func (s *Service) UpdateKey(ctx context.Context, call *Call, id, description string, fields []string) (*Operation, error) {
+	if err := checkDescription(description); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "UpdateKey", "Update key", func(c *change) error {
+		k, err := c.key(id, "iam.keys.update")
+		if err != nil {
+			return err
+		}
+		if slices.Contains(fields, FieldDescription) {
+			k.Description = description
+		}
+		c.put(keyKey(id), k)
+		c.op.Resource, c.op.Key = k.resource(), k
+		return nil
+	})
+}
+
+// DeleteKey deletes a key. Tokens that were issued for it become invalid.
+func (s *Service) DeleteKey(ctx context.Context, call *Call, id string) (*Operation, error) {
+	return s.change(ctx, call, "DeleteKey", "Delete key", func(c *change) error {
+		k, err := c.key(id, "iam.keys.delete")
+		if err != nil {
+			return err
+		}
+		return c.deleteOwnedKey(k.resource(), k.AccountID)
+	})
+}

@@ -1,0 +1,173 @@
+package iam
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"unsafe"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+)
+
+// keyringRecord holds the keys that sign IAM tokens. Their private halves are
+// sealed, so logs, snapshots and backups do not reveal them.
+type keyringRecord struct {
+	Current string      `json:"current"` // ID of the key that signs new tokens
+	Keys    []sealedKey `json:"keys"`
+}
+
+type sealedKey struct {
+	ID        string `json:"id"`
+	Public    []byte `json:"public"`
+	Sealed    []byte `json:"sealed"`
+	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
+	RetiredAt int64  `json:"retiredAt,omitempty"`
+}
+
+// keyring is a decoded keyringRecord. Public halves verify tokens; only signing
+// needs the master key.
+type keyring struct {
+	record  []byte
+	keys    map[string]ed25519.PublicKey
+	current *credential.SigningKey // nil = this node cannot unseal it
+	locked  *Error                 // why it cannot; nil = it can
+}
+
+func (k *keyring) public(id string) (ed25519.PublicKey, bool) {
+	key, ok := k.keys[id]
+	return key, ok
+}
+
+// signer returns the current signing key, or why this node cannot unseal it.
+func (k *keyring) signer() (*credential.SigningKey, error) {
+	if k.locked != nil {
+		return nil, k.locked
+	}
+	return k.current, nil
+}
+
+func sealContext(id string) string { return "signing key " + id }
+
+// newSealedKey generates a key and seals it with a master key.
+func newSealedKey(under *credential.MasterKey, now int64) (sealedKey, error) {
+	key, err := credential.NewSigningKey(rand.Reader)
+	if err != nil {
+		return sealedKey{}, broken("make a signing key", err)
+	}
+	return sealedKey{ID: key.ID, Public: key.Public, Sealed: under.Seal(key.MarshalPrivate(), sealContext(key.ID)), CreatedAt: now}, nil
+}
+
+// keyring returns the keys that are valid at a view.
+func (s *Service) keyring(v *authz.ReservedView) (*keyring, error) {
+	record, ok := v.Record(signingKey)
+	switch {
+	case !ok && restoredAs(v) != "":
+		return nil, &Error{Code: authz.Unavailable, Reason: "NOT_READY", Message: "the restored cluster has no key for IAM tokens yet", Fix: "try again later"}
+	case !ok:
+		return nil, notInitialized()
+	}
+	before := s.ring.Load()
+	if before != nil && unsafe.SliceData(before.record) == unsafe.SliceData(record) && len(before.record) == len(record) {
+		return before, nil
+	}
+	var r keyringRecord
+	if _, err := load(v, signingKey, &r); err != nil {
+		return nil, err
+	}
+	k := &keyring{record: record, keys: map[string]ed25519.PublicKey{}}
+	for _, key := range r.Keys {
+		k.keys[key.ID] = key.Public
+		if key.ID == r.Current {
+			k.current, k.locked = s.open(&key, before)
+		}
+	}
+	if k.current == nil && k.locked == nil {
+		return nil, broken("open the signing key", fmt.Errorf("no key %q", r.Current))
+	}
+	s.ring.Store(k)
+	return k, nil
+}
+
+// open unseals the current signing key, or takes it from before if that has unsealed
+// the same key: a node whose master key has been replaced continues to sign until
+// the next rotation. The ID is derived from the public half, so equal IDs mean equal
+// keys.
+func (s *Service) open(k *sealedKey, before *keyring) (*credential.SigningKey, *Error) {
+	if before != nil && before.current != nil && before.current.ID == k.ID {
+		return before.current, nil
+	}
+	under, ok := credential.SealedUnder(k.Sealed)
+	if !ok {
+		return nil, broken("open the signing key", credential.ErrSealed)
+	}
+	master, other := s.masterOf(under)
+	if other != nil {
+		return nil, other
+	}
+	private, err := master.Open(k.Sealed, sealContext(k.ID))
+	if err != nil {
+		return nil, broken("open the signing key", err)
+	}
+	key, err := credential.ParseSigningKey(private)
+	if err != nil || key.ID != k.ID {
+		return nil, broken("open the signing key", fmt.Errorf("what is sealed for %q: %v, %w", k.ID, key, err))
+	}
+	return key, nil
+}
+
+// masterOf returns the configured master key with this fingerprint.
+func (s *Service) masterOf(fingerprint string) (*credential.MasterKey, *Error) {
+	has := []string{}
+	for _, k := range []*credential.MasterKey{s.config.Master, s.config.Old} {
+		switch {
+		case k == nil:
+		case k.Fingerprint() == fingerprint:
+			return k, nil
+		default:
+			has = append(has, k.Fingerprint())
+		}
+	}
+	return nil, &Error{Code: authz.FailedPrecondition, Reason: "OTHER_MASTER_KEY",
+		Message: fmt.Sprintf("the IAM secrets are encrypted with master key %s, but this node has %s", fingerprint, strings.Join(has, " and ")),
+		Fix:     "start it with the master key of the other nodes or, after a restore, of the time of the backup"}
+}
+
+// master returns the master key that seals a view's secrets, or nil if there are no
+// secrets yet.
+func (s *Service) master(v *authz.ReservedView) (*credential.MasterKey, error) {
+	fingerprint, ok := v.Record(masterKey)
+	if !ok {
+		return nil, nil
+	}
+	k, other := s.masterOf(string(fingerprint))
+	if other != nil {
+		return nil, other
+	}
+	return k, nil
+}
+
+// CheckMaster returns an error if this node cannot unseal the IAM's secrets, and nil
+// if there are none yet. A node must not start serving after an error. A running
+// node that loses access to the secrets can still verify all tokens, and signs with
+// the key that it has already unsealed until the next rotation.
+func (s *Service) CheckMaster(ctx context.Context) error {
+	v, err := s.tenant.View(ctx, authz.Consistency{})
+	if isUnknownTenant(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if k, err := s.master(&v); err != nil || k == nil {
+		return err
+	}
+	ring, err := s.keyring(&v)
+	if err != nil {
+		return err
+	}
+	_, err = ring.signer()
+	return err
+}

@@ -1,0 +1,379 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"crypto/subtle"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/oidc"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Login is what a user gets for an ID token: a refresh token, and IAM tokens for it. It ends
+// when the refresh token does.
+type Login struct {
+	ID           string `json:"id"`
+	UserID       string `json:"userId"`
+	FederationID string `json:"federationId,omitempty"` // "" = user account
+	Issuer       string `json:"issuer"`                 // that authenticated the user
+	ClientID     string `json:"clientId"`               // of the application, at the issuer
+	Restricted   int    `json:"restricted,omitempty"`   // Provider.Restricted at the beginning
+	Restored     string `json:"restored,omitempty"`     // restoredAs at the beginning
+	UserAgent    string `json:"userAgent,omitempty"`
+	CreatedAt    int64  `json:"createdAt"` // Unix nanoseconds
+	ExpiresAt    int64  `json:"expiresAt"` // of the refresh token, Unix nanoseconds
+
+	Hash          []byte `json:"hash"`                    // of the refresh token
+	Replaced      []byte `json:"replaced,omitempty"`      // hash of the one before
+	ReplacedUntil int64  `json:"replacedUntil,omitempty"` // end of its use, Unix nanoseconds
+
+	LastUsedAt int64 `json:"-"` // Unix nanoseconds, 0 = never; see lastuse.go
+}
+
+const (
+	maxLogins = 20 // of a user
+
+	refreshTokenLife = 31 * 24 * time.Hour
+	renewBefore      = 7 * 24 * time.Hour // the end of a refresh token
+	replacedLife     = time.Minute        // of a refresh token that was replaced
+
+	maxUserAgent = 256 // bytes
+)
+
+const loginRecords = "login/"
+
+func loginKey(id string) string { return loginRecords + id }
+
+// loginsOf is the object that lists the logins of a user.
+func loginsOf(userID string) tuple.Object {
+	return tuple.Object{Type: expiryType, ID: "logins/" + userID}
+}
+
+// listed returns the tuple that adds the login to the list of the user's logins.
+func (l *Login) listed() tuple.Tuple {
+	return tuple.Tuple{Object: loginsOf(l.UserID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: loginKey(l.ID)}}
+}
+
+// subject returns the user.
+func (l *Login) subject() Subject {
+	if l.FederationID == "" {
+		return Subject{UserAccount, l.UserID}
+	}
+	return Subject{FederatedUser, l.UserID}
+}
+
+// loginsAt returns the logins of a user that have not expired, oldest first.
+func loginsAt(v *authz.ReservedView, userID string) ([]*Login, error) {
+	var out []*Login
+	o := loginsOf(userID)
+	for t := range v.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
+		var l Login
+		if found, err := load(v, t.Subject.ID, &l); err != nil {
+			return nil, err
+		} else if !found || l.ExpiresAt <= v.Time || l.Restored != restoredAs(v) {
+			continue
+		}
+		var err error
+		if l.LastUsedAt, err = lastUse(v, l.ID); err != nil {
+			return nil, err
+		}
+		out = append(out, &l)
+	}
+	slices.SortFunc(out, func(a, b *Login) int { return cmp.Or(cmp.Compare(a.CreatedAt, b.CreatedAt), cmp.Compare(a.ID, b.ID)) })
+	return out, nil
+}
+
+// dropLogin deletes a login and removes it from the lists of its user and of expiring records.
+func (c *change) dropLogin(l *Login) {
+	c.drop(loginKey(l.ID))
+	c.drop(lastUseKey(l.ID))
+	for t := range c.view.Tuples(tuple.Filter{Type: expiryType, SubjectType: recordType, SubjectID: loginKey(l.ID), SubjectRelation: tuple.Plain}) {
+		c.remove(t)
+	}
+}
+
+// Session is what a user can continue with.
+type Session struct {
+	Token        string // IAM token
+	ExpiresAt    int64  // of Token, Unix seconds
+	RefreshToken string // "" = the client keeps the one that it has
+}
+
+// login exchanges an ID token for a session of the user whom it names. federationID is ""
+// for user accounts.
+func (s *Service) login(ctx context.Context, call *Call, federationID, idToken string) (session *Session, err error) {
+	defer func() { s.credentials.count(TokenCreated, ofIDToken, "", "", err) }()
+	for range maxTries {
+		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+		if err != nil {
+			return nil, err
+		}
+		p, err := providerAt(v, federationID)
+		if err != nil {
+			return nil, err
+		}
+		if !p.isSet() {
+			return nil, unknownAudience(federationID)
+		}
+		claims, err := s.config.Issuers.Verify(ctx, p.Issuer, p.ClientIDs, idToken)
+		if err != nil {
+			return nil, unverified(err)
+		}
+		if err := claims.CheckClient(p.ClientIDs); err != nil {
+			return nil, err
+		}
+		c := s.systemChange(ctx, v) // may use the memory reserve: people must sign in to delete data
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(federationID)})
+		l, refreshToken, err := c.login(call, federationID, &p, claims)
+		if err != nil {
+			return nil, rejected(err)
+		}
+		token, err := s.tenant.Commit(ctx, authz.Caller{Name: l.subject().String(), Address: call.Address}, c.write)
+		if isConflict(err) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		// The view must have the login and perhaps the user.
+		if v, err = s.view(ctx, authz.Consistency{Level: authz.AtLeast, Token: token}); err != nil {
+			return nil, err
+		}
+		session, err := s.session(v, call, l)
+		if err != nil {
+			return nil, err
+		}
+		session.RefreshToken = refreshToken
+		return session, nil
+	}
+	return nil, &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the logins of this user keep changing", Fix: "try again later"}
+}
+
+// unverified makes an error of an issuer one of the ID token: its sender must not learn why
+// this server cannot reach an address.
+func unverified(err error) error {
+	if e, own := (*IDTokenError)(nil), (*Error)(nil); errors.As(err, &e) || errors.As(err, &own) {
+		return err
+	}
+	return &IDTokenError{Err: err}
+}
+
+// rejected makes an error about the subject an error of the ID token: its signature is valid,
+// so the sender may know the reason.
+func rejected(err error) error {
+	var e *Error
+	if errors.As(err, &e) && (e.Code == authz.NotFound || e.Code == authz.Unauthenticated) {
+		return &IDTokenError{IsSigned: true, Err: err}
+	}
+	return err
+}
+
+// login adds a login of the user whom verified claims name.
+func (c *change) login(call *Call, federationID string, p *Provider, claims *oidc.Claims) (*Login, string, error) {
+	u, err := c.userOf(federationID, p, claims)
+	if err != nil {
+		return nil, "", err
+	}
+	now := c.view.Time
+	l := &Login{
+		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID, Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, Restored: restoredAs(c.view),
+		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, ExpiresAt: now + int64(refreshTokenLife),
+	}
+	token := credential.NewRefreshToken(l.ID)
+	l.Hash = credential.HashRefreshToken(token)
+	all, err := loginsAt(c.view, u.ID)
+	if err != nil {
+		return nil, "", err
+	}
+	for len(all) >= maxLogins {
+		c.dropLogin(all[0])
+		all = all[1:]
+	}
+	c.write.Require = append(c.write.Require, c.sameRow(loginsOf(u.ID), holdsRelation))
+	c.put(loginKey(l.ID), l)
+	c.add(l.listed())
+	c.expire(loginKey(l.ID), refreshTokenLife)
+	return l, token, c.tellLogin(loginEvent, call, l)
+}
+
+// userOf returns the user whom verified claims name. Where the federation says so, it creates
+// one who does not exist.
+func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (*User, error) {
+	name, err := p.nameIn(claims)
+	if err != nil {
+		return nil, err
+	}
+	if federationID == "" {
+		u := User{Type: UserAccount}
+		id, found := c.view.Record(nameKey(u.loginScope(), userKind, name))
+		if !found {
+			return nil, unknownUser(name)
+		}
+		return c.usableUser(string(id))
+	}
+	f, err := c.federationRecord(federationID)
+	if err != nil {
+		return nil, err
+	}
+	name = f.nameID(name)
+	u, err := c.federatedUser(f, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case u != nil:
+		return c.usableUser(u.ID)
+	case !f.CreateUsers:
+		return nil, unknownUser(name)
+	}
+	if _, err := c.activeOrganization(f.OrganizationID); err != nil {
+		return nil, err
+	}
+	c.write.Reserved = false
+	return c.createFederatedUser(f, name, verifiedEmail(claims))
+}
+
+func unknownUser(name string) *Error {
+	return &Error{Code: authz.NotFound, Reason: "USER_NOT_FOUND", Value: name, Message: fmt.Sprintf("there is no user %q", name), Fix: "have an administrator add you"}
+}
+
+// usableUser returns a user who may authenticate.
+func (c *change) usableUser(id string) (*User, error) {
+	var u User
+	if found, err := c.load(userKey(id), &u); err != nil || !found {
+		return nil, orNotFound(err, Resource{userKind, id})
+	}
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: disabledKey(id)})
+	_, err := mustNotBeDisabled(c.view, u.Subject())
+	return &u, err
+}
+
+// shortText returns the beginning of a text that a client has sent, without what cannot be
+// printed.
+func shortText(text string, most int) string {
+	text = strings.ToValidUTF8(text[:min(len(text), most)], "")
+	if !isText(text, most) {
+		return ""
+	}
+	return text
+}
+
+// session makes an IAM token for a login.
+func (s *Service) session(v *authz.ReservedView, call *Call, l *Login) (*Session, error) {
+	who := l.subject()
+	claims := credential.Claims{SubjectType: string(who.Type), SubjectID: who.ID, KeyID: l.ID}
+	token, expiresAt, seen, err := s.mint(v, claims, l.ExpiresAt/1e9)
+	if err != nil {
+		return nil, err
+	}
+	call.Seen = seen
+	s.uses.note(l.ID, v.Time)
+	return &Session{Token: token, ExpiresAt: expiresAt}, nil
+}
+
+func loginEnded() *Error {
+	return unauthenticated("LOGIN_ENDED", "the login has ended", "sign in again")
+}
+
+// mustHaveLogin refuses a caller whose login has ended, also because the identity provider
+// has changed since.
+func (c *Caller) mustHaveLogin(v *authz.ReservedView, id string) error {
+	var l Login
+	found, err := load(v, loginKey(id), &l)
+	if err != nil || !found || l.ExpiresAt <= v.Time {
+		return orElse(err, loginEnded())
+	}
+	if err := l.mustBeCurrent(v); err != nil {
+		return err
+	}
+	if c.until == 0 || l.ExpiresAt < c.until {
+		c.until = l.ExpiresAt
+	}
+	c.dependsOn = append(c.dependsOn,
+		authz.Requirement{Kind: authz.RecordUnchanged, Record: loginKey(id)},
+		authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(l.FederationID)})
+	return nil
+}
+
+// mustBeCurrent refuses a login whose ID token might not be accepted since.
+func (l *Login) mustBeCurrent(v *authz.ReservedView) error {
+	p, err := providerAt(v, l.FederationID)
+	if err != nil || p.Issuer != l.Issuer || p.Restricted != l.Restricted || l.Restored != restoredAs(v) {
+		return orElse(err, loginEnded())
+	}
+	return nil
+}
+
+// Refresh exchanges a refresh token for an IAM token. With renew, the reply has a new refresh
+// token if the old one ends soon; the old one works for one more minute. Later use means
+// that the token was copied, and ends the login.
+func (s *Service) Refresh(ctx context.Context, call *Call, token string, renew bool) (session *Session, err error) {
+	defer func() { s.credentials.count(TokenCreated, ofRefreshToken, "", "", err) }()
+	call.kind = loginEvent
+	id, ok := credential.LoginOf(token)
+	if !ok {
+		return nil, invalidRefreshToken()
+	}
+	for range maxTries {
+		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+		if err != nil {
+			return nil, err
+		}
+		c := s.systemChange(ctx, v)
+		var l Login
+		if found, err := c.load(loginKey(id), &l); err != nil || !found {
+			return nil, orElse(err, invalidRefreshToken())
+		}
+		session, refused := c.refresh(call, &l, token, renew)
+		if len(c.write.Records) > 0 {
+			_, err = s.tenant.Commit(ctx, authz.Caller{Name: l.subject().String(), Address: call.Address}, c.write)
+		}
+		switch {
+		case isConflict(err):
+			continue
+		case err != nil:
+			return nil, err
+		}
+		return session, refused
+	}
+	return nil, &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the login keeps changing", Fix: "try again later"}
+}
+
+func invalidRefreshToken() *Error {
+	return unauthenticated("INVALID_REFRESH_TOKEN", "the refresh token is invalid, has expired or was revoked", "sign in again")
+}
+
+// refresh is Refresh at a view. What it returns is valid after the commit.
+func (c *change) refresh(call *Call, l *Login, token string, renew bool) (*Session, error) {
+	now, hash := c.view.Time, credential.HashRefreshToken(token)
+	replaced := subtle.ConstantTimeCompare(hash, l.Replaced) == 1
+	switch {
+	case replaced && now >= l.ReplacedUntil:
+		c.s.config.Log.Warn("a replaced refresh token was used again, so its login was revoked", "login", l.ID, "user", l.UserID, "address", call.Address)
+		c.dropLogin(l)
+		return nil, orElse(c.tellLogin(leakedLoginEvent, call, l), invalidRefreshToken())
+	case !replaced && subtle.ConstantTimeCompare(hash, l.Hash) == 0, l.ExpiresAt <= now:
+		return nil, invalidRefreshToken()
+	}
+	if err := l.mustBeCurrent(c.view); err != nil {
+		return nil, err
+	}
+	session, err := c.s.session(c.view, call, l)
+	if err != nil || !renew || !replaced && l.ExpiresAt-now >= int64(renewBefore) {
+		return session, err
+	}
+	session.RefreshToken = credential.NextRefreshToken(token, c.s.tenant.Secret())
+	if !replaced {
+		l.Replaced, l.ReplacedUntil = l.Hash, now+int64(replacedLife)
+		l.Hash, l.ExpiresAt = credential.HashRefreshToken(session.RefreshToken), now+int64(refreshTokenLife)
+		c.put(loginKey(l.ID), l)
+		err = c.tellLogin(loginEvent, call, l)
+	}
+	return session, err
+}

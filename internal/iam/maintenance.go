@@ -1,0 +1,227 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	maintenancePeriod = 2 * time.Second
+	// expiryLagHours is the minimum number of hours that expired records are kept, to
+	// allow for clock differences between nodes.
+	expiryLagHours = 1
+	maxHours       = 1_000 // examined in one step
+	maxExpired     = 200   // records deleted in one command
+)
+
+// maintenanceRecord stores the progress of background maintenance.
+type maintenanceRecord struct {
+	Hour int64 `json:"hour"` // all buckets up to this one (hours since 1970) are empty
+}
+
+const maintenanceKey = "janitor"
+
+// RunMaintenance runs background maintenance until ctx ends. Every node calls it. The leader
+// runs due deletions, deletes expired records (operations, idempotency keys, revocations),
+// retires signing keys, updates the role catalogue, and converts and counts data of earlier versions.
+// Each node limits the memory of operations, writes when credentials were last used, and
+// compiles new catalogues and custom roles before the first request needs them.
+func (s *Service) RunMaintenance(ctx context.Context) {
+	var follows sync.WaitGroup
+	follows.Go(func() { s.tenant.Follow(ctx) })
+	follows.Go(func() { s.limitOperations(ctx) })
+	defer follows.Wait()
+	tick := time.NewTicker(maintenancePeriod)
+	defer tick.Stop()
+	wrote := time.Now() // the last uses of credentials
+	var told string     // the last logged error and its time: a repeated error is logged once a minute
+	var at time.Time
+	for {
+		select {
+		case <-ctx.Done():
+			s.writeLastUses(context.WithoutCancel(ctx))
+			return
+		case <-tick.C:
+		}
+		if time.Since(wrote) >= lastUsePeriod {
+			wrote = time.Now()
+			s.writeLastUses(ctx)
+		}
+		if !s.tenant.IsLeader() {
+			continue
+		}
+		err := s.maintain(ctx)
+		if err == nil || ctx.Err() != nil || err.Error() == told && time.Since(at) < time.Minute {
+			continue
+		}
+		told, at = err.Error(), time.Now()
+		s.config.Log.Warn("cleanup of deleted IAM resources failed and will be retried", "error", err)
+	}
+}
+
+// hourOf returns the last hour whose records may be deleted at a time in Unix
+// nanoseconds.
+func hourOf(ns int64) int64 { return ns/int64(time.Hour) - expiryLagHours }
+
+// maintain does all maintenance that is due. An error in one part does not stop the
+// others.
+func (s *Service) maintain(ctx context.Context) error {
+	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	if isNotInitialized(err) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	var errs []error
+	for t := range v.Tuples(tuple.Filter{Type: deletionsObject.Type, ID: deletionsObject.ID, Relation: holdsRelation}) {
+		var d deletion
+		if found, err := load(v, t.Subject.ID, &d); err != nil || !found || !d.isDue(v.Time) {
+			errs = append(errs, err)
+			continue
+		}
+		errs = append(errs, s.runJob(ctx, t.Subject.ID))
+	}
+	for more := true; more && err == nil; {
+		more, err = s.deleteExpired(ctx)
+	}
+	return errors.Join(append(errs, err, s.retireKeys(ctx), s.updateCatalogue(ctx), s.convertFederations(ctx), s.countResources(ctx))...)
+}
+
+func isNotInitialized(err error) bool {
+	var e *Error
+	return errors.As(err, &e) && e.Reason == "IAM_NOT_INITIALIZED"
+}
+
+// deleteExpired deletes one command's worth of expired records and reports whether there
+// may be more.
+func (s *Service) deleteExpired(ctx context.Context) (more bool, err error) {
+	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	if err != nil {
+		return false, err
+	}
+	c := s.systemChange(ctx, v)
+	var at maintenanceRecord
+	if _, err := c.load(maintenanceKey, &at); err != nil {
+		return false, err
+	}
+	begin, upTo := at.Hour, hourOf(v.Time)
+	w := newCascade(c)
+	for at.Hour < min(upTo, begin+maxHours) && !w.isFull() {
+		gone, err := w.deleteHour(at.Hour + 1)
+		if err != nil {
+			return false, err
+		}
+		if !gone {
+			break
+		}
+		at.Hour++
+	}
+	// Progress over empty hours is stored once a day, so that an idle cluster writes
+	// nothing else.
+	if len(c.write.Updates) == 0 && at.Hour < begin+24 {
+		return false, nil
+	}
+	c.put(maintenanceKey, at)
+	_, err = s.tenant.Commit(ctx, maintenance, c.write)
+	if isConflict(err) {
+		return true, nil
+	}
+	return at.Hour < upTo, err
+}
+
+// deleteHour deletes the records that expire in an hour, as many as one command can hold.
+func (w *cascade) deleteHour(hour int64) (gone bool, err error) {
+	c := w.c
+	o := expiryBucket((hour - 1) * int64(time.Hour))
+	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
+		key := t.Subject.ID
+		if len(c.write.Records) >= maxExpired || w.isFull() {
+			return false, nil
+		}
+		if slices.ContainsFunc(c.write.Records, func(r authz.RecordUpdate) bool { return r.Key == key }) {
+			return false, nil // one command cannot change a record twice
+		}
+		done, err := w.deleteExpired(key)
+		if err != nil || !done {
+			return false, err
+		}
+		w.gone[t.Key()] = true
+		c.remove(t)
+	}
+	return true, nil
+}
+
+// deleteExpired deletes an expired record and everything that belongs to it.
+func (w *cascade) deleteExpired(key string) (done bool, err error) {
+	c := w.c
+	switch {
+	case strings.HasPrefix(key, "operation/"):
+		var op Operation
+		found, err := c.load(key, &op)
+		if err != nil || !found {
+			return err == nil, err
+		}
+		if !op.Done {
+			c.expire(key, operationLife)
+			return true, nil
+		}
+		if left := op.ModifiedAt + int64(operationLife) - c.view.Time; left > 0 {
+			c.expire(key, time.Duration(left)) // it finished later than this bucket expected
+			return true, nil
+		}
+		if !w.removeTuples(tuple.Filter{Type: operationType, ID: op.ID}, "") {
+			return false, nil
+		}
+	case strings.HasPrefix(key, loginRecords):
+		var l Login
+		found, err := c.load(key, &l)
+		if err != nil || !found {
+			return err == nil, err
+		}
+		if l.ExpiresAt > c.view.Time { // it was extended
+			c.expire(key, time.Duration(l.ExpiresAt-c.view.Time))
+			return true, nil
+		}
+		c.drop(lastUseKey(l.ID))
+		c.remove(l.listed())
+	case strings.HasPrefix(key, recheckPrefix):
+		var left lateReferences
+		found, err := c.load(key, &left)
+		if err != nil || !found {
+			return err == nil, err
+		}
+		if !w.recheck(&left) {
+			return false, nil
+		}
+	}
+	c.drop(key)
+	return true, nil
+}
+
+// recheck removes references that were added while their target was being
+// deleted.
+func (w *cascade) recheck(s *lateReferences) (done bool) {
+	c := w.c
+	if s.Resource != (Resource{}) {
+		// Services choose the IDs of their resources, so the same ID may exist
+		// again.
+		if _, there := parentOf(c.view, s.Resource); there {
+			return true
+		}
+		c.write.Require = append(c.write.Require, c.sameRow(s.Resource.object(), parentRelation))
+	}
+	if s.Subject.Type == UserAccount || s.Subject.Type == FederatedUser {
+		if _, there := c.view.Record(userKey(s.Subject.ID)); there {
+			return true
+		}
+	}
+	return w.removeAll(s.Resource, s.Subject)
+}

@@ -1,0 +1,127 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// MemberDelta adds a member to a group or removes one.
+type MemberDelta struct {
+	Remove bool    `json:"remove,omitempty"`
+	Member Subject `json:"member"`
+}
+
+// MaxMemberDeltas is the maximum number of deltas in one call.
+const MaxMemberDeltas = 1000
+
+func (g *Group) members() tuple.Object { return tuple.Object{Type: groupType, ID: g.ID} }
+
+func (g *Group) member(who Subject) tuple.Tuple {
+	return tuple.Tuple{Object: g.members(), Relation: memberRelation, Subject: who.tuple()}
+}
+
+// GroupMembers lists the members of a group. The order is unspecified, but stable
+// across the pages of one list.
+func (s *Service) GroupMembers(ctx context.Context, call *Call, id string, p Page) ([]Subject, string, error) {
+	if err := checkID("group_id", id); err != nil {
+		return nil, "", err
+	}
+	g := Group{ID: id}
+	l, err := s.list(ctx, call, p, "members "+id)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.mustHave(ctx, "organization-manager.groups.listMembers", g.resource()); err != nil {
+		return nil, "", err
+	}
+	var all []Subject
+	o := g.members()
+	for t := range l.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: memberRelation}) {
+		all = append(all, subjectOf(t.Subject))
+	}
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+// UpdateGroupMembers adds and removes members of a group: users and service accounts
+// of its organization. New members gain everything that the group holds. So if the
+// group has an owner's role, the caller needs the same role, and with Config.Strict
+// the caller needs everything that the group holds. If several deltas name the same
+// member, the last one counts.
+func (s *Service) UpdateGroupMembers(ctx context.Context, call *Call, id string, deltas []MemberDelta) (*Operation, error) {
+	if len(deltas) == 0 || len(deltas) > MaxMemberDeltas {
+		return nil, invalid("member_deltas", "", fmt.Sprintf("a call can change 1 to %d members", MaxMemberDeltas), "use several calls")
+	}
+	last := map[Subject]int{}
+	for i, d := range deltas {
+		if err := d.Member.checkMember(); err != nil {
+			return nil, at(fmt.Sprintf("member_deltas[%d]", i), err)
+		}
+		last[d.Member] = i
+	}
+	return s.change(ctx, call, "UpdateGroupMembers", "Update group members", func(c *change) error {
+		return c.updateMembers(id, deltas, last)
+	})
+}
+
+// updateMembers applies the deltas that are the last ones for their members.
+func (c *change) updateMembers(id string, deltas []MemberDelta, last map[Subject]int) error {
+	g, err := c.group(id, "organization-manager.groups.updateMembers")
+	if err != nil {
+		return err
+	}
+	if err := c.mustShareOwnerRoles(g.subject()); err != nil {
+		return err
+	}
+	adds := false
+	for i, d := range deltas {
+		if last[d.Member] != i {
+			continue
+		}
+		adds = adds || !d.Remove
+		if err := c.updateMember(g, d); err != nil {
+			return at(fmt.Sprintf("member_deltas[%d]", i), err)
+		}
+	}
+	c.op.Resource, c.op.Group = g.resource(), g
+	if !adds {
+		c.write.Reserved = true
+		return nil
+	}
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: departuresKey(g.OrganizationID)})
+	return c.mayGrantAllRolesOf(g.subject())
+}
+
+// checkMember refuses subjects that cannot be members of a group.
+func (s Subject) checkMember() error {
+	if s.Type == GroupSubject || s.Type == System {
+		return invalid("subject.type", string(s.Type), "only users and service accounts can be members of a group", "add its members one by one")
+	}
+	return s.check("subject")
+}
+
+func (c *change) updateMember(g *Group, d MemberDelta) error {
+	t := g.member(d.Member)
+	is := c.view.Has(t.Key())
+	if d.Remove {
+		c.remove(t)
+	} else {
+		// Omit the requirement: one for each of 1,000 members would exceed a
+		// command's limit. IDs are never reused, so a member that is deleted before
+		// the commit has no access, and its membership is removed later. For users who
+		// leave the organization but still exist, there is one requirement in the end.
+		n := len(c.write.Require)
+		if err := c.mustBelongTo(d.Member, g.OrganizationID); err != nil {
+			return err
+		}
+		c.write.Require = c.write.Require[:n]
+		c.add(t)
+	}
+	if is == d.Remove {
+		c.op.Members = append(c.op.Members, d)
+	}
+	return nil
+}

@@ -1,0 +1,187 @@
+package iam
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+func TestAddUser_JoinsTheUserAccountOfAnotherOrganization(t *testing.T) {
+	s := newSite(t)
+	ann := s.done(s.AddUser(t.Context(), s.owner, s.OrganizationID, User{Type: UserAccount, Login: "ann", Email: "ann@example.com"})).User
+	made, owner := s.newOrganization("globex")
+	in := Resource{OrganizationKind, made.OrganizationID}
+	u := User{Type: UserAccount, Login: "ann", Email: "eve@example.com"}
+	joined := s.done(s.AddUser(t.Context(), owner, in.ID, u)).User
+	if joined.ID != ann.ID || joined.Email != ann.Email || !slices.Equal(joined.Organizations, []string{in.ID}) {
+		t.Errorf("joined %+v", joined)
+	}
+	_, err := s.AddUser(t.Context(), owner, in.ID, u)
+	s.refuses("RESOURCE_EXISTS", err)
+	// An organization does not learn about the others.
+	for who, want := range map[*Call][]string{owner: {in.ID}, s.owner: {s.OrganizationID}, s.as(ann.Subject()): {s.OrganizationID, in.ID}} {
+		if u, err := s.UserByLogin(t.Context(), who, "ann"); err != nil || !slices.Equal(u.Organizations, want) {
+			t.Errorf("%v, want %v: %v", u, want, err)
+		}
+	}
+	if all, _, err := s.Users(t.Context(), owner, in.ID, Page{}); err != nil || len(all) != 1 || !slices.Equal(all[0].Organizations, []string{in.ID}) {
+		t.Error(all, err)
+	}
+	// Each can grant roles to ann, but only in itself.
+	s.within(made, owner, func() { s.give("viewer", ann.Subject(), s.folder()) })
+	if !s.can(ann.Subject(), "compute.instances.get", Resource{FolderKind, made.FolderID}) || s.can(ann.Subject(), "compute.instances.get", s.folder()) {
+		t.Error("ann has other roles")
+	}
+}
+
+func TestRemoveUser_FromOneOfSeveralOrganizations(t *testing.T) {
+	s := newSite(t)
+	made, owner := s.newOrganization("globex")
+	ann := s.newUser("ann")
+	s.give("viewer", ann, s.folder())
+	home := s.newGroup("crew", ann)
+	var there *Group
+	s.within(made, owner, func() {
+		s.newUser("ann")
+		s.give("viewer", ann, s.folder())
+		s.give(CloudOwner, ann, s.cloud())
+		there = s.newGroup("crew", ann)
+	})
+	call := s.as(ann)
+	s.done(s.RemoveUser(t.Context(), owner, made.OrganizationID, ann.ID))
+	for _, on := range []Resource{{OrganizationKind, made.OrganizationID}, {CloudKind, made.CloudID}, {FolderKind, made.FolderID}} {
+		if left := bindingsOn(s.now(), on); slices.ContainsFunc(left, func(b Binding) bool { return b.Subject == ann }) {
+			t.Errorf("%s: %v", on, left)
+		}
+	}
+	for g, want := range map[*Group]bool{home: true, there: false} {
+		if got := s.now().Has(g.member(ann).Key()); got != want {
+			t.Errorf("member of %s: %v", g.OrganizationID, got)
+		}
+	}
+	if u, err := s.User(t.Context(), call, ann.ID); err != nil || !slices.Equal(u.Organizations, []string{s.OrganizationID}) || !s.can(ann, "compute.instances.get", s.folder()) {
+		t.Error(u, err)
+	}
+	s.within(made, owner, func() { s.newUser("ann") }) // comes back with nothing
+	if s.can(ann, "compute.instances.get", Resource{FolderKind, made.FolderID}) {
+		t.Error("old access came back")
+	}
+}
+
+// The rules for owners apply to the organization that the user leaves, and only to that.
+func TestRemoveUser_KeepsTheOwnersOfTheOrganization(t *testing.T) {
+	s := newSite(t)
+	made, owner := s.newOrganization("globex")
+	in := Resource{OrganizationKind, made.OrganizationID}
+	ann := s.newUser("ann")
+	s.give(OrganizationOwner, ann, s.organization())
+	var admin Subject
+	s.within(made, owner, func() {
+		s.newUser("ann")
+		admin = s.newAccount("admin", s.folder())
+		s.give("organization-manager.admin", admin, in)
+	})
+	s.done(s.RemoveUser(t.Context(), s.as(admin), in.ID, ann.ID)) // who owns only the other one
+	s.within(made, owner, func() {
+		s.newUser("ann")
+		s.give(OrganizationOwner, ann, in)
+	})
+	_, err := s.RemoveUser(t.Context(), s.as(admin), in.ID, ann.ID)
+	s.refuses("PERMISSION_DENIED", err)
+	s.done(s.UpdateBindings(t.Context(), s.as(ann), in, []BindingDelta{{Remove: true, Binding: Binding{OrganizationOwner, Subject{ServiceAccount, made.AccountID}}}}))
+	_, err = s.RemoveUser(t.Context(), s.as(ann), in.ID, ann.ID)
+	s.refuses("LAST_OWNER", err)
+}
+
+// The user still exists, so a grant that commits after the removal would be effective.
+func TestRemoveUser_StopsConcurrentGrants(t *testing.T) {
+	s := newSite(t)
+	made, owner := s.newOrganization("globex")
+	ann := s.newUser("ann")
+	group := s.newGroup("crew")
+	s.within(made, owner, func() { s.newUser("ann") })
+	for what, decide := range map[string]func(c *change) error{
+		"member": func(c *change) error {
+			return c.updateMembers(group.ID, []MemberDelta{{Member: ann}}, map[Subject]int{ann: 0})
+		},
+		"binding": func(c *change) error {
+			b, err := c.beginBindings(s.folder())
+			if err != nil {
+				return err
+			}
+			return b.update([]BindingDelta{{Binding: Binding{"viewer", ann}}})
+		},
+	} {
+		c, err := s.begin(t.Context(), s.owner)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.op = &Operation{ID: "op", Done: true}
+		if err := decide(c); err != nil {
+			t.Fatal(err)
+		}
+		s.done(s.RemoveUser(t.Context(), s.owner, s.OrganizationID, ann.ID))
+		if _, err := s.tenant.Commit(t.Context(), c.by(), c.write); !isConflict(err) {
+			t.Errorf("%s: %v, want a conflict", what, err)
+		}
+		s.newUser("ann")
+	}
+}
+
+// A grant that commits before the removal, but after its view, is removed by the job.
+func TestRemoveUser_FindsGrantsThatItHasNotSeen(t *testing.T) {
+	s := newSite(t)
+	made, owner := s.newOrganization("globex")
+	ann := s.newUser("ann")
+	s.within(made, owner, func() { s.newUser("ann") })
+	c, err := s.begin(t.Context(), s.owner)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.op = &Operation{ID: "op"}
+	var u User
+	if _, err := c.load(userKey(ann.ID), &u); err != nil {
+		t.Fatal(err)
+	}
+	u.leave(s.OrganizationID)
+	if err := c.leaveOrganization(&u, s.organization()); err != nil {
+		t.Fatal(err)
+	}
+	s.give(OrganizationOwner, ann, s.organization())
+	if _, err := s.tenant.Commit(t.Context(), authz.Caller{}, c.write); err != nil {
+		t.Fatal(err)
+	}
+	_, err = s.AddUser(t.Context(), s.owner, s.OrganizationID, User{Type: UserAccount, Login: "ann"})
+	s.refuses("BEING_DELETED", err)
+	// Until then, ann does not count as an owner.
+	_, err = s.UpdateBindings(t.Context(), s.owner, s.organization(), []BindingDelta{{Remove: true, Binding: Binding{OrganizationOwner, s.root()}}})
+	s.refuses("LAST_OWNER", err)
+	s.pass(time.Second)
+	if s.can(ann, OrganizationOwner, s.organization()) {
+		t.Error("ann still owns the organization")
+	}
+	s.newUser("ann")
+}
+
+// Otherwise an organization could add the users of another one and then end their logins.
+func TestLogins_OfASharedUserTakeAPermissionInEachOrganization(t *testing.T) {
+	s := newSite(t)
+	made, owner := s.newOrganization("globex")
+	ann := s.newUser("ann")
+	manage := func(call *Call) (list, revoke error) {
+		_, _, list = s.Logins(t.Context(), call, ann.ID, Page{})
+		_, revoke = s.RevokeLogins(t.Context(), call, LoginFilter{UserID: ann.ID})
+		return list, revoke
+	}
+	if list, revoke := manage(s.owner); list != nil || revoke != nil {
+		t.Error(list, revoke)
+	}
+	s.within(made, owner, func() { s.newUser("ann") })
+	for _, call := range []*Call{owner, s.owner} {
+		list, revoke := manage(call)
+		s.refuses("PERMISSION_DENIED", list)
+		s.refuses("PERMISSION_DENIED", revoke)
+	}
+}

@@ -1,0 +1,128 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// Organization is the root of the hierarchy: it contains clouds, groups and users.
+type Organization struct {
+	ID        string `json:"id"`
+	CreatedAt int64  `json:"createdAt"` // Unix nanoseconds
+	About
+	Title       string `json:"title,omitempty"`
+	Status      Status `json:"status,omitempty"`
+	DeleteAfter int64  `json:"deleteAfter,omitempty"` // Unix nanoseconds
+}
+
+func (o *Organization) resource() Resource { return Resource{OrganizationKind, o.ID} }
+
+// OrganizationUpdate changes the named fields of an organization.
+type OrganizationUpdate struct {
+	ID string
+	About
+	Title  string
+	Fields []string // FieldName, FieldTitle, FieldDescription, FieldLabels
+}
+
+// maxOrganizations bounds the record that lists them.
+const maxOrganizations = 1000
+
+// CreateOrganization creates another organization with a cloud, a folder, and a service account
+// that owns them and has an authorized key. The caller must be an operator and gets no role in it.
+func (s *Service) CreateOrganization(ctx context.Context, call *Call, r InitializeRequest) (*Operation, error) {
+	bits, err := r.check()
+	if err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "CreateOrganization", "Create organization", func(c *change) error {
+		if err := c.mustOperate(); err != nil {
+			return err
+		}
+		if err := c.mayActAs(c.caller.Subject); err != nil { // impersonated tokens must not create keys
+			return err
+		}
+		var ids []string
+		if _, err := c.load(organizationsKey, &ids); err != nil {
+			return err
+		}
+		if len(ids) >= maxOrganizations {
+			return &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_ORGANIZATIONS",
+				Message: fmt.Sprintf("there are %d organizations, the maximum", len(ids)), Fix: "delete unused organizations",
+				Err: &LimitError{"organization-manager.organizations.count", maxOrganizations, int64(len(ids)), int64(len(ids)) + 1}}
+		}
+		if c.op.Initialized, err = c.addOrganization(&r, bits); err != nil {
+			return err
+		}
+		c.put(organizationsKey, append(ids, c.op.Initialized.OrganizationID))
+		return nil
+	})
+}
+
+// Organization returns an organization.
+func (s *Service) Organization(ctx context.Context, call *Call, id string) (*Organization, error) {
+	var o Organization
+	if err := s.get(ctx, call, "organization_id", Resource{OrganizationKind, id}, organizationKey(id), &o); err != nil {
+		return nil, err
+	}
+	return &o, nil
+}
+
+// Organizations lists the organizations that the caller may get, by name. If name is
+// set, it returns only the one with that name.
+func (s *Service) Organizations(ctx context.Context, call *Call, name string, p Page) ([]*Organization, string, error) {
+	l, err := s.list(ctx, call, p, "organizations "+name)
+	if err != nil {
+		return nil, "", err
+	}
+	var ids []string
+	if _, err := load(l.view, organizationsKey, &ids); err != nil {
+		return nil, "", err
+	}
+	var all []*Organization
+	for _, id := range ids {
+		var o Organization
+		if found, err := load(l.view, organizationKey(id), &o); err != nil {
+			return nil, "", err
+		} else if found && (name == "" || o.Name == name) {
+			all = append(all, &o)
+		}
+	}
+	slices.SortFunc(all, func(a, b *Organization) int { return byName(&a.About, &b.About, a.ID, b.ID) })
+	return visible(ctx, l, "organization-manager.organizations.get", all, (*Organization).resource)
+}
+
+// UpdateOrganization changes an organization's metadata.
+func (s *Service) UpdateOrganization(ctx context.Context, call *Call, u OrganizationUpdate) (*Operation, error) {
+	if err := u.About.checkUpdate(); err != nil {
+		return nil, err
+	}
+	if err := at(FieldTitle, checkDescription(u.Title)); err != nil {
+		return nil, err
+	}
+	if err := checkID("organization_id", u.ID); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "UpdateOrganization", "Update organization", func(c *change) error {
+		var o Organization
+		if found, err := c.load(organizationKey(u.ID), &o); err != nil || !found {
+			return orNotFound(err, Resource{OrganizationKind, u.ID})
+		}
+		if err := c.require("organization-manager.organizations.update", o.resource()); err != nil {
+			return err
+		}
+		if o.Status == Deleting {
+			return beingDeleted(o.resource())
+		}
+		o.update(u.About, u.Fields)
+		if slices.Contains(u.Fields, FieldTitle) {
+			o.Title = u.Title
+		}
+		c.put(organizationKey(o.ID), &o)
+		c.op.Resource, c.op.Organization = o.resource(), &o
+		return nil
+	})
+}

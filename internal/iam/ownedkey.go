@@ -1,0 +1,113 @@
+package iam
+
+import (
+	"context"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// Prefixes of the IDs of credentials, one for each type.
+const (
+	keyPrefix       = "ajk"
+	apiKeyPrefix    = "aja"
+	loginPrefix     = "ajl"
+	accessKeyPrefix = "ajs"
+)
+
+// credentialKey returns the key of a credential's record. While the record exists, the
+// credential has not been deleted.
+func credentialKey(id string) string {
+	switch {
+	case strings.HasPrefix(id, apiKeyPrefix):
+		return apiKeyKey(id)
+	case strings.HasPrefix(id, loginPrefix):
+		return loginKey(id)
+	case strings.HasPrefix(id, accessKeyPrefix):
+		return accessKeyKey(id)
+	}
+	return keyKey(id)
+}
+
+// dropCredential deletes the records of a key of a service account. Other resources have none.
+func (c *change) dropCredential(r Resource) {
+	switch r.Kind {
+	case KeyKind, APIKeyKind, AccessKeyKind:
+		c.drop(credentialKey(r.ID))
+		c.drop(lastUseKey(r.ID))
+	}
+}
+
+// ownedKey returns a key of a service account, which at reads. field is the request's field
+// with its ID. An account may see its own keys.
+func ownedKey[K any](ctx context.Context, s *Service, call *Call, field string, r Resource, at func(*authz.ReservedView, string) (*K, error)) (*K, error) {
+	if err := checkID(field, r.ID); err != nil {
+		return nil, err
+	}
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	k, err := at(v, r.ID)
+	if err != nil || k == nil {
+		return nil, orNotFound(err, r)
+	}
+	if owner, _ := parentOf(v, r); caller.Subject != (Subject{ServiceAccount, owner.ID}) {
+		return k, s.mustGet(ctx, v, caller, r, "get")
+	}
+	return k, nil
+}
+
+// changedKey returns a key of a service account that the change updates or deletes, which at reads.
+// field is the request's field with its ID. The caller needs a permission on it.
+func changedKey[K any](c *change, field string, r Resource, permission string, at func(*authz.ReservedView, string) (*K, error)) (*K, error) {
+	if err := checkID(field, r.ID); err != nil {
+		return nil, err
+	}
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: credentialKey(r.ID)})
+	k, err := at(c.view, r.ID)
+	if err != nil || k == nil {
+		return nil, orNotFound(err, r)
+	}
+	return k, c.require(permission, r)
+}
+
+// deleteOwnedKey deletes a key of a service account. If the account is an owner, the caller must be
+// one, too.
+func (c *change) deleteOwnedKey(r Resource, accountID string) error {
+	if err := c.mustShareAllOwnerRoles(Subject{ServiceAccount, accountID}); err != nil {
+		return err
+	}
+	c.dropCredential(r)
+	c.op.Resource, c.op.Parent = r, Resource{ServiceAccountKind, accountID}
+	return c.removeReferences(r, Subject{})
+}
+
+// ownedKeys lists the keys of a kind of a service account ("" = the caller's own), newest
+// first. Accounts may list their own keys; others need a permission on the account.
+func ownedKeys[K any](ctx context.Context, s *Service, call *Call, accountID, kind, permission string, p Page, at func(*authz.ReservedView, string) (*K, error)) ([]*K, string, error) {
+	l, err := s.list(ctx, call, p, kind+" "+accountID)
+	if err != nil {
+		return nil, "", err
+	}
+	if accountID, err = l.caller.ownAccount(accountID); err != nil {
+		return nil, "", err
+	}
+	in := Resource{ServiceAccountKind, accountID}
+	if l.caller.Subject != (Subject{ServiceAccount, accountID}) {
+		if err := l.mustHave(ctx, permission, in); err != nil {
+			return nil, "", err
+		}
+	}
+	ids := children(l.view, in, kind)
+	from, to, next := l.cut(len(ids))
+	var out []*K
+	for _, id := range ids[from:to] {
+		if k, err := at(l.view, id); err != nil {
+			return nil, "", err
+		} else if k != nil {
+			out = append(out, k)
+		}
+	}
+	return out, next, nil
+}

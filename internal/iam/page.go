@@ -1,0 +1,132 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"math"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// Page selects a part of a list.
+type Page struct {
+	Size  int64  // 0 = DefaultPage
+	Token string // from the previous page, "" = first page
+}
+
+// Limits of a page.
+const (
+	DefaultPage = 100
+	MaxPage     = 1000
+)
+
+// A page token contains the revision of the first page's view and an offset. A MAC
+// binds it to its list.
+const pageMAC = 16
+
+func (s *Service) pageToken(list string, revision, offset uint64) string {
+	raw := binary.AppendUvarint(nil, revision)
+	raw = binary.AppendUvarint(raw, offset)
+	return base64.RawURLEncoding.EncodeToString(append(raw, s.pageSum(list, raw)...))
+}
+
+func (s *Service) pageSum(list string, raw []byte) []byte {
+	h := hmac.New(sha256.New, s.tenant.Secret())
+	h.Write([]byte("iam page\x00" + list + "\x00"))
+	h.Write(raw)
+	return h.Sum(nil)[:pageMAC]
+}
+
+func badPageSize(size int64) *Error {
+	return invalid("page_size", fmt.Sprint(size), "the page size must be between 1 and 1000", "use a smaller page size")
+}
+
+func badPage(token string) *Error {
+	return invalid("page_token", token, "invalid page token for this list", "send the token exactly as the previous page returned it, with the same request")
+}
+
+// splitPage returns the parts of a token. It does not verify the MAC.
+func splitPage(token string) (raw, sum []byte, revision, offset uint64, ok bool) {
+	data, err := base64.RawURLEncoding.Strict().DecodeString(token)
+	if err != nil || len(data) <= pageMAC {
+		return nil, nil, 0, 0, false
+	}
+	raw, sum = data[:len(data)-pageMAC], data[len(data)-pageMAC:]
+	revision, n := binary.Uvarint(raw)
+	if n <= 0 {
+		return nil, nil, 0, 0, false
+	}
+	offset, m := binary.Uvarint(raw[n:])
+	return raw, sum, revision, offset, m > 0 && n+m == len(raw)
+}
+
+// listing is one page of a list. All pages read the first page's view, so the list
+// stays consistent. Permissions are checked at the view that the call requests.
+type listing struct {
+	s      *Service
+	name   string // name of the list, with all parameters that select its entries
+	view   *authz.ReservedView
+	now    *authz.ReservedView
+	caller *Caller
+	size   int
+	offset int
+}
+
+// list starts a page of the list with this name.
+func (s *Service) list(ctx context.Context, call *Call, p Page, name string) (*listing, error) {
+	if p.Size < 0 || p.Size > MaxPage {
+		return nil, badPageSize(p.Size)
+	}
+	l := &listing{s: s, name: name, size: cmp.Or(int(p.Size), DefaultPage)}
+	var revision uint64
+	if p.Token != "" {
+		raw, sum, at, offset, ok := splitPage(p.Token)
+		if !ok || offset > math.MaxInt32 || !hmac.Equal(sum, s.pageSum(name, raw)) {
+			return nil, badPage(p.Token)
+		}
+		revision, l.offset = at, int(offset)
+	}
+	var err error
+	if l.now, l.caller, err = s.read(ctx, call); err != nil {
+		return nil, err
+	}
+	l.view = l.now
+	if p.Token != "" {
+		v, err := s.tenant.ViewAt(ctx, revision)
+		if err != nil {
+			return nil, at("page_token", err)
+		}
+		l.view = &v
+	}
+	return l, nil
+}
+
+// must returns an error if the caller may not perform an action, such as "list", on
+// a resource.
+func (l *listing) must(ctx context.Context, on Resource, action string) error {
+	return l.s.mustGet(ctx, l.now, l.caller, on, action)
+}
+
+// cut returns the range of the page within n entries and the token of the next page.
+func (l *listing) cut(n int) (from, to int, next string) {
+	from = min(l.offset, n)
+	to = min(from+l.size, n)
+	if to < n {
+		next = l.s.pageToken(l.name, l.view.Revision(), uint64(to))
+	}
+	return from, to, next
+}
+
+// mustHave returns an error if the caller lacks a permission on a resource or the
+// resource does not exist.
+func (l *listing) mustHave(ctx context.Context, permission string, on Resource) error {
+	if !isThere(l.now, on) {
+		return notFound(on)
+	}
+	return l.caller.must(ctx, l.now, permission, on)
+}

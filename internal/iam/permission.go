@@ -1,0 +1,51 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+)
+
+// allows reports whether the caller has a permission, or a role, on a resource.
+func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string, on Resource) (bool, error) {
+	a, err := v.CheckSet(ctx, on.object(), catalogue.NameOf(name), c.identities())
+	if err != nil {
+		return false, err
+	}
+	return a.Decision == authz.Allowed, nil
+}
+
+// must returns an error if the caller lacks a permission.
+func (c *Caller) must(ctx context.Context, v *authz.ReservedView, permission string, on Resource) error {
+	ok, err := c.allows(ctx, v, permission, on)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return denied(c.Subject, permission, on)
+	}
+	return nil
+}
+
+// witness returns a binding that allows the caller a permission or a role, or nil if the engine
+// denies it. While the tuples of the binding exist, the decision holds, regardless of other
+// changes, because the schema has only unions and arrows, never an exclusion.
+func (s *Service) witness(ctx context.Context, v *authz.ReservedView, c *Caller, name string, on Resource) (*effectiveBinding, error) {
+	if ok, err := c.allows(ctx, v, name, on); err != nil || !ok {
+		return nil, err
+	}
+	path, err := pathOf(v, on)
+	if err != nil {
+		return nil, err
+	}
+	for b := range membershipOf(v, c.identities()).effectiveBindings(v, path) {
+		if ok, err := s.gives(v, b.RoleID, name); err != nil {
+			return nil, err
+		} else if ok {
+			return &b, nil
+		}
+	}
+	return nil, broken("find what allows", fmt.Errorf("%s has %s on %s, but no binding that gives it", c.Subject, name, on))
+}

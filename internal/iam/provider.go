@@ -1,0 +1,222 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/oidc"
+)
+
+// Provider is an OpenID Connect issuer that authenticates users. The zero value is none:
+// then no user can sign in.
+type Provider struct {
+	Issuer    string   `json:"issuer"`
+	ClientIDs []string `json:"clientIds"`           // audiences of accepted ID tokens; the first is for "pemba iam login"
+	NameClaim string   `json:"nameClaim,omitempty"` // claim that contains the user's name, "" = DefaultNameClaim
+
+	// Restricted counts the changes after which some accepted ID tokens were no longer
+	// accepted, or named another user. Logins from before have ended, even if the old
+	// values return. SetProvider counts it.
+	Restricted int `json:"restricted,omitempty"`
+}
+
+// DefaultNameClaim is the only claim that an issuer never gives to another user.
+const DefaultNameClaim = "sub"
+
+// Limits of a provider.
+const (
+	maxIssuer    = 1000 // bytes
+	maxClientID  = 255  // bytes
+	maxClientIDs = 100
+	maxClaimName = 64 // bytes
+)
+
+// isSet reports whether users can sign in.
+func (p *Provider) isSet() bool { return p.Issuer != "" }
+
+// replacing returns p with Restricted counted.
+func (p Provider) replacing(old Provider) Provider {
+	p.Restricted = old.Restricted
+	if old.isSet() && (p.Issuer != old.Issuer || p.nameClaim() != old.nameClaim() ||
+		slices.ContainsFunc(old.ClientIDs, func(id string) bool { return !slices.Contains(p.ClientIDs, id) })) {
+		p.Restricted++
+	}
+	return p
+}
+
+func (p *Provider) nameClaim() string { return cmp.Or(p.NameClaim, DefaultNameClaim) }
+
+func (p *Provider) check() error {
+	if !p.isSet() {
+		if len(p.ClientIDs) > 0 || p.NameClaim != "" {
+			return invalid("provider.issuer", "", "the issuer is missing", "set it, or omit everything to remove the identity provider")
+		}
+		return nil
+	}
+	u, err := url.Parse(p.Issuer)
+	if err != nil || len(p.Issuer) > maxIssuer || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+		return invalid("provider.issuer", p.Issuer, "invalid issuer", "use the HTTPS address of the issuer, exactly as in the claim iss of its ID tokens")
+	}
+	if len(p.ClientIDs) == 0 || len(p.ClientIDs) > maxClientIDs {
+		return invalid("provider.client_ids", "", fmt.Sprintf("there are %d client IDs", len(p.ClientIDs)), fmt.Sprintf("use 1 to %d", maxClientIDs))
+	}
+	for _, id := range p.ClientIDs {
+		if id == "" || !isText(id, maxClientID) {
+			return invalid("provider.client_ids", id, "invalid client ID", fmt.Sprintf("use 1 to %d bytes of printable text", maxClientID))
+		}
+	}
+	if !isText(p.NameClaim, maxClaimName) {
+		return invalid("provider.name_claim", p.NameClaim, "invalid name of a claim", "use for example sub or email")
+	}
+	return nil
+}
+
+// userProviderKey holds the Provider of user accounts.
+const userProviderKey = "user-accounts/provider"
+
+// providerAt returns the identity provider of a federation, or of user accounts for "". It is
+// the zero value if there is none.
+func providerAt(v *authz.ReservedView, federationID string) (p Provider, err error) {
+	if federationID == "" {
+		_, err = load(v, userProviderKey, &p)
+		return p, err
+	}
+	f, err := federationAt(v, federationID)
+	if err != nil || f == nil || f.Deleting {
+		return Provider{}, err
+	}
+	return f.Provider, nil
+}
+
+// Provider returns the identity provider of a federation, or of user accounts for "". Callers
+// need not authenticate: it says how they can.
+func (s *Service) Provider(ctx context.Context, call *Call, federationID string) (*Provider, error) {
+	v, err := s.view(ctx, call.consistency())
+	if err != nil {
+		return nil, err
+	}
+	call.Seen = v.Token
+	p, err := providerAt(v, federationID)
+	if err != nil || p.isSet() {
+		return &p, err
+	}
+	what, fix := "federation "+federationID, "check the ID of the federation"
+	if federationID == "" {
+		what, fix = "user accounts", "set --federation to the ID of your federation"
+	}
+	return nil, &Error{Code: authz.NotFound, Reason: "NO_IDENTITY_PROVIDER", Field: "federation_id", Value: federationID,
+		Message: "there is no identity provider for " + what, Fix: fix + ", or have an administrator run: pemba iam provider set"}
+}
+
+// SetProvider changes how users of a federation sign in, or those with user accounts for "".
+// The caller controls the provider and so can become each of these users. Therefore they
+// must be allowed to act as all of them, and for user accounts must be an operator. All
+// logins end if the issuer or the claim changes or a client is removed.
+func (s *Service) SetProvider(ctx context.Context, call *Call, federationID string, p Provider) (*Operation, error) {
+	if err := p.check(); err != nil {
+		return nil, err
+	}
+	if p.isSet() {
+		if err := s.config.Issuers.CheckURL(p.Issuer); err != nil {
+			return nil, invalid("provider.issuer", p.Issuer, err.Error(), "use HTTPS, or allow the host with --iam-allow-issuer on every node")
+		}
+	}
+	return s.change(ctx, call, "SetIdentityProvider", "Change how users sign in", func(c *change) error {
+		if err := s.mustSupportCredentials(); err != nil {
+			return err
+		}
+		if federationID == "" {
+			if err := c.mustOperate(); err != nil {
+				return err
+			}
+			var old Provider
+			if _, err := c.load(userProviderKey, &old); err != nil {
+				return err
+			}
+			c.put(userProviderKey, p.replacing(old))
+			return c.mustActDirectly("user accounts")
+		}
+		f, err := c.federation(federationID, "organization-manager.federations.update")
+		if err != nil {
+			return err
+		}
+		if err := c.mayActAsUsers(f); err != nil {
+			return err
+		}
+		f.Provider = p.replacing(f.Provider)
+		c.put(federationKey(f.ID), f)
+		c.op.Resource, c.op.Federation = f.resource(), f
+		return nil
+	})
+}
+
+// mayActAsUsers is mayActAs for all users of a federation, also future ones.
+func (c *change) mayActAsUsers(f *Federation) error {
+	if err := c.mustActDirectly(f.resource().String()); err != nil {
+		return err
+	}
+	for _, group := range []Subject{f.users(), {System, "group:organization:" + f.OrganizationID + ":users"}} {
+		if err := c.mayGrantAllRolesOf(group); err != nil {
+			return err
+		}
+	}
+	all, err := everyUserOf(c.view, f)
+	if err != nil {
+		return err
+	}
+	for _, who := range all {
+		if err := c.ctx.Err(); err != nil {
+			return err
+		}
+		if err := c.mayActAs(who); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// providerKey returns the record that providerAt reads.
+func providerKey(federationID string) string {
+	if federationID == "" {
+		return userProviderKey
+	}
+	return federationKey(federationID)
+}
+
+// nameIn returns the name of the user whom verified claims are about.
+func (p *Provider) nameIn(claims *oidc.Claims) (string, error) {
+	claim := p.nameClaim()
+	value, err := claims.Lookup(claim)
+	name, _ := value.(string)
+	switch {
+	case err != nil:
+		return "", err
+	case name == "" || !isText(name, maxLogin):
+		return "", &IDTokenError{IsSigned: true, Err: fmt.Errorf("its claim %q is not a name of 1 to %d bytes of printable text", claim, maxLogin)}
+	}
+	return name, nil
+}
+
+// verifiedEmail returns the user's email address if the issuer has verified it, else "".
+func verifiedEmail(claims *oidc.Claims) string {
+	value, err := claims.Lookup("email")
+	email, _ := value.(string)
+	if err != nil || !isText(email, maxEmail) {
+		return ""
+	}
+	return email
+}
+
+// clientOf returns the accepted client that verified claims are for.
+func (p *Provider) clientOf(claims *oidc.Claims) string {
+	for _, id := range p.ClientIDs {
+		if slices.Contains(claims.Audience, id) {
+			return id
+		}
+	}
+	return ""
+}

@@ -1,0 +1,136 @@
+package iam
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+var sso = Provider{Issuer: "https://sso.example.com", ClientIDs: []string{"pemba"}, NameClaim: "email"}
+
+// now returns the newest view.
+func (p *plot) now() *authz.ReservedView {
+	p.t.Helper()
+	v, err := p.view(p.t.Context(), authz.Consistency{Level: authz.Latest})
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	return v
+}
+
+func TestProvider_IsPublic(t *testing.T) {
+	s := newSite(t)
+	f := s.newFederation(Federation{})
+	s.done(s.SetProvider(t.Context(), s.owner, f.ID, sso))
+	s.done(s.SetProvider(t.Context(), s.owner, "", sso))
+	for _, id := range []string{f.ID, ""} {
+		p, err := s.Provider(t.Context(), &Call{}, id)
+		if diff := cmp.Diff(&sso, p); diff != "" || err != nil {
+			t.Error(diff, err)
+		}
+	}
+	s.done(s.SetProvider(t.Context(), s.owner, f.ID, Provider{}))
+	_, err := s.Provider(t.Context(), &Call{}, f.ID)
+	s.refuses("NO_IDENTITY_PROVIDER", err)
+	_, err = s.Provider(t.Context(), &Call{}, "no-such")
+	s.refuses("NO_IDENTITY_PROVIDER", err)
+}
+
+func TestSetProvider_ChecksWhatItIsTold(t *testing.T) {
+	s := newSite(t)
+	for _, p := range []Provider{
+		{Issuer: "sso.example.com", ClientIDs: []string{"a"}}, {Issuer: "ftp://sso", ClientIDs: []string{"a"}}, {Issuer: "https://a:b@sso", ClientIDs: []string{"a"}},
+		{Issuer: "https://sso?x=1", ClientIDs: []string{"a"}}, {Issuer: "https://sso/" + strings.Repeat("a", maxIssuer), ClientIDs: []string{"a"}},
+		{Issuer: "https://sso"}, {Issuer: "https://sso", ClientIDs: []string{""}}, {Issuer: "https://sso", ClientIDs: make([]string, maxClientIDs+1)},
+		{Issuer: "https://sso", ClientIDs: []string{"a"}, NameClaim: "a\nb"}, {ClientIDs: []string{"a"}},
+	} {
+		_, err := s.SetProvider(t.Context(), s.owner, "", p)
+		s.refuses("INVALID_FIELD", err)
+	}
+}
+
+// The issuer can sign in as every user of the federation. Changing it must not be a way to
+// get what the caller could not get otherwise.
+func TestSetProvider_RequiresTheRightToActAsAllUsers(t *testing.T) {
+	s := newSite(t)
+	f := s.newFederation(Federation{})
+	editor := s.newAccount("editor", s.folder())
+	s.give("organization-manager.federations.editor", editor, s.organization())
+	ann, bob := s.newFederatedUser(f, "ann"), s.newFederatedUser(f, "bob")
+	s.give("viewer", ann, s.folder())
+	set := func(call *Call) error {
+		_, err := s.SetProvider(t.Context(), call, f.ID, sso)
+		return err
+	}
+	if err := set(s.as(editor)); err != nil {
+		t.Fatal("without an owner among the users:", err)
+	}
+
+	s.give(CloudOwner, bob, s.cloud())
+	s.refuses("PERMISSION_DENIED", set(s.as(editor)))
+	s.done(s.UpdateBindings(t.Context(), s.owner, s.cloud(), []BindingDelta{{Remove: true, Binding: Binding{CloudOwner, bob}}}))
+
+	owners := s.newGroup("owners", bob)
+	s.give(OrganizationOwner, owners.subject(), s.organization())
+	s.refuses("PERMISSION_DENIED", set(s.as(editor)))
+	if err := set(s.owner); err != nil {
+		t.Error(err)
+	}
+
+	// A token that an owner's account was impersonated with does not do either.
+	s.give(CloudOwner, bob, s.cloud())
+	token, _, _, err := s.CreateTokenFor(t.Context(), s.as(bob), s.AccountID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.refuses("IMPERSONATION_CHAIN", set(&Call{Token: token}))
+	_, err = s.SetProvider(t.Context(), &Call{Token: token}, "", sso)
+	s.refuses("IMPERSONATION_CHAIN", err)
+}
+
+// Users of earlier versions are listed in their federation a little later than in their
+// organization.
+func TestSetProvider_SeesUsersOfEarlierVersions(t *testing.T) {
+	w := newTown(t, false)
+	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("old"), Value: []byte("org")})
+	joe := w.addUser(User{ID: "joe", Type: FederatedUser, FederationID: "old", Login: "joe", Organizations: []string{"org"}})
+	w.updates = append(w.updates, authz.Update{Op: authz.Touch, Tuple: userTuple(w.org, joe)})
+	w.grant(OrganizationOwner, joe, w.org)
+	w.grant("organization-manager.federations.editor", w.editor, w.org)
+	w.commit(false)
+	_, err := w.AddUser(t.Context(), w.as(w.boss), "org", User{Type: FederatedUser, Login: "ann", FederationID: "old"})
+	w.refused(err, "")
+	_, err = w.SetProvider(t.Context(), w.as(w.editor), "old", sso)
+	w.refused(err, "PERMISSION_DENIED")
+}
+
+// With Config.Strict the caller needs everything that the users have, through the groups of
+// their federation and organization, too, even if there are no users yet.
+func TestSetProvider_StrictRequiresAllRoles(t *testing.T) {
+	w := newTown(t, true)
+	w.grant("organization-manager.federations.editor", w.editor, w.org)
+	w.commit(false)
+	op, err := w.CreateFederation(t.Context(), w.as(w.boss), Federation{OrganizationID: "org", About: About{Name: "staff"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := op.Federation
+	set := func() error {
+		_, err := w.SetProvider(t.Context(), w.as(w.editor), f.ID, sso)
+		return err
+	}
+	w.refused(set(), "")
+	for _, group := range []Subject{f.users(), {System, "group:organization:org:users"}} {
+		if err := w.update(w.boss, w.org, plus("compute.admin", group)); err != nil {
+			t.Fatal(err)
+		}
+		w.refused(set(), "PERMISSION_DENIED")
+		if err := w.update(w.boss, w.org, minus("compute.admin", group)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.refused(set(), "")
+}

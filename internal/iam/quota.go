@@ -1,0 +1,325 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// quota counts the resources of a kind in a cloud or an organization.
+type quota struct {
+	id    string // the vendor's: SERVICE.RESOURCES.count
+	kind  string // of the counted resources
+	scope string // kind of the resource that has the limit
+}
+
+var quotas = []quota{
+	{"iam.serviceAccounts.count", ServiceAccountKind, CloudKind},
+	{"iam.apiKeys.count", APIKeyKind, CloudKind},
+	{"iam.authorizedKeys.count", KeyKind, CloudKind},
+	{"iam.accessKeys.count", AccessKeyKind, CloudKind},
+	{"iam.oidcWLIFederations.count", WorkloadFederationKind, CloudKind},
+	{"iam.saFederatedCredentials.count", FederatedCredentialKind, CloudKind},
+	{"resource-manager.folders.count", FolderKind, CloudKind},
+	{"resource-manager.clouds.count", CloudKind, OrganizationKind},
+}
+
+// maxQuotaLimit is the highest limit of a quota.
+const maxQuotaLimit = 1_000_000_000
+
+func (q *quota) service() string { return serviceOf(q.id) }
+
+// usageKey holds the number of resources in use: the tuples that place a resource of the kind
+// below the scope. It is right once everything is counted; see countresources.go.
+func (q *quota) usageKey(scope string) string {
+	if q.kind == CloudKind {
+		return cloudsKey(scope)
+	}
+	return "quota-usage/" + q.id + "/" + scope
+}
+
+// limitKey holds the highest number of resources. Without this record, there is no limit.
+func (q *quota) limitKey(scope string) string { return "quota-limit/" + q.id + "/" + scope }
+
+// quotaOf returns the quota with an ID that a resource has.
+func quotaOf(on Resource, id string) (*quota, error) {
+	i := slices.IndexFunc(quotas, func(q quota) bool { return q.id == id })
+	if i < 0 {
+		return nil, invalid("quota_id", id, "unknown quota", "use an ID from \"pemba iam quota list\"")
+	}
+	if err := checkID("resource.id", on.ID); err != nil {
+		return nil, err
+	}
+	if q := &quotas[i]; q.scope == on.Kind {
+		return q, nil
+	}
+	return nil, invalid("resource.type", on.Kind, fmt.Sprintf("the quota %s belongs to another kind of resource", id), "use a "+quotas[i].scope)
+}
+
+// Quota is the limit and the usage of a quota.
+type Quota struct {
+	ID    string
+	Limit *int64 // nil = none
+	Usage *int64 // nil = not known yet, after an upgrade from a version without quotas
+}
+
+// Quota returns a quota of a cloud or an organization.
+func (s *Service) Quota(ctx context.Context, call *Call, on Resource, id string) (*Quota, error) {
+	q, err := quotaOf(on, id)
+	if err != nil {
+		return nil, err
+	}
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	if err := caller.maySeeQuotas(ctx, v, q.service(), on); err != nil {
+		return nil, err
+	}
+	return q.at(v, on.ID), nil
+}
+
+// Quotas lists the quotas of a service that a cloud or an organization has.
+func (s *Service) Quotas(ctx context.Context, call *Call, on Resource, service string, p Page) ([]*Quota, string, error) {
+	if err := checkID("resource.id", on.ID); err != nil {
+		return nil, "", err
+	}
+	services, err := quotaServices(on.Kind)
+	if err != nil {
+		return nil, "", at("resource", err)
+	}
+	if !slices.Contains(services, service) {
+		return nil, "", invalid("service", service, fmt.Sprintf("a %s has no quotas of this service", on.Kind), "use "+strings.Join(services, " or "))
+	}
+	l, err := s.list(ctx, call, p, "quotas "+service+" "+on.String())
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.caller.maySeeQuotas(ctx, l.now, service, on); err != nil {
+		return nil, "", err
+	}
+	var all []*Quota
+	for _, q := range quotas {
+		if q.scope == on.Kind && q.service() == service {
+			all = append(all, q.at(l.view, on.ID))
+		}
+	}
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+// QuotaServices lists the services with quotas that a kind of resource has.
+func (s *Service) QuotaServices(ctx context.Context, call *Call, kind string, p Page) ([]string, string, error) {
+	services, err := quotaServices(kind)
+	if err != nil {
+		return nil, "", err
+	}
+	l, err := s.list(ctx, call, p, "quota services "+kind)
+	if err != nil {
+		return nil, "", err
+	}
+	from, to, next := l.cut(len(services))
+	return services[from:to], next, nil
+}
+
+func quotaServices(kind string) ([]string, error) {
+	var services []string
+	for _, q := range quotas {
+		if q.scope == kind && !slices.Contains(services, q.service()) {
+			services = append(services, q.service())
+		}
+	}
+	if services == nil {
+		return nil, invalid("type", kind, "resources of this kind have no quotas", "use "+CloudKind+" or "+OrganizationKind)
+	}
+	return services, nil
+}
+
+// maySeeQuotas refuses callers without permission for the quotas of a service or for all
+// quotas. The resource must exist.
+func (c *Caller) maySeeQuotas(ctx context.Context, v *authz.ReservedView, service string, on Resource) error {
+	if !isThere(v, on) {
+		return notFound(on)
+	}
+	if ok, err := c.allows(ctx, v, service+".quotas.get", on); err != nil || ok {
+		return err
+	}
+	return c.must(ctx, v, "quota-manager.quotaLimits.get", on)
+}
+
+func (q *quota) at(v *authz.ReservedView, scope string) *Quota {
+	out := &Quota{ID: q.id}
+	if state, _ := v.Record(countingKey); string(state) == counted {
+		usage, _ := numberAt(v, q.usageKey(scope))
+		out.Usage = &usage
+	}
+	if limit, has := numberAt(v, q.limitKey(scope)); has {
+		out.Limit = &limit
+	}
+	return out
+}
+
+// numberAt returns the number in a record that the store counts with.
+func numberAt(v *authz.ReservedView, key string) (int64, bool) {
+	text, ok := v.Record(key)
+	if !ok {
+		return 0, false
+	}
+	n, err := strconv.ParseInt(string(text), 10, 64)
+	return n, err == nil
+}
+
+// SetQuotaLimit changes the limit of a quota, nil = none. The resources that exist stay, even
+// if there are more. The caller must be an operator.
+func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, on Resource, id string, limit *int64) (*Operation, error) {
+	q, err := quotaOf(on, id)
+	if err != nil {
+		return nil, err
+	}
+	if err := checkQuotaLimit(limit); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "SetQuotaLimit", "Set quota limit", func(c *change) error {
+		if err := c.mustOperate(); err != nil {
+			return err
+		}
+		if err := c.mustHaveCounted(); err != nil {
+			return err
+		}
+		var err error
+		if on.Kind == CloudKind {
+			_, err = c.activeCloud(on.ID)
+		} else {
+			_, err = c.activeOrganization(on.ID)
+		}
+		if err != nil {
+			return err
+		}
+		if limit == nil {
+			c.drop(q.limitKey(on.ID))
+		} else {
+			c.putBytes(q.limitKey(on.ID), strconv.AppendInt(nil, *limit, 10))
+		}
+		c.op.Resource = on
+		return nil
+	})
+}
+
+// dropLimits deletes the limits of a cloud or organization that the change deletes.
+func (c *change) dropLimits(r Resource) {
+	for _, q := range quotas {
+		if _, has := c.view.Record(q.limitKey(r.ID)); has && q.scope == r.Kind {
+			c.drop(q.limitKey(r.ID))
+		}
+	}
+}
+
+// count updates the usage of a quota if t adds a resource to the tree (by = 1) or removes it
+// (by = -1). The store compares the usage with the limit, so concurrent changes do not
+// conflict.
+func (c *change) count(t tuple.Tuple, by int64) {
+	if t.Relation != parentRelation {
+		return
+	}
+	q, scope := c.quotaFor(t)
+	if q == nil || !c.mustCount() {
+		return
+	}
+	if by < 0 {
+		c.requireTuple(t.Key()) // a concurrent change may remove it, too
+	}
+	key := q.usageKey(scope)
+	i := slices.IndexFunc(c.write.Counts, func(n authz.Count) bool { return n.Record == key })
+	if i < 0 {
+		i = len(c.write.Counts)
+		c.write.Counts = append(c.write.Counts, authz.Count{Record: key, Limit: q.limitKey(scope)})
+	}
+	c.write.Counts[i].Add += by
+}
+
+// quotaFor returns the quota that counts the resource that t places in the tree, and the ID of
+// the cloud or organization that has it. nil = there is none.
+func (c *change) quotaFor(t tuple.Tuple) (*quota, string) {
+	kind := resourceOf(t.Object.ID).Kind
+	i := slices.IndexFunc(quotas, func(q quota) bool { return q.kind == kind })
+	if i < 0 {
+		return nil, ""
+	}
+	up := resourceOf(t.Subject.ID)
+	for range maxLevels {
+		if up.Kind == quotas[i].scope {
+			return &quotas[i], up.ID
+		}
+		next, ok := c.parentOf(up)
+		if !ok {
+			break
+		}
+		up = next
+	}
+	return nil, ""
+}
+
+// parentOf returns the parent of a resource that exists or that the change creates, such as
+// the folder of a new organization.
+func (c *change) parentOf(r Resource) (Resource, bool) {
+	if up, ok := parentOf(c.view, r); ok {
+		return up, true
+	}
+	for _, u := range c.write.Updates {
+		if u.Tuple.Relation == parentRelation && u.Tuple.Object == r.object() {
+			return resourceOf(u.Tuple.Subject.ID), true
+		}
+	}
+	return Resource{}, false
+}
+
+// LimitError is the cause of an error with the code ResourceExhausted if a quota or a fixed
+// limit does not allow a change. Repeating the call does not help.
+type LimitError struct {
+	Name     string // ID of the quota or name of the fixed limit, SERVICE.RESOURCES.count
+	Limit    int64
+	Usage    int64
+	Required int64 // the lowest limit that would allow the change
+}
+
+func (e *LimitError) Error() string {
+	return fmt.Sprintf("%s: limit %d, usage %d, required %d", e.Name, e.Limit, e.Usage, e.Required)
+}
+
+// overLimit returns err, or if a quota has refused the change, an error that names it.
+func (c *change) overLimit(err error) error {
+	var e *authz.OverLimit
+	if !errors.As(err, &e) {
+		return err
+	}
+	n := c.write.Counts[e.Index]
+	id, scope, _ := strings.Cut(strings.TrimPrefix(n.Limit, "quota-limit/"), "/")
+	q := quotas[slices.IndexFunc(quotas, func(q quota) bool { return q.id == id })]
+	on := Resource{q.scope, scope}
+	return &Error{Code: authz.ResourceExhausted, Reason: "QUOTA_EXCEEDED", Value: id,
+		Message:  fmt.Sprintf("%s has reached its quota %s: %d of %d are in use", on, id, e.Now, e.Limit),
+		Fix:      "delete something, or ask an operator for a higher limit",
+		Metadata: map[string]string{"resource": on.String()},
+		Err:      &LimitError{id, e.Limit, e.Now, e.Now + n.Add}}
+}
+
+func checkQuotaLimit(limit *int64) error {
+	if limit != nil && (*limit < 0 || *limit > maxQuotaLimit) {
+		return invalid("limit", strconv.FormatInt(*limit, 10), "invalid limit", "use 0 to 1,000,000,000, or none")
+	}
+	return nil
+}
+
+// CheckQuota refuses a quota that resources of a kind do not have, and an invalid limit.
+func CheckQuota(kind, id string, limit *int64) error {
+	if _, err := quotaOf(Resource{kind, "any"}, id); err != nil {
+		return err
+	}
+	return checkQuotaLimit(limit)
+}

@@ -1,0 +1,274 @@
+package iam
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// usage returns how much of a quota is in use.
+func (s *site) usage(on Resource, id string) int64 {
+	s.t.Helper()
+	q, err := s.Quota(s.t.Context(), s.owner, on, id)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	return *q.Usage
+}
+
+// limit sets a limit.
+func (s *site) limit(on Resource, id string, n int64) {
+	s.t.Helper()
+	s.done(s.SetQuotaLimit(s.t.Context(), s.owner, on, id, &n))
+}
+
+// Quotas of table 1.7: each counts its resources, and a limit refuses one more.
+func TestFacts_1_7_Quotas(t *testing.T) {
+	s := newSite(t)
+	ctx := t.Context()
+	robot := s.newAccount("robot", s.folder())
+	names := 0
+	name := func() About { names++; return About{Name: fmt.Sprint("n", names)} }
+	federation := func() (*Operation, error) {
+		return s.CreateWorkloadFederation(ctx, s.owner, WorkloadFederation{FolderID: s.FolderID, About: name(), Issuer: "https://example.com",
+			KeySetURL: "https://example.com/keys", Audiences: []string{"a"}})
+	}
+	trust := s.done(federation()).Resource
+	for _, row := range []struct {
+		id     string
+		on     Resource
+		make   func() (*Operation, error)
+		remove func(r Resource) (*Operation, error)
+	}{
+		{"iam.serviceAccounts.count", s.cloud(), func() (*Operation, error) {
+			return s.CreateAccount(ctx, s.owner, s.FolderID, name(), 0)
+		}, func(r Resource) (*Operation, error) { return s.DeleteAccount(ctx, s.owner, r.ID) }},
+		{"iam.apiKeys.count", s.cloud(), func() (*Operation, error) {
+			k, _, err := s.CreateAPIKey(ctx, s.owner, APIKey{AccountID: robot.ID})
+			if err != nil {
+				return nil, err
+			}
+			return &Operation{Resource: k.resource(), Done: true, Token: k.Token}, nil
+		}, func(r Resource) (*Operation, error) { return s.DeleteAPIKey(ctx, s.owner, r.ID) }},
+		{"iam.authorizedKeys.count", s.cloud(), func() (*Operation, error) {
+			k, err := s.AddKey(ctx, s.owner, robot.ID, "", otherKeys().public)
+			if err != nil {
+				return nil, err
+			}
+			return &Operation{Resource: k.resource(), Done: true, Token: k.Token}, nil
+		}, func(r Resource) (*Operation, error) { return s.DeleteKey(ctx, s.owner, r.ID) }},
+		{"iam.accessKeys.count", s.cloud(), func() (*Operation, error) {
+			k, _, err := s.CreateAccessKey(ctx, s.owner, robot.ID, "")
+			if err != nil {
+				return nil, err
+			}
+			return &Operation{Resource: k.resource(), Done: true, Token: k.Token}, nil
+		}, func(r Resource) (*Operation, error) { return s.DeleteAccessKey(ctx, s.owner, r.ID) }},
+		{"iam.oidcWLIFederations.count", s.cloud(), federation,
+			func(r Resource) (*Operation, error) { return s.DeleteWorkloadFederation(ctx, s.owner, r.ID) }},
+		{"iam.saFederatedCredentials.count", s.cloud(), func() (*Operation, error) {
+			return s.CreateFederatedCredential(ctx, s.owner, robot.ID, trust.ID, name().Name)
+		}, func(r Resource) (*Operation, error) { return s.DeleteFederatedCredential(ctx, s.owner, r.ID) }},
+		{"resource-manager.folders.count", s.cloud(), func() (*Operation, error) {
+			return s.CreateFolder(ctx, s.owner, s.CloudID, name())
+		}, func(r Resource) (*Operation, error) { return s.DeleteFolder(ctx, s.owner, r.ID, 1) }},
+		{"resource-manager.clouds.count", s.organization(), func() (*Operation, error) {
+			return s.CreateCloud(ctx, s.owner, s.OrganizationID, name())
+		}, func(r Resource) (*Operation, error) { return s.DeleteCloud(ctx, s.owner, r.ID, 1) }},
+	} {
+		t.Run(row.id, func(t *testing.T) {
+			at := s.usage(row.on, row.id)
+			s.limit(row.on, row.id, at+1)
+			last := s.done(row.make()).Resource
+			refused := func(limit int64) {
+				t.Helper()
+				_, err := row.make()
+				e := s.refuses("QUOTA_EXCEEDED", err)
+				want := LimitError{row.id, limit, at + 1, at + 2}
+				if got := (*LimitError)(nil); e.Code != authz.ResourceExhausted || !errors.As(e, &got) || *got != want {
+					t.Errorf("%+v, cause %v, want %v", e, e.Err, want)
+				}
+			}
+			refused(at + 1)
+			s.limit(row.on, row.id, 0) // below the usage: nothing is deleted
+			refused(0)
+			if got := s.usage(row.on, row.id); got != at+1 {
+				t.Errorf("usage %d, want %d", got, at+1)
+			}
+			s.limit(row.on, row.id, at+1)
+			s.done(row.remove(last))
+			last = s.done(row.make()).Resource
+			refused(at + 1)
+			s.done(s.SetQuotaLimit(ctx, s.owner, row.on, row.id, nil))
+			s.done(row.remove(s.done(row.make()).Resource))
+			s.done(row.remove(last))
+			if got := s.usage(row.on, row.id); got != at {
+				t.Errorf("usage %d after everything was deleted, want %d", got, at)
+			}
+		})
+	}
+}
+
+func TestQuota_DeletingContentsFreesIt(t *testing.T) {
+	defer func(n int) { cascadeRecords = n }(cascadeRecords)
+	cascadeRecords = 7 // so that it takes several commands
+	s := newSite(t)
+	ids := []string{"iam.serviceAccounts.count", "iam.apiKeys.count", "resource-manager.folders.count"}
+	var before []int64
+	for _, id := range ids {
+		before = append(before, s.usage(s.cloud(), id))
+	}
+	f := s.newFolder("full")
+	for i := range 5 {
+		who := s.newAccount(fmt.Sprint("a", i), f)
+		for range i {
+			s.newAPIKey(who)
+		}
+	}
+	for i, more := range []int64{5, 10, 1} {
+		s.limit(s.cloud(), ids[i], before[i]+more)
+	}
+	_, err := s.CreateAccount(t.Context(), s.owner, s.FolderID, About{Name: "more"}, 0)
+	s.refuses("QUOTA_EXCEEDED", err)
+	s.done(s.DeleteFolder(t.Context(), s.owner, f.ID, 1))
+	for i, id := range ids {
+		if got := s.usage(s.cloud(), id); got != before[i] {
+			t.Errorf("%s: usage %d after the deletion, want %d", id, got, before[i])
+		}
+	}
+	s.newAccount("more", s.folder())
+}
+
+func TestSetQuotaLimit_Refusals(t *testing.T) {
+	s := newSite(t)
+	ctx := t.Context()
+	admin := s.newAccount("admin", s.folder())
+	s.give(CloudOwner, admin, s.cloud())
+	const accounts = "iam.serviceAccounts.count"
+	n, negative := int64(5), int64(-1)
+	for _, row := range []struct {
+		by    *Call
+		on    Resource
+		id    string
+		limit *int64
+		want  string
+	}{
+		{s.as(admin), s.cloud(), accounts, &n, "PERMISSION_DENIED"}, // the owner of a cloud is no operator
+		{s.owner, s.cloud(), accounts, &negative, "INVALID_FIELD"},
+		{s.owner, s.cloud(), "iam.users.count", &n, "INVALID_FIELD"},
+		{s.owner, s.organization(), accounts, &n, "INVALID_FIELD"},
+		{s.owner, Resource{CloudKind, "none"}, accounts, &n, "RESOURCE_NOT_FOUND"},
+	} {
+		_, err := s.SetQuotaLimit(ctx, row.by, row.on, row.id, row.limit)
+		s.refuses(row.want, err)
+	}
+	stranger := s.newAccount("stranger", s.folder())
+	_, err := s.Quota(ctx, s.as(stranger), s.cloud(), accounts)
+	s.refuses("PERMISSION_DENIED", err)
+	for _, role := range []string{"iam.auditor", "quota-manager.viewer"} {
+		who := s.newAccount("who-"+role[:3], s.folder())
+		s.give(role, who, s.cloud())
+		if q, err := s.Quota(ctx, s.as(who), s.cloud(), accounts); err != nil || q.Limit != nil || *q.Usage == 0 {
+			t.Errorf("%s: %+v, %v", role, q, err)
+		}
+	}
+	_, _, err = s.Quotas(ctx, s.owner, s.cloud(), "compute", Page{})
+	s.refuses("INVALID_FIELD", err)
+	_, _, err = s.Quotas(ctx, s.owner, s.folder(), "iam", Page{})
+	s.refuses("INVALID_FIELD", err)
+}
+
+// A limit ends with its cloud: the record would stay forever.
+func TestQuota_LimitsEndWithTheirCloud(t *testing.T) {
+	s := newSite(t)
+	c := s.done(s.CreateCloud(t.Context(), s.owner, s.OrganizationID, About{Name: "short"})).Resource
+	s.limit(c, "resource-manager.folders.count", 3)
+	s.done(s.DeleteCloud(t.Context(), s.owner, c.ID, 1))
+	if _, left := s.now().Record("quota-limit/resource-manager.folders.count/" + c.ID); left {
+		t.Error("the limit is still stored")
+	}
+}
+
+// uncount makes the data like those of a version without quotas.
+func (s *site) uncount() {
+	s.t.Helper()
+	v := s.now()
+	c := s.systemChange(s.t.Context(), v)
+	c.drop(countingKey)
+	for _, q := range quotas {
+		if q.scope == CloudKind {
+			c.drop(q.usageKey(s.CloudID))
+		}
+	}
+	if _, err := s.tenant.Commit(s.t.Context(), maintenance, c.write); err != nil {
+		s.t.Fatal(err)
+	}
+}
+
+func TestQuota_ResourcesOfEarlierVersionsAreCounted(t *testing.T) {
+	s := newSite(t)
+	ctx := t.Context()
+	const accounts = "iam.serviceAccounts.count"
+	old := s.newAccount("old", s.folder())
+	s.uncount()
+	s.newAccount("uncounted", s.folder())
+	s.done(s.CreateCloud(ctx, s.owner, s.OrganizationID, About{Name: "uncounted"}))
+	if q, err := s.Quota(ctx, s.owner, s.cloud(), accounts); err != nil || q.Usage != nil {
+		t.Errorf("%+v, %v: usage before everything is counted", q, err)
+	}
+	one := int64(1)
+	_, err := s.SetQuotaLimit(ctx, s.owner, s.cloud(), accounts, &one)
+	s.refuses("COUNTING", err)
+
+	// A change that was evaluated before the counting began cannot commit after it.
+	late, err := s.begin(ctx, s.owner)
+	if err != nil {
+		t.Fatal(err)
+	}
+	late.add(Resource{ServiceAccountKind, "late"}.below(s.folder()))
+	if err := s.commitCounts(ctx, s.now(), nil, []byte("0"), nil); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.tenant.Commit(ctx, late.by(), late.write); !isConflict(err) {
+		t.Errorf("a change that does not count: %v, want a conflict", err)
+	}
+
+	// Changes between the view that is counted and the commit are not lost, and only
+	// one of two nodes that count succeeds.
+	v := s.now()
+	s.newAccount("new", s.folder())
+	s.done(s.DeleteAccount(ctx, s.owner, old.ID))
+	if err := s.addUncounted(ctx, v, []byte("0")); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.addUncounted(ctx, v, []byte("0")); !isConflict(err) {
+		t.Errorf("counted twice: %v, want a conflict", err)
+	}
+	if got := s.usage(s.cloud(), accounts); got != 3 {
+		t.Errorf("%d accounts, want 3", got)
+	}
+	s.uncount()
+	s.pass(time.Second)
+	if got := s.usage(s.cloud(), accounts); got != 3 {
+		t.Errorf("%d accounts after maintenance has counted them, want 3", got)
+	}
+}
+
+// Deletions that remove the same key at the same time count it once.
+func TestQuota_ConcurrentDeletionsCountOnce(t *testing.T) {
+	s := newSite(t)
+	who := s.newAccount("robot", s.folder())
+	k, _ := s.newAPIKey(who)
+	c, err := s.begin(t.Context(), s.owner)
+	if err != nil {
+		t.Fatal(err)
+	}
+	newCascade(c).removeCredentials(Resource{ServiceAccountKind, who.ID})
+	s.done(s.DeleteAPIKey(t.Context(), s.owner, k.ID))
+	if _, err := s.tenant.Commit(t.Context(), c.by(), c.write); !isConflict(err) {
+		t.Errorf("%v, want a conflict", err)
+	}
+}

@@ -1,0 +1,38 @@
+package iam
+
+import (
+	"context"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// read returns the view that a call requests, and its caller.
+func (s *Service) read(ctx context.Context, call *Call) (*authz.ReservedView, *Caller, error) {
+	v, err := s.view(ctx, call.consistency())
+	if err != nil {
+		return nil, nil, err
+	}
+	return s.readAt(v, call)
+}
+
+func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView, *Caller, error) {
+	call.Seen = v.Token
+	caller, err := s.callerOfCall(v, call)
+	if err != nil {
+		return nil, nil, err
+	}
+	if caller.IsAnonymous() {
+		return nil, nil, unauthenticated("NO_TOKEN", "this call requires authentication", "send an IAM token as \"authorization: Bearer TOKEN\"")
+	}
+	return v, caller, nil
+}
+
+// mustGet returns an error if the caller may not perform an action, such as "get",
+// on a resource or the resource does not exist.
+func (s *Service) mustGet(ctx context.Context, v *authz.ReservedView, caller *Caller, on Resource, action string) error {
+	permission, err := s.permissionOn(v, on, action)
+	if err != nil {
+		return err
+	}
+	return caller.must(ctx, v, permission, on)
+}

@@ -1,0 +1,176 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Registered is a resource of another service that Register has recorded.
+type Registered struct {
+	Resource Resource `json:"resource"`
+	Parent   Resource `json:"parent"`
+	RunsAs
+}
+
+// ownKinds are created by their own methods, not by Register.
+var ownKinds = []string{OrganizationKind, CloudKind, FolderKind, ServiceAccountKind, KeyKind, APIKeyKind, AccessKeyKind, GroupKind, RoleKind, WorkloadFederationKind, FederatedCredentialKind, FederationKind}
+
+// credentialRecords contains the kinds of credentials and of federations, which authenticate
+// callers, with the functions that return the keys of their records. Earlier versions let services
+// register such resources. These have no record, so they never authenticate anybody.
+var credentialRecords = map[string]func(id string) string{
+	APIKeyKind:              apiKeyKey,
+	AccessKeyKind:           accessKeyKey,
+	FederatedCredentialKind: federatedCredentialKey,
+	WorkloadFederationKind:  workloadFederationKey,
+	FederationKind:          federationKey,
+}
+
+// registrable returns the kind of a resource that the caller may register.
+func (c *change) registrable(r Resource) (*catalogue.Kind, error) {
+	if slices.Contains(ownKinds, r.Kind) {
+		return nil, notRegistrable(r)
+	}
+	return c.registrarKind(r)
+}
+
+func notRegistrable(r Resource) *Error {
+	return invalid("resource.kind", r.Kind, "resources of this kind cannot be registered", "use the call that creates them")
+}
+
+// unregistrable is like registrable, but also allows credentials that an earlier version has
+// registered.
+func (c *change) unregistrable(r Resource) error {
+	if key, is := credentialRecords[r.Kind]; is {
+		if _, real := c.view.Record(key(r.ID)); real {
+			return notRegistrable(r)
+		}
+		_, err := c.registrarKind(r)
+		return err
+	}
+	_, err := c.registrable(r)
+	return err
+}
+
+// registrarKind returns the kind of a resource of a service for which the caller is a registrar.
+func (c *change) registrarKind(r Resource) (*catalogue.Kind, error) {
+	if err := checkID("resource.id", r.ID); err != nil {
+		return nil, err
+	}
+	known, err := c.s.catalogueAt(c.view)
+	if err != nil {
+		return nil, err
+	}
+	kind, ok := known.Kind(r.Kind)
+	if !ok {
+		return nil, invalid("resource.kind", r.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
+	}
+	return kind, c.mustBeRegistrar(serviceOf(r.Kind))
+}
+
+// Register records where a resource of a service is. The caller must be a registrar of
+// that service or an operator: the service, not this package, decides who may create
+// resources. as are the service accounts that the resource runs as; see RunsAs. IDs are
+// unique per kind, across all folders.
+func (s *Service) Register(ctx context.Context, call *Call, r, parent Resource, as RunsAs) (*Operation, error) {
+	return s.change(ctx, call, "RegisterResource", "Register resource", func(c *change) error { return c.register(r, parent, as) })
+}
+
+func (c *change) register(r, parent Resource, as RunsAs) error {
+	kind, err := c.registrable(r)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(kind.Parents, parent.Kind) {
+		return invalid("parent.kind", parent.Kind, fmt.Sprintf("a %s cannot be in a %s", r.Kind, parent.Kind), "use a parent of kind "+strings.Join(kind.Parents, ", "))
+	}
+	path, err := c.mustBeActive(parent)
+	if err != nil {
+		return at("parent", err)
+	}
+	if len(path) == maxLevels {
+		return invalid("parent", parent.String(), "the resource tree can have at most 16 levels", "use a parent on a higher level")
+	}
+	if _, there := parentOf(c.view, r); there {
+		return exists("resource", r.String(), fmt.Sprintf("%s is already registered", r))
+	}
+	c.write.Require = append(c.write.Require, c.sameRow(r.object(), parentRelation))
+	// The ID may have been used before: remove references that were added while
+	// the earlier resource was deleted.
+	w := newCascade(c)
+	if !w.removeTuples(tuple.Filter{Type: resourceType, ID: r.String()}, "") {
+		return precondition("BEING_DELETED", fmt.Sprintf("an earlier %s is still being deleted", r), "try again later")
+	}
+	c.add(r.below(parent))
+	c.op.Resource, c.op.Parent = r, parent
+	return c.runAs(kind, r, path, RunsAs{}, as)
+}
+
+// Unregister removes a resource with the bindings on it. The resource must have no
+// children.
+func (s *Service) Unregister(ctx context.Context, call *Call, r Resource) (*Operation, error) {
+	op, err := s.change(ctx, call, "UnregisterResource", "Unregister resource", func(c *change) error {
+		if err := c.unregistrable(r); err != nil {
+			return err
+		}
+		parent, ok := parentOf(c.view, r)
+		if !ok {
+			return notFound(r)
+		}
+		to := r.subject()
+		within := tuple.Filter{Type: resourceType, Relation: parentRelation, SubjectType: to.Type, SubjectID: to.ID}
+		for t := range c.view.Tuples(within) {
+			return precondition("NOT_EMPTY", fmt.Sprintf("%s is in %s", resourceOf(t.Object.ID), r), "unregister it first")
+		}
+		c.write.Require = append(c.write.Require, c.sameRow(r.object(), parentRelation), authz.Requirement{Kind: authz.NoTuple, Filter: within})
+		c.op.Resource, c.op.Parent = r, parent
+		return c.removeReferences(r, Subject{})
+	})
+	return s.finish(ctx, op, err, deletion{Resource: r})
+}
+
+// Resource returns a registered resource.
+func (s *Service) Resource(ctx context.Context, call *Call, r Resource) (*Registered, error) {
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.mustGet(ctx, v, caller, r, "get"); err != nil {
+		return nil, err
+	}
+	parent, _ := parentOf(v, r)
+	return &Registered{r, parent, accountsOf(v, r)}, nil
+}
+
+// Resources lists the direct children of a resource of a kind, newest first.
+func (s *Service) Resources(ctx context.Context, call *Call, parent Resource, kind string, p Page) ([]*Registered, string, error) {
+	l, err := s.list(ctx, call, p, "resources "+parent.String()+" "+kind)
+	if err != nil {
+		return nil, "", err
+	}
+	known, err := s.catalogueAt(l.now)
+	if err != nil {
+		return nil, "", err
+	}
+	k, ok := known.Kind(kind)
+	if !ok {
+		return nil, "", invalid("kind", kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
+	}
+	if err := l.mustHave(ctx, k.Permissions+".list", parent); err != nil {
+		return nil, "", err
+	}
+	ids := children(l.view, parent, kind)
+	from, to, next := l.cut(len(ids))
+	var out []*Registered
+	for _, id := range ids[from:to] {
+		r := Resource{kind, id}
+		out = append(out, &Registered{r, parent, accountsOf(l.view, r)})
+	}
+	return out, next, nil
+}

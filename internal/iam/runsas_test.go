@@ -1,0 +1,186 @@
+package iam
+
+import (
+	"testing"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+)
+
+func TestRunsAs_IsWhatTheKindTakes(t *testing.T) {
+	s := newSite(t)
+	a, b := s.newAccount("a", s.folder()).ID, s.newAccount("b", s.folder()).ID
+	group, cluster := Resource{"compute.instanceGroup", "g"}, Resource{"k8s.cluster", "c"}
+	for _, c := range []struct {
+		r     Resource
+		as    RunsAs
+		field string // that is wrong
+	}{
+		{group, RunsAs{}, FieldAccount},
+		{group, RunsAs{AccountID: a, NodeAccountID: b}, FieldNodeAccount},
+		{cluster, RunsAs{AccountID: a}, FieldNodeAccount},
+		{cluster, RunsAs{NodeAccountID: a}, FieldAccount},
+	} {
+		_, err := s.Register(t.Context(), s.owner, c.r, s.folder(), c.as)
+		if e := s.refuses("INVALID_FIELD", err); e.Field != c.field {
+			t.Errorf("%s as %+v: %v", c.r, c.as, e)
+		}
+		if _, there := parentOf(s.now(), c.r); there {
+			t.Errorf("%s as %+v is refused, but registered", c.r, c.as)
+		}
+	}
+	s.done(s.Register(t.Context(), s.owner, cluster, s.folder(), RunsAs{AccountID: a, NodeAccountID: b}))
+	for _, id := range []string{a, b} {
+		_, err := s.DeleteAccount(t.Context(), s.owner, id)
+		s.refuses("ACCOUNT_IN_USE", err)
+	}
+	_, err := s.UpdateResource(t.Context(), s.owner, cluster, RunsAs{}, []string{FieldNodeAccount})
+	s.refuses("INVALID_FIELD", err)
+	s.done(s.UpdateResource(t.Context(), s.owner, cluster, RunsAs{NodeAccountID: a}, []string{FieldNodeAccount}))
+	if got := accountsOf(s.now(), cluster); got != (RunsAs{a, a}) {
+		t.Errorf("runs as %+v", got)
+	}
+	s.done(s.DeleteAccount(t.Context(), s.owner, b))
+}
+
+func TestUpdateResource_KeepsBindings(t *testing.T) {
+	s := newSite(t)
+	g, ann := Resource{"compute.instanceGroup", "g"}, s.newUser("ann")
+	s.done(s.Register(t.Context(), s.owner, g, s.folder(), RunsAs{AccountID: s.newAccount("a", s.folder()).ID}))
+	s.give("compute.viewer", ann, g)
+	s.done(s.UpdateResource(t.Context(), s.owner, g, RunsAs{AccountID: s.newAccount("b", s.folder()).ID}, []string{FieldAccount}))
+	if !s.can(ann, "compute.instanceGroups.get", g) {
+		t.Error("the update has removed a binding")
+	}
+	far := s.newAccount("far", s.newFolder("f")).ID
+	_, err := s.UpdateResource(t.Context(), s.owner, g, RunsAs{AccountID: far}, []string{FieldAccount})
+	s.refuses("OTHER_FOLDER", err)
+	_, err = s.UpdateResource(t.Context(), s.owner, Resource{"compute.instanceGroup", "none"}, RunsAs{AccountID: far}, []string{FieldAccount})
+	s.refuses("RESOURCE_NOT_FOUND", err)
+}
+
+// Earlier versions register instance groups without an account. They keep working until their
+// next update.
+func TestUpdateResource_OfAGroupWithoutAccount(t *testing.T) {
+	s := newSite(t)
+	g, ann := Resource{"compute.instanceGroup", "g"}, s.newUser("ann")
+	s.registerAsBefore(g, s.folder())
+	s.give("compute.viewer", ann, g)
+	if got, err := s.Resource(t.Context(), s.as(ann), g); err != nil || got.RunsAs != (RunsAs{}) {
+		t.Errorf("got %+v, %v", got, err)
+	}
+	_, err := s.UpdateResource(t.Context(), s.owner, g, RunsAs{}, nil)
+	if e := s.refuses("INVALID_FIELD", err); e.Field != FieldAccount {
+		t.Error(e)
+	}
+	s.done(s.UpdateResource(t.Context(), s.owner, g, RunsAs{AccountID: s.newAccount("a", s.folder()).ID}, []string{FieldAccount}))
+	other := Resource{"compute.instanceGroup", "other"}
+	s.registerAsBefore(other, s.folder())
+	s.done(s.Unregister(t.Context(), s.owner, other))
+}
+
+// Nodes of earlier versions cannot read a catalogue with accounts.
+func TestRunsAs_NeedsUpgradedNodes(t *testing.T) {
+	s := newEmptySiteIn(t, cluster.Config{Level: accountsLevel - 1})
+	s.found()
+	if c, err := s.catalogueAt(s.now()); err != nil || c.DefinesAccounts() || c.Number() != 2 {
+		t.Errorf("catalogue %d, %v", c.Number(), err)
+	}
+	_, err := s.SetCatalogue(t.Context(), s.owner, catalogue.ShippedSource())
+	s.refuses("LEVEL", err)
+	s.done(s.Register(t.Context(), s.owner, Resource{"compute.instanceGroup", "g"}, s.folder(), RunsAs{}))
+	_, err = s.Register(t.Context(), s.owner, Resource{"k8s.cluster", "c"}, s.folder(), RunsAs{NodeAccountID: s.AccountID})
+	s.refuses("INVALID_FIELD", err)
+}
+
+// A service registers a group for a user. The service may register it, and the user may use the
+// account; neither of them needs the other's right.
+func TestRegister_ForAUser(t *testing.T) {
+	s := newSite(t)
+	a := s.newAccount("a", s.folder())
+	compute, ann, bob := s.newRegistrar("compute"), s.newUser("ann"), s.newUser("bob")
+	s.give("iam.serviceAccounts.user", ann, accountResource(a))
+	g := Resource{"compute.instanceGroup", "g"}
+	calls := func(user string) *Call {
+		call := s.as(compute)
+		call.UserToken = user
+		return call
+	}
+	refuses := func(reason, user string) *Error {
+		t.Helper()
+		_, err := s.Register(t.Context(), calls(user), g, s.folder(), RunsAs{AccountID: a.ID})
+		if _, there := parentOf(s.now(), g); there {
+			t.Fatal("refused, but registered")
+		}
+		return s.refuses(reason, err)
+	}
+	annsToken := s.as(ann).Token
+	if e := refuses("PERMISSION_DENIED", ""); e.Metadata["subject"] != compute.String() {
+		t.Error(e)
+	}
+	// The service must not lend an account that only it may use.
+	s.give("iam.serviceAccounts.user", compute, accountResource(a))
+	if e := refuses("PERMISSION_DENIED", s.as(bob).Token); e.Metadata["subject"] != bob.String() {
+		t.Error(e)
+	}
+	s.done(s.UpdateBindings(t.Context(), s.owner, accountResource(a), []BindingDelta{{Remove: true, Binding: Binding{"iam.serviceAccounts.user", compute}}}))
+
+	_, err := s.Register(t.Context(), &Call{Token: annsToken, UserToken: annsToken}, g, s.folder(), RunsAs{AccountID: a.ID})
+	s.refuses("NOT_REGISTRAR", err)
+	impersonated, _, _, err := s.CreateTokenFor(t.Context(), s.owner, a.ID)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.give("iam.serviceAccounts.user", a, accountResource(a))
+	refuses("IMPERSONATION_CHAIN", impersonated)
+
+	s.done(s.Register(t.Context(), calls(annsToken), g, s.folder(), RunsAs{AccountID: a.ID}))
+	b := s.newAccount("b", s.folder())
+	_, err = s.UpdateResource(t.Context(), calls(annsToken), g, RunsAs{AccountID: b.ID}, []string{FieldAccount})
+	s.refuses("PERMISSION_DENIED", err)
+	s.done(s.Unregister(t.Context(), s.as(compute), g))
+
+	if _, _, err := s.RevokeToken(t.Context(), &Call{}, annsToken); err != nil {
+		t.Fatal(err)
+	}
+	if e := refuses("TOKEN_REVOKED", annsToken); e.Metadata["field"] != "user_iam_token" {
+		t.Errorf("%v does not say whose token it is", e)
+	}
+}
+
+// Both rights must still exist when the command is applied.
+func TestRegister_ForAUserFailsIfARightIsLost(t *testing.T) {
+	for what, lose := range map[string]func(s *site, user *Call, compute, ann, a Subject){
+		"the user's token is revoked": func(s *site, user *Call, _, _, _ Subject) {
+			if _, _, err := s.RevokeToken(t.Context(), &Call{}, user.Token); err != nil {
+				t.Fatal(err)
+			}
+		},
+		"the user loses the right to use the account": func(s *site, _ *Call, _, ann, a Subject) {
+			s.done(s.UpdateBindings(t.Context(), s.owner, accountResource(a), []BindingDelta{{Remove: true, Binding: Binding{"iam.serviceAccounts.user", ann}}}))
+		},
+		"the service is no longer a registrar": func(s *site, _ *Call, compute, _, _ Subject) {
+			s.done(s.RemoveRegistrar(t.Context(), s.owner, Registrar{"compute", compute.ID}))
+		},
+	} {
+		s := newSite(t)
+		a, compute, ann := s.newAccount("a", s.folder()), s.newRegistrar("compute"), s.newUser("ann")
+		s.give("iam.serviceAccounts.user", ann, accountResource(a))
+		call, user := s.as(compute), s.as(ann)
+		call.UserToken = user.Token
+		c, err := s.begin(t.Context(), call)
+		if err != nil {
+			t.Fatal(err)
+		}
+		c.op = &Operation{ID: "op", Done: true}
+		if err := c.register(Resource{"compute.instanceGroup", "g"}, s.folder(), RunsAs{AccountID: a.ID}); err != nil {
+			t.Fatal(err)
+		}
+		lose(s, user, compute, ann, a)
+		if _, err := s.tenant.Commit(t.Context(), c.by(), c.write); !isConflict(err) {
+			t.Errorf("%s: %v, want a conflict", what, err)
+		}
+	}
+}
+
+func accountResource(who Subject) Resource { return Resource{ServiceAccountKind, who.ID} }

@@ -1,0 +1,121 @@
+package iam
+
+import (
+	"bytes"
+	"compress/gzip"
+	"context"
+	"fmt"
+	"io"
+	"unsafe"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+)
+
+// maxCatalogue is the maximum size of a catalogue's source, in bytes.
+const maxCatalogue = 8 << 20
+
+// cachedCatalogue is a parsed catalogue. The record's address identifies it.
+type cachedCatalogue struct {
+	record []byte
+	*catalogue.Catalogue
+}
+
+// schema generates the engine's schema from the catalogue and the custom roles at a
+// view.
+func (s *Service) schema(v authz.ReservedView) (string, error) {
+	c, err := s.catalogueAt(&v)
+	if err != nil {
+		return "", err
+	}
+	var ids []string
+	if _, err := load(&v, customRolesKey, &ids); err != nil {
+		return "", err
+	}
+	var custom []catalogue.CustomRole
+	for _, id := range ids {
+		var r Role
+		found, err := load(&v, roleKey(id), &r)
+		if err != nil || !found {
+			return "", fmt.Errorf("custom role %s: found %v: %w", id, found, err)
+		}
+		custom = append(custom, catalogue.CustomRole{ID: id, Permissions: r.Permissions})
+	}
+	return c.Schema(custom), nil
+}
+
+// catalogueAt returns the catalogue at a view.
+func (s *Service) catalogueAt(v *authz.ReservedView) (*catalogue.Catalogue, error) {
+	record, ok := v.Record(catalogueKey)
+	if !ok {
+		return nil, notInitialized()
+	}
+	if k := s.catalogue.Load(); k != nil && unsafe.SliceData(k.record) == unsafe.SliceData(record) && len(k.record) == len(record) {
+		return k.Catalogue, nil
+	}
+	source, err := unzip(record)
+	if err != nil {
+		return nil, broken("read the catalogue", err)
+	}
+	c, err := catalogue.Parse(source)
+	if err != nil {
+		return nil, broken("read the catalogue", err)
+	}
+	s.catalogue.Store(&cachedCatalogue{record, c})
+	return c, nil
+}
+
+// zip compresses a catalogue's source.
+func zip(source []byte) []byte {
+	var out bytes.Buffer
+	w, _ := gzip.NewWriterLevel(&out, gzip.BestCompression)
+	w.Write(source) // writing to memory does not fail
+	w.Close()
+	return out.Bytes()
+}
+
+func unzip(record []byte) ([]byte, error) {
+	r, err := gzip.NewReader(bytes.NewReader(record))
+	if err != nil {
+		return nil, err
+	}
+	source, err := io.ReadAll(io.LimitReader(r, maxCatalogue+1))
+	if err == nil && len(source) > maxCatalogue {
+		err = fmt.Errorf("more than %d bytes", maxCatalogue)
+	}
+	return source, err
+}
+
+// permissionOn returns the permission that an action requires on a resource; it
+// depends on the kind. A resource that does not exist is an error.
+func (s *Service) permissionOn(v *authz.ReservedView, on Resource, action string) (string, error) {
+	c, err := s.catalogueAt(v)
+	if err != nil {
+		return "", err
+	}
+	kind, ok := c.Kind(on.Kind)
+	if !ok {
+		return "", invalid("resource", on.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
+	}
+	if !isThere(v, on) {
+		return "", notFound(on)
+	}
+	return kind.Permissions + "." + action, nil
+}
+
+// isThere reports whether a resource exists: an organization if it has a record, all
+// others if they have a parent.
+func isThere(v *authz.ReservedView, r Resource) bool {
+	if r.Kind == OrganizationKind {
+		_, ok := v.Record(organizationKey(r.ID))
+		return ok
+	}
+	_, ok := parentOf(v, r)
+	return ok
+}
+
+// CompileSchema returns an error if the stored data do not make a valid schema.
+func (s *Service) CompileSchema(ctx context.Context) error {
+	_, err := s.view(ctx, authz.Consistency{Level: authz.Any})
+	return err
+}

@@ -1,0 +1,218 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+)
+
+const (
+	// maxZipped is the maximum size of a compressed catalogue, which must fit into
+	// one command.
+	maxZipped = 900 << 10
+
+	// maxCatalogueSchema is the maximum size of the schema of a catalogue, in bytes.
+	// The same amount is reserved for custom roles.
+	maxCatalogueSchema = 8 << 20
+)
+
+// Catalogue returns the source of the current catalogue.
+func (s *Service) Catalogue(ctx context.Context, call *Call) (source []byte, err error) {
+	v, _, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	record, ok := v.Record(catalogueKey)
+	if !ok {
+		return nil, notInitialized()
+	}
+	if source, err = unzip(record); err != nil {
+		return nil, broken("read the catalogue", err)
+	}
+	return source, nil
+}
+
+// Kinds lists the kinds of resources in the current catalogue by ID. The result is
+// shared: do not change it.
+func (s *Service) Kinds(ctx context.Context, call *Call) ([]*catalogue.Kind, error) {
+	v, _, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	c, err := s.catalogueAt(v)
+	if err != nil {
+		return nil, err
+	}
+	return c.Kinds(), nil
+}
+
+// SetCatalogue replaces the catalogue of kinds, permissions and roles for all
+// organizations. Roles that are granted and permissions that custom roles use cannot
+// be removed. The caller must be an operator.
+func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (*Operation, error) {
+	if len(source) > maxCatalogue {
+		return nil, invalid("catalogue", "", fmt.Sprintf("the catalogue is larger than %d bytes", maxCatalogue), "make it smaller")
+	}
+	// Check the permission first: parsing a catalogue is expensive.
+	asks, err := s.begin(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	asks.op = &Operation{}
+	if err := asks.mustOperate(); err != nil {
+		return nil, err
+	}
+	next, err := newCatalogue(source)
+	if err != nil {
+		return nil, err
+	}
+	zipped := zip(source)
+	if len(zipped) > maxZipped {
+		return nil, invalid("catalogue", "", fmt.Sprintf("the compressed catalogue has %d bytes; the limit is %d", len(zipped), maxZipped), "make it smaller")
+	}
+	return s.change(ctx, call, "SetCatalogue", "Set the catalogue of roles", func(c *change) error {
+		if err := c.mustOperate(); err != nil {
+			return err
+		}
+		if next.DefinesScopes() {
+			if err := s.mustSupportCredentials(); err != nil {
+				return err
+			}
+		}
+		if next.DefinesAccounts() {
+			if err := s.mustSupport(accountsLevel); err != nil {
+				return err
+			}
+		}
+		now, err := s.catalogueAt(c.view)
+		if err != nil {
+			return err
+		}
+		return c.replaceCatalogue(now, next, zipped)
+	})
+}
+
+// replaceCatalogue replaces the catalogue, unless something in use would change.
+func (c *change) replaceCatalogue(now, next *catalogue.Catalogue, zipped []byte) error {
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: catalogueKey})
+	custom, err := c.customRolesFit(next)
+	if err != nil {
+		return err
+	}
+	if err := c.s.mustCompile(c.ctx, next, custom); err != nil {
+		return err
+	}
+	for _, r := range now.Roles() {
+		if _, stays := next.Role(r.ID); !stays {
+			c.write.Unbound = append(c.write.Unbound, authz.Relation{Type: resourceType, Name: catalogue.RelationOf(r.ID)})
+		}
+	}
+	c.putBytes(catalogueKey, zipped)
+	c.write.WriteSchema = true
+	return nil
+}
+
+// newCatalogue parses a catalogue and checks its limits.
+func newCatalogue(source []byte) (*catalogue.Catalogue, error) {
+	next, err := catalogue.Parse(source)
+	if err != nil {
+		return nil, invalid("catalogue", "", err.Error(), "correct it there")
+	}
+	return next, mustHaveOwn(next)
+}
+
+// mustCompile refuses a catalogue whose schema, including the existing custom roles,
+// does not compile or leaves too little room for more custom roles. Such a schema
+// would disable the IAM.
+func (s *Service) mustCompile(ctx context.Context, next *catalogue.Catalogue, custom []catalogue.CustomRole) error {
+	if n := len(next.Schema(nil)); n > maxCatalogueSchema {
+		return invalid("catalogue", "", fmt.Sprintf("the schema of the catalogue has %d bytes; the limit is %d", n, maxCatalogueSchema), "use fewer roles and permissions, or permissions that more roles share")
+	}
+	err := s.tenant.CheckSchema(ctx, next.Schema(custom))
+	if e := (*Error)(nil); errors.As(err, &e) && e.Code == authz.Invalid {
+		return invalid("catalogue", "", "the catalogue does not compile: "+err.Error(), "use fewer roles and permissions")
+	}
+	return err
+}
+
+// ownPermissions are the permissions that this package checks, apart from the
+// actions of each kind.
+var ownPermissions = []string{
+	"iam.roles.create", "iam.roles.update", "iam.roles.delete",
+	"iam.refreshTokens.list", "iam.refreshTokens.revoke",
+	"organization-manager.users.create", "organization-manager.users.list", "organization-manager.users.delete",
+	"iam.quotas.get", "resource-manager.quotas.get", "quota-manager.quotaLimits.get",
+	listEvents,
+}
+
+// neededPermissions returns ownPermissions and the actions of ownKinds.
+func neededPermissions() []string {
+	all := slices.Clone(ownPermissions)
+	for _, k := range ownKinds {
+		kind, ok := catalogue.Shipped().Kind(k)
+		for _, p := range catalogue.Shipped().Permissions() {
+			if ok && strings.HasPrefix(p, kind.Permissions+".") {
+				all = append(all, p)
+			}
+		}
+	}
+	return all
+}
+
+// mustHaveOwn refuses a catalogue that lacks a permission or role that this package
+// checks.
+func mustHaveOwn(c *catalogue.Catalogue) error {
+	lacks := func(what string) error {
+		return invalid("catalogue", "", "it lacks "+what+", which the IAM itself needs", "keep it as in the default catalogue")
+	}
+	for _, k := range ownKinds {
+		kind, ok := c.Kind(k)
+		if !ok && k != RoleKind {
+			return lacks("the kind " + k)
+		}
+		was, _ := catalogue.Shipped().Kind(k)
+		if was != nil && kind.Permissions != was.Permissions {
+			return lacks("the prefix " + was.Permissions + " of the kind " + k)
+		}
+	}
+	for _, p := range neededPermissions() {
+		if !c.HasPermission(p) {
+			return lacks("the permission " + p)
+		}
+	}
+	for _, id := range []string{CloudOwner, OrganizationOwner} {
+		if r, ok := c.Role(id); !ok || !r.Owner {
+			return lacks("the owners' role " + id)
+		}
+	}
+	return nil
+}
+
+// customRolesFit refuses a catalogue that would change what custom roles grant. It
+// returns the custom roles.
+func (c *change) customRolesFit(next *catalogue.Catalogue) ([]catalogue.CustomRole, error) {
+	var ids []string
+	if _, err := c.load(customRolesKey, &ids); err != nil {
+		return nil, err
+	}
+	var all []catalogue.CustomRole
+	for _, id := range ids {
+		var r Role
+		if found, err := load(c.view, roleKey(id), &r); err != nil || !found {
+			return nil, broken("read a custom role", fmt.Errorf("custom role %s: found %v: %w", id, found, err))
+		}
+		if _, taken := next.Role(id); taken {
+			return nil, precondition("ROLE_TAKEN", fmt.Sprintf("the catalogue has a role %s, but this is the ID of a custom role", id), "use another ID")
+		}
+		if i := slices.IndexFunc(r.Permissions, func(p string) bool { return !next.HasPermission(p) }); i >= 0 {
+			return nil, precondition("PERMISSION_IN_USE", fmt.Sprintf("the catalogue lacks permission %s, which custom role %s has", r.Permissions[i], id), "keep it, or remove it from the role first")
+		}
+		all = append(all, catalogue.CustomRole{ID: id, Permissions: r.Permissions})
+	}
+	return all, nil
+}

@@ -1,0 +1,161 @@
+package iam
+
+import (
+	"context"
+	"crypto/hmac"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+)
+
+// Signature is the AWS Signature Version 4 of a request to another service.
+type Signature struct {
+	AccessKeyID  string
+	SessionToken string // "" = a static key
+	StringToSign string // with the hash of the request
+	Signature    string // hexadecimal
+	SignedAt     int64  // Unix seconds
+	ExpiresIn    int64  // of a presigned URL, in seconds; 0 = the signature is in a header
+	Region       string
+	Service      string
+}
+
+// maxSignatureAge is how far the time of a signature may differ from the node's, as for AWS.
+const maxSignatureAge = 15 * 60 // seconds
+
+// mustBeCurrent refuses signatures of another time.
+func (g *Signature) mustBeCurrent(now int64) error {
+	life := int64(maxSignatureAge)
+	if g.ExpiresIn != 0 {
+		life = g.ExpiresIn
+	}
+	switch age := now - g.SignedAt; {
+	case age > life && g.ExpiresIn != 0:
+		return unauthenticated("SIGNATURE_EXPIRED", "the presigned URL has expired", "create a new one")
+	case age > life || age < -maxSignatureAge:
+		return unauthenticated("SIGNATURE_EXPIRED", fmt.Sprintf("the time of the signature differs from the server's by %s; the limit is 15m", time.Duration(age)*time.Second),
+			"set the client's clock, and sign each request when you send it")
+	}
+	return nil
+}
+
+// isMadeWith reports whether a secret key made the signature, for the time, region and
+// service that it claims.
+func (g *Signature) isMadeWith(secret string) bool {
+	at := time.Unix(g.SignedAt, 0).UTC().Format("20060102T150405Z")
+	day, _, _ := strings.Cut(at, "T")
+	scope := strings.Join([]string{day, g.Region, g.Service, "aws4_request"}, "/")
+	want := credential.SignV4(secret, day, g.Region, g.Service, g.StringToSign)
+	return hmac.Equal([]byte(want), []byte(g.Signature)) && strings.HasPrefix(g.StringToSign, "AWS4-HMAC-SHA256\n"+at+"\n"+scope+"\n")
+}
+
+// signer returns the caller that a signature authenticates at a view, and counts the
+// authentication.
+func (s *Service) signer(v *authz.ReservedView, g *Signature) (*Caller, error) {
+	with, account, key := ofAccessKey, "", ""
+	if g.SessionToken != "" {
+		with = ofEphemeralKey
+	}
+	c, err := s.verifySignature(v, g)
+	if err == nil && c.Subject.Type == ServiceAccount && c.Impersonator == (Subject{}) {
+		account, key = c.Subject.ID, c.KeyID
+	}
+	s.credentials.count(Authenticated, with, account, key, err)
+	return c, err
+}
+
+// verifySignature is signer without counting. An unknown access key takes the same time and
+// gets the same error as a wrong signature, so callers cannot search for keys.
+func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Caller, error) {
+	if err := g.mustBeCurrent(v.Time / 1e9); err != nil {
+		return nil, err
+	}
+	data, err := s.dataKey(v)
+	if err != nil {
+		return nil, err
+	}
+	if data == nil {
+		return nil, mismatch()
+	}
+	if g.SessionToken != "" {
+		return s.sessionSigner(v, data, g)
+	}
+	k, secret, err := data.accessKey(v, credential.ParseAccessKeyID(g.AccessKeyID))
+	if err != nil {
+		return nil, err
+	}
+	if !g.isMadeWith(secret) || k.ID == decoyID {
+		return nil, mismatch()
+	}
+	c, err := s.accessKeyCaller(v, k)
+	if err == nil {
+		s.uses.noteCaller(c, v.Time)
+	}
+	return c, err
+}
+
+// AuthenticateSignature returns the caller that a signature authenticates.
+func (s *Service) AuthenticateSignature(ctx context.Context, g *Signature, at authz.Consistency) (*Caller, error) {
+	v, err := s.view(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	return s.signer(v, g)
+}
+
+func mismatch() *Error {
+	return unauthenticated("SIGNATURE_MISMATCH", "the signature is wrong, or there is no such access key",
+		"check the key ID, the secret key and the region, and that no proxy changes the request")
+}
+
+// accessKey returns a static key and its secret, or the decoy if there is none with this ID.
+func (d *dataKey) accessKey(v *authz.ReservedView, id string) (*AccessKey, string, error) {
+	record, ok := v.Record(accessKeyKey(id))
+	if !ok {
+		record = d.decoy
+	}
+	var k AccessKey
+	if err := json.Unmarshal(record, &k); err != nil {
+		return nil, "", broken("read an access key", err)
+	}
+	if under, _ := credential.SealedUnder(k.Sealed); under != d.ID() { // its data key was discarded
+		return d.accessKey(v, "")
+	}
+	secret, err := d.Open(k.Sealed, accessKeyContext(k.ID))
+	if err != nil {
+		return nil, "", broken("open an access key", err)
+	}
+	return &k, string(secret), nil
+}
+
+// accessKeyCaller returns the account of a static key that has made a signature.
+func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Caller, error) {
+	key := callerKey{signer: k.ID}
+	if c := s.callers.find(v, key); c != nil {
+		return c, nil
+	}
+	c := &Caller{
+		Subject: Subject{ServiceAccount, k.AccountID}, KeyID: k.ID,
+		dependsOn: []authz.Requirement{{Kind: authz.RecordUnchanged, Record: accessKeyKey(k.ID)}},
+	}
+	if err := c.mustBeUsable(v, c.Subject); err != nil {
+		return nil, err
+	}
+	return c, s.complete(v, key, c)
+}
+
+// sessionSigner returns the caller of a signature with an ephemeral key.
+func (s *Service) sessionSigner(v *authz.ReservedView, data *dataKey, g *Signature) (*Caller, error) {
+	session, secret, ok := data.sessions.OpenSession(g.SessionToken)
+	if !g.isMadeWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {
+		return nil, mismatch()
+	}
+	if session.ExpiresAt <= v.Time/1e9 {
+		return nil, unauthenticated("TOKEN_EXPIRED", "The session token has expired", "get a new ephemeral key")
+	}
+	return s.callerWith(v, callerKey{signer: session.AccessKeyID}, &session.Claims, session.Name)
+}

@@ -1,0 +1,229 @@
+package iam
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+)
+
+const (
+	// retiredLife is how long a signing key is kept after it has been replaced: the
+	// maximum lifetime of a token plus an allowance for clock differences between
+	// nodes.
+	retiredLife = credential.MaxTokenLife + 10*time.Minute
+
+	mostSigningKeys = 16
+)
+
+// RotateSigningKey creates a new signing key for IAM tokens. Existing tokens stay
+// valid until they expire. The caller must be an operator.
+func (s *Service) RotateSigningKey(ctx context.Context, call *Call) (*Operation, error) {
+	return s.change(ctx, call, "RotateSigningKey", "Rotate the key that signs IAM tokens", func(c *change) error {
+		if err := c.mustOperate(); err != nil {
+			return err
+		}
+		var r keyringRecord
+		if found, err := c.load(signingKey, &r); err != nil || !found {
+			return err
+		}
+		if len(r.Keys) >= mostSigningKeys {
+			return precondition("TOO_MANY_SIGNING_KEYS", "too many keys of the last 12 hours are still needed to verify tokens", "wait until the oldest of them expires")
+		}
+		master, err := c.master()
+		if err != nil {
+			return err
+		}
+		next, err := newSealedKey(master, c.view.Time)
+		if err != nil {
+			return err
+		}
+		for i := range r.Keys {
+			if r.Keys[i].ID == r.Current {
+				r.Keys[i].RetiredAt = c.view.Time
+			}
+		}
+		r.Current, r.Keys = next.ID, append(r.Keys, next)
+		c.put(signingKey, &r)
+		return nil
+	})
+}
+
+// master returns the master key to seal with, and requires it to be unchanged at
+// commit: all secrets of a view are sealed with the same key.
+func (c *change) master() (*credential.MasterKey, error) {
+	k, err := c.s.master(c.view)
+	if err == nil && k == nil {
+		err = notInitialized()
+	}
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: masterKey})
+	return k, err
+}
+
+// firstOrganization returns the organization that was created first. Its owners are
+// the operators: they administer what all organizations share.
+func firstOrganization(v *authz.ReservedView) (Resource, error) {
+	var ids []string
+	found, err := load(v, organizationsKey, &ids)
+	if err != nil {
+		return Resource{}, err
+	}
+	if !found || len(ids) == 0 {
+		return Resource{}, notInitialized()
+	}
+	return Resource{OrganizationKind, ids[0]}, nil
+}
+
+// mustOperate refuses callers that are not operators, and files the operation under the
+// first organization.
+func (c *change) mustOperate() error {
+	first, err := firstOrganization(c.view)
+	if err != nil {
+		return err
+	}
+	c.op.Resource = first
+	return c.require(OrganizationOwner, first)
+}
+
+// mayDelete refuses callers that may not delete a resource. Only operators delete
+// organizations.
+func (c *change) mayDelete(r Resource) error {
+	if r.Kind != OrganizationKind {
+		return c.s.mustGet(c.ctx, c.view, c.caller, r, "delete")
+	}
+	first, err := firstOrganization(c.view)
+	if err != nil {
+		return err
+	}
+	return c.require(OrganizationOwner, first)
+}
+
+// retireKeys deletes signing keys whose last token has expired.
+func (s *Service) retireKeys(ctx context.Context) error {
+	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	if err != nil {
+		return err
+	}
+	c := s.systemChange(ctx, v)
+	var r keyringRecord
+	if found, err := c.load(signingKey, &r); err != nil || !found {
+		return err
+	}
+	kept := slices.DeleteFunc(slices.Clone(r.Keys), func(k sealedKey) bool {
+		return k.ID != r.Current && k.RetiredAt+int64(retiredLife) <= v.Time
+	})
+	if len(kept) == len(r.Keys) {
+		return nil
+	}
+	r.Keys = kept
+	c.put(signingKey, &r)
+	c.tell(&Event{Kind: deleteSigningKeysEvent})
+	if _, err = s.tenant.Commit(ctx, maintenance, c.write); isConflict(err) {
+		return nil // the next round returns the error
+	}
+	return err
+}
+
+// Reseal seals the secrets of the IAM with this node's master key instead of old. It
+// does nothing if that has already been done. Nodes that have neither this node's
+// key nor Config.Old set to it refuse to start; while they run, they verify tokens
+// and sign with the key that they have already unsealed.
+func (s *Service) Reseal(ctx context.Context, old *credential.MasterKey) error {
+	return s.changeKeys(ctx, "system:reseal", replaceMasterKeyEvent, func(c *change) (bool, error) { return c.reseal(old) })
+}
+
+// changeKeys commits the change that by makes to the secrets, unless by reports that
+// nothing is left to do or the IAM is not initialized.
+func (s *Service) changeKeys(ctx context.Context, caller, event string, by func(*change) (done bool, err error)) error {
+	for range maxTries {
+		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+		if isNotInitialized(err) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		c := s.systemChange(ctx, v)
+		done, err := by(c)
+		if err != nil || done {
+			return err
+		}
+		c.tell(&Event{Kind: event})
+		if err = s.commitHere(ctx, authz.Caller{Name: caller}, c); !isConflict(err) {
+			return err
+		}
+	}
+	return &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the signing keys keep changing", Fix: "try again later"}
+}
+
+// commitHere commits a change and waits until this node has applied it.
+func (s *Service) commitHere(ctx context.Context, by authz.Caller, c *change) error {
+	token, err := s.tenant.Commit(ctx, by, c.write)
+	if err != nil {
+		return err
+	}
+	_, err = s.tenant.View(ctx, authz.Consistency{Level: authz.AtLeast, Token: token})
+	return err
+}
+
+func (c *change) reseal(old *credential.MasterKey) (done bool, err error) {
+	fingerprint, _ := c.view.Record(masterKey)
+	own := c.s.config.Master
+	switch string(fingerprint) {
+	case own.Fingerprint():
+		return true, nil
+	case old.Fingerprint():
+	default:
+		return false, precondition("OTHER_MASTER_KEY", "the IAM secrets are encrypted with master key "+string(fingerprint)+", but the old key of this node is "+old.Fingerprint(), "use the previous master key of the nodes")
+	}
+	var r keyringRecord
+	if _, err := c.load(signingKey, &r); err != nil {
+		return false, err
+	}
+	for i, k := range r.Keys {
+		private, err := old.Open(k.Sealed, sealContext(k.ID))
+		if err != nil {
+			return false, broken("open a signing key", err)
+		}
+		r.Keys[i].Sealed = own.Seal(private, sealContext(k.ID))
+	}
+	if err := c.resealDataKey(old, own); err != nil {
+		return false, err
+	}
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: masterKey, Value: fingerprint})
+	c.put(signingKey, &r)
+	c.putBytes(masterKey, []byte(own.Fingerprint()))
+	return false, nil
+}
+
+// AbandonMaster replaces all signing keys, because the master key with this
+// fingerprint is lost or compromised: this node's master key seals a new signing
+// key, and all existing IAM tokens become invalid. It does nothing if that has
+// already been done. The data key is discarded, and with it all static access keys.
+// Accounts, authorized keys and bindings are not secrets and stay.
+func (s *Service) AbandonMaster(ctx context.Context, fingerprint string) error {
+	return s.changeKeys(ctx, "system:abandon", abandonMasterKeyEvent, func(c *change) (bool, error) { return c.abandon(fingerprint) })
+}
+
+func (c *change) abandon(fingerprint string) (done bool, err error) {
+	sealed, _ := c.view.Record(masterKey)
+	own := c.s.config.Master
+	switch string(sealed) {
+	case own.Fingerprint():
+		return true, nil
+	case fingerprint:
+	default:
+		return false, precondition("OTHER_MASTER_KEY", "the IAM secrets are encrypted with master key "+string(sealed)+", not "+fingerprint, "use the fingerprint of the key to abandon")
+	}
+	key, err := newSealedKey(own, c.view.Time)
+	if err != nil {
+		return false, err
+	}
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: masterKey, Value: sealed})
+	c.put(signingKey, keyringRecord{Current: key.ID, Keys: []sealedKey{key}})
+	c.drop(dataKeyKey)
+	c.putBytes(masterKey, []byte(own.Fingerprint()))
+	return false, nil
+}

@@ -1,0 +1,81 @@
+package iam
+
+import (
+	"context"
+	"errors"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// updateCatalogue replaces an older built-in catalogue once all nodes have the new one. Roles
+// that are granted and permissions that custom roles have are kept. A catalogue that an operator
+// wrote only gets the kinds and permissions that the IAM itself needs.
+func (s *Service) updateCatalogue(ctx context.Context) error {
+	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	if err != nil {
+		return err
+	}
+	now, err := s.catalogueAt(v)
+	if err != nil {
+		return err
+	}
+	edited := now.Number() == 0
+	if now.Number() >= catalogue.Number || edited && mustHaveOwn(now) == nil {
+		return nil
+	}
+	if all := s.config.OldestCatalogue; all != nil && all(ctx) < catalogue.Number {
+		return nil // a node that does not know the new catalogue may still come to lead
+	}
+	c := s.systemChange(ctx, v)
+	source, err := c.updatedCatalogue(now, edited)
+	if err != nil {
+		return err
+	}
+	next, err := newCatalogue(source)
+	if err != nil {
+		return err
+	}
+	if err := c.replaceCatalogue(now, next, zip(source)); err != nil {
+		return err
+	}
+	c.tell(&Event{Kind: updateCatalogueEvent})
+	if _, err = s.tenant.Commit(ctx, maintenance, c.write); err == nil {
+		s.config.Log.Info("role catalogue updated", "from", now.Number(), "to", next.Number())
+	} else if isConflict(err) {
+		return nil // tried again soon
+	}
+	return err
+}
+
+// updatedCatalogue returns the source of the next catalogue.
+func (c *change) updatedCatalogue(now *catalogue.Catalogue, edited bool) ([]byte, error) {
+	if edited {
+		record, _ := c.view.Record(catalogueKey)
+		source, err := unzip(record)
+		if err != nil {
+			return nil, broken("read the catalogue", err)
+		}
+		return catalogue.Complete(source, ownKinds, neededPermissions())
+	}
+	var granted, permissions []string
+	for _, r := range now.Roles() {
+		for range c.view.Tuples(tuple.Filter{Type: resourceType, Relation: catalogue.RelationOf(r.ID)}) {
+			granted = append(granted, r.ID)
+			break
+		}
+	}
+	var custom []string
+	if _, err := c.load(customRolesKey, &custom); err != nil {
+		return nil, err
+	}
+	for _, id := range custom {
+		var r Role
+		if found, err := load(c.view, roleKey(id), &r); err != nil || !found {
+			return nil, broken("read a custom role", errors.Join(err, errors.New(id)))
+		}
+		permissions = append(permissions, r.Permissions...)
+	}
+	return now.Update(granted, permissions), nil
+}

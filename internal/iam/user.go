@@ -1,0 +1,349 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// User is a user account or a federated user. pemba stores only membership in
+// organizations; an external identity provider manages passwords and profiles.
+type User struct {
+	ID            string      `json:"id"`
+	Type          SubjectType `json:"type"`      // UserAccount or FederatedUser
+	CreatedAt     int64       `json:"createdAt"` // Unix nanoseconds
+	Organizations []string    `json:"organizations,omitempty"`
+	FederationID  string      `json:"federationId,omitempty"`
+	Login         string      `json:"login,omitempty"` // unique among user accounts; for a federated user, the federation's name for them, unique there
+	Email         string      `json:"email,omitempty"`
+}
+
+// Subject returns the user as a subject.
+func (u *User) Subject() Subject { return Subject{u.Type, u.ID} }
+
+// Limits of a user's texts, in bytes.
+const (
+	maxLogin = 256
+	maxEmail = 320
+)
+
+func (u *User) check() error {
+	switch {
+	case u.Type != UserAccount && u.Type != FederatedUser:
+		return invalid("type", string(u.Type), "invalid user type", "use userAccount or federatedUser")
+	case u.ID != "":
+		return invalid("id", u.ID, "the server assigns the ID", "omit it")
+	case !isText(u.Login, maxLogin) || u.Login == "":
+		return invalid("login", u.Login, "invalid login", "use 1 to 256 bytes of printable text")
+	case !isText(u.Email, maxEmail):
+		return invalid("email", u.Email, "invalid email address", "use up to 320 bytes of printable text")
+	case u.Type == UserAccount && u.FederationID != "":
+		return invalid("federation_id", u.FederationID, "a userAccount cannot have a federation", "omit it, or use a federatedUser")
+	case u.Type == FederatedUser:
+		return checkID("federation_id", u.FederationID)
+	}
+	return nil
+}
+
+func isText(text string, most int) bool {
+	if len(text) > most || !utf8.ValidString(text) {
+		return false
+	}
+	for _, r := range text {
+		if !unicode.IsPrint(r) {
+			return false
+		}
+	}
+	return true
+}
+
+// userKind is the kind under which users' logins are claimed. It is not a kind of
+// resource.
+const userKind = "user"
+
+// loginScope returns the scope in which a user's login is unique.
+func (u *User) loginScope() Resource {
+	if u.Type == FederatedUser {
+		return Resource{"federation", u.FederationID}
+	}
+	return Resource{"user-accounts", "all"} // all organizations share user accounts
+}
+
+// userTuple adds a user to the list of an organization's or a federation's users.
+func userTuple(in Resource, who Subject) tuple.Tuple {
+	return tuple.Tuple{Object: in.object(), Relation: userRelation, Subject: who.tuple()}
+}
+
+// AddUser adds a user to an organization. A user account that exists already, because the user
+// belongs to another organization, stays as it is.
+func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string, u User) (*Operation, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, err
+	}
+	if err := u.check(); err != nil {
+		return nil, err
+	}
+	return s.change(ctx, call, "AddUser", "Add user", func(c *change) error {
+		in := Resource{OrganizationKind, organizationID}
+		if _, err := c.activeOrganization(organizationID); err != nil {
+			return err
+		}
+		if err := c.require("organization-manager.users.create", in); err != nil {
+			return err
+		}
+		if u.Type == UserAccount {
+			if joined, err := c.joinOrganization(&u, in); err != nil || joined {
+				return err
+			}
+		}
+		made := u
+		made.ID, made.CreatedAt, made.Organizations = credential.NewID("aje"), c.view.Time, []string{organizationID}
+		if u.FederationID != "" {
+			if err := c.joinFederation(&made, organizationID); err != nil {
+				return err
+			}
+		}
+		c.op.Resource, c.op.User = in, &made
+		return c.createUser(&made)
+	})
+}
+
+// joinOrganization adds the user account with the login of u to an organization, if there is one
+// that does not belong to it.
+func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error) {
+	id, found := c.view.Record(nameKey(u.loginScope(), userKind, u.Login))
+	if !found {
+		return false, nil
+	}
+	var old User
+	if found, err := c.load(userKey(string(id)), &old); err != nil || !found || slices.Contains(old.Organizations, in.ID) {
+		return false, err
+	}
+	if err := c.s.mustSupportCredentials(); err != nil {
+		return false, err
+	}
+	leaving := deletion{Resource: in, Subject: old.Subject()}
+	if found, err := c.load(leaving.key(), &leaving); err != nil || found {
+		return false, orElse(err, precondition("BEING_DELETED", fmt.Sprintf("the earlier access of %s is still being removed", old.Subject()), "try again later"))
+	}
+	old.Organizations = append(old.Organizations, in.ID)
+	c.put(userKey(old.ID), &old)
+	c.add(userTuple(in, old.Subject()))
+	c.op.Resource, c.op.User = in, old.seenFrom(in.ID)
+	return true, nil
+}
+
+// seenFrom returns the user without other organizations than this one, which must not learn
+// about them.
+func (u *User) seenFrom(organizationID string) *User {
+	seen := *u
+	seen.Organizations = nil
+	if slices.Contains(u.Organizations, organizationID) {
+		seen.Organizations = []string{organizationID}
+	}
+	return &seen
+}
+
+// leave removes an organization from those of the user.
+func (u *User) leave(organizationID string) {
+	u.Organizations = slices.DeleteFunc(u.Organizations, func(id string) bool { return id == organizationID })
+}
+
+// User returns a user. The caller must be authenticated, and sees only organizations that they
+// may get.
+func (s *Service) User(ctx context.Context, call *Call, id string) (*User, error) {
+	if err := checkID("user_account_id", id); err != nil {
+		return nil, err
+	}
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	return caller.user(ctx, v, id)
+}
+
+// user returns a user as the caller may see them.
+func (c *Caller) user(ctx context.Context, v *authz.ReservedView, id string) (*User, error) {
+	u, err := userAt(v, id)
+	if err != nil || u.Subject() == c.Subject {
+		return u, err
+	}
+	var seen []string
+	for _, id := range u.Organizations {
+		if ok, err := c.allows(ctx, v, getOrganization, Resource{OrganizationKind, id}); err != nil {
+			return nil, err
+		} else if ok {
+			seen = append(seen, id)
+		}
+	}
+	u.Organizations = seen
+	return u, nil
+}
+
+func userAt(v *authz.ReservedView, id string) (*User, error) {
+	var u User
+	if found, err := load(v, userKey(id), &u); err != nil || !found {
+		return nil, orNotFound(err, Resource{userKind, id})
+	}
+	return &u, nil
+}
+
+// UserByLogin returns the user account with a login. See User.
+func (s *Service) UserByLogin(ctx context.Context, call *Call, login string) (*User, error) {
+	if login == "" || len(login) > maxLogin {
+		return nil, invalid("login", login, "invalid login", "set it")
+	}
+	v, caller, err := s.read(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	u := User{Type: UserAccount}
+	id, ok := v.Record(nameKey(u.loginScope(), userKind, login))
+	if !ok {
+		return nil, notFound(Resource{userKind, login})
+	}
+	return caller.user(ctx, v, string(id))
+}
+
+// Users lists the users of an organization, newest first.
+func (s *Service) Users(ctx context.Context, call *Call, organizationID string, p Page) ([]*User, string, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, "", err
+	}
+	in := Resource{OrganizationKind, organizationID}
+	l, err := s.list(ctx, call, p, "users "+organizationID)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.mustHave(ctx, "organization-manager.users.list", in); err != nil {
+		return nil, "", err
+	}
+	var ids []string
+	for t := range l.view.Tuples(tuple.Filter{Type: resourceType, ID: in.String(), Relation: userRelation}) {
+		ids = append(ids, t.Subject.ID)
+	}
+	users, next, err := l.users(ids)
+	for i, u := range users {
+		users[i] = u.seenFrom(organizationID)
+	}
+	return users, next, err
+}
+
+// users returns one page of the users with these IDs. It omits those who have been deleted
+// and are still listed, because the deletion needs several commands.
+func (l *listing) users(ids []string) ([]*User, string, error) {
+	from, to, next := l.cut(len(ids))
+	var out []*User
+	for _, id := range ids[from:to] {
+		var u User
+		if found, err := load(l.view, userKey(id), &u); err != nil {
+			return nil, "", err
+		} else if found {
+			out = append(out, &u)
+		}
+	}
+	return out, next, nil
+}
+
+// RemoveUser removes a user from an organization with their bindings and memberships
+// there. Users who belong to no other organization are deleted.
+func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id string) (*Operation, error) {
+	if err := checkID("organization_id", organizationID); err != nil {
+		return nil, err
+	}
+	if err := checkID("subject_id", id); err != nil {
+		return nil, err
+	}
+	job := deletion{}
+	op, err := s.change(ctx, call, "DeleteMembership", "Delete membership", func(c *change) error {
+		in := Resource{OrganizationKind, organizationID}
+		var u User
+		found, err := c.load(userKey(id), &u)
+		if err == nil && !slices.Contains(u.Organizations, organizationID) {
+			found = false
+		}
+		if err != nil || !found {
+			return orNotFound(err, Resource{userKind, id})
+		}
+		if err := c.require("organization-manager.users.delete", in); err != nil {
+			return err
+		}
+		u.leave(organizationID)
+		c.op.Resource, c.op.User = in, u.seenFrom(organizationID)
+		job.Subject = u.Subject()
+		if len(u.Organizations) > 0 {
+			job.Resource = in
+			return c.leaveOrganization(&u, in)
+		}
+		c.dropUser(&u)
+		return c.removeReferences(Resource{}, u.Subject())
+	})
+	return s.finish(ctx, op, err, job)
+}
+
+// departuresKey holds the ID of the operation that last removed a user from an organization who
+// belongs to others. Changes that add more users to something than a command can have
+// requirements require it to be unchanged.
+func departuresKey(organizationID string) string { return "departures/" + organizationID }
+
+// leaveOrganization takes everything from a user that they have in one organization. The user's
+// new record stops further grants, and then a job removes the existing ones.
+func (c *change) leaveOrganization(u *User, in Resource) error {
+	who := u.Subject()
+	var owned []BindingAt
+	for b := range ownerBindings(c.view, who) {
+		top, _, err := organizationAbove(c.view, b.Resource)
+		if err != nil {
+			return err
+		}
+		if top != in {
+			continue
+		}
+		if err := c.require(b.RoleID, b.Resource); err != nil {
+			return err
+		}
+		owned = append(owned, b)
+	}
+	if err := c.keepOwners(owned); err != nil {
+		return err
+	}
+	c.write.Reserved = true
+	c.put(userKey(u.ID), u)
+	c.remove(userTuple(in, who))
+	c.put(departuresKey(in.ID), c.op.ID)
+	c.saveJob(&deletion{Resource: in, Subject: who, Operations: []string{c.op.ID}})
+	c.op.Done = false
+	return nil
+}
+
+// removeSubjectFrom removes the bindings and group memberships of a subject in an organization.
+func (w *cascade) removeSubjectFrom(in Resource, who Subject) (gone bool, err error) {
+	for _, kind := range []string{resourceType, groupType} {
+		f := grantedTo(who)
+		f.Type = kind
+		for t := range w.c.view.Tuples(f) {
+			on := resourceOf(t.Object.ID)
+			if kind == groupType {
+				on = Resource{GroupKind, t.Object.ID}
+			}
+			top, _, err := organizationAbove(w.c.view, on)
+			if err != nil {
+				return false, err
+			}
+			if top != in {
+				continue
+			}
+			if w.isFull() {
+				return false, nil
+			}
+			w.c.remove(t)
+		}
+	}
+	return true, nil
+}

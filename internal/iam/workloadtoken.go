@@ -1,0 +1,79 @@
+package iam
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/oidc"
+)
+
+// workloadToken exchanges the ID token of a workload for an IAM token of a service account
+// that the workload is linked to. No other authentication is needed. The token is valid
+// until expiresAt, in Unix seconds. A rejected ID token is an *oidc.Error.
+func (s *Service) workloadToken(ctx context.Context, call *Call, accountID, idToken string) (token string, expiresAt int64, err error) {
+	k := &FederatedCredential{}
+	defer func() { s.credentials.count(TokenCreated, ofFederatedCredential, k.AccountID, k.ID, err) }()
+	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	if err != nil {
+		return "", 0, err
+	}
+	call.Seen = v.Token
+	found, err := s.workloadCredential(ctx, v, accountID, idToken)
+	if err != nil {
+		return "", 0, err
+	}
+	k = found
+	token, expiresAt, _, err = s.mint(v, credential.Claims{SubjectType: string(ServiceAccount), SubjectID: accountID, KeyID: k.ID}, 0)
+	return token, expiresAt, err
+}
+
+// workloadCredential returns the credential that links the subject of an ID token to an
+// account. Several federations may have the token's issuer.
+func (s *Service) workloadCredential(ctx context.Context, v *authz.ReservedView, accountID, idToken string) (*FederatedCredential, error) {
+	all, err := federatedCredentials(v, accountID)
+	if err != nil {
+		return nil, err
+	}
+	issuer := oidc.UnverifiedIssuer(idToken)
+	var rejected error = &oidc.Error{Err: fmt.Errorf("no federation with the issuer %q is linked to the service account %s", issuer, accountID)}
+	tried := map[string]bool{}
+	for _, k := range all {
+		if tried[k.FederationID] {
+			continue
+		}
+		tried[k.FederationID] = true
+		var f WorkloadFederation
+		if found, err := load(v, workloadFederationKey(k.FederationID), &f); err != nil {
+			return nil, err
+		} else if !found || f.Issuer != issuer {
+			continue
+		}
+		workload, err := s.workloadOf(ctx, &f, idToken)
+		if err == nil {
+			if i := slices.IndexFunc(all, func(k *FederatedCredential) bool { return k.FederationID == f.ID && k.Workload == workload }); i >= 0 {
+				return all[i], nil
+			}
+			err = &oidc.Error{IsSigned: true, Err: fmt.Errorf("its subject %q is not linked to the service account %s", workload, accountID)}
+		}
+		if e := (*oidc.Error)(nil); !errors.As(rejected, &e) || !e.IsSigned { // the federation with the right keys knows the reason
+			rejected = err
+		}
+	}
+	return nil, rejected
+}
+
+// workloadOf returns the subject of an ID token that a federation accepts.
+func (s *Service) workloadOf(ctx context.Context, f *WorkloadFederation, idToken string) (string, error) {
+	claims, err := s.config.Issuers.VerifyWithKeys(ctx, f.Issuer, f.KeySetURL, f.Audiences, idToken)
+	if err != nil {
+		return "", err
+	}
+	if f.Disabled {
+		return "", &oidc.Error{IsSigned: true, Err: fmt.Errorf("the workload identity federation %s is disabled", f.ID)}
+	}
+	return claims.Subject, nil
+}

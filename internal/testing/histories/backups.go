@@ -1,0 +1,122 @@
+//go:build linux
+
+package histories
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/backup"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// archived is what a backup contains once it is restored.
+type archived struct {
+	base
+	tuples map[tuple.Key]content
+}
+
+// backUp repeatedly takes backups of random nodes and restores them.
+func (c *client) backUp(ctx context.Context) {
+	for pause(ctx, 300*time.Millisecond) {
+		n := c.anyNode()
+		a := &archived{base: base{client: c.number, node: n.name(), call: c.history.now()}}
+		data, err := c.receiveBackup(ctx, n)
+		if status.Code(err) == codes.Unimplemented {
+			continue // a node of an earlier version
+		}
+		c.expect("backup", n, err)
+		if err != nil {
+			continue
+		}
+		a.ret = c.history.now()
+		if err := a.restore(data); err != nil {
+			c.history.fault("backup of %s cannot be restored: %v", n.name(), err)
+			continue
+		}
+		c.history.addBackup(a)
+	}
+}
+
+func (c *client) receiveBackup(ctx context.Context, n *node) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*attemptTimeout)
+	defer cancel()
+	stream, err := pb.NewClusterServiceClient(c.cluster.conns[n.place]).Backup(ctx, &pb.BackupRequest{})
+	if err != nil {
+		return nil, err
+	}
+	var data []byte
+	for {
+		reply, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return data, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+		data = append(data, reply.GetData()...)
+	}
+}
+
+func (a *archived) restore(data []byte) error {
+	r, err := backup.NewReader(bytes.NewReader(data))
+	if err != nil {
+		return err
+	}
+	s := store.New(store.Options{})
+	if err := s.Restore(r); err != nil {
+		return err
+	}
+	if err := s.Verify(); err != nil {
+		return err
+	}
+	v, err := s.View("default", 0)
+	if err != nil {
+		return err
+	}
+	a.rev, a.tuples = s.Revision(), map[tuple.Key]content{}
+	for t := range v.Tuples(tuple.Filter{}) {
+		a.tuples[t.Key()] = contentOf(t)
+	}
+	if a.rev != r.Manifest.Revision || int64(len(a.tuples)) != r.Manifest.Tuples["default"] {
+		return fmt.Errorf("it has %d tuples at revision %d, its manifest says %+v", len(a.tuples), a.rev, r.Manifest)
+	}
+	return nil
+}
+
+func (h *history) addBackup(a *archived) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.backups = append(h.backups, a)
+}
+
+// wrongBackups compares all backups with the log up to their revisions.
+func (v *verifier) wrongBackups() []string {
+	var out []string
+	all := slices.Clone(v.history.backups)
+	slices.SortFunc(all, func(a, b *archived) int { return cmp.Compare(a.rev, b.rev) })
+	state := map[tuple.Key]content{}
+	next := 0
+	for _, a := range all {
+		for ; next < len(v.log) && v.log[next].rev <= a.rev; next++ {
+			maps.Copy(state, v.log[next].changes)
+		}
+		maps.DeleteFunc(state, func(_ tuple.Key, c content) bool { return !c.present })
+		if !maps.Equal(state, a.tuples) {
+			out = append(out, fmt.Sprintf("of %s at revision %d has %v, want %v", a.node, a.rev, a.tuples, state))
+		}
+	}
+	return out
+}

@@ -1,0 +1,378 @@
+package iamcluster
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func asError(err error, e **authz.Error) bool { return errors.As(err, e) }
+
+func atLeast(token string) authz.Consistency {
+	return authz.Consistency{Level: authz.AtLeast, Token: token}
+}
+
+var latest = authz.Consistency{Level: authz.Latest}
+
+func TestToken_OfOneNodeIsGoodOnAll(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		for _, from := range ids {
+			r := w.newRobot(w.nodes[from], "robot-"+from)
+			for _, at := range ids {
+				for _, c := range []authz.Consistency{atLeast(r.seen), latest} {
+					if got := w.ask(w.nodes[at], r, c); got != "allowed" {
+						t.Errorf("a token of %s on %s, level %d: %s", from, at, c.Level, got)
+					}
+				}
+			}
+		}
+	})
+}
+
+// withdrawals remove a robot's access in different ways, and return the expected
+// error.
+var withdrawals = map[string]func(w *town, m *member, r *robot) (seen string, told string){
+	"token revoked": func(w *town, m *member, r *robot) (string, string) {
+		_, seen, err := m.RevokeToken(w.requestContext(), &iam.Call{}, r.token)
+		if err != nil {
+			w.t.Fatal(err)
+		}
+		return seen, "TOKEN_REVOKED"
+	},
+	"binding revoked": func(w *town, m *member, r *robot) (string, string) {
+		op := w.done(m.UpdateBindings(w.requestContext(), w.owner(m), w.folder(), []iam.BindingDelta{{Binding: r.binding, Remove: true}}))
+		return op.Token, "denied"
+	},
+	"account suspended": func(w *town, m *member, r *robot) (string, string) {
+		return w.done(m.SuspendAccount(w.requestContext(), w.owner(m), r.who.ID)).Token, "ACCOUNT_SUSPENDED"
+	},
+	"account deleted": func(w *town, m *member, r *robot) (string, string) {
+		return w.done(m.DeleteAccount(w.requestContext(), w.owner(m), r.who.ID)).Token, "ACCOUNT_DELETED"
+	},
+	"key deleted": func(w *town, m *member, r *robot) (string, string) {
+		return w.done(m.DeleteKey(w.requestContext(), w.owner(m), r.keyID)).Token, "KEY_DELETED"
+	},
+}
+
+func TestWithdrawn_IsHonouredNowhere(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		i := 0
+		for what, withdraw := range withdrawals {
+			for _, at := range ids {
+				i++
+				r := w.newRobot(w.nodes[at], fmt.Sprint("robot-", i))
+				for _, m := range w.nodes { // all nodes have cached it
+					if got := w.ask(m, r, atLeast(r.seen)); got != "allowed" {
+						t.Fatalf("%s: %s", m.id, got)
+					}
+				}
+				seen, told := withdraw(w, w.nodes[at], r)
+				for _, m := range w.nodes {
+					for _, c := range []authz.Consistency{latest, atLeast(seen)} {
+						if got := w.ask(m, r, c); got != told {
+							t.Errorf("%s on %s, asked on %s, level %d: %s, want %s", what, at, m.id, c.Level, got, told)
+						}
+					}
+				}
+			}
+		}
+	})
+}
+
+// A partitioned node enforces earlier revocations at "any" until it exceeds the
+// staleness limit. It refuses all other levels.
+func TestWithdrawn_IsHonouredOnANodeThatIsCutOffForSecondsOnly(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		cut := w.follower()
+		robots, told := map[string]*robot{}, map[string]string{}
+		for what := range withdrawals {
+			robots[what] = w.newRobot(cut, fmt.Sprint("robot-", len(robots)))
+		}
+		w.lab.Cut(cut.id)
+		since := time.Now()
+		seen := map[string]string{}
+		other := w.leader()
+		for what, withdraw := range withdrawals {
+			seen[what], told[what] = withdraw(w, other, robots[what])
+			if got := w.ask(cut, robots[what], authz.Consistency{}); got != "allowed" {
+				t.Errorf("%s: %s before it could know", what, got)
+			}
+		}
+		silent := func(when string) {
+			for what, r := range robots {
+				for _, c := range []authz.Consistency{latest, atLeast(seen[what])} {
+					if got := w.ask(cut, r, c); got == "allowed" || got == told[what] {
+						t.Errorf("%s, %s: level %d answers %s on a node that is cut off", what, when, c.Level, got)
+					}
+				}
+			}
+		}
+		var asked sync.WaitGroup
+		asked.Go(func() { silent("at once") })
+		w.eventually("refusals", func() bool { return w.ask(cut, robots["token revoked"], authz.Consistency{}) == "STALE" })
+		if d := time.Since(since); d < 9*time.Second || d > 11*time.Second {
+			t.Errorf("it answers for %v", d)
+		}
+		asked.Wait()
+		silent("when it refuses")
+		w.lab.Reconnect(cut.id)
+		w.ready()
+		for what, r := range robots {
+			for _, c := range []authz.Consistency{latest, atLeast(seen[what]), {}} {
+				if got := w.ask(cut, r, c); got != told[what] {
+					t.Errorf("%s: level %d answers %s after it is back", what, c.Level, got)
+				}
+			}
+		}
+	})
+}
+
+// A watch on a node without a leader ends when checks at "any" start to fail, even
+// without changes. It resumes on another node without a gap.
+func TestWatch_EndsOnANodeThatIsCutOff(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		leader, cut := w.leader(), w.follower()
+		schema := authz.WriteSchemaRequest{Source: "definition user {}\ndefinition doc { relation viewer: user }"}
+		from, _, err := leader.engine.WriteSchema(w.requestContext(), authz.Caller{Name: "test"}, schema)
+		if err != nil {
+			t.Fatal(err)
+		}
+		watch, err := cut.engine.Watch(w.requestContext(), authz.WatchRequest{From: from})
+		if err != nil {
+			t.Fatal(err)
+		}
+		w.lab.Cut(cut.id)
+		since := time.Now()
+		doc := tuple.Tuple{Object: tuple.Object{Type: "doc", ID: "d"}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"}}
+		write := authz.WriteRequest{Updates: []authz.Update{{Op: authz.Touch, Tuple: doc}}}
+		if _, err := leader.engine.Write(w.requestContext(), authz.Caller{Name: "test"}, write); err != nil {
+			t.Fatal(err)
+		}
+		for err == nil && time.Since(since) < time.Minute {
+			_, err = watch.Next(t.Context(), 4*time.Second)
+		}
+		var e *authz.Error
+		if d := time.Since(since); !asError(err, &e) || e.Reason != "STALE" || d < 9*time.Second || d > 10*time.Second+50*time.Millisecond {
+			t.Errorf("after %v: %v", d, err)
+		}
+		resume := authz.WatchRequest{From: watch.Token()}
+		if _, err := cut.engine.Watch(w.requestContext(), resume); !asError(err, &e) || e.Reason != "STALE" {
+			t.Errorf("a new watch there: %v", err)
+		}
+		if watch, err = leader.engine.Watch(w.requestContext(), resume); err != nil {
+			t.Fatal(err)
+		}
+		if r, err := watch.Next(w.requestContext(), time.Second); err != nil || len(r.Tuples) != 1 || r.Tuples[0].Tuple != doc {
+			t.Errorf("resumed on another node: %+v, %v", r, err)
+		}
+		w.lab.Reconnect(cut.id)
+	})
+}
+
+func TestChange_IsInTheListsOfOtherNodes(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		call := w.owner(w.nodes["n1"])
+		for i, from := range ids {
+			made := w.done(w.nodes[from].CreateFolder(w.requestContext(), call, w.CloudID, iam.About{Name: "in-" + from}))
+			for _, at := range ids {
+				m := w.nodes[at]
+				if all, _, err := m.Folders(w.requestContext(), call, w.CloudID, "", iam.Page{}); err != nil || len(all) != i+2 {
+					t.Errorf("made on %s, listed on %s: %d folders, %v", from, at, len(all), err)
+				}
+				stale := *call
+				stale.Stale, stale.Consistency = true, atLeast(made.Token)
+				if f, err := m.Folder(w.requestContext(), &stale, made.Resource.ID); err != nil || f.Name != "in-"+from {
+					t.Errorf("made on %s, read on %s: %v", from, at, err)
+				}
+			}
+		}
+	})
+}
+
+// Acknowledged changes survive the loss of the leader.
+func TestLeader_LostAmongChanges(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		call := w.owner(w.nodes["n1"])
+		var mu sync.Mutex
+		made, failed := map[string]string{}, 0 // name -> ID
+		stop := make(chan struct{})
+		var writers sync.WaitGroup
+		for _, m := range w.nodes {
+			call := *call
+			writers.Go(func() {
+				for i := 0; ; i++ {
+					select {
+					case <-stop:
+						return
+					case <-time.After(7 * time.Millisecond):
+					}
+					name := fmt.Sprintf("%s-%d", m.id, i)
+					op, err := m.CreateAccount(w.requestContext(), &call, w.FolderID, iam.About{Name: name}, 0)
+					mu.Lock()
+					if err == nil {
+						made[name] = op.Resource.ID
+					} else {
+						failed++
+					}
+					mu.Unlock()
+				}
+			})
+		}
+		<-time.After(300 * time.Millisecond)
+		old := w.leader()
+		w.lab.Cut(old.id)
+		<-time.After(8 * time.Second)
+		close(stop)
+		writers.Wait()
+		w.kill(old.id)
+		w.start(old.id, iam.Config{Master: w.master})
+		w.ready()
+		w.agree()
+		if len(made) < 100 || failed == 0 {
+			t.Errorf("%d made, %d failed: nothing happened", len(made), failed)
+		}
+		for _, m := range w.nodes {
+			there := map[string]string{}
+			for p := (iam.Page{Size: 1000}); ; {
+				all, next, err := m.Accounts(w.requestContext(), call, w.FolderID, "", p)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for _, a := range all {
+					there[a.Name] = a.ID
+				}
+				if p.Token = next; next == "" {
+					break
+				}
+			}
+			for name, id := range made {
+				if there[name] != id {
+					t.Errorf("%s: account %s is %q, acknowledged as %q", m.id, name, there[name], id)
+				}
+			}
+		}
+	})
+}
+
+// isGone reports whether a folder is deleted, at latest.
+func (w *town) isGone(m *member, call *iam.Call, id string) bool {
+	_, err := m.Folder(w.requestContext(), call, id)
+	var e *authz.Error
+	return asError(err, &e) && e.Reason == "RESOURCE_NOT_FOUND"
+}
+
+func TestJanitor_ActsOnTheLeaderAndGoesOnWithTheNext(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		leader, follower := w.leader(), w.follower()
+		call := w.owner(leader)
+		delayed := func(name string) string {
+			made := w.done(leader.CreateFolder(w.requestContext(), call, w.CloudID, iam.About{Name: name}))
+			w.done(leader.CreateAccount(w.requestContext(), call, made.Resource.ID, iam.About{Name: name}, 0))
+			op, err := leader.DeleteFolder(w.requestContext(), call, made.Resource.ID, time.Now().Add(time.Minute).UnixNano())
+			if err != nil || op.Done {
+				t.Fatal(op, err)
+			}
+			return made.Resource.ID
+		}
+		first := delayed("first")
+		follower.runMaintenance()
+		<-time.After(2 * time.Minute)
+		if w.isGone(leader, call, first) {
+			t.Fatal("a node that does not lead has done the janitor's work")
+		}
+		if _, err := leader.engine.TransferLeadership(w.requestContext(), follower.id); err != nil {
+			t.Fatal(err)
+		}
+		w.eventually("the folder goes", func() bool { return w.isGone(leader, call, first) })
+
+		for _, m := range w.nodes {
+			if m != follower {
+				m.runMaintenance()
+			}
+		}
+		second := delayed("second")
+		w.kill(follower.id)
+		<-time.After(2 * time.Minute)
+		w.eventually("the second folder goes", func() bool { return w.isGone(w.leader(), call, second) })
+		w.start(follower.id, iam.Config{Master: w.master})
+		w.ready()
+	})
+}
+
+func TestRestart_FromASnapshotKeepsEverything(t *testing.T) {
+	small := func(c *cluster.Config) { c.SnapshotEntries, c.TrailingBytes = 16, 1 }
+	inTownOf(t, small, func(t *testing.T, w *town) {
+		r, kept := w.newRobot(w.nodes["n1"], "robot"), w.newRobot(w.nodes["n3"], "kept")
+		if _, _, err := w.nodes["n2"].RevokeToken(w.requestContext(), &iam.Call{}, r.token); err != nil {
+			t.Fatal(err)
+		}
+		call := w.owner(w.nodes["n1"])
+		for i := range 20 {
+			w.done(w.nodes["n1"].CreateFolder(w.requestContext(), call, w.CloudID, iam.About{Name: fmt.Sprint("folder-", i)}))
+		}
+		<-time.After(3 * time.Minute) // Raft checks every two minutes whether a snapshot is due
+		w.eventually("snapshots", func() bool {
+			return w.lab.HasSnapshot("n1") && w.lab.HasSnapshot("n2") && w.lab.HasSnapshot("n3")
+		})
+		for _, id := range ids { // all nodes at once, so only the disks remain
+			w.end(id)
+		}
+		for _, id := range ids {
+			w.start(id, iam.Config{Master: w.master})
+		}
+		w.ready()
+		for _, m := range w.nodes {
+			if err := m.CheckMaster(w.requestContext()); err != nil {
+				t.Errorf("%s: %v", m.id, err)
+			}
+			if got := w.ask(m, kept, latest); got != "allowed" {
+				t.Errorf("%s: a token from before: %s", m.id, got)
+			}
+			if got := w.ask(m, r, latest); got != "TOKEN_REVOKED" {
+				t.Errorf("%s: a token that was revoked: %s", m.id, got)
+			}
+			if again, _ := w.token(m, r.keyID, r.who.ID); again == r.token {
+				t.Errorf("%s: the same token", m.id)
+			}
+			if all, _, err := m.Folders(w.requestContext(), call, w.CloudID, "", iam.Page{}); err != nil || len(all) != 21 {
+				t.Errorf("%s: %d folders, %v", m.id, len(all), err)
+			}
+		}
+	})
+}
+
+// A custom role that is created on one node is compiled on the others before the
+// first request needs it.
+func TestCustomRole_CountsOnAllNodes(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		for _, m := range w.nodes {
+			m.runMaintenance()
+		}
+		leader, follower := w.leader(), w.follower()
+		call := w.owner(leader)
+		op := w.done(leader.CreateRole(w.requestContext(), call, w.OrganizationID, "seer", "", []string{"resource-manager.folders.get"}))
+		r := w.newRobot(leader, "robot")
+		w.done(leader.UpdateBindings(w.requestContext(), call, w.folder(), []iam.BindingDelta{{Binding: r.binding, Remove: true}}))
+		given := w.done(leader.UpdateBindings(w.requestContext(), call, w.folder(), []iam.BindingDelta{{Binding: iam.Binding{RoleID: op.Resource.ID, Subject: r.who}}}))
+		for _, c := range []authz.Consistency{latest, atLeast(given.Token)} {
+			if got := w.ask(follower, r, c); got != "allowed" {
+				t.Errorf("level %d: %s", c.Level, got)
+			}
+		}
+		u := iam.RoleUpdate{ID: op.Resource.ID, Permissions: []string{"compute.instances.get"}, Fields: []string{iam.FieldPermissions}}
+		taken := w.done(leader.UpdateRole(w.requestContext(), call, u))
+		for _, c := range []authz.Consistency{latest, atLeast(taken.Token)} {
+			if got := w.ask(follower, r, c); got != "denied" {
+				t.Errorf("taken away, level %d: %s", c.Level, got)
+			}
+		}
+		w.eventually("any follows", func() bool { return w.ask(follower, r, authz.Consistency{}) == "denied" })
+	})
+}

@@ -1,0 +1,129 @@
+package iamcluster
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam"
+)
+
+const accountQuota = "iam.serviceAccounts.count"
+
+func (w *town) cloud() iam.Resource { return iam.Resource{Kind: iam.CloudKind, ID: w.CloudID} }
+
+// accounts returns the number of accounts in the first folder.
+func (w *town) accounts(m *member) int64 {
+	w.t.Helper()
+	all, next, err := m.Accounts(w.requestContext(), w.owner(m), w.FolderID, "", iam.Page{Size: iam.MaxPage})
+	if err != nil || next != "" {
+		w.t.Fatal(err, next)
+	}
+	return int64(len(all))
+}
+
+// limit sets the quota of accounts to n more than there are, once they are counted.
+func (w *town) limit(n int64) {
+	w.t.Helper()
+	w.eventually("a limit is set", func() bool {
+		m := w.follower()
+		most := w.accounts(m) + n
+		_, err := m.SetQuotaLimit(w.requestContext(), w.owner(m), w.cloud(), accountQuota, &most)
+		return err == nil
+	})
+}
+
+// create creates an account, on one node after the other until the outcome is known.
+func (w *town) create(call iam.Call, members []*member, i int) string {
+	call.Idempotency, call.Request = fmt.Sprint("call ", i), [32]byte{byte(i), byte(i >> 8)}
+	for try := i; ; try++ {
+		_, err := members[try%len(members)].CreateAccount(w.requestContext(), &call, w.FolderID, iam.About{Name: fmt.Sprint("racer-", i)}, 0)
+		switch e := (*authz.Error)(nil); {
+		case err == nil:
+			return "created"
+		case asError(err, &e) && e.Reason == "QUOTA_EXCEEDED":
+			return e.Reason
+		}
+		<-time.After(10 * time.Millisecond)
+	}
+}
+
+// 64 callers race for the last place while the leader is lost. One of them gets it.
+func TestQuota_TheLastPlaceIsTakenOnceWhileTheLeaderIsKilled(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		w.leader().runMaintenance()
+		for round, delay := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond, 50 * time.Millisecond} {
+			w.limit(1)
+			old, call := w.leader(), *w.owner(w.leader())
+			before := w.accounts(old)
+			var members []*member
+			for _, id := range ids {
+				members = append(members, w.nodes[id])
+			}
+			var created atomic.Int64
+			var callers sync.WaitGroup
+			for i := range 64 {
+				callers.Go(func() {
+					if w.create(call, members, 64*round+i) == "created" {
+						created.Add(1)
+					}
+				})
+			}
+			<-time.After(delay)
+			w.lab.Cut(old.id)
+			callers.Wait()
+			w.kill(old.id)
+			w.start(old.id, iam.Config{Master: w.master})
+			w.ready()
+			for _, m := range w.nodes {
+				q, err := m.Quota(w.requestContext(), w.owner(m), w.cloud(), accountQuota)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if n := w.accounts(m); created.Load() != 1 || n != before+1 || *q.Usage != n || *q.Limit != n {
+					t.Errorf("leader lost after %v, %s: %d calls succeeded, %d accounts, %d before; usage %d of %d", delay, m.id, created.Load(), n, before, *q.Usage, *q.Limit)
+				}
+			}
+		}
+	})
+}
+
+// A cluster of the version before has accounts above any quota. It counts them when the last
+// node is upgraded, among concurrent changes.
+func TestQuota_CountsWhatAnUpgradedClusterHas(t *testing.T) {
+	level := 3
+	inTownOf(t, func(c *cluster.Config) { c.Level = level }, func(t *testing.T, w *town) {
+		for i := range 5 {
+			w.newRobot(w.leader(), fmt.Sprint("old-", i))
+		}
+		m, n := w.leader(), int64(0)
+		_, err := m.SetQuotaLimit(w.requestContext(), w.owner(m), w.cloud(), accountQuota, &n)
+		if e := (*authz.Error)(nil); !asError(err, &e) || e.Reason != "LEVEL" {
+			t.Errorf("before the upgrade: %v", err)
+		}
+		level = 4
+		for _, id := range ids {
+			w.end(id)
+			w.start(id, iam.Config{Master: w.master}).runMaintenance()
+			w.ready()
+			w.newRobot(w.nodes[id], "during-"+id)
+		}
+		w.limit(-3) // below the usage
+		m = w.leader()
+		_, err = m.CreateAccount(w.requestContext(), w.owner(m), w.FolderID, iam.About{Name: "more"}, 0)
+		if e := (*authz.Error)(nil); !asError(err, &e) || e.Reason != "QUOTA_EXCEEDED" {
+			t.Errorf("above the limit: %v", err)
+		}
+		q, err := m.Quota(w.requestContext(), w.owner(m), w.cloud(), accountQuota)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if n := w.accounts(m); *q.Usage != n || n != 9 {
+			t.Errorf("usage %d, %d accounts, want 9", *q.Usage, n)
+		}
+	})
+}

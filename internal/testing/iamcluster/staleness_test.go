@@ -1,0 +1,79 @@
+package iamcluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// After the majority is lost, a node answers questions at "any" for as long as its
+// configuration allows, and tells the age. The IAM and watches end after the default time.
+func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
+	inTown(t, func(t *testing.T, w *town) {
+		schema := authz.WriteSchemaRequest{Source: "definition user {}\ndefinition doc { relation viewer: user }"}
+		token, _, err := w.leader().engine.WriteSchema(w.requestContext(), authz.Caller{Name: "test"}, schema)
+		if err != nil {
+			t.Fatal(err)
+		}
+		left := w.follower()
+		r := w.newRobot(left, "robot")
+		question := authz.Question{Object: tuple.Object{Type: "doc", ID: "d"}, Permission: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"}}
+		asked := func(m *member, c authz.Consistency) string {
+			m.age = 0
+			if _, err := m.engine.Check(w.requestContext(), authz.CheckRequest{Question: question, Consistency: c}); err != nil {
+				var e *authz.Error
+				if !asError(err, &e) {
+					t.Fatal(err)
+				}
+				return e.Reason
+			}
+			return "answered"
+		}
+		if got := asked(left, atLeast(token)); got != "answered" {
+			t.Fatal(got)
+		}
+		for _, id := range ids {
+			w.lab.Cut(id)
+		}
+		cut := time.Now()
+		for _, c := range []struct {
+			after     time.Duration
+			any, iam  string
+			toldOfAge bool
+		}{
+			{5 * time.Second, "answered", "allowed", false},
+			{20 * time.Second, "answered", "STALE", true},
+			{maxStaleness - 10*time.Second, "answered", "STALE", true},
+			{maxStaleness + 10*time.Second, "STALE", "STALE", false},
+		} {
+			<-time.After(time.Until(cut.Add(c.after)))
+			if got := asked(left, authz.Consistency{}); got != c.any || (left.age != 0) != c.toldOfAge {
+				t.Errorf("after %v: %s, age %v", c.after, got, left.age)
+			}
+			if off := left.age - c.after; c.toldOfAge && (off < -time.Second || off > 2*time.Second) {
+				t.Errorf("after %v: its age is %v", c.after, left.age)
+			}
+			if got := w.ask(left, r, authz.Consistency{}); got != c.iam {
+				t.Errorf("after %v the IAM answers %s", c.after, got)
+			}
+			if _, err := left.engine.Watch(w.requestContext(), authz.WatchRequest{}); (err == nil) != (c.iam == "allowed") || left.engine.Serving() != (err == nil) {
+				t.Errorf("after %v: watch: %v, serving: %v", c.after, err, left.engine.Serving())
+			}
+		}
+		// A restarted node does not know how old its data is.
+		w.end(left.id)
+		left = w.start(left.id, iam.Config{Master: w.master})
+		w.lab.Cut(left.id)
+		<-time.After(30 * time.Second)
+		if got := asked(left, authz.Consistency{}); got != "NOT_READY" && got != "STALE" {
+			t.Errorf("after a restart: %s", got)
+		}
+		for _, id := range ids {
+			w.lab.Reconnect(id)
+		}
+		w.ready()
+	})
+}

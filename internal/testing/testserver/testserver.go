@@ -1,0 +1,110 @@
+// Package testserver runs a node in the test's process with any number of servers.
+package testserver
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/check"
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/api/native"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// A Node is a single-node cluster.
+type Node struct {
+	service *authz.Service
+	t       testing.TB
+}
+
+// Open starts a node. It closes when the test ends.
+func Open(t testing.TB) *Node {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
+	node, err := cluster.Open(ctx, cluster.Config{DataDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := node.Close(); err != nil {
+			t.Errorf("close: %v", err)
+		}
+	})
+	checker, err := check.New(check.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(checker.Close)
+	return &Node{authz.New(node, checker, authz.Options{Caller: guard.CallerOf(nil)}), t}
+}
+
+// WriteSchema writes the schema of the default tenant.
+func (n *Node) WriteSchema(schema string) {
+	n.t.Helper()
+	if _, _, err := n.service.WriteSchema(n.t.Context(), authz.Caller{Name: "test"}, authz.WriteSchemaRequest{Source: schema}); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// Config configures a server. The zero value accepts all callers.
+type Config struct {
+	Keys      func(key string) (name string, ok bool) // nil = no authentication
+	Heartbeat time.Duration                           // of watches
+}
+
+// A Server is a front door of a node with its own address.
+type Server struct {
+	Addr string
+
+	guard  *guard.Server
+	kill   sync.Once
+	served chan struct{}
+}
+
+// Serve starts a server on a free loopback port. It stops when the test ends.
+func (n *Node) Serve(c Config) *Server {
+	n.t.Helper()
+	return n.ServeOn("127.0.0.1:0", c)
+}
+
+// ServeOn is like Serve, at a given address.
+func (n *Node) ServeOn(addr string, c Config) *Server {
+	n.t.Helper()
+	listener, err := net.Listen("tcp", addr)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	config := guard.Config{Log: slog.New(slog.DiscardHandler)}
+	if c.Keys != nil {
+		config.Clients = guard.Keys(c.Keys)
+	}
+	server := guard.New(config)
+	native.Register(server, native.Config{Service: n.service, Heartbeat: c.Heartbeat})
+	s := &Server{Addr: listener.Addr().String(), guard: server, served: make(chan struct{})}
+	go func() {
+		defer close(s.served)
+		_ = s.guard.Serve(listener)
+	}()
+	s.guard.SetReady(true)
+	n.t.Cleanup(s.Kill)
+	return s
+}
+
+// Kill closes all connections and releases the port, as if the process had ended.
+func (s *Server) Kill() {
+	s.kill.Do(func() {
+		ended, cancel := context.WithCancel(context.Background())
+		cancel()
+		_ = s.guard.Shutdown(ended)
+		<-s.served
+	})
+}
+
+// SetReady sets the server's health status.
+func (s *Server) SetReady(ready bool) { s.guard.SetReady(ready) }
