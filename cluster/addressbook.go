@@ -70,7 +70,7 @@ func (n *Node) peer(m raft.Server) Peer {
 // what is committed. Until then, the uncommitted records in the log count, as
 // Raft does for the configuration.
 func (n *Node) diskOf(id string) string {
-	if disk, ok := n.logged[id]; ok && !n.Ready() {
+	if disk, ok := n.loggedDisks[id]; ok && !n.Ready() {
 		return disk
 	}
 	r, _, err := n.memberRecord(id)

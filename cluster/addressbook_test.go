@@ -55,7 +55,7 @@ func TestAddressBook_AllAddressesChange(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			labTest(t, func(t *testing.T, l *lab) {
 				l.old = map[string]bool{"n3": true}
-				ids := l.trio(t, nil)
+				ids := l.startThree(t, nil)
 				for round := 1; round <= 3; round++ {
 					if round == 3 { // the disks are then known from a snapshot
 						for _, id := range ids {
@@ -66,7 +66,7 @@ func TestAddressBook_AllAddressesChange(t *testing.T) {
 					}
 					l.restartAt(t, ids, func(i int) string { return where(round, i) })
 					began := time.Now()
-					l.ready(t, ids...)
+					l.awaitReady(t, ids...)
 					if took := time.Since(began); took > 15*time.Second {
 						t.Errorf("ready after %v", took)
 					}
@@ -82,11 +82,11 @@ func TestAddressBook_AllAddressesChange(t *testing.T) {
 // over the address.
 func TestAddressBook_VoteIsForTheNodeNotTheAddress(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		l.leaderOf(t, ids...)
 		addr := raft.ServerAddress(l.nodes["n3"].addr())
 		_, wire := raft.NewInmemTransport("same:7")
-		wire.Connect(addr, l.wires[string(addr)])
+		wire.Connect(addr, l.transports[string(addr)])
 		term := l.nodes["n3"].raft.CurrentTerm() + 5
 		for i, want := range []bool{true, true, false} {
 			var resp raft.RequestVoteResponse
@@ -104,7 +104,7 @@ func TestAddressBook_VoteIsForTheNodeNotTheAddress(t *testing.T) {
 // A node that answers at two addresses must not be counted as two members.
 func TestAddressBook_AnswersOfOthersDoNotCount(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		n, other := l.nodes["n1"], raft.ServerAddress(l.nodes["n2"].addr())
 		l.leaderOf(t, ids...)
 		header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte("n1"), Addr: []byte(n.addr())}

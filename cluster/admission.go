@@ -42,7 +42,7 @@ func (s *Service) Join(ctx context.Context, r JoinRequest) (Joined, error) {
 	n := s.node
 	if err := n.lockMembership(ctx); err != nil {
 		if disk := n.diskOf(r.ID); r.Cluster == "" && disk != "" && disk != r.Disk {
-			return Joined{}, otherDisk(r.ID)
+			return Joined{}, diskMismatchError(r.ID)
 		}
 		return Joined{}, err
 	}
@@ -124,7 +124,7 @@ func (n *Node) checkJoin(r *JoinRequest, cluster string) (known record, has bool
 	case n.systemRecord(removedKey+r.Disk) != nil || has && known.Removed && known.Disk == r.Disk:
 		err = &RefusedError{"REMOVED", fmt.Sprintf("node %s was removed from the cluster", r.ID), "to add it again, move its data directory aside and start it"}
 	case has && known.Disk != r.Disk, !has && isIn && r.Cluster == "":
-		err = otherDisk(r.ID)
+		err = diskMismatchError(r.ID)
 	case r.Level < n.FeatureLevel():
 		err = &RefusedError{"LEVEL", fmt.Sprintf("node %s has feature level %d, but the cluster has %d", r.ID, r.Level, n.FeatureLevel()),
 			"start it with a newer version of pemba"}
@@ -134,7 +134,7 @@ func (n *Node) checkJoin(r *JoinRequest, cluster string) (known record, has bool
 	return known, has, err
 }
 
-func otherDisk(id string) *RefusedError {
+func diskMismatchError(id string) *RefusedError {
 	return &RefusedError{"OTHER_DISK", fmt.Sprintf("node %s is a member with another data directory", id),
 		fmt.Sprintf("if this node is a new one, give it another --node-id; otherwise mount the disk with this directory or, if it is lost, run \"pemba cluster remove %s\", and this node can join", id)}
 }
@@ -148,11 +148,11 @@ func (n *Node) checkCopy(ctx context.Context, r *JoinRequest, before string) err
 	if err != nil || s.DiskID != r.Disk || s.Process == r.Process {
 		return nil
 	}
-	return copied(s)
+	return copiedDiskError(s)
 }
 
-// copied returns the error for a process whose disk is in use by another one.
-func copied(s NodeInfo) *RefusedError {
+// copiedDiskError returns the error for a process whose disk is in use by another one.
+func copiedDiskError(s NodeInfo) *RefusedError {
 	return &RefusedError{"COPIED", fmt.Sprintf("node %s runs at %s with a copy of the same data directory", s.NodeID, s.Addr),
 		"run only one of them; start additional nodes with a new ID and a new data directory"}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var errStranger = errors.New("this node does not belong to a cluster yet")
+var errNoCluster = errors.New("this node does not belong to a cluster yet")
 
 // admitMessage returns why Raft must not see a message from another member, nil
 // if it may. It protects the cluster from nodes that may have lost data; see
@@ -31,7 +31,7 @@ func (n *Node) admitMessage(rpc raft.RPC) error {
 func (n *Node) admitStage(id identity, rpc raft.RPC) error {
 	switch stageOf(id, n.hasLog()) {
 	case Fresh:
-		return errStranger
+		return errNoCluster
 	case Promised:
 		if id.Bootstrapped {
 			return nil

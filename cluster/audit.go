@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	auditTimeout = 2 * time.Second  // for a member's refused calls
-	fillTimeout  = 30 * time.Second // for a part of a member's changes
-	fillPause    = 10 * time.Second // until members that did not answer are asked again
+	auditTimeout     = 2 * time.Second  // for a member's refused calls
+	backfillTimeout  = 30 * time.Second // for a part of a member's changes
+	backfillInterval = 10 * time.Second // until members that did not answer are asked again
 )
 
 // Audit reads the audit trail, with the refused calls of all members that answer.
@@ -74,8 +74,8 @@ func (n *Node) auditOf(m raft.Server, refused bool, timeout time.Duration) audit
 	}
 }
 
-// fillAudit fetches missing records of the audit trail from other members.
-func (n *Node) fillAudit() {
+// backfillAudit fetches missing records of the audit trail from other members.
+func (n *Node) backfillAudit() {
 	select {
 	case <-n.ready: // now the members are known
 	case <-n.stop:
@@ -83,7 +83,7 @@ func (n *Node) fillAudit() {
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	n.endWithNode(ctx, cancel)
+	n.cancelOnStop(ctx, cancel)
 	var retry <-chan time.Time
 	for {
 		select {
@@ -94,11 +94,11 @@ func (n *Node) fillAudit() {
 		}
 		var members []audit.Reader
 		for _, m := range n.otherMembers() {
-			members = append(members, n.auditOf(m, false, fillTimeout))
+			members = append(members, n.auditOf(m, false, backfillTimeout))
 		}
 		if err := n.disk.trail.Fill(ctx, members); err != nil && !n.isStopping() {
 			n.log.Warn("fetch missing records of the audit trail", "err", err)
-			retry = time.After(fillPause)
+			retry = time.After(backfillInterval)
 		}
 	}
 }

@@ -15,7 +15,7 @@ import (
 func BenchmarkPropose(b *testing.B) {
 	for _, writers := range []int{1, 16, 64, 256} {
 		b.Run(fmt.Sprintf("writers=%d", writers), func(b *testing.B) {
-			n := open(b, quiet(b.TempDir()))
+			n := open(b, testConfig(b.TempDir()))
 			before := n.Store().Revision()
 			var next atomic.Int64
 			var wg sync.WaitGroup
@@ -41,7 +41,7 @@ func BenchmarkReadIndex(b *testing.B) {
 	for _, readers := range []int{1, 64, 10_000} {
 		for _, writing := range []bool{false, true} {
 			b.Run(fmt.Sprintf("readers=%d/writing=%v", readers, writing), func(b *testing.B) {
-				n := open(b, quiet(b.TempDir()))
+				n := open(b, testConfig(b.TempDir()))
 				stop := make(chan struct{})
 				var writer, wg sync.WaitGroup
 				if writing {
@@ -82,7 +82,7 @@ func BenchmarkReadIndex(b *testing.B) {
 func BenchmarkPropose_WhileSnapshotting(b *testing.B) {
 	for _, snapshots := range []bool{false, true} {
 		b.Run(fmt.Sprintf("snapshots=%v", snapshots), func(b *testing.B) {
-			n := open(b, quiet(b.TempDir()))
+			n := open(b, testConfig(b.TempDir()))
 			fill(b, n, 300_000)
 			stop, taken := make(chan struct{}), 0
 			var taker, wg sync.WaitGroup

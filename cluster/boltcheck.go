@@ -41,7 +41,7 @@ const (
 	boltBucketHead = 16
 )
 
-var ne = binary.NativeEndian
+var nativeEndian = binary.NativeEndian
 
 // checkBolt verifies the tree of a bbolt file. A missing or empty file is
 // valid.
@@ -88,8 +88,8 @@ func (b *boltFile) readMeta() (root uint64, err error) {
 		if !ok {
 			return 0, fmt.Errorf("meta page %d is damaged; it may be the only one that contains the last write", at)
 		}
-		if txid := ne.Uint64(m[48:]); at == 0 || txid > newest {
-			newest, root, b.unused = txid, ne.Uint64(m[16:]), ne.Uint64(m[40:])
+		if txid := nativeEndian.Uint64(m[48:]); at == 0 || txid > newest {
+			newest, root, b.unused = txid, nativeEndian.Uint64(m[16:]), nativeEndian.Uint64(m[40:])
 		}
 	}
 	return root, nil
@@ -114,14 +114,14 @@ func (b *boltFile) metaAt(at, pageSize int64) ([]byte, bool) {
 	page := make([]byte, boltHeader+64)
 	_, err := b.f.ReadAt(page, at*pageSize)
 	m := page[boltHeader:]
-	headed := ne.Uint64(page) == uint64(at) && ne.Uint16(page[8:]) == boltMeta
-	return m, err == nil && headed && validMeta(m) && int64(ne.Uint32(m[8:])) == pageSize
+	headed := nativeEndian.Uint64(page) == uint64(at) && nativeEndian.Uint16(page[8:]) == boltMeta
+	return m, err == nil && headed && validMeta(m) && int64(nativeEndian.Uint32(m[8:])) == pageSize
 }
 
 func validMeta(m []byte) bool {
 	h := fnv.New64a()
 	h.Write(m[:56])
-	return ne.Uint32(m) == boltMagic && ne.Uint32(m[4:]) == boltVersion && ne.Uint64(m[56:]) == h.Sum64()
+	return nativeEndian.Uint32(m) == boltMagic && nativeEndian.Uint32(m[4:]) == boltVersion && nativeEndian.Uint64(m[56:]) == h.Sum64()
 }
 
 // keyOrder checks that the keys of a bucket ascend.
@@ -162,8 +162,8 @@ func (b *boltFile) read(id uint64) ([]byte, error) {
 	if _, err := b.f.ReadAt(head, int64(id)*b.pageSize); err != nil {
 		return nil, fmt.Errorf("page %d: %w", id, err)
 	}
-	pages := uint64(ne.Uint32(head[12:])) + 1
-	if ne.Uint64(head) != id || id+pages > b.unused || int64(id+pages)*b.pageSize > b.size {
+	pages := uint64(nativeEndian.Uint32(head[12:])) + 1
+	if nativeEndian.Uint64(head) != id || id+pages > b.unused || int64(id+pages)*b.pageSize > b.size {
 		return nil, fmt.Errorf("page %d has a bad header", id)
 	}
 	for p := id; p < id+pages; p++ {
@@ -178,7 +178,7 @@ func (b *boltFile) read(id uint64) ([]byte, error) {
 }
 
 func (b *boltFile) elements(page []byte, order *keyOrder) error {
-	flags, count := ne.Uint16(page[8:]), int(ne.Uint16(page[10:]))
+	flags, count := nativeEndian.Uint16(page[8:]), int(nativeEndian.Uint16(page[10:]))
 	if flags != boltBranch && flags != boltLeaf {
 		return fmt.Errorf("unexpected page type %#x", flags)
 	}
@@ -218,12 +218,12 @@ func countFits(page []byte, flags uint16, count int) bool {
 	if flags == boltLeaf {
 		pos = pos[4:]
 	}
-	return ne.Uint32(pos) == uint32(count*boltElement)
+	return nativeEndian.Uint32(pos) == uint32(count*boltElement)
 }
 
 // branch checks the element at offset at and the page that it refers to.
 func (b *boltFile) branch(page []byte, at int, order *keyOrder) error {
-	pos, klen := uint64(ne.Uint32(page[at:])), uint64(ne.Uint32(page[at+4:]))
+	pos, klen := uint64(nativeEndian.Uint32(page[at:])), uint64(nativeEndian.Uint32(page[at+4:]))
 	key, err := cut(page, uint64(at)+pos, klen)
 	if err != nil {
 		return err
@@ -232,13 +232,13 @@ func (b *boltFile) branch(page []byte, at int, order *keyOrder) error {
 		return err
 	}
 	order.min = bytes.Clone(key)
-	return b.walk(ne.Uint64(page[at+8:]), order)
+	return b.walk(nativeEndian.Uint64(page[at+8:]), order)
 }
 
 // leaf checks the element at offset at and, if it is a bucket, its contents.
 func (b *boltFile) leaf(page []byte, at int, order *keyOrder) error {
-	flags, pos := ne.Uint32(page[at:]), uint64(ne.Uint32(page[at+4:]))
-	klen, vlen := uint64(ne.Uint32(page[at+8:])), uint64(ne.Uint32(page[at+12:]))
+	flags, pos := nativeEndian.Uint32(page[at:]), uint64(nativeEndian.Uint32(page[at+4:]))
+	klen, vlen := uint64(nativeEndian.Uint32(page[at+8:])), uint64(nativeEndian.Uint32(page[at+12:]))
 	kv, err := cut(page, uint64(at)+pos, klen+vlen)
 	if err != nil {
 		return err
@@ -255,7 +255,7 @@ func (b *boltFile) leaf(page []byte, at int, order *keyOrder) error {
 	if len(value) < boltBucketHead {
 		return errors.New("bucket without header")
 	}
-	if root := ne.Uint64(value); root != 0 {
+	if root := nativeEndian.Uint64(value); root != 0 {
 		return b.walk(root, new(keyOrder))
 	}
 	// A small bucket is stored inline: a leaf page with its own header.
@@ -263,7 +263,7 @@ func (b *boltFile) leaf(page []byte, at int, order *keyOrder) error {
 		return errors.New("inline bucket without page")
 	}
 	page = value[boltBucketHead:]
-	if ne.Uint64(page) != 0 || ne.Uint16(page[8:]) != boltLeaf || ne.Uint32(page[12:]) != 0 {
+	if nativeEndian.Uint64(page) != 0 || nativeEndian.Uint16(page[8:]) != boltLeaf || nativeEndian.Uint32(page[12:]) != 0 {
 		return errors.New("inline bucket with a bad header")
 	}
 	return b.elements(page, new(keyOrder))

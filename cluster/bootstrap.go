@@ -66,7 +66,7 @@ func (s *Service) Promise(ctx context.Context, p BootstrapPlan) error {
 		return err
 	}
 	if err := n.checkBootstrap(ctx); err != nil {
-		return &RefusedError{"NOT_FRESH", fmt.Sprintf("node %s does not bootstrap an empty cluster", n.cfg.NodeID), "its log says why"}
+		return &RefusedError{"NOT_FRESH", fmt.Sprintf("node %s does not bootstrap an empty cluster", n.cfg.NodeID), "see its log"}
 	}
 	return n.noteIdentity(n.disk.identity.change(func(id *identity) error {
 		switch {
@@ -188,14 +188,14 @@ func (n *Node) missingFounders(infos []NodeInfo) error {
 	return errors.Join(fmt.Errorf("found %d of %d nodes to bootstrap a cluster: %s", len(there), n.cfg.BootstrapExpect, strings.Join(there, ", ")), others)
 }
 
-// proposes reports whether this node has proposed its own plan.
-func (id *identity) proposes() bool {
+// isProposer reports whether this node has proposed its own plan.
+func (id *identity) isProposer() bool {
 	return id.Plan != nil && id.Plan.Founders[0].Disk == id.DiskID
 }
 
 // mayWithdraw reports whether this node may abandon its plan: it is the
 // proposer and has not bootstrapped the cluster, which thus does not exist.
-func (n *Node) mayWithdraw(id *identity) bool { return id.proposes() && !n.hasLog() }
+func (n *Node) mayWithdraw(id *identity) bool { return id.isProposer() && !n.hasLog() }
 
 // withdraw abandons this node's plan, so that founders that have promised it
 // can follow another proposer or join a restored cluster.

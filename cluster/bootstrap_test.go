@@ -10,7 +10,7 @@ func TestBootstrap_ThreeFreshNodesFormOneCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		start := time.Now()
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		t.Log("ready after", time.Since(start))
 		cluster := l.nodes["n1"].Status().ClusterID
 		for _, id := range ids {
@@ -32,20 +32,20 @@ func TestBootstrap_ThreeFreshNodesFormOneCluster(t *testing.T) {
 	})
 }
 
-func TestBootstrap_ExpectingOnlyItselfFoundsAlone(t *testing.T) {
+func TestBootstrap_ExpectOneCreatesASingleNodeCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		cfg := l.config("n1", "n1")
 		cfg.BootstrapExpect = 1
 		n := l.start(t, cfg)
-		l.ready(t, "n1")
+		l.awaitReady(t, "n1")
 		propose(t, n, write(1))
 		l.end(t)
 	})
 }
 
 // Nodes that expect different numbers of founders must not create clusters.
-func TestBootstrap_DisagreementFoundsNothing(t *testing.T) {
+func TestBootstrap_DisagreementCreatesNoCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		ids := []string{"n1", "n2", "n3"}
@@ -74,8 +74,8 @@ func TestBootstrap_WaitsForEveryAddress(t *testing.T) {
 			cfgs[id] = cfg
 			l.start(t, cfg)
 		}
-		l.ready(t, ids...)
-		l.voting(t, "n1", ids...)
+		l.awaitReady(t, ids...)
+		l.awaitVoters(t, "n1", ids...)
 		for _, id := range ids {
 			l.kill(id)
 		}
@@ -96,7 +96,7 @@ func TestBootstrap_WaitsForEveryAddress(t *testing.T) {
 			l.kill(id)
 			l.start(t, cfgs[id]) // with its disk again
 		}
-		l.ready(t, ids...)
+		l.awaitReady(t, ids...)
 		l.end(t)
 	})
 }

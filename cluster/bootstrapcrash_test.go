@@ -25,7 +25,7 @@ type flaky struct {
 var errCrash = errors.New("crash")
 
 func newFlaky(rng *rand.Rand, rate float64) *flaky {
-	f := &flaky{rng: dice(rng.Uint64()), rate: rate, inner: labDisk()}
+	f := &flaky{rng: newRand(rng.Uint64()), rate: rate, inner: labDisk()}
 	f.Disk = &Disk{Log: flakyLog{f.inner.Log, f}, Stable: flakyStable{f.inner.Stable, f}, Snapshots: f.inner.Snapshots, Identity: flakyIdentity{f.inner.Identity, f}}
 	return f
 }
@@ -112,19 +112,19 @@ func TestBootstrap_CrashesEndInOneCluster(t *testing.T) {
 	for _, seed := range seeds(t, 8) {
 		t.Run(fmt.Sprintf("PEMBA_SEED=%d", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, rng := newLab(t), dice(seed)
+				l, rng := newLab(t), newRand(seed)
 				disks := l.founders(t, rng, 3+rng.IntN(2))
 				for range 30 {
 					<-time.After(time.Duration(rng.IntN(400)) * time.Millisecond)
-					l.reviveFailed(t, rng)
+					l.restartFailed(t, rng)
 				}
 				for _, d := range disks {
 					d.repair()
 				}
-				l.reviveFailed(t, rng)
+				l.restartFailed(t, rng)
 				for id := range l.nodes {
 					eventually(t, id+" is ready", func() bool {
-						l.reviveFailed(t, rng)
+						l.restartFailed(t, rng)
 						return l.nodes[id].Ready()
 					})
 				}
@@ -155,9 +155,9 @@ func (l *lab) founders(t *testing.T, rng *rand.Rand, n int) map[string]*flaky {
 	return disks
 }
 
-// reviveFailed restarts crashed nodes and, from time to time, one that has not
+// restartFailed restarts crashed nodes and, from time to time, one that has not
 // crashed.
-func (l *lab) reviveFailed(t *testing.T, rng *rand.Rand) {
+func (l *lab) restartFailed(t *testing.T, rng *rand.Rand) {
 	for _, id := range []string{"n1", "n2", "n3", "n4", "n5"} {
 		n := l.nodes[id]
 		if n == nil || n.Err() == nil && rng.IntN(20) > 0 {
@@ -173,7 +173,7 @@ func TestBootstrap_CrashWithAWipedDiskNeverMakesTwoClusters(t *testing.T) {
 	for _, seed := range seeds(t, 6) {
 		t.Run(fmt.Sprintf("PEMBA_SEED=%d", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, rng := newLab(t), dice(seed)
+				l, rng := newLab(t), newRand(seed)
 				disks := l.founders(t, rng, 3)
 				<-time.After(time.Duration(rng.IntN(1200)) * time.Millisecond)
 				for range 1 + rng.IntN(2) {
@@ -186,13 +186,13 @@ func TestBootstrap_CrashWithAWipedDiskNeverMakesTwoClusters(t *testing.T) {
 				}
 				for range 30 {
 					<-time.After(time.Duration(rng.IntN(400)) * time.Millisecond)
-					l.reviveFailed(t, rng)
+					l.restartFailed(t, rng)
 				}
 				for _, d := range disks {
 					d.repair()
 				}
 				<-time.After(30 * time.Second)
-				l.reviveFailed(t, rng)
+				l.restartFailed(t, rng)
 				<-time.After(30 * time.Second)
 				c := l.clusters()
 				if len(c) > 1 {

@@ -19,7 +19,7 @@ func withKind(k store.Kind) store.Command { return store.Command{Kind: k, Actor:
 func TestSnapshot_InstalledOnALaggingFollower(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, func(c *Config) { c.TrailingBytes, c.SnapshotBytes = 1, 100_000 })
+		ids := l.startThree(t, func(c *Config) { c.TrailingBytes, c.SnapshotBytes = 1, 100_000 })
 		leader := l.leaderOf(t, ids...)
 		late := followers(leader, ids)[0]
 		l.cut(late)
@@ -46,7 +46,7 @@ func TestSnapshot_InstalledOnALaggingFollower(t *testing.T) {
 		eventually(t, "fresh views", func() bool { return l.nodes[late].LastContact() < time.Second })
 		fresh := l.config("n4", "n1", "n2")
 		l.start(t, fresh)
-		l.ready(t, "n4")
+		l.awaitReady(t, "n4")
 		if !has(t, l.nodes["n4"].Node, 2999) {
 			t.Error("a fresh member is ready without its state")
 		}
@@ -59,7 +59,7 @@ func TestSnapshot_InstalledOnALaggingFollower(t *testing.T) {
 func TestFreshness_NeedsAnAnswerNotAMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
 		late := l.nodes[followers(leader, ids)[0]]
 		l.cut(late.cfg.NodeID)
@@ -84,7 +84,7 @@ func TestFreshness_NeedsAnAnswerNotAMessage(t *testing.T) {
 // transfer, a node still believes that it leads.
 func TestFreshness_OfALeaderThatWasReplaced(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		old := l.nodes[l.leaderOf(t, ids...)]
 		next := l.nodes[followers(old.cfg.NodeID, ids)[0]]
 		l.cut(old.cfg.NodeID)
@@ -114,10 +114,10 @@ func TestFreshness_NoticesThatTheMachineWasSuspended(t *testing.T) {
 // After two of three disks are lost, the third node continues alone. Older
 // tokens have another incarnation, and the lost nodes can return only with
 // empty disks.
-func TestRecover_MakesOneMemberGoOn(t *testing.T) {
+func TestRecover_LeavesOneWorkingMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		for i := range 50 {
 			propose(t, l.nodes["n1"].Node, write(i))
 		}
@@ -138,7 +138,7 @@ func TestRecover_MakesOneMemberGoOn(t *testing.T) {
 			t.Fatalf("%+v, %v", got, err)
 		}
 		n := l.start(t, cfgs["n3"])
-		l.ready(t, "n3")
+		l.awaitReady(t, "n3")
 		if id, incarnation := n.Store().Cluster(); id != cluster || incarnation != got.Incarnation || !has(t, n, 49) || !has(t, n, 100) {
 			t.Errorf("cluster %s (was %s), incarnation %d", id, cluster, incarnation)
 		}
@@ -150,17 +150,17 @@ func TestRecover_MakesOneMemberGoOn(t *testing.T) {
 			t.Error("a member of before the recovery serves")
 		}
 		_, err = l.nodes["n1"].cfg.Peers.Peer(n.addr()).Join(t.Context(), l.nodes["n1"].joinRequest())
-		refusedAs(t, err, "OTHER_CLUSTER")
+		wantRefusal(t, err, "OTHER_CLUSTER")
 		l.kill("n1")
 		cfg := cfgs["n1"]
 		cfg.Disk = labDisk()
 		l.start(t, cfg)
-		l.ready(t, "n1")
-		l.voting(t, "n1", "n1", "n3")
+		l.awaitReady(t, "n1")
+		l.awaitVoters(t, "n1", "n1", "n3")
 
 		l.kill("n3") // the incarnation changes only once
 		l.start(t, cfgs["n3"])
-		l.ready(t, "n3")
+		l.awaitReady(t, "n3")
 		if _, incarnation := l.nodes["n3"].Store().Cluster(); incarnation != got.Incarnation {
 			t.Errorf("incarnation %d after a restart", incarnation)
 		}
@@ -169,7 +169,7 @@ func TestRecover_MakesOneMemberGoOn(t *testing.T) {
 }
 
 func TestRecover_InterruptedIsNotForgotten(t *testing.T) {
-	cfg := must(quiet(fastDir(t)).withDefaults())
+	cfg := must(testConfig(fastDir(t)).withDefaults())
 	n := open(t, cfg)
 	propose(t, n, write(1))
 	closed(t, n)
@@ -201,10 +201,10 @@ func TestRecover_InterruptedIsNotForgotten(t *testing.T) {
 }
 
 func TestRecover_RefusesAnEmptyDir(t *testing.T) {
-	if _, err := Recover(quiet(fastDir(t))); err == nil {
+	if _, err := Recover(testConfig(fastDir(t))); err == nil {
 		t.Error("an empty dir is recovered")
 	}
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	open(t, cfg)
 	if _, err := Recover(cfg); !errors.Is(err, ErrLocked) {
 		t.Errorf("the dir of a running node: %v", err)
@@ -215,7 +215,7 @@ func TestRecover_RefusesAnEmptyDir(t *testing.T) {
 // node that starts.
 func TestFreshness_AtTheStartNeedsAMajority(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.nodes[l.leaderOf(t, ids...)]
 		late := followers(leader.cfg.NodeID, ids)[0]
 		propose(t, leader.Node, write(1))
@@ -227,7 +227,7 @@ func TestFreshness_AtTheStartNeedsAMajority(t *testing.T) {
 		n := l.start(t, cfg)
 		l.cut(late)
 		_, wire := raft.NewInmemTransport("old")
-		wire.Connect("late", l.wires[cfg.AdvertiseAddr])
+		wire.Connect("late", l.transports[cfg.AdvertiseAddr])
 		var resp raft.AppendEntriesResponse
 		err := wire.AppendEntries(raft.ServerID(late), "late", &raft.AppendEntriesRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.cfg.NodeID), Addr: []byte(leader.addr())},
@@ -241,6 +241,6 @@ func TestFreshness_AtTheStartNeedsAMajority(t *testing.T) {
 			t.Errorf("it is ready: %v; its views are said to be %v old", n.Ready(), n.LastContact())
 		}
 		l.reconnect(late)
-		l.ready(t, late)
+		l.awaitReady(t, late)
 	})
 }

@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// clockSlack is how far the wall clock may jump ahead, in total, before
-	// other evidence is needed. Used slack comes back slowly, see clockDrift.
-	clockSlack = int64(10 * time.Second)
+	// maxClockLead is how far the wall clock may jump ahead, in total, before
+	// other evidence is needed. The used part comes back slowly, see clockDrift.
+	maxClockLead = int64(10 * time.Second)
 	// clockDrift bounds the relative rate difference of two clocks: one part in
 	// 1,000.
 	clockDrift = 1000
@@ -19,7 +19,7 @@ const (
 // So a change of the wall clock must not change the time at once. The monotonic
 // clock bounds it: starting at the newest time given or seen in the log, the
 // time advances at least at about the rate of the monotonic clock, even if the
-// wall clock is set back, and gets ahead of it by clockSlack at most.
+// wall clock is set back, and gets ahead of it by maxClockLead at most.
 type clock struct {
 	wall func() int64 // Unix nanoseconds
 	mono func() int64 // nanoseconds from an arbitrary start; nil = wall is never set
@@ -27,7 +27,7 @@ type clock struct {
 	mu       sync.Mutex
 	base     int64 // guarded by mu; the newest time given or seen
 	baseMono int64 // guarded by mu; value of mono when the time was base
-	slack    int64 // guarded by mu; remaining part of clockSlack at that moment
+	slack    int64 // guarded by mu; remaining part of maxClockLead at that moment
 	known    bool  // guarded by mu; base was the current time, not that of an old log entry
 }
 
@@ -36,7 +36,7 @@ type clock struct {
 func (c *clock) bounds() (earliest, latest, slack int64) {
 	gone := c.mono() - c.baseMono
 	drift := gone / clockDrift
-	slack = min(c.slack+drift, clockSlack)
+	slack = min(c.slack+drift, maxClockLead)
 	return c.base + gone - drift, c.base + gone + slack, slack
 }
 
@@ -59,7 +59,7 @@ func (c *clock) now() int64 {
 func (c *clock) observe(t int64, live bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.move(t)
+	c.raiseBase(t)
 	c.known = c.known || live
 }
 
@@ -73,16 +73,16 @@ func (c *clock) advance(t int64) {
 			return // otherwise the slack could be used repeatedly
 		}
 	}
-	c.move(t)
+	c.raiseBase(t)
 	c.known = true
 }
 
-// move sets base to t if that is later. The caller must hold mu.
-func (c *clock) move(t int64) {
+// raiseBase sets base to t if that is later. The caller must hold mu.
+func (c *clock) raiseBase(t int64) {
 	if c.mono == nil {
 		c.base = max(c.base, t)
 	} else if earliest, _, slack := c.bounds(); !c.known && t > c.base {
-		c.base, c.baseMono, c.slack = t, c.mono(), clockSlack
+		c.base, c.baseMono, c.slack = t, c.mono(), maxClockLead
 	} else if t > earliest {
 		c.base, c.baseMono, c.slack = t, c.mono(), slack
 	}
@@ -110,7 +110,7 @@ func (c *clock) offset() time.Duration {
 	switch {
 	case wall > latest:
 		return time.Duration(wall - latest)
-	case wall < earliest-2*clockSlack:
+	case wall < earliest-2*maxClockLead:
 		return time.Duration(wall - earliest)
 	}
 	return 0

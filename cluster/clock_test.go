@@ -8,7 +8,7 @@ import (
 // fakeClocks are the wall and the monotonic clock, set by the test.
 type fakeClocks struct{ wall, mono int64 }
 
-func (f *fakeClocks) pass(d time.Duration) { f.wall += int64(d); f.mono += int64(d) }
+func (f *fakeClocks) advance(d time.Duration) { f.wall += int64(d); f.mono += int64(d) }
 
 // newClock returns a clock that knows the time, one hour after the epoch.
 func newClock() (*clock, *fakeClocks) {
@@ -21,19 +21,19 @@ func newClock() (*clock, *fakeClocks) {
 func TestClock_FollowsAClockThatIsRight(t *testing.T) {
 	c, f := newClock()
 	for range 1000 {
-		f.pass(37 * time.Millisecond)
+		f.advance(37 * time.Millisecond)
 		if got := c.now(); got != f.wall || c.offset() != 0 {
 			t.Fatalf("%v, off by %v; want %v", got, c.offset(), f.wall)
 		}
 	}
 }
 
-func TestClock_SetAheadGetsAheadByTheRoomOnce(t *testing.T) {
+func TestClock_SetAheadLeadsByTheLimitOnce(t *testing.T) {
 	c, f := newClock()
 	right := f.wall
 	f.wall += int64(10 * 365 * 24 * time.Hour)
 	for range 1000 { // slack must not add up over many commands
-		f.pass(time.Second)
+		f.advance(time.Second)
 		right += int64(time.Second)
 		if got := time.Duration(c.now() - right); got < 0 || got > 10*time.Second+time.Second {
 			t.Fatalf("%v ahead", got)
@@ -44,12 +44,12 @@ func TestClock_SetAheadGetsAheadByTheRoomOnce(t *testing.T) {
 	}
 }
 
-func TestClock_SetBackGoesOn(t *testing.T) {
+func TestClock_SetBackKeepsAdvancing(t *testing.T) {
 	c, f := newClock()
 	right, last := f.wall, c.now()
 	f.wall -= int64(30 * time.Minute)
 	for range 1000 {
-		f.pass(time.Second)
+		f.advance(time.Second)
 		right += int64(time.Second)
 		now := c.now()
 		if now <= last || now > right || time.Duration(right-now) > 2*time.Second {
@@ -70,7 +70,7 @@ func TestClock_SlightlyAheadComesBack(t *testing.T) {
 	c.now()
 	f.wall -= int64(5 * time.Second)
 	for range 2 * 5 * clockDrift {
-		f.pass(time.Second)
+		f.advance(time.Second)
 		c.now()
 	}
 	if got := c.now(); got != f.wall {
@@ -110,7 +110,7 @@ func TestClock_MajorityMovesItOnlyAhead(t *testing.T) {
 	right := f.wall
 	f.wall += int64(time.Hour)
 	for range 100 {
-		f.pass(time.Second)
+		f.advance(time.Second)
 		right += int64(time.Second)
 		c.advance(right)
 		if got := time.Duration(c.now() - right); got > 11*time.Second {

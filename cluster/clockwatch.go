@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	clockPace = time.Second // between two checks
+	clockCheckInterval = time.Second // between two checks
 	// A sole voter cannot ask others for the time. If its clock jumps ahead by
-	// at most soloJump, the machine may have been suspended, and the node
-	// accepts the new time after soloPatience.
-	soloPatience = time.Minute
-	soloJump     = 24 * time.Hour
-	clockNotice  = time.Minute // between two log messages
+	// at most maxSoloClockJump, the machine may have been suspended, and the node
+	// accepts the new time after soloClockDelay.
+	soloClockDelay    = time.Minute
+	maxSoloClockJump  = 24 * time.Hour
+	clockWarnInterval = time.Minute // between two log messages
 )
 
 // watchClock runs until the node stops. It reports a wrong clock and, on a
 // leader, corrects the cluster's time.
 func (n *Node) watchClock() {
-	tick := time.NewTicker(clockPace)
+	tick := time.NewTicker(clockCheckInterval)
 	defer tick.Stop()
 	var since, told time.Time // since when the clock is wrong, and when that was last logged; zero = it is right
 	for {
@@ -41,7 +41,7 @@ func (n *Node) watchClock() {
 		case since.IsZero():
 			since = time.Now()
 		}
-		if time.Since(told) >= clockNotice {
+		if time.Since(told) >= clockWarnInterval {
 			told = time.Now()
 			n.log.Error("this node's clock differs from the cluster's time; correct the clock or, if it is right, restart the node",
 				"clock_is_ahead_by", off, "leads", n.IsLeader())
@@ -56,13 +56,13 @@ func (n *Node) watchClock() {
 // other voters' clocks agree with it. A sole voter relies on its own clock.
 func (n *Node) correctClock(since time.Duration) {
 	if n.isSoleVoter() {
-		if since >= soloPatience && n.clock.offset() <= soloJump {
+		if since >= soloClockDelay && n.clock.offset() <= maxSoloClockJump {
 			n.clock.advance(n.cfg.Now())
 			n.log.Warn("the cluster's time now follows this node's clock, which was changed a while ago")
 		}
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), clockPace)
+	ctx, cancel := context.WithTimeout(context.Background(), clockCheckInterval)
 	defer cancel()
 	if t, ok := n.votersTime(ctx); ok {
 		n.clock.advance(t)

@@ -16,13 +16,13 @@ const year = 365 * 24 * time.Hour
 // time.
 func ahead(n *Node) time.Duration { return time.Duration(n.Store().Time() - time.Now().UnixNano()) }
 
-// writing proposes a command on n and checks that its time is correct, except
+// writeContinuously proposes a command on n and checks that its time is correct, except
 // for the slack of each wrong clock.
-func writing(t *testing.T, n *Node, wrong int) {
+func writeContinuously(t *testing.T, n *Node, wrong int) {
 	t.Helper()
 	last := n.Store().Time()
 	propose(t, n, write(1))
-	if d := ahead(n); d > time.Duration(wrong)*(time.Duration(clockSlack)+time.Second)+time.Second || d < -time.Minute || n.Store().Time() < last {
+	if d := ahead(n); d > time.Duration(wrong)*(time.Duration(maxClockLead)+time.Second)+time.Second || d < -time.Minute || n.Store().Time() < last {
 		t.Errorf("a command on %s is %v ahead of the truth", n.cfg.NodeID, d)
 	}
 }
@@ -30,19 +30,19 @@ func writing(t *testing.T, n *Node, wrong int) {
 func TestTime_LeaderWhoseClockJumpsAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
-		writing(t, l.nodes[leader].Node, 1)
+		writeContinuously(t, l.nodes[leader].Node, 1)
 		l.setClock(leader, year)
 		for range 120 {
 			<-time.After(time.Second)
-			writing(t, l.nodes[leader].Node, 1)
+			writeContinuously(t, l.nodes[leader].Node, 1)
 		}
 		if off := l.nodes[leader].Status().ClockOff; off < year-time.Hour {
 			t.Errorf("its status says %v", off)
 		}
 		l.setClock(leader, 0)
-		writing(t, l.nodes[leader].Node, 1)
+		writeContinuously(t, l.nodes[leader].Node, 1)
 		if off := l.nodes[leader].Status().ClockOff; off != 0 {
 			t.Errorf("after the clock is right again, its status says %v", off)
 		}
@@ -50,16 +50,16 @@ func TestTime_LeaderWhoseClockJumpsAhead(t *testing.T) {
 	})
 }
 
-func TestTime_LeaderWhoseClockJumpsBackGoesOn(t *testing.T) {
+func TestTime_LeaderWhoseClockJumpsBackKeepsAdvancing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
-		writing(t, l.nodes[leader].Node, 1)
+		writeContinuously(t, l.nodes[leader].Node, 1)
 		l.setClock(leader, -time.Hour)
 		for range 20 {
 			<-time.After(time.Second)
-			writing(t, l.nodes[leader].Node, 1)
+			writeContinuously(t, l.nodes[leader].Node, 1)
 			if d := ahead(l.nodes[leader].Node); d < -time.Second {
 				t.Fatalf("the time stands still: %v behind", -d)
 			}
@@ -68,12 +68,12 @@ func TestTime_LeaderWhoseClockJumpsBackGoesOn(t *testing.T) {
 	})
 }
 
-// Leadership moves between nodes whose clocks differ. All replicas have the
+// Leadership moves between nodes whose clocks differ. All members have the
 // same time, which never goes backwards, so all agree on what has expired.
 func TestTime_LeadersWithSkewedClocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		l.setClock("n1", 8*time.Second)
 		l.setClock("n2", -40*time.Minute)
 		l.setClock("n3", 3*year)
@@ -85,7 +85,7 @@ func TestTime_LeadersWithSkewedClocks(t *testing.T) {
 			}
 			<-time.After(5 * time.Second)
 			l.leaderOf(t, ids...)
-			writing(t, l.nodes[to].Node, 2)
+			writeContinuously(t, l.nodes[to].Node, 2)
 			rev := l.nodes[to].Store().Revision()
 			now := l.nodes[to].Store().Time()
 			if now <= last {
@@ -112,8 +112,8 @@ func TestTime_FreshLeaderAsksTheOthers(t *testing.T) {
 		t.Run(fmt.Sprint(wrong), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newLab(t)
-				ids := l.trio(t, nil)
-				writing(t, l.nodes["n1"].Node, 1)
+				ids := l.startThree(t, nil)
+				writeContinuously(t, l.nodes["n1"].Node, 1)
 				cfgs := map[string]Config{}
 				for _, id := range ids {
 					cfgs[id] = l.nodes[id].cfg
@@ -124,12 +124,12 @@ func TestTime_FreshLeaderAsksTheOthers(t *testing.T) {
 				for _, id := range ids {
 					l.start(t, cfgs[id])
 				}
-				l.ready(t, ids...)
+				l.awaitReady(t, ids...)
 				if _, err := l.nodes["n1"].TransferLeadership(t.Context(), "n2"); err != nil {
 					t.Fatal(err)
 				}
 				l.leaderOf(t, ids...)
-				writing(t, l.nodes["n2"].Node, 1)
+				writeContinuously(t, l.nodes["n2"].Node, 1)
 				l.end(t)
 			})
 		})
@@ -138,11 +138,11 @@ func TestTime_FreshLeaderAsksTheOthers(t *testing.T) {
 
 // If all clocks jump, as after a suspension of all machines, the cluster's time
 // follows.
-func TestTime_MajorityIsBelieved(t *testing.T) {
+func TestTime_FollowsTheMajority(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
-		writing(t, l.nodes["n1"].Node, 1)
+		ids := l.startThree(t, nil)
+		writeContinuously(t, l.nodes["n1"].Node, 1)
 		for _, id := range ids {
 			l.setClock(id, time.Hour)
 		}
@@ -163,18 +163,18 @@ func TestTime_MajorityIsBelieved(t *testing.T) {
 
 // A single node has no other clock to compare with. It accepts a jump after a
 // while, but one of more than a day only after a restart.
-func TestTime_NodeAloneWaitsBeforeItBelievesItself(t *testing.T) {
+func TestTime_SingleNodeWaitsBeforeItAcceptsAJump(t *testing.T) {
 	for _, jump := range []time.Duration{8 * time.Hour, year} {
 		t.Run(fmt.Sprint(jump), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				l := newLab(t)
 				cfg := l.config("n1")
 				n := l.start(t, cfg)
-				l.ready(t, "n1")
-				writing(t, n, 1)
+				l.awaitReady(t, "n1")
+				writeContinuously(t, n, 1)
 				l.setClock("n1", jump)
 				<-time.After(45 * time.Second)
-				writing(t, n, 1)
+				writeContinuously(t, n, 1)
 				<-time.After(5 * time.Minute)
 				propose(t, n, write(1))
 				believed := ahead(n) > jump-time.Second
@@ -183,7 +183,7 @@ func TestTime_NodeAloneWaitsBeforeItBelievesItself(t *testing.T) {
 				}
 				l.stop("n1")
 				n = l.start(t, cfg)
-				l.ready(t, "n1")
+				l.awaitReady(t, "n1")
 				propose(t, n, write(1))
 				if ahead(n) < jump-time.Second {
 					t.Errorf("%v ahead of the truth after a restart, the clock %v", ahead(n), jump)
@@ -199,7 +199,7 @@ func TestTime_NodeAloneWaitsBeforeItBelievesItself(t *testing.T) {
 func TestTime_RequestIDsSurviveAWrongClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
 		l.setClock(leader, year)
 		propose(t, l.nodes[leader].Node, write(1))
@@ -225,7 +225,7 @@ func TestTime_WrongClockIsLoggedAsAnError(t *testing.T) {
 		cfg := l.config("n1")
 		cfg.Logger = out.logger()
 		l.start(t, cfg)
-		l.ready(t, "n1")
+		l.awaitReady(t, "n1")
 		l.setClock("n1", year)
 		<-time.After(3 * time.Minute)
 		l.setClock("n1", 0)

@@ -108,14 +108,14 @@ func TestSnapshotSink_StopsWithTheNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := sink.Write([]byte("a")); err != nil || !s.busy() {
-		t.Errorf("before: %v, busy %v", err, s.busy())
+	if _, err := sink.Write([]byte("a")); err != nil || !s.isWriting() {
+		t.Errorf("before: %v, busy %v", err, s.isWriting())
 	}
 	close(s.stop)
 	if _, err := sink.Write([]byte("b")); !errors.Is(err, errAbandoned) {
 		t.Errorf("after: %v", err)
 	}
-	if err := errors.Join(sink.Cancel(), sink.Cancel()); err != nil || s.busy() {
-		t.Errorf("cancel: %v, busy %v", err, s.busy())
+	if err := errors.Join(sink.Cancel(), sink.Cancel()); err != nil || s.isWriting() {
+		t.Errorf("cancel: %v, busy %v", err, s.isWriting())
 	}
 }

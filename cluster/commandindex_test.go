@@ -37,7 +37,7 @@ func TestCommandIndex_AgreesWithPlainList(t *testing.T) {
 	}
 }
 
-func TestCommandIndex_SnapshotRulesWhatItCovers(t *testing.T) {
+func TestCommandIndex_SnapshotOverridesWhatItCovers(t *testing.T) {
 	var g commandIndex
 	g.addOther(3, 3)
 	g.restored(10, 7) // 8, 9 and 10 are not commands

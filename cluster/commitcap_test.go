@@ -13,7 +13,7 @@ import (
 func TestCommit_ReachesNoFurtherThanTheMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		id := l.leaderOf(t, ids...)
 		old := l.nodes[id]
 		propose(t, old.Node, write(1))
@@ -30,7 +30,7 @@ func TestCommit_ReachesNoFurtherThanTheMessage(t *testing.T) {
 			propose(t, next.Node, write(10+i))
 		}
 		_, wire := raft.NewInmemTransport("wire")
-		wire.Connect(raft.ServerAddress(old.addr()), l.wires[old.addr()])
+		wire.Connect(raft.ServerAddress(old.addr()), l.transports[old.addr()])
 		at := logAt(t, next.Node, shared)
 		var resp raft.AppendEntriesResponse
 		err := wire.AppendEntries(raft.ServerID(id), raft.ServerAddress(old.addr()), &raft.AppendEntriesRequest{

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// retrySnapshot is the pause after a failed snapshot.
-const retrySnapshot = 10 * time.Second
+// snapshotRetryInterval is the pause after a failed snapshot.
+const snapshotRetryInterval = 10 * time.Second
 
 // compact runs until the node stops. It takes a snapshot whenever the log has
 // grown by SnapshotBytes since the last one. Raft itself checks the number of
@@ -32,7 +32,7 @@ func (n *Node) compact() {
 			}
 			n.log.Error("take snapshot", "err", err)
 			select {
-			case <-time.After(retrySnapshot):
+			case <-time.After(snapshotRetryInterval):
 			case <-n.stop:
 				return
 			}
@@ -70,7 +70,7 @@ func (n *Node) trimTrailing(r *raft.Raft) error {
 	if err != nil {
 		return err
 	}
-	return n.tune(r, func(c *raft.ReloadableConfig) {
+	return n.reloadRaftConfig(r, func(c *raft.ReloadableConfig) {
 		c.TrailingLogs = max(n.logs.trailing.entries(last, n.logs.bytes.Load()), minTrailingLogs)
 	})
 }
@@ -87,13 +87,13 @@ func (n *Node) neededLog(r *raft.Raft) uint64 {
 	if free, size, err := n.freeDisk(); err != nil || free < size/2 {
 		return 0
 	}
-	return n.transport.followers.needed(r.GetConfiguration().Configuration().Servers)
+	return n.transport.followers.firstNeededIndex(r.GetConfiguration().Configuration().Servers)
 }
 
-// tune changes the settings of a running Raft instance.
-func (n *Node) tune(r *raft.Raft, change func(*raft.ReloadableConfig)) error {
-	n.tuning.Lock()
-	defer n.tuning.Unlock()
+// reloadRaftConfig changes the settings of a running Raft instance.
+func (n *Node) reloadRaftConfig(r *raft.Raft, change func(*raft.ReloadableConfig)) error {
+	n.raftConfigMu.Lock()
+	defer n.raftConfigMu.Unlock()
 	c := r.ReloadableConfig()
 	change(&c)
 	return r.ReloadConfig(c)

@@ -31,7 +31,7 @@ type Config struct {
 	ClientAddr      string   // host:port at which clients reach this node, informational; "" = not reported
 	Join            []string // client addresses of nodes that may know the cluster
 	BootstrapExpect int      // number of fresh nodes that create a cluster together, once all of Join answer; 0 = join a cluster, or create one alone
-	Nonvoter        bool     // a read replica, without a vote
+	Nonvoter        bool     // serves reads, but does not vote
 
 	// CheckBootstrap returns why this node must not take part in creating an empty
 	// cluster now. It is called before each attempt. nil = it always may.
@@ -96,7 +96,7 @@ const (
 	maxAppendEntries = 256              // entries in one message to a follower
 	closeTimeout     = 5 * time.Second  // how long Close waits for pending work
 	snapshotTimeout  = 30 * time.Second // how long Close waits while a snapshot is being written
-	waitNotice       = 5 * time.Second  // between warnings while a starting node waits for a leader
+	waitWarnInterval = 5 * time.Second  // between warnings while a starting node waits for a leader
 	retainSnapshots  = 2                // the older one is for manual recovery; the node never uses it
 	raftPoolSize     = 3                // connections kept to each member
 	raftDialTimeout  = 10 * time.Second

@@ -19,11 +19,11 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// written returns a data directory with a snapshot and log entries behind it,
+// writtenDir returns a data directory with a snapshot and log entries behind it,
 // and its state.
-func written(t testing.TB, change func(*Config)) (Config, state) {
+func writtenDir(t testing.TB, change func(*Config)) (Config, state) {
 	t.Helper()
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	cfg.TrailingBytes = 1
 	if change != nil {
 		change(&cfg)
@@ -42,8 +42,8 @@ func written(t testing.TB, change func(*Config)) (Config, state) {
 	return cfg, s
 }
 
-// refused opens cfg and checks that the error names the file and a fix.
-func refused(t *testing.T, cfg Config, file string) error {
+// wantRefused opens cfg and checks that the error names the file and a fix.
+func wantRefused(t *testing.T, cfg Config, file string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -93,27 +93,27 @@ func TestCorrupt_NewestSnapshotRefused(t *testing.T) {
 	} {
 		for _, file := range []string{"state.bin", "meta.json"} {
 			t.Run(name+" "+file, func(t *testing.T) {
-				cfg, _ := written(t, nil)
+				cfg, _ := writtenDir(t, nil)
 				newest, dir := newestSnapshot(cfg)
 				damage(t, filepath.Join(dir, file), change)
-				refused(t, cfg, newest.ID)
+				wantRefused(t, cfg, newest.ID)
 			})
 		}
 	}
 }
 
 func TestCorrupt_MissingNewestSnapshotRefused(t *testing.T) {
-	cfg, _ := written(t, nil)
+	cfg, _ := writtenDir(t, nil)
 	_, newest := newestSnapshot(cfg)
 	if err := os.RemoveAll(newest); err != nil {
 		t.Fatal(err)
 	}
 	// The entries between the older snapshot and the log are missing.
-	refused(t, cfg, "raft.db")
+	wantRefused(t, cfg, "raft.db")
 }
 
 func TestCorrupt_UnfinishedSnapshotIsRemoved(t *testing.T) {
-	cfg, want := written(t, nil)
+	cfg, want := writtenDir(t, nil)
 	tmp := filepath.Join(cfg.DataDir, "snapshots", "9-9999-9.tmp")
 	if err := os.MkdirAll(tmp, 0o700); err != nil {
 		t.Fatal(err)
@@ -139,9 +139,9 @@ func TestCorrupt_LogRefused(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg, _ := written(t, nil)
+			cfg, _ := writtenDir(t, nil)
 			damage(t, filepath.Join(cfg.DataDir, "raft.db"), change)
-			refused(t, cfg, "raft.db")
+			wantRefused(t, cfg, "raft.db")
 		})
 	}
 }
@@ -156,14 +156,14 @@ func TestCorrupt_MissingFilesRefused(t *testing.T) {
 		{"raft.db", []string{"raft.db", "snapshots"}},
 	} {
 		t.Run(strings.Join(c.gone, " and "), func(t *testing.T) {
-			cfg, _ := written(t, nil)
+			cfg, _ := writtenDir(t, nil)
 			for _, name := range c.gone {
 				if err := os.RemoveAll(filepath.Join(cfg.DataDir, name)); err != nil {
 					t.Fatal(err)
 				}
 			}
-			refused(t, cfg, c.file)
-			refused(t, cfg, c.file) // the first attempt must not have changed anything
+			wantRefused(t, cfg, c.file)
+			wantRefused(t, cfg, c.file) // the first attempt must not have changed anything
 		})
 	}
 }
@@ -184,12 +184,12 @@ func TestCorrupt_EmptyLogBesideSnapshotRefused(t *testing.T) {
 	} {
 		for _, joined := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s, cluster known: %v", want, joined), func(t *testing.T) {
-				cfg, _ := written(t, nil)
+				cfg, _ := writtenDir(t, nil)
 				damage(t, filepath.Join(cfg.DataDir, "raft.db"), func([]byte) []byte { return content(t) })
 				if !joined {
 					forgetCluster(t, cfg)
 				}
-				if err := refused(t, cfg, "raft.db"); !strings.Contains(err.Error(), want) {
+				if err := wantRefused(t, cfg, "raft.db"); !strings.Contains(err.Error(), want) {
 					t.Errorf("it does not say %q: %v", want, err)
 				}
 			})
@@ -214,7 +214,7 @@ func forgetCluster(t *testing.T, cfg Config) {
 // than the snapshot's.
 func TestCorrupt_TermBehindSnapshotRefused(t *testing.T) {
 	for ahead, fine := range []bool{false, true, true} {
-		cfg, want := written(t, nil)
+		cfg, want := writtenDir(t, nil)
 		newest, _ := newestSnapshot(cfg)
 		term := newest.Term - 1 + uint64(ahead)
 		b := must(openBolt(filepath.Join(cfg.DataDir, "raft.db")))
@@ -223,7 +223,7 @@ func TestCorrupt_TermBehindSnapshotRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !fine {
-			refused(t, cfg, "raft.db")
+			wantRefused(t, cfg, "raft.db")
 			continue
 		}
 		n := open(t, cfg)
@@ -234,11 +234,11 @@ func TestCorrupt_TermBehindSnapshotRefused(t *testing.T) {
 	}
 }
 
-// young returns a data directory with a few writes and no snapshot, so that the
+// dirWithoutSnapshot returns a data directory with a few writes and no snapshot, so that the
 // configuration is only in the log.
-func young(t *testing.T) (cfg Config, path string, sound []byte, want state) {
+func dirWithoutSnapshot(t *testing.T) (cfg Config, path string, sound []byte, want state) {
 	t.Helper()
-	cfg = quiet(fastDir(t))
+	cfg = testConfig(fastDir(t))
 	n := open(t, cfg)
 	for i := range 3 {
 		propose(t, n, write(i))
@@ -251,7 +251,7 @@ func young(t *testing.T) (cfg Config, path string, sound []byte, want state) {
 
 // With a damaged configuration, the node would wait for a leader for ever.
 func TestCorrupt_ConfigurationRefused(t *testing.T) {
-	cfg, path, sound, _ := young(t)
+	cfg, path, sound, _ := dirWithoutSnapshot(t)
 	data := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "n1"}}})
 	if !bytes.Contains(sound, data) {
 		t.Fatal("the configuration is not in the file as it was encoded")
@@ -260,7 +260,7 @@ func TestCorrupt_ConfigurationRefused(t *testing.T) {
 		// Unused pages of bbolt may contain the entry, too; flip the byte
 		// everywhere.
 		damage(t, path, func([]byte) []byte { return bytes.ReplaceAll(sound, data, flipped(data, i)) })
-		refused(t, cfg, "raft.db")
+		wantRefused(t, cfg, "raft.db")
 	}
 }
 
@@ -276,28 +276,28 @@ func TestCorrupt_NotAMemberRefused(t *testing.T) {
 		"nobody":  {},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg, path, _, _ := young(t)
+			cfg, path, _, _ := dirWithoutSnapshot(t)
 			b := must(openBolt(path))
 			last := must(b.LastIndex())
 			e := &raft.Log{Index: last + 1, Term: 9, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(data)}
-			err := errors.Join(b.StoreLogs(sealed([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close())
+			err := errors.Join(b.StoreLogs(withChecksums([]*raft.Log{e})), b.SetUint64([]byte("CurrentTerm"), 9), b.Close())
 			if err != nil {
 				t.Fatal(err)
 			}
-			refused(t, cfg, "raft.db")
+			wantRefused(t, cfg, "raft.db")
 		})
 	}
 }
 
 // The data of a node that goes back to an earlier version too late is not damaged.
 func TestOpen_SaysThatALaterVersionWroteTheLog(t *testing.T) {
-	cfg, path, _, _ := young(t)
+	cfg, path, _, _ := dirWithoutSnapshot(t)
 	b := must(openBolt(path))
 	later := write(9)
 	later.Level = store.FeatureLevel + 1
 	entry := store.Entry{Commands: []store.Command{later}}
 	data := entry.Append(nil)
-	e := &raft.Log{Index: must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: sumOf(raft.LogCommand, data)}
+	e := &raft.Log{Index: must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: checksumOf(raft.LogCommand, data)}
 	if err := errors.Join(b.StoreLogs([]*raft.Log{e}), b.SetUint64([]byte("CurrentTerm"), 9), b.Close()); err != nil {
 		t.Fatal(err)
 	}
@@ -308,8 +308,8 @@ func TestOpen_SaysThatALaterVersionWroteTheLog(t *testing.T) {
 }
 
 // The process may end between the two writes that create a cluster.
-func TestOpen_HalfFoundedClusterIsFounded(t *testing.T) {
-	cfg := quiet(fastDir(t))
+func TestOpen_CompletesAnInterruptedBootstrap(t *testing.T) {
+	cfg := testConfig(fastDir(t))
 	cfg.FreeDisk = func() (int64, int64, error) { return 0, 0, errors.New("no disk") }
 	if _, err := Open(t.Context(), cfg); err == nil {
 		t.Fatal("founded")
@@ -327,7 +327,7 @@ func TestOpen_HalfFoundedClusterIsFounded(t *testing.T) {
 // A damaged meta page may be the newer one, without which the last write is
 // lost. So every byte of both must be valid.
 func TestCorrupt_MetaPageRefused(t *testing.T) {
-	cfg, path, sound, _ := young(t)
+	cfg, path, sound, _ := dirWithoutSnapshot(t)
 	size := os.Getpagesize()
 	for page := range 2 {
 		for i := range 64 {
@@ -344,7 +344,7 @@ func TestCorrupt_MetaPageRefused(t *testing.T) {
 				return b
 			})
 			t.Logf("meta %d: %s", page, name)
-			refused(t, cfg, "raft.db")
+			wantRefused(t, cfg, "raft.db")
 		}
 	}
 }
@@ -353,12 +353,12 @@ func TestCorrupt_MetaPageRefused(t *testing.T) {
 // lost nothing. It neither crashes nor hangs.
 func TestCorrupt_AnyByteOfTheLog(t *testing.T) {
 	t.Run("long", func(t *testing.T) {
-		cfg, want := written(t, nil)
+		cfg, want := writtenDir(t, nil)
 		path := filepath.Join(cfg.DataDir, "raft.db")
 		anyByte(t, cfg, path, must(os.ReadFile(path)), want, 60)
 	})
 	t.Run("young", func(t *testing.T) {
-		cfg, path, sound, want := young(t)
+		cfg, path, sound, want := dirWithoutSnapshot(t)
 		anyByte(t, cfg, path, sound, want, 300)
 	})
 }
@@ -407,7 +407,7 @@ func TestCheckBolt_AcceptsOnlyWhatBoltDoes(t *testing.T) {
 	if underRace && testing.Short() {
 		t.Skip("one goroutine; runs without the race detector")
 	}
-	_, path, sound, _ := young(t)
+	_, path, sound, _ := dirWithoutSnapshot(t)
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	accepted := 0
 	for i := range sound {
@@ -455,7 +455,7 @@ func useBolt(path string) (err error) {
 // Without countFits, a page whose count is too low by one would be valid, and
 // the last log entry lost.
 func TestCheckBolt_LostElementRefused(t *testing.T) {
-	cfg, _ := written(t, nil)
+	cfg, _ := writtenDir(t, nil)
 	path := filepath.Join(cfg.DataDir, "raft.db")
 	sound := must(os.ReadFile(path))
 	b := &boltFile{f: must(os.Open(path)), size: int64(len(sound)), seen: map[uint64]bool{}}
@@ -467,14 +467,14 @@ func TestCheckBolt_LostElementRefused(t *testing.T) {
 	tried := 0
 	for page := range b.seen {
 		at := int64(page) * b.pageSize
-		count := ne.Uint16(sound[at+10:])
-		if ne.Uint64(sound[at:]) != page || count == 0 {
+		count := nativeEndian.Uint16(sound[at+10:])
+		if nativeEndian.Uint64(sound[at:]) != page || count == 0 {
 			continue // it is an overflow page
 		}
 		tried++
 		damage(t, path, func([]byte) []byte {
 			d := bytes.Clone(sound)
-			ne.PutUint16(d[at+10:], count-1)
+			nativeEndian.PutUint16(d[at+10:], count-1)
 			return d
 		})
 		if err := checkBolt(path); err == nil {
@@ -488,10 +488,10 @@ func TestCheckBolt_LostElementRefused(t *testing.T) {
 
 // raft-boltdb would create the missing bucket, which results in an empty log.
 func TestCheckBolt_RenamedBucketRefused(t *testing.T) {
-	cfg, path, sound, _ := young(t)
+	cfg, path, sound, _ := dirWithoutSnapshot(t)
 	for old, renamed := range map[string]string{"logs": "logr", "conf": "cone"} {
 		damage(t, path, func([]byte) []byte { return bytes.ReplaceAll(sound, []byte(old), []byte(renamed)) })
-		if err := refused(t, cfg, "raft.db"); !strings.Contains(err.Error(), "buckets") {
+		if err := wantRefused(t, cfg, "raft.db"); !strings.Contains(err.Error(), "buckets") {
 			t.Errorf("%s: %v", renamed, err)
 		}
 	}

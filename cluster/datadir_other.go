@@ -15,5 +15,5 @@ func lockFile(name string) (*os.File, error) {
 // freeDisk is not implemented on this system.
 func freeDisk(string) (free, size int64, err error) { return math.MaxInt64, math.MaxInt64, nil }
 
-// giveTo is not implemented on this system.
-func giveTo(like, dir string) {}
+// chownLike is not implemented on this system.
+func chownLike(like, dir string) {}

@@ -10,7 +10,7 @@ import (
 // The data directory itself may be readable by every user, as systemd creates
 // it. Its contents must not be.
 func TestDataDir_OtherUsersCannotReadIt(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	n := open(t, cfg)
 	propose(t, n, write(1))
 	if err := n.Snapshot(); err != nil {

@@ -37,10 +37,10 @@ func freeDisk(path string) (free, size int64, err error) {
 	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
 }
 
-// giveTo gives the files of a node in dir to the owner of the directory like. Without that, a node
+// chownLike gives the files of a node in dir to the owner of the directory like. Without that, a node
 // that does not run as root could not start with what a command of root has written. It does
 // nothing for other users, and ignores errors, because some file systems do not allow it.
-func giveTo(like, dir string) {
+func chownLike(like, dir string) {
 	info, err := os.Stat(like)
 	if err != nil || os.Geteuid() != 0 {
 		return

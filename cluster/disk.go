@@ -51,7 +51,7 @@ func openDisk(cfg *Config) (*disk, error) {
 // openState opens everything but the audit trail.
 func openState(cfg *Config) (*disk, error) {
 	if cfg.Disk != nil {
-		return openGiven(cfg)
+		return openConfigured(cfg)
 	}
 	dir, err := openDir(cfg.DataDir, cfg.NodeID)
 	if err != nil {
@@ -66,8 +66,8 @@ func openState(cfg *Config) (*disk, error) {
 	return d, nil
 }
 
-// openGiven opens Config.Disk.
-func openGiven(cfg *Config) (*disk, error) {
+// openConfigured opens Config.Disk.
+func openConfigured(cfg *Config) (*disk, error) {
 	from := cfg.Disk.Identity
 	if from == nil {
 		from = &memoryIdentity{}
@@ -94,7 +94,7 @@ func (d *disk) openFiles(cfg *Config) error {
 		return err
 	}
 	d.log, d.stable = d.bolt, d.bolt
-	if err := d.stamp(); err != nil {
+	if err := d.ensureDiskID(); err != nil {
 		return err
 	}
 	if err := syncDir(d.dir.path); err != nil {
@@ -137,8 +137,8 @@ func (d *disk) whyRequired() (string, error) {
 	return fmt.Sprintf("there is a snapshot up to entry %d", covered), nil
 }
 
-// lost returns the error for a raft.db that lacks required data.
-func (d *disk) lost(what, why string) error {
+// dataLostError returns the error for a raft.db that lacks required data.
+func (d *disk) dataLostError(what, why string) error {
 	return &CorruptError{d.logName(), fmt.Errorf("%s, but %s", what, why), corruptFix}
 }
 
@@ -152,15 +152,15 @@ func (d *disk) checkPresent() error {
 	info, err := os.Stat(d.logName())
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		return d.lost("it is missing", why)
+		return d.dataLostError("it is missing", why)
 	case err == nil && info.Size() == 0:
-		return d.lost("it is empty", why)
+		return d.dataLostError("it is empty", why)
 	}
 	return err
 }
 
-// stamp writes the disk ID into a fresh raft.db, or verifies it.
-func (d *disk) stamp() error {
+// ensureDiskID writes the disk ID into a fresh raft.db, or verifies it.
+func (d *disk) ensureDiskID() error {
 	id, err := d.bolt.Get(diskKey)
 	switch {
 	case err == nil && string(id) == d.dir.id.DiskID:
@@ -175,7 +175,7 @@ func (d *disk) stamp() error {
 		return err
 	}
 	if why != "" {
-		return d.lost("it does not name its owner", why)
+		return d.dataLostError("it does not name its owner", why)
 	}
 	if last, err := d.bolt.LastIndex(); err != nil || last > 0 {
 		return &CorruptError{d.logName(), errors.Join(errors.New("it has entries but not its owner's id"), err), corruptFix}
@@ -197,7 +197,7 @@ func (d *disk) checkLog() error {
 	}
 	covered, err := d.snaps.newest()
 	if err == nil && covered == 0 {
-		err = d.lost("it has no entries", why)
+		err = d.dataLostError("it has no entries", why)
 	}
 	return err
 }

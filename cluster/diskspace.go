@@ -46,7 +46,7 @@ func (n *Node) admitWrites() error {
 // disks of too many voters are full. It is called for every command and must be
 // fast.
 func (n *Node) checkQuorumDisks() error {
-	full := n.transport.fullDisks.recently(time.Now())
+	full := n.transport.fullDisks.isRecent(time.Now())
 	if len(full) == 0 {
 		return nil
 	}
@@ -115,8 +115,8 @@ type fullDisks struct {
 	last map[raft.ServerID]time.Time // guarded by mu
 }
 
-// fullFor is how long a refusal counts. Raft retries within about 10 s.
-const fullFor = 15 * time.Second
+// diskFullTTL is how long a refusal counts. Raft retries within about 10 s.
+const diskFullTTL = 15 * time.Second
 
 // note records the result of sending entries to id. Errors of remote nodes are
 // only text, so it searches that.
@@ -134,12 +134,12 @@ func (f *fullDisks) note(id raft.ServerID, err error) {
 	}
 }
 
-func (f *fullDisks) recently(now time.Time) []raft.ServerID {
+func (f *fullDisks) isRecent(now time.Time) []raft.ServerID {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var ids []raft.ServerID
 	for id, at := range f.last {
-		if now.Sub(at) < fullFor {
+		if now.Sub(at) < diskFullTTL {
 			ids = append(ids, id)
 		}
 	}

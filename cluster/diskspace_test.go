@@ -13,10 +13,10 @@ import (
 // disks contains the free bytes of each node's disk.
 type disks map[string]*atomic.Int64
 
-// roomy starts a cluster of three whose free disk space the test controls.
-func (l *lab) roomy(t *testing.T) (ids []string, free disks) {
+// startWithDisks starts a cluster of three whose free disk space the test controls.
+func (l *lab) startWithDisks(t *testing.T) (ids []string, free disks) {
 	free = disks{}
-	ids = l.trio(t, func(c *Config) {
+	ids = l.startThree(t, func(c *Config) {
 		room := new(atomic.Int64)
 		free[c.NodeID] = room
 		room.Store(1 << 40)
@@ -28,7 +28,7 @@ func (l *lab) roomy(t *testing.T) (ids []string, free disks) {
 func TestDiskSpace_FullFollowerLeavesWritesToTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids, free := l.roomy(t)
+		ids, free := l.startWithDisks(t)
 		leader := l.leaderOf(t, ids...)
 		full := followers(leader, ids)[0]
 		free[full].Store(31 << 20)
@@ -55,7 +55,7 @@ func TestDiskSpace_FullFollowerLeavesWritesToTheOthers(t *testing.T) {
 func TestDiskSpace_WritesRefusedWhenAQuorumIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids, free := l.roomy(t)
+		ids, free := l.startWithDisks(t)
 		leader := l.leaderOf(t, ids...)
 		n := l.nodes[leader]
 		propose(t, n.Node, write(1))
@@ -108,10 +108,10 @@ func TestDiskSpace_WritesRefusedWhenAQuorumIsFull(t *testing.T) {
 	})
 }
 
-func TestDiskSpace_FullLeaderHandsOver(t *testing.T) {
+func TestDiskSpace_FullLeaderTransfersLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids, free := l.roomy(t)
+		ids, free := l.startWithDisks(t)
 		old := l.leaderOf(t, ids...)
 		free[old].Store(1 << 20)
 		free[followers(old, ids)[0]].Store(60 << 20)
@@ -131,7 +131,7 @@ func TestDiskSpace_FullLeaderHandsOver(t *testing.T) {
 }
 
 func TestDiskSpace_SnapshotGivesUpBeforeTheDiskIsFull(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	var free atomic.Int64
 	free.Store(1 << 40)
 	cfg.FreeDisk = func() (int64, int64, error) { return free.Load(), 1 << 40, nil }

@@ -31,7 +31,7 @@ var (
 	// this member's.
 	ErrOtherCluster = errors.New("this node belongs to another cluster")
 	// ErrTooSmall: a nonvoter does not have enough memory for the data.
-	ErrTooSmall = errors.New("this replica has too little memory for the cluster's data")
+	ErrTooSmall = errors.New("this node has too little memory for the cluster's data")
 	// ErrCopied: two processes use the same disk ID. Both together would vote
 	// twice.
 	ErrCopied = errors.New("another process uses a copy of this node's data directory")

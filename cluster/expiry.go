@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	expiryPace = 5 * time.Second // between two searches for expired tuples
+	expiryInterval = 5 * time.Second // between two searches for expired tuples
 	// Limits of the deletions in flight, so that other writes are not delayed.
 	maxExpiredTuples   = 4_000
 	maxExpiredCommands = 64
@@ -18,7 +18,7 @@ const (
 // deleteExpired runs until the node stops. On the leader, it deletes the tuples that have been
 // expired for longer than the history retention. Until then, explanations can name them.
 func (n *Node) deleteExpired() {
-	tick := time.NewTicker(expiryPace)
+	tick := time.NewTicker(expiryInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -52,7 +52,7 @@ func (n *Node) deleteSomeExpired() (more bool, err error) {
 			isCut = isCut || len(keys) == maxExpiredTuples
 		}
 		if tuples >= maxExpiredTuples || len(commands) >= maxExpiredCommands || i == len(tenants)-1 {
-			accepted, err := n.proposeAllHere(commands)
+			accepted, err := n.proposeAllLocal(commands)
 			if err != nil {
 				return false, err
 			}
@@ -62,13 +62,13 @@ func (n *Node) deleteSomeExpired() (more bool, err error) {
 	return isCut && progressed, nil
 }
 
-// proposeAllHere is proposeHere for independent commands. It reports whether the store has
+// proposeAllLocal is proposeLocal for independent commands. It reports whether the store has
 // accepted any of them.
-func (n *Node) proposeAllHere(commands []store.Command) (accepted bool, err error) {
+func (n *Node) proposeAllLocal(commands []store.Command) (accepted bool, err error) {
 	ctx := context.Background() // Wait also ends when the node does
 	all := make([]pending, len(commands))
 	for i, c := range commands {
-		if all[i], err = n.submit(ctx, c, &proposal{here: true}); err != nil {
+		if all[i], err = n.submit(ctx, c, &proposal{localOnly: true}); err != nil {
 			return false, err
 		}
 	}

@@ -23,7 +23,7 @@ func TestExpired_AreDeletedAfterTheRetention(t *testing.T) {
 	for _, level := range []int{4, featureLevel} {
 		t.Run(fmt.Sprint("level=", level), func(t *testing.T) {
 			labTest(t, func(t *testing.T, l *lab) {
-				ids := l.trio(t, func(c *Config) { c.HorizonWindow, c.Level = 20*time.Second, level })
+				ids := l.startThree(t, func(c *Config) { c.HorizonWindow, c.Level = 20*time.Second, level })
 				first := l.leaderOf(t, ids...)
 				n := l.running(first)
 				soon := n.Now().Add(time.Second)
@@ -46,7 +46,7 @@ func TestExpired_AreDeletedAfterTheRetention(t *testing.T) {
 				propose(t, n, write(7))
 				propose(t, n, expiring(DefaultTenant, 8, 9, soon.Add(time.Hour)))
 				l.stop(first) // the next leader continues
-				<-time.After(3 * expiryPace)
+				<-time.After(3 * expiryInterval)
 				stored(3) // the renewed ones, and that of the restore
 			})
 		})

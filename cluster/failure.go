@@ -9,9 +9,9 @@ import (
 // Failure is an error in a form that can be sent to another member. It
 // preserves what callers distinguish.
 type Failure struct {
-	// Sure says that a command was certainly not applied: ErrNotProposed rather
+	// Certain says that a command was certainly not applied: ErrNotProposed rather
 	// than ErrUnknownOutcome.
-	Sure    bool
+	Certain bool
 	Reason  string // of a known error or a RefusedError; "" = other
 	Message string
 	Fix     string // of a RefusedError
@@ -39,7 +39,7 @@ var reasons = []struct {
 
 // FailureOf converts err, which must not be nil.
 func FailureOf(err error) Failure {
-	f := Failure{Sure: errors.Is(err, ErrNotProposed), Message: err.Error()}
+	f := Failure{Certain: errors.Is(err, ErrNotProposed), Message: err.Error()}
 	var refused *RefusedError
 	if errors.As(err, &refused) {
 		return Failure{true, refused.Reason, refused.Message, refused.Fix}
@@ -60,7 +60,7 @@ func (f Failure) Err() error {
 		return &RefusedError{f.Reason, f.Message, f.Fix}
 	}
 	e := &remoteError{text: f.Message, is: []error{ErrUnknownOutcome}}
-	if f.Sure {
+	if f.Certain {
 		e.is[0] = ErrNotProposed
 	}
 	for _, r := range reasons {

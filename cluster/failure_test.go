@@ -40,7 +40,7 @@ func TestFailure_LogErrorFailsTheNode(t *testing.T) {
 func TestFailure_HangingDiskFailsTheNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, g := gated(t, nil)
-		open := g.shut()
+		open := g.block()
 		start := time.Now()
 		_, err := n.Propose(t.Context(), write(1))
 		if !errors.Is(err, ErrUnknownOutcome) || !errors.Is(err, ErrFailed) {

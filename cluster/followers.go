@@ -64,8 +64,8 @@ func (c *followerStates) hasQuorum(self raft.ServerID, voters []raft.ServerID, s
 	return n > len(voters)/2
 }
 
-// note records an answer of id, whose log reaches up to index log.
-func (c *followerStates) note(id raft.ServerID, log uint64) {
+// noteContact records an answer of id, whose log reaches up to index log.
+func (c *followerStates) noteContact(id raft.ServerID, log uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last == nil {
@@ -88,9 +88,9 @@ func (c *followerStates) isAhead(a, b raft.ServerID) bool {
 	return c.last[a].After(c.last[b])
 }
 
-// begin resets the state for a new leader. All members count as having just
+// reset resets the state for a new leader. All members count as having just
 // answered.
-func (c *followerStates) begin(members []raft.Server) {
+func (c *followerStates) reset(members []raft.Server) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last, c.logs = make(map[raft.ServerID]time.Time, len(members)), nil
@@ -99,9 +99,9 @@ func (c *followerStates) begin(members []raft.Server) {
 	}
 }
 
-// since returns the time since id's last answer. A new member counts as having
+// sinceContact returns the time since id's last answer. A new member counts as having
 // just answered.
-func (c *followerStates) since(id raft.ServerID) time.Duration {
+func (c *followerStates) sinceContact(id raft.ServerID) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last == nil {
@@ -124,7 +124,7 @@ func (c *followerStates) sendSnapshot(id raft.ServerID, index uint64) (done func
 	c.sent[id] = snapshotSent{index, true}
 	return func(err error) {
 		if err == nil {
-			c.note(id, index)
+			c.noteContact(id, index)
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -132,17 +132,17 @@ func (c *followerStates) sendSnapshot(id raft.ServerID, index uint64) (done func
 	}
 }
 
-// silentFor is how long the log is kept for a follower that does not answer.
-const silentFor = time.Minute
+// followerLogRetention is how long the log is kept for a follower that does not answer.
+const followerLogRetention = time.Minute
 
-// needed returns the first log index that followers need after receiving a
+// firstNeededIndex returns the first log index that followers need after receiving a
 // snapshot, 0 if there are none.
-func (c *followerStates) needed(members []raft.Server) (from uint64) {
+func (c *followerStates) firstNeededIndex(members []raft.Server) (from uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, m := range members {
 		s, ok := c.sent[m.ID]
-		if !ok || !s.isBusy && time.Since(c.last[m.ID]) > silentFor {
+		if !ok || !s.isBusy && time.Since(c.last[m.ID]) > followerLogRetention {
 			continue
 		}
 		if at := max(s.index, c.logs[m.ID]); from == 0 || at < from {

@@ -44,7 +44,7 @@ func newSeed(i int) uint64 {
 	return uint64(i + 1)
 }
 
-func dice(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
+func newRand(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 0)) }
 
 // followers returns ids without the leader.
 func followers(leader string, ids []string) []string {
@@ -60,7 +60,7 @@ func followers(leader string, ids []string) []string {
 func TestForward_FollowersTakeWritesAndReadIndexes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		follower := l.nodes[followers(l.leaderOf(t, ids...), ids)[0]]
 		out := propose(t, follower.Node, write(1))
 		rev, err := follower.ReadIndex(t.Context())
@@ -81,7 +81,7 @@ func TestForward_FollowersTakeWritesAndReadIndexes(t *testing.T) {
 func TestForward_KeepsTheOrderOfSubmits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
 		follower := l.nodes[followers(leader, ids)[0]]
 		var pending []Pending
@@ -118,7 +118,7 @@ func TestForward_RefusalsOfTheLeaderKeepTheirMeaning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		full := false
-		ids := l.trio(t, func(c *Config) {
+		ids := l.startThree(t, func(c *Config) {
 			c.FreeDisk = func() (int64, int64, error) {
 				if full {
 					return 0, 1 << 40, nil
@@ -144,7 +144,7 @@ func TestForward_RefusalsOfTheLeaderKeepTheirMeaning(t *testing.T) {
 func TestForward_WithoutALeaderGivesUpAfterAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		for _, id := range ids {
 			l.cut(id)
 		}
@@ -176,9 +176,9 @@ func TestForward_WithoutALeaderGivesUpAfterAWhile(t *testing.T) {
 // ask another node.
 func TestForward_GivesUpOnALeaderThatDoesNotAnswer(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		follower := l.nodes[followers(l.leaderOf(t, ids...), ids)[0]].Node
-		l.silent.Store(true)
+		l.unresponsive.Store(true)
 		search, attempt := searchTimeouts*follower.cfg.ElectionTimeout, follower.cfg.HeartbeatTimeout
 		var wg sync.WaitGroup
 		for i := range 5 {
@@ -204,15 +204,15 @@ func TestForward_GivesUpOnALeaderThatDoesNotAnswer(t *testing.T) {
 
 // ledger records the results that writers have received.
 type ledger struct {
-	mu     sync.Mutex
-	fates  map[int]error // nil = acknowledged; guarded by mu
-	newest uint64        // highest acknowledged revision; guarded by mu
+	mu       sync.Mutex
+	outcomes map[int]error // nil = acknowledged; guarded by mu
+	newest   uint64        // highest acknowledged revision; guarded by mu
 }
 
 func (g *ledger) note(i int, rev uint64, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.fates[i] = err
+	g.outcomes[i] = err
 	g.newest = max(g.newest, rev)
 }
 
@@ -260,7 +260,7 @@ func (g *ledger) check(t *testing.T, n *Node) {
 		there[tu.Object.ID] = true
 	}
 	counts := [3]int{}
-	for i, fate := range g.fates {
+	for i, fate := range g.outcomes {
 		is := there[fmt.Sprint(i)]
 		switch {
 		case fate == nil:
@@ -286,9 +286,9 @@ func TestForward_OutcomesAreTrueWhileLeadersCrash(t *testing.T) {
 	for _, seed := range seeds(t, 3) {
 		t.Run(fmt.Sprintf("PEMBA_SEED=%d", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l, rng := newLab(t), dice(seed)
-				ids := l.trio(t, nil)
-				g := &ledger{fates: map[int]error{}}
+				l, rng := newLab(t), newRand(seed)
+				ids := l.startThree(t, nil)
+				g := &ledger{outcomes: map[int]error{}}
 				ctx, stop := context.WithCancel(t.Context())
 				var wg sync.WaitGroup
 				for i, id := range ids {

@@ -42,28 +42,28 @@ func (f *freshness) age() time.Duration {
 	return max(now.Sub(f.began)-time.Duration(since), time.Duration(now.UnixNano()-f.wall.Load()))
 }
 
-// freshRetry is the pause after a failed round.
-const freshRetry = 50 * time.Millisecond
+// freshnessRetryInterval is the pause after a failed round.
+const freshnessRetryInterval = 50 * time.Millisecond
 
 // keepFresh runs until the node stops. It runs a read index round twice per
 // heartbeat timeout to learn how old this node's views are.
 func (n *Node) keepFresh() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	n.endWithNode(ctx, cancel)
+	n.cancelOnStop(ctx, cancel)
 	for {
 		asked := time.Now()
 		rev, err := n.joinRound(ctx)
 		if err == nil {
 			err = n.Wait(ctx, rev)
 		}
-		pace := n.cfg.HeartbeatTimeout / 2
+		interval := n.cfg.HeartbeatTimeout / 2
 		if err == nil {
-			n.fresh.confirm(asked)
+			n.freshness.confirm(asked)
 		} else {
-			pace = min(pace, freshRetry)
+			interval = min(interval, freshnessRetryInterval)
 		}
-		timer := time.NewTimer(pace)
+		timer := time.NewTimer(interval)
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
@@ -82,7 +82,7 @@ func (n *Node) LastContact() time.Duration {
 	if n.isStandalone() {
 		return 0
 	}
-	return n.fresh.age()
+	return n.freshness.age()
 }
 
 // isStandalone reports whether there can be no other members.

@@ -18,7 +18,7 @@ import (
 // Snapshot and Restore from one goroutine. Only Restore may wait for the disk.
 type fsm struct {
 	store       *store.Store
-	applied     *applied
+	applied     *appliedWaiters
 	log         *logStore
 	snaps       *snapshotStore
 	hashMarkers *hashMarkers
@@ -30,7 +30,7 @@ type fsm struct {
 }
 
 // ApplyBatch returns a []store.Outcome for each command and nil for other
-// entries. It panics on a damaged entry: skipping it would make replicas
+// entries. It panics on a damaged entry: skipping it would make members
 // diverge.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	results := make([]any, len(logs))
@@ -38,7 +38,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		if l.Type != raft.LogCommand {
 			continue
 		}
-		if err := checkSum(l); err != nil {
+		if err := verifyChecksum(l); err != nil {
 			panic(fmt.Errorf("apply entry: %w", err))
 		}
 		results[i] = f.store.Apply(l.Index, l.Data)
@@ -58,7 +58,7 @@ func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 	f.pause()
 	f.snaps.mark(f.log.bytes.Load())
-	return captured{f.store.Capture()}, nil
+	return fsmSnapshot{f.store.Capture()}, nil
 }
 
 // Restore replaces the store's state by the snapshot that was opened last.
@@ -70,36 +70,36 @@ func (f *fsm) Restore(r io.ReadCloser) error {
 		}
 		return f.snaps.corrupt(err)
 	}
-	f.log.commands.restored(f.snaps.opened(), f.store.Revision())
+	f.log.commands.restored(f.snaps.lastOpened(), f.store.Revision())
 	f.trail.Restored(f.store.Revision())
 	f.clock.observe(f.store.Time(), false)
 	f.applied.advance()
 	return nil
 }
 
-// captured writes a captured state while the store continues.
-type captured struct{ state *store.Capture }
+// fsmSnapshot writes a captured state while the store continues.
+type fsmSnapshot struct{ state *store.Capture }
 
-func (c captured) Persist(sink raft.SnapshotSink) error {
+func (c fsmSnapshot) Persist(sink raft.SnapshotSink) error {
 	if _, err := c.state.WriteTo(sink); err != nil {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	return nil // Raft closes the sink, which syncs it
 }
 
-func (c captured) Release() {}
+func (c fsmSnapshot) Release() {}
 
 // Commands and configurations carry a checksum of data and type in the entry's
 // extensions, because neither bbolt nor Raft's transport has one.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func sumOf(t raft.LogType, data []byte) []byte {
+func checksumOf(t raft.LogType, data []byte) []byte {
 	sum := crc32.Update(crc32.Checksum(data, castagnoli), castagnoli, []byte{byte(t)})
 	return binary.LittleEndian.AppendUint32(nil, sum)
 }
 
-func checkSum(l *raft.Log) error {
-	if !bytes.Equal(l.Extensions, sumOf(l.Type, l.Data)) {
+func verifyChecksum(l *raft.Log) error {
+	if !bytes.Equal(l.Extensions, checksumOf(l.Type, l.Data)) {
 		return fmt.Errorf("the checksum of entry %d does not match its data", l.Index)
 	}
 	return nil

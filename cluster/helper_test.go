@@ -18,8 +18,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// quiet returns the configuration of a test node in dir. Its disk has enough free space.
-func quiet(dir string) Config {
+// testConfig returns the configuration of a test node in dir. Its disk has enough free space.
+func testConfig(dir string) Config {
 	return Config{DataDir: dir, Logger: slog.New(slog.NewTextHandler(io.Discard, nil)), FreeDisk: emptyDisk}
 }
 

@@ -6,8 +6,8 @@ import "github.com/hashicorp/raft"
 
 // Without the build tag, the hooks of package faulty do nothing.
 
-func injected(c Config) Config { return c }
+func withFaults(c Config) Config { return c }
 
-func injectedTransport(t *raft.NetworkTransport) raft.Transport { return t }
+func transportWithFaults(t *raft.NetworkTransport) raft.Transport { return t }
 
-func (n *Node) moveHorizonHere(uint64) {}
+func (n *Node) moveHorizonLocally(uint64) {}

@@ -15,8 +15,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
-// injected returns c with the faults that package faulty asks for.
-func injected(c Config) Config {
+// withFaults returns c with the faults that package faulty asks for.
+func withFaults(c Config) Config {
 	if c.Now == nil {
 		start := time.Now()
 		c.Now = func() int64 { return time.Now().UnixNano() }
@@ -149,9 +149,9 @@ func (l *lazyLog) DeleteRange(lo, hi uint64) error {
 // vote requests; "slow-to" contains an address and the delay of messages to it.
 type slowNetwork struct{ *raft.NetworkTransport }
 
-func injectedTransport(t *raft.NetworkTransport) raft.Transport { return &slowNetwork{t} }
+func transportWithFaults(t *raft.NetworkTransport) raft.Transport { return &slowNetwork{t} }
 
-func dawdle(target raft.ServerAddress) {
+func delayMessage(target raft.ServerAddress) {
 	text, _ := faulty.Control("slow-to")
 	if addr, lag, ok := strings.Cut(text, " "); ok && addr == string(target) {
 		if d, err := time.ParseDuration(lag); err == nil {
@@ -161,7 +161,7 @@ func dawdle(target raft.ServerAddress) {
 }
 
 func (s *slowNetwork) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	dawdle(target)
+	delayMessage(target)
 	err := s.NetworkTransport.RequestVote(id, target, args, resp)
 	text, _ := faulty.Control("slow-votes")
 	least, most, _ := strings.Cut(text, " ")
@@ -175,10 +175,10 @@ func (s *slowNetwork) RequestVote(id raft.ServerID, target raft.ServerAddress, a
 
 func (s *slowNetwork) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0; !heartbeat {
-		dawdle(target)
+		delayMessage(target)
 	}
 	return s.NetworkTransport.AppendEntries(id, target, args, resp)
 }
 
-// moveHorizonHere moves the horizon on this node only.
-func (n *Node) moveHorizonHere(goal uint64) { n.store.MoveHorizon(goal) }
+// moveHorizonLocally moves the horizon on this node only.
+func (n *Node) moveHorizonLocally(goal uint64) { n.store.MoveHorizon(goal) }

@@ -18,7 +18,7 @@ func sendSnapshot(t *testing.T, l *lab, from, to string, meta *raft.SnapshotMeta
 	defer content.Close()
 	sender, receiver := l.nodes[from], l.nodes[to]
 	var resp raft.InstallSnapshotResponse
-	err = l.wires[sender.addr()].InstallSnapshot(raft.ServerID(to), raft.ServerAddress(receiver.addr()), &raft.InstallSnapshotRequest{
+	err = l.transports[sender.addr()].InstallSnapshot(raft.ServerID(to), raft.ServerAddress(receiver.addr()), &raft.InstallSnapshotRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from), Addr: []byte(sender.addr())},
 		Term:      term, Leader: []byte(sender.addr()), SnapshotVersion: raft.SnapshotVersionMax,
 		LastLogIndex: meta.Index, LastLogTerm: meta.Term,
@@ -32,10 +32,10 @@ func sendSnapshot(t *testing.T, l *lab, from, to string, meta *raft.SnapshotMeta
 
 // A snapshot that arrives late must not remove entries that the follower has
 // acknowledged since.
-func TestInstall_LateSnapshotTakesNothing(t *testing.T) {
+func TestInstall_LateSnapshotDiscardsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
 		follower := followers(leader, ids)[0]
 		propose(t, l.nodes[leader].Node, write(1))

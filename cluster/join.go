@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	joinPace        = 500 * time.Millisecond // between steps until the node is a member
+	joinInterval    = 500 * time.Millisecond // between steps until the node is a member
 	joinStepTimeout = 5 * time.Second        // of one step
-	lostAfter       = 5 * time.Second        // a member that has had no leader for so long asks whether it is still a member
+	leaderLostAfter = 5 * time.Second        // a member that has had no leader for so long asks whether it is still a member
 )
 
 var errNoLeader = errors.New("the cluster has no leader")
@@ -33,7 +33,7 @@ func (n *Node) joinLoop() {
 	for {
 		select {
 		case <-timer.C:
-		case <-n.invited.wake():
+		case <-n.invitations.wake():
 		case <-n.failed:
 			return
 		case <-n.stop:
@@ -42,7 +42,7 @@ func (n *Node) joinLoop() {
 		done, err := n.joinStep()
 		trouble.log(n.log, n.stage(), err)
 		n.joinErr.Store(&err)
-		timer.Reset(n.joinPause(done && err == nil))
+		timer.Reset(n.joinDelay(done && err == nil))
 	}
 }
 
@@ -64,7 +64,7 @@ func (e *joinProblem) log(log *slog.Logger, stage Stage, err error) {
 		e.since = time.Now()
 	}
 	level := slog.LevelInfo
-	if time.Since(e.since) >= lostAfter {
+	if time.Since(e.since) >= leaderLostAfter {
 		level = slog.LevelWarn
 	}
 	problem := level.String() + " " + err.Error()
@@ -79,10 +79,10 @@ func (e *joinProblem) log(log *slog.Logger, stage Stage, err error) {
 	log.Log(context.Background(), level, "not a member yet", "stage", stage, "err", err)
 }
 
-func (n *Node) joinPause(done bool) time.Duration {
-	pace := joinPace
+func (n *Node) joinDelay(done bool) time.Duration {
+	pace := joinInterval
 	if done {
-		pace = lostAfter
+		pace = leaderLostAfter
 	}
 	return pace/2 + rand.N(pace)
 }
@@ -93,23 +93,23 @@ func (n *Node) joinStep() (done bool, err error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), joinStepTimeout)
 	defer cancel()
-	n.endWithNode(ctx, cancel)
+	n.cancelOnStop(ctx, cancel)
 	id := n.disk.identity.get()
 	switch stage := stageOf(id, n.hasLog()); {
 	case stage == Fresh, n.mayWithdraw(&id):
 		return false, n.findCluster(ctx)
-	case stage == Promised && !id.Bootstrapped && !id.proposes():
+	case stage == Promised && !id.Bootstrapped && !id.isProposer():
 		if err := n.checkProposer(ctx, id.Plan); err != nil {
 			return false, err
 		}
-	case n.announced.Load() && n.LastContact() < lostAfter:
+	case n.announced.Load() && n.LastContact() < leaderLostAfter:
 		return true, nil
 	}
 	return n.announce(ctx)
 }
 
-// endWithNode cancels ctx when the node stops.
-func (n *Node) endWithNode(ctx context.Context, cancel context.CancelFunc) {
+// cancelOnStop cancels ctx when the node stops.
+func (n *Node) cancelOnStop(ctx context.Context, cancel context.CancelFunc) {
 	n.loops.Go(func() {
 		select {
 		case <-n.stop:
@@ -333,7 +333,7 @@ func (n *Node) askNodes(ctx context.Context, clients, ports []string) ([]NodeInf
 // knownAddrs lists the node ports of members, founders, and clusters that have
 // invited this node.
 func (n *Node) knownAddrs() []string {
-	addrs := append(n.memberAddrs(), n.invited.all()...)
+	addrs := append(n.memberAddrs(), n.invitations.all()...)
 	if p := n.disk.identity.get().Plan; p != nil {
 		for _, f := range p.Founders {
 			addrs = append(addrs, f.Addr)
@@ -392,6 +392,6 @@ func (s *Service) Invite(_ context.Context, addr string) error {
 	if stage := s.node.stage(); stage != Fresh {
 		return &RefusedError{"NOT_FRESH", fmt.Sprintf("node %s is not new: %s", s.node.cfg.NodeID, stage), "start the node with --join and a new data directory; without --join it bootstraps its own cluster"}
 	}
-	s.node.invited.add(addr)
+	s.node.invitations.add(addr)
 	return nil
 }

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// other starts another cluster with the single member n9.
-func (l *lab) other(t *testing.T) string {
+// startOtherCluster starts another cluster with the single member n9.
+func (l *lab) startOtherCluster(t *testing.T) string {
 	t.Helper()
 	n := l.start(t, l.config("n9"))
-	l.ready(t, "n9")
+	l.awaitReady(t, "n9")
 	id, _ := n.Store().Cluster()
 	return id
 }
@@ -21,8 +21,8 @@ func (l *lab) other(t *testing.T) string {
 func TestJoin_MemberIsRefusedWhenToldToJoinAnotherCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		theirs := l.other(t)
-		ids := l.trio(t, nil)
+		theirs := l.startOtherCluster(t)
+		ids := l.startThree(t, nil)
 		ours, _ := l.nodes["n1"].Store().Cluster()
 		for _, join := range [][]string{{"n9"}, {"nowhere", "n9", "n2"}} {
 			cfg := l.nodes["n1"].cfg
@@ -40,24 +40,24 @@ func TestJoin_MemberIsRefusedWhenToldToJoinAnotherCluster(t *testing.T) {
 			}
 			l.kill("n1")
 			l.start(t, mine)
-			l.ready(t, ids...)
+			l.awaitReady(t, ids...)
 		}
 		l.stop("n9")
 		l.end(t)
 	})
 }
 
-func TestJoin_MemberGoesOnWhereNobodyAnswers(t *testing.T) {
+func TestJoin_MemberRunsIfNoJoinAddressAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		l.other(t)
-		ids := l.trio(t, nil)
+		l.startOtherCluster(t)
+		ids := l.startThree(t, nil)
 		cfg := l.nodes["n1"].cfg
 		l.kill("n1")
 		l.cut("n9")
 		cfg.Join = []string{"n9"}
 		n := l.start(t, cfg)
-		l.ready(t, ids...)
+		l.awaitReady(t, ids...)
 		propose(t, n, write(1))
 		<-time.After(time.Minute)
 		if n.Err() != nil {
@@ -75,7 +75,7 @@ func TestJoin_MemberGoesOnWhereNobodyAnswers(t *testing.T) {
 }
 
 // Healthy nodes must not log warnings.
-func TestJoin_HealthyNodesSayNothing(t *testing.T) {
+func TestJoin_HealthyNodesLogNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		var out lines
@@ -83,7 +83,7 @@ func TestJoin_HealthyNodesSayNothing(t *testing.T) {
 		cfg.Logger = out.logger()
 		for range 2 { // bootstrap, then restart
 			l.start(t, cfg)
-			l.ready(t, "n1")
+			l.awaitReady(t, "n1")
 			<-time.After(time.Minute)
 			l.stop("n1")
 		}
@@ -93,11 +93,11 @@ func TestJoin_HealthyNodesSayNothing(t *testing.T) {
 	})
 }
 
-func TestJoin_MemberWithoutALeaderSaysSo(t *testing.T) {
+func TestJoin_MemberWithoutALeaderLogsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		var out lines
-		ids := l.trio(t, func(c *Config) {
+		ids := l.startThree(t, func(c *Config) {
 			if c.NodeID == "n1" {
 				c.Logger = out.logger()
 			}
@@ -129,8 +129,8 @@ func TestJoin_RemovedNodeDoesNotSayThatItHasFailed(t *testing.T) {
 		cfg := l.config("n2", "n1")
 		cfg.Logger = out.logger()
 		n := l.start(t, cfg)
-		l.ready(t, "n1", "n2")
-		l.voting(t, "n1", "n1", "n2")
+		l.awaitReady(t, "n1", "n2")
+		l.awaitVoters(t, "n1", "n1", "n2")
 		if err := l.nodes["n1"].RemoveNode(t.Context(), "n2", false); err != nil {
 			t.Fatal(err)
 		}

@@ -19,24 +19,24 @@ import (
 // lab is an in-memory network of nodes for tests in virtual time. Raft
 // messages, Peers and discovery use the same links, which can be cut.
 type lab struct {
-	mu       sync.Mutex
-	services map[string]*Service             // by address of running nodes
-	wires    map[string]*raft.InmemTransport // by address
-	cuts     map[string]bool                 // addresses without any connection
-	apart    map[string]bool                 // pairs of addresses between which Raft messages are lost
-	blocked  map[string]bool                 // pairs of addresses (from, to) between which everything is lost
-	hangs    map[string]chan struct{}        // by address of the leader; see hang
-	old      map[string]bool                 // IDs of nodes that report only what older versions do
-	far      map[string]time.Duration        // by address: how long heartbeats to it take
-	broken   chan struct{}                   // closed and replaced when links change
+	mu           sync.Mutex
+	services     map[string]*Service             // by address of running nodes
+	transports   map[string]*raft.InmemTransport // by address
+	cuts         map[string]bool                 // addresses without any connection
+	raftBlocked  map[string]bool                 // pairs of addresses between which Raft messages are lost
+	blocked      map[string]bool                 // pairs of addresses (from, to) between which everything is lost
+	hangs        map[string]chan struct{}        // by address of the leader; see hang
+	old          map[string]bool                 // IDs of nodes that report only what older versions do
+	delays       map[string]time.Duration        // by address: how long heartbeats to it take
+	linksChanged chan struct{}                   // closed and replaced when links change
 
 	beforeInstall atomic.Pointer[func()] // called before a node sends a snapshot; nil = nothing
-	silent        atomic.Bool            // leaders do not answer followers that forward writes and reads
+	unresponsive  atomic.Bool            // leaders do not answer followers that forward writes and reads
 
 	nodes map[string]*labNode // by ID; changed only by the test's goroutine, with mu held
 	disks sync.Mutex          // held while an identity is read or written
 
-	born   time.Time                // start of the monotonic clocks
+	epoch  time.Time                // start of the monotonic clocks
 	clocks map[string]*atomic.Int64 // by ID: how far the clock is ahead, in nanoseconds
 }
 
@@ -65,7 +65,7 @@ func (i labIdentity) Save(text []byte) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.dead.Load() {
-		return errGone
+		return errProcessExited
 	}
 	return i.IdentityStore.Save(text)
 }
@@ -100,19 +100,19 @@ func (l labLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e})
 
 func (l labLog) StoreLogs(logs []*raft.Log) error {
 	if l.dead.Load() {
-		return errGone
+		return errProcessExited
 	}
 	return l.LogStore.StoreLogs(logs)
 }
 
 func (l labLog) DeleteRange(lo, hi uint64) error {
 	if l.dead.Load() {
-		return errGone
+		return errProcessExited
 	}
 	return l.LogStore.DeleteRange(lo, hi)
 }
 
-var errGone = errors.New("the process is gone")
+var errProcessExited = errors.New("the process is gone")
 
 func newLab(t testing.TB) *lab {
 	if underRace {
@@ -123,8 +123,8 @@ func newLab(t testing.TB) *lab {
 		t.Cleanup(func() { runtime.GOMAXPROCS(processors) })
 	}
 	l := &lab{
-		services: map[string]*Service{}, wires: map[string]*raft.InmemTransport{}, cuts: map[string]bool{}, apart: map[string]bool{}, blocked: map[string]bool{}, hangs: map[string]chan struct{}{}, far: map[string]time.Duration{},
-		broken: make(chan struct{}), nodes: map[string]*labNode{}, clocks: map[string]*atomic.Int64{}, born: time.Now(),
+		services: map[string]*Service{}, transports: map[string]*raft.InmemTransport{}, cuts: map[string]bool{}, raftBlocked: map[string]bool{}, blocked: map[string]bool{}, hangs: map[string]chan struct{}{}, delays: map[string]time.Duration{},
+		linksChanged: make(chan struct{}), nodes: map[string]*labNode{}, clocks: map[string]*atomic.Int64{}, epoch: time.Now(),
 	}
 	t.Cleanup(l.close)
 	return l
@@ -139,7 +139,7 @@ func labDisk() *Disk {
 
 // config returns the configuration of a node. Its client address is its ID.
 func (l *lab) config(id string, join ...string) Config {
-	cfg := quiet("")
+	cfg := testConfig("")
 	if os.Getenv("PEMBA_LAB_LOG") != "" {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
@@ -147,7 +147,7 @@ func (l *lab) config(id string, join ...string) Config {
 	cfg.AdvertiseAddr, cfg.CommitTimeout = id+":7", labCommitTimeout
 	clock := l.clock(id)
 	cfg.Now = func() int64 { return time.Now().UnixNano() + clock.Load() }
-	cfg.Mono = func() int64 { return int64(time.Since(l.born)) }
+	cfg.Mono = func() int64 { return int64(time.Since(l.epoch)) }
 	return cfg
 }
 
@@ -165,15 +165,15 @@ func (l *lab) clock(id string) *atomic.Int64 {
 // setClock sets id's clock ahead of the real time by d.
 func (l *lab) setClock(id string, d time.Duration) { l.clock(id).Store(int64(d)) }
 
-// labWire does not pipeline under the race detector. When a pipeline fails,
+// labTransport does not pipeline under the race detector. When a pipeline fails,
 // Raft logs the peer without its lock, which races with a change of the peer's
 // address (hashicorp/raft v1.7.3, replication.go:521).
-type labWire struct {
+type labTransport struct {
 	*raft.InmemTransport
 	lab *lab
 }
 
-func (w labWire) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+func (w labTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	if before := w.lab.beforeInstall.Load(); before != nil {
 		(*before)()
 	}
@@ -181,7 +181,7 @@ func (w labWire) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, ar
 }
 
 // TimeoutNow blocks while hang is in effect.
-func (w labWire) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+func (w labTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
 	w.lab.mu.Lock()
 	hangs := w.lab.hangs[string(w.LocalAddr())]
 	w.lab.mu.Unlock()
@@ -206,8 +206,8 @@ func (l *lab) hang(id string) (release func()) {
 	}
 }
 
-// greet refuses nodes of another lineage, like port.
-func (w labWire) greet(target raft.ServerAddress) error {
+// handshake refuses nodes of another lineage, like port.
+func (w labTransport) handshake(target raft.ServerAddress) error {
 	w.lab.mu.Lock()
 	from, to := w.lab.services[string(w.LocalAddr())], w.lab.services[string(target)]
 	w.lab.mu.Unlock()
@@ -217,12 +217,12 @@ func (w labWire) greet(target raft.ServerAddress) error {
 	return nil
 }
 
-func (w labWire) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if err := w.greet(target); err != nil {
+func (w labTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if err := w.handshake(target); err != nil {
 		return err
 	}
 	w.lab.mu.Lock()
-	delay := w.lab.far[string(target)]
+	delay := w.lab.delays[string(target)]
 	w.lab.mu.Unlock()
 	if delay > 0 {
 		<-time.After(delay)
@@ -230,15 +230,15 @@ func (w labWire) AppendEntries(id raft.ServerID, target raft.ServerAddress, args
 	return w.InmemTransport.AppendEntries(id, target, args, resp)
 }
 
-func (w labWire) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if err := w.greet(target); err != nil {
+func (w labTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if err := w.handshake(target); err != nil {
 		return err
 	}
 	return w.InmemTransport.RequestVote(id, target, args, resp)
 }
 
-func (w labWire) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
-	if err := w.greet(target); err != nil {
+func (w labTransport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAddress) (raft.AppendPipeline, error) {
+	if err := w.handshake(target); err != nil {
 		return nil, err
 	}
 	if underRace {
@@ -260,10 +260,10 @@ func (l *lab) tryStart(cfg Config) error {
 	addr := cfg.AdvertiseAddr
 	_, wire := raft.NewInmemTransport(raft.ServerAddress(addr))
 	l.mu.Lock()
-	l.wires[addr] = wire
+	l.transports[addr] = wire
 	l.connect()
 	l.mu.Unlock()
-	cfg.Transport, cfg.Peers, cfg.Discovery = labWire{wire, l}, &labPeers{l, addr}, &labDiscovery{l, addr}
+	cfg.Transport, cfg.Peers, cfg.Discovery = labTransport{wire, l}, &labPeers{l, addr}, &labDiscovery{l, addr}
 	run, dead := cfg, new(atomic.Bool)
 	disk := *cfg.Disk
 	disk.Identity = labIdentity{disk.Identity, &l.disks, dead}
@@ -291,19 +291,19 @@ func (l *lab) running(id string) *Node {
 
 // connect updates Raft's links according to cuts. The caller must hold mu.
 func (l *lab) connect() {
-	for a, w := range l.wires {
-		for b, v := range l.wires {
+	for a, w := range l.transports {
+		for b, v := range l.transports {
 			switch {
 			case a == b:
-			case l.apart[a+" "+b] || l.isCut(a, b):
+			case l.raftBlocked[a+" "+b] || l.isCut(a, b):
 				w.Disconnect(v.LocalAddr())
 			default:
 				w.Connect(v.LocalAddr(), v)
 			}
 		}
 	}
-	close(l.broken)
-	l.broken = make(chan struct{})
+	close(l.linksChanged)
+	l.linksChanged = make(chan struct{})
 }
 
 // isCut reports whether a cannot send to b. The caller must hold mu.
@@ -340,12 +340,12 @@ func (l *lab) link(id string, cut bool) {
 	l.connect()
 }
 
-// part drops the Raft messages between two nodes.
-func (l *lab) part(a, b string) {
+// blockRaft drops the Raft messages between two nodes.
+func (l *lab) blockRaft(a, b string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	a, b = l.nodes[a].cfg.AdvertiseAddr, l.nodes[b].cfg.AdvertiseAddr
-	l.apart[a+" "+b], l.apart[b+" "+a] = true, true
+	l.raftBlocked[a+" "+b], l.raftBlocked[b+" "+a] = true, true
 	l.connect()
 }
 
@@ -354,7 +354,7 @@ func (l *lab) heal() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	clear(l.cuts)
-	clear(l.apart)
+	clear(l.raftBlocked)
 	clear(l.blocked)
 	l.connect()
 }
@@ -376,7 +376,7 @@ func (l *lab) stop(id string) {
 	n.dead.Store(true)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.wires, n.cfg.AdvertiseAddr)
+	delete(l.transports, n.cfg.AdvertiseAddr)
 	delete(l.cuts, n.cfg.AdvertiseAddr)
 	delete(l.nodes, id)
 	l.connect()
@@ -394,7 +394,7 @@ func eventually(t testing.TB, what string, ok func() bool) {
 	t.Fatalf("not within a minute: %s", what)
 }
 
-func (l *lab) ready(t testing.TB, ids ...string) {
+func (l *lab) awaitReady(t testing.TB, ids ...string) {
 	t.Helper()
 	for _, id := range ids {
 		eventually(t, id+" is ready", l.nodes[id].Ready)
@@ -424,8 +424,8 @@ func (l *lab) leaderOf(t testing.TB, ids ...string) string {
 	return leader
 }
 
-// trio starts three nodes that create a cluster together.
-func (l *lab) trio(t testing.TB, change func(*Config)) []string {
+// startThree starts three nodes that create a cluster together.
+func (l *lab) startThree(t testing.TB, change func(*Config)) []string {
 	t.Helper()
 	ids := []string{"n1", "n2", "n3"}
 	for _, id := range ids {
@@ -436,12 +436,12 @@ func (l *lab) trio(t testing.TB, change func(*Config)) []string {
 		}
 		l.start(t, cfg)
 	}
-	l.ready(t, ids...)
+	l.awaitReady(t, ids...)
 	return ids
 }
 
-// voting waits until the configuration on id has these voters.
-func (l *lab) voting(t testing.TB, id string, voters ...string) {
+// awaitVoters waits until the configuration on id has these voters.
+func (l *lab) awaitVoters(t testing.TB, id string, voters ...string) {
 	t.Helper()
 	eventually(t, fmt.Sprint("voters ", voters), func() bool {
 		got := map[string]bool{}

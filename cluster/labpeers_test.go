@@ -20,7 +20,7 @@ func (l *lab) reach(from, addr string) (*Service, chan struct{}, error) {
 	if s == nil || l.isCut(from, addr) {
 		return nil, nil, errNoLink
 	}
-	return s, l.broken, nil
+	return s, l.linksChanged, nil
 }
 
 // isLinked reports whether an existing connection to s at addr still works.
@@ -87,14 +87,14 @@ func call[T any](ctx context.Context, p *labPeer, f func(context.Context, *Servi
 				return zero, errNoLink
 			}
 			p.lab.mu.Lock()
-			broken = p.lab.broken
+			broken = p.lab.linksChanged
 			p.lab.mu.Unlock()
 		}
 	}
 }
 
 func (p *labPeer) ReadIndex(ctx context.Context) (uint64, error) {
-	if p.lab.silent.Load() {
+	if p.lab.unresponsive.Load() {
 		<-ctx.Done()
 		return 0, context.Cause(ctx)
 	}
@@ -147,7 +147,7 @@ func (p *labPeer) Audit(ctx context.Context, refused bool, at uint64) (audit.Par
 }
 
 func (p *labPeer) Propose(ctx context.Context) (Proposals, error) {
-	if p.lab.silent.Load() {
+	if p.lab.unresponsive.Load() {
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
 	}

@@ -15,7 +15,7 @@ import (
 type leaderTerm struct {
 	term  uint64
 	ready chan struct{} // closed once an entry of this term has been committed and applied
-	over  chan struct{} // closed once the node learns that it no longer leads
+	ended chan struct{} // closed once the node learns that it no longer leads
 }
 
 func (t *leaderTerm) isReady() bool {
@@ -27,19 +27,19 @@ func (t *leaderTerm) isReady() bool {
 	}
 }
 
-// lead runs until the node stops and handles changes of leadership.
-func (n *Node) lead() {
+// watchLeadership runs until the node stops and handles changes of leadership.
+func (n *Node) watchLeadership() {
 	defer n.loops.Done()
 	for {
 		select {
 		case leads := <-n.raft.LeaderCh():
 			if old := n.leaderTerm.Swap(nil); old != nil {
-				close(old.over)
+				close(old.ended)
 			}
-			n.leaders.notify()
+			n.leaderChange.notify()
 			n.log.Debug("leadership", "leader", leads, "term", n.raft.CurrentTerm())
 			if leads {
-				t := &leaderTerm{term: n.raft.CurrentTerm(), ready: make(chan struct{}), over: make(chan struct{})}
+				t := &leaderTerm{term: n.raft.CurrentTerm(), ready: make(chan struct{}), ended: make(chan struct{})}
 				n.leaderTerm.Store(t)
 				n.loops.Go(func() { n.becomeLeader(t) })
 			}
@@ -56,10 +56,10 @@ func (n *Node) becomeLeader(t *leaderTerm) {
 	if err != nil || n.raft.CurrentTerm() != t.term {
 		return // Raft reports the new state to lead
 	}
-	n.fresh.confirm(asked)
+	n.freshness.confirm(asked)
 	n.initClock()
 	close(t.ready)
-	n.transport.followers.begin(n.members())
+	n.transport.followers.reset(n.members())
 	if err := n.prepareCluster(); err != nil {
 		if !isLeadershipLost(err) {
 			n.failStart(err)
@@ -73,13 +73,13 @@ const (
 	// stuckTimeouts is how many election timeouts a new leader waits for the
 	// end of a leadership transfer that it started in an earlier term. A
 	// transfer normally takes two.
-	stuckTimeouts = 10
-	transferPace  = 20 * time.Millisecond
+	stuckTimeouts         = 10
+	transferRetryInterval = 20 * time.Millisecond
 )
 
 // barrier returns once an entry of t's term has been applied, and when that
 // entry was requested. Raft refuses barriers while it ends a transfer from an
-// earlier term. If the transfer never ends (see handover), the leader could not
+// earlier term. If the transfer never ends (see transferState), the leader could not
 // accept writes, so the node fails; a restart repairs it.
 func (n *Node) barrier(t *leaderTerm) (asked time.Time, err error) {
 	began := time.Now()
@@ -93,8 +93,8 @@ func (n *Node) barrier(t *leaderTerm) (asked time.Time, err error) {
 			return asked, err
 		}
 		select {
-		case <-time.After(transferPace):
-		case <-t.over:
+		case <-time.After(transferRetryInterval):
+		case <-t.ended:
 			return asked, err
 		case <-n.stop:
 			return asked, err
@@ -133,7 +133,7 @@ func (n *Node) initCluster() error {
 	if id == "" {
 		id = newUUID()
 	}
-	_, err := n.proposeHere(store.Command{
+	_, err := n.proposeLocal(store.Command{
 		Kind: store.KindInit, ClusterID: id, ClusterSecret: newSecret(), Tenant: DefaultTenant, Actor: actor,
 	})
 	return err
@@ -142,11 +142,11 @@ func (n *Node) initCluster() error {
 // actor is the actor of commands that the cluster itself proposes.
 const actor = "pemba"
 
-// proposeHere is Propose without forwarding, for decisions of a leader. An
+// proposeLocal is Propose without forwarding, for decisions of a leader. An
 // outcome other than OK is returned as an *store.OutcomeError.
-func (n *Node) proposeHere(c store.Command) (store.Outcome, error) {
+func (n *Node) proposeLocal(c store.Command) (store.Outcome, error) {
 	ctx := context.Background() // Wait also ends when the node does
-	p, err := n.submit(ctx, c, &proposal{here: true})
+	p, err := n.submit(ctx, c, &proposal{localOnly: true})
 	if err != nil {
 		return store.Outcome{}, err
 	}
@@ -160,7 +160,7 @@ func (n *Node) proposeHere(c store.Command) (store.Outcome, error) {
 // failStart makes AwaitReady return err, if the node is not ready yet.
 func (n *Node) failStart(err error) {
 	select {
-	case n.unready <- err:
+	case n.startErr <- err:
 	default:
 	}
 }
@@ -207,7 +207,7 @@ func (n *Node) awaitCatchUp() {
 		if goal == 0 {
 			goal = n.transport.committed.Load()
 		}
-		if goal > 0 && n.caughtUp(goal) && (n.fresh.since.Load() > 0 || !n.hasPeers()) {
+		if goal > 0 && n.caughtUp(goal) && (n.freshness.since.Load() > 0 || !n.hasPeers()) {
 			if id, _ := n.store.Cluster(); id != "" {
 				n.setReady()
 			}

@@ -45,7 +45,7 @@ func (n *Node) watchLeader() {
 	for {
 		select {
 		case <-news:
-			n.leaders.notify()
+			n.leaderChange.notify()
 		case <-n.stop:
 			return
 		}
@@ -65,13 +65,13 @@ func (n *Node) hasPeers() bool { return n.cfg.Peers != nil }
 // leaderSearch limits how long a request looks for a leader. It starts with searchLeader or, if
 // it is the zero value, after the first failed attempt.
 type leaderSearch struct {
-	until time.Time
-	pause time.Duration
+	deadline time.Time
+	backoff  time.Duration
 }
 
 const (
-	firstPause = 5 * time.Millisecond
-	maxPause   = 100 * time.Millisecond
+	minBackoff = 5 * time.Millisecond
+	maxBackoff = 100 * time.Millisecond
 	// searchTimeouts is how many election timeouts a request waits for a
 	// leader. An election takes at most two, unless votes are split.
 	searchTimeouts = 5
@@ -80,23 +80,23 @@ const (
 // searchLeader starts a search. The time of the first attempt counts, because a
 // leader that is out of reach may use it up.
 func (n *Node) searchLeader() leaderSearch {
-	return leaderSearch{until: time.Now().Add(searchTimeouts * n.cfg.ElectionTimeout), pause: firstPause}
+	return leaderSearch{deadline: time.Now().Add(searchTimeouts * n.cfg.ElectionTimeout), backoff: minBackoff}
 }
 
 // retry waits until another attempt may succeed. It returns false if ctx has
 // ended or if no leader was found for too long. changed must have been obtained
 // before the last attempt.
 func (n *Node) retry(ctx context.Context, s *leaderSearch, changed <-chan struct{}) bool {
-	if s.until.IsZero() {
+	if s.deadline.IsZero() {
 		*s = n.searchLeader()
 	}
 	now := time.Now()
-	if !n.hasPeers() || !now.Before(s.until) || ctx.Err() != nil {
+	if !n.hasPeers() || !now.Before(s.deadline) || ctx.Err() != nil {
 		return false
 	}
-	timer := time.NewTimer(min(s.pause, s.until.Sub(now)))
+	timer := time.NewTimer(min(s.backoff, s.deadline.Sub(now)))
 	defer timer.Stop()
-	s.pause = min(2*s.pause, maxPause)
+	s.backoff = min(2*s.backoff, maxBackoff)
 	select {
 	case <-changed:
 	case <-timer.C:

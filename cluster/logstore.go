@@ -13,9 +13,9 @@ import (
 // to its data.
 const entryOverhead = 64
 
-// deleteSlice is how many entries are deleted in one transaction. bbolt has a
+// deleteBatchSize is how many entries are deleted in one transaction. bbolt has a
 // single writer, so long transactions would delay commits.
-const deleteSlice = 4096
+const deleteBatchSize = 4096
 
 // logStore is Raft's log. It also tracks which entries are commands and how
 // much was written since the last snapshot, and fails the node if the disk does
@@ -24,7 +24,7 @@ type logStore struct {
 	raft.LogStore
 	commands commandIndex
 	trailing trailingLog
-	guard    guard
+	watchdog diskWatchdog
 	onFull   chan struct{} // capacity 1; signalled when fullAt bytes have been written since the last snapshot
 	fullAt   int64
 	bytes    atomic.Int64  // size of all entries ever seen
@@ -36,10 +36,10 @@ type logStore struct {
 // that number of bytes.
 func (l *logStore) snapshotted(bytes int64) { l.base.Store(bytes) }
 
-// since returns how many bytes were written since the last snapshot.
-func (l *logStore) since() int64 { return l.bytes.Load() - l.base.Load() }
+// bytesSinceSnapshot returns how many bytes were written since the last snapshot.
+func (l *logStore) bytesSinceSnapshot() int64 { return l.bytes.Load() - l.base.Load() }
 
-func (l *logStore) isFull() bool { return l.since() >= l.fullAt }
+func (l *logStore) isFull() bool { return l.bytesSinceSnapshot() >= l.fullAt }
 
 // count updates the statistics for an entry in the log.
 func (l *logStore) count(e *raft.Log) {
@@ -55,8 +55,8 @@ func (l *logStore) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{
 // StoreLogs writes and syncs entries. If that fails or exceeds the deadline,
 // the node fails, because it is unknown what is on disk.
 func (l *logStore) StoreLogs(logs []*raft.Log) error {
-	done := l.guard.begin("write the log")
-	err := l.LogStore.StoreLogs(sealed(logs))
+	done := l.watchdog.begin("write the log")
+	err := l.LogStore.StoreLogs(withChecksums(logs))
 	if done(err) != nil {
 		return err
 	}
@@ -72,10 +72,10 @@ func (l *logStore) StoreLogs(logs []*raft.Log) error {
 	return nil
 }
 
-// sealed adds a checksum to each configuration, which Raft itself proposes.
+// withChecksums adds a checksum to each configuration, which Raft itself proposes.
 // Commands already have one. It copies what it changes, because Raft shares the
 // entries.
-func sealed(logs []*raft.Log) []*raft.Log {
+func withChecksums(logs []*raft.Log) []*raft.Log {
 	out := logs
 	for i, e := range logs {
 		if e.Type != raft.LogConfiguration || len(e.Extensions) > 0 {
@@ -85,7 +85,7 @@ func sealed(logs []*raft.Log) []*raft.Log {
 			out = slices.Clone(logs)
 		}
 		c := *e
-		c.Extensions = sumOf(c.Type, c.Data)
+		c.Extensions = checksumOf(c.Type, c.Data)
 		out[i] = &c
 	}
 	return out
@@ -110,8 +110,8 @@ func (l *logStore) DeleteRange(lo, hi uint64) error {
 		hi = min(hi, needed-1)
 	}
 	l.commands.forgetBefore(hi)
-	for ; lo <= hi; lo += deleteSlice {
-		if err := l.LogStore.DeleteRange(lo, min(lo+deleteSlice-1, hi)); err != nil {
+	for ; lo <= hi; lo += deleteBatchSize {
+		if err := l.LogStore.DeleteRange(lo, min(lo+deleteBatchSize-1, hi)); err != nil {
 			return err
 		}
 	}
@@ -125,26 +125,26 @@ func (l *logStore) IsMonotonic() bool { return true }
 // stableStore stores term and vote, guarded like the entries in logStore.
 type stableStore struct {
 	raft.StableStore
-	guard guard
+	watchdog diskWatchdog
 }
 
 func (s stableStore) Set(key, val []byte) error {
-	return s.guard.begin("write the vote")(s.StableStore.Set(key, val))
+	return s.watchdog.begin("write the vote")(s.StableStore.Set(key, val))
 }
 
 func (s stableStore) SetUint64(key []byte, val uint64) error {
-	return s.guard.begin("write the term")(s.StableStore.SetUint64(key, val))
+	return s.watchdog.begin("write the term")(s.StableStore.SetUint64(key, val))
 }
 
-// guard fails the node when a disk operation fails or takes too long.
-type guard struct {
+// diskWatchdog fails the node when a disk operation fails or takes too long.
+type diskWatchdog struct {
 	deadline time.Duration
 	fail     func(error) // may be called from any goroutine and more than once
 }
 
 // begin starts to watch an operation. The returned function ends it and returns
 // its error.
-func (g guard) begin(what string) func(error) error {
+func (g diskWatchdog) begin(what string) func(error) error {
 	timer := time.AfterFunc(g.deadline, func() {
 		g.fail(fmt.Errorf("%s: the disk has not responded for %v", what, g.deadline))
 	})

@@ -12,34 +12,34 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// trio is a cluster of three with in-memory transports and without Peers, to
+// threeNodes is a cluster of three with in-memory transports and without Peers, to
 // test only Raft's part.
-type trio struct {
-	nodes [3]*Node
-	wires [3]*raft.InmemTransport
+type threeNodes struct {
+	nodes      [3]*Node
+	transports [3]*raft.InmemTransport
 }
 
-// sealing adds checksums like logStore.
-type sealing struct{ raft.LogStore }
+// checksumLog adds checksums like logStore.
+type checksumLog struct{ raft.LogStore }
 
-func (s sealing) StoreLog(e *raft.Log) error { return s.StoreLogs(sealed([]*raft.Log{e})) }
+func (s checksumLog) StoreLog(e *raft.Log) error { return s.StoreLogs(withChecksums([]*raft.Log{e})) }
 
-func openTrio(t *testing.T) *trio {
+func openThree(t *testing.T) *threeNodes {
 	t.Helper()
-	c := &trio{}
+	c := &threeNodes{}
 	var members raft.Configuration
-	for i := range c.wires {
+	for i := range c.transports {
 		id := fmt.Sprintf("n%d", i+1)
-		_, c.wires[i] = raft.NewInmemTransport(raft.ServerAddress(id))
+		_, c.transports[i] = raft.NewInmemTransport(raft.ServerAddress(id))
 		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
 	}
 	var wg sync.WaitGroup
 	for i := range c.nodes {
 		c.connect(i)
-		cfg := quiet("")
-		cfg.NodeID, cfg.Transport, cfg.Disk = fmt.Sprintf("n%d", i+1), c.wires[i], inMemory()
+		cfg := testConfig("")
+		cfg.NodeID, cfg.Transport, cfg.Disk = fmt.Sprintf("n%d", i+1), c.transports[i], inMemory()
 		conf := must(cfg.withDefaults())
-		if err := raft.BootstrapCluster(conf.raftConfig(), sealing{cfg.Disk.Log}, cfg.Disk.Stable, cfg.Disk.Snapshots, c.wires[i], members); err != nil {
+		if err := raft.BootstrapCluster(conf.raftConfig(), checksumLog{cfg.Disk.Log}, cfg.Disk.Stable, cfg.Disk.Snapshots, c.transports[i], members); err != nil {
 			t.Fatal(err)
 		}
 		wg.Go(func() { c.nodes[i] = open(t, cfg) })
@@ -49,26 +49,26 @@ func openTrio(t *testing.T) *trio {
 }
 
 // connect connects node i to the others, cut disconnects it.
-func (c *trio) connect(i int) {
-	for j, w := range c.wires {
+func (c *threeNodes) connect(i int) {
+	for j, w := range c.transports {
 		if i != j {
-			w.Connect(c.wires[i].LocalAddr(), c.wires[i])
-			c.wires[i].Connect(w.LocalAddr(), w)
+			w.Connect(c.transports[i].LocalAddr(), c.transports[i])
+			c.transports[i].Connect(w.LocalAddr(), w)
 		}
 	}
 }
 
-func (c *trio) cut(i int) {
-	c.wires[i].DisconnectAll()
-	for j, w := range c.wires {
+func (c *threeNodes) cut(i int) {
+	c.transports[i].DisconnectAll()
+	for j, w := range c.transports {
 		if i != j {
-			w.Disconnect(c.wires[i].LocalAddr())
+			w.Disconnect(c.transports[i].LocalAddr())
 		}
 	}
 }
 
 // leader waits for a connected leader other than not that is ready.
-func (c *trio) leader(t *testing.T, not int) int {
+func (c *threeNodes) leader(t *testing.T, not int) int {
 	t.Helper()
 	for range 100 {
 		for i, n := range c.nodes {
@@ -83,7 +83,7 @@ func (c *trio) leader(t *testing.T, not int) int {
 }
 
 // close checks that all members have the same state.
-func (c *trio) close(t *testing.T) {
+func (c *threeNodes) close(t *testing.T) {
 	t.Helper()
 	newest := c.nodes[c.leader(t, -1)].Store().Revision()
 	for i, n := range c.nodes {
@@ -105,7 +105,7 @@ func drain() { <-time.After(time.Minute) }
 
 func TestMembers_FollowersApplyWhatTheLeaderAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openTrio(t)
+		c := openThree(t)
 		at := c.leader(t, -1)
 		rev := uint64(0)
 		for i := range 50 {
@@ -132,7 +132,7 @@ func TestMembers_FollowersApplyWhatTheLeaderAcknowledged(t *testing.T) {
 
 func TestMembers_LeaderCutOffAnswersNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openTrio(t)
+		c := openThree(t)
 		old := c.leader(t, -1)
 		propose(t, c.nodes[old], write(1))
 		c.cut(old)
@@ -155,7 +155,7 @@ func TestMembers_LeaderCutOffAnswersNothing(t *testing.T) {
 
 func TestMembers_WriteOfALeaderCutOffIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openTrio(t)
+		c := openThree(t)
 		old := c.leader(t, -1)
 		c.cut(old)
 		if _, err := c.nodes[old].Propose(t.Context(), write(1)); !errors.Is(err, ErrUnknownOutcome) {
@@ -167,9 +167,9 @@ func TestMembers_WriteOfALeaderCutOffIsUnknown(t *testing.T) {
 	})
 }
 
-func TestMembers_StoppingLeaderHandsOver(t *testing.T) {
+func TestMembers_StoppingLeaderTransfersLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := openTrio(t)
+		c := openThree(t)
 		old := c.leader(t, -1)
 		start := time.Now()
 		closed(t, c.nodes[old])

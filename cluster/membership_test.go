@@ -15,8 +15,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// refusedAs checks that err is a *RefusedError with that reason.
-func refusedAs(t *testing.T, err error, reason string) {
+// wantRefusal checks that err is a *RefusedError with that reason.
+func wantRefusal(t *testing.T, err error, reason string) {
 	t.Helper()
 	var refused *RefusedError
 	if !errors.As(err, &refused) || refused.Reason != reason {
@@ -24,15 +24,15 @@ func refusedAs(t *testing.T, err error, reason string) {
 	}
 }
 
-// grown starts n1 alone and lets n2 and n3 join.
-func (l *lab) grown(t *testing.T) []string {
+// startAndJoin starts n1 alone and lets n2 and n3 join.
+func (l *lab) startAndJoin(t *testing.T) []string {
 	t.Helper()
 	l.start(t, l.config("n1"))
 	l.start(t, l.config("n2", "n1"))
 	l.start(t, l.config("n3", "n1", "n2"))
 	ids := []string{"n1", "n2", "n3"}
-	l.ready(t, ids...)
-	l.voting(t, "n1", ids...)
+	l.awaitReady(t, ids...)
+	l.awaitVoters(t, "n1", ids...)
 	return ids
 }
 
@@ -40,7 +40,7 @@ func TestJoin_FreshNodesBecomeVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		start := time.Now()
-		ids := l.grown(t)
+		ids := l.startAndJoin(t)
 		t.Log("three voters after", time.Since(start))
 		for i, id := range ids {
 			propose(t, l.nodes[id].Node, write(i))
@@ -59,23 +59,23 @@ func TestJoin_NonvoterStaysOneUntilPromoted(t *testing.T) {
 		cfg := l.config("r1", "n1")
 		cfg.Nonvoter = true
 		r1 := l.start(t, cfg)
-		l.ready(t, "n1", "r1")
+		l.awaitReady(t, "n1", "r1")
 		<-time.After(10 * time.Second)
-		l.voting(t, "r1", "n1")
+		l.awaitVoters(t, "r1", "n1")
 		propose(t, r1, write(1))
 		if err := r1.PromoteNode(t.Context(), "r1"); err != nil {
 			t.Fatal(err)
 		}
-		l.voting(t, "r1", "n1", "r1")
+		l.awaitVoters(t, "r1", "n1", "r1")
 		if err := r1.DemoteNode(t.Context(), "r1", false); err != nil {
 			t.Fatal(err)
 		}
-		l.voting(t, "r1", "n1")
+		l.awaitVoters(t, "r1", "n1")
 		l.kill("r1")
 		l.start(t, cfg)
-		l.ready(t, "r1")
+		l.awaitReady(t, "r1")
 		<-time.After(10 * time.Second)
-		l.voting(t, "r1", "n1")
+		l.awaitVoters(t, "r1", "n1")
 		l.end(t)
 	})
 }
@@ -84,13 +84,13 @@ func TestJoin_SameDiskComesBackUnderANewAddress(t *testing.T) {
 	skipKnownRace(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.grown(t)
+		ids := l.startAndJoin(t)
 		for _, id := range ids { // leader and followers
 			cfg := l.nodes[id].cfg
 			l.kill(id)
 			cfg.AdvertiseAddr, cfg.Join = id+"-moved:7", ids
 			n := l.start(t, cfg)
-			l.ready(t, id)
+			l.awaitReady(t, id)
 			eventually(t, "the new address is known", func() bool {
 				m, _ := n.member(id)
 				return string(m.Address) == cfg.AdvertiseAddr && n.announced.Load()
@@ -105,7 +105,7 @@ func TestJoin_SameDiskComesBackUnderANewAddress(t *testing.T) {
 func TestJoin_WipedDiskIsRefusedUntilRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		l.grown(t)
+		l.startAndJoin(t)
 		cfg := l.nodes["n3"].cfg
 		l.kill("n3")
 		cfg.Disk = labDisk()
@@ -115,7 +115,7 @@ func TestJoin_WipedDiskIsRefusedUntilRemoved(t *testing.T) {
 			t.Errorf("stage %s, ready %v, log up to %d", wiped.stage(), wiped.Ready(), wiped.raft.LastIndex())
 		}
 		_, err := l.nodes["n1"].cfg.Peers.Peer(l.nodes[l.leaderOf(t, "n1", "n2")].addr()).Join(t.Context(), wiped.joinRequest())
-		refusedAs(t, err, "OTHER_DISK")
+		wantRefusal(t, err, "OTHER_DISK")
 		if !strings.Contains(fmt.Sprint(err), "pemba cluster remove n3") {
 			t.Errorf("it does not say what to do: %v", err)
 		}
@@ -134,8 +134,8 @@ func TestJoin_WipedDiskIsRefusedUntilRemoved(t *testing.T) {
 		if err := l.nodes["n1"].RemoveNode(t.Context(), "n3", false); err != nil {
 			t.Fatal(err)
 		}
-		l.ready(t, "n3")
-		l.voting(t, "n3", "n1", "n2", "n3")
+		l.awaitReady(t, "n3")
+		l.awaitVoters(t, "n3", "n1", "n2", "n3")
 		l.end(t)
 	})
 }
@@ -143,7 +143,7 @@ func TestJoin_WipedDiskIsRefusedUntilRemoved(t *testing.T) {
 func TestRemove_NodeEndsAndDoesNotComeBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.grown(t)
+		ids := l.startAndJoin(t)
 		victim := followers(l.leaderOf(t, ids...), ids)[0]
 		n := l.nodes[victim]
 		if err := n.RemoveNode(t.Context(), victim, false); err != nil {
@@ -162,7 +162,7 @@ func TestRemove_NodeEndsAndDoesNotComeBack(t *testing.T) {
 		}
 		l.kill(victim)
 		rest := followers(victim, ids)
-		l.voting(t, rest[0], rest...)
+		l.awaitVoters(t, rest[0], rest...)
 		l.end(t)
 	})
 }
@@ -170,7 +170,7 @@ func TestRemove_NodeEndsAndDoesNotComeBack(t *testing.T) {
 // If a leader stops during a removal, the ID must remain usable and removable.
 func TestRemove_InterruptedLeavesTheIDFree(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.grown(t)
+		ids := l.startAndJoin(t)
 		leader := l.nodes[l.leaderOf(t, ids...)].Node
 		victim := followers(leader.cfg.NodeID, ids)[0]
 		cfg := l.nodes[victim].cfg
@@ -194,15 +194,15 @@ func TestRemove_InterruptedLeavesTheIDFree(t *testing.T) {
 		cfg.Disk = labDisk()
 		cfg.Join = followers(victim, ids)
 		l.start(t, cfg)
-		l.ready(t, victim)
-		l.voting(t, victim, ids...)
+		l.awaitReady(t, victim)
+		l.awaitVoters(t, victim, ids...)
 	})
 }
 
 // A node that was accepted and then lost its disk can be removed.
 func TestRemove_AcceptedButNeverComes(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		l.grown(t)
+		l.startAndJoin(t)
 		leader := l.nodes[l.leaderOf(t, "n1", "n2", "n3")].Node
 		if err := leader.setMember("n4", &record{Disk: "lost", Addr: "n4:7", Voter: true, Level: 1}); err != nil {
 			t.Fatal(err)
@@ -215,15 +215,15 @@ func TestRemove_AcceptedButNeverComes(t *testing.T) {
 		if err := l.nodes["n2"].RemoveNode(t.Context(), "n4", false); err != nil {
 			t.Fatal(err)
 		}
-		l.ready(t, "n4")
-		l.voting(t, "n4", "n1", "n2", "n3", "n4")
+		l.awaitReady(t, "n4")
+		l.awaitVoters(t, "n4", "n1", "n2", "n3", "n4")
 	})
 }
 
-func TestRemove_LeaderHandsOverFirst(t *testing.T) {
+func TestRemove_LeaderTransfersLeadershipFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.grown(t)
+		ids := l.startAndJoin(t)
 		old := l.leaderOf(t, ids...)
 		n := l.nodes[old]
 		if err := n.RemoveNode(t.Context(), old, false); err != nil {
@@ -236,7 +236,7 @@ func TestRemove_LeaderHandsOverFirst(t *testing.T) {
 		<-n.Failed()
 		l.kill(old)
 		propose(t, l.nodes[rest[0]].Node, write(1))
-		l.voting(t, rest[0], rest...)
+		l.awaitVoters(t, rest[0], rest...)
 		l.end(t)
 	})
 }
@@ -245,14 +245,14 @@ func TestRemove_LeaderHandsOverFirst(t *testing.T) {
 func TestOperations_RefuseWhatWouldStopTheClusterJustAfterAnElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.grown(t)
+		ids := l.startAndJoin(t)
 		old := l.leaderOf(t, ids...)
 		rest := followers(old, ids)
 		l.kill(old)
 		leader := l.leaderOf(t, rest...)
 		other := followers(leader, rest)[0]
-		refusedAs(t, l.nodes[leader].RemoveNode(t.Context(), other, false), "QUORUM")
-		refusedAs(t, l.nodes[leader].DemoteNode(t.Context(), other, false), "QUORUM")
+		wantRefusal(t, l.nodes[leader].RemoveNode(t.Context(), other, false), "QUORUM")
+		wantRefusal(t, l.nodes[leader].DemoteNode(t.Context(), other, false), "QUORUM")
 		l.end(t)
 	})
 }
@@ -260,20 +260,20 @@ func TestOperations_RefuseWhatWouldStopTheClusterJustAfterAnElection(t *testing.
 func TestOperations_RefuseWhatWouldStopTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.grown(t)
+		ids := l.startAndJoin(t)
 		leader := l.leaderOf(t, ids...)
 		rest := followers(leader, ids)
 		n := l.nodes[leader]
-		refusedAs(t, n.RemoveNode(t.Context(), "n9", false), "UNKNOWN_NODE")
-		refusedAs(t, n.PromoteNode(t.Context(), "n9"), "UNKNOWN_NODE")
+		wantRefusal(t, n.RemoveNode(t.Context(), "n9", false), "UNKNOWN_NODE")
+		wantRefusal(t, n.PromoteNode(t.Context(), "n9"), "UNKNOWN_NODE")
 		_, err := n.TransferLeadership(t.Context(), "n9")
-		refusedAs(t, err, "UNKNOWN_NODE")
+		wantRefusal(t, err, "UNKNOWN_NODE")
 		l.cut(rest[0])
 		<-time.After(5 * time.Second)
-		refusedAs(t, n.RemoveNode(t.Context(), rest[1], false), "QUORUM")
-		refusedAs(t, n.DemoteNode(t.Context(), rest[1], false), "QUORUM")
+		wantRefusal(t, n.RemoveNode(t.Context(), rest[1], false), "QUORUM")
+		wantRefusal(t, n.DemoteNode(t.Context(), rest[1], false), "QUORUM")
 		_, err = n.TransferLeadership(t.Context(), rest[0])
-		refusedAs(t, err, "SILENT")
+		wantRefusal(t, err, "SILENT")
 		// The node that does not answer may be removed.
 		if err := n.RemoveNode(t.Context(), rest[0], false); err != nil {
 			t.Error(err)
@@ -282,17 +282,17 @@ func TestOperations_RefuseWhatWouldStopTheCluster(t *testing.T) {
 		if err := n.DemoteNode(t.Context(), rest[1], true); err != nil {
 			t.Error(err)
 		}
-		refusedAs(t, n.RemoveNode(t.Context(), leader, true), "LAST_VOTER")
+		wantRefusal(t, n.RemoveNode(t.Context(), leader, true), "LAST_VOTER")
 		_, err = n.TransferLeadership(t.Context(), "")
-		refusedAs(t, err, "LAST_VOTER")
+		wantRefusal(t, err, "LAST_VOTER")
 		l.end(t)
 	})
 }
 
-func TestTransfer_GoesWhereItIsAskedFrom(t *testing.T) {
+func TestTransfer_WorksFromAnyNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.grown(t)
+		ids := l.startAndJoin(t)
 		for _, asked := range ids {
 			for _, to := range ids {
 				got, err := l.nodes[asked].TransferLeadership(t.Context(), to)
@@ -309,17 +309,17 @@ func TestTransfer_GoesWhereItIsAskedFrom(t *testing.T) {
 func TestAddNode_InvitesAFreshNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		l.grown(t)
+		l.startAndJoin(t)
 		l.start(t, l.config("n4", "nowhere"))
 		<-time.After(3 * time.Second)
 		id, err := l.nodes["n2"].AddNode(t.Context(), "n4")
 		if err != nil || id != "n4" {
 			t.Fatal(id, err)
 		}
-		l.ready(t, "n4")
-		l.voting(t, "n4", "n1", "n2", "n3", "n4")
+		l.awaitReady(t, "n4")
+		l.awaitVoters(t, "n4", "n1", "n2", "n3", "n4")
 		_, err = l.nodes["n2"].AddNode(t.Context(), "n4")
-		refusedAs(t, err, "NOT_FRESH")
+		wantRefusal(t, err, "NOT_FRESH")
 		l.end(t)
 	})
 }
@@ -338,12 +338,12 @@ func TestReconcile_RemovesTheDeadButKeepsThreeVoters(t *testing.T) {
 		r := l.config("r1", "n1")
 		r.Nonvoter = true
 		l.start(t, r)
-		l.ready(t, "n1", "n2", "n3", "n4", "r1")
-		l.voting(t, "n1", "n1", "n2", "n3", "n4")
+		l.awaitReady(t, "n1", "n2", "n3", "n4", "r1")
+		l.awaitVoters(t, "n1", "n1", "n2", "n3", "n4")
 		l.kill("n4")
 		l.kill("r1")
 		<-time.After(90 * time.Second)
-		l.voting(t, "n1", "n1", "n2", "n3")
+		l.awaitVoters(t, "n1", "n1", "n2", "n3")
 		if _, ok := l.nodes["n1"].member("r1"); !ok {
 			t.Error("a nonvoter is removed too early")
 		}
@@ -353,18 +353,18 @@ func TestReconcile_RemovesTheDeadButKeepsThreeVoters(t *testing.T) {
 		}
 		l.kill("n3")
 		<-time.After(5 * time.Minute)
-		l.voting(t, "n1", "n1", "n2", "n3")
+		l.awaitVoters(t, "n1", "n1", "n2", "n3")
 		l.end(t)
 	})
 }
 
-func TestNodes_HashesAgreeWhileWritesGoOn(t *testing.T) {
+func TestNodes_HashesAgreeDuringWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.grown(t)
+		ids := l.startAndJoin(t)
 		ctx, stop := context.WithCancel(t.Context())
 		for i, id := range ids {
-			go (&ledger{fates: map[int]error{}}).work(ctx, t, l.nodes[id].Node, i*1_000_000)
+			go (&ledger{outcomes: map[int]error{}}).work(ctx, t, l.nodes[id].Node, i*1_000_000)
 		}
 		for range 10 {
 			<-time.After(37 * time.Millisecond)
@@ -391,8 +391,8 @@ func TestNodes_HashesAgreeWhileWritesGoOn(t *testing.T) {
 	})
 }
 
-// replacing returns a write that requires feature level 2.
-func replacing() store.Command {
+// level2Write returns a write that requires feature level 2.
+func level2Write() store.Command {
 	c := write(1)
 	c.Updates[0].Op = store.OpReplace
 	return c
@@ -401,14 +401,14 @@ func replacing() store.Command {
 func TestLevel_RisesWithTheLastMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, func(c *Config) { c.Level = 1 })
+		ids := l.startThree(t, func(c *Config) { c.Level = 1 })
 		for i, id := range ids {
 			if got := l.nodes[id].FeatureLevel(); got != 1 {
 				t.Errorf("level %d with %d members of level 2", got, i)
 			}
 			about := write(1)
 			about.Preconditions = []store.Precondition{{Kind: store.PreTuplesAbsent, Filter: tuple.Filter{SubjectType: "user", SubjectID: "eve"}}}
-			for _, c := range []store.Command{withKind(200), replacing(), about} {
+			for _, c := range []store.Command{withKind(200), level2Write(), about} {
 				if _, err := l.nodes[id].Propose(t.Context(), c); !errors.Is(err, ErrLevel) || !errors.Is(err, ErrNotProposed) {
 					t.Errorf("got %v", err)
 				}
@@ -417,11 +417,11 @@ func TestLevel_RisesWithTheLastMember(t *testing.T) {
 			l.kill(id)
 			cfg.Level = 2
 			l.start(t, cfg)
-			l.ready(t, id)
+			l.awaitReady(t, id)
 			<-time.After(10 * time.Second)
 		}
 		eventually(t, "level 2", func() bool { return l.nodes["n1"].FeatureLevel() == 2 })
-		if out, err := l.nodes["n1"].Propose(t.Context(), replacing()); err != nil || out.Code != store.OK {
+		if out, err := l.nodes["n1"].Propose(t.Context(), level2Write()); err != nil || out.Code != store.OK {
 			t.Errorf("got %v, %v", out, err)
 		}
 		old := l.config("n4", "n1")
@@ -449,13 +449,13 @@ func TestLevel_RisesWithTheLastMember(t *testing.T) {
 func TestLevel_IsHeldUntilItIsReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, func(c *Config) { c.Level = 1 })
+		ids := l.startThree(t, func(c *Config) { c.Level = 1 })
 		restart := func(id string, level int) {
 			cfg := l.nodes[id].cfg
 			l.kill(id)
 			cfg.Level = level
 			l.start(t, cfg)
-			l.ready(t, id)
+			l.awaitReady(t, id)
 			<-time.After(10 * time.Second)
 		}
 		for i, id := range ids {
@@ -471,7 +471,7 @@ func TestLevel_IsHeldUntilItIsReleased(t *testing.T) {
 			if s := l.nodes[id].Status(); s.Level != 1 || !s.LevelHeld {
 				t.Errorf("%s: level %d, held: %v", id, s.Level, s.LevelHeld)
 			}
-			if _, err := l.nodes[id].Propose(t.Context(), replacing()); !errors.Is(err, ErrLevel) {
+			if _, err := l.nodes[id].Propose(t.Context(), level2Write()); !errors.Is(err, ErrLevel) {
 				t.Errorf("%s: got %v", id, err)
 			}
 		}
@@ -494,7 +494,7 @@ func TestLevel_OfANodeAloneHoldsWhenOthersMayJoin(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if out, err := alone.Propose(t.Context(), replacing()); err != nil || out.Code != store.OK {
+		if out, err := alone.Propose(t.Context(), level2Write()); err != nil || out.Code != store.OK {
 			t.Errorf("got %v, %v", out, err)
 		}
 		var refused *RefusedError
@@ -505,7 +505,7 @@ func TestLevel_OfANodeAloneHoldsWhenOthersMayJoin(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.start(t, cfg)
-		l.ready(t, "n1")
+		l.awaitReady(t, "n1")
 		if got := l.nodes["n1"].FeatureLevel(); got != featureLevel {
 			t.Errorf("others may join a cluster of level %d", got)
 		}
@@ -519,7 +519,7 @@ func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
 		cfg := l.config("n1")
 		cfg.Level = 1
 		l.start(t, cfg)
-		l.ready(t, "n1")
+		l.awaitReady(t, "n1")
 		if level, err := l.nodes["n1"].HoldLevel(t.Context(), true, "ann", "10.0.0.1"); level != 1 || err != nil {
 			t.Fatalf("hold: level %d, %v", level, err)
 		}
@@ -529,7 +529,7 @@ func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := alone.Propose(t.Context(), replacing()); !errors.Is(err, ErrLevel) {
+		if _, err := alone.Propose(t.Context(), level2Write()); !errors.Is(err, ErrLevel) {
 			t.Errorf("got %v", err)
 		}
 		if level, err := alone.HoldLevel(t.Context(), false, "ann", "10.0.0.1"); level != featureLevel || err != nil {
@@ -539,7 +539,7 @@ func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
 			t.Fatal(err)
 		}
 		l.start(t, cfg)
-		l.ready(t, "n1")
+		l.awaitReady(t, "n1")
 	})
 }
 
@@ -547,7 +547,7 @@ func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
 // so while there is one.
 func TestLevel_DecidesWhetherFullTenantsTakeDeletions(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, func(c *Config) {
+		ids := l.startThree(t, func(c *Config) {
 			c.Store.MaxVersions = 100
 			if c.NodeID == "n3" {
 				c.Level = 1
@@ -583,7 +583,7 @@ func TestConfig_RefusesWhatCouldMakeTwoClusters(t *testing.T) {
 		"plaintext off loopback":    func(c *Config) { c.Transport, c.RaftAddr = nil, "192.0.2.1:7" },
 		"nothing to advertise":      func(c *Config) { c.Transport, c.RaftAddr, c.InsecureNodes = nil, "0.0.0.0:7", true },
 	} {
-		c := quiet(fastDir(t))
+		c := testConfig(fastDir(t))
 		_, c.Transport = raft.NewInmemTransport("n1")
 		c.Peers, c.Discovery = &labPeers{}, &labDiscovery{}
 		change(&c)

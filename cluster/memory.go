@@ -16,7 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// All replicas hold the same data in memory. A write that does not fit into one
+// All members hold the same data in memory. A write that does not fit into one
 // voter's memory does not fit into the others' either, and crashes them again
 // when they replay the log. So voters report their memory use to the leader,
 // which refuses to add data while one of them is full. The remaining memory is

@@ -42,7 +42,7 @@ func isFull(t *testing.T, n *Node) bool {
 func TestMemory_FullVoterKeepsNewDataOut(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}
-		ids := l.trio(t, used.limited)
+		ids := l.startThree(t, used.limited)
 		leader := l.leaderOf(t, ids...)
 		propose(t, l.nodes[leader].Node, write(1))
 		for _, full := range ids {
@@ -70,24 +70,24 @@ func TestMemory_FullVoterKeepsNewDataOut(t *testing.T) {
 		used[leader].Store(90)
 		<-time.After(3 * memoryPace)
 		l.start(t, l.config("n4", "n1"))
-		l.ready(t, "n4")
-		l.voting(t, leader, "n1", "n2", "n3", "n4")
+		l.awaitReady(t, "n4")
+		l.awaitVoters(t, leader, "n1", "n2", "n3", "n4")
 	})
 }
 
 func TestMemory_WhoseMemoryCounts(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}
-		ids := l.trio(t, func(c *Config) {
+		ids := l.startThree(t, func(c *Config) {
 			if c.NodeID != "n1" { // n1 is an older version that does not report its use
 				used.limited(c)
 			}
 		})
-		replica := l.config("n4", "n1")
-		replica.Nonvoter = true
-		used.limited(&replica)
-		l.start(t, replica)
-		l.ready(t, "n4")
+		nonvoter := l.config("n4", "n1")
+		nonvoter.Nonvoter = true
+		used.limited(&nonvoter)
+		l.start(t, nonvoter)
+		l.awaitReady(t, "n4")
 		leader := l.leaderOf(t, ids...)
 		if leader == "n1" {
 			if _, err := l.nodes[leader].TransferLeadership(t.Context(), "n2"); err != nil {
@@ -99,7 +99,7 @@ func TestMemory_WhoseMemoryCounts(t *testing.T) {
 		used["n4"].Store(80)
 		<-time.After(3 * memoryPace)
 		if isFull(t, n) {
-			t.Error("a replica without a vote keeps new data out")
+			t.Error("a nonvoter keeps new data out")
 		}
 		other := "n2"
 		if leader == other {
@@ -153,7 +153,7 @@ func TestMemory_ShortensTheHistory(t *testing.T) {
 func TestMemory_HasAReserveForRevocations(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}
-		ids := l.trio(t, used.limited)
+		ids := l.startThree(t, used.limited)
 		eventually(t, "the newest level", func() bool { return l.nodes[l.leaderOf(t, ids...)].FeatureLevel() == featureLevel })
 		ban := write(1)
 		ban.Revokes = true

@@ -21,45 +21,45 @@ import (
 // Node is one member of a cluster. All methods may be called from any
 // goroutine.
 type Node struct {
-	cfg         Config
-	log         *slog.Logger
-	disk        *disk
-	logs        *logStore
-	store       *store.Store
-	applied     *applied
-	transport   *transport
-	port        *port // nil = none
-	raft        *raft.Raft
-	proposer    *proposer
-	reads       readIndex
-	leaderTerm  atomic.Pointer[leaderTerm] // nil = this node does not lead
-	leaders     signal                     // the known leader or this node's own role has changed
-	fresh       freshness
-	clock       *clock
-	started     time.Time
-	hashMarkers hashMarkers
-	membership  chan struct{}             // capacity 1; full while the members are being changed; see lockMembership
-	operation   atomic.Pointer[Operation] // being performed; nil = none
-	handover    handover
-	memory      memory
-	invited     invitations
-	joinErr     atomic.Pointer[error] // error of the last joinStep
-	process     string                // see newProcessID
-	announced   atomic.Bool           // the leader knows this node's current description
-	voteStatus  atomic.Int32          // a voteStatus
-	tuning      sync.Mutex            // held while Raft's settings are changed
-	logged      map[string]string     // disks of members by ID, according to the log at the start; see diskOf
+	cfg          Config
+	log          *slog.Logger
+	disk         *disk
+	logs         *logStore
+	store        *store.Store
+	applied      *appliedWaiters
+	transport    *transport
+	port         *port // nil = none
+	raft         *raft.Raft
+	proposer     *proposer
+	reads        readIndex
+	leaderTerm   atomic.Pointer[leaderTerm] // nil = this node does not lead
+	leaderChange signal                     // the known leader or this node's own role has changed
+	freshness    freshness
+	clock        *clock
+	started      time.Time
+	hashMarkers  hashMarkers
+	membership   chan struct{}             // capacity 1; full while the members are being changed; see lockMembership
+	operation    atomic.Pointer[Operation] // being performed; nil = none
+	transfers    transferState
+	memory       memory
+	invitations  invitations
+	joinErr      atomic.Pointer[error] // error of the last joinStep
+	process      string                // see newProcessID
+	announced    atomic.Bool           // the leader knows this node's current description
+	voteStatus   atomic.Int32          // a voteStatus
+	raftConfigMu sync.Mutex            // held while Raft's settings are changed
+	loggedDisks  map[string]string     // disks of members by ID, according to the log at the start; see diskOf
 
-	stop      chan struct{}  // closed when Close begins
-	loops     sync.WaitGroup // all goroutines of the node except settle
-	settled   chan struct{}  // closed once all proposals have results
-	closed    chan struct{}  // closed when Close stops waiting
-	closeOnce sync.Once
-	closeErr  error
+	stop        chan struct{}  // closed when Close begins
+	loops       sync.WaitGroup // all goroutines of the node except deliverResults
+	resultsDone chan struct{}  // closed once all proposals have results
+	closed      chan struct{}  // closed when Close stops waiting
+	closeOnce   sync.Once
+	closeErr    error
 
 	ready     chan struct{} // closed once the node has caught up after its start
 	readyOnce sync.Once
-	unready   chan error // capacity 1; why the node cannot become ready
+	startErr  chan error // capacity 1; why the node cannot become ready
 
 	failed   chan struct{} // closed when err is set
 	failOnce sync.Once
@@ -116,7 +116,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 // to create one with others. Otherwise it resumes where it stopped. It does not
 // wait for other members; see AwaitReady.
 func Start(cfg Config) (*Node, error) {
-	cfg, err := injected(cfg).withDefaults()
+	cfg, err := withFaults(cfg).withDefaults()
 	if err != nil {
 		return nil, fmt.Errorf("open node: %w", err)
 	}
@@ -154,9 +154,9 @@ func newNode(cfg Config, d *disk) *Node {
 		cfg: cfg, disk: d, process: newProcessID(), store: store.New(cfg.Store),
 		log:   cfg.Logger.With("node", cfg.NodeID),
 		reads: readIndex{wake: make(chan struct{}, 1)},
-		stop:  make(chan struct{}), settled: make(chan struct{}), closed: make(chan struct{}),
+		stop:  make(chan struct{}), resultsDone: make(chan struct{}), closed: make(chan struct{}),
 		membership: make(chan struct{}, 1),
-		ready:      make(chan struct{}), unready: make(chan error, 1), failed: make(chan struct{}),
+		ready:      make(chan struct{}), startErr: make(chan error, 1), failed: make(chan struct{}),
 	}
 	if cfg.MemoryLimit > 0 {
 		n.store.SetCopyBudget(0, false) // no compactions until memory use has been measured
@@ -164,14 +164,14 @@ func newNode(cfg Config, d *disk) *Node {
 	if d.trail != nil {
 		n.store.OnEffect(d.trail.Changed)
 	}
-	n.applied = &applied{store: n.store}
+	n.applied = &appliedWaiters{store: n.store}
 	n.clock, n.started = &clock{wall: cfg.Now, mono: cfg.Mono}, time.Now()
 	inner := d.log
 	if cfg.WrapLog != nil {
 		inner = cfg.WrapLog(inner)
 	}
 	n.logs = &logStore{
-		LogStore: inner, guard: guard{cfg.WriteDeadline, n.fail},
+		LogStore: inner, watchdog: diskWatchdog{cfg.WriteDeadline, n.fail},
 		onFull: make(chan struct{}, 1), fullAt: cfg.SnapshotBytes, trailing: trailingLog{keep: cfg.TrailingBytes},
 	}
 	d.snaps.log, d.snaps.stop = n.logs, n.stop
@@ -181,29 +181,29 @@ func newNode(cfg Config, d *disk) *Node {
 
 // start verifies the data on disk and starts Raft and the node's goroutines.
 func (n *Node) start() error {
-	stable := stableStore{n.disk.stable, n.logs.guard}
+	stable := stableStore{n.disk.stable, n.logs.watchdog}
 	s := &scanner{log: n.logs, stable: stable, nodeID: n.cfg.NodeID, file: n.disk.logName(), alone: !n.hasPeers()}
 	if err := s.scan(n.disk.snaps); err != nil {
 		return err
 	}
-	n.logged, n.memory.isVoter = s.disks, isVoter(s.members, n.cfg.NodeID)
-	n.fresh.began = time.Now()
+	n.loggedDisks, n.memory.isVoter = s.disks, isVoter(s.members, n.cfg.NodeID)
+	n.freshness.began = time.Now()
 	var err error
 	if n.transport, n.port, err = newTransport(&n.cfg, n.stop, n.lineage); err != nil {
 		return err
 	}
 	n.transport.admit, n.transport.isInstalled = n.admitMessage, n.hasInstalled
-	n.transport.isCommitted, n.transport.tellCommits = n.hasCommitted, n.tellCommits
+	n.transport.isCommitted, n.transport.sendCommits = n.hasCommitted, n.sendCommits
 	if err := n.startRaft(stable); err != nil {
 		return errors.Join(err, n.transport.Close())
 	}
 	n.proposer = newProposer(n)
 	go func() {
-		n.proposer.settle()
-		close(n.settled)
+		n.proposer.deliverResults()
+		close(n.resultsDone)
 	}()
 	n.loops.Add(5)
-	go n.lead()
+	go n.watchLeadership()
 	go n.awaitCatchUp()
 	go n.serveReads()
 	go n.retainHistory()
@@ -213,7 +213,7 @@ func (n *Node) start() error {
 	}
 	n.loops.Go(n.watchClock)
 	n.loops.Go(n.watchLeader)
-	n.loops.Go(n.transport.pump)
+	n.loops.Go(n.transport.forwardRequests)
 	n.loops.Go(n.proposer.propose)
 	if !n.isStandalone() {
 		n.loops.Go(n.keepFresh)
@@ -222,7 +222,7 @@ func (n *Node) start() error {
 		n.loops.Go(n.watchMemory)
 	}
 	if n.disk.trail != nil {
-		n.loops.Go(n.fillAudit)
+		n.loops.Go(n.backfillAudit)
 	}
 	if n.isSoleVoter() && n.voteStatus.Load() == int32(mayVote) {
 		n.transport.campaign()
@@ -276,7 +276,7 @@ func (n *Node) startRaft(stable raft.StableStore) (err error) {
 		n.voteStatus.Store(int32(unverified))
 		conf.HeartbeatTimeout, conf.ElectionTimeout = never, never
 	}
-	machine := n.machine()
+	machine := n.newFSM()
 	if n.raft, err = raft.NewRaft(conf, machine, n.logs, stable, snaps, n.transport); err != nil {
 		if damage := snaps.damage(); damage != nil {
 			return damage
@@ -291,8 +291,8 @@ func (n *Node) startRaft(stable raft.StableStore) (err error) {
 	return nil
 }
 
-// machine returns the state machine for Raft.
-func (n *Node) machine() *fsm {
+// newFSM returns the state machine for Raft.
+func (n *Node) newFSM() *fsm {
 	return &fsm{store: n.store, applied: n.applied, log: n.logs, snaps: n.disk.snaps, hashMarkers: &n.hashMarkers, clock: n.clock, live: n.isFollowing, load: n.load, pause: n.reloadIfAsked, trail: n.disk.trail}
 }
 
@@ -339,13 +339,13 @@ func (n *Node) noteIdentity(err error) error {
 // seconds.
 func (n *Node) awaitLeader(ctx context.Context) error {
 	start := time.Now()
-	tick := time.NewTicker(waitNotice)
+	tick := time.NewTicker(waitWarnInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-n.ready:
 			return nil
-		case err := <-n.unready:
+		case err := <-n.startErr:
 			return err
 		case <-n.failed:
 			return failedBy(n.Err())
@@ -382,7 +382,7 @@ func (n *Node) Close() error {
 
 func (n *Node) close() error {
 	if n.IsLeader() && len(n.voters()) > 1 {
-		if err := n.handOver(""); err != nil {
+		if err := n.transferLeadership(""); err != nil {
 			n.log.Warn("transfer leadership", "err", err)
 		}
 	}
@@ -391,7 +391,7 @@ func (n *Node) close() error {
 	// everything that waits for it must end first.
 	quiet := n.withCloseTimeout(func() {
 		n.loops.Wait()
-		<-n.settled
+		<-n.resultsDone
 	})
 	if n.hasPeers() {
 		if err := n.cfg.Peers.Close(); err != nil {
@@ -414,10 +414,10 @@ func (n *Node) close() error {
 // to be synced.
 func (n *Node) withCloseTimeout(f func()) bool {
 	d := closeTimeout
-	if n.disk.snaps.busy() && n.Err() == nil {
+	if n.disk.snaps.isWriting() && n.Err() == nil {
 		d = snapshotTimeout
 	}
-	return within(d, f)
+	return runWithTimeout(d, f)
 }
 
 // members returns the members in the latest configuration, which may not be
@@ -452,9 +452,9 @@ func isVoter(c raft.Configuration, id string) bool {
 	return slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID == raft.ServerID(id) && s.Suffrage == raft.Voter })
 }
 
-// within runs f in a goroutine and reports whether it returned in time.
+// runWithTimeout runs f in a goroutine and reports whether it returned in time.
 // Otherwise the goroutine continues.
-func within(d time.Duration, f func()) bool {
+func runWithTimeout(d time.Duration, f func()) bool {
 	done := make(chan struct{})
 	go func() {
 		f()

@@ -29,8 +29,8 @@ func TestOpen_ASoleVoterLeadsAtOnce(t *testing.T) {
 	})
 }
 
-func TestOpen_FoundsClusterInFreshDir(t *testing.T) {
-	n := open(t, quiet(fastDir(t)))
+func TestOpen_BootstrapsInFreshDir(t *testing.T) {
+	n := open(t, testConfig(fastDir(t)))
 	s := n.Status()
 	if !n.Ready() || s.State != "Leader" || s.Leader != "n1" || len(s.ClusterID) != 36 || s.Incarnation != 1 {
 		t.Errorf("status %+v", s)
@@ -47,7 +47,7 @@ func TestOpen_FoundsClusterInFreshDir(t *testing.T) {
 }
 
 func TestOpen_RestartKeepsEveryWrite(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	n := open(t, cfg)
 	for i := range 100 {
 		propose(t, n, write(i))
@@ -65,7 +65,7 @@ func TestOpen_RestartKeepsEveryWrite(t *testing.T) {
 }
 
 func TestOpen_RestartFromSnapshotAndLog(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	cfg.TrailingBytes = 1
 	n := open(t, cfg)
 	for i := range 600 {
@@ -100,7 +100,7 @@ func TestOpen_RestartFromSnapshotAndLog(t *testing.T) {
 }
 
 func TestSnapshot_TakenAfterBytesOfLog(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	cfg.SnapshotBytes = 10_000
 	n := open(t, cfg)
 	end := time.Now().Add(time.Minute)
@@ -113,7 +113,7 @@ func TestSnapshot_TakenAfterBytesOfLog(t *testing.T) {
 }
 
 func TestSnapshot_TwoStoresOnOneLogAgree(t *testing.T) {
-	n := open(t, quiet(fastDir(t)))
+	n := open(t, testConfig(fastDir(t)))
 	for i := range 300 {
 		propose(t, n, write(i%70))
 		if i == 140 {
@@ -137,8 +137,8 @@ func TestSnapshot_TwoStoresOnOneLogAgree(t *testing.T) {
 	}
 }
 
-func TestOpen_FullDiskRefusesToFound(t *testing.T) {
-	cfg := quiet(fastDir(t))
+func TestOpen_FullDiskRefusesToBootstrap(t *testing.T) {
+	cfg := testConfig(fastDir(t))
 	cfg.FreeDisk = func() (int64, int64, error) { return 12 << 20, 1 << 40, nil }
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -154,12 +154,12 @@ func TestOpen_FullDiskRefusesToFound(t *testing.T) {
 // up.
 func TestOpen_WarnsWhileItWaitsForALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		cfg, log := quiet(""), &bytes.Buffer{}
+		cfg, log := testConfig(""), &bytes.Buffer{}
 		cfg.Disk, cfg.Logger = inMemory(), slog.New(slog.NewTextHandler(log, nil))
 		_, cfg.Transport = raft.NewInmemTransport("n1")
 		members := raft.Configuration{Servers: []raft.Server{{ID: "n1", Address: "n1"}, {ID: "n2", Address: "n2"}}}
 		conf := must(cfg.withDefaults())
-		err := raft.BootstrapCluster(conf.raftConfig(), sealing{cfg.Disk.Log}, cfg.Disk.Stable, cfg.Disk.Snapshots, cfg.Transport, members)
+		err := raft.BootstrapCluster(conf.raftConfig(), checksumLog{cfg.Disk.Log}, cfg.Disk.Stable, cfg.Disk.Snapshots, cfg.Transport, members)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -175,7 +175,7 @@ func TestOpen_WarnsWhileItWaitsForALeader(t *testing.T) {
 }
 
 func TestOpen_LockedDirRefused(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	n := open(t, cfg)
 	if _, err := Open(t.Context(), cfg); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), cfg.DataDir) {
 		t.Errorf("got %v", err)
@@ -185,7 +185,7 @@ func TestOpen_LockedDirRefused(t *testing.T) {
 }
 
 func TestOpen_AnotherNodesDirRefused(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	closed(t, open(t, cfg))
 	cfg.NodeID = "n2"
 	if _, err := Open(t.Context(), cfg); !errors.Is(err, ErrForeignDir) {
@@ -194,7 +194,7 @@ func TestOpen_AnotherNodesDirRefused(t *testing.T) {
 }
 
 func TestOpen_AnotherNodesLogRefused(t *testing.T) {
-	a, b := quiet(fastDir(t)), quiet(fastDir(t))
+	a, b := testConfig(fastDir(t)), testConfig(fastDir(t))
 	closed(t, open(t, a))
 	closed(t, open(t, b))
 	if err := os.Rename(filepath.Join(a.DataDir, "raft.db"), filepath.Join(b.DataDir, "raft.db")); err != nil {
@@ -206,7 +206,7 @@ func TestOpen_AnotherNodesLogRefused(t *testing.T) {
 }
 
 func TestClose_IsIdempotentAndEndsEverything(t *testing.T) {
-	n := open(t, quiet(fastDir(t)))
+	n := open(t, testConfig(fastDir(t)))
 	closed(t, n)
 	closed(t, n)
 	if _, err := n.Propose(t.Context(), write(1)); !errors.Is(err, ErrNotProposed) {
@@ -221,7 +221,7 @@ func TestClose_IsIdempotentAndEndsEverything(t *testing.T) {
 }
 
 func TestOpen_RaftPortOffLoopbackRefused(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	cfg.RaftAddr = "0.0.0.0:0"
 	if _, err := Open(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "loopback") {
 		t.Errorf("got %v", err)
@@ -229,7 +229,7 @@ func TestOpen_RaftPortOffLoopbackRefused(t *testing.T) {
 }
 
 func TestOpen_OverTCP(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	cfg.RaftAddr = "127.0.0.1:0"
 	n := open(t, cfg)
 	propose(t, n, write(1))

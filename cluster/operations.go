@@ -18,7 +18,7 @@ import (
 func (n *Node) Operate(ctx context.Context, o Operation) (string, error) {
 	var s leaderSearch
 	for {
-		changed := n.leaders.changed()
+		changed := n.leaderChange.changed()
 		answer, err := n.operateOnce(ctx, o)
 		if !errors.Is(err, ErrNotLeader) || errors.Is(err, ErrUnknownOutcome) || !n.retry(ctx, &s, changed) {
 			return answer, err
@@ -63,7 +63,7 @@ func (s *Service) Operate(ctx context.Context, o Operation) (string, error) {
 		return "", unknownNode(o.ID)
 	}
 	if o.ID == n.cfg.NodeID && o.Kind != Promote {
-		if err := n.checkLoss(m, o.Force); err != nil {
+		if err := n.checkQuorumWithout(m, o.Force); err != nil {
 			return "", err
 		}
 		if _, err := n.transfer(ctx, ""); err != nil {
@@ -86,13 +86,13 @@ func unknownNode(id string) error {
 	return &RefusedError{"UNKNOWN_NODE", fmt.Sprintf("there is no member %q", id), "\"pemba cluster status\" shows the members"}
 }
 
-// voterSilence is how many heartbeat timeouts a voter may be silent and still
+// voterContactTimeouts is how many heartbeat timeouts a voter may be silent and still
 // count as available.
-const voterSilence = 3
+const voterContactTimeouts = 3
 
-// checkLoss returns an error if the cluster cannot do without the voter m. It asks the others, because a new leader does
+// checkQuorumWithout returns an error if the cluster cannot do without the voter m. It asks the others, because a new leader does
 // not know yet which of them are lost. This takes up to a second.
-func (n *Node) checkLoss(m raft.Server, force bool) error {
+func (n *Node) checkQuorumWithout(m raft.Server, force bool) error {
 	if m.Suffrage != raft.Voter {
 		return nil
 	}
@@ -106,7 +106,7 @@ func (n *Node) checkLoss(m raft.Server, force bool) error {
 			continue
 		}
 		left++
-		if v.Problem == "" && n.answers(raft.ServerID(v.ID), voterSilence*n.cfg.HeartbeatTimeout) {
+		if v.Problem == "" && n.isReachable(raft.ServerID(v.ID), voterContactTimeouts*n.cfg.HeartbeatTimeout) {
 			answer++
 		}
 	}
@@ -120,15 +120,15 @@ func (n *Node) checkLoss(m raft.Server, force bool) error {
 	return nil
 }
 
-// answers reports whether id has answered this leader within d.
-func (n *Node) answers(id raft.ServerID, d time.Duration) bool {
-	return id == raft.ServerID(n.cfg.NodeID) || n.transport.followers.since(id) < d
+// isReachable reports whether id has answered this leader within d.
+func (n *Node) isReachable(id raft.ServerID, d time.Duration) bool {
+	return id == raft.ServerID(n.cfg.NodeID) || n.transport.followers.sinceContact(id) < d
 }
 
 // remove removes m. It first records the intent, so that a later leader can
 // complete the removal, and finally that m's disk must not return.
 func (n *Node) remove(m raft.Server, force bool) error {
-	if err := n.checkLoss(m, force); err != nil {
+	if err := n.checkQuorumWithout(m, force); err != nil {
 		return err
 	}
 	r, _, err := n.memberRecord(string(m.ID))
@@ -193,7 +193,7 @@ func (n *Node) demote(m raft.Server, force bool) error {
 	if m.Suffrage != raft.Voter {
 		return nil
 	}
-	if err := n.checkLoss(m, force); err != nil {
+	if err := n.checkQuorumWithout(m, force); err != nil {
 		return err
 	}
 	if err := n.setVoter(string(m.ID), false); err != nil {
@@ -218,13 +218,13 @@ func (n *Node) transfer(ctx context.Context, to string) (string, error) {
 		return to, nil
 	}
 	term := n.raft.CurrentTerm()
-	if err := n.handOver(to); err != nil {
+	if err := n.transferLeadership(to); err != nil {
 		return "", err
 	}
 	ctx, cancel := context.WithTimeout(ctx, searchTimeouts*n.cfg.ElectionTimeout)
 	defer cancel()
 	for {
-		changed := n.leaders.changed()
+		changed := n.leaderChange.changed()
 		switch id, _ := n.leader(); {
 		case id != "" && id != n.cfg.NodeID:
 			return id, nil
@@ -265,7 +265,7 @@ func (n *Node) AddNode(ctx context.Context, clientAddr string) (id string, err e
 			return s.NodeID, nil
 		}
 		select {
-		case <-time.After(firstPause):
+		case <-time.After(minBackoff):
 		case <-ctx.Done():
 			return s.NodeID, unknownOutcome(fmt.Errorf("wait for node %s to join: %w", s.NodeID, context.Cause(ctx)))
 		case <-n.stop:

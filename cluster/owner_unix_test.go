@@ -46,11 +46,11 @@ func TestRestoreAndRecover_AsRootLeaveFilesToTheOwnerOfTheDirectory(t *testing.T
 		}
 	}
 	for _, dir := range []string{existing, filepath.Join(parent, "new")} {
-		if _, err := Restore(quiet(dir), loading(file)); err != nil {
+		if _, err := Restore(testConfig(dir), loading(file)); err != nil {
 			t.Fatal(err)
 		}
 		wantOwner(t, dir, user)
-		if _, err := Recover(quiet(dir)); err != nil {
+		if _, err := Recover(testConfig(dir)); err != nil {
 			t.Fatal(err)
 		}
 		wantOwner(t, dir, user)

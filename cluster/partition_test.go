@@ -11,8 +11,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// shortly is Propose with a timeout of two seconds.
-func shortly(t *testing.T, n *Node, i int) error {
+// proposeWithTimeout is Propose with a timeout of two seconds.
+func proposeWithTimeout(t *testing.T, n *Node, i int) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
@@ -23,8 +23,8 @@ func shortly(t *testing.T, n *Node, i int) error {
 	return err
 }
 
-// quintet starts a cluster of five.
-func (l *lab) quintet(t *testing.T) []string {
+// startFive starts a cluster of five.
+func (l *lab) startFive(t *testing.T) []string {
 	t.Helper()
 	ids := []string{"n1", "n2", "n3", "n4", "n5"}
 	for _, id := range ids {
@@ -32,13 +32,13 @@ func (l *lab) quintet(t *testing.T) []string {
 		cfg.BootstrapExpect = 5
 		l.start(t, cfg)
 	}
-	l.ready(t, ids...)
+	l.awaitReady(t, ids...)
 	return ids
 }
 
 func TestElection_OneLeaderAtATime(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.quintet(t)
+		ids := l.startFive(t)
 		for i := range 6 {
 			old := l.leaderOf(t, ids...)
 			cfg := l.nodes[old].cfg
@@ -60,7 +60,7 @@ func TestElection_OneLeaderAtATime(t *testing.T) {
 			}
 			propose(t, l.nodes[now].Node, write(i))
 			l.start(t, cfg)
-			l.ready(t, old)
+			l.awaitReady(t, old)
 		}
 		l.leaderOf(t, ids...)
 	})
@@ -72,7 +72,7 @@ func TestPartition_MinorityNeitherWritesNorReads(t *testing.T) {
 	for _, withLeader := range []bool{true, false} {
 		t.Run(fmt.Sprint("leader in it=", withLeader), func(t *testing.T) {
 			labTest(t, func(t *testing.T, l *lab) {
-				ids := l.quintet(t)
+				ids := l.startFive(t)
 				leader := l.leaderOf(t, ids...)
 				rest := followers(leader, ids)
 				few, many := []string{leader, rest[0]}, rest[1:]
@@ -83,7 +83,7 @@ func TestPartition_MinorityNeitherWritesNorReads(t *testing.T) {
 				l.partition(few, many)
 				told := map[int]error{}
 				for i, id := range few {
-					told[100+i] = shortly(t, l.nodes[id].Node, 100+i)
+					told[100+i] = proposeWithTimeout(t, l.nodes[id].Node, 100+i)
 					if told[100+i] == nil {
 						t.Errorf("%s has written", id)
 					}
@@ -124,7 +124,7 @@ func TestPartition_MinorityNeitherWritesNorReads(t *testing.T) {
 // A leader that can only receive is replaced; one that can only send stays.
 func TestPartition_OneWay(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		deaf := l.leaderOf(t, ids...)
 		rest := followers(deaf, ids)
 		for _, id := range rest {
@@ -157,8 +157,8 @@ func TestPartition_FlappingLinks(t *testing.T) {
 	for _, seed := range seeds(t, 1) {
 		t.Run(fmt.Sprintf("PEMBA_SEED=%d", seed), func(t *testing.T) {
 			labTest(t, func(t *testing.T, l *lab) {
-				rng := dice(seed)
-				ids := l.trio(t, nil)
+				rng := newRand(seed)
+				ids := l.startThree(t, nil)
 				g, end := l.load(t, ids...)
 				for range 40 {
 					<-time.After(time.Duration(rng.IntN(800)) * time.Millisecond)
@@ -181,7 +181,7 @@ func TestPartition_FlappingLinks(t *testing.T) {
 // A follower that was disconnected for a short time needs only the log.
 func TestCatchUp_ByLog(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
 		late := followers(leader, ids)[0]
 		l.cut(late)
@@ -203,7 +203,7 @@ func TestCatchUp_ByLog(t *testing.T) {
 
 func TestTransfer_UnderLoad(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		g, end := l.load(t, ids...)
 		for i := range 9 {
 			<-time.After(time.Second)
@@ -214,7 +214,7 @@ func TestTransfer_UnderLoad(t *testing.T) {
 		<-time.After(time.Second)
 		end()
 		l.caughtUp(t, g, ids...)
-		for i, err := range g.fates {
+		for i, err := range g.outcomes {
 			// No node has crashed, but Raft may see the target's candidacy
 			// before its own commit.
 			if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, raft.ErrLeadershipLost) {
@@ -229,17 +229,17 @@ func TestTransfer_UnderLoad(t *testing.T) {
 func TestMembership_ChangesUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		l.grown(t)
+		l.startAndJoin(t)
 		g, end := l.load(t, "n2", "n3")
 		steps := []func() error{
-			func() error { l.start(t, l.config("n4", "n1", "n2")); l.ready(t, "n4"); return nil },
-			func() error { l.voting(t, "n2", "n1", "n2", "n3", "n4"); return nil },
+			func() error { l.start(t, l.config("n4", "n1", "n2")); l.awaitReady(t, "n4"); return nil },
+			func() error { l.awaitVoters(t, "n2", "n1", "n2", "n3", "n4"); return nil },
 			func() error { return l.nodes["n2"].DemoteNode(t.Context(), "n4", false) },
 			func() error { return l.nodes["n3"].PromoteNode(t.Context(), "n4") },
 			func() error { _, err := l.nodes["n2"].TransferLeadership(t.Context(), "n1"); return err },
 			func() error { return l.nodes["n3"].RemoveNode(t.Context(), "n1", false) },
 			func() error { l.kill("n1"); return nil },
-			func() error { l.start(t, l.config("n5", "n2", "n4")); l.ready(t, "n5"); return nil },
+			func() error { l.start(t, l.config("n5", "n2", "n4")); l.awaitReady(t, "n5"); return nil },
 			func() error { return l.nodes["n5"].RemoveNode(t.Context(), "n4", false) },
 			func() error { l.kill("n4"); return nil },
 		}
@@ -252,7 +252,7 @@ func TestMembership_ChangesUnderLoad(t *testing.T) {
 		<-time.After(time.Second)
 		end()
 		ids := []string{"n2", "n3", "n5"}
-		l.voting(t, "n5", ids...)
+		l.awaitVoters(t, "n5", ids...)
 		l.caughtUp(t, g, ids...)
 		l.end(t)
 	})
@@ -260,7 +260,7 @@ func TestMembership_ChangesUnderLoad(t *testing.T) {
 
 // load writes and reads on the nodes until end is called.
 func (l *lab) load(t *testing.T, ids ...string) (g *ledger, end func()) {
-	g = &ledger{fates: map[int]error{}}
+	g = &ledger{outcomes: map[int]error{}}
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan struct{}, len(ids))
 	for i, id := range ids {

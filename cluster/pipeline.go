@@ -15,10 +15,10 @@ import (
 // the next election. pipeline continues to read, and discards, the answers.
 type pipeline struct {
 	raft.AppendPipeline
-	id      raft.ServerID // of the follower
-	answers chan raft.AppendFuture
-	closed  chan struct{}
-	once    sync.Once
+	id        raft.ServerID // of the follower
+	responses chan raft.AppendFuture
+	closed    chan struct{}
+	once      sync.Once
 
 	isCommitted func(index, term uint64) bool // see hasCommitted
 
@@ -28,10 +28,10 @@ type pipeline struct {
 
 func newPipeline(inner raft.AppendPipeline, id raft.ServerID, isCommitted func(index, term uint64) bool) *pipeline {
 	p := &pipeline{
-		AppendPipeline: inner, id: id, answers: make(chan raft.AppendFuture), closed: make(chan struct{}),
+		AppendPipeline: inner, id: id, responses: make(chan raft.AppendFuture), closed: make(chan struct{}),
 		isCommitted: isCommitted, sending: make(chan struct{}, 1),
 	}
-	go p.pass()
+	go p.forwardResponses()
 	return p
 }
 
@@ -61,9 +61,9 @@ func (p *pipeline) advance() bool {
 	return true
 }
 
-// tellCommit tells the follower that everything it was sent is committed, if it
+// sendCommit tells the follower that everything it was sent is committed, if it
 // is. Otherwise, more entries or another commit will follow.
-func (p *pipeline) tellCommit() {
+func (p *pipeline) sendCommit() {
 	p.sending <- struct{}{}
 	defer func() { <-p.sending }()
 	if p.advance() {
@@ -72,11 +72,11 @@ func (p *pipeline) tellCommit() {
 	}
 }
 
-// tellCommits runs until p is closed and tells the follower of commits.
-func (n *Node) tellCommits(p *pipeline) {
+// sendCommits runs until p is closed and tells the follower of commits.
+func (n *Node) sendCommits(p *pipeline) {
 	for {
 		next, leave := n.applied.wait(n.store.Revision() + 1)
-		p.tellCommit()
+		p.sendCommit()
 		if next == nil {
 			continue
 		}
@@ -97,8 +97,8 @@ func (n *Node) hasCommitted(index, term uint64) bool {
 	return t != nil && t.term == term && n.raft.CommitIndex() >= index && n.raft.CurrentTerm() == term
 }
 
-// pass forwards answers until Close.
-func (p *pipeline) pass() {
+// forwardResponses forwards answers until Close.
+func (p *pipeline) forwardResponses() {
 	for good := true; ; {
 		select {
 		case f := <-p.AppendPipeline.Consumer():
@@ -106,10 +106,10 @@ func (p *pipeline) pass() {
 				continue
 			}
 			if checkSender(p.id, f.Response().RPCHeader) != nil {
-				f = refusal{f}
+				f = rejectedFuture{f}
 			}
 			select {
-			case p.answers <- f:
+			case p.responses <- f:
 			case <-p.closed:
 				return
 			}
@@ -121,7 +121,7 @@ func (p *pipeline) pass() {
 }
 
 // Consumer implements raft.AppendPipeline.
-func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.answers }
+func (p *pipeline) Consumer() <-chan raft.AppendFuture { return p.responses }
 
 // Close implements raft.AppendPipeline. Raft always calls it.
 func (p *pipeline) Close() error {
@@ -129,10 +129,10 @@ func (p *pipeline) Close() error {
 	return p.AppendPipeline.Close()
 }
 
-// refusal replaces an answer that came from another node than the follower.
-type refusal struct{ raft.AppendFuture }
+// rejectedFuture replaces an answer that came from another node than the follower.
+type rejectedFuture struct{ raft.AppendFuture }
 
 // Response returns the answer of a follower that has accepted nothing.
-func (r refusal) Response() *raft.AppendEntriesResponse {
+func (r rejectedFuture) Response() *raft.AppendEntriesResponse {
 	return &raft.AppendEntriesResponse{Term: r.Request().Term}
 }

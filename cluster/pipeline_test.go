@@ -11,7 +11,7 @@ import (
 // A follower that refuses some entries, for example because its disk is full,
 // must get later ones. The sender must not block on unread answers. Entries
 // accepted by another node than the follower do not count.
-func TestPipeline_GoesOnBehindABadAnswer(t *testing.T) {
+func TestPipeline_ContinuesAfterABadResponse(t *testing.T) {
 	for name, bad := range map[string]raft.AppendEntriesResponse{
 		"refusal":      {RPCHeader: raft.RPCHeader{ID: []byte("f")}},
 		"another node": {RPCHeader: raft.RPCHeader{ID: []byte("g")}, Success: true},
@@ -35,7 +35,7 @@ func testBadAnswers(t *testing.T, bad raft.AppendEntriesResponse) {
 			rpc.Respond(&bad, nil)
 		}
 	}()
-	tr := &transport{Transport: leader, isCommitted: func(_, _ uint64) bool { return false }, tellCommits: func(*pipeline) {}}
+	tr := &transport{Transport: leader, isCommitted: func(_, _ uint64) bool { return false }, sendCommits: func(*pipeline) {}}
 	p, err := tr.AppendEntriesPipeline("f", follower.LocalAddr())
 	if err != nil {
 		t.Fatal(err)
@@ -65,12 +65,12 @@ func testBadAnswers(t *testing.T, bad raft.AppendEntriesResponse) {
 }
 
 // Followers must not wait for the next write or a CommitTimeout.
-func TestPipeline_TellsFollowersOfCommitsAtOnce(t *testing.T) {
+func TestPipeline_SendsCommitsAtOnce(t *testing.T) {
 	if underRace {
 		t.Skip("without pipelines, see labWire")
 	}
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, func(c *Config) { c.CommitTimeout = 200 * time.Millisecond })
+		ids := l.startThree(t, func(c *Config) { c.CommitTimeout = 200 * time.Millisecond })
 		leader := l.leaderOf(t, ids...)
 		<-time.After(time.Second) // until Raft uses pipelines
 		for i := range 10 {
@@ -99,7 +99,7 @@ func TestTransport_PassesCommitsBeforeEntries(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go tr.pump()
+	go tr.forwardRequests()
 	go leader.AppendEntries("f", "f", &raft.AppendEntriesRequest{
 		PrevLogEntry: 4, PrevLogTerm: 1, Entries: []*raft.Log{{Index: 5, Term: 1}}, LeaderCommitIndex: 4,
 	}, new(raft.AppendEntriesResponse))

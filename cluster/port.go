@@ -35,15 +35,15 @@ type NodeTLS struct{ Server, Client *tls.Config }
 
 // First byte of a connection, and the answer to it.
 const (
-	forRaft byte = 'R'
-	forNode byte = 'N'
+	connRaft byte = 'R'
+	connNode byte = 'N'
 
-	yes byte = '+'
-	no  byte = '-'
+	helloAccepted byte = '+'
+	helloRejected byte = '-'
 )
 
-// helloTimeout is how long a new connection may take to send its first bytes.
-const helloTimeout = 10 * time.Second
+// handshakeTimeout is how long a new connection may take to send its first bytes.
+const handshakeTimeout = 10 * time.Second
 
 // lineage identifies a cluster and its latest recovery. Members with different
 // known lineages must not exchange Raft messages: one of them has taken over an
@@ -114,11 +114,11 @@ func (p *port) accept() {
 
 // route reads what a connection is for and passes it on.
 func (p *port) route(conn net.Conn) {
-	conn.SetDeadline(time.Now().Add(helloTimeout))
+	conn.SetDeadline(time.Now().Add(handshakeTimeout))
 	if p.tls != nil {
 		conn = tls.Server(conn, p.tls.Server)
 	}
-	to, err := p.hello(conn)
+	to, err := p.acceptHandshake(conn)
 	if err != nil {
 		conn.Close()
 		return
@@ -127,23 +127,23 @@ func (p *port) route(conn net.Conn) {
 	to.deliver(conn)
 }
 
-// hello handles the start of an incoming connection; see introduce.
-func (p *port) hello(conn net.Conn) (*virtualListener, error) {
+// acceptHandshake handles the start of an incoming connection; see introduce.
+func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
 	var kind [1]byte
 	if _, err := io.ReadFull(conn, kind[:]); err != nil {
 		return nil, err
 	}
-	to, answer := p.node, yes
+	to, answer := p.node, helloAccepted
 	switch kind[0] {
-	case forNode:
-	case forRaft:
+	case connNode:
+	case connRaft:
 		to = p.raft
 		var theirs [lineageSize]byte
 		if _, err := io.ReadFull(conn, theirs[:]); err != nil {
 			return nil, err
 		}
 		if !p.lineage().matches(theirs[:]) {
-			answer = no
+			answer = helloRejected
 		}
 	default:
 		return nil, fmt.Errorf("connection for %q", kind[0])
@@ -151,7 +151,7 @@ func (p *port) hello(conn net.Conn) (*virtualListener, error) {
 	if _, err := conn.Write([]byte{answer}); err != nil {
 		return nil, err
 	}
-	if answer == no {
+	if answer == helloRejected {
 		return nil, errOtherLineage
 	}
 	return to, nil
@@ -182,7 +182,7 @@ func (p *port) dial(ctx context.Context, addr string, kind byte) (net.Conn, erro
 		}
 		conn = secure
 	}
-	if err := p.introduce(conn, kind); err != nil {
+	if err := p.sendHandshake(conn, kind); err != nil {
 		conn.Close()
 		return nil, err
 	}
@@ -190,11 +190,11 @@ func (p *port) dial(ctx context.Context, addr string, kind byte) (net.Conn, erro
 	return conn, nil
 }
 
-// introduce tells the other side what conn is for and waits for the answer. A
+// sendHandshake tells the other side what conn is for and waits for the answer. A
 // positive answer also means that it has accepted this node's certificate.
-func (p *port) introduce(conn net.Conn, kind byte) error {
+func (p *port) sendHandshake(conn net.Conn, kind byte) error {
 	hello := []byte{kind}
-	if kind == forRaft {
+	if kind == connRaft {
 		hello = p.lineage().append(hello)
 	}
 	if _, err := conn.Write(hello); err != nil {
@@ -204,7 +204,7 @@ func (p *port) introduce(conn net.Conn, kind byte) error {
 	if _, err := io.ReadFull(conn, answer[:]); err != nil {
 		return err
 	}
-	if answer[0] != yes {
+	if answer[0] != helloAccepted {
 		return errOtherLineage
 	}
 	return nil
@@ -212,7 +212,7 @@ func (p *port) introduce(conn net.Conn, kind byte) error {
 
 // dialNode connects to the service of package internal/api/node at addr.
 func (p *port) dialNode(ctx context.Context, addr string) (net.Conn, error) {
-	return p.dial(ctx, addr, forNode)
+	return p.dial(ctx, addr, connNode)
 }
 
 // raftStreams is Raft's side of the port. Closing it closes the port.
@@ -225,7 +225,7 @@ type raftStreams struct {
 func (s *raftStreams) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
-	return s.port.dial(ctx, string(addr), forRaft)
+	return s.port.dial(ctx, string(addr), connRaft)
 }
 
 // Close stops listening. Existing connections stay open.

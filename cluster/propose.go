@@ -23,10 +23,10 @@ const (
 // the log, directly or through the leader. There is no timer: a group consists
 // of the commands that have arrived while the previous groups were in flight.
 type proposer struct {
-	node   *Node
-	wake   chan struct{} // capacity 1
-	slots  chan struct{} // capacity maxInFlight; one element per group in flight
-	flight chan *flight  // capacity maxInFlight; in the order of sending
+	node     *Node
+	wake     chan struct{}   // capacity 1
+	slots    chan struct{}   // capacity maxInFlight; one element per group in flight
+	inFlight chan *sentGroup // capacity maxInFlight; in the order of sending
 
 	to     route         // where sender leads to; owned by propose
 	sender commandSender // nil = none; owned by propose
@@ -39,9 +39,9 @@ type proposer struct {
 
 // proposal is one caller's command.
 type proposal struct {
-	data  []byte // encoded
-	here  bool   // it came from another member, so it must not be forwarded again
-	timed bool   // its time was set by a leader, as the log requires
+	data      []byte // encoded
+	localOnly bool   // it came from another member, so it must not be forwarded again
+	hasTime   bool   // its time was set by a leader, as the log requires
 	// Accepted even if the store is full: it adds no data, or the caller asked
 	// for it.
 	reserved  bool
@@ -57,11 +57,11 @@ type proposal struct {
 const (
 	queued = iota
 	taken
-	left
+	abandoned
 )
 
-// flight is a group that has been sent.
-type flight struct {
+// sentGroup is a group that has been sent.
+type sentGroup struct {
 	group   []*proposal
 	results func() []Result // waits for the results, one per command
 }
@@ -69,7 +69,7 @@ type flight struct {
 func newProposer(n *Node) *proposer {
 	return &proposer{
 		node: n, wake: make(chan struct{}, 1),
-		slots: make(chan struct{}, maxInFlight), flight: make(chan *flight, maxInFlight),
+		slots: make(chan struct{}, maxInFlight), inFlight: make(chan *sentGroup, maxInFlight),
 	}
 }
 
@@ -93,7 +93,7 @@ func (n *Node) ProposeReserved(ctx context.Context, c store.Command) (store.Outc
 func (n *Node) propose(ctx context.Context, c store.Command, reserved bool) (store.Outcome, error) {
 	s := n.searchLeader()
 	for {
-		changed := n.leaders.changed()
+		changed := n.leaderChange.changed()
 		out, err := n.proposeOnce(ctx, c, reserved)
 		// Without a request ID, only commands that were certainly not applied
 		// may be retried.
@@ -126,17 +126,17 @@ func (n *Node) Submit(ctx context.Context, c store.Command) (Pending, error) {
 	return p, err
 }
 
-// submit queues c as p. The caller may have set p.here and p.reserved.
+// submit queues c as p. The caller may have set p.localOnly and p.reserved.
 func (n *Node) submit(ctx context.Context, c store.Command, p *proposal) (pending, error) {
 	if err := n.setLevel(&c); err != nil {
 		return pending{}, notProposed(err)
 	}
-	p.timed, p.done = n.IsLeader() && n.clock.isKnown(), make(chan struct{})
+	p.hasTime, p.done = n.IsLeader() && n.clock.isKnown(), make(chan struct{})
 	p.reserved, p.maxMemory = p.reserved || !adds(&c), fullMemory
 	if c.Revokes {
 		p.maxMemory = exhaustedMemory
 	}
-	if p.timed {
+	if p.hasTime {
 		c.Time = n.clock.now()
 	} else {
 		c.Time = 0 // the leader sets it
@@ -157,11 +157,11 @@ func (p pending) Wait(ctx context.Context) (store.Outcome, error) {
 	case <-p.proposal.done:
 		return p.proposal.out, p.proposal.err
 	case <-ctx.Done():
-		return p.proposal.leave(context.Cause(ctx))
+		return p.proposal.abandon(context.Cause(ctx))
 	case <-p.node.failed:
-		return p.proposal.leave(failedBy(p.node.Err()))
+		return p.proposal.abandon(failedBy(p.node.Err()))
 	case <-p.node.closed:
-		return p.proposal.leave(ErrClosed)
+		return p.proposal.abandon(ErrClosed)
 	}
 }
 
@@ -173,7 +173,7 @@ func (n *Node) enqueue(ctx context.Context, p *proposal) error {
 		return failedBy(n.Err())
 	case len(p.data) > store.MaxCommandBytes:
 		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooLarge, len(p.data), store.MaxCommandBytes)
-	case !n.IsLeader() && (p.here || n.route() == route{}):
+	case !n.IsLeader() && (p.localOnly || n.route() == route{}):
 		return ErrNotLeader
 	}
 	if n.IsLeader() {
@@ -186,9 +186,9 @@ func (n *Node) enqueue(ctx context.Context, p *proposal) error {
 	return n.proposer.add(p)
 }
 
-// leave stops waiting because of why.
-func (p *proposal) leave(why error) (store.Outcome, error) {
-	if p.state.CompareAndSwap(queued, left) {
+// abandon stops waiting because of why.
+func (p *proposal) abandon(why error) (store.Outcome, error) {
+	if p.state.CompareAndSwap(queued, abandoned) {
 		return store.Outcome{}, notProposed(why)
 	}
 	select {
@@ -247,9 +247,9 @@ func (q *proposer) take() []*proposal {
 }
 
 // propose runs until the node stops and sends one group after the other. It
-// closes flight at the end.
+// closes inFlight at the end.
 func (q *proposer) propose() {
-	defer q.shut()
+	defer q.close()
 	for {
 		select {
 		case q.slots <- struct{}{}:
@@ -270,7 +270,7 @@ func (q *proposer) propose() {
 }
 
 // submit sends a group. It is called with one slot held, which it releases or
-// passes on to settle.
+// passes on to deliverResults.
 func (q *proposer) submit(group []*proposal) {
 	err := q.connect()
 	if err == nil && q.to.local {
@@ -292,7 +292,7 @@ func (q *proposer) submit(group []*proposal) {
 		}
 	}
 	// Does not block: the channel has room for all slots.
-	q.flight <- &flight{group, q.sender.send(Group{store.JoinEntry(commands), reserved}, len(group))}
+	q.inFlight <- &sentGroup{group, q.sender.send(Group{store.JoinEntry(commands), reserved}, len(group))}
 }
 
 // connect makes sender lead to the current leader. It first waits for the
@@ -347,7 +347,7 @@ func (q *proposer) sendable(group []*proposal) []*proposal {
 	keep := group[:0]
 	for _, p := range group {
 		switch full := q.node.checkMemory(p.maxMemory); {
-		case q.to.local && !p.timed || !q.to.local && p.here:
+		case q.to.local && !p.hasTime || !q.to.local && p.localOnly:
 			p.finish(store.Outcome{}, notProposed(ErrNotLeader))
 		case q.to.local && !p.reserved && full != nil:
 			p.finish(store.Outcome{}, notProposed(full))
@@ -364,9 +364,9 @@ func finishAll(group []*proposal, err error) {
 	}
 }
 
-// settle delivers the results of the groups until flight is closed and empty.
-func (q *proposer) settle() {
-	for f := range q.flight {
+// deliverResults delivers the results of the groups until inFlight is closed and empty.
+func (q *proposer) deliverResults() {
+	for f := range q.inFlight {
 		for i, r := range f.results() {
 			f.group[i].finish(r.Outcome, r.Err)
 		}
@@ -374,8 +374,8 @@ func (q *proposer) settle() {
 	}
 }
 
-// shut refuses queued commands and all later ones.
-func (q *proposer) shut() {
+// close refuses queued commands and all later ones.
+func (q *proposer) close() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.closed = true
@@ -385,7 +385,7 @@ func (q *proposer) shut() {
 		}
 	}
 	q.queue = nil
-	close(q.flight)
+	close(q.inFlight)
 }
 
 // proposeError converts Raft's error for a command. It is certain that the

@@ -35,8 +35,8 @@ func (g *gate) StoreLogs(logs []*raft.Log) error {
 	return g.LogStore.StoreLogs(logs)
 }
 
-// shut blocks all writes until the returned function is called.
-func (g *gate) shut() (open func()) {
+// block blocks all writes until the returned function is called.
+func (g *gate) block() (open func()) {
 	c := make(chan struct{})
 	g.hold.Store(&c)
 	return sync.OnceFunc(func() {
@@ -49,7 +49,7 @@ func (g *gate) shut() (open func()) {
 func gated(t testing.TB, change func(*Config)) (*Node, *gate) {
 	t.Helper()
 	g := &gate{}
-	cfg := quiet("")
+	cfg := testConfig("")
 	cfg.Disk = inMemory()
 	cfg.WrapLog = func(l raft.LogStore) raft.LogStore {
 		g.LogStore = l
@@ -105,7 +105,7 @@ func TestPropose_ConcurrentWritersShareEntries(t *testing.T) {
 func TestPropose_EachCallerGetsItsOwnOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, g := gated(t, nil)
-		open := g.shut()
+		open := g.block()
 		codes := make([]store.Code, 10)
 		var wg sync.WaitGroup
 		for i := range codes {
@@ -158,10 +158,10 @@ func TestPropose_GroupsUpToLimits(t *testing.T) {
 
 // A caller that cancels before its command is taken gets ErrNotProposed, later
 // ErrUnknownOutcome.
-func TestPropose_LeavingCaller(t *testing.T) {
+func TestPropose_CancelledCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, g := gated(t, nil)
-		open := g.shut()
+		open := g.block()
 		why := errors.New("lost interest")
 		ctx, leave := context.WithCancelCause(t.Context())
 		errs := make([]error, 4)
@@ -193,7 +193,7 @@ func TestPropose_LeavingCaller(t *testing.T) {
 }
 
 func TestPropose_RequestIDTakesEffectOnceAcrossRestart(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	n := open(t, cfg)
 	c := write(1)
 	c.RequestID = requestID(time.Now())
@@ -215,7 +215,7 @@ func requestID(at time.Time) string {
 	return fmt.Sprintf("%08x-%04x-7000-8000-000000000001", ms>>16, ms&0xffff)
 }
 
-func TestPropose_RefusesWhatIsTooMuch(t *testing.T) {
+func TestPropose_RefusesOverLimits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, g := gated(t, func(c *Config) { c.MaxQueued = 2 })
 		big := write(1)
@@ -223,7 +223,7 @@ func TestPropose_RefusesWhatIsTooMuch(t *testing.T) {
 		if _, err := n.Propose(t.Context(), big); !errors.Is(err, ErrTooLarge) || !errors.Is(err, ErrNotProposed) {
 			t.Errorf("large command: %v", err)
 		}
-		open := g.shut()
+		open := g.block()
 		var wg sync.WaitGroup
 		for i := range maxInFlight + 2 {
 			wg.Go(func() { propose(t, n, write(i)) })
@@ -241,7 +241,7 @@ func TestPropose_RefusesWhatIsTooMuch(t *testing.T) {
 func TestPropose_AlmostFullDiskRefusesWritesNotReads(t *testing.T) {
 	var free atomic.Int64
 	free.Store(1 << 30)
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	cfg.FreeDisk = func() (int64, int64, error) { return free.Load(), 1 << 40, nil }
 	n := open(t, cfg)
 	propose(t, n, write(1))
@@ -260,7 +260,7 @@ func TestPropose_AlmostFullDiskRefusesWritesNotReads(t *testing.T) {
 func TestPropose_TimeNeverRunsBackwards(t *testing.T) {
 	var now atomic.Int64
 	now.Store(1_000)
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	cfg.Now = now.Load
 	n := open(t, cfg)
 	now.Store(10)

@@ -16,33 +16,33 @@ import (
 // raftLogger forwards Raft's log messages to slog. Info becomes debug. Warnings
 // and errors keep their level, except for those in demoted and for repetitions.
 type raftLogger struct {
-	to   *slog.Logger
-	name string
-	args []any // implied
-	said *repetitions
+	to     *slog.Logger
+	name   string
+	args   []any // implied
+	recent *recentMessages
 }
 
 func newRaftLogger(to *slog.Logger) hclog.Logger {
-	return &raftLogger{to: to.With("from", "raft"), said: &repetitions{last: map[string]time.Time{}}}
+	return &raftLogger{to: to.With("from", "raft"), recent: &recentMessages{last: map[string]time.Time{}}}
 }
 
-// repetitions finds messages that were logged less than a minute ago. Raft repeats some of them
+// recentMessages finds messages that were logged less than a minute ago. Raft repeats some of them
 // several times a second while a member does not answer.
-type repetitions struct {
+type recentMessages struct {
 	mu   sync.Mutex
 	last map[string]time.Time // guarded by mu; by message and first argument, which names the member
 }
 
-const maxRepetitions = 1000 // messages to remember
+const maxRecentMessages = 1000 // messages to remember
 
-func (r *repetitions) has(msg string, args []any) bool {
+func (r *recentMessages) has(msg string, args []any) bool {
 	key := msg + fmt.Sprint(args[:min(2, len(args))]...)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if last, ok := r.last[key]; ok && time.Since(last) < time.Minute {
 		return true
 	}
-	if len(r.last) >= maxRepetitions {
+	if len(r.last) >= maxRecentMessages {
 		clear(r.last)
 	}
 	r.last[key] = time.Now()
@@ -82,7 +82,7 @@ func (l *raftLogger) Log(level hclog.Level, msg string, args ...any) {
 			to = slog.LevelDebug
 		}
 	}
-	if to > slog.LevelDebug && l.said.has(msg, args) {
+	if to > slog.LevelDebug && l.recent.has(msg, args) {
 		to = slog.LevelDebug
 	}
 	if !l.to.Enabled(context.Background(), to) {
@@ -115,7 +115,7 @@ func (l *raftLogger) ImpliedArgs() []any { return l.args }
 func (l *raftLogger) Name() string       { return l.name }
 
 func (l *raftLogger) With(args ...any) hclog.Logger {
-	return &raftLogger{l.to.With(args...), l.name, append(l.args[:len(l.args):len(l.args)], args...), l.said}
+	return &raftLogger{l.to.With(args...), l.name, append(l.args[:len(l.args):len(l.args)], args...), l.recent}
 }
 
 func (l *raftLogger) Named(name string) hclog.Logger {
@@ -126,7 +126,7 @@ func (l *raftLogger) Named(name string) hclog.Logger {
 }
 
 func (l *raftLogger) ResetNamed(name string) hclog.Logger {
-	return &raftLogger{l.to, name, l.args, l.said}
+	return &raftLogger{l.to, name, l.args, l.recent}
 }
 func (l *raftLogger) SetLevel(hclog.Level)  {}
 func (l *raftLogger) GetLevel() hclog.Level { return hclog.Debug }

@@ -63,11 +63,11 @@ func (n *Node) ReadIndex(ctx context.Context) (uint64, error) {
 		// Several rounds with a leader that does not answer could take much longer.
 		// The caller needs time to ask another node, which may reach the leader.
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadlineCause(ctx, s.until, ErrNotLeader)
+		ctx, cancel = context.WithDeadlineCause(ctx, s.deadline, ErrNotLeader)
 		defer cancel()
 	}
 	for {
-		changed := n.leaders.changed()
+		changed := n.leaderChange.changed()
 		rev, err := n.joinRound(ctx)
 		if !errors.Is(err, ErrNotLeader) || !n.retry(ctx, &s, changed) {
 			return rev, err
@@ -117,7 +117,7 @@ func (n *Node) confirm() (uint64, error) {
 	if faulty.StaleRead {
 		return n.logs.commands.lastCommand(n.raft.CommitIndex()), nil
 	}
-	changed := n.leaders.changed()
+	changed := n.leaderChange.changed()
 	t := n.leaderTerm.Load()
 	if t == nil {
 		return n.askLeader(changed)
@@ -126,7 +126,7 @@ func (n *Node) confirm() (uint64, error) {
 	// committed until it has committed one of its own term.
 	select {
 	case <-t.ready:
-	case <-t.over:
+	case <-t.ended:
 		return 0, ErrNotLeader
 	case <-n.stop:
 		return 0, ErrClosed
@@ -165,7 +165,7 @@ func (n *Node) verify(since uint64, t *leaderTerm) error {
 		}
 		select {
 		case <-acked:
-		case <-t.over:
+		case <-t.ended:
 			return fmt.Errorf("verify leader: %w", ErrNotLeader)
 		case <-timer.C:
 			return fmt.Errorf("verify leader: no majority answers: %w", ErrNotLeader)

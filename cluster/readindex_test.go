@@ -16,7 +16,7 @@ import (
 // A write that was acknowledged before a reader asks must not be newer than the
 // read index.
 func TestReadIndex_SeesEveryAcknowledgedWrite(t *testing.T) {
-	n := open(t, quiet(fastDir(t)))
+	n := open(t, testConfig(fastDir(t)))
 	var newest atomic.Uint64
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
@@ -55,7 +55,7 @@ func TestReadIndex_ManyCallersShareRounds(t *testing.T) {
 		n, g := gated(t, nil)
 		// Raft's main loop writes the log, so no round completes while writes
 		// are blocked.
-		open := g.shut()
+		open := g.block()
 		var wg sync.WaitGroup
 		wg.Go(func() { propose(t, n, write(1)) })
 		synctest.Wait()
@@ -98,7 +98,7 @@ func TestReadIndex_NewcomerJoinsTheNextRound(t *testing.T) {
 // No-ops, barriers and configurations never reach the store, so a read must not
 // wait for their indexes.
 func TestReadIndex_IsACommandsRevision(t *testing.T) {
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	n := open(t, cfg)
 	propose(t, n, write(1))
 	for range 3 {
@@ -112,8 +112,8 @@ func TestReadIndex_IsACommandsRevision(t *testing.T) {
 	}
 }
 
-func TestCheckAhead_TellsFutureFromLag(t *testing.T) {
-	n := open(t, quiet(fastDir(t)))
+func TestCheckAhead_DistinguishesFutureFromLag(t *testing.T) {
+	n := open(t, testConfig(fastDir(t)))
 	rev := propose(t, n, write(1)).Revision
 	if err := n.CheckAhead(t.Context(), rev); err != nil {
 		t.Error(err)
@@ -124,7 +124,7 @@ func TestCheckAhead_TellsFutureFromLag(t *testing.T) {
 }
 
 func TestWait_WakesInOrderAndLeavesOnContext(t *testing.T) {
-	n := open(t, quiet(fastDir(t)))
+	n := open(t, testConfig(fastDir(t)))
 	base := n.Store().Revision()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
@@ -154,16 +154,16 @@ func TestWait_WakesInOrderAndLeavesOnContext(t *testing.T) {
 func TestReadIndex_NonvotersDoNotConfirmALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		for _, id := range []string{"r1", "r2"} {
 			cfg := l.config(id, "n1")
 			cfg.Nonvoter = true
 			l.start(t, cfg)
 		}
-		l.ready(t, "r1", "r2")
+		l.awaitReady(t, "r1", "r2")
 		leader := l.leaderOf(t, ids...)
 		for _, id := range followers(leader, ids) {
-			l.part(leader, id)
+			l.blockRaft(leader, id)
 		}
 		<-time.After(50 * time.Millisecond) // pending answers arrive
 		n := l.nodes[leader]
@@ -183,17 +183,17 @@ func TestReadIndex_NonvotersDoNotConfirmALeader(t *testing.T) {
 // Answers of nonvoters nearby must not keep a leader from waiting for voters far away.
 func TestReadIndex_WaitsForVotersFarAway(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
 		l.mu.Lock()
 		for _, id := range followers(leader, ids) {
-			l.far[l.nodes[id].cfg.AdvertiseAddr] = 30 * time.Millisecond
+			l.delays[l.nodes[id].cfg.AdvertiseAddr] = 30 * time.Millisecond
 		}
 		l.mu.Unlock()
 		cfg := l.config("r1", "n1")
 		cfg.Nonvoter = true
 		l.start(t, cfg)
-		l.ready(t, "r1")
+		l.awaitReady(t, "r1")
 		for range 10 {
 			if _, err := l.nodes[leader].joinRound(t.Context()); err != nil {
 				t.Error(err)
@@ -202,7 +202,7 @@ func TestReadIndex_WaitsForVotersFarAway(t *testing.T) {
 	})
 }
 
-func TestFollowers_OnlyAnswersToLaterRequestsAffirm(t *testing.T) {
+func TestFollowers_OnlyAnswersToLaterRequestsCount(t *testing.T) {
 	var c followerStates
 	voters := []raft.ServerID{"n1", "n2", "n3"}
 	early := c.tick()
@@ -229,11 +229,11 @@ func TestFollowers_OnlyAnswersToLaterRequestsAffirm(t *testing.T) {
 // If a leader cannot answer a read, the error must not be ErrUnknownOutcome.
 func TestReadIndex_ARefusalFromTheLeaderIsNoUnknownOutcome(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
 		rest := followers(leader, ids)
-		l.part(leader, rest[0])
-		l.part(leader, rest[1])
+		l.blockRaft(leader, rest[0])
+		l.blockRaft(leader, rest[1])
 		for l.nodes[leader].IsLeader() {
 			<-time.After(10 * time.Millisecond)
 		}

@@ -73,10 +73,10 @@ func (n *Node) isDead(m raft.Server) bool {
 	if m.Suffrage == raft.Voter {
 		after = n.cfg.DeadVoterAfter
 	}
-	if after <= 0 || n.answers(m.ID, after) {
+	if after <= 0 || n.isReachable(m.ID, after) {
 		return false
 	}
-	return m.Suffrage != raft.Voter || len(n.voters()) > minVoters && n.checkLoss(m, false) == nil
+	return m.Suffrage != raft.Voter || len(n.voters()) > minVoters && n.checkQuorumWithout(m, false) == nil
 }
 
 // FeatureLevel returns the feature level that all members support. The log must

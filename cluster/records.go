@@ -94,7 +94,7 @@ func (e *recordEdit) commit() error {
 	if o := e.node.operation.Load(); o != nil && o.Caller != "" {
 		c.Actor, c.Address = o.Caller, o.Address
 	}
-	_, err := e.node.proposeHere(c)
+	_, err := e.node.proposeLocal(c)
 	return err
 }
 
@@ -102,7 +102,7 @@ func (n *Node) createSystemTenant() error {
 	if _, ok := n.store.Tenant(systemTenant); ok {
 		return nil
 	}
-	_, err := n.proposeHere(store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor})
+	_, err := n.proposeLocal(store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor})
 	var refused *store.OutcomeError
 	if errors.As(err, &refused) && refused.Outcome.Code == store.CodeTenantExists {
 		return nil

@@ -50,7 +50,7 @@ func Recover(cfg Config) (Recovered, error) {
 	}
 	r, err := newNode(cfg, d).recover()
 	err = errors.Join(err, d.close())
-	giveTo(cfg.DataDir, cfg.DataDir)
+	chownLike(cfg.DataDir, cfg.DataDir)
 	if err != nil {
 		return Recovered{}, fmt.Errorf("recover: %w", err)
 	}
@@ -59,7 +59,7 @@ func Recover(cfg Config) (Recovered, error) {
 
 // recover implements Recover. The node must not have been started.
 func (n *Node) recover() (r Recovered, err error) {
-	stable := stableStore{n.disk.stable, n.logs.guard}
+	stable := stableStore{n.disk.stable, n.logs.watchdog}
 	s := &scanner{log: n.logs, stable: stable, nodeID: n.cfg.NodeID, file: n.disk.logName(), alone: true}
 	if err := s.scan(n.disk.snaps); err != nil {
 		return r, err
@@ -70,7 +70,7 @@ func (n *Node) recover() (r Recovered, err error) {
 	if err := n.beginRecovery(s.members.Servers); err != nil {
 		return r, err
 	}
-	if err := n.cutLog(stable); err != nil {
+	if err := n.replaceLogWithSnapshot(stable); err != nil {
 		return r, err
 	}
 	id, incarnation := n.store.Cluster()
@@ -120,14 +120,14 @@ func (n *Node) beginRecovery(members []raft.Server) error {
 	})
 }
 
-// cutLog replaces snapshot and log by one snapshot of the whole state, with
+// replaceLogWithSnapshot replaces snapshot and log by one snapshot of the whole state, with
 // this node as the only member.
-func (n *Node) cutLog(stable raft.StableStore) error {
+func (n *Node) replaceLogWithSnapshot(stable raft.StableStore) error {
 	addr := n.cfg.recoveredAddr()
 	conf := n.cfg.raftConfig()
 	_, trans := raft.NewInmemTransport(addr)
 	self := raft.Configuration{Servers: []raft.Server{{ID: conf.LocalID, Address: addr}}}
-	err := raft.RecoverCluster(conf, n.machine(), n.logs, stable, n.disk.snaps, trans, self)
+	err := raft.RecoverCluster(conf, n.newFSM(), n.logs, stable, n.disk.snaps, trans, self)
 	if damage := n.disk.snaps.damage(); damage != nil {
 		return damage
 	}
@@ -167,7 +167,7 @@ func (n *Node) finishRecovery() error {
 			return err
 		}
 		c := store.Command{Kind: store.KindIncarnation, NewIncarnation: id.Recovery.Incarnation, Actor: actor}
-		if _, err := n.proposeHere(c); err != nil {
+		if _, err := n.proposeLocal(c); err != nil {
 			return err
 		}
 	}

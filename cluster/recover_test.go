@@ -16,7 +16,7 @@ import (
 // It returns the configurations of all three, to restart them.
 func (l *lab) recovered(t *testing.T) map[string]Config {
 	t.Helper()
-	ids := l.trio(t, nil)
+	ids := l.startThree(t, nil)
 	propose(t, l.nodes["n1"].Node, write(1))
 	cfgs := map[string]Config{}
 	for _, id := range ids {
@@ -31,8 +31,8 @@ func (l *lab) recovered(t *testing.T) map[string]Config {
 	return cfgs
 }
 
-// staysOut checks for a minute that the nodes neither write nor lead.
-func (l *lab) staysOut(t *testing.T, ids ...string) {
+// wantExcluded checks for a minute that the nodes neither write nor lead.
+func (l *lab) wantExcluded(t *testing.T, ids ...string) {
 	t.Helper()
 	for i := range 6 {
 		for _, id := range ids {
@@ -40,7 +40,7 @@ func (l *lab) staysOut(t *testing.T, ids ...string) {
 			if leader, _ := n.leader(); leader != "" || n.IsLeader() {
 				t.Errorf("%s has leader %q", id, leader)
 			}
-			if err := shortly(t, n.Node, 1000+i); !errors.Is(err, ErrNotProposed) {
+			if err := proposeWithTimeout(t, n.Node, 1000+i); !errors.Is(err, ErrNotProposed) {
 				t.Errorf("a write on %s: %v", id, err)
 			}
 			if n.Err() != nil {
@@ -55,10 +55,10 @@ func TestRecover_LostMajorityReturnsAndStaysOut(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		cfgs := l.recovered(t)
 		l.start(t, cfgs["n3"])
-		l.ready(t, "n3")
+		l.awaitReady(t, "n3")
 		l.start(t, cfgs["n1"])
 		l.start(t, cfgs["n2"])
-		l.staysOut(t, "n1", "n2")
+		l.wantExcluded(t, "n1", "n2")
 		propose(t, l.nodes["n3"].Node, write(2))
 		l.kill("n1")
 		l.kill("n2")
@@ -74,11 +74,11 @@ func TestRecover_LostMajorityStopsWhenItMeetsTheRecovered(t *testing.T) {
 		cfg.Logger = out.logger()
 		l.start(t, cfg)
 		l.start(t, cfgs["n2"])
-		l.ready(t, "n1", "n2")
+		l.awaitReady(t, "n1", "n2")
 		l.cut("n1")
 		l.cut("n2")
 		l.start(t, cfgs["n3"])
-		l.ready(t, "n3")
+		l.awaitReady(t, "n3")
 		propose(t, l.nodes["n3"].Node, write(2))
 		l.cut("n3")
 		l.reconnect("n1")
@@ -87,7 +87,7 @@ func TestRecover_LostMajorityStopsWhenItMeetsTheRecovered(t *testing.T) {
 		propose(t, l.nodes["n1"].Node, write(3))
 		l.reconnect("n3")
 		<-time.After(10 * time.Second)
-		l.staysOut(t, "n1", "n2")
+		l.wantExcluded(t, "n1", "n2")
 		if said := out.matching("no longer belongs to it"); len(said) != 1 || !strings.Contains(said[0], "move the data directory aside") {
 			t.Errorf("it says %q", said)
 		}
@@ -104,22 +104,22 @@ func TestRecover_OnlyVoterReturnsAndStaysOut(t *testing.T) {
 		cfg := l.config("r1", "n1")
 		cfg.Nonvoter = true
 		l.start(t, cfg)
-		l.ready(t, "n1", "r1")
-		voter, replica := l.nodes["n1"].cfg, l.nodes["r1"].cfg
+		l.awaitReady(t, "n1", "r1")
+		voter, nonvoter := l.nodes["n1"].cfg, l.nodes["r1"].cfg
 		l.kill("r1")
 		l.cut("n1")
-		if _, err := Recover(replica); err != nil {
+		if _, err := Recover(nonvoter); err != nil {
 			t.Fatal(err)
 		}
-		l.start(t, replica)
-		l.ready(t, "r1")
+		l.start(t, nonvoter)
+		l.awaitReady(t, "r1")
 		propose(t, l.nodes["n1"].Node, write(1))
 		l.reconnect("n1")
 		<-time.After(10 * time.Second)
-		l.staysOut(t, "n1")
+		l.wantExcluded(t, "n1")
 		l.kill("n1")
 		l.start(t, voter)
-		l.staysOut(t, "n1")
+		l.wantExcluded(t, "n1")
 		propose(t, l.nodes["r1"].Node, write(2))
 		l.kill("n1")
 	})
@@ -129,7 +129,7 @@ func TestRecover_OnlyVoterReturnsAndStaysOut(t *testing.T) {
 func TestRecover_BesideAMajorityEndsTheRecovered(t *testing.T) {
 	for _, leader := range []bool{true, false} {
 		labTest(t, func(t *testing.T, l *lab) {
-			ids := l.trio(t, nil)
+			ids := l.startThree(t, nil)
 			lost := l.leaderOf(t, ids...)
 			if !leader {
 				lost = followers(lost, ids)[0]
@@ -168,14 +168,14 @@ func TestRecover_OfTwoRecoveredNodesTheLaterStays(t *testing.T) {
 			}
 			l.start(t, cfgs["n3"])
 			if serving {
-				l.ready(t, "n3")
+				l.awaitReady(t, "n3")
 				l.cut("n3")
 			}
 			l.start(t, cfgs["n1"])
-			l.ready(t, "n1")
+			l.awaitReady(t, "n1")
 			l.heal()
 			<-time.After(10 * time.Second)
-			l.staysOut(t, "n3")
+			l.wantExcluded(t, "n3")
 			_, winner := l.nodes["n1"].Store().Cluster()
 			if _, loser := l.nodes["n3"].Store().Cluster(); loser >= winner {
 				t.Errorf("the tokens of the lost side have incarnation %d, the others %d", loser, winner)
@@ -193,7 +193,7 @@ func TestRecover_OfTwoRecoveredNodesTheLaterStays(t *testing.T) {
 // Requests from a node must not be able to stop another one.
 func TestVoteStatus_CallsChangeNothing(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		for _, id := range ids {
 			r := l.nodes[id].joinRequest()
 			r.ID, r.Generation = "n9", 1<<60
@@ -212,7 +212,7 @@ func TestVoteStatus_CallsChangeNothing(t *testing.T) {
 // have the same revisions, and must not count as contained.
 func TestRecover_PredecessorEndsAtTheLastCommittedWrite(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, func(c *Config) { c.AuditDir = t.TempDir() })
+		ids := l.startThree(t, func(c *Config) { c.AuditDir = t.TempDir() })
 		id := l.leaderOf(t, ids...)
 		n, cfg := l.nodes[id].Node, l.nodes[id].cfg
 		kept := propose(t, n, write(1)).Revision
@@ -238,7 +238,7 @@ func TestRecover_PredecessorEndsAtTheLastCommittedWrite(t *testing.T) {
 			t.Fatalf("the log ends at %d, without uncommitted entries", r.Revision)
 		}
 		n = l.start(t, cfg)
-		l.ready(t, id)
+		l.awaitReady(t, id)
 		got := slices.Collect(must(n.Store().View(systemTenant, 0)).Predecessors())
 		if want := (store.Predecessor{Cluster: store.ClusterDigest(cluster), Incarnation: 1, Revision: kept}); len(got) != 1 || got[0] != want {
 			t.Errorf("%v, want %v", got, want)

@@ -51,8 +51,8 @@ func (n *Node) mayReload() bool {
 	if !leads {
 		return true
 	}
-	if err := n.handOver(""); err != nil {
-		n.log.Warn("hand over to reclaim memory", "err", err)
+	if err := n.transferLeadership(""); err != nil {
+		n.log.Warn("transfer leadership to reclaim memory", "err", err)
 	}
 	return false
 }

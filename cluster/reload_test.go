@@ -15,7 +15,7 @@ func TestInstall_WithoutMemoryForBoth(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		var late atomic.Pointer[Node]
 		var dropped atomic.Bool
-		ids := l.trio(t, func(c *Config) {
+		ids := l.startThree(t, func(c *Config) {
 			c.TrailingBytes, c.SnapshotBytes, c.MemoryLimit = 1, 100_000, 100
 			id := c.NodeID
 			c.MemoryUsed = func(collect bool) int64 {
@@ -51,10 +51,10 @@ func TestInstall_WithoutMemoryForBoth(t *testing.T) {
 
 // A nonvoter with too little memory ends, whether it joins, runs or restarts,
 // and the cluster still accepts writes. A voter starts however full it is.
-func TestReplica_TooSmallEnds(t *testing.T) {
+func TestNonvoter_TooSmallStops(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}
-		ids := l.trio(t, func(c *Config) {
+		ids := l.startThree(t, func(c *Config) {
 			c.TrailingBytes, c.SnapshotBytes = 1, 100_000
 			used.limited(c)
 		})
@@ -67,10 +67,10 @@ func TestReplica_TooSmallEnds(t *testing.T) {
 		used.limited(&cfg)
 		start := func() {
 			l.start(t, cfg)
-			l.ready(t, "n4")
+			l.awaitReady(t, "n4")
 		}
 		ended := func(when string) {
-			eventually(t, "the replica ends "+when, func() bool { return errors.Is(l.nodes["n4"].Err(), ErrTooSmall) })
+			eventually(t, "the nonvoter ends "+when, func() bool { return errors.Is(l.nodes["n4"].Err(), ErrTooSmall) })
 			l.kill("n4")
 			if isFull(t, n) {
 				t.Error("it keeps new data out")
@@ -100,7 +100,7 @@ func TestReplica_TooSmallEnds(t *testing.T) {
 		l.stop(voter)
 		used[voter].Store(110)
 		l.start(t, voterCfg)
-		l.ready(t, voter)
+		l.awaitReady(t, voter)
 	})
 }
 
@@ -109,7 +109,7 @@ func TestReplica_TooSmallEnds(t *testing.T) {
 // stay ready.
 func TestReload_MakesRoomAfterDeletions(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, func(c *Config) {
+		ids := l.startThree(t, func(c *Config) {
 			id := c.NodeID
 			c.MemoryLimit, c.Store.CollectMin = 1<<20, 100
 			c.MemoryUsed = func(bool) int64 {

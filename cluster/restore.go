@@ -54,7 +54,7 @@ func Restore(cfg Config, load Loader) (Restored, error) {
 		return Restored{}, fmt.Errorf("restore to %s: %w", cfg.DataDir, err)
 	}
 	s, id := store.New(cfg.Store), newUUID()
-	if err := load.into(s, id); err != nil {
+	if err := load.loadInto(s, id); err != nil {
 		return Restored{}, err
 	}
 	if err := createRestored(&cfg, s); err != nil {
@@ -64,23 +64,23 @@ func Restore(cfg Config, load Loader) (Restored, error) {
 }
 
 // CheckRestore returns why Restore would refuse what load loads. It writes nothing.
-func CheckRestore(load Loader) error { return load.into(store.New(store.Options{}), newUUID()) }
+func CheckRestore(load Loader) error { return load.loadInto(store.New(store.Options{}), newUUID()) }
 
-// into gives s the state of the new cluster id.
-func (load Loader) into(s *store.Store, id string) error {
+// loadInto gives s the state of the new cluster id.
+func (load Loader) loadInto(s *store.Store, id string) error {
 	commands, err := load(s, id)
 	if err != nil {
 		return err
 	}
-	if err := refound(s, id, commands); err != nil {
+	if err := resetCluster(s, id, commands); err != nil {
 		return fmt.Errorf("restore: %w", err)
 	}
 	return nil
 }
 
-// refound makes a loaded state that of a new cluster without members. Of the old cluster's own
+// resetCluster makes a loaded state that of a new cluster without members. Of the old cluster's own
 // records, only its predecessors remain, and it becomes the newest of them.
-func refound(s *store.Store, id string, commands []store.Command) error {
+func resetCluster(s *store.Store, id string, commands []store.Command) error {
 	old, incarnation := s.Cluster()
 	if old == "" {
 		return errors.New("the state is empty")
@@ -209,7 +209,7 @@ func createRestored(cfg *Config, s *store.Store) (err error) {
 		return err
 	}
 	err = dir.publish()
-	giveTo(like, dir.path)
+	chownLike(like, dir.path)
 	return err
 }
 
@@ -257,7 +257,7 @@ func (d *disk) writeState(cfg *Config, s *store.Store) error {
 	if err != nil {
 		return err
 	}
-	if err := (captured{s.Capture()}).Persist(sink); err != nil {
+	if err := (fsmSnapshot{s.Capture()}).Persist(sink); err != nil {
 		return errors.Join(err, sink.Cancel())
 	}
 	if err := sink.Close(); err != nil {

@@ -21,7 +21,7 @@ import (
 // cluster's ID.
 func someState(t *testing.T) (file []byte, cluster string) {
 	t.Helper()
-	n := open(t, quiet(t.TempDir()))
+	n := open(t, testConfig(t.TempDir()))
 	for i := range 10 {
 		propose(t, n, write(i))
 	}
@@ -47,12 +47,12 @@ func loading(file []byte) func(*store.Store, string) ([]store.Command, error) {
 func TestRestore_CreatesANewClusterWithTheState(t *testing.T) {
 	file, old := someState(t)
 	dir := filepath.Join(t.TempDir(), "new", "data")
-	r, err := Restore(quiet(dir), loading(file))
+	r, err := Restore(testConfig(dir), loading(file))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 2 { // the second start finds a log
-		n := open(t, quiet(dir))
+		n := open(t, testConfig(dir))
 		if id, incarnation := n.Store().Cluster(); id != r.ClusterID || id == old || id == "" || incarnation != 1 {
 			t.Errorf("cluster %s, incarnation %d; restored %+v from %s", id, incarnation, r, old)
 		}
@@ -67,7 +67,7 @@ func TestRestore_CreatesANewClusterWithTheState(t *testing.T) {
 		propose(t, n, write(11))
 		closed(t, n)
 	}
-	if _, err := Restore(quiet(dir), loading(file)); !errors.Is(err, ErrNotEmpty) {
+	if _, err := Restore(testConfig(dir), loading(file)); !errors.Is(err, ErrNotEmpty) {
 		t.Error("restore again:", err)
 	}
 }
@@ -92,7 +92,7 @@ func TestRestore_LeavesNothingAfterAnError(t *testing.T) {
 		},
 	} {
 		dir := filepath.Join(parent, name)
-		if _, err := Restore(quiet(dir), load); err == nil {
+		if _, err := Restore(testConfig(dir), load); err == nil {
 			t.Errorf("%s: no error", name)
 		}
 		var left []string
@@ -113,7 +113,7 @@ func TestRestore_LeavesNothingAfterAnError(t *testing.T) {
 
 func TestRestore_RefusesDirectoriesInUse(t *testing.T) {
 	file, _ := someState(t)
-	running := open(t, quiet(t.TempDir()))
+	running := open(t, testConfig(t.TempDir()))
 	defer closed(t, running)
 	foreign := t.TempDir()
 	if err := os.WriteFile(filepath.Join(foreign, "letter.txt"), []byte("x"), 0o600); err != nil {
@@ -124,7 +124,7 @@ func TestRestore_RefusesDirectoriesInUse(t *testing.T) {
 			t.Errorf("%s: the archive was read", dir)
 			return nil, io.EOF
 		}
-		if _, err := Restore(quiet(dir), load); !errors.Is(err, ErrNotEmpty) {
+		if _, err := Restore(testConfig(dir), load); !errors.Is(err, ErrNotEmpty) {
 			t.Errorf("%s: %v", dir, err)
 		}
 	}
@@ -132,7 +132,7 @@ func TestRestore_RefusesDirectoriesInUse(t *testing.T) {
 	if err := os.Mkdir(filepath.Join(mounted, "lost+found"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Restore(quiet(mounted), loading(file)); err != nil {
+	if _, err := Restore(testConfig(mounted), loading(file)); err != nil {
 		t.Error("an empty disk:", err)
 	}
 }
@@ -143,7 +143,7 @@ func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 	file, _ := someState(t)
 	for moved := range stateFiles {
 		dir := t.TempDir()
-		if _, err := Restore(quiet(dir), loading(file)); err != nil {
+		if _, err := Restore(testConfig(dir), loading(file)); err != nil {
 			t.Fatal(err)
 		}
 		staging := filepath.Join(dir, stagingDir)
@@ -156,21 +156,21 @@ func TestRestore_CanBeRepeatedAfterACrash(t *testing.T) {
 			}
 		}
 		var corrupt *CorruptError
-		if _, err := Start(quiet(dir)); !errors.As(err, &corrupt) {
+		if _, err := Start(testConfig(dir)); !errors.As(err, &corrupt) {
 			t.Errorf("start with %d files moved: %v", moved, err)
 		}
 		if moved == 1 { // a node that restores by itself begins again
-			cfg := quiet(dir)
+			cfg := testConfig(dir)
 			cfg.Restores = true
 			if _, err := Start(cfg); !errors.Is(err, ErrRestoreDue) {
 				t.Errorf("start to restore with %d files moved: %v", moved, err)
 			}
 		}
-		r, err := Restore(quiet(dir), loading(file))
+		r, err := Restore(testConfig(dir), loading(file))
 		if err != nil {
 			t.Fatalf("with %d files moved: %v", moved, err)
 		}
-		n := open(t, quiet(dir))
+		n := open(t, testConfig(dir))
 		if id, _ := n.Store().Cluster(); id != r.ClusterID || !has(t, n, 10) {
 			t.Errorf("with %d files moved, it is cluster %s", moved, id)
 		}
@@ -215,7 +215,7 @@ func TestCheckBootstrap_OfOneFounderStopsAll(t *testing.T) {
 			}
 			l.kill(refusing)
 			l.start(t, cfgs[refusing])
-			l.ready(t, ids...)
+			l.awaitReady(t, ids...)
 		})
 	}
 }
@@ -249,7 +249,7 @@ func TestRestores_IsDueOnlyIfAllNodesAnswerAndHaveNoCluster(t *testing.T) {
 	})
 	labTest(t, func(t *testing.T, l *lab) {
 		start(t, l, "n1", 0)
-		l.ready(t, "n1")
+		l.awaitReady(t, "n1")
 		if n := start(t, l, "n2", 2, "n1", "n2"); isDue(t, n) || !n.Ready() {
 			t.Error("it does not join the existing cluster")
 		}

@@ -82,13 +82,13 @@ func (n *Node) advanceHorizon(h *retention) {
 	h.window = n.memory.retention(n.cfg.HorizonWindow)
 	goal := h.tick(now, n.store.Revision(), n.store.Horizon())
 	if faulty.LocalHorizon {
-		n.moveHorizonHere(goal)
+		n.moveHorizonLocally(goal)
 		return
 	}
 	if goal == 0 || !n.IsLeader() {
 		return
 	}
-	out, err := n.proposeHere(store.Command{Kind: store.KindHorizon, Horizon: goal, Actor: actor})
+	out, err := n.proposeLocal(store.Command{Kind: store.KindHorizon, Horizon: goal, Actor: actor})
 	if err != nil {
 		n.log.Warn("move horizon", "to", goal, "err", err)
 		h.samples = append([]sample{{now - int64(h.window), goal}}, h.samples...)

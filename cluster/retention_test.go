@@ -26,7 +26,7 @@ func TestRetention_FollowsTheWindow(t *testing.T) {
 	})
 }
 
-func TestRetention_IdleClusterFallsSilent(t *testing.T) {
+func TestRetention_IdleClusterStopsWriting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, g := gated(t, nil)
 		propose(t, n, write(1))

@@ -126,7 +126,7 @@ func checkEntry(e *raft.Log, index, lastTerm uint64) error {
 	}
 	switch e.Type {
 	case raft.LogCommand, raft.LogConfiguration:
-		return checkSum(e)
+		return verifyChecksum(e)
 	case raft.LogNoop, raft.LogBarrier:
 		if len(e.Data) > 0 {
 			return fmt.Errorf("it has data, but entries of type %v have none", e.Type)

@@ -5,10 +5,10 @@ import (
 	"testing"
 )
 
-// TestOpen_FoundsClusterWithASecret: the secret survives restarts, and every
+// TestOpen_BootstrapsWithASecret: the secret survives restarts, and every
 // cluster has its own.
-func TestOpen_FoundsClusterWithASecret(t *testing.T) {
-	cfg := quiet(fastDir(t))
+func TestOpen_BootstrapsWithASecret(t *testing.T) {
+	cfg := testConfig(fastDir(t))
 	n := open(t, cfg)
 	secret := bytes.Clone(n.Store().Secret())
 	if len(secret) != 32 || bytes.Equal(secret, make([]byte, 32)) {
@@ -18,7 +18,7 @@ func TestOpen_FoundsClusterWithASecret(t *testing.T) {
 	if got := open(t, cfg).Store().Secret(); !bytes.Equal(got, secret) {
 		t.Error("another secret after a restart")
 	}
-	if other := open(t, quiet(fastDir(t))).Store().Secret(); bytes.Equal(other, secret) {
+	if other := open(t, testConfig(fastDir(t))).Store().Secret(); bytes.Equal(other, secret) {
 		t.Error("two clusters have the same secret")
 	}
 }

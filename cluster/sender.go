@@ -45,7 +45,7 @@ func (n *Node) route() route {
 type localSender struct{ raft *raft.Raft }
 
 func (l localSender) send(g Group, n int) func() []Result {
-	future := l.raft.ApplyLog(raft.Log{Data: g.Entry, Extensions: sumOf(raft.LogCommand, g.Entry)}, 0)
+	future := l.raft.ApplyLog(raft.Log{Data: g.Entry, Extensions: checksumOf(raft.LogCommand, g.Entry)}, 0)
 	return func() []Result {
 		if err := future.Error(); err != nil {
 			return allFailed(n, proposeError(err))
@@ -74,15 +74,15 @@ func allFailed(n int, err error) []Result {
 	return results
 }
 
-// senderGrace is how long to wait for answers of a leader after another one has
+// senderGracePeriod is how long to wait for answers of a leader after another one has
 // become known.
-const senderGrace = 300 * time.Millisecond
+const senderGracePeriod = 300 * time.Millisecond
 
 // remoteSender sends to the leader, which is another member.
 type remoteSender struct {
 	to     route
 	stream Proposals
-	end    context.CancelFunc
+	cancel context.CancelFunc
 	broken atomic.Bool
 }
 
@@ -104,24 +104,24 @@ func (n *Node) openSender(to route) (commandSender, error) {
 		end()
 		return nil, fmt.Errorf("%w: leader %s at %s is not reachable: %w", ErrNotLeader, to.id, to.addr, err)
 	}
-	l := &remoteSender{to: to, stream: stream, end: end}
+	l := &remoteSender{to: to, stream: stream, cancel: end}
 	n.loops.Go(func() { n.watchSender(ctx, l) })
 	return l, nil
 }
 
-// watchSender closes l when the node stops, or senderGrace after the leader has
+// watchSender closes l when the node stops, or senderGracePeriod after the leader has
 // changed.
 func (n *Node) watchSender(ctx context.Context, l *remoteSender) {
 	for {
-		changed := n.leaders.changed()
+		changed := n.leaderChange.changed()
 		if now := n.route(); now != (route{}) && now != l.to {
 			l.broken.Store(true)
 			select {
-			case <-time.After(senderGrace):
-				l.end()
+			case <-time.After(senderGracePeriod):
+				l.cancel()
 			case <-ctx.Done():
 			case <-n.stop:
-				l.end()
+				l.cancel()
 			}
 			return
 		}
@@ -130,7 +130,7 @@ func (n *Node) watchSender(ctx context.Context, l *remoteSender) {
 		case <-ctx.Done():
 			return
 		case <-n.stop:
-			time.AfterFunc(senderGrace, l.end) // pending answers can still arrive
+			time.AfterFunc(senderGracePeriod, l.cancel) // pending answers can still arrive
 			return
 		}
 	}
@@ -152,11 +152,11 @@ func (l *remoteSender) receive(n int) []Result {
 	}
 	if err != nil {
 		l.broken.Store(true)
-		l.end()
+		l.cancel()
 		return allFailed(n, unknownOutcome(fmt.Errorf("leader %s at %s: %w", l.to.id, l.to.addr, err)))
 	}
 	return results
 }
 
 func (l *remoteSender) isBroken() bool { return l.broken.Load() }
-func (l *remoteSender) close()         { l.end() }
+func (l *remoteSender) close()         { l.cancel() }

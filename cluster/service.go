@@ -23,7 +23,7 @@ func (s *Service) Submit(ctx context.Context, g Group) (results func() []Result)
 	out := make([]Result, len(e.Commands))
 	for i, c := range e.Commands {
 		reserved := slices.Contains(g.Reserved, uint32(i))
-		pending[i], out[i].Err = s.node.submit(ctx, c, &proposal{here: true, reserved: reserved})
+		pending[i], out[i].Err = s.node.submit(ctx, c, &proposal{localOnly: true, reserved: reserved})
 	}
 	return func() []Result {
 		for i, p := range pending {

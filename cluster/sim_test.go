@@ -21,7 +21,7 @@ import (
 // links, crashes, restarts, changes of members and leaders, clocks, full disks,
 // snapshots. No acknowledged write may be lost or applied twice, no refused
 // write may be applied, read indexes never decrease, request IDs stay valid,
-// and all replicas end with the same state and the same audit trail.
+// and all members end with the same state and the same audit trail.
 //
 // PEMBA_SEED repeats a run. PEMBA_SIM=TIME runs random seeds for that long.
 func TestSim_Cluster(t *testing.T) {
@@ -76,9 +76,9 @@ type sim struct {
 }
 
 func newSim(t *testing.T, seed uint64) *sim {
-	s := &sim{t: t, l: newLab(t), rng: dice(seed), cfgs: map[string]Config{}, free: map[string]*atomic.Int64{}, down: map[string]time.Time{}}
+	s := &sim{t: t, l: newLab(t), rng: newRand(seed), cfgs: map[string]Config{}, free: map[string]*atomic.Int64{}, down: map[string]time.Time{}}
 	s.clients = simClients{t: t, lab: s.l, faultsOver: &s.faultsOver}
-	ids := s.l.trio(t, func(c *Config) { *c = s.configure(*c) })
+	ids := s.l.startThree(t, func(c *Config) { *c = s.configure(*c) })
 	for _, id := range ids {
 		s.cfgs[id] = s.l.nodes[id].cfg
 	}
@@ -102,15 +102,15 @@ func (s *sim) run() {
 	var wg sync.WaitGroup
 	s.t.Cleanup(wg.Wait) // before the nodes are stopped
 	for w := range 4 {
-		rng := dice(s.rng.Uint64())
+		rng := newRand(s.rng.Uint64())
 		wg.Go(func() { s.clients.write(rng, w) })
 	}
 	for range 2 {
-		rng := dice(s.rng.Uint64())
+		rng := newRand(s.rng.Uint64())
 		wg.Go(func() { s.clients.read(rng) })
 	}
 	faults := []func(){
-		s.cut, s.cut, s.partition, s.oneWay, s.heal, s.heal, s.heal, s.crash, s.crash, s.stop, s.revive, s.revive, s.revive,
+		s.cut, s.cut, s.partition, s.oneWay, s.heal, s.heal, s.heal, s.crash, s.crash, s.stop, s.restart, s.restart, s.restart,
 		s.transfer, s.transfer, s.join, s.remove, s.clock, s.clock, s.disk, s.snapshot, s.snapshot,
 	}
 	for range 60 {
@@ -118,7 +118,7 @@ func (s *sim) run() {
 		faults[s.rng.IntN(len(faults))]()
 		s.sweep()
 	}
-	s.settle()
+	s.awaitConvergence()
 	s.faultsOver.Store(true)
 	wg.Wait()
 	s.check()
@@ -167,10 +167,10 @@ func (s *sim) end(how func(string)) {
 	s.down[id] = time.Now()
 }
 
-// revive restarts nodes that have been down for a while. It corrects clocks
+// restart restarts nodes that have been down for a while. It corrects clocks
 // that are behind: a starting node can only compare its clock with others,
 // which may not answer.
-func (s *sim) revive() {
+func (s *sim) restart() {
 	for _, id := range simIDs {
 		if _, is := s.down[id]; is {
 			delete(s.down, id)
@@ -265,8 +265,8 @@ func (s *sim) sweep() {
 	}
 }
 
-// settle ends all faults and waits until all nodes are ready.
-func (s *sim) settle() {
+// awaitConvergence ends all faults and waits until all nodes are ready.
+func (s *sim) awaitConvergence() {
 	s.l.heal()
 	for _, id := range simIDs {
 		s.l.setClock(id, 0)
@@ -274,24 +274,24 @@ func (s *sim) settle() {
 	for _, f := range s.free {
 		f.Store(1 << 40)
 	}
-	s.revive()
+	s.restart()
 	<-time.After(5 * time.Second) // pending operations complete
 	for range 600 {
 		s.sweep()
 		<-time.After(100 * time.Millisecond)
-		if !slices.ContainsFunc(s.running(), func(id string) bool { return !s.isSettled(id) }) {
+		if !slices.ContainsFunc(s.running(), func(id string) bool { return !s.hasConverged(id) }) {
 			return
 		}
 	}
 	for _, id := range s.running() {
 		n := s.l.nodes[id]
-		s.t.Logf("%s settled %v, stage %s, wants to be a nonvoter %v: %+v", id, s.isSettled(id), n.stage(), n.cfg.Nonvoter, n.Status())
+		s.t.Logf("%s settled %v, stage %s, wants to be a nonvoter %v: %+v", id, s.hasConverged(id), n.stage(), n.cfg.Nonvoter, n.Status())
 	}
-	s.t.Fatal("the members do not settle within a minute")
+	s.t.Fatal("the members do not converge within a minute")
 }
 
-// isSettled reports whether the leader considers the node an up-to-date member.
-func (s *sim) isSettled(id string) bool {
+// hasConverged reports whether the leader considers the node an up-to-date member.
+func (s *sim) hasConverged(id string) bool {
 	n := s.l.nodes[id]
 	to, _ := n.leader()
 	leader := s.l.nodes[to]

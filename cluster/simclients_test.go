@@ -27,8 +27,8 @@ type simClients struct {
 	count  [3]int       // guarded by mu; acknowledged writes, those that needed a retry, reads
 }
 
-// knows returns the highest revision that any client has seen.
-func (c *simClients) knows() uint64 {
+// highestSeen returns the highest revision that any client has seen.
+func (c *simClients) highestSeen() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.newest
@@ -39,9 +39,9 @@ func (c *simClients) knows() uint64 {
 func (c *simClients) write(rng *rand.Rand, writer int) {
 	for i := 1; !c.faultsOver.Load(); i++ {
 		key := writer*1_000_000 + i
-		ok := c.insist(rng, key, store.OpCreate)
+		ok := c.retryWrite(rng, key, store.OpCreate)
 		if ok && i%2 == 0 {
-			ok = c.insist(rng, key, store.OpDelete)
+			ok = c.retryWrite(rng, key, store.OpDelete)
 		}
 		if !ok {
 			return
@@ -50,8 +50,8 @@ func (c *simClients) write(rng *rand.Rand, writer int) {
 	}
 }
 
-// insist repeats a write on random nodes until it is acknowledged.
-func (c *simClients) insist(rng *rand.Rand, key int, op store.Op) bool {
+// retryWrite repeats a write on random nodes until it is acknowledged.
+func (c *simClients) retryWrite(rng *rand.Rand, key int, op store.Op) bool {
 	cmd := write(key)
 	cmd.Updates[0].Op, cmd.RequestID = op, simRequestID(rng)
 	for try := 1; c.t.Context().Err() == nil; try++ {
@@ -59,7 +59,7 @@ func (c *simClients) insist(rng *rand.Rand, key int, op store.Op) bool {
 			c.t.Errorf("write %d is not acknowledged after %d tries", key, try)
 			return false
 		}
-		out, err := c.once(rng, cmd)
+		out, err := c.writeOnce(rng, cmd)
 		if err != nil {
 			<-time.After(time.Duration(50+rng.IntN(300)) * time.Millisecond)
 			continue
@@ -87,8 +87,8 @@ func (c *simClients) acknowledged(key int, there bool, rev uint64, try int) {
 	}
 }
 
-// once tries on one node.
-func (c *simClients) once(rng *rand.Rand, cmd store.Command) (store.Outcome, error) {
+// writeOnce tries on one node.
+func (c *simClients) writeOnce(rng *rand.Rand, cmd store.Command) (store.Outcome, error) {
 	n := c.lab.running(simIDs[rng.IntN(len(simIDs))])
 	if n == nil {
 		return store.Outcome{}, errNoLink
@@ -107,7 +107,7 @@ func (c *simClients) read(rng *rand.Rand) {
 		if n == nil || !n.Ready() {
 			continue
 		}
-		known, want := c.knows(), c.sample()
+		known, want := c.highestSeen(), c.sample()
 		ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		rev, err := n.ReadIndex(ctx)
 		if err == nil && rev < known {

@@ -9,7 +9,7 @@ import (
 // snapshot and the log behind it, everything exists.
 func TestSnapshot_OneAfterTheOtherWhileWritersRun(t *testing.T) {
 	const snapshots, writers, each = 8, 8, 20
-	cfg := quiet(fastDir(t))
+	cfg := testConfig(fastDir(t))
 	cfg.TrailingBytes = 1
 	n := open(t, cfg)
 	fill(t, n, 10_000)

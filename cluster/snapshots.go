@@ -52,7 +52,7 @@ func openSnapshots(dir string, logger hclog.Logger) (*snapshotStore, error) {
 		return nil, fmt.Errorf("keep other users out of the snapshots; the directory must belong to the user that runs the node: %w", err)
 	}
 	s := &snapshotStore{dir: dir}
-	if err := s.tidy(); err != nil {
+	if err := s.removeIncomplete(); err != nil {
 		return nil, err
 	}
 	parent, base := filepath.Split(dir)
@@ -67,9 +67,9 @@ func openSnapshots(dir string, logger hclog.Logger) (*snapshotStore, error) {
 	return s, nil
 }
 
-// tidy removes incomplete snapshots and verifies the metadata of the others,
+// removeIncomplete removes incomplete snapshots and verifies the metadata of the others,
 // which Raft would otherwise ignore if damaged.
-func (s *snapshotStore) tidy() error {
+func (s *snapshotStore) removeIncomplete() error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return fmt.Errorf("open snapshots: %w", err)
@@ -106,11 +106,11 @@ func checkMeta(dir string) error {
 	}
 	if err == nil {
 		var sum []byte
-		sum, err = os.ReadFile(filepath.Join(dir, sealFile))
+		sum, err = os.ReadFile(filepath.Join(dir, checksumFile))
 		switch {
 		case errors.Is(err, os.ErrNotExist):
-			err = seal(dir)
-		case err == nil && string(sum) != sealOf(text):
+			err = writeMetaChecksum(dir)
+		case err == nil && string(sum) != metaChecksum(text):
 			err = errors.New("its checksum does not match")
 		}
 	}
@@ -120,21 +120,21 @@ func checkMeta(dir string) error {
 	return nil
 }
 
-// sealFile contains the checksum of meta.json. Raft has one only for state.bin,
+// checksumFile contains the checksum of meta.json. Raft has one only for state.bin,
 // but a wrong configuration is as harmful as wrong data.
-const sealFile = "meta.sum"
+const checksumFile = "meta.sum"
 
-func sealOf(meta []byte) string {
+func metaChecksum(meta []byte) string {
 	return fmt.Sprintf("crc32c %08x\n", crc32.Checksum(meta, castagnoli))
 }
 
-// seal writes the checksum of meta.json and syncs the directory.
-func seal(dir string) error {
+// writeMetaChecksum writes the checksum of meta.json and syncs the directory.
+func writeMetaChecksum(dir string) error {
 	meta, err := os.ReadFile(filepath.Join(dir, "meta.json"))
 	if err != nil {
 		return err
 	}
-	if err := writeSynced(filepath.Join(dir, sealFile), []byte(sealOf(meta))); err != nil {
+	if err := writeSynced(filepath.Join(dir, checksumFile), []byte(metaChecksum(meta))); err != nil {
 		return err
 	}
 	return syncDir(dir)
@@ -183,8 +183,8 @@ func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, erro
 	return meta, r, nil
 }
 
-// opened returns the index of the last opened snapshot.
-func (s *snapshotStore) opened() uint64 {
+// lastOpened returns the index of the last opened snapshot.
+func (s *snapshotStore) lastOpened() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.index
@@ -225,8 +225,8 @@ func (s *snapshotStore) Create(version raft.SnapshotVersion, index, term uint64,
 	return &snapshotSink{SnapshotSink: sink, store: s}, nil
 }
 
-// busy reports whether a snapshot is being written.
-func (s *snapshotStore) busy() bool { return s.sinks.Load() > 0 }
+// isWriting reports whether a snapshot is being written.
+func (s *snapshotStore) isWriting() bool { return s.sinks.Load() > 0 }
 
 // snapshotSink is a snapshot being written. Raft uses it from one goroutine and
 // ends it with Close or Cancel.
@@ -299,7 +299,7 @@ func (k *snapshotSink) Close() error {
 		return err
 	}
 	if s.dir != "" {
-		if err := seal(filepath.Join(s.dir, k.ID())); err != nil {
+		if err := writeMetaChecksum(filepath.Join(s.dir, k.ID())); err != nil {
 			return err
 		}
 	}

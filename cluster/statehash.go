@@ -141,7 +141,7 @@ func (n *Node) hashes(ctx context.Context, members []raft.Server, nodes []NodeSt
 // hashers calls f concurrently for all members without a problem, and stores
 // errors as their problem.
 func (n *Node) hashers(members []raft.Server, nodes []NodeStatus, f func(hasher, *NodeStatus) error) {
-	n.each(members, func(i int, p Peer) {
+	n.forEachMember(members, func(i int, p Peer) {
 		var h hasher = &Service{n}
 		if p != nil {
 			h = p
@@ -150,7 +150,7 @@ func (n *Node) hashers(members []raft.Server, nodes []NodeStatus, f func(hasher,
 			return
 		}
 		if err := f(h, &nodes[i]); err != nil {
-			nodes[i].Problem = problem(err)
+			nodes[i].Problem = problemText(err)
 		}
 	})
 }

@@ -12,7 +12,7 @@ func (n *Node) Status() Status {
 		Leader: leader, Term: n.raft.CurrentTerm(),
 		CommitIndex: n.raft.CommitIndex(), Applied: n.store.Revision(),
 		LastLogIndex: n.raft.LastIndex(), Horizon: n.store.Horizon(),
-		LogBytes: n.logs.since(), ClockOff: n.clock.offset(), Memory: n.memoryUse(),
+		LogBytes: n.logs.bytesSinceSnapshot(), ClockOff: n.clock.offset(), Memory: n.memoryUse(),
 		AuditGaps: n.disk.trail.Gaps(), Level: n.FeatureLevel(), LevelHeld: n.isLevelHeld(),
 	}
 	s.ClusterID, s.Incarnation = n.store.Cluster()

@@ -11,9 +11,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// slowRoad delays the groups that one node sends to one address for as long as
+// slowLink delays the groups that one node sends to one address for as long as
 // a test wants: they have been sent, but have not arrived.
-type slowRoad struct {
+type slowLink struct {
 	mu   sync.Mutex
 	to   string        // guarded by mu; "" = none
 	open chan struct{} // guarded by mu; closed when the groups for to may arrive
@@ -21,13 +21,13 @@ type slowRoad struct {
 }
 
 // hold starts to delay what is sent to an address.
-func (r *slowRoad) hold(to string) {
+func (r *slowLink) hold(to string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.to, r.open = to, make(chan struct{})
 }
 
-func (r *slowRoad) release() {
+func (r *slowLink) release() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	close(r.open)
@@ -35,7 +35,7 @@ func (r *slowRoad) release() {
 }
 
 // pass returns once a group may arrive at an address.
-func (r *slowRoad) pass(ctx context.Context, to string) {
+func (r *slowLink) pass(ctx context.Context, to string) {
 	r.mu.Lock()
 	open, holds := r.open, r.to == to
 	r.mu.Unlock()
@@ -51,14 +51,14 @@ func (r *slowRoad) pass(ctx context.Context, to string) {
 
 type slowPeers struct {
 	*labPeers
-	road *slowRoad
+	link *slowLink
 }
 
-func (p slowPeers) Peer(addr string) Peer { return slowPeer{p.labPeers.Peer(addr), p.road, addr} }
+func (p slowPeers) Peer(addr string) Peer { return slowPeer{p.labPeers.Peer(addr), p.link, addr} }
 
 type slowPeer struct {
 	Peer
-	road *slowRoad
+	link *slowLink
 	to   string
 }
 
@@ -72,7 +72,7 @@ func (p slowPeer) Propose(ctx context.Context) (Proposals, error) {
 		for {
 			select {
 			case g := <-s.sent:
-				p.road.pass(ctx, p.to)
+				p.link.pass(ctx, p.to)
 				_ = inner.Send(g) // Recv returns the error
 				s.arrived <- struct{}{}
 			case <-ctx.Done():
@@ -103,15 +103,15 @@ func (s *slowStream) Recv() ([]Result, error) {
 }
 
 // startSlow is start for a node whose groups take r.
-func (l *lab) startSlow(t *testing.T, cfg Config, road *slowRoad) {
+func (l *lab) startSlow(t *testing.T, cfg Config, road *slowLink) {
 	t.Helper()
 	addr := cfg.AdvertiseAddr
 	_, wire := raft.NewInmemTransport(raft.ServerAddress(addr))
 	l.mu.Lock()
-	l.wires[addr] = wire
+	l.transports[addr] = wire
 	l.connect()
 	l.mu.Unlock()
-	cfg.Transport, cfg.Discovery = labWire{wire, l}, &labDiscovery{l, addr}
+	cfg.Transport, cfg.Discovery = labTransport{wire, l}, &labDiscovery{l, addr}
 	cfg.Peers = slowPeers{&labPeers{l, addr}, road}
 	n, err := Start(cfg)
 	if err != nil {
@@ -148,14 +148,14 @@ func TestSubmit_KeepsItsOrderAcrossLeaders(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLab(t)
 			ids := []string{"n1", "n2", "n3"}
-			roads := map[string]*slowRoad{}
+			roads := map[string]*slowLink{}
 			for _, id := range ids {
 				cfg := l.config(id, ids...)
 				cfg.BootstrapExpect = 3
-				roads[id] = &slowRoad{held: make(chan struct{}, 64)}
+				roads[id] = &slowLink{held: make(chan struct{}, 64)}
 				l.startSlow(t, cfg, roads[id])
 			}
-			l.ready(t, ids...)
+			l.awaitReady(t, ids...)
 			first := l.leaderOf(t, ids...)
 			others := followers(first, ids)
 			n, second := l.nodes[others[0]], others[1]

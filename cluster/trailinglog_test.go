@@ -12,7 +12,7 @@ func TestTrailingLog_AgreesWithPlainSum(t *testing.T) {
 	const keep, largest = 100_000, 3_000
 	for _, truncate := range []bool{false, true} {
 		t.Run(fmt.Sprint("truncate=", truncate), func(t *testing.T) {
-			rng, tl := dice(1), trailingLog{keep: keep}
+			rng, tl := newRand(1), trailingLog{keep: keep}
 			var sizes []int64 // of the entries 1, 2, ...
 			written := int64(0)
 			for range 10_000 {
@@ -49,7 +49,7 @@ func TestTrailingLog_AgreesWithPlainSum(t *testing.T) {
 func TestTrailingLog_FollowersTruncateByBytes(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		const trailing = 50_000
-		ids := l.trio(t, func(c *Config) { c.TrailingBytes, c.SnapshotBytes = trailing, 200_000 })
+		ids := l.startThree(t, func(c *Config) { c.TrailingBytes, c.SnapshotBytes = trailing, 200_000 })
 		n := l.nodes[l.leaderOf(t, ids...)]
 		for i := range 4000 { // small and large entries
 			c := write(i)

@@ -26,12 +26,12 @@ type transport struct {
 	// the start, 0 = none yet.
 	committed atomic.Uint64
 
-	admit       func(raft.RPC) error                    // returns why Raft must not see a request, nil if it may; set before pump runs
-	isInstalled func(*raft.InstallSnapshotRequest) bool // reports whether this node already has what a snapshot contains; set before pump runs
+	admit       func(raft.RPC) error                    // returns why Raft must not see a request, nil if it may; set before forwardRequests runs
+	isInstalled func(*raft.InstallSnapshotRequest) bool // reports whether this node already has what a snapshot contains; set before forwardRequests runs
 	isCommitted func(index, term uint64) bool           // see hasCommitted; set before Raft starts
-	tellCommits func(*pipeline)                         // runs for each pipeline until it is closed; set before Raft starts
+	sendCommits func(*pipeline)                         // runs for each pipeline until it is closed; set before Raft starts
 
-	patience time.Duration // timeout for the target of a leadership transfer
+	transferTimeout time.Duration // timeout for the target of a leadership transfer
 
 	addresses addressBook // of members that have moved
 	followers followerStates
@@ -41,7 +41,7 @@ type transport struct {
 // newTransport listens on cfg.RaftAddr. Without an address, it returns an
 // in-memory transport and no port, because the cluster has a single member.
 func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*transport, *port, error) {
-	t := &transport{Transport: cfg.Transport, requests: make(chan raft.RPC), stop: stop, patience: cfg.ElectionTimeout, admit: func(raft.RPC) error { return nil },
+	t := &transport{Transport: cfg.Transport, requests: make(chan raft.RPC), stop: stop, transferTimeout: cfg.ElectionTimeout, admit: func(raft.RPC) error { return nil },
 		isInstalled: func(*raft.InstallSnapshotRequest) bool { return false }}
 	switch {
 	case t.Transport != nil:
@@ -52,7 +52,7 @@ func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*tra
 		if err != nil {
 			return nil, nil, fmt.Errorf("listen on raft address %s: %w", cfg.RaftAddr, err)
 		}
-		t.Transport = injectedTransport(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		t.Transport = transportWithFaults(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 			Stream: &raftStreams{p.raft, p}, MaxPool: raftPoolSize, Timeout: raftDialTimeout, Logger: newRaftLogger(cfg.Logger),
 		}))
 		return t, p, nil
@@ -68,7 +68,7 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	}
 }
 
-// Consumer returns the requests that pump has admitted.
+// Consumer returns the requests that forwardRequests has admitted.
 func (t *transport) Consumer() <-chan raft.RPC { return t.requests }
 
 // RequestPreVote implements raft.WithPreVote.
@@ -77,7 +77,7 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 	if !ok {
 		return errors.New("the transport does not support pre-votes")
 	}
-	if err := askRestarted(func() error { return p.RequestPreVote(id, t.addresses.current(id, target), args, resp) }); err != nil {
+	if err := retryOnStaleConn(func() error { return p.RequestPreVote(id, t.addresses.current(id, target), args, resp) }); err != nil {
 		return err
 	}
 	return checkSender(id, resp.RPCHeader)
@@ -85,22 +85,22 @@ func (t *transport) RequestPreVote(id raft.ServerID, target raft.ServerAddress, 
 
 // RequestVote asks id for its vote at its current address.
 func (t *transport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if err := askRestarted(func() error { return t.Transport.RequestVote(id, t.addresses.current(id, target), args, resp) }); err != nil {
+	if err := retryOnStaleConn(func() error { return t.Transport.RequestVote(id, t.addresses.current(id, target), args, resp) }); err != nil {
 		return err
 	}
 	return checkSender(id, resp.RPCHeader)
 }
 
-// askRestarted repeats ask while it uses connections from before the other member's restart. Raft keeps connections, and a
+// retryOnStaleConn repeats ask while it uses connections from before the other member's restart. Raft keeps connections, and a
 // follower does not notice that its own are broken. Without the vote, the cluster could have no leader for another election
 // timeout.
-func askRestarted(ask func() error) error {
-	err := ask()
+func retryOnStaleConn(call func() error) error {
+	err := call()
 	for range raftPoolSize {
 		if !isBroken(err) {
 			break
 		}
-		err = ask()
+		err = call()
 	}
 	return err
 }
@@ -132,9 +132,9 @@ func (t *transport) Close() error {
 	return nil
 }
 
-// pump runs until the node stops and passes the requests of other members to
+// forwardRequests runs until the node stops and passes the requests of other members to
 // Raft.
-func (t *transport) pump() {
+func (t *transport) forwardRequests() {
 	in := t.Transport.Consumer()
 	for {
 		select {
@@ -144,25 +144,25 @@ func (t *transport) pump() {
 				continue
 			}
 			if r, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok && t.isInstalled(r) {
-				answer(rpc, &raft.InstallSnapshotResponse{Term: r.Term, Success: true}, nil)
+				respondToSnapshot(rpc, &raft.InstallSnapshotResponse{Term: r.Term, Success: true}, nil)
 				continue
 			}
 			t.noteCommit(rpc)
-			t.send(withID(capped(rpc)))
+			t.send(withID(capCommitIndex(rpc)))
 		case <-t.stop:
 			return
 		}
 	}
 }
 
-// capped limits the commit index of an AppendEntries request to the last entry
+// capCommitIndex limits the commit index of an AppendEntries request to the last entry
 // that the request confirms: its last new entry or, without entries, the one
 // before them. Raft's rule is min(leaderCommit, index of last new entry), but
 // hashicorp/raft v1.7.3 uses the minimum with the follower's whole log. That
 // may have a tail that was never committed, which the follower would apply, so
-// that replicas diverge for good. A leader sends such a request if it has
+// that members diverge for good. A leader sends such a request if it has
 // committed more entries while it waited to retry (replicateTo, appendEntries).
-func capped(rpc raft.RPC) raft.RPC {
+func capCommitIndex(rpc raft.RPC) raft.RPC {
 	a, ok := rpc.Command.(*raft.AppendEntriesRequest)
 	if !ok {
 		return rpc
@@ -187,11 +187,11 @@ func (t *transport) noteCommit(rpc raft.RPC) {
 	if !ok || a.LeaderCommitIndex <= t.committed.Load() {
 		return
 	}
-	t.committed.Store(a.LeaderCommitIndex) // no lost update: pump is the only writer
+	t.committed.Store(a.LeaderCommitIndex) // no lost update: forwardRequests is the only writer
 	if len(a.Entries) > 0 {
 		first := *a
 		first.Entries = nil
-		t.send(capped(raft.RPC{Command: &first, RespChan: make(chan raft.RPCResponse, 1)}))
+		t.send(capCommitIndex(raft.RPC{Command: &first, RespChan: make(chan raft.RPCResponse, 1)}))
 	}
 }
 
@@ -201,13 +201,13 @@ func refuse(rpc raft.RPC, err error) {
 		rpc.Respond(&raft.AppendEntriesResponse{}, err) // in-memory pipelines ignore the error and need a response
 		return
 	}
-	answer(rpc, nil, err)
+	respondToSnapshot(rpc, nil, err)
 }
 
-// answer answers a snapshot request without passing it to Raft. It reads the
+// respondToSnapshot answers a snapshot request without passing it to Raft. It reads the
 // rest of the snapshot, so that the connection can be used for the next
 // request.
-func answer(rpc raft.RPC, resp any, err error) {
+func respondToSnapshot(rpc raft.RPC, resp any, err error) {
 	go func() { // ends with the connection
 		io.Copy(io.Discard, rpc.Reader)
 		rpc.Respond(resp, err)
@@ -226,7 +226,7 @@ func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, a
 		t.fullDisks.note(id, err)
 	}
 	if err == nil {
-		t.followers.note(id, resp.LastLog)
+		t.followers.noteContact(id, resp.LastLog)
 		if resp.Success {
 			t.followers.noteAck(id, sent, args.Term)
 		}
@@ -245,8 +245,8 @@ func (t *transport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args
 	select {
 	case err := <-done:
 		return err // the response has no content
-	case <-time.After(t.patience):
-		return fmt.Errorf("no answer within %v", t.patience)
+	case <-time.After(t.transferTimeout):
+		return fmt.Errorf("no answer within %v", t.transferTimeout)
 	}
 }
 
@@ -257,7 +257,7 @@ func (t *transport) AppendEntriesPipeline(id raft.ServerID, target raft.ServerAd
 		return nil, err
 	}
 	p := newPipeline(inner, id, t.isCommitted)
-	go t.tellCommits(p)
+	go t.sendCommits(p)
 	return p, nil
 }
 

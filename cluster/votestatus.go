@@ -25,8 +25,8 @@ const (
 )
 
 const (
-	askTimeout = 2 * time.Second // for the answers of other nodes
-	never      = 100 * 365 * 24 * time.Hour
+	infoTimeout = 2 * time.Second // for the answers of other nodes
+	never       = 100 * 365 * 24 * time.Hour
 	// recoveredTimeouts is how many election timeouts a recovered node waits to
 	// see whether the old members can elect a leader.
 	recoveredTimeouts = 10
@@ -63,16 +63,16 @@ func (n *Node) watchVoteStatus() {
 			n.fail(err)
 			return
 		}
-		timer.Reset(n.joinPause(n.LastContact() < lostAfter))
+		timer.Reset(n.joinDelay(n.LastContact() < leaderLostAfter))
 	}
 }
 
 // askMembers asks the nodes at the addresses to join, and the other members,
 // for their NodeInfo.
 func (n *Node) askMembers() (joined, members []NodeInfo) {
-	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), infoTimeout)
 	defer cancel()
-	n.endWithNode(ctx, cancel)
+	n.cancelOnStop(ctx, cancel)
 	var wg sync.WaitGroup
 	wg.Go(func() { joined, _ = n.askNodes(ctx, n.cfg.Join, nil) })
 	wg.Go(func() { members, _ = n.askNodes(ctx, nil, n.memberAddrs()) })
@@ -121,7 +121,7 @@ func (n *Node) updateVoteStatus(others []NodeInfo, asking time.Duration) error {
 	id := n.disk.identity.get()
 	for _, s := range others {
 		if s.DiskID == id.DiskID && n.yieldsTo(s) {
-			return fmt.Errorf("%w: %w", ErrCopied, copied(s))
+			return fmt.Errorf("%w: %w", ErrCopied, copiedDiskError(s))
 		}
 	}
 	others = slices.DeleteFunc(others, func(s NodeInfo) bool { return s.ClusterID == "" || s.ClusterID != id.cluster() })
@@ -146,7 +146,7 @@ func (n *Node) updateVoteStatus(others []NodeInfo, asking time.Duration) error {
 		if !n.isSoleVoter() && n.raft.LastContact().IsZero() {
 			n.transport.sendHeartbeat(n.raft.CurrentTerm()) // otherwise this node starts an election at once, while others may still be starting
 		}
-		return n.setElections(n.cfg.HeartbeatTimeout, n.cfg.ElectionTimeout)
+		return n.setElectionTimeouts(n.cfg.HeartbeatTimeout, n.cfg.ElectionTimeout)
 	}
 	return nil
 }
@@ -163,24 +163,24 @@ func (n *Node) yieldsTo(s NodeInfo) bool {
 
 // checkRecovery returns ErrNotLost if this node was recovered although the old
 // members have a leader. done is false while they may still elect one.
-func (id *identity) checkRecovery(old []NodeInfo, addr string, asking, patience time.Duration) (done bool, err error) {
+func (id *identity) checkRecovery(old []NodeInfo, addr string, asking, timeout time.Duration) (done bool, err error) {
 	if id.Recovery == nil || len(old) == 0 {
 		return true, nil
 	}
 	for _, s := range old {
 		// Followers still report a lost leader for a while.
-		if s.Leader != "" && s.Leader != addr && (s.Leader == s.Addr || asking >= patience) {
+		if s.Leader != "" && s.Leader != addr && (s.Leader == s.Addr || asking >= timeout) {
 			return false, fmt.Errorf("%w: they have a leader at %s; restore the copy of the data directory from before the recovery, "+
 				"or move the data directory aside, run \"pemba cluster remove %s\" and let this node join again", ErrNotLost, s.Leader, id.NodeID)
 		}
 	}
-	return asking >= patience, nil
+	return asking >= timeout, nil
 }
 
 // abstain makes Raft a follower without a leader that never starts an election,
 // as on a node that has lost the majority.
 func (n *Node) abstain() error {
-	if err := n.setElections(never, never); err != nil {
+	if err := n.setElectionTimeouts(never, never); err != nil {
 		return err
 	}
 	if leader, _ := n.leader(); leader != "" || n.raft.State() != raft.Follower || n.raft.LastContact().IsZero() {
@@ -189,7 +189,7 @@ func (n *Node) abstain() error {
 	return nil
 }
 
-// setElections sets Raft's heartbeat and election timeouts.
-func (n *Node) setElections(heartbeat, election time.Duration) error {
-	return n.tune(n.raft, func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, election })
+// setElectionTimeouts sets Raft's heartbeat and election timeouts.
+func (n *Node) setElectionTimeouts(heartbeat, election time.Duration) error {
+	return n.reloadRaftConfig(n.raft, func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, election })
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// applied notifies goroutines that wait for a revision of the store. Raft's own
+// appliedWaiters notifies goroutines that wait for a revision of the store. Raft's own
 // applied index cannot be used, because it runs ahead of the state machine.
-type applied struct {
+type appliedWaiters struct {
 	store *store.Store
 
 	mu      sync.Mutex
@@ -26,7 +26,7 @@ type waiter struct {
 // wait returns a channel that is closed once the store has applied rev, and a
 // function that cancels the wait. It returns nil, nil if rev has already been
 // applied.
-func (a *applied) wait(rev uint64) (<-chan struct{}, func()) {
+func (a *appliedWaiters) wait(rev uint64) (<-chan struct{}, func()) {
 	if a.store.Revision() >= rev {
 		return nil, nil
 	}
@@ -39,10 +39,10 @@ func (a *applied) wait(rev uint64) (<-chan struct{}, func()) {
 	}
 	w := &waiter{rev: rev, done: make(chan struct{})}
 	heap.Push(&a.waiters, w)
-	return w.done, func() { a.leave(w) }
+	return w.done, func() { a.remove(w) }
 }
 
-func (a *applied) leave(w *waiter) {
+func (a *appliedWaiters) remove(w *waiter) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if w.at >= 0 {
@@ -52,7 +52,7 @@ func (a *applied) leave(w *waiter) {
 
 // advance notifies the goroutines whose revision has been applied. It is called
 // after each batch.
-func (a *applied) advance() {
+func (a *appliedWaiters) advance() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	rev := a.store.Revision()

@@ -73,7 +73,7 @@ func (w *backedUp) start(b BackupConfig, c cluster.Config) {
 			w.t.Errorf("close %s: %v", c.NodeID, err)
 		}
 		checker.Close()
-		w.lab.Gone(c.NodeID)
+		w.lab.Remove(c.NodeID)
 	}
 }
 

@@ -9,11 +9,11 @@ import (
 )
 
 func failureOut(f cluster.Failure) *nodev1.Failure {
-	return &nodev1.Failure{Sure: f.Sure, Reason: f.Reason, Message: f.Message, Fix: f.Fix}
+	return &nodev1.Failure{Sure: f.Certain, Reason: f.Reason, Message: f.Message, Fix: f.Fix}
 }
 
 func failureIn(f *nodev1.Failure) error {
-	return cluster.Failure{Sure: f.GetSure(), Reason: f.GetReason(), Message: f.GetMessage(), Fix: f.GetFix()}.Err()
+	return cluster.Failure{Certain: f.GetSure(), Reason: f.GetReason(), Message: f.GetMessage(), Fix: f.GetFix()}.Err()
 }
 
 func resultOut(r cluster.Result) *nodev1.Result {

@@ -29,10 +29,10 @@ func (v *verifier) wrongAnswers() []string {
 	if err != nil {
 		return []string{err.Error()}
 	}
-	asks := slices.DeleteFunc(slices.Clone(v.history.asks), func(a *ask) bool {
+	asks := slices.DeleteFunc(slices.Clone(v.history.checks), func(a *checkResult) bool {
 		return !inWorld(a.question.Object.Type)
 	})
-	slices.SortFunc(asks, func(a, b *ask) int { return cmp.Compare(a.rev, b.rev) })
+	slices.SortFunc(asks, func(a, b *checkResult) int { return cmp.Compare(a.rev, b.rev) })
 	var out []string
 	state := map[tuple.Key]tuple.Tuple{}
 	next := 0

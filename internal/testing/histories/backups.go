@@ -22,9 +22,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// archived is what a backup contains once it is restored.
-type archived struct {
-	base
+// backupContent is what a backup contains once it is restored.
+type backupContent struct {
+	operation
 	tuples map[tuple.Key]content
 }
 
@@ -32,7 +32,7 @@ type archived struct {
 func (c *client) backUp(ctx context.Context) {
 	for pause(ctx, 300*time.Millisecond) {
 		n := c.anyNode()
-		a := &archived{base: base{client: c.number, node: n.name(), call: c.history.now()}}
+		a := &backupContent{operation: operation{client: c.number, node: n.name(), call: c.history.now()}}
 		data, err := c.receiveBackup(ctx, n)
 		if status.Code(err) == codes.Unimplemented {
 			continue // a node of an earlier version
@@ -43,7 +43,7 @@ func (c *client) backUp(ctx context.Context) {
 		}
 		a.ret = c.history.now()
 		if err := a.restore(data); err != nil {
-			c.history.fault("backup of %s cannot be restored: %v", n.name(), err)
+			c.history.violation("backup of %s cannot be restored: %v", n.name(), err)
 			continue
 		}
 		c.history.addBackup(a)
@@ -53,7 +53,7 @@ func (c *client) backUp(ctx context.Context) {
 func (c *client) receiveBackup(ctx context.Context, n *node) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*attemptTimeout)
 	defer cancel()
-	stream, err := pb.NewClusterServiceClient(c.cluster.conns[n.place]).Backup(ctx, &pb.BackupRequest{})
+	stream, err := pb.NewClusterServiceClient(c.cluster.conns[n.index]).Backup(ctx, &pb.BackupRequest{})
 	if err != nil {
 		return nil, err
 	}
@@ -70,7 +70,7 @@ func (c *client) receiveBackup(ctx context.Context, n *node) ([]byte, error) {
 	}
 }
 
-func (a *archived) restore(data []byte) error {
+func (a *backupContent) restore(data []byte) error {
 	r, err := backup.NewReader(bytes.NewReader(data))
 	if err != nil {
 		return err
@@ -96,7 +96,7 @@ func (a *archived) restore(data []byte) error {
 	return nil
 }
 
-func (h *history) addBackup(a *archived) {
+func (h *history) addBackup(a *backupContent) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.backups = append(h.backups, a)
@@ -106,7 +106,7 @@ func (h *history) addBackup(a *archived) {
 func (v *verifier) wrongBackups() []string {
 	var out []string
 	all := slices.Clone(v.history.backups)
-	slices.SortFunc(all, func(a, b *archived) int { return cmp.Compare(a.rev, b.rev) })
+	slices.SortFunc(all, func(a, b *backupContent) int { return cmp.Compare(a.rev, b.rev) })
 	state := map[tuple.Key]content{}
 	next := 0
 	for _, a := range all {

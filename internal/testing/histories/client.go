@@ -31,44 +31,44 @@ type client struct {
 	history *history
 	rand    *rand.Rand
 	last    token // the newest token received; "" = none
-	tokens  *pool
-	trouble error         // error of the last attempt to write
+	tokens  *tokenPool
+	lastErr error         // error of the last attempt to write
 	clock   time.Duration // offset of its clock
 }
 
-// pool holds some of the tokens received, for questions at "exactly".
-type pool struct {
-	mu   sync.Mutex
-	some []token // guarded by mu
+// tokenPool holds some of the tokens received, for questions at "exactly".
+type tokenPool struct {
+	mu     sync.Mutex
+	tokens []token // guarded by mu
 }
 
-func (p *pool) add(r *rand.Rand, t token) {
+func (p *tokenPool) add(r *rand.Rand, t token) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.some) < 64 {
-		p.some = append(p.some, t)
+	if len(p.tokens) < 64 {
+		p.tokens = append(p.tokens, t)
 	} else {
-		p.some[r.IntN(len(p.some))] = t
+		p.tokens[r.IntN(len(p.tokens))] = t
 	}
 }
 
-func (p *pool) pick(r *rand.Rand) (token, bool) {
+func (p *tokenPool) pick(r *rand.Rand) (token, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if len(p.some) == 0 {
+	if len(p.tokens) == 0 {
 		return token{}, false
 	}
-	return p.some[r.IntN(len(p.some))], true
+	return p.tokens[r.IntN(len(p.tokens))], true
 }
 
 // anyNode returns a random node.
 func (c *client) anyNode() *node { return c.cluster.nodes[c.rand.IntN(len(c.cluster.nodes))] }
 
-// note records the token of an answer.
-func (c *client) note(text string) (uint64, bool) {
+// noteToken records the token of an answer.
+func (c *client) noteToken(text string) (uint64, bool) {
 	rev, err := revisionOf(text)
 	if err != nil {
-		c.history.fault("client %d: %v", c.number, err)
+		c.history.violation("client %d: %v", c.number, err)
 		return 0, false
 	}
 	if t := (token{text, rev}); rev >= c.last.rev {
@@ -78,19 +78,19 @@ func (c *client) note(text string) (uint64, bool) {
 	return rev, true
 }
 
-// fault records a violation that is evident without further analysis.
-func (h *history) fault(format string, args ...any) {
+// violation records a violation that is evident without further analysis.
+func (h *history) violation(format string, args ...any) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.faults) < 1000 {
-		h.faults = append(h.faults, fmt.Sprintf(format, args...))
+	if len(h.violations) < 1000 {
+		h.violations = append(h.violations, fmt.Sprintf(format, args...))
 	}
 }
 
 // expect records an error that no injected fault explains.
 func (c *client) expect(what string, n *node, err error) {
-	if why := mistaken(err); why != "" {
-		c.history.fault("client %d: %s on %s: %s", c.number, what, n.name(), why)
+	if why := unexpectedError(err); why != "" {
+		c.history.violation("client %d: %s on %s: %s", c.number, what, n.name(), why)
 	}
 }
 
@@ -104,7 +104,7 @@ func (c *client) write(ctx context.Context, updates ...*pb.Update) *write {
 	careless := c.rand.IntN(10) == 0
 	for attempt := 0; !c.attempt(ctx, w, attempt > 0); attempt++ {
 		if careless {
-			w.left = true
+			w.abandoned = true
 			return w
 		}
 		if !pause(ctx, time.Duration(20+c.rand.IntN(100))*time.Millisecond) {
@@ -123,22 +123,22 @@ func (c *client) newRequestID() string {
 	return id.String()
 }
 
-// attempt sends w to one node and reports whether the outcome is known. doubt says
+// attempt sends w to one node and reports whether the outcome is known. maybeApplied says
 // that an earlier attempt may have succeeded.
-func (c *client) attempt(ctx context.Context, w *write, doubt bool) bool {
+func (c *client) attempt(ctx context.Context, w *write, maybeApplied bool) bool {
 	n := c.anyNode()
 	w.node = n.name()
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	reply, err := pb.NewTupleServiceClient(c.cluster.conns[n.place]).Write(ctx, w.request)
+	reply, err := pb.NewTupleServiceClient(c.cluster.conns[n.index]).Write(ctx, w.request)
 	c.expect("write", n, err)
-	c.trouble = err
-	o, decided := fate(err)
-	if !decided && (doubt || o == unknown) {
+	c.lastErr = err
+	o, decided := outcomeOf(err)
+	if !decided && (maybeApplied || o == unknown) {
 		return false
 	}
 	if o == done {
-		rev, ok := c.note(reply.GetToken())
+		rev, ok := c.noteToken(reply.GetToken())
 		if !ok {
 			return false
 		}
@@ -148,8 +148,8 @@ func (c *client) attempt(ctx context.Context, w *write, doubt bool) bool {
 	return true
 }
 
-// choose returns a random level with a matching token.
-func (c *client) choose() (level, token) {
+// randomLevel returns a random level with a matching token.
+func (c *client) randomLevel() (level, token) {
 	switch n := c.rand.IntN(10); {
 	case n < 4:
 		return latest, token{}

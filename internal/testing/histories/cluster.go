@@ -80,8 +80,8 @@ func launch(ctx context.Context, dir string, s setup) (*cluster, error) {
 }
 
 // prepare creates the directories of a node.
-func (c *cluster) prepare(place int) error {
-	n := &node{place: place, site: c.net.sites[place], id: c.newName(), dir: filepath.Join(c.dir, fmt.Sprint("node", place+1))}
+func (c *cluster) prepare(index int) error {
+	n := &node{index: index, sandbox: c.net.sandboxes[index], id: c.newName(), dir: filepath.Join(c.dir, fmt.Sprint("node", index+1))}
 	for _, dir := range []string{n.disk(), n.control()} {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
@@ -93,7 +93,7 @@ func (c *cluster) prepare(place int) error {
 		}
 	}
 	var err error
-	n.grpc, n.raft = c.address(n.site.ip, "5000"), c.address(n.site.ip, "7000")
+	n.grpc, n.raft = c.address(n.sandbox.ip, "5000"), c.address(n.sandbox.ip, "7000")
 	conn, err := c.dial(n.grpc)
 	if err != nil {
 		return err
@@ -152,7 +152,7 @@ func (c *cluster) start(n *node) error {
 	}
 	if len(c.nodes) > 1 {
 		args = append(args, "--raft-addr", n.at(n.raft), "--join", c.addresses())
-		if n.name() == fmt.Sprintf("n%d", n.place+1) { // a bootstrap node
+		if n.name() == fmt.Sprintf("n%d", n.index+1) { // a bootstrap node
 			args = append(args, "--bootstrap-expect", fmt.Sprint(cmp.Or(c.expect, len(c.nodes))))
 		}
 	}
@@ -173,7 +173,7 @@ func (c *cluster) awaitAll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	for _, n := range c.nodes {
-		if err := until(ctx, func() error { return c.isReady(ctx, n) }); err != nil {
+		if err := retryUntil(ctx, func() error { return c.isReady(ctx, n) }); err != nil {
 			return fmt.Errorf("node %s does not get ready: %w", n.name(), err)
 		}
 	}
@@ -193,8 +193,8 @@ func (c *cluster) isReady(ctx context.Context, n *node) error {
 	return nil
 }
 
-// isWhole returns an error unless every node is a voter that has caught up.
-func (c *cluster) isWhole(ctx context.Context) error {
+// checkHealthy returns an error unless every node is a voter that has caught up.
+func (c *cluster) checkHealthy(ctx context.Context) error {
 	for _, n := range c.nodes {
 		if err := c.isReady(ctx, n); err != nil {
 			return err
@@ -220,7 +220,7 @@ func (c *cluster) isWhole(ctx context.Context) error {
 func (c *cluster) status(ctx context.Context, n *node) (*pb.StatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	return pb.NewClusterServiceClient(c.conns[n.place]).Status(ctx, &pb.StatusRequest{})
+	return pb.NewClusterServiceClient(c.conns[n.index]).Status(ctx, &pb.StatusRequest{})
 }
 
 // leader returns the node that reports itself as leader with the highest term, or
@@ -229,7 +229,7 @@ func (c *cluster) leader(ctx context.Context) *node {
 	var found *node
 	var term uint64
 	for _, n := range c.nodes {
-		if !n.answers() {
+		if !n.isRunning() {
 			continue
 		}
 		st, err := c.status(ctx, n)

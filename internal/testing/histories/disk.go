@@ -37,7 +37,7 @@ func (n *node) makeDisk(bytes int64) error {
 	return n.mount()
 }
 
-func (n *node) mount() error { return n.site.run("mount -o loop " + n.image() + " " + n.disk()) }
+func (n *node) mount() error { return n.sandbox.run("mount -o loop " + n.image() + " " + n.disk()) }
 
 // EXT4_IOC_SHUTDOWN, see ioctl_fs in the kernel: it does not even flush the journal.
 const (
@@ -48,7 +48,7 @@ const (
 // breakDisk makes every access to n's disk fail with an I/O error, except reads that
 // the kernel has cached.
 func (n *node) breakDisk() error {
-	f, err := os.Open(n.site.path(n.disk()))
+	f, err := os.Open(n.sandbox.path(n.disk()))
 	if err != nil {
 		return err
 	}
@@ -62,21 +62,21 @@ func (n *node) breakDisk() error {
 
 // repairDisk reverses breakDisk after the process has ended.
 func (n *node) repairDisk() error {
-	if err := n.site.run("umount " + n.disk()); err != nil {
+	if err := n.sandbox.run("umount " + n.disk()); err != nil {
 		return err
 	}
 	if err := n.mount(); err != nil {
 		return err
 	}
-	return n.drop() // the file may have reappeared
+	return n.removeFiller() // the file may have reappeared
 }
 
-// ballast is the file that fills n's disk.
-func (n *node) ballast() string { return n.site.path(filepath.Join(n.disk(), "ballast")) }
+// fillerFile is the file that fills n's disk.
+func (n *node) fillerFile() string { return n.sandbox.path(filepath.Join(n.disk(), "filler")) }
 
-// drop removes the ballast.
-func (n *node) drop() error {
-	if err := os.Remove(n.ballast()); !errors.Is(err, os.ErrNotExist) {
+// removeFiller removes the filler file.
+func (n *node) removeFiller() error {
+	if err := os.Remove(n.fillerFile()); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -84,7 +84,7 @@ func (n *node) drop() error {
 
 // fill uses all free space of n's disk.
 func (n *node) fill() error {
-	f, err := os.Create(n.ballast())
+	f, err := os.Create(n.fillerFile())
 	if err != nil {
 		return err
 	}
@@ -109,17 +109,17 @@ var canMount = sync.OnceValue(func() error {
 		return err
 	}
 	defer os.RemoveAll(dir)
-	s, err := newSite("", syscall.CLONE_NEWNS)
+	s, err := newSandbox("", syscall.CLONE_NEWNS)
 	if err != nil {
 		return err
 	}
 	defer s.close()
-	n := &node{site: s, dir: dir}
+	n := &node{sandbox: s, dir: dir}
 	if err := os.Mkdir(n.disk(), 0o700); err != nil {
 		return err
 	}
 	if err := n.makeDisk(16 << 20); err != nil {
-		return fmt.Errorf("disks of the nodes' own: %w", err)
+		return fmt.Errorf("separate disks: %w", err)
 	}
 	return s.run("umount " + n.disk())
 })

@@ -15,12 +15,12 @@ func TestDisk_LosesPower(t *testing.T) {
 	if err := canMount(); err != nil {
 		t.Skip(err)
 	}
-	s, err := newSite("", syscall.CLONE_NEWNS)
+	s, err := newSandbox("", syscall.CLONE_NEWNS)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.close()
-	n := &node{site: s, dir: t.TempDir()}
+	n := &node{sandbox: s, dir: t.TempDir()}
 	if err := os.Mkdir(n.disk(), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestDisk_LosesPower(t *testing.T) {
 	if err := n.fill(); err != nil {
 		t.Error(err)
 	}
-	if err := n.drop(); err != nil {
+	if err := n.removeFiller(); err != nil {
 		t.Error(err)
 	}
 	if err := s.run("umount " + n.disk()); err != nil {

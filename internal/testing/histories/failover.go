@@ -15,17 +15,17 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// loss is the effect of one loss of the leader on clients.
-type loss struct {
+// failoverResult is the effect of one loss of the leader on clients.
+type failoverResult struct {
 	pause  time.Duration // from the loss to the first acknowledged write that started after it
 	reads  int           // reads at "any" on the other nodes during and shortly after the loss
 	failed []string      // errors of failed reads
 }
 
-// losses are several measurements.
-type losses []loss
+// failoverResults are several measurements.
+type failoverResults []failoverResult
 
-func (l losses) pauses() []time.Duration {
+func (l failoverResults) pauses() []time.Duration {
 	var out []time.Duration
 	for _, x := range l {
 		out = append(out, x.pause)
@@ -34,10 +34,10 @@ func (l losses) pauses() []time.Duration {
 	return out
 }
 
-func (l losses) median() time.Duration  { return l.pauses()[len(l)/2] }
-func (l losses) longest() time.Duration { return l.pauses()[len(l)-1] }
+func (l failoverResults) median() time.Duration  { return l.pauses()[len(l)/2] }
+func (l failoverResults) longest() time.Duration { return l.pauses()[len(l)-1] }
 
-func (l losses) failed() []string {
+func (l failoverResults) failed() []string {
 	var out []string
 	for _, x := range l {
 		out = append(out, x.failed...)
@@ -45,7 +45,7 @@ func (l losses) failed() []string {
 	return out
 }
 
-func (l losses) String() string {
+func (l failoverResults) String() string {
 	reads := 0
 	for _, x := range l {
 		reads += x.reads
@@ -63,24 +63,24 @@ const writers = 8
 
 // loseLeader ends the leader with a signal under load, and restarts it after the
 // cluster has recovered.
-func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (loss, error) {
-	if err := until(ctx, func() error { return r.cluster.isWhole(ctx) }); err != nil {
-		return loss{}, err
+func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (failoverResult, error) {
+	if err := retryUntil(ctx, func() error { return r.cluster.checkHealthy(ctx) }); err != nil {
+		return failoverResult{}, err
 	}
 	leader := r.cluster.leader(ctx)
 	if leader == nil {
-		return loss{}, fmt.Errorf("there is no leader")
+		return failoverResult{}, fmt.Errorf("there is no leader")
 	}
 	load, stop := context.WithCancel(ctx)
 	defer stop()
 	var lost atomic.Int64 // time of the loss
-	first := make(chan moment, 1)
+	first := make(chan timestamp, 1)
 	var wg sync.WaitGroup
 	for range writers {
 		c := r.newClient()
 		wg.Go(func() { c.writeUntilLost(load, &lost, first) })
 	}
-	var l loss
+	var l failoverResult
 	var mu sync.Mutex
 	for _, n := range r.cluster.nodes {
 		if n == leader {
@@ -103,7 +103,7 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (loss, error) 
 	case at := <-first:
 		l.pause = time.Duration(at) - time.Duration(lost.Load())
 	case <-ctx.Done():
-		return l, fmt.Errorf("writes do not go on: %w", ctx.Err())
+		return l, fmt.Errorf("writes do not resume: %w", ctx.Err())
 	}
 	pause(ctx, time.Second)
 	stop()
@@ -114,7 +114,7 @@ func (r *run) loseLeader(ctx context.Context, sig syscall.Signal) (loss, error) 
 
 // writeUntilLost writes registers one after another through changing nodes, and
 // reports the first acknowledged write that started after the loss.
-func (c *client) writeUntilLost(ctx context.Context, lost *atomic.Int64, first chan<- moment) {
+func (c *client) writeUntilLost(ctx context.Context, lost *atomic.Int64, first chan<- timestamp) {
 	for n := 0; ctx.Err() == nil; n++ {
 		w := c.write(ctx, touch(registerTuple(c.number%registers, fmt.Sprintf("c%d-%d", c.number, n))))
 		at := lost.Load()
@@ -129,10 +129,10 @@ func (c *client) writeUntilLost(ctx context.Context, lost *atomic.Int64, first c
 
 // readAny reads at "any" from one node until ctx ends.
 func (c *client) readAny(ctx context.Context, n *node) (reads int, failed []string) {
-	q := someQuestion(c.rand)
+	q := randomQuestion(c.rand)
 	for pause(ctx, 2*time.Millisecond) {
 		attempt, cancel := context.WithTimeout(context.WithoutCancel(ctx), attemptTimeout)
-		_, err := pb.NewPermissionServiceClient(c.cluster.conns[n.place]).Check(attempt, &pb.CheckRequest{
+		_, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(attempt, &pb.CheckRequest{
 			Object: wireObject(q.Object), Permission: q.Permission, Subject: wireSubject(q.Subjects[0]),
 		})
 		cancel()

@@ -17,14 +17,14 @@ func TestHistory_Failover(t *testing.T) {
 	if length == 0 {
 		t.Skip("takes a minute; set PEMBA_SIM")
 	}
-	p := plan{setup: setup{program: built(t, false), nodes: 3, cut: true}, seed: seed, logf: t.Logf}
+	p := plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed, logf: t.Logf}
 	for _, c := range []struct {
 		name            string
 		signal          syscall.Signal
 		median, longest time.Duration // guaranteed limits
 	}{
 		{"kill", syscall.SIGKILL, 3 * time.Second, 6 * time.Second},
-		{"end", syscall.SIGTERM, 500 * time.Millisecond, 500 * time.Millisecond},
+		{"terminate", syscall.SIGTERM, 500 * time.Millisecond, 500 * time.Millisecond},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got := p.loseLeaders(t, c.signal, length)
@@ -39,7 +39,7 @@ func TestHistory_Failover(t *testing.T) {
 	}
 }
 
-func (p plan) loseLeaders(t *testing.T, sig syscall.Signal, length time.Duration) losses {
+func (p plan) loseLeaders(t *testing.T, sig syscall.Signal, length time.Duration) failoverResults {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), length+2*nodeTimeout)
 	defer cancel()
@@ -52,7 +52,7 @@ func (p plan) loseLeaders(t *testing.T, sig syscall.Signal, length time.Duration
 	if err := r.writeSchema(ctx); err != nil {
 		t.Fatal(err)
 	}
-	var out losses
+	var out failoverResults
 	end := time.Now().Add(length)
 	for len(out) < 3 || len(out) < 50 && time.Now().Before(end) {
 		l, err := r.loseLeader(ctx, sig)
@@ -61,7 +61,7 @@ func (p plan) loseLeaders(t *testing.T, sig syscall.Signal, length time.Duration
 		}
 		out = append(out, l)
 	}
-	for _, f := range r.history.faults {
+	for _, f := range r.history.violations {
 		t.Error(f)
 	}
 	return out

@@ -37,12 +37,12 @@ func simulation(t *testing.T) (seed uint64, length time.Duration) {
 	return seed, length
 }
 
-// survive runs a plan and fails the test if there are findings.
-func survive(t *testing.T, p plan) {
+// runPlan runs a plan and fails the test if there are findings.
+func runPlan(t *testing.T, p plan) {
 	t.Helper()
 	p.logf = t.Logf
-	t.Logf("seed %d: %d nodes, with seams: %v, own disks: %v, horizon: %v, hectic: %v", p.seed, p.nodes, p.program.faulty, p.disk > 0, p.horizon, p.hectic)
-	findings, err := p.carryOut(t.Context(), t.TempDir())
+	t.Logf("seed %d: %d nodes, with fault hooks: %v, own disks: %v, horizon: %v, rapid: %v", p.seed, p.nodes, p.program.faulty, p.disk > 0, p.horizon, p.rapid)
+	findings, err := p.execute(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func survive(t *testing.T, p plan) {
 	}
 }
 
-func built(t *testing.T, faulty bool) program {
+func buildProgram(t *testing.T, faulty bool) program {
 	t.Helper()
 	p, err := builds.build(faulty)
 	if err != nil {
@@ -66,9 +66,9 @@ func TestHistory_OneNode(t *testing.T) {
 	if length == 0 {
 		t.Parallel()
 	}
-	survive(t, plan{
-		setup: setup{program: built(t, false), nodes: 1}, seed: seed,
-		length: max(2*time.Second, length/10), faults: []string{"kill", "end"},
+	runPlan(t, plan{
+		setup: setup{program: buildProgram(t, false), nodes: 1}, seed: seed,
+		length: max(2*time.Second, length/10), faults: []string{"kill", "terminate"},
 	})
 }
 
@@ -81,17 +81,17 @@ const roundTime = 30 * time.Second
 // five nodes, short history retention, and faults without pauses.
 func TestHistory_Cluster(t *testing.T) {
 	seed, length := simulation(t)
-	p := plan{setup: setup{program: built(t, false), nodes: 3, cut: true}, seed: seed, length: 6 * time.Second}
+	p := plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed, length: 6 * time.Second}
 	if length == 0 {
 		t.Parallel()
-		survive(t, p)
+		runPlan(t, p)
 		return
 	}
 	p.length = min(length, roundTime)
 	end := time.Now().Add(length)
 	for round := uint64(0); round == 0 || time.Now().Before(end); round++ {
 		p.seed = seed + round
-		p.program, p.nodes, p.disk, p.horizon, p.env = built(t, round%2 == 1), 3, 0, 0, nil
+		p.program, p.nodes, p.disk, p.horizon, p.env = buildProgram(t, round%2 == 1), 3, 0, 0, nil
 		if p.seed%5 == 4 {
 			p.nodes = 5
 		}
@@ -101,11 +101,11 @@ func TestHistory_Cluster(t *testing.T) {
 		if p.seed%7 == 6 {
 			p.horizon = 5 * time.Second
 		}
-		p.hectic = p.seed%4 >= 2
+		p.rapid = p.seed%4 >= 2
 		if p.program.faulty {
 			p.env = []string{"PEMBA_FAULT_SNAPSHOT_BYTES=65536"}
 		}
-		t.Run("round", func(t *testing.T) { survive(t, p) })
+		t.Run("round", func(t *testing.T) { runPlan(t, p) })
 	}
 }
 
@@ -116,12 +116,12 @@ func TestHistory_Staleness(t *testing.T) {
 	if length == 0 {
 		t.Skip("takes a minute; set PEMBA_SIM")
 	}
-	p := plan{setup: setup{program: built(t, false), nodes: 3, cut: true}, seed: seed,
+	p := plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed,
 		length: max(time.Minute, length/4), faults: []string{"freeze", "freeze the leader"}, askConstantly: true}
 	if err := canUnshare(); err != nil {
 		t.Skip(err)
 	}
-	survive(t, p)
+	runPlan(t, p)
 }
 
 // TestHistory_LostLeader cuts nodes off only from their leader for a long time.
@@ -134,17 +134,17 @@ func TestHistory_LostLeader(t *testing.T) {
 	if err := canUnshare(); err != nil {
 		t.Skip(err)
 	}
-	survive(t, plan{setup: setup{program: built(t, false), nodes: 3, cut: true}, seed: seed,
-		length: max(time.Minute, length/4), faults: []string{"part one from the leader"}, prompt: true})
+	runPlan(t, plan{setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed,
+		length: max(time.Minute, length/4), faults: []string{"cut one from the leader"}, checkWatchDelay: true})
 }
 
-// TestHistory_Laggards delays commits on some nodes while clients move between nodes
+// TestHistory_SlowFollowers delays commits on some nodes while clients move between nodes
 // with their tokens.
-func TestHistory_Laggards(t *testing.T) {
+func TestHistory_SlowFollowers(t *testing.T) {
 	seed, length := simulation(t)
 	if length == 0 {
 		t.Skip("takes half a minute; set PEMBA_SIM")
 	}
-	survive(t, plan{setup: setup{program: built(t, true), nodes: 3, cut: true}, seed: seed,
-		length: max(roundTime, length/4), faults: []string{"lag", "slow network", "deafen", "stop", "bounce"}})
+	runPlan(t, plan{setup: setup{program: buildProgram(t, true), nodes: 3, cut: true}, seed: seed,
+		length: max(roundTime, length/4), faults: []string{"lag", "slow network", "cut incoming", "suspend", "restart"}})
 }

@@ -14,11 +14,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// moment is the time since the start of a history in nanoseconds, monotonic.
-type moment int64
+// timestamp is the time since the start of a history in nanoseconds, monotonic.
+type timestamp int64
 
 // never is the end time of an operation without a known end.
-const never = moment(math.MaxInt64)
+const never = timestamp(math.MaxInt64)
 
 // outcome is a client's knowledge about a write.
 type outcome uint8
@@ -43,11 +43,11 @@ const (
 
 func (l level) String() string { return [...]string{"any", "at least", "exactly", "latest"}[l] }
 
-// base contains the common fields of all recorded operations.
-type base struct {
+// operation contains the common fields of all recorded operations.
+type operation struct {
 	client    int
 	node      string // the last node asked
-	call, ret moment
+	call, ret timestamp
 	rev       uint64 // revision of the answer's view, or of a successful write
 }
 
@@ -83,25 +83,25 @@ func (c content) String() string {
 
 // write is one atomic write. It may have been sent several times.
 type write struct {
-	base
-	request *pb.WriteRequest
-	updates []update
-	outcome outcome
-	exists  bool // refused because a tuple exists, which reveals the state
-	left    bool // the client gave up
+	operation
+	request   *pb.WriteRequest
+	updates   []update
+	outcome   outcome
+	exists    bool // refused because a tuple exists, which reveals the state
+	abandoned bool // the client gave up
 }
 
 // read is the result of reading all registers.
 type read struct {
-	base
+	operation
 	level  level
 	at     uint64 // revision of the token that was sent
 	values map[string]string
 }
 
-// ask is the answer to one question.
-type ask struct {
-	base
+// checkResult is the answer to one question.
+type checkResult struct {
+	operation
 	level    level
 	at       uint64
 	question graph.Question // including the time that the answer reports
@@ -120,15 +120,15 @@ type watchedChanges struct {
 	name      string
 	first     uint64
 	revisions []revision
-	moves     int      // number of times it resumed on another node
-	seen      []moment // only subscribers: arrival time of each revision
-	ended     moment   // only subscribers: time when it stopped
+	moves     int         // number of times it resumed on another node
+	seen      []timestamp // only subscribers: arrival time of each revision
+	ended     timestamp   // only subscribers: time when it stopped
 }
 
 // statusReport is a node's status at one time.
 type statusReport struct {
 	node    string
-	at      moment
+	at      timestamp
 	term    uint64
 	leads   bool
 	applied uint64
@@ -139,18 +139,18 @@ type statusReport struct {
 type history struct {
 	began time.Time
 
-	mu       sync.Mutex // guards the fields below
-	writes   []*write
-	reads    []*read
-	asks     []*ask
-	followed []*watchedChanges
-	statuses []statusReport
-	estates  []*ownTenant
-	backups  []*archived
-	faults   []string // evident violations, in words
+	mu         sync.Mutex // guards the fields below
+	writes     []*write
+	reads      []*read
+	checks     []*checkResult
+	watches    []*watchedChanges
+	statuses   []statusReport
+	tenants    []*ownTenant
+	backups    []*backupContent
+	violations []string // evident violations, in words
 }
 
-func (h *history) now() moment { return moment(time.Since(h.began)) }
+func (h *history) now() timestamp { return timestamp(time.Since(h.began)) }
 
 func (h *history) addWrite(w *write) {
 	h.mu.Lock()
@@ -164,16 +164,16 @@ func (h *history) addRead(r *read) {
 	h.reads = append(h.reads, r)
 }
 
-func (h *history) addAsk(a *ask) {
+func (h *history) addCheck(a *checkResult) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.asks = append(h.asks, a)
+	h.checks = append(h.checks, a)
 }
 
 func (h *history) addWatched(f *watchedChanges) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.followed = append(h.followed, f)
+	h.watches = append(h.watches, f)
 }
 
 func (h *history) addStatus(s statusReport) {
@@ -185,5 +185,5 @@ func (h *history) addStatus(s statusReport) {
 func (h *history) addTenant(e *ownTenant) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.estates = append(h.estates, e)
+	h.tenants = append(h.tenants, e)
 }

@@ -37,14 +37,14 @@ type iamAnswer struct {
 	node              string
 	level             level
 	atLeast           uint64 // revision of the token that was sent
-	call              moment
+	call              timestamp
 	rev               uint64
 	allowed           bool
 }
 
 // ack is the time when a change was acknowledged, and a revision that includes it.
 type ack struct {
-	at  moment
+	at  timestamp
 	rev uint64
 }
 
@@ -237,7 +237,7 @@ func (r *iamRun) try(ctx context.Context, c *client, n *node, change iamChange, 
 	ctx, cancel := context.WithTimeout(r.world.as(ctx, "idempotency-key", key), attemptTimeout)
 	defer cancel()
 	var header metadata.MD
-	if err := change.make(ctx, r.cluster.conns[n.place], value, grpc.Header(&header)); err != nil {
+	if err := change.make(ctx, r.cluster.conns[n.index], value, grpc.Header(&header)); err != nil {
 		return 0, err
 	}
 	if len(header.Get("pemba-consistency-token")) != 1 {
@@ -255,8 +255,8 @@ func (r *iamRun) try(ctx context.Context, c *client, n *node, change iamChange, 
 	return rev, nil
 }
 
-// askRights asks all nodes random questions at all levels.
-func (r *iamRun) askRights(ctx context.Context, c *client) {
+// checkAccess asks all nodes random questions at all levels.
+func (r *iamRun) checkAccess(ctx context.Context, c *client) {
 	w := &r.world
 	for pause(ctx, time.Millisecond) {
 		q := iamAnswer{account: w.accounts[c.rand.IntN(3)], name: iamRoles[c.rand.IntN(2)], on: w.folders[c.rand.IntN(2)]}
@@ -265,7 +265,7 @@ func (r *iamRun) askRights(ctx context.Context, c *client) {
 		}
 		n := c.anyNode()
 		var at token
-		q.level, at = c.choose()
+		q.level, at = c.randomLevel()
 		q.node, q.atLeast, q.call = n.name(), at.rev, r.history.now()
 		if c.rand.IntN(4) == 0 {
 			if t, ok := r.tokens.pick(c.rand); ok {
@@ -273,7 +273,7 @@ func (r *iamRun) askRights(ctx context.Context, c *client) {
 			}
 		}
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
-		reply, err := iamv1.NewAccessServiceClient(r.cluster.conns[n.place]).Authorize(attempt, &iamv1.AuthorizeRequest{
+		reply, err := iamv1.NewAccessServiceClient(r.cluster.conns[n.index]).Authorize(attempt, &iamv1.AuthorizeRequest{
 			Identity:   &iamv1.AuthorizeRequest_Subject{Subject: &iamv1.Subject{Type: "serviceAccount", Id: q.account}},
 			Permission: q.name, ResourcePath: []*iamv1.Resource{folderOf(q.on)}, Consistency: consistency(q.level, at.text),
 		})
@@ -283,7 +283,7 @@ func (r *iamRun) askRights(ctx context.Context, c *client) {
 			continue
 		}
 		var ok bool
-		if q.rev, ok = c.note(reply.GetToken()); !ok {
+		if q.rev, ok = c.noteToken(reply.GetToken()); !ok {
 			return
 		}
 		q.allowed = reply.GetDecision() == pb.Decision_DECISION_ALLOWED
@@ -295,7 +295,7 @@ func (r *iamRun) askRights(ctx context.Context, c *client) {
 
 // maxIAMStaleness is the maximum age of an answer at "any": the program's limit plus half
 // a second for scheduling delays.
-const maxIAMStaleness = moment(10*time.Second + 500*time.Millisecond)
+const maxIAMStaleness = timestamp(10*time.Second + 500*time.Millisecond)
 
 // check compares every answer with the oracle at its revision, and the revision with
 // the requested level. It returns the numbers of answers.
@@ -313,14 +313,14 @@ func (r *iamRun) check() (allowed, denied, unsure int) {
 		case want == maybe:
 			unsure++
 		case (want == yes) != a.allowed:
-			r.history.fault("%s of %s on %s at revision %d (%s, %v): allowed %v", a.name, a.account, a.on, a.rev, a.node, a.level, a.allowed)
+			r.history.violation("%s of %s on %s at revision %d (%s, %v): allowed %v", a.name, a.account, a.on, a.rev, a.node, a.level, a.allowed)
 		case a.allowed:
 			allowed++
 		default:
 			denied++
 		}
 		if why := r.tooOld(a); why != "" {
-			r.history.fault("%s of %s on %s answered by %s: %s", a.name, a.account, a.on, a.node, why)
+			r.history.violation("%s of %s on %s answered by %s: %s", a.name, a.account, a.on, a.node, why)
 		}
 	}
 	return allowed, denied, unsure
@@ -328,8 +328,8 @@ func (r *iamRun) check() (allowed, denied, unsure int) {
 
 // tooOld returns why an answer's revision does not satisfy the request, or "".
 func (r *iamRun) tooOld(a iamAnswer) string {
-	newest := func(at moment) uint64 {
-		i, _ := slices.BinarySearchFunc(r.acks, at, func(x ack, at moment) int { return int(x.at - at) })
+	newest := func(at timestamp) uint64 {
+		i, _ := slices.BinarySearchFunc(r.acks, at, func(x ack, at timestamp) int { return int(x.at - at) })
 		if i == 0 {
 			return 0
 		}

@@ -20,15 +20,15 @@ func TestHistory_IAM(t *testing.T) {
 		t.Skip("takes half a minute; set PEMBA_SIM")
 	}
 	p := plan{
-		setup: setup{program: built(t, false), nodes: 3, cut: true, env: []string{"PEMBA_IAM_MASTER_KEY=" + credential.NewMasterKey().Text()}},
+		setup: setup{program: buildProgram(t, false), nodes: 3, cut: true, env: []string{"PEMBA_IAM_MASTER_KEY=" + credential.NewMasterKey().Text()}},
 		seed:  seed, length: max(roundTime, length/4), logf: t.Logf,
-		faults: []string{"kill", "kill the leader", "stop", "stop the leader", "cut off", "cut off the leader", "bounce the leader"},
+		faults: []string{"kill", "kill the leader", "suspend", "suspend the leader", "cut off", "cut off the leader", "restart the leader"},
 	}
 	r := &iamRun{run: run{plan: p, history: &history{began: time.Now()}}, world: iamWorld{facts: map[string]*fact{}}}
-	r.carryOut(t)
+	r.execute(t)
 }
 
-func (r *iamRun) carryOut(t *testing.T) {
+func (r *iamRun) execute(t *testing.T) {
 	ctx := t.Context()
 	var err error
 	if r.cluster, err = launch(ctx, t.TempDir(), r.setup); err != nil {
@@ -38,7 +38,7 @@ func (r *iamRun) carryOut(t *testing.T) {
 	if err := r.initialize(ctx); err != nil {
 		t.Fatalf("%v\n%s", err, r.cluster.logs())
 	}
-	r.workOnRights(ctx, t)
+	r.runWorkload(ctx, t)
 	settle, cancel := context.WithTimeout(ctx, 2*nodeTimeout)
 	defer cancel()
 	if err := r.cluster.awaitAll(settle); err != nil {
@@ -52,16 +52,16 @@ func (r *iamRun) carryOut(t *testing.T) {
 	if allowed < 100 || denied < 100 || unsure > (allowed+denied)/2 {
 		t.Error("that says too little")
 	}
-	if len(r.history.faults) > 0 {
+	if len(r.history.violations) > 0 {
 		r.saveData()
 	}
-	for _, f := range r.history.faults {
+	for _, f := range r.history.violations {
 		t.Errorf("seed %d: %s", r.seed, f)
 	}
 }
 
-// workOnRights runs clients and faults.
-func (r *iamRun) workOnRights(ctx context.Context, t *testing.T) {
+// runWorkload runs clients and faults.
+func (r *iamRun) runWorkload(ctx context.Context, t *testing.T) {
 	ctx, cancel := context.WithTimeout(ctx, r.length)
 	defer cancel()
 	const changers = 4
@@ -76,9 +76,9 @@ func (r *iamRun) workOnRights(ctx context.Context, t *testing.T) {
 	}
 	for range 8 {
 		c := r.newClient()
-		all.Go(func() { r.askRights(ctx, c) })
+		all.Go(func() { r.checkAccess(ctx, c) })
 	}
-	all.Go(func() { r.guard(ctx, cancel) })
+	all.Go(func() { r.watchExits(ctx, cancel) })
 	if err := r.injectFaults(ctx); err != nil {
 		t.Error(err)
 	}
@@ -89,7 +89,7 @@ func (r *iamRun) workOnRights(ctx context.Context, t *testing.T) {
 	all.Wait()
 }
 
-func TestIAMFact_IsKnownOutsideOfItsTurns(t *testing.T) {
+func TestIAMFact_IsKnownBetweenItsChanges(t *testing.T) {
 	f := &fact{}
 	f.begin(10, true)
 	f.end(19, 20)

@@ -17,9 +17,9 @@ const (
 	maybe // a change whose revision is unknown may have taken effect
 )
 
-// turn is one change of a fact. It took effect after the revision after, and no
+// transition is one change of a fact. It took effect after the revision after, and no
 // later than upTo.
-type turn struct {
+type transition struct {
 	after, upTo uint64
 	value       bool
 }
@@ -29,21 +29,21 @@ type turn struct {
 type fact struct {
 	name string
 
-	mu    sync.Mutex
-	turns []turn // guarded by mu
+	mu          sync.Mutex
+	transitions []transition // guarded by mu
 }
 
 // begin records the start of a change, end its success.
 func (f *fact) begin(after uint64, value bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.turns = append(f.turns, turn{after, math.MaxUint64, value})
+	f.transitions = append(f.transitions, transition{after, math.MaxUint64, value})
 }
 
 func (f *fact) end(after, upTo uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	t := &f.turns[len(f.turns)-1]
+	t := &f.transitions[len(f.transitions)-1]
 	t.after, t.upTo = after, upTo
 }
 
@@ -52,7 +52,7 @@ func (f *fact) at(rev uint64) truth {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	now := false
-	for _, t := range f.turns {
+	for _, t := range f.transitions {
 		switch {
 		case rev >= t.upTo:
 			now = t.value
@@ -66,8 +66,8 @@ func (f *fact) at(rev uint64) truth {
 	return no
 }
 
-// both is "and", either is "or".
-func both(a, b truth) truth {
+// and is "and", either is "or".
+func and(a, b truth) truth {
 	switch {
 	case a == no || b == no:
 		return no
@@ -77,7 +77,7 @@ func both(a, b truth) truth {
 	return maybe
 }
 
-func either(a, b truth) truth {
+func or(a, b truth) truth {
 	switch {
 	case a == yes || b == yes:
 		return yes
@@ -123,9 +123,9 @@ func (w *iamWorld) has(account, role, folder string, rev uint64) truth {
 			continue
 		}
 		for _, on := range []string{folder, w.cloud} {
-			out = either(out, w.fact(bindingFact(r, account, on), rev))
+			out = or(out, w.fact(bindingFact(r, account, on), rev))
 			for _, g := range w.groups {
-				out = either(out, both(w.fact(memberFact(account, g), rev), w.fact(bindingFact(r, g, on), rev)))
+				out = or(out, and(w.fact(memberFact(account, g), rev), w.fact(bindingFact(r, g, on), rev)))
 			}
 		}
 	}

@@ -17,77 +17,77 @@ import (
 // nemesis injects faults into a cluster, one after another. Not safe for concurrent
 // use. The name comes from Jepsen.
 type nemesis struct {
-	cluster *cluster
-	rand    *rand.Rand
-	logf    func(format string, args ...any)
-	quiet   bool     // do not log each fault
-	hectic  bool     // short faults with short pauses
-	struck  []string // injected faults, in order
+	cluster  *cluster
+	rand     *rand.Rand
+	logf     func(format string, args ...any)
+	quiet    bool     // do not log each fault
+	rapid    bool     // short faults with short pauses
+	injected []string // injected faults, in order
 }
 
-// A fault is something that can go wrong. Its strike lasts as long as hold and
+// A fault is something that can go wrong. It lasts as long as hold and
 // leaves a cluster that can recover without help.
 type fault struct {
-	name     string
-	possible func(*cluster) bool // nil = always
-	strike   func(*nemesis, context.Context, *node) error
-	leader   bool // n must be the leader; skipped if there is none
-	net      bool // affects only the network, so it can overlap with faults of processes
-	asked    bool // too slow for random selection; only used by name
+	name       string
+	possible   func(*cluster) bool // nil = always
+	inject     func(*nemesis, context.Context, *node) error
+	leader     bool // n must be the leader; skipped if there is none
+	net        bool // affects only the network, so it can overlap with faults of processes
+	byNameOnly bool // too slow for random selection; only used by name
 }
 
 // faults are all faults that a nemesis can inject.
 var faults = []fault{
-	{name: "kill", strike: (*nemesis).killFor},
-	{name: "kill the leader", strike: (*nemesis).killFor, leader: true},
-	{name: "bounce", strike: (*nemesis).restart},
-	{name: "bounce the leader", strike: (*nemesis).restart, leader: true},
-	{name: "stop", strike: (*nemesis).stopFor},
-	{name: "stop the leader", strike: (*nemesis).stopFor, leader: true},
-	{name: "kill all", strike: (*nemesis).killAll},
-	{name: "move all", strike: (*nemesis).moveAll, possible: canCut},
-	{name: "end", strike: (*nemesis).endAndStart},
-	{name: "end the leader", strike: (*nemesis).endAndStart, leader: true},
-	{name: "cut off", strike: (*nemesis).cutOff, possible: canCut, net: true},
-	{name: "cut off the leader", strike: (*nemesis).cutOff, leader: true, possible: canCut, net: true},
-	{name: "deafen", strike: (*nemesis).cutIncoming, possible: canCut, net: true},
-	{name: "deafen the leader", strike: (*nemesis).cutIncoming, leader: true, possible: canCut, net: true},
-	{name: "mute", strike: (*nemesis).cutOutgoing, possible: canCut, net: true},
-	{name: "mute the leader", strike: (*nemesis).cutOutgoing, leader: true, possible: canCut, net: true},
-	{name: "part one pair", strike: (*nemesis).cutPair, possible: canCut, net: true},
-	{name: "part one from the leader", strike: (*nemesis).cutPairLong, leader: true, possible: canCut, net: true, asked: true},
-	{name: "split", strike: (*nemesis).split, possible: canSplit, net: true},
-	{name: "split but for one", strike: (*nemesis).splitButOne, possible: canSplit, net: true},
-	{name: "slow disk", strike: (*nemesis).slowDisk, possible: hasSeams, net: true},
-	{name: "slow disk of the leader", strike: (*nemesis).slowDisk, leader: true, possible: hasSeams, net: true},
-	{name: "slow network", strike: (*nemesis).slowNetwork, possible: hasSeams, net: true},
-	{name: "lag", strike: (*nemesis).lag, possible: hasSeams, net: true},
-	{name: "wrong clock", strike: (*nemesis).setClock, possible: hasSeams, net: true},
-	{name: "wrong clock of the leader", strike: (*nemesis).setClock, leader: true, possible: hasSeams, net: true},
-	{name: "sync error", strike: (*nemesis).breakDisk, possible: hasSeams},
-	{name: "sync error of the leader", strike: (*nemesis).breakDisk, leader: true, possible: hasSeams},
-	{name: "full disk", strike: (*nemesis).fillDisk, possible: (*cluster).hasDisks},
-	{name: "full disk of the leader", strike: (*nemesis).fillDisk, leader: true, possible: (*cluster).hasDisks},
-	{name: "broken disk", strike: (*nemesis).breakFiles, possible: (*cluster).hasDisks},
-	{name: "broken disk of the leader", strike: (*nemesis).breakFiles, leader: true, possible: (*cluster).hasDisks},
-	{name: "power loss", strike: (*nemesis).losePower, possible: (*cluster).hasDisks},
-	{name: "power loss of all", strike: (*nemesis).losePowerOfAll, possible: (*cluster).hasDisks},
-	{name: "torn log", strike: (*nemesis).tearLog, possible: canJoin},
-	{name: "transfer", strike: (*nemesis).transfer, possible: canJoin},
-	{name: "freeze", strike: (*nemesis).freeze, possible: canCut, asked: true},
-	{name: "freeze the leader", strike: (*nemesis).freeze, leader: true, possible: canCut, asked: true},
+	{name: "kill", inject: (*nemesis).killFor},
+	{name: "kill the leader", inject: (*nemesis).killFor, leader: true},
+	{name: "restart", inject: (*nemesis).restart},
+	{name: "restart the leader", inject: (*nemesis).restart, leader: true},
+	{name: "suspend", inject: (*nemesis).stopFor},
+	{name: "suspend the leader", inject: (*nemesis).stopFor, leader: true},
+	{name: "kill all", inject: (*nemesis).killAll},
+	{name: "move all", inject: (*nemesis).moveAll, possible: canCut},
+	{name: "terminate", inject: (*nemesis).endAndStart},
+	{name: "terminate the leader", inject: (*nemesis).endAndStart, leader: true},
+	{name: "cut off", inject: (*nemesis).cutOff, possible: canCut, net: true},
+	{name: "cut off the leader", inject: (*nemesis).cutOff, leader: true, possible: canCut, net: true},
+	{name: "cut incoming", inject: (*nemesis).cutIncoming, possible: canCut, net: true},
+	{name: "cut incoming of the leader", inject: (*nemesis).cutIncoming, leader: true, possible: canCut, net: true},
+	{name: "cut outgoing", inject: (*nemesis).cutOutgoing, possible: canCut, net: true},
+	{name: "cut outgoing of the leader", inject: (*nemesis).cutOutgoing, leader: true, possible: canCut, net: true},
+	{name: "cut one pair", inject: (*nemesis).cutPair, possible: canCut, net: true},
+	{name: "cut one from the leader", inject: (*nemesis).cutPairLong, leader: true, possible: canCut, net: true, byNameOnly: true},
+	{name: "split", inject: (*nemesis).split, possible: canSplit, net: true},
+	{name: "split with a bridge", inject: (*nemesis).splitButOne, possible: canSplit, net: true},
+	{name: "slow disk", inject: (*nemesis).slowDisk, possible: hasFaultHooks, net: true},
+	{name: "slow disk of the leader", inject: (*nemesis).slowDisk, leader: true, possible: hasFaultHooks, net: true},
+	{name: "slow network", inject: (*nemesis).slowNetwork, possible: hasFaultHooks, net: true},
+	{name: "lag", inject: (*nemesis).lag, possible: hasFaultHooks, net: true},
+	{name: "wrong clock", inject: (*nemesis).setClock, possible: hasFaultHooks, net: true},
+	{name: "wrong clock of the leader", inject: (*nemesis).setClock, leader: true, possible: hasFaultHooks, net: true},
+	{name: "sync error", inject: (*nemesis).breakDisk, possible: hasFaultHooks},
+	{name: "sync error of the leader", inject: (*nemesis).breakDisk, leader: true, possible: hasFaultHooks},
+	{name: "full disk", inject: (*nemesis).fillDisk, possible: (*cluster).hasDisks},
+	{name: "full disk of the leader", inject: (*nemesis).fillDisk, leader: true, possible: (*cluster).hasDisks},
+	{name: "broken disk", inject: (*nemesis).breakFiles, possible: (*cluster).hasDisks},
+	{name: "broken disk of the leader", inject: (*nemesis).breakFiles, leader: true, possible: (*cluster).hasDisks},
+	{name: "power loss", inject: (*nemesis).losePower, possible: (*cluster).hasDisks},
+	{name: "power loss of all", inject: (*nemesis).losePowerOfAll, possible: (*cluster).hasDisks},
+	{name: "torn log", inject: (*nemesis).tearLog, possible: canJoin},
+	{name: "transfer", inject: (*nemesis).transfer, possible: canJoin},
+	{name: "freeze", inject: (*nemesis).freeze, possible: canCut, byNameOnly: true},
+	{name: "freeze the leader", inject: (*nemesis).freeze, leader: true, possible: canCut, byNameOnly: true},
 }
 
-func canCut(c *cluster) bool   { return c.net.canCut() }
-func canSplit(c *cluster) bool { return c.net.canCut() && len(c.nodes) > 3 }
-func hasSeams(c *cluster) bool { return c.program.faulty }
-func canJoin(c *cluster) bool  { return len(c.nodes) >= 3 }
+func canCut(c *cluster) bool        { return c.net.canCut() }
+func canSplit(c *cluster) bool      { return c.net.canCut() && len(c.nodes) > 3 }
+func hasFaultHooks(c *cluster) bool { return c.program.faulty }
+func canJoin(c *cluster) bool       { return len(c.nodes) >= 3 }
 
-// choose returns the named faults (all if there are no names) that are possible in
+// selectFaults returns the named faults (all if there are no names) that are possible in
 // the cluster.
-func choose(c *cluster, names ...string) []fault {
+func selectFaults(c *cluster, names ...string) []fault {
 	return slices.DeleteFunc(slices.Clone(faults), func(f fault) bool {
-		if len(names) == 0 && f.asked || len(names) > 0 && !slices.Contains(names, f.name) {
+		if len(names) == 0 && f.byNameOnly || len(names) > 0 && !slices.Contains(names, f.name) {
 			return true
 		}
 		return f.possible != nil && !f.possible(c)
@@ -111,36 +111,36 @@ func (m *nemesis) inject(ctx context.Context, f fault) error {
 			return nil
 		}
 	}
-	m.struck = append(m.struck, f.name)
+	m.injected = append(m.injected, f.name)
 	if !m.quiet {
 		m.logf("%s: %s", f.name, n.name())
 	}
-	if err := f.strike(m, ctx, n); err != nil {
+	if err := f.inject(m, ctx, n); err != nil {
 		return fmt.Errorf("%s %s: %w", f.name, n.name(), err)
 	}
 	return nil
 }
 
-// span returns a random duration between two numbers of milliseconds.
-func (m *nemesis) span(least, most int) time.Duration {
-	return time.Duration(least+m.rand.IntN(most-least)) * time.Millisecond
+// randomDuration returns a random duration between two numbers of milliseconds.
+func (m *nemesis) randomDuration(lo, hi int) time.Duration {
+	return time.Duration(lo+m.rand.IntN(hi-lo)) * time.Millisecond
 }
 
 // pauseLength returns the pause between two faults.
 func (m *nemesis) pauseLength() time.Duration {
-	if m.hectic {
-		return m.span(20, 500)
+	if m.rapid {
+		return m.randomDuration(20, 500)
 	}
-	return m.span(300, 1500)
+	return m.randomDuration(300, 1500)
 }
 
 // hold waits for the duration of a fault.
 func (m *nemesis) hold(ctx context.Context) {
-	most := 4000
-	if m.hectic {
-		most = 1500
+	hi := 4000
+	if m.rapid {
+		hi = 1500
 	}
-	pause(ctx, m.span(300, most))
+	pause(ctx, m.randomDuration(300, hi))
 }
 
 func (m *nemesis) killFor(ctx context.Context, n *node) error {
@@ -233,21 +233,21 @@ func (m *nemesis) cutWhile(wait func(), cuts ...[2][]int) error {
 	return m.cluster.net.heal()
 }
 
-func (m *nemesis) rest(n *node) []int { return others(len(m.cluster.nodes), n.place) }
+func (m *nemesis) otherIndexes(n *node) []int { return others(len(m.cluster.nodes), n.index) }
 
 func (m *nemesis) cutOff(ctx context.Context, n *node) error {
-	one, rest := []int{n.place}, m.rest(n)
+	one, rest := []int{n.index}, m.otherIndexes(n)
 	return m.cutFor(ctx, [2][]int{one, rest}, [2][]int{rest, one})
 }
 
 // cutIncoming drops the packets to n.
 func (m *nemesis) cutIncoming(ctx context.Context, n *node) error {
-	return m.cutFor(ctx, [2][]int{m.rest(n), {n.place}})
+	return m.cutFor(ctx, [2][]int{m.otherIndexes(n), {n.index}})
 }
 
 // cutOutgoing drops the packets from n.
 func (m *nemesis) cutOutgoing(ctx context.Context, n *node) error {
-	return m.cutFor(ctx, [2][]int{{n.place}, m.rest(n)})
+	return m.cutFor(ctx, [2][]int{{n.index}, m.otherIndexes(n)})
 }
 
 func (m *nemesis) cutPair(ctx context.Context, n *node) error {
@@ -257,14 +257,14 @@ func (m *nemesis) cutPair(ctx context.Context, n *node) error {
 // cutPairLong separates two nodes for much longer than the staleness limit of
 // "any".
 func (m *nemesis) cutPairLong(ctx context.Context, n *node) error {
-	return m.cutWhile(func() { pause(ctx, m.span(18_000, 22_000)) }, m.somePair(n)...)
+	return m.cutWhile(func() { pause(ctx, m.randomDuration(18_000, 22_000)) }, m.somePair(n)...)
 }
 
 // somePair returns the cuts between n and a random other node.
 func (m *nemesis) somePair(n *node) [][2][]int {
-	rest := m.rest(n)
+	rest := m.otherIndexes(n)
 	other := rest[m.rand.IntN(len(rest)):][:1]
-	return [][2][]int{{{n.place}, other}, {other, {n.place}}}
+	return [][2][]int{{{n.index}, other}, {other, {n.index}}}
 }
 
 // split separates the nodes into two random halves.
@@ -287,8 +287,8 @@ func (m *nemesis) freeze(ctx context.Context, n *node) error {
 	if err := n.signal(syscall.SIGSTOP, false); err != nil {
 		return err
 	}
-	pause(ctx, m.span(11_000, 14_000))
-	one, rest := []int{n.place}, m.rest(n)
+	pause(ctx, m.randomDuration(11_000, 14_000))
+	one, rest := []int{n.index}, m.otherIndexes(n)
 	err := errors.Join(m.cluster.net.cut(one, rest), m.cluster.net.cut(rest, one), n.signal(syscall.SIGCONT, false))
 	m.hold(ctx)
 	return errors.Join(err, m.cluster.net.heal())
@@ -299,7 +299,7 @@ func (m *nemesis) replace(n *node) error {
 	old := n.name()
 	ctx, cancel := context.WithTimeout(context.Background(), nodeTimeout)
 	defer cancel()
-	if err := until(ctx, func() error { return m.removeMember(ctx, n) }); err != nil {
+	if err := retryUntil(ctx, func() error { return m.removeMember(ctx, n) }); err != nil {
 		return fmt.Errorf("remove %s: %w", old, err)
 	}
 	if err := n.wipe(); err != nil {
@@ -313,7 +313,7 @@ func (m *nemesis) replace(n *node) error {
 }
 
 func (m *nemesis) removeMember(ctx context.Context, n *node) error {
-	other := m.rest(n)[m.rand.IntN(len(m.cluster.nodes)-1)]
+	other := m.otherIndexes(n)[m.rand.IntN(len(m.cluster.nodes)-1)]
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	_, err := pb.NewClusterServiceClient(m.cluster.conns[other]).RemoveNode(ctx, &pb.RemoveNodeRequest{Id: n.name()})

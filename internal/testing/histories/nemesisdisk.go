@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// ask creates a file in the control directory of n.
-func (m *nemesis) ask(n *node, name, text string) error {
+// enableFault creates a file in the control directory of n.
+func (m *nemesis) enableFault(n *node, name, text string) error {
 	return os.WriteFile(filepath.Join(n.control(), name), []byte(text), 0o600)
 }
 
-func (m *nemesis) unask(n *node, name string) error {
+func (m *nemesis) disableFault(n *node, name string) error {
 	return os.Remove(filepath.Join(n.control(), name))
 }
 
 func (m *nemesis) slowDisk(ctx context.Context, n *node) error {
-	if err := m.ask(n, "slow", m.span(20, 1500).String()); err != nil {
+	if err := m.enableFault(n, "slow", m.randomDuration(20, 1500).String()); err != nil {
 		return err
 	}
 	m.hold(ctx)
-	return m.unask(n, "slow")
+	return m.disableFault(n, "slow")
 }
 
 // slowNetwork delays the votes for n, and votes and entries sent to n, but not
@@ -38,15 +38,15 @@ func (m *nemesis) slowNetwork(ctx context.Context, n *node) error {
 	}
 	for _, o := range m.cluster.nodes {
 		name, text := control(o)
-		if err := m.ask(o, name, text); err != nil {
+		if err := m.enableFault(o, name, text); err != nil {
 			return err
 		}
 	}
-	pause(ctx, m.span(4000, 10_000)) // one or two elections
+	pause(ctx, m.randomDuration(4000, 10_000)) // one or two elections
 	var err error
 	for _, o := range m.cluster.nodes {
 		name, _ := control(o)
-		err = errors.Join(err, m.unask(o, name))
+		err = errors.Join(err, m.disableFault(o, name))
 	}
 	return err
 }
@@ -55,18 +55,18 @@ func (m *nemesis) slowNetwork(ctx context.Context, n *node) error {
 // The node must exit.
 func (m *nemesis) breakDisk(ctx context.Context, n *node) error {
 	n.expectExit()
-	if err := m.ask(n, "sync-error", ""); err != nil {
+	if err := m.enableFault(n, "sync-error", ""); err != nil {
 		return err
 	}
 	m.hold(ctx)
-	if err := m.unask(n, "sync-error"); err != nil {
+	if err := m.disableFault(n, "sync-error"); err != nil {
 		return err
 	}
-	return m.revive(n)
+	return m.restartIfExited(n)
 }
 
-// revive restarts n if its process has ended.
-func (m *nemesis) revive(n *node) error {
+// restartIfExited restarts n if its process has ended.
+func (m *nemesis) restartIfExited(n *node) error {
 	l := n.current()
 	pause(context.Background(), 200*time.Millisecond) // a failed node may be about to exit
 	select {
@@ -87,10 +87,10 @@ func (m *nemesis) fillDisk(ctx context.Context, n *node) error {
 		return err
 	}
 	m.hold(ctx)
-	if err := n.drop(); err != nil {
+	if err := n.removeFiller(); err != nil {
 		return err
 	}
-	return m.revive(n)
+	return m.restartIfExited(n)
 }
 
 // breakFiles makes every operation on n's file system fail. The node must exit
@@ -110,12 +110,12 @@ func (m *nemesis) breakFiles(ctx context.Context, n *node) error {
 // lag delays commits on n, by less than the timeout of clients.
 func (m *nemesis) lag(ctx context.Context, n *node) error {
 	var err error
-	for _, i := range m.rest(n) {
-		err = errors.Join(err, m.ask(m.cluster.nodes[i], "slow-to", n.at(n.raft)+" "+m.span(100, 900).String()))
+	for _, i := range m.otherIndexes(n) {
+		err = errors.Join(err, m.enableFault(m.cluster.nodes[i], "slow-to", n.at(n.raft)+" "+m.randomDuration(100, 900).String()))
 	}
 	m.hold(ctx)
-	for _, i := range m.rest(n) {
-		err = errors.Join(err, m.unask(m.cluster.nodes[i], "slow-to"))
+	for _, i := range m.otherIndexes(n) {
+		err = errors.Join(err, m.disableFault(m.cluster.nodes[i], "slow-to"))
 	}
 	return err
 }
@@ -125,24 +125,24 @@ const maxClockError = 20 * time.Second
 
 // setClock makes n's clock jump and return.
 func (m *nemesis) setClock(ctx context.Context, n *node) error {
-	if err := m.ask(n, "clock", m.span(-int(maxClockError.Milliseconds()), int(maxClockError.Milliseconds())).String()); err != nil {
+	if err := m.enableFault(n, "clock", m.randomDuration(-int(maxClockError.Milliseconds()), int(maxClockError.Milliseconds())).String()); err != nil {
 		return err
 	}
 	m.hold(ctx)
-	return m.unask(n, "clock")
+	return m.disableFault(n, "clock")
 }
 
 // tearLog damages the end of the log of a killed node. The node must refuse to
 // start, or recover. If it refuses, it returns with an empty disk and a new ID.
 func (m *nemesis) tearLog(ctx context.Context, n *node) error {
 	// A majority must never lose its disks.
-	if until(ctx, func() error { return m.cluster.isWhole(ctx) }) != nil {
+	if retryUntil(ctx, func() error { return m.cluster.checkHealthy(ctx) }) != nil {
 		return nil
 	}
 	if err := n.kill(); err != nil {
 		return err
 	}
-	if err := m.damage(n.site.path(filepath.Join(n.dataDir(), "raft.db"))); err != nil {
+	if err := m.damage(n.sandbox.path(filepath.Join(n.dataDir(), "raft.db"))); err != nil {
 		return err
 	}
 	if err := m.cluster.start(n); err != nil {
@@ -153,7 +153,7 @@ func (m *nemesis) tearLog(ctx context.Context, n *node) error {
 	// Do not stop when ctx ends: a node that refuses later would never be replaced.
 	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeTimeout)
 	defer cancel()
-	err := until(wait, func() error {
+	err := retryUntil(wait, func() error {
 		select {
 		case <-life.ended:
 			return nil

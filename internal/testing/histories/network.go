@@ -11,41 +11,41 @@ import (
 	"time"
 )
 
-// A network connects sites with a switch and can cut them off from each other. A cut
+// A network connects sandboxes with a switch and can cut them off from each other. A cut
 // drops packets silently, like a broken cable. Clients are at the hub, which is
 // never cut off.
 type network struct {
-	hub   *site // nil = all sites use loopback, and cuts are impossible
-	sites []*site
-	cuts  map[cut]bool
+	hub       *sandbox // nil = all sandboxes use loopback, and cuts are impossible
+	sandboxes []*sandbox
+	cuts      map[cut]bool
 }
 
-// cut drops packets from one site to another. Both are indexes into network.sites.
+// cut drops packets from one sandbox to another. Both are indexes into network.sandboxes.
 type cut struct{ from, to int }
 
 const netMask = "24"
 
-// loopback returns a network of n sites without cuts. Each has a random loopback
+// loopback returns a network of n sandboxes without cuts. Each has a random loopback
 // address, so that no other program takes the ports of a stopped node: outgoing
 // connections use ports of 127.0.0.1.
 func loopback(n int) (*network, error) {
 	w := &network{cuts: map[cut]bool{}}
 	for range n {
 		ip := fmt.Sprintf("127.%d.%d.%d", 1+rand.IntN(254), rand.IntN(256), 1+rand.IntN(254))
-		s, err := newSite(ip, 0)
+		s, err := newSandbox(ip, 0)
 		if err != nil {
 			w.close()
 			return nil, err
 		}
-		w.sites = append(w.sites, s)
+		w.sandboxes = append(w.sandboxes, s)
 	}
 	return w, nil
 }
 
-// separate returns a network of n sites, each with its own network and mount
+// separate returns a network of n sandboxes, each with its own network and mount
 // namespace.
 func separate(n int) (*network, error) {
-	hub, err := newSite("10.9.0.254", syscall.CLONE_NEWNET)
+	hub, err := newSandbox("10.9.0.254", syscall.CLONE_NEWNET)
 	if err != nil {
 		return nil, err
 	}
@@ -62,11 +62,11 @@ func separate(n int) (*network, error) {
 }
 
 func (w *network) attach(i int) error {
-	s, err := newSite(fmt.Sprintf("10.9.0.%d", i+1), syscall.CLONE_NEWNET|syscall.CLONE_NEWNS)
+	s, err := newSandbox(fmt.Sprintf("10.9.0.%d", i+1), syscall.CLONE_NEWNET|syscall.CLONE_NEWNS)
 	if err != nil {
 		return err
 	}
-	w.sites = append(w.sites, s)
+	w.sandboxes = append(w.sandboxes, s)
 	err = runAll(s, "ip link set lo up",
 		fmt.Sprintf("ip link add eth0 type veth peer name port%d netns %d", i, w.hub.tid),
 		"ip link set eth0 up", "ip addr add "+s.ip+"/"+netMask+" dev eth0",
@@ -79,7 +79,7 @@ func (w *network) attach(i int) error {
 	return w.hub.run(fmt.Sprintf("ip link set port%d master hub up", i))
 }
 
-func runAll(s *site, commands ...string) error {
+func runAll(s *sandbox, commands ...string) error {
 	for _, c := range commands {
 		if err := s.run(c); err != nil {
 			return err
@@ -88,10 +88,10 @@ func runAll(s *site, commands ...string) error {
 	return nil
 }
 
-// canCut reports whether sites can be cut off.
+// canCut reports whether sandboxes can be cut off.
 func (w *network) canCut() bool { return w.hub != nil }
 
-// cut starts dropping packets from each site in from to each site in to.
+// cut starts dropping packets from each sandbox in from to each sandbox in to.
 func (w *network) cut(from, to []int) error {
 	for _, f := range from {
 		for _, t := range to {
@@ -99,7 +99,7 @@ func (w *network) cut(from, to []int) error {
 			if f == t || w.cuts[c] {
 				continue
 			}
-			if err := w.sites[t].run(fmt.Sprintf("ip rule add pref %d from %s blackhole", 100+f, w.sites[f].ip)); err != nil {
+			if err := w.sandboxes[t].run(fmt.Sprintf("ip rule add pref %d from %s blackhole", 100+f, w.sandboxes[f].ip)); err != nil {
 				return err
 			}
 			w.cuts[c] = true
@@ -111,7 +111,7 @@ func (w *network) cut(from, to []int) error {
 // heal ends all cuts.
 func (w *network) heal() error {
 	for c := range w.cuts {
-		if err := w.sites[c.to].run(fmt.Sprintf("ip rule del pref %d", 100+c.from)); err != nil {
+		if err := w.sandboxes[c.to].run(fmt.Sprintf("ip rule del pref %d", 100+c.from)); err != nil {
 			return err
 		}
 		delete(w.cuts, c)
@@ -136,9 +136,9 @@ func (w *network) dial(ctx context.Context, addr string) (net.Conn, error) {
 	return conn, err
 }
 
-// close ends the sites' threads and the processes that they have started.
+// close ends the sandboxes' threads and the processes that they have started.
 func (w *network) close() {
-	for _, s := range w.sites {
+	for _, s := range w.sandboxes {
 		s.close()
 	}
 	if w.hub != nil {

@@ -56,19 +56,19 @@ func TestNetwork_CutIsOneWay(t *testing.T) {
 	say(there, here, "e", true)
 }
 
-// connect connects site 0 to site 1.
+// connect connects sandbox 0 to sandbox 1.
 func connect(t *testing.T, w *network) (from, to net.Conn) {
 	t.Helper()
 	var l net.Listener
-	err := w.sites[1].do(func() (err error) {
-		l, err = net.Listen("tcp", w.sites[1].ip+":7000")
+	err := w.sandboxes[1].do(func() (err error) {
+		l, err = net.Listen("tcp", w.sandboxes[1].ip+":7000")
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	err = w.sites[0].do(func() (err error) {
+	err = w.sandboxes[0].do(func() (err error) {
 		from, err = (&net.Dialer{Timeout: dialTimeout}).DialContext(context.Background(), "tcp", l.Addr().String())
 		return err
 	})

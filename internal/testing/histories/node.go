@@ -20,20 +20,20 @@ import (
 )
 
 // A node is a process of a cluster with its data directory. Its ID changes when its
-// disk is wiped; its place never changes.
+// disk is wiped; its index never changes.
 type node struct {
-	place int // index in cluster.nodes and network.sites
-	site  *site
-	grpc  string       // HOST:PORT for clients; see at
-	raft  string       // HOST:PORT for other nodes; see at
-	dir   string       // directory of data, log and control files, as the node sees it
-	moves atomic.Int64 // number of address changes
+	index   int // index in cluster.nodes and network.sandboxes
+	sandbox *sandbox
+	grpc    string       // HOST:PORT for clients; see at
+	raft    string       // HOST:PORT for other nodes; see at
+	dir     string       // directory of data, log and control files, as the node sees it
+	moves   atomic.Int64 // number of address changes
 
 	program string // path; "" = the cluster's
 
-	mu   sync.Mutex // guards the fields below
-	id   string
-	life *processRun // nil = not started
+	mu      sync.Mutex // guards the fields below
+	id      string
+	process *processRun // nil = not started
 }
 
 // A processRun is one run of a node's process.
@@ -78,7 +78,7 @@ func (n *node) control() string { return filepath.Join(n.dir, "control") }
 func (n *node) start(binary string, args, env []string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.life != nil {
+	if n.process != nil {
 		return fmt.Errorf("node %s runs", n.id)
 	}
 	log, err := os.OpenFile(n.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
@@ -89,11 +89,11 @@ func (n *node) start(binary string, args, env []string) error {
 	cmd := exec.Command(binary, args...)
 	cmd.Env = append(os.Environ(), env...)
 	cmd.Stdout, cmd.Stderr = log, log
-	if err := n.site.start(cmd); err != nil {
+	if err := n.sandbox.start(cmd); err != nil {
 		return fmt.Errorf("start node %s: %w", n.id, err)
 	}
 	l := &processRun{cmd: cmd, ended: make(chan struct{})}
-	n.life = l
+	n.process = l
 	go func() {
 		_ = cmd.Wait()
 		close(l.ended)
@@ -105,19 +105,19 @@ func (n *node) start(binary string, args, env []string) error {
 func (n *node) current() *processRun {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.life
+	return n.process
 }
 
-// signal sends sig to the process. doom says whether it is expected to end.
-func (n *node) signal(sig syscall.Signal, doom bool) error {
+// signal sends sig to the process. expectExit says whether it is expected to end.
+func (n *node) signal(sig syscall.Signal, expectExit bool) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.life == nil {
+	if n.process == nil {
 		return fmt.Errorf("node %s does not run", n.id)
 	}
-	n.life.exitExpected = n.life.exitExpected || doom
-	n.life.stopped = sig == syscall.SIGSTOP
-	err := n.life.cmd.Process.Signal(sig)
+	n.process.exitExpected = n.process.exitExpected || expectExit
+	n.process.stopped = sig == syscall.SIGSTOP
+	err := n.process.cmd.Process.Signal(sig)
 	if errors.Is(err, os.ErrProcessDone) {
 		return nil
 	}
@@ -128,16 +128,16 @@ func (n *node) signal(sig syscall.Signal, doom bool) error {
 func (n *node) expectExit() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.life != nil {
-		n.life.exitExpected = true
+	if n.process != nil {
+		n.process.exitExpected = true
 	}
 }
 
-// answers reports whether the process is running.
-func (n *node) answers() bool {
+// isRunning reports whether the process is running.
+func (n *node) isRunning() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.life != nil && !n.life.stopped
+	return n.process != nil && !n.process.stopped
 }
 
 // nodeTimeout limits every wait for a node. Machines that run tests can be busy.
@@ -158,7 +158,7 @@ func (n *node) end(wait time.Duration) int {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.life = nil
+	n.process = nil
 	return l.cmd.ProcessState.ExitCode()
 }
 
@@ -175,12 +175,12 @@ func (n *node) kill() error {
 func (n *node) unexpectedExit() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.life == nil || n.life.exitExpected {
+	if n.process == nil || n.process.exitExpected {
 		return ""
 	}
 	select {
-	case <-n.life.ended:
-		return fmt.Sprintf("node %s ended by itself: %v\n%s", n.id, n.life.cmd.ProcessState, n.tail(15))
+	case <-n.process.ended:
+		return fmt.Sprintf("node %s ended by itself: %v\n%s", n.id, n.process.cmd.ProcessState, n.tail(15))
 	default:
 		return ""
 	}
@@ -197,7 +197,7 @@ func (n *node) tail(lines int) string {
 }
 
 // wipe removes the data directory.
-func (n *node) wipe() error { return os.RemoveAll(n.site.path(n.dataDir())) }
+func (n *node) wipe() error { return os.RemoveAll(n.sandbox.path(n.dataDir())) }
 
 // pause waits for d and reports whether ctx is still active.
 func pause(ctx context.Context, d time.Duration) bool {
@@ -211,9 +211,9 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// until calls f every few milliseconds until it returns nil. When ctx ends, it
+// retryUntil calls f every few milliseconds until it returns nil. When ctx ends, it
 // returns f's last error.
-func until(ctx context.Context, f func() error) error {
+func retryUntil(ctx context.Context, f func() error) error {
 	for {
 		err := f()
 		if err == nil {
@@ -225,7 +225,7 @@ func until(ctx context.Context, f func() error) error {
 	}
 }
 
-// others returns the places of all nodes except the given ones.
+// others returns the indexes of all nodes except the given ones.
 func others(n int, but ...int) []int {
 	var out []int
 	for i := range n {
@@ -236,11 +236,11 @@ func others(n int, but ...int) []int {
 	return out
 }
 
-// expectNoExit reverses doom.
+// expectNoExit reverses expectExit.
 func (n *node) expectNoExit() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.life != nil {
-		n.life.exitExpected = false
+	if n.process != nil {
+		n.process.exitExpected = false
 	}
 }

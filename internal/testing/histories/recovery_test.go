@@ -12,15 +12,15 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// disaster starts a cluster with a schema, for tests in which operators act and
+// startForRecovery starts a cluster with a schema, for tests in which operators act and
 // acknowledged writes may be lost.
-func disaster(t *testing.T, s setup) *run {
+func startForRecovery(t *testing.T, s setup) *run {
 	t.Helper()
 	seed, length := simulation(t)
 	if length == 0 {
 		t.Skip("takes half a minute; set PEMBA_SIM")
 	}
-	s.program = built(t, false)
+	s.program = buildProgram(t, false)
 	r := &run{plan: plan{setup: s, seed: seed, logf: t.Logf}, history: &history{began: time.Now()}}
 	var err error
 	if r.cluster, err = launch(t.Context(), t.TempDir(), s); err != nil {
@@ -42,7 +42,7 @@ func disaster(t *testing.T, s setup) *run {
 func (r *run) write(t *testing.T, n *node) error {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 	defer cancel()
-	_, err := pb.NewTupleServiceClient(r.cluster.conns[n.place]).Write(ctx, &pb.WriteRequest{
+	_, err := pb.NewTupleServiceClient(r.cluster.conns[n.index]).Write(ctx, &pb.WriteRequest{
 		Updates: []*pb.Update{touch(registerTuple(0, fmt.Sprint(r.history.now())))},
 	})
 	return err
@@ -53,7 +53,7 @@ func (r *run) awaitWrite(t *testing.T, n *node) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), nodeTimeout)
 	defer cancel()
-	if err := until(ctx, func() error { return r.write(t, n) }); err != nil {
+	if err := retryUntil(ctx, func() error { return r.write(t, n) }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -86,14 +86,14 @@ func each(t *testing.T, nodes []*node, do func(*node) error) {
 }
 
 func (r *run) recover(n *node) error {
-	return n.site.run(fmt.Sprintf("%s cluster recover --data-dir %s --node-id %s --yes", r.program.path, n.dataDir(), n.name()))
+	return n.sandbox.run(fmt.Sprintf("%s cluster recover --data-dir %s --node-id %s --yes", r.program.path, n.dataDir(), n.name()))
 }
 
-func (r *run) awaitWhole(t *testing.T) {
+func (r *run) awaitHealthy(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), nodeTimeout)
 	defer cancel()
-	if err := until(ctx, func() error { return r.cluster.isWhole(ctx) }); err != nil {
+	if err := retryUntil(ctx, func() error { return r.cluster.checkHealthy(ctx) }); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -101,7 +101,7 @@ func (r *run) awaitWhole(t *testing.T) {
 // TestHistory_LostMajorityReturns recovers one node of three. The others return with
 // their disks and must not form a cluster of their own.
 func TestHistory_LostMajorityReturns(t *testing.T) {
-	r := disaster(t, setup{nodes: 3, cut: true})
+	r := startForRecovery(t, setup{nodes: 3, cut: true})
 	all, one, lost := r.cluster.nodes, r.cluster.nodes[0], r.cluster.nodes[1:]
 	each(t, all, (*node).kill)
 	each(t, all[:1], r.recover)
@@ -112,14 +112,14 @@ func TestHistory_LostMajorityReturns(t *testing.T) {
 	each(t, lost, (*node).kill)
 	each(t, lost, (*node).wipe)
 	each(t, lost, r.cluster.start)
-	r.awaitWhole(t)
+	r.awaitHealthy(t)
 	r.whileWorking(t, all...)
 }
 
 // TestHistory_RecoveryBesideMajority recovers a node although the majority is
 // healthy. The node must exit and must not disturb the others.
 func TestHistory_RecoveryBesideMajority(t *testing.T) {
-	r := disaster(t, setup{nodes: 3, cut: true})
+	r := startForRecovery(t, setup{nodes: 3, cut: true})
 	one, rest := r.cluster.nodes[0], r.cluster.nodes[1:]
 	each(t, r.cluster.nodes[:1], (*node).kill)
 	each(t, r.cluster.nodes[:1], r.recover)
@@ -134,21 +134,21 @@ func TestHistory_RecoveryBesideMajority(t *testing.T) {
 // TestHistory_DisksNotMounted starts three of five nodes without their disks while
 // the others are down. They are enough to bootstrap a new cluster, and must not.
 func TestHistory_DisksNotMounted(t *testing.T) {
-	r := disaster(t, setup{nodes: 5, expect: 3, cut: true})
-	r.awaitWhole(t)
+	r := startForRecovery(t, setup{nodes: 5, expect: 3, cut: true})
+	r.awaitHealthy(t)
 	all, bare := r.cluster.nodes, r.cluster.nodes[:3]
-	aside := func(n *node) string { return n.site.path(n.dataDir()) + ".aside" }
+	aside := func(n *node) string { return n.sandbox.path(n.dataDir()) + ".aside" }
 	each(t, all, (*node).kill)
-	each(t, bare, func(n *node) error { return os.Rename(n.site.path(n.dataDir()), aside(n)) })
+	each(t, bare, func(n *node) error { return os.Rename(n.sandbox.path(n.dataDir()), aside(n)) })
 	each(t, bare, r.cluster.start)
 	r.whileWorking(t)
 	each(t, all[3:], r.cluster.start)
 	r.whileWorking(t)
 	each(t, bare, (*node).kill)
 	each(t, bare, (*node).wipe)
-	each(t, bare, func(n *node) error { return os.Rename(aside(n), n.site.path(n.dataDir())) })
+	each(t, bare, func(n *node) error { return os.Rename(aside(n), n.sandbox.path(n.dataDir())) })
 	each(t, bare, r.cluster.start)
-	r.awaitWhole(t)
+	r.awaitHealthy(t)
 	r.whileWorking(t, all...)
 }
 
@@ -159,8 +159,8 @@ func TestHistory_AllAddressesChange(t *testing.T) {
 	if length == 0 {
 		t.Skip("takes a minute; set PEMBA_SIM")
 	}
-	survive(t, plan{
-		setup: setup{program: built(t, false), nodes: 3, cut: true}, seed: seed,
+	runPlan(t, plan{
+		setup: setup{program: buildProgram(t, false), nodes: 3, cut: true}, seed: seed,
 		length: min(length, 2*roundTime), faults: []string{"move all"},
 	})
 }

@@ -28,7 +28,7 @@ func (c *client) askReplica(ctx context.Context, home *node) {
 	var copies snapshotCount
 	to, err := c.connect(home, grpc.WithChainStreamInterceptor(copies.intercept))
 	if err != nil {
-		c.history.fault("replica: %v", err)
+		c.history.violation("replica: %v", err)
 		return
 	}
 	defer to.Close()
@@ -38,30 +38,30 @@ func (c *client) askReplica(ctx context.Context, home *node) {
 	}
 	r, err := replica.Open(ctx, to, config)
 	if err != nil {
-		c.history.fault("replica: %v", err)
+		c.history.violation("replica: %v", err)
 		return
 	}
 	defer r.Close()
-	for c.rest(ctx) {
+	for c.think(ctx) {
 		if c.rand.IntN(20) == 0 {
-			c.write(ctx, someUpdates(c.rand)...) // the next question may have its token
+			c.write(ctx, randomUpdates(c.rand)...) // the next question may have its token
 		}
 		c.askOneReplica(ctx, r)
 	}
 	resumes := c.cluster.horizon == 0 && !c.cluster.mixed
 	if s := r.Status(); s.Lost > 0 || resumes && copies.repeated.Load() > 0 {
-		c.history.fault("replica from %s has received %d more snapshots: %+v", home.name(), copies.repeated.Load(), s)
+		c.history.violation("replica from %s has received %d more snapshots: %+v", home.name(), copies.repeated.Load(), s)
 	}
 }
 
 func (c *client) askOneReplica(ctx context.Context, r *replica.Replica) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	l, t := c.choose()
+	l, t := c.randomLevel()
 	if l == latest {
 		l = anyLevel // only nodes answer at latest
 	}
-	a := &ask{level: l, at: t.rev, question: someQuestion(c.rand)}
+	a := &checkResult{level: l, at: t.rev, question: randomQuestion(c.rand)}
 	a.client, a.node, a.call = c.number, "a replica", c.history.now()
 	q := pemba.CheckRequest{Object: a.question.Object, Permission: a.question.Permission, Subject: a.question.Subjects[0]}
 	switch l {
@@ -80,9 +80,9 @@ func (c *client) askOneReplica(ctx context.Context, r *replica.Replica) {
 		a.stale = replicaStaleness
 	}
 	a.decision, a.question.Now = decisions[answer.Decision], answer.Time.UnixNano()
-	if rev, ok := c.note(answer.Token); ok {
+	if rev, ok := c.noteToken(answer.Token); ok {
 		a.rev = rev
-		c.history.addAsk(a)
+		c.history.addCheck(a)
 	}
 }
 

@@ -24,13 +24,13 @@ import (
 // plan describes one run of the harness.
 type plan struct {
 	setup
-	seed          uint64
-	length        time.Duration // duration of the phase with clients and faults
-	faults        []string      // names; nil = all possible faults
-	askConstantly bool          // ask every node at "any" all the time
-	prompt        bool          // check that subscribers see changes in time
-	hectic        bool          // short faults with short pauses
-	quiet         bool          // do not log each fault
+	seed            uint64
+	length          time.Duration // duration of the phase with clients and faults
+	faults          []string      // names; nil = all possible faults
+	askConstantly   bool          // ask every node at "any" all the time
+	checkWatchDelay bool          // check that subscribers see changes in time
+	rapid           bool          // short faults with short pauses
+	quiet           bool          // do not log each fault
 
 	steps func(context.Context, *run) error // in place of faults; the clients end after them
 
@@ -42,14 +42,14 @@ type run struct {
 	plan
 	cluster *cluster
 	history *history
-	tokens  pool
+	tokens  tokenPool
 	base    token // of the schema; all other data are newer
 	clients int
 }
 
-// carryOut runs a cluster in dir with clients and faults and returns the violations,
+// execute runs a cluster in dir with clients and faults and returns the violations,
 // in words. An error means that there is no result.
-func (p plan) carryOut(ctx context.Context, dir string) (findings []string, err error) {
+func (p plan) execute(ctx context.Context, dir string) (findings []string, err error) {
 	r := &run{plan: p, history: &history{began: time.Now()}}
 	if r.cluster, err = launch(ctx, dir, p.setup); err != nil {
 		return nil, err
@@ -59,22 +59,22 @@ func (p plan) carryOut(ctx context.Context, dir string) (findings []string, err 
 		return nil, err
 	}
 	if err := r.work(ctx); err != nil {
-		r.history.fault("%v", err)
+		r.history.violation("%v", err)
 	}
 	worked := time.Now()
-	v, err := r.settle(ctx)
+	v, err := r.converge(ctx)
 	settled := time.Now()
 	if err != nil {
-		r.history.fault("%v\n%s", err, r.cluster.logs())
+		r.history.violation("%v\n%s", err, r.cluster.logs())
 		r.saveData()
 		v := &verifier{history: r.history}
-		v.reportFaults()
+		v.reportViolations()
 		return v.found, nil
 	}
 	if findings = v.verify(); len(findings) > 0 {
 		r.saveData()
 	}
-	r.logf("%s; settled in %v, verified in %v", r.summary(v), settled.Sub(worked).Round(time.Millisecond), time.Since(settled).Round(time.Millisecond))
+	r.logf("%s; converged in %v, verified in %v", r.summary(v), settled.Sub(worked).Round(time.Millisecond), time.Since(settled).Round(time.Millisecond))
 	return findings, nil
 }
 
@@ -89,7 +89,7 @@ func (r *run) saveData() {
 	for _, n := range r.cluster.nodes {
 		_ = n.signal(syscall.SIGQUIT, true) // adds stack traces to its log
 		n.end(5 * time.Second)
-		err = errors.Join(err, os.CopyFS(filepath.Join(to, n.name()), os.DirFS(n.site.path(n.dataDir()))))
+		err = errors.Join(err, os.CopyFS(filepath.Join(to, n.name()), os.DirFS(n.sandbox.path(n.dataDir()))))
 		text, readErr := os.ReadFile(n.logFile())
 		err = errors.Join(err, readErr, os.WriteFile(filepath.Join(to, n.name()+".log"), text, 0o600))
 	}
@@ -111,7 +111,7 @@ func (r *run) writeSchema(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	var reply *pb.WriteSchemaResponse
-	err := until(ctx, func() (err error) {
+	err := retryUntil(ctx, func() (err error) {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
 		reply, err = pb.NewSchemaServiceClient(r.cluster.conns[0]).WriteSchema(ctx, &pb.WriteSchemaRequest{Schema: schemaText})
@@ -126,7 +126,7 @@ func (r *run) writeSchema(ctx context.Context) error {
 	}
 	c := r.newClient()
 	for _, n := range r.cluster.nodes { // at "any" a node may not have the schema yet
-		if err := until(ctx, func() error { return c.readOnce(ctx, n, atLeast, r.base) }); err != nil {
+		if err := retryUntil(ctx, func() error { return c.readOnce(ctx, n, atLeast, r.base) }); err != nil {
 			return fmt.Errorf("read on node %s: %w", n.name(), err)
 		}
 	}
@@ -149,11 +149,11 @@ func (r *run) work(ctx context.Context) error {
 	start(2, (*client).changeWorld)
 	start(2, (*client).askQuestions)
 	start(1, (*client).testNewEnemy)
-	start(1, (*client).keepTenants)
-	start(1, (*client).look)
+	start(1, (*client).churnTenants)
+	start(1, (*client).pollStatus)
 	start(1, (*client).backUp)
 	start(2, func(c *client, ctx context.Context) {
-		_ = c.follow(ctx, fmt.Sprint("watcher ", c.number), r.base, 0, r.cluster.nodes) // it ends with ctx
+		_ = c.watch(ctx, fmt.Sprint("watcher ", c.number), r.base, 0, r.cluster.nodes) // it ends with ctx
 	})
 	for _, n := range r.cluster.nodes {
 		start(1, func(c *client, ctx context.Context) { c.subscribe(ctx, n) })
@@ -162,7 +162,7 @@ func (r *run) work(ctx context.Context) error {
 			start(4, func(c *client, ctx context.Context) { c.askConstantly(ctx, n) })
 		}
 	}
-	wg.Go(func() { r.guard(ctx, cancel) })
+	wg.Go(func() { r.watchExits(ctx, cancel) })
 	err := r.injectFaults(ctx)
 	if r.steps != nil {
 		cancel()
@@ -177,26 +177,26 @@ func (r *run) injectFaults(ctx context.Context) error {
 	if r.steps != nil {
 		return r.steps(ctx, r)
 	}
-	all := choose(r.cluster, r.faults...)
+	all := selectFaults(r.cluster, r.faults...)
 	of := func(net bool) []fault {
 		return slices.DeleteFunc(slices.Clone(all), func(f fault) bool { return f.net != net })
 	}
 	errs := make([]error, 2)
 	var wg sync.WaitGroup
 	for i, net := range []bool{false, true} {
-		m := &nemesis{cluster: r.cluster, rand: rand.New(rand.NewPCG(r.seed, 1<<32+uint64(i))), logf: r.logf, quiet: r.quiet, hectic: r.hectic}
+		m := &nemesis{cluster: r.cluster, rand: rand.New(rand.NewPCG(r.seed, 1<<32+uint64(i))), logf: r.logf, quiet: r.quiet, rapid: r.rapid}
 		wg.Go(func() { errs[i] = m.injectFaults(ctx, of(net)) })
 	}
 	wg.Wait()
 	return errors.Join(errs...)
 }
 
-// guard ends the run if a process ends unexpectedly.
-func (r *run) guard(ctx context.Context, cancel func()) {
+// watchExits ends the run if a process ends unexpectedly.
+func (r *run) watchExits(ctx context.Context, cancel func()) {
 	for pause(ctx, 50*time.Millisecond) {
 		for _, n := range r.cluster.nodes {
 			if why := n.unexpectedExit(); why != "" {
-				r.history.fault("%s", why)
+				r.history.violation("%s", why)
 				cancel()
 				return
 			}
@@ -204,9 +204,9 @@ func (r *run) guard(ctx context.Context, cancel func()) {
 	}
 }
 
-// settle waits until the cluster is healthy, determines the outcomes of all writes,
+// converge waits until the cluster is healthy, determines the outcomes of all writes,
 // and compares the nodes with each other.
-func (r *run) settle(ctx context.Context) (*verifier, error) {
+func (r *run) converge(ctx context.Context) (*verifier, error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*nodeTimeout)
 	defer cancel()
 	if err := r.cluster.awaitAll(ctx); err != nil {
@@ -226,7 +226,7 @@ func (r *run) settle(ctx context.Context) (*verifier, error) {
 	if err := r.checkOwnTenants(ctx, c); err != nil {
 		return nil, err
 	}
-	v := &verifier{history: r.history, first: r.base.rev, last: c.last.rev, prompt: r.prompt}
+	v := &verifier{history: r.history, first: r.base.rev, last: c.last.rev, checkWatchDelay: r.checkWatchDelay}
 	if err := r.compareHashes(ctx); err != nil {
 		return nil, err
 	}
@@ -241,19 +241,19 @@ func (r *run) settle(ctx context.Context) (*verifier, error) {
 func (r *run) compareHistories(ctx context.Context, c *client, v *verifier) error {
 	end := c.last
 	for i, n := range r.cluster.nodes {
-		if err := until(ctx, func() error { return c.readOnce(ctx, n, latest, token{}) }); err != nil {
+		if err := retryUntil(ctx, func() error { return c.readOnce(ctx, n, latest, token{}) }); err != nil {
 			return fmt.Errorf("node %s does not answer at latest: %w", n.name(), err)
 		}
 		log, err := r.readHistory(ctx, n, end)
 		if err != nil {
-			return fmt.Errorf("node %s does not tell what has happened: %w", n.name(), err)
+			return fmt.Errorf("node %s does not return its history: %w", n.name(), err)
 		}
 		if i == 0 {
 			v.log = log
 		} else if why := differs(v.log, log); why != "" {
-			r.history.fault("node %s tells another history than the first: it %s", n.name(), why)
+			r.history.violation("node %s has a history that differs from the first: it %s", n.name(), why)
 		} else if why := differs(log, v.log); why != "" {
-			r.history.fault("node %s tells another history than the first, which %s", n.name(), why)
+			r.history.violation("node %s has a history that differs from the first, which %s", n.name(), why)
 		}
 		if err := r.compare(ctx, n, end, v.log); err != nil {
 			return fmt.Errorf("export of node %s: %w", n.name(), err)
@@ -265,17 +265,17 @@ func (r *run) compareHistories(ctx context.Context, c *client, v *verifier) erro
 // resolve repeats writes with an unknown outcome, except some.
 func (r *run) resolve(ctx context.Context, c *client) error {
 	for _, w := range r.history.writes {
-		if w.outcome != unknown || w.left {
+		if w.outcome != unknown || w.abandoned {
 			continue
 		}
-		err := until(ctx, func() error {
+		err := retryUntil(ctx, func() error {
 			if !c.attempt(ctx, w, true) {
-				return c.trouble
+				return c.lastErr
 			}
 			return nil
 		})
 		if err != nil {
-			return fmt.Errorf("client %d's write is never settled: %w", w.client, err)
+			return fmt.Errorf("client %d's write never gets an outcome: %w", w.client, err)
 		}
 	}
 	return nil
@@ -285,13 +285,13 @@ func (r *run) resolve(ctx context.Context, c *client) error {
 func (r *run) readHistory(ctx context.Context, n *node, end token) ([]revision, error) {
 	f := &watchedChanges{name: "account of " + n.name(), first: r.base.rev}
 	c, from := r.newClient(), r.base
-	err := until(ctx, func() error { return c.stream(ctx, n, &from, f, end.rev) })
+	err := retryUntil(ctx, func() error { return c.stream(ctx, n, &from, f, end.rev) })
 	return f.revisions, err
 }
 
 // compare compares an export of n with the history.
 func (r *run) compare(ctx context.Context, n *node, end token, log []revision) error {
-	stream, err := pb.NewTupleServiceClient(r.cluster.conns[n.place]).Export(ctx, &pb.ExportRequest{Consistency: consistency(exactly, end.text)})
+	stream, err := pb.NewTupleServiceClient(r.cluster.conns[n.index]).Export(ctx, &pb.ExportRequest{Consistency: consistency(exactly, end.text)})
 	if err != nil {
 		return err
 	}
@@ -315,12 +315,12 @@ func (r *run) compare(ctx context.Context, n *node, end token, log []revision) e
 	for key, c := range want {
 		// Exports omit expired tuples.
 		if have, ok := got[key]; have != c && (ok || c.expires == 0) {
-			r.history.fault("node %s exports %s as %v, want %v", n.name(), key, have, c)
+			r.history.violation("node %s exports %s as %v, want %v", n.name(), key, have, c)
 		}
 	}
 	for key := range got {
 		if _, ok := want[key]; !ok {
-			r.history.fault("node %s exports %s, which nobody wrote", n.name(), key)
+			r.history.violation("node %s exports %s, which no client wrote", n.name(), key)
 		}
 	}
 	return nil
@@ -329,7 +329,7 @@ func (r *run) compare(ctx context.Context, n *node, end token, log []revision) e
 // compareHashes compares the state hashes of all nodes at one revision.
 func (r *run) compareHashes(ctx context.Context) error {
 	var reply *pb.StatusResponse
-	err := until(ctx, func() (err error) {
+	err := retryUntil(ctx, func() (err error) {
 		ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 		defer cancel()
 		reply, err = pb.NewClusterServiceClient(r.cluster.conns[0]).Status(ctx, &pb.StatusRequest{Nodes: true, Hash: true})
@@ -342,7 +342,7 @@ func (r *run) compareHashes(ctx context.Context) error {
 			}
 		}
 		if len(reply.GetNodes()) != len(r.cluster.nodes) {
-			return fmt.Errorf("%d nodes of %d tell their hash", len(reply.GetNodes()), len(r.cluster.nodes))
+			return fmt.Errorf("%d nodes of %d report their hash", len(reply.GetNodes()), len(r.cluster.nodes))
 		}
 		return nil
 	})
@@ -352,7 +352,7 @@ func (r *run) compareHashes(ctx context.Context) error {
 	first := reply.GetNodes()[0]
 	for _, n := range reply.GetNodes()[1:] {
 		if n.GetHash() != first.GetHash() || n.GetHashRevision() != first.GetHashRevision() {
-			r.history.fault("the state of %s at %d is %s, that of %s at %d is %s",
+			r.history.violation("the state of %s at %d is %s, that of %s at %d is %s",
 				first.GetId(), first.GetHashRevision(), first.GetHash(), n.GetId(), n.GetHashRevision(), n.GetHash())
 		}
 	}
@@ -369,14 +369,14 @@ func (r *run) summary(v *verifier) string {
 	for _, x := range h.reads {
 		levels[x.level]++
 	}
-	for _, a := range h.asks {
+	for _, a := range h.checks {
 		levels[a.level]++
 		if a.stale > 0 {
 			replicas++
 		}
 	}
 	moves := 0
-	for _, f := range h.followed {
+	for _, f := range h.watches {
 		moves += f.moves
 	}
 	var b strings.Builder
@@ -385,6 +385,6 @@ func (r *run) summary(v *verifier) string {
 		terms[s.term] = true
 	}
 	fmt.Fprintf(&b, "%d revisions, %d terms; writes: %v; reads %d, checks %d (%d by replicas), by level: %v; watchers moved %d times; %d tenants; %d backups; %d statuses; order: %s",
-		len(v.log), len(terms), outcomes, len(h.reads), len(h.asks), replicas, levels, moves, len(h.estates), len(h.backups), len(h.statuses), v.order)
+		len(v.log), len(terms), outcomes, len(h.reads), len(h.checks), replicas, levels, moves, len(h.tenants), len(h.backups), len(h.statuses), v.order)
 	return b.String()
 }

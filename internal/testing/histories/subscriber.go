@@ -31,21 +31,21 @@ func (c *client) subscribe(ctx context.Context, home *node) {
 			continue
 		}
 		if e := (*pemba.Error)(nil); c.cluster.horizon == 0 || !errors.As(err, &e) || e.Reason != "TOKEN_TOO_OLD" {
-			c.history.fault("subscriber at %s: the watch ended: %v", home.grpc, err)
+			c.history.violation("subscriber at %s: the watch ended: %v", home.grpc, err)
 		}
 		return
 	}
 }
 
-// startAtHome is how long a subscriber can reach no other node, so that its watch
+// pinDuration is how long a subscriber can reach no other node, so that its watch
 // starts at home if that node answers.
-const startAtHome = time.Second
+const pinDuration = time.Second
 
 // connect returns a client whose first streams are with home, if that node answers.
 func (c *client) connect(home *node, more ...grpc.DialOption) (*pemba.Client, error) {
 	began := time.Now()
 	config := pemba.Config{DialOptions: append(more, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-		if addr != home.grpc && time.Since(began) < startAtHome {
+		if addr != home.grpc && time.Since(began) < pinDuration {
 			return nil, errors.New("only home is reached yet")
 		}
 		return c.cluster.reach(ctx, addr)

@@ -16,7 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ownTenantSchema is the schema of the tenants that keepTenants creates.
+// ownTenantSchema is the schema of the tenants that churnTenants creates.
 const ownTenantSchema = `definition user {}
 
 definition doc {
@@ -32,50 +32,50 @@ var access = tuple.Tuple{
 // An ownTenant is a tenant that one client creates, uses and possibly deletes. No other
 // client uses it during the run.
 type ownTenant struct {
-	name   string
-	made   uint64  // first revision, or 0
-	token  token   // newest token of the tenant
-	has    bool    // access
-	unsure bool    // the outcome of a change is unknown, so has may be wrong
-	exists outcome // refused = never created, or deleted
+	name    string
+	created uint64  // first revision, or 0
+	token   token   // newest token of the tenant
+	has     bool    // access
+	unsure  bool    // the outcome of a change is unknown, so has may be wrong
+	exists  outcome // refused = never created, or deleted
 }
 
-// keepTenants creates tenants and moves between nodes with their tokens, so that
+// churnTenants creates tenants and moves between nodes with their tokens, so that
 // lagging nodes are asked about tenants and data that they have not applied yet.
-func (c *client) keepTenants(ctx context.Context) {
-	for n := 0; c.rest(ctx); n++ {
+func (c *client) churnTenants(ctx context.Context) {
+	for n := 0; c.think(ctx); n++ {
 		e := &ownTenant{name: fmt.Sprintf("t%d-%d", c.number, n)}
-		c.live(ctx, e)
+		c.runLifecycle(ctx, e)
 		if e.exists != done || c.rand.IntN(2) == 0 {
 			continue
 		}
 		c.deleteTenant(ctx, e)
 		if e.exists == refused && c.rand.IntN(2) == 0 {
 			again := &ownTenant{name: e.name}
-			c.live(ctx, again)
+			c.runLifecycle(ctx, again)
 			c.askWithOld(ctx, e, again)
 		}
 	}
 }
 
-// live creates e, grants and revokes access, and asks all nodes after each change.
-func (c *client) live(ctx context.Context, e *ownTenant) {
+// runLifecycle creates e, grants and revokes access, and asks all nodes after each change.
+func (c *client) runLifecycle(ctx context.Context, e *ownTenant) {
 	c.history.addTenant(e)
-	e.exists = c.retryChange(ctx, "create tenant", func(ctx context.Context, conn *grpc.ClientConn, doubt bool) error {
+	e.exists = c.retryChange(ctx, "create tenant", func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error {
 		reply, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: e.name})
-		if doubt && status.Code(err) == codes.AlreadyExists {
+		if maybeApplied && status.Code(err) == codes.AlreadyExists {
 			return nil // an earlier attempt has succeeded
 		}
-		c.hold(e, reply.GetToken(), err)
+		c.saveToken(e, reply.GetToken(), err)
 		return err
 	})
 	if e.exists != done {
 		return
 	}
-	e.made = e.token.rev
+	e.created = e.token.rev
 	wrote := c.retryChange(ctx, "write schema in tenant", func(ctx context.Context, conn *grpc.ClientConn, _ bool) error {
 		reply, err := pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: e.name, Schema: ownTenantSchema})
-		c.hold(e, reply.GetToken(), err)
+		c.saveToken(e, reply.GetToken(), err)
 		return err
 	})
 	e.unsure = wrote != done
@@ -91,7 +91,7 @@ func (c *client) live(ctx context.Context, e *ownTenant) {
 		request := &pb.WriteRequest{Tenant: e.name, Updates: []*pb.Update{u}, RequestId: c.newRequestID()}
 		wrote := c.retryChange(ctx, "write in tenant", func(ctx context.Context, conn *grpc.ClientConn, _ bool) error {
 			reply, err := pb.NewTupleServiceClient(conn).Write(ctx, request)
-			c.hold(e, reply.GetToken(), err)
+			c.saveToken(e, reply.GetToken(), err)
 			return err
 		})
 		e.has, e.unsure = !e.has, wrote != done
@@ -99,9 +99,9 @@ func (c *client) live(ctx context.Context, e *ownTenant) {
 }
 
 func (c *client) deleteTenant(ctx context.Context, e *ownTenant) {
-	gone := c.retryChange(ctx, "delete tenant", func(ctx context.Context, conn *grpc.ClientConn, doubt bool) error {
+	gone := c.retryChange(ctx, "delete tenant", func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error {
 		_, err := pb.NewTenantServiceClient(conn).DeleteTenant(ctx, &pb.DeleteTenantRequest{Name: e.name})
-		if doubt && reasonOf(err) == "UNKNOWN_TENANT" {
+		if maybeApplied && reasonOf(err) == "UNKNOWN_TENANT" {
 			return nil
 		}
 		return err
@@ -113,21 +113,21 @@ func (c *client) deleteTenant(ctx context.Context, e *ownTenant) {
 }
 
 // retryChange retries a change on one node after another until it succeeds or ctx ends.
-// doubt says that an earlier attempt may have succeeded.
-func (c *client) retryChange(ctx context.Context, what string, f func(ctx context.Context, conn *grpc.ClientConn, doubt bool) error) outcome {
-	for doubt := false; ; {
+// maybeApplied says that an earlier attempt may have succeeded.
+func (c *client) retryChange(ctx context.Context, what string, f func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error) outcome {
+	for maybeApplied := false; ; {
 		n := c.anyNode()
 		attempt, cancel := context.WithTimeout(ctx, attemptTimeout)
-		err := f(attempt, c.cluster.conns[n.place], doubt)
+		err := f(attempt, c.cluster.conns[n.index], maybeApplied)
 		cancel()
 		if err == nil {
 			return done
 		}
 		c.expect(what, n, err)
-		o, _ := fate(err)
-		doubt = doubt || o == unknown
+		o, _ := outcomeOf(err)
+		maybeApplied = maybeApplied || o == unknown
 		if !pause(ctx, time.Duration(20+c.rand.IntN(100))*time.Millisecond) {
-			if doubt {
+			if maybeApplied {
 				return unknown
 			}
 			return refused
@@ -135,14 +135,14 @@ func (c *client) retryChange(ctx context.Context, what string, f func(ctx contex
 	}
 }
 
-// hold stores the token of a change of e.
-func (c *client) hold(e *ownTenant, text string, err error) {
+// saveToken stores the token of a change of e.
+func (c *client) saveToken(e *ownTenant, text string, err error) {
 	if err != nil {
 		return
 	}
 	rev, err := revisionOf(text)
 	if err != nil || rev < e.token.rev {
-		c.history.fault("tenant %s: revision %d follows %d: %v", e.name, rev, e.token.rev, err)
+		c.history.violation("tenant %s: revision %d follows %d: %v", e.name, rev, e.token.rev, err)
 		return
 	}
 	e.token = token{text, rev}
@@ -157,7 +157,7 @@ func (c *client) askOwnTenant(ctx context.Context, e *ownTenant) {
 			if err != nil {
 				c.expect(fmt.Sprintf("check in tenant %s at least at %d", e.name, e.token.rev), n, err)
 			} else if has != e.has || rev < e.token.rev {
-				c.history.fault("tenant %s: node %s says %v at revision %d, want %v at least at %d", e.name, n.name(), has, rev, e.has, e.token.rev)
+				c.history.violation("tenant %s: node %s says %v at revision %d, want %v at least at %d", e.name, n.name(), has, rev, e.has, e.token.rev)
 			}
 		})
 	}
@@ -167,14 +167,14 @@ func (c *client) askOwnTenant(ctx context.Context, e *ownTenant) {
 // askWithOld asks with a token of a deleted tenant. A lagging node may answer from
 // the old tenant, but never from the new one.
 func (c *client) askWithOld(ctx context.Context, old, tenant *ownTenant) {
-	if tenant.exists != done || tenant.made == 0 {
+	if tenant.exists != done || tenant.created == 0 {
 		return
 	}
 	for _, n := range c.cluster.nodes {
 		has, rev, err := c.askIn(ctx, n, old, atLeast)
-		if err == nil && (rev >= tenant.made || has != old.has) {
-			c.history.fault("tenant %s: node %s answers %v at revision %d under a token of the one that was before %d",
-				old.name, n.name(), has, rev, tenant.made)
+		if err == nil && (rev >= tenant.created || has != old.has) {
+			c.history.violation("tenant %s: node %s answers %v at revision %d under a token of the one that was before %d",
+				old.name, n.name(), has, rev, tenant.created)
 		}
 	}
 }
@@ -183,7 +183,7 @@ func (c *client) askWithOld(ctx context.Context, old, tenant *ownTenant) {
 func (c *client) askIn(ctx context.Context, n *node, e *ownTenant, l level) (has bool, rev uint64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.place]).Check(ctx, &pb.CheckRequest{
+	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
 		Tenant: e.name, Object: wireObject(access.Object), Permission: access.Relation, Subject: wireSubject(access.Subject),
 		Consistency: consistency(l, e.token.text),
 	})
@@ -203,14 +203,14 @@ func (c *client) checkOwnTenant(ctx context.Context, n *node, e *ownTenant) erro
 	has, rev, err := c.askIn(ctx, n, e, latest)
 	switch {
 	case e.exists == refused && err == nil:
-		c.history.fault("tenant %s: node %s answers at revision %d, but there is no such tenant", e.name, n.name(), rev)
+		c.history.violation("tenant %s: node %s answers at revision %d, but there is no such tenant", e.name, n.name(), rev)
 	case e.exists == refused && reasonOf(err) == "UNKNOWN_TENANT":
 		return nil
 	case err == nil && has != e.has:
-		c.history.fault("tenant %s: node %s says %v at revision %d, want %v", e.name, n.name(), has, rev, e.has)
+		c.history.violation("tenant %s: node %s says %v at revision %d, want %v", e.name, n.name(), has, rev, e.has)
 	}
-	if mistaken(err) != "" { // an error that waiting does not resolve
-		c.expect(fmt.Sprintf("check in tenant %s, made at %d, at latest", e.name, e.made), n, err)
+	if unexpectedError(err) != "" { // an error that waiting does not resolve
+		c.expect(fmt.Sprintf("check in tenant %s, made at %d, at latest", e.name, e.created), n, err)
 		return nil
 	}
 	return err
@@ -222,13 +222,13 @@ const checkedTenants = 40
 // checkOwnTenants asks every node about the last tenants.
 func (r *run) checkOwnTenants(ctx context.Context, c *client) error {
 	newest := map[string]*ownTenant{}
-	all := r.history.estates
+	all := r.history.tenants
 	for _, e := range all[max(0, len(all)-checkedTenants):] {
 		newest[e.name] = e
 	}
 	for _, e := range newest {
 		for _, n := range r.cluster.nodes {
-			if err := until(ctx, func() error { return c.checkOwnTenant(ctx, n, e) }); err != nil {
+			if err := retryUntil(ctx, func() error { return c.checkOwnTenant(ctx, n, e) }); err != nil {
 				return fmt.Errorf("tenant %s on node %s: %w", e.name, n.name(), err)
 			}
 		}

@@ -26,17 +26,17 @@ func TestUpgrade(t *testing.T) {
 		t.Skip("run it with \"make upgrade-test FROM=COMMIT\"")
 	}
 	seed, _ := simulation(t)
-	next := built(t, true)
+	next := buildProgram(t, true)
 	p := plan{
 		setup: setup{program: program{from, true}, nodes: 3, cut: true, mixed: true, env: []string{"PEMBA_FAULT_SNAPSHOT_BYTES=65536"}},
 		seed:  seed, length: 20 * time.Minute, logf: t.Logf,
 		steps: func(ctx context.Context, r *run) error { return r.upgradeAndReturn(ctx, from, next.path) },
 	}
-	t.Run("tuples", func(t *testing.T) { survive(t, p) })
+	t.Run("tuples", func(t *testing.T) { runPlan(t, p) })
 	t.Run("IAM", func(t *testing.T) {
 		p.env = append(p.env, "PEMBA_IAM_MASTER_KEY="+credential.NewMasterKey().Text())
 		r := &iamRun{run: run{plan: p, history: &history{began: time.Now()}}, world: iamWorld{facts: map[string]*fact{}}}
-		r.carryOut(t)
+		r.execute(t)
 	})
 }
 
@@ -76,7 +76,7 @@ func (r *run) upgradeAndReturn(ctx context.Context, from, to string) error {
 	if now, err := r.holdLevel(ctx, first, true); err != nil || now != level {
 		return fmt.Errorf("the level was held at %d and is %d: %w", level, now, err)
 	}
-	err = until(ctx, func() error {
+	err = retryUntil(ctx, func() error {
 		s, err := r.cluster.status(ctx, first)
 		if err == nil && s.GetLevel() != store.FeatureLevel {
 			err = fmt.Errorf("the level is %d after its release", s.GetLevel())
@@ -103,7 +103,7 @@ func (r *run) replace(ctx context.Context, n *node, program string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
-	if err := until(ctx, func() error { return r.cluster.isWhole(ctx) }); err != nil {
+	if err := retryUntil(ctx, func() error { return r.cluster.checkHealthy(ctx) }); err != nil {
 		return fmt.Errorf("after the start of %s with %s: %w\n%s", n.name(), program, err, n.tail(20))
 	}
 	pause(ctx, workFor)
@@ -112,10 +112,10 @@ func (r *run) replace(ctx context.Context, n *node, program string) error {
 
 // holdLevel holds or releases the feature level and returns it.
 func (r *run) holdLevel(ctx context.Context, n *node, release bool) (level int, err error) {
-	err = until(ctx, func() error {
+	err = retryUntil(ctx, func() error {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
-		reply, err := pb.NewClusterServiceClient(r.cluster.conns[n.place]).HoldLevel(ctx, &pb.HoldLevelRequest{Release: release})
+		reply, err := pb.NewClusterServiceClient(r.cluster.conns[n.index]).HoldLevel(ctx, &pb.HoldLevelRequest{Release: release})
 		level = int(reply.GetLevel())
 		return err
 	})

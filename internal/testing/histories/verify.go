@@ -18,13 +18,13 @@ import (
 // A verifier checks a history against the guarantees. It uses the cluster's own log
 // of all revisions, which has been compared between the nodes.
 type verifier struct {
-	history *history
-	log     []revision            // all revisions after first, in order; nil = unknown
-	first   uint64                // revision before the log
-	last    uint64                // last revision
-	prompt  bool                  // subscribers must see each change in time
-	order   porcupine.CheckResult // result of the search for a linearization
-	found   []string
+	history         *history
+	log             []revision            // all revisions after first, in order; nil = unknown
+	first           uint64                // revision before the log
+	last            uint64                // last revision
+	checkWatchDelay bool                  // subscribers must see each change in time
+	order           porcupine.CheckResult // result of the search for a linearization
+	found           []string
 }
 
 // maxFindings is the maximum number of findings of one kind that are printed.
@@ -41,12 +41,12 @@ func (v *verifier) report(kind string, wrong []string) {
 	}
 }
 
-// reportFaults adds the violations that clients have noticed, grouped by their first
+// reportViolations adds the violations that clients have noticed, grouped by their first
 // word, so that many of one kind do not hide the others.
-func (v *verifier) reportFaults() {
+func (v *verifier) reportViolations() {
 	var kinds []string
 	of := map[string][]string{}
-	for _, f := range v.history.faults {
+	for _, f := range v.history.violations {
 		kind, _, _ := strings.Cut(f, " ")
 		if of[kind] == nil {
 			kinds = append(kinds, kind)
@@ -60,7 +60,7 @@ func (v *verifier) reportFaults() {
 
 // verify returns all violations in words, or nil.
 func (v *verifier) verify() []string {
-	v.reportFaults()
+	v.reportViolations()
 	v.report("real time", v.olderThanAcknowledged())
 	v.report("level", v.wrongLevel())
 	v.report("staleness", v.tooStale())
@@ -75,7 +75,7 @@ func (v *verifier) verify() []string {
 	v.report("answer", v.wrongAnswers())
 	v.report("backup", v.wrongBackups())
 	v.report("watch", v.wrongWatches())
-	if v.prompt {
+	if v.checkWatchDelay {
 		v.report("late watch", v.lateWatches())
 	}
 	v.report("linearizability", v.notLinearizable())
@@ -165,7 +165,7 @@ func (v *verifier) lost() []string {
 	next := 0
 	for _, w := range acknowledged {
 		if w.rev > v.last {
-			out = append(out, fmt.Sprintf("client %d's at revision %d lies behind the end of everything, %d", w.client, w.rev, v.last))
+			out = append(out, fmt.Sprintf("client %d's at revision %d is after the last revision, %d", w.client, w.rev, v.last))
 			continue
 		}
 		for ; next < len(v.log) && v.log[next].rev <= w.rev; next++ {
@@ -184,7 +184,7 @@ func (v *verifier) lost() []string {
 
 // timed is an operation that must follow everything that ended before it started.
 type timed struct {
-	base
+	operation
 	what   string
 	writes bool
 }
@@ -194,21 +194,21 @@ func (v *verifier) linear() []timed {
 	var out []timed
 	for _, w := range v.history.writes {
 		if w.outcome == done {
-			out = append(out, timed{w.base, "write", true})
+			out = append(out, timed{w.operation, "write", true})
 		}
 	}
 	for _, r := range v.history.reads {
 		if r.level == latest {
-			out = append(out, timed{r.base, "read", false})
+			out = append(out, timed{r.operation, "read", false})
 		}
 	}
-	for _, a := range v.history.asks {
+	for _, a := range v.history.checks {
 		if a.level == latest {
-			out = append(out, timed{a.base, "check", false})
+			out = append(out, timed{a.operation, "check", false})
 		}
 	}
 	for _, a := range v.history.backups {
-		out = append(out, timed{a.base, "backup", false})
+		out = append(out, timed{a.operation, "backup", false})
 	}
 	return out
 }
@@ -240,16 +240,16 @@ func (v *verifier) olderThanAcknowledged() []string {
 // wrongLevel finds answers whose revision does not satisfy the token.
 func (v *verifier) wrongLevel() []string {
 	var out []string
-	look := func(what string, l level, at uint64, b base) {
+	look := func(what string, l level, at uint64, b operation) {
 		if l == exactly && b.rev != at || l == atLeast && b.rev < at {
 			out = append(out, fmt.Sprintf("%s on %s %v %d is at revision %d", what, b.node, l, at, b.rev))
 		}
 	}
 	for _, r := range v.history.reads {
-		look("read", r.level, r.at, r.base)
+		look("read", r.level, r.at, r.operation)
 	}
-	for _, a := range v.history.asks {
-		look("check", a.level, a.at, a.base)
+	for _, a := range v.history.checks {
+		look("check", a.level, a.at, a.operation)
 	}
 	return out
 }
@@ -266,8 +266,8 @@ func (v *verifier) tooStale() []string {
 	for i := 1; i < len(writes); i++ {
 		writes[i].rev = max(writes[i].rev, writes[i-1].rev)
 	}
-	look := func(what string, b base, limit time.Duration) {
-		n, _ := slices.BinarySearchFunc(writes, b.call-moment(limit), func(t timed, m moment) int { return cmp.Compare(t.ret, m) })
+	look := func(what string, b operation, limit time.Duration) {
+		n, _ := slices.BinarySearchFunc(writes, b.call-timestamp(limit), func(t timed, m timestamp) int { return cmp.Compare(t.ret, m) })
 		if n > 0 && b.rev < writes[n-1].rev {
 			out = append(out, fmt.Sprintf("a %s on %s, %v after the start, is at revision %d; %d was acknowledged more than %v before",
 				what, b.node, time.Duration(b.call), b.rev, writes[n-1].rev, limit))
@@ -275,12 +275,12 @@ func (v *verifier) tooStale() []string {
 	}
 	for _, r := range v.history.reads {
 		if r.level == anyLevel {
-			look("read", r.base, maxStale)
+			look("read", r.operation, maxStale)
 		}
 	}
-	for _, a := range v.history.asks {
+	for _, a := range v.history.checks {
 		if a.level == anyLevel || a.stale > 0 && a.level == atLeast {
-			look("check", a.base, cmp.Or(a.stale, maxStale))
+			look("check", a.operation, cmp.Or(a.stale, maxStale))
 		}
 	}
 	return out
@@ -320,7 +320,7 @@ func applyRegisters(state map[string]string, r revision) {
 // wrongWatches compares what watchers received with the log.
 func (v *verifier) wrongWatches() []string {
 	var out []string
-	for _, f := range v.history.followed {
+	for _, f := range v.history.watches {
 		from, _ := slices.BinarySearchFunc(v.log, f.first+1, func(r revision, rev uint64) int { return cmp.Compare(r.rev, rev) })
 		if why := differs(v.log[from:], f.revisions); why != "" {
 			out = append(out, fmt.Sprintf("%s from %d on: %s", f.name, f.first, why))
@@ -329,15 +329,15 @@ func (v *verifier) wrongWatches() []string {
 	return out
 }
 
-// maxLate is the maximum delay between the acknowledgement of a write and its
+// maxWatchDelay is the maximum delay between the acknowledgement of a write and its
 // delivery to a subscriber. A node without a leader keeps a watch open as long as it
 // answers at any.
-const maxLate = maxStale + 4*time.Second
+const maxWatchDelay = maxStale + 4*time.Second
 
 // lateWatches finds writes that subscribers received too late or not at all.
 func (v *verifier) lateWatches() []string {
 	var out []string
-	for _, f := range v.history.followed {
+	for _, f := range v.history.watches {
 		if f.ended == 0 {
 			continue // not a subscriber
 		}
@@ -349,7 +349,7 @@ func (v *verifier) lateWatches() []string {
 			if i, _ := slices.BinarySearchFunc(f.revisions, w.rev, func(r revision, rev uint64) int { return cmp.Compare(r.rev, rev) }); i < len(f.seen) {
 				seen = f.seen[i]
 			}
-			if late := time.Duration(seen - w.ret); late > maxLate {
+			if late := time.Duration(seen - w.ret); late > maxWatchDelay {
 				out = append(out, fmt.Sprintf("%s has not seen revision %d %v after its acknowledgement", f.name, w.rev, late.Round(time.Millisecond)))
 			}
 		}
@@ -363,11 +363,11 @@ func differs(want, got []revision) string {
 	for i, r := range got {
 		switch {
 		case i >= len(want):
-			return fmt.Sprintf("tells of revision %d behind the end", r.rev)
+			return fmt.Sprintf("reports revision %d behind the end", r.rev)
 		case r.rev != want[i].rev:
-			return fmt.Sprintf("tells of revision %d (%v) instead of %d (%v)", r.rev, r.changes, want[i].rev, want[i].changes)
+			return fmt.Sprintf("reports revision %d (%v) instead of %d (%v)", r.rev, r.changes, want[i].rev, want[i].changes)
 		case !maps.Equal(r.changes, want[i].changes):
-			return fmt.Sprintf("tells at revision %d of %v instead of %v", r.rev, r.changes, want[i].changes)
+			return fmt.Sprintf("reports at revision %d %v instead of %v", r.rev, r.changes, want[i].changes)
 		}
 	}
 	return ""

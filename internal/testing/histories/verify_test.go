@@ -13,15 +13,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// sound returns a short correct history: a register is written and read, and a user
+// validHistory returns a short correct history: a register is written and read, and a user
 // gains and loses access to a document.
-func sound() *verifier {
+func validHistory() *verifier {
 	h := &history{}
 	v := &verifier{history: h, first: 10, last: 20}
-	add := func(rev uint64, call moment, u *pb.Update) {
+	add := func(rev uint64, call timestamp, u *pb.Update) {
 		request := &pb.WriteRequest{Updates: []*pb.Update{u}}
 		w := &write{request: request, updates: updatesOf(request), outcome: done}
-		w.base = base{client: 1, node: "n1", call: call, ret: call + 5, rev: rev}
+		w.operation = operation{client: 1, node: "n1", call: call, ret: call + 5, rev: rev}
 		h.writes = append(h.writes, w)
 		v.log = append(v.log, revision{rev, map[tuple.Key]content{w.updates[0].key: w.updates[0].content}})
 	}
@@ -32,26 +32,26 @@ func sound() *verifier {
 	add(14, 40, remove(access))
 	for i, value := range []string{"a", "b"} {
 		rev := uint64(11 + i)
-		h.reads = append(h.reads, &read{base: base{client: 2, node: "n2", call: moment(16 + 10*i), ret: moment(18 + 10*i), rev: rev},
+		h.reads = append(h.reads, &read{operation: operation{client: 2, node: "n2", call: timestamp(16 + 10*i), ret: timestamp(18 + 10*i), rev: rev},
 			level: latest, values: map[string]string{"r0": value}})
 	}
 	q := graph.Question{Object: access.Object, Permission: "view", Subjects: []tuple.Subject{access.Subject}, Now: 1}
 	for i, d := range []pb.Decision{pb.Decision_DECISION_ALLOWED, pb.Decision_DECISION_DENIED} {
 		rev := uint64(13 + i)
-		h.asks = append(h.asks, &ask{base: base{client: 3, node: "n3", call: 50, ret: 55, rev: rev}, level: exactly, at: rev, question: q, decision: d})
+		h.checks = append(h.checks, &checkResult{operation: operation{client: 3, node: "n3", call: 50, ret: 55, rev: rev}, level: exactly, at: rev, question: q, decision: d})
 	}
-	h.followed = []*watchedChanges{{name: "w", first: 10, revisions: v.log[:3:3]}}
+	h.watches = []*watchedChanges{{name: "w", first: 10, revisions: v.log[:3:3]}}
 	saved := map[tuple.Key]content{}
 	for _, r := range v.log[:3] {
 		maps.Copy(saved, r.changes)
 	}
-	h.backups = []*archived{{base{client: 4, node: "n1", call: 36, ret: 39, rev: 13}, saved}}
+	h.backups = []*backupContent{{operation{client: 4, node: "n1", call: 36, ret: 39, rev: 13}, saved}}
 	h.statuses = []statusReport{{"n1", 1, 2, true, 11}, {"n1", 2, 2, true, 11}, {"n2", 3, 3, true, 11}, {"n2", 4, 3, true, 11}}
 	return v
 }
 
-func TestVerifier_FindsNothingInASoundHistory(t *testing.T) {
-	if found := sound().verify(); found != nil {
+func TestVerifier_AcceptsAValidHistory(t *testing.T) {
+	if found := validHistory().verify(); found != nil {
 		t.Error(found)
 	}
 }
@@ -75,28 +75,28 @@ func TestVerifier_FindsWhatIsWrong(t *testing.T) {
 		"a stale read": {func(v *verifier) {
 			v.history.reads[1].rev, v.history.reads[1].values = 11, v.history.reads[0].values
 		}, "real time"},
-		"two writes in the wrong order": {func(v *verifier) { v.history.writes[0].base.rev = 15 }, "real time"},
+		"two writes in the wrong order": {func(v *verifier) { v.history.writes[0].operation.rev = 15 }, "real time"},
 		"a read of the wrong value":     {func(v *verifier) { v.history.reads[0].values = nil }, "read"},
 		"no order of reads and writes":  {func(v *verifier) { v.history.reads[0].values = map[string]string{"r0": "b"} }, "linearizability"},
-		"another revision than exactly": {func(v *verifier) { v.history.asks[0].at = 12 }, "level"},
+		"another revision than exactly": {func(v *verifier) { v.history.checks[0].at = 12 }, "level"},
 		"an earlier one than at least": {func(v *verifier) {
-			v.history.asks[0].level, v.history.asks[0].at = atLeast, 14
+			v.history.checks[0].level, v.history.checks[0].at = atLeast, 14
 		}, "level"},
 		"an old answer at any": {func(v *verifier) {
 			r := v.history.reads[0]
-			r.level, r.call, r.ret = anyLevel, moment(time.Minute), moment(time.Minute)+1
+			r.level, r.call, r.ret = anyLevel, timestamp(time.Minute), timestamp(time.Minute)+1
 		}, "staleness"},
-		"a wrong allowed":           {func(v *verifier) { v.history.asks[1].decision = pb.Decision_DECISION_ALLOWED }, "answer"},
-		"a wrong denied":            {func(v *verifier) { v.history.asks[0].decision = pb.Decision_DECISION_DENIED }, "answer"},
+		"a wrong allowed":           {func(v *verifier) { v.history.checks[1].decision = pb.Decision_DECISION_ALLOWED }, "answer"},
+		"a wrong denied":            {func(v *verifier) { v.history.checks[0].decision = pb.Decision_DECISION_DENIED }, "answer"},
 		"a backup without data":     {func(v *verifier) { clear(v.history.backups[0].tuples) }, "backup"},
-		"a gap in a watch":          {func(v *verifier) { v.history.followed[0].revisions = v.log[1:] }, "watch"},
-		"a change told twice":       {func(v *verifier) { v.history.followed[0].revisions = append(v.log[:1:1], v.log...) }, "watch"},
+		"a gap in a watch":          {func(v *verifier) { v.history.watches[0].revisions = v.log[1:] }, "watch"},
+		"a change told twice":       {func(v *verifier) { v.history.watches[0].revisions = append(v.log[:1:1], v.log...) }, "watch"},
 		"two leaders in a term":     {func(v *verifier) { v.history.statuses[2].term, v.history.statuses[3].term = 2, 2 }, "two leaders"},
 		"revisions out of order":    {func(v *verifier) { v.log[0], v.log[1] = v.log[1], v.log[0] }, "order of revisions"},
-		"what a client has noticed": {func(v *verifier) { v.history.fault("new enemy") }, "seen"},
+		"what a client has noticed": {func(v *verifier) { v.history.violation("new enemy") }, "seen"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			v := sound()
+			v := validHistory()
 			c.spoil(v)
 			found := v.verify()
 			for _, f := range found {
@@ -109,12 +109,12 @@ func TestVerifier_FindsWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestVerifier_OneKindOfNoticeDoesNotHideAnother(t *testing.T) {
-	v := sound()
+func TestVerifier_OneKindOfFindingDoesNotHideAnother(t *testing.T) {
+	v := validHistory()
 	for i := range 100 {
-		v.history.fault("tenant t%d: gone", i)
+		v.history.violation("tenant t%d: gone", i)
 	}
-	v.history.fault("the state of n1 is another")
+	v.history.violation("the state of n1 is another")
 	found := v.verify()
 	if len(found) != maxFindings+2 || found[len(found)-1] != "seen: the state of n1 is another" {
 		t.Errorf("found %q", found)

@@ -59,9 +59,9 @@ func reasonOf(err error) string {
 	return ""
 }
 
-// fate converts err to the outcome of a change, and reports whether the whole
+// outcomeOf converts err to the outcome of a change, and reports whether the whole
 // cluster has decided it; otherwise only this attempt has failed.
-func fate(err error) (o outcome, decided bool) {
+func outcomeOf(err error) (o outcome, decided bool) {
 	if err == nil {
 		return done, true
 	}
@@ -74,9 +74,9 @@ func fate(err error) (o outcome, decided bool) {
 	return refused, false
 }
 
-// mistaken describes errors that mean that the harness or the server is faulty. "" =
+// unexpectedError describes errors that mean that the harness or the server is faulty. "" =
 // the error is expected under faults.
-func mistaken(err error) string {
+func unexpectedError(err error) string {
 	st := status.Convert(err)
 	switch st.Code() {
 	case codes.OK, codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown, codes.ResourceExhausted:

@@ -15,16 +15,16 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// rest is the average pause between two requests of a client.
-const rest = 15 * time.Millisecond
+// thinkTime is the average pause between two requests of a client.
+const thinkTime = 15 * time.Millisecond
 
-func (c *client) rest(ctx context.Context) bool {
-	return pause(ctx, time.Duration(c.rand.Int64N(int64(2*rest))))
+func (c *client) think(ctx context.Context) bool {
+	return pause(ctx, time.Duration(c.rand.Int64N(int64(2*thinkTime))))
 }
 
 // setRegisters writes one or two registers at a time. Every value is written once.
 func (c *client) setRegisters(ctx context.Context) {
-	for n := 0; c.rest(ctx); n++ {
+	for n := 0; c.think(ctx); n++ {
 		i := c.rand.IntN(registers)
 		value := fmt.Sprintf("c%d-%d", c.number, n)
 		switch c.rand.IntN(10) {
@@ -42,8 +42,8 @@ func (c *client) setRegisters(ctx context.Context) {
 
 // readRegisters reads all registers at all levels.
 func (c *client) readRegisters(ctx context.Context) {
-	for c.rest(ctx) {
-		l, t := c.choose()
+	for c.think(ctx) {
+		l, t := c.randomLevel()
 		c.readOnce(ctx, c.anyNode(), l, t)
 	}
 }
@@ -53,7 +53,7 @@ func (c *client) readOnce(ctx context.Context, n *node, l level, t token) error 
 	defer cancel()
 	r := &read{level: l, at: t.rev, values: map[string]string{}}
 	r.client, r.node, r.call = c.number, n.name(), c.history.now()
-	stream, err := pb.NewTupleServiceClient(c.cluster.conns[n.place]).Read(ctx, &pb.ReadRequest{
+	stream, err := pb.NewTupleServiceClient(c.cluster.conns[n.index]).Read(ctx, &pb.ReadRequest{
 		Filter: &pb.TupleFilter{Type: "register"}, Consistency: consistency(l, t.text),
 	})
 	for text := ""; err == nil; {
@@ -65,7 +65,7 @@ func (c *client) readOnce(ctx context.Context, n *node, l level, t token) error 
 			}
 		} else if errors.Is(err, io.EOF) {
 			r.ret = c.history.now()
-			if rev, ok := c.note(text); ok {
+			if rev, ok := c.noteToken(text); ok {
 				r.rev = rev
 				c.history.addRead(r)
 			}
@@ -78,20 +78,20 @@ func (c *client) readOnce(ctx context.Context, n *node, l level, t token) error 
 
 // changeWorld writes the tuples that askQuestions depends on.
 func (c *client) changeWorld(ctx context.Context) {
-	for c.rest(ctx) {
-		c.write(ctx, someUpdates(c.rand)...)
+	for c.think(ctx) {
+		c.write(ctx, randomUpdates(c.rand)...)
 	}
 }
 
 // askQuestions asks random questions at all levels.
 func (c *client) askQuestions(ctx context.Context) {
-	for c.rest(ctx) {
-		l, t := c.choose()
+	for c.think(ctx) {
+		l, t := c.randomLevel()
 		if c.rand.IntN(5) == 0 {
 			c.askBatch(ctx, c.anyNode(), l, t)
 			continue
 		}
-		q := someQuestion(c.rand)
+		q := randomQuestion(c.rand)
 		for range 2 { // the second answer may come from the cache
 			if _, err := c.ask(ctx, c.anyNode(), q, l, t); err != nil {
 				break
@@ -104,7 +104,7 @@ func (c *client) askQuestions(ctx context.Context) {
 // question is waiting when the node recovers.
 func (c *client) askConstantly(ctx context.Context, n *node) {
 	for pause(ctx, time.Duration(c.rand.Int64N(int64(20*time.Millisecond)))) {
-		_, _ = c.ask(ctx, n, someQuestion(c.rand), anyLevel, token{})
+		_, _ = c.ask(ctx, n, randomQuestion(c.rand), anyLevel, token{})
 	}
 }
 
@@ -112,9 +112,9 @@ func (c *client) askConstantly(ctx context.Context, n *node) {
 func (c *client) ask(ctx context.Context, n *node, q graph.Question, l level, t token) (pb.Decision, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
-	a := &ask{level: l, at: t.rev, question: q}
+	a := &checkResult{level: l, at: t.rev, question: q}
 	a.client, a.node, a.call = c.number, n.name(), c.history.now()
-	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.place]).Check(ctx, &pb.CheckRequest{
+	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).Check(ctx, &pb.CheckRequest{
 		Object: wireObject(q.Object), Permission: q.Permission, Subject: wireSubject(q.Subjects[0]), Consistency: consistency(l, t.text),
 	})
 	a.ret = c.history.now()
@@ -123,9 +123,9 @@ func (c *client) ask(ctx context.Context, n *node, q graph.Question, l level, t 
 		return pb.Decision_DECISION_UNSPECIFIED, err
 	}
 	a.decision, a.question.Now = reply.GetDecision(), reply.GetDecisionTime().AsTime().UnixNano()
-	if rev, ok := c.note(reply.GetToken()); ok {
+	if rev, ok := c.noteToken(reply.GetToken()); ok {
 		a.rev = rev
-		c.history.addAsk(a)
+		c.history.addCheck(a)
 	}
 	return a.decision, nil
 }
@@ -135,35 +135,35 @@ func (c *client) askBatch(ctx context.Context, n *node, l level, t token) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
 	request := &pb.BatchCheckRequest{Consistency: consistency(l, t.text)}
-	asks := make([]*ask, 2+c.rand.IntN(6))
+	asks := make([]*checkResult, 2+c.rand.IntN(6))
 	for i := range asks {
-		a := &ask{level: l, at: t.rev, question: someQuestion(c.rand)}
+		a := &checkResult{level: l, at: t.rev, question: randomQuestion(c.rand)}
 		a.client, a.node, a.call = c.number, n.name(), c.history.now()
 		asks[i] = a
 		request.Items = append(request.Items, &pb.BatchCheckItem{
 			Object: wireObject(a.question.Object), Permission: a.question.Permission, Subject: wireSubject(a.question.Subjects[0]),
 		})
 	}
-	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.place]).BatchCheck(ctx, request)
+	reply, err := pb.NewPermissionServiceClient(c.cluster.conns[n.index]).BatchCheck(ctx, request)
 	if err != nil {
 		c.expect("batch check at "+l.String(), n, err)
 		return
 	}
-	rev, ok := c.note(reply.GetToken())
+	rev, ok := c.noteToken(reply.GetToken())
 	if !ok {
 		return
 	}
 	for i, a := range asks {
 		a.ret, a.rev = c.history.now(), rev
 		a.decision, a.question.Now = reply.GetResults()[i].GetDecision(), reply.GetDecisionTime().AsTime().UnixNano()
-		c.history.addAsk(a)
+		c.history.addCheck(a)
 	}
 }
 
 // testNewEnemy tests the new-enemy problem of the Zanzibar paper: after access was
 // revoked and content was added, it asks every node with the tokens of both changes.
 func (c *client) testNewEnemy(ctx context.Context) {
-	for n := 0; c.rest(ctx); n++ {
+	for n := 0; c.think(ctx); n++ {
 		name := fmt.Sprintf("e%d-%d", c.number, n)
 		mallory := tuple.Subject{Type: "user", ID: "mallory"}
 		access := tuple.Tuple{Object: tuple.Object{Type: "gate", ID: name}, Relation: "member", Subject: mallory}
@@ -195,20 +195,20 @@ func (c *client) askAll(ctx context.Context, q graph.Question, t token, removed 
 	answers := make([]pb.Decision, len(c.cluster.nodes))
 	for i, n := range c.cluster.nodes {
 		helper := *c
-		helper.tokens = &pool{} // separate from the shared pool
+		helper.tokens = &tokenPool{} // separate from the shared pool
 		wg.Go(func() { answers[i], _ = helper.ask(ctx, n, q, atLeast, t) })
 	}
 	wg.Wait()
 	for i, d := range answers {
 		if removed && d == pb.Decision_DECISION_ALLOWED {
-			c.history.fault("new enemy: node %d allows %s after %s lost access at revision %d", i+1, q.Object, q.Subjects[0], t.rev)
+			c.history.violation("new enemy: node %d allows %s after %s lost access at revision %d", i+1, q.Object, q.Subjects[0], t.rev)
 		}
 	}
 }
 
-// follow watches all changes after t. It moves to another node when a stream breaks,
+// watch watches all changes after t. It moves to another node when a stream breaks,
 // and sometimes without a reason. It ends at revision end, or with ctx if end is 0.
-func (c *client) follow(ctx context.Context, name string, t token, end uint64, nodes []*node) error {
+func (c *client) watch(ctx context.Context, name string, t token, end uint64, nodes []*node) error {
 	f := &watchedChanges{name: name, first: t.rev}
 	defer c.history.addWatched(f)
 	var err error
@@ -233,7 +233,7 @@ func (c *client) follow(ctx context.Context, name string, t token, end uint64, n
 
 // stream watches on one node and updates t.
 func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChanges, end uint64) error {
-	stream, err := pb.NewTupleServiceClient(c.cluster.conns[n.place]).Watch(ctx, &pb.WatchRequest{From: t.text})
+	stream, err := pb.NewTupleServiceClient(c.cluster.conns[n.index]).Watch(ctx, &pb.WatchRequest{From: t.text})
 	if err != nil {
 		return err
 	}
@@ -249,7 +249,7 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 				now = contentOf(tupleOf(ch.GetTuple()))
 			}
 			if _, twice := changes[key]; twice {
-				c.history.fault("watcher %s: %s changes twice in one revision after %d", f.name, key, t.rev)
+				c.history.violation("watcher %s: %s changes twice in one revision after %d", f.name, key, t.rev)
 			}
 			changes[key] = now
 		}
@@ -258,7 +258,7 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 		}
 		rev, err := revisionOf(reply.GetToken())
 		if err != nil || rev < t.rev || len(changes) > 0 && rev == t.rev {
-			c.history.fault("watcher %s: on %s revision %d follows %d: %v", f.name, n.name(), rev, t.rev, err)
+			c.history.violation("watcher %s: on %s revision %d follows %d: %v", f.name, n.name(), rev, t.rev, err)
 			return errors.New("out of order")
 		}
 		if len(changes) > 0 {
@@ -270,8 +270,8 @@ func (c *client) stream(ctx context.Context, n *node, t *token, f *watchedChange
 	return nil
 }
 
-// look repeatedly reads the status of every node.
-func (c *client) look(ctx context.Context) {
+// pollStatus repeatedly reads the status of every node.
+func (c *client) pollStatus(ctx context.Context) {
 	for pause(ctx, 100*time.Millisecond) {
 		var wg sync.WaitGroup
 		for _, n := range c.cluster.nodes {

@@ -83,8 +83,8 @@ func valueOf(t tuple.Tuple) string {
 	return fmt.Sprint(args["tag"])
 }
 
-// someTuple returns a random tuple of a document type.
-func someTuple(r *rand.Rand) tuple.Tuple {
+// randomTuple returns a random tuple of a document type.
+func randomTuple(r *rand.Rand) tuple.Tuple {
 	user := tuple.Subject{Type: "user", ID: fmt.Sprint("u", r.IntN(users))}
 	g := r.IntN(groups)
 	members := tuple.Subject{Type: "group", ID: fmt.Sprint("g", g), Relation: "member"}
@@ -115,12 +115,12 @@ func someTuple(r *rand.Rand) tuple.Tuple {
 	return tuple.Tuple{Object: doc, Relation: "viewer", Subject: either}
 }
 
-// someUpdates returns up to three random changes of different tuples.
-func someUpdates(r *rand.Rand) []*pb.Update {
+// randomUpdates returns up to three random changes of different tuples.
+func randomUpdates(r *rand.Rand) []*pb.Update {
 	seen := map[tuple.Key]bool{}
 	var out []*pb.Update
 	for range 1 + r.IntN(3) {
-		t := someTuple(r)
+		t := randomTuple(r)
 		if seen[t.Key()] {
 			continue
 		}
@@ -134,8 +134,8 @@ func someUpdates(r *rand.Rand) []*pb.Update {
 	return out
 }
 
-// someQuestion returns a random question about documents.
-func someQuestion(r *rand.Rand) graph.Question {
+// randomQuestion returns a random question about documents.
+func randomQuestion(r *rand.Rand) graph.Question {
 	q := graph.Question{
 		Object: tuple.Object{Type: "doc", ID: fmt.Sprint("d", r.IntN(docs))}, Permission: "view",
 		Subjects: []tuple.Subject{{Type: "user", ID: fmt.Sprint("u", r.IntN(users))}},

@@ -137,7 +137,7 @@ func (w *town) end(id string) {
 		w.t.Errorf("close %s: %v", id, err)
 	}
 	m.check.Close()
-	w.lab.Gone(id)
+	w.lab.Remove(id)
 }
 
 // kill stops a node without notifying the others.

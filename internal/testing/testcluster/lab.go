@@ -23,24 +23,24 @@ const commitTimeout = 25 * time.Millisecond
 
 // A Lab is a network of nodes. Safe for concurrent use.
 type Lab struct {
-	mu       sync.Mutex
-	services map[string]*cluster.Service     // running nodes by ID, like all maps here
-	wires    map[string]*raft.InmemTransport // running nodes
-	disks    map[string]*disk                // all nodes that were ever started
-	cuts     map[string]bool                 // partitioned nodes
-	changed  chan struct{}                   // closed and replaced when links change
+	mu         sync.Mutex
+	services   map[string]*cluster.Service     // running nodes by ID, like all maps here
+	transports map[string]*raft.InmemTransport // running nodes
+	disks      map[string]*disk                // all nodes that were ever started
+	cuts       map[string]bool                 // partitioned nodes
+	changed    chan struct{}                   // closed and replaced when links change
 }
 
 // New returns a lab without nodes.
 func New() *Lab {
 	return &Lab{
-		services: map[string]*cluster.Service{}, wires: map[string]*raft.InmemTransport{}, disks: map[string]*disk{},
+		services: map[string]*cluster.Service{}, transports: map[string]*raft.InmemTransport{}, disks: map[string]*disk{},
 		cuts: map[string]bool{}, changed: make(chan struct{}),
 	}
 }
 
 // Start starts a node with its previous disk, if any. c.Join names nodes by ID. The
-// caller must close the node and then call Gone.
+// caller must close the node and then call Remove.
 func (l *Lab) Start(c cluster.Config) (*cluster.Node, error) {
 	id := c.NodeID
 	_, wire := raft.NewInmemTransport(raft.ServerAddress(id))
@@ -48,7 +48,7 @@ func (l *Lab) Start(c cluster.Config) (*cluster.Node, error) {
 	if l.disks[id] == nil {
 		l.disks[id] = newDisk()
 	}
-	l.wires[id] = wire
+	l.transports[id] = wire
 	c.Disk = l.disks[id].mount()
 	l.connectLocked()
 	l.mu.Unlock()
@@ -58,11 +58,11 @@ func (l *Lab) Start(c cluster.Config) (*cluster.Node, error) {
 	return cluster.Start(c)
 }
 
-// Gone records that a node has been closed.
-func (l *Lab) Gone(id string) {
+// Remove records that a node has been closed.
+func (l *Lab) Remove(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	delete(l.wires, id)
+	delete(l.transports, id)
 	delete(l.cuts, id)
 	l.connectLocked()
 }
@@ -80,8 +80,8 @@ func (l *Lab) link(id string, cut bool) {
 
 // connectLocked updates Raft's links according to cuts.
 func (l *Lab) connectLocked() {
-	for a, w := range l.wires {
-		for b, v := range l.wires {
+	for a, w := range l.transports {
+		for b, v := range l.transports {
 			switch {
 			case a == b:
 			case l.cuts[a] || l.cuts[b]:

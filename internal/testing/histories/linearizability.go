@@ -54,9 +54,9 @@ var register = porcupine.Model{
 	DescribeOperation: func(input, output any) string { return fmt.Sprintf("%+v -> %+v", input, output) },
 }
 
-// checkTime limits the search for a linearization. A search that takes longer is not
+// linearizeTimeout limits the search for a linearization. A search that takes longer is not
 // a finding, because all operations are also compared with the revisions.
-const checkTime = 20 * time.Second
+const linearizeTimeout = 20 * time.Second
 
 // notLinearizable searches for a linearization of the writes and the reads at latest
 // for each register with porcupine. It does not use revisions.
@@ -86,7 +86,7 @@ func (v *verifier) notLinearizable() []string {
 			})
 		}
 	}
-	v.order = porcupine.CheckOperationsTimeout(register, all, checkTime)
+	v.order = porcupine.CheckOperationsTimeout(register, all, linearizeTimeout)
 	if v.order == porcupine.Illegal {
 		return []string{fmt.Sprintf("there is no order of the %d operations on registers", len(all))}
 	}
@@ -95,8 +95,8 @@ func (v *verifier) notLinearizable() []string {
 
 // firstSeen returns the end time of the first read of each value. Every value is
 // written once.
-func (v *verifier) firstSeen() map[string]moment {
-	seen := map[string]moment{}
+func (v *verifier) firstSeen() map[string]timestamp {
+	seen := map[string]timestamp{}
 	for _, r := range v.history.reads {
 		for _, value := range r.values {
 			if at, ok := seen[value]; value != "" && (!ok || r.ret < at) {

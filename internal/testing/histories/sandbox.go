@@ -14,19 +14,19 @@ import (
 	"syscall"
 )
 
-// A site is the environment of a node: a thread of this process, optionally with its
+// A sandbox is the environment of a node: a thread of this process, optionally with its
 // own network and mount namespace. Processes that the thread starts inherit both.
 // They disappear with the thread, even if this process is killed.
-type site struct {
+type sandbox struct {
 	ip   string
 	tid  int // of the thread
 	work chan func()
 	quit chan struct{}
 }
 
-// newSite starts the thread with the flags of unshare(2). close ends it.
-func newSite(ip string, flags int) (*site, error) {
-	s := &site{ip: ip, work: make(chan func()), quit: make(chan struct{})}
+// newSandbox starts the thread with the flags of unshare(2). close ends it.
+func newSandbox(ip string, flags int) (*sandbox, error) {
+	s := &sandbox{ip: ip, work: make(chan func()), quit: make(chan struct{})}
 	started := make(chan error)
 	go func() {
 		runtime.LockOSThread() // never unlocked, so the thread ends with the goroutine
@@ -55,24 +55,24 @@ func newSite(ip string, flags int) (*site, error) {
 	return s, nil
 }
 
-// errSiteGone is returned by methods of a closed site.
-var errSiteGone = errors.New("the site is closed")
+// errSandboxClosed is returned by methods of a closed sandbox.
+var errSandboxClosed = errors.New("the sandbox is closed")
 
-// do runs f on the site's thread.
-func (s *site) do(f func() error) error {
+// do runs f on the sandbox's thread.
+func (s *sandbox) do(f func() error) error {
 	done := make(chan error)
 	select {
 	case s.work <- func() { done <- f() }:
 		return <-done
 	case <-s.quit:
-		return errSiteGone
+		return errSandboxClosed
 	}
 }
 
-func (s *site) close() { close(s.quit) }
+func (s *sandbox) close() { close(s.quit) }
 
-// run runs a command at the site and waits for it.
-func (s *site) run(command string) error {
+// run runs a command at the sandbox and waits for it.
+func (s *sandbox) run(command string) error {
 	words := strings.Fields(command)
 	cmd := exec.Command(words[0], words[1:]...)
 	var out strings.Builder
@@ -86,15 +86,15 @@ func (s *site) run(command string) error {
 	return nil
 }
 
-// start starts cmd at the site. It is killed when the site closes.
-func (s *site) start(cmd *exec.Cmd) error {
+// start starts cmd at the sandbox. It is killed when the sandbox closes.
+func (s *sandbox) start(cmd *exec.Cmd) error {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	return s.do(cmd.Start)
 }
 
-// path returns the path under which this process sees a file of the site, whose
+// path returns the path under which this process sees a file of the sandbox, whose
 // mounts may differ.
-func (s *site) path(name string) string {
+func (s *sandbox) path(name string) string {
 	return filepath.Join(fmt.Sprintf("/proc/self/task/%d/root", s.tid), name)
 }
 
@@ -109,7 +109,7 @@ var canUnshare = sync.OnceValue(func() error {
 	}
 	w, err := separate(1)
 	if err != nil {
-		return fmt.Errorf("networks of the nodes' own: %w", err)
+		return fmt.Errorf("separate networks: %w", err)
 	}
 	w.close()
 	return nil

@@ -33,7 +33,7 @@ func (n *Node) ownStatus() NodeStatus {
 func (n *Node) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
 	members := slices.SortedFunc(slices.Values(n.members()), func(a, b raft.Server) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	nodes := make([]NodeStatus, len(members))
-	n.each(members, func(i int, p Peer) {
+	n.forEachMember(members, func(i int, p Peer) {
 		ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 		defer cancel()
 		nodes[i] = n.statusOf(ctx, members[i], p)
@@ -53,9 +53,9 @@ func (n *Node) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
 	return nodes, n.hashes(ctx, members, nodes)
 }
 
-// each calls f concurrently for all members. The Peer of this node itself is
+// forEachMember calls f concurrently for all members. The Peer of this node itself is
 // nil.
-func (n *Node) each(members []raft.Server, f func(i int, p Peer)) {
+func (n *Node) forEachMember(members []raft.Server, f func(i int, p Peer)) {
 	var wg sync.WaitGroup
 	for i, m := range members {
 		wg.Go(func() {
@@ -84,11 +84,11 @@ func (n *Node) statusOf(ctx context.Context, m raft.Server, p Peer) NodeStatus {
 		}
 	}
 	if err != nil {
-		s = NodeStatus{Problem: problem(err)}
+		s = NodeStatus{Problem: problemText(err)}
 	}
 	s.ID, s.Addr, s.Voter = string(m.ID), string(n.transport.addresses.current(m.ID, m.Address)), m.Suffrage == raft.Voter
 	return s
 }
 
-// problem returns the text of err for NodeStatus.Problem.
-func problem(err error) string { return strings.ToValidUTF8(err.Error(), "?") }
+// problemText returns the text of err for NodeStatus.Problem.
+func problemText(err error) string { return strings.ToValidUTF8(err.Error(), "?") }

@@ -10,11 +10,11 @@ import (
 // A joining node becomes ready although writers fill the log while it loads the
 // snapshot: the leader keeps the log behind that snapshot, unless its disk
 // fills up.
-func TestLaggard_GetsTheLogBehindItsSnapshot(t *testing.T) {
+func TestSlowFollower_GetsTheLogBehindItsSnapshot(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		var free, sent atomic.Int32
 		free.Store(100)
-		ids := l.trio(t, func(c *Config) {
+		ids := l.startThree(t, func(c *Config) {
 			c.TrailingBytes, c.SnapshotBytes = 1, 100_000
 			c.FreeDisk = func() (int64, int64, error) { return int64(free.Load()) << 30, 100 << 30, nil }
 		})
@@ -38,7 +38,7 @@ func TestLaggard_GetsTheLogBehindItsSnapshot(t *testing.T) {
 		l.beforeInstall.Store(&slowly)
 
 		l.start(t, l.config("n4", "n1"))
-		l.ready(t, "n4")
+		l.awaitReady(t, "n4")
 		// If the leader was about to delete log entries when the transfer started, it takes two.
 		if n := sent.Load(); n > 2 {
 			t.Errorf("it took %d snapshots", n)
@@ -59,6 +59,6 @@ func TestLaggard_GetsTheLogBehindItsSnapshot(t *testing.T) {
 			t.Error("the log is kept although the disk fills up")
 		}
 		free.Store(51)
-		l.ready(t, "n5")
+		l.awaitReady(t, "n5")
 	})
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// handover serializes leadership transfers, to avoid a bug of hashicorp/raft
+// transferState serializes leadership transfers, to avoid a bug of hashicorp/raft
 // v1.7.3 (leadershipTransfer). A transfer that times out while the target lags
 // can leave a message in a channel of capacity 1. If Raft then loses leadership
 // during a second transfer to the same target in the same term, that transfer
@@ -18,13 +18,13 @@ import (
 // again, because it believes that a transfer is in progress. So there is one
 // transfer at a time, always to a named target, and none to a target that has
 // failed in the same term.
-type handover struct {
+type transferState struct {
 	mu     sync.Mutex
 	busy   bool                     // guarded by mu; a transfer is in progress
 	failed map[raft.ServerID]uint64 // guarded by mu; the term of the last failed transfer to each target, or a later term
 }
 
-func (h *handover) begin() bool {
+func (h *transferState) begin() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.busy {
@@ -34,13 +34,13 @@ func (h *handover) begin() bool {
 	return true
 }
 
-func (h *handover) end() {
+func (h *transferState) end() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.busy = false
 }
 
-func (h *handover) hasFailed(id raft.ServerID, term uint64) bool {
+func (h *transferState) hasFailed(id raft.ServerID, term uint64) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	at, is := h.failed[id]
@@ -48,7 +48,7 @@ func (h *handover) hasFailed(id raft.ServerID, term uint64) bool {
 }
 
 // noteFailure records that a transfer to id has failed in term or earlier.
-func (h *handover) noteFailure(id raft.ServerID, term uint64) {
+func (h *transferState) noteFailure(id raft.ServerID, term uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.failed == nil {
@@ -57,14 +57,14 @@ func (h *handover) noteFailure(id raft.ServerID, term uint64) {
 	h.failed[id] = term
 }
 
-// handOver transfers leadership to the voter to, or to the most up-to-date
+// transferLeadership transfers leadership to the voter to, or to the most up-to-date
 // voter that answers if to is "". It returns once this node no longer leads.
 // All transfers must go through it. It takes at most three election timeouts.
-func (n *Node) handOver(to string) error {
-	if !n.handover.begin() {
-		return transferring()
+func (n *Node) transferLeadership(to string) error {
+	if !n.transfers.begin() {
+		return transferInProgressError()
 	}
-	defer n.handover.end()
+	defer n.transfers.end()
 	target, err := n.successor(to)
 	if err != nil {
 		return err
@@ -76,11 +76,11 @@ func (n *Node) handOver(to string) error {
 	case errors.Is(err, raft.ErrNotLeader):
 		return notProposed(fmt.Errorf("%w: %w", ErrNotLeader, err))
 	case isTransferring(err):
-		return transferring()
+		return transferInProgressError()
 	case !isHarmless(err):
 		// Reading the term afterwards is safe: it is not lower than that of the
 		// transfer.
-		n.handover.noteFailure(target.ID, n.raft.CurrentTerm())
+		n.transfers.noteFailure(target.ID, n.raft.CurrentTerm())
 	}
 	return unknownOutcome(fmt.Errorf("transfer leadership to node %s: %w", target.ID, err))
 }
@@ -96,7 +96,7 @@ func (n *Node) transferTo(target raft.Server) error {
 			return err
 		}
 		select {
-		case <-time.After(transferPace):
+		case <-time.After(transferRetryInterval):
 		case <-n.stop:
 			return err
 		}
@@ -114,7 +114,7 @@ func isHarmless(err error) bool {
 	return strings.Contains(err.Error(), "failed to make TimeoutNow RPC")
 }
 
-func transferring() error {
+func transferInProgressError() error {
 	return &RefusedError{"TRANSFERRING", "a transfer of leadership is already in progress", "wait a second and check who is the leader"}
 }
 
@@ -129,7 +129,7 @@ func (n *Node) successor(to string) (raft.Server, error) {
 		return m, unknownNode(to)
 	case m.Suffrage != raft.Voter:
 		return m, &RefusedError{"NOT_A_VOTER", fmt.Sprintf("node %s is not a voter", to), "promote it first"}
-	case !n.answers(m.ID, voterSilence*n.cfg.HeartbeatTimeout):
+	case !n.isReachable(m.ID, voterContactTimeouts*n.cfg.HeartbeatTimeout):
 		return m, &RefusedError{"SILENT", fmt.Sprintf("node %s does not answer", to), "choose another one"}
 	case n.hasFailedTransfer(m):
 		return m, &RefusedError{"HEIR_FAILED", fmt.Sprintf("an earlier transfer of leadership to node %s failed", to),
@@ -144,12 +144,12 @@ func (n *Node) bestSuccessor() (raft.Server, error) {
 	if len(n.voters()) < 2 {
 		return best, &RefusedError{"LAST_VOTER", fmt.Sprintf("node %s is the only voter", n.cfg.NodeID), "promote or add another node first"}
 	}
-	spent := false
+	hasFailed := false
 	for _, m := range n.members() {
 		switch {
-		case m.Suffrage != raft.Voter, string(m.ID) == n.cfg.NodeID, !n.answers(m.ID, n.cfg.HeartbeatTimeout):
+		case m.Suffrage != raft.Voter, string(m.ID) == n.cfg.NodeID, !n.isReachable(m.ID, n.cfg.HeartbeatTimeout):
 		case n.hasFailedTransfer(m):
-			spent = true
+			hasFailed = true
 		case best.ID == "" || n.transport.followers.isAhead(m.ID, best.ID):
 			best = m
 		}
@@ -157,7 +157,7 @@ func (n *Node) bestSuccessor() (raft.Server, error) {
 	switch {
 	case best.ID != "":
 		return best, nil
-	case spent:
+	case hasFailed:
 		return best, &RefusedError{"HEIR_FAILED", "earlier transfers of leadership to the reachable voters failed",
 			"check whether they lag behind with \"pemba cluster status\", or restart the leader to try again"}
 	}
@@ -166,5 +166,5 @@ func (n *Node) bestSuccessor() (raft.Server, error) {
 
 // hasFailedTransfer reports whether a transfer to m has failed in this term.
 func (n *Node) hasFailedTransfer(m raft.Server) bool {
-	return n.handover.hasFailed(m.ID, n.raft.CurrentTerm())
+	return n.transfers.hasFailed(m.ID, n.raft.CurrentTerm())
 }

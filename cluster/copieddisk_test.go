@@ -26,18 +26,18 @@ func copyOf(t *testing.T, d *Disk) *Disk {
 	return to
 }
 
-// twin copies a stopped node to another address. The caller has to stop the
+// copiedConfig copies a stopped node to another address. The caller has to stop the
 // copy.
-func (l *lab) twin(t *testing.T, cfg Config) (original, twin Config) {
+func (l *lab) copiedConfig(t *testing.T, cfg Config) (original, twin Config) {
 	t.Helper()
 	twin = cfg
 	twin.AdvertiseAddr, twin.ClientAddr, twin.Disk = "twin:7", "twin", copyOf(t, cfg.Disk)
 	return cfg, twin
 }
 
-// startTwin starts a second node with the ID of a running one, and returns a
+// startCopy starts a second node with the ID of a running one, and returns a
 // function that stops it.
-func (l *lab) startTwin(t *testing.T, cfg Config) (*Node, func()) {
+func (l *lab) startCopy(t *testing.T, cfg Config) (*Node, func()) {
 	t.Helper()
 	first := l.nodes[cfg.NodeID]
 	n := l.start(t, cfg)
@@ -50,8 +50,8 @@ func (l *lab) startTwin(t *testing.T, cfg Config) (*Node, func()) {
 	}
 }
 
-// ended waits until n has ended with ErrCopied.
-func ended(t *testing.T, n *Node) {
+// awaitErrCopied waits until n has ended with ErrCopied.
+func awaitErrCopied(t *testing.T, n *Node) {
 	t.Helper()
 	eventually(t, "the node stops", func() bool { return n.Err() != nil })
 	if !errors.Is(n.Err(), ErrCopied) {
@@ -63,23 +63,23 @@ func ended(t *testing.T, n *Node) {
 func TestCopied_DataDirDoesNotRunBesideTheOriginal(t *testing.T) {
 	for _, led := range []bool{true, false} {
 		labTest(t, func(t *testing.T, l *lab) {
-			ids := l.trio(t, nil)
+			ids := l.startThree(t, nil)
 			cfgs := map[string]Config{}
 			for _, id := range ids {
 				cfgs[id] = l.nodes[id].cfg
 				l.kill(id)
 			}
-			original, twin := l.twin(t, cfgs["n2"])
+			original, twin := l.copiedConfig(t, cfgs["n2"])
 			l.start(t, original)
 			if led {
 				l.start(t, cfgs["n1"])
 				l.start(t, cfgs["n3"])
-				l.ready(t, ids...)
+				l.awaitReady(t, ids...)
 			} else {
 				<-time.After(10 * time.Second)
 			}
-			n, end := l.startTwin(t, twin)
-			ended(t, n)
+			n, end := l.startCopy(t, twin)
+			awaitErrCopied(t, n)
 			end()
 			<-time.After(time.Minute)
 			for id, n := range l.nodes {
@@ -95,15 +95,15 @@ func TestCopied_DataDirDoesNotRunBesideTheOriginal(t *testing.T) {
 // It does not know the copy's address, but the leader does.
 func TestCopied_OriginalDoesNotComeBackBesideItsCopy(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		cfg := l.nodes["n2"].cfg
 		l.kill("n2")
-		original, twin := l.twin(t, cfg)
+		original, twin := l.copiedConfig(t, cfg)
 		l.start(t, twin)
-		l.ready(t, ids...)
+		l.awaitReady(t, ids...)
 		l.configuredAt(t, ids)
-		n, end := l.startTwin(t, original)
-		ended(t, n)
+		n, end := l.startCopy(t, original)
+		awaitErrCopied(t, n)
 		end()
 		<-time.After(time.Minute)
 		l.configuredAt(t, ids)

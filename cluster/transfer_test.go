@@ -12,17 +12,17 @@ import (
 // again later.
 func TestTransfer_NoRetryOfAFailedTarget(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
 		n, rest := l.nodes[leader], followers(leader, ids)
-		l.part(leader, rest[0])
+		l.blockRaft(leader, rest[0])
 		propose(t, n.Node, write(0))
 		<-time.After(350 * time.Millisecond) // Raft's retry interval grows
 		if _, err := n.TransferLeadership(t.Context(), rest[0]); err == nil {
 			t.Fatal("an heir that hears nothing has taken over")
 		}
 		_, err := n.TransferLeadership(t.Context(), rest[0])
-		refusedAs(t, err, "HEIR_FAILED")
+		wantRefusal(t, err, "HEIR_FAILED")
 		if got, err := n.TransferLeadership(t.Context(), ""); err != nil || got != rest[1] {
 			t.Errorf("%s has taken over, want %s: %v", got, rest[1], err)
 		}
@@ -38,15 +38,15 @@ func TestTransfer_NoRetryOfAFailedTarget(t *testing.T) {
 // If all possible targets have failed, no transfer is started.
 func TestTransfer_RefusedWhenAllTargetsHaveFailed(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
 		n := l.nodes[leader]
 		for _, id := range followers(leader, ids) {
 			m, _ := n.member(id)
-			n.handover.noteFailure(m.ID, n.raft.CurrentTerm())
+			n.transfers.noteFailure(m.ID, n.raft.CurrentTerm())
 		}
 		_, err := n.TransferLeadership(t.Context(), "")
-		refusedAs(t, err, "HEIR_FAILED")
+		wantRefusal(t, err, "HEIR_FAILED")
 		l.cut(leader)
 		l.leaderOf(t, followers(leader, ids)...)
 		l.heal()
@@ -63,12 +63,12 @@ func TestTransfer_RefusedWhenAllTargetsHaveFailed(t *testing.T) {
 // The most up-to-date voter among those that answer takes over.
 func TestTransfer_ChoosesTheVoterThatLagsLeast(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		for i := range 6 {
 			leader := l.leaderOf(t, ids...)
 			n, rest := l.nodes[leader], followers(leader, ids)
 			lags := rest[i%2]
-			l.part(leader, lags)
+			l.blockRaft(leader, lags)
 			propose(t, n.Node, write(i))
 			<-time.After(200 * time.Millisecond) // a heartbeat
 			if got, err := n.TransferLeadership(t.Context(), ""); err != nil || got == lags {
@@ -82,7 +82,7 @@ func TestTransfer_ChoosesTheVoterThatLagsLeast(t *testing.T) {
 // Raft accepts no writes while it waits for the target's answer.
 func TestTransfer_HangingTargetIsGivenUp(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
 		n := l.nodes[leader]
 		release := l.hang(leader)
@@ -98,13 +98,13 @@ func TestTransfer_HangingTargetIsGivenUp(t *testing.T) {
 	})
 }
 
-// entangle makes Raft believe, on a new leader, that a transfer of an earlier
+// startStuckTransfer makes Raft believe, on a new leader, that a transfer of an earlier
 // term is still in progress, until release is called.
-func (l *lab) entangle(t *testing.T, ids []string) (leader string, release func()) {
+func (l *lab) startStuckTransfer(t *testing.T, ids []string) (leader string, release func()) {
 	t.Helper()
 	leader = l.leaderOf(t, ids...)
 	n := l.nodes[leader]
-	n.transport.patience = time.Hour
+	n.transport.transferTimeout = time.Hour
 	release = l.hang(leader)
 	if _, err := n.TransferLeadership(t.Context(), followers(leader, ids)[0]); err == nil {
 		t.Fatal("an heir that was not told has taken over")
@@ -121,14 +121,14 @@ func (l *lab) entangle(t *testing.T, ids []string) (leader string, release func(
 
 func TestLeader_WaitsForTheEndOfAnEarlierTransfer(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.trio(t, nil)
-		leader, release := l.entangle(t, ids)
+		ids := l.startThree(t, nil)
+		leader, release := l.startStuckTransfer(t, ids)
 		<-time.After(2 * time.Second)
 		if n := l.nodes[leader]; n.leaderTerm.Load().isReady() {
 			t.Error("it is ready, and can write nothing")
 		}
 		release() // the target gets the request after all and may take over
-		eventually(t, "a leader that writes", func() bool { return shortly(t, l.nodes[leader].Node, 0) == nil })
+		eventually(t, "a leader that writes", func() bool { return proposeWithTimeout(t, l.nodes[leader].Node, 0) == nil })
 		if err := l.nodes[leader].Err(); err != nil {
 			t.Error(err)
 		}
@@ -139,8 +139,8 @@ func TestLeader_WaitsForTheEndOfAnEarlierTransfer(t *testing.T) {
 func TestLeader_FailsOverATransferThatNeverEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
-		ids := l.trio(t, nil)
-		leader, release := l.entangle(t, ids)
+		ids := l.startThree(t, nil)
+		leader, release := l.startStuckTransfer(t, ids)
 		n := l.nodes[leader]
 		eventually(t, "it fails", func() bool { return n.Err() != nil })
 		if !strings.Contains(n.Err().Error(), "transfer") {
@@ -149,7 +149,7 @@ func TestLeader_FailsOverATransferThatNeverEnds(t *testing.T) {
 		l.kill(leader)
 		release()
 		l.start(t, n.cfg)
-		l.ready(t, leader)
+		l.awaitReady(t, leader)
 		propose(t, l.nodes[l.leaderOf(t, ids...)].Node, write(0))
 		l.end(t)
 	})

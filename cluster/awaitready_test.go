@@ -7,7 +7,7 @@ import (
 )
 
 // A waiting node logs repeatedly what it waits for.
-func TestWaiting_SaysWhatFor(t *testing.T) {
+func TestAwaitReady_LogsTheReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLab(t)
 		var out lines
@@ -36,7 +36,7 @@ func TestWaiting_SaysWhatFor(t *testing.T) {
 		l.kill("n1")
 		l.kill("n2")
 
-		ids := l.trio(t, nil)
+		ids := l.startThree(t, nil)
 		cfgs := map[string]Config{}
 		for _, id := range ids {
 			cfgs[id] = l.nodes[id].cfg

@@ -1,0 +1,87 @@
+//go:build linux
+
+package histories
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+)
+
+// A knownBug is a bug that the harness must detect, with a plan that triggers it.
+type knownBug struct {
+	name            string // as in package faulty, optionally followed by a space and a comment
+	faults          []string
+	env             []string
+	horizon         time.Duration
+	disk            int64
+	nodes           int           // 0 = 3
+	length          time.Duration // of one round; 0 = 8 s
+	timeout         time.Duration // of all rounds
+	askConstantly   bool
+	checkWatchDelay bool
+	symptoms        []string // a finding that contains one of these texts detects the bug
+}
+
+var knownBugs = []knownBug{
+	{name: "stale-read", faults: []string{"cut off the leader", "suspend"}, timeout: time.Minute, symptoms: []string{"real time: "}},
+	{name: "early-ack", faults: []string{"kill all"}, timeout: 2 * time.Minute,
+		symptoms: []string{"acknowledged write: ", "TOKEN_AHEAD", "does not exist", "real time: ", "UNKNOWN_TENANT"}},
+	{name: "no-sync", faults: []string{"power loss of all"}, timeout: 2 * time.Minute, disk: 192 << 20,
+		symptoms: []string{"acknowledged write: ", "TOKEN_AHEAD", "real time: ", "FOREIGN_TOKEN", "does not get ready", "UNKNOWN_TENANT"}},
+	{name: "cache-for-ever", faults: []string{"kill"}, timeout: time.Minute, symptoms: []string{"answer: "}},
+	{name: "snapshot-drops", faults: []string{"kill"}, timeout: time.Minute, env: []string{"PEMBA_FAULT_SNAPSHOT_BYTES=32768"},
+		symptoms: []string{"has a history that differs", "the state of ", "acknowledged write: ", "says false at revision", "exports "}},
+	{name: "local-horizon", faults: []string{"cut one pair"}, timeout: time.Minute, horizon: 3 * time.Second, symptoms: []string{"the state of "}},
+	{name: "no-wait", faults: []string{"lag", "cut incoming"}, timeout: time.Minute, symptoms: []string{"level: ", "new enemy"}},
+	{name: "no-wait for tenants", faults: []string{"lag", "cut incoming"}, timeout: time.Minute, symptoms: []string{"check in tenant ", "tenant t"}},
+	{name: "stale-any", faults: []string{"freeze"}, timeout: 2 * time.Minute, length: 30 * time.Second, askConstantly: true, symptoms: []string{"staleness: "}},
+	{name: "stale-any of watches", faults: []string{"cut one from the leader"}, timeout: 3 * time.Minute, length: 50 * time.Second, checkWatchDelay: true,
+		symptoms: []string{"late watch: "}},
+	{name: "heartbeat-fast-path", timeout: 30 * time.Minute, length: time.Minute, faults: []string{"slow network", "restart the leader"},
+		symptoms: []string{"two leaders: ", "acknowledged write: ", "has a history that differs", "the state of "}},
+}
+
+// TestHistory_CatchesBug runs a cluster with a known bug until the harness reports
+// it.
+func TestHistory_CatchesBug(t *testing.T) {
+	seed, length := simulation(t)
+	if length == 0 {
+		t.Skip("takes minutes; set PEMBA_SIM")
+	}
+	for _, b := range knownBugs {
+		t.Run(b.name, func(t *testing.T) {
+			fault, _, _ := strings.Cut(b.name, " ")
+			p := plan{
+				setup: setup{program: buildProgram(t, true), nodes: cmp.Or(b.nodes, 3), cut: true, horizon: b.horizon, disk: b.disk, env: append(b.env, "PEMBA_FAULT="+fault)},
+				seed:  seed, length: cmp.Or(b.length, 8*time.Second), faults: b.faults, askConstantly: b.askConstantly, checkWatchDelay: b.checkWatchDelay, logf: t.Logf, quiet: true,
+			}
+			if b.disk > 0 && canMount() != nil {
+				t.Skip(canMount())
+			}
+			p.catch(t, b)
+		})
+	}
+}
+
+// catch runs rounds until one has a finding that matches b.
+func (p plan) catch(t *testing.T, b knownBug) {
+	t.Helper()
+	began := time.Now()
+	for ; time.Since(began) < b.timeout; p.seed++ {
+		findings, err := p.execute(t.Context(), t.TempDir())
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, f := range findings {
+			if slices.ContainsFunc(b.symptoms, func(sign string) bool { return strings.Contains(f, sign) }) {
+				t.Logf("caught after %v, seed %d: %d findings, one is: %s", time.Since(began).Round(time.Second), p.seed, len(findings), f)
+				return
+			}
+			t.Logf("seed %d: it may be something else: %s", p.seed, f)
+		}
+	}
+	t.Errorf("not caught within %v", b.timeout)
+}
