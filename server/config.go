@@ -67,8 +67,8 @@ type Config struct {
 	// SchemaCacheSize is the memory for compiled schemas, in bytes. Default 256 MiB.
 	SchemaCacheSize int64
 
-	// MinReplicaVersion is the oldest version of pemba, such as v1.2.3, with which programs may
-	// copy tenants to answer checks themselves. "" = any version.
+	// MinReplicaVersion is the oldest version of pemba, such as v1.2.3, that a replica may have.
+	// "" = any version.
 	MinReplicaVersion string
 
 	// MaxDepth is the maximum number of steps from object to object in a check or list, the same

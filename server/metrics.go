@@ -40,7 +40,7 @@ func (m *measured) collect(out chan<- prometheus.Metric) {
 	e.requests(m.meter.Stats())
 	e.streams(m.native.Stats())
 	e.load(m.service.Load())
-	e.copies(m.service.Copies())
+	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
 	e.node(m.service, m.version)
 	e.store(m.store.Stats())
@@ -128,9 +128,9 @@ func (e metricsTo) load(l authz.Load) {
 	e.counter("pemba_expensive_questions_refused_total", "Expensive requests that were refused with OVERLOADED.", l.Refused)
 }
 
-func (e metricsTo) copies(n int, lag time.Duration) {
-	e.gauge("pemba_copies", "Programs that copy a tenant and answer checks themselves.", float64(n))
-	e.gauge("pemba_copies_lag_seconds", "How long ago the slowest copy had received everything; about a second without load.", lag.Seconds())
+func (e metricsTo) replicas(n int, lag time.Duration) {
+	e.gauge("pemba_copies", "Connected replicas: programs that answer checks themselves.", float64(n))
+	e.gauge("pemba_copies_lag_seconds", "How long ago the slowest replica had received everything; about a second without load.", lag.Seconds())
 }
 
 func (e metricsTo) foreignTokens(refused, latest uint64) {

@@ -261,7 +261,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	service := authz.New(node, checker, authz.Options{
 		StartSpan: m.part(node), SchemaCache: c.SchemaCacheSize, Limits: graph.Limits{Depth: c.MaxDepth},
 		Caller: guard.CallerOf(s.callers.clients()), MaxStaleness: c.MaxStaleness, TellAge: guard.TellAge,
-		MinCopyVersion: c.MinReplicaVersion, ForeignTokensLatest: c.ForeignTokens == "latest",
+		MinReplicaVersion: c.MinReplicaVersion, ForeignTokensLatest: c.ForeignTokens == "latest",
 	})
 	if listener == nil { // the node is alone and ready; its first client finds the policy
 		if err := s.loadPolicy(ctx, service); err != nil && ctx.Err() == nil {

@@ -21,7 +21,7 @@ func TestHistory_CatchesBug(t *testing.T) {
 		"TestHistory_RemoteAnswersAreRepeatedLocally": ": server ", "TestReplica_CountsLostChanges": "--- PASS",
 	} {
 		cmd := exec.Command("go", "test", "-count=1", "-tags", "faults", "-v", "-run", "^"+test+"$", ".")
-		cmd.Env = append(os.Environ(), "PEMBA_FAULT=copy-loses", "PEMBA_SIM=3m")
+		cmd.Env = append(os.Environ(), "PEMBA_FAULT=replica-loses", "PEMBA_SIM=3m")
 		if out, err := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
 			t.Errorf("%s has not caught it: %v\n%s", test, err, out)
 		}
@@ -30,7 +30,7 @@ func TestHistory_CatchesBug(t *testing.T) {
 
 // With the bug, some of 100,000 new tuples are lost. The server counts them once a minute.
 func TestReplica_CountsLostChanges(t *testing.T) {
-	if !faulty.CopyLoses {
+	if !faulty.ReplicaLoses {
 		t.Skip("TestHistory_CatchesBug runs it")
 	}
 	w := newWorld(t)

@@ -49,7 +49,7 @@ const (
 	tokenWait = 20 * time.Millisecond
 )
 
-var errLate = errors.New("the copy does not have the revision yet")
+var errLate = errors.New("the replica does not have the revision yet")
 
 func newDataset(tenant string, from *store.Store, checker *check.Checker, maxStaleness time.Duration) *dataset {
 	d := &dataset{tenant: tenant, store: from, marks: []mark{{time.Now(), from.Revision()}}}

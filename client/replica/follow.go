@@ -15,15 +15,15 @@ import (
 )
 
 const (
-	firstPause, longestPause = 100 * time.Millisecond, time.Minute // between two attempts to copy
-	bytesPerTuple            = 80                                  // estimate, to refuse a copy before it is loaded
+	minBackoff, maxBackoff = 100 * time.Millisecond, time.Minute // between two attempts to copy
+	bytesPerTuple          = 80                                  // estimate, to refuse a copy before it is loaded
 )
 
 var (
 	errClosed   = errors.New("the replica is closed")
-	errLost     = errors.New("the copy has another number of tuples than the server")
-	errTooLarge = errors.New("the copy needs more memory than Config.MaxBytes")
-	errOld      = errors.New("the copy is older than Config.MaxStaleness")
+	errLost     = errors.New("the replica has a different number of tuples than the server")
+	errTooLarge = errors.New("the replica needs more memory than Config.MaxBytes")
+	errOld      = errors.New("the replica is older than Config.MaxStaleness")
 )
 
 // appliedError says that the local store has refused a change.
@@ -39,7 +39,7 @@ func (e *appliedError) Error() string {
 
 // run copies the tenant until ctx ends, again after each failure.
 func (r *Replica) run(ctx context.Context) {
-	pause := firstPause
+	pause := minBackoff
 	for {
 		began := time.Now()
 		f := follower{replica: r}
@@ -55,9 +55,9 @@ func (r *Replica) run(ctx context.Context) {
 		r.set(nil, err, !f.wasReady)
 		switch {
 		case errors.Is(err, errTooLarge):
-			pause = longestPause
-		case f.wasReady && time.Since(began) > longestPause:
-			pause = firstPause
+			pause = maxBackoff
+		case f.wasReady && time.Since(began) > maxBackoff:
+			pause = minBackoff
 		}
 		timer := time.NewTimer(pause/2 + rand.N(pause))
 		select {
@@ -65,7 +65,7 @@ func (r *Replica) run(ctx context.Context) {
 		case <-ctx.Done():
 			timer.Stop()
 		}
-		pause = min(2*pause, longestPause)
+		pause = min(2*pause, maxBackoff)
 	}
 }
 

@@ -93,9 +93,9 @@ func (r *Replica) routeList(tenant string, asked client.Consistency, typ, permis
 }
 
 // list yields the results of the copy, if it has all of them, and otherwise those of the cluster.
-func (r *Replica) list(fromCopy func() ([]client.Listed, reason), fromCluster func() (iter.Seq2[client.Listed, error], error)) iter.Seq2[client.Listed, error] {
+func (r *Replica) list(fromReplica func() ([]client.Listed, reason), fromCluster func() (iter.Seq2[client.Listed, error], error)) iter.Seq2[client.Listed, error] {
 	return func(yield func(client.Listed, error) bool) {
-		results, why := fromCopy()
+		results, why := fromReplica()
 		if why == local {
 			r.counts.local.add()
 			for _, l := range results {

@@ -146,7 +146,7 @@ func (r *Replica) Wait(ctx context.Context) error {
 		case r.data.Load() != nil:
 			return nil
 		case isFinal:
-			return fmt.Errorf("copy tenant %s: %w", r.config.Tenant, err)
+			return fmt.Errorf("replicate tenant %s: %w", r.config.Tenant, err)
 		}
 		select {
 		case <-changed:

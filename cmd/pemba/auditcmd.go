@@ -193,7 +193,7 @@ func recordText(record *audit.Record) string {
 	case audit.Gap:
 		fmt.Fprintf(&b, "no records of the revisions %d to %d\n", r.After+1, r.Revision)
 		return b.String()
-	case audit.Copy, audit.Export, audit.Backup, audit.Credential:
+	case audit.Replica, audit.Export, audit.Backup, audit.Credential:
 		fmt.Fprintf(&b, "%s from %s: %s %s%s\n", r.Caller, cmp.Or(r.Address, r.Node), r.Kind, cmp.Or(r.Message, r.Tenant, "of the cluster"), repeatedText(r))
 		return b.String()
 	case audit.KeysFile:
@@ -243,7 +243,7 @@ var recordKinds = map[pb.AuditRecord_Kind]audit.Kind{
 	pb.AuditRecord_KIND_KEYS_FILE: audit.KeysFile,
 	pb.AuditRecord_KIND_WRITE:     audit.Write, pb.AuditRecord_KIND_CREATE_TENANT: audit.CreateTenant, pb.AuditRecord_KIND_DELETE_TENANT: audit.DeleteTenant,
 	pb.AuditRecord_KIND_RECOVER: audit.Recover, pb.AuditRecord_KIND_REFUSED: audit.Refused, pb.AuditRecord_KIND_GAP: audit.Gap,
-	pb.AuditRecord_KIND_COPY: audit.Copy, pb.AuditRecord_KIND_EXPORT: audit.Export, pb.AuditRecord_KIND_BACKUP: audit.Backup,
+	pb.AuditRecord_KIND_COPY: audit.Replica, pb.AuditRecord_KIND_EXPORT: audit.Export, pb.AuditRecord_KIND_BACKUP: audit.Backup,
 	pb.AuditRecord_KIND_CREDENTIAL: audit.Credential,
 }
 

@@ -26,7 +26,7 @@ const (
 	Refused      Kind = "refused"       // calls without valid credentials or without the right to call
 	KeysFile     Kind = "keys_file"     // a node loaded its keys file; Node and Message say which, and what has changed
 	Gap          Kind = "gap"           // revisions whose records no member has
-	Copy         Kind = "copy"          // a client started to copy a tenant; the fields are those of refused calls
+	Replica      Kind = "copy"          // a replica started to load a tenant; the fields are those of refused calls
 	Export       Kind = "export"        // a client started to export a tenant; likewise
 	Backup       Kind = "backup"        // a backup of the cluster was started; likewise
 	Credential   Kind = "credential"    // a caller got a token or an ephemeral key of another account; likewise

@@ -373,9 +373,9 @@ func TestTrail_AClientCannotHideItsCopies(t *testing.T) {
 	for i := range 2 * maxRefusals {
 		trail.Refused(Refusal{Call: Call{Event: fmt.Append(nil, i)}, Address: fmt.Sprint("192.0.2.", i%10), Code: "PERMISSION_DENIED"})
 	}
-	trail.Refused(Refusal{Kind: Copy, Call: Call{Caller: "eve", Tenant: "shop"}, Address: "192.0.2.1"})
+	trail.Refused(Refusal{Kind: Replica, Call: Call{Caller: "eve", Tenant: "shop"}, Address: "192.0.2.1"})
 	page, err := trail.Read(t.Context(), Query{Caller: "eve"}, nil)
-	if err != nil || len(page.Records) != 1 || page.Records[0].Kind != Copy || page.Records[0].Tenant != "shop" {
+	if err != nil || len(page.Records) != 1 || page.Records[0].Kind != Replica || page.Records[0].Tenant != "shop" {
 		t.Errorf("the copy is not recorded: %+v, %v", page, err)
 	}
 }

@@ -79,14 +79,14 @@ func auditError(ctx context.Context, err error) *Error {
 	return internal(err)
 }
 
-// longestSearch bounds the search for who wrote the tuples of a reason.
-const longestSearch = 30 * time.Second
+// maxSearchTime bounds the search for who wrote the tuples of a reason.
+const maxSearchTime = 30 * time.Second
 
 // addWritten adds to e when and by whom the stored tuples of its reason were written. t is the
 // question's turn.
 func (s *Service) addWritten(ctx context.Context, v store.View, t *turn, e *Explained) error {
 	tuples := e.Why.Stored()
-	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, longestSearch))
+	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, maxSearchTime))
 	defer cancel()
 	t.release() // the trail may wait for the state machine
 	records, since, err := s.node.Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })

@@ -12,10 +12,10 @@ import (
 // were refused at its front door.
 func TestAudit_ShowsAReservedTenantItsEvents(t *testing.T) {
 	w := newWorld(t)
-	l := newLayer(t, w)
+	l := newReservedTenant(t, w)
 	w.touch("doc:a#viewer@user:ann")
 	for _, event := range []string{"first", "second"} {
-		commit(t, l, ReservedWrite{At: layerView(t, l), Event: []byte(event)})
+		commit(t, l, ReservedWrite{At: reservedView(t, l), Event: []byte(event)})
 	}
 	w.node.Refused(audit.Refusal{Call: audit.Call{Tenant: "_test", Event: []byte("refused")}, Code: "PERMISSION_DENIED"})
 	events := func(q audit.Query) string {

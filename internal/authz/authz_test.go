@@ -398,7 +398,7 @@ func TestWriteSchema_IfUnchangedSince(t *testing.T) {
 	}
 }
 
-func TestWriteSchema_NamesThePlace(t *testing.T) {
+func TestWriteSchema_ReportsThePosition(t *testing.T) {
 	w := newWorld(t)
 	_, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: "definition doc {\n\trelation viewer: usr\n}"})
 	var e *Error
@@ -504,7 +504,7 @@ func TestRead_SelectsLiveTuplesOfOneView(t *testing.T) {
 	}
 }
 
-func TestBatchCheck_EachAnswersByItself(t *testing.T) {
+func TestBatchCheck_ItemsFailIndependently(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
 	a, err := w.BatchCheck(t.Context(), BatchRequest{Questions: []Question{

@@ -77,7 +77,7 @@ func (s *Service) changesRange(ctx context.Context, v store.View, r ChangesReque
 
 // nextChanges returns the changes of v's tenant in (after, next], where after < next <= until.
 func (s *Service) nextChanges(ctx context.Context, v store.View, after, until uint64) (part Changes, next uint64, err error) {
-	t, err := s.takeTurn(ctx)
+	t, err := s.acquireSlot(ctx)
 	if err != nil {
 		return part, 0, err
 	}

@@ -13,8 +13,8 @@ import (
 )
 
 // compile compiles a schema of at most most bytes.
-func compile(source string, most int, syms *store.Symbols) (*graph.Graph, []schema.Warning, error) {
-	ast, err := schema.ParseWithin(source, most)
+func compile(source string, maxSource int, syms *store.Symbols) (*graph.Graph, []schema.Warning, error) {
+	ast, err := schema.ParseWithin(source, maxSource)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -29,13 +29,13 @@ func compile(source string, most int, syms *store.Symbols) (*graph.Graph, []sche
 // compileStandalone compiles a schema that is not in force, using a slot. It copies the
 // store's symbol table, because the store never forgets a symbol. So the result answers
 // questions only at views that were taken before. Errors have type *Error.
-func (s *Service) compileStandalone(ctx context.Context, source string, most int) (*graph.Graph, []schema.Warning, error) {
-	t, err := s.takeTurn(ctx)
+func (s *Service) compileStandalone(ctx context.Context, source string, maxSource int) (*graph.Graph, []schema.Warning, error) {
+	t, err := s.acquireSlot(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
 	defer t.release()
-	g, warnings, err := compile(source, most, s.node.Store().Symbols().Clone())
+	g, warnings, err := compile(source, maxSource, s.node.Store().Symbols().Clone())
 	if err != nil {
 		return nil, nil, schemaError(err)
 	}

@@ -33,7 +33,7 @@ type cursor struct {
 	tenant      uint64   // incarnation of the tenant
 	revision    uint64
 	now         int64
-	place       []byte
+	position    []byte
 }
 
 func (c *cursor) text(secret []byte) string {
@@ -42,7 +42,7 @@ func (c *cursor) text(secret []byte) string {
 	raw = binary.AppendUvarint(raw, c.tenant)
 	raw = binary.AppendUvarint(raw, c.revision)
 	raw = binary.AppendVarint(raw, c.now)
-	raw = append(raw, c.place...)
+	raw = append(raw, c.position...)
 	raw = append(raw, cursorMAC(secret, raw)...)
 	return cursorPrefix + base64.RawURLEncoding.EncodeToString(raw)
 }
@@ -80,7 +80,7 @@ func parseCursor(text string, secret []byte) (c cursor, ok bool) {
 	if n <= 0 {
 		return c, false
 	}
-	c.now, c.place = now, body[n:]
+	c.now, c.position = now, body[n:]
 	return c, true
 }
 
@@ -109,7 +109,7 @@ func (d digest) addFilter(f tuple.Filter) {
 	d.add(f.Type, f.ID, f.Relation, f.SubjectType, f.SubjectID, f.SubjectRelation)
 }
 
-func (d digest) addFacts(context map[string]any, contextual []tuple.Tuple) error {
+func (d digest) addContext(context map[string]any, contextual []tuple.Tuple) error {
 	text, err := json.Marshal(context) // sorts the keys
 	if err != nil {
 		return internal(fmt.Errorf("encode context: %w", err))
@@ -128,12 +128,12 @@ func (d digest) sum() (out [16]byte) {
 
 // page is the view, time and start position of one page of an answer.
 type page struct {
-	service *Service
-	view    store.View
-	graph   *graph.Graph
-	now     int64
-	query   [16]byte
-	place   []byte // nil = first page
+	service  *Service
+	view     store.View
+	graph    *graph.Graph
+	now      int64
+	query    [16]byte
+	position []byte // nil = first page
 }
 
 // page returns the page that the cursor from starts, or the first page, at a view
@@ -191,9 +191,9 @@ func (s *Service) resume(ctx context.Context, tenant string, c Consistency, from
 	case v.Incarnation() != cur.tenant:
 		return otherTenant("cursor", from)
 	}
-	p.view, p.now, p.place = v, cur.now, cur.place
-	if p.place == nil {
-		p.place = []byte{}
+	p.view, p.now, p.position = v, cur.now, cur.position
+	if p.position == nil {
+		p.position = []byte{}
 	}
 	return nil
 }
@@ -203,11 +203,11 @@ func cursorError(reason, text, message, fix string) *Error {
 }
 
 // cursor returns the text of a cursor that continues at place.
-func (p *page) cursor(place []byte) string {
+func (p *page) cursor(position []byte) string {
 	_, incarnation := p.service.clusterIncarnation()
 	c := cursor{
 		query: p.query, incarnation: incarnation, tenant: p.view.Incarnation(), revision: p.view.Revision(),
-		now: p.now, place: place,
+		now: p.now, position: position,
 	}
 	return c.text(p.service.node.Store().Secret())
 }

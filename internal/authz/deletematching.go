@@ -60,9 +60,9 @@ func (s *Service) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 			Message: "the filter has a type without an ID, so it matches every ID of that type", Fix: "set the ID, or confirm the deletion with all"}
 	}
 	reading.expired = true // expired tuples are stored and can block a schema change
-	d := &deleting{
+	d := &deleter{
 		service: s, reading: reading, by: by, tenant: r.Tenant, incarnation: reading.page.view.Incarnation(), expired: r.Expired,
-		progress: progress, done: Deletion{Token: reading.Token, Start: reading.Token}, left: cmp.Or(r.Limit, defaultDeletions),
+		progress: progress, done: Deletion{Token: reading.Token, Start: reading.Token}, remaining: cmp.Or(r.Limit, defaultDeletions),
 	}
 	steps, err := d.plan(ctx)
 	if err == nil && len(d.done.Unsafe) > 0 {
@@ -82,15 +82,15 @@ func (s *Service) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchin
 }
 
 // each yields the tuples to delete.
-func (d *deleting) each(ctx context.Context, yield func(tuple.Tuple) bool) error {
-	d.reading.begun = false
+func (d *deleter) each(ctx context.Context, yield func(tuple.Tuple) bool) error {
+	d.reading.hasLast = false
 	return d.reading.Each(ctx, func(t tuple.Tuple) bool {
 		return d.expired && (t.Expires == 0 || t.Expires > d.reading.page.now) || yield(t)
 	})
 }
 
 // plan returns the steps that have tuples to delete, in their order, and sets done.Unsafe.
-func (d *deleting) plan(ctx context.Context) ([]schema.Step, error) {
+func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	var changes []schema.TupleChange
 	seen := map[schema.TupleChange]bool{}
 	n, size := 0, 0
@@ -107,7 +107,7 @@ func (d *deleting) plan(ctx context.Context) ([]schema.Step, error) {
 		return nil, err
 	}
 	order := d.reading.page.graph.Dependencies()
-	if isAtomic := n <= maxAtomicDeletes && size < deleteBytes && uint64(n) <= d.left; !isAtomic && !d.expired {
+	if isAtomic := n <= maxAtomicDeletes && size < deleteBytes && uint64(n) <= d.remaining; !isAtomic && !d.expired {
 		d.done.Unsafe = order.Unsafe(changes, false)
 	}
 	var steps []schema.Step
@@ -119,17 +119,17 @@ func (d *deleting) plan(ctx context.Context) ([]schema.Step, error) {
 }
 
 // deleteStep deletes the tuples of one step, up to the limit.
-func (d *deleting) deleteStep(ctx context.Context, step schema.Step) error {
+func (d *deleter) deleteStep(ctx context.Context, step schema.Step) error {
 	order := d.reading.page.graph.Dependencies()
 	var failed error
 	err := d.each(ctx, func(t tuple.Tuple) bool {
 		if order.Step(changeOf(Update{Op: Delete, Tuple: t})) != step {
 			return true
 		}
-		if d.atLimit = d.left == 0; d.atLimit {
+		if d.atLimit = d.remaining == 0; d.atLimit {
 			return false
 		}
-		d.left--
+		d.remaining--
 		failed = d.add(ctx, t)
 		return failed == nil
 	})
@@ -139,8 +139,8 @@ func (d *deleting) deleteStep(ctx context.Context, step schema.Step) error {
 // keySize returns the encoded size of a tuple's key, including length prefixes.
 func keySize(t tuple.Tuple) int { return len(t.Key().String()) + 16 }
 
-// deleting is the state of one DeleteMatching call.
-type deleting struct {
+// deleter is the state of one DeleteMatching call.
+type deleter struct {
 	service     *Service
 	reading     *Reading
 	by          Caller
@@ -149,25 +149,25 @@ type deleting struct {
 	expired     bool // delete only tuples that are still expired
 	progress    func(Deletion) error
 
-	done    Deletion
-	left    uint64 // tuples until the limit
-	atLimit bool   // there are more tuples than the limit
-	writes  int
-	batch   []Update
-	size    int // total size of the keys in batch, bytes
+	done      Deletion
+	remaining uint64 // tuples until the limit
+	atLimit   bool   // there are more tuples than the limit
+	writes    int
+	batch     []Update
+	size      int // total size of the keys in batch, bytes
 }
 
-func (d *deleting) add(ctx context.Context, t tuple.Tuple) error {
+func (d *deleter) add(ctx context.Context, t tuple.Tuple) error {
 	d.batch = append(d.batch, Update{Op: Delete, Tuple: tuple.Tuple{Object: t.Object, Relation: t.Relation, Subject: t.Subject}})
 	size := keySize(t)
-	most := deleteBatch
+	batchSize := deleteBatch
 	switch {
 	case d.expired:
-		most, size = expiredBatch, 2*size // the precondition contains the key again
+		batchSize, size = expiredBatch, 2*size // the precondition contains the key again
 	case d.writes == 0:
-		most = maxAtomicDeletes
+		batchSize = maxAtomicDeletes
 	}
-	if d.size += size; len(d.batch) < most && d.size < deleteBytes {
+	if d.size += size; len(d.batch) < batchSize && d.size < deleteBytes {
 		return nil
 	}
 	return d.flush(ctx)
@@ -175,7 +175,7 @@ func (d *deleting) add(ctx context.Context, t tuple.Tuple) error {
 
 // flush writes the current batch. If only expired tuples are deleted, preconditions
 // protect tuples that were renewed.
-func (d *deleting) flush(ctx context.Context) error {
+func (d *deleter) flush(ctx context.Context) error {
 	d.reading.ReleaseSlot() // do not hold a slot while waiting for the writes
 	for len(d.batch) > 0 {
 		r := WriteRequest{Tenant: d.tenant, Updates: d.batch}

@@ -76,7 +76,7 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 		}
 		old, change = inForce.Schema(), s.schemaChangeOf(inForce, next)
 	}
-	t, err := s.takeTurn(ctx)
+	t, err := s.acquireSlot(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -75,10 +75,10 @@ func internal(err error) *Error {
 // fieldError converts an error about one value.
 func fieldError(e *tuple.FieldError) *Error {
 	return &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: e.Field, Value: e.Value,
-		Message: fmt.Sprintf("%s %q is not valid", e.Field, clip(e.Value)), Fix: e.Fix, Err: e}
+		Message: fmt.Sprintf("%s %q is not valid", e.Field, truncate(e.Value)), Fix: e.Fix, Err: e}
 }
 
-func clip(s string) string {
+func truncate(s string) string {
 	if len(s) > 80 {
 		return strings.ToValidUTF8(s[:80], "") + "..."
 	}
@@ -130,7 +130,7 @@ func caveatError(e *graph.CaveatError) *Error {
 	var field *tuple.FieldError
 	if errors.As(e.Err, &field) {
 		return &Error{Code: Invalid, Reason: "INVALID_CONTEXT", Field: "context", Value: field.Value,
-			Message: fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, clip(field.Value)), Fix: field.Fix,
+			Message: fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, truncate(field.Value)), Fix: field.Fix,
 			Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
 	}
 	fix := "the expression of the caveat fails with these values; correct the expression or the context"
@@ -181,10 +181,10 @@ func tupleError(err error) *Error {
 // an *Error, for example because a front door stops, it returns that. All other
 // errors are internal.
 func contextError(err error) *Error {
-	var told *Error
+	var known *Error
 	switch {
-	case errors.As(err, &told):
-		return told
+	case errors.As(err, &known):
+		return known
 	case errors.Is(err, context.DeadlineExceeded):
 		return &Error{Code: DeadlineExceeded, Reason: "DEADLINE_EXCEEDED", Message: "the deadline passed before the request was finished",
 			Fix: "use a longer deadline", Err: err}
@@ -244,7 +244,7 @@ func (c *core) viewError(err error) *Error {
 }
 
 func unknownTenant(name string) *Error {
-	name = strings.TrimPrefix(strings.TrimPrefix(name, unreachable), store.RestoringPrefix)
+	name = strings.TrimPrefix(strings.TrimPrefix(name, hiddenPrefix), store.RestoringPrefix)
 	return &Error{Code: NotFound, Reason: "UNKNOWN_TENANT", Field: "tenant", Value: name,
-		Message: fmt.Sprintf("there is no tenant %q", clip(name)), Fix: "use an existing tenant; \"pemba whoami\" shows which ones the caller may use"}
+		Message: fmt.Sprintf("there is no tenant %q", truncate(name)), Fix: "use an existing tenant; \"pemba whoami\" shows which ones the caller may use"}
 }

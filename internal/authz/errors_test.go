@@ -35,7 +35,7 @@ func TestNodeError_HasACode(t *testing.T) {
 
 // A front door that stops ends its contexts with a specific error. Requests that
 // wait in the node return that error, not an internal one.
-func TestWatch_TellsWhyItsContextEnded(t *testing.T) {
+func TestWatch_ReportsWhyItsContextEnded(t *testing.T) {
 	w := newWorld(t)
 	going := &Error{Code: Unavailable, Reason: "SHUTTING_DOWN", Message: "this node is shutting down"}
 	stopping := &world{New(w.node, w.checker, Options{StartSpan: func(ctx context.Context, _ string) (context.Context, func(error)) {

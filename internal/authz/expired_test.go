@@ -10,9 +10,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestDeleteMatching_TakesWhatHasExpired: expired tuples are stored, but reads do not
+// TestDeleteMatching_DeletesExpiredTuples: expired tuples are stored, but reads do not
 // show them, so callers could not delete them one by one.
-func TestDeleteMatching_TakesWhatHasExpired(t *testing.T) {
+func TestDeleteMatching_DeletesExpiredTuples(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:old[expiration:2001-01-01T00:00:00Z]", "doc:b#viewer@user:ann")
 	var done Deletion
@@ -23,9 +23,9 @@ func TestDeleteMatching_TakesWhatHasExpired(t *testing.T) {
 	}
 }
 
-// TestDeleteMatching_OfExpiredSparesTheOthers, including a tuple that is renewed
+// TestDeleteMatching_OfExpiredKeepsTheOthers, including a tuple that is renewed
 // during the deletion.
-func TestDeleteMatching_OfExpiredSparesTheOthers(t *testing.T) {
+func TestDeleteMatching_OfExpiredKeepsTheOthers(t *testing.T) {
 	const old = "[expiration:2001-01-01T00:00:00Z]"
 	w := newWorld(t)
 	texts := []string{"doc:a#viewer@user:ann", "doc:a#viewer@user:bob[expiration:2100-01-01T00:00:00Z]"}

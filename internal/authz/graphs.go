@@ -89,7 +89,7 @@ func (s *Service) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint
 		// The schema in force is compiled without a slot, because cheap questions
 		// wait for it. Older schemas need a slot, because one caller can request
 		// many of them.
-		t, err := s.takeTurn(ctx)
+		t, err := s.acquireSlot(ctx)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -119,15 +119,15 @@ func (s *Service) isInForce(v store.View, source []byte) bool {
 // compileAt compiles the schema with the record source at v and returns the size of
 // its text.
 func compileAt(v store.View, l *ReservedTenant, source []byte) (*graph.Graph, int, error) {
-	text, most := string(source), schema.MaxSource
+	text, maxSource := string(source), schema.MaxSource
 	if l != nil {
 		var err error
 		if text, err = l.schema(l.at(v)); err != nil {
 			return nil, 0, err
 		}
-		most = maxReservedSchema
+		maxSource = maxReservedSchema
 	}
-	g, _, err := compile(text, most, v.Symbols())
+	g, _, err := compile(text, maxSource, v.Symbols())
 	return g, len(text), err
 }
 
@@ -185,7 +185,7 @@ func (g *graphs) textOf(source []byte, key textKey, compile func() (*graph.Graph
 // the next one finds the graph. Errors are not cached.
 func (g *graphs) compile(source []byte, t *schemaText, compile func() (*graph.Graph, int, error)) {
 	defer close(t.done)
-	made, size, err := recoverCompile(compile)
+	compiled, size, err := recoverCompile(compile)
 	if err != nil {
 		t.err = err
 		g.mu.Lock()
@@ -193,7 +193,7 @@ func (g *graphs) compile(source []byte, t *schemaText, compile func() (*graph.Gr
 		delete(g.texts, t.key)
 		return
 	}
-	t.graph, t.size = made, int64(size)*graphBytes
+	t.graph, t.size = compiled, int64(size)*graphBytes
 	g.add(source, t)
 }
 

@@ -259,7 +259,7 @@ func TestGraphs_ATextIsCompiledOnceForAllWhoWait(t *testing.T) {
 }
 
 // Callers may stop waiting; all others get the result.
-func TestGraphs_AWaiterLeavesAlone(t *testing.T) {
+func TestGraphs_CancelingOneWaiterKeepsTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, record := newGraphs(), []byte("schema")
 		open := make(chan struct{})

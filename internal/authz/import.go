@@ -52,10 +52,10 @@ type Import struct {
 	mu       sync.Mutex        // held while batches are submitted
 	waiting  []*importBatch    // guarded by mu; submitted but not settled, oldest first
 
-	durable uint64
-	kept    []byte // the record's value after the last durable batch
-	token   string
-	counts  WriteCounts // of this run's durable batches
+	durable       uint64
+	durableRecord []byte // the record's value after the last durable batch
+	token         string
+	counts        WriteCounts // of this run's durable batches
 }
 
 type importBatch struct {
@@ -72,7 +72,7 @@ func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Impo
 	if err != nil {
 		return nil, err
 	}
-	if r.Restoring && !strings.HasPrefix(name, unreachable) {
+	if r.Restoring && !strings.HasPrefix(name, hiddenPrefix) {
 		s = s.restoring(name)
 		name = s.own
 	}
@@ -121,9 +121,9 @@ func validImportID(id string) bool {
 // that an earlier run has written in the meantime are written again, which has no
 // effect.
 func (i *Import) takeOver(ctx context.Context) error {
-	i.kept = i.record(i.durable)
-	i.last = i.kept
-	_, err := i.service.propose(ctx, i.recordCommand(i.kept))
+	i.durableRecord = i.record(i.durable)
+	i.last = i.durableRecord
+	_, err := i.service.propose(ctx, i.recordCommand(i.durableRecord))
 	return err
 }
 
@@ -179,8 +179,8 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	seen := i.service.node.Store().Revision()
 	c, err := i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates})
 	if err != nil {
-		var again bool
-		if again, err = i.service.mayRevalidate(ctx, seen, err); again {
+		var retry bool
+		if retry, err = i.service.mayRevalidate(ctx, seen, err); retry {
 			c, err = i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates})
 		}
 	}
@@ -208,8 +208,8 @@ func inBatch(err error) error {
 	}
 	moved := *e
 	if rest, ok := strings.CutPrefix(e.Field, "updates"); ok {
-		at, below, _ := strings.Cut(rest, ".tuple")
-		moved.Field = "batch.tuples" + at + below
+		at, subfield, _ := strings.Cut(rest, ".tuple")
+		moved.Field = "batch.tuples" + at + subfield
 	}
 	return &moved
 }
@@ -228,18 +228,18 @@ func (i *Import) Next(ctx context.Context) (bool, error) {
 	case <-ctx.Done():
 		return false, contextError(context.Cause(ctx))
 	}
-	rev, err := i.settle(ctx, b)
+	rev, err := i.awaitOutcome(ctx, b)
 	if err != nil {
 		return false, err
 	}
 	i.mu.Lock()
 	i.waiting = i.waiting[1:]
 	i.mu.Unlock()
-	i.durable, i.kept, i.token = b.sequence, b.value, i.service.tokenAt(i.incarnation, rev)
+	i.durable, i.durableRecord, i.token = b.sequence, b.value, i.service.tokenAt(i.incarnation, rev)
 	return true, nil
 }
 
-func (i *Import) settle(ctx context.Context, b *importBatch) (rev uint64, err error) {
+func (i *Import) awaitOutcome(ctx context.Context, b *importBatch) (rev uint64, err error) {
 	for range maxRevalidations {
 		out, err := b.pending.Wait(ctx)
 		switch {
@@ -284,7 +284,7 @@ func (i *Import) resubmit(ctx context.Context) error {
 
 // Finish deletes the progress record of an import whose batches are all durable.
 func (i *Import) Finish(ctx context.Context) error {
-	out, err := i.service.replicate(ctx, i.recordCommand(nil, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: i.kept}))
+	out, err := i.service.replicate(ctx, i.recordCommand(nil, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: i.durableRecord}))
 	if err != nil {
 		return proposeError(err)
 	}

@@ -13,8 +13,8 @@ import (
 const importKey = "import/"
 
 const (
-	// importLife is how long an import can be resumed after its last batch.
-	importLife = 7 * 24 * time.Hour
+	// importTTL is how long an import can be resumed after its last batch.
+	importTTL = 7 * 24 * time.Hour
 	// maxImports is the maximum number of unfinished imports in a tenant.
 	maxImports = 1000
 	// maxDeletedImports is the maximum number of records that starting one import
@@ -64,29 +64,29 @@ func (i *Import) recordCommand(value []byte, pre ...store.Precondition) store.Co
 // is the same on every node. A precondition protects imports that continue
 // concurrently.
 func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
-	forget, left := i.recordCommand(nil), 0
-	forget.Records = nil
-	old := v.Time()/int64(time.Second) - int64(importLife/time.Second)
+	cleanup, unfinished := i.recordCommand(nil), 0
+	cleanup.Records = nil
+	old := v.Time()/int64(time.Second) - int64(importTTL/time.Second)
 	for key, value := range v.Records(importKey) {
 		r, err := parseImportRecord(value)
 		switch {
 		case err == nil && r.time >= old:
-			left++
+			unfinished++
 			continue
-		case len(forget.Records) == maxDeletedImports:
+		case len(cleanup.Records) == maxDeletedImports:
 			continue
 		}
-		forget.Records = append(forget.Records, store.RecordUpdate{Key: key, Delete: true})
-		forget.Preconditions = append(forget.Preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: key, Value: value})
+		cleanup.Records = append(cleanup.Records, store.RecordUpdate{Key: key, Delete: true})
+		cleanup.Preconditions = append(cleanup.Preconditions, store.Precondition{Kind: store.PreRecordEquals, Record: key, Value: value})
 	}
-	if left >= maxImports && i.resumable {
+	if unfinished >= maxImports && i.resumable {
 		return &Error{Code: FailedPrecondition, Reason: "TOO_MANY_IMPORTS", Field: "import_id",
-			Message: fmt.Sprintf("this tenant has %d unfinished imports, which is the limit", left),
-			Fix:     fmt.Sprintf("finish some of them; an import is forgotten %d days after its last batch", int(importLife.Hours()/24))}
+			Message: fmt.Sprintf("this tenant has %d unfinished imports, which is the limit", unfinished),
+			Fix:     fmt.Sprintf("finish some of them; an import is forgotten %d days after its last batch", int(importTTL.Hours()/24))}
 	}
-	if len(forget.Records) > 0 {
+	if len(cleanup.Records) > 0 {
 		// On failure, a later import deletes them.
-		_, _ = i.service.replicate(ctx, forget)
+		_, _ = i.service.replicate(ctx, cleanup)
 	}
 	return nil
 }

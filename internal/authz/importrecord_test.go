@@ -39,11 +39,11 @@ func (w *world) ago(d time.Duration) *world {
 	return &world{New(w.node, w.checker, Options{Now: back}), w.t}
 }
 
-// TestImport_ThatIsNotResumedIsForgotten after importLife, but not if another run
+// TestImport_ExpiresUnlessResumed after importTTL, but not if another run
 // has continued it.
-func TestImport_ThatIsNotResumedIsForgotten(t *testing.T) {
+func TestImport_ExpiresUnlessResumed(t *testing.T) {
 	w := newWorld(t)
-	old := w.ago(importLife + time.Minute)
+	old := w.ago(importTTL + time.Minute)
 	for _, id := range []string{"left", "resumed"} {
 		if err := feed(t.Context(), t, old.begin(ImportRequest{ID: id}), 1, 2); err != nil {
 			t.Fatal(err)
@@ -52,7 +52,7 @@ func TestImport_ThatIsNotResumedIsForgotten(t *testing.T) {
 	if at, _ := w.begin(ImportRequest{ID: "resumed", Resume: true}).Progress(); at != 10 {
 		t.Errorf("resumed behind %d", at)
 	}
-	w.ago(importLife - time.Hour).begin(ImportRequest{ID: "young"})
+	w.ago(importTTL - time.Hour).begin(ImportRequest{ID: "young"})
 	w.begin(ImportRequest{ID: "new"})
 	if diff := cmp.Diff([]string{"new", "resumed", "young"}, w.imports()); diff != "" {
 		t.Error(diff)
@@ -62,11 +62,11 @@ func TestImport_ThatIsNotResumedIsForgotten(t *testing.T) {
 	}
 }
 
-// TestImport_BatchesKeepItInMemory: the age counts from the last batch, not from the
+// TestImport_BatchesRenewItsTTL: the age counts from the last batch, not from the
 // start.
-func TestImport_BatchesKeepItInMemory(t *testing.T) {
+func TestImport_BatchesRenewItsTTL(t *testing.T) {
 	w := newWorld(t)
-	now := time.Now().Add(-2 * importLife)
+	now := time.Now().Add(-2 * importTTL)
 	slow := &world{New(w.node, w.checker, Options{Now: func() int64 { return now.UnixNano() }}), t}
 	i := slow.begin(ImportRequest{ID: "slow"})
 	now = time.Now()
@@ -99,7 +99,7 @@ func TestImport_UnfinishedOnesAreBounded(t *testing.T) {
 	}
 	w.begin(ImportRequest{ID: "7", Resume: true})
 	w.begin(ImportRequest{}).Abandon(t.Context())
-	fill(time.Now().Add(-2 * importLife))
+	fill(time.Now().Add(-2 * importTTL))
 	for i := range 3 { // each start deletes some of them
 		w.begin(ImportRequest{ID: fmt.Sprintf("more%d", i)})
 	}

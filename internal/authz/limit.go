@@ -47,8 +47,8 @@ func (l *Limit) take(now int64, n int) (wait time.Duration) {
 	for {
 		full := l.full.Load()
 		next := max(full, now) + l.cost(n)
-		if late := next - now - int64(time.Second); late > 0 {
-			return time.Duration(late)
+		if delay := next - now - int64(time.Second); delay > 0 {
+			return time.Duration(delay)
 		}
 		if l.full.CompareAndSwap(full, next) {
 			return 0
@@ -105,11 +105,11 @@ func (r *Rights) within(wait func(l *Limit, now int64, n int) time.Duration) *Er
 		return nil
 	}
 	now := sinceStart()
-	if late := wait(r.Reads, now, 0); late > 0 { // earlier questions have made it negative
-		return overLimit(readsRateLimit, "tuples read", r.Reads, late)
+	if delay := wait(r.Reads, now, 0); delay > 0 { // earlier questions have made it negative
+		return overLimit(readsRateLimit, "tuples read", r.Reads, delay)
 	}
-	if late := wait(r.Rate, now, 1); late > 0 {
-		return overLimit(rateLimit, "requests", r.Rate, late)
+	if delay := wait(r.Rate, now, 1); delay > 0 {
+		return overLimit(rateLimit, "requests", r.Rate, delay)
 	}
 	return nil
 }

@@ -65,7 +65,7 @@ func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	for _, implied := range r.Implied {
 		d.add(implied.String())
 	}
-	if err := d.addFacts(r.Context, r.Contextual); err != nil {
+	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
 	l, err := s.list(ctx, r.Tenant, r.Consistency, r.Cursor, d.sum())
@@ -88,7 +88,7 @@ func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 func (s *Service) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*List, error) {
 	d := newDigest("subjects")
 	d.add(r.Tenant, r.Object.String(), r.Permission, r.Type, r.Relation, r.Prefix)
-	if err := d.addFacts(r.Context, r.Contextual); err != nil {
+	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
 	l, err := s.list(ctx, r.Tenant, r.Consistency, r.Cursor, d.sum())
@@ -112,13 +112,13 @@ func (s *Service) list(ctx context.Context, tenant string, c Consistency, from s
 	if err != nil {
 		return nil, err
 	}
-	l := &List{Token: s.token(p.view), Revision: p.view.Revision(), Time: p.now, page: p, turn: turn{turns: s.turns}}
-	if p.place == nil {
+	l := &List{Token: s.token(p.view), Revision: p.view.Revision(), Time: p.now, page: p, turn: turn{scheduler: s.scheduler}}
+	if p.position == nil {
 		return l, nil
 	}
-	at, n := binary.Uvarint(p.place)
-	if n != len(p.place) || n <= 0 {
-		return nil, internal(fmt.Errorf("cursor of a list has place %x", p.place))
+	at, n := binary.Uvarint(p.position)
+	if n != len(p.position) || n <= 0 {
+		return nil, internal(fmt.Errorf("cursor of a list has place %x", p.position))
 	}
 	l.at = at
 	return l, nil
@@ -128,13 +128,13 @@ func (s *Service) list(ctx context.Context, tenant string, c Consistency, from s
 // Errors have type *Error. yield must call ReleaseSlot before it blocks.
 func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 	defer l.turn.release()
-	left, stopped := l.limit, false
+	remaining, stopped := l.limit, false
 	cost, err := l.walk(ctx, l.at, func(r Listed) bool {
-		if l.limit > 0 && left == 0 { // there are more results
+		if l.limit > 0 && remaining == 0 { // there are more results
 			stopped = true
 			return false
 		}
-		left--
+		remaining--
 		l.at = r.Position
 		if r.Err != nil {
 			r.Err = questionError(r.Err)

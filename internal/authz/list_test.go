@@ -293,7 +293,7 @@ func TestCount_IsThatOfTheList(t *testing.T) {
 	}
 }
 
-func TestCount_TellsExceptionsFromWildcards(t *testing.T) {
+func TestCount_ReportsExceptionsFromWildcards(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:*", "doc:a#banned@user:bob", "doc:a#viewer@user:ann")
 	o, _ := tuple.ParseObject("doc:a")

@@ -7,7 +7,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 )
 
-func TestListCount_TellsWhatIsNotSimplyAllowed(t *testing.T) {
+func TestListCount_ReportsWhatIsNotSimplyAllowed(t *testing.T) {
 	var got ListCount
 	for _, r := range []Listed{
 		{Decision: graph.Allowed}, {Decision: graph.Conditional}, {Decision: graph.Denied},

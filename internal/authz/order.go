@@ -96,7 +96,7 @@ func (s *Service) nextSchema(ctx context.Context, v store.View, source string, c
 	if err != nil {
 		return nil, nil, err
 	}
-	t, err := s.takeTurn(ctx)
+	t, err := s.acquireSlot(ctx)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -73,11 +73,11 @@ func (c *schemaChange) require(cmd *store.Command, since uint64) {
 func (c *schemaChange) each(ctx context.Context, t *turn, v store.View, yield func(int, store.Fact, *graph.StoredContextError) bool) error {
 	checked := map[store.CaveatRef]*graph.StoredContextError{}
 	var ended error
-	keepGoing := func() bool {
+	shouldContinue := func() bool {
 		ended = t.Pause(ctx)
 		return ended == nil
 	}
-	v.ScanShapes(c.shapes, keepGoing, func(i int, f store.Fact) bool {
+	v.ScanShapes(c.shapes, shouldContinue, func(i int, f store.Fact) bool {
 		if c.caveats[i] == nil {
 			return yield(i, f, nil)
 		}
@@ -146,7 +146,7 @@ func (c *schemaChange) describe(i int, problem *graph.StoredContextError) Orphan
 // expired ones, so that the schema in force allows all stored tuples, and reports whether there
 // were any: then v is outdated.
 func (s *Service) clearOrphans(ctx context.Context, by Caller, v store.View, c *schemaChange) (hadExpired bool, err error) {
-	t, now := &turn{turns: s.turns}, s.timeOf(v)
+	t, now := &turn{scheduler: s.scheduler}, s.timeOf(v)
 	defer t.release()
 	found, hadExpired, err := c.orphans(ctx, t, v, now)
 	switch {
@@ -207,8 +207,8 @@ func orphansError(ctx context.Context, orphans []Orphans) *Error {
 	}
 	e := &Error{
 		Code: FailedPrecondition, Reason: "SCHEMA_ORPHANS_TUPLES", Field: "schema", Value: orphans[0].Shape,
-		Message: fmt.Sprintf("the new schema does not allow %s of %s", tuplesText(total), clipList(shapes)), Fix: strings.Join(fixes, "; also "),
-		Metadata: map[string]string{"count": fmt.Sprint(total), "shapes": clipList(shapes)},
+		Message: fmt.Sprintf("the new schema does not allow %s of %s", tuplesText(total), truncateList(shapes)), Fix: strings.Join(fixes, "; also "),
+		Metadata: map[string]string{"count": fmt.Sprint(total), "shapes": truncateList(shapes)},
 	}
 	if RightsOf(ctx).May(ScopeRead) {
 		for i, text := range examples[:min(len(examples), maxExamples)] {
@@ -229,7 +229,7 @@ func tuplesText(n int64) string {
 	return fmt.Sprintf("%d stored tuples", n)
 }
 
-func clipList(texts []string) string {
+func truncateList(texts []string) string {
 	if n := len(texts); n > maxExamples {
 		return strings.Join(texts[:maxExamples], ", ") + fmt.Sprintf(" and %d more", n-maxExamples)
 	}

@@ -8,7 +8,7 @@ import (
 
 // A node that cannot determine whether it lags must not refuse a request
 // permanently: the tenant or the schema may have been created since.
-func TestWrite_RefusesNothingForGoodWithoutALeader(t *testing.T) {
+func TestWrite_ErrorsAreRetryableWithoutALeader(t *testing.T) {
 	w := newWorld(t)
 	request := WriteRequest{Tenant: "shop", Updates: updates(t, Touch, "doc:a#viewer@user:ann")}
 	if _, err := w.Write(t.Context(), ann, request); reasonOf(t, err) != "UNKNOWN_TENANT" {

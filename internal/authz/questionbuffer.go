@@ -25,7 +25,7 @@ var questionBuffers = sync.Pool{New: func() any { return new(questionBuffer) }}
 // newQuestionBuffer returns an empty buffer for questions at p. The caller must release it.
 func newQuestionBuffer(p *Viewpoint) *questionBuffer {
 	a := questionBuffers.Get().(*questionBuffer)
-	a.turn.turns = p.service.turns
+	a.turn.scheduler = p.service.scheduler
 	return a
 }
 
@@ -43,7 +43,7 @@ func (a *questionBuffer) put(i int, p *Viewpoint, q *Question, contextual []tupl
 
 // release clears the first n questions and returns the buffer to the pool.
 func (a *questionBuffer) release(n int) {
-	if a.turn.begun != 0 {
+	if a.turn.firstPause != 0 {
 		a.turn.release()
 		a.turn = turn{}
 	}

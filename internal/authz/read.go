@@ -31,7 +31,7 @@ type Reading struct {
 	limit   int
 	expired bool      // also yield expired tuples
 	last    tuple.Key // last yielded tuple
-	begun   bool      // last is set
+	hasLast bool      // last is set
 	done    bool      // there are no more tuples
 }
 
@@ -74,18 +74,18 @@ func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 	return reading, nil
 }
 
-func (s *Service) reading(ctx context.Context, asked *ReadRequest, query [16]byte) (*Reading, error) {
-	p, err := s.page(ctx, asked.Tenant, asked.Consistency, asked.Cursor, query)
+func (s *Service) reading(ctx context.Context, request *ReadRequest, query [16]byte) (*Reading, error) {
+	p, err := s.page(ctx, request.Tenant, request.Consistency, request.Cursor, query)
 	if err != nil {
 		return nil, err
 	}
-	r := &Reading{Token: s.token(p.view), page: p, turn: turn{turns: s.turns}, filter: asked.Filter, limit: asked.Limit}
-	if len(p.place) > 0 {
-		t, err := tuple.ParseTuple(string(p.place))
+	r := &Reading{Token: s.token(p.view), page: p, turn: turn{scheduler: s.scheduler}, filter: request.Filter, limit: request.Limit}
+	if len(p.position) > 0 {
+		t, err := tuple.ParseTuple(string(p.position))
 		if err != nil {
 			return nil, internal(fmt.Errorf("cursor of a read: %w", err))
 		}
-		r.last, r.begun = t.Key(), true
+		r.last, r.hasLast = t.Key(), true
 	}
 	return r, nil
 }
@@ -97,11 +97,11 @@ func (s *Service) reading(ctx context.Context, asked *ReadRequest, query [16]byt
 func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error {
 	defer r.turn.release()
 	var after *tuple.Key
-	if r.begun {
+	if r.hasLast {
 		from := r.last
 		after = &from
 	}
-	left, stopped, reads := r.limit, false, 0
+	remaining, stopped, reads := r.limit, false, 0
 	defer func() { spendReads(ctx, reads) }()
 	var ended error
 	canContinue := func() bool {
@@ -113,12 +113,12 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 		if !r.expired && t.Expires != 0 && t.Expires <= r.page.now {
 			return true
 		}
-		if r.limit > 0 && left == 0 { // there are more tuples
+		if r.limit > 0 && remaining == 0 { // there are more tuples
 			stopped = true
 			return false
 		}
-		left--
-		r.last, r.begun = t.Key(), true
+		remaining--
+		r.last, r.hasLast = t.Key(), true
 		stopped = !yield(t)
 		return !stopped
 	})
@@ -144,7 +144,7 @@ func (r *Reading) Cursor() string {
 	switch {
 	case r.done:
 		return ""
-	case r.begun:
+	case r.hasLast:
 		return r.page.cursor([]byte(r.last.String()))
 	}
 	return r.page.cursor(nil)

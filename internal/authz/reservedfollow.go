@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	followPause = 10 * time.Millisecond // minimum interval between two checks for a new schema
-	followEvery = time.Second           // maximum interval
+	minFollowInterval = 10 * time.Millisecond // minimum interval between two checks for a new schema
+	maxFollowInterval = time.Second           // maximum interval
 )
 
 // compiledView is the state in which the newest local schema was last seen compiled.
@@ -47,9 +47,9 @@ func (l *ReservedTenant) Follow(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		pause.Reset(followPause)
-		soon, cancel := context.WithTimeout(ctx, followEvery)
-		err := l.node.Wait(soon, upTo+1)
+		pause.Reset(minFollowInterval)
+		waitCtx, cancel := context.WithTimeout(ctx, maxFollowInterval)
+		err := l.node.Wait(waitCtx, upTo+1)
 		cancel()
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return

@@ -9,13 +9,13 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// slowSchema is layerSchema, but compiling a schema with the role "slow" blocks.
+// slowSchema is reservedSchema, but compiling a schema with the role "slow" blocks.
 type slowSchema struct {
 	begun, release chan struct{}
 }
 
 func (s slowSchema) schema(v ReservedView) (string, error) {
-	text, err := layerSchema(v)
+	text, err := reservedSchema(v)
 	if strings.Contains(text, "slow") {
 		s.begun <- struct{}{}
 		<-s.release
@@ -36,8 +36,8 @@ func followed(t *testing.T) (*world, *ReservedTenant, slowSchema) {
 	done := make(chan struct{})
 	go func() { defer close(done); l.Follow(ctx) }()
 	t.Cleanup(func() { cancel(); <-done })
-	commit(t, l, ReservedWrite{At: layerView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("viewer editor")}}})
-	written := layerView(t, l).Revision()
+	commit(t, l, ReservedWrite{At: reservedView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("viewer editor")}}})
+	written := reservedView(t, l).Revision()
 	for m := l.compiled.Load(); m == nil || m.revision < written; m = l.compiled.Load() {
 		<-time.After(time.Millisecond)
 	}
@@ -46,10 +46,10 @@ func followed(t *testing.T) (*world, *ReservedTenant, slowSchema) {
 
 func (l *ReservedTenant) writeRoles(t *testing.T, roles string) {
 	t.Helper()
-	commit(t, l, ReservedWrite{At: layerView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte(roles)}}})
+	commit(t, l, ReservedWrite{At: reservedView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte(roles)}}})
 }
 
-func TestFollow_CompilesWhatNobodyHasAskedAbout(t *testing.T) {
+func TestFollow_CompilesBeforeTheFirstQuestion(t *testing.T) {
 	_, l, slow := followed(t)
 	l.writeRoles(t, "slow")
 	<-slow.begun
@@ -59,14 +59,14 @@ func TestFollow_CompilesWhatNobodyHasAskedAbout(t *testing.T) {
 	}
 }
 
-func TestFollow_AnyIsAnsweredFromBeforeMeanwhile(t *testing.T) {
+func TestFollow_AnyUsesTheOldViewWhileCompiling(t *testing.T) {
 	_, l, slow := followed(t)
-	before := layerView(t, l)
+	before := reservedView(t, l)
 	commit(t, l, ReservedWrite{At: before, Updates: updates(t, Create, "thing:a#r.viewer@user:ann")})
-	before = layerView(t, l)
+	before = reservedView(t, l)
 	l.writeRoles(t, "viewer slow")
 	<-slow.begun
-	at := layerView(t, l)
+	at := reservedView(t, l)
 	if at.Revision() >= l.node.Store().Revision() || at.Revision() < before.Revision() || at.decide(t, "viewer", "user:ann") != "allowed" {
 		t.Errorf("revision %d of %d", at.Revision(), l.node.Store().Revision())
 	}
@@ -82,7 +82,7 @@ func TestFollow_AnyIsAnsweredFromBeforeMeanwhile(t *testing.T) {
 	if err != nil || newest.decide(t, "slow", "user:ann") != "denied" {
 		t.Fatal(err)
 	}
-	if at := layerView(t, l); at.Revision() < newest.Revision() {
+	if at := reservedView(t, l); at.Revision() < newest.Revision() {
 		t.Errorf("%d after %d", at.Revision(), newest.Revision())
 	}
 }
@@ -123,8 +123,8 @@ func TestViewBefore_IsOfASchemaThatIsReady(t *testing.T) {
 // The mark must be older than the schema.
 func TestViewBefore_IsNotOlderThanTheMark(t *testing.T) {
 	w := newWorld(t)
-	l := newLayer(t, w)
-	layerView(t, l)
+	l := newReservedTenant(t, w)
+	reservedView(t, l)
 	old, err := l.node.Store().View(l.tenant, 0)
 	if err != nil {
 		t.Fatal(err)

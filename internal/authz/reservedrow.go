@@ -109,7 +109,7 @@ func (v *ReservedView) CheckSet(ctx context.Context, object tuple.Object, permis
 // SubjectsOf returns the IDs of the subjects of a type with a permission on an
 // object, like Service.ListSubjects.
 func (v *ReservedView) SubjectsOf(ctx context.Context, object tuple.Object, permission, typ, relation string) ([]string, error) {
-	t := &turn{turns: v.service.turns}
+	t := &turn{scheduler: v.service.scheduler}
 	defer t.release()
 	q := graph.SubjectsQuestion{
 		Object: object, Permission: permission, Type: typ, Relation: relation, Now: v.Time, Limits: v.service.opts.Limits, Turn: v.turnOr(t),

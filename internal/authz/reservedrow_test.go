@@ -9,18 +9,18 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// newRowLayer returns a view with two current tuples and one expired tuple of the
+// newRowTenant returns a view with two current tuples and one expired tuple of the
 // object a.
-func newRowLayer(t *testing.T) *ReservedView {
-	l := newLayer(t, newWorld(t))
+func newRowTenant(t *testing.T) *ReservedView {
+	l := newReservedTenant(t, newWorld(t))
 	ups := updates(t, Touch, "thing:a#r.viewer@user:ann", "thing:a#r.editor@user:bob", "thing:a#r.editor@user:late[expiration:2001-01-01T00:00:00Z]",
 		"thing:b#r.viewer@user:late[expiration:2001-01-01T00:00:00Z]")
-	commit(t, l, ReservedWrite{At: layerView(t, l), Updates: ups})
-	return layerView(t, l)
+	commit(t, l, ReservedWrite{At: reservedView(t, l), Updates: ups})
+	return reservedView(t, l)
 }
 
-func TestLayerView_FirstFindsWhatHolds(t *testing.T) {
-	v := newRowLayer(t)
+func TestReservedView_FirstFindsALiveTuple(t *testing.T) {
+	v := newRowTenant(t)
 	row := func(typ, relation string) *Row { return &Row{Type: typ, Relation: relation, SubjectType: "user"} }
 	viewer, editor := row("thing", "r.viewer"), row("thing", "r.editor")
 	for _, c := range []struct {
@@ -44,8 +44,8 @@ func TestLayerView_FirstFindsWhatHolds(t *testing.T) {
 	}
 }
 
-func TestLayerView_TuplesOfAreThoseOfTuples(t *testing.T) {
-	v := newRowLayer(t)
+func TestReservedView_TuplesOfAreThoseOfTuples(t *testing.T) {
+	v := newRowTenant(t)
 	for _, relation := range []string{"r.viewer", "r.editor"} {
 		var got, want []string
 		for tp := range v.TuplesOf(tuple.Object{Type: "thing", ID: "a"}, func(r string) bool { return r == relation }) {
@@ -65,8 +65,8 @@ func TestLayerView_TuplesOfAreThoseOfTuples(t *testing.T) {
 	}
 }
 
-func TestLayerView_SubjectsOfAreWhoIsAllowed(t *testing.T) {
-	v := newRowLayer(t)
+func TestReservedView_SubjectsOfAreWhoIsAllowed(t *testing.T) {
+	v := newRowTenant(t)
 	ids, err := v.SubjectsOf(t.Context(), tuple.Object{Type: "thing", ID: "a"}, "editor", "user", "")
 	if diff := cmp.Diff([]string{"bob"}, ids); diff != "" || err != nil {
 		t.Error(diff, err)
@@ -76,8 +76,8 @@ func TestLayerView_SubjectsOfAreWhoIsAllowed(t *testing.T) {
 	}
 }
 
-func TestLayerView_CheckSetAsksForAll(t *testing.T) {
-	v := newRowLayer(t)
+func TestReservedView_CheckSetAsksForAll(t *testing.T) {
+	v := newRowTenant(t)
 	for want, set := range map[Decision][]tuple.Subject{
 		Allowed: {{Type: "user", ID: "x"}, {Type: "user", ID: "ann"}},
 		Denied:  {{Type: "user", ID: "x"}, {Type: "user", ID: "bob"}, {Type: "user", ID: "late"}},
@@ -92,9 +92,9 @@ func TestLayerView_CheckSetAsksForAll(t *testing.T) {
 	}
 }
 
-func TestLayerView_FirstReadsItsOwnView(t *testing.T) {
-	l := newLayer(t, newWorld(t))
-	old := layerView(t, l)
+func TestReservedView_FirstReadsItsOwnView(t *testing.T) {
+	l := newReservedTenant(t, newWorld(t))
+	old := reservedView(t, l)
 	commit(t, l, ReservedWrite{At: old, Updates: updates(t, Touch, "thing:a#r.viewer@user:ann")})
 	if _, found, _ := old.First(&Row{Type: "thing", Relation: "r.viewer", SubjectType: "user"}, "a"); found {
 		t.Error("a view shows what came after it")

@@ -5,22 +5,22 @@ import (
 	"testing"
 )
 
-func TestLayerCommit_DeletesWhatTheSchemaHasLost(t *testing.T) {
-	l := newLayer(t, newWorld(t))
-	commit(t, l, ReservedWrite{At: layerView(t, l), Updates: updates(t, Touch, "thing:a#r.viewer@user:ann")})
-	commit(t, l, ReservedWrite{At: layerView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("editor")}}})
-	_, err := l.Commit(t.Context(), ann, ReservedWrite{At: layerView(t, l), Updates: updates(t, Touch, "thing:b#r.viewer@user:ann")})
+func TestReservedCommit_DeletesWhatTheSchemaHasLost(t *testing.T) {
+	l := newReservedTenant(t, newWorld(t))
+	commit(t, l, ReservedWrite{At: reservedView(t, l), Updates: updates(t, Touch, "thing:a#r.viewer@user:ann")})
+	commit(t, l, ReservedWrite{At: reservedView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("editor")}}})
+	_, err := l.Commit(t.Context(), ann, ReservedWrite{At: reservedView(t, l), Updates: updates(t, Touch, "thing:b#r.viewer@user:ann")})
 	if got := reasonOf(t, err); got != "NOT_IN_SCHEMA" {
 		t.Error(got)
 	}
-	commit(t, l, ReservedWrite{At: layerView(t, l), Updates: updates(t, Delete, "thing:a#r.viewer@user:ann")})
-	for u := range layerView(t, l).Tuples(filterOf(updates(t, Delete, "thing:a#r.viewer@user:ann")[0].Tuple.Key())) {
+	commit(t, l, ReservedWrite{At: reservedView(t, l), Updates: updates(t, Delete, "thing:a#r.viewer@user:ann")})
+	for u := range reservedView(t, l).Tuples(filterOf(updates(t, Delete, "thing:a#r.viewer@user:ann")[0].Tuple.Key())) {
 		t.Error(u)
 	}
 }
 
-func TestLayerCheckSchema_RefusesWhatDoesNotCompile(t *testing.T) {
-	l := newLayer(t, newWorld(t))
+func TestReservedCheckSchema_RefusesWhatDoesNotCompile(t *testing.T) {
+	l := newReservedTenant(t, newWorld(t))
 	if err := l.CheckSchema(t.Context(), "definition user {}"); err != nil {
 		t.Error(err)
 	}

@@ -154,7 +154,7 @@ func (v *ReservedView) Has(k tuple.Key) bool {
 // called. Before that, only one goroutine may use v, and it must not ask questions
 // at other views.
 func (v *ReservedView) ShareTurn() (end func()) {
-	t := &turn{turns: v.service.turns}
+	t := &turn{scheduler: v.service.scheduler}
 	v.turn = t
 	return func() {
 		t.release()
@@ -180,8 +180,8 @@ type RequirementKind uint8
 const (
 	RecordUnchanged RequirementKind = iota + 1 // Record has not changed since the write's view
 	RecordIs                                   // Record has Value; nil = does not exist
-	TupleThere                                 // the tuple with Key exists and has not expired
-	RowSame                                    // no tuple of (Key.Object, Key.Relation) has changed since the write's view
+	TupleExists                                // the tuple with Key exists and has not expired
+	RowUnmodified                              // no tuple of (Key.Object, Key.Relation) has changed since the write's view
 	NoTuple                                    // Filter selects no tuple, ignoring expired ones
 )
 
@@ -342,11 +342,11 @@ func (r *Requirement) precondition(at uint64) store.Precondition {
 		return store.Precondition{Kind: store.PreRecordUnchanged, Record: r.Record, Since: at}
 	case RecordIs:
 		return store.Precondition{Kind: store.PreRecordEquals, Record: r.Record, Value: r.Value}
-	case TupleThere:
+	case TupleExists:
 		return store.Precondition{Kind: store.PreTuplesMatch, Filter: filterOf(r.Key)}
 	case NoTuple:
 		return store.Precondition{Kind: store.PreTuplesAbsent, Filter: r.Filter}
-	case RowSame:
+	case RowUnmodified:
 		return store.Precondition{Kind: store.PreRowUnchanged, Object: r.Key.Object, Relation: r.Key.Relation, Since: at}
 	}
 	panic(fmt.Sprintf("requirement kind %d", r.Kind))

@@ -12,15 +12,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// newLayer creates a reserved tenant whose schema has a relation for each word in
+// newReservedTenant creates a reserved tenant whose schema has a relation for each word in
 // the record "roles", initially viewer and editor.
-func newLayer(t testing.TB, w *world) *ReservedTenant {
+func newReservedTenant(t testing.TB, w *world) *ReservedTenant {
 	t.Helper()
-	l := w.ReservedTenant("_test", layerSchema)
+	l := w.ReservedTenant("_test", reservedSchema)
 	if err := l.Create(t.Context(), ann); err != nil {
 		t.Fatal(err)
 	}
-	at := layerView(t, l)
+	at := reservedView(t, l)
 	if at.HasSchema() {
 		t.Fatal("a schema before the first write of one")
 	}
@@ -28,7 +28,7 @@ func newLayer(t testing.TB, w *world) *ReservedTenant {
 	return l
 }
 
-func layerSchema(v ReservedView) (string, error) {
+func reservedSchema(v ReservedView) (string, error) {
 	roles, ok := v.Record("roles")
 	if !ok {
 		return "", errors.New("no roles")
@@ -42,7 +42,7 @@ func layerSchema(v ReservedView) (string, error) {
 	return b.String(), nil
 }
 
-func layerView(t testing.TB, l *ReservedTenant) *ReservedView {
+func reservedView(t testing.TB, l *ReservedTenant) *ReservedView {
 	t.Helper()
 	at, err := l.View(t.Context(), Consistency{})
 	if err != nil {
@@ -82,17 +82,17 @@ func (v *ReservedView) decide(t testing.TB, permission, subject string) string {
 	return a.Decision.String()
 }
 
-func TestLayer_CommitsOnlyIfRequirementsHold(t *testing.T) {
+func TestReserved_CommitsOnlyIfRequirementsHold(t *testing.T) {
 	w := newWorld(t)
-	l := newLayer(t, w)
-	old := layerView(t, l)
+	l := newReservedTenant(t, w)
+	old := reservedView(t, l)
 	const expired = "thing:a#r.viewer@user:late[expiration:2001-01-01T00:00:00Z]"
 	commit(t, l, ReservedWrite{
 		At: old, Updates: updates(t, Create, "thing:a#r.viewer@user:ann", expired),
 		Records: []RecordUpdate{{Key: "x", Value: []byte("1")}},
 	})
-	now := layerView(t, l)
-	row := func(text string) Requirement { return Requirement{Kind: RowSame, Key: keyOf(t, text)} }
+	now := reservedView(t, l)
+	row := func(text string) Requirement { return Requirement{Kind: RowUnmodified, Key: keyOf(t, text)} }
 	for i, c := range []struct {
 		at      *ReservedView
 		require Requirement
@@ -106,10 +106,10 @@ func TestLayer_CommitsOnlyIfRequirementsHold(t *testing.T) {
 		{now, Requirement{Kind: RecordIs, Record: "x"}, false},
 		{now, Requirement{Kind: RecordIs, Record: "never"}, true},
 		{now, Requirement{Kind: RecordIs, Record: "never", Value: []byte("1")}, false},
-		{now, Requirement{Kind: TupleThere, Key: keyOf(t, "thing:a#r.viewer@user:ann")}, true},
-		{now, Requirement{Kind: TupleThere, Key: keyOf(t, "thing:a#r.viewer@user:bob")}, false},
-		{now, Requirement{Kind: TupleThere, Key: keyOf(t, "thing:a#r.editor@user:ann")}, false},
-		{now, Requirement{Kind: TupleThere, Key: keyOf(t, expired)}, false},
+		{now, Requirement{Kind: TupleExists, Key: keyOf(t, "thing:a#r.viewer@user:ann")}, true},
+		{now, Requirement{Kind: TupleExists, Key: keyOf(t, "thing:a#r.viewer@user:bob")}, false},
+		{now, Requirement{Kind: TupleExists, Key: keyOf(t, "thing:a#r.editor@user:ann")}, false},
+		{now, Requirement{Kind: TupleExists, Key: keyOf(t, expired)}, false},
 		{now, Requirement{Kind: NoTuple, Filter: filterOf(keyOf(t, "thing:a#r.viewer@user:bob"))}, true},
 		{now, Requirement{Kind: NoTuple, Filter: filterOf(keyOf(t, "thing:a#r.viewer@user:ann"))}, false},
 		{now, Requirement{Kind: NoTuple, Filter: filterOf(keyOf(t, expired))}, true},
@@ -131,7 +131,7 @@ func TestLayer_CommitsOnlyIfRequirementsHold(t *testing.T) {
 		case !c.holds && (err == nil || reasonOf(t, err) != Conflict || indexOf(err) != "1"):
 			t.Errorf("%d: %+v: got %v, index %q", i, c.require, err, indexOf(err))
 		}
-		after := layerView(t, l)
+		after := reservedView(t, l)
 		_, recorded := after.Record(mark)
 		if written := after.Has(keyOf(t, "thing:"+mark+"#r.viewer@user:ann")); written != c.holds || recorded != c.holds {
 			t.Errorf("%d: %+v: tuple written %v, record %v", i, c.require, written, recorded)
@@ -148,9 +148,9 @@ func indexOf(err error) string {
 	return e.Metadata["index"]
 }
 
-func TestLayer_FirstSchemaIsWrittenOnce(t *testing.T) {
+func TestReserved_FirstSchemaIsWrittenOnce(t *testing.T) {
 	w := newWorld(t)
-	l := w.ReservedTenant("_test", layerSchema)
+	l := w.ReservedTenant("_test", reservedSchema)
 	if _, err := l.View(t.Context(), Consistency{}); err == nil || reasonOf(t, err) != "UNKNOWN_TENANT" {
 		t.Errorf("before Found: %v", err)
 	}
@@ -159,30 +159,30 @@ func TestLayer_FirstSchemaIsWrittenOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	first := ReservedWrite{At: layerView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("viewer")}}}
+	first := ReservedWrite{At: reservedView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("viewer")}}}
 	commit(t, l, first)
 	if _, err := l.Commit(t.Context(), ann, first); err == nil || reasonOf(t, err) != Conflict || indexOf(err) != "" {
 		t.Errorf("a second first schema: %v, index %q", err, indexOf(err))
 	}
 }
 
-func TestLayer_NewSchemaIsCompiledOnce(t *testing.T) {
+func TestReserved_NewSchemaIsCompiledOnce(t *testing.T) {
 	w := newWorld(t)
 	calls := 0
-	l := w.ReservedTenant("_test", func(v ReservedView) (string, error) { calls++; return layerSchema(v) })
+	l := w.ReservedTenant("_test", func(v ReservedView) (string, error) { calls++; return reservedSchema(v) })
 	if err := l.Create(t.Context(), ann); err != nil {
 		t.Fatal(err)
 	}
-	commit(t, l, ReservedWrite{At: layerView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("viewer")}}})
-	before := layerView(t, l)
+	commit(t, l, ReservedWrite{At: reservedView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("viewer")}}})
+	before := reservedView(t, l)
 	commit(t, l, ReservedWrite{At: before, Updates: updates(t, Create, "thing:a#r.viewer@user:ann")})
-	if again := layerView(t, l); again.graph != before.graph || calls != 1 {
+	if again := reservedView(t, l); again.graph != before.graph || calls != 1 {
 		t.Errorf("%d schemas made without a change", calls)
 	}
-	commit(t, l, ReservedWrite{At: layerView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("viewer editor")}}})
-	after := layerView(t, l)
+	commit(t, l, ReservedWrite{At: reservedView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("viewer editor")}}})
+	after := reservedView(t, l)
 	commit(t, l, ReservedWrite{At: after, Updates: updates(t, Create, "thing:a#r.editor@user:bob")})
-	after = layerView(t, l)
+	after = reservedView(t, l)
 	for want, got := range map[string]string{
 		"allowed":          after.decide(t, "viewer", "user:ann"),
 		"allowed ":         after.decide(t, "editor", "user:bob"),
@@ -199,36 +199,36 @@ func TestLayer_NewSchemaIsCompiledOnce(t *testing.T) {
 	}
 }
 
-func TestLayer_WriteIsBoundToTheSchemaItWasDecidedAt(t *testing.T) {
+func TestReserved_WriteIsBoundToTheSchemaItWasDecidedAt(t *testing.T) {
 	w := newWorld(t)
-	l := newLayer(t, w)
-	old := layerView(t, l)
+	l := newReservedTenant(t, w)
+	old := reservedView(t, l)
 	commit(t, l, ReservedWrite{At: old, WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("editor")}}, Unbound: []Relation{{"thing", "r.viewer"}}})
 	_, err := l.Commit(t.Context(), ann, ReservedWrite{At: old, Updates: updates(t, Create, "thing:a#r.viewer@user:ann")})
 	if err == nil || reasonOf(t, err) != Conflict {
 		t.Errorf("got %v", err)
 	}
-	_, err = l.Commit(t.Context(), ann, ReservedWrite{At: layerView(t, l), Updates: updates(t, Create, "thing:a#r.viewer@user:ann")})
+	_, err = l.Commit(t.Context(), ann, ReservedWrite{At: reservedView(t, l), Updates: updates(t, Create, "thing:a#r.viewer@user:ann")})
 	if err == nil || reasonOf(t, err) == Conflict {
 		t.Errorf("a tuple that the schema does not allow: %v", err)
 	}
 }
 
-func TestLayer_RelationGoesOnlyWhenNothingIsBound(t *testing.T) {
+func TestReserved_RelationGoesOnlyWhenNothingIsBound(t *testing.T) {
 	w := newWorld(t)
-	l := newLayer(t, w)
+	l := newReservedTenant(t, w)
 	drop := func() error {
 		_, err := l.Commit(t.Context(), ann, ReservedWrite{
-			At: layerView(t, l), WriteSchema: true, Unbound: []Relation{{"thing", "r.viewer"}},
+			At: reservedView(t, l), WriteSchema: true, Unbound: []Relation{{"thing", "r.viewer"}},
 			Records: []RecordUpdate{{Key: "roles", Value: []byte("editor")}},
 		})
 		return err
 	}
-	commit(t, l, ReservedWrite{At: layerView(t, l), Updates: updates(t, Create, "thing:a#r.viewer@user:ann", "thing:a#r.editor@user:ann")})
+	commit(t, l, ReservedWrite{At: reservedView(t, l), Updates: updates(t, Create, "thing:a#r.viewer@user:ann", "thing:a#r.editor@user:ann")})
 	if err := drop(); err == nil || reasonOf(t, err) == Conflict {
 		t.Errorf("while it is bound: %v", err)
 	}
-	at := layerView(t, l)
+	at := reservedView(t, l)
 	if got := at.decide(t, "viewer", "user:ann"); got != "allowed" {
 		t.Errorf("after the refusal: %s", got)
 	}
@@ -236,24 +236,24 @@ func TestLayer_RelationGoesOnlyWhenNothingIsBound(t *testing.T) {
 	if err := drop(); err != nil {
 		t.Error(err)
 	}
-	at = layerView(t, l)
+	at = reservedView(t, l)
 	if got := at.decide(t, "viewer", "user:ann"); got != "UNKNOWN_RELATION" {
 		t.Errorf("after it went: %s", got)
 	}
 }
 
-func TestLayer_OfRacingWritesOneWins(t *testing.T) {
+func TestReserved_OfRacingWritesOneWins(t *testing.T) {
 	w := newWorld(t)
-	l := newLayer(t, w)
-	commit(t, l, ReservedWrite{At: layerView(t, l), Updates: updates(t, Create, "thing:a#r.editor@user:u0", "thing:a#r.editor@user:u1")})
-	at := layerView(t, l) // each write requires that the other tuple remains
+	l := newReservedTenant(t, w)
+	commit(t, l, ReservedWrite{At: reservedView(t, l), Updates: updates(t, Create, "thing:a#r.editor@user:u0", "thing:a#r.editor@user:u1")})
+	at := reservedView(t, l) // each write requires that the other tuple remains
 	errs := make([]error, 2)
 	var racing sync.WaitGroup
 	for i := range errs {
 		racing.Go(func() {
 			_, errs[i] = l.Commit(t.Context(), ann, ReservedWrite{
 				At: at, Updates: updates(t, Delete, fmt.Sprintf("thing:a#r.editor@user:u%d", i)),
-				Require: []Requirement{{Kind: RowSame, Key: keyOf(t, "thing:a#r.editor@user:u0")}},
+				Require: []Requirement{{Kind: RowUnmodified, Key: keyOf(t, "thing:a#r.editor@user:u0")}},
 			})
 		})
 	}
@@ -266,17 +266,17 @@ func TestLayer_OfRacingWritesOneWins(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	left := slices.Collect(layerView(t, l).Tuples(tuple.Filter{Type: "thing", ID: "a"}))
+	left := slices.Collect(reservedView(t, l).Tuples(tuple.Filter{Type: "thing", ID: "a"}))
 	if len(left) != 1 {
 		t.Errorf("left: %v", left)
 	}
 }
 
 // Service refuses all requests for a reserved tenant.
-func TestLayer_IsClosedToOthers(t *testing.T) {
+func TestReserved_IsClosedToOthers(t *testing.T) {
 	w := newWorld(t)
-	l := newLayer(t, w)
-	token := commit(t, l, ReservedWrite{At: layerView(t, l), Updates: updates(t, Create, "thing:a#r.viewer@user:ann")})
+	l := newReservedTenant(t, w)
+	token := commit(t, l, ReservedWrite{At: reservedView(t, l), Updates: updates(t, Create, "thing:a#r.viewer@user:ann")})
 	tuples := updates(t, Touch, "thing:a#r.viewer@user:eve")
 	thing, eve := tuple.Object{Type: "thing", ID: "a"}, tuple.Subject{Type: "user", ID: "eve"}
 	q := Question{Object: thing, Permission: "viewer", Subject: eve}
@@ -343,32 +343,32 @@ func TestLayer_IsClosedToOthers(t *testing.T) {
 	if _, err := w.Check(t.Context(), CheckRequest{Question: q, Consistency: Consistency{Exactly, token}}); err == nil || reasonOf(t, err) != "OTHER_TENANT" {
 		t.Errorf("with a layer's token: %v", err)
 	}
-	if n := len(slices.Collect(layerView(t, l).Tuples(tuple.Filter{}))); n != 1 {
+	if n := len(slices.Collect(reservedView(t, l).Tuples(tuple.Filter{}))); n != 1 {
 		t.Errorf("%d tuples", n)
 	}
 }
 
 // After a restore, an equal record may mean a different schema.
-func TestLayer_SchemaIsCompiledAgainAfterARestore(t *testing.T) {
+func TestReserved_SchemaIsCompiledAgainAfterARestore(t *testing.T) {
 	w, other := newWorld(t), newWorld(t)
-	newLayer(t, w)
-	otherLayer := other.ReservedTenant("_test", layerSchema)
+	newReservedTenant(t, w)
+	otherLayer := other.ReservedTenant("_test", reservedSchema)
 	if err := otherLayer.Create(t.Context(), ann); err != nil {
 		t.Fatal(err)
 	}
-	commit(t, otherLayer, ReservedWrite{At: layerView(t, otherLayer), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("owner")}}})
-	if got := layerView(t, otherLayer).decide(t, "viewer", "user:ann"); got != "UNKNOWN_RELATION" {
+	commit(t, otherLayer, ReservedWrite{At: reservedView(t, otherLayer), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("owner")}}})
+	if got := reservedView(t, otherLayer).decide(t, "viewer", "user:ann"); got != "UNKNOWN_RELATION" {
 		t.Fatal(got)
 	}
 	other.restore(w)
-	if got := layerView(t, otherLayer).decide(t, "viewer", "user:ann"); got != "denied" {
+	if got := reservedView(t, otherLayer).decide(t, "viewer", "user:ann"); got != "denied" {
 		t.Errorf("got %s", got)
 	}
 }
 
-func TestLayer_ReachesNoOtherLayer(t *testing.T) {
+func TestReserved_ReachesNoOtherReservedTenant(t *testing.T) {
 	w := newWorld(t)
-	l := newLayer(t, w)
+	l := newReservedTenant(t, w)
 	if _, err := l.Service.Viewpoint(t.Context(), "_other", Consistency{}); err == nil || reasonOf(t, err) != "RESERVED_TENANT" {
 		t.Errorf("got %v", err)
 	}
@@ -377,5 +377,5 @@ func TestLayer_ReachesNoOtherLayer(t *testing.T) {
 			t.Error("opened twice")
 		}
 	}()
-	w.ReservedTenant("_test", layerSchema)
+	w.ReservedTenant("_test", reservedSchema)
 }

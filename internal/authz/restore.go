@@ -135,7 +135,7 @@ func (s *Service) restoredView(ctx context.Context, tenant, source string) (stor
 	if from, _, _ := v.Record(restoreRecord); string(from) != source {
 		name := strings.TrimPrefix(tenant, store.RestoringPrefix)
 		return v, &Error{Code: FailedPrecondition, Reason: "RESTORE_CONFLICT", Field: "tenant", Value: name,
-			Message: fmt.Sprintf("tenant %q was created from other data", clip(name)), Fix: "delete it first, or use another name"}
+			Message: fmt.Sprintf("tenant %q was created from other data", truncate(name)), Fix: "delete it first, or use another name"}
 	}
 	return v, nil
 }
@@ -158,7 +158,7 @@ func (c *core) unknownTenant(name string) *Error {
 		return unknownTenant(name)
 	}
 	return &Error{Code: FailedPrecondition, Reason: "TENANT_RESTORING", Field: "tenant", Value: name,
-		Message: fmt.Sprintf("tenant %q is being restored", clip(name)), Fix: "wait until it is complete; if the restore was interrupted, repeat it or delete the tenant"}
+		Message: fmt.Sprintf("tenant %q is being restored", truncate(name)), Fix: "wait until it is complete; if the restore was interrupted, repeat it or delete the tenant"}
 }
 
 func hasReason(err error, reason string) bool {

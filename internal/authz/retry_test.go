@@ -41,10 +41,10 @@ func TestWrite_RetryLearnsTheFirstOutcome(t *testing.T) {
 	}
 }
 
-// TestWrite_IsNotJudgedByANodeThatMayLag: without contact to the cluster, a node
+// TestWrite_IsNotRefusedByALaggingNode: without contact to the cluster, a node
 // cannot know whether a newer schema allows a write or whether the first attempt has
 // succeeded.
-func TestWrite_IsNotJudgedByANodeThatMayLag(t *testing.T) {
+func TestWrite_IsNotRefusedByALaggingNode(t *testing.T) {
 	w := newWorld(t)
 	alone := &world{New(w.node, w.checker, Options{StartSpan: func(ctx context.Context, name string) (context.Context, func(error)) {
 		ctx, cancel := context.WithCancel(ctx)

@@ -121,6 +121,6 @@ func RightsOf(ctx context.Context) *Rights {
 	return r
 }
 
-// unreachable begins the name of a tenant that the caller may not use. No tenant has such a
+// hiddenPrefix begins the name of a tenant that the caller may not use. No tenant has such a
 // name, so the request takes the path, and the time, of one for a tenant that does not exist.
-const unreachable = "!"
+const hiddenPrefix = "!"

@@ -29,11 +29,11 @@ type Warning struct {
 func warningsOf(found []schema.Warning) []Warning {
 	var out []Warning
 	for _, w := range found {
-		place := w.Type
+		location := w.Type
 		if w.Permission != "" {
-			place += "#" + w.Permission
+			location += "#" + w.Permission
 		}
-		out = append(out, Warning{w.Name, fmt.Sprintf("%s: %s", place, w.Message), w.Pos.Line, w.Pos.Col})
+		out = append(out, Warning{w.Name, fmt.Sprintf("%s: %s", location, w.Message), w.Pos.Line, w.Pos.Col})
 	}
 	return out
 }

@@ -44,9 +44,9 @@ type Options struct {
 	// whether the question must fail instead of becoming expensive. It is called
 	// only for expensive questions. nil = all questions have the same caller.
 	Caller func(ctx context.Context) (name string, cheapOnly bool)
-	// MinCopyVersion is the oldest version of pemba, such as v1.2.3, that may copy tenants. ""
+	// MinReplicaVersion is the oldest version of pemba, such as v1.2.3, that a replica may have. ""
 	// = any version.
-	MinCopyVersion string
+	MinReplicaVersion string
 	// StartSpan starts tracing spans. nil = no tracing.
 	StartSpan StartSpan
 }
@@ -65,18 +65,18 @@ type Service struct {
 
 // core is the part of a Service that it shares with its reserved tenants.
 type core struct {
-	node    Node
-	checker *check.Checker
-	opts    Options
-	turns   *turns
-	graphs  graphs
-	copies  copies
-	foreign foreignTokens
-	cluster atomic.Pointer[clusterName]
-	issued  [64]atomic.Pointer[issuedToken] // by tenant incarnation
+	node      Node
+	checker   *check.Checker
+	opts      Options
+	scheduler *scheduler
+	graphs    graphs
+	replicas  replicas
+	foreign   foreignTokens
+	cluster   atomic.Pointer[clusterName]
+	issued    [64]atomic.Pointer[issuedToken] // by tenant incarnation
 
-	newest   atomic.Pointer[Viewpoint] // without Time; see Reader.Refresh; nil = none is prepared
-	watching chan struct{}             // holds one element for each watch that reads changes
+	newest     atomic.Pointer[Viewpoint] // without Time; see Reader.Refresh; nil = none is prepared
+	watchSlots chan struct{}             // holds one element for each watch that reads changes
 
 	reservedMu sync.RWMutex
 	reserved   map[string]*ReservedTenant // by tenant
@@ -93,10 +93,10 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 	opts.Now = faulty.Clock(opts.Now)
 	return &Service{core: &core{
 		node: node, checker: checker, opts: opts,
-		turns:    newTurns(runtime.GOMAXPROCS(0), opts.Caller),
-		graphs:   graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
-		watching: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
-		copies:   copies{sending: make(chan struct{}, maxSnapshots), open: map[*Copy]struct{}{}, feeds: map[snapshotKey]*copyFeed{}},
+		scheduler:  newScheduler(runtime.GOMAXPROCS(0), opts.Caller),
+		graphs:     graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
+		watchSlots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
+		replicas:   replicas{sending: make(chan struct{}, maxSnapshots), open: map[*ReplicaStream]struct{}{}, feeds: map[snapshotKey]*replicaFeed{}},
 	}}
 }
 
@@ -134,15 +134,15 @@ func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
 		name = cmp.Or(s.own, DefaultTenant)
 	}
 	switch {
-	case name == s.own, strings.HasPrefix(name, unreachable):
+	case name == s.own, strings.HasPrefix(name, hiddenPrefix):
 	case strings.HasPrefix(name, "_"):
 		return "", &Error{Code: PermissionDenied, Reason: "RESERVED_TENANT", Field: "tenant", Value: name,
 			Message: "tenants whose names begin with \"_\" are reserved", Fix: "use another name"}
 	case !store.ValidTenant(name):
 		return "", unknownTenant(name)
 	}
-	if !strings.HasPrefix(name, unreachable) && !RightsOf(ctx).Reaches(strings.TrimPrefix(name, store.RestoringPrefix)) {
-		name = unreachable + name
+	if !strings.HasPrefix(name, hiddenPrefix) && !RightsOf(ctx).Reaches(strings.TrimPrefix(name, store.RestoringPrefix)) {
+		name = hiddenPrefix + name
 	}
 	return name, nil
 }

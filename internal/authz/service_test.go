@@ -21,10 +21,10 @@ import (
 // committed, which the error says.
 func TestToken_AheadOfTheNodeIsNotAnUnknownTenant(t *testing.T) {
 	w := newWorld(t)
-	digest, life := w.clusterIncarnation()
+	digest, current := w.clusterIncarnation()
 	ahead := w.node.Store().Revision() + 10
-	later := position{digest, life, ahead, ahead}
-	reborn := position{digest, life + 1, w.incarnation(), ahead}
+	later := position{digest, current, ahead, ahead}
+	reborn := position{digest, current + 1, w.incarnation(), ahead}
 	r := ask("doc:a", "view", "user:ann")
 	for _, level := range []Level{AtLeast, Exactly} {
 		r.Tenant, r.Consistency = "new", Consistency{level, later.text()}
@@ -116,9 +116,9 @@ func TestAtLeast_IsNoStalerThanAny(t *testing.T) {
 	}
 }
 
-// TestDeleteMatching_SparesATenantCreatedAnew: deleting tuples of a deleted tenant
+// TestDeleteMatching_KeepsATenantCreatedAgain: deleting tuples of a deleted tenant
 // must not affect a new tenant with the same name.
-func TestDeleteMatching_SparesATenantCreatedAnew(t *testing.T) {
+func TestDeleteMatching_KeepsATenantCreatedAgain(t *testing.T) {
 	w := newWorld(t)
 	deleteAtOnce(t, 10)
 	const n = 20

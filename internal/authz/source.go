@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Source is what questions are answered from: a node of the cluster, or a copy of its
+// A Source is what questions are answered from: a node of the cluster, or a replica of its
 // data in another program.
 type Source interface {
 	// Store returns the data, which callers must not change.
@@ -50,7 +50,7 @@ type operator interface {
 	Operate(ctx context.Context, o member.Operation) (string, error)
 	HoldLevel(ctx context.Context, hold bool, caller, address string) (level int, err error)
 	Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
-	Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, keepOn func() bool) ([]*audit.Record, time.Time, error)
+	Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool) ([]*audit.Record, time.Time, error)
 	AuditedWrites(ctx context.Context, tenant string, after, until uint64) (records []audit.Record, next uint64, err error)
 	Refused(r audit.Refusal)
 }

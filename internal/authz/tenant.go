@@ -43,7 +43,7 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 		return err
 	}
 	stored := name
-	if strings.HasPrefix(name, unreachable) {
+	if strings.HasPrefix(name, hiddenPrefix) {
 		stored = noTenant
 	}
 	for _, tenant := range []string{stored, store.RestoringPrefix + stored} {
@@ -136,13 +136,13 @@ func (s *Service) newTenantName(ctx context.Context, name string) (string, error
 // Tenants returns up to most tenants after the name after, sorted by name, and
 // whether there are more. It reads local data and omits reserved tenants, and those that the
 // caller may not use.
-func (s *Service) Tenants(ctx context.Context, after string, most int) (tenants []Tenant, more bool, err error) {
+func (s *Service) Tenants(ctx context.Context, after string, limit int) (tenants []Tenant, more bool, err error) {
 	if err := s.checkFresh(); err != nil {
 		return nil, false, err
 	}
 	rights := RightsOf(ctx)
-	for len(tenants) <= most {
-		part := s.node.Store().TenantsAfter(after, most+1)
+	for len(tenants) <= limit {
+		part := s.node.Store().TenantsAfter(after, limit+1)
 		if len(part) == 0 {
 			return tenants, false, nil
 		}
@@ -153,5 +153,5 @@ func (s *Service) Tenants(ctx context.Context, after string, most int) (tenants 
 		}
 		after = part[len(part)-1].Name
 	}
-	return tenants[:most], true, nil
+	return tenants[:limit], true, nil
 }

@@ -55,9 +55,9 @@ func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*Tenan
 	}
 	d := &TenantDiff{page: p}
 	for i, p := range []*page{p, &other} {
-		d.sides[i] = Reading{page: p, turn: turn{turns: s.turns}}
+		d.sides[i] = Reading{page: p, turn: turn{scheduler: s.scheduler}}
 	}
-	return d, d.resume(p.place)
+	return d, d.resume(p.position)
 }
 
 func asNewTenant(err error) error {
@@ -69,29 +69,29 @@ func asNewTenant(err error) error {
 	return err
 }
 
-// place returns where the comparison continues: the side and its last tuple.
-func (d *TenantDiff) place() []byte {
-	place := []byte{byte(d.at)}
-	if side := &d.sides[d.at]; side.begun {
-		place = append(place, side.last.String()...)
+// position returns where the comparison continues: the side and its last tuple.
+func (d *TenantDiff) position() []byte {
+	position := []byte{byte(d.at)}
+	if side := &d.sides[d.at]; side.hasLast {
+		position = append(position, side.last.String()...)
 	}
-	return place
+	return position
 }
 
 // resume is the inverse of place.
-func (d *TenantDiff) resume(place []byte) error {
-	if len(place) == 0 {
+func (d *TenantDiff) resume(position []byte) error {
+	if len(position) == 0 {
 		return nil
 	}
-	d.at = int(place[0])
-	if len(place) == 1 {
+	d.at = int(position[0])
+	if len(position) == 1 {
 		return nil
 	}
-	t, err := tuple.ParseTuple(string(place[1:]))
+	t, err := tuple.ParseTuple(string(position[1:]))
 	if err != nil {
 		return internal(fmt.Errorf("cursor of a comparison: %w", err))
 	}
-	d.sides[d.at].last, d.sides[d.at].begun = t.Key(), true
+	d.sides[d.at].last, d.sides[d.at].hasLast = t.Key(), true
 	return nil
 }
 
@@ -133,5 +133,5 @@ func (d *TenantDiff) Cursor() string {
 	if d.at == len(d.sides) {
 		return ""
 	}
-	return d.page.cursor(d.place())
+	return d.page.cursor(d.position())
 }

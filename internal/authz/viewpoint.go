@@ -55,9 +55,9 @@ func (p *Viewpoint) Revision() uint64 { return p.view.Revision() }
 // CheckWith answers a question like Service.Check. Contextual tuples apply to this
 // question only.
 func (p *Viewpoint) CheckWith(ctx context.Context, q *Question, contextual []tuple.Tuple) (Answer, error) {
-	room := newQuestionBuffer(p)
-	defer room.release(1)
-	a, err := p.service.checker.Check(ctx, p.graph, p.view, room.put(0, p, q, contextual))
+	buffer := newQuestionBuffer(p)
+	defer buffer.release(1)
+	a, err := p.service.checker.Check(ctx, p.graph, p.view, buffer.put(0, p, q, contextual))
 	spendReads(ctx, a.Reads)
 	if err != nil {
 		return Answer{}, questionError(err)
@@ -70,25 +70,25 @@ func (p *Viewpoint) CheckWith(ctx context.Context, q *Question, contextual []tup
 // questions are scheduled as one; if that gets no slot, cheap ones are still
 // answered.
 func (p *Viewpoint) CheckAll(ctx context.Context, qs []Question, contextual []tuple.Tuple, out []BatchResult) {
-	room := newQuestionBuffer(p)
-	defer room.release(min(len(qs), checkBatchSize))
+	buffer := newQuestionBuffer(p)
+	defer buffer.release(min(len(qs), checkBatchSize))
 	CountChecks(ctx, len(qs))
 	reads := 0
 	for len(qs) > 0 {
 		n := min(len(qs), checkBatchSize)
-		room.subjects = room.subjects[:0]
+		buffer.subjects = buffer.subjects[:0]
 		for i := range n {
-			room.put(i, p, &qs[i], contextual)
+			buffer.put(i, p, &qs[i], contextual)
 		}
-		p.service.checker.Batch(ctx, p.graph, p.view, room.questions[:n], room.results[:n])
+		p.service.checker.Batch(ctx, p.graph, p.view, buffer.questions[:n], buffer.results[:n])
 		for i := range n {
-			if out[i] = (BatchResult{Answer: room.results[i].Answer}); room.results[i].Err != nil {
-				out[i].Err = questionError(room.results[i].Err)
+			if out[i] = (BatchResult{Answer: buffer.results[i].Answer}); buffer.results[i].Err != nil {
+				out[i].Err = questionError(buffer.results[i].Err)
 			}
 			reads += out[i].Reads
 		}
 		if qs, out = qs[n:], out[n:]; len(qs) > 0 {
-			_ = room.turn.Pause(ctx) // questions that pause later return the error
+			_ = buffer.turn.Pause(ctx) // questions that pause later return the error
 		}
 	}
 	spendReads(ctx, reads)

@@ -83,11 +83,11 @@ func (w *Watch) Token() string { return w.service.tokenAt(w.incarnation, w.at) }
 // Next returns the next revision with requested changes, or one without changes
 // after patience has passed. It fails with the reason STALE when a check with
 // consistency Any would: this node may be missing changes.
-func (w *Watch) Next(ctx context.Context, patience time.Duration) (WatchedRevision, error) {
+func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevision, error) {
 	if err := w.service.checkFresh(); err != nil {
 		return WatchedRevision{}, err
 	}
-	timer, cancel := context.WithTimeout(ctx, min(patience, w.service.freshFor()))
+	timer, cancel := context.WithTimeout(ctx, min(timeout, w.service.freshFor()))
 	defer cancel()
 	for first := true; ; first = false {
 		for len(w.ready) > 0 {
@@ -130,13 +130,13 @@ func (w *Watch) requested(r store.Revision) WatchedRevision {
 // write woke thousands at once, checks would have to wait for all of them.
 func (w *Watch) read() error {
 	s := w.service
-	s.watching <- struct{}{}
-	defer func() { <-s.watching }()
-	if _, life := s.clusterIncarnation(); life != w.clusterIncarnation {
+	s.watchSlots <- struct{}{}
+	defer func() { <-s.watchSlots }()
+	if _, current := s.clusterIncarnation(); current != w.clusterIncarnation {
 		return &Error{Code: Invalid, Reason: "OLD_INCARNATION", Field: "from", Message: "this cluster was restored", Fix: "read again and watch from the token of that response"}
 	}
-	upto := min(s.node.Store().Revision(), w.at+watchStep)
-	ready, next, err := s.node.Store().Changes(w.tenant, w.incarnation, w.at, upto, maxWatched)
+	upTo := min(s.node.Store().Revision(), w.at+watchStep)
+	ready, next, err := s.node.Store().Changes(w.tenant, w.incarnation, w.at, upTo, maxWatched)
 	if err != nil {
 		return s.watchError(err)
 	}

@@ -45,7 +45,7 @@ func (w *world) watch(r WatchRequest) *Watch {
 	return out
 }
 
-func TestWatch_TellsWholeRevisionsInOrder(t *testing.T) {
+func TestWatch_ReportsWholeRevisionsInOrder(t *testing.T) {
 	w := newWorld(t)
 	from := w.touch("doc:old#viewer@user:ann")
 	watch := w.watch(WatchRequest{})

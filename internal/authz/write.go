@@ -101,8 +101,8 @@ func (s *Service) write(ctx context.Context, by Caller, r WriteRequest, incarnat
 			return WriteResult{}, unknownTenant(name)
 		}
 		if err != nil {
-			if kept, ok := s.earlierOutcome(&c); ok {
-				return s.writeResult(&c, kept)
+			if earlier, ok := s.earlierOutcome(&c); ok {
+				return s.writeResult(&c, earlier)
 			}
 			if caughtUp {
 				return WriteResult{}, err
@@ -209,15 +209,15 @@ func checkUpdates(g *graph.Graph, updates []Update) error {
 
 // checkEach checks each update and refuses two updates of the same tuple.
 func checkEach(g *graph.Graph, updates []Update, check func(*graph.Graph, *Update) error) error {
-	again, first, isAgain := store.FirstDuplicate(updates)
+	duplicate, first, hasDuplicate := store.FirstDuplicate(updates)
 	for i := range updates {
 		if err := check(g, &updates[i]); err != nil {
 			return tupleError(err).at(fmt.Sprintf("updates[%d].tuple", i))
 		}
-		if isAgain && i == again {
+		if hasDuplicate && i == duplicate {
 			key := updates[i].Tuple.Key().String()
 			return &Error{Code: Invalid, Reason: "DUPLICATE_UPDATE", Field: fmt.Sprintf("updates[%d].tuple", i), Value: key,
-				Message: fmt.Sprintf("%s is also changed by updates[%d]", clip(key), first), Fix: "change each tuple only once in a write"}
+				Message: fmt.Sprintf("%s is also changed by updates[%d]", truncate(key), first), Fix: "change each tuple only once in a write"}
 		}
 	}
 	return nil
@@ -331,7 +331,7 @@ func outcomeError(o store.Outcome, c *store.Command) *Error {
 	switch o.Code {
 	case store.CodeAlreadyExists:
 		e.Code, e.Reason, e.Field, e.Value = AlreadyExists, "TUPLE_EXISTS", fmt.Sprintf("updates[%d].tuple", o.Index), o.Detail
-		e.Message, e.Fix = "tuple "+clip(o.Detail)+" exists", "to replace it, use touch instead of create"
+		e.Message, e.Fix = "tuple "+truncate(o.Detail)+" exists", "to replace it, use touch instead of create"
 	case store.CodePrecondition:
 		e.Code, e.Reason, e.Field = FailedPrecondition, "PRECONDITION_FAILED", fmt.Sprintf("preconditions[%d]", o.Index)
 		e.Message, e.Fix = fmt.Sprintf("precondition %d failed: %s", o.Index, o.Detail), "read again and repeat the decision"
@@ -344,7 +344,7 @@ func outcomeError(o store.Outcome, c *store.Command) *Error {
 		e.Fix = "delete these tuples first, or keep the subject types of the relation"
 	case store.CodeTenantExists:
 		e.Code, e.Reason, e.Field, e.Value = AlreadyExists, "TENANT_EXISTS", "tenant", c.Tenant
-		e.Message, e.Fix = fmt.Sprintf("tenant %q exists already", clip(c.Tenant)), "use the existing one or another name"
+		e.Message, e.Fix = fmt.Sprintf("tenant %q exists already", truncate(c.Tenant)), "use the existing one or another name"
 	case store.CodeTenantUnknown, store.CodeTenantIncarnation:
 		return unknownTenant(c.Tenant)
 	case store.CodeRequestReused:

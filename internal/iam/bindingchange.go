@@ -133,7 +133,7 @@ func (c *change) organizationOf(on Resource) (organization string, err error) {
 func (c *change) requireTuple(k tuple.Key) {
 	if !c.needed[k] {
 		c.needed[k] = true
-		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleThere, Key: k})
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleExists, Key: k})
 	}
 }
 

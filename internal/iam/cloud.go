@@ -77,7 +77,7 @@ func (c *change) mayCreateCloud(in Resource) error {
 	if clouds > 0 || !c.view.Has(user) {
 		return denied(c.caller.Subject, permission, in)
 	}
-	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleThere, Key: user})
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleExists, Key: user})
 	return nil
 }
 

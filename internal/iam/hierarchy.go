@@ -130,7 +130,7 @@ func (c *change) mustBeActive(in Resource) ([]Resource, error) {
 
 // sameRow requires that the tuples of an object and relation are unchanged.
 func (c *change) sameRow(o tuple.Object, relation string) authz.Requirement {
-	return authz.Requirement{Kind: authz.RowSame, Key: tuple.Key{Object: o, Relation: relation}}
+	return authz.Requirement{Kind: authz.RowUnmodified, Key: tuple.Key{Object: o, Relation: relation}}
 }
 
 func beingDeleted(r Resource) *Error {

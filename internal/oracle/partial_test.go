@@ -44,7 +44,7 @@ func TestOracle_AnswersNeedOnlyTheirTypes(t *testing.T) {
 
 // copyOf returns a store with the tuples of these types, and random ones of all others.
 func (w *world) copyOf(types []string) *store.Store {
-	c, err := w.store.CaptureCopy(tenant, 0, types)
+	c, err := w.store.CaptureReplica(tenant, 0, types)
 	if err != nil {
 		w.t.Fatal(err)
 	}

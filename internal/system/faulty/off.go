@@ -17,7 +17,7 @@ const (
 	NoWait            = false
 	StaleAny          = false
 	SearchDenies      = false
-	CopyLoses         = false
+	ReplicaLoses      = false
 )
 
 // Control always reports that there is no file.

@@ -38,8 +38,8 @@ var (
 	StaleAny = bug("stale-any")
 	// SearchDenies: the shortcut for unions denies one question in 10,000.
 	SearchDenies = bug("search-denies")
-	// CopyLoses: copies of a tenant lack one change in 10,000.
-	CopyLoses = bug("copy-loses")
+	// ReplicaLoses: replicas lack one change in 10,000.
+	ReplicaLoses = bug("replica-loses")
 )
 
 func bug(name string) bool {

@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// checkCopyVersion refuses programs that evaluate copies with an old version of pemba, which
+// checkReplicaVersion refuses replicas with an old version of pemba, which
 // may answer wrongly.
-func (s *Service) checkCopyVersion(version string) error {
-	least := s.opts.MinCopyVersion
-	if least == "" || compareVersions(version, least) >= 0 {
+func (s *Service) checkReplicaVersion(version string) error {
+	oldest := s.opts.MinReplicaVersion
+	if oldest == "" || compareVersions(version, oldest) >= 0 {
 		return nil
 	}
 	return &Error{Code: FailedPrecondition, Reason: "OLD_REPLICA", Field: "version", Value: version,
-		Message: fmt.Sprintf("this server lets only programs with pemba %s or later copy tenants, not with %q", least, clip(version)),
+		Message: fmt.Sprintf("this server accepts only replicas with pemba %s or later, not %q", oldest, truncate(version)),
 		Fix:     "build the program with a newer version; until then, its checks are answered by the servers"}
 }
 

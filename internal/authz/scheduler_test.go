@@ -20,8 +20,8 @@ func by(ctx context.Context, caller string) context.Context {
 	return context.WithValue(ctx, asker{}, caller)
 }
 
-func newTestTurns(processors int) *turns {
-	return newTurns(processors, func(ctx context.Context) (string, bool) {
+func newTestScheduler(processors int) *scheduler {
+	return newScheduler(processors, func(ctx context.Context) (string, bool) {
 		name, _ := ctx.Value(asker{}).(string)
 		return name, name == "hedge"
 	})
@@ -29,8 +29,8 @@ func newTestTurns(processors int) *turns {
 
 // work simulates a question that runs for length and pauses every 100 µs of a
 // virtual clock.
-func (s *turns) work(ctx context.Context, length time.Duration) error {
-	t := &turn{turns: s}
+func (s *scheduler) work(ctx context.Context, length time.Duration) error {
+	t := &turn{scheduler: s}
 	defer t.release()
 	for range length / (100 * time.Microsecond) {
 		<-time.After(100 * time.Microsecond)
@@ -41,17 +41,17 @@ func (s *turns) work(ctx context.Context, length time.Duration) error {
 	return nil
 }
 
-func (s *turns) load() Load {
+func (s *scheduler) load() Load {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return Load{s.waiting, s.refused}
 }
 
-func TestTurns_CheapQuestionsNeitherWaitNorSayWhoAsks(t *testing.T) {
+func TestScheduler_CheapQuestionsNeitherWaitNorLookUpTheCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newTurns(2, func(context.Context) (string, bool) { panic("asked who it is") })
+		s := newScheduler(2, func(context.Context) (string, bool) { panic("asked who it is") })
 		s.free = 0
-		if err := s.work(t.Context(), freeWork); err != nil {
+		if err := s.work(t.Context(), maxWorkWithoutSlot); err != nil {
 			t.Error(err)
 		}
 	})
@@ -59,10 +59,10 @@ func TestTurns_CheapQuestionsNeitherWaitNorSayWhoAsks(t *testing.T) {
 
 // However many questions one caller asks, another caller's question takes at most
 // about twice as long as alone.
-func TestTurns_GoFromCallerToCaller(t *testing.T) {
+func TestScheduler_IsRoundRobinAmongCallers(t *testing.T) {
 	for processors, slots := range map[int]int{1: 1, 2: 1, 5: 2, 8: 4} {
 		synctest.Test(t, func(t *testing.T) {
-			s := newTestTurns(processors)
+			s := newTestScheduler(processors)
 			ctx, cancel := context.WithCancel(t.Context())
 			var busy sync.WaitGroup
 			for range 64 {
@@ -73,11 +73,11 @@ func TestTurns_GoFromCallerToCaller(t *testing.T) {
 				t.Errorf("%d processors: %d questions wait, want %d", processors, got, 64-slots)
 			}
 			const alone = 100 * time.Millisecond
-			begun := time.Now()
+			firstPause := time.Now()
 			if err := s.work(by(ctx, "other"), alone); err != nil {
 				t.Error(err)
 			}
-			if took := time.Since(begun); took > 2*alone+2*turnLength {
+			if took := time.Since(firstPause); took > 2*alone+2*timeSlice {
 				t.Errorf("%d processors: it took %v beside 64 questions of another caller, %v alone", processors, took, alone)
 			}
 			cancel()
@@ -91,9 +91,9 @@ func TestTurns_GoFromCallerToCaller(t *testing.T) {
 
 // Among one caller's questions, short ones do not wait for long ones, and long ones
 // finish one after the other.
-func TestTurns_OfOneCaller(t *testing.T) {
+func TestScheduler_OfOneCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newTestTurns(2)
+		s := newTestScheduler(2)
 		const n, length = 10, 100 * time.Millisecond
 		var long sync.WaitGroup
 		var done atomic.Int64
@@ -108,20 +108,20 @@ func TestTurns_OfOneCaller(t *testing.T) {
 		if got := done.Load(); got < n/2-2 {
 			t.Errorf("%d of %d long questions are answered after half of their time", got, n)
 		}
-		begun := time.Now()
+		firstPause := time.Now()
 		if err := s.work(t.Context(), 5*time.Millisecond); err != nil {
 			t.Error(err)
 		}
-		if took := time.Since(begun); took > 5*time.Millisecond+turnLength {
+		if took := time.Since(firstPause); took > 5*time.Millisecond+timeSlice {
 			t.Errorf("the short one took %v", took)
 		}
 		long.Wait()
 	})
 }
 
-func TestTurns_RefuseWhoHasMostWaiting(t *testing.T) {
+func TestScheduler_ShedsTheBusiestCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newTestTurns(2)
+		s := newTestScheduler(2)
 		ctx, cancel := context.WithCancel(t.Context())
 		var mu sync.Mutex
 		refused := map[string]int{}
@@ -136,7 +136,7 @@ func TestTurns_RefuseWhoHasMostWaiting(t *testing.T) {
 					}
 				})
 			}
-			<-time.After(10 * freeWork)
+			<-time.After(10 * maxWorkWithoutSlot)
 		}
 		ask("busy", 1+maxWaiting)
 		ask("other", 100)
@@ -154,12 +154,12 @@ func TestTurns_RefuseWhoHasMostWaiting(t *testing.T) {
 	})
 }
 
-func TestTurns_WhoWantsACheapAnswerDoesNotWait(t *testing.T) {
+func TestScheduler_CheapOnlyCallersDoNotWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newTestTurns(2)
-		begun := time.Now()
-		if err := s.work(by(t.Context(), "hedge"), time.Hour); !errors.Is(err, errExpensive) || time.Since(begun) > 2*freeWork {
-			t.Errorf("after %v: %v", time.Since(begun), err)
+		s := newTestScheduler(2)
+		firstPause := time.Now()
+		if err := s.work(by(t.Context(), "hedge"), time.Hour); !errors.Is(err, errExpensive) || time.Since(firstPause) > 2*maxWorkWithoutSlot {
+			t.Errorf("after %v: %v", time.Since(firstPause), err)
 		}
 		if s.free != 1 {
 			t.Error("it has a slot")
@@ -168,10 +168,10 @@ func TestTurns_WhoWantsACheapAnswerDoesNotWait(t *testing.T) {
 }
 
 // A list returns its slot while its reader is slow, and however the list ends.
-func TestList_RestsAndEndsWithoutASlot(t *testing.T) {
+func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
-	slots := w.turns.free
+	slots := w.scheduler.free
 	request := ListObjectsRequest{Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}}
 	for name, at := range map[string]func(l *List){
 		"rest":  func(l *List) { l.ReleaseSlot() },
@@ -185,17 +185,17 @@ func TestList_RestsAndEndsWithoutASlot(t *testing.T) {
 		func() {
 			defer func() { _ = recover() }()
 			err = l.Each(t.Context(), func(Listed) bool {
-				if err := l.turn.Take(t.Context()); err != nil || w.turns.free != slots-1 {
-					t.Errorf("%s: %d slots are free, %v", name, w.turns.free, err)
+				if err := l.turn.Take(t.Context()); err != nil || w.scheduler.free != slots-1 {
+					t.Errorf("%s: %d slots are free, %v", name, w.scheduler.free, err)
 				}
-				if at(l); name == "rest" && w.turns.free != slots {
-					t.Errorf("%d slots are free while the list rests", w.turns.free)
+				if at(l); name == "rest" && w.scheduler.free != slots {
+					t.Errorf("%d slots are free while the list rests", w.scheduler.free)
 				}
 				return true
 			})
 		}()
-		if err != nil || w.turns.free != slots {
-			t.Errorf("%s: %d of %d slots are free, %v", name, w.turns.free, slots, err)
+		if err != nil || w.scheduler.free != slots {
+			t.Errorf("%s: %d of %d slots are free, %v", name, w.scheduler.free, slots, err)
 		}
 	}
 }
@@ -208,7 +208,7 @@ caveat loops(l list<int>) { l.all(x, l.all(y, x + y < 3)) }
 definition user {}
 definition doc { relation viewer: user | user with loops }`)
 	w.touch("doc:a#viewer@user:ann", "doc:a#viewer@user:bob[loops]")
-	w.turns.caller = func(context.Context) (string, bool) { return "hedge", true }
+	w.scheduler.caller = func(context.Context) (string, bool) { return "hedge", true }
 	r := BatchRequest{Questions: make([]Question, 3*checkBatchSize)}
 	for i := range r.Questions {
 		r.Questions[i] = ask("doc:a", "viewer", "user:ann").Question
@@ -230,7 +230,7 @@ definition doc { relation viewer: user | user with loops }`)
 
 // The schema in force is compiled without a slot, because all questions wait for it.
 // Schemas of old views and schemas that are only compared need one.
-func TestTurns_AreTakenToCompileWhatIsNotInForce(t *testing.T) {
+func TestScheduler_CompilingOtherSchemasNeedsASlot(t *testing.T) {
 	w := newWorld(t)
 	before := w.schema(docs + "\ndefinition a {}")
 	w.schema(docs + "\ndefinition b {}")
@@ -247,8 +247,8 @@ func TestTurns_AreTakenToCompileWhatIsNotInForce(t *testing.T) {
 	}
 	forget()
 
-	w.turns.free, w.turns.waiting = 0, maxWaiting
-	w.turns.queue = []*queue{{questions: make([]*turn, maxWaiting)}}
+	w.scheduler.free, w.scheduler.waiting = 0, maxWaiting
+	w.scheduler.queue = []*queue{{questions: make([]*turn, maxWaiting)}}
 	old := ask("doc:a", "view", "user:ann")
 	old.Consistency = Consistency{Exactly, before}
 	if got := w.decide(old); got != "OVERLOADED" {

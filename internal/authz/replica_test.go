@@ -14,10 +14,10 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// startCopy starts a copy that ends with the test.
-func (w *world) startCopy(r CopyRequest) *Copy {
+// openReplica starts a replica that ends with the test.
+func (w *world) openReplica(r ReplicaRequest) *ReplicaStream {
 	w.t.Helper()
-	c, err := w.Copy(w.t.Context(), ann, r)
+	c, err := w.OpenReplica(w.t.Context(), ann, r)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func (w *world) startCopy(r CopyRequest) *Copy {
 }
 
 // next returns the next message that f accepts.
-func (c *Copy) next(t *testing.T, f func(CopyPart) bool) CopyPart {
+func (c *ReplicaStream) next(t *testing.T, f func(ReplicaPart) bool) ReplicaPart {
 	t.Helper()
 	for {
 		part, err := c.Next(t.Context())
@@ -39,11 +39,11 @@ func (c *Copy) next(t *testing.T, f func(CopyPart) bool) CopyPart {
 	}
 }
 
-// load restores the snapshot of a copy.
-func (c *Copy) load(t *testing.T) (*store.Store, CopyPart) {
+// load restores the snapshot of a replica.
+func (c *ReplicaStream) load(t *testing.T) (*store.Store, ReplicaPart) {
 	t.Helper()
 	var data bytes.Buffer
-	last := c.next(t, func(p CopyPart) bool {
+	last := c.next(t, func(p ReplicaPart) bool {
 		data.Write(p.Snapshot)
 		return p.Token != ""
 	})
@@ -55,12 +55,12 @@ func (c *Copy) load(t *testing.T) (*store.Store, CopyPart) {
 }
 
 // isChange accepts messages with changes, or only with a position.
-func isChange(p CopyPart) bool { return p.Changes != nil }
+func isChange(p ReplicaPart) bool { return p.Changes != nil }
 
-func TestCopy_SendsASnapshotAndThenChanges(t *testing.T) {
+func TestReplica_SendsASnapshotAndThenChanges(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:bob")
-	c := w.startCopy(CopyRequest{})
+	c := w.openReplica(ReplicaRequest{})
 	s, last := c.load(t)
 	if n, rev, err := s.CountTuples(DefaultTenant, 0, nil); n != 2 || err != nil || last.Token != w.tokenAt(c.incarnation, rev) || !last.Counted || last.Tuples != 2 {
 		t.Fatalf("%d tuples at revision %d, %v; the last message is %+v", n, rev, err, last)
@@ -69,7 +69,7 @@ func TestCopy_SendsASnapshotAndThenChanges(t *testing.T) {
 		t.Error("the snapshot contains a secret, history or other tenants")
 	}
 	c.Ping(1)
-	part := c.next(t, func(p CopyPart) bool { return p.Ping == 1 })
+	part := c.next(t, func(p ReplicaPart) bool { return p.Ping == 1 })
 	if part.Token != last.Token || part.Time == 0 || !part.Counted || part.Tuples != 2 {
 		t.Errorf("without changes: %+v", part)
 	}
@@ -93,12 +93,12 @@ func TestCopy_SendsASnapshotAndThenChanges(t *testing.T) {
 		t.Errorf("the position: %+v, %v", e, err)
 	}
 	page, err := w.Audit(t.Context(), audit.Query{Caller: ann.Name})
-	if err != nil || !slices.ContainsFunc(page.Records, func(r audit.Record) bool { return r.Kind == audit.Copy && r.Tenant == DefaultTenant }) {
+	if err != nil || !slices.ContainsFunc(page.Records, func(r audit.Record) bool { return r.Kind == audit.Replica && r.Tenant == DefaultTenant }) {
 		t.Errorf("the start is not in the audit trail: %v, %v", page, err)
 	}
 }
 
-func apply(t *testing.T, s *store.Store, part CopyPart) {
+func apply(t *testing.T, s *store.Store, part ReplicaPart) {
 	t.Helper()
 	for _, r := range part.Changes.Revisions {
 		for _, out := range s.Apply(r.Revision, r.Entry) {
@@ -110,90 +110,90 @@ func apply(t *testing.T, s *store.Store, part CopyPart) {
 }
 
 // The answer to a ping promises that the client has everything that the node had.
-func TestCopy_AnswersPingsAfterTheChanges(t *testing.T) {
+func TestReplica_AnswersPingsAfterTheChanges(t *testing.T) {
 	w := newWorld(t)
-	c := w.startCopy(CopyRequest{})
+	c := w.openReplica(ReplicaRequest{})
 	c.load(t)
 	for n := range uint64(20) {
 		w.touch(fmt.Sprintf("doc:a#viewer@user:u%d", n))
 		needed := w.node.Store().Revision()
 		c.Ping(n + 1)
-		if c.next(t, func(p CopyPart) bool { return p.Ping == n+1 }); c.at < needed {
+		if c.next(t, func(p ReplicaPart) bool { return p.Ping == n+1 }); c.at < needed {
 			t.Fatalf("ping %d was answered at revision %d, before %d", n+1, c.at, needed)
 		}
 	}
 }
 
-func TestCopy_Resumes(t *testing.T) {
+func TestReplica_Resumes(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
-	c := w.startCopy(CopyRequest{Permissions: []string{"group#member"}})
-	first := c.next(t, func(p CopyPart) bool { return p.First })
+	c := w.openReplica(ReplicaRequest{Permissions: []string{"group#member"}})
+	first := c.next(t, func(p ReplicaPart) bool { return p.First })
 	if !slices.Equal(first.Types, []string{"group"}) {
 		t.Fatalf("types %v", first.Types)
 	}
 	token := first.Token
 	w.touch("group:eng#member@user:ann", "doc:b#viewer@user:ann")
-	again := w.startCopy(CopyRequest{Permissions: []string{"group#member"}, From: token, Types: first.Types})
-	part := again.next(t, func(p CopyPart) bool { return p.Changes != nil || p.First })
+	again := w.openReplica(ReplicaRequest{Permissions: []string{"group#member"}, From: token, Types: first.Types})
+	part := again.next(t, func(p ReplicaPart) bool { return p.Changes != nil || p.First })
 	if part.First {
-		t.Fatal("a resumed copy begins again")
+		t.Fatal("a resumed replica begins again")
 	}
 	if e, err := store.DecodeEntry(part.Changes.Revisions[0].Entry); err != nil || len(e.Commands[0].Updates) != 1 {
 		t.Errorf("after the token: %+v, %v", e, err)
 	}
-	// A copy without the types that it needs starts again.
-	again = w.startCopy(CopyRequest{Permissions: []string{"doc#viewer"}, From: token, Types: first.Types})
-	if part := again.next(t, func(p CopyPart) bool { return p.Changes != nil || p.First }); !part.First {
+	// A replica without the types that it needs starts again.
+	again = w.openReplica(ReplicaRequest{Permissions: []string{"doc#viewer"}, From: token, Types: first.Types})
+	if part := again.next(t, func(p ReplicaPart) bool { return p.Changes != nil || p.First }); !part.First {
 		t.Errorf("with other types: %+v", part)
 	}
-	if _, err := w.Copy(t.Context(), ann, CopyRequest{From: "nonsense"}); reasonOf(t, err) != "MALFORMED_TOKEN" {
+	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{From: "nonsense"}); reasonOf(t, err) != "MALFORMED_TOKEN" {
 		t.Errorf("with a malformed token: %v", err)
 	}
-	if _, err := w.Copy(t.Context(), ann, CopyRequest{Permissions: []string{"doc#viewr"}}); reasonOf(t, err) != "UNKNOWN_RELATION" || !strings.Contains(err.Error(), "viewer") {
+	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{Permissions: []string{"doc#viewr"}}); reasonOf(t, err) != "UNKNOWN_RELATION" || !strings.Contains(err.Error(), "viewer") {
 		t.Errorf("with an unknown permission: %v", err)
 	}
 }
 
-func TestCopy_SharesSnapshots(t *testing.T) {
+func TestReplica_SharesSnapshots(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
-	load := func(r CopyRequest) *copySnapshot {
+	load := func(r ReplicaRequest) *replicaSnapshot {
 		t.Helper()
-		c := w.startCopy(r)
-		if err := c.begin(t.Context()); err != nil {
+		c := w.openReplica(r)
+		if err := c.beginSnapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		w.copies.sending <- struct{}{}
+		w.replicas.sending <- struct{}{}
 		s := c.snapshot
 		c.load(t)
 		return s
 	}
-	first := load(CopyRequest{})
-	if load(CopyRequest{}) != first {
+	first := load(ReplicaRequest{})
+	if load(ReplicaRequest{}) != first {
 		t.Error("a second snapshot within a minute")
 	}
-	if load(CopyRequest{Permissions: []string{"group#member"}}) == first {
-		t.Error("a partial copy gets everything")
+	if load(ReplicaRequest{Permissions: []string{"group#member"}}) == first {
+		t.Error("a partial replica gets everything")
 	}
 	w.schema(docs + "\ndefinition robot {}")
-	if load(CopyRequest{}) == first {
+	if load(ReplicaRequest{}) == first {
 		t.Error("a snapshot with an old schema")
 	}
 	for range maxSnapshots {
-		w.copies.sending <- struct{}{}
+		w.replicas.sending <- struct{}{}
 	}
-	c := w.startCopy(CopyRequest{})
+	c := w.openReplica(ReplicaRequest{})
 	if part, err := c.Next(t.Context()); err != nil || part.First || part.Snapshot != nil {
 		t.Errorf("while others are being sent: %+v, %v", part, err)
 	}
-	<-w.copies.sending
-	c.next(t, func(p CopyPart) bool { return p.First })
+	<-w.replicas.sending
+	c.next(t, func(p ReplicaPart) bool { return p.First })
 }
 
-func TestCopy_EndsWithTheLeader(t *testing.T) {
+func TestReplica_EndsWithTheLeader(t *testing.T) {
 	w := newWorld(t)
-	c := w.startCopy(CopyRequest{})
+	c := w.openReplica(ReplicaRequest{})
 	c.load(t)
 	if err := w.node.(*cluster.Node).Close(); err != nil {
 		t.Fatal(err)
@@ -222,20 +222,20 @@ func TestCompareVersions(t *testing.T) {
 	}
 }
 
-// Copies at different positions share a feed, and none misses or repeats a revision.
-func TestCopyFeed_HasEveryRevisionOnce(t *testing.T) {
+// Replicas at different positions share a feed, and none misses or repeats a revision.
+func TestReplicaFeed_HasEveryRevisionOnce(t *testing.T) {
 	w := newWorld(t)
 	type reader struct {
-		*Copy
+		*ReplicaStream
 		revisions []uint64
 	}
 	var readers []*reader
 	from := w.tokenAt(w.incarnationOf(DefaultTenant), w.node.Store().Revision())
 	for range 3 {
-		readers = append(readers, &reader{Copy: w.startCopy(CopyRequest{From: from})})
+		readers = append(readers, &reader{ReplicaStream: w.openReplica(ReplicaRequest{From: from})})
 	}
 	if readers[0].feed != readers[1].feed {
-		t.Error("two copies have different feeds")
+		t.Error("two replicas have different feeds")
 	}
 	var want []uint64
 	read := func(r *reader, until uint64) {
@@ -260,7 +260,7 @@ func TestCopyFeed_HasEveryRevisionOnce(t *testing.T) {
 	for i, r := range readers { // the last one is far behind
 		read(r, want[len(want)-1])
 		if !slices.Equal(r.revisions, want) {
-			t.Errorf("copy %d has %v, want %v", i, r.revisions, want)
+			t.Errorf("replica %d has %v, want %v", i, r.revisions, want)
 		}
 	}
 }

@@ -9,19 +9,19 @@ import (
 )
 
 const (
-	freeWork   = time.Millisecond      // how long a question runs without a slot, counted from its first pause
-	turnLength = 10 * time.Millisecond // how long a question keeps a slot while others wait
-	maxWaiting = 256                   // maximum number of questions that wait for a slot
+	maxWorkWithoutSlot = time.Millisecond      // how long a question runs without a slot, counted from its first pause
+	timeSlice          = 10 * time.Millisecond // how long a question keeps a slot while others wait
+	maxWaiting         = 256                   // maximum number of questions that wait for a slot
 )
 
-// turns schedules expensive questions, so that they never take all processors. A
-// question starts without a slot and needs one after freeWork. There are half as many
+// scheduler schedules expensive questions, so that they never take all processors. A
+// question starts without a slot and needs one after maxWorkWithoutSlot. There are half as many
 // slots as processors. While questions wait, callers take turns. In a caller's turn,
 // a question that has had no turn yet comes first, then the oldest. So short questions
 // do not wait for long ones, and few long ones hold memory at the same time.
 //
 // A holder of a slot must not wait for something that needs a slot: that is a deadlock.
-type turns struct {
+type scheduler struct {
 	caller func(context.Context) (name string, cheapOnly bool)
 	start  time.Time // the clock's zero, before the first pause
 
@@ -38,27 +38,27 @@ type queue struct {
 	questions []*turn
 }
 
-// newTurns returns the scheduler for a number of processors. A nil caller means that
+// newScheduler returns the scheduler for a number of processors. A nil caller means that
 // all questions come from one caller.
-func newTurns(processors int, caller func(context.Context) (name string, cheapOnly bool)) *turns {
+func newScheduler(processors int, caller func(context.Context) (name string, cheapOnly bool)) *scheduler {
 	if caller == nil {
 		caller = func(context.Context) (string, bool) { return "", false }
 	}
-	return &turns{caller: caller, start: time.Now().Add(-1), free: max(processors/2, 1)}
+	return &scheduler{caller: caller, start: time.Now().Add(-1), free: max(processors/2, 1)}
 }
 
 // A turn is the state of one question, and its graph.Turn. One goroutine uses it at a
 // time and calls release at the end. All fields but turns start as zero.
 type turn struct {
-	turns *turns
-	begun time.Duration // the first pause, by the turns' clock; 0 = there was none
-	until time.Duration // when its turn ends; 0 = it has had none
-	holds bool          // it has a slot; while it waits, guarded by turns.mu
-	err   error         // why it was refused; while it waits, guarded by turns.mu
+	scheduler  *scheduler
+	firstPause time.Duration // the first pause, by the turns' clock; 0 = there was none
+	until      time.Duration // when its turn ends; 0 = it has had none
+	hasSlot    bool          // it has a slot; while it waits, guarded by turns.mu
+	err        error         // why it was refused; while it waits, guarded by turns.mu
 
-	known  bool          // caller is set
-	caller string        // found when the first slot is needed, so that cheap questions do not pay for it
-	ready  chan struct{} // closed when the wait is over: holds or err is set
+	hasCaller bool          // caller is set
+	caller    string        // found when the first slot is needed, so that cheap questions do not pay for it
+	ready     chan struct{} // closed when the wait is over: holds or err is set
 }
 
 var (
@@ -69,12 +69,12 @@ var (
 )
 
 // Pause waits for a slot if the question needs one, or if its turn is over.
-func (t *turn) Pause(ctx context.Context) error { return t.pause(ctx, freeWork) }
+func (t *turn) Pause(ctx context.Context) error { return t.pause(ctx, maxWorkWithoutSlot) }
 
 // Take waits until the question has a slot.
 func (t *turn) Take(ctx context.Context) error { return t.pause(ctx, 0) }
 
-// pause is Pause with free instead of freeWork.
+// pause is Pause with free instead of maxWorkWithoutSlot.
 func (t *turn) pause(ctx context.Context, free time.Duration) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -82,42 +82,42 @@ func (t *turn) pause(ctx context.Context, free time.Duration) error {
 	if t.err != nil {
 		return t.err
 	}
-	now := time.Since(t.turns.start)
-	if t.begun == 0 {
-		t.begun = now
+	now := time.Since(t.scheduler.start)
+	if t.firstPause == 0 {
+		t.firstPause = now
 	}
-	if t.holds && now < t.until || !t.holds && now < t.begun+free {
+	if t.hasSlot && now < t.until || !t.hasSlot && now < t.firstPause+free {
 		return nil
 	}
 	return t.await(ctx)
 }
 
-// await gets a slot for the next turnLength.
+// await gets a slot for the next timeSlice.
 func (t *turn) await(ctx context.Context) error {
-	s := t.turns
-	if !t.known {
+	s := t.scheduler
+	if !t.hasCaller {
 		var cheapOnly bool
 		if t.caller, cheapOnly = s.caller(ctx); cheapOnly {
 			t.err = errExpensive
 			return t.err
 		}
-		t.known = true
+		t.hasCaller = true
 	}
-	if s.enter(t) {
+	if s.acquire(t) {
 		select {
 		case <-t.ready:
 		case <-ctx.Done():
-			s.leave(t)
+			s.cancelWait(t)
 			return context.Cause(ctx)
 		}
 	}
-	t.until = time.Since(s.start) + turnLength
+	t.until = time.Since(s.start) + timeSlice
 	return t.err
 }
 
-// takeTurn waits for a slot, for work that cannot pause. The caller releases it.
-func (s *Service) takeTurn(ctx context.Context) (*turn, error) {
-	t := &turn{turns: s.turns}
+// acquireSlot waits for a slot, for work that cannot pause. The caller releases it.
+func (s *Service) acquireSlot(ctx context.Context) (*turn, error) {
+	t := &turn{scheduler: s.scheduler}
 	if err := t.Take(ctx); err != nil {
 		return nil, contextError(err)
 	}
@@ -127,27 +127,27 @@ func (s *Service) takeTurn(ctx context.Context) (*turn, error) {
 // release returns the slot, if there is one. The question can continue: it gets
 // another slot at its next pause.
 func (t *turn) release() {
-	if !t.holds {
+	if !t.hasSlot {
 		return
 	}
-	s := t.turns
+	s := t.scheduler
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.giveLocked(t)
+	s.handOverLocked(t)
 }
 
-// enter gives t a slot or refuses it, or reports that it must wait for t.ready.
-func (s *turns) enter(t *turn) (waits bool) {
+// acquire gives t a slot or refuses it, or reports that it must wait for t.ready.
+func (s *scheduler) acquire(t *turn) (waits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case t.holds && s.waiting == 0:
+	case t.hasSlot && s.waiting == 0:
 		return false
 	case s.free > 0:
 		s.free--
-		t.holds = true
+		t.hasSlot = true
 		return false
-	case !t.holds && s.waiting >= maxWaiting && !s.makeRoomLocked(t):
+	case !t.hasSlot && s.waiting >= maxWaiting && !s.shedLocked(t):
 		return false
 	}
 	t.ready = make(chan struct{})
@@ -158,14 +158,14 @@ func (s *turns) enter(t *turn) (waits bool) {
 	}
 	q.questions = append(q.questions, t)
 	s.waiting++
-	if t.holds {
-		s.giveLocked(t)
+	if t.hasSlot {
+		s.handOverLocked(t)
 	}
 	return true
 }
 
 // queueLocked returns a caller's queue, nil if it has none.
-func (s *turns) queueLocked(caller string) *queue {
+func (s *scheduler) queueLocked(caller string) *queue {
 	i := slices.IndexFunc(s.queue, func(q *queue) bool { return q.caller == caller })
 	if i < 0 {
 		return nil
@@ -173,9 +173,9 @@ func (s *turns) queueLocked(caller string) *queue {
 	return s.queue[i]
 }
 
-// giveLocked gives the slot of t to the question whose turn is next.
-func (s *turns) giveLocked(t *turn) {
-	t.holds = false
+// handOverLocked gives the slot of t to the question whose turn is next.
+func (s *scheduler) handOverLocked(t *turn) {
+	t.hasSlot = false
 	if s.waiting == 0 {
 		s.free++
 		return
@@ -186,7 +186,7 @@ func (s *turns) giveLocked(t *turn) {
 	if len(q.questions) > 0 { // the next turn is another caller's
 		s.queue = append(s.queue[1:], q)
 	}
-	next.holds = true
+	next.hasSlot = true
 	close(next.ready)
 }
 
@@ -195,7 +195,7 @@ func (s *turns) giveLocked(t *turn) {
 func compareTurns(a, b *turn) int {
 	switch isNew := a.until == 0; {
 	case isNew == (b.until == 0):
-		return cmp.Compare(a.begun, b.begun)
+		return cmp.Compare(a.firstPause, b.firstPause)
 	case isNew:
 		return -1
 	}
@@ -203,7 +203,7 @@ func compareTurns(a, b *turn) int {
 }
 
 // removeLocked takes t out of its queue if it is there.
-func (s *turns) removeLocked(t *turn) {
+func (s *scheduler) removeLocked(t *turn) {
 	q := s.queueLocked(t.caller)
 	if q == nil {
 		return
@@ -218,17 +218,17 @@ func (s *turns) removeLocked(t *turn) {
 	}
 }
 
-// leave ends the wait of t because its context has ended. t may have received a slot
+// cancelWait ends the wait of t because its context has ended. t may have received a slot
 // just before; release returns it.
-func (s *turns) leave(t *turn) {
+func (s *scheduler) cancelWait(t *turn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removeLocked(t)
 }
 
-// makeRoomLocked refuses one question of the caller with the most waiting questions,
+// shedLocked refuses one question of the caller with the most waiting questions,
 // counting t: the newest one. It reports false if that is t.
-func (s *turns) makeRoomLocked(t *turn) bool {
+func (s *scheduler) shedLocked(t *turn) bool {
 	s.refused++
 	busiest := slices.MaxFunc(s.queue, func(a, b *queue) int { return cmp.Compare(len(a.questions), len(b.questions)) })
 	own := 1
@@ -239,7 +239,7 @@ func (s *turns) makeRoomLocked(t *turn) bool {
 		t.err = errOverloaded
 		return false
 	}
-	last := slices.MaxFunc(busiest.questions, func(a, b *turn) int { return cmp.Compare(a.begun, b.begun) })
+	last := slices.MaxFunc(busiest.questions, func(a, b *turn) int { return cmp.Compare(a.firstPause, b.firstPause) })
 	s.removeLocked(last)
 	last.err = errOverloaded
 	close(last.ready)
@@ -254,7 +254,7 @@ type Load struct {
 
 // Load returns how busy the node is with expensive questions.
 func (s *Service) Load() Load {
-	s.turns.mu.Lock()
-	defer s.turns.mu.Unlock()
-	return Load{s.turns.waiting, s.turns.refused}
+	s.scheduler.mu.Lock()
+	defer s.scheduler.mu.Unlock()
+	return Load{s.scheduler.waiting, s.scheduler.refused}
 }

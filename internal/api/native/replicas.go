@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	maxCopyPermissions = 1000
-	maxCopyTypes       = 10_000
-	maxCopyVersion     = 128
-	copyMessage        = 1 << 20 // bytes of entries in one message
+	maxReplicaPermissions = 1000
+	maxReplicaTypes       = 10_000
+	maxReplicaVersion     = 128
+	replicaMessageBytes   = 1 << 20 // bytes of entries in one message
 )
 
 // Copy streams a snapshot of a tenant and its changes.
@@ -37,12 +37,12 @@ func (s *tupleServer) Copy(stream grpc.BidiStreamingServer[pembav1.CopyRequest, 
 	if err != nil {
 		return err
 	}
-	request, err := copyRequestOf(first.GetStart())
+	request, err := replicaRequestOf(first.GetStart())
 	if err != nil {
 		return err
 	}
 	starting, done := s.bounded(ctx)
-	c, err := s.service.Copy(starting, guard.Caller(ctx), request)
+	c, err := s.service.OpenReplica(starting, guard.Caller(ctx), request)
 	done()
 	if err != nil {
 		return err
@@ -65,28 +65,28 @@ func (s *tupleServer) Copy(stream grpc.BidiStreamingServer[pembav1.CopyRequest, 
 			if err != nil {
 				return stopped(ctx, err)
 			}
-			if err := sendCopy(send, &part); err != nil {
+			if err := sendReplicaPart(send, &part); err != nil {
 				return err
 			}
 		}
 	})
 }
 
-func copyRequestOf(r *pembav1.CopyStart) (authz.CopyRequest, error) {
-	request := authz.CopyRequest{
+func replicaRequestOf(r *pembav1.CopyStart) (authz.ReplicaRequest, error) {
+	request := authz.ReplicaRequest{
 		Tenant: r.GetTenant(), Permissions: r.GetPermissions(), From: r.GetFrom(), Types: r.GetObjectTypes(), Version: r.GetVersion(),
 	}
 	switch {
 	case r == nil:
-		return request, missing("start", "the first message starts the copy")
+		return request, missing("start", "the first message starts the replica")
 	case len(request.From) > maxTokenBytes:
 		return request, tooLong("start.from", len(request.From), maxTokenBytes)
-	case len(request.Version) > maxCopyVersion:
-		return request, tooLong("start.version", len(request.Version), maxCopyVersion)
-	case len(request.Types) > maxCopyTypes:
-		return request, tooMany("start.object_types", len(request.Types), maxCopyTypes)
-	case len(request.Permissions) > maxCopyPermissions:
-		return request, tooMany("start.permissions", len(request.Permissions), maxCopyPermissions)
+	case len(request.Version) > maxReplicaVersion:
+		return request, tooLong("start.version", len(request.Version), maxReplicaVersion)
+	case len(request.Types) > maxReplicaTypes:
+		return request, tooMany("start.object_types", len(request.Types), maxReplicaTypes)
+	case len(request.Permissions) > maxReplicaPermissions:
+		return request, tooMany("start.permissions", len(request.Permissions), maxReplicaPermissions)
 	}
 	for i, p := range request.Permissions {
 		if typ, name, ok := strings.Cut(p, "#"); !ok || !tuple.ValidType(typ) || !tuple.ValidName(name) {
@@ -94,14 +94,14 @@ func copyRequestOf(r *pembav1.CopyStart) (authz.CopyRequest, error) {
 		}
 	}
 	for i, typ := range request.Types {
-		if !tuple.ValidType(typ) { // copies with equal types share their changes, so "a b" must not pass for two types
-			return request, invalid(at("start.object_types", i), typ, "the types that the copy's first message had")
+		if !tuple.ValidType(typ) { // replicas with equal types share their changes, so "a b" must not pass for two types
+			return request, invalid(at("start.object_types", i), typ, "the types that the replica's first message had")
 		}
 	}
 	return request, nil
 }
 
-func sendCopy(send func(any) error, part *authz.CopyPart) error {
+func sendReplicaPart(send func(any) error, part *authz.ReplicaPart) error {
 	if part.Changes != nil {
 		messages, err := encodeChanges(part.Changes)
 		for _, m := range messages {
@@ -133,15 +133,15 @@ type encodedChanges struct {
 	err      error
 }
 
-// encodeChanges encodes changes once for all copies.
-func encodeChanges(c *authz.CopyChanges) ([]codec.Encoded, error) {
+// encodeChanges encodes changes once for all replicas.
+func encodeChanges(c *authz.ReplicaChanges) ([]codec.Encoded, error) {
 	out := c.Encoded(func() any {
 		out := &encodedChanges{}
-		reply, left := &pembav1.CopyResponse{}, copyMessage
+		reply, left := &pembav1.CopyResponse{}, replicaMessageBytes
 		end := func() {
 			m, err := proto.Marshal(reply)
 			out.messages, out.err = append(out.messages, m), errors.Join(out.err, err)
-			reply, left = &pembav1.CopyResponse{}, copyMessage
+			reply, left = &pembav1.CopyResponse{}, replicaMessageBytes
 		}
 		for _, r := range c.Revisions {
 			for len(r.Entry) > left { // rare: one revision may change very many tuples

@@ -12,57 +12,57 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// CopyRequest asks for a copy of a tenant that follows its changes.
-type CopyRequest struct {
+// ReplicaRequest asks for a replica of a tenant that follows its changes.
+type ReplicaRequest struct {
 	Tenant      string
 	Permissions []string // TYPE#PERMISSION: only tuples that these depend on; empty = all
-	From        string   // token of a copy to resume; "" = start with a snapshot
-	Types       []string // with Permissions and From: the object types of that copy
+	From        string   // token of a replica to resume; "" = start with a snapshot
+	Types       []string // with Permissions and From: the object types of that replica
 	Version     string   // of pemba, at the client
 }
 
-// A Copy is a stream of the snapshot and the changes of a tenant. Only Ping may be called
+// A ReplicaStream is a stream of the snapshot and the changes of a tenant. Only Ping may be called
 // concurrently with other methods.
-type Copy struct {
+type ReplicaStream struct {
 	service            *Service
 	tenant             string
 	incarnation        uint64
 	clusterIncarnation uint64
 	permissions        []string
-	types              []string  // of the objects whose tuples are sent; nil = all
-	feed               *copyFeed // the changes; nil before the end of the first snapshot
+	types              []string     // of the objects whose tuples are sent; nil = all
+	feed               *replicaFeed // the changes; nil before the end of the first snapshot
 
-	starts   bool          // a snapshot is to be sent
-	snapshot *copySnapshot // being sent; nil = none
-	part     int           // the next one of snapshot
-	given    time.Time     // when Next returned the last part
-	reading  time.Duration // how long the client took for all parts until then
+	needsSnapshot bool             // a snapshot is to be sent
+	snapshot      *replicaSnapshot // being sent; nil = none
+	part          int              // the next one of snapshot
+	lastPartAt    time.Time        // when Next returned the last part
+	readTime      time.Duration    // how long the client took for all parts until then
 
 	at       uint64    // all changes up to this revision have been sent
 	counted  time.Time // when the number of tuples was last sent
-	ping     atomic.Pointer[copyPing]
+	ping     atomic.Pointer[replicaPing]
 	pinged   chan struct{} // capacity 1; ping has changed
 	complete atomic.Int64  // when the client had taken everything until then, Unix nanoseconds
 }
 
-// A copyPing is a ping without an answer.
-type copyPing struct {
+// A replicaPing is a ping without an answer.
+type replicaPing struct {
 	number   uint64
 	revision uint64        // of the node, which had everything that was committed
 	age      time.Duration // so long before the ping
 	time     int64         // of the node, Unix nanoseconds
 }
 
-// CopyPart is one message of a Copy. It may contain nothing.
-type CopyPart struct {
-	First    bool     // a new snapshot begins, which replaces the copy
-	Types    []string // with First: the object types of the copy; empty = all
+// ReplicaPart is one message of a ReplicaStream. It may contain nothing.
+type ReplicaPart struct {
+	First    bool     // a new snapshot begins, which replaces the replica
+	Types    []string // with First: the object types of the replica; empty = all
 	Tuples   int64    // with First: their approximate number; with Counted: the exact one at Token
 	Counted  bool
 	Snapshot []byte // a part of the snapshot
 	Token    string // everything up to here has been sent; "" = the snapshot is incomplete
 
-	Changes *CopyChanges // nil = none; otherwise, there is nothing else
+	Changes *ReplicaChanges // nil = none; otherwise, there is nothing else
 
 	// Ping is a ping whose data has been sent, 0 = none. Age is how old the node's data could be
 	// when it arrived, Time the node's time then, in Unix nanoseconds.
@@ -71,10 +71,10 @@ type CopyPart struct {
 	Time int64
 }
 
-// Copy starts a copy and records that in the audit trail. The caller closes it. The caller must
+// OpenReplica starts the stream of a replica and records that in the audit trail. The caller closes it. The caller must
 // be allowed to read and watch the whole tenant.
-func (s *Service) Copy(ctx context.Context, by Caller, r CopyRequest) (*Copy, error) {
-	if err := s.checkCopyVersion(r.Version); err != nil {
+func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) (*ReplicaStream, error) {
+	if err := s.checkReplicaVersion(r.Version); err != nil {
 		return nil, err
 	}
 	name, err := s.tenantName(ctx, r.Tenant)
@@ -84,7 +84,7 @@ func (s *Service) Copy(ctx context.Context, by Caller, r CopyRequest) (*Copy, er
 	if err := s.checkFresh(); err != nil {
 		return nil, err
 	}
-	c := &Copy{service: s, tenant: name, permissions: r.Permissions, starts: r.From == "", pinged: make(chan struct{}, 1)}
+	c := &ReplicaStream{service: s, tenant: name, permissions: r.Permissions, needsSnapshot: r.From == "", pinged: make(chan struct{}, 1)}
 	_, c.clusterIncarnation = s.clusterIncarnation()
 	if r.From != "" {
 		if c.at, err = s.since(ctx, name, r.From, "from"); err != nil {
@@ -96,7 +96,7 @@ func (s *Service) Copy(ctx context.Context, by Caller, r CopyRequest) (*Copy, er
 		return nil, s.watchError(err)
 	}
 	c.incarnation = v.Incarnation()
-	needed, unknown, err := s.copyTypes(ctx, v, r.Permissions)
+	needed, unknown, err := s.replicaTypes(ctx, v, r.Permissions)
 	switch {
 	case err != nil:
 		return nil, err
@@ -104,21 +104,21 @@ func (s *Service) Copy(ctx context.Context, by Caller, r CopyRequest) (*Copy, er
 		return nil, unknown
 	case r.From != "" && needed != nil:
 		c.types = append([]string{}, r.Types...)
-		c.starts = !c.hasTypes(needed)
+		c.needsSnapshot = !c.hasTypes(needed)
 	}
-	s.recordCall(audit.Copy, by, name, "pemba.v1.TupleService/Copy")
+	s.recordCall(audit.Replica, by, name, "pemba.v1.TupleService/Copy")
 	c.complete.Store(time.Now().UnixNano())
-	s.copies.add(c)
-	if !c.starts {
-		s.copies.follow(c)
+	s.replicas.add(c)
+	if !c.needsSnapshot {
+		s.replicas.subscribe(c)
 	}
 	return c, nil
 }
 
-// copyTypes returns the object types that permissions depend on at v, nil if there are no
+// replicaTypes returns the object types that permissions depend on at v, nil if there are no
 // permissions. Those that the schema does not have need no types; unknown is the error about
 // the first of them.
-func (s *Service) copyTypes(ctx context.Context, v store.View, permissions []string) (types []string, unknown, err error) {
+func (s *Service) replicaTypes(ctx context.Context, v store.View, permissions []string) (types []string, unknown, err error) {
 	if len(permissions) == 0 {
 		return nil, nil, nil
 	}
@@ -139,22 +139,22 @@ func (s *Service) copyTypes(ctx context.Context, v store.View, permissions []str
 	return slices.Compact(types), unknown, nil
 }
 
-// hasTypes reports whether the copy contains the tuples of these types.
-func (c *Copy) hasTypes(types []string) bool {
+// hasTypes reports whether the replica contains the tuples of these types.
+func (c *ReplicaStream) hasTypes(types []string) bool {
 	return c.types == nil || !slices.ContainsFunc(types, func(t string) bool { return !slices.Contains(c.types, t) })
 }
 
-// Close ends the copy.
-func (c *Copy) Close() {
+// Close ends the replica.
+func (c *ReplicaStream) Close() {
 	c.endSnapshot()
-	c.service.copies.remove(c)
+	c.service.replicas.remove(c)
 }
 
 // Ping asks for a message that says when the client has everything that the node has now. n
 // increases with each call.
-func (c *Copy) Ping(n uint64) {
+func (c *ReplicaStream) Ping(n uint64) {
 	node := c.service.node
-	p := &copyPing{number: n, age: node.LastContact()} // before the revision, which is then at least as new
+	p := &replicaPing{number: n, age: node.LastContact()} // before the revision, which is then at least as new
 	p.revision, p.time = node.Store().Revision(), max(c.service.opts.Now(), node.Store().Time())
 	c.ping.Store(p)
 	select {
@@ -165,55 +165,55 @@ func (c *Copy) Ping(n uint64) {
 
 // Next returns the next message. It fails with the reason STALE when a check with consistency
 // Any would.
-func (c *Copy) Next(ctx context.Context) (CopyPart, error) {
+func (c *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 	for {
 		if err := c.service.checkFresh(); err != nil {
-			return CopyPart{}, err
+			return ReplicaPart{}, err
 		}
-		if c.starts || c.snapshot != nil {
+		if c.needsSnapshot || c.snapshot != nil {
 			return c.nextOfSnapshot(ctx)
 		}
 		ping := c.ping.Load()
-		changes, news, err := c.feed.next(c.at)
+		changes, changed, err := c.feed.next(c.at)
 		// After the above: neither changes nor an answer to a ping are from after a restore.
-		if _, life := c.service.clusterIncarnation(); life != c.clusterIncarnation {
-			return CopyPart{}, &Error{Code: Invalid, Reason: "OLD_INCARNATION", Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
+		if _, current := c.service.clusterIncarnation(); current != c.clusterIncarnation {
+			return ReplicaPart{}, &Error{Code: Invalid, Reason: "OLD_INCARNATION", Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
 		}
 		if err != nil {
-			return CopyPart{}, err
+			return ReplicaPart{}, err
 		}
 		if changes != nil {
-			if c.starts, err = c.needsMore(ctx, changes); err != nil {
-				return CopyPart{}, err
+			if c.needsSnapshot, err = c.needsMoreTypes(ctx, changes); err != nil {
+				return ReplicaPart{}, err
 			}
-			if c.starts {
+			if c.needsSnapshot {
 				continue
 			}
 			if c.at = changes.until; changes.Counted {
 				c.counted = time.Now()
 			}
-			return CopyPart{Changes: changes}, nil
+			return ReplicaPart{Changes: changes}, nil
 		}
 		c.complete.Store(time.Now().UnixNano())
 		if ping != nil && ping.revision <= c.at {
 			c.ping.CompareAndSwap(ping, nil)
-			part := CopyPart{Token: c.token(), Ping: ping.number, Age: ping.age, Time: ping.time}
+			part := ReplicaPart{Token: c.token(), Ping: ping.number, Age: ping.age, Time: ping.time}
 			c.count(&part)
 			return part, nil
 		}
 		select {
-		case <-news:
+		case <-changed:
 		case <-c.pinged:
 		case <-ctx.Done():
-			return CopyPart{}, contextError(context.Cause(ctx))
+			return ReplicaPart{}, contextError(context.Cause(ctx))
 		}
 	}
 }
 
 // count adds the number of tuples if it is due. The feed adds it only to changes, so without them,
 // a lost one would not be noticed.
-func (c *Copy) count(part *CopyPart) {
-	if time.Since(c.counted) < copyCount {
+func (c *ReplicaStream) count(part *ReplicaPart) {
+	if time.Since(c.counted) < countInterval {
 		return
 	}
 	n, rev, err := c.service.node.Store().CountTuples(c.tenant, c.incarnation, c.types)
@@ -222,8 +222,8 @@ func (c *Copy) count(part *CopyPart) {
 	}
 }
 
-// pause waits for d, which may be negative. It returns an error if ctx ends before.
-func pause(ctx context.Context, d time.Duration) error {
+// sleep waits for d, which may be negative. It returns an error if ctx ends before.
+func sleep(ctx context.Context, d time.Duration) error {
 	if d > 0 {
 		timer := time.NewTimer(d)
 		defer timer.Stop()
@@ -239,19 +239,19 @@ func pause(ctx context.Context, d time.Duration) error {
 }
 
 // token returns the token of the position.
-func (c *Copy) token() string {
-	return c.service.copyToken(snapshotKey{cluster: c.clusterIncarnation, incarnation: c.incarnation}, c.at)
+func (c *ReplicaStream) token() string {
+	return c.service.replicaToken(snapshotKey{cluster: c.clusterIncarnation, incarnation: c.incarnation}, c.at)
 }
 
-// copyToken returns the token of a revision. It never names a later incarnation of the cluster
-// than that of the data: after a restore, no copy may resume from it.
-func (s *Service) copyToken(key snapshotKey, at uint64) string {
+// replicaToken returns the token of a revision. It never names a later incarnation of the cluster
+// than that of the data: after a restore, no replica may resume from it.
+func (s *Service) replicaToken(key snapshotKey, at uint64) string {
 	digest, _ := s.clusterIncarnation()
 	return position{digest, key.cluster, key.incarnation, at}.text()
 }
 
-// needsMore reports whether the permissions need further types since a change of the schema.
-func (c *Copy) needsMore(ctx context.Context, changes *CopyChanges) (bool, error) {
+// needsMoreTypes reports whether the permissions need further types since a change of the schema.
+func (c *ReplicaStream) needsMoreTypes(ctx context.Context, changes *ReplicaChanges) (bool, error) {
 	for _, r := range changes.Revisions {
 		if c.types == nil || !r.hasSchema {
 			continue
@@ -260,7 +260,7 @@ func (c *Copy) needsMore(ctx context.Context, changes *CopyChanges) (bool, error
 		if err != nil {
 			return false, c.service.watchError(err)
 		}
-		needed, _, err := c.service.copyTypes(ctx, v, c.permissions)
+		needed, _, err := c.service.replicaTypes(ctx, v, c.permissions)
 		if err != nil || !c.hasTypes(needed) {
 			return err == nil, err
 		}

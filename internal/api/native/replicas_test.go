@@ -14,18 +14,18 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-func TestCopyRequest_HasValidTypes(t *testing.T) {
+func TestReplicaRequest_HasValidTypes(t *testing.T) {
 	for typ, isValid := range map[string]bool{"group": true, "folder group": false, "": false} {
 		r := &pembav1.CopyStart{Permissions: []string{"folder#view"}, From: "a token", ObjectTypes: []string{typ}}
-		if _, err := copyRequestOf(r); (err == nil) != isValid {
+		if _, err := replicaRequestOf(r); (err == nil) != isValid {
 			t.Errorf("%q: %v", typ, err)
 		}
 	}
 }
 
 func TestEncodeChanges_SplitsLargeRevisions(t *testing.T) {
-	large := bytes.Repeat([]byte("0123456789"), copyMessage/4)
-	changes := &authz.CopyChanges{Token: "end", Revisions: []authz.CopyRevision{{Revision: 1, Entry: []byte("a")}, {Revision: 2, Entry: large}, {Revision: 3, Entry: []byte("b")}}}
+	large := bytes.Repeat([]byte("0123456789"), replicaMessageBytes/4)
+	changes := &authz.ReplicaChanges{Token: "end", Revisions: []authz.ReplicaRevision{{Revision: 1, Entry: []byte("a")}, {Revision: 2, Entry: large}, {Revision: 3, Entry: []byte("b")}}}
 	messages, err := encodeChanges(changes)
 	if err != nil {
 		t.Fatal(err)
@@ -33,7 +33,7 @@ func TestEncodeChanges_SplitsLargeRevisions(t *testing.T) {
 	got := map[uint64][]byte{}
 	for i, m := range messages {
 		reply := &pembav1.CopyResponse{}
-		if err := proto.Unmarshal(m, reply); err != nil || len(m) > copyMessage+1000 {
+		if err := proto.Unmarshal(m, reply); err != nil || len(m) > replicaMessageBytes+1000 {
 			t.Fatalf("%d bytes, %v", len(m), err)
 		}
 		for _, r := range reply.GetRevisions() {

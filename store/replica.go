@@ -10,11 +10,11 @@ type selection struct {
 	shapes map[ShapeID]bool // of the included tuples; nil = all
 }
 
-// CaptureCopy captures one tenant for readers outside the cluster: its schema and the
+// CaptureReplica captures one tenant for readers outside the cluster: its schema and the
 // stored tuples of some object types (nil = all) at the newest revision, and its and the
 // cluster's predecessors. The snapshot contains no history, request IDs, other records or
 // cluster secret. The error is a *TenantError or ErrDropped.
-func (s *Store) CaptureCopy(tenant string, incarnation uint64, types []string) (*Capture, error) {
+func (s *Store) CaptureReplica(tenant string, incarnation uint64, types []string) (*Capture, error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	st := s.state.Load()
@@ -44,7 +44,7 @@ func (s *Store) CaptureCopy(tenant string, incarnation uint64, types []string) (
 
 // CountTuples returns the number of stored tuples of some object types (nil = all),
 // expired ones included, at the newest revision, which it also returns. Errors are those of
-// CaptureCopy.
+// CaptureReplica.
 func (s *Store) CountTuples(tenant string, incarnation uint64, types []string) (n int64, rev uint64, err error) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
