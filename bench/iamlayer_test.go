@@ -102,7 +102,7 @@ func BenchmarkIAMSchema(b *testing.B) {
 }
 
 func compileIAM(b *testing.B, text string, syms *store.Symbols) *graph.Graph {
-	s, err := schema.ParseWithin(text, 16<<20)
+	s, err := schema.ParseLimit(text, 16<<20)
 	if err != nil {
 		b.Fatal(err)
 	}

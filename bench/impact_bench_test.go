@@ -23,7 +23,7 @@ func BenchmarkImpact(b *testing.B) {
 				b.Fatal(err)
 			}
 			q := impact.Question{
-				Old: w.graph, New: next, Changes: []schema.Change{{Cut: true}}, // everything may change
+				Old: w.graph, New: next, Changes: []schema.Change{{Truncated: true}}, // everything may change
 				Now: time.Now().UnixNano(), Turn: noTurn{}, Time: 2 * time.Second,
 			}
 			start := time.Now()

@@ -51,7 +51,7 @@ var (
 )
 
 // CorruptError says that a file of the data directory is damaged, or was written by a later
-// version (store.ErrLater). The node does not start, so that acknowledged writes are never lost
+// version (store.ErrNewerVersion). The node does not start, so that acknowledged writes are never lost
 // silently.
 type CorruptError struct {
 	File string
@@ -60,7 +60,7 @@ type CorruptError struct {
 }
 
 func (e *CorruptError) Error() string {
-	if errors.Is(e.Err, store.ErrLater) {
+	if errors.Is(e.Err, store.ErrNewerVersion) {
 		return fmt.Sprintf("%s: %v; start the node with that version", e.File, e.Err)
 	}
 	return fmt.Sprintf("%s is corrupt: %v; %s", e.File, e.Err, e.Fix)

@@ -94,7 +94,7 @@ func resetCluster(s *store.Store, id string, commands []store.Command) error {
 	commands = append(commands,
 		store.Command{Kind: store.KindCreateTenant, Tenant: systemTenant, Actor: actor},
 		store.Command{Kind: store.KindWrite, Tenant: systemTenant, Actor: actor, Records: []store.RecordUpdate{{Key: store.PredecessorsRecord, Value: predecessors}}})
-	s.Refound(id, newSecret())
+	s.SetCluster(id, newSecret())
 	for _, c := range commands { // one entry cannot delete and create the same tenant
 		e := store.Entry{Commands: []store.Command{c}}
 		if err := s.Apply(s.Revision()+1, e.Append(nil))[0].Err(); err != nil {

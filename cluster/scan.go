@@ -93,7 +93,7 @@ func (s *scanner) entries(first, last uint64) error {
 	}
 	s.term = max(s.term, term)
 	// Once the feature level has risen, each command has the new one, and Apply would panic.
-	if _, err := store.DecodeEntry(newest); errors.Is(err, store.ErrLater) {
+	if _, err := store.DecodeEntry(newest); errors.Is(err, store.ErrNewerVersion) {
 		return err
 	}
 	return nil

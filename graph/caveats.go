@@ -75,7 +75,7 @@ func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, 
 			}
 		}
 	}
-	if holds, missing, err = t.caveat.EvalBriefly(args); err != schema.ErrLong {
+	if holds, missing, err = t.caveat.EvalQuick(args); err != schema.ErrQuickLimit {
 		return holds, missing, err
 	}
 	if w.turn != nil {

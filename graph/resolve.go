@@ -308,7 +308,7 @@ func (g *Graph) resolvePermission(typ, permission string, r *Resolved) (int32, e
 
 func (g *Graph) resolveSubjects(v store.View, subjects []tuple.Subject, r *Resolved) error {
 	if len(subjects) == 0 {
-		return &tuple.FieldError{Field: "subject", Value: "", Fix: "a check needs at least one subject, for example user:ann"}
+		return &tuple.FieldError{Field: "subject", Value: "", Hint: "a check needs at least one subject, for example user:ann"}
 	}
 	for i := range subjects {
 		s, err := g.resolveSubject(v, &subjects[i], r)
@@ -322,7 +322,7 @@ func (g *Graph) resolveSubjects(v store.View, subjects []tuple.Subject, r *Resol
 
 func (g *Graph) resolveSubject(v store.View, s *tuple.Subject, r *Resolved) (ResolvedSubject, error) {
 	if s.IsWildcard() {
-		return ResolvedSubject{}, &tuple.FieldError{Field: "subject.id", Value: s.ID, Fix: "a wildcard cannot be the subject of a check"}
+		return ResolvedSubject{}, &tuple.FieldError{Field: "subject.id", Value: s.ID, Hint: "a wildcard cannot be the subject of a check"}
 	}
 	out, err := g.resolveKind(s.Type, s.Relation)
 	if err != nil {

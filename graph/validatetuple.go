@@ -31,7 +31,7 @@ func (g *Graph) allows(t tuple.Tuple) (*shape, *trait, error) {
 	case t.Expires == 0 && sh.bare, t.Expires != 0 && sh.lasting:
 		return sh, nil, nil
 	}
-	return nil, nil, g.schema.WhyNot(t)
+	return nil, nil, g.schema.ExplainNotAllowed(t)
 }
 
 // shapeOf returns the shape of the tuples that give s a relation on objects of type typ, nil if

@@ -31,22 +31,22 @@ const (
 	maxRegexSize    = 1_000     // instructions of a compiled regular expression
 )
 
-// Limits on EvalBriefly, which takes up to about a millisecond.
+// Limits on EvalQuick, which takes up to about a millisecond.
 const (
-	maxBriefCost = 1_000 // like maxCaveatCost
-	maxBriefText = 100   // elements and tens of bytes of the arguments, if the expression matches patterns
+	maxQuickCost = 1_000 // like maxCaveatCost
+	maxQuickText = 100   // elements and tens of bytes of the arguments, if the expression matches patterns
 )
 
 // A CompiledCaveat evaluates a caveat for given arguments. It is immutable and safe
 // for concurrent use.
 type CompiledCaveat struct {
-	caveat  *Caveat
-	params  map[string]ParamType
-	unused  []Param // by the expression
-	matches bool    // the expression matches patterns, whose cost CEL underestimates
-	brief   programs
-	whole   func() (programs, error) // created on first use
-	unknown map[string]*cel.AttributePatternType
+	caveat       *Caveat
+	params       map[string]ParamType
+	unused       []Param // by the expression
+	matches      bool    // the expression matches patterns, whose cost CEL underestimates
+	quick        programs
+	unrestricted func() (programs, error) // created on first use
+	unknown      map[string]*cel.AttributePatternType
 }
 
 // programs evaluate a caveat within a cost limit.
@@ -62,13 +62,13 @@ func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
 	if len(errs) > 0 {
 		return nil, errs
 	}
-	brief, err := planCaveat(env, ast, maxBriefCost)
+	quick, err := planCaveat(env, ast, maxQuickCost)
 	if err != nil {
 		return nil, Errors{ErrorAt(c.BodyPos, "", "%v", err)}
 	}
 	out := &CompiledCaveat{
-		caveat: c, unused: unusedParams(c, ast), matches: usesPatterns(ast), brief: brief,
-		whole: sync.OnceValues(func() (programs, error) {
+		caveat: c, unused: unusedParams(c, ast), matches: usesPatterns(ast), quick: quick,
+		unrestricted: sync.OnceValues(func() (programs, error) {
 			env, ast, errs := checkCaveat(c) // check again instead of keeping both, because most caveats never need them
 			if len(errs) > 0 {
 				return programs{}, errs
@@ -85,8 +85,8 @@ func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
 	return out, nil
 }
 
-func planCaveat(env *cel.Env, ast *cel.Ast, most uint64) (p programs, err error) {
-	limits := []cel.ProgramOption{cel.CostLimit(most), cel.CostTracking(callCost{}), cel.MemoryLimit(maxCaveatMemory)}
+func planCaveat(env *cel.Env, ast *cel.Ast, maxCost uint64) (p programs, err error) {
+	limits := []cel.ProgramOption{cel.CostLimit(maxCost), cel.CostTracking(callCost{}), cel.MemoryLimit(maxCaveatMemory)}
 	if p.full, err = env.Program(ast, append(limits, cel.EvalOptions(cel.OptOptimize))...); err != nil {
 		return p, err
 	}
@@ -140,33 +140,33 @@ func (c *CompiledCaveat) Uses(name string) bool {
 // is a *tuple.FieldError. Other errors come from CEL, such as a division by zero, a
 // missing key or an exceeded limit. An error means neither true nor false.
 func (c *CompiledCaveat) Eval(args map[string]any) (value bool, missing []string, err error) {
-	p, err := c.whole()
+	p, err := c.unrestricted()
 	if err != nil {
 		return false, nil, err
 	}
 	return c.eval(args, p, math.MaxInt)
 }
 
-// ErrLong says that an evaluation exceeds the limits of EvalBriefly.
-var ErrLong = errors.New("the evaluation takes long")
+// ErrQuickLimit says that an evaluation exceeds the limits of EvalQuick.
+var ErrQuickLimit = errors.New("the evaluation exceeds the quick limit")
 
-// EvalBriefly is like Eval, but fails with ErrLong after about a millisecond.
-func (c *CompiledCaveat) EvalBriefly(args map[string]any) (value bool, missing []string, err error) {
-	most := math.MaxInt
+// EvalQuick is like Eval, but fails with ErrQuickLimit after about a millisecond.
+func (c *CompiledCaveat) EvalQuick(args map[string]any) (value bool, missing []string, err error) {
+	maxSize := math.MaxInt
 	if c.matches {
-		most = maxBriefText
+		maxSize = maxQuickText
 	}
-	value, missing, err = c.eval(args, c.brief, most)
+	value, missing, err = c.eval(args, c.quick, maxSize)
 	var canceled interpreter.EvalCancelledError
 	if errors.As(err, &canceled) && canceled.Cause == interpreter.CostLimitExceeded {
-		err = ErrLong
+		err = ErrQuickLimit
 	}
 	return value, missing, err
 }
 
 // eval evaluates the caveat with p. The arguments may have a total size of at most
-// most.
-func (c *CompiledCaveat) eval(args map[string]any, p programs, most int) (value bool, missing []string, err error) {
+// maxSize.
+func (c *CompiledCaveat) eval(args map[string]any, p programs, maxSize int) (value bool, missing []string, err error) {
 	size := 0
 	vars := make(map[string]any, len(c.caveat.Params))
 	var unknown []*cel.AttributePatternType
@@ -184,8 +184,8 @@ func (c *CompiledCaveat) eval(args map[string]any, p programs, most int) (value 
 		vars[param.Name] = v
 		size += int(sizeOf(v))
 	}
-	if size > most {
-		return false, nil, ErrLong
+	if size > maxSize {
+		return false, nil, ErrQuickLimit
 	}
 	out, err := p.run(vars, unknown)
 	if err != nil {
@@ -235,7 +235,7 @@ func (c *CompiledCaveat) Check(name string, v any) error {
 		if hint := DidYouMean(name, sortedNames(c.caveat.Params)); hint != "" {
 			fix += ", " + hint
 		}
-		return &tuple.FieldError{Field: "context." + name, Value: showValue(v), Fix: fix}
+		return &tuple.FieldError{Field: "context." + name, Value: showValue(v), Hint: fix}
 	}
 	if _, err := convertArg(&t, v); err != nil {
 		return c.fieldError(name, err)
@@ -261,7 +261,7 @@ func (c *CompiledCaveat) fieldError(param string, err error) error {
 	return &tuple.FieldError{
 		Field: "context." + param + bad.path,
 		Value: showValue(bad.value),
-		Fix:   fmt.Sprintf("parameter %s of caveat %s must be %s", param, c.Name(), bad.want),
+		Hint:  fmt.Sprintf("parameter %s of caveat %s must be %s", param, c.Name(), bad.want),
 	}
 }
 
@@ -374,7 +374,7 @@ func unusedParams(c *Caveat, ast *cel.Ast) []Param {
 // celDepth returns the nesting depth of brackets in a CEL expression. CEL's parser
 // has a limit, too, but is slow to reach it.
 func celDepth(body string) int {
-	depth, most := 0, 0
+	depth, deepest := 0, 0
 	for i := 0; i < len(body); {
 		switch c := body[i]; {
 		case c == '/' && strings.HasPrefix(body[i:], "//"):
@@ -387,11 +387,11 @@ func celDepth(body string) int {
 			}
 		case strings.IndexByte("([{", c) >= 0:
 			depth++
-			most = max(most, depth)
+			deepest = max(deepest, depth)
 		case strings.IndexByte(")]}", c) >= 0:
 			depth--
 		}
 		i++
 	}
-	return most
+	return deepest
 }

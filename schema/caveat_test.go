@@ -166,7 +166,7 @@ func TestCaveat_NamesWhatIsMissing(t *testing.T) {
 	}
 }
 
-func TestCaveat_RunTimeErrorIsNoAnswer(t *testing.T) {
+func TestCaveat_RuntimeErrorIsReturned(t *testing.T) {
 	for _, c := range []struct{ body, want string }{
 		{`1 / n == 1`, "error: division by zero"},
 		{`m.k == 1`, "error: no such key: k"},

@@ -20,29 +20,29 @@ func (k ChangeKind) String() string {
 	return [...]string{"added", "removed", "wider", "narrower", "changed"}[k]
 }
 
-// Declared is the kind of declaration that a change is about.
-type Declared uint8
+// DeclKind is the kind of declaration that a change is about.
+type DeclKind uint8
 
 const (
-	DeclaredDefinition Declared = iota
-	DeclaredRelation
-	DeclaredPermission
-	DeclaredCaveat
+	DeclDefinition DeclKind = iota
+	DeclRelation
+	DeclPermission
+	DeclCaveat
 )
 
-func (d Declared) String() string {
+func (d DeclKind) String() string {
 	return [...]string{"definition", "relation", "permission", "caveat"}[d]
 }
 
 // A Change is a semantic difference between two schemas.
 type Change struct {
 	Kind          ChangeKind
-	What          Declared
+	Decl          DeclKind
 	Type, Name    string   // definition and relation or permission; Name is "" for a definition, Type is "" for a caveat
 	Before, After string   // canonical text without comments; "" = does not exist
 	Text          string   // human-readable: who gains or loses what
 	Effects       []Effect // relations and permissions that inherit the change through references, arrows and usersets
-	Cut           bool     // further Effects were not computed; Kind is then Changed at best
+	Truncated     bool     // further Effects were not computed; Kind is then Changed at best
 }
 
 // An Effect is an indirect change: the text of the relation or permission is
@@ -71,7 +71,7 @@ const maxEffectSteps = 500_000
 // change; pause may block. If it returns an error, Diff returns that error. There
 // are no other errors.
 func Diff(pause func() error, old, new *Schema) ([]Change, error) {
-	d := &differ{pause: pause, old: newSide(old), new: newSide(new), listeners: map[member][]listener{}, seeds: map[changeSource][]seed{}}
+	d := &differ{pause: pause, old: newSide(old), new: newSide(new), dependents: map[member][]dependent{}, seeds: map[changeSource][]seed{}}
 	for _, def := range new.Definitions {
 		if err := d.definition(def); err != nil {
 			return nil, err
@@ -79,7 +79,7 @@ func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 	}
 	for _, def := range old.Definitions {
 		if d.new.defs[def.Name] == nil {
-			d.gone(def)
+			d.removedDefinition(def)
 		}
 	}
 	d.allCaveats()
@@ -87,7 +87,7 @@ func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 		if err := d.pause(); err != nil {
 			return nil, err
 		}
-		d.spread(&d.changes[i])
+		d.propagate(&d.changes[i])
 	}
 	return d.changes, nil
 }
@@ -129,14 +129,14 @@ type differ struct {
 	old, new *side
 	changes  []Change
 
-	listeners map[member][]listener   // members that depend on a member of both sides
-	seeds     map[changeSource][]seed // members that a change affects directly
-	effects   int
-	visits    int // steps of settled
+	dependents map[member][]dependent  // members that depend on a member of both sides
+	seeds      map[changeSource][]seed // members that a change affects directly
+	effects    int
+	visits     int // steps of settled
 }
 
-// common reports whether both sides have m.
-func (d *differ) common(m member) bool {
+// inBoth reports whether both sides have m.
+func (d *differ) inBoth(m member) bool {
 	return d.old.relation(m) != nil && d.new.relation(m) != nil
 }
 
@@ -145,7 +145,7 @@ func (d *differ) common(m member) bool {
 func (d *differ) definition(def *Definition) error {
 	before := d.old.defs[def.Name]
 	if before == nil {
-		d.changes = append(d.changes, Change{Kind: Added, What: DeclaredDefinition, Type: def.Name, After: printDefinition(def), Text: newType(def)})
+		d.changes = append(d.changes, Change{Kind: Added, Decl: DeclDefinition, Type: def.Name, After: printDefinition(def), Text: addedTypeText(def)})
 		return nil
 	}
 	for _, r := range def.Relations {
@@ -154,54 +154,54 @@ func (d *differ) definition(def *Definition) error {
 		}
 		m := member{def.Name, r.Name}
 		if was := d.old.relation(m); was != nil {
-			d.both(m, was, r)
+			d.compareMember(m, was, r)
 			continue
 		}
-		d.changes = append(d.changes, Change{Kind: Added, What: declared(r), Type: def.Name, Name: r.Name, After: r.line(), Text: newMember(def, r)})
+		d.changes = append(d.changes, Change{Kind: Added, Decl: declKindOf(r), Type: def.Name, Name: r.Name, After: r.line(), Text: addedMemberText(def, r)})
 	}
 	for _, r := range before.Relations {
 		if d.new.rels[def.Name][r.Name] == nil {
-			d.changes = append(d.changes, Change{Kind: Removed, What: declared(r), Type: def.Name, Name: r.Name, Before: r.line(), Text: lostMember(def, r)})
+			d.changes = append(d.changes, Change{Kind: Removed, Decl: declKindOf(r), Type: def.Name, Name: r.Name, Before: r.line(), Text: removedMemberText(def, r)})
 		}
 	}
 	return nil
 }
 
-func (d *differ) gone(def *Definition) {
-	d.changes = append(d.changes, Change{Kind: Removed, What: DeclaredDefinition, Type: def.Name, Before: printDefinition(def), Text: lostType(def)})
+func (d *differ) removedDefinition(def *Definition) {
+	d.changes = append(d.changes, Change{Kind: Removed, Decl: DeclDefinition, Type: def.Name, Before: printDefinition(def), Text: removedTypeText(def)})
 }
 
-func declared(r *Relation) Declared {
+func declKindOf(r *Relation) DeclKind {
 	if r.IsPermission() {
-		return DeclaredPermission
+		return DeclPermission
 	}
-	return DeclaredRelation
+	return DeclRelation
 }
 
-// both compares a member that both sides have, and records its dependencies.
-func (d *differ) both(m member, was, is *Relation) {
+// compareMember compares a member that both sides have, and records its dependencies.
+func (d *differ) compareMember(m member, was, is *Relation) {
 	now := &formBuilder{forms: newForms(), own: d.new.rels[m.typ], other: d.old.rels[m.typ]}
 	kinds := d.kindsOf(was, is)
 	own, same := direction(0), true
 	if !sameExpr(was.Rewrite, is.Rewrite) {
-		now.settled = func(arrow string) bool { return d.settled(m, arrow) }
+		now.isAcyclic = func(arrow string) bool { return d.isAcyclic(m, arrow) }
 		before := &formBuilder{forms: now.forms, own: d.old.rels[m.typ], other: d.new.rels[m.typ]}
 		own, same = now.compare(before.body(was), now.body(is))
 	}
 	now.leaves(is, func(e Expr, negative bool) {
 		if _, ok := e.(*This); ok {
 			own |= kinds.direction().signed(negative)
-			d.listenToKinds(m, is, kinds, negative)
+			d.addKindDependencies(m, is, kinds, negative)
 			return
 		}
-		d.listen(m, e, negative)
+		d.addDependency(m, e, negative)
 	})
 	if own == 0 {
 		return
 	}
 	d.seeds[m] = append(d.seeds[m], seed{m, own})
 	d.changes = append(d.changes, Change{
-		Kind: kindOf(own), What: declared(is), Type: m.typ, Name: m.name, Before: was.line(), After: is.line(),
+		Kind: kindOf(own), Decl: declKindOf(is), Type: m.typ, Name: m.name, Before: was.line(), After: is.line(),
 		Text: d.sentence(m, was, is, kinds, own, same),
 	})
 }
@@ -210,7 +210,7 @@ func (d *differ) both(m member, was, is *Relation) {
 // relation accept.
 type kindChange struct {
 	added, removed []TypeRestriction
-	recaveated     []TypeRestriction // accepted by both, but the meaning of the caveat has changed
+	caveatChanged  []TypeRestriction // accepted by both, but the meaning of the caveat has changed
 }
 
 func (k kindChange) direction() direction {
@@ -235,7 +235,7 @@ func (d *differ) kindsOf(was, is *Relation) kindChange {
 		if !before[t.String()] {
 			k.added = append(k.added, t)
 		} else if t.Caveat != "" && !d.sameCaveat(t.Caveat) {
-			k.recaveated = append(k.recaveated, t)
+			k.caveatChanged = append(k.caveatChanged, t)
 		}
 	}
 	for _, t := range was.Types {
@@ -252,14 +252,14 @@ func (d *differ) allCaveats() {
 	for _, c := range d.new.schema.Caveats {
 		switch was := d.old.caveats[c.Name]; {
 		case was == nil:
-			d.changes = append(d.changes, Change{Kind: Added, What: DeclaredCaveat, Name: c.Name, After: printCaveat(c), Text: "caveat " + c.Name + " is new"})
+			d.changes = append(d.changes, Change{Kind: Added, Decl: DeclCaveat, Name: c.Name, After: printCaveat(c), Text: "caveat " + c.Name + " is new"})
 		case !d.sameCaveat(c.Name):
-			d.changes = append(d.changes, Change{Kind: Changed, What: DeclaredCaveat, Name: c.Name, Before: printCaveat(was), After: printCaveat(c), Text: caveatSentence(was, c)})
+			d.changes = append(d.changes, Change{Kind: Changed, Decl: DeclCaveat, Name: c.Name, Before: printCaveat(was), After: printCaveat(c), Text: caveatSentence(was, c)})
 		}
 	}
 	for _, c := range d.old.schema.Caveats {
 		if d.new.caveats[c.Name] == nil {
-			d.changes = append(d.changes, Change{Kind: Removed, What: DeclaredCaveat, Name: c.Name, Before: printCaveat(c), Text: "caveat " + c.Name + " is gone"})
+			d.changes = append(d.changes, Change{Kind: Removed, Decl: DeclCaveat, Name: c.Name, Before: printCaveat(c), Text: "caveat " + c.Name + " is gone"})
 		}
 	}
 }

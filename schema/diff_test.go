@@ -16,7 +16,7 @@ import (
 
 // A file in testdata/diff holds cases, separated by "====": comments (# ...), the
 // old schema, "--->", the new schema, "----", and the output of WriteChanges.
-func TestDiff_SaysWhatChangesForWhom(t *testing.T) {
+func TestDiff_ReportsChangesAndEffects(t *testing.T) {
 	names, err := filepath.Glob("testdata/diff/*.txt")
 	if err != nil || len(names) == 0 {
 		t.Fatalf("no cases: %v", err)
@@ -119,7 +119,7 @@ func TestCompare_ClaimsWhatHoldsForAllValues(t *testing.T) {
 			return s.Definitions[0].Relations[0]
 		}
 		f := &formBuilder{forms: newForms(), own: map[string]*Relation{}}
-		f.settled = func(string) bool { return true }
+		f.isAcyclic = func(string) bool { return true }
 		got, same := f.compare(f.body(parse(c.old)), f.body(parse(c.new)))
 		if got != c.want || same != c.same {
 			t.Errorf("compare(%s, %s) = %v, %v; want %v, %v", c.old, c.new, got, same, c.want, c.same)
@@ -135,7 +135,7 @@ func TestCompare_ClaimsHoldForAllValues(t *testing.T) {
 	count := map[direction]int{}
 	for i := range 4000 {
 		f := &formBuilder{forms: newForms(), own: map[string]*Relation{}}
-		f.settled = func(string) bool { return true }
+		f.isAcyclic = func(string) bool { return true }
 		old := randomPart(r, 3)
 		new := randomPart(r, 3)
 		if i%2 == 0 {
@@ -149,7 +149,7 @@ func TestCompare_ClaimsHoldForAllValues(t *testing.T) {
 				continue
 			}
 			was, is := valueOf(old, at), valueOf(new, at)
-			if d == 0 && was != is || (same || d == wider) && sure(is) < sure(was) || (same || d == narrower) && sure(is) > sure(was) {
+			if d == 0 && was != is || (same || d == wider) && rank(is) < rank(was) || (same || d == narrower) && rank(is) > rank(was) {
 				t.Fatalf("seed %d: compare(%s, %s) = %v, %v; with %v they are %v and %v", seed, PrintExpr(old), PrintExpr(new), d, same, at, was, is)
 			}
 		}
@@ -171,8 +171,8 @@ const (
 	allowed
 )
 
-// sure orders decisions: conditional and failed lie between denied and allowed.
-func sure(v level) int { return [...]int{denied: 0, conditional: 1, failed: 1, allowed: 2}[v] }
+// rank orders decisions: conditional and failed lie between denied and allowed.
+func rank(v level) int { return [...]int{denied: 0, conditional: 1, failed: 1, allowed: 2}[v] }
 
 func valueOf(e Expr, at map[string]level) level {
 	switch e := e.(type) {
@@ -256,12 +256,12 @@ func TestDiff_BoundsEffects(t *testing.T) {
 	total := 0
 	for _, c := range changes {
 		total += len(c.Effects)
-		if c.Cut && (c.Kind != Changed || c.Effects != nil) {
+		if c.Truncated && (c.Kind != Changed || c.Effects != nil) {
 			t.Fatalf("%+v is cut, but claims something", c)
 		}
 	}
-	if total > maxEffectSteps || !changes[n-1].Cut {
-		t.Errorf("%d effects, the last change cut: %v", total, changes[n-1].Cut)
+	if total > maxEffectSteps || !changes[n-1].Truncated {
+		t.Errorf("%d effects, the last change cut: %v", total, changes[n-1].Truncated)
 	}
 }
 

@@ -6,37 +6,37 @@ import (
 	"strings"
 )
 
-// listener is a member whose answers depend on another member, inversely if
-// negative. An arrow listens to its targets, and the members that contain it listen
-// to the arrow.
-type listener struct {
+// dependent is a member whose answers depend on another member, inversely if
+// negative. An arrow depends on its targets, and the members that contain it depend
+// on the arrow.
+type dependent struct {
 	to       member
 	negative bool
 }
 
 // seed is a member that a change affects directly, and the direction.
 type seed struct {
-	at  member
-	way direction
+	at        member
+	direction direction
 }
 
-// listen records what m depends on through an operand of its expression in the new
+// addDependency records what m depends on through an operand of its expression in the new
 // schema.
-func (d *differ) listen(m member, e Expr, negative bool) {
+func (d *differ) addDependency(m member, e Expr, negative bool) {
 	switch e := e.(type) {
 	case *Ref:
-		if at := (member{m.typ, e.Name}); d.common(at) {
-			d.listeners[at] = append(d.listeners[at], listener{m, negative})
+		if at := (member{m.typ, e.Name}); d.inBoth(at) {
+			d.dependents[at] = append(d.dependents[at], dependent{m, negative})
 		}
 	case *Arrow:
 		arrow := member{m.typ, e.String()}
 		if e.Any { // the same as "->"
 			arrow.name = (&Arrow{Tupleset: e.Tupleset, Target: e.Target}).String()
 		}
-		if len(d.listeners[arrow]) == 0 {
+		if len(d.dependents[arrow]) == 0 {
 			d.arrow(arrow, e)
 		}
-		d.listeners[arrow] = append(d.listeners[arrow], listener{m, negative})
+		d.dependents[arrow] = append(d.dependents[arrow], dependent{m, negative})
 	}
 }
 
@@ -44,14 +44,14 @@ func (d *differ) listen(m member, e Expr, negative bool) {
 // side accepts, and whether those types have the target.
 func (d *differ) arrow(arrow member, e *Arrow) {
 	left := member{arrow.typ, e.Tupleset}
-	if !d.common(left) {
+	if !d.inBoth(left) {
 		return // the arrow exists on one side only and is compared as text
 	}
 	kinds := d.kindsOf(d.old.relation(left), d.new.relation(left))
 	if way := d.throughKinds(kinds, e); way != 0 {
 		d.seeds[left] = append(d.seeds[left], seed{arrow, way})
 	}
-	for _, t := range kinds.recaveated {
+	for _, t := range kinds.caveatChanged {
 		if d.new.rels[t.Type][e.Target] != nil || d.old.rels[t.Type][e.Target] != nil {
 			d.fromCaveat(t.Caveat, arrow)
 		}
@@ -66,7 +66,7 @@ func (d *differ) arrow(arrow member, e *Arrow) {
 		was, is := d.old.relation(target) != nil, d.new.relation(target) != nil
 		switch {
 		case was && is:
-			d.listeners[target] = append(d.listeners[target], listener{to: arrow})
+			d.dependents[target] = append(d.dependents[target], dependent{to: arrow})
 		case is && d.old.defs[t.Type] != nil:
 			d.seeds[target] = append(d.seeds[target], seed{arrow, wider})
 		case was:
@@ -96,9 +96,9 @@ func (d *differ) throughKinds(k kindChange, e *Arrow) direction {
 	return way
 }
 
-// listenToKinds records what m depends on through its tuples: the usersets that it
+// addKindDependencies records what m depends on through its tuples: the usersets that it
 // accepts before and after, and caveats.
-func (d *differ) listenToKinds(m member, is *Relation, k kindChange, negative bool) {
+func (d *differ) addKindDependencies(m member, is *Relation, k kindChange, negative bool) {
 	added := map[string]bool{}
 	for _, t := range k.added {
 		added[t.String()] = true
@@ -106,13 +106,13 @@ func (d *differ) listenToKinds(m member, is *Relation, k kindChange, negative bo
 	seen := map[member]bool{}
 	for _, t := range is.Types {
 		at := member{t.Type, t.Relation}
-		if t.Relation == "" || added[t.String()] || seen[at] || !d.common(at) {
+		if t.Relation == "" || added[t.String()] || seen[at] || !d.inBoth(at) {
 			continue
 		}
 		seen[at] = true
-		d.listeners[at] = append(d.listeners[at], listener{m, negative})
+		d.dependents[at] = append(d.dependents[at], dependent{m, negative})
 	}
-	for _, t := range k.recaveated {
+	for _, t := range k.caveatChanged {
 		d.fromCaveat(t.Caveat, m)
 	}
 }
@@ -123,55 +123,55 @@ func (d *differ) fromCaveat(name string, m member) {
 	d.seeds[from] = append(d.seeds[from], seed{m, either})
 }
 
-// spread computes the effects of c and, for recursive members, its kind.
+// propagate computes the effects of c and, for recursive members, its kind.
 //
-// Each direction that reaches a member is passed on to its listeners. In the end, a
+// Each direction that reaches a member is passed on to its dependents. In the end, a
 // member with a single direction depends, in the new schema, only on members that
 // change in the same direction or not at all, with the direction inverted on the
 // right side of exclusions. So the expressions are monotone in the changes, and so
 // are their fixpoints, including the bounds of the well-founded model: every
 // iteration step preserves the order.
-func (d *differ) spread(c *Change) {
+func (d *differ) propagate(c *Change) {
 	from := member{c.Type, c.Name}
-	if c.What == DeclaredDefinition {
+	if c.Decl == DeclDefinition {
 		return
 	}
-	ways := map[member]direction{}
+	directions := map[member]direction{}
 	var work []member
 	feel := func(at member, way direction) {
-		if ways[at]|way != ways[at] {
-			ways[at] |= way
+		if directions[at]|way != directions[at] {
+			directions[at] |= way
 			work = append(work, at)
 		}
 	}
 	for _, s := range d.seeds[from] {
-		feel(s.at, s.way)
+		feel(s.at, s.direction)
 	}
 	for len(work) > 0 {
 		at := work[len(work)-1]
 		work = work[:len(work)-1]
-		if d.effects += 1 + len(d.listeners[at]); d.effects > maxEffectSteps {
-			c.Cut = true
+		if d.effects += 1 + len(d.dependents[at]); d.effects > maxEffectSteps {
+			c.Truncated = true
 			break
 		}
-		for _, l := range d.listeners[at] {
-			feel(l.to, ways[at].signed(l.negative))
+		for _, l := range d.dependents[at] {
+			feel(l.to, directions[at].signed(l.negative))
 		}
 	}
-	if c.Cut {
-		ways[from] = either
+	if c.Truncated {
+		directions[from] = either
 	}
-	if c.Kind != Added && c.Kind != Removed && c.Kind != kindOf(ways[from]) {
+	if c.Kind != Added && c.Kind != Removed && c.Kind != kindOf(directions[from]) {
 		c.Kind = Changed
-		if !c.Cut {
+		if !c.Truncated {
 			c.Text += "; it is recursive, so the effect on other objects may be the opposite"
 		}
 	}
-	if c.Cut {
+	if c.Truncated {
 		return
 	}
-	for at, way := range ways {
-		if at != from && d.common(at) {
+	for at, way := range directions {
+		if at != from && d.inBoth(at) {
 			c.Effects = append(c.Effects, Effect{at.typ, at.name, kindOf(way)})
 		}
 	}
@@ -193,20 +193,20 @@ func kindOf(way direction) ChangeKind {
 // maxVisits is the maximum number of steps of all calls of settled.
 const maxVisits = 1 << 20
 
-// settled reports whether no target of an arrow "left->target" of m's type depends
+// isAcyclic reports whether no target of an arrow "left->target" of m's type depends
 // on m, on either side.
-func (d *differ) settled(m member, arrow string) bool {
+func (d *differ) isAcyclic(m member, arrow string) bool {
 	left, target, _ := strings.Cut(arrow, "->")
 	for _, s := range []*side{d.old, d.new} {
 		seen := map[member]bool{}
 		var work []member
-		look := func(at member) {
+		visit := func(at member) {
 			if s.relation(at) != nil && !seen[at] {
 				seen[at] = true
 				work = append(work, at)
 			}
 		}
-		s.through(m.typ, &Arrow{Tupleset: left, Target: target}, look)
+		s.eachReference(m.typ, &Arrow{Tupleset: left, Target: target}, visit)
 		for len(work) > 0 {
 			at := work[len(work)-1]
 			work = work[:len(work)-1]
@@ -215,25 +215,25 @@ func (d *differ) settled(m member, arrow string) bool {
 			}
 			r := s.relation(at)
 			for _, t := range r.Types {
-				look(member{t.Type, t.Relation})
+				visit(member{t.Type, t.Relation})
 			}
 			for _, e := range operands(r.Rewrite) {
-				s.through(at.typ, e, look)
+				s.eachReference(at.typ, e, visit)
 			}
 		}
 	}
 	return true
 }
 
-// through calls look with the members that an operand refers to.
-func (s *side) through(typ string, e Expr, look func(member)) {
+// eachReference calls look with the members that an operand refers to.
+func (s *side) eachReference(typ string, e Expr, visit func(member)) {
 	switch e := e.(type) {
 	case *Ref:
-		look(member{typ, e.Name})
+		visit(member{typ, e.Name})
 	case *Arrow:
 		if left := s.relation(member{typ, e.Tupleset}); left != nil {
 			for _, t := range left.Types {
-				look(member{t.Type, e.Target})
+				visit(member{t.Type, e.Target})
 			}
 		}
 	}

@@ -45,15 +45,15 @@ const (
 // formNode is an expression in normal form: unions and intersections are flat,
 // sorted and without duplicates, and nil is eliminated where possible.
 type formNode struct {
-	kind  formKind
-	kids  []int  // base and minus of an exclusion
-	arrow string // for an arrow: its text without .all()
-	all   bool
+	kind     formKind
+	children []int  // base and minus of an exclusion
+	arrow    string // for an arrow: its text without .all()
+	all      bool
 }
 
 // has reports whether a union or an intersection contains part.
 func (n *formNode) has(part int) bool {
-	_, found := slices.BinarySearch(n.kids, part)
+	_, found := slices.BinarySearch(n.children, part)
 	return found
 }
 
@@ -65,9 +65,9 @@ type forms struct {
 	proven map[[3]int]bool
 	steps  int // remaining steps of the current comparison
 
-	// settled reports whether no target of an arrow depends on the member that is
+	// isAcyclic reports whether no target of an arrow depends on the member that is
 	// compared; nil = unknown for all arrows.
-	settled func(arrow string) bool
+	isAcyclic func(arrow string) bool
 }
 
 func newForms() *forms { return &forms{byKey: map[string]int{}} }
@@ -85,13 +85,13 @@ func (f *forms) intern(key string, n formNode) int {
 func (f *forms) none() int { return f.intern("nil", formNode{kind: formNil}) }
 
 // group returns the form of a union or an intersection.
-func (f *forms) group(kind formKind, kids []int) int {
+func (f *forms) group(kind formKind, children []int) int {
 	var flat []int
-	for _, k := range kids {
+	for _, k := range children {
 		n := f.nodes[k]
 		switch {
 		case n.kind == kind:
-			flat = append(flat, n.kids...)
+			flat = append(flat, n.children...)
 		case n.kind != formNil:
 			flat = append(flat, k)
 		case kind == formIntersection:
@@ -106,25 +106,25 @@ func (f *forms) group(kind formKind, kids []int) int {
 	case 1:
 		return flat[0]
 	}
-	return f.intern(fmt.Sprint(kind, flat), formNode{kind: kind, kids: flat})
+	return f.intern(fmt.Sprint(kind, flat), formNode{kind: kind, children: flat})
 }
 
 func (f *forms) exclusion(base, minus int) int {
 	if f.nodes[base].kind == formNil || f.nodes[minus].kind == formNil {
 		return base
 	}
-	kids := []int{base, minus}
-	return f.intern(fmt.Sprint(formExclusion, kids), formNode{kind: formExclusion, kids: kids})
+	children := []int{base, minus}
+	return f.intern(fmt.Sprint(formExclusion, children), formNode{kind: formExclusion, children: children})
 }
 
 // compare returns how answers change from old to new, two forms of one permission,
 // if their operands do not change. same is true if both allow and deny the same
 // subjects, and only conditional results and errors can differ.
 func (f *forms) compare(old, new int) (d direction, same bool) {
-	if old == new || f.below(old, new, true) && f.below(new, old, true) {
+	if old == new || f.isSubset(old, new, true) && f.isSubset(new, old, true) {
 		return 0, true
 	}
-	up, down := f.below(old, new, false), f.below(new, old, false)
+	up, down := f.isSubset(old, new, false), f.isSubset(new, old, false)
 	switch {
 	case up && !down:
 		return wider, false
@@ -134,10 +134,10 @@ func (f *forms) compare(old, new int) (d direction, same bool) {
 	return either, up && down
 }
 
-// below reports whether every subject that a grants is also granted by b, for all
+// isSubset reports whether every subject that a grants is also granted by b, for all
 // values of the operands. It is sound but incomplete. If exact, the order also holds
 // for "conditional" and "failed", which exclusions do not preserve.
-func (f *forms) below(a, b int, exact bool) bool {
+func (f *forms) isSubset(a, b int, exact bool) bool {
 	f.steps, f.proven = maxFormSteps+10*len(f.nodes), map[[3]int]bool{}
 	return f.prove(a, b, exact)
 }
@@ -166,21 +166,21 @@ func (f *forms) rules(a, b int, exact bool) bool {
 	case a == b || x.kind == formNil || x.kind == formIntersection && x.has(b) || y.kind == formUnion && y.has(a):
 		return true
 	case x.kind == formUnion:
-		return !slices.ContainsFunc(x.kids, func(k int) bool { return !f.prove(k, b, exact) })
+		return !slices.ContainsFunc(x.children, func(k int) bool { return !f.prove(k, b, exact) })
 	case y.kind == formIntersection:
-		return !slices.ContainsFunc(y.kids, func(k int) bool { return !f.prove(a, k, exact) })
+		return !slices.ContainsFunc(y.children, func(k int) bool { return !f.prove(a, k, exact) })
 	case y.kind == formExclusion:
-		return f.prove(a, y.kids[0], exact) && f.disjoint(a, y.kids[1], exact)
+		return f.prove(a, y.children[0], exact) && f.disjoint(a, y.children[1], exact)
 	case x.arrow != "" && x.arrow == y.arrow:
 		// "All, and at least one" implies "any". With recursion, "->" has a least
 		// fixpoint but .all() may have no answer.
-		return x.all && f.settled != nil && f.settled(x.arrow)
-	case x.kind == formIntersection && slices.ContainsFunc(x.kids, func(k int) bool { return f.prove(k, b, exact) }):
+		return x.all && f.isAcyclic != nil && f.isAcyclic(x.arrow)
+	case x.kind == formIntersection && slices.ContainsFunc(x.children, func(k int) bool { return f.prove(k, b, exact) }):
 		return true
-	case x.kind == formExclusion && f.prove(x.kids[0], b, exact):
+	case x.kind == formExclusion && f.prove(x.children[0], b, exact):
 		return true
 	}
-	return y.kind == formUnion && slices.ContainsFunc(y.kids, func(k int) bool { return f.prove(a, k, exact) })
+	return y.kind == formUnion && slices.ContainsFunc(y.children, func(k int) bool { return f.prove(a, k, exact) })
 }
 
 // disjoint reports whether a and m grant no common subject.
@@ -194,14 +194,14 @@ func (f *forms) disjoint(a, m int, exact bool) bool {
 	case x.kind == formNil:
 		return true
 	case x.kind == formUnion:
-		return !slices.ContainsFunc(x.kids, func(k int) bool { return !some(k) })
-	case x.kind == formIntersection && slices.ContainsFunc(x.kids, some):
+		return !slices.ContainsFunc(x.children, func(k int) bool { return !some(k) })
+	case x.kind == formIntersection && slices.ContainsFunc(x.children, some):
 		return true
-	case x.kind == formExclusion && (m == x.kids[1] || !exact && f.prove(m, x.kids[1], false) || some(x.kids[0])):
+	case x.kind == formExclusion && (m == x.children[1] || !exact && f.prove(m, x.children[1], false) || some(x.children[0])):
 		return true
 	}
 	return !exact && y.kind == formUnion &&
-		!slices.ContainsFunc(y.kids, func(k int) bool { return !f.disjoint(a, k, exact) })
+		!slices.ContainsFunc(y.children, func(k int) bool { return !f.disjoint(a, k, exact) })
 }
 
 // formBuilder converts the members of one definition on one side to forms. It inlines

@@ -18,7 +18,7 @@ func (c Change) String() string { return c.Kind.String() + ": " + c.Text }
 func (r *Relation) line() string {
 	bare := *r
 	bare.Expected = nil
-	return declared(r).String() + " " + r.Name + bare.body()
+	return declKindOf(r).String() + " " + r.Name + bare.body()
 }
 
 // printDefinition returns d without comments and with partials expanded.
@@ -42,7 +42,7 @@ func printCaveat(c *Caveat) string {
 	return strings.TrimSuffix(p.b.String(), "\n")
 }
 
-func newType(d *Definition) string {
+func addedTypeText(d *Definition) string {
 	var names []string
 	for _, r := range d.Relations {
 		names = append(names, r.Name)
@@ -53,18 +53,18 @@ func newType(d *Definition) string {
 	return d.Name + " is a new type, with " + nameList(names)
 }
 
-func lostType(d *Definition) string {
+func removedTypeText(d *Definition) string {
 	return d.Name + " is removed: its objects have no permissions any more and cannot be subjects"
 }
 
-func newMember(d *Definition, r *Relation) string {
+func addedMemberText(d *Definition, r *Relation) string {
 	if r.IsPermission() {
-		return fmt.Sprintf("%s#%s is new: it allows a subject that %s", d.Name, r.Name, d.who(r.Rewrite))
+		return fmt.Sprintf("%s#%s is new: it allows a subject that %s", d.Name, r.Name, d.describeSubjects(r.Rewrite))
 	}
 	return fmt.Sprintf("%s#%s is new, for %s", d.Name, r.Name, nameList(kindNames(r.Types)))
 }
 
-func lostMember(d *Definition, r *Relation) string {
+func removedMemberText(d *Definition, r *Relation) string {
 	if r.IsPermission() {
 		return fmt.Sprintf("%s#%s is removed: checks of it return errors", d.Name, r.Name)
 	}
@@ -91,7 +91,7 @@ func caveatSentence(was, is *Caveat) string {
 func (d *differ) sentence(m member, was, is *Relation, kinds kindChange, own direction, same bool) string {
 	var parts []string
 	if was.IsPermission() != is.IsPermission() {
-		parts = append(parts, fmt.Sprintf("was a %v and is now a %v", declared(was), declared(is)))
+		parts = append(parts, fmt.Sprintf("was a %v and is now a %v", declKindOf(was), declKindOf(is)))
 	} else {
 		parts = append(parts, kindSentences(m, kinds)...)
 		if !sameExpr(was.Rewrite, is.Rewrite) {
@@ -136,7 +136,7 @@ func (d *differ) exprSentences(m member, was, is Expr, own direction, same bool)
 	case narrower:
 		return []string{"is narrower: no subject gains it, some may lose it"}
 	}
-	return []string{fmt.Sprintf("allows a subject that %s, instead of one that %s", d.new.defs[m.typ].who(is), d.old.defs[m.typ].who(was))}
+	return []string{fmt.Sprintf("allows a subject that %s, instead of one that %s", d.new.defs[m.typ].describeSubjects(is), d.old.defs[m.typ].describeSubjects(was))}
 }
 
 // sentences compares the outermost operators. It returns nil if they are too
@@ -146,13 +146,13 @@ func sentences(before, now *Definition, was, is Expr) []string {
 		return []string{"no subject has it any more"}
 	}
 	if _, none := was.(*Nil); none {
-		return each(now, []Expr{is}, "a subject that %s gains it; before, no subject had it")
+		return formatExprs(now, []Expr{is}, "a subject that %s gains it; before, no subject had it")
 	}
 	wasBase, wasMinus := parts(was)
 	isBase, isMinus := parts(is)
 	if len(wasMinus)+len(isMinus) > 0 {
-		gone, came, _ := lacking(wasMinus, isMinus)
-		out := slices.Concat(each(before, gone, "a subject that %s is no longer excluded"), each(now, came, "a subject that %s loses it"))
+		removed, added, _ := diffExprs(wasMinus, isMinus)
+		out := slices.Concat(formatExprs(before, removed, "a subject that %s is no longer excluded"), formatExprs(now, added, "a subject that %s loses it"))
 		switch {
 		case PrintExpr(wasBase) == PrintExpr(isBase):
 			return out
@@ -161,11 +161,11 @@ func sentences(before, now *Definition, was, is Expr) []string {
 		}
 		return sentences(before, now, wasBase, isBase)
 	}
-	if gone, came, kept := lacking(needs(was), needs(is)); kept > 0 {
-		return slices.Concat(each(now, came, "a subject keeps it only if it also %s"), each(before, gone, "it is no longer required that a subject %s"))
+	if removed, added, kept := diffExprs(conjuncts(was), conjuncts(is)); kept > 0 {
+		return slices.Concat(formatExprs(now, added, "a subject keeps it only if it also %s"), formatExprs(before, removed, "it is no longer required that a subject %s"))
 	}
-	if gone, came, kept := lacking(alternatives(was), alternatives(is)); kept > 0 {
-		return slices.Concat(each(now, came, "a subject that %s gains it"), each(before, gone, "it is no longer enough that a subject %s"))
+	if removed, added, kept := diffExprs(alternatives(was), alternatives(is)); kept > 0 {
+		return slices.Concat(formatExprs(now, added, "a subject that %s gains it"), formatExprs(before, removed, "it is no longer enough that a subject %s"))
 	}
 	return nil
 }
@@ -185,16 +185,16 @@ func alternatives(e Expr) []Expr {
 	return []Expr{e}
 }
 
-func needs(e Expr) []Expr {
+func conjuncts(e Expr) []Expr {
 	if u, ok := e.(*Intersection); ok {
 		return u.Children
 	}
 	return []Expr{e}
 }
 
-// lacking returns the elements that only one of two lists has, and the number of
+// diffExprs returns the elements that only one of two lists has, and the number of
 // common ones.
-func lacking(was, is []Expr) (gone, came []Expr, kept int) {
+func diffExprs(was, is []Expr) (removed, added []Expr, kept int) {
 	only := func(a, b []Expr) []Expr {
 		have := map[string]bool{}
 		for _, e := range b {
@@ -202,25 +202,25 @@ func lacking(was, is []Expr) (gone, came []Expr, kept int) {
 		}
 		return slices.DeleteFunc(slices.Clone(a), func(e Expr) bool { return have[PrintExpr(e)] })
 	}
-	gone, came = only(was, is), only(is, was)
-	return gone, came, len(was) - len(gone)
+	removed, added = only(was, is), only(is, was)
+	return removed, added, len(was) - len(removed)
 }
 
-// each formats the first few expressions.
-func each(d *Definition, exprs []Expr, format string) []string {
-	const most = 5
+// formatExprs formats the first few expressions.
+func formatExprs(d *Definition, exprs []Expr, format string) []string {
+	const maxLen = 5
 	var out []string
 	for i, e := range exprs {
-		if i == most {
-			return append(out, fmt.Sprintf("and so on for %d more", len(exprs)-most))
+		if i == maxLen {
+			return append(out, fmt.Sprintf("and so on for %d more", len(exprs)-maxLen))
 		}
-		out = append(out, fmt.Sprintf(format, d.who(e)))
+		out = append(out, fmt.Sprintf(format, d.describeSubjects(e)))
 	}
 	return out
 }
 
-// who describes the subjects of an expression of d, for use in a sentence.
-func (d *Definition) who(e Expr) string {
+// describeSubjects describes the subjects of an expression of d, for use in a sentence.
+func (d *Definition) describeSubjects(e Expr) string {
 	switch e := e.(type) {
 	case *Ref:
 		return d.has(e.Name)
@@ -241,7 +241,7 @@ func (d *Definition) who(e Expr) string {
 			if operator(c) != "" {
 				return "matches " + clipped(PrintExpr(e))
 			}
-			all = append(all, d.who(c))
+			all = append(all, d.describeSubjects(c))
 		}
 		return clipped(strings.Join(all, " or "))
 	}
@@ -259,9 +259,9 @@ func (d *Definition) has(name string) string {
 
 // clipped shortens long text. Before and After hold the full text.
 func clipped(text string) string {
-	const most = 200
-	if r := []rune(text); len(r) > most {
-		return string(r[:most]) + "..."
+	const maxLen = 200
+	if r := []rune(text); len(r) > maxLen {
+		return string(r[:maxLen]) + "..."
 	}
 	return text
 }
@@ -283,7 +283,7 @@ func WriteChanges(w io.Writer, changes []Change) error {
 	heading := ""
 	for i, c := range changes {
 		h := "definition " + c.Type
-		if c.What == DeclaredCaveat {
+		if c.Decl == DeclCaveat {
 			h = "caveat " + c.Name
 		}
 		if h != heading {
@@ -311,7 +311,7 @@ func writeChange(out io.Writer, c *Change) {
 			fmt.Fprintf(out, "    also %v: %s\n", kind, strings.Join(names, ", "))
 		}
 	}
-	if c.Cut {
+	if c.Truncated {
 		fmt.Fprintln(out, "    too many permissions depend on this to list the effects")
 	}
 	for _, side := range []struct{ sign, text string }{{"-", c.Before}, {"+", c.After}} {

@@ -58,9 +58,9 @@ func (es Errors) Unwrap() []error {
 
 // QuoteWord quotes w and shortens it to keep errors readable.
 func QuoteWord(w string) string {
-	const most = 80
-	if r := []rune(w); len(r) > most {
-		return strconv.QuoteToGraphic(string(r[:most])) + "..."
+	const maxLen = 80
+	if r := []rune(w); len(r) > maxLen {
+		return strconv.QuoteToGraphic(string(r[:maxLen])) + "..."
 	}
 	return strconv.QuoteToGraphic(w)
 }

@@ -17,11 +17,11 @@ type NotAllowedError struct {
 }
 
 func (e *NotAllowedError) Error() string {
-	return e.What() + inParentheses(e.Hint)
+	return e.Problem() + inParentheses(e.Hint)
 }
 
-// What returns the error without the hint.
-func (e *NotAllowedError) What() string {
+// Problem returns the error without the hint.
+func (e *NotAllowedError) Problem() string {
 	switch {
 	case e.Value == "" && e.Field == "caveat":
 		return e.Message // a value is missing
@@ -31,9 +31,9 @@ func (e *NotAllowedError) What() string {
 	return fmt.Sprintf("%s %s: %s", e.Field, QuoteWord(e.Value), e.Message)
 }
 
-// WhyNot says why the schema does not allow t. It does not decide that: the caller knows that
+// ExplainNotAllowed says why the schema does not allow t. It does not decide that: the caller knows that
 // no relation accepts t.
-func (s *Schema) WhyNot(t tuple.Tuple) *NotAllowedError {
+func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
 	object := s.Definition(t.Object.Type)
 	if object == nil {
 		return &NotAllowedError{"object.type", t.Object.Type, "is not a type of the schema", s.SuggestType(t.Object.Type)}
@@ -52,11 +52,11 @@ func (s *Schema) WhyNot(t tuple.Tuple) *NotAllowedError {
 	if name := t.Subject.Relation; name != "" && subject.Relation(name) == nil {
 		return &NotAllowedError{"subject.relation", name, "is not a relation of " + subject.Name, subject.SuggestRelation(name)}
 	}
-	return s.whyNotSubject(object.Name+"#"+r.Name, r.Types, t)
+	return s.subjectNotAllowed(object.Name+"#"+r.Name, r.Types, t)
 }
 
-// whyNotSubject says why relation does not accept the subject of t with its caveat and expiry.
-func (s *Schema) whyNotSubject(relation string, types []TypeRestriction, t tuple.Tuple) *NotAllowedError {
+// subjectNotAllowed says why relation does not accept the subject of t with its caveat and expiry.
+func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t tuple.Tuple) *NotAllowedError {
 	var accepted []string
 	var same []TypeRestriction // those for the subject of t, which differ in caveat and expiry
 	for _, r := range types {
@@ -81,16 +81,16 @@ func (s *Schema) whyNotSubject(relation string, types []TypeRestriction, t tuple
 		}
 		return &NotAllowedError{"caveat", t.Caveat, "is not a caveat of the schema", hint}
 	}
-	err := &NotAllowedError{"caveat", t.Caveat, relation + " " + whyNotTraits(same, t), "it " + accepts}
+	err := &NotAllowedError{"caveat", t.Caveat, relation + " " + traitsNotAllowed(same, t), "it " + accepts}
 	if t.Caveat == "" && t.Expires != 0 {
 		err.Field, err.Value = "expiration", tuple.FormatTime(t.Expires)
 	}
 	return err
 }
 
-// whyNotTraits completes "the relation ..." for a tuple whose caveat and expiry types do not
+// traitsNotAllowed completes "the relation ..." for a tuple whose caveat and expiry types do not
 // accept.
-func whyNotTraits(types []TypeRestriction, t tuple.Tuple) string {
+func traitsNotAllowed(types []TypeRestriction, t tuple.Tuple) string {
 	has := func(caveat, expiration bool) bool {
 		return slices.ContainsFunc(types, func(r TypeRestriction) bool {
 			return (r.Caveat != "") == caveat && r.Expiration == expiration

@@ -33,13 +33,13 @@ var keywords = []string{"caveat", "definition", "nil", "permission", "relation",
 // Validate checks the meaning. Relations of existing partials are added to the
 // definitions that include them. The error, if any, has type Errors and one element.
 // The result shares strings with source.
-func Parse(source string) (*Schema, error) { return ParseWithin(source, MaxSource) }
+func Parse(source string) (*Schema, error) { return ParseLimit(source, MaxSource) }
 
-// ParseWithin is like Parse with a different maximum length in bytes, for generated
+// ParseLimit is like Parse with a different maximum length in bytes, for generated
 // schemas.
-func ParseWithin(source string, most int) (*Schema, error) {
+func ParseLimit(source string, maxBytes int) (*Schema, error) {
 	p := &parser{lex: newLexer(source), schema: &Schema{}, flags: map[string]bool{}}
-	if err := checkSource(source, most); err != nil {
+	if err := checkSource(source, maxBytes); err != nil {
 		return nil, Errors{err}
 	}
 	p.advance()
@@ -53,9 +53,9 @@ func ParseWithin(source string, most int) (*Schema, error) {
 	return p.schema, nil
 }
 
-func checkSource(source string, most int) *Error {
-	if len(source) > most {
-		return ErrorAt(Pos{}, "", "the schema has %d bytes; the limit is %d", len(source), most)
+func checkSource(source string, maxBytes int) *Error {
+	if len(source) > maxBytes {
+		return ErrorAt(Pos{}, "", "the schema has %d bytes; the limit is %d", len(source), maxBytes)
 	}
 	if utf8.ValidString(source) {
 		return nil
@@ -75,19 +75,19 @@ func checkSource(source string, most int) *Error {
 // parser is a recursive-descent parser with one token of lookahead. After the first
 // error, it treats the rest of the text as empty, so all loops terminate.
 type parser struct {
-	lex    *lexer
-	tok    token // the token to look at
-	schema *Schema
-	flags  map[string]bool // from the use directives so far
-	err    *Error
-	loose  []string // comments since the last declaration that are not yet assigned
-	depth  int
+	lex             *lexer
+	tok             token // the token to look at
+	schema          *Schema
+	flags           map[string]bool // from the use directives so far
+	err             *Error
+	pendingComments []string // comments since the last declaration that are not yet assigned
+	depth           int
 }
 
 // advance consumes the current token.
 func (p *parser) advance() {
 	for _, c := range p.tok.comments {
-		p.loose = append(p.loose, c.text)
+		p.pendingComments = append(p.pendingComments, c.text)
 	}
 	if p.err != nil {
 		return
@@ -156,12 +156,12 @@ func (p *parser) name(what string) (string, Pos) {
 func (p *parser) takeDoc() []string {
 	n := 0
 	for n < len(p.tok.comments) && !p.tok.comments[n].newline {
-		p.loose = append(p.loose, p.tok.comments[n].text)
+		p.pendingComments = append(p.pendingComments, p.tok.comments[n].text)
 		n++
 	}
 	p.tok.comments = p.tok.comments[n:]
-	doc := p.loose
-	p.loose = nil
+	doc := p.pendingComments
+	p.pendingComments = nil
 	return doc
 }
 
@@ -180,14 +180,14 @@ func (p *parser) file() {
 		case p.is("import"):
 			p.fail(ErrorAt(p.tok.pos, p.tok.text, importRefused))
 		default:
-			p.strangeDeclaration()
+			p.unknownDeclaration()
 		}
 	}
 	p.advance()
-	p.schema.Trailing = p.loose
+	p.schema.Trailing = p.pendingComments
 }
 
-func (p *parser) strangeDeclaration() {
+func (p *parser) unknownDeclaration() {
 	words, want := []string{"definition", "caveat", "use"}, `"definition", "caveat" or "use"`
 	if p.flags["partial"] {
 		words, want = append(words, "partial"), `"definition", "partial", "caveat" or "use"`

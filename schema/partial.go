@@ -144,20 +144,20 @@ func (v *validator) spreads(d *Definition) {
 // reported there, not in the definitions that include it.
 func (v *validator) duplicates(d *Definition) {
 	first := map[string]*Relation{}
-	for _, m := range d.written() {
-		told := false
+	for _, m := range d.sourceMembers() {
+		reported := false
 		for _, r := range v.included(m) {
 			switch prev := first[r.Name]; {
 			case prev == nil:
 				first[r.Name] = r
-			case v.twice[r] || told:
+			case v.duplicated[r] || reported:
 			case m.Spread == nil:
 				v.report(ErrorAt(r.Pos, r.Name, "%s already has a relation or permission with this name on line %d", d.Name, prev.Pos.Line), nil)
-				v.twice[r] = true
+				v.duplicated[r] = true
 			default:
 				v.report(ErrorAt(m.Spread.Pos, m.Spread.Partial, "includes %q from line %d, but %s already has a relation or permission with this name on line %d",
 					r.Name, r.Pos.Line, d.Name, prev.Pos.Line), nil)
-				v.twice[r], told = true, true
+				v.duplicated[r], reported = true, true
 			}
 		}
 	}
@@ -208,9 +208,9 @@ func (v *validator) partialCycles() {
 
 // shortCycle shortens a cycle to a readable number of names.
 func shortCycle(names []string) string {
-	const most = 8
-	if n := len(names); n > most {
-		names = append(append(slices.Clone(names[:most-2]), "..."), names[n-1])
+	const maxLen = 8
+	if n := len(names); n > maxLen {
+		names = append(append(slices.Clone(names[:maxLen-2]), "..."), names[n-1])
 	}
 	return strings.Join(names, " -> ")
 }

@@ -90,7 +90,7 @@ func TestValidate_BoundsHostilePartialsAndTypes(t *testing.T) {
 	}
 }
 
-func TestWarnings_AreTheSameEachTime(t *testing.T) {
+func TestWarnings_AreDeterministic(t *testing.T) {
 	const source = `definition user {}
 definition a { relation owner: user; relation x: user }
 definition b { relation owner: user; relation x: user }

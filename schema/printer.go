@@ -101,7 +101,7 @@ func isComment(c string) bool {
 // members prints a definition or a partial.
 func (p *printer) members(keyword string, d *Definition) {
 	p.comments("", d.Doc)
-	all := d.written()
+	all := d.sourceMembers()
 	if len(all) == 0 && len(d.Trailing) == 0 {
 		p.line(keyword, " ", d.Name, " {}")
 		return
@@ -125,8 +125,8 @@ func (p *printer) members(keyword string, d *Definition) {
 	p.line("}")
 }
 
-// written returns the members of d in source form.
-func (d *Definition) written() []Member {
+// sourceMembers returns the members of d in source form.
+func (d *Definition) sourceMembers() []Member {
 	if d.Members != nil {
 		return d.Members
 	}

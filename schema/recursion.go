@@ -2,11 +2,11 @@ package schema
 
 // node is a vertex of the dependency graph: a relation, a permission or an arrow.
 type node struct {
-	edges   []edge
-	index   int // order of discovery, from 1; 0 = not visited
-	low     int // smallest index reachable through nodes on the stack
-	onStack bool
-	loop    int // strongly connected component, from 1
+	edges     []edge
+	index     int // order of discovery, from 1; 0 = not visited
+	low       int // smallest index reachable through nodes on the stack
+	onStack   bool
+	component int // strongly connected component, from 1
 }
 
 // edge is a dependency. If negative, more subjects there can mean fewer here.
@@ -16,8 +16,8 @@ type edge struct {
 	pos      Pos
 }
 
-// findLoops builds the dependency graph of a valid schema and finds its cycles.
-func (v *validator) findLoops() {
+// findCycles builds the dependency graph of a valid schema and finds its cycles.
+func (v *validator) findCycles() {
 	for _, d := range declarations(v.schema) {
 		def, ok := d.(*Definition)
 		if !ok {
@@ -29,7 +29,7 @@ func (v *validator) findLoops() {
 			v.rels = append(v.rels, rel)
 		}
 	}
-	finder := &loopFinder{}
+	finder := &cycleFinder{}
 	for _, rel := range v.rels {
 		if rel.index == 0 {
 			finder.visit(&rel.node)
@@ -43,7 +43,7 @@ func (v *validator) findLoops() {
 func (v *validator) negativeRecursion() {
 	for _, rel := range v.rels {
 		for _, e := range rel.edges {
-			if e.negative && e.to.loop == rel.loop {
+			if e.negative && e.to.component == rel.component {
 				v.warn(rel, warnNegativeRecursion, e.pos,
 					"recursion through an exclusion or .all(): checks fail if tuples form such a cycle")
 			}
@@ -77,14 +77,14 @@ func (v *validator) addRewrite(rel *relationInfo, e Expr, negative bool) {
 	}
 }
 
-// loopFinder computes strongly connected components (Tarjan 1972).
-type loopFinder struct {
-	stack   []*node
-	visited int
-	loops   int
+// cycleFinder computes strongly connected components (Tarjan 1972).
+type cycleFinder struct {
+	stack      []*node
+	visited    int
+	components int
 }
 
-func (f *loopFinder) visit(n *node) {
+func (f *cycleFinder) visit(n *node) {
 	f.visited++
 	n.index, n.low, n.onStack = f.visited, f.visited, true
 	f.stack = append(f.stack, n)
@@ -99,11 +99,11 @@ func (f *loopFinder) visit(n *node) {
 	if n.low < n.index {
 		return
 	}
-	f.loops++
+	f.components++
 	for {
 		last := f.stack[len(f.stack)-1]
 		f.stack = f.stack[:len(f.stack)-1]
-		last.onStack, last.loop = false, f.loops
+		last.onStack, last.component = false, f.components
 		if last == n {
 			return
 		}

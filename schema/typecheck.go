@@ -46,13 +46,13 @@ func (v *validator) expectedTypes() {
 			continue
 		}
 		var missing []string
-		for _, t := range v.reached[rel.loop] {
+		for _, t := range v.reached[rel.component] {
 			if !rel.expects(t) {
 				missing = append(missing, t)
 			}
 		}
 		if len(missing) > 0 {
-			v.report(v.leavesOut(rel, missing), nil)
+			v.report(v.missingTypesError(rel, missing), nil)
 		}
 	}
 }
@@ -61,9 +61,9 @@ func (rel *relationInfo) expects(typ string) bool {
 	return slices.ContainsFunc(rel.Expected, func(t TypeName) bool { return t.Name == typ })
 }
 
-// leavesOut returns the error for types that an annotation omits, with the path to
+// missingTypesError returns the error for types that an annotation omits, with the path to
 // the first of them.
-func (v *validator) leavesOut(rel *relationInfo, missing []string) *Error {
+func (v *validator) missingTypesError(rel *relationInfo, missing []string) *Error {
 	var names []string
 	for _, t := range rel.Expected {
 		names = append(names, t.Name)
@@ -98,9 +98,9 @@ func operands(e Expr) []Expr {
 func (v *validator) typesOf(rel *relationInfo, e Expr) []string {
 	switch e := e.(type) {
 	case *Ref:
-		return v.reached[rel.of.rels[e.Name].loop]
+		return v.reached[rel.of.rels[e.Name].component]
 	case *Arrow:
-		return v.reached[v.arrowTargets(rel.of.rels[e.Tupleset], e.Target).loop]
+		return v.reached[v.arrowTargets(rel.of.rels[e.Tupleset], e.Target).component]
 	case *Self:
 		return []string{rel.of.def.Name}
 	}
@@ -113,16 +113,16 @@ func (v *validator) typesOf(rel *relationInfo, e Expr) []string {
 func (v *validator) reachedTypes() [][]string {
 	loops := 0
 	for _, rel := range v.rels {
-		loops = max(loops, rel.loop)
+		loops = max(loops, rel.component)
 	}
 	own, edges := make([][]string, loops+1), make([][]edge, loops+1)
 	for _, rel := range v.rels {
-		own[rel.loop] = append(own[rel.loop], rel.endTypes()...)
-		edges[rel.loop] = append(edges[rel.loop], rel.edges...)
+		own[rel.component] = append(own[rel.component], rel.endTypes()...)
+		edges[rel.component] = append(edges[rel.component], rel.edges...)
 	}
 	for _, a := range v.arrows {
-		if a.loop > 0 {
-			edges[a.loop] = append(edges[a.loop], a.edges...)
+		if a.component > 0 {
+			edges[a.component] = append(edges[a.component], a.edges...)
 		}
 	}
 	// A component has a higher number than the ones that it depends on.
@@ -133,14 +133,14 @@ func (v *validator) reachedTypes() [][]string {
 			set[t] = true
 		}
 		for _, e := range edges[loop] {
-			if seen[e.to.loop] {
+			if seen[e.to.component] {
 				continue
 			}
-			seen[e.to.loop] = true
-			for _, t := range reached[e.to.loop] {
+			seen[e.to.component] = true
+			for _, t := range reached[e.to.component] {
 				set[t] = true
 			}
-			if steps += len(reached[e.to.loop]); steps > maxTypeSteps {
+			if steps += len(reached[e.to.component]); steps > maxTypeSteps {
 				return nil
 			}
 		}
@@ -167,9 +167,9 @@ func (rel *relationInfo) endTypes() []string {
 
 // nameList formats up to ten names as "a", "a and b" or "a, b and c".
 func nameList(names []string) string {
-	const most = 10
-	if len(names) > most {
-		names = append(slices.Clone(names[:most]), "others")
+	const maxLen = 10
+	if len(names) > maxLen {
+		names = append(slices.Clone(names[:maxLen]), "others")
 	}
 	if n := len(names); n > 1 {
 		return strings.Join(names[:n-1], ", ") + " and " + names[n-1]

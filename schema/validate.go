@@ -17,16 +17,16 @@ import (
 // one come from another dialect and need only be valid for package tuple.
 func Validate(s *Schema) ([]Warning, error) {
 	v := &validator{
-		schema:   s,
-		defs:     map[string]*definitionInfo{},
-		caveats:  map[string]*Caveat{},
-		flags:    map[string]bool{},
-		partials: map[string]*Partial{},
-		spread:   map[*Partial]bool{},
-		twice:    map[*Relation]bool{},
-		unused:   map[*Caveat][]Param{},
-		having:   map[string][]*definitionInfo{},
-		arrows:   map[arrowKey]*arrowInfo{},
+		schema:     s,
+		defs:       map[string]*definitionInfo{},
+		caveats:    map[string]*Caveat{},
+		flags:      map[string]bool{},
+		partials:   map[string]*Partial{},
+		spread:     map[*Partial]bool{},
+		duplicated: map[*Relation]bool{},
+		unused:     map[*Caveat][]Param{},
+		byRelation: map[string][]*definitionInfo{},
+		arrows:     map[arrowKey]*arrowInfo{},
 	}
 	v.declare()
 	for _, d := range declarations(s) {
@@ -41,7 +41,7 @@ func Validate(s *Schema) ([]Warning, error) {
 		}
 	}
 	if len(v.errs) == 0 {
-		v.findLoops()
+		v.findCycles()
 		v.expectedTypes()
 	}
 	if len(v.errs) > 0 {
@@ -61,17 +61,17 @@ type validator struct {
 	errs    Errors
 	celText int // total length of caveat expressions so far, bytes
 
-	partials map[string]*Partial
-	spread   map[*Partial]bool  // included at least once
-	twice    map[*Relation]bool // already reported as duplicates
+	partials   map[string]*Partial
+	spread     map[*Partial]bool  // included at least once
+	duplicated map[*Relation]bool // already reported as duplicates
 
 	unused   map[*Caveat][]Param
 	reached  [][]string      // types by component; only for schemas with checked annotations
 	rels     []*relationInfo // of all definitions in source order; only for valid schemas
 	warnings []Warning       // in order of discovery
 
-	having map[string][]*definitionInfo // relation name -> definitions with such a relation
-	arrows map[arrowKey]*arrowInfo      // cache of arrowTargets
+	byRelation map[string][]*definitionInfo // relation name -> definitions with such a relation
+	arrows     map[arrowKey]*arrowInfo      // cache of arrowTargets
 }
 
 type definitionInfo struct {
@@ -173,7 +173,7 @@ func (v *validator) declareRelations(d *Definition) *definitionInfo {
 			v.report(ErrorAt(r.Pos, r.Name, `a keyword under "use self"`), nil)
 		}
 		info.rels[r.Name] = &relationInfo{Relation: r, of: info, types: map[string]*definitionInfo{}}
-		v.having[r.Name] = append(v.having[r.Name], info)
+		v.byRelation[r.Name] = append(v.byRelation[r.Name], info)
 	}
 	return info
 }
@@ -356,7 +356,7 @@ func (v *validator) arrowTargets(ts *relationInfo, target string) *arrowInfo {
 			}
 		}
 	}
-	if having := v.having[target]; len(having) < len(ts.types) {
+	if having := v.byRelation[target]; len(having) < len(ts.types) {
 		for _, info := range having {
 			add(info)
 		}

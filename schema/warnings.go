@@ -26,9 +26,9 @@ const (
 	warnUnusedPartial     = "unused-partial"
 )
 
-// silence is the prefix of a comment at a relation, permission, partial or caveat
+// ignoreDirective is the prefix of a comment at a relation, permission, partial or caveat
 // that disables the named warning there.
-const silence = "spicedb-ignore-warning:"
+const ignoreDirective = "spicedb-ignore-warning:"
 
 // Limits on warnings.
 const (
@@ -65,16 +65,16 @@ func (w Warning) Text() string {
 
 // warn adds a warning unless a comment at rel silences it.
 func (v *validator) warn(rel *relationInfo, name string, pos Pos, format string, args ...any) {
-	if len(v.warnings) < maxWarningsFound && !isSilenced(rel.Doc, name) {
+	if len(v.warnings) < maxWarningsFound && !isIgnored(rel.Doc, name) {
 		v.warnings = append(v.warnings, Warning{name, rel.of.def.Name, rel.Name, pos, fmt.Sprintf(format, args...)})
 	}
 }
 
-// isSilenced reports whether a comment silences the warning name.
-func isSilenced(doc []string, name string) bool {
+// isIgnored reports whether a comment silences the warning name.
+func isIgnored(doc []string, name string) bool {
 	for _, comment := range doc {
 		for line := range strings.SplitSeq(comment, "\n") {
-			rest, found := strings.CutPrefix(strings.Trim(line, "/* \t"), silence)
+			rest, found := strings.CutPrefix(strings.Trim(line, "/* \t"), ignoreDirective)
 			if found && strings.TrimSpace(rest) == name {
 				return true
 			}
@@ -186,11 +186,11 @@ func operator(e Expr) string {
 // parenthesized prints e with parentheses around every operator, and shortens long
 // text.
 func parenthesized(e Expr) string {
-	const most = 120
+	const maxLen = 120
 	var parts []string
 	n := 0
 	for _, c := range Children(e) {
-		if n > most {
+		if n > maxLen {
 			parts = append(parts, "...")
 			break
 		}
@@ -215,7 +215,7 @@ func (v *validator) arrowWarnings(rel *relationInfo, a *Arrow) {
 	}
 	found := v.arrowTargets(ts, a.Target)
 	if len(found.targets) == 0 {
-		v.arrowToNowhere(rel, a, ts)
+		v.unreachableArrow(rel, a, ts)
 		return
 	}
 	if rel.Pos == (Pos{}) {
@@ -232,8 +232,8 @@ func (v *validator) arrowWarnings(rel *relationInfo, a *Arrow) {
 	}
 }
 
-func (v *validator) arrowToNowhere(rel *relationInfo, a *Arrow, ts *relationInfo) {
-	if isSilenced(rel.Doc, warnArrowUnreachable) {
+func (v *validator) unreachableArrow(rel *relationInfo, a *Arrow, ts *relationInfo) {
+	if isIgnored(rel.Doc, warnArrowUnreachable) {
 		return
 	}
 	names := targetNames(ts)
@@ -281,7 +281,7 @@ func (v *validator) typesWarnings(rel *relationInfo) {
 		v.warn(rel, warnTypesIgnored, rel.Expected[0].Pos, `these types are not checked without "use typechecking"`)
 	default:
 		for _, t := range rel.Expected {
-			if !slices.Contains(v.reached[rel.loop], t.Name) {
+			if !slices.Contains(v.reached[rel.component], t.Name) {
 				v.warn(rel, warnTypeNotReached, t.Pos, "the expression never leads to %s", t.Name)
 			}
 		}
@@ -290,7 +290,7 @@ func (v *validator) typesWarnings(rel *relationInfo) {
 
 func (v *validator) partialWarnings() {
 	for _, p := range v.schema.Partials {
-		if !v.spread[p] && !isSilenced(p.Doc, warnUnusedPartial) {
+		if !v.spread[p] && !isIgnored(p.Doc, warnUnusedPartial) {
 			v.warnings = append(v.warnings, Warning{warnUnusedPartial, "", p.Name, p.Pos, "this partial is unused and therefore not checked"})
 		}
 	}
@@ -299,7 +299,7 @@ func (v *validator) partialWarnings() {
 func (v *validator) caveatWarnings() {
 	for _, c := range v.schema.Caveats {
 		for _, p := range v.unused[c] {
-			if p.Pos != (Pos{}) && !isSilenced(c.Doc, warnUnusedParameter) {
+			if p.Pos != (Pos{}) && !isIgnored(c.Doc, warnUnusedParameter) {
 				v.warnings = append(v.warnings, Warning{warnUnusedParameter, "", c.Name, p.Pos, fmt.Sprintf("the expression does not use %q", p.Name)})
 			}
 		}

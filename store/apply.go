@@ -109,7 +109,7 @@ func (a *applier) horizon(h uint64) Outcome {
 	}
 	a.state.horizon = h
 	for ts := range a.state.tenants.all() {
-		if a.store.collect(ts, h, a.store.opts.CollectPercent) {
+		if a.store.startCompaction(ts, h, a.store.opts.CollectPercent) {
 			a.store.scheduleReclaim(ts)
 		}
 	}
@@ -159,9 +159,9 @@ func (c *Command) body() [16]byte {
 	return [16]byte(sum[:])
 }
 
-// Kept returns the stored outcome of c's request ID, if c has been applied
+// RequestOutcome returns the stored outcome of c's request ID, if c has been applied
 // before and the outcome has not expired. It waits for the writer.
-func (s *Store) Kept(c *Command) (Outcome, bool) {
+func (s *Store) RequestOutcome(c *Command) (Outcome, bool) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	ts := s.state.Load().tenant(c.Tenant)
@@ -186,7 +186,7 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 	if out := a.preconditions(g, c); out.Code != OK {
 		return out
 	}
-	counted, out := a.counted(g, c.Counts)
+	counted, out := a.updateCounts(g, c.Counts)
 	if out.Code != OK {
 		return out
 	}

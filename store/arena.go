@@ -50,7 +50,7 @@ func (a *arena) add(head uint32, s string) textRef {
 		chunk, unit, units = t.locate()
 	}
 	if t>>textBits != 0 {
-		panic("store: out of room for strings")
+		panic("store: the string arena is full")
 	}
 	b := a.chunks.add(chunk, int(units*textUnit))[unit*textUnit:]
 	copy(b[copy(b, f):], s)
@@ -67,24 +67,24 @@ func (a *arena) at(t textRef) []byte {
 	return a.outer.Load()[i-inlineChunks][unit*textUnit:]
 }
 
-// begins reports whether c starts with the encoding of head and s; see add.
-func begins(c []byte, head uint32, s string) bool {
+// hasEncodedPrefix reports whether c starts with the encoding of head and s; see add.
+func hasEncodedPrefix(c []byte, head uint32, s string) bool {
 	if head < 0x80 && len(s) < 0x80 { // each length takes one byte
 		return len(c) >= 2+len(s) && c[0] == byte(head) && c[1] == byte(len(s)) && string(c[2:2+len(s)]) == s
 	}
 	if head < 1<<14 && len(s) < 0x80 { // head takes two bytes: large schemas have more than 128 names
 		return len(c) >= 3+len(s) && c[0] == byte(head)|0x80 && c[1] == byte(head>>7) && c[2] == byte(len(s)) && string(c[3:3+len(s)]) == s
 	}
-	h, t := cut(c)
+	h, t := decodeText(c)
 	return h == head && t == s
 }
 
 // get returns what add stored. The string remains valid after the arena has
 // become garbage.
-func (a *arena) get(t textRef) (head uint32, s string) { return cut(a.at(t)) }
+func (a *arena) get(t textRef) (head uint32, s string) { return decodeText(a.at(t)) }
 
-// cut decodes the head and the string at the start of c.
-func cut(c []byte) (head uint32, s string) {
+// decodeText decodes the head and the string at the start of c.
+func decodeText(c []byte) (head uint32, s string) {
 	h, n := uint64(c[0]), uint64(c[1])
 	at := 2
 	if (h|n)&0x80 != 0 {

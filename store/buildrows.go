@@ -16,7 +16,7 @@ import (
 func (g *generation) buildRows() error {
 	count := min(runtime.GOMAXPROCS(0), 1+int(g.facts.len())/factsPerSection)
 	b := builder{g: g, postings: make([]int, g.nodes.pages()+1)}
-	b.most = min(max(2*int(g.facts.len())/(4*count), minBuildBatch), maxBuildBatch)
+	b.batchSize = min(max(2*int(g.facts.len())/(4*count), minBuildBatch), maxBuildBatch)
 	for ref := uint32(1); ref <= g.facts.len(); ref++ {
 		f := g.facts.at(ref)
 		b.postings[f.object>>pageBits]++
@@ -39,9 +39,9 @@ const (
 
 // builder builds ranges of pages. Each range takes one pass over all facts.
 type builder struct {
-	g        *generation
-	postings []int // number per page
-	most     int   // postings per batch
+	g         *generation
+	postings  []int // number per page
+	batchSize int   // postings per batch
 
 	mu   sync.Mutex // guards the fields below and what pages share: counters, long rows, pair index
 	next int        // first page that no worker has claimed
@@ -89,7 +89,7 @@ func (b *builder) claim() (from, to int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	from, to = b.next, b.next
-	for n := 0; to < b.g.nodes.pages() && (to == from || n+b.postings[to] <= b.most); to++ {
+	for n := 0; to < b.g.nodes.pages() && (to == from || n+b.postings[to] <= b.batchSize); to++ {
 		n += b.postings[to]
 	}
 	b.next = to
@@ -206,7 +206,7 @@ func (b *builder) buildNode(p *page, ps []rowEntry) error {
 	r := p.records[at : at+recordWords]
 	block := 0
 	if rows > 2 {
-		block = p.take(blockWords(rows))
+		block = p.alloc(blockWords(rows))
 		p.body[block] = uint64(rows)
 		r[wordSecond] = blockOf(block, rows)
 	}
@@ -230,14 +230,14 @@ func (b *builder) buildRow(p *page, row []rowEntry) (value uint64, err error) {
 		return uint64(row[0].x), nil
 	}
 	if key := row[0].key; key.dir() == forward {
-		if err := b.follow(row); err != nil {
+		if err := b.checkVersionChain(row); err != nil {
 			return 0, err
 		}
 	}
 	if len(row) > maxListed {
-		return b.big(row), nil
+		return b.buildBigRow(row), nil
 	}
-	list := p.take(1 + len(row))
+	list := p.alloc(1 + len(row))
 	to := p.body[list+1 : list+1+len(row)]
 	for i := range row {
 		to[i] = uint64(row[i].x)
@@ -245,17 +245,17 @@ func (b *builder) buildRow(p *page, row []rowEntry) (value uint64, err error) {
 	var counters uint32
 	if len(row) >= smallRow {
 		b.mu.Lock()
-		counters = b.share(row, postings{page: p, list: uint32(list) + 1, n: int32(len(to))})
+		counters = b.indexLongRow(row, postings{page: p, list: uint32(list) + 1, n: int32(len(to))})
 		b.mu.Unlock()
 	}
 	p.body[list] = uint64(headOf(counters, len(row), len(row)))
 	return isList | uint64(list), nil
 }
 
-// follow checks that each version of a tuple refers to the version before it.
+// checkVersionChain checks that each version of a tuple refers to the version before it.
 // tenantLoader.fact sets these references only for tuples of which a version
 // has ended, so a tuple with two live versions is found here.
-func (b *builder) follow(row []rowEntry) error {
+func (b *builder) checkVersionChain(row []rowEntry) error {
 	byNode := row
 	if !slices.IsSortedFunc(row, func(a, b rowEntry) int { return cmp.Compare(a.x.node(), b.x.node()) }) {
 		byNode = slices.Clone(row)
@@ -272,9 +272,9 @@ func (b *builder) follow(row []rowEntry) error {
 	return nil
 }
 
-// share adds what a long row keeps outside its page: its counters and its
+// indexLongRow adds what a long row keeps outside its page: its counters and its
 // entries in the pair index. It returns the counters' reference.
-func (b *builder) share(row []rowEntry, r postings) (counters uint32) {
+func (b *builder) indexLongRow(row []rowEntry, r postings) (counters uint32) {
 	if row[0].key.dir() == forward && len(row) > maxScanned {
 		for i := range row {
 			b.g.addPair(row[i].x.ref())
@@ -283,16 +283,16 @@ func (b *builder) share(row []rowEntry, r postings) (counters uint32) {
 	return b.g.addCounters(r)
 }
 
-// big stores a row outside its page, because it is too long, and returns its
+// buildBigRow stores a row outside its page, because it is too long, and returns its
 // value.
-func (b *builder) big(row []rowEntry) (value uint64) {
+func (b *builder) buildBigRow(row []rowEntry) (value uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	ref, big := b.g.bigRows.next()
 	for i := range row {
 		big.add(row[i].x)
 	}
-	big.counters = b.share(row, postings{big: big.chunks.Load(), n: int32(len(row))})
+	big.counters = b.indexLongRow(row, postings{big: big.chunks.Load(), n: int32(len(row))})
 	b.g.bigRows.publish()
 	return bigList | uint64(ref)
 }

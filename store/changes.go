@@ -167,10 +167,10 @@ func (c *revChanges) len() int { return int(c.last+1-c.first) + len(c.changes) }
 const maxChangesRead = 1024
 
 // changesBetween returns the changes of the revisions in (after, until], oldest
-// first. It returns whole revisions and stops once it has at least most
+// first. It returns whole revisions and stops once it has at least maxCount
 // changes; more says that there are others. ok is false if changes after
 // "after" have been trimmed.
-func (g *generation) changesBetween(after, until uint64, most int) (out []revChanges, more, ok bool) {
+func (g *generation) changesBetween(after, until uint64, maxCount int) (out []revChanges, more, ok bool) {
 	l := &g.log
 	l.mu.RLock()
 	defer l.mu.RUnlock()
@@ -184,7 +184,7 @@ func (g *generation) changesBetween(after, until uint64, most int) (out []revCha
 		if rev > until {
 			return out, false, true
 		}
-		if n >= most {
+		if n >= maxCount {
 			return out, true, true
 		}
 		c := revChanges{rev: rev, first: 1}

@@ -46,8 +46,8 @@ func JoinEntry(commands [][]byte) []byte {
 	return dst
 }
 
-// ErrLater says why data cannot be read that is not damaged.
-var ErrLater = errors.New("it was written by a later version of pemba")
+// ErrNewerVersion says why data cannot be read that is not damaged.
+var ErrNewerVersion = errors.New("it was written by a later version of pemba")
 
 // DecodeEntry decodes an entry. The result does not share memory with data, but
 // its tuples share memory with each other: keeping one keeps all of them.
@@ -109,7 +109,7 @@ func (c *Command) Append(dst []byte) []byte {
 		}
 	}
 	if c.Level >= 5 {
-		dst = append(dst, flag(c.Revokes))
+		dst = append(dst, boolByte(c.Revokes))
 	}
 	return dst
 }
@@ -129,7 +129,7 @@ func (c *Command) appendBody(dst []byte) []byte {
 	dst = binary.AppendUvarint(dst, uint64(len(c.Records)))
 	for _, r := range c.Records {
 		dst = appendString(dst, r.Key)
-		dst = append(dst, flag(r.Delete))
+		dst = append(dst, boolByte(r.Delete))
 		dst = appendString(dst, string(r.Value))
 	}
 	return dst
@@ -144,7 +144,7 @@ func (p *Precondition) append(dst []byte) []byte {
 	}
 	dst = binary.AppendUvarint(dst, p.Since)
 	if p.Kind == PreRecordEquals {
-		dst = append(dst, flag(p.Value != nil))
+		dst = append(dst, boolByte(p.Value != nil))
 		dst = appendString(dst, string(p.Value))
 	}
 	if p.Kind == PreParamsUnwritten {
@@ -160,7 +160,7 @@ func (e *EmptyShape) append(dst []byte) []byte {
 	for _, s := range []string{e.Type, e.Relation, e.SubjectType, e.SubjectRelation, e.Caveat} {
 		dst = appendString(dst, s)
 	}
-	return append(dst, flag(e.Wildcard)|flag(e.AnyCaveat)<<1|flag(e.Expiring)<<2|flag(e.AnyExpiring)<<3)
+	return append(dst, boolByte(e.Wildcard)|boolByte(e.AnyCaveat)<<1|boolByte(e.Expiring)<<2|boolByte(e.AnyExpiring)<<3)
 }
 
 func appendTuple(dst []byte, t tuple.Tuple) []byte {
@@ -176,7 +176,7 @@ func appendString(dst []byte, s string) []byte {
 	return append(dst, s...)
 }
 
-func flag(b bool) byte {
+func boolByte(b bool) byte {
 	if b {
 		return 1
 	}
@@ -201,7 +201,7 @@ func (r *reader) fail(err error) {
 // end returns the first error, or an error if data remains.
 func (r *reader) end() error {
 	if r.err == nil && len(r.data) > 0 {
-		return fmt.Errorf("%d bytes too many", len(r.data))
+		return fmt.Errorf("%d trailing bytes", len(r.data))
 	}
 	return r.err
 }
@@ -253,19 +253,19 @@ func (r *reader) clone() []byte { return append([]byte(nil), r.bytes()...) }
 
 func (r *reader) string() string { return string(r.bytes()) }
 
-// shared returns a length-prefixed part as a string that shares memory with
+// sharedString returns a length-prefixed part as a string that shares memory with
 // data, which must not change afterwards. It avoids a copy of each of many
 // short-lived strings.
-func (r *reader) shared() string {
+func (r *reader) sharedString() string {
 	b := r.bytes()
 	return unsafe.String(unsafe.SliceData(b), len(b))
 }
 
 // count reads the length of a list whose elements take at least size bytes
 // each.
-func (r *reader) count(most, size int) int {
+func (r *reader) count(maxCount, size int) int {
 	n := r.uvarint()
-	if n > uint64(most) || n > uint64(len(r.data)/size) {
+	if n > uint64(maxCount) || n > uint64(len(r.data)/size) {
 		r.fail(fmt.Errorf("a list of %d elements", n))
 		return 0
 	}
@@ -289,12 +289,12 @@ func (r *reader) command() Command {
 		c.NewIncarnation = r.uvarint()
 	case KindCreateTenant, KindDeleteTenant, KindOpenTenant:
 	default:
-		r.fail(fmt.Errorf("unknown command kind %d; %w", c.Kind, ErrLater))
+		r.fail(fmt.Errorf("unknown command kind %d; %w", c.Kind, ErrNewerVersion))
 	}
 	if len(r.data) > 0 {
 		level := r.uvarint()
 		if level < 2 || level > FeatureLevel {
-			r.fail(fmt.Errorf("feature level %d, and this program supports %d; %w", level, FeatureLevel, ErrLater))
+			r.fail(fmt.Errorf("feature level %d, and this program supports %d; %w", level, FeatureLevel, ErrNewerVersion))
 		}
 		c.Level = int(level)
 	}
@@ -316,8 +316,8 @@ func (r *reader) write(c *Command) {
 	c.Empty = list(r, MaxEmptyShapes, 6, r.emptyShape)
 }
 
-func list[T any](r *reader, most, size int, read func() T) []T {
-	n := r.count(most, size)
+func list[T any](r *reader, maxCount, size int, read func() T) []T {
+	n := r.count(maxCount, size)
 	if n == 0 {
 		return nil
 	}
@@ -376,7 +376,7 @@ func (r *reader) tuple() tuple.Tuple {
 	var t tuple.Tuple
 	for _, s := range []*string{&t.Object.Type, &t.Object.ID, &t.Relation, &t.Subject.Type, &t.Subject.ID,
 		&t.Subject.Relation, &t.Caveat, &t.Context} {
-		*s = r.shared()
+		*s = r.sharedString()
 	}
 	t.Expires = r.varint()
 	return t

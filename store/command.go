@@ -316,12 +316,12 @@ func (c *Command) writeBounds() error {
 			return fmt.Errorf("%d changed parameters of caveats in one write; at most %d", len(p.Params), MaxParams)
 		}
 	}
-	again, _, isAgain := FirstDuplicate(c.Updates)
+	again, _, isRepeat := FirstDuplicate(c.Updates)
 	for i := range c.Updates {
 		if err := inUpdate(i, c.Updates[i].bounds()); err != nil {
 			return err
 		}
-		if isAgain && i == again {
+		if isRepeat && i == again {
 			return fmt.Errorf("update %d: %s occurs twice in one write", i, c.Updates[i].Tuple.Key())
 		}
 	}
@@ -381,7 +381,7 @@ func (p Precondition) validate() error {
 		return nil
 	case PreRowUnchanged:
 		if !tuple.ValidName(p.Relation) {
-			return &tuple.FieldError{Field: "relation", Value: p.Relation, Fix: "a row is an object and a relation"}
+			return &tuple.FieldError{Field: "relation", Value: p.Relation, Hint: "a row is an object and a relation"}
 		}
 		return p.Object.Validate("object")
 	case PreParamsUnwritten:
@@ -417,7 +417,7 @@ func validRecords(records []RecordUpdate, counts []Count) error {
 
 func validRecordKey(k string) error {
 	if k == "" || len(k) > MaxRecordKey {
-		return fmt.Errorf("a record's key is 1 to %d bytes, not %d", MaxRecordKey, len(k))
+		return fmt.Errorf("a record key must have 1 to %d bytes, not %d", MaxRecordKey, len(k))
 	}
 	return nil
 }
@@ -434,7 +434,7 @@ func validTenant(s string) error {
 			i > 0 && (c == '-' || c == '.') || c == '_'
 	}
 	if !ok {
-		return &tuple.FieldError{Field: "tenant", Value: s, Fix: "a tenant's name is 1 to 64 letters, digits, '-', '_' and '.', not starting with '-' or '.'"}
+		return &tuple.FieldError{Field: "tenant", Value: s, Hint: "a tenant's name is 1 to 64 letters, digits, '-', '_' and '.', not starting with '-' or '.'"}
 	}
 	return nil
 }

@@ -40,9 +40,9 @@ func (h *compaction) finish(horizon uint64) *generation {
 	to.floor = horizon
 	for i := uint32(1); i <= h.from.shapes.len(); i++ {
 		s := h.from.shapes.at(i)
-		raise(&to.internStat(s.shape).changed, s.changed.Load())
+		storeMax(&to.internStat(s.shape).changed, s.changed.Load())
 	}
-	raise(&to.changed, h.from.changed.Load())
+	storeMax(&to.changed, h.from.changed.Load())
 	to.trim(horizon)
 	return to
 }
@@ -52,7 +52,7 @@ func (h *compaction) copyFact(horizon uint64) {
 	defer h.facts.publish()
 	f := h.from.facts.at(ref)
 	x := h.from.extra(f)
-	if ended(x, horizon) {
+	if hasEnded(x, horizon) {
 		return
 	}
 	v := version{object: h.node(f.object), subject: h.node(f.subject), shape: f.shape, expires: x.expires}

@@ -9,15 +9,15 @@ import (
 // limit.
 const CountDetail = "%d of %d"
 
-// counted returns the new values of the counters in counts, or a failure if one
+// updateCounts returns the new values of the counters in counts, or a failure if one
 // exceeds its limit.
-func (a *applier) counted(g *generation, counts []Count) ([]RecordUpdate, Outcome) {
+func (a *applier) updateCounts(g *generation, counts []Count) ([]RecordUpdate, Outcome) {
 	var out []RecordUpdate
 	for i, n := range counts {
-		now, _ := a.number(g, n.Record)
+		now, _ := a.readCount(g, n.Record)
 		sum := now + n.Add
 		if n.Add > 0 && n.Limit != "" {
-			if limit, ok := a.number(g, n.Limit); ok && sum > limit {
+			if limit, ok := a.readCount(g, n.Limit); ok && sum > limit {
 				return nil, a.fail(CodeCount, i, fmt.Sprintf(CountDetail, now, limit))
 			}
 		}
@@ -26,8 +26,8 @@ func (a *applier) counted(g *generation, counts []Count) ([]RecordUpdate, Outcom
 	return out, Outcome{}
 }
 
-// number returns the number in a record, and whether there is one.
-func (a *applier) number(g *generation, key string) (int64, bool) {
+// readCount returns the number in a record, and whether there is one.
+func (a *applier) readCount(g *generation, key string) (int64, bool) {
 	r := g.records.at(key, a.rev)
 	if r == nil {
 		return 0, false

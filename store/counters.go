@@ -90,9 +90,9 @@ func (g *generation) account(f *fact, rows [2]uint32, by int, rev uint64) {
 	}
 	c := g.count(g.traitsOf(f))
 	c.live.Add(int64(by))
-	c.latest = max(c.latest, x.expires)
-	raise(&g.internStat(f.shape).changed, rev)
-	raise(&g.changed, rev)
+	c.maxExpiry = max(c.maxExpiry, x.expires)
+	storeMax(&g.internStat(f.shape).changed, rev)
+	storeMax(&g.changed, rev)
 }
 
 // tuples returns the number of live facts, expired ones included.

@@ -23,9 +23,9 @@ func TestDecodeEntry_SharesNothingWithItsData(t *testing.T) {
 }
 
 // A node that goes back to an earlier version must not call its log damaged.
-func TestDecodeEntry_OfALaterVersion(t *testing.T) {
+func TestDecodeEntry_RefusesANewerVersion(t *testing.T) {
 	e := Entry{Commands: []Command{{Kind: 200}}}
-	if _, err := DecodeEntry(e.Append(nil)); !errors.Is(err, ErrLater) {
+	if _, err := DecodeEntry(e.Append(nil)); !errors.Is(err, ErrNewerVersion) {
 		t.Errorf("got %v", err)
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestFirstDuplicate_IsThatOfAMap compares with a Go map, with few and many
+// TestFirstDuplicate_AgreesWithAMap compares with a Go map, with few and many
 // updates, with and without a duplicate.
-func TestFirstDuplicate_IsThatOfAMap(t *testing.T) {
+func TestFirstDuplicate_AgreesWithAMap(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	some := func(kind string, n int) string { return fmt.Sprint(kind, r.IntN(n)) }
 	found := 0

@@ -36,7 +36,7 @@ func (s *Store) Expired(tenant string, at int64, limit int) []tuple.Key {
 			more = false
 		} else {
 			g := ts.gen.Load()
-			if block, more = g.expiries.due(block, at); more {
+			if block, more = g.expiries.nextExpired(block, at); more {
 				keys = g.appendExpired(keys, block, at)
 			}
 		}
@@ -45,8 +45,8 @@ func (s *Store) Expired(tenant string, at int64, limit int) []tuple.Key {
 	return keys[:min(len(keys), limit)]
 }
 
-// due returns the first block, from one on, that may have tuples that have expired at a time.
-func (x expiryIndex) due(from int, at int64) (block int, ok bool) {
+// nextExpired returns the first block, from one on, that may have tuples that have expired at a time.
+func (x expiryIndex) nextExpired(from int, at int64) (block int, ok bool) {
 	i := slices.IndexFunc(x[min(from, len(x)):], func(bound int64) bool { return bound != 0 && bound <= at })
 	return from + i, i >= 0
 }

@@ -50,14 +50,14 @@ func TestExpired_ReadsOnlyBlocksThatAreDue(t *testing.T) {
 	apply(t, s, 2, write(t, OpTouch, numbered("doc:a%d#viewer@user:x", 3*expiryBlock)...), write(t, OpTouch, "doc:old#viewer@user:x"+past),
 		write(t, OpTouch, numbered("doc:b%d#viewer@user:x"+future, 2*expiryBlock)...))
 	index := &s.state.Load().tenant("default").gen.Load().expiries
-	if block, ok := index.due(0, now); !ok || block != 3 {
+	if block, ok := index.nextExpired(0, now); !ok || block != 3 {
 		t.Errorf("the first block to read is %d, %v", block, ok)
 	}
 	apply(t, s, 3, write(t, OpTouch, "doc:old#viewer@user:x"+future))
 	if keys := s.Expired("default", now, 10); len(keys) != 0 {
 		t.Errorf("renewed, but found: %v", keys)
 	}
-	if block, ok := index.due(0, now); ok {
+	if block, ok := index.nextExpired(0, now); ok {
 		t.Errorf("block %d would be read again", block)
 	}
 	if n := len(s.Expired("default", 2*now, 1500)); n != 1500 {
@@ -65,7 +65,7 @@ func TestExpired_ReadsOnlyBlocksThatAreDue(t *testing.T) {
 	}
 }
 
-func TestDeleteExpired_SparesRenewedTuples(t *testing.T) {
+func TestDeleteExpired_KeepsRenewedTuples(t *testing.T) {
 	for _, renewed := range []string{"", future, "[ip]"} {
 		s, now := ready(t), int64(time.Hour)
 		apply(t, s, 2, write(t, OpTouch, "doc:a#banned@user:*"+past, "doc:a#banned@group:g#member"+past, "doc:a#banned@group:g"))

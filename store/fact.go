@@ -52,8 +52,8 @@ func (g *generation) extra(f *fact) *extra {
 // deleted returns the first revision that does not show f, 0 if f is live.
 func (g *generation) deleted(f *fact) uint64 { return g.extra(f).deleted.Load() }
 
-// endedBy reports whether f has ended at or before rev.
-func (g *generation) endedBy(f *fact, rev uint64) bool {
+// hasEndedBy reports whether f has ended at or before rev.
+func (g *generation) hasEndedBy(f *fact, rev uint64) bool {
 	d := g.deleted(f)
 	return d != 0 && d <= rev
 }
@@ -153,7 +153,7 @@ func (g *generation) findIn(r *postings, object Node, shape ShapeID, subject Nod
 		}
 		// Older versions have ended, too: at the latest when this one was
 		// created.
-		if x = g.extra(g.facts.at(y.ref())); ended(x, rev) {
+		if x = g.extra(g.facts.at(y.ref())); hasEnded(x, rev) {
 			return 0, nil, later
 		}
 		return y.ref(), x, later
@@ -169,7 +169,7 @@ func (g *generation) findPair(newest uint32, limit uint32, rev uint64) (ref uint
 			later++
 			continue
 		}
-		if ended(x, rev) {
+		if hasEnded(x, rev) {
 			break
 		}
 		return ref, x, later
@@ -177,7 +177,7 @@ func (g *generation) findPair(newest uint32, limit uint32, rev uint64) (ref uint
 	return 0, nil, later
 }
 
-func ended(x *extra, rev uint64) bool {
+func hasEnded(x *extra, rev uint64) bool {
 	d := x.deleted.Load()
 	return d != 0 && d <= rev
 }

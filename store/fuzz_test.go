@@ -84,7 +84,7 @@ func FuzzFacts(f *testing.F) {
 		s := ready(t)
 		l := loader{syms: s.syms, state: state{revision: 1 << 40, tenants: s.state.Load().tenants}}
 		l.cur = newTenantLoader(s.state.Load().tenant("default").gen.Load(), &l.state)
-		if l.takeFacts(&d) != nil || l.finishTenant() != nil {
+		if l.loadFacts(&d) != nil || l.finishTenant() != nil {
 			return
 		}
 		s.state.Store(&l.state)

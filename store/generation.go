@@ -86,9 +86,9 @@ type ShapeTraits struct {
 }
 
 type traitCount struct {
-	traits ShapeTraits
-	live   atomic.Int64
-	latest int64 // writer only: upper bound of the expiry times, 0 if the tuples do not expire
+	traits    ShapeTraits
+	live      atomic.Int64
+	maxExpiry int64 // writer only: upper bound of the expiry times, 0 if the tuples do not expire
 }
 
 func newGeneration(syms *Symbols, floor uint64) *generation {
@@ -116,7 +116,7 @@ func (g *generation) node(typ Sym, id string) Node {
 func (g *generation) findNode(h uint64, typ Sym, id string) Node {
 	p := g.nodeIndex.probe(h)
 	for ref := p.next(); ref != 0; ref = p.next() {
-		if begins(g.nameBytes(Node(ref)), uint32(typ), id) {
+		if hasEncodedPrefix(g.nameBytes(Node(ref)), uint32(typ), id) {
 			return Node(ref)
 		}
 	}
@@ -131,7 +131,7 @@ func (g *generation) nameBytes(n Node) []byte {
 
 // nodeName returns n's type and ID.
 func (g *generation) nodeName(n Node) (typ Sym, id string) {
-	head, id := cut(g.nameBytes(n))
+	head, id := decodeText(g.nameBytes(n))
 	return Sym(head), id
 }
 
@@ -230,7 +230,7 @@ func (g *generation) caveat(ref CaveatRef) (name Sym, context string) {
 	return Sym(head), context
 }
 
-func raise(a *atomic.Uint64, rev uint64) {
+func storeMax(a *atomic.Uint64, rev uint64) {
 	if a.Load() < rev {
 		a.Store(rev)
 	}

@@ -33,7 +33,7 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 	h.add('t', tenant)
 	view := View{g: ts.gen, rev: c.state.revision}
 	for ref := uint32(1); ref <= ts.facts; ref++ {
-		created, deleted, keep := c.life(&ts, ref)
+		created, deleted, keep := c.lifetime(&ts, ref)
 		if !keep {
 			continue
 		}
@@ -45,7 +45,7 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 	for _, v := range ts.gen.records.retained(c.state.horizon, c.state.revision) {
 		b := append(h.scratch(), tenant...)
 		b = appendString(b, v.key)
-		b = append(b, flag(v.isDeletion))
+		b = append(b, boolByte(v.isDeletion))
 		b = appendString(b, string(v.value))
 		h.add('r', binary.AppendUvarint(b, v.created))
 	}

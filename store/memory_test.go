@@ -8,18 +8,18 @@ import (
 	"testing"
 )
 
-// TestMemory_ATupleTakesLittle checks the memory budget per tuple: in total,
+// TestMemory_BytesPerTuple checks the memory budget per tuple: in total,
 // with names, indexes and change log, and the part that contains pointers and
 // is scanned by the garbage collector.
-func TestMemory_ATupleTakesLittle(t *testing.T) {
-	const n, most, mostPointers, mostDeleted = 50_000, 110, 4, 24
+func TestMemory_BytesPerTuple(t *testing.T) {
+	const n, maxBytes, maxPointers, maxDeleted = 50_000, 110, 4, 24
 	total, scanned := heap(), scannable()
 	s := filled(t, n)
-	if each := (heap() - total) / n; each > most {
-		t.Errorf("a tuple takes %d bytes, %d are enough", each, most)
+	if each := (heap() - total) / n; each > maxBytes {
+		t.Errorf("a tuple takes %d bytes, %d are enough", each, maxBytes)
 	}
-	if each := (scannable() - scanned) / n; each > mostPointers {
-		t.Errorf("the collector looks into %d bytes a tuple, %d are enough", each, mostPointers)
+	if each := (scannable() - scanned) / n; each > maxPointers {
+		t.Errorf("the collector looks into %d bytes a tuple, %d are enough", each, maxPointers)
 	}
 	before, rev := heap(), s.Revision()
 	for i := 0; i < n; i += 1000 {
@@ -30,8 +30,8 @@ func TestMemory_ATupleTakesLittle(t *testing.T) {
 		rev++
 		apply(t, s, rev, c)
 	}
-	if each := int64(heap()-before) / n; each > mostDeleted {
-		t.Errorf("to delete a tuple takes %d bytes more, until the horizon has passed; %d are enough", each, mostDeleted)
+	if each := int64(heap()-before) / n; each > maxDeleted {
+		t.Errorf("to delete a tuple takes %d bytes more, until the horizon has passed; %d are enough", each, maxDeleted)
 	}
 	runtime.KeepAlive(s)
 }

@@ -82,7 +82,7 @@ func (m *model) expect(c Command, horizon uint64, now int64) Code {
 			return CodeAlreadyExists
 		}
 	}
-	if !m.hasRoom(c, horizon) {
+	if !m.hasCapacity(c, horizon) {
 		return CodeExhausted
 	}
 	return OK
@@ -92,7 +92,7 @@ func (m *model) expect(c Command, horizon uint64, now int64) Code {
 // time.
 const modelVersions = reservedShare
 
-func (m *model) hasRoom(c Command, horizon uint64) bool {
+func (m *model) hasCapacity(c Command, horizon uint64) bool {
 	versions, creates, deletes := m.created, 0, false
 	for _, rev := range m.ended {
 		if rev <= horizon {
@@ -176,7 +176,7 @@ type source struct {
 }
 
 func (s *source) tuple() tuple.Tuple {
-	n := func(most int) int { return s.r.IntN(most) }
+	n := func(maxCount int) int { return s.r.IntN(maxCount) }
 	t := tuple.Tuple{
 		Object:   tuple.Object{Type: []string{"doc", "folder"}[n(2)], ID: fmt.Sprint(n(6))},
 		Relation: []string{"viewer", "editor"}[n(2)],

@@ -92,7 +92,7 @@ func (g *generation) prefetchNode(n Node, k *NodeKey) {
 // compareName returns the node of key, 0 if there is none: n, if its name
 // matches, or a later candidate.
 func (g *generation) compareName(key *NodeKey, n Node) Node {
-	for name := key.name; n != 0 && !begins(name, uint32(key.Type), key.ID); {
+	for name := key.name; n != 0 && !hasEncodedPrefix(name, uint32(key.Type), key.ID); {
 		if n = Node(key.probe.next()); n != 0 {
 			name = g.nameBytes(n)
 		}

@@ -2,7 +2,7 @@ package store
 
 import "testing"
 
-func TestNodeNames_AreThoseOfNodeName(t *testing.T) {
+func TestNodeNames_AgreeWithNodeName(t *testing.T) {
 	v := must[View](t)(filled(t, 3000).View("default", 0))
 	for _, n := range []int{0, 1, lookupBatch, 3*lookupBatch + 1} {
 		var nodes []Node

@@ -28,7 +28,7 @@ func (v View) Objects(types []Sym, keepGoing func() bool, yield func(typ int, n 
 			return
 		}
 		f := v.g.facts.at(ref)
-		if int(f.shape) >= len(sides) || v.g.endedBy(f, v.rev) {
+		if int(f.shape) >= len(sides) || v.g.hasEndedBy(f, v.rev) {
 			continue
 		}
 		for side, n := range [2]Node{f.object, f.subject} {

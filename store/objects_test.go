@@ -8,9 +8,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestObjects_AreThoseOfTheTuples compares Objects with the names in Tuples, also in stores that
+// TestObjects_AgreeWithTheTuples compares Objects with the names in Tuples, also in stores that
 // have collected old versions.
-func TestObjects_AreThoseOfTheTuples(t *testing.T) {
+func TestObjects_AgreeWithTheTuples(t *testing.T) {
 	eachSeed(t, 150, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(4)) {
 			for name, s := range h.stores {

@@ -148,11 +148,11 @@ func TestRestoreTenant_OmitsOthers(t *testing.T) {
 	}
 }
 
-func TestRefound_ChangesTheClusterOnly(t *testing.T) {
+func TestSetCluster_ChangesOnlyTheCluster(t *testing.T) {
 	s := restoringTenant(t)["plain"]
 	apply(t, s, 14, Command{Kind: KindIncarnation, NewIncarnation: 5})
 	want := content(t, s, restoring, 0)
-	s.Refound("d", []byte("fedcba9876543210"))
+	s.SetCluster("d", []byte("fedcba9876543210"))
 	s = restored(t, s)
 	if id, incarnation := s.Cluster(); id != "d" || incarnation != 1 || string(s.Secret()) != "fedcba9876543210" {
 		t.Errorf("cluster %s, incarnation %d, secret %s", id, incarnation, s.Secret())

@@ -8,9 +8,9 @@ func newPage(records, words int) *page {
 	return &page{records: w[:n:n], body: w[n:], used: 1}
 }
 
-// take allocates n words of the body and returns their position, 0 if the page
+// alloc allocates n words of the body and returns their position, 0 if the page
 // is full.
-func (p *page) take(n int) int {
+func (p *page) alloc(n int) int {
 	at := p.used
 	if at+n > len(p.body) {
 		return 0
@@ -61,16 +61,16 @@ func (p *page) addRow(at int, key rowKey, value uint64) (missing int) {
 		store(&r[wordSecond], value)
 		store(&r[wordKeys], uint64(key)<<32|keys)
 	default:
-		const room = 4
-		block := p.take(blockWords(room))
+		const capacity = 4
+		block := p.alloc(blockWords(capacity))
 		if block == 0 {
-			return blockWords(room)
+			return blockWords(capacity)
 		}
-		p.body[block] = room
+		p.body[block] = capacity
 		p.putInBlock(block, rowKey(keys), r[wordFirst])
 		p.putInBlock(block, rowKey(keys>>32), second)
 		p.putInBlock(block, key, value)
-		store(&r[wordSecond], blockOf(block, room))
+		store(&r[wordSecond], blockOf(block, capacity))
 	}
 	if missing == 0 {
 		store(&r[wordName], r[wordName]|key.bit())
@@ -82,57 +82,57 @@ func (p *page) addRow(at int, key rowKey, value uint64) (missing int) {
 // block is full.
 func (p *page) addToBlock(r []uint64, key rowKey, value uint64) (missing int) {
 	old := int(uint32(r[wordSecond]))
-	rows, room := p.body[old]>>32, int(uint32(p.body[old]))
-	if int(rows) < room {
+	rows, capacity := p.body[old]>>32, int(uint32(p.body[old]))
+	if int(rows) < capacity {
 		p.putInBlock(old, key, value)
 		return 0
 	}
-	bigger := room + room/2 + 1
-	block := p.take(blockWords(bigger))
+	bigger := capacity + capacity/2 + 1
+	block := p.alloc(blockWords(bigger))
 	if block == 0 {
 		return blockWords(bigger)
 	}
-	from, to := p.body[old:old+blockWords(room)], p.body[block:block+blockWords(bigger)]
-	copy(to, from[:valuesAt(uint64(room))])
-	copy(to[valuesAt(uint64(bigger)):], from[valuesAt(uint64(room)):])
+	from, to := p.body[old:old+blockWords(capacity)], p.body[block:block+blockWords(bigger)]
+	copy(to, from[:valuesAt(uint64(capacity))])
+	copy(to[valuesAt(uint64(bigger)):], from[valuesAt(uint64(capacity)):])
 	to[0] = rows<<32 | uint64(bigger)
 	p.putInBlock(block, key, value)
 	store(&r[wordSecond], blockOf(block, bigger))
-	p.garbage += blockWords(room)
+	p.garbage += blockWords(capacity)
 	return 0
 }
 
 // blockOf returns the value that refers to a block. It includes the capacity,
 // so that prefetchBlock can fetch the whole block at once.
-func blockOf(block, room int) uint64 {
-	return isBlock | uint64(min(room, maxBlockRoom))<<32 | uint64(block)
+func blockOf(block, capacity int) uint64 {
+	return isBlock | uint64(min(capacity, maxBlockCapacity))<<32 | uint64(block)
 }
 
-// maxBlockRoom is the largest capacity that fits into a value.
-const maxBlockRoom = 1<<16 - 1
+// maxBlockCapacity is the largest capacity that fits into a value.
+const maxBlockCapacity = 1<<16 - 1
 
-func blockWords(room int) int { return blockHead + room + (room+1)/2 }
+func blockWords(capacity int) int { return blockHead + capacity + (capacity+1)/2 }
 
 // putInBlock adds a row to a block that is not full.
 func (p *page) putInBlock(block int, key rowKey, value uint64) {
-	rows, room := int(p.body[block]>>32), int(uint32(p.body[block]))
-	store(&p.body[block+int(valuesAt(uint64(room)))+rows], value)
+	rows, capacity := int(p.body[block]>>32), int(uint32(p.body[block]))
+	store(&p.body[block+int(valuesAt(uint64(capacity)))+rows], value)
 	keys := &p.body[block+blockHead+rows>>1]
 	store(keys, *keys|uint64(key)<<(32*(rows&1)))
 	mask := &p.body[block+1+int(key.dir())]
 	store(mask, *mask|uint64(key.shape().Mask()))
-	store(&p.body[block], uint64(rows+1)<<32|uint64(room))
+	store(&p.body[block], uint64(rows+1)<<32|uint64(capacity))
 }
 
 // listHead is the first word of a list: its counters, capacity and length.
 type listHead uint64
 
-func headOf(counters uint32, room, n int) listHead {
-	return listHead(uint64(counters)<<32 | uint64(room)<<16 | uint64(n))
+func headOf(counters uint32, capacity, n int) listHead {
+	return listHead(uint64(counters)<<32 | uint64(capacity)<<16 | uint64(n))
 }
 
 func (h listHead) counters() uint32 { return uint32(h >> 32) }
-func (h listHead) room() int        { return int(h >> 16 & 0xffff) }
+func (h listHead) capacity() int    { return int(h >> 16 & 0xffff) }
 func (h listHead) len() int         { return int(h & 0xffff) }
 
 // appendTo appends a posting to the row with that value, which has fewer than
@@ -140,7 +140,7 @@ func (h listHead) len() int         { return int(h & 0xffff) }
 // success.
 func (p *page) appendTo(value *uint64, x posting) (missing int) {
 	if *value < isList {
-		at := p.take(3)
+		at := p.alloc(3)
 		if at == 0 {
 			return 3
 		}
@@ -151,28 +151,28 @@ func (p *page) appendTo(value *uint64, x posting) (missing int) {
 	list := int(uint32(*value))
 	h := listHead(p.body[list])
 	n := h.len()
-	if n < h.room() {
+	if n < h.capacity() {
 		store(&p.body[list+1+n], uint64(x))
-		store(&p.body[list], uint64(headOf(h.counters(), h.room(), n+1)))
+		store(&p.body[list], uint64(headOf(h.counters(), h.capacity(), n+1)))
 		return 0
 	}
-	room := min(n+n/2+1, maxListed)
-	at := p.take(1 + room)
+	capacity := min(n+n/2+1, maxListed)
+	at := p.alloc(1 + capacity)
 	if at == 0 {
-		return 1 + room
+		return 1 + capacity
 	}
 	copy(p.body[at+1:], p.body[list+1:list+1+n])
 	p.body[at+1+n] = uint64(x)
-	p.body[at] = uint64(headOf(h.counters(), room, n+1))
+	p.body[at] = uint64(headOf(h.counters(), capacity, n+1))
 	store(value, isList|uint64(at))
-	p.garbage += 1 + h.room()
+	p.garbage += 1 + h.capacity()
 	return 0
 }
 
 // grown returns a copy of p with room for that many records, and more
 // additional words in the body.
-func (p *page) grown(records, more int) *page {
-	to := newPage(records, len(p.body)-1+more)
+func (p *page) grown(records, extra int) *page {
+	to := newPage(records, len(p.body)-1+extra)
 	copy(to.records, p.records)
 	copy(to.body, p.body[:p.used])
 	to.used, to.garbage, to.written = p.used, p.garbage, p.written
@@ -181,12 +181,12 @@ func (p *page) grown(records, more int) *page {
 
 // repacked returns a copy of p without garbage, and with more additional words
 // in the body.
-func (p *page) repacked(more int) *page {
+func (p *page) repacked(extra int) *page {
 	inUse := 0
 	for at := 0; at < len(p.records); at += recordWords {
 		inUse += p.wordsOf(at)
 	}
-	to := newPage(len(p.records)/recordWords, inUse+more)
+	to := newPage(len(p.records)/recordWords, inUse+extra)
 	to.written = p.written
 	for at := 0; at < len(p.records); at += recordWords {
 		to.copyNode(p, at)
@@ -219,7 +219,7 @@ func (p *page) copyNode(from *page, at int) {
 		return
 	}
 	rows := int(from.body[uint32(old[wordSecond])] >> 32)
-	block := p.take(blockWords(rows))
+	block := p.alloc(blockWords(rows))
 	p.body[block] = uint64(rows)
 	from.rows(at, func(key rowKey, value *uint64) { p.putInBlock(block, key, p.copyList(from, *value)) })
 	r[wordSecond] = blockOf(block, rows)
@@ -232,7 +232,7 @@ func (p *page) copyList(from *page, v uint64) uint64 {
 	}
 	list := int(uint32(v))
 	h := listHead(from.body[list])
-	at := p.take(1 + h.len())
+	at := p.alloc(1 + h.len())
 	p.body[at] = uint64(headOf(h.counters(), h.len(), h.len()))
 	copy(p.body[at+1:], from.body[list+1:list+1+h.len()])
 	return isList | uint64(at)

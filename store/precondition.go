@@ -78,7 +78,7 @@ func (g *generation) changedUpdate(updates []Update, since uint64) string {
 func (g *generation) lastChange(p *Precondition) uint64 {
 	switch p.Kind {
 	case PreRecordUnchanged:
-		return g.records.changed(p.Record)
+		return g.records.lastChange(p.Record)
 	case PreParamsUnwritten:
 		return g.lastWritten(p.Params, p.Since)
 	}
@@ -251,7 +251,7 @@ func (a *applier) anyLive(g *generation, n Node, key rowKey) bool {
 // expired yet.
 func (a *applier) mayHaveUnexpired(g *generation, id ShapeID) bool {
 	for i := uint32(1); i <= g.traits.len(); i++ {
-		if c := g.traits.at(i); c.traits.Shape == id && c.live.Load() > 0 && c.latest > a.state.time {
+		if c := g.traits.at(i); c.traits.Shape == id && c.live.Load() > 0 && c.maxExpiry > a.state.time {
 			return true
 		}
 	}

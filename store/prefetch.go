@@ -42,7 +42,7 @@ func (g *generation) prefetchRows(n Node) {
 
 // prefetchBlock starts to load the block that a value refers to.
 func (p *page) prefetchBlock(value uint64) {
-	words := min(blockWords(int(value>>32&maxBlockRoom)), maxPrefetchedWords)
+	words := min(blockWords(int(value>>32&maxBlockCapacity)), maxPrefetchedWords)
 	prefetch.Lines(unsafe.Pointer(&p.body[uint32(value)]), 8*words)
 }
 

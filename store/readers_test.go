@@ -13,11 +13,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestView_OldOnesStayWholeWhileMemoryIsReclaimed holds views, an iterator in
+// TestView_StaysIntactWhileMemoryIsReclaimed holds views, an iterator in
 // the middle of a row, and strings that views returned, while the writer
 // compacts repeatedly and the garbage collector runs all the time. The memory
 // that they refer to must be neither freed nor reused.
-func TestView_OldOnesStayWholeWhileMemoryIsReclaimed(t *testing.T) {
+func TestView_StaysIntactWhileMemoryIsReclaimed(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(1))
 	s := New(Options{CollectMin: 1, CollectPercent: 2})
 	apply(t, s, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})

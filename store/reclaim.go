@@ -4,11 +4,11 @@ package store
 // at once, which takes some milliseconds.
 const maxImmediateCopy = 8192
 
-// collect trims the change log at the horizon and starts a compaction if at
+// startCompaction trims the change log at the horizon and starts a compaction if at
 // least percent % of the versions are dead. It reports whether there is work
 // for scheduleReclaim. It runs within Apply; compaction does not change any
 // answer, so nodes may do it at different times.
-func (s *Store) collect(ts *tenantState, horizon uint64, percent int) (worthwhile bool) {
+func (s *Store) startCompaction(ts *tenantState, horizon uint64, percent int) (worthwhile bool) {
 	g := ts.gen.Load()
 	g.trim(horizon)
 	dead := g.deadFacts + g.deadRecords
@@ -52,7 +52,7 @@ func (s *Store) SetCopyBudget(room int64, isShort bool) (taken int64, lacksBudge
 	st := s.state.Load()
 	if isShort && len(s.reclaiming) == 0 {
 		for ts := range st.tenants.all() {
-			if s.collect(ts, st.horizon, eagerPercent) {
+			if s.startCompaction(ts, st.horizon, eagerPercent) {
 				s.scheduleReclaim(ts)
 			}
 		}

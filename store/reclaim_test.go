@@ -15,7 +15,7 @@ func deleteRange(t *testing.T, s *Store, from, until int) {
 	apply(t, s, rev+1, Command{Kind: KindHorizon, Horizon: rev})
 }
 
-func TestReclaim_WaitsForRoomAndHurriesWhenMemoryIsShort(t *testing.T) {
+func TestReclaim_WaitsForBudgetAndStartsEarlyWhenMemoryIsLow(t *testing.T) {
 	s := filled(t, 2000)
 	versions := func(want int64, when string) {
 		t.Helper()

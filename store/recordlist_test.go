@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestRecords_AreThoseOfTheView(t *testing.T) {
+func TestRecords_AgreeWithTheView(t *testing.T) {
 	s := ready(t)
 	put := func(rev uint64, rs ...RecordUpdate) {
 		t.Helper()

@@ -68,10 +68,10 @@ func (r *records) at(key string, rev uint64) *recordVersion {
 	return nil
 }
 
-// written returns the revisions up to rev that wrote key, newest first: all
+// writeRevisions returns the revisions up to rev that wrote key, newest first: all
 // above the horizon and at most one at or below it. If a revision wrote key
 // several times, the last change counts.
-func (r *records) written(key string, horizon, rev uint64) []uint64 {
+func (r *records) writeRevisions(key string, horizon, rev uint64) []uint64 {
 	var out []uint64
 	later := uint64(0)
 	for ref := r.newest(key); ref != 0; {
@@ -91,9 +91,9 @@ func (r *records) written(key string, horizon, rev uint64) []uint64 {
 	return out
 }
 
-// changed returns the revision of the newest version of key, 0 if there is
+// lastChange returns the revision of the newest version of key, 0 if there is
 // none.
-func (r *records) changed(key string) uint64 {
+func (r *records) lastChange(key string) uint64 {
 	if ref := r.newest(key); ref != 0 {
 		return r.versions.at(ref).created
 	}

@@ -27,7 +27,7 @@ func RequestTime(id string) (int64, error) { return requestTime(id) }
 // 5.7).
 func requestTime(id string) (int64, error) {
 	bad := func() (int64, error) {
-		return 0, &tuple.FieldError{Field: "request_id", Value: id, Fix: "a request id is a UUIDv7, as 0190163d-8694-739b-aea5-966c26f8ad91"}
+		return 0, &tuple.FieldError{Field: "request_id", Value: id, Hint: "a request ID must be a UUIDv7, for example 0190163d-8694-739b-aea5-966c26f8ad91"}
 	}
 	if len(id) != 36 || id[8] != '-' || id[13] != '-' || id[18] != '-' || id[23] != '-' || id[14] != '7' {
 		return bad()
@@ -63,15 +63,15 @@ type request struct {
 // were applied. Writer only, except that a Capture shares the elements of kept,
 // which never change.
 type requests struct {
-	index map[requestKey]uint64 // position, counted from the first request ever
-	kept  []request
-	first uint64 // position of kept[0]
-	floor int64  // IDs created at or before this time are refused
+	index   map[requestKey]uint64 // position, counted from the first request ever
+	entries []request
+	first   uint64 // position of kept[0]
+	floor   int64  // IDs created at or before this time are refused
 }
 
 func (r *requests) find(k requestKey) *request {
 	if i, ok := r.index[k]; ok {
-		return &r.kept[i-r.first]
+		return &r.entries[i-r.first]
 	}
 	return nil
 }
@@ -80,8 +80,8 @@ func (r *requests) add(q request) {
 	if r.index == nil {
 		r.index = map[requestKey]uint64{}
 	}
-	r.index[q.key] = r.first + uint64(len(r.kept))
-	r.kept = append(r.kept, q)
+	r.index[q.key] = r.first + uint64(len(r.entries))
+	r.entries = append(r.entries, q)
 }
 
 // expire drops outcomes that are older than RequestWindow or exceed
@@ -89,13 +89,13 @@ func (r *requests) add(q request) {
 func (r *requests) expire(now int64) {
 	r.floor = max(r.floor, now-int64(RequestWindow))
 	n := 0
-	for n < len(r.kept) && (r.kept[n].created <= r.floor || len(r.kept)-n > maxRequests) {
-		r.floor = max(r.floor, r.kept[n].created)
-		delete(r.index, r.kept[n].key)
+	for n < len(r.entries) && (r.entries[n].created <= r.floor || len(r.entries)-n > maxRequests) {
+		r.floor = max(r.floor, r.entries[n].created)
+		delete(r.index, r.entries[n].key)
 		n++
 	}
 	r.first += uint64(n)
-	r.kept = r.kept[n:]
+	r.entries = r.entries[n:]
 }
 
 // check returns the stored outcome of a request ID or a refusal; false if the
@@ -114,9 +114,9 @@ func (r *requests) check(k requestKey, body [16]byte, now int64) (Outcome, bool)
 	case err != nil:
 		return Outcome{Code: CodeInvalid, Detail: err.Error()}, true
 	case made <= r.floor:
-		return Outcome{Code: CodeRequestTooOld, Detail: fmt.Sprintf("made %s; ids are kept for %s", tuple.FormatTime(made), RequestWindow)}, true
+		return Outcome{Code: CodeRequestTooOld, Detail: fmt.Sprintf("created at %s; IDs are kept for %s", tuple.FormatTime(made), RequestWindow)}, true
 	case made > now+int64(requestSkew):
-		return Outcome{Code: CodeInvalid, Detail: fmt.Sprintf("request id made %s lies in the future", tuple.FormatTime(made))}, true
+		return Outcome{Code: CodeInvalid, Detail: fmt.Sprintf("the time of the request ID, %s, is in the future", tuple.FormatTime(made))}, true
 	}
 	return Outcome{}, false
 }

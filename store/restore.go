@@ -40,9 +40,9 @@ func (s *Store) Restore(r io.Reader) error { return s.restore(r, "") }
 // SystemTenant.
 func (s *Store) RestoreTenant(r io.Reader, tenant string) error { return s.restore(r, tenant) }
 
-// Refound makes a restored state that of a new cluster with this UUID and secret. Call it
+// SetCluster makes a restored state that of a new cluster with this UUID and secret. Call it
 // before the first view.
-func (s *Store) Refound(clusterID string, secret []byte) {
+func (s *Store) SetCluster(clusterID string, secret []byte) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	next := *s.state.Load()
@@ -89,18 +89,18 @@ func (s *Store) IsDropped() bool { return s.state.Load().isDropped }
 
 // loader builds a state from the sections of a snapshot, in their order.
 type loader struct {
-	syms     *Symbols
-	state    state
-	want     uint64 // number of tenants according to the meta section
-	got      uint64
-	cur      *tenantLoader
-	only     string // name of the tenant to load, "" = all
-	omits    bool   // the current tenant
-	maxBytes int64  // of one tenant, 0 = no limit
-	requests requests
-	meta     bool
-	ended    bool
-	sections int
+	syms        *Symbols
+	state       state
+	wantTenants uint64 // number of tenants according to the meta section
+	gotTenants  uint64
+	cur         *tenantLoader
+	only        string // name of the tenant to load, "" = all
+	skipsTenant bool   // the current tenant
+	maxBytes    int64  // of one tenant, 0 = no limit
+	requests    requests
+	meta        bool
+	ended       bool
+	sections    int
 }
 
 // section is one section of the file. Workers decompress and decode sections in
@@ -137,7 +137,7 @@ func (l *loader) load(r io.Reader) error {
 		defer close(jobs)
 		readSections(r, jobs, order, stop)
 	})
-	err := l.takeAll(order)
+	err := l.loadSections(order)
 	close(stop)
 	for range order { // unblock readSections
 	}
@@ -145,11 +145,11 @@ func (l *loader) load(r io.Reader) error {
 	return err
 }
 
-func (l *loader) takeAll(order <-chan *section) error {
+func (l *loader) loadSections(order <-chan *section) error {
 	for s := range order {
 		<-s.done
 		if s.err == nil {
-			s.err = l.take(s)
+			s.err = l.loadSection(s)
 		}
 		if s.err != nil {
 			return &CorruptError{s.number, s.kind.String(), s.offset, s.err}
@@ -249,39 +249,39 @@ func (s *section) unpack() {
 	}
 }
 
-func (l *loader) take(s *section) error {
+func (l *loader) loadSection(s *section) error {
 	l.sections++
 	if l.ended || l.meta == (s.kind == sectionMeta) {
 		return errors.New("section out of order")
 	}
-	if l.omits && (s.kind == sectionFacts || s.kind == sectionRecords) {
+	if l.skipsTenant && (s.kind == sectionFacts || s.kind == sectionRecords) {
 		return nil
 	}
 	switch s.kind {
 	case sectionMeta:
-		return l.takeMeta(&s.body)
+		return l.loadMeta(&s.body)
 	case sectionTenant:
-		return l.takeTenant(&s.body)
+		return l.loadTenant(&s.body)
 	case sectionFacts:
-		return l.takeFacts(&s.facts)
+		return l.loadFacts(&s.facts)
 	case sectionRecords:
-		return l.takeRecords(&s.body)
+		return l.loadRecords(&s.body)
 	case sectionRequests:
-		return l.takeRequests(&s.body)
+		return l.loadRequests(&s.body)
 	case sectionEnd:
-		return l.takeEnd(&s.body)
+		return l.loadEnd(&s.body)
 	}
-	return fmt.Errorf("unknown kind; %w", ErrLater)
+	return fmt.Errorf("unknown kind; %w", ErrNewerVersion)
 }
 
-func (l *loader) takeMeta(r *reader) error {
+func (l *loader) loadMeta(r *reader) error {
 	l.meta = true
 	l.state.revision, l.state.horizon, l.state.time = r.uvarint(), r.uvarint(), r.varint()
 	l.state.clusterID, l.state.secret, l.state.incarnation = r.string(), r.clone(), r.uvarint()
 	l.requests.floor = r.varint()
-	l.want = r.uvarint()
+	l.wantTenants = r.uvarint()
 	if r.err == nil && l.state.horizon > l.state.revision {
-		return errors.New("the horizon lies above the revision")
+		return errors.New("the horizon is above the revision")
 	}
 	if err := validSecret(l.state.secret); r.err == nil && err != nil {
 		return err
@@ -289,7 +289,7 @@ func (l *loader) takeMeta(r *reader) error {
 	return r.end()
 }
 
-func (l *loader) takeTenant(r *reader) error {
+func (l *loader) loadTenant(r *reader) error {
 	if err := l.finishTenant(); err != nil {
 		return err
 	}
@@ -300,15 +300,15 @@ func (l *loader) takeTenant(r *reader) error {
 	if err := validTenant(name); err != nil {
 		return err
 	}
-	l.got++
-	if l.omits = l.only != "" && l.only != name && name != SystemTenant; l.omits {
+	l.gotTenants++
+	if l.skipsTenant = l.only != "" && l.only != name && name != SystemTenant; l.skipsTenant {
 		return nil
 	}
 	ts := &tenantState{info: TenantInfo{name, incarnation}}
 	l.cur = newTenantLoader(newGeneration(l.syms, l.state.horizon), &l.state)
 	ts.gen.Store(l.cur.g)
 	if l.state.tenant(name) != nil {
-		return fmt.Errorf("tenant %q comes twice", name)
+		return fmt.Errorf("tenant %q occurs twice", name)
 	}
 	l.state.tenants = l.state.tenants.with(ts)
 	return nil
@@ -322,7 +322,7 @@ func (l *loader) finishTenant() error {
 	return t.finish()
 }
 
-func (l *loader) takeRecords(r *reader) error {
+func (l *loader) loadRecords(r *reader) error {
 	if l.cur == nil {
 		return errors.New("records without a tenant")
 	}
@@ -330,7 +330,7 @@ func (l *loader) takeRecords(r *reader) error {
 		v := recordVersion{key: r.string(), isDeletion: r.byte() == 1}
 		v.value = append([]byte(nil), r.bytes()...)
 		v.created = r.uvarint()
-		if r.err == nil && (v.created > l.state.revision || l.cur.g.records.changed(v.key) >= v.created) {
+		if r.err == nil && (v.created > l.state.revision || l.cur.g.records.lastChange(v.key) >= v.created) {
 			return fmt.Errorf("record %q: version %d out of order", v.key, v.created)
 		}
 		l.cur.g.records.put(v)
@@ -338,24 +338,24 @@ func (l *loader) takeRecords(r *reader) error {
 	return r.end()
 }
 
-func (l *loader) takeRequests(r *reader) error {
+func (l *loader) loadRequests(r *reader) error {
 	for len(r.data) > 0 && r.err == nil {
 		q := r.request()
 		if r.err == nil && l.requests.find(q.key) != nil {
-			return fmt.Errorf("request %s comes twice", q.key.id)
+			return fmt.Errorf("request %s occurs twice", q.key.id)
 		}
 		l.requests.add(q)
 	}
 	return r.end()
 }
 
-func (l *loader) takeEnd(r *reader) error {
+func (l *loader) loadEnd(r *reader) error {
 	l.ended = true
 	if err := l.finishTenant(); err != nil {
 		return err
 	}
-	if n := r.uvarint(); r.err == nil && (int(n) != l.sections-1 || l.got != l.want) {
-		return fmt.Errorf("%d sections and %d tenants came, %d and %d were written", l.sections-1, l.got, n, l.want)
+	if n := r.uvarint(); r.err == nil && (int(n) != l.sections-1 || l.gotTenants != l.wantTenants) {
+		return fmt.Errorf("read %d sections and %d tenants, expected %d and %d", l.sections-1, l.gotTenants, n, l.wantTenants)
 	}
 	return r.end()
 }

@@ -31,25 +31,25 @@ type decodedFact struct {
 }
 
 func (r *reader) facts() decodedFacts {
-	const most = 1 << 24
+	const maxCount = 1 << 24
 	var d decodedFacts
-	d.names = list(r, most, 1, r.string)
-	d.shapes = list(r, most, 4, func() (sh [4]uint64) {
+	d.names = list(r, maxCount, 1, r.string)
+	d.shapes = list(r, maxCount, 4, func() (sh [4]uint64) {
 		for i := range sh {
-			sh[i] = r.below(len(d.names))
+			sh[i] = r.index(len(d.names))
 		}
 		return sh
 	})
 	node := func() decodedNode {
-		n := decodedNode{r.below(len(d.names)), r.shared()}
+		n := decodedNode{r.index(len(d.names)), r.sharedString()}
 		if len(n.text) > maxText {
 			r.fail(fmt.Errorf("a text of %d bytes", len(n.text)))
 		}
 		return n
 	}
-	d.nodes = list(r, most, 2, node)
-	d.cavs = list(r, most, 2, node)
-	n := r.count(most, 4)
+	d.nodes = list(r, maxCount, 2, node)
+	d.cavs = list(r, maxCount, 2, node)
+	n := r.count(maxCount, 4)
 	d.facts = make([]decodedFact, n)
 	for i := range d.facts {
 		r.fact(&d.facts[i], &d)
@@ -59,7 +59,7 @@ func (r *reader) facts() decodedFacts {
 
 func (r *reader) fact(f *decodedFact, d *decodedFacts) {
 	f.flags = r.byte()
-	f.object, f.subject, f.shape = r.uvarint(), r.uvarint(), uint32(r.below(len(d.shapes)))
+	f.object, f.subject, f.shape = r.uvarint(), r.uvarint(), uint32(r.index(len(d.shapes)))
 	if f.flags == 0 {
 		return
 	}
@@ -67,7 +67,7 @@ func (r *reader) fact(f *decodedFact, d *decodedFacts) {
 		r.fail(fmt.Errorf("unknown flags %x", f.flags))
 	}
 	if f.flags&factHasCaveat != 0 {
-		f.caveat = uint32(r.below(len(d.cavs))) + 1
+		f.caveat = uint32(r.index(len(d.cavs))) + 1
 	}
 	if f.flags&factHasExpiry != 0 {
 		f.expires = r.varint()
@@ -80,8 +80,8 @@ func (r *reader) fact(f *decodedFact, d *decodedFacts) {
 	}
 }
 
-// below reads an index into a list of n elements.
-func (r *reader) below(n int) uint64 {
+// index reads an index into a list of n elements.
+func (r *reader) index(n int) uint64 {
 	v := r.uvarint()
 	if v >= uint64(n) {
 		r.fail(fmt.Errorf("reference %d into a list of %d", v, n))
@@ -95,11 +95,11 @@ func (r *reader) below(n int) uint64 {
 type tenantLoader struct {
 	g       *generation
 	st      *state
-	kinds   []nodeKind           // by node
-	ended   map[endedKey]uint32  // newest version of each tuple of which a version has ended
-	created uint64               // of the last fact created above the horizon
-	plain   map[ShapeID]*counted // counters of facts without extras
-	loaded  uint64               // sum of prefetched slots: keeps the compiler from removing the loads
+	kinds   []nodeKind                 // by node
+	ended   map[endedKey]uint32        // newest version of each tuple of which a version has ended
+	created uint64                     // of the last fact created above the horizon
+	plain   map[ShapeID]*shapeCounters // counters of facts without extras
+	loaded  uint64                     // sum of prefetched slots: keeps the compiler from removing the loads
 }
 
 type nodeKind struct {
@@ -112,22 +112,22 @@ type endedKey struct {
 	shape           ShapeID
 }
 
-// counted caches the counters of a shape's tuples without caveat and expiry.
-type counted struct {
+// shapeCounters caches the counters of a shape's tuples without caveat and expiry.
+type shapeCounters struct {
 	traits *traitCount
 	stat   *shapeStat
 }
 
 func newTenantLoader(g *generation, st *state) *tenantLoader {
-	return &tenantLoader{g: g, st: st, kinds: make([]nodeKind, 1), ended: map[endedKey]uint32{}, plain: map[ShapeID]*counted{}}
+	return &tenantLoader{g: g, st: st, kinds: make([]nodeKind, 1), ended: map[endedKey]uint32{}, plain: map[ShapeID]*shapeCounters{}}
 }
 
-// takeFacts adds a section's facts to the current tenant.
-func (l *loader) takeFacts(d *decodedFacts) error {
+// loadFacts adds a section's facts to the current tenant.
+func (l *loader) loadFacts(d *decodedFacts) error {
 	if l.cur == nil {
 		return errors.New("tuples without a tenant")
 	}
-	if err := l.cur.take(d); err != nil || l.maxBytes == 0 {
+	if err := l.cur.load(d); err != nil || l.maxBytes == 0 {
 		return err
 	}
 	var used Memory
@@ -137,7 +137,7 @@ func (l *loader) takeFacts(d *decodedFacts) error {
 	return nil
 }
 
-func (t *tenantLoader) take(d *decodedFacts) error {
+func (t *tenantLoader) load(d *decodedFacts) error {
 	names := make([]Sym, len(d.names))
 	for i, s := range d.names {
 		names[i] = t.g.syms.Intern(s)
@@ -188,7 +188,7 @@ func (t *tenantLoader) nodes(nodes []decodedNode, names []Sym) error {
 	for i := range nodes {
 		typ, id := names[nodes[i].name], nodes[i].text
 		if t.g.findNode(hashes[i], typ, id) != 0 {
-			return fmt.Errorf("object %s:%s comes twice", t.g.syms.Name(typ), id)
+			return fmt.Errorf("object %s:%s occurs twice", t.g.syms.Name(typ), id)
 		}
 		t.g.addNode(hashes[i], typ, id)
 		t.kinds = append(t.kinds, nodeKind{typ, id == tuple.Wildcard})
@@ -243,12 +243,12 @@ func (t *tenantLoader) account(f *fact, created, deleted uint64) {
 	}
 	c := t.plain[f.shape]
 	if c == nil {
-		c = &counted{g.count(g.traitsOf(f)), g.internStat(f.shape)}
+		c = &shapeCounters{g.count(g.traitsOf(f)), g.internStat(f.shape)}
 		t.plain[f.shape] = c
 	}
 	c.traits.live.Add(1)
-	raise(&c.stat.changed, created)
-	raise(&g.changed, created)
+	storeMax(&c.stat.changed, created)
+	storeMax(&g.changed, created)
 }
 
 // check refuses versions that no store can contain: names that contradict the

@@ -22,9 +22,9 @@ func (r *postings) at(i int32) posting {
 	return posting(r.one)
 }
 
-// place returns the index of the posting of ref, which must be in the row. Rows
+// indexOf returns the index of the posting of ref, which must be in the row. Rows
 // are ordered by reference.
-func (r *postings) place(ref uint32) int32 {
+func (r *postings) indexOf(ref uint32) int32 {
 	from, to := int32(0), r.n-1
 	for from < to {
 		if mid := (from + to) / 2; r.at(mid).ref() < ref {
@@ -123,20 +123,20 @@ func (g *generation) linkIn(p *page, at int, key rowKey, x posting) (counters ui
 	list := int(uint32(*value))
 	h := listHead(p.body[list])
 	if h.len() == maxListed {
-		g.outgrow(p, value, x)
+		g.convertToBigRow(p, value, x)
 		return h.counters(), 0
 	}
 	if h.len() == smallRow-1 && h.counters() == 0 {
 		ref := g.addCounters(postings{page: p, list: uint32(list) + 1, n: smallRow - 1})
-		h = headOf(ref, h.room(), h.len())
+		h = headOf(ref, h.capacity(), h.len())
 		store(&p.body[list], uint64(h))
 	}
 	return h.counters(), p.appendTo(value, x)
 }
 
-// outgrow moves a list that has become too long out of its page, and appends a
+// convertToBigRow moves a list that has become too long out of its page, and appends a
 // posting.
-func (g *generation) outgrow(p *page, value *uint64, x posting) {
+func (g *generation) convertToBigRow(p *page, value *uint64, x posting) {
 	list := int(uint32(*value))
 	h := listHead(p.body[list])
 	ref, b := g.bigRows.next()
@@ -147,7 +147,7 @@ func (g *generation) outgrow(p *page, value *uint64, x posting) {
 	b.add(x)
 	g.bigRows.publish()
 	store(value, bigList|uint64(ref))
-	p.garbage += 1 + h.room()
+	p.garbage += 1 + h.capacity()
 }
 
 // mark marks the posting of ref, because the fact has got an extra.
@@ -155,7 +155,7 @@ func (g *generation) mark(n Node, key rowKey, ref uint32) {
 	p, at := g.nodes.at(n)
 	value := p.row(at, key)
 	r := g.postings(p, *value)
-	switch i := r.place(ref); {
+	switch i := r.indexOf(ref); {
 	case r.list != 0:
 		x := &p.body[r.list+uint32(i)]
 		store(x, *x|marked)

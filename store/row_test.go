@@ -18,12 +18,12 @@ type rowWorld struct {
 	s     *Store
 	r     *rand.Rand
 	seed  uint64
-	lives []life
+	lives []lifetime
 	live  map[tuple.Key]int // index of the newest version in lives
 	held  []heldRows
 }
 
-type life struct {
+type lifetime struct {
 	tuple            tuple.Tuple
 	created, deleted uint64
 }
@@ -84,7 +84,7 @@ func (w *rowWorld) note(u Update, rev uint64) {
 	}
 	if u.Op == OpTouch {
 		w.live[u.Tuple.Key()] = len(w.lives)
-		w.lives = append(w.lives, life{tuple: u.Tuple, created: rev})
+		w.lives = append(w.lives, lifetime{tuple: u.Tuple, created: rev})
 	}
 }
 

@@ -81,7 +81,7 @@ func (r *Rows) Next(masks *KindMasks, targets *Targets, seek, follow ShapeMask) 
 	}
 	for {
 		for r.todo == 0 {
-			if !r.more(masks, targets, seek, follow) {
+			if !r.selectRows(masks, targets, seek, follow) {
 				return false
 			}
 		}
@@ -98,7 +98,7 @@ func (r *Rows) Next(masks *KindMasks, targets *Targets, seek, follow ShapeMask) 
 			if y, nodes := posting(value), &targets.nodes[kind]; value >= isList {
 				r.seek(nodes)
 			} else if nodes.has(y.node()) {
-				r.found(y)
+				r.setHit(y)
 			}
 		}
 		if r.hit != 0 || follow.Has(shape) {
@@ -107,10 +107,10 @@ func (r *Rows) Next(masks *KindMasks, targets *Targets, seek, follow ShapeMask) 
 	}
 }
 
-// more selects the next rows whose shape is in follow, or in seek with a target
+// selectRows selects the next rows whose shape is in follow, or in seek with a target
 // of the right kind. It reports whether rows remain. The loops over the keys
 // have no data-dependent branches, which would be mispredicted.
-func (r *Rows) more(masks *KindMasks, targets *Targets, seek, follow ShapeMask) bool {
+func (r *Rows) selectRows(masks *KindMasks, targets *Targets, seek, follow ShapeMask) bool {
 	r.from += keysPerStep
 	n := r.n - r.from
 	if seek &= targets.mask; masks != nil {
@@ -122,9 +122,9 @@ func (r *Rows) more(masks *KindMasks, targets *Targets, seek, follow ShapeMask) 
 	n = min(n, keysPerStep)
 	keys := r.words[int(r.keys)+r.from/2:][:(n+1)/2]
 	if masks != nil {
-		r.todo = dueIn(keys, seek|follow)
+		r.todo = matchKeys(keys, seek|follow)
 	} else {
-		r.todo = targets.dueIn(keys, seek, follow)
+		r.todo = targets.matchKeys(keys, seek, follow)
 	}
 	if n&1 == 1 { // the second half of the last word has no key
 		r.todo &= 1<<(n&63) - 1
@@ -135,9 +135,9 @@ func (r *Rows) more(masks *KindMasks, targets *Targets, seek, follow ShapeMask) 
 	return true
 }
 
-// dueIn returns a bit for each key, two per word, that belongs to a forward row
+// matchKeys returns a bit for each key, two per word, that belongs to a forward row
 // whose shape may be in wanted.
-func dueIn(keys []uint64, wanted ShapeMask) (due uint64) {
+func matchKeys(keys []uint64, wanted ShapeMask) (due uint64) {
 	for i := len(keys) - 1; i >= 0; i-- {
 		k := load(&keys[i])
 		odd := uint64(wanted>>(k>>33&63)) &^ (k >> 32)
@@ -147,9 +147,9 @@ func dueIn(keys []uint64, wanted ShapeMask) (due uint64) {
 	return due
 }
 
-// dueIn returns a bit for each key, two per word, that belongs to a forward row
+// matchKeys returns a bit for each key, two per word, that belongs to a forward row
 // whose shape is in follow, or in seek with a target of the shape's kind.
-func (s *Targets) dueIn(keys []uint64, seek, follow ShapeMask) (due uint64) {
+func (s *Targets) matchKeys(keys []uint64, seek, follow ShapeMask) (due uint64) {
 	m := &s.masks
 	wanted := [subjectKinds]ShapeMask{ // by kind
 		m[0]&seek | follow, m[1]&seek | follow, m[2]&seek | follow, m[3]&seek | follow,
@@ -184,7 +184,7 @@ func (r *Rows) seek(nodes *nodeSet) {
 			all := r.p.body[list+1 : list+1+uint64(n)]
 			for i := range all {
 				if y := posting(load(&all[i])); nodes.has(y.node()) {
-					r.found(y)
+					r.setHit(y)
 					return
 				}
 			}
@@ -200,7 +200,7 @@ func (r *Rows) seek(nodes *nodeSet) {
 	}
 }
 
-func (r *Rows) found(y posting) { r.hit, r.plain = y.node(), r.isPlain(y) }
+func (r *Rows) setHit(y posting) { r.hit, r.plain = y.node(), r.isPlain(y) }
 
 func (r *Rows) isPlain(y posting) bool { return !y.isMarked() && y.ref() <= r.limit }
 

@@ -25,26 +25,26 @@ func (w *rowWorld) checkRows(h heldRows) {
 	for o, all := range rows {
 		w.checkPlainObjects(v, o)
 		w.checkSeek(v, o, all)
-		w.checkWays(v, o, all)
+		w.checkAllRows(v, o, all)
 	}
 }
 
 // checkPlainObjects compares the results of PlainObjects and Reverse for the
 // subjects of an object.
 func (w *rowWorld) checkPlainObjects(v View, o Node) {
-	const most = 5
+	const maxCount = 5
 	var rows Rows
 	for rows.Open(&v, o); rows.Next(nil, nil, 0, ^ShapeMask(0)); {
 		for all := rows.Iter(); all.Next(); {
 			var want []Node
 			plain := true
 			it := v.Reverse(all.Fact().Subject, rows.Shape())
-			for len(want) <= most && it.Next() {
+			for len(want) <= maxCount && it.Next() {
 				want = append(want, it.Fact().Object)
 				plain = plain && it.Fact().Caveat == 0 && it.Fact().Expires == 0
 			}
-			got, ok := v.PlainObjects(all.Fact().Subject, rows.Shape(), most, nil)
-			if ok && (!plain || len(want) > most || !slices.Equal(got, want)) {
+			got, ok := v.PlainObjects(all.Fact().Subject, rows.Shape(), maxCount, nil)
+			if ok && (!plain || len(want) > maxCount || !slices.Equal(got, want)) {
 				w.Fatalf("seed %d: at %d subject %d has plain %v, not %v", w.seed, v.Revision(), all.Fact().Subject, got, want)
 			}
 		}
@@ -109,8 +109,8 @@ func (s *Targets) seeks() (n int) {
 	return n
 }
 
-// checkWays visits all rows of an object.
-func (w *rowWorld) checkWays(v View, o Node, all map[ShapeID][]tuple.Tuple) {
+// checkAllRows visits all rows of an object.
+func (w *rowWorld) checkAllRows(v View, o Node, all map[ShapeID][]tuple.Tuple) {
 	var r Rows
 	for r.Open(&v, o); r.Next(nil, nil, 0, ^ShapeMask(0)); {
 		tuples := all[r.Shape()]
@@ -133,9 +133,9 @@ func (w *rowWorld) checkWays(v View, o Node, all map[ShapeID][]tuple.Tuple) {
 	}
 }
 
-// TestRows_StepThroughAsManyAsThereAre gives an object between one and more
+// TestRows_VisitEveryRow gives an object between one and more
 // than keysPerStep rows; some shapes share a bit.
-func TestRows_StepThroughAsManyAsThereAre(t *testing.T) {
+func TestRows_VisitEveryRow(t *testing.T) {
 	s := New(Options{})
 	apply(t, s, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})
 	for n := 1; n <= 2*keysPerStep+3; n++ {

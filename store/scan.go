@@ -94,7 +94,7 @@ func (v View) scanRows(n Node, dir direction, f tuple.Filter, after uint32, to *
 		shape := v.g.facts.at(after).shape
 		i := slices.Index(shapes, shape)
 		it := v.iter(n, keyOf(shape, dir))
-		it.row.n = it.row.place(after)
+		it.row.n = it.row.indexOf(after)
 		if !v.yieldRow(it, f, to) {
 			return
 		}
@@ -167,7 +167,7 @@ func (v View) scanAll(f tuple.Filter, after uint32, to *scanSink) {
 		if wanted != nil && (int(e.shape) >= len(wanted) || !wanted[e.shape]) {
 			continue
 		}
-		if !v.g.endedBy(e, v.rev) && !to.yield(v.Tuple(v.g.value(e))) {
+		if !v.g.hasEndedBy(e, v.rev) && !to.yield(v.Tuple(v.g.value(e))) {
 			return
 		}
 	}
@@ -192,7 +192,7 @@ func (v View) ScanShapes(shapes []EmptyShape, keepGoing func() bool, yield func(
 			return
 		}
 		f := v.g.facts.at(ref)
-		if int(f.shape) >= len(wanted) || wanted[f.shape] == nil || v.g.endedBy(f, v.rev) {
+		if int(f.shape) >= len(wanted) || wanted[f.shape] == nil || v.g.hasEndedBy(f, v.rev) {
 			continue
 		}
 		traits := v.g.traitsOf(f)

@@ -9,9 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestTuples_OrderIsThatOfTheView compares scans at random revisions in stores
+// TestTuples_OrderDependsOnlyOnTheView compares scans at random revisions in stores
 // that have reached the same content in different ways.
-func TestTuples_OrderIsThatOfTheView(t *testing.T) {
+func TestTuples_OrderDependsOnlyOnTheView(t *testing.T) {
 	eachSeed(t, 150, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(4)) {
 			for _, f := range someFilters {
@@ -27,8 +27,8 @@ func TestTuples_OrderIsThatOfTheView(t *testing.T) {
 	})
 }
 
-// TestScan_PagesAreTheWhole reads pages of random sizes, each from another store.
-func TestScan_PagesAreTheWhole(t *testing.T) {
+// TestScan_PagesAddUpToTheFullScan reads pages of random sizes, each from another store.
+func TestScan_PagesAddUpToTheFullScan(t *testing.T) {
 	eachSeed(t, 150, func(t *testing.T, h *history) {
 		for rev := h.horizon(); rev <= h.last; rev += 1 + uint64(h.r.IntN(4)) {
 			for _, f := range someFilters {
@@ -51,10 +51,10 @@ func (h *history) pages(t *testing.T, rev uint64, f tuple.Filter) (out []tuple.T
 			last := out[len(out)-1].Key()
 			after = &last
 		}
-		before, most := len(out), 1+h.r.IntN(5)
+		before, maxCount := len(out), 1+h.r.IntN(5)
 		ok := v.Scan(f, after, nil, func(tp tuple.Tuple) bool {
 			out = append(out, tp)
-			return len(out) < before+most
+			return len(out) < before+maxCount
 		})
 		if !ok {
 			t.Fatalf("%s is not found at revision %d", after, rev)
@@ -65,7 +65,7 @@ func (h *history) pages(t *testing.T, rev uint64, f tuple.Filter) (out []tuple.T
 	}
 }
 
-func TestTuples_OrderIsOfCreationOrOfKinds(t *testing.T) {
+func TestTuples_AreOrderedByCreationOrShape(t *testing.T) {
 	s := ready(t)
 	apply(t, s, 2, write(t, OpTouch, "doc:a#viewer@user:x", "doc:a#editor@user:x", "doc:b#viewer@user:x"))
 	apply(t, s, 3, write(t, OpTouch, "doc:a#viewer@user:*", "doc:a#viewer@group:g#member", "doc:a#viewer@group:g"))

@@ -27,9 +27,9 @@ func churned(t *testing.T, rounds int) *Store {
 	return s
 }
 
-// TestScan_AsksWhereNothingIsYielded: a scan whose filter matches little must
+// TestScan_CanStopBetweenResults: a scan whose filter matches little must
 // be cancellable.
-func TestScan_AsksWhereNothingIsYielded(t *testing.T) {
+func TestScan_CanStopBetweenResults(t *testing.T) {
 	v := must[View](t)(churned(t, 40).View("default", 0))
 	for name, f := range map[string]tuple.Filter{
 		"all":        {Type: "folder"},
@@ -46,7 +46,7 @@ func TestScan_AsksWhereNothingIsYielded(t *testing.T) {
 	}
 }
 
-func TestScan_IsTuples(t *testing.T) {
+func TestScan_AgreesWithTuples(t *testing.T) {
 	eachSeed(t, 50, func(t *testing.T, h *history) {
 		v := must[View](t)(h.stores["plain"].View("default", 0))
 		always := func() bool { return true }
@@ -79,8 +79,8 @@ func TestScan_IsTuples(t *testing.T) {
 	})
 }
 
-// TestIter_NextWithinIsNextInPieces reads a row of many versions.
-func TestIter_NextWithinIsNextInPieces(t *testing.T) {
+// TestIter_NextWithinAgreesWithNext reads a row of many versions.
+func TestIter_NextWithinAgreesWithNext(t *testing.T) {
 	s := churned(t, 3)
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func founded(t *testing.T, secret []byte) *Store {
+func bootstrapped(t *testing.T, secret []byte) *Store {
 	t.Helper()
 	s := New(Options{})
 	apply(t, s, 1, Command{Kind: KindInit, ClusterID: "c", ClusterSecret: secret, Tenant: "default"})
@@ -13,7 +13,7 @@ func founded(t *testing.T, secret []byte) *Store {
 }
 
 func TestSecret_IsPartOfTheState(t *testing.T) {
-	s := founded(t, secret)
+	s := bootstrapped(t, secret)
 	if !bytes.Equal(s.Secret(), secret) {
 		t.Fatalf("%q", s.Secret())
 	}
@@ -23,14 +23,14 @@ func TestSecret_IsPartOfTheState(t *testing.T) {
 	}
 	_, one := s.Hash()
 	_, two := again.Hash()
-	_, other := founded(t, secret[1:]).Hash()
+	_, other := bootstrapped(t, secret[1:]).Hash()
 	if one != two || one == other {
 		t.Fatalf("hash after a restart equal: %v; hash with another secret equal: %v", one == two, one == other)
 	}
 }
 
-func TestSecret_IsGivenOnce(t *testing.T) {
-	s := founded(t, secret)
+func TestSecret_IsSetOnce(t *testing.T) {
+	s := bootstrapped(t, secret)
 	outs := apply(t, s, 2, Command{Kind: KindInit, ClusterID: "d", ClusterSecret: secret[1:], Tenant: "other"})
 	if outs[0].Code != CodeInvalid || !bytes.Equal(s.Secret(), secret) {
 		t.Fatal(outs[0])
@@ -47,8 +47,8 @@ func TestSecret_OfAnotherLengthIsRefused(t *testing.T) {
 	}
 }
 
-func TestVerify_FindsASecretThatIsNone(t *testing.T) {
-	s := founded(t, secret)
+func TestVerify_FindsAnInvalidSecret(t *testing.T) {
+	s := bootstrapped(t, secret)
 	s.state.Load().secret = secret[:3]
 	if s.Verify() == nil {
 		t.Fatal("not found")

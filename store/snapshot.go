@@ -87,7 +87,7 @@ func (s *Store) Capture() *Capture {
 
 func (s *Store) captureLocked() *Capture {
 	st := s.state.Load()
-	c := &Capture{state: st, requests: s.requests.kept, floor: s.requests.floor}
+	c := &Capture{state: st, requests: s.requests.entries, floor: s.requests.floor}
 	for _, ts := range st.sortedTenants() {
 		c.tenants = append(c.tenants, ts.capture())
 	}
@@ -165,7 +165,7 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 	sw.section(sectionTenant, binary.AppendUvarint(b, ts.info.Incarnation))
 	block := newFactBlock(ts.gen, ts.nodes, sw.yield)
 	for ref := uint32(1); ref <= ts.facts && sw.err == nil; ref++ {
-		created, deleted, keep := c.life(&ts, ref)
+		created, deleted, keep := c.lifetime(&ts, ref)
 		f := ts.gen.facts.at(ref)
 		if !keep || !c.selection.hasFact(f) || faulty.SnapshotDrops && ref == ts.facts {
 			continue
@@ -182,11 +182,11 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 	c.writeRecords(sw, ts.gen)
 }
 
-// life returns the revisions at which a fact was created and deleted, as of the
+// lifetime returns the revisions at which a fact was created and deleted, as of the
 // captured revision, and whether it must be stored: whether a view between the
 // horizon and that revision can see it. created is 0 if the fact was created at
 // or below the horizon. Call it in ascending order of ref.
-func (c *Capture) life(ts *captured, ref uint32) (created, deleted uint64, keep bool) {
+func (c *Capture) lifetime(ts *captured, ref uint32) (created, deleted uint64, keep bool) {
 	if created = ts.creationTimes.of(ref); created <= c.state.horizon {
 		created = 0
 	}
@@ -203,7 +203,7 @@ func (c *Capture) writeRecords(sw *sectionWriter, g *generation) {
 			continue
 		}
 		b = appendString(b, v.key)
-		b = append(b, flag(v.isDeletion))
+		b = append(b, boolByte(v.isDeletion))
 		b = appendString(b, string(v.value))
 		b = binary.AppendUvarint(b, v.created)
 		if len(b) >= bytesPerSection {

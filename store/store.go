@@ -202,7 +202,7 @@ func (s *Store) Stats() Stats {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	st := s.state.Load()
-	out := Stats{Revision: st.revision, Horizon: st.horizon, Requests: len(s.requests.kept)}
+	out := Stats{Revision: st.revision, Horizon: st.horizon, Requests: len(s.requests.entries)}
 	for _, ts := range st.sortedTenants() {
 		g := ts.gen.Load()
 		out.Tenants++

@@ -167,7 +167,7 @@ func TestApply_SchemaRevisionAndEmptyShapes(t *testing.T) {
 	}
 }
 
-func TestApply_DeletedTenantComesBackAsAnother(t *testing.T) {
+func TestApply_RecreatedTenantIsDistinct(t *testing.T) {
 	s := ready(t)
 	apply(t, s, 2, write(t, OpTouch, "doc:a#viewer@user:x"))
 	apply(t, s, 3, Command{Kind: KindDeleteTenant, Tenant: "default"})
@@ -189,7 +189,7 @@ func TestApply_DeletedTenantComesBackAsAnother(t *testing.T) {
 	}
 }
 
-func TestApply_TwoLivesOfATenantDifferInIncarnation(t *testing.T) {
+func TestApply_RecreatedTenantHasANewIncarnation(t *testing.T) {
 	s := ready(t)
 	outs := apply(t, s, 2, Command{Kind: KindDeleteTenant, Tenant: "default"}, Command{Kind: KindCreateTenant, Tenant: "default"})
 	if diff := cmp.Diff([]Code{OK, CodeInvalid}, codes(outs)); diff != "" {
@@ -197,9 +197,9 @@ func TestApply_TwoLivesOfATenantDifferInIncarnation(t *testing.T) {
 	}
 }
 
-// TestApply_LimitsAreThoseOfTheHistory compares a store full of dead versions
+// TestApply_LimitsCountRetainedHistory compares a store full of dead versions
 // with one that never had them: outcomes must not differ.
-func TestApply_LimitsAreThoseOfTheHistory(t *testing.T) {
+func TestApply_LimitsCountRetainedHistory(t *testing.T) {
 	a := New(Options{CollectMin: 1 << 30, MaxVersions: 20})
 	apply(t, a, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})
 	for rev := uint64(2); rev < 20; rev++ {
@@ -219,7 +219,7 @@ func TestApply_LimitsAreThoseOfTheHistory(t *testing.T) {
 	}
 }
 
-func TestApply_AFullTenantTakesWhatDeletes(t *testing.T) {
+func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
 	s := New(Options{MaxVersions: 2 * reservedShare}) // the last 2 are reserved
 	apply(t, s, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})
 	rev := uint64(1)
@@ -297,19 +297,19 @@ func TestApply_SchemaChangedIsNotKeptUnderTheRequestID(t *testing.T) {
 	}
 }
 
-func TestKept_FindsTheOutcomeOfTheSameBody(t *testing.T) {
+func TestRequestOutcome_FindsTheOutcomeOfTheSameBody(t *testing.T) {
 	s := ready(t)
 	c := write(t, OpCreate, "doc:a#viewer@user:x")
 	c.RequestID = uuid7(c.Time, 1)
-	if _, ok := s.Kept(&c); ok {
+	if _, ok := s.RequestOutcome(&c); ok {
 		t.Fatal("kept before it was applied")
 	}
 	apply(t, s, 2, c)
-	if out, ok := s.Kept(&c); !ok || out.Code != OK || out.Revision != 2 {
+	if out, ok := s.RequestOutcome(&c); !ok || out.Code != OK || out.Revision != 2 {
 		t.Fatal(out, ok)
 	}
 	c.Updates = nil
-	if _, ok := s.Kept(&c); ok {
+	if _, ok := s.RequestOutcome(&c); ok {
 		t.Fatal("kept under another body")
 	}
 }
@@ -369,9 +369,9 @@ func TestView_KeepsItsContentWhileTheStoreCollects(t *testing.T) {
 	}
 }
 
-// TestView_ReadersBesideTheWriter is for the race detector. Views must contain
+// TestView_ConcurrentReadersAndWriter is for the race detector. Views must contain
 // exactly the tuples of their revision at any time.
-func TestView_ReadersBesideTheWriter(t *testing.T) {
+func TestView_ConcurrentReadersAndWriter(t *testing.T) {
 	s := ready(t)
 	const last = 4000
 	var readers sync.WaitGroup
@@ -435,9 +435,9 @@ func TestSnapshot_WritingDoesNotSeeLaterWrites(t *testing.T) {
 	}
 }
 
-// TestRestore_RefusesDamage truncates a snapshot at every byte and flips a bit
+// TestRestore_RefusesCorruption truncates a snapshot at every byte and flips a bit
 // in every byte. Restore must name the section and leave the store unchanged.
-func TestRestore_RefusesDamage(t *testing.T) {
+func TestRestore_RefusesCorruption(t *testing.T) {
 	s := ready(t)
 	apply(t, s, 2, write(t, OpTouch, "doc:a#viewer@user:x[ip:{\"a\":1}]", "doc:a#viewer@group:g#member"),
 		Command{Kind: KindWrite, Tenant: "default", Records: []RecordUpdate{{Key: "k", Value: []byte("v")}}, RequestID: uuid7(1e15, 1), Time: 1e15})
@@ -469,8 +469,8 @@ func TestRestore_RefusesDamage(t *testing.T) {
 	}
 }
 
-// TestVerify_FindsDamage corrupts derived state, one part at a time.
-func TestVerify_FindsDamage(t *testing.T) {
+// TestVerify_FindsCorruption corrupts derived state, one part at a time.
+func TestVerify_FindsCorruption(t *testing.T) {
 	for name, damage := range map[string]func(g *generation){
 		"row counter":   func(g *generation) { g.counts.at(1).live++ },
 		"shape counter": func(g *generation) { g.traits.at(1).live.Add(1) },

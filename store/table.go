@@ -20,8 +20,8 @@ type table struct {
 
 const smallTable = 8 // slots of a new table
 
-// grown returns the number of slots after a table with n slots has grown.
-func grown(n int) int {
+// nextTableSize returns the number of slots after a table with n slots has grown.
+func nextTableSize(n int) int {
 	if n < 1<<12 {
 		return max(smallTable, 2*n)
 	}
@@ -32,8 +32,8 @@ func grown(n int) int {
 // one slot stays free, because it ends a search.
 func isFull(used, slots int) bool { return used*4 >= slots*3 }
 
-// place returns the slot, of n, at which the search for a tag begins.
-func place(tag uint32, n int) int {
+// homeSlot returns the slot, of n, at which the search for a tag begins.
+func homeSlot(tag uint32, n int) int {
 	return int(uint64(tag) * uint64(n) >> 32)
 }
 
@@ -50,7 +50,7 @@ func (t *table) probe(h uint64) probe {
 	if p == nil {
 		return probe{slots: &noSlots}
 	}
-	return probe{p, place(tag, len(*p)), tag}
+	return probe{p, homeSlot(tag, len(*p)), tag}
 }
 
 var noSlots []atomic.Uint64
@@ -94,7 +94,7 @@ func (t *table) insert(h uint64, ref uint32) {
 // have hash h.
 func (t *table) replace(h uint64, old, ref uint32) {
 	slots, tag := *t.slots.Load(), uint32(h>>32)
-	i := place(tag, len(slots))
+	i := homeSlot(tag, len(slots))
 	for uint32(slots[i].Load()) != old {
 		if i++; i == len(slots) {
 			i = 0
@@ -107,7 +107,7 @@ func (t *table) grow(old *[]atomic.Uint64) *[]atomic.Uint64 {
 	if old == nil {
 		old = new([]atomic.Uint64)
 	}
-	slots := make([]atomic.Uint64, grown(len(*old)))
+	slots := make([]atomic.Uint64, nextTableSize(len(*old)))
 	for i := range *old {
 		if s := (*old)[i].Load(); s != 0 {
 			put(slots, uint32(s>>32), uint32(s))
@@ -118,7 +118,7 @@ func (t *table) grow(old *[]atomic.Uint64) *[]atomic.Uint64 {
 }
 
 func put(slots []atomic.Uint64, tag, ref uint32) {
-	i := place(tag, len(slots))
+	i := homeSlot(tag, len(slots))
 	for slots[i].Load() != 0 {
 		if i++; i == len(slots) {
 			i = 0

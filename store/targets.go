@@ -117,9 +117,9 @@ type nodeSet struct {
 	list   []Node
 }
 
-func (s *nodeSet) has(n Node) bool { return s.filter&n.bit() != 0 && s.holds(n) }
+func (s *nodeSet) has(n Node) bool { return s.filter&n.bit() != 0 && s.inList(n) }
 
-func (s *nodeSet) holds(n Node) bool {
+func (s *nodeSet) inList(n Node) bool {
 	for _, m := range s.list {
 		if m == n {
 			return true

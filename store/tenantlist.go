@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// TenantsAfter lists up to most tenants whose names are greater than name,
+// TenantsAfter lists up to limit tenants whose names are greater than name,
 // ordered by name. It visits all tenants, but sorts only those it returns.
-func (s *Store) TenantsAfter(name string, most int) []TenantInfo {
-	if most <= 0 {
+func (s *Store) TenantsAfter(name string, limit int) []TenantInfo {
+	if limit <= 0 {
 		return nil
 	}
 	byName := func(a, b TenantInfo) int { return strings.Compare(a.Name, b.Name) }
@@ -19,13 +19,13 @@ func (s *Store) TenantsAfter(name string, most int) []TenantInfo {
 			continue
 		}
 		// Truncate the page only when it is twice as long as requested, so that
-		// each tenant costs O(log most).
-		if page = append(page, ts.info); len(page)/2 >= most {
+		// each tenant costs O(log limit).
+		if page = append(page, ts.info); len(page)/2 >= limit {
 			slices.SortFunc(page, byName)
-			page = page[:most]
-			end = page[most-1].Name
+			page = page[:limit]
+			end = page[limit-1].Name
 		}
 	}
 	slices.SortFunc(page, byName)
-	return page[:min(most, len(page))]
+	return page[:min(limit, len(page))]
 }

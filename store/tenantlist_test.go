@@ -26,10 +26,10 @@ func TestTenantsAfter_PagesAreAllTenants(t *testing.T) {
 	for range 20 {
 		var got []TenantInfo
 		for last := ""; ; {
-			most := 1 + r.IntN(200)
-			page := s.TenantsAfter(last, most)
+			limit := 1 + r.IntN(200)
+			page := s.TenantsAfter(last, limit)
 			got = append(got, page...)
-			if len(page) < most {
+			if len(page) < limit {
 				break
 			}
 			last = page[len(page)-1].Name
@@ -45,11 +45,11 @@ func TestTenantsAfter_TakesAnyNameAndNumber(t *testing.T) {
 	apply(t, s, 2, Command{Kind: KindCreateTenant, Tenant: "b"})
 	for _, c := range []struct {
 		after string
-		most  int
+		limit int
 		want  int
 	}{{"", math.MaxInt, 2}, {"", 0, 0}, {"", -1, 0}, {"a", 9, 2}, {"b", 9, 1}, {"bb", 9, 1}, {"default", 9, 0}, {"z", 9, 0}} {
-		if got := s.TenantsAfter(c.after, c.most); len(got) != c.want {
-			t.Errorf("%d after %q: %v", c.most, c.after, got)
+		if got := s.TenantsAfter(c.after, c.limit); len(got) != c.want {
+			t.Errorf("%d after %q: %v", c.limit, c.after, got)
 		}
 	}
 }

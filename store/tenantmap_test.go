@@ -12,9 +12,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestTenantMap_OldOnesDoNotChange makes random changes and compares all
+// TestTenantMap_IsImmutable makes random changes and compares all
 // versions of the map with Go maps.
-func TestTenantMap_OldOnesDoNotChange(t *testing.T) {
+func TestTenantMap_IsImmutable(t *testing.T) {
 	const seed = 1
 	r := rand.New(rand.NewPCG(seed, seed))
 	var m tenantMap
@@ -64,11 +64,11 @@ func smallTenants(tb testing.TB, n int) *Store {
 }
 
 func TestTenants_ManySmallOnesAreCheap(t *testing.T) {
-	const n, most = 2000, 6 << 10 // bytes
+	const n, maxBytes = 2000, 6 << 10 // bytes
 	before := heap()
 	s := smallTenants(t, n)
-	if each := (heap() - before) / n; each > most {
-		t.Errorf("a tenant of ten tuples takes %d bytes, %d are enough", each, most)
+	if each := (heap() - before) / n; each > maxBytes {
+		t.Errorf("a tenant of ten tuples takes %d bytes, %d are enough", each, maxBytes)
 	}
 	if got := s.Tenants(); len(got) != n+1 || !slices.IsSortedFunc(got, func(a, b TenantInfo) int { return strings.Compare(a.Name, b.Name) }) {
 		t.Errorf("%d tenants are listed", len(got))

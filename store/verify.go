@@ -23,12 +23,12 @@ func (s *Store) Verify() error {
 			return fmt.Errorf("verify tenant %q: %w", ts.info.Name, err)
 		}
 	}
-	if len(s.requests.index) != len(s.requests.kept) {
-		return fmt.Errorf("verify: %d request ids indexed, %d kept", len(s.requests.index), len(s.requests.kept))
+	if len(s.requests.index) != len(s.requests.entries) {
+		return fmt.Errorf("verify: %d request ids indexed, %d kept", len(s.requests.index), len(s.requests.entries))
 	}
-	for i := range s.requests.kept {
-		if q := s.requests.find(s.requests.kept[i].key); q != &s.requests.kept[i] {
-			return fmt.Errorf("verify: request %s is not found by its id", s.requests.kept[i].key.id)
+	for i := range s.requests.entries {
+		if q := s.requests.find(s.requests.entries[i].key); q != &s.requests.entries[i] {
+			return fmt.Errorf("verify: request %s is not found by its id", s.requests.entries[i].key.id)
 		}
 	}
 	return nil
@@ -68,7 +68,7 @@ func (v *verifier) facts() error {
 			return fmt.Errorf("tuple version %d is not found by its key", ref)
 		}
 		if block := int(ref / expiryBlock); d == 0 && x.expires != 0 {
-			if due, ok := v.g.expiries.due(block, x.expires); !ok || due != block {
+			if due, ok := v.g.expiries.nextExpired(block, x.expires); !ok || due != block {
 				return fmt.Errorf("tuple version %d is not found by its expiry", ref)
 			}
 		}
@@ -153,7 +153,7 @@ func (v *verifier) counters() error {
 	}
 	for i := uint32(1); i <= v.g.traits.len(); i++ {
 		c := v.g.traits.at(i)
-		if c.live.Load() != counts[c.traits] || (c.latest != 0) != c.traits.Expiring {
+		if c.live.Load() != counts[c.traits] || (c.maxExpiry != 0) != c.traits.Expiring {
 			return fmt.Errorf("shape %d counts %d live tuples, has %d", c.traits.Shape, c.live.Load(), counts[c.traits])
 		}
 		delete(counts, c.traits)

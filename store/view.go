@@ -11,7 +11,7 @@ import (
 
 var (
 	// ErrHorizon is returned for revisions that are no longer readable.
-	ErrHorizon = errors.New("revision lies below the horizon")
+	ErrHorizon = errors.New("revision is below the horizon")
 	// ErrFuture is returned for revisions that have not been applied yet.
 	ErrFuture = errors.New("revision is not applied yet")
 	// ErrDropped is returned while a snapshot replaces data that Drop has
@@ -107,7 +107,7 @@ type Fact struct {
 // Find returns the tuple with that object, shape and subject, if it is visible.
 // The cost does not depend on the length of the object's row.
 func (v View) Find(object Node, shape ShapeID, subject Node) (fact Fact, ok bool) {
-	fact, ok, _ = v.g.seen(object, shape, subject, v.limit, v.rev)
+	fact, ok, _ = v.g.findVisible(object, shape, subject, v.limit, v.rev)
 	return fact, ok
 }
 
@@ -115,13 +115,13 @@ func (v View) Find(object Node, shape ShapeID, subject Node) (fact Fact, ok bool
 // skipped. This part of the cost grows with the writes after the view's
 // revision.
 func (v View) FindCounted(object Node, shape ShapeID, subject Node) (fact Fact, ok bool, skipped int) {
-	return v.g.seen(object, shape, subject, v.limit, v.rev)
+	return v.g.findVisible(object, shape, subject, v.limit, v.rev)
 }
 
-// seen implements FindCounted. The methods of View that a graph walk calls only
+// findVisible implements FindCounted. The methods of View that a graph walk calls only
 // forward to functions like this one, so that they are inlined: copying the
 // View would cost as much as the lookup.
-func (g *generation) seen(object Node, shape ShapeID, subject Node, limit uint32, rev uint64) (fact Fact, ok bool, skipped int) {
+func (g *generation) findVisible(object Node, shape ShapeID, subject Node, limit uint32, rev uint64) (fact Fact, ok bool, skipped int) {
 	ref, x, skipped := g.find(object, shape, subject, limit, rev)
 	if ref == 0 {
 		return Fact{}, false, skipped
@@ -190,10 +190,10 @@ func (v View) Reverse(subject Node, shape ShapeID) Iter {
 }
 
 // PlainObjects appends the objects of Reverse(subject, shape) to out, newest
-// first. ok is false if there are more than most, or if a tuple is not visible
+// first. ok is false if there are more than maxCount, or if a tuple is not visible
 // or has a caveat or an expiry; the appended nodes are then meaningless, and
 // the caller must use Reverse.
-func (v *View) PlainObjects(subject Node, shape ShapeID, most int, out []Node) (all []Node, ok bool) {
+func (v *View) PlainObjects(subject Node, shape ShapeID, maxCount int, out []Node) (all []Node, ok bool) {
 	p, at := v.g.nodes.at(subject)
 	value := p.value(at, keyOf(shape, reverse))
 	switch {
@@ -207,7 +207,7 @@ func (v *View) PlainObjects(subject Node, shape ShapeID, most int, out []Node) (
 	}
 	list := uint32(value)
 	n := listHead(load(&p.body[list])).len()
-	if n > most {
+	if n > maxCount {
 		return out, false
 	}
 	for postings := p.body[list+1:][:n]; len(postings) > 0; {
@@ -242,13 +242,13 @@ func (it *Iter) Next() bool {
 	return found
 }
 
-// NextWithin is Next, but skips at most most invisible versions, for callers
+// NextWithin is Next, but skips at most maxCount invisible versions, for callers
 // with a deadline. If it has found nothing, more says whether to call it again.
-func (it *Iter) NextWithin(most int) (found, more bool) {
-	for ; it.row.n > 0 && most > 0; most-- {
+func (it *Iter) NextWithin(maxCount int) (found, more bool) {
+	for ; it.row.n > 0 && maxCount > 0; maxCount-- {
 		it.row.n--
 		it.cur = it.row.at(it.row.n)
-		if it.cur.ref() <= it.limit && (!it.cur.isMarked() || !it.g.endedBy(it.g.facts.at(it.cur.ref()), it.rev)) {
+		if it.cur.ref() <= it.limit && (!it.cur.isMarked() || !it.g.hasEndedBy(it.g.facts.at(it.cur.ref()), it.rev)) {
 			return true, true
 		}
 		it.skipped++
@@ -303,7 +303,9 @@ func (v View) Record(key string) (value []byte, rev uint64, ok bool) {
 // above the horizon at the time of the view, and the one that was current at
 // the horizon. Deletions are not included. Record returns the value in a view
 // at each of these revisions.
-func (v View) RecordVersions(key string) []uint64 { return v.g.records.written(key, v.horizon, v.rev) }
+func (v View) RecordVersions(key string) []uint64 {
+	return v.g.records.writeRevisions(key, v.horizon, v.rev)
+}
 
 // Shapes yields the classes of tuples and their number of live tuples,
 // including expired ones, at the newest revision (not the view's).

@@ -130,7 +130,7 @@ func (w *watch) revision(at *revChanges) {
 // skips were created by the same revision.
 func (w *watch) created(ref uint32, at *revChanges) {
 	x := w.g.extra(w.g.facts.at(ref))
-	if ended(x, at.rev) {
+	if hasEnded(x, at.rev) {
 		return
 	}
 	older := x.older

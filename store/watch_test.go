@@ -278,9 +278,9 @@ func TestChanges_NoticeThatTheListIsTrimmed(t *testing.T) {
 	}
 }
 
-// TestChanges_BesideTheWriter follows a store that writes and trims, for the
+// TestChanges_WithAConcurrentWriter follows a store that writes and trims, for the
 // race detector. Each revision must be complete and arrive once, in order.
-func TestChanges_BesideTheWriter(t *testing.T) {
+func TestChanges_WithAConcurrentWriter(t *testing.T) {
 	s := ready(t)
 	const last = 3000
 	var readers sync.WaitGroup

@@ -37,14 +37,14 @@ func ParseFilter(s string) (Filter, error) {
 	case hasID && f.ID == "" || hasSubjectID && f.SubjectID == "":
 		return Filter{}, &FieldError{"filter", s, "':' must be followed by an ID; to match every ID, omit the ':'"}
 	case hasRelation && relation == "" || hasSubjectRelation && f.SubjectRelation == "":
-		return Filter{}, &FieldError{"filter", s, "'#' must be followed by a relation; " + filterFix}
+		return Filter{}, &FieldError{"filter", s, "'#' must be followed by a relation; " + filterHint}
 	case hasSubject && f.SubjectType == "":
-		return Filter{}, &FieldError{"filter", s, "'@' must be followed by a type; " + filterFix}
+		return Filter{}, &FieldError{"filter", s, "'@' must be followed by a type; " + filterHint}
 	}
 	return f, f.Validate()
 }
 
-const filterFix = "expected type[:id][#relation][@type[:id][#relation]], for example doc#viewer, doc:readme@user:ann or @user:ann"
+const filterHint = "expected type[:id][#relation][@type[:id][#relation]], for example doc#viewer, doc:readme@user:ann or @user:ann"
 
 // cutFilterSubject splits a filter at the "@" that begins its subject.
 func cutFilterSubject(s string) (object, subject string, found bool) {
@@ -79,19 +79,19 @@ func (f Filter) Validate() error {
 	case f.Type == "" && f.ID != "":
 		return &FieldError{"filter.type", "", "an object ID requires the type"}
 	case f.Type != "" && !ValidType(f.Type):
-		return &FieldError{"filter.type", f.Type, nameFix}
+		return &FieldError{"filter.type", f.Type, nameHint}
 	case f.ID != "" && !ValidID(f.ID):
-		return &FieldError{"filter.id", f.ID, idFix}
+		return &FieldError{"filter.id", f.ID, idHint}
 	case f.Relation != "" && !ValidName(f.Relation):
-		return &FieldError{"filter.relation", f.Relation, nameFix}
+		return &FieldError{"filter.relation", f.Relation, nameHint}
 	case f.SubjectType == "" && (f.SubjectID != "" || f.SubjectRelation != ""):
 		return &FieldError{"filter.subject.type", "", "a subject ID or relation requires the type"}
 	case f.SubjectType != "" && !ValidType(f.SubjectType):
-		return &FieldError{"filter.subject.type", f.SubjectType, nameFix}
+		return &FieldError{"filter.subject.type", f.SubjectType, nameHint}
 	case f.SubjectID != "" && f.SubjectID != Wildcard && !ValidID(f.SubjectID):
-		return &FieldError{"filter.subject.id", f.SubjectID, idFix}
+		return &FieldError{"filter.subject.id", f.SubjectID, idHint}
 	case f.SubjectRelation != "" && f.SubjectRelation != Plain && !ValidName(f.SubjectRelation):
-		return &FieldError{"filter.subject.relation", f.SubjectRelation, nameFix}
+		return &FieldError{"filter.subject.relation", f.SubjectRelation, nameHint}
 	}
 	return nil
 }

@@ -14,14 +14,14 @@ var hashSeed = maphash.Comparable(maphash.MakeSeed(), 0)
 func Hash(of uint32, name string) uint64 {
 	h := hashSeed ^ uint64(of)<<32 ^ uint64(len(name))
 	for ; len(name) > 8; name = name[8:] {
-		h = fold(h, word(name))
+		h = fold(h, load64(name))
 	}
 	var last uint64
 	switch n := len(name); {
 	case n == 8:
-		last = word(name)
+		last = load64(name)
 	case n >= 4:
-		last = uint64(half(name)) | uint64(half(name[n-4:]))<<32
+		last = uint64(load32(name)) | uint64(load32(name[n-4:]))<<32
 	case n > 0:
 		last = uint64(name[0]) | uint64(name[n/2])<<8 | uint64(name[n-1])<<16
 	}
@@ -33,13 +33,13 @@ func fold(h, w uint64) uint64 {
 	return hi ^ lo
 }
 
-func word(s string) uint64 {
+func load64(s string) uint64 {
 	_ = s[7]
 	return uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 |
 		uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
 }
 
-func half(s string) uint32 {
+func load32(s string) uint32 {
 	_ = s[3]
 	return uint32(s[0]) | uint32(s[1])<<8 | uint32(s[2])<<16 | uint32(s[3])<<24
 }

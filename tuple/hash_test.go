@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestHash_TellsNamesApart: names of all lengths that differ in one byte or in their
+// TestHash_DistinguishesNames: names of all lengths that differ in one byte or in their
 // kind have different hashes, in both the upper and the lower half.
-func TestHash_TellsNamesApart(t *testing.T) {
+func TestHash_DistinguishesNames(t *testing.T) {
 	upper, lower, n := map[uint32]bool{}, map[uint32]bool{}, 0
 	add := func(of uint32, name string) {
 		h := Hash(of, name)

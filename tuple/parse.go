@@ -88,12 +88,12 @@ func (t *Tuple) parseSubjectAndTraits(s string) error {
 	return t.parseTraits(s[end:])
 }
 
-const traitFix = "after the subject, only a caveat, [name] or [name:{json}], and then [expiration:2030-01-02T15:04:05Z] are allowed"
+const traitHint = "after the subject, only a caveat, [name] or [name:{json}], and then [expiration:2030-01-02T15:04:05Z] are allowed"
 
 // parseTraits parses "", "[caveat:{json}]", "[expiration:time]" or both.
 func (t *Tuple) parseTraits(s string) error {
 	t.Caveat, t.Context, t.Expires = "", "", 0
-	bad := &FieldError{"tuple", s, traitFix}
+	bad := &FieldError{"tuple", s, traitHint}
 	body := s
 	if i := strings.LastIndex(s, "[expiration:"); i >= 0 && strings.HasSuffix(s, "]") {
 		at, err := time.Parse(time.RFC3339Nano, s[i+len("[expiration:"):len(s)-1])

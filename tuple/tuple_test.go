@@ -158,7 +158,7 @@ func TestFilter_MatchesByEachField(t *testing.T) {
 	}
 }
 
-func TestCanonicalContext_IsOneTextPerValue(t *testing.T) {
+func TestCanonicalContext_IsUniquePerValue(t *testing.T) {
 	for in, want := range map[string]string{
 		``: "", `{}`: "", `{ "b" : 1, "a" : [ 1.50 , "<é>" ] }`: `{"a":[1.50,"<é>"],"b":1}`,
 		`{"big":18446744073709551615}`: `{"big":18446744073709551615}`,

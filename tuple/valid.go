@@ -12,11 +12,11 @@ import (
 type FieldError struct {
 	Field string // "object.type", "subject.id", ...
 	Value string // the invalid text, as given
-	Fix   string // what a valid value looks like
+	Hint  string // what a valid value looks like
 }
 
 func (e *FieldError) Error() string {
-	return fmt.Sprintf("%s %s: %s", e.Field, quote(e.Value), e.Fix)
+	return fmt.Sprintf("%s %s: %s", e.Field, quote(e.Value), e.Hint)
 }
 
 // quote shortens long values to keep errors readable.
@@ -29,8 +29,8 @@ func quote(s string) string {
 }
 
 const (
-	nameFix = "use 1 to 64 letters, digits, '_' and '.', beginning with a letter and ending with a letter or digit; a type can have a prefix, for example \"acme/doc\""
-	idFix   = "use 1 to 1,024 bytes of UTF-8 without '#', spaces and control characters"
+	nameHint = "use 1 to 64 letters, digits, '_' and '.', beginning with a letter and ending with a letter or digit; a type can have a prefix, for example \"acme/doc\""
+	idHint   = "use 1 to 1,024 bytes of UTF-8 without '#', spaces and control characters"
 )
 
 // ValidName reports whether s is a valid name of a relation, permission or caveat.
@@ -96,10 +96,10 @@ func validRunes(s string) bool {
 // Validate checks names, IDs and lengths. field is the prefix of the error's field.
 func (o Object) Validate(field string) error {
 	if !ValidType(o.Type) {
-		return &FieldError{field + ".type", o.Type, nameFix}
+		return &FieldError{field + ".type", o.Type, nameHint}
 	}
 	if !ValidID(o.ID) {
-		return &FieldError{field + ".id", o.ID, idFix}
+		return &FieldError{field + ".id", o.ID, idHint}
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (o Object) Validate(field string) error {
 // userset of a wildcard is not.
 func (s Subject) Validate(field string) error {
 	if !ValidType(s.Type) {
-		return &FieldError{field + ".type", s.Type, nameFix}
+		return &FieldError{field + ".type", s.Type, nameHint}
 	}
 	if s.IsWildcard() {
 		if s.Relation != "" {
@@ -117,10 +117,10 @@ func (s Subject) Validate(field string) error {
 		return nil
 	}
 	if !ValidID(s.ID) {
-		return &FieldError{field + ".id", s.ID, idFix}
+		return &FieldError{field + ".id", s.ID, idHint}
 	}
 	if s.Relation != "" && !ValidName(s.Relation) {
-		return &FieldError{field + ".relation", s.Relation, nameFix}
+		return &FieldError{field + ".relation", s.Relation, nameHint}
 	}
 	return nil
 }
@@ -131,7 +131,7 @@ func (k Key) Validate() error {
 		return err
 	}
 	if !ValidName(k.Relation) {
-		return &FieldError{"relation", k.Relation, nameFix}
+		return &FieldError{"relation", k.Relation, nameHint}
 	}
 	return k.Subject.Validate("subject")
 }
@@ -143,7 +143,7 @@ func (t Tuple) Validate() error {
 		return err
 	}
 	if t.Caveat != "" && (!ValidType(t.Caveat) || t.Caveat == "expiration") {
-		return &FieldError{"caveat", t.Caveat, nameFix + "; \"expiration\" is reserved"}
+		return &FieldError{"caveat", t.Caveat, nameHint + "; \"expiration\" is reserved"}
 	}
 	if t.Context != "" {
 		if t.Caveat == "" {

@@ -6,9 +6,9 @@ import (
 	"unicode/utf8"
 )
 
-// TestValidID_IsWhatItsCharactersAllow compares the fast path with the definition,
+// TestValidID_AgreesWithValidRunes compares the fast path with the definition,
 // for every byte and every pair of bytes, alone and after other characters.
-func TestValidID_IsWhatItsCharactersAllow(t *testing.T) {
+func TestValidID_AgreesWithValidRunes(t *testing.T) {
 	allowed := func(s string) bool {
 		for _, r := range s {
 			if r == '#' || unicode.IsSpace(r) || unicode.IsControl(r) {

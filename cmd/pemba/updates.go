@@ -201,7 +201,7 @@ func (j *tupleJSON) tuple() (t tuple.Tuple, err error) {
 	if j.Expires != "" {
 		at, err := time.Parse(time.RFC3339Nano, j.Expires)
 		if err != nil || !tuple.ValidExpiry(at) {
-			return t, &tuple.FieldError{Field: "expires", Value: j.Expires, Fix: "an expiry looks like 2030-01-02T15:04:05Z and must be between 1970 and 2261"}
+			return t, &tuple.FieldError{Field: "expires", Value: j.Expires, Hint: "an expiry looks like 2030-01-02T15:04:05Z and must be between 1970 and 2261"}
 		}
 		t.Expires = at.UnixNano()
 	}

@@ -127,7 +127,7 @@ func (c *comparison) findPermissions() {
 		for _, e := range change.Effects {
 			isNamed[member{e.Type, e.Name}] = true
 		}
-		all = all || change.Cut
+		all = all || change.Truncated
 	}
 	types, isKnown := map[string]*objects{}, map[member]bool{}
 	for _, g := range []*graph.Graph{c.New, c.Old} {

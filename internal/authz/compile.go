@@ -14,7 +14,7 @@ import (
 
 // compile compiles a schema of at most most bytes.
 func compile(source string, maxSource int, syms *store.Symbols) (*graph.Graph, []schema.Warning, error) {
-	ast, err := schema.ParseWithin(source, maxSource)
+	ast, err := schema.ParseLimit(source, maxSource)
 	if err != nil {
 		return nil, nil, err
 	}

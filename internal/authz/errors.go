@@ -75,7 +75,7 @@ func internal(err error) *Error {
 // fieldError converts an error about one value.
 func fieldError(e *tuple.FieldError) *Error {
 	return &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: e.Field, Value: e.Value,
-		Message: fmt.Sprintf("%s %q is not valid", e.Field, truncate(e.Value)), Fix: e.Fix, Err: e}
+		Message: fmt.Sprintf("%s %q is not valid", e.Field, truncate(e.Value)), Fix: e.Hint, Err: e}
 }
 
 func truncate(s string) string {
@@ -130,7 +130,7 @@ func caveatError(e *graph.CaveatError) *Error {
 	var field *tuple.FieldError
 	if errors.As(e.Err, &field) {
 		return &Error{Code: Invalid, Reason: "INVALID_CONTEXT", Field: "context", Value: field.Value,
-			Message: fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, truncate(field.Value)), Fix: field.Fix,
+			Message: fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, truncate(field.Value)), Fix: field.Hint,
 			Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
 	}
 	fix := "the expression of the caveat fails with these values; correct the expression or the context"
@@ -170,7 +170,7 @@ func tupleError(err error) *Error {
 			fix = "change the tuple or the schema"
 		}
 		return &Error{Code: Invalid, Reason: "NOT_IN_SCHEMA", Field: refused.Field, Value: refused.Value,
-			Message: refused.What(), Fix: fix, Err: err}
+			Message: refused.Problem(), Fix: fix, Err: err}
 	case errors.As(err, &field):
 		return fieldError(field)
 	}

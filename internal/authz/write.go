@@ -155,7 +155,7 @@ func (s *Service) earlierOutcome(c *store.Command) (store.Outcome, bool) {
 	if c.RequestID == "" {
 		return store.Outcome{}, false
 	}
-	return s.node.Store().Kept(c)
+	return s.node.Store().RequestOutcome(c)
 }
 
 func schemaBusy() *Error {

@@ -30,7 +30,7 @@ func claims(changes []schema.Change) map[kind]said {
 		out[k] = s
 	}
 	for _, c := range changes {
-		if c.What == schema.DeclaredRelation || c.What == schema.DeclaredPermission {
+		if c.Decl == schema.DeclRelation || c.Decl == schema.DeclPermission {
 			add(kind{c.Type, c.Name}, c.Kind)
 		}
 		for _, e := range c.Effects {

@@ -200,7 +200,7 @@ func below(field string, err error) error {
 	}
 	name := field + "." + protoPath(strings.TrimPrefix(fe.Field, "filter."))
 	if fe.Value == "" {
-		return missing(name, fe.Fix)
+		return missing(name, fe.Hint)
 	}
-	return invalid(name, fe.Value, fe.Fix)
+	return invalid(name, fe.Value, fe.Hint)
 }

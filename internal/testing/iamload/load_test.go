@@ -106,7 +106,7 @@ func TestLoad_HasQuestionsOfBothAnswers(t *testing.T) {
 func stored(t *testing.T, l *Load) (*graph.Graph, store.View) {
 	t.Helper()
 	s := store.New(store.Options{})
-	parsed, err := schema.ParseWithin(l.Schema(), 16<<20)
+	parsed, err := schema.ParseLimit(l.Schema(), 16<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
