@@ -17,7 +17,7 @@ TOOLS    := bin/tools
 SIM      := Oracle|History|Crash|Sim
 RACY     := ./store ./graph ./check ./cluster ./internal/authz ./internal/api/native ./internal/api/guard ./client
 # Tests without goroutines that take long under the race detector.
-NOT_RACY := Rows_OfAnySize|Store_AgreesWithModel|SharedUnionsStaySmall|DepthIsThatOfCheck|Roles_AgreeWith|StepsAreBounded|WhatARowPasses|BytesPerTuple|RevisionsOfAnySize|AreTheSameEverywhere|OrderDependsOnlyOnTheView|PagesAddUp|AgreeWithTheModel|AgreesWithTheScan|AgreeWithTheTuples|ReplaceRefuses
+NOT_RACY := Rows_OfAnySize|Store_AgreesWithModel|SharedUnionsStaySmall|DepthAgreesWithCheck|Roles_AgreeWith|StepsAreBounded|CountSkippedVersions|BytesPerTuple|RevisionsOfAnySize|AreTheSameEverywhere|OrderDependsOnlyOnTheView|PagesAddUp|AgreeWithTheModel|AgreesWithTheScan|AgreeWithTheTuples|ReplaceRefuses
 
 .PHONY: help
 help: ## List the targets

@@ -24,7 +24,7 @@ func BenchmarkImpact(b *testing.B) {
 			}
 			q := impact.Question{
 				Old: w.graph, New: next, Changes: []schema.Change{{Truncated: true}}, // everything may change
-				Now: time.Now().UnixNano(), Turn: noTurn{}, Time: 2 * time.Second,
+				Now: time.Now().UnixNano(), Scheduler: noScheduler{}, Time: 2 * time.Second,
 			}
 			start := time.Now()
 			all, err := impact.Compare(b.Context(), w.view(b), &q)
@@ -43,7 +43,7 @@ func BenchmarkImpact(b *testing.B) {
 	}
 }
 
-type noTurn struct{}
+type noScheduler struct{}
 
-func (noTurn) Pause(ctx context.Context) error { return ctx.Err() }
-func (noTurn) Take(ctx context.Context) error  { return ctx.Err() }
+func (noScheduler) Pause(ctx context.Context) error   { return ctx.Err() }
+func (noScheduler) Acquire(ctx context.Context) error { return ctx.Err() }

@@ -67,7 +67,7 @@ func (w *world) remedies(b *testing.B, questions []graph.Question) {
 		if len(r.Remedies) > 0 {
 			found++
 		}
-		if r.IsCut {
+		if r.Truncated {
 			cut++
 		}
 	}

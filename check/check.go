@@ -24,8 +24,8 @@ import (
 const EntryCost = 384
 
 const (
-	defaultMaxCost   = 64 << 20
-	defaultLeastWork = 40
+	defaultMaxCost = 64 << 20
+	defaultMinWork = 40
 )
 
 // Options configures a Checker. The zero value is the default.
@@ -34,9 +34,9 @@ type Options struct {
 	MaxCost int64
 	// Limits apply to questions without limits of their own.
 	Limits graph.Limits
-	// LeastWork is the number of steps and reads from which a walk counts as expensive.
+	// MinWork is the number of steps and reads from which a walk counts as expensive.
 	// Walks that evaluate caveats always do. Default 40.
-	LeastWork int
+	MinWork int
 	// Eager caches every answer at once. By default, an answer is cached when the same
 	// question leads to an expensive walk for the second time.
 	Eager bool
@@ -45,7 +45,7 @@ type Options struct {
 // Checker answers questions. It is safe for concurrent use, also with Close.
 type Checker struct {
 	limits    graph.Limits
-	leastWork int                              // of an expensive walk
+	minWork   int                              // of an expensive walk
 	cache     *ristretto.Cache[uint64, *entry] // nil = off
 	seed      uint64
 	expensive []atomic.Uint32 // tags of recent questions with expensive walks, by hash; nil = eager
@@ -65,13 +65,13 @@ func New(o Options) (*Checker, error) {
 	if o.MaxCost < 0 {
 		return c, nil
 	}
-	most := o.MaxCost
-	if most == 0 {
-		most = defaultMaxCost
+	maxCost := o.MaxCost
+	if maxCost == 0 {
+		maxCost = defaultMaxCost
 	}
 	cache, err := ristretto.NewCache(&ristretto.Config[uint64, *entry]{
-		NumCounters:        max(64, 10*(most/EntryCost)),
-		MaxCost:            most,
+		NumCounters:        max(64, 10*(maxCost/EntryCost)),
+		MaxCost:            maxCost,
 		BufferItems:        64,
 		IgnoreInternalCost: true, // EntryCost has it
 		KeyToHash:          func(h uint64) (uint64, uint64) { return h, 0 },
@@ -81,8 +81,8 @@ func New(o Options) (*Checker, error) {
 	}
 	c.cache = cache
 	if !o.Eager && !faulty.On { // the fault harness asks only cheap questions
-		c.leastWork = cmp.Or(o.LeastWork, defaultLeastWork)
-		c.expensive = make([]atomic.Uint32, tagSlots(most/EntryCost))
+		c.minWork = cmp.Or(o.MinWork, defaultMinWork)
+		c.expensive = make([]atomic.Uint32, tagSlots(maxCost/EntryCost))
 	}
 	return c, nil
 }
@@ -94,7 +94,7 @@ func (c *Checker) Close() {
 	}
 	c.closing.Do(func() {
 		for i := range c.stats {
-			c.stats[i].using.Lock() // and never unlock it: nothing uses the cache any more
+			c.stats[i].closeMu.Lock() // and never unlock it: nothing uses the cache any more
 		}
 		c.cache.Close()
 	})
@@ -132,7 +132,7 @@ func (c *Checker) Check(ctx context.Context, g *graph.Graph, v store.View, q *gr
 // finishWalk caches and counts the answer to a single question.
 func (c *Checker) finishWalk(p *probe, g *graph.Graph, v store.View, r *graph.Resolved, a *graph.Answer, err error) {
 	c.admit(p, g, v, r, a, err)
-	var done walked
+	var done walkCost
 	done.add(a)
 	c.count(&done)
 }
@@ -172,7 +172,7 @@ func (c *Checker) admit(p *probe, g *graph.Graph, v store.View, r *graph.Resolve
 	if !p.cacheable {
 		return
 	}
-	if err == nil && a.Decision != graph.Conditional && (a.Steps+a.Reads >= c.leastWork || a.UsedContext) {
+	if err == nil && a.Decision != graph.Conditional && (a.Steps+a.Reads >= c.minWork || a.UsedContext) {
 		if p.repeated {
 			c.put(&p.lookup, newEntry(&p.lookup, g, v, r, *a))
 		} else {
@@ -183,16 +183,16 @@ func (c *Checker) admit(p *probe, g *graph.Graph, v store.View, r *graph.Resolve
 	p.release()
 }
 
-// walked is the number of some walks, and their total cost.
-type walked struct{ walks, steps, reads uint64 }
+// walkCost is the number of some walks, and their total cost.
+type walkCost struct{ walks, steps, reads uint64 }
 
-func (w *walked) add(a *graph.Answer) {
+func (w *walkCost) add(a *graph.Answer) {
 	w.walks++
 	w.steps += uint64(a.Steps)
 	w.reads += uint64(a.Reads)
 }
 
-func (c *Checker) count(w *walked) {
+func (c *Checker) count(w *walkCost) {
 	if w.walks == 0 {
 		return
 	}
@@ -205,16 +205,16 @@ func (c *Checker) count(w *walked) {
 // find returns the cached answer to a question, if it is valid at v and now.
 func (c *Checker) find(k *lookup, v store.View, now int64) (*entry, bool) {
 	n := c.counters()
-	if !n.using.TryRLock() {
+	if !n.closeMu.TryRLock() {
 		return nil, false
 	}
 	e, ok := c.cache.Get(k.hash)
-	n.using.RUnlock()
+	n.closeMu.RUnlock()
 	switch {
 	case !ok || !k.equals(&e.key):
 		n.misses.Add(1)
 		return nil, false
-	case !e.holds(v, now):
+	case !e.isValid(v, now):
 		n.stale.Add(1)
 		return nil, false
 	}
@@ -238,10 +238,10 @@ func (c *Checker) tag(hash uint64) (*atomic.Uint32, uint32) {
 
 func (c *Checker) put(k *lookup, e *entry) {
 	n := c.counters()
-	if !n.using.TryRLock() {
+	if !n.closeMu.TryRLock() {
 		return
 	}
-	defer n.using.RUnlock()
+	defer n.closeMu.RUnlock()
 	if c.cache.Set(k.hash, e, int64(EntryCost+len(e.key.rest))) {
 		n.sets.Add(1)
 	} else {
@@ -259,12 +259,12 @@ type Result struct {
 // which has the same length. It sets the limits of questions without any to those of the Checker.
 func (c *Checker) Batch(ctx context.Context, g *graph.Graph, v store.View, qs []graph.Question, out []Result) {
 	var (
-		resolved [together]graph.Resolved
-		errs     [together]error
-		done     walked
+		resolved [batchChunk]graph.Resolved
+		errs     [batchChunk]error
+		done     walkCost
 	)
 	for len(qs) > 0 {
-		n := min(len(qs), together)
+		n := min(len(qs), batchChunk)
 		for i := range qs[:n] {
 			if qs[i].Limits == (graph.Limits{}) {
 				qs[i].Limits = c.limits
@@ -277,13 +277,13 @@ func (c *Checker) Batch(ctx context.Context, g *graph.Graph, v store.View, qs []
 	c.count(&done)
 }
 
-// checkResolved is Batch for up to together questions that were resolved, with errors in errs.
-func (c *Checker) checkResolved(ctx context.Context, g *graph.Graph, v store.View, rs []graph.Resolved, errs []error, out []Result, done *walked) {
+// checkResolved is Batch for up to batchChunk questions that were resolved, with errors in errs.
+func (c *Checker) checkResolved(ctx context.Context, g *graph.Graph, v store.View, rs []graph.Resolved, errs []error, out []Result, done *walkCost) {
 	var (
-		probes  [together]probe
-		walks   [together]*graph.Resolved // of those that the cache does not answer
-		answers [together]graph.Answer
-		failed  [together]error
+		probes  [batchChunk]probe
+		walks   [batchChunk]*graph.Resolved // of those that the cache does not answer
+		answers [batchChunk]graph.Answer
+		failed  [batchChunk]error
 	)
 	for i := range rs {
 		out[i] = Result{Err: errs[i]}
@@ -305,9 +305,9 @@ func (c *Checker) checkResolved(ctx context.Context, g *graph.Graph, v store.Vie
 	}
 }
 
-// together is the number of questions of a batch that are resolved before they are walked. It is small,
+// batchChunk is the number of questions of a batch that are resolved before they are walked. It is small,
 // so that the data which was read for their names is still in the processor's cache.
-const together = 16
+const batchChunk = 16
 
 // stripes is the number of parts of the counters, a power of two. With several parts, processors rarely
 // wait for each other.
@@ -317,8 +317,8 @@ const stripes = 8
 type counters struct {
 	hits, misses, stale, sets, rejected, walks, steps, reads atomic.Uint64
 
-	using sync.RWMutex // held for reading while the cache is used, and for writing from Close on
-	_     [40]byte
+	closeMu sync.RWMutex // held for reading while the cache is used, and for writing from Close on
+	_       [40]byte
 }
 
 // counters returns the part for the current processor.

@@ -204,7 +204,7 @@ func TestCheck_ContextIsPartOfTheQuestion(t *testing.T) {
 	w.expect(q, 0, graph.Allowed, true)
 }
 
-func TestCheck_QuestionsOfTheirOwnAreNotCached(t *testing.T) {
+func TestCheck_ContextualQuestionsAreNotCached(t *testing.T) {
 	w := newWorld(t, Options{Eager: true})
 	w.change(store.OpTouch, "doc:a#viewer@user:ann", "group:x#member@user:bob")
 	given := w.question("doc:a#see@user:bob")
@@ -217,7 +217,7 @@ func TestCheck_QuestionsOfTheirOwnAreNotCached(t *testing.T) {
 }
 
 // All subjects that no tuple names have the same cached answer, until a tuple names one of them.
-func TestCheck_WhomNoTupleNamesIsOneSubject(t *testing.T) {
+func TestCheck_UnknownSubjectsShareAnEntry(t *testing.T) {
 	w := newWorld(t, Options{Eager: true})
 	w.change(store.OpTouch, "doc:a#viewer@user:ann")
 	w.expect(w.question("doc:a#see@user:new"), 0, graph.Denied, false)
@@ -300,8 +300,8 @@ func TestCheck_CacheChangesNoAnswer(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	w := newWorld(t, Options{MaxCost: -1})
 	checkers := []*Checker{w.checker}
-	for _, most := range []int64{0, 1, EntryCost, 20 * EntryCost} {
-		c, err := New(Options{MaxCost: most, Eager: true})
+	for _, maxCost := range []int64{0, 1, EntryCost, 20 * EntryCost} {
+		c, err := New(Options{MaxCost: maxCost, Eager: true})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -349,8 +349,8 @@ func TestCheck_CacheChangesNoAnswer(t *testing.T) {
 	}
 }
 
-// TestCheck_BesideAWriter asks while tuples change: what a view shows does not.
-func TestCheck_BesideAWriter(t *testing.T) {
+// TestCheck_WithAConcurrentWriter asks while tuples change: what a view shows does not.
+func TestCheck_WithAConcurrentWriter(t *testing.T) {
 	w := newWorld(t, Options{Eager: true})
 	w.change(store.OpTouch, "doc:a#viewer@group:x#member", "group:x#member@user:ann", "doc:b#viewer@user:ann")
 	stop := make(chan struct{})
@@ -407,7 +407,7 @@ func TestCheck_AWarmCheckAllocatesNothing(t *testing.T) {
 }
 
 func TestCheck_ExpensiveAnswersAreCachedWhenTheirQuestionRepeats(t *testing.T) {
-	w := newWorld(t, Options{LeastWork: 3})
+	w := newWorld(t, Options{MinWork: 3})
 	w.change(store.OpTouch, "doc:a#viewer@group:x#member", "group:x#member@group:y#member", "group:y#member@user:ann", "doc:a#banned@user:bob")
 	q := w.question("doc:a#see@user:ann")
 	w.expect(q, 0, graph.Allowed, false)

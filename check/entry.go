@@ -45,15 +45,15 @@ func (e *entry) answer() graph.Answer {
 	return graph.Answer{Decision: e.decision, Since: e.since, Until: e.until, UsedContext: e.usedContext}
 }
 
-// holds reports whether the answer is valid at v and now.
-func (e *entry) holds(v store.View, now int64) bool {
+// isValid reports whether the answer is valid at v and now.
+func (e *entry) isValid(v store.View, now int64) bool {
 	if faulty.CacheForEver {
 		return true
 	}
-	return e.since <= now && now < e.until && e.holdsAt(v)
+	return e.since <= now && now < e.until && e.isValidAt(v)
 }
 
-func (e *entry) holdsAt(v store.View) bool {
+func (e *entry) isValidAt(v store.View) bool {
 	rev, to := v.Revision(), e.to.Load()
 	if rev < e.from {
 		return false

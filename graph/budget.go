@@ -2,11 +2,11 @@ package graph
 
 import "context"
 
-// budget bounds the work of one question, and lets other questions take their turn.
+// budget bounds the work of one question, and lets other questions run.
 type budget struct {
-	ctx    context.Context
-	turn   Turn // nil = the question never waits for others
-	limits Limits
+	ctx       context.Context
+	scheduler Scheduler // nil = the question never waits for others
+	limits    Limits
 
 	steps     int   // programs entered on an object
 	reads     int   // lookups and tuples read
@@ -18,23 +18,23 @@ type budget struct {
 // pauseEvery is the number of reads between two pauses.
 const pauseEvery = 256
 
-// spend accounts for one read. It reports whether the question may continue.
-func (b *budget) spend() bool { return b.spendMore(1) }
+// chargeRead accounts for one read. It reports whether the question may continue.
+func (b *budget) chargeRead() bool { return b.chargeReads(1) }
 
-// spendMore accounts for n reads.
-func (b *budget) spendMore(n int) bool {
+// chargeReads accounts for n reads.
+func (b *budget) chargeReads(n int) bool {
 	if b.reads += n; b.reads <= b.nextPause {
 		return b.err == nil
 	}
 	return b.checkLimits()
 }
 
-// pause gives others their turn. It returns why the question must end, if it must.
+// pause lets other questions run. It returns why the question must end, if it must.
 func (b *budget) pause() error {
-	if b.turn == nil {
+	if b.scheduler == nil {
 		return b.ctx.Err()
 	}
-	return b.turn.Pause(b.ctx)
+	return b.scheduler.Pause(b.ctx)
 }
 
 // checkLimits looks at the limit and pauses.
@@ -44,12 +44,12 @@ func (b *budget) checkLimits() bool {
 	} else if b.err == nil {
 		b.err = b.pause()
 	}
-	b.plan()
+	b.schedulePause()
 	return b.err == nil
 }
 
-// plan sets the next pause: where the limit is reached, and every pauseEvery reads.
-func (b *budget) plan() {
+// schedulePause sets the next pause: where the limit is reached, and every pauseEvery reads.
+func (b *budget) schedulePause() {
 	b.nextPause = min(b.limits.Reads-b.skipped/skippedPerRead, b.reads|(pauseEvery-1))
 }
 
@@ -57,8 +57,8 @@ const (
 	// skippedPerRead is the number of versions invisible to the view that count as one read
 	// against the limit. They cost less than a read, and a row that is written often has many.
 	skippedPerRead = 16
-	// skippedAtOnce is the maximum number of them between two pauses.
-	skippedAtOnce = 4096
+	// maxSkippedPerPause is the maximum number of them between two pauses.
+	maxSkippedPerPause = 4096
 )
 
 // skip accounts for versions that are invisible to the view. It reports whether the question may
@@ -68,10 +68,10 @@ func (b *budget) skip(n int) bool {
 	if n == 0 {
 		return b.err == nil
 	}
-	before := b.skipped / skippedAtOnce
-	if b.skipped += n; b.skipped/skippedAtOnce != before {
+	before := b.skipped / maxSkippedPerPause
+	if b.skipped += n; b.skipped/maxSkippedPerPause != before {
 		return b.checkLimits()
 	}
-	b.plan()
-	return b.spendMore(0)
+	b.schedulePause()
+	return b.chargeReads(0)
 }

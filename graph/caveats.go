@@ -27,7 +27,7 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 	w.caveats.used = true
 	// A caveat costs as much as many reads, and may cost far more.
 	w.reads += caveatReads - 1
-	if !w.spend() {
+	if !w.chargeRead() {
 		return value{level: aborted}
 	}
 	if w.err = w.pause(); w.err == nil { // an evaluation may take long
@@ -44,20 +44,20 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 		return value{level: aborted}
 	case err != nil:
 		if values, _ := tuple.DecodeContext([]byte(stored)); values != nil {
-			if misfit := checkStored(t.caveat, values); misfit != nil {
-				err = misfit // not the question's mistake
+			if mismatch := checkStored(t.caveat, values); mismatch != nil {
+				err = mismatch // not the question's mistake
 			}
 		}
-		return w.fail(&CaveatError{t.name, w.tupleOf(object, sh, &seenTuple{subject: subject}).String(), err})
+		return w.fail(&CaveatError{t.name, w.tupleOf(object, sh, &rowTuple{subject: subject}).String(), err})
 	case len(missing) > 0:
-		return value{level: conditional, open: w.openNames(missing)}
+		return value{level: conditional, missing: w.missingBits(missing)}
 	case holds:
 		return value{level: allowed}
 	}
 	return value{level: denied}
 }
 
-// evaluate is t.caveat.Eval, but waits for the question's turn if that takes long.
+// evaluate is t.caveat.Eval, but waits for the scheduler if that takes long.
 func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, err error) {
 	args := w.caveats.context
 	if stored != "" {
@@ -78,9 +78,9 @@ func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, 
 	if holds, missing, err = t.caveat.EvalQuick(args); err != schema.ErrQuickLimit {
 		return holds, missing, err
 	}
-	if w.turn != nil {
+	if w.scheduler != nil {
 		begun := time.Now()
-		w.err = w.turn.Take(w.ctx)
+		w.err = w.scheduler.Acquire(w.ctx)
 		if w.caveats.time -= time.Since(begun); w.err != nil {
 			return false, nil, w.err
 		}
@@ -103,8 +103,8 @@ func (w *walk) checkCaveatTime() error {
 	return nil
 }
 
-// openNames returns the bits of names. Names past the 63rd share one bit.
-func (w *walk) openNames(names []string) uint64 {
+// missingBits returns the bits of names. Names past the 63rd share one bit.
+func (w *walk) missingBits(names []string) uint64 {
 	var bits uint64
 	for _, name := range names {
 		i := slices.Index(w.caveats.missing, name)

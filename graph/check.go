@@ -76,13 +76,13 @@ var walks = sync.Pool{New: func() any { return new(walk) }}
 
 // end drops references, so that a pooled walk does not keep a view in memory.
 func (w *walk) end() {
-	w.g, w.view, w.ctx, w.turn = nil, store.View{}, nil, nil
+	w.g, w.view, w.ctx, w.scheduler = nil, store.View{}, nil, nil
 	w.shortcut.rows.Close()
 	w.caveats.context, w.contextual, w.solver, w.err = nil, nil, nil, nil
 	if w.locals.n > 0 {
 		w.locals = locals{}
 	}
-	if len(w.caveats.values) > maxKept {
+	if len(w.caveats.values) > maxPooledCaveats {
 		w.caveats.values = nil // clear takes time for the largest size that the map ever had
 	}
 	clear(w.caveats.values)
@@ -91,23 +91,23 @@ func (w *walk) end() {
 	w.memo.shrink()
 }
 
-// maxKept is the largest number of caveats that a pooled walk keeps memory for.
-const maxKept = 1024
+// maxPooledCaveats is the largest number of caveats that a pooled walk keeps memory for.
+const maxPooledCaveats = 1024
 
 // answer evaluates a program on an object and stores the answer in out.
 func (w *walk) answer(program int32, object store.Node, out *Answer) error {
 	if w.err = w.ctx.Err(); w.err != nil {
-		return w.conclude(value{level: aborted}, program, object, out)
+		return w.toAnswer(value{level: aborted}, program, object, out)
 	}
 	w.view.PrefetchRows(w.subjects[0].Node)
-	if w.remembers || w.contextual != nil || w.locals.n > 0 || isLocal(object) {
-		return w.conclude(w.decide(program, object), program, object, out)
+	if w.reusesMemo || w.contextual != nil || w.locals.n > 0 || isLocal(object) {
+		return w.toAnswer(w.decide(program, object), program, object, out)
 	}
 	w.reverse.begin(w, program, object)
-	for w.shortcut.mode == SearchRandomly && w.err == nil && !w.reverse.isOver { // tests ask few expensive questions
+	for w.shortcut.mode == SearchRandomly && w.err == nil && !w.reverse.isDone { // tests ask few expensive questions
 		w.err = w.reverse.next()
 	}
-	err := w.conclude(w.decide(program, object), program, object, out)
+	err := w.toAnswer(w.decide(program, object), program, object, out)
 	if w.err == errReversed {
 		a := &w.reverse.answer
 		a.Steps, a.Reads = a.Steps+w.steps, a.Reads+w.reads
@@ -120,7 +120,7 @@ func (w *walk) answer(program int32, object store.Node, out *Answer) error {
 // decide tries the search first. Without it the answer is the same.
 func (w *walk) decide(program int32, object store.Node) value {
 	if s := w.g.programs[program].search; s >= 0 && w.maySearch() {
-		if !w.leads(program) {
+		if !w.canGrant(program) {
 			return value{level: denied}
 		}
 		if v, ok := w.search(s, object); ok {
@@ -130,8 +130,8 @@ func (w *walk) decide(program int32, object store.Node) value {
 	return w.call(program, object)
 }
 
-// conclude turns a value into an answer.
-func (w *walk) conclude(v value, program int32, object store.Node, out *Answer) error {
+// toAnswer turns a value into an answer.
+func (w *walk) toAnswer(v value, program int32, object store.Node, out *Answer) error {
 	if v.level == aborted && w.cycle.level == failed && w.err == nil {
 		w.depth = 0
 		v = w.solve(program, object)
@@ -144,7 +144,7 @@ func (w *walk) conclude(v value, program int32, object store.Node, out *Answer) 
 		if v.limit {
 			return w.causes[w.deep.cause]
 		}
-		out.Decision, out.Missing = Conditional, w.missing(v.open)
+		out.Decision, out.Missing = Conditional, w.missing(v.missing)
 	case failed:
 		return w.causes[v.cause]
 	case aborted:
@@ -158,7 +158,7 @@ func (w *walk) conclude(v value, program int32, object store.Node, out *Answer) 
 // reports false at the end of the row, or if the question has ended.
 func (w *walk) step(it *store.Iter) bool {
 	for {
-		found, more := it.NextWithin(skippedAtOnce)
+		found, more := it.NextWithin(maxSkippedPerPause)
 		if n := it.Skipped(); n > 0 && !w.skip(n) {
 			return false
 		}

@@ -37,10 +37,10 @@ func (w *world) churn(versions int, format string) {
 	}
 }
 
-// TestReads_CountWhatARowPasses: versions that a question does not see are work,
+// TestReads_CountSkippedVersions: versions that a question does not see are work,
 // however few tuples it reads; the limit ends it with an error, and what an
 // answer costs does not tell of them.
-func TestReads_CountWhatARowPasses(t *testing.T) {
+func TestReads_CountSkippedVersions(t *testing.T) {
 	for name, format := range map[string]string{
 		"an arrow's row": "doc:a#parent@doc:%d",
 		"usersets":       "doc:a#viewer@team:%d#lead",

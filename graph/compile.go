@@ -11,12 +11,12 @@ import (
 
 // Limits, so that a large schema compiles in bounded time to a graph of proportional size.
 const (
-	maxInlined  = 64      // programs inlined into one union
-	maxIncluded = 64      // programs that one program includes
-	maxCovers   = 1 << 12 // steps spent on finding covered arrows of one union
-	maxHops     = 1 << 20 // different arrows times the types that they go over
-	maxOver     = 1 << 23 // the same, counted for each occurrence in a union
-	maxTerms    = 1 << 22 // terms of all unions, after which nothing is inlined
+	maxInlined    = 64      // programs inlined into one union
+	maxIncluded   = 64      // programs that one program includes
+	maxCoverSteps = 1 << 12 // steps spent on finding covered arrows of one union
+	maxHops       = 1 << 20 // different arrows times the types that they go over
+	maxHopUses    = 1 << 23 // the same, counted for each occurrence in a union
+	maxTerms      = 1 << 22 // terms of all unions, after which nothing is inlined
 )
 
 // Compile turns a validated schema into a graph. It interns the names and shapes of the schema
@@ -30,7 +30,7 @@ func Compile(s *schema.Schema, y *store.Symbols) (*Graph, error) {
 		shared: map[sharedRewrite]int32{},
 	}
 	c.g.depends.Store(&map[dependsKey]dependsOn{})
-	c.g.backward.Store(&map[int32]*backward{})
+	c.g.reverseIndexes.Store(&map[int32]*reverseIndex{})
 	if err := c.declare(); err != nil {
 		return nil, err
 	}
@@ -46,9 +46,9 @@ func Compile(s *schema.Schema, y *store.Symbols) (*Graph, error) {
 			return nil, err
 		}
 	}
-	users := c.g.users()
+	users := c.g.dependents()
 	c.g.computeReach(users)
-	c.g.computeLoops()
+	c.g.computeCycles()
 	c.g.numberKinds()
 	c.g.findFamilies()
 	c.g.findSearches(users)
@@ -65,7 +65,7 @@ type compiler struct {
 	round   int32         // the program that is being compiled, from 1
 	inlines int           // programs inlined into it, and itself
 
-	over int // see maxOver
+	hopUses int // see maxHopUses
 
 	// By program, computed when needed: the programs that it includes only through unions.
 	inclusion [][]int32
@@ -158,7 +158,7 @@ func (c *compiler) allow(s *shape, t schema.TypeRestriction) error {
 		}
 		s.caveats = append(s.caveats, trait{c.g.syms.Intern(t.Caveat), t.Expiration, compiled, t.Caveat})
 	case t.Expiration:
-		s.lasting = true
+		s.expiring = true
 	default:
 		s.bare = true
 	}
@@ -253,8 +253,8 @@ func (c *compiler) cost(i int32) opcode {
 	case r.op == opProbe && g.shapes[r.to-1].form == wildcard:
 		return opMembers
 	case r.op == opUnion:
-		most := slices.MaxFunc(g.children[r.from:r.to], func(a, b int32) int { return cmp.Compare(c.cost(a), c.cost(b)) })
-		return c.cost(most)
+		costliest := slices.MaxFunc(g.children[r.from:r.to], func(a, b int32) int { return cmp.Compare(c.cost(a), c.cost(b)) })
+		return c.cost(costliest)
 	}
 	return r.op
 }
@@ -296,7 +296,7 @@ func (c *compiler) exclusion(p int32, e *schema.Exclusion) (int32, error) {
 func (c *compiler) arrow(p int32, e *schema.Arrow) (int32, error) {
 	g, op, within := c.g, opArrow, int32(0)
 	if e.All {
-		op, within = opAll, c.round // see computeLoops
+		op, within = opAll, c.round // see computeCycles
 	}
 	ts, err := c.relation(p, e.Tupleset)
 	if err != nil {
@@ -310,7 +310,7 @@ func (c *compiler) arrow(p int32, e *schema.Arrow) (int32, error) {
 		hops.to = int32(len(g.hops))
 		c.arrows[id] = hops
 	}
-	if c.over += int(hops.to - hops.from); len(g.hops) > maxHops || c.over > maxOver {
+	if c.hopUses += int(hops.to - hops.from); len(g.hops) > maxHops || c.hopUses > maxHopUses {
 		return 0, schema.Errors{schema.ErrorAt(e.Pos, e.Tupleset, "the arrows up to this one lead to too many types (more than %d in total)", maxHops)}
 	}
 	return c.share(rewrite{op, hops}, within), nil

@@ -16,16 +16,16 @@ func isLocal(n store.Node) bool { return n&localBit != 0 }
 
 // locals are the names of a question's local nodes. Up to two need no allocation.
 type locals struct {
-	few  [2]tuple.Object
-	n    int
-	more []tuple.Object
+	inline   [2]tuple.Object
+	n        int
+	overflow []tuple.Object
 }
 
 func (l *locals) at(i int) tuple.Object {
-	if i < len(l.few) {
-		return l.few[i]
+	if i < len(l.inline) {
+		return l.inline[i]
 	}
-	return l.more[i-len(l.few)]
+	return l.overflow[i-len(l.inline)]
 }
 
 // find returns the local node of o, 0 if it has none.
@@ -43,10 +43,10 @@ func (l *locals) node(o tuple.Object) store.Node {
 	if n := l.find(o); n != 0 {
 		return n
 	}
-	if l.n < len(l.few) {
-		l.few[l.n] = o
+	if l.n < len(l.inline) {
+		l.inline[l.n] = o
 	} else {
-		l.more = append(l.more, o)
+		l.overflow = append(l.overflow, o)
 	}
 	l.n++
 	return localBit | store.Node(l.n-1)
@@ -97,7 +97,7 @@ func (g *Graph) resolveContextual(v store.View, q *Question, r *Resolved) error 
 	if limit := r.limits.Contextual; len(q.Contextual) > limit {
 		return &LimitError{"contextual", limit, len(q.Contextual)}
 	}
-	r.isLong = true
+	r.isSpilled = true
 	r.contextual = &contextual{facts: map[contextualKey]*contextualTuple{}, rows: map[contextualRow][]contextualTuple{}}
 	seen := map[tuple.Key]bool{}
 	for i, t := range q.Contextual {

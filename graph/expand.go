@@ -20,7 +20,7 @@ type ExpandQuestion struct {
 	Contextual []tuple.Tuple  // as in Question
 	Now        int64          // Unix nanoseconds
 	Limits     Limits         // except Depth
-	Turn       Turn           // as in Question
+	Scheduler  Scheduler      // as in Question
 	Depth      int            // how many tuples deep usersets and arrows are followed; 0 = only the object itself, negative = no limit
 	MaxNodes   int            // default 10,000; more is a *LimitError
 }
@@ -34,7 +34,7 @@ const defaultNodes = 10_000
 func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuestion) (*Tree, Cost, error) {
 	asked := Question{Object: q.Object, Permission: q.Permission, Context: q.Context,
 		Contextual: q.Contextual, Now: q.Now, Limits: q.Limits}
-	r := Resolved{Context: q.Context, Now: q.Now, Turn: q.Turn, limits: q.Limits.withDefaults()}
+	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
 	if err := g.resolveObject(v, &asked, &r); err != nil {
 		return nil, Cost{}, err
 	}
@@ -54,14 +54,14 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuestion) (*T
 // expander is the state of one expansion. It works breadth first, so that everything is
 // expanded where it is fewest tuples deep.
 type expander struct {
-	w          *walk
-	depth      int
-	maxNodes   int
-	nodes      int
-	steps      int
-	seen       map[atom]bool
-	here, next []pending // on this level and one tuple deeper
-	err        error     // why the expansion has ended
+	w             *walk
+	depth         int
+	maxNodes      int
+	nodes         int
+	steps         int
+	seen          map[atom]bool
+	current, next []pending // on this level and one tuple deeper
+	err           error     // why the expansion has ended
 }
 
 // pending is a node without children so far.
@@ -72,12 +72,12 @@ type pending struct {
 
 func (x *expander) run(root atom) *Tree {
 	tree := x.add(&Tree{})
-	x.here = append(x.here, pending{tree, root})
-	for level := 0; len(x.here) > 0; level++ {
-		for i := 0; i < len(x.here) && x.canContinue(); i++ {
-			x.fill(x.here[i], x.depth < 0 || level < x.depth)
+	x.current = append(x.current, pending{tree, root})
+	for level := 0; len(x.current) > 0; level++ {
+		for i := 0; i < len(x.current) && x.canContinue(); i++ {
+			x.fill(x.current[i], x.depth < 0 || level < x.depth)
 		}
-		x.here, x.next = x.next, x.here[:0]
+		x.current, x.next = x.next, x.current[:0]
 	}
 	return tree
 }
@@ -127,7 +127,7 @@ func (x *expander) rewrite(e schema.Expr, a atom, follow bool) *Tree {
 	case *schema.Ref:
 		t.Text = ""
 		of := &x.w.g.types[x.w.g.programs[a.program].typ]
-		x.here = append(x.here, pending{t, atom{of.relations[e.Name], a.node}})
+		x.current = append(x.current, pending{t, atom{of.relations[e.Name], a.node}})
 	case *schema.Arrow:
 		t.Kind = TreeArrow
 		if e.All {
@@ -195,7 +195,7 @@ func (x *expander) read(leaves []leaf, n store.Node, sh *shape, program int32) [
 	if !x.canContinue() {
 		return leaves
 	}
-	for s := range x.w.seenTuples(n, sh) {
+	for s := range x.w.rowTuples(n, sh) {
 		if !s.isVisible() {
 			continue
 		}
@@ -223,7 +223,7 @@ func (x *expander) setCaveat(t *Tree, v value) {
 	case denied:
 		t.Caveat = CaveatFails
 	case conditional:
-		t.Caveat, t.Missing = CaveatOpen, x.w.missing(v.open)
+		t.Caveat, t.Missing = CaveatOpen, x.w.missing(v.missing)
 	case failed:
 		t.Caveat, t.Err = CaveatFailed, reasonOf(x.w.causes[v.cause])
 	case allowed:

@@ -9,26 +9,26 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// seenTuple is a tuple of a row, with what the question sees of it.
-type seenTuple struct {
+// rowTuple is a tuple of a row, with what the question sees of it.
+type rowTuple struct {
 	subject    store.Node
 	caveat     store.CaveatRef
 	contextual *contextualTuple // nil = the tuple is stored
 	expires    int64
 	value      value // of the tuple itself; aborted = the question has ended
-	barred     bool  // the schema does not allow it, so it is invisible
+	notAllowed bool  // the schema does not allow it, so it is invisible
 	expired    bool
 }
 
-// seenTuples yields the tuples of object n and shape sh, contextual ones first, including
+// rowTuples yields the tuples of object n and shape sh, contextual ones first, including
 // those that the question does not see. It ends early if the question has ended; then w.err is
 // set.
-func (w *walk) seenTuples(n store.Node, sh *shape) iter.Seq[seenTuple] {
-	return func(yield func(seenTuple) bool) {
+func (w *walk) rowTuples(n store.Node, sh *shape) iter.Seq[rowTuple] {
+	return func(yield func(rowTuple) bool) {
 		if w.contextual != nil {
 			facts := w.contextual.row(n, sh.id)
 			for i := range facts {
-				if s := w.seenContextual(sh, &facts[i]); !w.spend() || !yield(s) {
+				if s := w.contextualRowTuple(sh, &facts[i]); !w.chargeRead() || !yield(s) {
 					return
 				}
 			}
@@ -42,54 +42,54 @@ func (w *walk) seenTuples(n store.Node, sh *shape) iter.Seq[seenTuple] {
 			if w.contextual != nil && w.contextual.find(n, sh.id, f.Subject) != nil {
 				continue
 			}
-			if s := w.seenStored(sh, &f); !w.spend() || !yield(s) {
+			if s := w.storedRowTuple(sh, &f); !w.chargeRead() || !yield(s) {
 				return
 			}
 		}
 	}
 }
 
-// seenOf returns the tuple (n, shape, subject), if it exists.
-func (w *walk) seenOf(n store.Node, sh *shape, subject store.Node) (seenTuple, bool) {
-	if !w.spend() {
-		return seenTuple{}, false
+// rowTupleOf returns the tuple (n, shape, subject), if it exists.
+func (w *walk) rowTupleOf(n store.Node, sh *shape, subject store.Node) (rowTuple, bool) {
+	if !w.chargeRead() {
+		return rowTuple{}, false
 	}
 	if w.contextual != nil {
 		if f := w.contextual.find(n, sh.id, subject); f != nil {
-			return w.seenContextual(sh, f), true
+			return w.contextualRowTuple(sh, f), true
 		}
 	}
 	if subject == 0 || isLocal(n) || isLocal(subject) {
-		return seenTuple{}, false
+		return rowTuple{}, false
 	}
 	f, ok, passed := w.view.FindCounted(n, sh.id, subject)
 	if passed > 0 && !w.skip(passed) || !ok {
-		return seenTuple{}, false
+		return rowTuple{}, false
 	}
-	return w.seenStored(sh, &f), true
+	return w.storedRowTuple(sh, &f), true
 }
 
-func (w *walk) seenStored(sh *shape, f *store.Fact) seenTuple {
+func (w *walk) storedRowTuple(sh *shape, f *store.Fact) rowTuple {
 	v, visible := w.evalTuple(sh, f)
-	return w.seenTuple(seenTuple{subject: f.Subject, caveat: f.Caveat, expires: f.Expires, value: v}, visible)
+	return w.rowTuple(rowTuple{subject: f.Subject, caveat: f.Caveat, expires: f.Expires, value: v}, visible)
 }
 
-func (w *walk) seenContextual(sh *shape, f *contextualTuple) seenTuple {
+func (w *walk) contextualRowTuple(sh *shape, f *contextualTuple) rowTuple {
 	v, visible := w.evalContextual(sh, f)
-	return w.seenTuple(seenTuple{subject: f.subject, contextual: f, expires: f.expires, value: v}, visible)
+	return w.rowTuple(rowTuple{subject: f.subject, contextual: f, expires: f.expires, value: v}, visible)
 }
 
-func (w *walk) seenTuple(s seenTuple, visible bool) seenTuple {
+func (w *walk) rowTuple(s rowTuple, visible bool) rowTuple {
 	s.expired = s.expires != 0 && w.now >= s.expires
-	s.barred = !visible && !s.expired
+	s.notAllowed = !visible && !s.expired
 	return s
 }
 
 // isVisible reports whether the question sees the tuple.
-func (s *seenTuple) isVisible() bool { return !s.barred && !s.expired }
+func (s *rowTuple) isVisible() bool { return !s.notAllowed && !s.expired }
 
 // tupleOf returns the tuple of object n and shape sh.
-func (w *walk) tupleOf(n store.Node, sh *shape, s *seenTuple) *tuple.Tuple {
+func (w *walk) tupleOf(n store.Node, sh *shape, s *rowTuple) *tuple.Tuple {
 	y, subject := w.view.Symbols(), w.object(s.subject)
 	key := y.Shape(sh.id)
 	t := &tuple.Tuple{

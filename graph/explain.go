@@ -21,11 +21,11 @@ type Explanation struct {
 	Missing      []string // with Conditional: the parameters that would decide, sorted
 	Err          string   // why there is no decision; then Decision has no meaning
 	Steps, Reads int      // what Check costs
-	Spent        int      // reads of Check and of the explanation
+	TotalReads   int      // reads of Check and of the explanation
 	Since, Until int64    // the decision holds while Since <= now < Until
 
 	// Root explains the permission on the object. If the subject is allowed, it shows one
-	// short way that allows it, else everything that was tried. It has at most about 2,000
+	// short path that allows it, else everything that was tried. It has at most about 2,000
 	// steps and says where some are left out.
 	Root *Step
 }
@@ -45,7 +45,7 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Question) (*Explan
 	}
 	a, err := g.CheckResolved(ctx, v, &r)
 	if err != nil && !hasReasons(err) {
-		return &Explanation{Spent: a.Reads}, err
+		return &Explanation{TotalReads: a.Reads}, err
 	}
 	e := &Explanation{
 		Object: q.Object, Permission: q.Permission, Subjects: q.Subjects, Now: q.Now,
@@ -56,17 +56,17 @@ func (g *Graph) Explain(ctx context.Context, v store.View, q *Question) (*Explan
 	}
 	x := newExplainer(ctx, g, v, &r, e.Subjects)
 	x.w.limits.Reads = min(x.w.limits.Reads, maxExplained)
-	x.w.plan()
+	x.w.schedulePause()
 	if err == nil {
 		// The depth limit did not matter to the decision, so it must not hide reasons.
 		x.w.limits.Depth = math.MaxInt32
 	}
 	x.isDeep = errors.As(err, new(*LimitError))
 	e.Root = x.run(atom{r.Program, r.Object}, e)
-	e.Spent = e.Reads + x.w.reads
+	e.TotalReads = e.Reads + x.w.reads
 	x.end()
 	if x.err != nil {
-		return &Explanation{Spent: e.Spent}, fmt.Errorf("explain: %w", x.err)
+		return &Explanation{TotalReads: e.TotalReads}, fmt.Errorf("explain: %w", x.err)
 	}
 	return e, err
 }

@@ -135,9 +135,9 @@ func TestExplain_GroupsDoNotCountWhereItFails(t *testing.T) {
 	}
 }
 
-// TestExplain_FindsTheWayAmongCircles: each h leads to itself by its a, which is
+// TestExplain_FindsThePathAmongCycles: each h leads to itself by its a, which is
 // needed one level up.
-func TestExplain_FindsTheWayAmongCircles(t *testing.T) {
+func TestExplain_FindsThePathAmongCycles(t *testing.T) {
 	const n = 40
 	var b strings.Builder
 	b.WriteString("definition user {}\ndefinition doc {\nrelation base: user\npermission a0 = h0\npermission h0 = a0 + base\n")
@@ -237,7 +237,7 @@ func TestExplain_FewerReadsLeaveReasonsOut(t *testing.T) {
 					t.Fatalf("%s in %d reads: %s is %v, in truth %v\n%s", text, reads, name, o, want, textOf(e))
 				}
 			}
-			if strings.Contains(textOf(e), noteSpent) {
+			if strings.Contains(textOf(e), noteReadLimit) {
 				left++
 			}
 		}

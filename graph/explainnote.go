@@ -14,13 +14,13 @@ import (
 
 // Notes for steps that are not explained.
 const (
-	noteSpent = "omitted: the limit of reads is reached"
-	noteFull  = "omitted: the explanation is too long"
-	noteShown = "explained above"
-	noteCycle = "a cycle: this is already being evaluated above and adds nothing here"
+	noteReadLimit = "omitted: the limit of reads is reached"
+	noteFull      = "omitted: the explanation is too long"
+	noteShown     = "explained above"
+	noteCycle     = "a cycle: this is already being evaluated above and adds nothing here"
 )
 
-// unreachable says that the schema has no way from s to the subjects.
+// unreachable says that the schema has no path from s to the subjects.
 func (x *explainer) unreachable(s *Step) *Step {
 	var kinds []string
 	for _, sub := range x.subjects {
@@ -36,7 +36,7 @@ func (x *explainer) unreachable(s *Step) *Step {
 	return s
 }
 
-// unproved says that the way that allows a is not shown. Only limits can cause this.
+// unproved says that the path that allows a is not shown. Only limits can cause this.
 func (x *explainer) unproved(s *Step, a atom) {
 	s.Note = "omitted: the path that allows it is too long"
 	if x.err == nil && !x.isPartial() && x.proof.tries < maxTries {
@@ -54,7 +54,7 @@ func (x *explainer) absent(a atom, c *chooser) string {
 		sh := &w.g.shapes[i]
 		typ := w.g.types[sh.typ].name
 		switch {
-		case sh.form != plain && slices.Contains(c.shapes, i) || !w.leadsTo(sh):
+		case sh.form != plain && slices.Contains(c.shapes, i) || !w.shapeCanGrant(sh):
 		case sh.form == wildcard:
 			names = append(names, typ+":"+tuple.Wildcard)
 		case sh.form == userset:
@@ -90,16 +90,16 @@ func (x *explainer) unnamed(typ string, named []store.Node) []string {
 	return names
 }
 
-// leadsTo reports whether tuples of a shape can allow a subject.
-func (w *walk) leadsTo(sh *shape) bool {
+// shapeCanGrant reports whether tuples of a shape can allow a subject.
+func (w *walk) shapeCanGrant(sh *shape) bool {
 	if sh.form == userset {
-		return w.leads(sh.program)
+		return w.canGrant(sh.program)
 	}
 	return slices.ContainsFunc(w.subjects, func(s ResolvedSubject) bool { return s.Program < 0 && s.Type == sh.typ })
 }
 
-// restOf says how many tuples are left out, by outcome.
-func restOf(counts []int) string {
+// omittedText says how many tuples are left out, by outcome.
+func omittedText(counts []int) string {
 	var parts []string
 	for o, n := range counts {
 		if n > 0 {
@@ -113,7 +113,7 @@ func restOf(counts []int) string {
 const maxValue = 1024
 
 // caveat describes the evaluation of a tuple's caveat.
-func (x *explainer) caveat(sh *shape, t *tuple.Tuple, f *seenTuple) *CaveatUse {
+func (x *explainer) caveat(sh *shape, t *tuple.Tuple, f *rowTuple) *CaveatUse {
 	c := sh.caveatOf(t)
 	var s Step
 	x.setOutcome(&s, exactly(f.value))

@@ -7,27 +7,27 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// proof has one way that allows each part that an explanation has proved.
+// proof has one path that allows each part that an explanation has proved.
 //
-// The walk says what is allowed. Following any allowed part could lead in a circle: group a is
-// allowed as a member of b, and b as a member of a. So the search looks for a way that does
-// not pass through what it is to prove. A way depends only on ways that were found before it.
+// The walk says what is allowed. Following any allowed part could lead in a cycle: group a is
+// allowed as a member of b, and b as a member of a. So the search looks for a path that does
+// not pass through what it is to prove. A path depends only on paths that were found before it.
 // A failed search is remembered only until something on its path has been proved.
 //
-// Short ways are tried first: the search may follow no tuple, then one, two, four, ...
+// Short paths are tried first: the search may follow no tuple, then one, two, four, ...
 type proof struct {
-	proved  map[atom]bool
-	ways    map[part]proofWay // of unions, arrows and tuples
-	path    map[atom]bool
-	dead    map[atom]int // those without a way around the path -> how many tuples the search could follow
-	tries   int
-	nesting int
+	proved   map[atom]bool
+	branches map[part]proofBranch // of unions, arrows and tuples
+	path     map[atom]bool
+	deadEnds map[atom]int // those without a path around the path -> how many tuples the search could follow
+	tries    int
+	nesting  int
 }
 
-// proofWay is the chosen part of several that would do.
-type proofWay struct {
-	child int   // of a union
-	tuple found // of an arrow or a relation
+// proofBranch is the chosen part of several that would do.
+type proofBranch struct {
+	child int  // of a union
+	tuple edge // of an arrow or a relation
 }
 
 const (
@@ -37,14 +37,14 @@ const (
 )
 
 // prove searches with more and more tuples that it may follow. It reports whether it has found
-// a way.
+// a path.
 func (x *explainer) prove(try func(hops int) bool) bool {
 	for hops := 0; ; hops = min(max(1, 2*hops), maxFollowed) {
 		before := len(x.proof.proved)
 		if try(hops) {
 			return true
 		}
-		clear(x.proof.dead)
+		clear(x.proof.deadEnds)
 		if hops == maxFollowed && len(x.proof.proved) == before || !x.canContinue() {
 			return false
 		}
@@ -59,7 +59,7 @@ func (x *explainer) proveAtom(a atom, depth, hops int) bool {
 	if hops < 0 || p.path[a] || p.tries >= maxTries || p.nesting >= maxNesting {
 		return false
 	}
-	if with, isDead := p.dead[a]; isDead && with >= hops || !x.decide(a, depth).isAllowed() {
+	if with, isDead := p.deadEnds[a]; isDead && with >= hops || !x.decide(a, depth).isAllowed() {
 		return false
 	}
 	p.tries++
@@ -71,79 +71,79 @@ func (x *explainer) proveAtom(a atom, depth, hops int) bool {
 	if ok {
 		p.proved[a] = true
 	} else {
-		p.dead[a] = hops
+		p.deadEnds[a] = hops
 	}
 	return ok
 }
 
 func (x *explainer) provePart(a atom, e schema.Expr, depth, hops int) bool {
 	if ref, ok := e.(*schema.Ref); ok {
-		return x.proveAtom(x.refer(a, ref), depth, hops)
+		return x.proveAtom(x.resolveRef(a, ref), depth, hops)
 	}
 	at := part{a, e}
-	if _, known := x.proof.ways[at]; known {
+	if _, known := x.proof.branches[at]; known {
 		return true
 	}
-	w, ok := x.findWay(at, depth, hops)
+	w, ok := x.findBranch(at, depth, hops)
 	if ok {
-		x.proof.ways[at] = w
+		x.proof.branches[at] = w
 	}
 	return ok
 }
 
-func (x *explainer) findWay(at part, depth, hops int) (proofWay, bool) {
+func (x *explainer) findBranch(at part, depth, hops int) (proofBranch, bool) {
 	prove := func(e schema.Expr) bool { return x.provePart(at.atom, e, depth, hops) }
 	switch e := at.expr.(type) {
 	case *schema.Union:
 		i := slices.IndexFunc(e.Children, prove)
-		return proofWay{child: i}, i >= 0
+		return proofBranch{child: i}, i >= 0
 	case *schema.Intersection:
-		return proofWay{}, !slices.ContainsFunc(e.Children, func(c schema.Expr) bool { return !prove(c) })
+		return proofBranch{}, !slices.ContainsFunc(e.Children, func(c schema.Expr) bool { return !prove(c) })
 	case *schema.Exclusion:
-		return proofWay{}, prove(e.Base) && x.evaluate(at.atom, e.Minus, depth).isDenied()
+		return proofBranch{}, prove(e.Base) && x.evaluate(at.atom, e.Minus, depth).isDenied()
 	case *schema.Arrow:
 		if e.All { // the walk has evaluated it
-			return proofWay{}, x.evaluate(at.atom, e, depth).isAllowed()
+			return proofBranch{}, x.evaluate(at.atom, e, depth).isAllowed()
 		}
 		return x.findHop(at, e, depth, hops)
 	case *schema.Nil, *schema.Self:
-		return proofWay{}, x.evaluate(at.atom, e, depth).isAllowed()
+		return proofBranch{}, x.evaluate(at.atom, e, depth).isAllowed()
 	}
 	return x.findTuple(at, depth, hops)
 }
 
-func (x *explainer) findHop(at part, e *schema.Arrow, depth, hops int) (proofWay, bool) {
+func (x *explainer) findHop(at part, e *schema.Arrow, depth, hops int) (proofBranch, bool) {
 	for _, h := range x.w.g.hopsOf(at.program, e) {
-		if h.target < 0 || !x.w.leads(h.target) || !x.canContinue() {
+		if h.target < 0 || !x.w.canGrant(h.target) || !x.canContinue() {
 			continue
 		}
 		row := x.row(at.node, h.shape)
 		for i := range row {
-			if f := x.behind(&row[i], h.shape, h.target, depth+1); x.proveTuple(f, hops) {
-				return proofWay{tuple: f}, true
+			if f := x.edgeOf(&row[i], h.shape, h.target, depth+1); x.proveTuple(f, hops) {
+				return proofBranch{tuple: f}, true
 			}
 		}
 	}
-	return proofWay{}, false
+	return proofBranch{}, false
 }
 
 // findTuple looks for tuples that name a subject, then for those that name a group that
 // contains it, then for any userset.
-func (x *explainer) findTuple(at part, depth, hops int) (out proofWay, ok bool) {
+func (x *explainer) findTuple(at part, depth, hops int) (out proofBranch, ok bool) {
 	w := x.w
 	shapes := w.g.programs[at.program].shapes
 	for i := shapes.from; i < shapes.to && !ok; i++ {
 		if w.g.shapes[i].form == userset {
 			continue
 		}
-		x.eachNamed(at.atom, i, func(f found) {
+		x.eachNamed(at.atom, i, func(f edge) {
 			if f.bounds.isAllowed() && !ok {
-				out, ok = proofWay{tuple: f}, true
+				out, ok = proofBranch{tuple: f}, true
 			}
 		})
 	}
 	for i := shapes.from; i < shapes.to && !ok && x.canContinue(); i++ {
-		if sh := &w.g.shapes[i]; sh.form == userset && w.leads(sh.program) {
+		if sh := &w.g.shapes[i]; sh.form == userset && w.canGrant(sh.program) {
 			out, ok = x.findMember(at, i, x.deeper(sh.program, depth), hops)
 		}
 	}
@@ -151,15 +151,15 @@ func (x *explainer) findTuple(at part, depth, hops int) (out proofWay, ok bool) 
 }
 
 // findMember looks for a tuple that names a userset which allows a subject.
-func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proofWay, ok bool) {
+func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proofBranch, ok bool) {
 	w := x.w
 	sh := &w.g.shapes[shape]
-	try := func(s *seenTuple) bool {
-		out.tuple = x.behind(s, shape, sh.program, depth)
+	try := func(s *rowTuple) bool {
+		out.tuple = x.edgeOf(s, shape, sh.program, depth)
 		return x.proveTuple(out.tuple, hops)
 	}
 	named := func(n store.Node) bool {
-		s, ok := w.seenOf(at.node, sh, n)
+		s, ok := w.rowTupleOf(at.node, sh, n)
 		return ok && try(&s)
 	}
 	for i := range w.subjects {
@@ -180,15 +180,15 @@ func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proof
 	return out, false
 }
 
-// behind returns a tuple with its own value.
-func (x *explainer) behind(s *seenTuple, shape, program int32, depth int) found {
-	if x.looked++; x.looked%pauseEvery == 0 && x.err == nil { // tuples in memory do not count as reads
+// edgeOf returns a tuple with its own value.
+func (x *explainer) edgeOf(s *rowTuple, shape, program int32, depth int) edge {
+	if x.scanned++; x.scanned%pauseEvery == 0 && x.err == nil { // tuples in memory do not count as reads
 		x.err = x.w.pause()
 	}
-	return found{seenTuple: s, shape: shape, to: atom{program, s.subject}, depth: depth, bounds: exactly(s.value)}
+	return edge{rowTuple: s, shape: shape, to: atom{program, s.subject}, depth: depth, bounds: exactly(s.value)}
 }
 
 // proveTuple proves the program behind a valid tuple.
-func (x *explainer) proveTuple(f found, hops int) bool {
+func (x *explainer) proveTuple(f edge, hops int) bool {
 	return f.bounds.isAllowed() && x.proveAtom(f.to, f.depth, hops-1)
 }

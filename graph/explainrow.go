@@ -12,19 +12,19 @@ type rowKey struct {
 	shape int32 // index of graph.shapes
 }
 
-// found is a tuple of an explanation and where it leads.
-type found struct {
-	seenTuple *seenTuple
-	shape     int32 // index of graph.shapes
-	to        atom  // where it leads; program -1 = nowhere
-	depth     int   // of to
-	isHop     bool  // an arrow follows it
-	bounds    bounds
+// edge is a tuple of an explanation and where it leads.
+type edge struct {
+	rowTuple *rowTuple
+	shape    int32 // index of graph.shapes
+	to       atom  // where it leads; program -1 = nowhere
+	depth    int   // of to
+	isHop    bool  // an arrow follows it
+	bounds   bounds
 }
 
 // eachDirect yields the tuples of a that could allow a subject: those that name one, even if
 // they do not count, and those that name usersets.
-func (x *explainer) eachDirect(a atom, depth int, yield func(f found)) {
+func (x *explainer) eachDirect(a atom, depth int, yield func(f edge)) {
 	w := x.w
 	shapes := w.g.programs[a.program].shapes
 	for i := shapes.from; i < shapes.to && x.canContinue(); i++ {
@@ -33,7 +33,7 @@ func (x *explainer) eachDirect(a atom, depth int, yield func(f found)) {
 			x.eachNamed(a, i, yield)
 			continue
 		}
-		if !w.leads(sh.program) {
+		if !w.canGrant(sh.program) {
 			continue
 		}
 		row := x.row(a.node, i)
@@ -45,7 +45,7 @@ func (x *explainer) eachDirect(a atom, depth int, yield func(f found)) {
 
 // eachNamed yields the tuples of one shape of a that name a subject, or the wildcard of its
 // type.
-func (x *explainer) eachNamed(a atom, shape int32, yield func(f found)) {
+func (x *explainer) eachNamed(a atom, shape int32, yield func(f edge)) {
 	sh := &x.w.g.shapes[shape]
 	asked := map[store.Node]bool{}
 	for i := range x.w.subjects {
@@ -55,17 +55,17 @@ func (x *explainer) eachNamed(a atom, shape int32, yield func(f found)) {
 			continue
 		}
 		asked[node] = true
-		if f, ok := x.w.seenOf(a.node, sh, node); ok {
-			yield(found{seenTuple: &f, shape: shape, to: atom{program: -1}, bounds: exactly(f.value)})
+		if f, ok := x.w.rowTupleOf(a.node, sh, node); ok {
+			yield(edge{rowTuple: &f, shape: shape, to: atom{program: -1}, bounds: exactly(f.value)})
 		}
 	}
 }
 
 // eachArrow yields the tuples that an arrow of a follows. For .all() every tuple counts, for
 // other arrows those that can lead to a subject.
-func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, yield func(f found)) {
+func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, yield func(f edge)) {
 	for _, h := range x.w.g.hopsOf(a.program, e) {
-		leads := h.target >= 0 && x.w.leads(h.target)
+		leads := h.target >= 0 && x.w.canGrant(h.target)
 		if !leads && !e.All || !x.canContinue() {
 			continue
 		}
@@ -81,13 +81,13 @@ func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, yield func(f f
 }
 
 // row returns the tuples of one shape of an object.
-func (x *explainer) row(n store.Node, shape int32) []seenTuple {
+func (x *explainer) row(n store.Node, shape int32) []rowTuple {
 	key := rowKey{n, shape}
 	if row, known := x.rows[key]; known {
 		return row
 	}
-	var row []seenTuple
-	for s := range x.w.seenTuples(n, &x.w.g.shapes[shape]) {
+	var row []rowTuple
+	for s := range x.w.rowTuples(n, &x.w.g.shapes[shape]) {
 		row = append(row, s)
 	}
 	x.canContinue()
@@ -96,8 +96,8 @@ func (x *explainer) row(n store.Node, shape int32) []seenTuple {
 }
 
 // follow evaluates a tuple together with the program behind it.
-func (x *explainer) follow(s *seenTuple, shape, program int32, depth int) found {
-	f := x.behind(s, shape, program, depth)
+func (x *explainer) follow(s *rowTuple, shape, program int32, depth int) edge {
+	f := x.edgeOf(s, shape, program, depth)
 	switch {
 	case s.value.level == denied:
 	case program < 0:
@@ -120,21 +120,21 @@ func (x *explainer) deeper(program int32, depth int) int {
 // maxShown is the number of tuples that are shown of a row.
 const maxShown = 20
 
-// top has the most important tuples of a part: those that decide, or nearly do. It counts the
+// topEdges has the most important tuples of a part: those that decide, or nearly do. It counts the
 // others by outcome.
-type top struct {
-	found []found
+type topEdges struct {
+	edges []edge
 	note  string // which tuples are missing
 	rest  string // note about tuples that are left out, "" = none are
 }
 
-func (x *explainer) top(a atom, e schema.Expr, depth int) *top {
+func (x *explainer) topEdges(a atom, e schema.Expr, depth int) *topEdges {
 	if t, known := x.tops[part{a, e}]; known {
 		return t
 	}
-	t := &top{}
+	t := &topEdges{}
 	arrow, isArrow := e.(*schema.Arrow)
-	c := chooser{x: x, least: isArrow && arrow.All}
+	c := chooser{x: x, isMin: isArrow && arrow.All}
 	if isArrow {
 		if x.eachArrow(a, arrow, depth, c.add); c.n == 0 {
 			t.note = "no tuple of " + x.w.object(a.node).String() + "#" + arrow.Tupleset
@@ -143,9 +143,9 @@ func (x *explainer) top(a atom, e schema.Expr, depth int) *top {
 		x.eachDirect(a, depth, c.add)
 		t.note = x.absent(a, &c)
 	}
-	t.found, t.rest = c.choose()
+	t.edges, t.rest = c.choose()
 	if !x.canContinue() {
-		t.rest = noteSpent
+		t.rest = noteReadLimit
 	}
 	x.tops[part{a, e}] = t
 	return t
@@ -154,15 +154,15 @@ func (x *explainer) top(a atom, e schema.Expr, depth int) *top {
 // chooser selects tuples in one pass and keeps few of them in memory.
 type chooser struct {
 	x      *explainer
-	least  bool // the least value decides, not the greatest
+	isMin  bool // the least value decides, not the greatest
 	n      int
-	best   [aborted + 1][]found // by the level of their values, up to maxShown each
+	best   [aborted + 1][]edge // by the level of their values, up to maxShown each
 	counts [OutcomeAllowed + 1]int
 	shapes []int32      // of the tuples
 	named  []store.Node // by plain tuples
 }
 
-func (c *chooser) add(f found) {
+func (c *chooser) add(f edge) {
 	c.n++
 	if l := f.bounds.high.level; len(c.best[l]) < maxShown {
 		c.best[l] = append(c.best[l], f)
@@ -172,14 +172,14 @@ func (c *chooser) add(f found) {
 		c.shapes = append(c.shapes, f.shape)
 	}
 	if c.x.w.g.shapes[f.shape].form == plain {
-		c.named = append(c.named, f.seenTuple.subject)
+		c.named = append(c.named, f.rowTuple.subject)
 	}
 }
 
 // choose returns the tuples to show and a note about the others.
-func (c *chooser) choose() (shown []found, rest string) {
+func (c *chooser) choose() (shown []edge, rest string) {
 	order := c.best[:]
-	if !c.least {
+	if !c.isMin {
 		slices.Reverse(order)
 	}
 	for _, fs := range order {
@@ -191,5 +191,5 @@ func (c *chooser) choose() (shown []found, rest string) {
 	for _, f := range shown {
 		c.counts[c.x.outcome(f.bounds)]--
 	}
-	return shown, restOf(c.counts[:])
+	return shown, omittedText(c.counts[:])
 }

@@ -12,8 +12,8 @@ import (
 // maxSteps is the approximate largest number of steps of an explanation.
 const maxSteps = 2000
 
-// place is the position of a step in an explanation.
-type place struct {
+// position is the position of a step in an explanation.
+type position struct {
 	depth int // steps from the question's object to another one
 	level int // relations and permissions around it
 }
@@ -25,7 +25,7 @@ func (x *explainer) show(root atom) *Step {
 	for _, levels := range []int{math.MaxInt, 64, 32, 16, 12, 8, 6, 5, 4, 3, 2, 1} {
 		x.nodes, x.levels = 0, levels
 		clear(x.shown)
-		if s = x.atom(root, place{}); x.nodes < maxSteps {
+		if s = x.atom(root, position{}); x.nodes < maxSteps {
 			break
 		}
 	}
@@ -33,10 +33,10 @@ func (x *explainer) show(root atom) *Step {
 }
 
 // isFull reports whether nothing more is shown below a place.
-func (x *explainer) isFull(at place) bool { return x.nodes >= maxSteps || at.level >= x.levels }
+func (x *explainer) isFull(at position) bool { return x.nodes >= maxSteps || at.level >= x.levels }
 
 // atom explains one relation or permission of one object.
-func (x *explainer) atom(a atom, at place) *Step {
+func (x *explainer) atom(a atom, at position) *Step {
 	x.nodes++
 	if x.err == nil {
 		x.err = x.w.pause()
@@ -50,15 +50,15 @@ func (x *explainer) atom(a atom, at place) *Step {
 		s.Kind, s.Outcome = StepMember, OutcomeAllowed
 		return s
 	}
-	if !x.w.leads(a.program) {
+	if !x.w.canGrant(a.program) {
 		return x.unreachable(s)
 	}
 	b := x.decide(a, at.depth)
 	x.setOutcome(s, b)
 	switch {
 	case !b.isKnown():
-		s.Kind, s.Note = StepSkipped, noteSpent
-	case x.under[a]:
+		s.Kind, s.Note = StepSkipped, noteReadLimit
+	case x.inProgress[a]:
 		s.Kind, s.Note = StepCycle, noteCycle
 	case x.shown[a]:
 		s.Kind, s.Note = StepSkipped, noteShown
@@ -66,16 +66,16 @@ func (x *explainer) atom(a atom, at place) *Step {
 	case x.isFull(at):
 		s.Kind, s.Note = StepSkipped, noteFull
 	default:
-		x.under[a] = true
-		x.explain(s, a, place{at.depth, at.level + 1})
-		delete(x.under, a)
+		x.inProgress[a] = true
+		x.explain(s, a, position{at.depth, at.level + 1})
+		delete(x.inProgress, a)
 		x.shown[a] = true
 	}
 	return s
 }
 
 // explain adds the steps that a depends on.
-func (x *explainer) explain(s *Step, a atom, at place) {
+func (x *explainer) explain(s *Step, a atom, at position) {
 	e := x.w.g.programs[a.program].source.Rewrite
 	switch {
 	case !x.decide(a, at.depth).isAllowed():
@@ -92,9 +92,9 @@ func (x *explainer) explain(s *Step, a atom, at place) {
 }
 
 // part explains an expression in the definition of a.
-func (x *explainer) part(a atom, e schema.Expr, at place) *Step {
+func (x *explainer) part(a atom, e schema.Expr, at position) *Step {
 	if ref, ok := e.(*schema.Ref); ok {
-		return x.atom(x.refer(a, ref), at)
+		return x.atom(x.resolveRef(a, ref), at)
 	}
 	x.nodes++
 	s := &Step{Text: clip(schema.PrintExpr(e))}
@@ -127,37 +127,37 @@ func (x *explainer) part(a atom, e schema.Expr, at place) *Step {
 }
 
 // evaluatePart is evaluate, but first uses what has been proved.
-func (x *explainer) evaluatePart(a atom, e schema.Expr, at place) bounds {
-	if _, proved := x.proof.ways[part{a, e}]; proved {
+func (x *explainer) evaluatePart(a atom, e schema.Expr, at position) bounds {
+	if _, proved := x.proof.branches[part{a, e}]; proved {
 		return exactly(value{level: allowed})
 	}
 	return x.evaluate(a, e, at.depth)
 }
 
-// way returns the proved way of a part, if it is allowed.
-func (x *explainer) way(a atom, e schema.Expr, at place) (proofWay, bool) {
+// provedBranch returns the proved branch of a part, if it is allowed.
+func (x *explainer) provedBranch(a atom, e schema.Expr, at position) (proofBranch, bool) {
 	if x.evaluatePart(a, e, at).isAllowed() {
 		x.prove(func(hops int) bool { return x.provePart(a, e, at.depth, hops) })
 	}
-	w, ok := x.proof.ways[part{a, e}]
+	w, ok := x.proof.branches[part{a, e}]
 	return w, ok
 }
 
-func (x *explainer) children(s *Step, a atom, of []schema.Expr, at place) {
+func (x *explainer) children(s *Step, a atom, of []schema.Expr, at position) {
 	for _, e := range of {
 		s.Children = append(s.Children, x.part(a, e, at))
 	}
 }
 
-func (x *explainer) union(s *Step, a atom, e *schema.Union, at place) {
-	if w, ok := x.way(a, e, at); ok {
+func (x *explainer) union(s *Step, a atom, e *schema.Union, at position) {
+	if w, ok := x.provedBranch(a, e, at); ok {
 		x.children(s, a, e.Children[w.child:w.child+1], at)
 		return
 	}
 	x.children(s, a, e.Children, at)
 }
 
-func (x *explainer) exclusion(s *Step, a atom, e *schema.Exclusion, at place) {
+func (x *explainer) exclusion(s *Step, a atom, e *schema.Exclusion, at position) {
 	if !x.evaluatePart(a, e.Base, at).isDenied() {
 		x.children(s, a, []schema.Expr{e.Base, e.Minus}, at)
 		return
@@ -167,16 +167,16 @@ func (x *explainer) exclusion(s *Step, a atom, e *schema.Exclusion, at place) {
 	s.Children = []*Step{x.part(a, e.Base, at), minus}
 }
 
-func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, at place) {
+func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, at position) {
 	s.Kind = StepArrow
 	if e.All {
 		s.Kind = StepAll
 	}
-	if !slices.ContainsFunc(x.w.g.hopsOf(a.program, e), func(h hop) bool { return h.target >= 0 && x.w.leads(h.target) }) {
+	if !slices.ContainsFunc(x.w.g.hopsOf(a.program, e), func(h hop) bool { return h.target >= 0 && x.w.canGrant(h.target) }) {
 		x.unreachable(s)
 		return
 	}
-	if w, ok := x.way(a, e, at); ok && !e.All {
+	if w, ok := x.provedBranch(a, e, at); ok && !e.All {
 		s.Children = []*Step{x.tuple(a, &w.tuple, at)}
 		return
 	}
@@ -184,8 +184,8 @@ func (x *explainer) arrow(s *Step, a atom, e *schema.Arrow, at place) {
 }
 
 // direct explains the tuples of a.
-func (x *explainer) direct(s *Step, a atom, e schema.Expr, at place) {
-	if w, ok := x.way(a, e, at); ok {
+func (x *explainer) direct(s *Step, a atom, e schema.Expr, at position) {
+	if w, ok := x.provedBranch(a, e, at); ok {
 		s.Children = []*Step{x.tuple(a, &w.tuple, at)}
 		return
 	}
@@ -193,11 +193,11 @@ func (x *explainer) direct(s *Step, a atom, e schema.Expr, at place) {
 }
 
 // tuples explains the most important tuples of a relation or arrow.
-func (x *explainer) tuples(s *Step, a atom, e schema.Expr, at place) {
-	t := x.top(a, e, at.depth)
+func (x *explainer) tuples(s *Step, a atom, e schema.Expr, at position) {
+	t := x.topEdges(a, e, at.depth)
 	s.Note = cmp.Or(s.Note, t.note)
-	for i := range t.found {
-		s.Children = append(s.Children, x.tuple(a, &t.found[i], at))
+	for i := range t.edges {
+		s.Children = append(s.Children, x.tuple(a, &t.edges[i], at))
 	}
 	if t.rest != "" {
 		x.nodes++
@@ -206,12 +206,12 @@ func (x *explainer) tuples(s *Step, a atom, e schema.Expr, at place) {
 }
 
 // tuple explains one tuple of a or of its tupleset, and the program behind it.
-func (x *explainer) tuple(a atom, f *found, at place) *Step {
+func (x *explainer) tuple(a atom, f *edge, at position) *Step {
 	x.nodes++
 	sh := &x.w.g.shapes[f.shape]
-	s := &Step{Kind: StepTuple, Tuple: x.w.tupleOf(a.node, sh, f.seenTuple), Contextual: f.seenTuple.contextual != nil, Expired: f.seenTuple.expired}
+	s := &Step{Kind: StepTuple, Tuple: x.w.tupleOf(a.node, sh, f.rowTuple), Contextual: f.rowTuple.contextual != nil, Expired: f.rowTuple.expired}
 	x.setOutcome(s, f.bounds)
-	if !f.seenTuple.isVisible() {
+	if !f.rowTuple.isVisible() {
 		s.Note = "ignored, because the schema does not allow this tuple"
 		if s.Expired {
 			s.Note = "expired: it is " + tuple.FormatTime(x.w.now)
@@ -219,12 +219,12 @@ func (x *explainer) tuple(a atom, f *found, at place) *Step {
 		return s
 	}
 	if s.Tuple.Caveat != "" {
-		s.Caveat = x.caveat(sh, s.Tuple, f.seenTuple)
+		s.Caveat = x.caveat(sh, s.Tuple, f.rowTuple)
 	}
 	switch {
-	case f.seenTuple.value.level == denied:
+	case f.rowTuple.value.level == denied:
 	case f.to.program >= 0:
-		s.Children = []*Step{x.atom(f.to, place{f.depth, at.level})}
+		s.Children = []*Step{x.atom(f.to, position{f.depth, at.level})}
 	case f.isHop:
 		s.Note = s.Tuple.Subject.Type + " has no such relation or permission"
 	}
@@ -236,9 +236,9 @@ func (x *explainer) setOutcome(s *Step, b bounds) {
 	s.Outcome = x.outcome(b)
 	switch {
 	case s.Outcome == OutcomeSkipped:
-		s.Note = noteSpent
+		s.Note = noteReadLimit
 	case s.Outcome == OutcomeConditional:
-		s.Missing = x.w.missing(b.low.open)
+		s.Missing = x.w.missing(b.low.missing)
 	case s.Outcome != OutcomeFailed:
 	case b.isUndecided():
 		s.Err = x.w.causes[b.cycle-1].Error()

@@ -20,18 +20,18 @@ type explainer struct {
 	known    []bounds        // denied, allowed, and all others
 	solved   map[atom]bounds // by the solver
 	parts    map[part]bounds
-	rows     map[rowKey][]seenTuple
-	tops     map[part]*top
+	rows     map[rowKey][]rowTuple
+	tops     map[part]*topEdges
 	proof    proof
 
-	looked  int           // tuples
-	nodes   int           // shown
-	levels  int           // to be shown
-	under   map[atom]bool // being explained
-	shown   map[atom]bool // explained
-	isSpent bool          // the read limit is reached
-	isDeep  bool          // Check has exceeded the depth limit
-	err     error         // why the explanation has ended
+	scanned      int           // tuples
+	nodes        int           // shown
+	levels       int           // to be shown
+	inProgress   map[atom]bool // being explained
+	shown        map[atom]bool // explained
+	isOverBudget bool          // the read limit is reached
+	isDeep       bool          // Check has exceeded the depth limit
+	err          error         // why the explanation has ended
 }
 
 // part is an expression in the definition of a program, for one object; a nil expression means
@@ -81,11 +81,11 @@ func (b bounds) isKnown() bool     { return b.low.level != aborted && b.high.lev
 func newExplainer(ctx context.Context, g *Graph, v store.View, r *Resolved, subjects []tuple.Subject) *explainer {
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, r)
-	w.remembers = true
+	w.reusesMemo = true
 	return &explainer{w: w, subjects: subjects, values: map[atom]int32{},
 		known: []bounds{exactly(value{level: denied}), exactly(value{level: allowed})}, solved: map[atom]bounds{}, parts: map[part]bounds{},
-		rows: map[rowKey][]seenTuple{}, tops: map[part]*top{}, under: map[atom]bool{}, shown: map[atom]bool{},
-		proof: proof{proved: map[atom]bool{}, ways: map[part]proofWay{}, path: map[atom]bool{}, dead: map[atom]int{}}}
+		rows: map[rowKey][]rowTuple{}, tops: map[part]*topEdges{}, inProgress: map[atom]bool{}, shown: map[atom]bool{},
+		proof: proof{proved: map[atom]bool{}, branches: map[part]proofBranch{}, path: map[atom]bool{}, deadEnds: map[atom]int{}}}
 }
 
 func (x *explainer) end() {
@@ -94,19 +94,19 @@ func (x *explainer) end() {
 }
 
 // isPartial reports whether some values may differ from those of Check: because of the limits,
-// or where the depth limit depends on the way.
-func (x *explainer) isPartial() bool { return x.isSpent || x.isDeep || x.w.deep.level == failed }
+// or where the depth limit depends on the path.
+func (x *explainer) isPartial() bool { return x.isOverBudget || x.isDeep || x.w.deep.level == failed }
 
 // canContinue reports whether the walk may continue. After the read limit, the rest of the
 // explanation is left out.
 func (x *explainer) canContinue() bool {
-	if x.w.err != nil && !x.isSpent && x.err == nil {
+	if x.w.err != nil && !x.isOverBudget && x.err == nil {
 		var limit *LimitError
-		if x.isSpent = errors.As(x.w.err, &limit); !x.isSpent {
+		if x.isOverBudget = errors.As(x.w.err, &limit); !x.isOverBudget {
 			x.err = x.w.err
 		}
 	}
-	return x.err == nil && !x.isSpent
+	return x.err == nil && !x.isOverBudget
 }
 
 // decide returns the value of a, asked depth steps from the question's object.
@@ -159,7 +159,7 @@ func (x *explainer) solve(a atom, depth int) bounds {
 	for i, e := range w.memo.entries {
 		low, high := w.solver.lows[i], w.solver.highs[i]
 		if low.level == high.level {
-			low.open, low.limit = low.open|high.open, low.limit || high.limit
+			low.missing, low.limit = low.missing|high.missing, low.limit || high.limit
 			high = low
 		}
 		at := atom{e.program, e.node}
@@ -173,7 +173,7 @@ func (x *explainer) solve(a atom, depth int) bounds {
 // evaluate returns the value of an expression in a's definition.
 func (x *explainer) evaluate(a atom, e schema.Expr, depth int) bounds {
 	if ref, ok := e.(*schema.Ref); ok {
-		return x.decide(x.refer(a, ref), depth)
+		return x.decide(x.resolveRef(a, ref), depth)
 	}
 	if b, known := x.parts[part{a, e}]; known {
 		return b
@@ -212,7 +212,7 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 	case *schema.Arrow:
 		out = x.evaluateArrow(a, e, depth)
 	default: // *This, or no expression
-		x.eachDirect(a, depth, func(f found) { out = out.or(f.bounds) })
+		x.eachDirect(a, depth, func(f edge) { out = out.or(f.bounds) })
 	}
 	if !x.canContinue() {
 		return exactly(value{level: aborted})
@@ -223,19 +223,19 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 func (x *explainer) evaluateArrow(a atom, e *schema.Arrow, depth int) bounds {
 	if !e.All {
 		out := exactly(value{level: denied})
-		x.eachArrow(a, e, depth, func(f found) { out = out.or(f.bounds) })
+		x.eachArrow(a, e, depth, func(f edge) { out = out.or(f.bounds) })
 		return out
 	}
 	out, some := exactly(value{level: allowed}), false
-	x.eachArrow(a, e, depth, func(f found) { out, some = out.and(f.bounds), true })
+	x.eachArrow(a, e, depth, func(f edge) { out, some = out.and(f.bounds), true })
 	if !some {
 		out = exactly(value{level: denied})
 	}
 	return out
 }
 
-// refer returns the atom that a reference in a's definition means.
-func (x *explainer) refer(a atom, e *schema.Ref) atom {
+// resolveRef returns the atom that a reference in a's definition means.
+func (x *explainer) resolveRef(a atom, e *schema.Ref) atom {
 	g := x.w.g
 	return atom{g.types[g.programs[a.program].typ].relations[e.Name], a.node}
 }

@@ -186,7 +186,7 @@ func (c *compiler) union(terms []int32) int32 {
 func (c *compiler) withoutCovered(terms []int32, arrows int) []int32 {
 	for i := 0; i < len(terms); {
 		r := c.g.rewrites[terms[i]]
-		if r.op == opArrow && int(r.to-r.from)*arrows*arrows <= maxCovers && c.isCovered(terms[i], terms) {
+		if r.op == opArrow && int(r.to-r.from)*arrows*arrows <= maxCoverSteps && c.isCovered(terms[i], terms) {
 			terms = slices.Delete(terms, i, i+1)
 		} else {
 			i++

@@ -27,7 +27,7 @@ type closure struct {
 	program  int32 // whose family
 	from, to int   // of walk.groups
 	usable   bool
-	sought   bool // they are part of unionSearch.sought
+	isTarget bool // they are part of unionSearch.targets
 
 	// Shapes of the tuples that name the groups, for each group and for all of them. Only the
 	// walk uses these.
@@ -39,7 +39,7 @@ type closure struct {
 type membership struct {
 	closures []closure
 	all      []group      // of all closures
-	found    []store.Node // scratch of join
+	found    []store.Node // scratch of addParents
 }
 
 // findFamilies marks the group relations. It starts with all candidates and removes those that
@@ -48,7 +48,7 @@ func (g *Graph) findFamilies() {
 	isGroup := make([]bool, len(g.programs))
 	for p := range g.programs {
 		isGroup[p] = g.programs[p].source.Rewrite == nil && !slices.ContainsFunc(g.shapesOf(int32(p)), func(s shape) bool {
-			return !s.bare || s.lasting || len(s.caveats) > 0
+			return !s.bare || s.expiring || len(s.caveats) > 0
 		})
 	}
 	for changed := true; changed; {
@@ -182,17 +182,17 @@ func (w *walk) findGroups(from int, p int32) bool {
 			continue
 		}
 		for _, q := range family {
-			if !w.joinSubject(from, q, s) {
+			if !w.addSubjectParents(from, q, s) {
 				return false
 			}
 		}
 	}
-	return !w.g.programs[p].nests || w.climb(from, family)
+	return !w.g.programs[p].nests || w.addAncestors(from, family)
 }
 
-// climb appends the groups that contain those of w.groups.all[from:]. It reports false if there
+// addAncestors appends the groups that contain those of w.groups.all[from:]. It reports false if there
 // are too many.
-func (w *walk) climb(from int, family []int32) bool {
+func (w *walk) addAncestors(from int, family []int32) bool {
 	for _, m := range w.groups.all[from:] {
 		w.view.PrefetchRows(m.node)
 	}
@@ -201,7 +201,7 @@ func (w *walk) climb(from int, family []int32) bool {
 		for _, p := range family {
 			all := w.g.programs[p].shapes
 			for sh := all.from; sh < all.to; sh++ {
-				if w.g.shapes[sh].program == m.program && !w.join(from, p, &w.g.shapes[sh], m.node) {
+				if w.g.shapes[sh].program == m.program && !w.addParents(from, p, &w.g.shapes[sh], m.node) {
 					return false
 				}
 			}
@@ -210,34 +210,34 @@ func (w *walk) climb(from int, family []int32) bool {
 	return true
 }
 
-// joinSubject adds the groups of relation p that name the subject itself.
-func (w *walk) joinSubject(from int, p int32, s *ResolvedSubject) bool {
+// addSubjectParents adds the groups of relation p that name the subject itself.
+func (w *walk) addSubjectParents(from int, p int32, s *ResolvedSubject) bool {
 	all := w.g.programs[p].shapes
 	for i := all.from; i < all.to; i++ {
 		sh := &w.g.shapes[i]
 		if s.Program != sh.program || sh.form != userset && s.Type != sh.typ {
 			continue
 		}
-		if !w.join(from, p, sh, s.named(sh)) {
+		if !w.addParents(from, p, sh, s.named(sh)) {
 			return false
 		}
 	}
 	return true
 }
 
-// join adds the groups of relation p that have a tuple of shape sh about subject.
-func (w *walk) join(from int, p int32, sh *shape, subject store.Node) bool {
+// addParents adds the groups of relation p that have a tuple of shape sh about subject.
+func (w *walk) addParents(from int, p int32, sh *shape, subject store.Node) bool {
 	if subject == 0 || isLocal(subject) {
 		return true
 	}
-	if !w.spend() {
+	if !w.chargeRead() {
 		return false
 	}
 	plain, ok := w.view.PlainObjects(subject, sh.id, maxGroups+1, w.groups.found[:0])
 	if w.groups.found = plain; !ok {
-		return w.joinAll(from, p, sh, subject)
+		return w.addAllParents(from, p, sh, subject)
 	}
-	if !w.spendMore(len(plain)) {
+	if !w.chargeReads(len(plain)) {
 		return false
 	}
 	for _, object := range plain {
@@ -249,12 +249,12 @@ func (w *walk) join(from int, p int32, sh *shape, subject store.Node) bool {
 	return true
 }
 
-// joinAll is join for rows that are long or contain tuples with traits.
-func (w *walk) joinAll(from int, p int32, sh *shape, subject store.Node) bool {
+// addAllParents is join for rows that are long or contain tuples with traits.
+func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.Node) bool {
 	it := w.view.Reverse(subject, sh.id)
 	for w.step(&it) {
 		f := it.Fact()
-		if !w.spend() {
+		if !w.chargeRead() {
 			return false
 		}
 		if f.Caveat != 0 || f.Expires != 0 || w.isIn(from, p, f.Object) {

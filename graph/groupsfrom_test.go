@@ -32,7 +32,7 @@ func TestGroups_AreFoundFromTheSubject(t *testing.T) {
 	}
 }
 
-func TestGroups_InTooManyIsWalkedForward(t *testing.T) {
+func TestGroups_TooManyFallBackToTheForwardWalk(t *testing.T) {
 	var tuples strings.Builder
 	for i := range 2 * maxGroups {
 		fmt.Fprintf(&tuples, "group:g%d#member@user:ann\n", i)

@@ -17,10 +17,10 @@ type ObjectsQuestion struct {
 	Hypothetical     bool
 	Now              int64
 	Limits           Limits
-	Turn             Turn   // as in Question
-	Prefix           string // only IDs that begin with it
-	Skip             uint64 // Position of the last Listed of an earlier call with the same question at the same view and time; 0 = from the start
-	NoIDs            bool   // leave Listed.ID empty, to count without reading names
+	Scheduler        Scheduler // as in Question
+	Prefix           string    // only IDs that begin with it
+	Skip             uint64    // Position of the last Listed of an earlier call with the same question at the same view and time; 0 = from the start
+	NoIDs            bool      // leave Listed.ID empty, to count without reading names
 }
 
 // SubjectsQuestion asks which subjects of a kind have a permission on an object.
@@ -33,7 +33,7 @@ type SubjectsQuestion struct {
 	Hypothetical   bool
 	Now            int64
 	Limits         Limits
-	Turn           Turn
+	Scheduler      Scheduler
 	Prefix         string // as in ObjectsQuestion; the wildcard is listed in any case
 	Skip           uint64
 	NoIDs          bool
@@ -69,7 +69,7 @@ type list struct {
 
 	selection
 	position uint64
-	waiting  waitingNodes
+	buffered resultBuffer
 }
 
 // selection says which results are wanted.
@@ -83,19 +83,19 @@ type selection struct {
 func (l *list) begin(ctx context.Context, g *Graph, v store.View, yield func(Listed) bool, wanted selection) {
 	l.ctx, l.g, l.view, l.yield, l.selection = ctx, g, v, yield, wanted
 	l.position, l.steps, l.stopped = 0, 0, false
-	l.waiting.n, l.waiting.room = 0, 1
+	l.buffered.n, l.buffered.capacity = 0, 1
 	l.states.reset()
 	l.listed.reset()
 	l.rows = walks.Get().(*walk)
 	l.rows.begin(ctx, g, &v, &l.r)
 	l.rows.limits.Reads, l.rows.caveats.maxTime = l.r.limits.List, maxListCaveatTime
-	l.rows.plan()
+	l.rows.schedulePause()
 	l.rows.err = ctx.Err()
 }
 
 // end drops all references. It returns the cost of the list and how long it holds.
 func (l *list) end(deciders ...*decider) (Answer, error) {
-	l.giveWaiting()
+	l.flush()
 	out, err := Answer{Steps: l.steps, Reads: l.rows.reads, Since: l.rows.since, Until: l.rows.until}, l.rows.err
 	for _, d := range append(deciders, &decider{walk: l.rows}) {
 		if d.walk != nil {
@@ -121,7 +121,7 @@ func (l *list) candidate(n store.Node) (id string, asked bool) {
 	if l.only != 0 {
 		return "", n == l.only
 	}
-	l.giveWaiting()
+	l.flush()
 	if l.position++; l.position <= l.skip || l.stopped {
 		return "", false
 	}
@@ -136,8 +136,8 @@ func (l *list) candidate(n store.Node) (id string, asked bool) {
 	return id, strings.HasPrefix(id, l.prefix)
 }
 
-// give yields the result for the last candidate.
-func (l *list) give(id string, d Decision, missing []string, err error) {
+// emit yields the result for the last candidate.
+func (l *list) emit(id string, d Decision, missing []string, err error) {
 	if l.noIDs {
 		id = ""
 	}

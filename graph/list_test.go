@@ -180,7 +180,7 @@ definition doc {
 	permission see = viewer - banned
 }`
 
-func TestList_CaveatsAreToldAsCheckTellsThem(t *testing.T) {
+func TestList_CaveatsAgreeWithCheck(t *testing.T) {
 	newWorld(t, traitSchema, `
 		doc:a#viewer@user:ann[over:{"limit":18}]
 		doc:b#viewer@group:x#member[over]
@@ -295,9 +295,9 @@ func TestList_FoldersAreDecidedOnce(t *testing.T) {
 	}
 }
 
-// TestList_CirclesThroughTheContraryAreFound: what is undecided because of a
+// TestList_FindsCyclesThroughNegation: what is undecided because of a
 // subject is listed with the error, on any side the subject is named.
-func TestList_CirclesThroughTheContraryAreFound(t *testing.T) {
+func TestList_FindsCyclesThroughNegation(t *testing.T) {
 	for _, tc := range []struct{ schema, tuples, lists string }{
 		{`definition doc { relation parent: doc; relation blocked: user:*; relation exempt: user; relation direct: user
 			permission p = (direct + parent.all(p)) - (blocked - exempt) }`, `
@@ -325,10 +325,10 @@ func TestList_CirclesThroughTheContraryAreFound(t *testing.T) {
 		for list := range strings.SplitSeq(tc.lists, ", ") {
 			text, id, _ := strings.Cut(list, " ")
 			got, _, err := w.listing(text)
-			if is := saidOf(got, id); err != nil || !strings.HasPrefix(is, "error: a cycle") {
+			if is := decisionOf(got, id); err != nil || !strings.HasPrefix(is, "error: a cycle") {
 				t.Errorf("%s in %s: %s, %v", id, text, is, err)
 			}
-			if is := saidOf(got, "nobody"); is != "denied" {
+			if is := decisionOf(got, "nobody"); is != "denied" {
 				t.Errorf("nobody in %s: %s", text, is)
 			}
 		}

@@ -32,10 +32,10 @@ definition chain {
 	permission once = parent->see & parent->view
 }`
 
-// TestList_DepthIsThatOfCheck: for any way to an object, it is
+// TestList_DepthAgreesWithCheck: for any way to an object, it is
 // listed as allowed as far as Check says so, and with the error from there on. So is
 // it explained.
-func TestList_DepthIsThatOfCheck(t *testing.T) {
+func TestList_DepthAgreesWithCheck(t *testing.T) {
 	for _, depth := range []int{DefaultDepth, MaxDepth} {
 		t.Run(fmt.Sprint(depth), func(t *testing.T) { testDepth(t, depth) })
 	}
@@ -72,7 +72,7 @@ func testDepth(t *testing.T, depth int) {
 			for _, id := range []string{"ann", "bob", "nobody"} {
 				question := w.question(object + "#" + permission + "@user:" + id)
 				want := outcome(w.ask(question))
-				if is := saidOf(got, id); is != want {
+				if is := decisionOf(got, id); is != want {
 					t.Errorf("%s of %s#%s: %s, Check says %s", id, object, permission, is, want)
 				}
 				e, err := w.graph.Explain(context.Background(), w.view(), question)
@@ -84,8 +84,8 @@ func testDepth(t *testing.T, depth int) {
 	}
 }
 
-// saidOf returns the outcome that a listing tells of an id.
-func saidOf(listing []string, id string) string {
+// decisionOf returns the outcome that a listing tells of an id.
+func decisionOf(listing []string, id string) string {
 	for _, name := range []string{id, "*"} {
 		for _, line := range listing {
 			if line == name {
@@ -105,7 +105,7 @@ func (w *world) expectAsCheck(text string, limit int, listing []string) {
 	for i := limit - 120; i <= limit; i++ {
 		id := fmt.Sprint(i)
 		want := outcome(w.ask(w.question(strings.Replace(text, "?", id, 1))))
-		if is := saidOf(listing, id); is != want {
+		if is := decisionOf(listing, id); is != want {
 			w.t.Errorf("%s of %s: %s, Check says %s", id, text, is, want)
 		}
 	}
@@ -149,13 +149,13 @@ func TestList_EndsWhenItsContextDoes(t *testing.T) {
 	}
 }
 
-// lookedAt is a context that ends after a number of calls of Err.
-type lookedAt struct {
+// pollCounter is a context that ends after a number of calls of Err.
+type pollCounter struct {
 	context.Context
 	left *int
 }
 
-func (c lookedAt) Err() error {
+func (c pollCounter) Err() error {
 	if *c.left--; *c.left < 0 {
 		return context.Canceled
 	}
@@ -181,13 +181,13 @@ func TestList_EndsInTheMiddleOfADecision(t *testing.T) {
 			return true
 		}
 		n := left
-		_, err := w.graph.ListObjects(lookedAt{context.Background(), &n}, w.view(), &ObjectsQuestion{Type: "doc",
+		_, err := w.graph.ListObjects(pollCounter{context.Background(), &n}, w.view(), &ObjectsQuestion{Type: "doc",
 			Permission: "see", Subjects: q.Subjects, Context: q.Context, Now: noon}, yield)
 		if (err == nil) != (n >= 0) || err != nil && !errors.Is(err, context.Canceled) {
 			t.Errorf("objects, %d looks: %v", left, err)
 		}
 		n = left
-		_, err = w.graph.ListSubjects(lookedAt{context.Background(), &n}, w.view(), &SubjectsQuestion{Object: q.Object,
+		_, err = w.graph.ListSubjects(pollCounter{context.Background(), &n}, w.view(), &SubjectsQuestion{Object: q.Object,
 			Permission: "see", Type: "user", Context: q.Context, Now: noon}, yield)
 		if (err == nil) != (n >= 0) || err != nil && !errors.Is(err, context.Canceled) {
 			t.Errorf("subjects, %d looks: %v", left, err)
@@ -293,7 +293,7 @@ func (w *world) direct(permission string, skip uint64, limit int) []Listed {
 	return out
 }
 
-func TestList_SeveralAtATime(t *testing.T) {
+func TestList_Concurrent(t *testing.T) {
 	w := newWorld(t, basic, `
 		doc:a#viewer@user:ann
 		doc:a#folder@folder:f

@@ -34,11 +34,11 @@ func (g *Graph) listObjects(ctx context.Context, v store.View, r Resolved, s sel
 	l := objectLists.Get().(*objectList)
 	l.r = r
 	l.begin(ctx, g, v, yield, s)
-	l.ways = g.waysTo(r.Program)
-	l.half = min(r.limits.Depth/2, maxNested/2)
+	l.index = g.reverseIndexOf(r.Program)
+	l.halfDepth = min(r.limits.Depth/2, maxNested/2)
 	l.runObjects()
 	a, err := l.end(&l.inner, &l.target)
-	l.ways, l.contextual = nil, nil
+	l.index, l.contextual = nil, nil
 	l.certain.reset()
 	l.open.reset()
 	l.undecided.reset()
@@ -47,7 +47,7 @@ func (g *Graph) listObjects(ctx context.Context, v store.View, r Resolved, s sel
 }
 
 func (g *Graph) resolveObjects(v store.View, q *ObjectsQuestion) (Resolved, error) {
-	r := Resolved{Context: q.Context, Now: q.Now, Turn: q.Turn, limits: q.Limits.withDefaults()}
+	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
 	if _, err := g.resolvePermission(q.Type, q.Permission, &r); err != nil {
 		return r, err
 	}
@@ -68,14 +68,14 @@ var objectLists = sync.Pool{New: func() any { return new(objectList) }}
 // when it is listed. Certain states are processed first.
 type objectList struct {
 	list
-	ways       *backward
+	index      *reverseIndex
 	contextual map[contextualRow][]*contextualTuple // contextual tuples by subject and shape
 	certain    queue[int32]                         // states to continue from
 	open       queue[int32]
-	undecided  queue[store.Node] // open objects that no way leads on from
+	undecided  queue[store.Node] // open objects that have no outgoing edges
 	inner      decider           // for programs on the way
 	target     decider           // for objects to list
-	half       int               // half of the depth limit, for inner
+	halfDepth  int               // half of the depth limit, for inner
 }
 
 // Marks of states.
@@ -86,8 +86,8 @@ const (
 	isClosed        // done
 )
 
-// arrival says how the list has reached a state.
-type arrival struct {
+// origin says how the list has reached a state.
+type origin struct {
 	certain bool
 	steps
 }
@@ -119,13 +119,13 @@ func (l *objectList) advance() {
 	for l.canContinue() {
 		if at, ok := l.certain.pop(); ok {
 			s := l.states.all[at]
-			l.follow(l.ways.onward[s.program], s.node, arrival{true, s.steps})
+			l.follow(l.index.viaTuples[s.program], s.node, origin{true, s.steps})
 		} else if n, ok := l.undecided.pop(); ok {
 			if l.listed.add(n) {
 				l.decideObject(n)
 			}
 		} else if at, ok := l.open.pop(); ok {
-			l.passOpen(at)
+			l.processOpen(at)
 		} else {
 			return
 		}
@@ -146,15 +146,15 @@ func (l *objectList) indexContextual() {
 
 // fromSubject follows the tuples of a subject, and those of its wildcard once per type.
 func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
-	from := arrival{certain: true}
+	from := origin{certain: true}
 	if s.Program >= 0 {
-		if n, ok := l.ways.numbers[s.Program]; ok {
-			l.arrive(&way{to: n}, s.Node, from)
+		if n, ok := l.index.numbers[s.Program]; ok {
+			l.addState(&reverseEdge{to: n}, s.Node, from)
 		}
-		l.follow(l.ways.usersets[s.Program], s.Node, from)
+		l.follow(l.index.usersets[s.Program], s.Node, from)
 		return
 	}
-	all := l.ways.subjects[s.Type]
+	all := l.index.subjects[s.Type]
 	for i := range all {
 		w := &all[i]
 		switch {
@@ -166,8 +166,8 @@ func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 	}
 }
 
-// follow follows ways from node n.
-func (l *objectList) follow(ways []way, n store.Node, from arrival) {
+// follow follows edges from node n.
+func (l *objectList) follow(ways []reverseEdge, n store.Node, from origin) {
 	for i := range ways {
 		if !l.canContinue() {
 			return
@@ -176,8 +176,8 @@ func (l *objectList) follow(ways []way, n store.Node, from arrival) {
 	}
 }
 
-// step follows one way from node n.
-func (l *objectList) step(w *way, n store.Node, from arrival) {
+// step follows one edge from node n.
+func (l *objectList) step(w *reverseEdge, n store.Node, from origin) {
 	if n == 0 { // no tuple names the subject
 		return
 	}
@@ -187,12 +187,12 @@ func (l *objectList) step(w *way, n store.Node, from arrival) {
 	}
 	if w.shape < 0 {
 		if l.canContinue() {
-			l.arrive(w, n, from)
+			l.addState(w, n, from)
 		}
 		return
 	}
 	sh, rows := &l.g.shapes[w.shape], l.rows
-	if !l.canContinue() || !rows.spend() {
+	if !l.canContinue() || !rows.chargeRead() {
 		return
 	}
 	if l.contextual != nil && !l.stepContextual(w, sh, n, from) || isLocal(n) {
@@ -200,7 +200,7 @@ func (l *objectList) step(w *way, n store.Node, from arrival) {
 	}
 	it := l.view.Reverse(n, sh.id)
 	for rows.step(&it) {
-		if !rows.spend() {
+		if !rows.chargeRead() {
 			return
 		}
 		f := it.Fact()
@@ -208,27 +208,27 @@ func (l *objectList) step(w *way, n store.Node, from arrival) {
 			continue
 		}
 		v, _ := rows.evalTuple(sh, &f)
-		if !l.over(w, f.Object, v, from) {
+		if !l.followTuple(w, f.Object, v, from) {
 			return
 		}
 	}
 }
 
-func (l *objectList) stepContextual(w *way, sh *shape, n store.Node, from arrival) bool {
+func (l *objectList) stepContextual(w *reverseEdge, sh *shape, n store.Node, from origin) bool {
 	for _, f := range l.contextual[contextualRow{n, sh.id}] {
-		if !l.rows.spend() {
+		if !l.rows.chargeRead() {
 			return false
 		}
 		v, _ := l.rows.evalContextual(sh, f)
-		if !l.over(w, f.object, v, from) {
+		if !l.followTuple(w, f.object, v, from) {
 			return false
 		}
 	}
 	return true
 }
 
-// over follows a tuple with value v to its object. It reports whether the list continues.
-func (l *objectList) over(w *way, n store.Node, v value, from arrival) bool {
+// followTuple follows a tuple with value v to its object. It reports whether the list continues.
+func (l *objectList) followTuple(w *reverseEdge, n store.Node, v value, from origin) bool {
 	switch v.level {
 	case denied:
 		return true
@@ -236,15 +236,15 @@ func (l *objectList) over(w *way, n store.Node, v value, from arrival) bool {
 		return false
 	}
 	from.certain = from.certain && v.level == allowed
-	l.arrive(w, n, from)
+	l.addState(w, n, from)
 	return l.canContinue()
 }
 
-// arrive adds the state that a way leads to.
-func (l *objectList) arrive(w *way, n store.Node, from arrival) {
+// addState adds the state that an edge leads to.
+func (l *objectList) addState(w *reverseEdge, n store.Node, from origin) {
 	from.certain = from.certain && from.within(&l.r.limits)
-	if w.to == 0 && !l.ways.leadsOn(0) {
-		l.arriveLast(n, w.guarded, from.certain)
+	if w.to == 0 && !l.index.hasEdges(0) {
+		l.addFinal(n, w.guarded, from.certain)
 		return
 	}
 	at := l.states.at(w.to, n)
@@ -252,7 +252,7 @@ func (l *objectList) arrive(w *way, n store.Node, from arrival) {
 	switch {
 	case s.mark == isNew && w.guarded:
 		l.steps++
-		l.enter(at)
+		l.evalGuarded(at)
 		return
 	case s.mark == isNew:
 		l.steps++
@@ -268,8 +268,8 @@ func (l *objectList) arrive(w *way, n store.Node, from arrival) {
 	l.open.push(at)
 }
 
-// arriveLast lists an object that no way leads on from.
-func (l *objectList) arriveLast(n store.Node, isGuarded, isCertain bool) {
+// addFinal lists an object that has no outgoing edges.
+func (l *objectList) addFinal(n store.Node, isGuarded, isCertain bool) {
 	switch {
 	case !isGuarded && !isCertain:
 		if !l.listed.has(n) {
@@ -279,7 +279,7 @@ func (l *objectList) arriveLast(n store.Node, isGuarded, isCertain bool) {
 	case isGuarded:
 		l.decideObject(n)
 	default:
-		l.grant(n)
+		l.emitAllowed(n)
 	}
 }
 
@@ -289,21 +289,21 @@ func (l *objectList) arriveLast(n store.Node, isGuarded, isCertain bool) {
 func (l *objectList) allow(at int32) {
 	s := &l.states.all[at]
 	s.mark = isCertain
-	program, n, from := s.program, s.node, arrival{true, s.steps}
+	program, n, from := s.program, s.node, origin{true, s.steps}
 	if program == 0 {
-		l.grant(n)
+		l.emitAllowed(n)
 	}
-	l.follow(l.ways.here[program], n, from)
-	if len(l.ways.onward[program]) > 0 {
+	l.follow(l.index.sameObject[program], n, from)
+	if len(l.index.viaTuples[program]) > 0 {
 		l.certain.push(at)
 	}
 }
 
-// enter evaluates a state below an intersection, exclusion or .all(). It may use half of the
+// evalGuarded evaluates a state below an intersection, exclusion or .all(). It may use half of the
 // depth limit; the other half is left for what follows.
-func (l *objectList) enter(at int32) {
+func (l *objectList) evalGuarded(at int32) {
 	s := &l.states.all[at]
-	a, err := l.decide(&l.inner, l.ways.programs[s.program], s.node, l.r.limits.Depth-l.half)
+	a, err := l.decide(&l.inner, l.index.programs[s.program], s.node, l.r.limits.Depth-l.halfDepth)
 	switch {
 	case err != nil || a.Decision == Conditional:
 		s.mark = isOpen
@@ -311,25 +311,25 @@ func (l *objectList) enter(at int32) {
 	case a.Decision == Denied:
 		s.mark = isClosed
 	default:
-		s.depth = uint16(l.half)
+		s.depth = uint16(l.halfDepth)
 		l.allow(at)
 	}
 }
 
-// passOpen lists an open state if it is of the asked program, and continues from it, unless it
+// processOpen lists an open state if it is of the asked program, and continues from it, unless it
 // has become certain.
-func (l *objectList) passOpen(at int32) {
+func (l *objectList) processOpen(at int32) {
 	s := &l.states.all[at]
 	if s.mark != isOpen {
 		return
 	}
 	s.mark = isClosed
-	program, n, from := s.program, s.node, arrival{steps: s.steps}
+	program, n, from := s.program, s.node, origin{steps: s.steps}
 	if program == 0 {
 		l.decideObject(n)
 	}
-	l.follow(l.ways.here[program], n, from)
-	l.follow(l.ways.onward[program], n, from)
+	l.follow(l.index.sameObject[program], n, from)
+	l.follow(l.index.viaTuples[program], n, from)
 }
 
 func (l *objectList) decideObject(n store.Node) {
@@ -339,6 +339,6 @@ func (l *objectList) decideObject(n store.Node) {
 	}
 	a, err := l.decide(&l.target, l.r.Program, n, 0)
 	if l.rows.err == nil && (err != nil || a.Decision != Denied) {
-		l.give(id, a.Decision, a.Missing, err)
+		l.emit(id, a.Decision, a.Missing, err)
 	}
 }

@@ -10,19 +10,19 @@ type state struct {
 	mark uint8 // what the list knows of it; 0 = nothing yet
 }
 
-// steps is the length of the way to a state.
+// steps is the length of the path to a state.
 type steps struct {
 	depth uint16 // steps from object to object
 	nest  uint16 // programs
 }
 
-// deeper returns the steps of a longer way.
+// deeper returns the steps of a longer path.
 func (s steps) deeper(depth, nest uint16) steps {
 	const limit = 1<<16 - 2 // far beyond maxNested
 	return steps{min(s.depth, limit) + depth, min(s.nest, limit) + nest}
 }
 
-// within reports whether the limits allow the walk to follow the same way.
+// within reports whether the limits allow the walk to follow the same path.
 func (s steps) within(l *Limits) bool { return int(s.depth) <= l.Depth && s.nest < maxNested }
 
 // stateTable holds each state once.

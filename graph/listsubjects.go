@@ -24,11 +24,11 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 		return Cost{}, err
 	}
 	l.begin(ctx, g, v, yield, selection{prefix: q.Prefix, skip: q.Skip, noIDs: q.NoIDs})
-	l.doing, l.wildcard, l.covers = certainly, false, false
+	l.current, l.wildcard, l.wildcardListed = certain, false, false
 	l.runSubjects()
-	a, err := l.end(&l.fresh, &l.named)
+	a, err := l.end(&l.unnamed, &l.named)
 	cost := Cost{a.Steps, a.Reads}
-	l.common = answered{}
+	l.common = decisionKey{}
 	for i := range l.todo {
 		l.todo[i].reset()
 	}
@@ -41,7 +41,7 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 
 // resolve resolves q. The subject of the question has a name that no tuple can have.
 func (l *subjectList) resolve(g *Graph, v store.View, q *SubjectsQuestion) error {
-	r := Resolved{Context: q.Context, Now: q.Now, Turn: q.Turn, limits: q.Limits.withDefaults()}
+	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
 	asked := Question{Object: q.Object, Permission: q.Permission, Contextual: q.Contextual, Hypothetical: q.Hypothetical}
 	if err := g.resolveObject(v, &asked, &r); err != nil {
 		return err
@@ -68,24 +68,24 @@ var subjectLists = sync.Pool{New: func() any { return new(subjectList) }}
 // an exclusion.
 type subjectList struct {
 	list
-	typ, program int32 // of the subjects to list; program -1 = no usersets
-	todo         [3]queue[task]
-	doing        certainty
-	fresh        decider // for a subject that no tuple names
-	named        decider // for the named subjects, one after the other
-	wildcard     bool    // some tuple names a wildcard
-	covers       bool    // "*" is listed
-	common       answered
+	typ, program   int32 // of the subjects to list; program -1 = no usersets
+	todo           [3]queue[task]
+	current        certainty
+	unnamed        decider // for a subject that no tuple names
+	named          decider // for the named subjects, one after the other
+	wildcard       bool    // some tuple names a wildcard
+	wildcardListed bool    // "*" is listed
+	common         decisionKey
 }
 
-// certainty says what is known of a subject from the way to it, the most certain first.
+// certainty says what is known of a subject from the path to it, the most certain first.
 // Nothing is visited again with less certainty. The mark of a state is its certainty plus one.
 type certainty uint8
 
 const (
-	certainly  certainty = iota // it is allowed
-	perhaps                     // named where that can grant access
-	contrarily                  // named where that can remove access
+	certain  certainty = iota // it is allowed
+	possible                  // named where that can grant access
+	negated                   // named where that can remove access
 )
 
 // task is a part of a program on an object, or a subject, that waits.
@@ -96,33 +96,33 @@ type task struct {
 	steps
 }
 
-// answered is a decision in a comparable form.
-type answered struct {
+// decisionKey is a decision in a comparable form.
+type decisionKey struct {
 	decision Decision
 	missing  []string
 	err      error
 }
 
 // same reports whether two decisions are equal.
-func (a answered) same(b answered) bool {
+func (a decisionKey) same(b decisionKey) bool {
 	return a.decision == b.decision && slices.Equal(a.missing, b.missing) && (a.err != nil) == (b.err != nil)
 }
 
 func (l *subjectList) runSubjects() {
-	l.call(l.r.Program, l.r.Object, certainly, steps{})
-	l.work(certainly)
-	if !l.wildcard && len(l.todo[perhaps].all) == 0 {
+	l.call(l.r.Program, l.r.Object, certain, steps{})
+	l.runTasks(certain)
+	if !l.wildcard && len(l.todo[possible].all) == 0 {
 		return // all are certain
 	}
-	l.ready(&l.fresh) // before the subject of the question changes
-	l.decideFresh()
-	l.work(perhaps)
-	l.work(contrarily)
+	l.walkFor(&l.unnamed) // before the subject of the question changes
+	l.decideUnnamed()
+	l.runTasks(possible)
+	l.runTasks(negated)
 }
 
-// work processes the tasks of one level of certainty.
-func (l *subjectList) work(c certainty) {
-	l.doing = c
+// runTasks processes the tasks of one level of certainty.
+func (l *subjectList) runTasks(c certainty) {
+	l.current = c
 	for l.canContinue() {
 		t, ok := l.todo[c].pop()
 		if !ok {
@@ -139,8 +139,8 @@ func (l *subjectList) work(c certainty) {
 	}
 }
 
-// note marks a state and reports whether it was not known with the same certainty.
-func (l *subjectList) note(program int32, n store.Node, c certainty) (at int32, isNews bool) {
+// markState marks a state and reports whether it was not known with the same certainty.
+func (l *subjectList) markState(program int32, n store.Node, c certainty) (at int32, isChanged bool) {
 	at = l.states.at(program, n)
 	s := &l.states.all[at]
 	if s.mark != 0 && s.mark <= uint8(c)+1 {
@@ -153,27 +153,27 @@ func (l *subjectList) note(program int32, n store.Node, c certainty) (at int32, 
 // call continues with a program on object n.
 func (l *subjectList) call(program int32, n store.Node, c certainty, s steps) {
 	if program == l.program {
-		l.offer(n, c) // a userset is a member of itself
+		l.addCandidate(n, c) // a userset is a member of itself
 	}
 	body := l.g.programs[program].body
 	if !l.rows.reaches(body) {
 		return
 	}
-	if c == certainly && !s.within(&l.r.limits) {
-		c = perhaps
+	if c == certain && !s.within(&l.r.limits) {
+		c = possible
 	}
-	if at, isNews := l.note(program, n, c); isNews {
+	if at, isChanged := l.markState(program, n, c); isChanged {
 		l.steps++
 		l.todo[c].push(task{at, body, n, s})
 	}
 }
 
-// offer adds subject n, which a tuple names. It is listed or evaluated immediately if its
+// addCandidate adds subject n, which a tuple names. It is listed or evaluated immediately if its
 // level is being processed.
-func (l *subjectList) offer(n store.Node, c certainty) {
+func (l *subjectList) addCandidate(n store.Node, c certainty) {
 	switch {
 	case !l.canContinue() || l.listed.has(n):
-	case c != l.doing:
+	case c != l.current:
 		l.todo[c].push(task{at: -1, rewrite: -1, node: n})
 	default:
 		l.name(n, c)
@@ -185,8 +185,8 @@ func (l *subjectList) name(n store.Node, c certainty) {
 	if !l.listed.add(n) {
 		return
 	}
-	if c == certainly {
-		l.grant(n)
+	if c == certain {
+		l.emitAllowed(n)
 	} else {
 		l.decideNamed(n, c)
 	}
@@ -201,11 +201,11 @@ func (l *subjectList) part(i int32, n store.Node, c certainty, s steps) {
 	switch r.op {
 	case opSelf:
 		if l.program < 0 && r.from == l.typ {
-			l.offer(n, c)
+			l.addCandidate(n, c)
 		}
 	case opMember:
 		if r.from == l.program {
-			l.offer(n, c)
+			l.addCandidate(n, c)
 		}
 	case opProbe:
 		l.probe(r.span, n, c)
@@ -231,24 +231,24 @@ func (l *subjectList) part(i int32, n store.Node, c certainty, s steps) {
 // unnamed one, so one such side is enough. On an exclusion whose base denies the unnamed
 // subject, only the base matters.
 func (l *subjectList) guarded(i int32, n store.Node, c certainty, s steps) {
-	if c == certainly {
-		l.todo[perhaps].push(task{-1, i, n, s})
+	if c == certain {
+		l.todo[possible].push(task{-1, i, n, s})
 		return
 	}
 	switch r := l.g.rewrites[i]; r.op {
 	case opIntersection:
-		l.intersection(r.span, n, c, s, !l.g.looping[i])
+		l.intersection(r.span, n, c, s, !l.g.cyclic[i])
 	case opExclusion:
 		l.part(r.from, n, c, s)
-		if l.rows.reaches(r.to) && (l.g.looping[i] || l.hasFresh(r.from, n, s)) {
-			l.todo[contrarily].push(task{-1, r.to, n, s})
+		if l.rows.reaches(r.to) && (l.g.cyclic[i] || l.hasUnnamed(r.from, n, s)) {
+			l.todo[negated].push(task{-1, r.to, n, s})
 		}
 	case opAll:
 		l.arrow(r.span, n, c, s)
 	}
 }
 
-func (l *subjectList) intersection(at span, n store.Node, c certainty, s steps, oneWillDo bool) {
+func (l *subjectList) intersection(at span, n store.Node, c certainty, s steps, anySuffices bool) {
 	children := l.g.children[at.from:at.to]
 	for _, k := range children {
 		if !l.rows.reaches(k) {
@@ -256,7 +256,7 @@ func (l *subjectList) intersection(at span, n store.Node, c certainty, s steps, 
 		}
 	}
 	for _, k := range children {
-		if oneWillDo && !l.hasFresh(k, n, s) {
+		if anySuffices && !l.hasUnnamed(k, n, s) {
 			l.part(k, n, c, s)
 			return
 		}
@@ -279,9 +279,9 @@ func (l *subjectList) probe(shapes span, n store.Node, c certainty) {
 			case sh.form == wildcard:
 				l.wildcard = true
 			case row.value.level == allowed:
-				l.offer(row.subject, c)
+				l.addCandidate(row.subject, c)
 			default:
-				l.offer(row.subject, max(c, perhaps))
+				l.addCandidate(row.subject, max(c, possible))
 			}
 		}
 	}
@@ -298,7 +298,7 @@ func (l *subjectList) arrow(hops span, n store.Node, c certainty, s steps) {
 // row continues with a program on the subjects of n's tuples of one shape.
 func (l *subjectList) row(shape, program int32, n store.Node, c certainty, s steps) {
 	sh := &l.g.shapes[shape]
-	if !l.rows.leads(program) || l.rows.isAbsent(n, sh) {
+	if !l.rows.canGrant(program) || l.rows.isAbsent(n, sh) {
 		return
 	}
 	for row := l.rows.row(n, sh); l.canContinue() && l.rows.next(&row); {
@@ -307,54 +307,54 @@ func (l *subjectList) row(shape, program int32, n store.Node, c certainty, s ste
 		case allowed:
 			l.call(program, row.subject, c, s.deeper(1, 1))
 		default:
-			l.call(program, row.subject, max(c, perhaps), s.deeper(1, 1))
+			l.call(program, row.subject, max(c, possible), s.deeper(1, 1))
 		}
 	}
 }
 
-// decideFresh evaluates the question for a subject that no tuple names, and lists the
+// decideUnnamed evaluates the question for a subject that no tuple names, and lists the
 // wildcard.
-func (l *subjectList) decideFresh() {
+func (l *subjectList) decideUnnamed() {
 	if l.program >= 0 || !l.canContinue() {
 		return // wildcards grant no usersets
 	}
-	a, err := l.decide(&l.fresh, l.r.Program, l.r.Object, 0)
-	l.common = answered{a.Decision, a.Missing, err}
-	l.covers = err != nil || a.Decision != Denied
-	if !l.covers || !l.canContinue() {
+	a, err := l.decide(&l.unnamed, l.r.Program, l.r.Object, 0)
+	l.common = decisionKey{a.Decision, a.Missing, err}
+	l.wildcardListed = err != nil || a.Decision != Denied
+	if !l.wildcardListed || !l.canContinue() {
 		return
 	}
-	l.giveWaiting()
+	l.flush()
 	if l.position++; l.position > l.skip && !l.stopped {
-		l.give(tuple.Wildcard, a.Decision, a.Missing, err)
+		l.emit(tuple.Wildcard, a.Decision, a.Missing, err)
 	}
 }
 
-// hasFresh reports whether rewrite i on n may not deny a subject that no tuple names.
-func (l *subjectList) hasFresh(i int32, n store.Node, s steps) bool {
-	w := l.ready(&l.fresh)
+// hasUnnamed reports whether rewrite i on n may not deny a subject that no tuple names.
+func (l *subjectList) hasUnnamed(i int32, n store.Node, s steps) bool {
+	w := l.walkFor(&l.unnamed)
 	w.nextDecision(int(s.depth))
 	v := w.eval(i, n)
-	l.settle(&l.fresh)
+	l.release(&l.unnamed)
 	return v.level != denied
 }
 
 // decideNamed evaluates the question for subject n and lists it if its decision differs from
-// that of "*", or if a way that can grant access leads to it.
+// that of "*", or if a path that can grant access leads to it.
 func (l *subjectList) decideNamed(n store.Node, c certainty) {
 	id, asked := l.candidate(n)
 	if !asked {
 		return
 	}
-	l.r.few[0].Node = n
-	l.ready(&l.named).begin(l.ctx, l.g, &l.view, &l.r)
+	l.r.inline[0].Node = n
+	l.walkFor(&l.named).begin(l.ctx, l.g, &l.view, &l.r)
 	a, err := l.decide(&l.named, l.r.Program, l.r.Object, 0)
-	got := answered{a.Decision, a.Missing, err}
+	got := decisionKey{a.Decision, a.Missing, err}
 	switch {
 	case !l.canContinue():
-	case !l.covers && err == nil && a.Decision == Denied:
-	case l.covers && c == contrarily && got.same(l.common):
+	case !l.wildcardListed && err == nil && a.Decision == Denied:
+	case l.wildcardListed && c == negated && got.same(l.common):
 	default:
-		l.give(id, a.Decision, a.Missing, err)
+		l.emit(id, a.Decision, a.Missing, err)
 	}
 }

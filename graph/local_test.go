@@ -25,9 +25,9 @@ func TestResolve_ANameHasOneNode(t *testing.T) {
 	}
 }
 
-// TestResolve_BesideAWriter asks about an object that has a ban among the contextual
+// TestResolve_WithAConcurrentWriter asks about an object that has a ban among the contextual
 // tuples, while a writer names the object for the first time.
-func TestResolve_BesideAWriter(t *testing.T) {
+func TestResolve_WithAConcurrentWriter(t *testing.T) {
 	w := newWorld(t, basic, "doc:a#viewer@user:bob")
 	ann := tuple.Subject{Type: "user", ID: "ann"}
 	for i := range 300 {

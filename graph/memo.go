@@ -27,7 +27,7 @@ type entry struct {
 	state     entryState
 	read      bool // another entry has used its value in progress
 	truncated bool // depends on a branch that the depth limit cut off
-	turn      uint32
+	decision  uint32
 }
 
 // noLow means that a value does not depend on an entry in progress.
@@ -36,12 +36,12 @@ const noLow = math.MaxInt32
 // memo has one entry per program and object, so that a question costs what its part of the
 // graph contains, and not the number of paths through it.
 type memo struct {
-	table   table // the indexes of entries
-	entries []entry
-	stack   []int32 // entries in progress
-	open    []int32 // provisional entries, in the order of completion
-	stratum int32   // number of negations around the value that is being evaluated
-	turn    uint32  // number of the decision, if several share the memo; see decider
+	table       table // the indexes of entries
+	entries     []entry
+	stack       []int32 // entries in progress
+	provisional []int32 // provisional entries, in the order of completion
+	stratum     int32   // number of negations around the value that is being evaluated
+	decision    uint32  // number of the decision, if several share the memo; see decider
 
 	// What the value that is being evaluated depends on.
 	low       int32
@@ -50,8 +50,8 @@ type memo struct {
 
 func (m *memo) reset() {
 	m.table.reset()
-	m.entries, m.open, m.stack = m.entries[:0], m.open[:0], m.stack[:0]
-	m.stratum, m.turn, m.low, m.truncated = 0, 0, noLow, false
+	m.entries, m.provisional, m.stack = m.entries[:0], m.provisional[:0], m.stack[:0]
+	m.stratum, m.decision, m.low, m.truncated = 0, 0, noLow, false
 }
 
 // shrink frees tables that grew for an unusually large question.
@@ -70,22 +70,22 @@ func (m *memo) entry(program int32, n store.Node) (at int32, isNew bool) {
 	return at, isNew
 }
 
-// recall returns the value of an entry, if it is known. An entry in progress counts with its
+// lookup returns the value of an entry, if it is known. An entry in progress counts with its
 // value so far. Behind a negation that would be a guess about its own negation; then the
 // solver evaluates the question instead.
-func (w *walk) recall(at int32) (v value, known bool) {
+func (w *walk) lookup(at int32) (v value, known bool) {
 	m := &w.memo
 	e := &m.entries[at]
 	fits := !e.truncated || int32(w.depth) >= e.depth
-	if e.turn != m.turn && e.state == final { // evaluated for an earlier decision
+	if e.decision != m.decision && e.state == final { // evaluated for an earlier decision
 		if fits = int32(w.depth) <= e.depth; fits {
-			e.turn = m.turn
+			e.decision = m.decision
 		}
 	}
 	switch {
 	case e.state == final && fits:
 	case (e.state == inProgress || e.state == provisional) && e.stratum < m.stratum:
-		return w.giveToSolver(at), true
+		return w.abortForSolver(at), true
 	case e.state == inProgress:
 		e.read = true
 		m.low = min(m.low, e.position)
@@ -102,16 +102,16 @@ func (w *walk) recall(at int32) (v value, known bool) {
 	return e.value, true
 }
 
-// work evaluates an entry. If another entry has used its value in progress and the value has
+// fixpoint evaluates an entry. If another entry has used its value in progress and the value has
 // risen since, it is evaluated again, until nothing changes: the least fixpoint. Values only
 // rise, so this ends.
-func (w *walk) work(at int32) value {
+func (w *walk) fixpoint(at int32) value {
 	m := &w.memo
-	mark, low, cut := len(m.open), m.low, m.truncated
+	mark, low, cut := len(m.provisional), m.low, m.truncated
 	e := &m.entries[at]
 	program, n := e.program, e.node
 	e.state, e.position, e.stratum, e.depth = inProgress, int32(len(m.stack)), m.stratum, int32(w.depth)
-	e.turn = m.turn
+	e.decision = m.decision
 	m.stack = append(m.stack, at)
 	var v value
 	for again := true; again; {
@@ -122,7 +122,7 @@ func (w *walk) work(at int32) value {
 		}
 		e = &m.entries[at]
 		v = or(e.value, v)
-		again = e.read && e.value.roseTo(v)
+		again = e.read && e.value.exceeds(v)
 		e.value = v
 		if again {
 			m.forget(mark)
@@ -161,28 +161,28 @@ func (m *memo) complete(at int32, mark int) {
 	switch {
 	case m.low < e.position:
 		e.state, e.low = provisional, m.low
-		for _, i := range m.open[mark:] {
+		for _, i := range m.provisional[mark:] {
 			m.entries[i].low = min(m.entries[i].low, m.low)
 		}
-		m.open = append(m.open, at)
-	case len(m.open) > mark:
-		m.settle(at, mark)
+		m.provisional = append(m.provisional, at)
+	case len(m.provisional) > mark:
+		m.finalize(at, mark)
 	}
 	if m.low >= e.position {
 		m.low = noLow
 	}
 }
 
-// settle makes all entries of a cycle final. If one of them was cut off by the depth limit,
+// finalize makes all entries of a cycle final. If one of them was cut off by the depth limit,
 // errors and conditional values of all of them count as cut off.
-func (m *memo) settle(at int32, mark int) {
+func (m *memo) finalize(at int32, mark int) {
 	head, cut := &m.entries[at], m.truncated
-	for _, i := range m.open[mark:] {
+	for _, i := range m.provisional[mark:] {
 		e := &m.entries[i]
 		cut = cut || e.state == provisional && e.low >= head.position && e.truncated
 	}
-	waiting := m.open[:mark]
-	for _, i := range m.open[mark:] {
+	waiting := m.provisional[:mark]
+	for _, i := range m.provisional[mark:] {
 		switch e := &m.entries[i]; {
 		case e.state != provisional:
 		case e.low < head.position:
@@ -191,7 +191,7 @@ func (m *memo) settle(at int32, mark int) {
 			e.state, e.truncated = final, cut && e.value.level != denied
 		}
 	}
-	m.open = waiting
+	m.provisional = waiting
 	if head.value.level == conditional || head.value.level == failed {
 		head.truncated, m.truncated = cut, cut
 	}
@@ -200,10 +200,10 @@ func (m *memo) settle(at int32, mark int) {
 // forget marks the provisional entries since mark as stale, because a value that they used has
 // risen. They keep their values as lower bounds.
 func (m *memo) forget(mark int) {
-	for _, i := range m.open[mark:] {
+	for _, i := range m.provisional[mark:] {
 		if e := &m.entries[i]; e.state == provisional {
 			e.state = stale
 		}
 	}
-	m.open = m.open[:mark]
+	m.provisional = m.provisional[:mark]
 }

@@ -13,8 +13,8 @@ type solver struct {
 	fixed       bool    // calls are answered from the last round, as in negations
 }
 
-// giveToSolver ends the walk and notes the cycle for the error message.
-func (w *walk) giveToSolver(at int32) value {
+// abortForSolver ends the walk and notes the cycle for the error message.
+func (w *walk) abortForSolver(at int32) value {
 	m := &w.memo
 	from := m.entries[at].position
 	if m.entries[at].state == provisional {
@@ -49,7 +49,7 @@ func (w *walk) solve(program int32, n store.Node) value {
 	if low.level != high.level {
 		return w.cycle
 	}
-	low.open, low.limit = low.open|high.open, low.limit || high.limit
+	low.missing, low.limit = low.missing|high.missing, low.limit || high.limit
 	return low
 }
 
@@ -97,7 +97,7 @@ func (w *walk) round(high bool) (changed, ok bool) {
 				return false, false
 			}
 			v = or(e.value, v)
-			rising = rising || e.value.roseTo(v)
+			rising = rising || e.value.exceeds(v)
 			m.entries[i].value = v
 		}
 	}
@@ -113,9 +113,9 @@ func (w *walk) round(high bool) (changed, ok bool) {
 	return changed, true
 }
 
-// contrary returns the current bound of "not rewrite i": the smallest or largest negation of
+// negate returns the current bound of "not rewrite i": the smallest or largest negation of
 // the values between the bounds of i.
-func (s *solver) contrary(w *walk, i int32, n store.Node) value {
+func (s *solver) negate(w *walk, i int32, n store.Node) value {
 	fixed, high := s.fixed, s.high
 	s.fixed, s.high = true, false
 	low := w.eval(i, n)
@@ -129,7 +129,7 @@ func (s *solver) contrary(w *walk, i int32, n store.Node) value {
 	for l := low.level + 1; l <= top.level; l++ {
 		v := top
 		if l != top.level {
-			v = value{l, w.cycle.cause, low.open | top.open, low.limit || top.limit}
+			v = value{l, w.cycle.cause, low.missing | top.missing, low.limit || top.limit}
 		}
 		if v = not(v); high == (v.level > out.level) && v.level != out.level {
 			out = v

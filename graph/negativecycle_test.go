@@ -81,7 +81,7 @@ func TestCheck_NegativeCyclesAreErrors(t *testing.T) {
 	}
 }
 
-func TestCheck_CyclesBehindANegationAreSettledThere(t *testing.T) {
+func TestCheck_CyclesBelowANegationAreResolvedThere(t *testing.T) {
 	newWorld(t, basic, `
 		doc:a#viewer@user:ann
 		doc:a#banned@group:x#member
@@ -128,7 +128,7 @@ func TestCheck_DepthIsAnErrorNeverDenied(t *testing.T) {
 	}
 }
 
-func TestCheck_LimitIsToldBesideAConditional(t *testing.T) {
+func TestCheck_LimitIsReportedWithAConditionalBranch(t *testing.T) {
 	w := newWorld(t, `
 		caveat on(x int) { x > 0 }
 		definition user {}

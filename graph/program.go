@@ -35,12 +35,12 @@ type Graph struct {
 	reach        []uint64
 	programReach []uint64
 
-	looping []bool // by rewrite: see computeLoops
+	cyclic []bool // by rewrite: see computeCycles
 
 	// Computed when first needed.
-	depends    atomic.Pointer[map[dependsKey]dependsOn]
-	backward   atomic.Pointer[map[int32]*backward]
-	polarities atomic.Pointer[schema.Dependencies]
+	depends        atomic.Pointer[map[dependsKey]dependsOn]
+	reverseIndexes atomic.Pointer[map[int32]*reverseIndex]
+	polarities     atomic.Pointer[schema.Dependencies]
 
 	searchMode atomic.Int32
 }
@@ -111,13 +111,13 @@ const (
 // shape is one kind of subject that a relation accepts, with the traits that its tuples may
 // have. Stored tuples with other traits are invisible.
 type shape struct {
-	id      store.ShapeID
-	form    form
-	typ     int32 // of the subject
-	program int32 // form userset: the program behind it, else -1
-	bare    bool  // without caveat and expiry
-	lasting bool  // without caveat, with expiry
-	caveats []trait
+	id       store.ShapeID
+	form     form
+	typ      int32 // of the subject
+	program  int32 // form userset: the program behind it, else -1
+	bare     bool  // without caveat and expiry
+	expiring bool  // without caveat, with expiry
+	caveats  []trait
 }
 
 // trait is a caveat that tuples of a shape may have.

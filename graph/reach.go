@@ -38,9 +38,9 @@ func (g *Graph) programRow(p int32) []uint64 {
 	return g.programReach[int(p)*g.words : (int(p)+1)*g.words]
 }
 
-// users returns, by program, the programs that depend on it, except through the right side of
+// dependents returns, by program, the programs that depend on it, except through the right side of
 // an exclusion.
-func (g *Graph) users() [][]int32 {
+func (g *Graph) dependents() [][]int32 {
 	users, last := make([][]int32, len(g.programs)), make([]int32, len(g.programs))
 	for p := range g.programs {
 		g.eachPart(g.programs[p].body, false, func(_ int32, r rewrite) {
@@ -84,7 +84,7 @@ func (g *Graph) computeReach(users [][]int32) {
 	for p := range g.programs {
 		row := g.programRow(int32(p))
 		setBit(row, g.usersetKind(int32(p)))
-		g.eachPart(g.programs[p].body, false, func(_ int32, r rewrite) { g.reachHere(row, r) })
+		g.eachPart(g.programs[p].body, false, func(_ int32, r rewrite) { g.reachDirectly(row, r) })
 		todo[p], waiting[p] = int32(p), true
 	}
 	for len(todo) > 0 {
@@ -98,7 +98,7 @@ func (g *Graph) computeReach(users [][]int32) {
 	}
 	for i, r := range g.rewrites {
 		row := g.rewriteRow(int32(i))
-		g.reachHere(row, r)
+		g.reachDirectly(row, r)
 		g.eachTarget(r, func(q int32) { merge(row, g.programRow(q)) })
 		switch r.op {
 		case opUnion, opIntersection:
@@ -111,8 +111,8 @@ func (g *Graph) computeReach(users [][]int32) {
 	}
 }
 
-// reachHere adds the kinds that a rewrite allows without another program.
-func (g *Graph) reachHere(row []uint64, r rewrite) {
+// reachDirectly adds the kinds that a rewrite allows without another program.
+func (g *Graph) reachDirectly(row []uint64, r rewrite) {
 	switch r.op {
 	case opSelf:
 		setBit(row, g.plainKind(r.from))

@@ -44,19 +44,19 @@ type Question struct {
 	Contextual []tuple.Tuple   // tuples of this question only; they replace stored ones with the same key
 	Now        int64           // Unix nanoseconds
 	Limits     Limits
-	Turn       Turn // nil = the question never waits for others
+	Scheduler  Scheduler // nil = the question never waits for others
 
 	Hypothetical bool // contextual tuples may expire at Hidden or Assumed
 }
 
-// A Turn lets other questions use the processor. Only the question's goroutine uses it.
-type Turn interface {
+// A Scheduler lets other questions use the processor. Only the question's goroutine uses it.
+type Scheduler interface {
 	// Pause is called every few hundred reads and may wait. The question ends with its error,
 	// which is the cause of ctx if that has ended.
 	Pause(ctx context.Context) error
 
-	// Take is Pause before work that takes up to 100 ms and cannot pause.
-	Take(ctx context.Context) error
+	// Acquire is Pause before work that takes up to 100 ms and cannot pause.
+	Acquire(ctx context.Context) error
 }
 
 // ResolvedSubject is a subject with numbers instead of names.
@@ -90,17 +90,17 @@ const maxInline = 6
 // Resolved is a question with numbers instead of names. They are valid for one graph and for
 // views of one generation.
 type Resolved struct {
-	Program int32 // which relation or permission
-	Object  store.Node
-	n       int32 // of few
-	isLong  bool  // many, contextual or locals is set
-	few     [maxInline]ResolvedSubject
-	Context map[string]any
-	Now     int64
-	Turn    Turn // as in Question
-	limits  Limits
+	Program   int32 // which relation or permission
+	Object    store.Node
+	n         int32 // of few
+	isSpilled bool  // many, contextual or locals is set
+	inline    [maxInline]ResolvedSubject
+	Context   map[string]any
+	Now       int64
+	Scheduler Scheduler // as in Question
+	limits    Limits
 
-	many       []ResolvedSubject // all subjects, if there are more than maxInline
+	overflow   []ResolvedSubject // all subjects, if there are more than maxInline
 	contextual *contextual       // nil = no contextual tuples
 	locals     locals
 }
@@ -108,26 +108,26 @@ type Resolved struct {
 // Subjects returns the subjects, sorted and without duplicates. The slice is valid as long as
 // r is.
 func (r *Resolved) Subjects() []ResolvedSubject {
-	if r.isLong && r.many != nil {
-		return r.many
+	if r.isSpilled && r.overflow != nil {
+		return r.overflow
 	}
-	return r.few[:r.n]
+	return r.inline[:r.n]
 }
 
 // IsStored reports whether all nodes of the question are stored ones, or 0 for subjects that
 // no tuple names. Other nodes have a meaning only in this question.
-func (r *Resolved) IsStored() bool { return !r.isLong || r.locals.n == 0 && r.contextual == nil }
+func (r *Resolved) IsStored() bool { return !r.isSpilled || r.locals.n == 0 && r.contextual == nil }
 
 // local returns the local node of o.
 func (r *Resolved) local(o tuple.Object) store.Node {
-	r.isLong = true
+	r.isSpilled = true
 	return r.locals.node(o)
 }
 
 // node returns the node of o, a local one if no stored tuple names o. A name that has become
 // local stays local, because a writer may add it at any time, and a name must have one node.
 func (r *Resolved) node(v store.View, sym store.Sym, o tuple.Object) store.Node {
-	if r.isLong {
+	if r.isSpilled {
 		if n := r.locals.find(o); n != 0 {
 			return n
 		}
@@ -145,21 +145,21 @@ func (g *Graph) Resolve(v store.View, q *Question) (r Resolved, err error) {
 	var nodes [1 + maxInline]store.Node
 	n := g.seek(&v, q, &r, keys[:])
 	v.Nodes(keys[:n], nodes[:n])
-	if n == 0 || !g.settle(&v, q, &r, nodes[:n]) {
+	if n == 0 || !g.finishResolve(&v, q, &r, nodes[:n]) {
 		r, err = g.resolve(v, q)
 	}
 	return r, err
 }
 
-// together is the number of names that are looked up together, of several questions.
-const together = 32
+// resolveBatch is the number of names that are looked up together, of several questions.
+const resolveBatch = 32
 
 // ResolveAll is Resolve for each of qs. It is much faster with many questions, because it
 // looks up names together. out and errs have the length of qs; out[i] is undefined if errs[i]
 // is not nil.
 func (g *Graph) ResolveAll(v store.View, qs []Question, out []Resolved, errs []error) {
 	for len(qs) > 0 {
-		n := g.resolveSome(&v, qs, out, errs)
+		n := g.resolveChunk(&v, qs, out, errs)
 		qs, out, errs = qs[n:], out[n:], errs[n:]
 	}
 }
@@ -167,13 +167,13 @@ func (g *Graph) ResolveAll(v store.View, qs []Question, out []Resolved, errs []e
 // Limits returns the limits that the question was resolved with.
 func (r *Resolved) Limits() Limits { return r.limits }
 
-// resolveSome resolves the first questions whose names can be looked up together, and returns
+// resolveChunk resolves the first questions whose names can be looked up together, and returns
 // their number.
-func (g *Graph) resolveSome(v *store.View, qs []Question, out []Resolved, errs []error) int {
+func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs []error) int {
 	var (
-		keys  [together]store.NodeKey
-		nodes [together]store.Node
-		ends  [together / 2]int // by question: the end of its keys
+		keys  [resolveBatch]store.NodeKey
+		nodes [resolveBatch]store.Node
+		ends  [resolveBatch / 2]int // by question: the end of its keys
 		used  int
 		n     int
 	)
@@ -185,7 +185,7 @@ func (g *Graph) resolveSome(v *store.View, qs []Question, out []Resolved, errs [
 	v.Nodes(keys[:used], nodes[:used])
 	begin := 0
 	for i, end := range ends[:n] {
-		if errs[i] = nil; begin == end || !g.settle(v, &qs[i], &out[i], nodes[begin:end]) {
+		if errs[i] = nil; begin == end || !g.finishResolve(v, &qs[i], &out[i], nodes[begin:end]) {
 			out[i], errs[i] = g.resolve(*v, &qs[i])
 		}
 		begin = end
@@ -211,13 +211,13 @@ func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.NodeK
 		return 0
 	}
 	v.Seek(&keys[0], g.types[typ].sym, q.Object.ID)
-	if r.isLong {
+	if r.isSpilled {
 		*r = Resolved{}
 	}
 	for i := range q.Subjects {
-		s, out := &q.Subjects[i], &r.few[i]
+		s, out := &q.Subjects[i], &r.inline[i]
 		if i > 0 && s.Type == q.Subjects[i-1].Type {
-			out.Type = r.few[i-1].Type
+			out.Type = r.inline[i-1].Type
 		} else if out.Type, ok = g.typeIndex[s.Type]; !ok {
 			return 0
 		}
@@ -232,20 +232,20 @@ func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.NodeK
 		v.Seek(&keys[i+1], g.types[out.Type].sym, s.ID)
 	}
 	// The other fields are zero. Setting all of them would cost as much as the names.
-	r.Program, r.Context, r.Now, r.Turn, r.n, r.limits = program, q.Context, q.Now, q.Turn, int32(n), q.Limits.withDefaults()
+	r.Program, r.Context, r.Now, r.Scheduler, r.n, r.limits = program, q.Context, q.Now, q.Scheduler, int32(n), q.Limits.withDefaults()
 	return n + 1
 }
 
-// settle completes what seek has started, with the nodes of its keys. It reports false if the
+// finishResolve completes what seek has started, with the nodes of its keys. It reports false if the
 // object is not stored. Then the object may be one of the subjects, and the question needs
 // local nodes. A subject that is not stored gets node 0: it is not the object, and no tuple
 // names it.
-func (g *Graph) settle(v *store.View, q *Question, r *Resolved, nodes []store.Node) bool {
+func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, nodes []store.Node) bool {
 	if nodes[0] == 0 {
 		return false
 	}
 	r.Object = nodes[0]
-	all, inOrder := r.few[:r.n], true
+	all, inOrder := r.inline[:r.n], true
 	for i := range all {
 		s := &all[i]
 		if s.Node = nodes[1+i]; s.Node == 0 && (q.Subjects[i].Relation == tuple.Plain || !tuple.ValidID(q.Subjects[i].ID)) {
@@ -257,7 +257,7 @@ func (g *Graph) settle(v *store.View, q *Question, r *Resolved, nodes []store.No
 		inOrder = inOrder && (i == 0 || all[i-1].isBefore(s))
 	}
 	if !inOrder {
-		unordered := r.few
+		unordered := r.inline
 		n := r.n
 		r.n = 0
 		for _, s := range unordered[:n] {
@@ -269,7 +269,7 @@ func (g *Graph) settle(v *store.View, q *Question, r *Resolved, nodes []store.No
 
 // resolve handles all questions, one name at a time, and returns the errors.
 func (g *Graph) resolve(v store.View, q *Question) (Resolved, error) {
-	r := Resolved{Context: q.Context, Now: q.Now, Turn: q.Turn, limits: q.Limits.withDefaults()}
+	r := Resolved{Context: q.Context, Now: q.Now, Scheduler: q.Scheduler, limits: q.Limits.withDefaults()}
 	if err := g.resolveObject(v, q, &r); err != nil {
 		return r, err
 	}
@@ -377,12 +377,12 @@ func (r *Resolved) addSubject(s ResolvedSubject) {
 		return
 	}
 	switch {
-	case r.many != nil || int(r.n) == len(r.few):
-		r.isLong = true
-		r.many = append(append(append([]ResolvedSubject(nil), all[:at]...), s), all[at:]...)
+	case r.overflow != nil || int(r.n) == len(r.inline):
+		r.isSpilled = true
+		r.overflow = append(append(append([]ResolvedSubject(nil), all[:at]...), s), all[at:]...)
 	default:
-		copy(r.few[at+1:], r.few[at:r.n])
-		r.few[at] = s
+		copy(r.inline[at+1:], r.inline[at:r.n])
+		r.inline[at] = s
 		r.n++
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestResolveAll_IsResolve asks for names that are stored, unknown, wildcards and
+// TestResolveAll_AgreesWithResolve asks for names that are stored, unknown, wildcards and
 // not valid, with one subject, several and none, alone and together.
-func TestResolveAll_IsResolve(t *testing.T) {
+func TestResolveAll_AgreesWithResolve(t *testing.T) {
 	w := newWorld(t, `
 		definition user {}
 		definition group { relation member: user | user:* | group#member }
@@ -67,7 +67,7 @@ func TestResolveAll_IsResolve(t *testing.T) {
 	slices.Reverse(qs)
 	w.graph.ResolveAll(v, qs, out, errs)
 	for i := range qs {
-		expectAlike(t, w, &qs[i], &out[i], errs[i])
+		expectEquivalent(t, w, &qs[i], &out[i], errs[i])
 	}
 }
 
@@ -92,9 +92,9 @@ func isSame(a, b *Resolved) bool {
 		a.Object == b.Object && a.Now == b.Now && reflect.DeepEqual(a.Context, b.Context) && a.limits == b.limits && a.IsStored() == b.IsStored()
 }
 
-// expectAlike expects of a question that was resolved where another had been, and
+// expectEquivalent expects of a question that was resolved where another had been, and
 // of one that Check resolves, what holds of a new one.
-func expectAlike(t *testing.T, w *world, q *Question, r *Resolved, err error) {
+func expectEquivalent(t *testing.T, w *world, q *Question, r *Resolved, err error) {
 	t.Helper()
 	v := w.view()
 	named, wantErr := w.graph.resolve(v, q)

@@ -20,23 +20,23 @@ const expensiveWalk = 1024
 // errReversed ends a walk whose question the reverse search has answered.
 var errReversed = errors.New("answered from the subject")
 
-// reverseSearch is the Turn of a walk that may have one.
+// reverseSearch is the Scheduler of a walk that may have one.
 type reverseSearch struct {
-	turn       Turn // of the question; nil = none
+	scheduler  Scheduler // of the question; nil = none
 	walk       *walk
 	program    int32
 	object     store.Node
 	more       func() (struct{}, bool) // continues until the next pause; nil = not started
 	stop       func()
-	isOver     bool
+	isDone     bool
 	isAnswered bool
 	answer     Answer
 }
 
 // begin lets the walk's question have a reverse search.
 func (s *reverseSearch) begin(w *walk, program int32, object store.Node) {
-	s.turn, s.walk, s.program, s.object, s.isOver = w.turn, w, program, object, false
-	w.turn = s
+	s.scheduler, s.walk, s.program, s.object, s.isDone = w.scheduler, w, program, object, false
+	w.scheduler = s
 }
 
 // end stops what is under way.
@@ -45,26 +45,26 @@ func (s *reverseSearch) end() {
 		s.stop()
 		s.more, s.stop = nil, nil
 	}
-	s.turn, s.walk = nil, nil
+	s.scheduler, s.walk = nil, nil
 }
 
-func (s *reverseSearch) Take(ctx context.Context) error {
-	if s.turn == nil {
+func (s *reverseSearch) Acquire(ctx context.Context) error {
+	if s.scheduler == nil {
 		return ctx.Err()
 	}
-	return s.turn.Take(ctx)
+	return s.scheduler.Acquire(ctx)
 }
 
 // Pause continues the reverse search until its next pause.
 func (s *reverseSearch) Pause(ctx context.Context) error {
-	if s.turn != nil {
-		if err := s.turn.Pause(ctx); err != nil {
+	if s.scheduler != nil {
+		if err := s.scheduler.Pause(ctx); err != nil {
 			return err
 		}
 	} else if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if s.isOver || s.walk.reads < expensiveWalk || s.walk.cycle.level == failed {
+	if s.isDone || s.walk.reads < expensiveWalk || s.walk.cycle.level == failed {
 		return nil
 	}
 	return s.next()
@@ -77,7 +77,7 @@ func (s *reverseSearch) next() error {
 	if _, ok := s.more(); ok {
 		return nil
 	}
-	if s.isOver = true; s.isAnswered {
+	if s.isDone = true; s.isAnswered {
 		return errReversed
 	}
 	return nil
@@ -87,8 +87,8 @@ func (s *reverseSearch) next() error {
 func (s *reverseSearch) search(yield func(struct{}) bool) {
 	w := s.walk
 	r := Resolved{
-		Program: s.program, Object: s.object, Context: w.caveats.context, Now: w.now, limits: w.limits, Turn: &reverseTurn{s, yield},
-		isLong: true, many: w.subjects,
+		Program: s.program, Object: s.object, Context: w.caveats.context, Now: w.now, limits: w.limits, Scheduler: &reverseScheduler{s, yield},
+		isSpilled: true, overflow: w.subjects,
 	}
 	decision, isDecided := Denied, true // what is not listed is denied
 	answer, err := w.g.listObjects(w.ctx, w.view, r, selection{only: s.object}, func(l Listed) bool {
@@ -99,15 +99,15 @@ func (s *reverseSearch) search(yield func(struct{}) bool) {
 	s.answer, s.isAnswered = answer, err == nil && isDecided
 }
 
-// reverseTurn is the Turn of a reverse search.
-type reverseTurn struct {
+// reverseScheduler is the Scheduler of a reverse search.
+type reverseScheduler struct {
 	search *reverseSearch
 	yield  func(struct{}) bool
 }
 
-func (t *reverseTurn) Take(ctx context.Context) error { return t.search.Take(ctx) }
+func (t *reverseScheduler) Acquire(ctx context.Context) error { return t.search.Acquire(ctx) }
 
-func (t *reverseTurn) Pause(ctx context.Context) error {
+func (t *reverseScheduler) Pause(ctx context.Context) error {
 	if !t.yield(struct{}{}) {
 		return context.Canceled
 	}

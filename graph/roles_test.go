@@ -46,12 +46,12 @@ func newRoleWorld(seed uint64, roles, permissions int) *roleWorld {
 			m.parent[r] = fmt.Sprint("r", (i-1)/3)
 		}
 		for range m.random.IntN(6) {
-			key, who := fmt.Sprintf("%s %d", r, m.random.IntN(roles)), m.subject()
+			key, subject := fmt.Sprintf("%s %d", r, m.random.IntN(roles)), m.subject()
 			if m.random.IntN(3) == 0 {
-				who = fmt.Sprintf("group:g%d#member", m.random.IntN(12))
+				subject = fmt.Sprintf("group:g%d#member", m.random.IntN(12))
 			}
-			if !slices.Contains(m.bound[key], who) {
-				m.bound[key] = append(m.bound[key], who)
+			if !slices.Contains(m.bound[key], subject) {
+				m.bound[key] = append(m.bound[key], subject)
 			}
 		}
 	}
@@ -103,14 +103,14 @@ func (m *roleWorld) tuples() string {
 		fmt.Fprintf(&b, "iam.resource:%s#parent@iam.resource:%s\n", child, parent)
 	}
 	for group, members := range m.groups {
-		for _, who := range slices.Compact(slices.Sorted(slices.Values(members))) {
-			fmt.Fprintf(&b, "group:%s#member@%s\n", group, who)
+		for _, subject := range slices.Compact(slices.Sorted(slices.Values(members))) {
+			fmt.Fprintf(&b, "group:%s#member@%s\n", group, subject)
 		}
 	}
-	for key, whos := range m.bound {
+	for key, subjects := range m.bound {
 		resource, role, _ := strings.Cut(key, " ")
-		for _, who := range whos {
-			fmt.Fprintf(&b, "iam.resource:%s#r.x%s@%s\n", resource, role, who)
+		for _, subject := range subjects {
+			fmt.Fprintf(&b, "iam.resource:%s#r.x%s@%s\n", resource, role, subject)
 		}
 	}
 	return b.String()
@@ -118,11 +118,11 @@ func (m *roleWorld) tuples() string {
 
 // may is what the words say: a role of the permission is bound to the subject or
 // a group of it, on the resource or above.
-func (m *roleWorld) may(who, permission, resource string) bool {
+func (m *roleWorld) may(subject, permission, resource string) bool {
 	for r := resource; r != ""; r = m.parent[r] {
 		for _, role := range m.grants[permission] {
 			for _, bound := range m.bound[fmt.Sprintf("%s %d", r, role)] {
-				if m.isIn(who, bound) {
+				if m.isIn(subject, bound) {
 					return true
 				}
 			}
@@ -131,9 +131,9 @@ func (m *roleWorld) may(who, permission, resource string) bool {
 	return false
 }
 
-func (m *roleWorld) isIn(who, bound string) bool {
+func (m *roleWorld) isIn(subject, bound string) bool {
 	group, isGroup := strings.CutSuffix(strings.TrimPrefix(bound, "group:"), "#member")
-	return who == bound || isGroup && slices.ContainsFunc(m.groups[group], func(member string) bool { return m.isIn(who, member) })
+	return subject == bound || isGroup && slices.ContainsFunc(m.groups[group], func(member string) bool { return m.isIn(subject, member) })
 }
 
 func TestRoles_AgreeWithTheirMeaning(t *testing.T) {
@@ -158,30 +158,30 @@ func TestRoles_AgreeWithTheirMeaning(t *testing.T) {
 
 // compare asks by a search and, because of a contextual tuple that changes
 // nothing, by the walk; and what explains the answer.
-func (m *roleWorld) compare(w *world, permission, resource, who string) {
+func (m *roleWorld) compare(w *world, permission, resource, subject string) {
 	w.t.Helper()
-	want := m.may(who, permission, resource)
-	q := w.question(fmt.Sprintf("iam.resource:%s#%s@%s", resource, permission, who))
+	want := m.may(subject, permission, resource)
+	q := w.question(fmt.Sprintf("iam.resource:%s#%s@%s", resource, permission, subject))
 	searched, err := w.ask(q)
 	if err != nil || (searched.Decision == Allowed) != want {
-		w.t.Errorf("%s %s %s: searched %v, %v; want %v", who, permission, resource, searched.Decision, err, want)
+		w.t.Errorf("%s %s %s: searched %v, %v; want %v", subject, permission, resource, searched.Decision, err, want)
 	}
 	explained, err := w.graph.Explain(context.Background(), w.view(), q)
 	if err != nil || explained.Decision != searched.Decision {
-		w.t.Errorf("%s %s %s: explained %v, %v", who, permission, resource, explained, err)
+		w.t.Errorf("%s %s %s: explained %v, %v", subject, permission, resource, explained, err)
 	}
 	q.Contextual = parseTuples(w.t, "group:other#member@user:other")
 	walked, err := w.ask(q)
 	if err != nil || walked.Decision != searched.Decision {
-		w.t.Errorf("%s %s %s: walked %v, %v", who, permission, resource, walked.Decision, err)
+		w.t.Errorf("%s %s %s: walked %v, %v", subject, permission, resource, walked.Decision, err)
 	}
 }
 
-func (m *roleWorld) compareLists(w *world, permission, resource, who string) {
+func (m *roleWorld) compareLists(w *world, permission, resource, subject string) {
 	w.t.Helper()
 	var resources, subjects []string
 	for i := range 40 {
-		if r := fmt.Sprint("r", i); m.may(who, permission, r) {
+		if r := fmt.Sprint("r", i); m.may(subject, permission, r) {
 			resources = append(resources, r)
 		}
 	}
@@ -191,7 +191,7 @@ func (m *roleWorld) compareLists(w *world, permission, resource, who string) {
 		}
 	}
 	for text, want := range map[string][]string{
-		fmt.Sprintf("iam.resource:?#%s@%s", permission, who):           resources,
+		fmt.Sprintf("iam.resource:?#%s@%s", permission, subject):       resources,
 		fmt.Sprintf("iam.resource:%s#%s@user:?", resource, permission): subjects,
 	} {
 		got, _, err := w.listing(text)
@@ -205,7 +205,7 @@ func (m *roleWorld) compareLists(w *world, permission, resource, who string) {
 
 // Permissions that come down to the same relations on the same way share a
 // search; what they lead to may differ, and then they do not.
-func TestSearches_OnlyAlikeOnesAreShared(t *testing.T) {
+func TestSearches_OnlyEquivalentOnesAreShared(t *testing.T) {
 	w := newWorld(t, `definition user {}
 		definition folder {
 			relation parent: folder

@@ -22,10 +22,10 @@ type search struct {
 
 	families []int32 // group relations whose groups can match
 
-	few *store.KindMasks // of the shapes that matter, if there are few
+	masks *store.KindMasks // of the shapes that matter, if there are few
 
 	// Shapes whose tuples can name a subject, name a group, and lead to other objects.
-	names, groups, ways store.ShapeMask
+	names, groups, arrows store.ShapeMask
 }
 
 // visit is a search to be made on an object.
@@ -41,8 +41,8 @@ type visits struct {
 	table table // has the first of them; see add
 }
 
-// fewVisits is the number of visits up to which a scan finds duplicates faster than the table.
-const fewVisits = 16
+// maxSmallVisits is the number of visits up to which a scan finds duplicates faster than the table.
+const maxSmallVisits = 16
 
 func (q *visits) reset() {
 	const limit = 1 << 16
@@ -54,7 +54,7 @@ func (q *visits) reset() {
 }
 
 func (q *visits) add(v visit) {
-	if len(q.list) < fewVisits {
+	if len(q.list) < maxSmallVisits {
 		for i := range q.list {
 			if o := &q.list[i]; o.node == v.node && o.search == v.search {
 				return
@@ -73,12 +73,12 @@ func (q *visits) add(v visit) {
 
 // unionSearch is the state that the searches of a question share.
 type unionSearch struct {
-	sought  store.Targets // the subjects, and their groups as far as they are known
-	seeking bool          // sought has the subjects
-	visits  visits
-	rows    store.Rows // of the visit at hand
-	mode    SearchMode
-	isOff   bool // a subject is in too many groups
+	targets    store.Targets // the subjects, and their groups as far as they are known
+	hasTargets bool          // targets has the subjects
+	visits     visits
+	rows       store.Rows // of the visit at hand
+	mode       SearchMode
+	isOff      bool // a subject is in too many groups
 }
 
 // SearchMode says when a Graph searches instead of walking. Answers are always the same, so
@@ -98,7 +98,7 @@ func (g *Graph) SetSearchMode(m SearchMode) { g.searchMode.Store(int32(m)) }
 // contextual tuples, and the memo is not used for several decisions, to which a search would
 // add nothing.
 func (w *walk) maySearch() bool {
-	return w.contextual == nil && !w.usersets && !w.remembers && !w.shortcut.isOff && (w.shortcut.mode == SearchAlways || w.shortcut.mode == SearchRandomly && rand.Uint32()&1 == 0)
+	return w.contextual == nil && !w.usersets && !w.reusesMemo && !w.shortcut.isOff && (w.shortcut.mode == SearchAlways || w.shortcut.mode == SearchRandomly && rand.Uint32()&1 == 0)
 }
 
 // search decides a program that has a search. It declines, with ok = false, where a subject
@@ -121,7 +121,7 @@ func (w *walk) search(s int32, n store.Node) (out value, ok bool) {
 			break // all others are as deep
 		}
 		w.steps++
-		v, ok := w.look(at)
+		v, ok := w.searchObject(at)
 		if !ok {
 			w.depth = depth
 			return value{}, false
@@ -132,9 +132,9 @@ func (w *walk) search(s int32, n store.Node) (out value, ok bool) {
 	return out, true
 }
 
-// look looks for the subjects in the tuples of an object, and adds the objects to which they
+// searchObject looks for the subjects in the tuples of an object, and adds the objects to which they
 // lead to the visits. Its ok is that of search.
-func (w *walk) look(at visit) (out value, ok bool) {
+func (w *walk) searchObject(at visit) (out value, ok bool) {
 	s, out := &w.g.searches[at.search], value{level: denied}
 	if isLocal(at.node) {
 		return out, true
@@ -143,37 +143,37 @@ func (w *walk) look(at visit) (out value, ok bool) {
 	rows.Open(&w.view, at.node)
 	seek := (s.names | s.groups) & rows.Mask()
 	if seek != 0 {
-		w.seekSubjects()
+		w.targetSubjects()
 	}
-	if seek&s.groups != 0 && !w.seekGroups(s.families) {
+	if seek&s.groups != 0 && !w.targetGroups(s.families) {
 		return value{}, false
 	}
-	for rows.Next(s.few, &w.shortcut.sought, seek, s.ways) {
+	for rows.Next(s.masks, &w.shortcut.targets, seek, s.arrows) {
 		r := s.roles.of(rows.Shape())
 		if r.id == 0 {
 			continue // it shares its bit with a shape that matters
 		}
 		sh := &w.g.shapes[r.shape]
 		if found, plain := rows.Hit(); found != 0 && r.names {
-			if out = or(out, w.found(at.node, sh, found, plain)); out.isSettled() {
+			if out = or(out, w.evalHit(at.node, sh, found, plain)); out.isSettled() {
 				break
 			}
 		}
-		if r.way >= 0 && w.anyKind(w.g.searches[r.way].reach) && !w.lead(rows, sh, visit{r.way, 0, at.depth + 1}) {
+		if r.next >= 0 && w.anyKind(w.g.searches[r.next].reach) && !w.enqueueRow(rows, sh, visit{r.next, 0, at.depth + 1}) {
 			return value{level: aborted}, true
 		}
 	}
-	if !w.spendMore(rows.Lookups()) {
+	if !w.chargeReads(rows.Lookups()) {
 		return value{level: aborted}, true
 	}
 	return out, true
 }
 
-// seekGroups adds the groups that contain a subject to what is sought. It reports false if
+// targetGroups adds the groups that contain a subject to the targets. It reports false if
 // there are too many.
-func (w *walk) seekGroups(families []int32) bool {
+func (w *walk) targetGroups(families []int32) bool {
 	for _, p := range families {
-		if !w.leads(p) {
+		if !w.canGrant(p) {
 			continue
 		}
 		c, ok := w.groupsOf(p)
@@ -181,24 +181,24 @@ func (w *walk) seekGroups(families []int32) bool {
 			w.shortcut.isOff = true
 			return false
 		}
-		if c.sought {
+		if c.isTarget {
 			continue
 		}
-		c.sought = true
+		c.isTarget = true
 		for _, m := range w.groups.all[c.from:c.to] {
 			if kind := w.g.programs[m.program].kind; kind >= 0 {
-				w.shortcut.sought.Add(kind, m.node, every)
+				w.shortcut.targets.Add(kind, m.node, every)
 			}
 		}
 	}
 	return true
 }
 
-// found returns the value of the tuples of object n and shape sh, of which one names a node
-// that is sought. plain says that this tuple has neither caveat nor expiry. If it does not
+// evalHit returns the value of the tuples of object n and shape sh, of which one names a node
+// that is a target. plain says that this tuple has neither caveat nor expiry. If it does not
 // decide by itself, all tuples that could count are looked up.
-func (w *walk) found(n store.Node, sh *shape, found store.Node, plain bool) value {
-	if plain && sh.bare && w.counts(sh, found) {
+func (w *walk) evalHit(n store.Node, sh *shape, found store.Node, plain bool) value {
+	if plain && sh.bare && w.isTarget(sh, found) {
 		return value{level: allowed}
 	}
 	if sh.form != userset {
@@ -217,9 +217,9 @@ func (w *walk) found(n store.Node, sh *shape, found store.Node, plain bool) valu
 	return out
 }
 
-// counts reports whether m, which a tuple of shape sh names, is a subject or a group that
+// isTarget reports whether m, which a tuple of shape sh names, is a subject or a group that
 // contains one.
-func (w *walk) counts(sh *shape, m store.Node) bool {
+func (w *walk) isTarget(sh *shape, m store.Node) bool {
 	if sh.form == userset {
 		c, _ := w.groupsOf(sh.program)
 		return w.isIn(c.from, sh.program, m)
@@ -229,10 +229,10 @@ func (w *walk) counts(sh *shape, m store.Node) bool {
 	})
 }
 
-// lead adds a visit of each object that a row leads to. It reports whether the question may
+// enqueueRow adds a visit of each object that a row leads to. It reports whether the question may
 // continue.
-func (w *walk) lead(rows *store.Rows, sh *shape, to visit) bool {
-	if !w.spend() {
+func (w *walk) enqueueRow(rows *store.Rows, sh *shape, to visit) bool {
+	if !w.chargeRead() {
 		return false
 	}
 	if to.node = rows.Only(); to.node != 0 {
@@ -245,7 +245,7 @@ func (w *walk) lead(rows *store.Rows, sh *shape, to visit) bool {
 	}
 	for it := rows.Iter(); w.step(&it); {
 		f := it.Fact()
-		if !w.spend() {
+		if !w.chargeRead() {
 			return false
 		}
 		if v, visible := w.evalTuple(sh, &f); visible && v.level == allowed {

@@ -86,12 +86,12 @@ func TestSearch_SetsOfSubjectsOfManyKinds(t *testing.T) {
 		fmt.Fprintf(&schema, "\trelation r%d: t%d | t%d:* | g%d#member\n", i, a, a, b)
 		for range 4 {
 			object := fmt.Sprint("doc:d", r.IntN(objects))
-			who := []string{fmt.Sprintf("t%d:u%d", a, r.IntN(4)), fmt.Sprintf("g%d:g#member", b), fmt.Sprintf("t%d:*", a)}[min(r.IntN(8)/3, 2)]
-			if !strings.Contains(tuples.String(), fmt.Sprintf("%s#r%d@%s\n", object, i, who)) {
-				fmt.Fprintf(&tuples, "%s#r%d@%s\n", object, i, who)
+			subject := []string{fmt.Sprintf("t%d:u%d", a, r.IntN(4)), fmt.Sprintf("g%d:g#member", b), fmt.Sprintf("t%d:*", a)}[min(r.IntN(8)/3, 2)]
+			if !strings.Contains(tuples.String(), fmt.Sprintf("%s#r%d@%s\n", object, i, subject)) {
+				fmt.Fprintf(&tuples, "%s#r%d@%s\n", object, i, subject)
 			}
 			if i%3 == 0 { // view has these relations
-				granted[object+"@"+who] = true
+				granted[object+"@"+subject] = true
 			}
 		}
 	}

@@ -12,19 +12,19 @@ import (
 type role struct {
 	id    store.ShapeID // 0 = none
 	shape int32         // of g.shapes
-	way   int32         // the search that they lead to, -1 = none
+	next  int32         // the search that they lead to, -1 = none
 	names bool          // they may name a subject, or a group of it
 }
 
 // roles are the roles of one search. A few are a small hash table. Many are bits, because a
 // large schema has thousands of permissions that hundreds of relations grant.
 type roles struct {
-	few []role // open addressing, a power of two; nil = they are many
+	small []role // open addressing, a power of two; nil = they are many
 
-	known []shapeSlot // all shapes of the graph
-	first int32       // shape of the first bit
-	names []uint64    // the shapes that may name a subject
-	ways  []role      // the shapes that lead on, by shape
+	known  []shapeSlot // all shapes of the graph
+	first  int32       // shape of the first bit
+	names  []uint64    // the shapes that may name a subject
+	arrows []role      // the shapes that lead on, by shape
 }
 
 // shapeSlot maps the ID of a shape to its index in g.shapes: open addressing, a power of two.
@@ -35,18 +35,18 @@ type shapeSlot struct {
 
 // of returns the role of a shape, with id 0 if it has none.
 func (t *roles) of(id store.ShapeID) role {
-	if t.few == nil {
-		return t.ofMany(id)
+	if t.small == nil {
+		return t.ofLarge(id)
 	}
-	mask := len(t.few) - 1
+	mask := len(t.small) - 1
 	for i := int(id) & mask; ; i = (i + 1) & mask {
-		if r := &t.few[i]; r.id == id || r.id == 0 {
+		if r := &t.small[i]; r.id == id || r.id == 0 {
 			return *r
 		}
 	}
 }
 
-func (t *roles) ofMany(id store.ShapeID) role {
+func (t *roles) ofLarge(id store.ShapeID) role {
 	mask, i := len(t.known)-1, 0
 	for i = int(id) & mask; t.known[i].id != id; i = (i + 1) & mask {
 		if t.known[i].id == 0 {
@@ -54,9 +54,9 @@ func (t *roles) ofMany(id store.ShapeID) role {
 		}
 	}
 	shape := t.known[i].shape
-	for j := range t.ways {
-		if t.ways[j].shape == shape {
-			return t.ways[j]
+	for j := range t.arrows {
+		if t.arrows[j].shape == shape {
+			return t.arrows[j]
 		}
 	}
 	if bit := shape - t.first; bit >= 0 && int(bit>>6) < len(t.names) && hasBit(t.names, bit) {
@@ -66,12 +66,12 @@ func (t *roles) ofMany(id store.ShapeID) role {
 }
 
 // size returns the approximate size of t in bytes.
-func (t *roles) size() int { return 16*(len(t.few)+len(t.ways)) + 8*len(t.names) }
+func (t *roles) size() int { return 16*(len(t.small)+len(t.arrows)) + 8*len(t.names) }
 
 // Limits for roles as bits: with fewer roles, bits do not pay.
 const (
-	fewRoles = 32
-	maxWays  = 8
+	maxSmallRoles = 32
+	maxArrows     = 8
 )
 
 // newRoles sorts all by shape and returns them as roles.
@@ -79,31 +79,31 @@ func (g *Graph) newRoles(all []role) roles {
 	slices.SortFunc(all, func(a, b role) int { return cmp.Compare(a.shape, b.shape) })
 	var ways []role
 	for _, r := range all {
-		if r.way >= 0 {
+		if r.next >= 0 {
 			ways = append(ways, r)
 		}
 	}
 	size := 1 << bits.Len(uint(2*len(all)))
-	if n := len(all); n > fewRoles && len(ways) <= maxWays && int(all[n-1].shape-all[0].shape)/64 < size {
-		return g.manyRoles(all, ways)
+	if n := len(all); n > maxSmallRoles && len(ways) <= maxArrows && int(all[n-1].shape-all[0].shape)/64 < size {
+		return g.largeRoles(all, ways)
 	}
-	t := roles{few: make([]role, size)}
+	t := roles{small: make([]role, size)}
 	for _, r := range all {
 		i := int(r.id) & (size - 1)
-		for t.few[i].id != 0 {
+		for t.small[i].id != 0 {
 			i = (i + 1) & (size - 1)
 		}
-		t.few[i] = r
+		t.small[i] = r
 	}
 	return t
 }
 
-func (g *Graph) manyRoles(all, ways []role) roles {
+func (g *Graph) largeRoles(all, ways []role) roles {
 	if g.shapeAt == nil {
-		g.shapeAt = g.fileShapes()
+		g.shapeAt = g.indexShapes()
 	}
 	first := all[0].shape
-	t := roles{known: g.shapeAt, first: first, ways: ways}
+	t := roles{known: g.shapeAt, first: first, arrows: ways}
 	t.names = make([]uint64, (all[len(all)-1].shape-first)/64+1)
 	for _, r := range all {
 		if r.names {
@@ -113,7 +113,7 @@ func (g *Graph) manyRoles(all, ways []role) roles {
 	return t
 }
 
-func (g *Graph) fileShapes() []shapeSlot {
+func (g *Graph) indexShapes() []shapeSlot {
 	slots := make([]shapeSlot, 1<<bits.Len(uint(len(g.shapes)+len(g.shapes)/2)))
 	mask := len(slots) - 1
 	for s := range g.shapes {

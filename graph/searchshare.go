@@ -10,17 +10,17 @@ import (
 // sorted, and the programs that it leads to.
 type outline struct {
 	named []int32
-	leads []lead
+	edges []outlineEdge
 }
 
-// lead leads to a program over the tuples of a shape.
-type lead struct {
+// outlineEdge leads to a program over the tuples of a shape.
+type outlineEdge struct {
 	shape  int32 // -1 = on the same object
 	target int32
 }
 
-// maxLeads is the largest number of leads of all outlines.
-const maxLeads = 1 << 21
+// maxOutlineEdges is the largest number of leads of all outlines.
+const maxOutlineEdges = 1 << 21
 
 // outlines returns the outlines of all unions; false if they are too large.
 func (g *Graph) outlines(isUnion []bool) ([]outline, bool) {
@@ -35,32 +35,32 @@ func (g *Graph) outlines(isUnion []bool) ([]outline, bool) {
 			case opProbe, opMembers:
 				o.named = append(o.named, i)
 			case opCall:
-				o.leads = append(o.leads, lead{-1, r.from})
+				o.edges = append(o.edges, outlineEdge{-1, r.from})
 			case opArrow:
 				for _, h := range g.hops[r.from:r.to] {
 					if h.target >= 0 {
-						o.leads = append(o.leads, lead(h))
+						o.edges = append(o.edges, outlineEdge(h))
 					}
 				}
 			}
 		})
 		slices.Sort(o.named)
 		o.named = slices.Compact(o.named)
-		if leads += len(o.leads); leads > maxLeads {
+		if leads += len(o.edges); leads > maxOutlineEdges {
 			return nil, false
 		}
 	}
 	return all, true
 }
 
-// maxRefined is the largest number of rounds of alike.
-const maxRefined = 16
+// maxRefinements is the largest number of rounds of equivalent.
+const maxRefinements = 16
 
-// alike returns, for each union, the first program that reads the same tuples in the same way;
+// equivalent returns, for each union, the first program that reads the same tuples in the same way;
 // these programs share one search. It starts with the programs that name subjects by the same
 // tuples, and separates those that lead to different programs, until nothing changes (the
 // coarsest bisimulation). If that takes too many rounds, programs share nothing.
-func (g *Graph) alike(outlines []outline, isUnion []bool) []int32 {
+func (g *Graph) equivalent(outlines []outline, isUnion []bool) []int32 {
 	class, next := make([]int32, len(g.programs)), make([]int32, len(g.programs))
 	count := classify(class, isUnion, func(key []byte, p int32) []byte {
 		key = binary.LittleEndian.AppendUint32(key, uint32(g.programs[p].typ))
@@ -69,14 +69,16 @@ func (g *Graph) alike(outlines []outline, isUnion []bool) []int32 {
 		}
 		return key
 	})
-	var leads []lead
-	for range maxRefined {
+	var leads []outlineEdge
+	for range maxRefinements {
 		n := classify(next, isUnion, func(key []byte, p int32) []byte {
 			leads = leads[:0]
-			for _, l := range outlines[p].leads {
-				leads = append(leads, lead{l.shape, class[l.target]})
+			for _, l := range outlines[p].edges {
+				leads = append(leads, outlineEdge{l.shape, class[l.target]})
 			}
-			slices.SortFunc(leads, func(a, b lead) int { return cmp.Or(cmp.Compare(a.shape, b.shape), cmp.Compare(a.target, b.target)) })
+			slices.SortFunc(leads, func(a, b outlineEdge) int {
+				return cmp.Or(cmp.Compare(a.shape, b.shape), cmp.Compare(a.target, b.target))
+			})
 			key = binary.LittleEndian.AppendUint32(key, uint32(class[p]))
 			for _, l := range slices.Compact(leads) {
 				key = binary.LittleEndian.AppendUint32(key, uint32(l.shape))

@@ -35,8 +35,8 @@ func (w *walk) readMasks() {
 // reaches reports whether rewrite i can grant any of the subjects.
 func (w *walk) reaches(i int32) bool { return w.anyKind(w.g.rewriteRow(i)) }
 
-// leads reports whether a program can grant any of the subjects.
-func (w *walk) leads(p int32) bool { return w.anyKind(w.g.programRow(p)) }
+// canGrant reports whether a program can grant any of the subjects.
+func (w *walk) canGrant(p int32) bool { return w.anyKind(w.g.programRow(p)) }
 
 func (w *walk) anyKind(row []uint64) bool {
 	for _, k := range w.kinds {
@@ -81,20 +81,20 @@ func (g *Graph) numberKinds() {
 	}
 }
 
-// seekSubjects adds the subjects to what is sought, once.
-func (w *walk) seekSubjects() {
-	if w.shortcut.seeking {
+// targetSubjects adds the subjects to the targets, once.
+func (w *walk) targetSubjects() {
+	if w.shortcut.hasTargets {
 		return
 	}
-	w.shortcut.seeking = true
+	w.shortcut.hasTargets = true
 	for i := range w.subjects {
 		s := &w.subjects[i]
 		t := &w.g.types[s.Type]
 		if t.kind >= 0 && s.Node != 0 && !isLocal(s.Node) {
-			w.shortcut.sought.Add(t.kind, s.Node, w.view.SubjectMask(s.Node))
+			w.shortcut.targets.Add(t.kind, s.Node, w.view.SubjectMask(s.Node))
 		}
 		if s.wildcardNode != 0 && !isLocal(s.wildcardNode) {
-			w.shortcut.sought.Add(t.wildcardKind, s.wildcardNode, w.view.SubjectMask(s.wildcardNode))
+			w.shortcut.targets.Add(t.wildcardKind, s.wildcardNode, w.view.SubjectMask(s.wildcardNode))
 		}
 	}
 }

@@ -6,21 +6,21 @@ import "github.com/pemba-authz/pemba/store"
 // half full.
 type table struct {
 	slots []slot
-	stamp uint32 // slots with another stamp are empty
+	epoch uint32 // slots with another epoch are empty
 	n     int32  // pairs
 }
 
 type slot struct {
-	stamp   uint32
+	epoch   uint32
 	number  int32
 	program int32
 	node    store.Node
 }
 
 func (t *table) reset() {
-	t.stamp++
-	if t.stamp == 0 || t.slots == nil {
-		t.slots, t.stamp = make([]slot, max(64, len(t.slots))), 1
+	t.epoch++
+	if t.epoch == 0 || t.slots == nil {
+		t.slots, t.epoch = make([]slot, max(64, len(t.slots))), 1
 	}
 	t.n = 0
 }
@@ -28,26 +28,26 @@ func (t *table) reset() {
 // find returns the number of a pair. It reports false if there is none.
 func (t *table) find(program int32, n store.Node) (number int32, ok bool) {
 	s := t.slot(program, n)
-	return s.number, s.stamp == t.stamp
+	return s.number, s.epoch == t.epoch
 }
 
 // add returns the number of a pair, a new one if necessary.
 func (t *table) add(program int32, n store.Node) (number int32, isNew bool) {
 	s := t.slot(program, n)
-	if s.stamp == t.stamp {
+	if s.epoch == t.epoch {
 		return s.number, false
 	}
 	if 2*int(t.n) >= len(t.slots) {
 		old := t.slots
 		t.slots = make([]slot, 2*len(old))
 		for i := range old {
-			if old[i].stamp == t.stamp {
+			if old[i].epoch == t.epoch {
 				*t.slot(old[i].program, old[i].node) = old[i]
 			}
 		}
 		s = t.slot(program, n)
 	}
-	*s = slot{t.stamp, t.n, program, n}
+	*s = slot{t.epoch, t.n, program, n}
 	t.n++
 	return s.number, true
 }
@@ -57,7 +57,7 @@ func (t *table) slot(program int32, n store.Node) *slot {
 	mask := uint64(len(t.slots) - 1)
 	hash := (uint64(uint32(program))<<32 | uint64(n)) * 0x9e3779b97f4a7c15 >> 32
 	for i := hash & mask; ; i = (i + 1) & mask {
-		if s := &t.slots[i]; s.stamp != t.stamp || s.node == n && s.program == program {
+		if s := &t.slots[i]; s.epoch != t.epoch || s.node == n && s.program == program {
 			return s
 		}
 	}

@@ -22,7 +22,7 @@ definition doc { relation viewer: user | group#member
 	permission view = viewer }`, b.String())
 }
 
-func TestTree_CutLeavesOutWhatLiesDeep(t *testing.T) {
+func TestTree_CutOmitsDeepNodes(t *testing.T) {
 	w := chain(t, 400)
 	q := w.question("doc:a#view@user:ann")
 	tree, _, err := w.graph.Expand(t.Context(), w.view(), &ExpandQuestion{Object: q.Object, Permission: q.Permission, Now: q.Now, Depth: -1})
@@ -64,7 +64,7 @@ func treeText(t *testing.T, tree *Tree) string {
 	return b.String()
 }
 
-func TestStep_CutLeavesOutWhatLiesDeep(t *testing.T) {
+func TestStep_CutOmitsDeepSteps(t *testing.T) {
 	w := chain(t, 40)
 	e, err := w.graph.Explain(t.Context(), w.view(), w.question("doc:a#view@user:ann"))
 	if err != nil {

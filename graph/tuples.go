@@ -5,7 +5,7 @@ import "github.com/pemba-authz/pemba/store"
 // find returns the value of the tuple (n, shape, subject), denied if there is none that the
 // question can see.
 func (w *walk) find(n store.Node, sh *shape, subject store.Node) value {
-	if !w.spend() {
+	if !w.chargeRead() {
 		return value{level: aborted}
 	}
 	if w.contextual != nil {
@@ -70,7 +70,7 @@ func (w *walk) row(n store.Node, sh *shape) row {
 	if !isLocal(n) {
 		r.stored = w.view.Forward(n, sh.id)
 	}
-	if !w.spend() {
+	if !w.chargeRead() {
 		r.contextual, r.stored = []contextualTuple{{}}, store.Iter{} // next returns the error
 	}
 	return r
@@ -96,7 +96,7 @@ func (w *walk) next(r *row) bool {
 		case w.err == nil:
 			return false
 		}
-		if w.err != nil || !w.spend() {
+		if w.err != nil || !w.chargeRead() {
 			r.value, r.contextual, r.stored = value{level: aborted}, nil, store.Iter{}
 			return true
 		}
@@ -115,7 +115,7 @@ func (w *walk) evalTuple(sh *shape, f *store.Fact) (v value, visible bool) {
 	case f.Expires == 0:
 		visible = sh.bare
 	default:
-		visible = sh.lasting && w.isUnexpired(f.Expires)
+		visible = sh.expiring && w.isUnexpired(f.Expires)
 	}
 	if visible {
 		v.level = allowed

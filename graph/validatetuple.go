@@ -28,7 +28,7 @@ func (g *Graph) allows(t tuple.Tuple) (*shape, *trait, error) {
 		if i >= 0 {
 			return sh, &sh.caveats[i], checkContext(&sh.caveats[i], t.Context)
 		}
-	case t.Expires == 0 && sh.bare, t.Expires != 0 && sh.lasting:
+	case t.Expires == 0 && sh.bare, t.Expires != 0 && sh.expiring:
 		return sh, nil, nil
 	}
 	return nil, nil, g.schema.ExplainNotAllowed(t)
@@ -140,7 +140,7 @@ func removed(whole store.EmptyShape, sh, kept *shape) []store.EmptyShape {
 	if sh.bare && !kept.bare {
 		gone("", false)
 	}
-	if sh.lasting && !kept.lasting {
+	if sh.expiring && !kept.expiring {
 		gone("", true)
 	}
 	for _, t := range sh.caveats {

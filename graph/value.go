@@ -14,17 +14,17 @@ const (
 
 // value is the result of evaluating a part of the graph for the subjects.
 type value struct {
-	level level
-	cause uint16 // failed: index of walk.causes
-	open  uint64 // conditional: the missing names, see walk.missing
-	limit bool   // failed: by a limit; conditional: beside a branch that a limit has failed
+	level   level
+	cause   uint16 // failed: index of walk.causes
+	missing uint64 // conditional: the missing names, see walk.missing
+	limit   bool   // failed: by a limit; conditional: beside a branch that a limit has failed
 }
 
 // or returns the union of two values. If both are conditional, it needs the missing names of
 // both; of two errors the first counts.
 func or(a, b value) value {
 	if a.level == b.level {
-		a.open, a.limit = a.open|b.open, a.limit || b.limit
+		a.missing, a.limit = a.missing|b.missing, a.limit || b.limit
 		return a
 	}
 	if b.level > a.level {
@@ -39,7 +39,7 @@ func and(a, b value) value {
 	case a.level == aborted || b.level == aborted:
 		return value{level: aborted}
 	case a.level == b.level:
-		a.open |= b.open
+		a.missing |= b.missing
 	case b.level < a.level:
 		a, b = b, a
 	}
@@ -61,9 +61,9 @@ func not(a value) value {
 	return a
 }
 
-// roseTo reports whether b is more than a.
-func (a value) roseTo(b value) bool {
-	return b.level > a.level || b.level == conditional && a.level == conditional && (b.open&^a.open != 0 || b.limit && !a.limit)
+// exceeds reports whether b is more than a.
+func (a value) exceeds(b value) bool {
+	return b.level > a.level || b.level == conditional && a.level == conditional && (b.missing&^a.missing != 0 || b.limit && !a.limit)
 }
 
 // isSettled reports whether a union can stop at a.

@@ -24,7 +24,7 @@ type walk struct {
 
 	since, until int64 // how long the answer holds
 	depth        int
-	remembers    bool    // its memo is used for several decisions
+	reusesMemo   bool    // its memo is used for several decisions
 	causes       []error // of failed values
 	deep         value   // the error of the depth limit, once it was reached
 	cycle        value   // the error of a cycle through a negation, once there was one
@@ -34,9 +34,9 @@ type walk struct {
 
 // begin resets w and sets the question. It keeps no reference to r.
 func (w *walk) begin(ctx context.Context, g *Graph, v *store.View, r *Resolved) {
-	w.g, w.view, w.ctx, w.turn, w.limits, w.now = g, *v, ctx, r.Turn, r.limits, r.Now
+	w.g, w.view, w.ctx, w.scheduler, w.limits, w.now = g, *v, ctx, r.Scheduler, r.limits, r.Now
 	w.caveats.context, w.contextual = r.Context, nil
-	if r.isLong {
+	if r.isSpilled {
 		w.contextual, w.locals = r.contextual, r.locals
 	}
 	w.since, w.until = math.MinInt64, math.MaxInt64
@@ -45,10 +45,10 @@ func (w *walk) begin(ctx context.Context, g *Graph, v *store.View, r *Resolved) 
 	w.cycle, w.deep, w.solver, w.err = value{}, value{}, nil, nil
 	w.memo.reset()
 	w.groups.closures, w.groups.all = w.groups.closures[:0], w.groups.all[:0]
-	w.remembers, w.shortcut.isOff, w.shortcut.mode = false, false, SearchMode(g.searchMode.Load())
-	w.shortcut.sought.Reset(g.subjectKinds)
-	w.shortcut.seeking = false
-	w.plan()
+	w.reusesMemo, w.shortcut.isOff, w.shortcut.mode = false, false, SearchMode(g.searchMode.Load())
+	w.shortcut.targets.Reset(g.subjectKinds)
+	w.shortcut.hasTargets = false
+	w.schedulePause()
 	w.setSubjects(r.Subjects())
 }
 
@@ -126,14 +126,14 @@ func (w *walk) exclusion(base, minus int32, n store.Node) value {
 	if out.level == denied || out.level == aborted {
 		return out
 	}
-	return and(out, w.contrary(minus, n))
+	return and(out, w.negate(minus, n))
 }
 
-// contrary evaluates "not rewrite i". It must not use entries in progress outside of it,
+// negate evaluates "not rewrite i". It must not use entries in progress outside of it,
 // because their values may still rise.
-func (w *walk) contrary(i int32, n store.Node) value {
+func (w *walk) negate(i int32, n store.Node) value {
 	if w.solver != nil {
-		return w.solver.contrary(w, i, n)
+		return w.solver.negate(w, i, n)
 	}
 	w.memo.stratum++
 	v := w.eval(i, n)
@@ -214,7 +214,7 @@ func (w *walk) members(shapes span, n store.Node) value {
 			continue
 		}
 		for row := w.row(n, sh); w.next(&row); {
-			if out = or(out, w.through(&row, sh.program)); out.isSettled() {
+			if out = or(out, w.evalTarget(&row, sh.program)); out.isSettled() {
 				return out
 			}
 		}
@@ -243,11 +243,11 @@ func (w *walk) named(sh *shape, n store.Node) value {
 func (w *walk) arrow(hops span, n store.Node) value {
 	out := value{level: denied}
 	for _, h := range w.g.hops[hops.from:hops.to] {
-		if h.target < 0 || !w.leads(h.target) || w.isAbsent(n, &w.g.shapes[h.shape]) {
+		if h.target < 0 || !w.canGrant(h.target) || w.isAbsent(n, &w.g.shapes[h.shape]) {
 			continue
 		}
 		for row := w.row(n, &w.g.shapes[h.shape]); w.next(&row); {
-			if out = or(out, w.through(&row, h.target)); out.isSettled() {
+			if out = or(out, w.evalTarget(&row, h.target)); out.isSettled() {
 				return out
 			}
 		}
@@ -279,7 +279,7 @@ func (w *walk) all(hops span, n store.Node) value {
 }
 
 func (w *walk) allTarget(target int32, n store.Node) value {
-	if target < 0 || !w.leads(target) {
+	if target < 0 || !w.canGrant(target) {
 		return value{level: denied}
 	}
 	if s := w.solver; s != nil {
@@ -295,9 +295,9 @@ func (w *walk) allTarget(target int32, n store.Node) value {
 	return v
 }
 
-// through evaluates a program on the object that row is at. The caveat of the tuple must hold
+// evalTarget evaluates a program on the object that row is at. The caveat of the tuple must hold
 // as well.
-func (w *walk) through(row *row, program int32) value {
+func (w *walk) evalTarget(row *row, program int32) value {
 	if row.value.level == denied || row.value.level == aborted {
 		return row.value
 	}
@@ -337,12 +337,12 @@ func (w *walk) call(program int32, n store.Node) value {
 	}
 	at, isNew := w.memo.entry(program, n)
 	if !isNew {
-		if v, known := w.recall(at); known {
+		if v, known := w.lookup(at); known {
 			return v
 		}
 	}
 	if w.depth > w.limits.Depth || len(w.memo.stack) >= maxNested {
 		return w.tooDeep()
 	}
-	return w.work(at)
+	return w.fixpoint(at)
 }

@@ -147,7 +147,7 @@ func TestCheck_ArrowsSkipTypesWithoutTheTarget(t *testing.T) {
 		doc:b#all@user:ann = denied`)
 }
 
-func TestCheck_AllNeedsOneAndEveryone(t *testing.T) {
+func TestCheck_AllNeedsEveryTargetAndAtLeastOne(t *testing.T) {
 	newWorld(t, `
 		definition user {}
 		definition group { relation member: user | group#member }

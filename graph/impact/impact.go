@@ -18,13 +18,13 @@ import (
 
 // Question asks who gains and who loses access if the schema of New replaces that of Old.
 type Question struct {
-	Old, New *graph.Graph    // New was compiled with Symbols that were copied after the view was taken
-	Changes  []schema.Change // the result of schema.Diff; other permissions are not compared
-	Now      int64           // Unix nanoseconds
-	Limits   graph.Limits
-	Turn     graph.Turn
-	Time     time.Duration // how long to compare, in addition to the time for finding the objects
-	Examples int           // maximum length of Accesses.Some
+	Old, New  *graph.Graph    // New was compiled with Symbols that were copied after the view was taken
+	Changes   []schema.Change // the result of schema.Diff; other permissions are not compared
+	Now       int64           // Unix nanoseconds
+	Limits    graph.Limits
+	Scheduler graph.Scheduler
+	Time      time.Duration // how long to compare, in addition to the time for finding the objects
+	Examples  int           // maximum length of Accesses.Some
 }
 
 // Permission is the effect on a permission, or on a relation of a type without permissions. If
@@ -39,8 +39,8 @@ type Permission struct {
 
 // Accesses are pairs of an object and a subject.
 type Accesses struct {
-	Count int
-	Some  []Access // random ones, by object and subject
+	Count  int
+	Sample []Access // random ones, by object and subject
 }
 
 // Access is a subject whose decision on an object changes. The subject "type:*" means all that no
@@ -58,7 +58,7 @@ const maxReads = 1_000_000
 // Compare lists the subjects of stored objects under both schemas, in random order until q.Time is
 // over. It leaves out permissions of types without objects, and usersets. A subject gains access if
 // its decision rises: from denied to conditional or an error, and from there to allowed. Tuples that
-// a schema does not allow grant nothing under it. An error is that of the context or the turn.
+// a schema does not allow grant nothing under it. An error is that of the context or the scheduler.
 func Compare(ctx context.Context, v store.View, q *Question) ([]Permission, error) {
 	c := &comparison{Question: q, view: v}
 	if c.findPermissions(); len(c.types) == 0 {
@@ -112,7 +112,7 @@ type objects struct {
 	count       int
 	sample      []store.Node  // random ones, all if there are at most maxSampled
 	next        int           // the first of sample that has not been compared
-	spent       time.Duration // on this type
+	elapsed     time.Duration // on this type
 }
 
 // maxSampled is the maximum length of a sample. To compare more takes longer than callers wait.
@@ -172,7 +172,7 @@ func (c *comparison) findObjects(ctx context.Context) error {
 		types[i] = c.view.Symbols().Lookup(t.typ)
 	}
 	c.view.Objects(types, func() bool {
-		err = c.Turn.Pause(ctx)
+		err = c.Scheduler.Pause(ctx)
 		return err == nil
 	}, func(typ int, n store.Node) { c.types[typ].add(n) })
 	return err
@@ -193,7 +193,7 @@ func (c *comparison) run(ctx context.Context) error {
 	for {
 		var next *objects
 		for _, t := range c.types {
-			if t.next < len(t.sample) && (next == nil || t.spent < next.spent) {
+			if t.next < len(t.sample) && (next == nil || t.elapsed < next.elapsed) {
 				next = t
 			}
 		}
@@ -201,18 +201,18 @@ func (c *comparison) run(ctx context.Context) error {
 			return nil
 		}
 		start := time.Now()
-		id := next.draw(c.view)
+		id := next.pick(c.view)
 		for _, p := range next.permissions {
 			if err := c.compare(ctx, p, tuple.Object{Type: next.typ, ID: id}); err != nil {
 				return err
 			}
 		}
-		next.spent += time.Since(start)
+		next.elapsed += time.Since(start)
 	}
 }
 
-// draw returns the ID of a random object that has not been compared.
-func (t *objects) draw(v store.View) (id string) {
+// pick returns the ID of a random object that has not been compared.
+func (t *objects) pick(v store.View) (id string) {
 	i := t.next + rand.IntN(len(t.sample)-t.next)
 	t.sample[t.next], t.sample[i] = t.sample[i], t.sample[t.next]
 	_, id = v.NodeName(t.sample[t.next])
@@ -223,7 +223,7 @@ func (t *objects) draw(v store.View) (id string) {
 // compare compares a permission on one object. The object does not count as compared if a list
 // exceeds its limits.
 func (c *comparison) compare(ctx context.Context, p *permission, o tuple.Object) error {
-	if err := c.Turn.Pause(ctx); err != nil { // short lists do not pause
+	if err := c.Scheduler.Pause(ctx); err != nil { // short lists do not pause
 		return err
 	}
 	for _, k := range p.kinds {
@@ -266,7 +266,7 @@ func (c *comparison) list(ctx context.Context, side int, k *kind, o tuple.Object
 	if k.sides[side] == nil {
 		return nil
 	}
-	q := graph.SubjectsQuestion{Object: o, Permission: permission, Type: k.typ, Now: c.Now, Limits: c.Limits, Turn: c.Turn}
+	q := graph.SubjectsQuestion{Object: o, Permission: permission, Type: k.typ, Now: c.Now, Limits: c.Limits, Scheduler: c.Scheduler}
 	q.Limits.List = maxReads
 	_, err := k.sides[side].ListSubjects(ctx, c.view, &q, func(l graph.Listed) bool {
 		outcome := outcomes[l.Decision]
@@ -292,7 +292,7 @@ func (c *comparison) differences(ctx context.Context, yield func(id string, befo
 		if (i+1)%store.ScanStep != 0 {
 			return nil
 		}
-		return c.Turn.Pause(ctx)
+		return c.Scheduler.Pause(ctx)
 	}
 	old, next := &c.lists[0], &c.lists[1]
 	left := map[string]graph.Outcome{} // only in old
@@ -340,15 +340,15 @@ func (p *Permission) add(a Access, examples int) {
 		to = &p.Lost
 	}
 	to.Count++
-	if len(to.Some) < examples {
-		to.Some = append(to.Some, a)
+	if len(to.Sample) < examples {
+		to.Sample = append(to.Sample, a)
 	} else if i := rand.IntN(to.Count); i < examples {
-		to.Some[i] = a
+		to.Sample[i] = a
 	}
 }
 
 func (a *Accesses) sort() {
-	slices.SortFunc(a.Some, func(a, b Access) int {
+	slices.SortFunc(a.Sample, func(a, b Access) int {
 		return cmp.Or(strings.Compare(a.Object.ID, b.Object.ID), strings.Compare(a.Subject.Type, b.Subject.Type), strings.Compare(a.Subject.ID, b.Subject.ID))
 	})
 }

@@ -58,10 +58,10 @@ func times(n int) string {
 }
 
 func (a *Accesses) write(to *strings.Builder, sign string) {
-	for _, x := range a.Some {
+	for _, x := range a.Sample {
 		fmt.Fprintf(to, "  %s %s %s%s\n", sign, x.Object, x.Subject, x.note())
 	}
-	if more := a.Count - len(a.Some); more > 0 {
+	if more := a.Count - len(a.Sample); more > 0 {
 		fmt.Fprintf(to, "  %s %s more\n", sign, graph.Thousands(more))
 	}
 }

@@ -17,14 +17,14 @@ func TestText_SaysWhatIsLeftOut(t *testing.T) {
 		a := Access{tuple.Object{Type: "page", ID: "home"}, tuple.Subject{Type: "user", ID: fmt.Sprint(i)}, graph.OutcomeDenied, graph.OutcomeAllowed}
 		p.add(a, 2)
 	}
-	for _, a := range p.Gained.Some {
+	for _, a := range p.Gained.Sample {
 		seen[a.Subject.ID] = true
 	}
-	if len(seen) != 2 || len(p.Gained.Some) != 2 {
-		t.Errorf("examples: %v", p.Gained.Some)
+	if len(seen) != 2 || len(p.Gained.Sample) != 2 {
+		t.Errorf("examples: %v", p.Gained.Sample)
 	}
-	p.Gained.Some = p.Gained.Some[:1]
-	p.Gained.Some[0].Subject.ID, p.Gained.Some[0].After = "ann", graph.OutcomeConditional
+	p.Gained.Sample = p.Gained.Sample[:1]
+	p.Gained.Sample[0].Subject.ID, p.Gained.Sample[0].After = "ann", graph.OutcomeConditional
 	all := []Permission{p}
 	for i := range 12 {
 		all = append(all, Permission{Type: "page", Name: fmt.Sprint("p", i), Compared: 5, Objects: 5})

@@ -18,13 +18,13 @@ type Effects struct {
 // Effect is who or what gains and loses access.
 type Effect struct {
 	Gained, Lost Names
-	IsCut        bool // there may be more
+	Truncated    bool // there may be more
 }
 
 // Names are counted names.
 type Names struct {
 	Count int
-	Some  []string // the first maxNames
+	First []string // the first maxNames
 }
 
 const maxNames = 20
@@ -34,7 +34,7 @@ func (e *Effects) size() int {
 	n := 0
 	for _, part := range []*Effect{&e.Permissions, &e.Objects, &e.Subjects} {
 		n += part.Gained.Count + part.Lost.Count
-		if part.IsCut || slices.Contains(part.Gained.Some, tuple.Wildcard) || slices.Contains(part.Lost.Some, tuple.Wildcard) {
+		if part.Truncated || slices.Contains(part.Gained.First, tuple.Wildcard) || slices.Contains(part.Lost.First, tuple.Wildcard) {
 			n += 1 << 40
 		}
 	}
@@ -50,15 +50,15 @@ func (e *Effect) compare(name string, before, after graph.Decision) {
 	case before == graph.Allowed:
 		names = &e.Lost
 	}
-	if names.Count++; len(names.Some) < maxNames {
-		names.Some = append(names.Some, name)
+	if names.Count++; len(names.First) < maxNames {
+		names.First = append(names.First, name)
 	}
 }
 
 func (s *search) effects(changes []tuple.Tuple) (e Effects) {
-	s.share(3, func() { e.Permissions = s.permissions(changes) })
-	s.share(2, func() { e.Objects = s.objects(changes) })
-	s.share(1, func() { e.Subjects = s.subjects(changes) })
+	s.withShare(3, func() { e.Permissions = s.permissions(changes) })
+	s.withShare(2, func() { e.Objects = s.objects(changes) })
+	s.withShare(1, func() { e.Subjects = s.subjects(changes) })
 	return e
 }
 
@@ -68,7 +68,7 @@ func (s *search) decide(changes []tuple.Tuple, replace func(q *graph.Question)) 
 	q := s.changed(changes)
 	replace(q)
 	a, err := s.graph.Check(s.ctx, s.view, q)
-	if !s.spend(a.Reads, err) {
+	if !s.charge(a.Reads, err) {
 		return graph.Denied
 	}
 	return a.Decision
@@ -79,8 +79,8 @@ func (s *search) decide(changes []tuple.Tuple, replace func(q *graph.Question)) 
 func (s *search) compareAll(e *Effect, names []string, changes []tuple.Tuple, ask func(name string) func(q *graph.Question)) {
 	for _, name := range names {
 		before, after := s.decide(nil, ask(name)), s.decide(changes, ask(name))
-		if s.left <= 0 {
-			e.IsCut = true
+		if s.budget <= 0 {
+			e.Truncated = true
 			return
 		}
 		e.compare(name, before, after)
@@ -99,20 +99,20 @@ func (s *search) permissions(changes []tuple.Tuple) (e Effect) {
 // objects lists the subject's objects with the changes and without, and checks each on the other
 // side.
 func (s *search) objects(changes []tuple.Tuple) (e Effect) {
-	if s.areAlone(changes) {
+	if s.areIsolated(changes) {
 		return e
 	}
 	for _, side := range [][]tuple.Tuple{changes, nil} {
 		q := s.changed(side)
 		list := graph.ObjectsQuestion{Type: q.Object.Type, Permission: q.Permission, Subjects: q.Subjects, Context: q.Context,
-			Contextual: q.Contextual, Hypothetical: true, Now: q.Now, Limits: s.listLimits(q), Turn: q.Turn}
+			Contextual: q.Contextual, Hypothetical: true, Now: q.Now, Limits: s.listLimits(q), Scheduler: q.Scheduler}
 		cost, err := s.graph.ListObjects(s.ctx, s.view, &list, func(l graph.Listed) bool {
 			if l.Decision == graph.Allowed && l.Err == nil && l.ID != q.Object.ID {
-				s.otherSide(&e, side, changes, l, func(q *graph.Question) { q.Object.ID = l.ID })
+				s.compareOtherSide(&e, side, changes, l, func(q *graph.Question) { q.Object.ID = l.ID })
 			}
-			return s.left > 0
+			return s.budget > 0
 		})
-		e.IsCut = !s.spend(cost.Reads, err) || s.left <= 0 || e.IsCut
+		e.Truncated = !s.charge(cost.Reads, err) || s.budget <= 0 || e.Truncated
 	}
 	return e
 }
@@ -131,11 +131,11 @@ func (s *search) subjects(changes []tuple.Tuple) (e Effect) {
 		isWhole := s.listSubjects(side, s.question.Object, s.question.Permission, func(l graph.Listed) bool {
 			if !seen[l.ID] {
 				seen[l.ID] = true
-				s.otherSide(&e, side, changes, l, asSubject(l.ID))
+				s.compareOtherSide(&e, side, changes, l, asSubject(l.ID))
 			}
-			return s.left > 0
+			return s.budget > 0
 		})
-		e.IsCut = !isWhole || s.left <= 0 || e.IsCut
+		e.Truncated = !isWhole || s.budget <= 0 || e.Truncated
 	}
 	return e
 }
@@ -146,9 +146,9 @@ func (s *search) listSubjects(changes []tuple.Tuple, o tuple.Object, permission 
 	q := s.changed(changes)
 	cost, err := s.graph.ListSubjects(s.ctx, s.view, &graph.SubjectsQuestion{
 		Object: o, Permission: permission, Type: q.Subjects[0].Type, Relation: q.Subjects[0].Relation,
-		Context: q.Context, Contextual: q.Contextual, Hypothetical: true, Now: q.Now, Limits: s.listLimits(q), Turn: q.Turn,
+		Context: q.Context, Contextual: q.Contextual, Hypothetical: true, Now: q.Now, Limits: s.listLimits(q), Scheduler: q.Scheduler,
 	}, yield)
-	return s.spend(cost.Reads, err)
+	return s.charge(cost.Reads, err)
 }
 
 // members returns the other subjects that can depend on a single changed tuple which names a
@@ -169,7 +169,7 @@ func (s *search) members(changes []tuple.Tuple, e *Effect) (ids []string, ok boo
 		}
 		return !isAll
 	})
-	e.IsCut = !isWhole && !isAll
+	e.Truncated = !isWhole && !isAll
 	return ids, !isAll
 }
 
@@ -188,12 +188,12 @@ func asSubject(id string) func(q *graph.Question) {
 // listLimits gives a list half of what is left, so that there is something for the checks.
 func (s *search) listLimits(q *graph.Question) graph.Limits {
 	limits := q.Limits
-	limits.Reads, limits.List = s.question.Limits.Reads, max(s.left/2, 1)
+	limits.Reads, limits.List = s.question.Limits.Reads, max(s.budget/2, 1)
 	return limits
 }
 
-// otherSide compares a result of the list for side, which is changes or nil, with the other one.
-func (s *search) otherSide(e *Effect, side, changes []tuple.Tuple, l graph.Listed, replace func(q *graph.Question)) {
+// compareOtherSide compares a result of the list for side, which is changes or nil, with the other one.
+func (s *search) compareOtherSide(e *Effect, side, changes []tuple.Tuple, l graph.Listed, replace func(q *graph.Question)) {
 	before, after := graph.Denied, graph.Denied
 	if side == nil {
 		if l.Err == nil {
@@ -206,14 +206,14 @@ func (s *search) otherSide(e *Effect, side, changes []tuple.Tuple, l graph.Liste
 		}
 		before = s.decide(nil, replace)
 	}
-	if s.left > 0 {
+	if s.budget > 0 {
 		e.compare(l.ID, before, after)
 	}
 }
 
-// areAlone reports whether no other object can depend on the changed tuples: they all belong to the
+// areIsolated reports whether no other object can depend on the changed tuples: they all belong to the
 // question's object, which is the subject of no tuple.
-func (s *search) areAlone(changes []tuple.Tuple) bool {
+func (s *search) areIsolated(changes []tuple.Tuple) bool {
 	o := s.question.Object
 	isSubject := func(t tuple.Tuple) bool { return t.Subject.Object() == o }
 	for range s.view.Tuples(tuple.Filter{SubjectType: o.Type, SubjectID: o.ID}) {

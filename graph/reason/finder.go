@@ -19,11 +19,11 @@ type finder struct {
 	partial   []Access                  // that lack a side of an intersection
 	isPartial bool                      // the explanation leaves out tuples
 	visits    int                       // of follow
-	spent     int                       // reads of assume
+	reads     int                       // reads of assume
 }
 
-// maxVisits is the number of steps after which follow takes the first way that it finds. Ways in
-// a circle could otherwise take very long.
+// maxVisits is the number of steps after which follow takes the first path that it finds. Paths in
+// a cycle could otherwise take very long.
 const maxVisits = 10_000
 
 // name is a relation or permission of an object.
@@ -32,9 +32,9 @@ type name struct {
 	relation string
 }
 
-// whole returns the first mention of a relation or permission, which has all steps, in place of a
+// firstMention returns the first mention of a relation or permission, which has all steps, in place of a
 // later one.
-func (f *finder) whole(s *graph.Step) *graph.Step {
+func (f *finder) firstMention(s *graph.Step) *graph.Step {
 	if s.Kind != graph.StepSkipped || s.Relation == "" {
 		return s
 	}
@@ -66,9 +66,9 @@ func accessOf(e *graph.Explanation, assumed map[tuple.Key]*graph.Step) Access {
 }
 
 // follow adds the paths that give s its outcome. above has the tuples between s and the question's
-// object, which comes first. It reports false, and adds nothing, if it finds only ways in a circle.
+// object, which comes first. It reports false, and adds nothing, if it finds only paths in a cycle.
 func (f *finder) follow(a *Access, s *graph.Step, above []*graph.Step) bool {
-	s = f.whole(s)
+	s = f.firstMention(s)
 	f.visits++
 	switch {
 	case s.Kind == graph.StepTuple:
@@ -81,7 +81,7 @@ func (f *finder) follow(a *Access, s *graph.Step, above []*graph.Step) bool {
 		return s.Outcome == graph.OutcomeFailed && a.add(above)
 	}
 	if len(s.Children) == 0 || f.visits > maxVisits {
-		a.IsCut = a.IsCut || len(s.Children) > 0 || s.Kind == graph.StepSkipped
+		a.Truncated = a.Truncated || len(s.Children) > 0 || s.Kind == graph.StepSkipped
 		return a.add(above)
 	}
 	return slices.ContainsFunc(s.Children, func(c *graph.Step) bool {
@@ -122,7 +122,7 @@ func (a *Access) add(above []*graph.Step) bool {
 		return true
 	}
 	if len(a.Paths) == maxPaths {
-		a.IsCut = true
+		a.Truncated = true
 		return true
 	}
 	a.Paths = append(a.Paths, path)
@@ -162,7 +162,7 @@ func (f *finder) find(s *graph.Step, on string, above []*graph.Step) {
 		f.findSides(s, on, above)
 	}
 	for _, c := range s.Children {
-		f.isPartial = f.isPartial || c.Kind == graph.StepSkipped && f.whole(c) == c && (c.Text == "" || c.Outcome == graph.OutcomeDenied)
+		f.isPartial = f.isPartial || c.Kind == graph.StepSkipped && f.firstMention(c) == c && (c.Text == "" || c.Outcome == graph.OutcomeDenied)
 		if c.Outcome == graph.OutcomeDenied {
 			f.find(c, on, above)
 		}
@@ -197,9 +197,9 @@ func nameOf(s *graph.Step, on string) string {
 }
 
 const (
-	maxRounds  = 3    // explanations with assumed tuples
-	maxAssumed = 100  // tuples
-	maxOwn     = 1000 // tuples of the subject that findExpired reads
+	maxRounds        = 3    // explanations with assumed tuples
+	maxAssumed       = 100  // tuples
+	maxSubjectTuples = 1000 // tuples of the subject that findExpired reads
 
 	maxExpiredReads = 100_000 // of the questions of findExpired, after which it asks no more
 )
@@ -207,7 +207,7 @@ const (
 // findExpired adds the subject's expired tuples that alone would allow access. It is for
 // explanations that leave out tuples.
 func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) error {
-	left, reads := maxOwn, maxExpiredReads
+	left, reads := maxSubjectTuples, maxExpiredReads
 	for t := range v.Tuples(tuple.Filter{SubjectType: q.Subjects[0].Type, SubjectID: q.Subjects[0].ID}) {
 		if left--; left < 0 || reads < 0 {
 			break
@@ -216,7 +216,7 @@ func (f *finder) findExpired(ctx context.Context, g *graph.Graph, v store.View, 
 			continue
 		}
 		a, err := g.Check(ctx, v, with(q, []tuple.Tuple{assumedOf(t)}))
-		f.spent += a.Reads
+		f.reads += a.Reads
 		if err != nil && !isResult(err) {
 			return err
 		}
@@ -257,7 +257,7 @@ func (f *finder) assume(ctx context.Context, g *graph.Graph, v store.View, q *gr
 			return nil
 		}
 		e, err := g.Explain(ctx, v, with(q, tuples))
-		f.spent += e.Spent
+		f.reads += e.TotalReads
 		switch {
 		case err != nil && isResult(err):
 			return nil

@@ -24,8 +24,8 @@ type Reason struct {
 
 	Unknown []Unknown // of the question
 
-	Remedies []Remedy // see FindRemedies
-	IsCut    bool     // there may be more Remedies
+	Remedies  []Remedy // see FindRemedies
+	Truncated bool     // there may be more Remedies
 
 	// Written says when and by whom the tuples of Access were written, for those who ask for it.
 	Written map[tuple.Key]string
@@ -35,10 +35,10 @@ type Reason struct {
 
 // Access is one way in which a subject has access, or would have it.
 type Access struct {
-	Paths    []Path   // one for each side of an intersection, at most maxPaths
-	Excluded []Path   // that give the subject what an exclusion subtracts
-	Missing  []string // what the subject needs as well, as object#permission
-	IsCut    bool     // there are more paths
+	Paths     []Path   // one for each side of an intersection, at most maxPaths
+	Excluded  []Path   // that give the subject what an exclusion subtracts
+	Missing   []string // what the subject needs as well, as object#permission
+	Truncated bool     // there are more paths
 }
 
 // Path is a chain of tuples, each a graph.StepTuple, from the subject to the object. It is empty
@@ -67,8 +67,8 @@ func Explain(ctx context.Context, g *graph.Graph, v store.View, q *graph.Questio
 	misses := &finder{root: e.Root}
 	misses.find(e.Root, q.Object.String(), nil)
 	err = misses.assume(ctx, g, v, q)
-	if e.Spent += misses.spent; err != nil {
-		return &Reason{Explanation: &graph.Explanation{Spent: e.Spent}}, err
+	if e.TotalReads += misses.reads; err != nil {
+		return &Reason{Explanation: &graph.Explanation{TotalReads: e.TotalReads}}, err
 	}
 	if r.Access = misses.excluded; len(r.Access) == 0 {
 		r.Access = misses.partial
@@ -92,7 +92,7 @@ func (r *Reason) Stored() []tuple.Tuple {
 }
 
 // isResult reports whether err is the result of a question. Other errors are those of its context
-// or its turn, and end everything.
+// or its scheduler, and end everything.
 func isResult(err error) bool {
 	return errors.As(err, new(*graph.LimitError)) || errors.As(err, new(*graph.CaveatError)) || errors.As(err, new(*graph.NegativeCycleError))
 }

@@ -21,34 +21,34 @@ type Remedy struct {
 }
 
 const (
-	maxTuples     = 3              // of a Remedy
-	maxRemedies   = 6              // of a Reason
-	maxFound      = 12             // sets of changes of which the effects are compared
-	maxCandidates = 40             // tuples that are tried in one place
-	maxWays       = 3              // Access of an allowed subject
-	maxReads      = 600_000        // of a search, see search.left
-	renewal       = 24 * time.Hour // how long a new tuple is valid if it must expire
+	maxTuples      = 3              // of a Remedy
+	maxRemedies    = 6              // of a Reason
+	maxFound       = 12             // sets of changes of which the effects are compared
+	maxCandidates  = 40             // tuples that are tried in one place
+	maxAccessPaths = 3              // Access of an allowed subject
+	maxReads       = 600_000        // of a search, see search.left
+	newTupleTTL    = 24 * time.Hour // how long a new tuple is valid if it must expire
 )
 
 // FindRemedies adds the smallest sets of tuples, up to three each, whose addition or deletion
 // gives q the opposite answer, with what else they change. The smallest effect comes first. The
 // evaluator confirms each at v. r is the result of Explain for the same arguments; to an allowed
 // subject, FindRemedies also adds further Access that it finds. An error is that of the context or
-// the turn.
+// the scheduler.
 func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) error {
 	if r.Err != "" {
 		return nil
 	}
-	s := &search{ctx: ctx, graph: g, view: v, question: q, left: maxReads, tried: map[string]bool{}}
+	s := &search{ctx: ctx, graph: g, view: v, question: q, budget: maxReads, tried: map[string]bool{}}
 	found := s.find(r)
-	r.IsCut = s.left <= 0 || len(found) > maxRemedies
+	r.Truncated = s.budget <= 0 || len(found) > maxRemedies
 	found = found[:min(len(found), maxFound)]
 	for i, changes := range found {
-		s.share(len(found)-i, func() { r.Remedies = append(r.Remedies, Remedy{changes, s.effects(changes)}) })
+		s.withShare(len(found)-i, func() { r.Remedies = append(r.Remedies, Remedy{changes, s.effects(changes)}) })
 	}
 	slices.SortStableFunc(r.Remedies, func(a, b Remedy) int { return cmp.Compare(a.size(), b.size()) })
 	r.Remedies = r.Remedies[:min(len(r.Remedies), maxRemedies)]
-	r.Spent += maxReads - s.left
+	r.TotalReads += maxReads - s.budget
 	return s.err
 }
 
@@ -58,7 +58,7 @@ type search struct {
 	graph    *graph.Graph
 	view     store.View
 	question *graph.Question
-	left     int             // tuples that it may still read; one question counts as perQuestion more
+	budget   int             // tuples that it may still read; one question counts as perQuestion more
 	tried    map[string]bool // sets of changes
 	err      error           // why the search has ended; then nothing is left
 }
@@ -66,20 +66,20 @@ type search struct {
 // perQuestion is about what a question costs beside its reads.
 const perQuestion = 20
 
-// share lets f use one of several equal shares of what is left.
-func (s *search) share(shares int, f func()) {
-	rest := s.left - s.left/shares
-	s.left -= rest
+// withShare lets f use one of several equal shares of what is left.
+func (s *search) withShare(shares int, f func()) {
+	rest := s.budget - s.budget/shares
+	s.budget -= rest
 	if f(); s.err == nil {
-		s.left = max(s.left, 0) + rest
+		s.budget = max(s.budget, 0) + rest
 	}
 }
 
-// spend accounts for a question and reports whether it has an answer.
-func (s *search) spend(reads int, err error) bool {
-	s.left -= reads + perQuestion
+// charge accounts for a question and reports whether it has an answer.
+func (s *search) charge(reads int, err error) bool {
+	s.budget -= reads + perQuestion
 	if err != nil && !isResult(err) {
-		s.left, s.err = 0, err
+		s.budget, s.err = 0, err
 	}
 	return err == nil
 }
@@ -87,8 +87,8 @@ func (s *search) spend(reads int, err error) bool {
 // changed returns the question with some changes.
 func (s *search) changed(changes []tuple.Tuple) *graph.Question {
 	q := with(s.question, changes)
-	if q.Limits.Reads == 0 || q.Limits.Reads > s.left {
-		q.Limits.Reads = max(s.left, 1)
+	if q.Limits.Reads == 0 || q.Limits.Reads > s.budget {
+		q.Limits.Reads = max(s.budget, 1)
 	}
 	return q
 }
@@ -105,12 +105,12 @@ func (s *search) find(r *Reason) (found [][]tuple.Tuple) {
 		for _, set := range sets {
 			for _, t := range s.candidates(r, set) {
 				changes := append(slices.Clip(set), t)
-				if s.left <= 0 || !s.isNew(changes) {
+				if s.budget <= 0 || !s.isNew(changes) {
 					continue
 				}
 				a, err := s.graph.Check(s.ctx, s.view, s.changed(changes))
 				switch {
-				case !s.spend(a.Reads, err):
+				case !s.charge(a.Reads, err):
 				case a.Decision == wanted:
 					found = append(found, changes)
 				default:
@@ -140,11 +140,11 @@ func (s *search) isNew(changes []tuple.Tuple) bool {
 func (s *search) candidates(r *Reason, set []tuple.Tuple) []tuple.Tuple {
 	e := r.Explanation
 	if len(set) > 0 {
-		if s.left <= 0 {
+		if s.budget <= 0 {
 			return nil
 		}
 		var err error
-		if e, err = s.graph.Explain(s.ctx, s.view, s.changed(set)); !s.spend(e.Spent, err) {
+		if e, err = s.graph.Explain(s.ctx, s.view, s.changed(set)); !s.charge(e.TotalReads, err) {
 			return nil
 		}
 	}
@@ -155,7 +155,7 @@ func (s *search) candidates(r *Reason, set []tuple.Tuple) []tuple.Tuple {
 	}
 	way := accessOf(e, nil)
 	c.hide(way.Paths)
-	if text := way.key(); len(r.Access) < maxWays && !slices.ContainsFunc(r.Access, func(a Access) bool { return a.key() == text }) {
+	if text := way.key(); len(r.Access) < maxAccessPaths && !slices.ContainsFunc(r.Access, func(a Access) bool { return a.key() == text }) {
 		r.Access = append(r.Access, way)
 	}
 	return c.tuples
@@ -229,7 +229,7 @@ func (c *candidates) toAllow(root *graph.Step) {
 
 // grant adds a tuple that the schema allows, with an expiry if it had or needs one.
 func (c *candidates) grant(t tuple.Tuple) {
-	soon := time.Unix(0, c.question.Now).Add(renewal).Truncate(time.Second).UnixNano()
+	soon := time.Unix(0, c.question.Now).Add(newTupleTTL).Truncate(time.Second).UnixNano()
 	if t.Expires != 0 {
 		t.Expires = soon
 	}

@@ -15,7 +15,7 @@ const maxShown = 3
 // remedies adds the first remedies with their effects.
 func (t *text) remedies(r *Reason) {
 	if len(r.Remedies) == 0 {
-		if r.IsCut {
+		if r.Truncated {
 			t.add("the search for remedies was cut short")
 		}
 		return
@@ -69,7 +69,7 @@ func (r *Reason) Effects(m *Remedy) string {
 	add(&m.Objects.Lost, "%s for %s", lost, m.Objects.count(&m.Objects.Lost, "other", page))
 	add(&m.Permissions.Gained, "also allows %s", m.Permissions.Gained.list())
 	add(&m.Permissions.Lost, "also denies %s", m.Permissions.Lost.list())
-	switch isCut := m.Permissions.IsCut || m.Objects.IsCut || m.Subjects.IsCut; {
+	switch isCut := m.Permissions.Truncated || m.Objects.Truncated || m.Subjects.Truncated; {
 	case len(parts) == 0 && isCut:
 		return "its effects on others are unknown"
 	case len(parts) == 0:
@@ -80,14 +80,14 @@ func (r *Reason) Effects(m *Remedy) string {
 
 // count returns the number of some names of e, as in "at least 38 more users".
 func (e *Effect) count(n *Names, which, noun string) string {
-	if slices.Contains(n.Some, tuple.Wildcard) {
+	if slices.Contains(n.First, tuple.Wildcard) {
 		return "all " + plural(noun)
 	}
 	if n.Count > 1 {
 		noun = plural(noun)
 	}
 	text := fmt.Sprintf("%d %s %s", n.Count, which, noun)
-	if e.IsCut {
+	if e.Truncated {
 		text = "at least " + text
 	}
 	return text
@@ -97,9 +97,9 @@ func (e *Effect) count(n *Names, which, noun string) string {
 func (n *Names) list() string {
 	const limit = 3
 	if n.Count <= limit {
-		return strings.Join(n.Some, ", ")
+		return strings.Join(n.First, ", ")
 	}
-	return fmt.Sprintf("%s and %d more", strings.Join(n.Some[:limit-1], ", "), n.Count-limit+1)
+	return fmt.Sprintf("%s and %d more", strings.Join(n.First[:limit-1], ", "), n.Count-limit+1)
 }
 
 func plural(noun string) string {

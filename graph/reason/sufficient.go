@@ -13,8 +13,8 @@ import (
 // Sufficient returns the tuples that r names. ok is false if q has another answer with these
 // tuples alone.
 func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Question) (tuples []tuple.Tuple, ok bool, err error) {
-	if q.Turn != nil {
-		if err := q.Turn.Take(ctx); err != nil { // for the compilation
+	if q.Scheduler != nil {
+		if err := q.Scheduler.Acquire(ctx); err != nil { // for the compilation
 			return nil, false, err
 		}
 	}

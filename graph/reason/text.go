@@ -111,7 +111,7 @@ func (t *text) access(label string, r *Reason, a *Access) {
 		t.traits(r, p)
 		label = "and by"
 	}
-	if a.IsCut {
+	if a.Truncated {
 		t.labelled("incomplete", "there are more tuples than an explanation shows")
 	}
 	for _, p := range a.Excluded {

@@ -26,7 +26,7 @@ func TestPath_LeavesOutItsMiddle(t *testing.T) {
 	}
 }
 
-func TestReason_SaysWhoWroteItsTuples(t *testing.T) {
+func TestReason_NamesTheWritersOfItsTuples(t *testing.T) {
 	r := &Reason{
 		Explanation: &graph.Explanation{
 			Object: tuple.Object{Type: "page", ID: "0"}, Permission: "view", Subjects: []tuple.Subject{{Type: "user", ID: "ann"}}, Decision: graph.Allowed,
@@ -65,8 +65,8 @@ func TestEffects_AreOneLine(t *testing.T) {
 	}}
 	for want, e := range map[string]Effects{
 		"no other effect found":                                          {},
-		"its effects on others are unknown":                              {Objects: Effect{IsCut: true}},
-		"at least 214 more users could view it":                          {Subjects: Effect{Gained: Names{Count: 214}, IsCut: true}},
+		"its effects on others are unknown":                              {Objects: Effect{Truncated: true}},
+		"at least 214 more users could view it":                          {Subjects: Effect{Gained: Names{Count: 214}, Truncated: true}},
 		"all users could no longer view it":                              {Subjects: Effect{Lost: Names{1, []string{"*"}}}},
 		"the same for 1 other policy; the opposite for 2 other policies": {Objects: Effect{Gained: Names{Count: 1}, Lost: Names{Count: 2}}},
 		"also allows edit, share and 3 more; also denies leave": {

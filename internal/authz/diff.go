@@ -94,7 +94,7 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	d.Text = text.String()
 	if r.Impact > 0 && inForce != nil { // without a schema there are no tuples
 		d.Impact, err = impact.Compare(ctx, v, &impact.Question{
-			Old: inForce, New: next, Changes: d.Changes, Now: s.timeOf(v), Limits: s.opts.Limits, Turn: t,
+			Old: inForce, New: next, Changes: d.Changes, Now: s.timeOf(v), Limits: s.opts.Limits, Scheduler: t,
 			Time: beforeDeadline(ctx, r.Impact), Examples: maxImpactExamples,
 		})
 		if err != nil {

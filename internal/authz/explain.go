@@ -47,7 +47,7 @@ func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansi
 	defer t.release()
 	tree, cost, err := g.Expand(ctx, v, &graph.ExpandQuestion{
 		Object: r.Object, Permission: r.Permission, Context: r.Context, Contextual: r.Contextual,
-		Now: now, Limits: s.opts.Limits, Turn: t, Depth: r.Depth, MaxNodes: r.MaxNodes,
+		Now: now, Limits: s.opts.Limits, Scheduler: t, Depth: r.Depth, MaxNodes: r.MaxNodes,
 	})
 	spendReads(ctx, cost.Reads)
 	if err == nil {
@@ -120,10 +120,10 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	defer t.release()
 	q := graph.Question{
 		Object: r.Object, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: now, Limits: s.opts.Limits, Turn: t,
+		Context: r.Context, Contextual: r.Contextual, Now: now, Limits: s.opts.Limits, Scheduler: t,
 	}
 	why, err := reason.Explain(ctx, g, v, &q)
-	defer func() { spendReads(ctx, why.Spent) }()
+	defer func() { spendReads(ctx, why.TotalReads) }()
 	if why.Root == nil {
 		return nil, questionError(err)
 	}

@@ -75,7 +75,7 @@ func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	l.limit = r.Limit
 	q := graph.ObjectsQuestion{
 		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: s.opts.Limits, Turn: &l.turn, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: s.opts.Limits, Scheduler: &l.turn, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip, q.NoIDs = skip, l.noIDs
@@ -98,7 +98,7 @@ func (s *Service) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	l.limit = r.Limit
 	q := graph.SubjectsQuestion{
 		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation,
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: s.opts.Limits, Turn: &l.turn, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: s.opts.Limits, Scheduler: &l.turn, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip, q.NoIDs = skip, l.noIDs

@@ -36,7 +36,7 @@ func (a *questionBuffer) put(i int, p *Viewpoint, q *Question, contextual []tupl
 	subjects := a.subjects[first:]
 	a.questions[i] = graph.Question{
 		Object: q.Object, Permission: q.Permission, Subjects: subjects,
-		Context: q.Context, Contextual: contextual, Now: p.Time, Limits: p.service.opts.Limits, Turn: p.turnOr(&a.turn),
+		Context: q.Context, Contextual: contextual, Now: p.Time, Limits: p.service.opts.Limits, Scheduler: p.turnOr(&a.turn),
 	}
 	return &a.questions[i]
 }

@@ -112,7 +112,7 @@ func (v *ReservedView) SubjectsOf(ctx context.Context, object tuple.Object, perm
 	t := &turn{scheduler: v.service.scheduler}
 	defer t.release()
 	q := graph.SubjectsQuestion{
-		Object: object, Permission: permission, Type: typ, Relation: relation, Now: v.Time, Limits: v.service.opts.Limits, Turn: v.turnOr(t),
+		Object: object, Permission: permission, Type: typ, Relation: relation, Now: v.Time, Limits: v.service.opts.Limits, Scheduler: v.turnOr(t),
 	}
 	var ids []string
 	var failed error

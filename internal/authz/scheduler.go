@@ -47,7 +47,7 @@ func newScheduler(processors int, caller func(context.Context) (name string, che
 	return &scheduler{caller: caller, start: time.Now().Add(-1), free: max(processors/2, 1)}
 }
 
-// A turn is the state of one question, and its graph.Turn. One goroutine uses it at a
+// A turn is the state of one question, and its graph.Scheduler. One goroutine uses it at a
 // time and calls release at the end. All fields but turns start as zero.
 type turn struct {
 	scheduler  *scheduler
@@ -71,8 +71,8 @@ var (
 // Pause waits for a slot if the question needs one, or if its turn is over.
 func (t *turn) Pause(ctx context.Context) error { return t.pause(ctx, maxWorkWithoutSlot) }
 
-// Take waits until the question has a slot.
-func (t *turn) Take(ctx context.Context) error { return t.pause(ctx, 0) }
+// Acquire waits until the question has a slot.
+func (t *turn) Acquire(ctx context.Context) error { return t.pause(ctx, 0) }
 
 // pause is Pause with free instead of maxWorkWithoutSlot.
 func (t *turn) pause(ctx context.Context, free time.Duration) error {
@@ -118,7 +118,7 @@ func (t *turn) await(ctx context.Context) error {
 // acquireSlot waits for a slot, for work that cannot pause. The caller releases it.
 func (s *Service) acquireSlot(ctx context.Context) (*turn, error) {
 	t := &turn{scheduler: s.scheduler}
-	if err := t.Take(ctx); err != nil {
+	if err := t.Acquire(ctx); err != nil {
 		return nil, contextError(err)
 	}
 	return t, nil

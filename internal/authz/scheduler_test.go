@@ -185,7 +185,7 @@ func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 		func() {
 			defer func() { _ = recover() }()
 			err = l.Each(t.Context(), func(Listed) bool {
-				if err := l.turn.Take(t.Context()); err != nil || w.scheduler.free != slots-1 {
+				if err := l.turn.Acquire(t.Context()); err != nil || w.scheduler.free != slots-1 {
 					t.Errorf("%s: %d slots are free, %v", name, w.scheduler.free, err)
 				}
 				if at(l); name == "rest" && w.scheduler.free != slots {

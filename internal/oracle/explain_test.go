@@ -189,7 +189,7 @@ func TestExplain_PathIsEnough(t *testing.T) {
 			}
 			x := w.explain(a)
 			shown := x.path()
-			if r := w.reason(a); r.Access[0].IsCut {
+			if r := w.reason(a); r.Access[0].Truncated {
 				cut++
 			} else {
 				shown = stored(r.Access[0].Paths)

@@ -41,7 +41,7 @@ func TestImpact_IsWhatHappens(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := impact.Compare(t.Context(), v, &impact.Question{
-			Old: w.graph, New: compiled, Changes: changes, Now: random.Begin, Turn: noTurn{}, Time: time.Hour, Examples: 10_000,
+			Old: w.graph, New: compiled, Changes: changes, Now: random.Begin, Scheduler: noScheduler{}, Time: time.Hour, Examples: 10_000,
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -51,7 +51,7 @@ func TestImpact_IsWhatHappens(t *testing.T) {
 		}
 		for _, p := range got {
 			gained, lost = gained+p.Gained.Count, lost+p.Lost.Count
-			for _, a := range append(p.Gained.Some, p.Lost.Some...) {
+			for _, a := range append(p.Gained.Sample, p.Lost.Sample...) {
 				if a.Subject.IsWildcard() {
 					wildcards++
 				}
@@ -64,10 +64,10 @@ func TestImpact_IsWhatHappens(t *testing.T) {
 	}
 }
 
-type noTurn struct{}
+type noScheduler struct{}
 
-func (noTurn) Pause(ctx context.Context) error { return ctx.Err() }
-func (noTurn) Take(ctx context.Context) error  { return ctx.Err() }
+func (noScheduler) Pause(ctx context.Context) error   { return ctx.Err() }
+func (noScheduler) Acquire(ctx context.Context) error { return ctx.Err() }
 
 // accessKey is a question about a plain subject.
 type accessKey struct {
@@ -90,13 +90,13 @@ func wrongImpact(t *testing.T, schemas [2]*schema.Schema, tuples []tuple.Tuple, 
 		if n := len(objects[p.Type]); p.Objects != n || p.Compared != n {
 			return fmt.Sprintf("%d of %d objects of type %s compared, there are %d", p.Compared, p.Objects, p.Type, n)
 		}
-		if p.Gained.Count != len(p.Gained.Some) || p.Lost.Count != len(p.Lost.Some) {
+		if p.Gained.Count != len(p.Gained.Sample) || p.Lost.Count != len(p.Lost.Sample) {
 			return "wrong counts"
 		}
-		for _, a := range p.Gained.Some {
+		for _, a := range p.Gained.Sample {
 			said[accessKey{a.Object, p.Name, a.Subject.Object()}] = 1
 		}
-		for _, a := range p.Lost.Some {
+		for _, a := range p.Lost.Sample {
 			said[accessKey{a.Object, p.Name, a.Subject.Object()}] = -1
 		}
 	}

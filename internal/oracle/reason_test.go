@@ -50,7 +50,7 @@ func TestReason_MissesWouldAllow(t *testing.T) {
 			}
 			r := w.reason(a)
 			for _, miss := range r.Access {
-				if len(miss.Missing) > 0 || miss.IsCut {
+				if len(miss.Missing) > 0 || miss.Truncated {
 					continue
 				}
 				misses++

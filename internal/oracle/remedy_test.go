@@ -132,7 +132,7 @@ func (c changes) add(name string, was, is Bounds) {
 // tuple names, and for others that e does not mention.
 func (c changes) are(e *reason.Effect) bool {
 	mentioned, wildcard := 0, false
-	for gain, names := range map[bool][]string{true: e.Gained.Some, false: e.Lost.Some} {
+	for gain, names := range map[bool][]string{true: e.Gained.First, false: e.Lost.First} {
 		for _, name := range names {
 			if name == tuple.Wildcard {
 				name, wildcard = "nobody-has-heard-of", true
@@ -143,5 +143,5 @@ func (c changes) are(e *reason.Effect) bool {
 			mentioned++
 		}
 	}
-	return !e.IsCut && (wildcard || mentioned == len(c))
+	return !e.Truncated && (wildcard || mentioned == len(c))
 }

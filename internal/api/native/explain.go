@@ -127,7 +127,7 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	for i := range e.Why.Remedies {
 		reply.Remedies = append(reply.Remedies, protoRemedy(e.Why, &e.Why.Remedies[i]))
 	}
-	reply.RemediesTruncated = e.Why.IsCut
+	reply.RemediesTruncated = e.Why.Truncated
 	if !e.AuditSince.IsZero() {
 		reply.AuditSince = timestamppb.New(e.AuditSince)
 	}
@@ -184,7 +184,7 @@ func protoReason(e *authz.Explained) *pembav1.Reason {
 	p := &pembav1.Reason{Text: e.Why.String()}
 	for _, a := range e.Why.Access {
 		p.Access = append(p.Access, &pembav1.Reason_Access{
-			GrantedBy: protoPaths(e, a.Paths), CancelledBy: protoPaths(e, a.Excluded), Missing: a.Missing, Truncated: a.IsCut,
+			GrantedBy: protoPaths(e, a.Paths), CancelledBy: protoPaths(e, a.Excluded), Missing: a.Missing, Truncated: a.Truncated,
 		})
 	}
 	return p
@@ -222,6 +222,6 @@ func protoRemedy(r *authz.Reason, m *authz.Remedy) *pembav1.Remedy {
 
 func protoEffect(e *authz.Effect) *pembav1.Remedy_Effect {
 	return &pembav1.Remedy_Effect{
-		GainedCount: int64(e.Gained.Count), Gained: e.Gained.Some, LostCount: int64(e.Lost.Count), Lost: e.Lost.Some, Truncated: e.IsCut,
+		GainedCount: int64(e.Gained.Count), Gained: e.Gained.First, LostCount: int64(e.Lost.Count), Lost: e.Lost.First, Truncated: e.Truncated,
 	}
 }

@@ -34,8 +34,8 @@ func protoImpact(all []authz.PermissionImpact) *pembav1.SchemaImpact {
 	for _, p := range all {
 		out.Permissions = append(out.Permissions, &pembav1.PermissionImpact{
 			Type: p.Type, Permission: p.Name, Compared: int64(p.Compared), Objects: int64(p.Objects),
-			GainedCount: int64(p.Gained.Count), Gained: protoAccessChanges(p.Gained.Some),
-			LostCount: int64(p.Lost.Count), Lost: protoAccessChanges(p.Lost.Some),
+			GainedCount: int64(p.Gained.Count), Gained: protoAccessChanges(p.Gained.Sample),
+			LostCount: int64(p.Lost.Count), Lost: protoAccessChanges(p.Lost.Sample),
 		})
 	}
 	return out

@@ -74,8 +74,8 @@ func compareFile(t *testing.T, path, text string) {
 // pauses counts how often questions pause, which is every few hundred reads.
 type pauses int
 
-func (p *pauses) Pause(ctx context.Context) error { *p++; return ctx.Err() }
-func (p *pauses) Take(ctx context.Context) error  { *p++; return ctx.Err() }
+func (p *pauses) Pause(ctx context.Context) error   { *p++; return ctx.Err() }
+func (p *pauses) Acquire(ctx context.Context) error { *p++; return ctx.Err() }
 
 // A denial is explained with the subject's expired tuples. There can be many of them, and each
 // question about one can be expensive.
@@ -104,11 +104,11 @@ func TestReason_ManyExpiredTuplesCostLittle(t *testing.T) {
 	}
 	var plain, withReason pauses
 	d.Ask = func(g *graph.Graph, v store.View, q *graph.Question) (graph.Answer, error) {
-		q.Turn = &plain
+		q.Scheduler = &plain
 		if _, err := g.Explain(t.Context(), v, q); err != nil {
 			return graph.Answer{}, err
 		}
-		q.Turn = &withReason
+		q.Scheduler = &withReason
 		_, err := reason.Explain(t.Context(), g, v, q)
 		return graph.Answer{}, err
 	}

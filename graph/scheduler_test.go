@@ -13,23 +13,23 @@ import (
 // pauses is a turn that counts, and ends the question at the pause number last.
 type pauses struct{ n, taken, last int }
 
-var errTurn = errors.New("another's turn")
+var errPaused = errors.New("another's turn")
 
 func (p *pauses) Pause(context.Context) error {
 	if p.n++; p.n == p.last {
-		return errTurn
+		return errPaused
 	}
 	return nil
 }
 
-func (p *pauses) Take(ctx context.Context) error {
+func (p *pauses) Acquire(ctx context.Context) error {
 	p.taken++
 	return p.Pause(ctx)
 }
 
 // Every question pauses every few hundred reads, and an error there is the
 // question's error and no decision.
-func TestTurn_EveryKindOfQuestionPauses(t *testing.T) {
+func TestScheduler_EveryKindOfQuestionPauses(t *testing.T) {
 	const n = 3000
 	var tuples strings.Builder
 	for i := range n {
@@ -50,24 +50,24 @@ definition doc {
 }`, strings.ReplaceAll(tuples.String(), "all#", "doc:all#"))
 	all, ann := tuple.Object{Type: "doc", ID: "all"}, tuple.Subject{Type: "user", ID: "ann"}
 	nobody := []tuple.Subject{{Type: "user", ID: "nobody"}}
-	check := func(permission string) func(Turn) (int, error) {
-		return func(turn Turn) (int, error) {
-			a, err := w.graph.Check(t.Context(), w.view(), &Question{Object: all, Permission: permission, Subjects: nobody, Now: noon, Turn: turn})
+	check := func(permission string) func(Scheduler) (int, error) {
+		return func(scheduler Scheduler) (int, error) {
+			a, err := w.graph.Check(t.Context(), w.view(), &Question{Object: all, Permission: permission, Subjects: nobody, Now: noon, Scheduler: scheduler})
 			return a.Reads, err
 		}
 	}
-	objects := func(permission string) func(Turn) (int, error) {
-		return func(turn Turn) (int, error) {
-			cost, err := w.graph.ListObjects(t.Context(), w.view(), &ObjectsQuestion{Type: "doc", Permission: permission, Subjects: []tuple.Subject{ann}, Now: noon, Turn: turn},
+	objects := func(permission string) func(Scheduler) (int, error) {
+		return func(scheduler Scheduler) (int, error) {
+			cost, err := w.graph.ListObjects(t.Context(), w.view(), &ObjectsQuestion{Type: "doc", Permission: permission, Subjects: []tuple.Subject{ann}, Now: noon, Scheduler: scheduler},
 				func(Listed) bool { return true })
 			return cost.Reads, err
 		}
 	}
-	for name, ask := range map[string]func(Turn) (reads int, err error){
+	for name, ask := range map[string]func(Scheduler) (reads int, err error){
 		"check by a walk":   check("over"),
 		"check by a search": check("under"),
-		"several checks": func(turn Turn) (int, error) {
-			r, err := w.graph.Resolve(w.view(), &Question{Object: all, Permission: "over", Subjects: nobody, Now: noon, Turn: turn})
+		"several checks": func(scheduler Scheduler) (int, error) {
+			r, err := w.graph.Resolve(w.view(), &Question{Object: all, Permission: "over", Subjects: nobody, Now: noon, Scheduler: scheduler})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -77,38 +77,38 @@ definition doc {
 		},
 		"list objects":              objects("view"),
 		"list objects, conditional": objects("maybe"),
-		"list subjects": func(turn Turn) (int, error) {
-			cost, err := w.graph.ListSubjects(t.Context(), w.view(), &SubjectsQuestion{Object: all, Permission: "view", Type: "user", Now: noon, Turn: turn},
+		"list subjects": func(scheduler Scheduler) (int, error) {
+			cost, err := w.graph.ListSubjects(t.Context(), w.view(), &SubjectsQuestion{Object: all, Permission: "view", Type: "user", Now: noon, Scheduler: scheduler},
 				func(Listed) bool { return true })
 			return cost.Reads, err
 		},
-		"expand": func(turn Turn) (int, error) {
-			_, cost, err := w.graph.Expand(t.Context(), w.view(), &ExpandQuestion{Object: all, Permission: "view", Now: noon, Turn: turn})
+		"expand": func(scheduler Scheduler) (int, error) {
+			_, cost, err := w.graph.Expand(t.Context(), w.view(), &ExpandQuestion{Object: all, Permission: "view", Now: noon, Scheduler: scheduler})
 			return cost.Reads, err
 		},
-		"explain": func(turn Turn) (int, error) {
-			e, err := w.graph.Explain(t.Context(), w.view(), &Question{Object: all, Permission: "over", Subjects: nobody, Now: noon, Turn: turn})
+		"explain": func(scheduler Scheduler) (int, error) {
+			e, err := w.graph.Explain(t.Context(), w.view(), &Question{Object: all, Permission: "over", Subjects: nobody, Now: noon, Scheduler: scheduler})
 			if err != nil {
 				return 0, err
 			}
 			return 2 * e.Reads, nil // at least: for the answer and for the reasons
 		},
 	} {
-		var turn pauses
-		reads, err := ask(&turn)
-		if err != nil || reads < expensiveWalk || turn.n < reads/(2*pauseEvery) {
-			t.Errorf("%s: %d pauses in %d reads, %v", name, turn.n, reads, err)
+		var scheduler pauses
+		reads, err := ask(&scheduler)
+		if err != nil || reads < expensiveWalk || scheduler.n < reads/(2*pauseEvery) {
+			t.Errorf("%s: %d pauses in %d reads, %v", name, scheduler.n, reads, err)
 		}
-		for _, last := range []int{1, turn.n / 2, turn.n} {
-			if _, err := ask(&pauses{last: last}); !errors.Is(err, errTurn) {
-				t.Errorf("%s, refused at pause %d of %d: %v", name, last, turn.n, err)
+		for _, last := range []int{1, scheduler.n / 2, scheduler.n} {
+			if _, err := ask(&pauses{last: last}); !errors.Is(err, errPaused) {
+				t.Errorf("%s, refused at pause %d of %d: %v", name, last, scheduler.n, err)
 			}
 		}
 	}
 }
 
 // An evaluation of a caveat has no pauses, so it takes a turn if it takes long.
-func TestTurn_IsTakenForLongCaveats(t *testing.T) {
+func TestScheduler_IsAcquiredForLongCaveats(t *testing.T) {
 	w := newWorld(t, `
 caveat loops(l list<int>) { l.all(x, l.all(y, x + y < 3)) }
 caveat matches(s string) { s.matches("(x?){20}y") }
@@ -128,13 +128,13 @@ doc:a#viewer@user:bob[matches]`)
 		for range c.length {
 			q.Context["l"] = append(q.Context["l"].([]any), 1.0)
 		}
-		turn := &pauses{}
-		q.Turn = turn
-		if a, err := w.ask(q); err != nil || a.Decision != Allowed || turn.taken != c.taken {
-			t.Errorf("%s with %d: %v, %v, %d turns taken, want %d", c.question, c.length, a.Decision, err, turn.taken, c.taken)
+		scheduler := &pauses{}
+		q.Scheduler = scheduler
+		if a, err := w.ask(q); err != nil || a.Decision != Allowed || scheduler.taken != c.taken {
+			t.Errorf("%s with %d: %v, %v, %d turns taken, want %d", c.question, c.length, a.Decision, err, scheduler.taken, c.taken)
 		}
-		q.Turn = &pauses{last: turn.n}
-		if _, err := w.ask(q); !errors.Is(err, errTurn) {
+		q.Scheduler = &pauses{last: scheduler.n}
+		if _, err := w.ask(q); !errors.Is(err, errPaused) {
 			t.Errorf("%s with %d, refused: %v", c.question, c.length, err)
 		}
 	}

@@ -5,11 +5,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// computeLoops marks rewrites of programs that depend on themselves through the right side of
+// computeCycles marks rewrites of programs that depend on themselves through the right side of
 // an exclusion or through .all(). There, a denial may depend on itself, so a list must look at
 // all sides.
-func (g *Graph) computeLoops() {
-	f := &loopMarker{g: g, edges: make([][]loopEdge, len(g.programs)), at: make([]loopAt, len(g.programs))}
+func (g *Graph) computeCycles() {
+	f := &cycleMarker{g: g, edges: make([][]cycleEdge, len(g.programs)), at: make([]cycleVertex, len(g.programs))}
 	for p := range g.programs {
 		f.edge(&f.edges[p], g.programs[p].body, false)
 	}
@@ -18,56 +18,56 @@ func (g *Graph) computeLoops() {
 			f.visit(int32(p))
 		}
 	}
-	g.looping = make([]bool, len(g.rewrites))
-	negative := map[int32]bool{} // by loop
+	g.cyclic = make([]bool, len(g.rewrites))
+	negative := map[int32]bool{} // by component
 	for p := range g.programs {
 		for _, e := range f.edges[p] {
-			if e.negative && f.at[p].loop == f.at[e.to].loop {
-				negative[f.at[p].loop] = true
+			if e.negative && f.at[p].component == f.at[e.to].component {
+				negative[f.at[p].component] = true
 			}
 		}
 	}
 	for p := range g.programs {
 		body := g.programs[p].rewrites
 		for i := body.from; i < body.to; i++ {
-			g.looping[i] = negative[f.at[p].loop]
+			g.cyclic[i] = negative[f.at[p].component]
 		}
 	}
 }
 
-type loopEdge struct {
+type cycleEdge struct {
 	to       int32
 	negative bool
 }
 
-type loopAt struct {
-	index, low, loop int32 // 0 = not visited; loop 0 = on the stack
+type cycleVertex struct {
+	index, low, component int32 // 0 = not visited; component 0 = on the stack
 }
 
-// loopMarker numbers strongly connected components of programs (Tarjan 1972).
-type loopMarker struct {
-	g       *Graph
-	edges   [][]loopEdge
-	at      []loopAt
-	stack   []int32
-	visited int32
-	loops   int32
+// cycleMarker numbers strongly connected components of programs (Tarjan 1972).
+type cycleMarker struct {
+	g          *Graph
+	edges      [][]cycleEdge
+	at         []cycleVertex
+	stack      []int32
+	visited    int32
+	components int32
 }
 
 // edge adds the programs that rewrite i leads to.
-func (f *loopMarker) edge(to *[]loopEdge, i int32, negative bool) {
+func (f *cycleMarker) edge(to *[]cycleEdge, i int32, negative bool) {
 	g, r := f.g, f.g.rewrites[i]
 	switch r.op {
 	case opCall:
-		*to = append(*to, loopEdge{r.from, negative})
+		*to = append(*to, cycleEdge{r.from, negative})
 	case opMembers:
 		for _, s := range g.shapes[r.from:r.to] {
-			*to = append(*to, loopEdge{s.program, negative})
+			*to = append(*to, cycleEdge{s.program, negative})
 		}
 	case opArrow, opAll:
 		for _, h := range g.hops[r.from:r.to] {
 			if h.target >= 0 {
-				*to = append(*to, loopEdge{h.target, negative || r.op == opAll})
+				*to = append(*to, cycleEdge{h.target, negative || r.op == opAll})
 			}
 		}
 	case opUnion, opIntersection:
@@ -80,7 +80,7 @@ func (f *loopMarker) edge(to *[]loopEdge, i int32, negative bool) {
 	}
 }
 
-func (f *loopMarker) visit(p int32) {
+func (f *cycleMarker) visit(p int32) {
 	f.visited++
 	f.at[p].index, f.at[p].low = f.visited, f.visited
 	f.stack = append(f.stack, p)
@@ -89,18 +89,18 @@ func (f *loopMarker) visit(p int32) {
 		case q.index == 0:
 			f.visit(e.to)
 			f.at[p].low = min(f.at[p].low, f.at[e.to].low)
-		case q.loop == 0:
+		case q.component == 0:
 			f.at[p].low = min(f.at[p].low, q.index)
 		}
 	}
 	if f.at[p].low < f.at[p].index {
 		return
 	}
-	f.loops++
+	f.components++
 	for {
 		last := f.stack[len(f.stack)-1]
 		f.stack = f.stack[:len(f.stack)-1]
-		f.at[last].loop = f.loops
+		f.at[last].component = f.components
 		if last == p {
 			return
 		}
@@ -112,23 +112,23 @@ func (f *loopMarker) visit(p int32) {
 // "negative-recursion" have such objects. They are found by reading the tuples of the
 // tuplesets.
 func (l *objectList) fromCycles() {
-	for number, p := range l.ways.programs {
+	for number, p := range l.index.programs {
 		body := l.g.programs[p].rewrites
 		for i := body.from; i < body.to; i++ {
-			if r := l.g.rewrites[i]; r.op == opAll && l.g.looping[i] {
-				l.fromTupleset(&way{to: int32(number), guarded: true}, r.span)
+			if r := l.g.rewrites[i]; r.op == opAll && l.g.cyclic[i] {
+				l.fromTupleset(&reverseEdge{to: int32(number), guarded: true}, r.span)
 			}
 		}
 	}
 }
 
-func (l *objectList) fromTupleset(w *way, hops span) {
+func (l *objectList) fromTupleset(w *reverseEdge, hops span) {
 	for _, h := range l.g.hops[hops.from:hops.to] {
 		shape := l.g.shapes[h.shape].id
 		if l.rows.contextual != nil {
 			for _, k := range l.rows.contextual.order {
 				if k.shape == shape {
-					l.arrive(w, k.object, arrival{})
+					l.addState(w, k.object, origin{})
 				}
 			}
 		}
@@ -136,8 +136,8 @@ func (l *objectList) fromTupleset(w *way, hops span) {
 		key := y.Shape(shape)
 		f := tuple.Filter{Type: y.Name(key.Type), Relation: y.Name(key.Relation)}
 		l.view.Scan(f, nil, func() bool { return l.rows.skip(store.ScanStep) && l.canContinue() }, func(t tuple.Tuple) bool {
-			if l.rows.spend() {
-				l.arrive(w, l.view.Node(key.Type, t.Object.ID), arrival{})
+			if l.rows.chargeRead() {
+				l.addState(w, l.view.Node(key.Type, t.Object.ID), origin{})
 			}
 			return l.canContinue()
 		})

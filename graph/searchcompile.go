@@ -22,8 +22,8 @@ func (g *Graph) findSearches(users [][]int32) {
 		return
 	}
 	f := searchFinder{
-		g: g, outlines: outlines, alike: g.alike(outlines, isUnion), known: map[string]int32{},
-		noted: make([]int32, len(g.rewrites)), named: make([]int32, len(g.shapes)),
+		g: g, outlines: outlines, equivalent: g.equivalent(outlines, isUnion), known: map[string]int32{},
+		visited: make([]int32, len(g.rewrites)), named: make([]int32, len(g.shapes)),
 	}
 	for p := range g.programs {
 		if isUnion[p] {
@@ -32,9 +32,9 @@ func (g *Graph) findSearches(users [][]int32) {
 	}
 	for i := 0; i < len(g.searches); i++ {
 		s := g.searches[i]
-		f.lead(&s)
+		f.computeRoles(&s)
 		if f.size += s.roles.size(); f.size > maxRoles || len(g.searches) > maxSearches*len(g.programs)+64 {
-			f.giveUp()
+			f.removeAll()
 			return
 		}
 		g.searches[i] = s
@@ -86,15 +86,15 @@ func (g *Graph) namesGroups(s *shape) bool {
 }
 
 type searchFinder struct {
-	g        *Graph
-	outlines []outline        // by program
-	alike    []int32          // by program: the first one with the same search
-	known    map[string]int32 // by programs
+	g          *Graph
+	outlines   []outline        // by program
+	equivalent []int32          // by program: the first one with the same search
+	known      map[string]int32 // by programs
 
 	// The last search, counted from 1, that has visited a rewrite, and one for which a shape
 	// names subjects.
-	noted, named []int32
-	round        int32
+	visited, named []int32
+	round          int32
 
 	size int // of all roles
 }
@@ -102,11 +102,11 @@ type searchFinder struct {
 // search returns the search for any of the programs, which are of one type.
 func (f *searchFinder) search(programs []int32) int32 {
 	for i, p := range programs {
-		programs[i] = f.alike[p]
+		programs[i] = f.equivalent[p]
 	}
 	for i := 0; i < len(programs); i++ {
-		for _, l := range f.outlines[programs[i]].leads {
-			if p := f.alike[l.target]; l.shape < 0 && !slices.Contains(programs, p) {
+		for _, l := range f.outlines[programs[i]].edges {
+			if p := f.equivalent[l.target]; l.shape < 0 && !slices.Contains(programs, p) {
 				programs = append(programs, p)
 			}
 		}
@@ -133,24 +133,24 @@ func (f *searchFinder) search(programs []int32) int32 {
 	return i
 }
 
-// lead computes the roles of the next search.
-func (f *searchFinder) lead(s *search) {
+// computeRoles computes the roles of the next search.
+func (f *searchFinder) computeRoles(s *search) {
 	g := f.g
 	f.round++
 	var all []role
 	targets := map[int32][]int32{} // by shape
 	to := func(shape, target int32) {
-		if target = f.alike[target]; !slices.Contains(targets[shape], target) {
+		if target = f.equivalent[target]; !slices.Contains(targets[shape], target) {
 			targets[shape] = append(targets[shape], target)
 		}
 	}
 	for _, p := range s.programs {
 		o := &f.outlines[p]
 		for _, i := range o.named {
-			if f.noted[i] == f.round {
+			if f.visited[i] == f.round {
 				continue
 			}
-			f.noted[i] = f.round
+			f.visited[i] = f.round
 			for j := g.rewrites[i].from; j < g.rewrites[i].to; j++ {
 				if sh := &g.shapes[j]; sh.form == userset && !g.namesGroups(sh) {
 					to(j, sh.program)
@@ -160,7 +160,7 @@ func (f *searchFinder) lead(s *search) {
 				}
 			}
 		}
-		for _, l := range o.leads {
+		for _, l := range o.edges {
 			if l.shape >= 0 {
 				to(l.shape, l.target)
 			}
@@ -168,7 +168,7 @@ func (f *searchFinder) lead(s *search) {
 	}
 	for i := range all {
 		if t := targets[all[i].shape]; t != nil {
-			all[i].way = f.search(t)
+			all[i].next = f.search(t)
 			delete(targets, all[i].shape)
 		}
 	}
@@ -180,14 +180,14 @@ func (f *searchFinder) lead(s *search) {
 	for i, r := range all {
 		ids[i] = r.id
 	}
-	s.few = g.subjectKinds.Masks(ids)
+	s.masks = g.subjectKinds.Masks(ids)
 	for _, r := range all {
-		f.note(s, r)
+		f.addRole(s, r)
 	}
 }
 
-// note adds a role to the masks of the search.
-func (f *searchFinder) note(s *search, r role) {
+// addRole adds a role to the masks of the search.
+func (f *searchFinder) addRole(s *search, r role) {
 	sh := &f.g.shapes[r.shape]
 	switch {
 	case r.names && sh.form == userset:
@@ -198,13 +198,13 @@ func (f *searchFinder) note(s *search, r role) {
 	case r.names:
 		s.names |= r.id.Mask()
 	}
-	if r.way >= 0 {
-		s.ways |= r.id.Mask()
+	if r.next >= 0 {
+		s.arrows |= r.id.Mask()
 	}
 }
 
-// giveUp removes all searches.
-func (f *searchFinder) giveUp() {
+// removeAll removes all searches.
+func (f *searchFinder) removeAll() {
 	f.g.searches = nil
 	for p := range f.g.programs {
 		f.g.programs[p].search = -1
