@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -52,7 +53,7 @@ func startServe(t *testing.T, flags ...string) served {
 	file := filepath.Join(dir, "addr")
 	s := served{log: &lockedBuffer{}}
 	ctx, cancel := context.WithCancel(context.Background())
-	root := newRoot(&app{in: strings.NewReader(""), out: io.Discard, err: s.log})
+	root := newRoot(&cli.Env{IO: &cli.IO{In: strings.NewReader(""), Out: io.Discard, Err: s.log}})
 	root.SetArgs(append([]string{
 		"serve", "--data-dir", filepath.Join(dir, "data"), "--grpc-addr", "127.0.0.1:0", "--addr-file", file, "--admin-addr", "127.0.0.1:0",
 	}, flags...))
@@ -99,10 +100,10 @@ func TestServe_TLSRefusesPlaintextAndWrongAuthorities(t *testing.T) {
 		want   string
 		flags  []string
 	}{
-		{exitOK, "leader", []string{"--tls-ca", ca.File}},
-		{exitError, "use --tls or --tls-ca", nil},
-		{exitError, "no TLS connection to " + s.addr, []string{"--tls-ca", other.File}},
-		{exitError, "no TLS connection to " + s.addr, []string{"--tls"}},
+		{cli.ExitOK, "leader", []string{"--tls-ca", ca.File}},
+		{cli.ExitError, "use --tls or --tls-ca", nil},
+		{cli.ExitError, "no TLS connection to " + s.addr, []string{"--tls-ca", other.File}},
+		{cli.ExitError, "no TLS connection to " + s.addr, []string{"--tls"}},
 	} {
 		if status, said := s.client(c.flags...); status != c.status || !strings.Contains(said, c.want) {
 			t.Errorf("%v: status %d, %s", c.flags, status, said)
@@ -121,9 +122,9 @@ func TestServe_ClientsNeedACertificateOfTheAuthority(t *testing.T) {
 		want   string
 		flags  []string
 	}{
-		{exitOK, "leader", []string{"--tls-ca", ca.File, "--tls-cert", good, "--tls-key", goodKey}},
-		{exitError, "no TLS connection to", []string{"--tls-ca", ca.File, "--tls-cert", bad, "--tls-key", badKey}},
-		{exitError, "no TLS connection to", []string{"--tls-ca", ca.File}},
+		{cli.ExitOK, "leader", []string{"--tls-ca", ca.File, "--tls-cert", good, "--tls-key", goodKey}},
+		{cli.ExitError, "no TLS connection to", []string{"--tls-ca", ca.File, "--tls-cert", bad, "--tls-key", badKey}},
+		{cli.ExitError, "no TLS connection to", []string{"--tls-ca", ca.File}},
 	} {
 		if status, said := s.client(c.flags...); status != c.status || !strings.Contains(said, c.want) {
 			t.Errorf("%v: status %d, %s", c.flags, status, said)
@@ -139,7 +140,7 @@ func TestServe_ConnectionsEndWithTheirAuthority(t *testing.T) {
 	cert, key := ca.Issue("server", 2)
 	mine, mineKey := ca.Issue("billing", 3)
 	s := startServe(t, "--tls-cert", cert, "--tls-key", key, "--tls-client-ca", ca.File)
-	config, err := clientFiles{ca: ca.File, cert: mine, key: mineKey}.config()
+	config, err := cli.TLSFlags{CA: ca.File, Cert: mine, Key: mineKey}.Config()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +184,7 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "keys")
 	key := func(name string) string {
 		status, out, said := pemba("", "key", "new", name, "--keys-file", file)
-		if status != exitOK {
+		if status != cli.ExitOK {
 			t.Fatal(said)
 		}
 		return strings.TrimSpace(out)
@@ -199,8 +200,8 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 		t.Errorf("without a key: %s", said)
 	}
 	second := key("app")
-	awaitThat(t, func() bool { status, _ := s.client("--key", second); return status == exitOK })
-	if status, said := s.client("--key", first); status != exitOK {
+	awaitThat(t, func() bool { status, _ := s.client("--key", second); return status == cli.ExitOK })
+	if status, said := s.client("--key", first); status != cli.ExitOK {
 		t.Errorf("the first key beside the second: %s", said)
 	}
 	watched, said := &lockedBuffer{}, &lockedBuffer{}
@@ -210,19 +211,19 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 	if err := os.WriteFile(file, []byte("# only the second\n"+lines[1]+" # new\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	awaitThat(t, func() bool { status, _ := s.client("--key", first); return status == exitError })
+	awaitThat(t, func() bool { status, _ := s.client("--key", first); return status == cli.ExitError })
 	awaitThat(t, func() bool {
 		text := said.String() // of the watch with the first key
 		return strings.Contains(text, "the key is not valid") && strings.Contains(text, "resume with --from pt1_")
 	})
-	if status, said := s.client("--key", second); status != exitOK {
+	if status, said := s.client("--key", second); status != cli.ExitOK {
 		t.Errorf("the second key alone: %s", said)
 	}
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	awaitThat(t, func() bool { return strings.Contains(s.log.String(), "has no keys") })
-	if status, said := s.client("--key", second); status != exitError || !strings.Contains(said, "the key is not valid") {
+	if status, said := s.client("--key", second); status != cli.ExitError || !strings.Contains(said, "the key is not valid") {
 		t.Errorf("after the file was emptied: %s", said)
 	}
 	if logged := s.log.String(); strings.Contains(logged, first) || strings.Contains(logged, second) {
@@ -240,27 +241,5 @@ func awaitThat(t *testing.T, condition func() bool) {
 			t.Fatal("it does not come")
 		}
 		<-tick.C
-	}
-}
-
-func TestCredentials_TheKeyStaysOffPlaintextNetworks(t *testing.T) {
-	for _, c := range []struct {
-		addr string
-		o    credentialOptions
-		fine bool
-	}{
-		{"192.0.2.1:1", credentialOptions{key: "k"}, false},
-		{"192.0.2.1:1", credentialOptions{key: "k", insecure: true}, true},
-		{"192.0.2.1:1", credentialOptions{key: "k", tls: clientFiles{use: true}}, true},
-		{"192.0.2.1:1", credentialOptions{}, true},
-		{"localhost:1", credentialOptions{key: "k"}, true},
-		{"127.0.0.1:1", credentialOptions{key: "two words"}, false},
-		{"127.0.0.1:1", credentialOptions{key: "k", keyGiven: true, keyFile: "f"}, false},
-		{"127.0.0.1:1", credentialOptions{keyFile: "no-such-file"}, false},
-		{"127.0.0.1:1", credentialOptions{tls: clientFiles{cert: "c"}}, false},
-	} {
-		if _, err := c.o.dialOptions([]string{"127.0.0.1:2", c.addr}); (err == nil) != c.fine {
-			t.Errorf("%s %+v: %v", c.addr, c.o, err)
-		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -114,7 +115,7 @@ func (c *crash) start() {
 		said, _ := os.ReadFile(log.Name())
 		c.t.Fatalf("%v; it said:\n%s", err, said)
 	}
-	if c.conn, err = dialOne(c.addr, grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
+	if c.conn, err = cli.Dial(c.addr, grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -192,7 +193,7 @@ func (c *crash) send(w *crashWrite) error {
 	defer cancel()
 	reply, err := pb.NewTupleServiceClient(c.conn).Write(ctx, &pb.WriteRequest{Updates: []*pb.Update{update}, RequestId: w.id})
 	if err != nil {
-		if st, _ := statusOf(err); st.Code() == codes.AlreadyExists {
+		if st, _ := cli.StatusOf(err); st.Code() == codes.AlreadyExists {
 			c.t.Errorf("doc:%s: its creation was applied twice: %v", w.doc, err)
 		}
 		return err
@@ -241,7 +242,7 @@ func (c *crash) compare() {
 		}
 	}
 	stream, err := pb.NewTupleServiceClient(c.conn).Read(c.t.Context(), &pb.ReadRequest{
-		Filter: &pb.TupleFilter{Type: "doc"}, Consistency: latest(),
+		Filter: &pb.TupleFilter{Type: "doc"}, Consistency: cli.Latest(),
 	})
 	if err != nil {
 		c.t.Fatal(err)

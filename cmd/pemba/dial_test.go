@@ -7,16 +7,18 @@ import (
 	"io"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/datacmd"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -94,7 +96,7 @@ func pemba(stdin string, args ...string) (status int, stdout, stderr string) {
 	if testserver.Virtual == nil {
 		status = run(args, strings.NewReader(stdin), &out, &err)
 	} else {
-		status = (&app{in: strings.NewReader(stdin), out: &out, err: &err, network: testserver.Virtual.Dial}).run(context.Background(), args)
+		status = execute(context.Background(), &cli.Env{IO: &cli.IO{In: strings.NewReader(stdin), Out: &out, Err: &err}, Dialer: testserver.Virtual.Dial}, args)
 	}
 	return status, out.String(), err.String()
 }
@@ -132,7 +134,7 @@ func TestWrite_SaysThatASilentServerMayHaveCarriedItOut(t *testing.T) {
 			{"it is unknown whether the schema " + doubtful + " is safe", "definition user {}", []string{"schema", "write", "-"}},
 		} {
 			status, _, said := pemba(c.stdin, append(c.args, "--addr", addr, "--timeout", "200ms")...)
-			if status != exitError || !strings.HasPrefix(said, "pemba: "+c.want) || strings.Count(said, "\n") != 1 {
+			if status != cli.ExitError || !strings.HasPrefix(said, "pemba: "+c.want) || strings.Count(said, "\n") != 1 {
 				t.Errorf("%v: status %d, %s", c.args, status, said)
 			}
 		}
@@ -164,7 +166,7 @@ func TestWrite_IsNotInDoubtWhenItNeverWentOut(t *testing.T) {
 		closed.Close()
 		for _, addr := range []string{stalled, closed.Addr().String()} {
 			status, _, said := pemba("", "tuple", "write", "a:b#c@d:e", "--addr", addr, "--timeout", "200ms")
-			if status != exitError || strings.Contains(said, "unknown") {
+			if status != cli.ExitError || strings.Contains(said, "unknown") {
 				t.Errorf("status %d, %s", status, said)
 			}
 		}
@@ -187,7 +189,7 @@ func TestServers_AStalledAddressLeavesTimeForTheOthers(t *testing.T) {
 		start := time.Now()
 		for _, args := range [][]string{{"tuple", "write", "a:b#c@d:e"}, {"schema", "write", "-"}, {"tuple", "read", "a"}} {
 			status, _, said := pemba("", append(args, "--addr", addrs, "--timeout", "900ms")...)
-			if status != exitOK {
+			if status != cli.ExitOK {
 				t.Errorf("%v after %s: status %d, %s", args, time.Since(start), status, said)
 			}
 		}
@@ -197,7 +199,7 @@ func TestServers_AStalledAddressLeavesTimeForTheOthers(t *testing.T) {
 func TestErrors_AMessageThatIsTooLargeSaysWhatToDo(t *testing.T) {
 	_, addr := serveFaulty(t, &faulty{}, grpc.MaxRecvMsgSize(64))
 	status, _, said := pemba(strings.Repeat("// long\n", 100), "schema", "write", "-", "--addr", addr)
-	if status != exitError || !strings.HasSuffix(said, "; send smaller requests\n") {
+	if status != cli.ExitError || !strings.HasSuffix(said, "; send smaller requests\n") {
 		t.Errorf("status %d, %s", status, said)
 	}
 }
@@ -205,8 +207,8 @@ func TestErrors_AMessageThatIsTooLargeSaysWhatToDo(t *testing.T) {
 func TestCheckLines_AnswersAllBatchesAtTheViewOfTheFirst(t *testing.T) {
 	f := &faulty{}
 	_, addr := serveFaulty(t, f)
-	status, out, said := pemba(strings.Repeat("a:b c d:e\n", 2*maxBatchCheck+1), "check", "-", "--latest", "--addr", addr)
-	if status != exitOK || strings.Count(out, "allowed\n") != 2*maxBatchCheck+1 || len(f.asked) != 3 {
+	status, out, said := pemba(strings.Repeat("a:b c d:e\n", 2*datacmd.MaxBatchCheck+1), "check", "-", "--latest", "--addr", addr)
+	if status != cli.ExitOK || strings.Count(out, "allowed\n") != 2*datacmd.MaxBatchCheck+1 || len(f.asked) != 3 {
 		t.Fatalf("status %d, %d batches, %s", status, len(f.asked), said)
 	}
 	if f.asked[0].GetConsistency().GetLatest() == nil {
@@ -231,7 +233,7 @@ func TestRound_ARefusalSaysMoreThanSilence(t *testing.T) {
 			for _, command := range []string{"tuple write doc:a#viewer@user:b", "tuple read doc"} {
 				args := append(strings.Fields(command), "--timeout", "300ms", "--addr", addrs)
 				code, _, stderr := pemba("", args...)
-				if code != exitError || !strings.Contains(stderr, "there is no leader") || strings.Contains(stderr, gone.Addr().String()) {
+				if code != cli.ExitError || !strings.Contains(stderr, "there is no leader") || strings.Contains(stderr, gone.Addr().String()) {
 					t.Errorf("%v: status %d, %q", args, code, stderr)
 				}
 			}
@@ -261,7 +263,7 @@ func TestPersist_AnEarlierRefusalSaysMoreThanSilence(t *testing.T) {
 			return hang(ctx)
 		}})
 		code, _, stderr := pemba("", "tuple", "write", "doc:a#viewer@user:b", "--timeout", "500ms", "--addr", addr)
-		if code != exitError || !strings.Contains(stderr, doubtful) || !strings.Contains(stderr, "there is no leader") {
+		if code != cli.ExitError || !strings.Contains(stderr, doubtful) || !strings.Contains(stderr, "there is no leader") {
 			t.Errorf("status %d, %q", code, stderr)
 		}
 	})
@@ -282,49 +284,14 @@ func TestWrite_StaysInDoubtAfterALaterRefusal(t *testing.T) {
 	})
 }
 
-func TestTransportText_ExpiredCertificate(t *testing.T) {
-	e := &remoteError{addr: "10.0.0.1:50051", tls: true, status: status.New(codes.Unavailable,
-		`connection error: desc = "transport: authentication handshake failed: tls: failed to verify certificate: x509: certificate has expired or is not yet valid: current time 2026-11-22T01:30:36Z is after 2026-11-21T01:30:26Z"`)}
-	want := "no TLS connection to 10.0.0.1:50051 (certificate has expired or is not yet valid: current time 2026-11-22T01:30:36Z is after 2026-11-21T01:30:26Z); " +
-		"renew the server's certificate or correct the clock"
-	if got := transportText(e); got != want {
-		t.Errorf("%s, want %s", got, want)
-	}
-}
-
-// TestTransportText_TLSNameMismatch: the advice is about the name, not about the
-// authority, which is right.
-func TestTransportText_TLSNameMismatch(t *testing.T) {
-	e := &remoteError{addr: "10.0.0.1:50051", tls: true, status: status.New(codes.Unavailable,
-		`connection error: desc = "transport: authentication handshake failed: tls: failed to verify certificate: x509: certificate is valid for 127.0.0.1, not 10.0.0.1"`)}
-	text := transportText(e)
-	if !strings.Contains(text, "(certificate is valid for 127.0.0.1, not 10.0.0.1)") || strings.Contains(text, "--tls-ca") {
-		t.Error(text)
-	}
-}
-
-func TestNodeText_UnreachableInPlainWords(t *testing.T) {
-	text := nodeText(&pb.NodeStatus{Id: "n1", Address: "127.0.0.1:7070", Voter: true,
-		Problem: `rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:7070: connect: connection refused"`})
-	if want := "n1 127.0.0.1:7070 voter: no answer (connection refused)"; text != want {
-		t.Errorf("%q, want %q", text, want)
-	}
-}
-
 func TestWrite_SaysWhatIsInDoubtWhenItIsInterrupted(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancelCause(t.Context())
 	_, addr := serveFaulty(t, &faulty{write: func(ctx context.Context) error {
-		cancel()
+		cancel(signalError{syscall.SIGINT})
 		return hang(ctx)
 	}})
 	var said bytes.Buffer
-	a := &app{out: &said, err: &said, addrs: addr, timeout: time.Minute}
-	s, err := a.dial()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	sayInterrupted(&said, a.writeTuples(ctx, s, []string{"a:b#c@d:e"}, writeOptions{operation: pb.Update_OPERATION_TOUCH, batch: 1}))
+	execute(ctx, &cli.Env{IO: &cli.IO{Out: &said, Err: &said}}, []string{"tuple", "write", "a:b#c@d:e", "--addr", addr, "--timeout", "1m"})
 	if want := "pemba: it is unknown whether the last batch of 1 tuple " + doubtful + " is safe\n"; said.String() != want {
 		t.Errorf("%q, want %q", said.String(), want)
 	}
@@ -332,11 +299,6 @@ func TestWrite_SaysWhatIsInDoubtWhenItIsInterrupted(t *testing.T) {
 
 func TestWatch_RecoversFromASilentConnection(t *testing.T) {
 	testserver.WatchRecovers(t, func(ctx context.Context, dial testserver.DialFunc) {
-		all := &servers{
-			addrs: []string{"127.0.0.1:1"}, conns: make([]*grpc.ClientConn, 1), timeout: 10 * time.Second,
-			options: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(dial)},
-		}
-		defer all.Close()
-		_ = (&watch{app: &app{out: io.Discard, err: io.Discard}}).run(ctx, all)
+		execute(ctx, &cli.Env{IO: &cli.IO{Out: io.Discard, Err: io.Discard}, Dialer: dial}, []string{"tuple", "watch", "--addr", "127.0.0.1:1"})
 	})
 }

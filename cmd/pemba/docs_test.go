@@ -12,6 +12,8 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/internal/validationfile"
 )
 
 // pages are the files of docs.
@@ -222,11 +224,16 @@ func exampleLines(t *testing.T, page string) map[string]bool {
 	if m == nil || !strings.Contains(page, "```zed") {
 		return stands
 	}
-	schema, _, err := new(app).schemaSource("../../examples/" + m[1])
+	name := "../../examples/" + m[1]
+	data, err := os.ReadFile(name)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for line := range strings.Lines(schema) {
+	file, err := validationfile.Parse(name, data)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(file.Schema.Text) {
 		stands[strings.TrimSpace(line)] = true
 	}
 	return stands

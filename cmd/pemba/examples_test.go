@@ -2,9 +2,9 @@ package main
 
 import (
 	"path/filepath"
-	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/examples"
 	"github.com/pemba-authz/pemba/internal/validationfile"
 	"github.com/pemba-authz/pemba/schema"
@@ -16,16 +16,8 @@ func TestExamples_Hold(t *testing.T) {
 		t.Fatalf("%d files, %v", len(files), err)
 	}
 	files = append(files, "../../examples/notes/policy.yaml")
-	a := &app{}
-	for _, name := range files {
-		data, err := a.readFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		v, err := judge(t.Context(), name, data)
-		if err != nil || !v.OK {
-			t.Errorf("%s: %v\n%s", name, err, strings.Join(v.Mistakes, "\n"))
-		}
+	if status, out, stderr := pemba("", append([]string{"validate"}, files...)...); status != cli.ExitOK {
+		t.Errorf("status %d, %s%s", status, out, stderr)
 	}
 }
 

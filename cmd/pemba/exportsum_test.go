@@ -6,13 +6,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
 // wholeExport returns what "tuple export" prints for some lines of tuples.
 func wholeExport(tuples string) string {
-	sum := newExportSum()
+	sum := cli.NewExportSum()
 	fmt.Fprint(sum, tuples)
-	return exportBegin + "\n" + tuples + sum.end() + "\n"
+	return cli.ExportBegin + "\n" + tuples + sum.End() + "\n"
 }
 
 // TestImport_RefusesAnExportThatWasCutOff cuts an export at every byte. An import of what is
@@ -28,12 +30,12 @@ func TestImport_RefusesAnExportThatWasCutOff(t *testing.T) {
 			t.Fatal(err)
 		}
 		code, _, said := pemba("", "tuple", "import", name, "--addr", addr)
-		if len(s.stored) > 0 || n > len(exportBegin) && code != exitError {
+		if len(s.stored) > 0 || n > len(cli.ExportBegin) && code != cli.ExitError {
 			t.Fatalf("cut to %q: status %d, %s, %v", all[:n], code, said, s.stored)
 		}
 	}
 	code, _, said := pemba(all[:strings.Index(all, "// end")], "tuple", "import", "-", "--addr", addr)
-	if want := "pemba: line 3: the export is truncated: its last line is missing; export again or, if you edited it, delete line 1\n"; code != exitError || said != want || len(s.stored) > 0 {
+	if want := "pemba: line 3: the export is truncated: its last line is missing; export again or, if you edited it, delete line 1\n"; code != cli.ExitError || said != want || len(s.stored) > 0 {
 		t.Errorf("standard input: status %d, %s, %v", code, said, s.stored)
 	}
 	if err := os.WriteFile(name, []byte(all), 0o600); err != nil {
@@ -41,7 +43,7 @@ func TestImport_RefusesAnExportThatWasCutOff(t *testing.T) {
 	}
 	for _, from := range []string{name, "-"} {
 		clear(s.stored)
-		if code, _, said := pemba(all, "tuple", "import", from, "--addr", addr); code != exitOK || len(s.stored) != 2 {
+		if code, _, said := pemba(all, "tuple", "import", from, "--addr", addr); code != cli.ExitOK || len(s.stored) != 2 {
 			t.Errorf("%s: status %d, %s, %v", from, code, said, s.stored)
 		}
 	}
@@ -58,13 +60,13 @@ func TestImport_TakesAnEditedExportWithoutItsFirstLine(t *testing.T) {
 		{"one after the other", a + b, 3},
 		{"with a note and Windows' newlines", strings.ReplaceAll(strings.Replace(a, "doc:b", "// a note\n\ndoc:b", 1), "\n", "\r\n"), 2},
 		{"edited", strings.Replace(a, "doc:a", "doc:x", 1), 0},
-		{"edited, without its first line", strings.TrimPrefix(strings.Replace(a, "doc:a", "doc:x", 1), exportBegin+"\n"), 2},
+		{"edited, without its first line", strings.TrimPrefix(strings.Replace(a, "doc:a", "doc:x", 1), cli.ExportBegin+"\n"), 2},
 		{"the first of two is cut off", a[:strings.Index(a, "// end")] + b, 0},
 		{"the second of two is cut off", a + b[:strings.Index(b, "// end")], 0},
 	} {
 		clear(s.stored)
 		code, _, said := pemba(c.text, "tuple", "import", "-", "--addr", addr)
-		if (code == exitOK) != (c.stored > 0) || len(s.stored) != c.stored || code != exitOK && !strings.Contains(said, "if you edited it, delete line ") {
+		if (code == cli.ExitOK) != (c.stored > 0) || len(s.stored) != c.stored || code != cli.ExitOK && !strings.Contains(said, "if you edited it, delete line ") {
 			t.Errorf("%s: status %d, %s, %v", c.name, code, said, s.stored)
 		}
 	}

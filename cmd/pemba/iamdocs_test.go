@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -87,7 +88,7 @@ func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
 
 func TestIAMDocs_FlagsAndVariablesAreThere(t *testing.T) {
 	flags, usages := map[string]bool{"help": true}, ""
-	eachFlag(newRoot(&app{}), func(f *pflag.Flag) {
+	eachFlag(newRoot(&cli.Env{IO: &cli.IO{}}), func(f *pflag.Flag) {
 		flags[f.Name] = true
 		usages += f.Usage + "\n"
 	})
@@ -183,7 +184,7 @@ func accessClient(t *testing.T, addr, key string) iamv1.AccessServiceClient {
 	t.Helper()
 	options := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}
 	if key != "" {
-		options = append(options, grpc.WithPerRPCCredentials(bearer(key)))
+		options = append(options, grpc.WithPerRPCCredentials(cli.Bearer(key)))
 	}
 	conn, err := grpc.NewClient(addr, options...)
 	if err != nil {

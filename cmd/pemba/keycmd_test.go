@@ -5,12 +5,14 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
 func TestKeyNew_OnlyTheOwnerReadsTheKey(t *testing.T) {
 	dir := t.TempDir()
 	key, keys, public := filepath.Join(dir, "app.key"), filepath.Join(dir, "keys"), filepath.Join(dir, "public")
-	if status, _, said := pemba("", "key", "new", "app", "--out", key, "--keys-file", keys); status != exitOK {
+	if status, _, said := pemba("", "key", "new", "app", "--out", key, "--keys-file", keys); status != cli.ExitOK {
 		t.Fatal(said)
 	}
 	if err := os.WriteFile(public, nil, 0o644); err != nil {
@@ -21,7 +23,7 @@ func TestKeyNew_OnlyTheOwnerReadsTheKey(t *testing.T) {
 		t.Errorf("the key has mode %v, the keys file %v, want 0600 and %v", mode(key), mode(keys), mode(public))
 	}
 	unknown := filepath.Join(dir, "unknown.key")
-	if status, _, _ := pemba("", "key", "new", "app", "--out", unknown, "--keys-file", dir); status != exitError {
+	if status, _, _ := pemba("", "key", "new", "app", "--out", unknown, "--keys-file", dir); status != cli.ExitError {
 		t.Errorf("a directory as keys file: status %d", status)
 	}
 	if _, err := os.Stat(unknown); !errors.Is(err, os.ErrNotExist) {

@@ -4,12 +4,14 @@ import (
 	"context"
 	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
 func TestLines_NamesTheLineThatIsTooLong(t *testing.T) {
 	_, addr := serveFaulty(t, &faulty{})
-	status, _, said := pemba("a:b#c@d:e\n"+strings.Repeat("x", maxLine+1)+"\n", "tuple", "write", "-", "--addr", addr)
-	if status != exitError || said != "pemba: line 2 is too long: the limit is 1 MiB\n" {
+	status, _, said := pemba("a:b#c@d:e\n"+strings.Repeat("x", cli.MaxLine+1)+"\n", "tuple", "write", "-", "--addr", addr)
+	if status != cli.ExitError || said != "pemba: line 2 is too long: the limit is 1 MiB\n" {
 		t.Errorf("status %d, %s", status, said)
 	}
 }
@@ -27,16 +29,12 @@ func TestLines_TheLastHasANewline(t *testing.T) {
 		{file, "-:3", "import -"},
 	} {
 		code, out, said := pemba(c.in, append(strings.Fields(c.command), "--addr", addr)...)
-		if want := "pemba: " + c.line + ": the last line does not end with a newline"; code != exitError || out != "" || !strings.HasPrefix(said, want) {
+		if want := "pemba: " + c.line + ": the last line does not end with a newline"; code != cli.ExitError || out != "" || !strings.HasPrefix(said, want) {
 			t.Errorf("%s: status %d, %s%s", c.command, code, out, said)
 		}
 	}
-	a := &app{in: strings.NewReader("viewer userAccount:aje0123456789abcdefg")}
-	if found, _, err := a.readBindings("-"); err == nil || len(found) > 0 {
-		t.Errorf("%v, %v", found, err)
-	}
 	// A comment grants nothing.
-	if code, out, said := pemba("// nothing", "tuple", "write", "-", "--addr", addr); code != exitOK {
+	if code, out, said := pemba("// nothing", "tuple", "write", "-", "--addr", addr); code != cli.ExitOK {
 		t.Errorf("status %d, %s%s", code, out, said)
 	}
 }

@@ -10,19 +10,15 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/server"
 )
 
-// Exit statuses.
-const (
-	exitOK      = 0
-	exitNo      = 1   // denied, conditional, or a failed validation
-	exitError   = 2   // wrong usage, bad input, or a server that does not answer
-	exitFailed  = 3   // serve: the node cannot continue
-	exitSignals = 128 // plus the number of the signal
-)
+// Version is set when a release is built: -ldflags "-X main.version=v1.2.3".
+var Version string
 
 func main() {
+	cli.Release = Version
 	os.Exit(run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
@@ -31,66 +27,41 @@ func main() {
 func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx, stop := withSignals(context.Background())
 	defer stop()
-	return (&app{in: stdin, out: stdout, err: stderr}).run(ctx, args)
+	return execute(ctx, &cli.Env{IO: &cli.IO{In: stdin, Out: stdout, Err: stderr}}, args)
 }
 
-func (a *app) run(ctx context.Context, args []string) int {
-	a.out, a.err = escaping(a.out), escaping(a.err)
-	root, stderr := newRoot(a), a.err
+// execute is run with the given context and environment.
+func execute(ctx context.Context, env *cli.Env, args []string) int {
+	env.Out, env.Err = cli.EscapeIfTerminal(env.Out), cli.EscapeIfTerminal(env.Err)
+	root, stderr := newRoot(env), env.Err
 	root.SetArgs(args)
-	root.SetIn(a.in)
-	root.SetOut(a.out)
+	root.SetIn(env.In)
+	root.SetOut(env.Out)
 	root.SetErr(stderr)
 	err := root.ExecuteContext(ctx)
 	var sig signalError
-	var hint *hinted
+	var hint *cli.HintError
 	errors.As(err, &hint)
 	if err != nil && errors.As(context.Cause(ctx), &sig) {
-		sayInterrupted(stderr, err)
-		return exitSignals + int(sig.Signal)
+		cli.PrintInterrupted(stderr, err)
+		return cli.ExitSignals + int(sig.Signal)
 	}
-	var status exitStatus
+	var status cli.ExitStatus
 	switch {
 	case err == nil:
-		return exitOK
+		return cli.ExitOK
 	case errors.As(err, &status):
 		return int(status)
 	}
-	fmt.Fprintln(stderr, "pemba: "+explain(err))
+	fmt.Fprintln(stderr, "pemba: "+cli.FormatError(err))
 	if hint != nil {
-		fmt.Fprintln(stderr, hint.hint)
+		fmt.Fprintln(stderr, hint.Hint)
 	}
 	if errors.Is(err, server.ErrFailed) {
-		return exitFailed
+		return cli.ExitFailed
 	}
-	return exitError
+	return cli.ExitError
 }
-
-// sayInterrupted prints what a user must know after interrupting a command.
-func sayInterrupted(stderr io.Writer, err error) {
-	var doubt *doubtError
-	if errors.As(err, &doubt) {
-		fmt.Fprintln(stderr, "pemba: "+doubt.what)
-	}
-	var hint *hinted
-	if errors.As(err, &hint) && hint.always {
-		fmt.Fprintln(stderr, hint.hint)
-	}
-}
-
-// exitStatus is an error that ends the process with a status and prints nothing.
-type exitStatus int
-
-func (e exitStatus) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
-
-// hinted is an error with a hint, on a line of its own, how to continue.
-type hinted struct {
-	error
-	hint   string
-	always bool // say it also when a signal ended the command
-}
-
-func (h *hinted) Unwrap() error { return h.error }
 
 // signalError is the cause of a context that a signal has ended.
 type signalError struct{ syscall.Signal }

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
 
@@ -57,10 +58,10 @@ var (
 
 func TestDocs_FlagsAndVariablesAreThere(t *testing.T) {
 	flags, variables := map[string]bool{"help": true}, map[string]bool{}
-	eachFlag(newRoot(&app{}), func(f *pflag.Flag) {
+	eachFlag(newRoot(&cli.Env{IO: &cli.IO{}}), func(f *pflag.Flag) {
 		flags[f.Name] = true
-		if strings.Contains(f.Usage, "[$"+envName(f.Name)+"]") {
-			variables[envName(f.Name)] = true
+		if strings.Contains(f.Usage, "[$"+cli.EnvName(f.Name)+"]") {
+			variables[cli.EnvName(f.Name)] = true
 		}
 	})
 	for _, page := range []string{operations, deployment, "../../docs/backup.md"} {
@@ -189,7 +190,7 @@ func checkServes(t *testing.T, args []string) {
 	t.Helper()
 	args = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return strings.HasPrefix(arg, "--data-dir=") })
 	var said bytes.Buffer
-	if status := run(append(args, "--data-dir", t.TempDir()), strings.NewReader(""), &said, &said); status != exitError || !strings.Contains(said.String(), "no such file") {
+	if status := run(append(args, "--data-dir", t.TempDir()), strings.NewReader(""), &said, &said); status != cli.ExitError || !strings.Contains(said.String(), "no such file") {
 		t.Errorf("%q: status %d, %s", args, status, &said)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/oracle"
 	"github.com/pemba-authz/pemba/internal/testing/random"
@@ -119,7 +120,7 @@ type steppedWorld struct {
 func newSteppedWorld(c *crash, round int) *steppedWorld {
 	w := &steppedWorld{c: c, tenant: fmt.Sprint("t", round), schema: random.Schema(c.rand, random.Kinds{Negation: true, Traits: round%3 == 0})}
 	w.question = graph.Question{Context: random.Context(c.rand, w.schema), Now: random.Time(c.rand)}
-	if status, _, said := pemba("", "tenant", "create", w.tenant, "--addr", c.addr); status != exitOK {
+	if status, _, said := pemba("", "tenant", "create", w.tenant, "--addr", c.addr); status != cli.ExitOK {
 		c.t.Fatal(said)
 	}
 	w.run(schema.Print(w.schema), "schema", "write", "-")
@@ -130,7 +131,7 @@ func newSteppedWorld(c *crash, round int) *steppedWorld {
 func (w *steppedWorld) run(stdin string, args ...string) string {
 	w.c.t.Helper()
 	status, _, said := pemba(stdin, append(args, "--addr", w.c.addr, "--tenant", w.tenant, "--timeout", "1m")...)
-	if status != exitOK {
+	if status != cli.ExitOK {
 		w.c.t.Fatalf("%v: %s", args, said)
 	}
 	return said
@@ -170,12 +171,12 @@ func (w *steppedWorld) token() string {
 
 func (w *steppedWorld) state(token string) map[tuple.Key]tuple.Tuple {
 	state := map[tuple.Key]tuple.Tuple{}
-	stream, err := pb.NewTupleServiceClient(w.c.conn).Export(w.c.t.Context(), &pb.ExportRequest{Tenant: w.tenant, Consistency: exactly(token)})
+	stream, err := pb.NewTupleServiceClient(w.c.conn).Export(w.c.t.Context(), &pb.ExportRequest{Tenant: w.tenant, Consistency: cli.Exactly(token)})
 	for err == nil {
 		var reply *pb.ExportResponse
 		reply, err = stream.Recv()
 		for _, m := range reply.GetTuples() {
-			state[tupleFrom(m).Key()] = tupleFrom(m)
+			state[cli.TupleFrom(m).Key()] = cli.TupleFrom(m)
 		}
 	}
 	if err != io.EOF {

@@ -65,7 +65,7 @@ func TestScripts(t *testing.T) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"identity":  identity,
 			"await":     await,
-			"exits":     exits,
+			"exits":     Exits,
 			"save":      save,
 			"unset":     func(ts *testscript.TestScript, _ bool, args []string) { ts.Setenv(args[0], unsetValue) },
 			"interrupt": interrupt,
@@ -100,7 +100,7 @@ func awaitFile(name string) (string, error) {
 	}
 }
 
-func exits(ts *testscript.TestScript, _ bool, args []string) {
+func Exits(ts *testscript.TestScript, _ bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
 	got := 0

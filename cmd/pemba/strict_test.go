@@ -8,6 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
 // allCommands returns cmd and all commands below it.
@@ -22,7 +24,7 @@ func allCommands(cmd *cobra.Command) []*cobra.Command {
 func TestStrict_EveryFlagRefusesAnEmptyValue(t *testing.T) {
 	// These clear a field.
 	mayBeEmpty := []string{"--description", "--title", "pemba iam resource update --account", "pemba iam resource update --node-account"}
-	for _, cmd := range allCommands(newRoot(&app{})) {
+	for _, cmd := range allCommands(newRoot(&cli.Env{IO: &cli.IO{}})) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			name := cmd.CommandPath() + " --" + f.Name
 			if slices.ContainsFunc(mayBeEmpty, func(end string) bool { return strings.HasSuffix(name, end) }) {
@@ -32,7 +34,7 @@ func TestStrict_EveryFlagRefusesAnEmptyValue(t *testing.T) {
 				return
 			}
 			for _, value := range []string{"", " "} {
-				if err := cmd.ParseFlags([]string{"--" + f.Name + "=" + value}); err == nil || !strings.Contains(flagMistake(err), "the value is empty") {
+				if err := cmd.ParseFlags([]string{"--" + f.Name + "=" + value}); err == nil || !strings.Contains(cli.FlagErrorText(err), "the value is empty") {
 					t.Errorf("%s %q: %v", name, value, err)
 				}
 			}
@@ -41,7 +43,7 @@ func TestStrict_EveryFlagRefusesAnEmptyValue(t *testing.T) {
 }
 
 func TestStrict_EveryCommandRefusesEmptyAndSurplusArguments(t *testing.T) {
-	for _, cmd := range allCommands(newRoot(&app{})) {
+	for _, cmd := range allCommands(newRoot(&cli.Env{IO: &cli.IO{}})) {
 		if err := cmd.RunE(cmd, []string{"a", ""}); err == nil || !strings.Contains(err.Error(), "argument 2 is empty") {
 			t.Errorf("%s with an empty argument: %v", cmd.CommandPath(), err)
 		}
@@ -53,9 +55,9 @@ func TestStrict_EveryCommandRefusesEmptyAndSurplusArguments(t *testing.T) {
 
 func TestStrict_EveryVariableRefusesAnEmptyValue(t *testing.T) {
 	refused := map[string]bool{}
-	for _, cmd := range allCommands(newRoot(&app{})) {
+	for _, cmd := range allCommands(newRoot(&cli.Env{IO: &cli.IO{}})) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			name := envName(f.Name)
+			name := cli.EnvName(f.Name)
 			if !strings.Contains(f.Usage, "[$"+name+"]") {
 				return
 			}
@@ -74,19 +76,6 @@ func TestStrict_EveryVariableRefusesAnEmptyValue(t *testing.T) {
 			t.Errorf("no error names $%s", name)
 		}
 	}
-}
-
-func TestStrict_EveryKeyOfTheConfigurationRefusesAnEmptyValue(t *testing.T) {
-	cmd := &cobra.Command{}
-	addNodeFlags(cmd)
-	cmd.Flags().VisitAll(func(f *pflag.Flag) {
-		for _, value := range []string{``, `""`, `[]`, `[""]`} {
-			settings, err := parseConfig("pemba.yaml", []byte(f.Name+": "+value))
-			if err != nil || settings[0].set(cmd.Flags()) == nil {
-				t.Errorf("%s: %s is accepted, or not YAML: %v", f.Name, value, err)
-			}
-		}
-	})
 }
 
 func TestStrict_RefusesIgnoredInput(t *testing.T) {
@@ -116,19 +105,19 @@ func TestStrict_RefusesIgnoredInput(t *testing.T) {
 		"cluster status --wait=false --voters 3":                         "--voters requires --wait",
 	} {
 		var out strings.Builder
-		status := (&app{in: strings.NewReader("\n"), out: &out, err: &out}).run(t.Context(), strings.Fields(line))
-		if status != exitError || !strings.Contains(out.String(), want) {
+		status := execute(t.Context(), &cli.Env{IO: &cli.IO{In: strings.NewReader("\n"), Out: &out, Err: &out}}, strings.Fields(line))
+		if status != cli.ExitError || !strings.Contains(out.String(), want) {
 			t.Errorf("%s: status %d, %q; want %q", line, status, &out, want)
 		}
 	}
 }
 
 func TestStrict_RefusesIgnoredAndEmptyVariablesOfANode(t *testing.T) {
-	for name, value := range map[string]string{"PEMBA_BACKUP_EVERY": "1h", masterKeyVariable: ""} {
+	for name, value := range map[string]string{"PEMBA_BACKUP_EVERY": "1h", "PEMBA_IAM_MASTER_KEY": ""} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv(name, value)
 			var out strings.Builder
-			if status := (&app{out: &out, err: &out}).run(t.Context(), []string{"config", "check"}); status != exitError {
+			if status := execute(t.Context(), &cli.Env{IO: &cli.IO{Out: &out, Err: &out}}, []string{"config", "check"}); status != cli.ExitError {
 				t.Errorf("status %d, %q", status, &out)
 			}
 		})

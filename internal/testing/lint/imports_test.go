@@ -20,6 +20,11 @@ const everything = "*"
 // plan is the floor plan of the design. The first row that holds a directory
 // counts.
 var plan = []row{
+	{"cmd/pemba/internal/cli", 9, []string{everything}},
+	{"cmd/pemba/internal/datacmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/opscmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/iamcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
+	{"cmd/pemba/internal/benchcmd", 9, []string{everything, "cmd/pemba/internal/cli"}},
 	{"cmd", 9, []string{everything}},
 	{"bench", 9, []string{everything, "internal/oracle"}}, // the reference that answers are verified with
 	{"examples", 9, []string{everything}},
@@ -162,7 +167,7 @@ func mayImport(f goFile, from row, dir string) bool {
 	if f.test && (to.floor < from.floor || to.floor == testFloor) {
 		return true
 	}
-	if slices.Contains(from.may, everything) && to.floor <= from.floor && to.dir != "cmd" {
+	if slices.Contains(from.may, everything) && to.floor <= from.floor && !within(to.dir, []string{"cmd"}) {
 		return true
 	}
 	return within(dir, from.may)
@@ -200,6 +205,8 @@ func TestMayImport_AppliesTheTable(t *testing.T) {
 		{"store", "internal/testing/scenario", true, true},
 		{"store", "internal/system/faulty", false, true},
 		{"bench", "cmd/pemba", false, false},
+		{"cmd/pemba/internal/datacmd", "cmd/pemba/internal/cli", false, true},
+		{"cmd/pemba/internal/datacmd", "cmd/pemba/internal/opscmd", false, false},
 		{"bench", "server", false, true},
 		{"server", "internal/api/native", false, true},
 		{"server", "bench", true, false},

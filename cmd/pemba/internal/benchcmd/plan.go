@@ -1,0 +1,22 @@
+package benchcmd
+
+import (
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/pemba-authz/pemba/bench"
+)
+
+// addPlanFlags adds the flags that say what a population looks like.
+func addPlanFlags(f *pflag.FlagSet, p *bench.Plan) {
+	f.StringVar(&p.Workload, "workload", bench.IAM, "kind of generated data: "+strings.Join(bench.Workloads, ", "))
+	f.IntVar(&p.Tuples, "tuples", 100_000, "number of generated tuples")
+	f.Uint64Var(&p.Seed, "seed", 1, "seed of the generated tuples")
+	f.IntVar(&p.Parts, "organizations", 0, "iam, docs: number of organizations or companies; fewer make longer lists; 0 = one per 10,000 tuples")
+	f.IntVar(&p.Depth, "depth", 0, "docs, nested: levels of groups; 0 = 4 or 10")
+	f.IntVar(&p.Width, "width", 0, "docs, nested: groups in a group; 0 = 3 or 2")
+	f.IntVar(&p.Members, "members", 0, "nested: users in each top-level group; 0 = 100,000")
+	f.Float64Var(&p.Skew, "skew", 0, "social: skew of the number of followers, between 0 and 1; 0 = 0.8")
+	f.Float64Var(&p.Allowed, "allowed", 0, "docs, social, nested: share of checks that are allowed; 0 = 0.3")
+}

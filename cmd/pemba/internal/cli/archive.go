@@ -1,0 +1,58 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/internal/backup"
+)
+
+// ArchiveFlags say how to read archives.
+type ArchiveFlags struct {
+	options  backup.Options
+	identity string
+}
+
+func (f *ArchiveFlags) Add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.identity, "identity", "", "`FILE` with the age identity to decrypt archives with")
+	AddEndpoint(cmd, &f.options)
+}
+
+// Read returns the options, with the identities of the file.
+func (f *ArchiveFlags) Read() (backup.Options, error) {
+	if f.identity == "" {
+		return f.options, nil
+	}
+	var err error
+	if f.options.Identities, err = backup.ReadIdentities(f.identity); err != nil {
+		err = fmt.Errorf("--identity: %w", err)
+	}
+	return f.options, err
+}
+
+// Open verifies an archive, and that this program can restore it.
+func (f *ArchiveFlags) Open(ctx context.Context, location string) (*backup.Archive, error) {
+	o, err := f.Read()
+	if err != nil {
+		return nil, err
+	}
+	a, err := backup.Open(ctx, location, o)
+	switch {
+	case err != nil:
+		return nil, err
+	case a.Manifest.Encrypted && a.Manifest.Tuples == nil:
+		return nil, errors.New("the archive is encrypted; use --identity with the age identity of one of its recipients")
+	}
+	return a, nil
+}
+
+// ArchiveTime is the time of an archive, for people.
+func ArchiveTime(m *backup.Manifest) string { return m.Time.UTC().Format(time.DateTime) + " UTC" }
+
+func AddEndpoint(cmd *cobra.Command, o *backup.Options) {
+	cmd.Flags().StringVar(&o.Endpoint, "s3-endpoint", "", "`URL` of an S3 server other than that of AWS [$AWS_ENDPOINT_URL]")
+}

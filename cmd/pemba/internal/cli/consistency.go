@@ -1,0 +1,73 @@
+package cli
+
+import (
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// ConsistencyFlags select the consistency of a request. Without any of them, it is "any".
+type ConsistencyFlags struct {
+	atLeast, at string
+	latest      bool
+}
+
+func (c *ConsistencyFlags) Add(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&c.atLeast, "at-least", "", "read data at least as new as this consistency `TOKEN`")
+	f.StringVar(&c.at, "at", "", "read data at exactly the revision of this consistency `TOKEN`")
+	f.BoolVar(&c.latest, "latest", false, "read data that includes every write acknowledged before")
+}
+
+func (c *ConsistencyFlags) Message() (*pb.Consistency, error) {
+	switch {
+	case c.latest && (c.at != "" || c.atLeast != "") || c.at != "" && c.atLeast != "":
+		return nil, errors.New("use only one of --at-least, --at and --latest")
+	case c.latest:
+		return Latest(), nil
+	case c.at != "":
+		return Exactly(c.at), nil
+	case c.atLeast != "":
+		return &pb.Consistency{Level: &pb.Consistency_AtLeast{AtLeast: c.atLeast}}, nil
+	}
+	return nil, nil
+}
+
+// PageFlags ask for a part of a long answer.
+type PageFlags struct {
+	ConsistencyFlags
+	Limit  uint32
+	Cursor string
+}
+
+func (p *PageFlags) Add(cmd *cobra.Command) {
+	cmd.Flags().Uint32Var(&p.Limit, "limit", 0, "print at most this number of results; the cursor for the next ones is printed to standard error")
+	cmd.Flags().StringVar(&p.Cursor, "cursor", "", "continue after the results that ended with this cursor, at the same revision")
+	p.ConsistencyFlags.Add(cmd)
+}
+
+func (p *PageFlags) Message() (*pb.Consistency, error) {
+	c, err := p.ConsistencyFlags.Message()
+	if err == nil && c != nil && p.Cursor != "" {
+		return nil, errors.New("--cursor already selects a revision; omit --at-least, --at and --latest")
+	}
+	return c, err
+}
+
+func Latest() *pb.Consistency {
+	return &pb.Consistency{Level: &pb.Consistency_Latest{Latest: &pb.Consistency_LatestLevel{}}}
+}
+
+func Exactly(token string) *pb.Consistency {
+	return &pb.Consistency{Level: &pb.Consistency_Exactly{Exactly: token}}
+}
+
+// WithCursor adds to err the cursor with which a command can print the remaining results.
+func WithCursor(err error, begun bool, cursor string) error {
+	if !begun || cursor == "" {
+		return err
+	}
+	return &HintError{Err: err, Hint: "continue with: --cursor " + cursor}
+}

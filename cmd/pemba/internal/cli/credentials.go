@@ -1,0 +1,175 @@
+package cli
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// CredentialFlags say how a client authenticates, and how it verifies servers.
+type CredentialFlags struct {
+	Key, KeyFile string
+	keyGiven     bool // on the command line
+	TLS          TLSFlags
+	insecure     bool
+}
+
+func (o *CredentialFlags) addFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&o.Key, "key", "", "`KEY` for the server; other users of this machine can see it here, so prefer --key-file or the variable")
+	f.StringVar(&o.KeyFile, "key-file", "", "`FILE` with the key")
+	FromEnv(cmd, "key", "key-file")
+	o.AddTLSFlags(cmd)
+	before := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		o.keyGiven = f.Changed("key")
+		if err := before(cmd, args); err != nil {
+			return err
+		}
+		if o.keyGiven && !f.Changed("key-file") {
+			o.KeyFile = "" // a flag overrides the variables
+		}
+		return nil
+	}
+}
+
+// AddTLSFlags adds the flags of how a client connects, without those of the key.
+func (o *CredentialFlags) AddTLSFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.BoolVar(&o.TLS.use, "tls", false, "use TLS and trust the system's certificate authorities")
+	f.StringVar(&o.TLS.CA, "tls-ca", "", "use TLS and trust the certificate authorities in this `FILE`")
+	f.StringVar(&o.TLS.Cert, "tls-cert", "", "`FILE` with the client certificate")
+	f.StringVar(&o.TLS.Key, "tls-key", "", "`FILE` with the private key of the client certificate")
+	f.BoolVar(&o.insecure, "insecure", false, "allow sending the key without TLS to a non-loopback address")
+	FromEnv(cmd, "tls", "tls-ca", "tls-cert", "tls-key", "insecure")
+}
+
+// dialOptions returns what every connection to addrs needs.
+func (o *CredentialFlags) dialOptions(addrs []string) ([]grpc.DialOption, error) {
+	key, err := o.readKey()
+	if err != nil {
+		return nil, err
+	}
+	config, err := o.TLS.Config()
+	if err != nil {
+		return nil, err
+	}
+	transport := insecure.NewCredentials()
+	if config != nil {
+		transport = credentials.NewTLS(config)
+	}
+	options := []grpc.DialOption{grpc.WithTransportCredentials(transport)}
+	if key == "" {
+		return options, nil
+	}
+	if err := o.CheckTransport("key", addrs); err != nil {
+		return nil, err
+	}
+	return append(options, grpc.WithPerRPCCredentials(Bearer(key))), nil
+}
+
+// CheckTransport refuses to send a secret in plaintext to an address that is not loopback, unless
+// --insecure allows it.
+func (o *CredentialFlags) CheckTransport(secret string, addrs []string) error {
+	for _, addr := range addrs {
+		if host, _, _ := net.SplitHostPort(addr); !o.TLS.isEnabled() && !o.insecure && !system.IsLoopback(host) {
+			return fmt.Errorf("refusing to send the %s to %s without TLS; use --tls or --tls-ca, or --insecure to send it in plaintext", secret, addr)
+		}
+	}
+	return nil
+}
+
+// readKey returns the key, "" = none. A file takes precedence over a variable.
+func (o *CredentialFlags) readKey() (string, error) {
+	if o.KeyFile == "" {
+		return CheckKey("the key", strings.TrimSpace(o.Key))
+	}
+	if o.keyGiven {
+		return "", errors.New("use only one of --key and --key-file")
+	}
+	data, err := system.ReadFile(o.KeyFile)
+	if err != nil {
+		return "", err
+	}
+	key := strings.TrimSpace(string(data))
+	if key == "" {
+		return "", fmt.Errorf("--key-file %s is empty", o.KeyFile)
+	}
+	return CheckKey(o.KeyFile, key)
+}
+
+// CheckKey refuses text that cannot be sent in a header, such as a file with several lines. Its error
+// does not contain the key.
+func CheckKey(from, key string) (string, error) {
+	for _, c := range []byte(key) {
+		if c <= ' ' || c > '~' {
+			return "", fmt.Errorf("%s contains spaces or other characters that a key cannot have; \"pemba key new\" creates a valid key", from)
+		}
+	}
+	return key, nil
+}
+
+// Bearer sends a key with each call. CheckTransport has checked the connection.
+type Bearer string
+
+func (b Bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	return map[string]string{"authorization": "Bearer " + string(b)}, nil
+}
+
+func (Bearer) RequireTransportSecurity() bool { return false }
+
+// TLSFlags are the flags with which a client uses TLS.
+type TLSFlags struct {
+	use       bool   // with the system's authorities, unless ca
+	CA        string // file of the authorities of servers
+	Cert, Key string // files of the client's own certificate
+}
+
+// isEnabled reports whether connections are secured.
+func (c TLSFlags) isEnabled() bool { return c.use || c.CA != "" || c.Cert != "" }
+
+// Config returns nil for plaintext.
+func (c TLSFlags) Config() (*tls.Config, error) {
+	if (c.Cert == "") != (c.Key == "") {
+		return nil, errors.New("--tls-cert and --tls-key must be used together")
+	}
+	if !c.isEnabled() {
+		return nil, nil
+	}
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if c.CA != "" {
+		pem, err := system.ReadFile(c.CA)
+		if err != nil {
+			return nil, err
+		}
+		if config.RootCAs, err = system.ParseAuthorities(pem, c.CA); err != nil {
+			return nil, err
+		}
+	}
+	if c.Cert != "" {
+		cert, err := system.ReadFile(c.Cert)
+		if err != nil {
+			return nil, err
+		}
+		key, err := system.ReadFile(c.Key)
+		if err != nil {
+			return nil, err
+		}
+		pair, err := system.ParseCertificate(cert, key, c.Cert, c.Key)
+		if err != nil {
+			return nil, err
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
+}

@@ -1,0 +1,83 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+)
+
+// TimeFlag is the flag of a time, absolute or before now.
+type TimeFlag struct{ time.Time }
+
+func (m *TimeFlag) Type() string { return "TIME" }
+
+func (m *TimeFlag) String() string {
+	if m.IsZero() {
+		return ""
+	}
+	return m.Format(time.RFC3339)
+}
+
+func (m *TimeFlag) Set(s string) error {
+	if ago, err := time.ParseDuration(s); err == nil && ago >= 0 {
+		m.Time = time.Now().Add(-ago)
+		return nil
+	}
+	at, err := time.Parse(time.RFC3339, s)
+	if err != nil {
+		return errors.New("expected a duration before now such as 2h, or a time such as 2026-05-04T12:00:00Z")
+	}
+	m.Time = at
+	return nil
+}
+
+func (m *TimeFlag) Proto() *timestamppb.Timestamp {
+	if m.IsZero() {
+		return nil
+	}
+	return timestamppb.New(m.Time)
+}
+
+// ByteSize is a flag such as 64MiB, 1GB or 4096.
+type ByteSize int64
+
+var byteUnits = []struct {
+	suffix string
+	size   float64
+}{
+	{"KiB", 1 << 10}, {"MiB", 1 << 20}, {"GiB", 1 << 30}, {"TiB", 1 << 40},
+	{"KB", 1e3}, {"MB", 1e6}, {"GB", 1e9}, {"TB", 1e12}, {"B", 1},
+}
+
+// String returns the size so that Set reads the same one.
+func (b *ByteSize) String() string {
+	text := strings.ReplaceAll(BytesText(int64(*b)), " ", "")
+	var read ByteSize
+	if read.Set(text) != nil || read != *b {
+		return strconv.FormatInt(int64(*b), 10)
+	}
+	return text
+}
+
+func (b *ByteSize) Type() string { return "SIZE" }
+
+func (b *ByteSize) Set(s string) error {
+	number, unit := strings.TrimSpace(s), 1.0
+	for _, u := range byteUnits {
+		if rest, ok := strings.CutSuffix(number, u.suffix); ok {
+			number, unit = strings.TrimSpace(rest), u.size
+			break
+		}
+	}
+	n, err := strconv.ParseFloat(number, 64)
+	if err != nil || !(n >= 0 && n*unit < math.MaxInt64) {
+		return fmt.Errorf("%q is not a size; expected for example 64MiB", s)
+	}
+	*b = ByteSize(n * unit)
+	return nil
+}

@@ -1,0 +1,26 @@
+package cli
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestProgress_RewritesOneLine(t *testing.T) {
+	var out strings.Builder
+	synctest.Test(t, func(*testing.T) {
+		p := &Progress{to: &out, what: "tuples", start: time.Now().Add(-2 * time.Second), from: 10}
+		p.Show(30)
+		p.Show(40) // too soon
+		p.Done(50)
+	})
+	want := regexp.MustCompile(`^\r30 tuples, 10/s, 2s\x1b\[K\r50 tuples, 20/s, 2s\x1b\[K\n$`)
+	if !want.MatchString(out.String()) {
+		t.Errorf("%q", out.String())
+	}
+	var none *Progress
+	none.Show(1)
+	none.Done(1)
+}

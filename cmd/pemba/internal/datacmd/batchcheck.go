@@ -1,0 +1,116 @@
+package datacmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// MaxBatchCheck is the server's limit on the questions of one batch.
+const MaxBatchCheck = 1000
+
+// checkLines asks the questions on standard input, all at one view.
+func checkLines(ctx context.Context, env *cli.Env, s *cli.Servers, o *checkOptions) error {
+	consistency, err := o.Message()
+	if err != nil {
+		return err
+	}
+	contextual, err := o.tuples()
+	if err != nil {
+		return err
+	}
+	b := &batchCheck{env: env, servers: s, at: consistency, contextual: contextual, all: true}
+	for in, err := range cli.Lines(ctx, env.In) {
+		if err == nil {
+			err = b.add(ctx, in, o.context)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if err := b.flush(ctx); err != nil {
+		return err
+	}
+	if !b.pinned { // exit status 0 would mean "allowed"
+		return errors.New("standard input has no question; expected lines such as doc:readme view user:ann")
+	}
+	if !b.all {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return nil
+}
+
+// batchCheck asks questions in batches, one after the other.
+type batchCheck struct {
+	env        *cli.Env
+	servers    *cli.Servers
+	at         *pb.Consistency // once pinned, exactly the view of the first batch
+	pinned     bool
+	contextual []*pb.Tuple
+	items      []*pb.BatchCheckItem
+	from       []cli.Input // of items
+	all        bool        // every question so far was answered with allowed
+}
+
+// add puts a question into the batch, and asks the batch when it is full.
+func (b *batchCheck) add(ctx context.Context, in cli.Input, caveatContext string) error {
+	item, err := batchItem(in.Text, caveatContext)
+	if err != nil {
+		return in.WrapError(err)
+	}
+	b.items, b.from = append(b.items, item), append(b.from, in)
+	if len(b.items) < MaxBatchCheck {
+		return nil
+	}
+	return b.flush(ctx)
+}
+
+func batchItem(line, caveatContext string) (*pb.BatchCheckItem, error) {
+	q, err := parseCheckLine(line)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.BatchCheckItem{
+		Object: cli.ObjectMessage(q.Object), Permission: q.Relation, Subject: cli.SubjectMessage(q.Subject), ContextJson: caveatContext,
+	}, nil
+}
+
+// flush asks the batch and prints a decision for each question. The first
+// question that fails ends it.
+func (b *batchCheck) flush(ctx context.Context) error {
+	if len(b.items) == 0 {
+		return nil
+	}
+	request := &pb.BatchCheckRequest{Tenant: b.env.Tenant, Items: b.items, ContextualTuples: b.contextual, Consistency: b.at}
+	reply, err := cli.Call(ctx, b.servers.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.BatchCheck, request)
+	if err != nil {
+		return err
+	}
+	for i, r := range reply.GetResults() {
+		question := itemKey(b.items[i])
+		if e := r.GetError(); e != nil {
+			return b.from[i].WrapError(fmt.Errorf("%s: %s", question, itemError(e)))
+		}
+		if err := printAnswer(b.env.IO, question, r); err != nil {
+			return err
+		}
+		b.all = b.all && r.GetDecision() == pb.Decision_DECISION_ALLOWED
+	}
+	if !b.pinned {
+		b.at, b.pinned = cli.Exactly(reply.GetToken()), true
+	}
+	b.items, b.from = b.items[:0], b.from[:0]
+	return nil
+}
+
+func printAnswer(stdio *cli.IO, q tuple.Key, r *pb.BatchCheckResult) error {
+	if stdio.JSON {
+		return cli.PrintJSON(stdio.Out, batchAnswer{q.Object.String(), q.Relation, q.Subject.String(), jsonAnswer(r)})
+	}
+	_, err := fmt.Fprintf(stdio.Out, "%s %s %s: %s\n", q.Object, q.Relation, q.Subject, decisionText(r.GetDecision(), r.GetMissingContext()))
+	return err
+}

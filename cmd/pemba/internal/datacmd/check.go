@@ -1,0 +1,105 @@
+package datacmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// checkOptions are the flags of "pemba check".
+type checkOptions struct {
+	contextFlags
+	cli.ConsistencyFlags
+	explain bool
+}
+
+func NewCheckCommand(env *cli.Env) *cobra.Command {
+	o := &checkOptions{}
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "check OBJECT PERMISSION SUBJECT",
+		Short: "Check whether a subject has a permission on an object",
+		Long: `Check whether a subject has a permission on an object. It prints allowed, denied, or
+conditional with the missing context. The exit status is 0 if allowed, 1 if denied
+or conditional, and 2 on an error. --explain prints the reason, and then the path that
+allowed it or everything that was tried.
+
+"check -" reads one check per line from standard input, written as
+"object permission subject" or object#permission@subject. It prints one decision per
+line, all at the same revision. The exit status is 0 if all are allowed.`,
+		Example: `  pemba check doc:readme view user:ann
+  pemba check doc:readme view 'group:eng#member' --latest
+  pemba check doc:readme edit user:ann --context '{"hour": 9}' --explain
+  pemba check doc:readme view user:ann --contextual group:eng#member@user:ann`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 && args[0] == "-" {
+				return cli.ExactArgs(1)(cmd, args)
+			}
+			return cli.ExactArgs(3)(cmd, args)
+		},
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		switch {
+		case args[0] == "-" && o.explain:
+			return errors.New("--explain needs an object, a permission and a subject")
+		case args[0] == "-":
+			return checkLines(ctx, env, s, o)
+		}
+		return runCheck(ctx, env, s, args, o)
+	})
+	cmd.Flags().BoolVar(&o.explain, "explain", false, "explain the decision")
+	o.contextFlags.add(cmd)
+	o.ConsistencyFlags.Add(cmd)
+	return cmd
+}
+
+// request is the question in args.
+func (o *checkOptions) request(tenant string, args []string) (*pb.CheckRequest, error) {
+	q, err := parseCheck(args[0], args[1], args[2])
+	if err != nil {
+		return nil, err
+	}
+	consistency, err := o.Message()
+	if err != nil {
+		return nil, err
+	}
+	contextual, err := o.tuples()
+	return &pb.CheckRequest{
+		Tenant: tenant, Object: cli.ObjectMessage(q.Object), Permission: q.Relation, Subject: cli.SubjectMessage(q.Subject),
+		ContextJson: o.context, ContextualTuples: contextual, Consistency: consistency,
+	}, err
+}
+
+func runCheck(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, o *checkOptions) error {
+	request, err := o.request(env.Tenant, args)
+	if err != nil {
+		return err
+	}
+	if o.explain {
+		return runWhy(ctx, env.IO, s, &pb.ExplainRequest{Check: request})
+	}
+	reply, err := cli.Call(ctx, s.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.Check, request)
+	if err != nil {
+		return err
+	}
+	if env.JSON {
+		err = cli.PrintJSON(env.Out, jsonAnswer(reply))
+	} else {
+		_, err = fmt.Fprintln(env.Out, decisionText(reply.GetDecision(), reply.GetMissingContext()))
+	}
+	if err != nil {
+		return err
+	}
+	return decisionStatus(reply)
+}
+
+// decisionStatus is the exit status of a decision.
+func decisionStatus(r answer) error {
+	if r.GetDecision() != pb.Decision_DECISION_ALLOWED {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return nil
+}

@@ -1,0 +1,2 @@
+// Package datacmd has the commands for checks, lists, schemas, tuples and tenants.
+package datacmd

@@ -1,0 +1,167 @@
+package datacmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// MaxBatchesInFlight is how many batches of an import are under way at a time.
+const MaxBatchesInFlight = 8
+
+// importer is an import: it sends batches ahead of the answers, and sends those
+// that are not durable again when the connection breaks.
+type importer struct {
+	env      *cli.Env
+	servers  *cli.Servers
+	options  *importOptions
+	input    updateSource
+	progress *cli.Progress
+
+	source   *batchSource   // nil until a server says where to begin
+	window   []*updateBatch // read and not durable, oldest first
+	acked    bool           // a batch of this run is durable
+	durable  uint64
+	token    string      // of the first view with everything durable
+	counts   writeCounts // of the durable batches whose answers have come
+	earlier  writeCounts // the same, of the streams before the current one
+	closed   bool        // a server was told that everything had been sent
+	complete bool
+}
+
+type importStream = grpc.BidiStreamingClient[pb.ImportRequest, pb.ImportResponse]
+
+// run returns when everything is durable, or with an error after which another attempt is useless.
+func (t *importer) run(ctx context.Context) error {
+	defer func() {
+		if t.source != nil {
+			t.source.stop()
+		}
+	}()
+	r := t.servers.NewRetry()
+	r.Started = true
+	for {
+		before := t.durable
+		err := t.attempt(ctx, r)
+		if err == nil || cli.IsResumable(err) && t.isDurable() {
+			return nil
+		}
+		if t.durable > before {
+			r.Progressed()
+		}
+		if err := r.Next(ctx, err); err != nil {
+			return err
+		}
+	}
+}
+
+// attempt sends the remaining tuples over one stream.
+func (t *importer) attempt(ctx context.Context, r *cli.Retry) error {
+	conn, err := t.servers.Conn()
+	if err != nil {
+		return err
+	}
+	w := cli.NewWatchdog(ctx)
+	defer w.Stop()
+	w.Start(r.AttemptTimeout())
+	stream, err := pb.NewTupleServiceClient(conn).Import(w.Ctx)
+	if err != nil {
+		return w.WrapError(t.servers.WrapError(err))
+	}
+	first, err := t.start(stream)
+	if err != nil {
+		return w.WrapError(t.servers.WrapError(err))
+	}
+	w.Pause()
+	t.earlier = t.counts
+	if err := t.begin(w.Ctx, conn, first.GetDurableSequence()); err != nil {
+		return err
+	}
+	return t.exchange(stream, w)
+}
+
+// start sends the first message and returns its answer.
+func (t *importer) start(stream importStream) (*pb.ImportResponse, error) {
+	// A run that starts from the beginning says so until one of its own batches is durable:
+	// before that, the cluster remembers another run under this ID.
+	start := &pb.ImportStart{Tenant: t.env.Tenant, ImportId: t.options.id, Resume: t.options.resume || t.acked, Restoring: t.options.restoring}
+	err := stream.Send(&pb.ImportRequest{Part: &pb.ImportRequest_Start{Start: start}})
+	if err != nil && !errors.Is(err, io.EOF) { // the reason follows an EOF
+		return nil, err
+	}
+	return stream.Recv()
+}
+
+// begin continues after what a server reports as durable.
+func (t *importer) begin(ctx context.Context, conn grpc.ClientConnInterface, durable uint64) error {
+	if t.source == nil {
+		t.durable = durable
+		t.progress.Begin(int64(durable))
+		t.source = readBatches(t.input, t.options.batch, durable)
+		return nil
+	}
+	switch {
+	case durable == t.durable || t.isInFlight(durable):
+		t.acknowledge(durable)
+		return nil
+	case durable == 0 && t.closed && t.options.restoring:
+		return nil // the end is durable; if the tenant was deleted instead, it cannot be opened
+	case durable == 0 && t.closed:
+		return t.sameTenant(ctx, conn)
+	case durable == 0:
+		return fmt.Errorf("the cluster does not know import %q any more; the tenant may have been deleted; start a new import", t.options.id)
+	}
+	return fmt.Errorf("import %q has reached tuple %d, which this command did not send; another import with the same ID is running", t.options.id, durable)
+}
+
+// sameTenant returns nil if the tenant is the one that the import began in. The
+// import is then forgotten because its end is durable, and sending the rest again
+// changes nothing.
+func (t *importer) sameTenant(ctx context.Context, conn grpc.ClientConnInterface) error {
+	at := &pb.Consistency{Level: &pb.Consistency_AtLeast{AtLeast: t.token}}
+	_, err := pb.NewSchemaServiceClient(conn).ReadSchema(ctx, &pb.ReadSchemaRequest{Tenant: t.env.Tenant, Consistency: at})
+	return t.servers.WrapError(err)
+}
+
+func (t *importer) isInFlight(sequence uint64) bool {
+	return slices.ContainsFunc(t.window, func(b *updateBatch) bool { return b.sequence == sequence })
+}
+
+// isDurable reports whether everything of the input is durable.
+func (t *importer) isDurable() bool {
+	return t.source != nil && t.source.ended && t.source.failure() == nil && len(t.window) == 0
+}
+
+// acknowledge forgets the batches up to durable.
+func (t *importer) acknowledge(durable uint64) {
+	n := 0
+	for n < len(t.window) && t.window[n].sequence <= durable {
+		n++
+	}
+	t.acked = t.acked || n > 0
+	t.window = slices.Delete(t.window, 0, n)
+	t.durable = max(t.durable, durable)
+	t.progress.Show(int64(t.durable))
+}
+
+// failed says how far the import got, and how to continue.
+func (t *importer) failed(err error, resume string) error {
+	var remote *cli.RemoteError
+	if errors.As(err, &remote) && len(t.window) > 0 && !cli.IsResumable(err) {
+		remote.Updates = t.window[0].from
+	}
+	if t.durable > 0 {
+		err = fmt.Errorf("%s %s written before this error: %w", cli.TuplesText(int(t.durable)), wereText(t.durable), err)
+	}
+	if t.durable == 0 && (len(t.window) == 0 || !cli.IsResumable(err)) {
+		return err
+	}
+	return &cli.HintError{Err: err, Hint: "resume with: " + resume, OnSignal: true}
+}

@@ -1,0 +1,146 @@
+package datacmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// listOptions are the flags of a list.
+type listOptions struct {
+	contextFlags
+	cli.PageFlags
+	prefix string
+	count  bool
+}
+
+func (o *listOptions) add(cmd *cobra.Command) {
+	o.contextFlags.add(cmd)
+	o.PageFlags.Add(cmd)
+	cmd.Flags().StringVar(&o.prefix, "prefix", "", "only IDs that begin with this prefix")
+	cmd.Flags().BoolVar(&o.count, "count", false, "print only the number of results")
+}
+
+func NewListCommand(env *cli.Env) *cobra.Command {
+	cmd := cli.Group("list", "List objects, subjects or permissions")
+	cmd.AddCommand(newListObjectsCommand(env), newListSubjectsCommand(env), newListPermissionsCommand(env))
+	return cmd
+}
+
+func newListObjectsCommand(env *cli.Env) *cobra.Command {
+	o := &listOptions{}
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "objects TYPE PERMISSION SUBJECT",
+		Short: "List the objects of a type on which a subject has a permission",
+		Long: `List the objects of a type on which a subject has a permission, one per line, all at
+the same revision. Objects for which the decision is conditional are marked with the
+missing context: "doc:plan  conditional on hour". Objects that cannot be decided are
+printed to standard error, and the exit status is then 2.
+
+With --count, only the number of objects is printed. Standard error shows how many of
+them are conditional or undecided.
+
+With --json, each result is one line. The last line has the count, the consistency token
+and, if there are more results, the cursor.`,
+		Example: `  pemba list objects doc view user:ann
+  pemba list objects doc edit 'group:eng#member' --prefix 2024- --limit 100
+  pemba list objects doc view user:ann --count`,
+		Args: cli.ExactArgs(3),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return listObjects(ctx, env, s, args, o)
+	})
+	o.add(cmd)
+	return cmd
+}
+
+func listObjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, o *listOptions) error {
+	subject, err := tuple.ParseSubject(args[2])
+	if err != nil {
+		return err
+	}
+	l, err := newList(env, o)
+	if err != nil {
+		return err
+	}
+	l.name = func(id string) string { return args[0] + ":" + id }
+	f := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
+		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects,
+		NextRequest: func() *pb.ListObjectsRequest {
+			if l.complete() {
+				return nil
+			}
+			return &pb.ListObjectsRequest{
+				Tenant: env.Tenant, Type: args[0], Permission: args[1], Subject: cli.SubjectMessage(subject),
+				ContextJson: o.context, ContextualTuples: l.contextual, Consistency: l.consistency,
+				IdPrefix: o.prefix, Limit: l.left(), Cursor: l.cursor, CountOnly: o.count,
+			}
+		},
+		Handle: func(r *pb.ListObjectsResponse) error { return handlePart(l, r, r.GetObjects()) },
+	}
+	return l.end(f.Run(ctx, s.NewRetry()))
+}
+
+func newListSubjectsCommand(env *cli.Env) *cobra.Command {
+	o := &listOptions{}
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "subjects OBJECT PERMISSION TYPE[#RELATION]",
+		Short: "List the subjects of a type that have a permission on an object",
+		Long: `List the subjects of a type that have a permission on an object, one per line, all at
+the same revision. TYPE#RELATION lists usersets. "user:*" means every subject of the
+type. Exceptions follow: "user:rex  except" does not have the permission, and "user:kim
+conditional on hour" has it depending on missing context. Subjects that cannot be decided
+are printed to standard error, and the exit status is then 2.
+
+With --count, only the number of lines is printed. Standard error shows how many of them
+are exceptions, conditional or undecided.
+
+With --json, each result is one line. The last line has the count, the consistency token
+and, if there are more results, the cursor.`,
+		Example: `  pemba list subjects doc:readme view user
+  pemba list subjects doc:readme view 'group#member'
+  pemba list subjects doc:readme view user --count`,
+		Args: cli.ExactArgs(3),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return listSubjects(ctx, env, s, args, o)
+	})
+	o.add(cmd)
+	return cmd
+}
+
+func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, o *listOptions) error {
+	object, err := tuple.ParseObject(args[0])
+	if err != nil {
+		return err
+	}
+	typ, relation, userset := strings.Cut(args[2], "#")
+	if userset && relation == "" {
+		return fmt.Errorf("subjects %q: expected TYPE or TYPE#RELATION, for example user or group#member", args[2])
+	}
+	l, err := newList(env, o)
+	if err != nil {
+		return err
+	}
+	l.subjects = true
+	l.name = func(id string) string { return tuple.Subject{Type: typ, ID: id, Relation: relation}.String() }
+	f := &cli.Stream[pb.PermissionServiceClient, pb.ListSubjectsRequest, pb.ListSubjectsResponse]{
+		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListSubjects,
+		NextRequest: func() *pb.ListSubjectsRequest {
+			if l.complete() {
+				return nil
+			}
+			return &pb.ListSubjectsRequest{
+				Tenant: env.Tenant, Object: cli.ObjectMessage(object), Permission: args[1], SubjectType: typ, SubjectRelation: relation,
+				ContextJson: o.context, ContextualTuples: l.contextual, Consistency: l.consistency,
+				IdPrefix: o.prefix, Limit: l.left(), Cursor: l.cursor, CountOnly: o.count,
+			}
+		},
+		Handle: func(r *pb.ListSubjectsResponse) error { return handlePart(l, r, r.GetSubjects()) },
+	}
+	return l.end(f.Run(ctx, s.NewRetry()))
+}

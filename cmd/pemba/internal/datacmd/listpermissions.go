@@ -1,0 +1,81 @@
+package datacmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func newListPermissionsCommand(env *cli.Env) *cobra.Command {
+	o := &checkOptions{}
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "permissions OBJECT SUBJECT",
+		Short: "List what a subject may do with an object",
+		Long: `List the permissions that a subject has on an object, one per line, all at the same
+revision: "view", or "edit  conditional on hour". If the type of the object has no
+permissions, these are its relations. Permissions that cannot be decided are printed to
+standard error, and the exit status is then 2.`,
+		Example: "  pemba list permissions doc:readme user:ann",
+		Args:    cli.ExactArgs(2),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return listPermissions(ctx, env, s, args, o)
+	})
+	o.contextFlags.add(cmd)
+	o.ConsistencyFlags.Add(cmd)
+	return cmd
+}
+
+func listPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, o *checkOptions) error {
+	object, err := tuple.ParseObject(args[0])
+	if err != nil {
+		return err
+	}
+	subject, err := tuple.ParseSubject(args[1])
+	if err != nil {
+		return err
+	}
+	consistency, err := o.Message()
+	if err != nil {
+		return err
+	}
+	contextual, err := o.tuples()
+	if err != nil {
+		return err
+	}
+	reply, err := cli.Call(ctx, s.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.ListPermissions, &pb.ListPermissionsRequest{
+		Tenant: env.Tenant, Object: cli.ObjectMessage(object), Subject: cli.SubjectMessage(subject),
+		ContextJson: o.context, ContextualTuples: contextual, Consistency: consistency,
+	})
+	switch {
+	case err != nil:
+		return err
+	case env.JSON:
+		return cli.PrintMessage(env.Out, reply)
+	}
+	return printPermissions(env.IO, reply)
+}
+
+func printPermissions(stdio *cli.IO, reply *pb.ListPermissionsResponse) error {
+	var failed error
+	for _, p := range reply.GetPermissions() {
+		line := p.GetName()
+		switch {
+		case p.GetError() != nil:
+			failed = cli.ExitStatus(cli.ExitError)
+			fmt.Fprintf(stdio.Err, "pemba: %s: %s\n", line, itemError(p.GetError()))
+			continue
+		case p.GetDecision() == pb.Decision_DECISION_CONDITIONAL:
+			line += "  conditional on " + strings.Join(p.GetMissingContext(), ", ")
+		}
+		if _, err := fmt.Fprintln(stdio.Out, line); err != nil {
+			return err
+		}
+	}
+	return failed
+}

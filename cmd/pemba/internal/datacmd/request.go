@@ -1,0 +1,58 @@
+package datacmd
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// contextFlags are the context and the contextual tuples of a question.
+type contextFlags struct {
+	context    string
+	contextual []string
+}
+
+func (f *contextFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.context, "context", "", "context for caveats, a `JSON` object")
+	cmd.Flags().StringArrayVar(&f.contextual, "contextual", nil, "contextual `TUPLE`, which counts for this request only; can be repeated")
+}
+
+// tuples are the contextual tuples.
+func (f *contextFlags) tuples() ([]*pb.Tuple, error) {
+	var messages []*pb.Tuple
+	for _, text := range f.contextual {
+		t, err := tuple.ParseTuple(text)
+		if err != nil {
+			return nil, fmt.Errorf("--contextual: %w", err)
+		}
+		messages = append(messages, cli.TupleMessage(t))
+	}
+	return messages, nil
+}
+
+// parseCheck parses an object, a permission and a subject. The server validates the permission.
+func parseCheck(object, permission, subject string) (tuple.Key, error) {
+	o, err := tuple.ParseObject(object)
+	if err != nil {
+		return tuple.Key{}, err
+	}
+	s, err := tuple.ParseSubject(subject)
+	return tuple.Key{Object: o, Relation: permission, Subject: s}, err
+}
+
+// parseCheckLine reads "object permission subject" or "object#permission@subject".
+func parseCheckLine(line string) (tuple.Key, error) {
+	if fields := strings.Fields(line); len(fields) == 3 {
+		return parseCheck(fields[0], fields[1], fields[2])
+	}
+	t, err := tuple.ParseTuple(line)
+	if err != nil || t.Key().String() != t.String() {
+		return tuple.Key{}, fmt.Errorf("question %q: expected OBJECT PERMISSION SUBJECT, for example doc:readme view user:ann", line)
+	}
+	return t.Key(), nil
+}

@@ -1,0 +1,162 @@
+package datacmd
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/validationfile"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+func NewSchemaCommand(env *cli.Env) *cobra.Command {
+	cmd := cli.Group("schema", "Write, read, compare and validate schemas")
+	cmd.AddCommand(
+		newSchemaWriteCommand(env), newSchemaReadCommand(env), newSchemaHistoryCommand(env),
+		newSchemaDiffCommand(env), newSchemaValidateCommand(env.IO),
+	)
+	return cmd
+}
+
+func newSchemaWriteCommand(env *cli.Env) *cobra.Command {
+	return env.TenantCommand(&cobra.Command{
+		Use:   "write FILE",
+		Short: "Replace the tenant's schema; print the consistency token",
+		Long: `Replace the tenant's schema with a file in the SpiceDB schema language, with the schema
+of a validation file (*.yaml, *.yml), or with standard input for "-". The server refuses
+a schema that does not allow all stored tuples, or that would void values that they store
+for a caveat. "pemba schema diff" shows these tuples and all other changes in advance.
+Expired tuples that the schema does not allow are deleted.`,
+		Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return writeSchemaFile(ctx, env, s, args)
+	})
+}
+
+func newSchemaReadCommand(env *cli.Env) *cobra.Command {
+	at := &cli.ConsistencyFlags{}
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "read",
+		Short: "Print the tenant's schema as it was written",
+		Long: `Print the tenant's schema as it was written. With --at, print the schema at the revision
+of a consistency token, as long as this revision is readable.`,
+		Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return readSchema(ctx, env, s, at) })
+	at.Add(cmd)
+	return cmd
+}
+
+func newSchemaHistoryCommand(env *cli.Env) *cobra.Command {
+	at := &cli.ConsistencyFlags{}
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "history",
+		Short: "List the tenant's schemas that are still readable",
+		Long: `List the tenant's schemas that are still readable, newest first, with their size and a
+consistency token. "pemba schema read --at TOKEN" prints one.`,
+		Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return schemaHistory(ctx, env, s, at) })
+	at.Add(cmd)
+	return cmd
+}
+
+func newSchemaValidateCommand(stdio *cli.IO) *cobra.Command {
+	return &cobra.Command{
+		Use:   "validate FILE...",
+		Short: "Check schema files without a server",
+		Long: `Check schema files without a server. Errors are printed one per line, and the exit status
+is then 1. Warnings are printed to standard error.`,
+		Args: cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
+		RunE: func(_ *cobra.Command, args []string) error { return validateSchemas(stdio, args) },
+	}
+}
+
+// schemaSource reads a schema and the line of the file on which it begins.
+func schemaSource(stdio *cli.IO, name string) (source string, firstLine int, err error) {
+	data, err := stdio.ReadFile(name)
+	if err != nil {
+		return "", 0, err
+	}
+	if ext := filepath.Ext(name); ext != ".yaml" && ext != ".yml" {
+		return string(data), 1, nil
+	}
+	file, err := validationfile.Parse(name, data)
+	if err != nil {
+		return "", 0, err
+	}
+	return file.Schema.Text, file.Schema.Line, nil
+}
+
+func writeSchemaFile(ctx context.Context, env *cli.Env, s *cli.Servers, args []string) error {
+	source, _, err := schemaSource(env.IO, args[0])
+	if err != nil {
+		return err
+	}
+	token, err := writeSchema(ctx, env, s, s.Once, source)
+	if err != nil {
+		return err
+	}
+	if env.JSON {
+		return cli.PrintJSON(env.Out, map[string]any{"token": token})
+	}
+	_, err = fmt.Fprintln(env.Out, token)
+	return err
+}
+
+// writeSchema writes source; warnings go to standard error.
+func writeSchema(ctx context.Context, env *cli.Env, s *cli.Servers, send cli.Invoker, source string) (token string, err error) {
+	request := &pb.WriteSchemaRequest{Tenant: env.Tenant, Schema: source}
+	reply, err := cli.Call(ctx, send, pb.NewSchemaServiceClient, pb.SchemaServiceClient.WriteSchema, request)
+	if err != nil {
+		return "", s.WrapUnknownOutcome(err, "it is unknown whether the schema was written; writing it again is safe")
+	}
+	printWarnings(env.IO, reply.GetWarnings())
+	return reply.GetToken(), nil
+}
+
+// printWarnings prints what a server warns of.
+func printWarnings(stdio *cli.IO, warnings []*pb.SchemaWarning) {
+	for _, w := range warnings {
+		fmt.Fprintf(stdio.Err, "warning: line %d, column %d: %s (%s)\n", w.GetLine(), w.GetColumn(), w.GetMessage(), w.GetName())
+	}
+}
+
+func readSchema(ctx context.Context, env *cli.Env, s *cli.Servers, at *cli.ConsistencyFlags) error {
+	consistency, err := at.Message()
+	if err != nil {
+		return err
+	}
+	request := &pb.ReadSchemaRequest{Tenant: env.Tenant, Consistency: consistency}
+	reply, err := cli.Call(ctx, s.Once, pb.NewSchemaServiceClient, pb.SchemaServiceClient.ReadSchema, request)
+	if err != nil {
+		return err
+	}
+	if env.JSON {
+		return cli.PrintJSON(env.Out, map[string]any{"schema": reply.GetSchema(), "token": reply.GetToken()})
+	}
+	return cli.PrintText(env.Out, reply.GetSchema())
+}
+
+func schemaHistory(ctx context.Context, env *cli.Env, s *cli.Servers, at *cli.ConsistencyFlags) error {
+	consistency, err := at.Message()
+	if err != nil {
+		return err
+	}
+	request := &pb.SchemaHistoryRequest{Tenant: env.Tenant, Consistency: consistency}
+	reply, err := cli.Call(ctx, s.Once, pb.NewSchemaServiceClient, pb.SchemaServiceClient.SchemaHistory, request)
+	if err != nil {
+		return err
+	}
+	w := tabwriter.NewWriter(env.Out, 0, 0, 2, ' ', 0)
+	for _, v := range reply.GetVersions() {
+		if !env.JSON {
+			fmt.Fprintf(w, "%s\t%s\n", v.GetToken(), cli.BytesText(v.GetBytes()))
+		} else if err := cli.PrintJSON(w, map[string]any{"token": v.GetToken(), "bytes": v.GetBytes()}); err != nil {
+			return err
+		}
+	}
+	return w.Flush()
+}

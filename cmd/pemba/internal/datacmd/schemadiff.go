@@ -1,0 +1,182 @@
+package datacmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/validationfile"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/schema"
+)
+
+func newSchemaDiffCommand(env *cli.Env) *cobra.Command {
+	o := &diffOptions{}
+	cmd := env.AddTenantFlags(&cobra.Command{
+		Use:   "diff [OLD] NEW",
+		Short: "Compare a schema with the current one",
+		Long: `Compare the schema in the file NEW with the tenant's current schema or, without a server, with
+the one in the file OLD. It prints the permissions and relations that are new, gone, wider (no
+subject loses access), narrower (no subject gains access) or different, and what else is
+affected.
+
+The command also counts and shows stored tuples that the new schema does not allow, or whose
+context no longer fits their caveat. The server would refuse the schema, and the
+exit status is 1.
+
+With --impact, the server compares who has access to the stored objects under both schemas,
+and the command shows who would gain and lose which permission, as if these tuples were
+deleted. The server compares objects in random order for 2 s, or for --impact-time. If that
+is not enough for all of them, the numbers are those of a sample.`,
+		Example: `  pemba schema diff new.zed
+  pemba schema diff new.zed --impact
+  pemba schema diff old.zed new.zed`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return cli.MinArgs(1)(cmd, args)
+			}
+			return cli.MaxArgs(2)(cmd, args)
+		},
+	})
+	o.add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := cli.OneStdin(cmd, args); err != nil {
+			return err
+		}
+		if len(args) == 2 && o.wantsImpact() {
+			return errors.New("--impact compares access to stored objects; omit OLD to ask a server")
+		} else if len(args) == 2 {
+			if err := cli.RefuseFlags(cmd, "with two files", append(cli.ConnectionFlags, "tenant", "at", "at-least", "latest")...); err != nil {
+				return err
+			}
+			return diffFiles(cmd.Context(), env.IO, args[0], args[1])
+		}
+		return env.WithServers(func(ctx context.Context, s *cli.Servers, args []string) error {
+			return diffSchema(ctx, env, s, args[0], o)
+		})(cmd, args)
+	}
+	return cmd
+}
+
+type diffOptions struct {
+	cli.ConsistencyFlags
+	impact     bool
+	impactTime time.Duration
+}
+
+func (o *diffOptions) add(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.BoolVar(&o.impact, "impact", false, "also show who would gain and lose access")
+	f.DurationVar(&o.impactTime, "impact-time", 0, "like --impact, but compare for this time, up to 30s")
+	o.ConsistencyFlags.Add(cmd)
+}
+
+func (o *diffOptions) wantsImpact() bool { return o.impact || o.impactTime != 0 }
+
+// diffSchema compares a file with the tenant's schema.
+func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, o *diffOptions) error {
+	source, _, err := schemaSource(env.IO, name)
+	if err != nil {
+		return err
+	}
+	consistency, err := o.Message()
+	if err != nil {
+		return err
+	}
+	request := &pb.DiffSchemaRequest{Tenant: env.Tenant, Schema: source, Consistency: consistency, Impact: o.wantsImpact()}
+	if o.impactTime != 0 {
+		request.ImpactTime = durationpb.New(o.impactTime)
+		s.Timeout += o.impactTime * time.Duration(len(s.Addrs)) // each has its share
+	}
+	reply, err := cli.Call(ctx, s.Once, pb.NewSchemaServiceClient, pb.SchemaServiceClient.DiffSchema, request)
+	if err != nil {
+		return err
+	}
+	if err := printDiff(env.IO, reply); err != nil {
+		return err
+	}
+	if len(reply.GetOrphans()) > 0 {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return nil
+}
+
+func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
+	if stdio.JSON {
+		return cli.PrintSparseMessage(stdio.Out, reply)
+	}
+	printWarnings(stdio, reply.GetWarnings())
+	text := reply.GetText()
+	if len(reply.GetChanges()) == 0 {
+		text = "no changes\n"
+	}
+	if err := cli.PrintText(stdio.Out, text); err != nil {
+		return err
+	}
+	if impact := reply.GetImpact(); impact != nil {
+		text := cmp.Or(impact.GetText(), "nobody gains or loses access\n")
+		if err := cli.PrintText(stdio.Out, "\n"+text); err != nil {
+			return err
+		}
+	}
+	for i, o := range reply.GetOrphans() {
+		if i == 0 {
+			fmt.Fprintln(stdio.Out, "\nThe server would refuse this schema, because it does not allow these stored tuples:")
+		}
+		fmt.Fprintf(stdio.Out, "  %s: %s, for example %s\n", o.GetShape(), cli.TuplesText(int(o.GetCount())), strings.Join(o.GetExamples(), ", "))
+		if o.GetProblem() != "" {
+			fmt.Fprintf(stdio.Out, "    they have %s\n    %s\n", o.GetProblem(), o.GetFix())
+		}
+	}
+	return nil
+}
+
+// diffFiles compares two files. Their mistakes are an error: there is no answer.
+func diffFiles(ctx context.Context, stdio *cli.IO, oldName, name string) error {
+	var schemas [2]*schema.Schema
+	for i, file := range []string{oldName, name} {
+		source, first, err := schemaSource(stdio, file)
+		if err != nil {
+			return err
+		}
+		parsed, _, mistakes := validationfile.CheckSchema(file, source, first)
+		if len(mistakes) > 0 {
+			return mistakes[0]
+		}
+		schemas[i] = parsed
+	}
+	changes, err := schema.Diff(ctx.Err, schemas[0], schemas[1])
+	if err != nil {
+		return err
+	}
+	reply := &pb.DiffSchemaResponse{}
+	var text strings.Builder
+	if err := schema.WriteChanges(&text, changes); err != nil {
+		return err
+	}
+	reply.Text = text.String()
+	for _, c := range changes {
+		reply.Changes = append(reply.Changes, changeMessage(c))
+	}
+	return printDiff(stdio, reply)
+}
+
+var changeKinds = map[schema.ChangeKind]pb.SchemaChange_Kind{
+	schema.Added: pb.SchemaChange_KIND_ADDED, schema.Removed: pb.SchemaChange_KIND_REMOVED, schema.Widened: pb.SchemaChange_KIND_WIDENED,
+	schema.Narrowed: pb.SchemaChange_KIND_NARROWED, schema.Changed: pb.SchemaChange_KIND_CHANGED,
+}
+
+func changeMessage(c schema.Change) *pb.SchemaChange {
+	m := &pb.SchemaChange{Kind: changeKinds[c.Kind], Type: c.Type, Name: c.Name, Before: c.Before, After: c.After, Text: c.Text}
+	for _, e := range c.Effects {
+		m.Effects = append(m.Effects, e.String())
+	}
+	return m
+}

@@ -1,0 +1,32 @@
+package datacmd
+
+import (
+	"fmt"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/validationfile"
+)
+
+// validateSchemas prints the mistakes in all files to standard output and the warnings to standard error,
+// one per line.
+func validateSchemas(stdio *cli.IO, names []string) error {
+	good := true
+	for _, name := range names {
+		source, first, err := schemaSource(stdio, name)
+		if err != nil {
+			return err
+		}
+		_, warnings, mistakes := validationfile.CheckSchema(name, source, first)
+		for _, line := range warnings {
+			fmt.Fprintln(stdio.Err, line)
+		}
+		for _, line := range mistakes {
+			good = false
+			fmt.Fprintln(stdio.Out, line)
+		}
+	}
+	if !good {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return nil
+}

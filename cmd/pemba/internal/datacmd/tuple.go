@@ -1,0 +1,72 @@
+package datacmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+func NewTupleCommand(env *cli.Env) *cobra.Command {
+	cmd := cli.Group("tuple", "Write, delete, undo, read, import, export and watch tuples")
+	cmd.AddCommand(
+		newTupleWriteCommand(env), newTupleDeleteCommand(env), newTupleUndoCommand(env), newTupleReadCommand(env),
+		newTupleImportCommand(env), newTupleExportCommand(env), newTupleWatchCommand(env),
+	)
+	return cmd
+}
+
+func newTupleWriteCommand(env *cli.Env) *cobra.Command {
+	var o writeOptions
+	var create, replace bool
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "write TUPLE...",
+		Short: "Write tuples; print the consistency token",
+		Long: `Write tuples, written as object#relation@subject[caveat:{context}][expiration:time]. "-"
+reads them from standard input, one per line; blank lines and lines that begin with "//"
+are skipped. Existing tuples are replaced, so it is safe to repeat a write. With --create,
+an existing tuple is an error. Standard error says how many tuples were created, changed
+and left as they were.
+
+All input is read first, and then written in atomic batches of --batch. Each batch has a
+request ID: if the response is lost, the batch is sent again but written only once.
+
+` + orderHelp + `
+
+--replace also deletes all other tuples with the same objects and relations, for example
+to move a folder to a new parent. This is one atomic write of up to 10,000 tuples, which
+can delete as many.
+
+Use --if-unchanged-since to rewrite tuples that you have read at a token. A batch then
+fails if another caller has written or deleted one of its tuples since,
+so that you cannot undo a revocation. Read them again and repeat the command.`,
+		Example: `  pemba tuple write doc:readme#viewer@user:ann 'doc:readme#viewer@group:eng#member'
+  pemba tuple write --replace folder:plans#parent@folder:2030
+  pemba tuple write - < tuples.txt`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if replace && (create || cmd.Flags().Changed("batch")) {
+				return cli.UsageError(cmd, "--replace cannot be used with --create or --batch")
+			}
+			if o.since != "" && replace {
+				return cli.UsageError(cmd, "--if-unchanged-since cannot be used with --replace")
+			}
+			return cobra.MatchAll(cli.MinArgs(1), cli.OneStdin)(cmd, args)
+		},
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		o.operation = pb.Update_OPERATION_TOUCH
+		switch {
+		case create:
+			o.operation = pb.Update_OPERATION_CREATE
+		case replace:
+			o.operation = pb.Update_OPERATION_REPLACE
+		}
+		return writeTuples(ctx, env, s, args, o)
+	})
+	cmd.Flags().BoolVar(&create, "create", false, "fail if a tuple exists already")
+	cmd.Flags().BoolVar(&replace, "replace", false, "delete all other tuples with the same objects and relations")
+	cmd.Flags().StringVar(&o.since, "if-unchanged-since", "", "fail if one of the tuples has been written or deleted since this `TOKEN`")
+	o.add(cmd)
+	return cmd
+}

@@ -1,0 +1,195 @@
+package datacmd
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/system"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// importOptions say how tuples are imported.
+type importOptions struct {
+	id     string
+	resume bool
+	batch  int
+
+	restoring bool // the tenant is being restored
+}
+
+func newTupleImportCommand(env *cli.Env) *cobra.Command {
+	o := &importOptions{}
+	var cmd *cobra.Command
+	cmd = env.TenantCommand(&cobra.Command{
+		Use:   "import FILE",
+		Short: "Import tuples from a file, resumable; print the consistency token",
+		Long: `Import the tuples of a file, or of standard input for "-". Each line is a tuple, as text
+or in the format of "pemba tuple read --json"; blank lines and lines that begin with "//"
+are skipped. Existing tuples are replaced. If the input contains a tuple twice, the later
+line counts. The schema must already exist.
+
+All input is read before the first tuple is written; large standard input is copied to a
+temporary file in $TMPDIR. Truncated input is refused: an export without its last line, or
+a last line without a newline.
+
+` + orderHelp + `
+
+The tuples are written in atomic batches, one after the other. The cluster stores the
+progress under the ID of the import, which is derived from the content and the name of
+the file. After a failure of the connection or a server, the import continues
+automatically as long as a server answers within --timeout. After that, --resume
+continues behind the last durable batch.`,
+		Example: `  pemba tuple import all.tuples
+  pemba tuple import all.tuples --resume
+  generate | pemba tuple import - --id night-2024-05-01`,
+		Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return importTuples(ctx, env, s, cmd, args[0], o)
+	})
+	o.add(cmd)
+	return cmd
+}
+
+func (o *importOptions) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&o.id, "id", "", "ID of the import, for --resume (default: derived from the input)")
+	cmd.Flags().BoolVar(&o.resume, "resume", false, "continue behind the last durable batch of the import with this ID")
+	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
+}
+
+func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, name string, o *importOptions) error {
+	data, release, err := openInput(ctx, env.IO, name)
+	if err != nil {
+		return err
+	}
+	defer release()
+	sum := sha256.New()
+	if _, err := io.Copy(sum, io.NewSectionReader(data, 0, data.Size())); err != nil {
+		return fmt.Errorf("read %s: %w", name, system.RootCause(err))
+	}
+	file := name
+	if name == "-" {
+		file = ""
+	}
+	return runImport(ctx, env, s, cmd, o, &importInput{name: name, digest: sum.Sum(nil), tuples: updatesOf(ctx, data, file, pb.Update_OPERATION_TOUCH)})
+}
+
+// openInput opens a file, or standard input for "-", so that it can be read several times.
+func openInput(ctx context.Context, stdio *cli.IO, name string) (data *io.SectionReader, release func(), err error) {
+	if name == "-" {
+		if data, release, err = spool(ctx, stdio.In); err != nil {
+			return nil, nil, fmt.Errorf("read standard input: %w", err)
+		}
+		return data, release, nil
+	}
+	file, err := os.Open(name)
+	if err == nil {
+		if info, err := file.Stat(); err == nil && info.Mode().IsRegular() {
+			return io.NewSectionReader(file, 0, info.Size()), func() { file.Close() }, nil
+		}
+		defer file.Close()
+		data, release, err = spool(ctx, file)
+	}
+	if err != nil {
+		return nil, nil, fmt.Errorf("read %s: %w", name, system.RootCause(err))
+	}
+	return data, release, nil
+}
+
+// importInput is what an import writes.
+type importInput struct {
+	name   string // of the file, "-" = standard input
+	digest []byte // of its content
+	schema string // is written first, "" = none
+	tuples updateSource
+}
+
+// runImport runs an import and prints its result.
+func runImport(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, o *importOptions, in *importInput) error {
+	if err := checkBatch(o.batch); err != nil {
+		return err
+	}
+	p, err := newPlan(in.tuples, o.batch)
+	if err == nil {
+		err = orderPlan(ctx, env, s, p, in.schema)
+	}
+	if err != nil {
+		return err
+	}
+	id := cmp.Or(o.id, fmt.Sprintf("%.8x-%s", in.digest, cleanName(in.name)))
+	t := &importer{
+		env: env, servers: s, input: p.ordered, progress: env.NewProgress("tuples"),
+		options: &importOptions{id: withLayout(id, p.layout()), resume: o.resume, batch: o.batch},
+	}
+	if in.schema != "" {
+		if t.token, err = writeSchema(ctx, env, s, s.RetryingRateLimited, in.schema); err != nil {
+			return err
+		}
+	}
+	if p.total > 0 || in.schema == "" {
+		err = t.run(ctx)
+		t.progress.Done(int64(t.durable))
+	}
+	if err != nil {
+		// If the file must be corrected first, its new content would have another ID.
+		return t.failed(err, resumeCommand(cmd, in.name, id, o.id != "" || !cli.IsResumable(err)))
+	}
+	return printResult(env.IO, writeResult{t.token, t.durable, t.counts})
+}
+
+// withLayout returns the ID under which the cluster stores the progress. If the order of the tuples has changed,
+// because the schema or the file has, the import starts again instead of skipping the wrong ones.
+func withLayout(id, layout string) string {
+	if layout == "" {
+		return id
+	}
+	const maxKept = 100 // IDs have up to 128 bytes
+	sum := sha256.Sum256([]byte(id + "\n" + layout))
+	return fmt.Sprintf("%s.%x", id[:min(len(id), maxKept)], sum[:8])
+}
+
+var notInID = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
+
+// cleanName returns the last part of a file's name, with only the characters that an import ID may have.
+func cleanName(file string) string {
+	const most = 100
+	name := notInID.ReplaceAllString(filepath.Base(file), "-")
+	return name[:min(len(name), most)]
+}
+
+// resumeCommand is the command line that continues an import. It contains the ID if the file alone is
+// not enough.
+func resumeCommand(cmd *cobra.Command, file, id string, named bool) string {
+	words := append([]string{cmd.CommandPath(), cli.ShellWord(file)}, givenFlags(cmd, func(name string) bool { return name != "id" && name != "resume" })...)
+	if named {
+		words = append(words, "--id", cli.ShellWord(id))
+	}
+	return strings.Join(append(words, "--resume"), " ")
+}
+
+// givenFlags returns the wanted flags of the command line as words for a shell. It does not repeat secrets,
+// because standard error often goes to a log.
+func givenFlags(cmd *cobra.Command, wanted func(name string) bool) (words []string) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		switch {
+		case !wanted(f.Name):
+		case f.Name == "key":
+			words = append(words, "--key", "KEY")
+		case f.Value.Type() != "bool":
+			words = append(words, "--"+f.Name, cli.ShellWord(f.Value.String()))
+		case f.Value.String() == "true":
+			words = append(words, "--"+f.Name)
+		}
+	})
+	return words
+}

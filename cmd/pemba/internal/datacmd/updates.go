@@ -1,0 +1,210 @@
+package datacmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// update is a tuple that a user has given, and what to do with it.
+type update struct {
+	cli.Input
+	op pb.Update_Operation
+}
+
+// updateSource visits updates until visit returns an error, which it then returns. Unless its
+// constructor says otherwise, it can be called again and then visits the same updates.
+type updateSource func(visit func(update) error) error
+
+// updatesOf returns the lines of data as updates. name is that of the file, "" = standard input.
+func updatesOf(ctx context.Context, data *io.SectionReader, name string, op pb.Update_Operation) updateSource {
+	return func(visit func(update) error) error {
+		var failed error
+		err := cli.ReadLines(io.NewSectionReader(data, 0, data.Size()), name, func(in cli.Input) bool {
+			if failed = ctx.Err(); failed == nil {
+				failed = visit(update{in, op})
+			}
+			return failed == nil
+		})
+		return cmp.Or(failed, err)
+	}
+}
+
+// maxInMemory is the size of the largest input that spool keeps in memory.
+const maxInMemory = 8 << 20
+
+// spool reads r to its end, so that it can be read several times. Large input goes to a temporary
+// file, which release deletes.
+func spool(ctx context.Context, r io.Reader) (data *io.SectionReader, release func(), err error) {
+	type result struct {
+		data *io.SectionReader
+		file *os.File
+		err  error
+	}
+	done := make(chan result, 1)
+	go func() { // it ends with the process if ctx ends first
+		head, err := io.ReadAll(io.LimitReader(r, maxInMemory))
+		if err != nil || len(head) < maxInMemory {
+			done <- result{data: io.NewSectionReader(bytes.NewReader(head), 0, int64(len(head))), err: err}
+			return
+		}
+		file, err := os.CreateTemp("", "pemba-input-*")
+		if err != nil {
+			done <- result{err: err}
+			return
+		}
+		os.Remove(file.Name()) // now, so that nothing is left however the process ends
+		size, err := io.Copy(file, io.MultiReader(bytes.NewReader(head), r))
+		done <- result{io.NewSectionReader(file, 0, size), file, err}
+	}()
+	select {
+	case r := <-done:
+		if r.err != nil {
+			r.file.Close()
+		}
+		return r.data, func() { r.file.Close() }, r.err
+	case <-ctx.Done():
+		return nil, nil, context.Cause(ctx)
+	}
+}
+
+// Limits of one atomic write, below the server's 10,000 updates and 1 MiB.
+const (
+	defaultBatch  = 1000
+	maxBatch      = 10_000
+	maxBatchBytes = 768 << 10
+)
+
+func checkBatch(n int) error {
+	if n < 1 || n > maxBatch {
+		return fmt.Errorf("--batch %d: it must be between 1 and %d", n, maxBatch)
+	}
+	return nil
+}
+
+// updateBatch is updates that are sent together.
+type updateBatch struct {
+	sequence uint64 // updates of the source up to the end of this batch
+	updates  []*pb.Update
+	from     []cli.Input // of updates
+	bytes    int         // encoded size of updates
+}
+
+func (b *updateBatch) add(m *pb.Update, from cli.Input) {
+	b.updates, b.from, b.bytes = append(b.updates, m), append(b.from, from), b.bytes+proto.Size(m)
+}
+
+// batching says how updates are split into batches.
+type batching struct {
+	size int    // updates
+	skip uint64 // updates at the beginning that are left out
+	// splitRepeated makes a tuple that the batch already has begin the next batch, so that the later one
+	// counts. Otherwise the server refuses the batch.
+	splitRepeated bool
+}
+
+// each calls send with each batch of src, as soon as it is full.
+func (o batching) each(src updateSource, send func(*updateBatch) error) error {
+	b, count, keys := &updateBatch{}, uint64(0), map[tuple.Key]bool{}
+	flush := func() error {
+		full := b
+		b = &updateBatch{}
+		clear(keys)
+		if len(full.updates) == 0 {
+			return nil
+		}
+		return send(full)
+	}
+	err := src(func(u update) error {
+		if count++; count <= o.skip {
+			return nil
+		}
+		t, err := u.tuple()
+		if err != nil {
+			return err
+		}
+		m := &pb.Update{Operation: u.op, Tuple: cli.TupleMessage(t)}
+		if keys[t.Key()] || b.bytes+len(u.Text)+updateOverhead > maxBatchBytes {
+			if err := flush(); err != nil {
+				return err
+			}
+		}
+		if o.splitRepeated {
+			keys[t.Key()] = true
+		}
+		b.add(m, u.Input)
+		if b.sequence = count; len(b.updates) == o.size {
+			return flush()
+		}
+		return nil
+	})
+	switch {
+	case err != nil:
+		return err
+	case count < o.skip:
+		return fmt.Errorf("the import has reached tuple %d, but this input has only %d; is it another file?", o.skip, count)
+	}
+	return flush()
+}
+
+// updateOverhead is by how many bytes an encoded update usually exceeds its text, at most.
+const updateOverhead = 64
+
+// tupleFromJSON parses u. The error names its line.
+func (u update) tuple() (tuple.Tuple, error) {
+	t, err := parseTupleLine(u.Text)
+	return t, u.WrapError(err)
+}
+
+// parseTupleLine reads a tuple as text, or as commands print it with --json.
+func parseTupleLine(line string) (tuple.Tuple, error) {
+	if !strings.HasPrefix(line, "{") {
+		return tuple.ParseTuple(line)
+	}
+	decoder := json.NewDecoder(strings.NewReader(line))
+	decoder.DisallowUnknownFields()
+	var j cli.TupleJSON
+	err := decoder.Decode(&j)
+	if err == nil && decoder.More() {
+		err = errors.New("unexpected text after the object")
+	}
+	if err != nil {
+		return tuple.Tuple{}, fmt.Errorf(`tuple %q: expected {"object":"doc:readme","relation":"viewer","subject":"user:ann"}: %w`, line, err)
+	}
+	return tupleFromJSON(j)
+}
+
+// tupleFromJSON is JsonTuple backwards.
+func tupleFromJSON(j cli.TupleJSON) (t tuple.Tuple, err error) {
+	if t.Object, err = tuple.ParseObject(j.Object); err != nil {
+		return t, err
+	}
+	if t.Subject, err = tuple.ParseSubject(j.Subject); err != nil {
+		return t, err
+	}
+	t.Relation, t.Caveat = j.Relation, j.Caveat
+	if t.Context, err = tuple.CanonicalContext(j.Context); err != nil {
+		return t, err
+	}
+	if j.Expires != "" {
+		at, err := time.Parse(time.RFC3339Nano, j.Expires)
+		if err != nil || !tuple.ValidExpiry(at) {
+			return t, &tuple.FieldError{Field: "expires", Value: j.Expires, Hint: "an expiry looks like 2030-01-02T15:04:05Z and must be between 1970 and 2261"}
+		}
+		t.Expires = at.UnixNano()
+	}
+	return t, t.Validate()
+}

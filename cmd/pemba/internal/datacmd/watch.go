@@ -1,0 +1,159 @@
+package datacmd
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+func newTupleWatchCommand(env *cli.Env) *cobra.Command {
+	w := &watch{env: env}
+	cmd := env.TenantCommand(&cobra.Command{
+		Use:   "watch",
+		Short: "Print changes of tuples and schemas as they happen",
+		Long: `Print changes as they happen, until Ctrl-C. All revisions are complete, in order and
+without gaps. "+ TUPLE" is a tuple that is new or has a new caveat or expiry, "- TUPLE" is a
+deleted tuple, and "schema changed" a new schema. When a tuple expires, nothing is printed
+until the cluster deletes it.
+With --tokens, "token TOKEN" follows each revision. Such a line also appears from time to
+time without changes; everything up to this token has been printed.
+
+The watch starts now or, with --from, after the revision of a token. If the connection
+breaks, it resumes automatically. When it ends, it prints the token to resume from to
+standard error. With --json, each revision is one line with its token.`,
+		Example: `  pemba tuple watch
+  pemba tuple watch --from $(pemba tuple export --out all.tuples) --types doc,folder --json`,
+		Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error { return w.run(ctx, s) })
+	cmd.Flags().StringVar(&w.from, "from", "", "start after the revision of this `TOKEN`")
+	cmd.Flags().StringSliceVar(&w.types, "types", nil, "only changes of objects of these `TYPES`, separated by commas")
+	cmd.Flags().StringVar(&w.filter, "filter", "", "only changes of tuples that match this `FILTER`, for example @user:eve")
+	cmd.Flags().BoolVar(&w.tokens, "tokens", false, "print the consistency token of each revision")
+	return cmd
+}
+
+// watch prints revisions, each when it is complete.
+type watch struct {
+	env    *cli.Env
+	from   string
+	types  []string
+	filter string
+	tokens bool
+
+	out     *bufio.Writer
+	chosen  *pb.TupleFilter   // what filter says, nil = all
+	token   string            // everything up to here has been printed
+	printed string            // the token that was printed last
+	changes []*pb.TupleChange // of a revision that has come in part
+	schema  bool
+}
+
+func (w *watch) run(ctx context.Context, s *cli.Servers) error {
+	var err error
+	if w.chosen, err = cli.OptionalFilter(w.filter); err != nil {
+		return err
+	}
+	w.out = bufio.NewWriter(w.env.Out)
+	f := &cli.Stream[pb.TupleServiceClient, pb.WatchRequest, pb.WatchResponse]{
+		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Watch,
+		NextRequest: w.request, Handle: w.take,
+		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout), OnDisconnect: w.lost,
+	}
+	r := s.NewRetry()
+	r.Endless = true
+	for {
+		if err := f.Run(ctx, r); err != nil || ctx.Err() != nil {
+			return cli.ResumeFrom(w.token, err)
+		}
+		w.lost(nil) // a server does not end a watch, unless it stops
+		if err := cli.Sleep(ctx, cli.FirstPause); err != nil {
+			return cli.ResumeFrom(w.token, err)
+		}
+	}
+}
+
+func (w *watch) request() *pb.WatchRequest {
+	w.changes, w.schema = w.changes[:0], false // an incomplete revision is sent again
+	return &pb.WatchRequest{Tenant: w.env.Tenant, From: w.from, ObjectTypes: w.types, Filter: w.chosen}
+}
+
+func (w *watch) lost(err error) {
+	why := ""
+	if err != nil {
+		why = ": " + cli.FormatError(err)
+	}
+	fmt.Fprintf(w.env.Err, "pemba: the watch was interrupted and resumes%s\n", why)
+}
+
+func (w *watch) take(reply *pb.WatchResponse) error {
+	w.changes = append(w.changes, reply.GetChanges()...)
+	w.schema = w.schema || reply.GetSchemaChanged()
+	if reply.GetToken() == "" {
+		return nil
+	}
+	err := w.print(reply.GetToken())
+	w.changes, w.schema = w.changes[:0], false
+	if err == nil {
+		err = w.out.Flush()
+	}
+	w.from, w.token = reply.GetToken(), reply.GetToken()
+	return err
+}
+
+// print prints the revision that has come.
+func (w *watch) print(token string) error {
+	empty := len(w.changes) == 0 && !w.schema
+	if empty && token == w.printed {
+		return nil
+	}
+	if w.env.JSON {
+		w.printed = token
+		return cli.PrintJSON(w.out, jsonRevision(w.changes, w.schema, token))
+	}
+	if w.schema {
+		w.out.WriteString("schema changed\n")
+	}
+	for _, c := range w.changes {
+		sign := "+ "
+		if c.GetOperation() == pb.TupleChange_OPERATION_DELETED {
+			sign = "- "
+		}
+		w.out.WriteString(sign)
+		w.out.WriteString(cli.TupleFrom(c.GetTuple()).String())
+		w.out.WriteByte('\n')
+	}
+	if w.tokens {
+		w.printed = token
+		w.out.WriteString("token " + token + "\n")
+	}
+	return nil
+}
+
+// revisionJSON is a revision as watch prints it with --json.
+type revisionJSON struct {
+	Changes []changeJSON `json:"changes,omitempty"`
+	Schema  bool         `json:"schema_changed,omitempty"`
+	Token   string       `json:"token"`
+}
+
+type changeJSON struct {
+	Operation string        `json:"operation"` // touched or deleted
+	Tuple     cli.TupleJSON `json:"tuple"`
+}
+
+func jsonRevision(changes []*pb.TupleChange, schema bool, token string) revisionJSON {
+	r := revisionJSON{Schema: schema, Token: token}
+	for _, c := range changes {
+		j := changeJSON{Operation: "touched", Tuple: cli.JsonTuple(cli.TupleFrom(c.GetTuple()))}
+		if c.GetOperation() == pb.TupleChange_OPERATION_DELETED {
+			j.Operation = "deleted"
+		}
+		r.Changes = append(r.Changes, j)
+	}
+	return r
+}

@@ -1,0 +1,126 @@
+package iamcmd
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	operationpb "github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+func newAccountCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("account", "Manage service accounts, the identities of programs",
+		newAccountListCommand(env), newAccountGetCommand(env), newAccountCreateCommand(env), newAccountUpdateCommand(env),
+		newAccountSuspendCommand(env), newAccountReactivateCommand(env), newAccountDeleteCommand(env))
+}
+
+var newAccounts = iampb.NewServiceAccountServiceClient
+
+func newAccountListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "list FOLDER", Short: "List the service accounts of a folder", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			return printRows(env.IO, "ID NAME STATUS DESCRIPTION", func(token string) ([]*iampb.ServiceAccount, string, error) {
+				r, err := cli.Call(ctx, s.Once, newAccounts, iampb.ServiceAccountServiceClient.List,
+					&iampb.ListServiceAccountsRequest{FolderId: args[0], PageSize: pageSize, PageToken: token})
+				return r.GetServiceAccounts(), r.GetNextPageToken(), err
+			}, func(m *iampb.ServiceAccount) []string {
+				return []string{m.GetId(), m.GetName(), accountStatus(m), m.GetDescription()}
+			})
+		})
+}
+
+func accountStatus(m *iampb.ServiceAccount) string { return strings.ToLower(m.GetStatus().String()) }
+
+func newAccountGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a service account", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			m, err := cli.Call(ctx, s.Once, newAccounts, iampb.ServiceAccountServiceClient.Get, &iampb.GetServiceAccountRequest{ServiceAccountId: args[0]})
+			if err != nil {
+				return err
+			}
+			return printFields(env.IO, m, "id", m.GetId(), "name", m.GetName(), "folder", m.GetFolderId(), "status", accountStatus(m),
+				"expires", timeText(m.GetExpiresAt()), "description", m.GetDescription(), "labels", labelsText(m.GetLabels()),
+				"created", timeText(m.GetCreatedAt()))
+		})
+}
+
+func newAccountCreateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	var folder string
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "create NAME --folder FOLDER", Short: "Create a service account; print its ID",
+		Example: "  pemba iam account create ci --folder b1g0123456789abcdefg --expires-at 2030-01-31T00:00:00Z",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		expires, err := about.expiry()
+		if err != nil {
+			return err
+		}
+		op, err := callOperation(ctx, s, "creating the account", newAccounts, iampb.ServiceAccountServiceClient.Create, &iampb.CreateServiceAccountRequest{
+			FolderId: folder, Name: args[0], Description: about.description, Labels: about.labels, ExpiresAt: expires,
+		})
+		return printCreated(env.IO, op, err, &iampb.ServiceAccount{})
+	})
+	about.add(cmd)
+	about.addExpiry(cmd)
+	cmd.Flags().StringVar(&folder, "folder", "", "`ID` of its folder")
+	return requireFlags(cmd, "folder")
+}
+
+func newAccountUpdateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a service account", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			mask, err := about.mask()
+			if err != nil {
+				return err
+			}
+			expires, err := about.expiry()
+			if err != nil {
+				return err
+			}
+			op, err := callOperation(ctx, s, "updating the account", newAccounts, iampb.ServiceAccountServiceClient.Update, &iampb.UpdateServiceAccountRequest{
+				ServiceAccountId: args[0], UpdateMask: mask, Name: about.name, Description: about.description, Labels: about.labels, ExpiresAt: expires,
+			})
+			return printOperation(env.IO, op, err)
+		})
+	about.addUpdate(cmd)
+	about.addExpiry(cmd)
+	return cmd
+}
+
+func newAccountSuspendCommand(env *cli.Env) *cobra.Command {
+	var reason string
+	cmd := accountChange(env, "suspend ID", "Suspend a service account, so that it cannot authenticate", func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
+		return callOperation(ctx, s, "suspending the account", newAccounts, iampb.ServiceAccountServiceClient.Suspend,
+			&iampb.SuspendServiceAccountRequest{ServiceAccountId: id, Reason: reason})
+	})
+	cmd.Flags().StringVar(&reason, "reason", "", "why")
+	return cmd
+}
+
+func newAccountReactivateCommand(env *cli.Env) *cobra.Command {
+	return accountChange(env, "reactivate ID", "Reactivate a suspended service account", func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
+		return callOperation(ctx, s, "reactivating the account", newAccounts, iampb.ServiceAccountServiceClient.Reactivate,
+			&iampb.ReactivateServiceAccountRequest{ServiceAccountId: id})
+	})
+}
+
+func newAccountDeleteCommand(env *cli.Env) *cobra.Command {
+	return accountChange(env, "delete ID", "Delete a service account with its keys and access bindings", func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
+		return callOperation(ctx, s, "deleting the account", newAccounts, iampb.ServiceAccountServiceClient.Delete,
+			&iampb.DeleteServiceAccountRequest{ServiceAccountId: id})
+	})
+}
+
+// accountChange is a command that does something to one account.
+func accountChange(env *cli.Env, use, short string, do func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error)) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: use, Short: short, Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			op, err := do(ctx, s, args[0])
+			return printOperation(env.IO, op, err)
+		})
+}

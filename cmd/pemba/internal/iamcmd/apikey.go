@@ -1,0 +1,144 @@
+package iamcmd
+
+import (
+	"cmp"
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+func newAPIKeyCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("api-key", "Manage API keys, fixed secrets with which service accounts call services",
+		newAPIKeyListCommand(env), newAPIKeyGetCommand(env), newAPIKeyCreateCommand(env), newAPIKeyUpdateCommand(env), newAPIKeyDeleteCommand(env), newAPIKeyScopesCommand(env))
+}
+
+var newAPIKeys = iampb.NewApiKeyServiceClient
+
+func newAPIKeyListCommand(env *cli.Env) *cobra.Command {
+	var account string
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "list", Short: "List the API keys of a service account, by default of the caller", Args: cli.ExactArgs(0)},
+		func(ctx context.Context, s *cli.Servers, _ []string) error {
+			return printRows(env.IO, "ID SECRET SCOPES LAST-USED DESCRIPTION", func(token string) ([]*iampb.ApiKey, string, error) {
+				r, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.List,
+					&iampb.ListApiKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
+				return r.GetApiKeys(), r.GetNextPageToken(), err
+			}, func(k *iampb.ApiKey) []string {
+				return []string{k.GetId(), k.GetMaskedSecret(), scopesText(k), cmp.Or(timeText(k.GetLastUsedAt()), "never"), k.GetDescription()}
+			})
+		})
+	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account")
+	return cmd
+}
+
+func scopesText(k *iampb.ApiKey) string {
+	if len(k.GetScopes()) == 0 {
+		return "default"
+	}
+	return strings.Join(k.GetScopes(), ",")
+}
+
+func apiKeyFields(k *iampb.ApiKey) []string {
+	return []string{
+		"id", k.GetId(), "account", k.GetServiceAccountId(), "scopes", scopesText(k), "expires", timeText(k.GetExpiresAt()),
+		"description", k.GetDescription(), "created", timeText(k.GetCreatedAt()), "last used", timeText(k.GetLastUsedAt()),
+	}
+}
+
+func newAPIKeyGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print an API key without its secret", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			k, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.Get, &iampb.GetApiKeyRequest{ApiKeyId: args[0]})
+			if err != nil {
+				return err
+			}
+			return printFields(env.IO, k, apiKeyFields(k)...)
+		})
+}
+
+// apiKeyFlags are the flags that describe an API key.
+type apiKeyFlags struct {
+	metadataFlags
+	scopes []string
+}
+
+func (o *apiKeyFlags) add(cmd *cobra.Command) {
+	o.cmd = cmd
+	o.addExpiry(cmd)
+	cmd.Flags().StringVar(&o.description, "description", "", "description, up to 256 characters")
+	cmd.Flags().StringSliceVar(&o.scopes, "scopes", nil, "`SCOPE,...` that limit what the key can be used for")
+}
+
+func newAPIKeyCreateCommand(env *cli.Env) *cobra.Command {
+	var account string
+	var o apiKeyFlags
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "create [--account ACCOUNT]", Short: "Create an API key for a service account; print its ID and secret",
+		Long: `Create an API key for a service account; print its ID and secret. The secret cannot be
+shown again. Callers of your services send it as "Authorization: Api-Key SECRET".
+Without --scopes, the key has the default ones. "pemba iam api-key scopes" lists all.`,
+		Example: "  pemba iam api-key create --account aje0123456789abcdefg --scopes pemba.services",
+		Args:    cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		expires, err := o.expiry()
+		if err != nil {
+			return err
+		}
+		r, err := callMutation(ctx, s, "creating the API key", newAPIKeys, iampb.ApiKeyServiceClient.Create,
+			&iampb.CreateApiKeyRequest{ServiceAccountId: account, Description: o.description, Scopes: o.scopes, ExpiresAt: expires})
+		if err != nil {
+			return err
+		}
+		return printFields(env.IO, r, "id", r.GetApiKey().GetId(), "secret", r.GetSecret())
+	})
+	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account (default: the caller)")
+	o.add(cmd)
+	return cmd
+}
+
+func newAPIKeyUpdateCommand(env *cli.Env) *cobra.Command {
+	var o apiKeyFlags
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Change the description, scopes or expiry of an API key", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			mask, err := o.mask("scopes")
+			if err != nil {
+				return err
+			}
+			expires, err := o.expiry()
+			if err != nil {
+				return err
+			}
+			op, err := callOperation(ctx, s, "updating the API key", newAPIKeys, iampb.ApiKeyServiceClient.Update, &iampb.UpdateApiKeyRequest{
+				ApiKeyId: args[0], UpdateMask: mask, Description: o.description, Scopes: o.scopes, ExpiresAt: expires,
+			})
+			return printOperation(env.IO, op, err)
+		})
+	o.add(cmd)
+	return cmd
+}
+
+func newAPIKeyDeleteCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "delete ID", Short: "Delete an API key; services refuse it from then on", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			op, err := callOperation(ctx, s, "deleting the API key", newAPIKeys, iampb.ApiKeyServiceClient.Delete, &iampb.DeleteApiKeyRequest{ApiKeyId: args[0]})
+			return printOperation(env.IO, op, err)
+		})
+}
+
+func newAPIKeyScopesCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "scopes", Short: "List the scopes that API keys can have", Args: cli.ExactArgs(0)},
+		func(ctx context.Context, s *cli.Servers, _ []string) error {
+			return printRows(env.IO, "SCOPE", func(token string) ([]*wrapperspb.StringValue, string, error) {
+				r, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.ListScopes, &iampb.ListApiKeyScopesRequest{PageSize: pageSize, PageToken: token})
+				var page []*wrapperspb.StringValue
+				for _, scope := range r.GetScopes() {
+					page = append(page, wrapperspb.String(scope))
+				}
+				return page, r.GetNextPageToken(), err
+			}, func(scope *wrapperspb.StringValue) []string { return []string{scope.GetValue()} })
+		})
+}

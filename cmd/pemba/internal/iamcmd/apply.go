@@ -1,0 +1,206 @@
+package iamcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/iam/catalogue"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
+)
+
+// applyOptions are the flags of apply.
+type applyOptions struct {
+	yes, dryRun, prune bool
+}
+
+func newApplyCommand(env *cli.Env) *cobra.Command {
+	o := &applyOptions{}
+	var files []*iamfile.Declaration
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "apply FILE...", Short: "Change the IAM so that it has what YAML files declare",
+		Long: `Change the IAM so that it has what YAML files declare: clouds, folders, service accounts,
+groups, users, roles, access bindings and more. It prints the changes and asks before it
+makes them. What the files do not mention stays, unless --prune is set. "pemba iam export"
+writes such a file. "-" reads standard input.
+
+With --dry-run, it only prints the changes. The exit status is then 0 if there are none,
+1 if there are some, and 2 on an error. You then need permissions only to read.
+
+--prune deletes what the files do not list, but only in the sections that they have. Folders
+and clouds are deleted after one day. The account that runs the command, its access
+bindings and the last owners always stay.`,
+		Example: "  pemba iam apply acme.yaml --dry-run",
+		Args:    cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return runApply(ctx, env.IO, fileServer{s}, files, o)
+	})
+	onServer := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if slices.Contains(args, "-") && !o.yes && !o.dryRun {
+			return cli.UsageError(cmd, `with "-", standard input cannot answer the question; use --yes or --dry-run`)
+		}
+		var err error
+		if files, err = readDeclarations(env.IO, args); err != nil {
+			return err
+		}
+		return onServer(cmd, args)
+	}
+	cmd.Flags().BoolVar(&o.yes, "yes", false, "make the changes without asking")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "only print the changes; exit with 1 if there are some")
+	cmd.Flags().BoolVar(&o.prune, "prune", false, "delete what the files do not list, in the sections that they have")
+	return cmd
+}
+
+// readDeclarations reads all files, and prints everything that is wrong with them.
+func readDeclarations(stdio *cli.IO, names []string) ([]*iamfile.Declaration, error) {
+	var all []*iamfile.Declaration
+	var mistakes iamfile.Mistakes
+	for _, name := range names {
+		data, err := stdio.ReadFile(name)
+		if err != nil {
+			return nil, err
+		}
+		found, wrong := iamfile.Parse(name, data)
+		all, mistakes = append(all, found...), append(mistakes, wrong...)
+	}
+	if len(mistakes) > 0 {
+		return nil, reportErrors(stdio, mistakes)
+	}
+	return all, nil
+}
+
+// reportErrors prints all mistakes or missing permissions, one a line.
+func reportErrors(stdio *cli.IO, err error) error {
+	var mistakes iamfile.Mistakes
+	var missing iamfile.MissingPermissions
+	switch {
+	case errors.As(err, &mistakes):
+	case errors.As(err, &missing):
+		fmt.Fprintln(stdio.Err, "pemba: nothing was done, because you lack these permissions:")
+	default:
+		return err
+	}
+	for line := range strings.SplitSeq(err.Error(), "\n") {
+		fmt.Fprintln(stdio.Err, line)
+	}
+	return cli.ExitStatus(cli.ExitError)
+}
+
+// callerIn returns the subject of the token that requests with ctx have.
+func callerIn(ctx context.Context) iam.Subject {
+	md, _ := metadata.FromOutgoingContext(ctx)
+	claims, _ := credential.ReadClaims(strings.TrimPrefix(strings.Join(md.Get("authorization"), ""), "Bearer "))
+	return iam.Subject{Type: iam.SubjectType(claims.SubjectType), ID: claims.SubjectID}
+}
+
+func parsedCatalogue(ctx context.Context, s *cli.Servers) (*catalogue.Catalogue, error) {
+	source, err := readCatalogue(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	return catalogue.Parse(source)
+}
+
+func runApply(ctx context.Context, stdio *cli.IO, f fileServer, files []*iamfile.Declaration, o *applyOptions) error {
+	roles, err := parsedCatalogue(ctx, f.Servers)
+	if err != nil {
+		return err
+	}
+	caller := callerIn(ctx)
+	if caller.ID == "" {
+		return errors.New("this program cannot read the IAM token, so it cannot protect the account that runs it; use the version of the server")
+	}
+	plan, err := iamfile.NewPlan(ctx, f, files, iamfile.Options{Catalogue: roles, Caller: caller, Prune: o.prune, DryRun: o.dryRun})
+	if err != nil {
+		return reportErrors(stdio, err)
+	}
+	changes, err := printPlan(stdio, plan)
+	switch {
+	case err != nil || changes == 0:
+		return err
+	case o.dryRun:
+		return cli.ExitStatus(cli.ExitNo)
+	case !o.yes:
+		if err := stdio.Confirm(ctx, fmt.Sprintf("Changes: %d. Continue? [y/N] ", changes)); err != nil {
+			return err
+		}
+	}
+	return applyChanges(ctx, stdio, f, plan, changes)
+}
+
+// plannedJSON is a change with --json. It is printed when it is planned and when it is done.
+type plannedJSON struct {
+	Change string `json:"change"`
+	Done   bool   `json:"done"`
+}
+
+func printStep(stdio *cli.IO, step *iamfile.Step, done bool) error {
+	for _, line := range step.Lines() {
+		var err error
+		switch {
+		case stdio.JSON:
+			err = cli.PrintJSON(stdio.Out, plannedJSON{line, done})
+		case done:
+			_, err = fmt.Fprintln(stdio.Out, "done: "+line)
+		default:
+			_, err = fmt.Fprintln(stdio.Out, line)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// printPlan prints a plan and returns the number of its changes.
+func printPlan(stdio *cli.IO, plan *iamfile.Plan) (changes int, err error) {
+	for _, step := range plan.Steps {
+		changes += len(step.Lines())
+		if err := printStep(stdio, step, false); err != nil {
+			return 0, err
+		}
+	}
+	for _, text := range plan.Kept {
+		fmt.Fprintln(stdio.Err, text)
+	}
+	if plan.Unlisted > 0 {
+		fmt.Fprintf(stdio.Err, "not in the files: %d; --prune --dry-run shows what --prune would delete\n", plan.Unlisted)
+	}
+	if changes == 0 && !stdio.JSON {
+		_, err = fmt.Fprintln(stdio.Out, "nothing to change")
+	}
+	return changes, err
+}
+
+// applyChanges carries out a plan and prints what is done.
+func applyChanges(ctx context.Context, stdio *cli.IO, f fileServer, plan *iamfile.Plan, changes int) error {
+	done := 0
+	for _, step := range plan.Steps {
+		err := ctx.Err()
+		if err == nil {
+			err = f.do(ctx, step)
+		}
+		if err != nil {
+			where := step.Lines()[0]
+			if d := step.Node.Want; d != nil {
+				where = d.Place.String() + ": " + where
+			}
+			return &cli.HintError{Err: fmt.Errorf("%s: %w", where, err), OnSignal: true,
+				Hint: fmt.Sprintf("%d of %d changes were made; run the command again to make the others", done, changes)}
+		}
+		done += len(step.Lines())
+		if err := printStep(stdio, step, true); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package iamcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newAuditCommand(env *cli.Env) *cobra.Command {
+	var on string
+	var since cli.TimeFlag
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "audit", Short: "Print who has changed what, and which calls were refused",
+		Long: `Print changes and refused calls, oldest first. You see the events of resources on which you
+have the permission audit-trails.events.list, for example with the role auditor. With
+--json, the output has the format of the vendor's audit logs.`,
+		Example: "  pemba iam audit --on folder/b1g0123456789abcdefg --since 168h",
+		Args:    cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		request := &iamv1.ListAuditEventsRequest{PageSize: pageSize, Since: since.Proto()}
+		if on != "" {
+			var err error
+			if request.Resource, err = parseResource(on); err != nil {
+				return err
+			}
+		}
+		missing := ""
+		err := printRows(env.IO, "TIME EVENT STATUS BY RESOURCE", func(token string) ([]*iamv1.AuditEvent, string, error) {
+			request.PageToken = token
+			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAuditEvents, request)
+			if len(r.GetMissingMembers()) > 0 {
+				missing = strings.Join(r.GetMissingMembers(), ", ")
+			}
+			return r.GetEvents(), r.GetNextPageToken(), err
+		}, eventCells)
+		if missing != "" {
+			fmt.Fprintf(env.Err, "pemba: calls that these members have refused are missing, because they do not answer: %s\n", missing)
+		}
+		return err
+	})
+	cmd.Flags().StringVar(&on, "on", "", "only events of this `RESOURCE` and everything below it")
+	cmd.Flags().Var(&since, "since", "only events at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
+	return cmd
+}
+
+func eventCells(e *iamv1.AuditEvent) []string {
+	by := "system"
+	if who := e.GetAuthentication(); who != nil {
+		by = strings.TrimSpace(who.GetSubjectId() + " " + who.GetSubjectName())
+		if by == "" {
+			by = "unknown"
+		}
+	}
+	on := ""
+	if path := e.GetResourceMetadata().GetPath(); len(path) > 0 {
+		last := path[len(path)-1]
+		on = last.GetResourceType() + "/" + last.GetResourceId()
+	}
+	return []string{timeText(e.GetEventTime()), strings.TrimPrefix(e.GetEventType(), "yandex.cloud.audit."), e.GetEventStatus(), by, on}
+}

@@ -1,0 +1,213 @@
+package iamcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// authorizeOptions are the flags of "pemba iam authorize".
+type authorizeOptions struct {
+	cli.ConsistencyFlags
+	token     string
+	anonymous bool
+	explain   bool
+}
+
+func newAuthorizeCommand(env *cli.Env) *cobra.Command {
+	o := &authorizeOptions{}
+	cmd := serverKeyCommand(env, &cobra.Command{
+		Use: "authorize RESOURCE[,PARENT...] PERMISSION [SUBJECT]", Short: "Check whether a caller has a permission on a resource",
+		Long: `Check whether a caller has a permission on a resource, as your services do on every
+request. The caller is the subject or the owner of the IAM token or API key in --token. If
+the server requires keys, the command needs one, like "pemba check". If a resource is not
+registered, add its parents: RESOURCE,PARENT. It prints allowed or denied. The exit
+status is 0 if allowed, 1 if denied, and 2 on an error, such as a revoked token.`,
+		Example: `  pemba iam authorize folder/b1g0123456789abcdefg compute.instances.create serviceAccount:aje0123456789abcdefg
+  pemba iam authorize compute.disk/d1,folder/b1g0123456789abcdefg compute.disks.get --token "$TOKEN" --explain`,
+		Args: betweenArgs(2, 3),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		if err := readToken(env.IO, &o.token); err != nil {
+			return err
+		}
+		r, err := o.request(args)
+		if err != nil {
+			return err
+		}
+		reply, err := cli.Call(ctx, s.Once, iamv1.NewAccessServiceClient, iamv1.AccessServiceClient.Authorize, r)
+		if err != nil {
+			return err
+		}
+		return printAuthorized(env.IO, reply)
+	})
+	cmd.Flags().StringVar(&o.token, "token", "", "IAM `TOKEN` or API key of the caller; \"-\" reads it from standard input")
+	cmd.Flags().BoolVar(&o.anonymous, "anonymous", false, "check for a caller who is not authenticated")
+	cmd.Flags().BoolVar(&o.explain, "explain", false, "print the access binding that allows it, or the resources that have none")
+	o.ConsistencyFlags.Add(cmd)
+	return cmd
+}
+
+// request is the question in args.
+func (o *authorizeOptions) request(args []string) (*iamv1.AuthorizeRequest, error) {
+	r := &iamv1.AuthorizeRequest{Permission: args[1], Explain: o.explain}
+	var err error
+	if r.Consistency, err = o.Message(); err != nil {
+		return nil, err
+	}
+	for text := range strings.SplitSeq(args[0], ",") {
+		on, err := parseResource(text)
+		if err != nil {
+			return nil, err
+		}
+		r.ResourcePath = append(r.ResourcePath, on)
+	}
+	switch {
+	case len(args) == 3 && o.token == "" && !o.anonymous:
+		who, err := parseSubjectID(args[2])
+		r.Identity = &iamv1.AuthorizeRequest_Subject{Subject: who}
+		return r, err
+	case len(args) == 2 && o.token != "" && !o.anonymous:
+		r.Identity = &iamv1.AuthorizeRequest_IamToken{IamToken: o.token}
+		if credential.IsAPIKey(o.token) {
+			r.Identity = &iamv1.AuthorizeRequest_ApiKey{ApiKey: o.token}
+		}
+		return r, nil
+	case len(args) == 2 && o.token == "" && o.anonymous:
+		r.Identity = &iamv1.AuthorizeRequest_Anonymous{Anonymous: &iamv1.Anonymous{}}
+		return r, nil
+	}
+	return nil, errors.New("the caller is missing or ambiguous; use exactly one of a subject, --token and --anonymous")
+}
+
+func printAuthorized(stdio *cli.IO, r *iamv1.AuthorizeResponse) error {
+	var err error
+	if stdio.JSON {
+		err = cli.PrintJSON(stdio.Out, jsonAuthorized(r))
+	} else {
+		_, err = fmt.Fprintln(stdio.Out, cli.DecisionName(r.GetDecision()))
+		switch {
+		case err != nil:
+		case r.GetGrant() != nil:
+			err = printGrants(stdio, []*iamv1.Grant{r.GetGrant()})
+		case r.GetMissingScope() != nil:
+			_, err = fmt.Fprintln(stdio.Out, missingScopeText(r.GetMissingScope()))
+		case len(r.GetResourcePath()) > 0:
+			_, err = fmt.Fprintln(stdio.Out, noGrantText(r.GetResourcePath()))
+		}
+	}
+	if err == nil && r.GetDecision() != pb.Decision_DECISION_ALLOWED {
+		err = cli.ExitStatus(cli.ExitNo)
+	}
+	return err
+}
+
+// missingScopeText says which scope would let an API key be used.
+func missingScopeText(m *iamv1.MissingScope) string {
+	if len(m.GetAnyOf()) == 0 {
+		return "API keys cannot be used for it; use an IAM token"
+	}
+	return "the API key lacks the scope " + strings.Join(m.GetAnyOf(), " or ")
+}
+
+// noGrantText says why no subject has the permission on a path: there is no access binding, or the
+// last resource of the path is unknown.
+func noGrantText(path []*iamv1.Resource) string {
+	var names []string
+	for _, on := range path {
+		names = append(names, resourceText(on))
+	}
+	text := "no access binding on " + strings.Join(names, ", ") + " grants it"
+	if top := path[len(path)-1]; top.GetKind() != iam.OrganizationKind {
+		text += "; " + resourceText(top) + " is unknown; check its kind and ID"
+	}
+	return text
+}
+
+// authorizedJSON is the answer to authorize with --json.
+type authorizedJSON struct {
+	Decision     string     `json:"decision"`
+	Subject      string     `json:"subject,omitempty"`
+	Impersonator string     `json:"impersonator,omitempty"`
+	Grant        *grantJSON `json:"grant,omitempty"`
+	Path         []string   `json:"resource_path,omitempty"`
+	Scopes       *[]string  `json:"missing_scope,omitempty"` // the API key needs one of them
+	Token        string     `json:"token"`
+}
+
+// grantJSON is an access binding with its resource.
+type grantJSON struct {
+	Role     string `json:"role_id"`
+	Subject  string `json:"subject"`
+	Resource string `json:"resource"`
+}
+
+func jsonAuthorized(r *iamv1.AuthorizeResponse) authorizedJSON {
+	j := authorizedJSON{
+		Decision: cli.DecisionName(r.GetDecision()), Subject: subjectOrNil(r.GetCaller().GetSubject()),
+		Impersonator: subjectOrNil(r.GetCaller().GetImpersonator()), Token: r.GetToken(),
+	}
+	if g := r.GetGrant(); g != nil {
+		cells := grantCells(g)
+		j.Grant = &grantJSON{cells[0], cells[1], cells[2]}
+	}
+	if m := r.GetMissingScope(); m != nil {
+		scopes := append([]string{}, m.GetAnyOf()...)
+		j.Scopes = &scopes
+	}
+	for _, on := range r.GetResourcePath() {
+		j.Path = append(j.Path, resourceText(on))
+	}
+	return j
+}
+
+// subjectOrNil is subjectText, or "" without a subject.
+func subjectOrNil(s *iamv1.Subject) string {
+	if s == nil {
+		return ""
+	}
+	return subjectText(s)
+}
+
+func newAuthenticateCommand(env *cli.Env) *cobra.Command {
+	var c cli.ConsistencyFlags
+	cmd := serverKeyCommand(env, &cobra.Command{
+		Use: "authenticate TOKEN", Short: "Print the owner of an IAM token or an API key",
+		Long: `Print the owner of an IAM token or an API key; "-" reads it from standard input. If the
+server requires keys, the command needs one, like "pemba check".`,
+		Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		token, err := tokenArgument(env.IO, args[0])
+		if err != nil {
+			return err
+		}
+		consistency, err := c.Message()
+		if err != nil {
+			return err
+		}
+		request := &iamv1.AuthenticateRequest{IamToken: token, Consistency: consistency}
+		if credential.IsAPIKey(token) {
+			request.IamToken, request.ApiKey = "", token
+		}
+		r, err := cli.Call(ctx, s.Once, iamv1.NewAccessServiceClient, iamv1.AccessServiceClient.Authenticate, request)
+		if err != nil {
+			return err
+		}
+		return printCaller(env.IO, r.GetCaller())
+	})
+	c.Add(cmd)
+	return cmd
+}
+
+func printCaller(stdio *cli.IO, c *iamv1.Caller) error {
+	return printFields(stdio, c, "subject", subjectOrNil(c.GetSubject()), "impersonated by", subjectOrNil(c.GetImpersonator()), "key", c.GetKeyId(),
+		"token", c.GetTokenId(), "expires", unixText(c.GetExpiresAt()))
+}

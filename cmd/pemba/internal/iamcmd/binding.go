@@ -1,0 +1,153 @@
+package iamcmd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newBindingCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("binding", "Manage access bindings: the roles that are granted on resources",
+		newBindingListCommand(env),
+		newBindingDeltaCommand(env, "add", "Grant a role on a resource and everything below it", iamv1.AccessBindingDelta_ACTION_ADD),
+		newBindingDeltaCommand(env, "remove", "Revoke a role on a resource", iamv1.AccessBindingDelta_ACTION_REMOVE),
+		newBindingSetCommand(env))
+}
+
+func newBindingListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "list RESOURCE", Short: "List the access bindings of a resource",
+		Long: `List the access bindings of a resource, one "ROLE SUBJECT" per line, in the format of
+"pemba iam binding set". Inherited access bindings are not included; "pemba iam what"
+shows them.`,
+		Example: "  pemba iam binding list folder/b1g0123456789abcdefg",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		return printRows(env.IO, "", func(token string) ([]*iamv1.AccessBinding, string, error) {
+			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListAccessBindings,
+				&iamv1.ListAccessBindingsRequest{Resource: on, PageSize: pageSize, PageToken: token})
+			return r.GetAccessBindings(), r.GetNextPageToken(), err
+		}, func(b *iamv1.AccessBinding) []string { return []string{b.GetRoleId(), subjectText(b.GetSubject())} })
+	})
+}
+
+func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.AccessBindingDelta_Action) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: verb + " RESOURCE ROLE SUBJECT...", Short: short,
+		Long:    short + ". It prints the access bindings that changed.",
+		Example: "  pemba iam binding " + verb + " folder/b1g0123456789abcdefg compute.editor serviceAccount:aje0123456789abcdefg",
+		Args:    cli.MinArgs(3),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		r := &iamv1.UpdateAccessBindingsRequest{Resource: on}
+		var from []cli.Input
+		for _, text := range args[2:] {
+			from = append(from, cli.Input{Text: text})
+			who, err := parseSubjectID(text)
+			if err != nil {
+				return err
+			}
+			r.AccessBindingDeltas = append(r.AccessBindingDeltas, &iamv1.AccessBindingDelta{Action: action, AccessBinding: &iamv1.AccessBinding{RoleId: args[1], Subject: who}})
+		}
+		reply, err := callMutation(ctx, s, "the change", newAdmin, iamv1.AdminServiceClient.UpdateAccessBindings, r)
+		if err != nil {
+			return cli.WithInputs(err, from)
+		}
+		return printDeltas(env.IO, reply.GetEffectiveDeltas())
+	})
+}
+
+func newBindingSetCommand(env *cli.Env) *cobra.Command {
+	var empty bool
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "set RESOURCE FILE", Short: "Replace the access bindings of a resource with those in a file",
+		Long: `Atomically replace the access bindings of a resource with those in a file, one "ROLE
+SUBJECT" per line. Lines that begin with "//" are comments; "-" reads standard input. It
+prints the access bindings that changed. A file without access bindings is an error
+unless --empty is set.`,
+		Example: "  pemba iam binding set folder/b1g0123456789abcdefg bindings.txt",
+		Args:    cli.ExactArgs(2),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		bindings, from, err := readBindings(env.IO, args[1])
+		switch {
+		case err != nil:
+			return err
+		case len(bindings) == 0 && !empty:
+			return fmt.Errorf("the file has no access bindings, so this would revoke all of %s; use --empty to do that", resourceText(on))
+		}
+		reply, err := callMutation(ctx, s, "the change", newAdmin, iamv1.AdminServiceClient.SetAccessBindings,
+			&iamv1.SetAccessBindingsRequest{Resource: on, AccessBindings: bindings})
+		if err != nil {
+			return cli.WithInputs(err, from)
+		}
+		return printDeltas(env.IO, reply.GetEffectiveDeltas())
+	})
+	cmd.Flags().BoolVar(&empty, "empty", false, "revoke all access bindings if the file has none")
+	return cmd
+}
+
+// readBindings reads one "ROLE SUBJECT" a line, and says where each stands.
+func readBindings(stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Input, error) {
+	data, err := stdio.ReadFile(file)
+	if err != nil {
+		return nil, nil, err
+	}
+	if file == "-" {
+		file = ""
+	}
+	var out []*iamv1.AccessBinding
+	var from []cli.Input
+	var wrong error
+	err = cli.ReadLines(bytes.NewReader(data), file, func(in cli.Input) bool {
+		words := strings.Fields(in.Text)
+		if len(words) != 2 {
+			wrong = in.WrapError(fmt.Errorf("%q: expected ROLE SUBJECT, for example viewer userAccount:ID", in.Text))
+			return false
+		}
+		who, err := parseSubjectID(words[1])
+		if err != nil {
+			wrong = in.WrapError(err)
+			return false
+		}
+		out, from = append(out, &iamv1.AccessBinding{RoleId: words[0], Subject: who}), append(from, in)
+		return true
+	})
+	return out, from, errors.Join(err, wrong)
+}
+
+func printDeltas(stdio *cli.IO, deltas []*iamv1.AccessBindingDelta) error {
+	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
+	for _, d := range deltas {
+		if stdio.JSON {
+			if err := cli.PrintSparseMessage(stdio.Out, d); err != nil {
+				return err
+			}
+			continue
+		}
+		what := "granted"
+		if d.GetAction() == iamv1.AccessBindingDelta_ACTION_REMOVE {
+			what = "revoked"
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\n", what, d.GetAccessBinding().GetRoleId(), subjectText(d.GetAccessBinding().GetSubject()))
+	}
+	return w.Flush()
+}

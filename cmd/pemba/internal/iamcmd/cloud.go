@@ -1,0 +1,100 @@
+package iamcmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+	rmpb "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+func newCloudCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("cloud", "Manage clouds, which contain folders",
+		newCloudListCommand(env), newCloudGetCommand(env), newCloudCreateCommand(env), newCloudUpdateCommand(env), newCloudDeleteCommand(env))
+}
+
+var newClouds = rmpb.NewCloudServiceClient
+
+func newCloudListCommand(env *cli.Env) *cobra.Command {
+	var organization string
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "list", Short: "List the clouds that the caller may view", Args: cli.ExactArgs(0)},
+		func(ctx context.Context, s *cli.Servers, _ []string) error {
+			return printRows(env.IO, "ID NAME ORGANIZATION LABELS", func(token string) ([]*rmpb.Cloud, string, error) {
+				r, err := cli.Call(ctx, s.Once, newClouds, rmpb.CloudServiceClient.List,
+					&rmpb.ListCloudsRequest{OrganizationId: organization, PageSize: pageSize, PageToken: token})
+				return r.GetClouds(), r.GetNextPageToken(), err
+			}, func(c *rmpb.Cloud) []string {
+				return []string{c.GetId(), c.GetName(), c.GetOrganizationId(), labelsText(c.GetLabels())}
+			})
+		})
+	cmd.Flags().StringVar(&organization, "organization", "", "only clouds of the organization with this `ID`")
+	return cmd
+}
+
+func newCloudGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a cloud", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			c, err := cli.Call(ctx, s.Once, newClouds, rmpb.CloudServiceClient.Get, &rmpb.GetCloudRequest{CloudId: args[0]})
+			if err != nil {
+				return err
+			}
+			return printFields(env.IO, c, "id", c.GetId(), "name", c.GetName(), "organization", c.GetOrganizationId(),
+				"description", c.GetDescription(), "labels", labelsText(c.GetLabels()), "created", timeText(c.GetCreatedAt()))
+		})
+}
+
+func newCloudCreateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	var organization string
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "create NAME --organization ORGANIZATION", Short: "Create a cloud owned by the caller; print its ID",
+		Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		op, err := callOperation(ctx, s, "creating the cloud", newClouds, rmpb.CloudServiceClient.Create, &rmpb.CreateCloudRequest{
+			OrganizationId: organization, Name: args[0], Description: about.description, Labels: about.labels,
+		})
+		return printCreated(env.IO, op, err, &rmpb.Cloud{})
+	})
+	about.add(cmd)
+	cmd.Flags().StringVar(&organization, "organization", "", "`ID` of its organization")
+	return requireFlags(cmd, "organization")
+}
+
+func newCloudUpdateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a cloud", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			mask, err := about.mask()
+			if err != nil {
+				return err
+			}
+			op, err := callOperation(ctx, s, "updating the cloud", newClouds, rmpb.CloudServiceClient.Update, &rmpb.UpdateCloudRequest{
+				CloudId: args[0], UpdateMask: mask, Name: about.name, Description: about.description, Labels: about.labels,
+			})
+			return printOperation(env.IO, op, err)
+		})
+	about.addUpdate(cmd)
+	return cmd
+}
+
+func newCloudDeleteCommand(env *cli.Env) *cobra.Command {
+	var when lateDeletion
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "delete ID", Short: "Delete a cloud with everything in it",
+		Long: `Delete a cloud with everything in it: after one day, at the time in --after, or
+immediately with --now. Until then it is read-only, and "pemba iam operation cancel"
+cancels the deletion. Only its owners may do this.`,
+		Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		after, err := when.after()
+		if err != nil {
+			return err
+		}
+		op, err := callOperation(ctx, s, "deleting the cloud", newClouds, rmpb.CloudServiceClient.Delete,
+			&rmpb.DeleteCloudRequest{CloudId: args[0], DeleteAfter: after})
+		return printOperation(env.IO, op, err)
+	})
+	when.add(cmd)
+	return cmd
+}

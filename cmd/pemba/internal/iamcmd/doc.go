@@ -1,0 +1,2 @@
+// Package iamcmd has the commands below "pemba iam".
+package iamcmd

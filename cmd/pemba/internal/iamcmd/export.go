@@ -1,0 +1,35 @@
+package iamcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
+)
+
+func newExportCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "export [ORGANIZATION...]", Short: "Print a YAML file for \"pemba iam apply\" that declares what organizations have",
+		Long: `Print a YAML file for "pemba iam apply" that declares what the organizations with these
+names have, or all that the caller may view. The file contains no keys and no resources of
+your services, so it is no backup. What it cannot declare is listed on standard error.`,
+		Example: "  pemba iam export acme > acme.yaml",
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		roles, err := parsedCatalogue(ctx, s)
+		if err != nil {
+			return err
+		}
+		file, left, err := iamfile.Export(ctx, fileServer{s}, roles, args)
+		if err != nil {
+			return reportErrors(env.IO, err)
+		}
+		for _, text := range left {
+			fmt.Fprintln(env.Err, "not in the file: "+text)
+		}
+		_, err = env.Out.Write(file)
+		return err
+	})
+}

@@ -1,0 +1,72 @@
+package iamcmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+	workloadpb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/workload"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+func newFederatedCredentialCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("federated-credential", "Manage federated credentials, which let workloads act as service accounts",
+		newFederatedCredentialListCommand(env), newFederatedCredentialGetCommand(env), newFederatedCredentialCreateCommand(env), newFederatedCredentialDeleteCommand(env))
+}
+
+var newFederatedCredentials = workloadpb.NewFederatedCredentialServiceClient
+
+func newFederatedCredentialListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "list ACCOUNT", Short: "List the federated credentials of a service account", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			return printRows(env.IO, "ID FEDERATION SUBJECT", func(token string) ([]*workloadpb.FederatedCredential, string, error) {
+				r, err := cli.Call(ctx, s.Once, newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.List,
+					&workloadpb.ListFederatedCredentialsRequest{ServiceAccountId: args[0], PageSize: pageSize, PageToken: token})
+				return r.GetFederatedCredentials(), r.GetNextPageToken(), err
+			}, func(k *workloadpb.FederatedCredential) []string {
+				return []string{k.GetId(), k.GetFederationId(), k.GetExternalSubjectId()}
+			})
+		})
+}
+
+func newFederatedCredentialGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a federated credential", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			k, err := cli.Call(ctx, s.Once, newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Get,
+				&workloadpb.GetFederatedCredentialRequest{FederatedCredentialId: args[0]})
+			if err != nil {
+				return err
+			}
+			return printFields(env.IO, k, "id", k.GetId(), "account", k.GetServiceAccountId(), "federation", k.GetFederationId(),
+				"subject", k.GetExternalSubjectId(), "created", timeText(k.GetCreatedAt()))
+		})
+}
+
+func newFederatedCredentialCreateCommand(env *cli.Env) *cobra.Command {
+	var r workloadpb.CreateFederatedCredentialRequest
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "create --account ACCOUNT --federation FEDERATION --subject SUBJECT", Short: "Let a workload act as a service account; print the ID of the credential",
+		Long: `Let a workload act as a service account; print the ID of the credential. The subject is the
+claim "sub" of the workload's ID tokens. It must match exactly.`,
+		Example: `  pemba iam federated-credential create --account aje0123456789abcdefg --federation ajo0123456789abcdefg \
+    --subject repo:acme/shop:ref:refs/heads/main`,
+		Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		op, err := callOperation(ctx, s, "creating the credential", newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Create, &r)
+		return printCreated(env.IO, op, err, &workloadpb.FederatedCredential{})
+	})
+	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "`ID` of the service account")
+	cmd.Flags().StringVar(&r.FederationId, "federation", "", "`ID` of the workload identity federation")
+	cmd.Flags().StringVar(&r.ExternalSubjectId, "subject", "", "the workload, as its issuer names it")
+	return requireFlags(cmd, "account", "federation", "subject")
+}
+
+func newFederatedCredentialDeleteCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "delete ID", Short: "Delete a federated credential and invalidate the tokens that were created with it", Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		op, err := callOperation(ctx, s, "deleting the credential", newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Delete,
+			&workloadpb.DeleteFederatedCredentialRequest{FederatedCredentialId: args[0]})
+		return printOperation(env.IO, op, err)
+	})
+}

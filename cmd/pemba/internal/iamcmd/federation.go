@@ -1,0 +1,200 @@
+package iamcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	operationpb "github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
+	ompb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
+	samlpb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1/saml"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newFederationCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("federation", "Manage federations: users whom an identity provider authenticates",
+		newFederationListCommand(env), newFederationGetCommand(env), newFederationCreateCommand(env), newFederationUpdateCommand(env), newFederationDeleteCommand(env),
+		newFederationUsersCommand(env), newFederationAddCommand(env),
+		newFederationUserCommand(env, "remove", "Remove users from a federation, with their access bindings", func(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
+			return callOperation(ctx, s, "removing the users", newFederations, samlpb.FederationServiceClient.DeleteUserAccounts, &samlpb.DeleteFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
+		}),
+		newFederationUserCommand(env, "suspend", "Stop users from signing in and using their tokens", func(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
+			return callOperation(ctx, s, "suspending the users", newFederations, samlpb.FederationServiceClient.SuspendUserAccounts, &samlpb.SuspendFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
+		}),
+		newFederationUserCommand(env, "reactivate", "Reverse \"suspend\"", func(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
+			return callOperation(ctx, s, "reactivating the users", newFederations, samlpb.FederationServiceClient.ReactivateUserAccounts, &samlpb.ReactivateFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
+		}))
+}
+
+var newFederations = samlpb.NewFederationServiceClient
+
+func newFederationListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "list ORGANIZATION", Short: "List the federations of an organization", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			return printRows(env.IO, "ID NAME DESCRIPTION", func(token string) ([]*samlpb.Federation, string, error) {
+				r, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.List,
+					&samlpb.ListFederationsRequest{OrganizationId: args[0], PageSize: pageSize, PageToken: token})
+				return r.GetFederations(), r.GetNextPageToken(), err
+			}, func(f *samlpb.Federation) []string { return []string{f.GetId(), f.GetName(), f.GetDescription()} })
+		})
+}
+
+func newFederationGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a federation; \"pemba iam provider get\" shows how its users sign in", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			f, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.Get, &samlpb.GetFederationRequest{FederationId: args[0]})
+			if err != nil {
+				return err
+			}
+			return printFields(env.IO, f, "id", f.GetId(), "name", f.GetName(), "organization", f.GetOrganizationId(), "description", f.GetDescription(),
+				"labels", labelsText(f.GetLabels()), "create_users", yes(f.GetAutoCreateAccountOnLogin()), "ignore_case", yes(f.GetCaseInsensitiveNameIds()),
+				"created", timeText(f.GetCreatedAt()))
+		})
+}
+
+// yes is the text of a setting that is on; "" = it is off.
+func yes(on bool) string {
+	if on {
+		return "yes"
+	}
+	return ""
+}
+
+func newFederationCreateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	var provider providerFlags
+	r := &samlpb.CreateFederationRequest{}
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "create NAME --organization ORGANIZATION --issuer URL --client-id ID", Short: "Create a federation; print its ID",
+		Long: `Create a federation whose users sign in with an OpenID Connect issuer. Register pemba there
+as a public client with PKCE and the redirect URI http://127.0.0.1/callback, with any port.`,
+		Example: "  pemba iam federation create staff --organization bpf0123456789abcdefg --issuer https://sso.example.com/realms/acme --client-id pemba --name-claim email",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		// The vendor's API requires SAML settings. They have no effect.
+		r.Name, r.Description, r.Labels = args[0], about.description, about.labels
+		r.Issuer, r.SsoUrl, r.SsoBinding = provider.issuer, provider.issuer, samlpb.BindingType_REDIRECT
+		made := &samlpb.Federation{}
+		op, err := callOperation(ctx, s, "creating the federation", newFederations, samlpb.FederationServiceClient.Create, r)
+		id, err := idOf(op, err, made)
+		if err != nil {
+			return err
+		}
+		if _, err := setProvider(ctx, s, id, provider.message()); err != nil {
+			return fmt.Errorf("federation %s was created, but its users cannot sign in yet; continue with \"pemba iam provider set\": %w", id, err)
+		}
+		return printCreatedID(env.IO, made, id)
+	})
+	about.add(cmd)
+	provider.add(cmd)
+	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "`ID` of its organization")
+	cmd.Flags().BoolVar(&r.AutoCreateAccountOnLogin, "create-users", false, "add everybody whom the issuer authenticates at their first login")
+	cmd.Flags().BoolVar(&r.CaseInsensitiveNameIds, "ignore-case", false, "ignore the case of users' names; fixed once there are users")
+	return requireFlags(cmd, "organization", "issuer", "client-id")
+}
+
+func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	r := &samlpb.UpdateFederationRequest{}
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a federation; \"pemba iam provider set\" changes how its users sign in", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			mask, err := about.mask("create-users")
+			if err != nil {
+				return err
+			}
+			for i, path := range mask.Paths {
+				if path == "create_users" {
+					mask.Paths[i] = "auto_create_account_on_login"
+				}
+			}
+			r.FederationId, r.UpdateMask, r.Name, r.Description, r.Labels = args[0], mask, about.name, about.description, about.labels
+			op, err := callOperation(ctx, s, "updating the federation", newFederations, samlpb.FederationServiceClient.Update, r)
+			return printOperation(env.IO, op, err)
+		})
+	about.addUpdate(cmd)
+	cmd.Flags().BoolVar(&r.AutoCreateAccountOnLogin, "create-users", false, "add everybody whom the issuer authenticates at their first login")
+	return cmd
+}
+
+func newFederationDeleteCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "delete ID", Short: "Delete a federation with its users and their access bindings", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			op, err := callOperation(ctx, s, "deleting the federation", newFederations, samlpb.FederationServiceClient.Delete, &samlpb.DeleteFederationRequest{FederationId: args[0]})
+			return printOperation(env.IO, op, err)
+		})
+}
+
+func newFederationUsersCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "users ID", Short: "List the users of a federation", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			return printRows(env.IO, "ID NAME", func(token string) ([]*ompb.UserAccount, string, error) {
+				r, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.ListUserAccounts,
+					&samlpb.ListFederatedUserAccountsRequest{FederationId: args[0], PageSize: pageSize, PageToken: token})
+				return r.GetUserAccounts(), r.GetNextPageToken(), err
+			}, userCells)
+		})
+}
+
+func userCells(u *ompb.UserAccount) []string {
+	return []string{u.GetId(), u.GetSamlUserAccount().GetNameId()}
+}
+
+func newFederationAddCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "add FEDERATION NAME...", Short: "Add users to a federation; print their IDs",
+		Long: "Add users to a federation, so that they can sign in and you can grant roles to them. NAME is what the issuer's ID tokens call them.",
+		Args: cli.MinArgs(2),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		op, err := callOperation(ctx, s, "adding the users", newFederations, samlpb.FederationServiceClient.AddUserAccounts,
+			&samlpb.AddFederatedUserAccountsRequest{FederationId: args[0], NameIds: args[1:]})
+		if err != nil {
+			return err
+		}
+		added := &samlpb.AddFederatedUserAccountsResponse{}
+		if err := op.GetResponse().UnmarshalTo(added); err != nil {
+			return fmt.Errorf("operation %s: %w", op.GetId(), err)
+		}
+		return printRows(env.IO, "", func(string) ([]*ompb.UserAccount, string, error) { return added.GetUserAccounts(), "", nil }, userCells)
+	})
+}
+
+// newFederationUserCommand makes a command that changes users of a federation.
+func newFederationUserCommand(env *cli.Env, verb, short string, do func(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error)) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: verb + " FEDERATION USER...", Short: short, Args: cli.MinArgs(2)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			var users []string
+			for _, text := range args[1:] {
+				id, err := memberID(text)
+				if err != nil {
+					return err
+				}
+				users = append(users, id)
+			}
+			op, err := do(ctx, s, args[0], users)
+			return printOperation(env.IO, op, err)
+		})
+}
+
+// providerFlags describe an identity provider.
+type providerFlags struct {
+	issuer    string
+	clients   []string
+	nameClaim string
+}
+
+func (o *providerFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&o.issuer, "issuer", "", "address of the OpenID Connect issuer, exactly as it names itself")
+	cmd.Flags().StringSliceVar(&o.clients, "client-id", nil, "`IDS` of clients at the issuer whose ID tokens are accepted; \"pemba iam login\" uses the first")
+	cmd.Flags().StringVar(&o.nameClaim, "name-claim", "", "`CLAIM` of ID tokens with the user's name (default: sub); email counts only if the issuer has verified it")
+}
+
+func (o *providerFlags) message() *iamv1.IdentityProvider {
+	return &iamv1.IdentityProvider{Issuer: o.issuer, ClientIds: o.clients, NameClaim: o.nameClaim}
+}
+
+func setProvider(ctx context.Context, s *cli.Servers, federation string, p *iamv1.IdentityProvider) (*iamv1.SetIdentityProviderResponse, error) {
+	return callMutation(ctx, s, "changing how users sign in", newAdmin, iamv1.AdminServiceClient.SetIdentityProvider,
+		&iamv1.SetIdentityProviderRequest{FederationId: federation, IdentityProvider: p})
+}

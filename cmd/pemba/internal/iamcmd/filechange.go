@@ -1,0 +1,292 @@
+package iamcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	workloadpb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/workload"
+	oidcpb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/workload/oidc"
+	ompb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
+	samlpb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1/saml"
+	rmpb "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+	"google.golang.org/protobuf/types/known/fieldmaskpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+// do makes the changes of one step.
+func (f fileServer) do(ctx context.Context, step *iamfile.Step) error {
+	n := step.Node
+	var err error
+	switch step.Action {
+	case iamfile.Create:
+		n.ID, err = f.create(ctx, n)
+		if err == nil && n.Kind == iamfile.Federation {
+			err = f.setProvider(ctx, n, []string{"issuer"})
+		}
+		if err == nil {
+			err = f.setQuotas(ctx, n)
+		}
+	case iamfile.Update:
+		fields := slices.DeleteFunc(slices.Clone(step.Fields), func(field string) bool { return field == "quotas" })
+		if err = f.setQuotas(ctx, n); err == nil && len(fields) > 0 {
+			err = f.update(ctx, n, fields)
+		}
+	case iamfile.Delete:
+		err = f.delete(ctx, n)
+	case iamfile.Members:
+		err = f.changeMembers(ctx, step)
+	case iamfile.Link:
+		_, err = callOperation(ctx, f.Servers, step.Lines()[0], newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Create, &workloadpb.CreateFederatedCredentialRequest{
+			ServiceAccountId: n.ID, FederationId: step.Credential.Federation.ID, ExternalSubjectId: step.Credential.Workload,
+		})
+	case iamfile.Unlink:
+		_, err = callOperation(ctx, f.Servers, step.Lines()[0], newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Delete,
+			&workloadpb.DeleteFederatedCredentialRequest{FederatedCredentialId: step.Credential.ID})
+	case iamfile.Bind:
+		err = f.changeBindings(ctx, step)
+	}
+	return err
+}
+
+func (f fileServer) create(ctx context.Context, n *iamfile.Node) (string, error) {
+	what, in := "creating "+n.String(), n.Parent.ID
+	description, labels := n.Text("description"), n.Map("labels")
+	switch n.Kind {
+	case iamfile.Cloud:
+		op, err := callOperation(ctx, f.Servers, what, newClouds, rmpb.CloudServiceClient.Create,
+			&rmpb.CreateCloudRequest{OrganizationId: in, Name: n.Name, Description: description, Labels: labels})
+		return idOf(op, err, &rmpb.Cloud{})
+	case iamfile.Folder:
+		op, err := callOperation(ctx, f.Servers, what, newFolders, rmpb.FolderServiceClient.Create,
+			&rmpb.CreateFolderRequest{CloudId: in, Name: n.Name, Description: description, Labels: labels})
+		return idOf(op, err, &rmpb.Folder{})
+	case iamfile.Account:
+		expires, err := expiryOf(n)
+		if err != nil {
+			return "", err
+		}
+		op, err := callOperation(ctx, f.Servers, what, newAccounts, iampb.ServiceAccountServiceClient.Create,
+			&iampb.CreateServiceAccountRequest{FolderId: in, Name: n.Name, Description: description, Labels: labels, ExpiresAt: expires})
+		return idOf(op, err, &iampb.ServiceAccount{})
+	case iamfile.WorkloadFederation:
+		op, err := callOperation(ctx, f.Servers, what, newWorkloadFederations, oidcpb.FederationServiceClient.Create, &oidcpb.CreateFederationRequest{
+			FolderId: in, Name: n.Name, Description: description, Labels: labels,
+			Issuer: n.Text("issuer"), JwksUrl: n.Text("jwks_url"), Audiences: n.List("audiences"), Disabled: n.Is("disabled"),
+		})
+		return idOf(op, err, &oidcpb.Federation{})
+	}
+	return f.createInOrganization(ctx, n, what)
+}
+
+func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, what string) (string, error) {
+	in, description, labels := n.Parent.ID, n.Text("description"), n.Map("labels")
+	switch n.Kind {
+	case iamfile.Group:
+		op, err := callOperation(ctx, f.Servers, what, newGroups, ompb.GroupServiceClient.Create,
+			&ompb.CreateGroupRequest{OrganizationId: in, Name: n.Name, Description: description, Labels: labels})
+		return idOf(op, err, &ompb.Group{})
+	case iamfile.Role:
+		r, err := callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.CreateRole,
+			&iamv1.CreateRoleRequest{OrganizationId: in, Name: n.Name, Description: description, Permissions: n.List("permissions")})
+		return r.GetRole().GetId(), err
+	case iamfile.User:
+		r, err := callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.AddUser, &iamv1.AddUserRequest{OrganizationId: in, Login: n.Name})
+		return r.GetUser().GetId(), err
+	case iamfile.Federation:
+		op, err := callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.Create, &samlpb.CreateFederationRequest{
+			OrganizationId: in, Name: n.Name, Description: description, Labels: labels,
+			AutoCreateAccountOnLogin: n.Is("create_users"), CaseInsensitiveNameIds: n.Is("ignore_case"),
+			// The vendor's API requires SAML settings. They have no effect.
+			Issuer: cmp.Or(n.Text("issuer"), "none"), SsoUrl: cmp.Or(n.Text("issuer"), "none"), SsoBinding: samlpb.BindingType_REDIRECT,
+		})
+		return idOf(op, err, &samlpb.Federation{})
+	case iamfile.FederatedUser:
+		op, err := callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.AddUserAccounts,
+			&samlpb.AddFederatedUserAccountsRequest{FederationId: in, NameIds: []string{n.Name}})
+		if err != nil {
+			return "", err
+		}
+		added := &samlpb.AddFederatedUserAccountsResponse{}
+		if err := op.GetResponse().UnmarshalTo(added); err != nil {
+			return "", err
+		}
+		if n := len(added.GetUserAccounts()); n != 1 {
+			return "", fmt.Errorf("operation %s has added %d users, not 1", op.GetId(), n)
+		}
+		return added.GetUserAccounts()[0].GetId(), nil
+	}
+	return "", fmt.Errorf("%s cannot be created", n)
+}
+
+// expiryOf returns when an account expires, nil = never.
+func expiryOf(n *iamfile.Node) (*timestamppb.Timestamp, error) {
+	if n.Text("expires_at") == "" {
+		return nil, nil
+	}
+	return parseTime("expires_at", n.Text("expires_at"))
+}
+
+// setProvider changes how the users of a federation sign in, if one of the fields says how.
+func (f fileServer) setProvider(ctx context.Context, n *iamfile.Node, fields []string) error {
+	isProvider := func(field string) bool { return slices.Contains([]string{"issuer", "client_ids", "name_claim"}, field) }
+	p := &iamv1.IdentityProvider{Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim")}
+	if !slices.ContainsFunc(fields, isProvider) || n.Now == nil && p.GetIssuer() == "" {
+		return nil
+	}
+	_, err := setProvider(ctx, f.Servers, n.ID, p)
+	return err
+}
+
+// setQuotas sets the limits that differ from those of the file.
+func (f fileServer) setQuotas(ctx context.Context, n *iamfile.Node) error {
+	want, _ := n.Want.Fields["quotas"].(map[string]string)
+	now, _ := n.Now["quotas"].(map[string]string)
+	for _, id := range slices.Sorted(maps.Keys(want)) {
+		if want[id] == cmp.Or(now[id], iamfile.NoLimit) {
+			continue
+		}
+		r := &iamv1.SetQuotaLimitRequest{Resource: resourceOfNode(n), QuotaId: id}
+		if limit, err := strconv.ParseInt(want[id], 10, 64); err == nil {
+			r.Limit = &limit
+		}
+		if _, err := callMutation(ctx, f.Servers, "setting a quota of "+n.String(), newAdmin, iamv1.AdminServiceClient.SetQuotaLimit, r); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string) error {
+	what, mask := "updating "+n.String(), &fieldmaskpb.FieldMask{Paths: fields}
+	description, labels := n.Text("description"), n.Map("labels")
+	var err error
+	switch n.Kind {
+	case iamfile.Organization:
+		_, err = callOperation(ctx, f.Servers, what, newOrganizations, ompb.OrganizationServiceClient.Update,
+			&ompb.UpdateOrganizationRequest{OrganizationId: n.ID, UpdateMask: mask, Title: n.Text("title"), Description: description, Labels: labels})
+	case iamfile.Cloud:
+		_, err = callOperation(ctx, f.Servers, what, newClouds, rmpb.CloudServiceClient.Update,
+			&rmpb.UpdateCloudRequest{CloudId: n.ID, UpdateMask: mask, Description: description, Labels: labels})
+	case iamfile.Folder:
+		_, err = callOperation(ctx, f.Servers, what, newFolders, rmpb.FolderServiceClient.Update,
+			&rmpb.UpdateFolderRequest{FolderId: n.ID, UpdateMask: mask, Description: description, Labels: labels})
+	case iamfile.Group:
+		_, err = callOperation(ctx, f.Servers, what, newGroups, ompb.GroupServiceClient.Update,
+			&ompb.UpdateGroupRequest{GroupId: n.ID, UpdateMask: mask, Description: description, Labels: labels})
+	case iamfile.Role:
+		_, err = callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.UpdateRole,
+			&iamv1.UpdateRoleRequest{RoleId: n.ID, Fields: fields, Description: description, Permissions: n.List("permissions")})
+	case iamfile.Account:
+		r := &iampb.UpdateServiceAccountRequest{ServiceAccountId: n.ID, UpdateMask: mask, Description: description, Labels: labels}
+		if r.ExpiresAt, err = expiryOf(n); err == nil {
+			_, err = callOperation(ctx, f.Servers, what, newAccounts, iampb.ServiceAccountServiceClient.Update, r)
+		}
+	case iamfile.WorkloadFederation:
+		_, err = callOperation(ctx, f.Servers, what, newWorkloadFederations, oidcpb.FederationServiceClient.Update, &oidcpb.UpdateFederationRequest{
+			FederationId: n.ID, UpdateMask: mask, Description: description, Labels: labels,
+			JwksUrl: n.Text("jwks_url"), Audiences: n.List("audiences"), Disabled: n.Is("disabled"),
+		})
+	case iamfile.Federation:
+		err = f.updateFederation(ctx, n, fields)
+	}
+	return err
+}
+
+// federationFields are the names of a federation's fields in the vendor's API. The others belong to
+// its identity provider.
+var federationFields = map[string]string{
+	"description": "description", "labels": "labels", "create_users": "auto_create_account_on_login", "ignore_case": "case_insensitive_name_ids",
+}
+
+func (f fileServer) updateFederation(ctx context.Context, n *iamfile.Node, fields []string) error {
+	mask := &fieldmaskpb.FieldMask{}
+	for _, field := range fields {
+		if path := federationFields[field]; path != "" {
+			mask.Paths = append(mask.Paths, path)
+		}
+	}
+	if len(mask.Paths) > 0 {
+		if _, err := callOperation(ctx, f.Servers, "updating "+n.String(), newFederations, samlpb.FederationServiceClient.Update, &samlpb.UpdateFederationRequest{
+			FederationId: n.ID, UpdateMask: mask, Description: n.Text("description"), Labels: n.Map("labels"),
+			AutoCreateAccountOnLogin: n.Is("create_users"), CaseInsensitiveNameIds: n.Is("ignore_case"),
+		}); err != nil {
+			return err
+		}
+	}
+	return f.setProvider(ctx, n, fields)
+}
+
+func (f fileServer) delete(ctx context.Context, n *iamfile.Node) error {
+	what := "deleting " + n.String()
+	var err error
+	switch n.Kind {
+	case iamfile.Cloud:
+		_, err = callOperation(ctx, f.Servers, what, newClouds, rmpb.CloudServiceClient.Delete, &rmpb.DeleteCloudRequest{CloudId: n.ID})
+	case iamfile.Folder:
+		_, err = callOperation(ctx, f.Servers, what, newFolders, rmpb.FolderServiceClient.Delete, &rmpb.DeleteFolderRequest{FolderId: n.ID})
+	case iamfile.Account:
+		_, err = callOperation(ctx, f.Servers, what, newAccounts, iampb.ServiceAccountServiceClient.Delete, &iampb.DeleteServiceAccountRequest{ServiceAccountId: n.ID})
+	case iamfile.WorkloadFederation:
+		_, err = callOperation(ctx, f.Servers, what, newWorkloadFederations, oidcpb.FederationServiceClient.Delete, &oidcpb.DeleteFederationRequest{FederationId: n.ID})
+	case iamfile.Group:
+		_, err = callOperation(ctx, f.Servers, what, newGroups, ompb.GroupServiceClient.Delete, &ompb.DeleteGroupRequest{GroupId: n.ID})
+	case iamfile.Federation:
+		_, err = callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.Delete, &samlpb.DeleteFederationRequest{FederationId: n.ID})
+	case iamfile.FederatedUser:
+		_, err = callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.DeleteUserAccounts,
+			&samlpb.DeleteFederatedUserAccountsRequest{FederationId: n.Parent.ID, SubjectIds: []string{n.ID}})
+	case iamfile.User:
+		_, err = callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.RemoveUser, &iamv1.RemoveUserRequest{OrganizationId: n.Parent.ID, UserId: n.ID})
+	case iamfile.Role:
+		_, err = callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.DeleteRole, &iamv1.DeleteRoleRequest{RoleId: n.ID})
+	}
+	return err
+}
+
+func (f fileServer) changeMembers(ctx context.Context, step *iamfile.Step) error {
+	r := &ompb.UpdateGroupMembersRequest{GroupId: step.Node.ID}
+	for _, who := range step.AddMembers {
+		r.MemberDeltas = append(r.MemberDeltas, &ompb.MemberDelta{Action: ompb.MemberDelta_ADD, SubjectId: who.ID()})
+	}
+	for _, who := range step.RemoveMembers {
+		r.MemberDeltas = append(r.MemberDeltas, &ompb.MemberDelta{Action: ompb.MemberDelta_REMOVE, SubjectId: who.ID()})
+	}
+	_, err := callOperation(ctx, f.Servers, "changing the members of "+step.Node.String(), newGroups, ompb.GroupServiceClient.UpdateMembers, r)
+	return cli.WithInputs(err, stepInput(step))
+}
+
+func (f fileServer) changeBindings(ctx context.Context, step *iamfile.Step) error {
+	r := &iamv1.UpdateAccessBindingsRequest{Resource: resourceOfNode(step.Node)}
+	add := func(action iamv1.AccessBindingDelta_Action, g iamfile.Grant) {
+		r.AccessBindingDeltas = append(r.AccessBindingDeltas, &iamv1.AccessBindingDelta{Action: action, AccessBinding: &iamv1.AccessBinding{
+			RoleId: g.Role.RoleID(), Subject: &iamv1.Subject{Type: g.Subject.Type, Id: g.Subject.ID()},
+		}})
+	}
+	for _, g := range step.Grant {
+		add(iamv1.AccessBindingDelta_ACTION_ADD, g)
+	}
+	for _, g := range step.Revoke {
+		add(iamv1.AccessBindingDelta_ACTION_REMOVE, g)
+	}
+	_, err := callMutation(ctx, f.Servers, "changing the access bindings on "+step.Node.String(), newAdmin, iamv1.AdminServiceClient.UpdateAccessBindings, r)
+	return cli.WithInputs(err, stepInput(step))
+}
+
+// stepInput lets errors name a change of a step by its text.
+func stepInput(step *iamfile.Step) []cli.Input {
+	var out []cli.Input
+	for _, line := range step.Lines() {
+		out = append(out, cli.Input{Text: strings.TrimSpace(line)})
+	}
+	return out
+}

@@ -1,0 +1,279 @@
+package iamcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	workloadpb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/workload"
+	oidcpb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/workload/oidc"
+	operationpb "github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
+	ompb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
+	samlpb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1/saml"
+	rmpb "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+// fileServer reads and changes for "apply" and "export" what files declare.
+type fileServer struct{ *cli.Servers }
+
+// missingPermission turns the server's refusal into a *iamfile.Denied.
+func missingPermission(err error) error {
+	if cli.CodeOf(err) != codes.PermissionDenied {
+		return err
+	}
+	st, _ := cli.StatusOf(err)
+	for _, d := range st.Details() {
+		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetMetadata()["permission"] != "" {
+			return &iamfile.Denied{Permission: info.GetMetadata()["permission"]}
+		}
+	}
+	return err
+}
+
+// allPages reads a list to its end.
+func allPages[R any](fetch func(token string) (page []R, next string, err error)) ([]R, error) {
+	var all []R
+	for token := ""; ; {
+		page, next, err := fetch(token)
+		all = append(all, page...)
+		if err != nil || next == "" {
+			return all, missingPermission(err)
+		}
+		token = next
+	}
+}
+
+// nodes reads a list to its end and turns each result into a node, nil = it is left out.
+func nodes[R any](fetch func(token string) (page []R, next string, err error), node func(R) *iamfile.Node) ([]*iamfile.Node, error) {
+	all, err := allPages(fetch)
+	var out []*iamfile.Node
+	for _, r := range all {
+		if n := node(r); n != nil {
+			out = append(out, n)
+		}
+	}
+	return out, err
+}
+
+// metadataOf is what most messages of resources have.
+type metadataOf interface {
+	GetId() string
+	GetName() string
+	GetDescription() string
+	GetLabels() map[string]string
+}
+
+func nodeOf(m metadataOf) *iamfile.Node {
+	return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Now: iamfile.Fields{"description": m.GetDescription(), "labels": m.GetLabels()}}
+}
+
+// Below implements iamfile.Server.
+func (f fileServer) Below(ctx context.Context, n *iamfile.Node, k *iamfile.Kind) ([]*iamfile.Node, error) {
+	switch k {
+	case iamfile.Organization:
+		return nodes(func(token string) ([]*ompb.Organization, string, error) {
+			r, err := cli.Call(ctx, f.Once, newOrganizations, ompb.OrganizationServiceClient.List, &ompb.ListOrganizationsRequest{PageSize: pageSize, PageToken: token})
+			return r.GetOrganizations(), r.GetNextPageToken(), err
+		}, func(m *ompb.Organization) *iamfile.Node {
+			out := nodeOf(m)
+			out.Now["title"] = m.GetTitle()
+			return out
+		})
+	case iamfile.Cloud:
+		return f.clouds(ctx, n.ID)
+	case iamfile.Folder:
+		return nodes(func(token string) ([]*rmpb.Folder, string, error) {
+			r, err := cli.Call(ctx, f.Once, newFolders, rmpb.FolderServiceClient.List, &rmpb.ListFoldersRequest{CloudId: n.ID, PageSize: pageSize, PageToken: token})
+			return r.GetFolders(), r.GetNextPageToken(), err
+		}, func(m *rmpb.Folder) *iamfile.Node {
+			out := nodeOf(m)
+			out.Going = m.GetStatus() != rmpb.Folder_ACTIVE
+			return out
+		})
+	case iamfile.Account:
+		return nodes(func(token string) ([]*iampb.ServiceAccount, string, error) {
+			r, err := cli.Call(ctx, f.Once, newAccounts, iampb.ServiceAccountServiceClient.List, &iampb.ListServiceAccountsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
+			return r.GetServiceAccounts(), r.GetNextPageToken(), err
+		}, func(m *iampb.ServiceAccount) *iamfile.Node {
+			out := nodeOf(m)
+			out.Now["expires_at"] = timeText(m.GetExpiresAt())
+			return out
+		})
+	case iamfile.WorkloadFederation:
+		return nodes(func(token string) ([]*oidcpb.Federation, string, error) {
+			r, err := cli.Call(ctx, f.Once, newWorkloadFederations, oidcpb.FederationServiceClient.List, &oidcpb.ListFederationsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
+			return r.GetFederations(), r.GetNextPageToken(), err
+		}, func(m *oidcpb.Federation) *iamfile.Node {
+			out := nodeOf(m)
+			out.Now["issuer"], out.Now["jwks_url"], out.Now["audiences"], out.Now["disabled"] = m.GetIssuer(), m.GetJwksUrl(), m.GetAudiences(), !m.GetEnabled()
+			return out
+		})
+	}
+	return f.belowOrganization(ctx, n.ID, k)
+}
+
+func (f fileServer) belowOrganization(ctx context.Context, id string, k *iamfile.Kind) ([]*iamfile.Node, error) {
+	switch k {
+	case iamfile.Group:
+		return nodes(func(token string) ([]*ompb.Group, string, error) {
+			r, err := cli.Call(ctx, f.Once, newGroups, ompb.GroupServiceClient.List, &ompb.ListGroupsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			return r.GetGroups(), r.GetNextPageToken(), err
+		}, func(m *ompb.Group) *iamfile.Node { return nodeOf(m) })
+	case iamfile.Role:
+		return nodes(func(token string) ([]*iamv1.Role, string, error) {
+			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListRoles, &iamv1.ListRolesRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			return r.GetRoles(), r.GetNextPageToken(), err
+		}, func(m *iamv1.Role) *iamfile.Node {
+			return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Now: iamfile.Fields{"description": m.GetDescription()}}
+		})
+	case iamfile.User:
+		return nodes(func(token string) ([]*iamv1.User, string, error) {
+			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListUsers, &iamv1.ListUsersRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			return r.GetUsers(), r.GetNextPageToken(), err
+		}, func(m *iamv1.User) *iamfile.Node {
+			if m.GetType() != string(iam.UserAccount) {
+				return nil
+			}
+			return &iamfile.Node{ID: m.GetId(), Name: m.GetLogin()}
+		})
+	case iamfile.Federation:
+		return nodes(func(token string) ([]*samlpb.Federation, string, error) {
+			r, err := cli.Call(ctx, f.Once, newFederations, samlpb.FederationServiceClient.List, &samlpb.ListFederationsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			return r.GetFederations(), r.GetNextPageToken(), err
+		}, func(m *samlpb.Federation) *iamfile.Node {
+			out := nodeOf(m)
+			out.Now["create_users"], out.Now["ignore_case"] = m.GetAutoCreateAccountOnLogin(), m.GetCaseInsensitiveNameIds()
+			return out
+		})
+	case iamfile.FederatedUser:
+		return nodes(func(token string) ([]*ompb.UserAccount, string, error) {
+			r, err := cli.Call(ctx, f.Once, newFederations, samlpb.FederationServiceClient.ListUserAccounts, &samlpb.ListFederatedUserAccountsRequest{FederationId: id, PageSize: pageSize, PageToken: token})
+			return r.GetUserAccounts(), r.GetNextPageToken(), err
+		}, func(m *ompb.UserAccount) *iamfile.Node {
+			return &iamfile.Node{ID: m.GetId(), Name: m.GetSamlUserAccount().GetNameId()}
+		})
+	}
+	return nil, fmt.Errorf("unknown section %s", k.Section)
+}
+
+// clouds reads the clouds of an organization. The vendor's API does not say that a cloud will be
+// deleted; its operations do.
+func (f fileServer) clouds(ctx context.Context, organization string) ([]*iamfile.Node, error) {
+	all, err := nodes(func(token string) ([]*rmpb.Cloud, string, error) {
+		r, err := cli.Call(ctx, f.Once, newClouds, rmpb.CloudServiceClient.List, &rmpb.ListCloudsRequest{OrganizationId: organization, PageSize: pageSize, PageToken: token})
+		return r.GetClouds(), r.GetNextPageToken(), err
+	}, func(m *rmpb.Cloud) *iamfile.Node { return nodeOf(m) })
+	for _, n := range all {
+		operations, err := allPages(func(token string) ([]*operationpb.Operation, string, error) {
+			return operationPages[iam.CloudKind](ctx, f.Servers, n.ID, token)
+		})
+		if denied := (*iamfile.Denied)(nil); errors.As(err, &denied) { // the caller does not manage this cloud
+			continue
+		} else if err != nil {
+			return nil, err
+		}
+		n.Going = slices.ContainsFunc(operations, func(op *operationpb.Operation) bool {
+			return !op.GetDone() && op.GetMetadata().MessageIs(&rmpb.DeleteCloudMetadata{})
+		})
+	}
+	return all, err
+}
+
+// Complete implements iamfile.Server.
+func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
+	switch n.Kind {
+	case iamfile.Organization, iamfile.Cloud:
+		if n.Want != nil && n.Want.Fields["quotas"] == nil {
+			return nil
+		}
+		limits := map[string]string{}
+		n.Now["quotas"] = limits
+		all, err := quotasOf(ctx, f.Servers, resourceOfNode(n))
+		for _, q := range all {
+			if q.GetLimit() != nil {
+				limits[q.GetQuotaId()] = numberText(q.GetLimit(), "")
+			}
+		}
+		return missingPermission(err)
+	case iamfile.Role:
+		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.GetRole, &iamv1.GetRoleRequest{RoleId: n.ID})
+		n.Now["permissions"] = r.GetRole().GetPermissions()
+		return missingPermission(err)
+	case iamfile.Federation:
+		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.GetIdentityProvider, &iamv1.GetIdentityProviderRequest{FederationId: n.ID})
+		p := r.GetIdentityProvider()
+		n.Now["issuer"], n.Now["client_ids"], n.Now["name_claim"] = p.GetIssuer(), p.GetClientIds(), p.GetNameClaim()
+		if cli.RemoteReason(err) == "NO_IDENTITY_PROVIDER" {
+			return nil
+		}
+		return missingPermission(err)
+	}
+	return nil
+}
+
+// Members implements iamfile.Server.
+func (f fileServer) Members(ctx context.Context, group *iamfile.Node) ([]iam.Subject, error) {
+	all, err := allPages(func(token string) ([]*ompb.GroupMember, string, error) {
+		r, err := cli.Call(ctx, f.Once, newGroups, ompb.GroupServiceClient.ListMembers, &ompb.ListGroupMembersRequest{GroupId: group.ID, PageSize: pageSize, PageToken: token})
+		return r.GetMembers(), r.GetNextPageToken(), err
+	})
+	var out []iam.Subject
+	for _, m := range all {
+		out = append(out, iam.Subject{Type: iam.SubjectType(m.GetSubjectType()), ID: m.GetSubjectId()})
+	}
+	return out, err
+}
+
+// Credentials implements iamfile.Server.
+func (f fileServer) Credentials(ctx context.Context, account *iamfile.Node) ([]*iamfile.Credential, error) {
+	all, err := allPages(func(token string) ([]*workloadpb.FederatedCredential, string, error) {
+		r, err := cli.Call(ctx, f.Once, newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.List,
+			&workloadpb.ListFederatedCredentialsRequest{ServiceAccountId: account.ID, PageSize: pageSize, PageToken: token})
+		return r.GetFederatedCredentials(), r.GetNextPageToken(), err
+	})
+	var out []*iamfile.Credential
+	for _, c := range all {
+		out = append(out, &iamfile.Credential{ID: c.GetId(), Federation: &iamfile.Node{ID: c.GetFederationId()}, Workload: c.GetExternalSubjectId()})
+	}
+	return out, err
+}
+
+func resourceOfNode(n *iamfile.Node) *iamv1.Resource {
+	return &iamv1.Resource{Kind: n.Kind.Resource, Id: n.ID}
+}
+
+// Bindings implements iamfile.Server.
+func (f fileServer) Bindings(ctx context.Context, on *iamfile.Node) ([]iam.Binding, error) {
+	all, err := allPages(func(token string) ([]*iamv1.AccessBinding, string, error) {
+		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListAccessBindings,
+			&iamv1.ListAccessBindingsRequest{Resource: resourceOfNode(on), PageSize: pageSize, PageToken: token})
+		return r.GetAccessBindings(), r.GetNextPageToken(), err
+	})
+	var out []iam.Binding
+	for _, b := range all {
+		out = append(out, iam.Binding{RoleID: b.GetRoleId(), Subject: iam.Subject{Type: iam.SubjectType(b.GetSubject().GetType()), ID: b.GetSubject().GetId()}})
+	}
+	return out, err
+}
+
+// Allows implements iamfile.Server.
+func (f fileServer) Allows(ctx context.Context, name string, on *iamfile.Node) (bool, error) {
+	if name == iamfile.Operator { // the right to list registrars, too
+		_, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListRegistrars, &iamv1.ListRegistrarsRequest{})
+		if cli.CodeOf(err) == codes.PermissionDenied {
+			return false, nil
+		}
+		return err == nil, err
+	}
+	r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.Why, &iamv1.WhyRequest{Permission: name, Resource: resourceOfNode(on)})
+	return r.GetAllowed(), err
+}

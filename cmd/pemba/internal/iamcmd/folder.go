@@ -1,0 +1,129 @@
+package iamcmd
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/spf13/cobra"
+	rmpb "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+func newFolderCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("folder", "Manage folders, which contain resources",
+		newFolderListCommand(env), newFolderGetCommand(env), newFolderCreateCommand(env), newFolderUpdateCommand(env), newFolderDeleteCommand(env))
+}
+
+var newFolders = rmpb.NewFolderServiceClient
+
+func newFolderListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "list CLOUD", Short: "List the folders of a cloud", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			return printRows(env.IO, "ID NAME STATUS LABELS", func(token string) ([]*rmpb.Folder, string, error) {
+				r, err := cli.Call(ctx, s.Once, newFolders, rmpb.FolderServiceClient.List,
+					&rmpb.ListFoldersRequest{CloudId: args[0], PageSize: pageSize, PageToken: token})
+				return r.GetFolders(), r.GetNextPageToken(), err
+			}, func(f *rmpb.Folder) []string {
+				return []string{f.GetId(), f.GetName(), folderStatus(f), labelsText(f.GetLabels())}
+			})
+		})
+}
+
+func folderStatus(f *rmpb.Folder) string {
+	return strings.ToLower(strings.ReplaceAll(f.GetStatus().String(), "_", " "))
+}
+
+func newFolderGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a folder", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			f, err := cli.Call(ctx, s.Once, newFolders, rmpb.FolderServiceClient.Get, &rmpb.GetFolderRequest{FolderId: args[0]})
+			if err != nil {
+				return err
+			}
+			return printFields(env.IO, f, "id", f.GetId(), "name", f.GetName(), "cloud", f.GetCloudId(), "status", folderStatus(f),
+				"description", f.GetDescription(), "labels", labelsText(f.GetLabels()), "created", timeText(f.GetCreatedAt()))
+		})
+}
+
+func newFolderCreateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	var cloud string
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "create NAME --cloud CLOUD", Short: "Create a folder; print its ID",
+		Example: "  pemba iam folder create team-a --cloud b1g0123456789abcdefg",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		op, err := callOperation(ctx, s, "creating the folder", newFolders, rmpb.FolderServiceClient.Create, &rmpb.CreateFolderRequest{
+			CloudId: cloud, Name: args[0], Description: about.description, Labels: about.labels,
+		})
+		return printCreated(env.IO, op, err, &rmpb.Folder{})
+	})
+	about.add(cmd)
+	cmd.Flags().StringVar(&cloud, "cloud", "", "`ID` of its cloud")
+	return requireFlags(cmd, "cloud")
+}
+
+func newFolderUpdateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a folder", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			mask, err := about.mask()
+			if err != nil {
+				return err
+			}
+			op, err := callOperation(ctx, s, "updating the folder", newFolders, rmpb.FolderServiceClient.Update, &rmpb.UpdateFolderRequest{
+				FolderId: args[0], UpdateMask: mask, Name: about.name, Description: about.description, Labels: about.labels,
+			})
+			return printOperation(env.IO, op, err)
+		})
+	about.addUpdate(cmd)
+	return cmd
+}
+
+func newFolderDeleteCommand(env *cli.Env) *cobra.Command {
+	var when lateDeletion
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "delete ID", Short: "Delete a folder with everything in it",
+		Long: `Delete a folder with everything in it: after one day, at the time in --after, or
+immediately with --now. Until then it is read-only, and "pemba iam operation cancel"
+cancels the deletion.`,
+		Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		after, err := when.after()
+		if err != nil {
+			return err
+		}
+		op, err := callOperation(ctx, s, "deleting the folder", newFolders, rmpb.FolderServiceClient.Delete,
+			&rmpb.DeleteFolderRequest{FolderId: args[0], DeleteAfter: after})
+		return printOperation(env.IO, op, err)
+	})
+	when.add(cmd)
+	return cmd
+}
+
+// lateDeletion has the flags of a deletion that can be scheduled.
+type lateDeletion struct {
+	at  string
+	now bool
+}
+
+func (d *lateDeletion) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&d.at, "after", "", "`TIME` of the deletion, for example 2030-01-31T00:00:00Z")
+	cmd.Flags().BoolVar(&d.now, "now", false, "delete it immediately")
+}
+
+// after returns the time for the request, nil = the server's default.
+func (d *lateDeletion) after() (*timestamppb.Timestamp, error) {
+	switch {
+	case d.now && d.at != "":
+		return nil, errors.New("use only one of --after and --now")
+	case d.now:
+		return &timestamppb.Timestamp{}, nil // long past
+	case d.at == "":
+		return nil, nil
+	}
+	return parseTime("--after", d.at)
+}

@@ -1,0 +1,133 @@
+package iamcmd
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	ompb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+func newGroupCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("group", "Manage groups of users and service accounts",
+		newGroupListCommand(env), newGroupGetCommand(env), newGroupCreateCommand(env), newGroupUpdateCommand(env), newGroupDeleteCommand(env),
+		newGroupMembersCommand(env),
+		newGroupMemberCommand(env, "add", "Add members to a group", ompb.MemberDelta_ADD),
+		newGroupMemberCommand(env, "remove", "Remove members from a group", ompb.MemberDelta_REMOVE))
+}
+
+var newGroups = ompb.NewGroupServiceClient
+
+func newGroupListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "list ORGANIZATION", Short: "List the groups of an organization", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			return printRows(env.IO, "ID NAME DESCRIPTION", func(token string) ([]*ompb.Group, string, error) {
+				r, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.List,
+					&ompb.ListGroupsRequest{OrganizationId: args[0], PageSize: pageSize, PageToken: token})
+				return r.GetGroups(), r.GetNextPageToken(), err
+			}, func(g *ompb.Group) []string { return []string{g.GetId(), g.GetName(), g.GetDescription()} })
+		})
+}
+
+func newGroupGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a group", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			g, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.Get, &ompb.GetGroupRequest{GroupId: args[0]})
+			if err != nil {
+				return err
+			}
+			return printFields(env.IO, g, "id", g.GetId(), "name", g.GetName(), "organization", g.GetOrganizationId(),
+				"description", g.GetDescription(), "labels", labelsText(g.GetLabels()), "created", timeText(g.GetCreatedAt()))
+		})
+}
+
+func newGroupCreateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	var organization string
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "create NAME --organization ORGANIZATION", Short: "Create a group; print its ID", Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		op, err := callOperation(ctx, s, "creating the group", newGroups, ompb.GroupServiceClient.Create, &ompb.CreateGroupRequest{
+			OrganizationId: organization, Name: args[0], Description: about.description, Labels: about.labels,
+		})
+		return printCreated(env.IO, op, err, &ompb.Group{})
+	})
+	about.add(cmd)
+	cmd.Flags().StringVar(&organization, "organization", "", "`ID` of its organization")
+	return requireFlags(cmd, "organization")
+}
+
+func newGroupUpdateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a group", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			mask, err := about.mask()
+			if err != nil {
+				return err
+			}
+			op, err := callOperation(ctx, s, "updating the group", newGroups, ompb.GroupServiceClient.Update, &ompb.UpdateGroupRequest{
+				GroupId: args[0], UpdateMask: mask, Name: about.name, Description: about.description, Labels: about.labels,
+			})
+			return printOperation(env.IO, op, err)
+		})
+	about.addUpdate(cmd)
+	return cmd
+}
+
+func newGroupDeleteCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "delete ID", Short: "Delete a group and its access bindings", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			op, err := callOperation(ctx, s, "deleting the group", newGroups, ompb.GroupServiceClient.Delete, &ompb.DeleteGroupRequest{GroupId: args[0]})
+			return printOperation(env.IO, op, err)
+		})
+}
+
+func newGroupMembersCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "members ID", Short: "Print the members of a group, one per line", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			return printRows(env.IO, "", func(token string) ([]*ompb.GroupMember, string, error) {
+				r, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.ListMembers,
+					&ompb.ListGroupMembersRequest{GroupId: args[0], PageSize: pageSize, PageToken: token})
+				return r.GetMembers(), r.GetNextPageToken(), err
+			}, func(m *ompb.GroupMember) []string { return []string{m.GetSubjectType() + ":" + m.GetSubjectId()} })
+		})
+}
+
+func newGroupMemberCommand(env *cli.Env, verb, short string, action ompb.MemberDelta_MemberAction) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: verb + " GROUP SUBJECT...", Short: short,
+		Long:    short + ". Members are users and service accounts of the group's organization, written ID or TYPE:ID. The change is atomic.",
+		Example: "  pemba iam group " + verb + " aje0123456789abcdefg serviceAccount:ajeabcdefg0123456789",
+		Args:    cli.MinArgs(2),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		r := &ompb.UpdateGroupMembersRequest{GroupId: args[0]}
+		var from []cli.Input
+		for _, text := range args[1:] {
+			id, err := memberID(text)
+			if err != nil {
+				return err
+			}
+			from = append(from, cli.Input{Text: text})
+			r.MemberDeltas = append(r.MemberDeltas, &ompb.MemberDelta{Action: action, SubjectId: id})
+		}
+		op, err := callOperation(ctx, s, "changing the members", newGroups, ompb.GroupServiceClient.UpdateMembers, r)
+		return printOperation(env.IO, op, cli.WithInputs(err, from))
+	})
+}
+
+// memberID is the id of a member, which is written ID or TYPE:ID: the cloud's API
+// takes members without their types.
+func memberID(text string) (string, error) {
+	kind, id, ok := strings.Cut(text, ":")
+	switch {
+	case !ok:
+		return text, nil
+	case kind == "group" || kind == "system":
+		return "", fmt.Errorf("%q: only users and service accounts can be members of a group; grant the roles to each group instead", text)
+	}
+	_, err := parseSubjectID(text)
+	return id, err
+}

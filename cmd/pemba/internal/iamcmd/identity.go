@@ -1,0 +1,98 @@
+package iamcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// identityOptions say who a client of the IAM layer is.
+type identityOptions struct {
+	iamKeyFile, iamTokenText string
+	keyFileGiven, tokenGiven bool // on the command line
+	loginFile                string
+}
+
+// addLogin adds the flag of the file of "pemba iam login".
+func (o *identityOptions) addLogin(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&o.loginFile, "iam-login-file", "", "`FILE` of \"pemba iam login\" (default: pemba/login.json in your configuration directory)")
+	cli.FromEnv(cmd, "iam-login-file")
+}
+
+func (o *identityOptions) add(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&o.iamKeyFile, "iam-key-file", "", "key `FILE` of the service account to authenticate as, from \"pemba iam init\" or \"pemba iam key create\"")
+	f.StringVar(&o.iamTokenText, "iam-token", "", "IAM `TOKEN` to authenticate with; other users of this machine can see it here, so prefer the variable")
+	cli.FromEnv(cmd, "iam-key-file", "iam-token")
+	o.addLogin(cmd)
+	// These commands need no key of the server, so --key-file can only mean this file.
+	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "key-file" {
+			name = "iam-key-file"
+		}
+		return pflag.NormalizedName(name)
+	})
+	before := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		o.keyFileGiven, o.tokenGiven = f.Changed("iam-key-file"), f.Changed("iam-token")
+		if o.keyFileGiven || o.tokenGiven {
+			if err := cli.RefuseFlags(cmd, "with --iam-key-file or --iam-token", "iam-login-file"); err != nil {
+				return err
+			}
+		}
+		return before(cmd, args)
+	}
+}
+
+// authenticate returns the IAM token for a command: the given one, or a new one for the account of the key
+// file or for the user who is signed in. Flags take precedence over variables, and a token over a key
+// file.
+func authenticate(ctx context.Context, env *cli.Env, s *cli.Servers, id *identityOptions) (*iampb.CreateIamTokenResponse, error) {
+	if err := env.CheckTransport("IAM token", s.Addrs); err != nil {
+		return nil, err
+	}
+	switch {
+	case id.keyFileGiven && id.tokenGiven:
+		return nil, errors.New("use only one of --iam-key-file and --iam-token")
+	case id.iamTokenText != "" && !id.keyFileGiven:
+		token, err := checkToken(id.iamTokenText)
+		return &iampb.CreateIamTokenResponse{IamToken: token}, err
+	case id.iamKeyFile == "":
+		l, err := id.readLogin(s)
+		if errors.Is(err, errNoLogin) {
+			return nil, errors.New("authentication is required: sign in with \"pemba iam login\", set the key file of a service account with --iam-key-file or PEMBA_IAM_KEY_FILE, or an IAM token with --iam-token or PEMBA_IAM_TOKEN")
+		}
+		if err != nil {
+			return nil, err
+		}
+		return refreshLogin(ctx, env, s, l)
+	}
+	return exchangeKey(ctx, s, id.iamKeyFile)
+}
+
+// exchangeKey gets a token for the account of a key file.
+func exchangeKey(ctx context.Context, s *cli.Servers, file string) (*iampb.CreateIamTokenResponse, error) {
+	data, err := system.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	key, err := credential.ParseKeyFile(data)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	jwt, err := key.Assertion(time.Now(), credential.VendorAudience)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return cli.Call(ctx, s.Retrying, newTokens, iampb.IamTokenServiceClient.Create,
+		&iampb.CreateIamTokenRequest{Identity: &iampb.CreateIamTokenRequest_Jwt{Jwt: jwt}})
+}

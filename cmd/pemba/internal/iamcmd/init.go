@@ -1,0 +1,119 @@
+package iamcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newMasterKeyCommand(stdio *cli.IO) *cobra.Command {
+	return &cobra.Command{
+		Use: "master-key", Short: "Create a master key",
+		Long: `Create a master key and print it. It encrypts the secrets that the nodes replicate. Start
+all nodes with the same key: "pemba serve --iam-master-key-file". Keep a copy apart from
+the backups of the data, because the secrets cannot be read without it.`,
+		Example: "  (umask 077; pemba iam master-key > master.key)",
+		Args:    cli.ExactArgs(0),
+		RunE: func(*cobra.Command, []string) error {
+			_, err := fmt.Fprintln(stdio.Out, credential.NewMasterKey().Text())
+			return err
+		},
+	}
+}
+
+func newInitCommand(env *cli.Env) *cobra.Command {
+	r := &iamv1.InitializeRequest{}
+	var file string
+	bits := keyBits(2048)
+	cmd := &cobra.Command{
+		Use: "init --key-file FILE", Short: "Create the first organization, cloud, folder and service account",
+		Long: `Create the first organization, cloud and folder, and a service account that owns them.
+The key of this account is created on this machine and written to a new file that only
+you can read; the server gets the public key. The vendor's tools accept this key file.
+If the server requires keys, the command needs one: $PEMBA_KEY_FILE or $PEMBA_KEY.`,
+		Example: "  pemba iam init --key-file owner.json --organization acme",
+		Args:    cli.ExactArgs(0),
+	}
+	env.AddConnectionFlags(cmd)
+	env.CredentialFlags.AddTLSFlags(cmd)
+	cmd.Flags().StringVar(&file, "key-file", "", "new `FILE` for the key of the service account")
+	cmd.Flags().StringVar(&env.Key, "key", "", "`KEY` for the server; prefer the variable")
+	cli.FromEnv(cmd, "key")
+	before := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		if !cmd.Flags().Changed("key") {
+			var err error
+			if env.KeyFile, err = cli.LookupEnv(cli.EnvName("key-file")); err != nil { // the flag of that name is the file to make
+				return err
+			}
+		}
+		return before(cmd, args)
+	}
+	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return explainMissingIAM(runInit(ctx, env.IO, s, file, int(bits), r))
+	})
+	cmd.Flags().StringVar(&r.OrganizationName, "organization", "", "`NAME` of the organization")
+	cmd.Flags().StringVar(&r.CloudName, "cloud", "", "`NAME` of the cloud")
+	cmd.Flags().StringVar(&r.FolderName, "folder", "", "`NAME` of the folder")
+	cmd.Flags().StringVar(&r.ServiceAccountName, "account", "", "`NAME` of the service account")
+	cmd.Flags().Var(&bits, "bits", "size of the key: 2048 or 4096")
+	return requireFlags(cmd, "key-file")
+}
+
+func runInit(ctx context.Context, stdio *cli.IO, s *cli.Servers, file string, bits int, r *iamv1.InitializeRequest) error {
+	return createOwner(stdio, s, file, bits, func(publicKey string) (createdOwner, error) {
+		r.PublicKey = publicKey
+		return cli.Call(ctx, s.Retrying, iamv1.NewSetupServiceClient, iamv1.SetupServiceClient.Initialize, r)
+	})
+}
+
+// createdOwner is the reply to a call that creates an organization.
+type createdOwner interface {
+	proto.Message
+	GetOrganizationId() string
+	GetCloudId() string
+	GetFolderId() string
+	GetServiceAccountId() string
+	GetKeyId() string
+}
+
+// createOwner creates an organization, and the key of the account that owns it in a new file.
+// create must be safe to repeat with the same key.
+func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create func(publicKey string) (createdOwner, error)) error {
+	f := incompleteError(file)
+	if f == nil {
+		var err error
+		if f, err = newKeyFile(file, bits); err != nil {
+			return err
+		}
+	}
+	reply, err := create(f.key.PublicKey)
+	if err != nil {
+		return f.refused(s, err)
+	}
+	f.key.ID, f.key.ServiceAccountID, f.key.CreatedAt = reply.GetKeyId(), reply.GetServiceAccountId(), time.Now()
+	if err := f.complete(); err != nil {
+		return err
+	}
+	return printFields(stdio, reply, "organization_id", reply.GetOrganizationId(), "cloud_id", reply.GetCloudId(),
+		"folder_id", reply.GetFolderId(), "service_account_id", reply.GetServiceAccountId())
+}
+
+// refused removes the key file if no server has accepted the key. It keeps the file if that is
+// unknown, perhaps from an earlier attempt.
+func (f *keyFile) refused(s *cli.Servers, err error) error {
+	if cli.RemoteReason(err) != "ALREADY_INITIALIZED" && (f.old || s.OutcomeUnknown || errors.Is(err, context.Canceled)) {
+		return &cli.HintError{Err: err, OnSignal: true,
+			Hint: fmt.Sprintf("the outcome is unknown; repeat the same command, which continues with the key in %s", f.name)}
+	}
+	f.discard()
+	return err
+}

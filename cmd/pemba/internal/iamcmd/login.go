@@ -1,0 +1,225 @@
+package iamcmd
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	"golang.org/x/oauth2"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+const (
+	signInWait = 10 * time.Minute // for the person
+	issuerWait = 20 * time.Second // for one request to the issuer
+)
+
+var errSignInWait = fmt.Errorf("no sign-in within %s; try again", signInWait)
+
+// loginOptions say how a person signs in.
+type loginOptions struct {
+	federation   string
+	device       bool
+	clientSecret string
+	identity     identityOptions
+}
+
+func newLoginCommand(env *cli.Env) *cobra.Command {
+	o := &loginOptions{}
+	cmd := &cobra.Command{
+		Use: "login", Short: "Sign in as a user; other \"pemba iam\" commands then act as that user",
+		Long: `Sign in with the identity provider of a federation or of user accounts. The command prints
+the address of a page to open in a browser on this machine. On a machine without a
+browser, use --device. The login is stored in a file that only you can read. It ends with
+"pemba iam logout", or after 31 days; commands in its last week renew it.`,
+		Example: "  pemba iam login --federation bpf0123456789abcdefg",
+		Args:    cli.ExactArgs(0),
+	}
+	env.AddConnectionFlags(cmd)
+	env.CredentialFlags.AddTLSFlags(cmd)
+	o.identity.addLogin(cmd)
+	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return runLogin(ctx, env, s, o)
+	})
+	cmd.Flags().StringVar(&o.federation, "federation", "", "`ID` of your federation (default: user accounts)")
+	cmd.Flags().BoolVar(&o.device, "device", false, "sign in with a browser on another device")
+	cmd.Flags().StringVar(&o.clientSecret, "client-secret", "", "`SECRET` of the client, for issuers that require one of installed programs, such as Google; prefer the variable")
+	cli.FromEnv(cmd, "client-secret")
+	return cmd
+}
+
+func newLogoutCommand(env *cli.Env) *cobra.Command {
+	cmd := &cobra.Command{Use: "logout", Short: "Revoke the login of \"pemba iam login\"", Args: cli.ExactArgs(0)}
+	env.AddConnectionFlags(cmd)
+	env.CredentialFlags.AddTLSFlags(cmd)
+	id := &identityOptions{}
+	id.addLogin(cmd)
+	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
+		l, err := id.readLogin(s)
+		if err != nil {
+			return err
+		}
+		made, err := refreshLogin(ctx, env, s, l)
+		if err == nil {
+			_, err = cli.Call(withIAMToken(ctx, made.GetIamToken()), s.Retrying, iampb.NewRefreshTokenServiceClient, iampb.RefreshTokenServiceClient.Revoke,
+				&iampb.RevokeRefreshTokenRequest{Filter: &iampb.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: l.RefreshToken}})
+		}
+		if refused := (*tokenRefusal)(nil); err != nil && !(errors.As(err, &refused) && refused.Code == "invalid_grant") {
+			return fmt.Errorf("the login is still valid: %w", err)
+		}
+		return l.remove()
+	})
+	return cmd
+}
+
+// runLogin signs a person in and stores the refresh token.
+func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions) error {
+	if err := env.CheckTransport("ID token", s.Addrs); err != nil {
+		return err
+	}
+	file, err := o.identity.loginPath()
+	if err != nil {
+		return err
+	}
+	p, err := providerOf(ctx, s, &iamv1.GetIdentityProviderRequest{FederationId: o.federation})
+	if err != nil {
+		return err
+	}
+	client := &http.Client{Timeout: issuerWait}
+	endpoint, err := discover(ctx, client, p.GetIssuer())
+	if err != nil {
+		return fmt.Errorf("issuer %s: %w", p.GetIssuer(), err)
+	}
+	config := &oauth2.Config{ClientID: p.GetClientIds()[0], ClientSecret: o.clientSecret, Endpoint: endpoint, Scopes: []string{"openid", "email", "profile"}}
+	wait, cancel := context.WithTimeoutCause(context.WithValue(ctx, oauth2.HTTPClient, client), signInWait, errSignInWait)
+	defer cancel()
+	signIn := signInWithBrowser
+	if o.device {
+		signIn = signInWithDevice
+	}
+	token, err := signIn(wait, env.IO, config)
+	if err != nil {
+		return fmt.Errorf("sign in at %s: %w", p.GetIssuer(), err)
+	}
+	idToken, _ := token.Extra("id_token").(string)
+	form := url.Values{"grant_type": {"urn:ietf:params:oauth:grant-type:token-exchange"}, "subject_token": {idToken}, "subject_token_type": {"urn:ietf:params:oauth:token-type:id_token"}}
+	if o.federation != "" {
+		form.Set("audience", o.federation)
+	}
+	reply, err := requestToken(ctx, env, s, form)
+	if err != nil {
+		return err
+	}
+	l := &login{file: file, Servers: s.Addrs, RefreshToken: reply.RefreshToken}
+	if err := l.write(); err != nil {
+		return err
+	}
+	if _, err := fmt.Fprintln(env.Err, "You are signed in."); err != nil {
+		return err
+	}
+	for _, name := range []string{cli.EnvName("iam-key-file"), cli.EnvName("iam-token")} {
+		if os.Getenv(name) != "" {
+			fmt.Fprintf(env.Err, "%s is set, so commands do not use this login; unset it to act as this user.\n", name)
+		}
+	}
+	return nil
+}
+
+// discover reads the endpoints of an issuer (OpenID Connect Discovery 1.0).
+func discover(ctx context.Context, client *http.Client, issuer string) (oauth2.Endpoint, error) {
+	var config struct {
+		Issuer string `json:"issuer"`
+		Auth   string `json:"authorization_endpoint"`
+		Token  string `json:"token_endpoint"`
+		Device string `json:"device_authorization_endpoint"`
+	}
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(issuer, "/")+"/.well-known/openid-configuration", nil)
+	if err != nil {
+		return oauth2.Endpoint{}, err
+	}
+	reply, err := client.Do(r)
+	if err != nil {
+		return oauth2.Endpoint{}, err
+	}
+	defer reply.Body.Close()
+	if reply.StatusCode != http.StatusOK {
+		return oauth2.Endpoint{}, fmt.Errorf("GET %s: %s", r.URL, reply.Status)
+	}
+	if err := json.NewDecoder(io.LimitReader(reply.Body, 1<<20)).Decode(&config); err != nil {
+		return oauth2.Endpoint{}, fmt.Errorf("GET %s: %w", r.URL, err)
+	}
+	if config.Issuer != issuer {
+		return oauth2.Endpoint{}, fmt.Errorf("it calls itself %q", config.Issuer)
+	}
+	return oauth2.Endpoint{AuthURL: config.Auth, TokenURL: config.Token, DeviceAuthURL: config.Device, AuthStyle: oauth2.AuthStyleInParams}, nil
+}
+
+// signInWithBrowser uses the authorization code flow with PKCE (RFC 7636) and a redirect to this
+// process (RFC 8252, 7.3).
+func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config) (*oauth2.Token, error) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	config.RedirectURL = "http://" + listener.Addr().String() + "/callback"
+	verifier, state, answers := oauth2.GenerateVerifier(), rand.Text(), make(chan url.Values, 1)
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /callback", func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Query().Get("state") != state { // not an answer to our request
+			http.Error(w, "This address is only for the identity provider.", http.StatusBadRequest)
+			return
+		}
+		select {
+		case answers <- r.URL.Query():
+		default:
+		}
+		fmt.Fprintln(w, "Close this page and return to the terminal.")
+	})
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: issuerWait}
+	go server.Serve(listener) //nolint:errcheck // ends with Close
+	defer func() {
+		end, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = server.Shutdown(end) // after the last page was sent
+	}()
+	fmt.Fprintf(stdio.Err, "Open this page to sign in:\n%s\n", config.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier)))
+	select {
+	case answer := <-answers:
+		if code := answer.Get("code"); code != "" {
+			return config.Exchange(ctx, code, oauth2.VerifierOption(verifier))
+		}
+		return nil, errors.New(strings.TrimSuffix("refused: "+answer.Get("error")+": "+answer.Get("error_description"), ": "))
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
+// signInWithDevice uses the device flow (RFC 8628).
+func signInWithDevice(ctx context.Context, stdio *cli.IO, config *oauth2.Config) (*oauth2.Token, error) {
+	if config.Endpoint.DeviceAuthURL == "" {
+		return nil, errors.New("it does not support the device flow; sign in without --device")
+	}
+	device, err := config.DeviceAuth(ctx)
+	if err != nil {
+		return nil, err
+	}
+	fmt.Fprintf(stdio.Err, "Open %s on any device and enter the code %s\n", device.VerificationURI, device.UserCode)
+	token, err := config.DeviceAccessToken(ctx, device)
+	if err != nil && !device.Expiry.IsZero() && !time.Now().Before(device.Expiry) {
+		return nil, errors.New("the code expired before it was entered; try again")
+	}
+	return token, err
+}

@@ -1,0 +1,188 @@
+package iamcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// login is the file that "pemba iam login" writes.
+type login struct {
+	file         string
+	Servers      []string `json:"servers"` // that may see the token
+	RefreshToken string   `json:"refresh_token"`
+}
+
+// loginPath returns the name of the login's file.
+func (o *identityOptions) loginPath() (string, error) {
+	if o.loginFile != "" {
+		return o.loginFile, nil
+	}
+	dir, err := os.UserConfigDir()
+	if err != nil {
+		return "", fmt.Errorf("no place for the login file; set --iam-login-file or PEMBA_IAM_LOGIN_FILE: %w", err)
+	}
+	return filepath.Join(dir, "pemba", "login.json"), nil
+}
+
+// errNoLogin says that there is no login file.
+var errNoLogin = errors.New("you are not signed in; use \"pemba iam login\"")
+
+// readLogin reads the login, which must be one at these servers: another server must not get
+// the token.
+func (o *identityOptions) readLogin(s *cli.Servers) (*login, error) {
+	file, err := o.loginPath()
+	if err != nil {
+		return nil, err
+	}
+	data, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, errNoLogin
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", file, system.RootCause(err))
+	}
+	l := &login{file: file}
+	if err := json.Unmarshal(data, l); err != nil {
+		return nil, fmt.Errorf("read %s: %w; use \"pemba iam login\" again", file, err)
+	}
+	for _, addr := range s.Addrs {
+		if !slices.Contains(l.Servers, addr) {
+			return nil, fmt.Errorf("you are signed in at %s, not at %s; use \"pemba iam login\" there", strings.Join(l.Servers, ","), addr)
+		}
+	}
+	return l, nil
+}
+
+// write stores the login in a file that only its owner may read.
+func (l *login) write() error {
+	data, err := json.Marshal(l)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(filepath.Dir(l.file), 0o700); err != nil {
+		return fmt.Errorf("write %s: %w", l.file, system.RootCause(err))
+	}
+	f, err := cli.NewAtomicFile(l.file)
+	if err != nil {
+		return err
+	}
+	defer f.Discard()
+	if err := f.Chmod(0o600); err != nil {
+		return f.WrapError(err)
+	}
+	if _, err := f.Write(append(data, '\n')); err != nil {
+		return f.WrapError(err)
+	}
+	return f.Commit()
+}
+
+func (l *login) remove() error {
+	if err := os.Remove(l.file); err != nil {
+		return fmt.Errorf("remove %s: %w", l.file, system.RootCause(err))
+	}
+	return nil
+}
+
+// refreshLogin gets an IAM token for the login, and stores a new refresh token if there is one.
+func refreshLogin(ctx context.Context, env *cli.Env, s *cli.Servers, l *login) (*iampb.CreateIamTokenResponse, error) {
+	reply, err := requestToken(ctx, env, s, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {l.RefreshToken}})
+	if err != nil {
+		return nil, err
+	}
+	if reply.RefreshToken != "" {
+		l.RefreshToken = reply.RefreshToken
+		if err := l.write(); err != nil {
+			return nil, err
+		}
+	}
+	return &iampb.CreateIamTokenResponse{IamToken: reply.AccessToken, ExpiresAt: timestamppb.New(time.Now().Add(time.Duration(reply.ExpiresIn) * time.Second))}, nil
+}
+
+// tokenReply is a reply of /oauth/token.
+type tokenReply struct {
+	AccessToken  string `json:"access_token"`
+	ExpiresIn    int64  `json:"expires_in"`
+	RefreshToken string `json:"refresh_token"`
+}
+
+// tokenRefusal is an error of /oauth/token.
+type tokenRefusal struct {
+	addr, request string
+	Code          string `json:"error"`
+	Description   string `json:"error_description"`
+}
+
+func (e *tokenRefusal) Error() string {
+	if e.Code == "invalid_grant" {
+		return e.Description + "; use \"pemba iam login\" again"
+	}
+	return fmt.Sprintf("%s refuses the login (request %s): %s", e.addr, e.request, e.Description)
+}
+
+// requestToken asks one server after the other for a token, until one answers.
+func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Values) (*tokenReply, error) {
+	config, err := env.TLS.Config()
+	if err != nil {
+		return nil, err
+	}
+	scheme := "http"
+	if config != nil {
+		scheme = "https"
+	}
+	client := &http.Client{
+		Timeout: s.Timeout, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // no other server may see the token
+	}
+	for range s.Addrs {
+		var reply *tokenReply
+		reply, err = postToken(ctx, client, scheme, s.Addrs[s.Current], form)
+		if refused := (*tokenRefusal)(nil); err == nil || errors.As(err, &refused) && refused.Code != "temporarily_unavailable" {
+			return reply, err
+		}
+		s.Advance()
+	}
+	return nil, err
+}
+
+func postToken(ctx context.Context, client *http.Client, scheme, addr string, form url.Values) (*tokenReply, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, scheme+"://"+addr+"/oauth/token", strings.NewReader(form.Encode()))
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	r.Header.Set("User-Agent", "pemba/"+cli.VersionText())
+	answer, err := client.Do(r)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", addr, system.RootCause(err))
+	}
+	defer answer.Body.Close()
+	data, err := io.ReadAll(io.LimitReader(answer.Body, 1<<20))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", addr, err)
+	}
+	reply, refusal := &tokenReply{}, &tokenRefusal{addr: addr, request: answer.Header.Get("X-Request-Id")}
+	if answer.StatusCode == http.StatusOK && json.Unmarshal(data, reply) == nil && reply.AccessToken != "" {
+		return reply, nil
+	}
+	if json.Unmarshal(data, refusal) == nil && refusal.Code != "" {
+		return nil, refusal
+	}
+	return nil, fmt.Errorf("%s does not serve /oauth/token (%s); start every node with --iam-master-key-file", addr, answer.Status)
+}

@@ -1,0 +1,80 @@
+package iamcmd
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/fieldmaskpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+// metadataFlags are the flags that describe a resource.
+type metadataFlags struct {
+	name, title, description string
+	labels                   map[string]string
+	expires                  string // a time or "never"; "" = the flag is not set
+
+	cmd *cobra.Command
+}
+
+func (o *metadataFlags) add(cmd *cobra.Command) {
+	o.cmd = cmd
+	cmd.Flags().StringVar(&o.description, "description", "", "description, up to 256 characters")
+	cmd.Flags().StringToStringVar(&o.labels, "labels", nil, "labels, `KEY=VALUE,...`; they replace all existing labels")
+}
+
+// addUpdate is add for a command that updates a resource.
+func (o *metadataFlags) addUpdate(cmd *cobra.Command) {
+	o.add(cmd)
+	cmd.Flags().StringVar(&o.name, "name", "", "new name")
+}
+
+func (o *metadataFlags) addExpiry(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&o.expires, "expires-at", "", "expiry `TIME`, for example 2030-01-31T00:00:00Z, or \"never\"; then it can no longer authenticate")
+}
+
+// mask names the fields whose flags are set, including the additional flags more. It is an error
+// if there are none.
+func (o *metadataFlags) mask(more ...string) (*fieldmaskpb.FieldMask, error) {
+	m := &fieldmaskpb.FieldMask{}
+	for _, name := range append([]string{"name", "title", "description", "labels", "expires-at"}, more...) {
+		if f := o.cmd.Flags().Lookup(name); f != nil && f.Changed {
+			m.Paths = append(m.Paths, strings.ReplaceAll(name, "-", "_"))
+		}
+	}
+	if len(m.Paths) == 0 {
+		return nil, cli.UsageError(o.cmd, "nothing to change; use at least one flag")
+	}
+	return m, nil
+}
+
+// expiry reads --expires-at; nil = never.
+func (o *metadataFlags) expiry() (*timestamppb.Timestamp, error) {
+	if o.expires == "" || o.expires == "never" {
+		return nil, nil
+	}
+	return parseTime("--expires-at", o.expires)
+}
+
+func parseTime(flag, text string) (*timestamppb.Timestamp, error) {
+	t, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		return nil, fmt.Errorf("%s %q: expected a time, for example 2030-01-31T00:00:00Z", flag, text)
+	}
+	return timestamppb.New(t), nil
+}
+
+// labelsText writes labels for people.
+func labelsText(labels map[string]string) string {
+	var out []string
+	for _, k := range slices.Sorted(maps.Keys(labels)) {
+		out = append(out, k+"="+labels[k])
+	}
+	return strings.Join(out, ",")
+}

@@ -1,0 +1,146 @@
+package iamcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	awspb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/awscompatibility"
+	operationpb "github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
+	ompb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
+	rmpb "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newOperationCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("operation", "List and cancel operations, the changes of resources",
+		newOperationListCommand(env), newOperationGetCommand(env), newOperationCancelCommand(env))
+}
+
+func newOperationListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "list RESOURCE", Short: "List the operations on a resource, newest first",
+		Long: `List the operations of the last 14 days on an organization, cloud, folder, service
+account, key or group, newest first.`,
+		Example: "  pemba iam operation list folder/b1g0123456789abcdefg",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		page, ok := operationPages[on.GetKind()]
+		if !ok {
+			return fmt.Errorf("operations can be listed for organizations, clouds, folders, accounts, keys and groups, not for %s", resourceText(on))
+		}
+		return printRows(env.IO, "ID CREATED WHAT STATE", func(token string) ([]*operationpb.Operation, string, error) {
+			return page(ctx, s, on.GetId(), token)
+		}, func(op *operationpb.Operation) []string {
+			return []string{op.GetId(), timeText(op.GetCreatedAt()), op.GetDescription(), operationState(op)}
+		})
+	})
+}
+
+// operationPages ask for a page of the operations on a resource, by its kind.
+var operationPages = map[string]func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error){
+	iam.OrganizationKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
+		r, err := cli.Call(ctx, s.Once, newOrganizations, ompb.OrganizationServiceClient.ListOperations,
+			&ompb.ListOrganizationOperationsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+		return r.GetOperations(), r.GetNextPageToken(), err
+	},
+	iam.CloudKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
+		r, err := cli.Call(ctx, s.Once, newClouds, rmpb.CloudServiceClient.ListOperations,
+			&rmpb.ListCloudOperationsRequest{CloudId: id, PageSize: pageSize, PageToken: token})
+		return r.GetOperations(), r.GetNextPageToken(), err
+	},
+	iam.FolderKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
+		r, err := cli.Call(ctx, s.Once, newFolders, rmpb.FolderServiceClient.ListOperations,
+			&rmpb.ListFolderOperationsRequest{FolderId: id, PageSize: pageSize, PageToken: token})
+		return r.GetOperations(), r.GetNextPageToken(), err
+	},
+	iam.ServiceAccountKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
+		r, err := cli.Call(ctx, s.Once, newAccounts, iampb.ServiceAccountServiceClient.ListOperations,
+			&iampb.ListServiceAccountOperationsRequest{ServiceAccountId: id, PageSize: pageSize, PageToken: token})
+		return r.GetOperations(), r.GetNextPageToken(), err
+	},
+	iam.KeyKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
+		r, err := cli.Call(ctx, s.Once, newKeys, iampb.KeyServiceClient.ListOperations,
+			&iampb.ListKeyOperationsRequest{KeyId: id, PageSize: pageSize, PageToken: token})
+		return r.GetOperations(), r.GetNextPageToken(), err
+	},
+	iam.APIKeyKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
+		r, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.ListOperations,
+			&iampb.ListApiKeyOperationsRequest{ApiKeyId: id, PageSize: pageSize, PageToken: token})
+		return r.GetOperations(), r.GetNextPageToken(), err
+	},
+	iam.AccessKeyKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
+		r, err := cli.Call(ctx, s.Once, newAccessKeys, awspb.AccessKeyServiceClient.ListOperations,
+			&awspb.ListAccessKeyOperationsRequest{AccessKeyId: id, PageSize: pageSize, PageToken: token})
+		return r.GetOperations(), r.GetNextPageToken(), err
+	},
+	iam.GroupKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
+		r, err := cli.Call(ctx, s.Once, newGroups, ompb.GroupServiceClient.ListOperations,
+			&ompb.ListGroupOperationsRequest{GroupId: id, PageSize: pageSize, PageToken: token})
+		return r.GetOperations(), r.GetNextPageToken(), err
+	},
+}
+
+// operationState says what became of an operation.
+func operationState(op *operationpb.Operation) string {
+	switch {
+	case op.GetError() != nil:
+		return "failed: " + op.GetError().GetMessage()
+	case op.GetDone():
+		return "done"
+	}
+	return "in progress" + dueText(op)
+}
+
+// dueText says when an operation that waits begins: a deletion of a folder or
+// cloud; "" = another one.
+func dueText(op *operationpb.Operation) string {
+	var due interface{ GetDeleteAfter() *timestamppb.Timestamp }
+	if m, err := op.GetMetadata().UnmarshalNew(); err == nil {
+		due, _ = m.(interface{ GetDeleteAfter() *timestamppb.Timestamp })
+	}
+	if due == nil || !due.GetDeleteAfter().AsTime().After(op.GetCreatedAt().AsTime()) {
+		return ""
+	}
+	return ", starts at " + timeText(due.GetDeleteAfter())
+}
+
+func newOperationGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print an operation", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			op, err := cli.Call(ctx, s.Once, operationpb.NewOperationServiceClient, operationpb.OperationServiceClient.Get,
+				&operationpb.GetOperationRequest{OperationId: args[0]})
+			if err != nil {
+				return err
+			}
+			return printFields(env.IO, op, "id", op.GetId(), "what", op.GetDescription(), "state", operationState(op), "by", op.GetCreatedBy(),
+				"created", timeText(op.GetCreatedAt()), "modified", timeText(op.GetModifiedAt()))
+		})
+}
+
+func newOperationCancelCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "cancel ID", Short: "Cancel a scheduled deletion", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			op, err := callMutation(ctx, s, "the cancellation", operationpb.NewOperationServiceClient, operationpb.OperationServiceClient.Cancel,
+				&operationpb.CancelOperationRequest{OperationId: args[0]})
+			return printChange(env.IO, op, err) // which says that it failed: it was canceled
+		})
+}
+
+func newRotateCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "rotate-signing-key", Short: "Replace the key that signs IAM tokens; existing tokens stay valid", Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		reply, err := callMutation(ctx, s, "the rotation", newAdmin, iamv1.AdminServiceClient.RotateSigningKey, &iamv1.RotateSigningKeyRequest{})
+		return printChange(env.IO, reply, err)
+	})
+}

@@ -1,0 +1,122 @@
+package iamcmd
+
+import (
+	"context"
+
+	"github.com/google/uuid"
+	"github.com/spf13/cobra"
+	operationpb "github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
+	ompb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newOrganizationCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("organization", "Manage organizations, which contain clouds, groups and users",
+		newOrganizationListCommand(env), newOrganizationGetCommand(env), newOrganizationCreateCommand(env), newOrganizationUpdateCommand(env),
+		newOrganizationDeleteCommand(env))
+}
+
+var newOrganizations = ompb.NewOrganizationServiceClient
+
+func newOrganizationListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "list", Short: "List the organizations that the caller may view", Args: cli.ExactArgs(0)},
+		func(ctx context.Context, s *cli.Servers, _ []string) error {
+			return printRows(env.IO, "ID NAME TITLE", func(token string) ([]*ompb.Organization, string, error) {
+				r, err := cli.Call(ctx, s.Once, newOrganizations, ompb.OrganizationServiceClient.List,
+					&ompb.ListOrganizationsRequest{PageSize: pageSize, PageToken: token})
+				return r.GetOrganizations(), r.GetNextPageToken(), err
+			}, func(o *ompb.Organization) []string {
+				return []string{o.GetId(), o.GetName(), o.GetTitle()}
+			})
+		})
+}
+
+func newOrganizationGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print an organization", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			o, err := cli.Call(ctx, s.Once, newOrganizations, ompb.OrganizationServiceClient.Get, &ompb.GetOrganizationRequest{OrganizationId: args[0]})
+			if err != nil {
+				return err
+			}
+			return printFields(env.IO, o, "id", o.GetId(), "name", o.GetName(), "title", o.GetTitle(), "description", o.GetDescription(),
+				"labels", labelsText(o.GetLabels()), "created", timeText(o.GetCreatedAt()))
+		})
+}
+
+func newOrganizationCreateCommand(env *cli.Env) *cobra.Command {
+	r := &iamv1.CreateOrganizationRequest{}
+	var file string
+	bits := keyBits(2048)
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "create NAME --key-file FILE", Short: "Create another organization with a cloud, a folder and a service account",
+		Long: `Create another organization with a cloud and a folder, and a service account that owns
+them. The key of this account is created on this machine and written to a new file that
+only you can read. You have no access to the organization without it. Only operators, the
+owners of the first organization, may do this.`,
+		Example: "  pemba iam organization create globex --key-file globex.json",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		r.Name = args[0]
+		return createOwner(env.IO, s, file, int(bits), func(publicKey string) (createdOwner, error) {
+			r.PublicKey = publicKey
+			// The idempotency key follows from the key, so that another run can continue with it.
+			ctx := metadata.AppendToOutgoingContext(ctx, "idempotency-key", uuid.NewSHA1(uuid.Nil, []byte(publicKey)).String())
+			return cli.Call(ctx, s.Retrying, newAdmin, iamv1.AdminServiceClient.CreateOrganization, r)
+		})
+	})
+	cmd.Flags().SetNormalizeFunc(nil) // here, --key-file is not short for --iam-key-file
+	cmd.Flags().StringVar(&file, "key-file", "", "new `FILE` for the key of the service account")
+	cmd.Flags().StringVar(&r.CloudName, "cloud", "", "`NAME` of the cloud")
+	cmd.Flags().StringVar(&r.FolderName, "folder", "", "`NAME` of the folder")
+	cmd.Flags().StringVar(&r.ServiceAccountName, "account", "", "`NAME` of the service account")
+	cmd.Flags().Var(&bits, "bits", "size of the key: 2048 or 4096")
+	return requireFlags(cmd, "key-file")
+}
+
+func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {
+	var about metadataFlags
+	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update an organization", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			mask, err := about.mask()
+			if err != nil {
+				return err
+			}
+			op, err := callOperation(ctx, s, "updating the organization", newOrganizations, ompb.OrganizationServiceClient.Update, &ompb.UpdateOrganizationRequest{
+				OrganizationId: args[0], UpdateMask: mask, Name: about.name, Title: about.title, Description: about.description, Labels: about.labels,
+			})
+			return printOperation(env.IO, op, err)
+		})
+	about.addUpdate(cmd)
+	cmd.Flags().StringVar(&about.title, "title", "", "new title")
+	return cmd
+}
+
+func newOrganizationDeleteCommand(env *cli.Env) *cobra.Command {
+	var when lateDeletion
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "delete ID", Short: "Delete an organization with everything in it",
+		Long: `Delete an organization with everything in it, and the users who belong to no other one:
+after one day, at the time in --after, or immediately with --now. Until then it is
+read-only, and "pemba iam operation cancel" cancels the deletion. Only operators, the
+owners of the first organization, may do this. The first organization stays.`,
+		Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		after, err := when.after()
+		if err != nil {
+			return err
+		}
+		r, err := callMutation(ctx, s, "deleting the organization", newAdmin, iamv1.AdminServiceClient.DeleteOrganization,
+			&iamv1.DeleteOrganizationRequest{OrganizationId: args[0], DeleteAfter: after})
+		if err != nil {
+			return err
+		}
+		op, err := cli.Call(ctx, s.Once, operationpb.NewOperationServiceClient, operationpb.OperationServiceClient.Get,
+			&operationpb.GetOperationRequest{OperationId: r.GetOperationId()})
+		return printOperation(env.IO, op, err)
+	})
+	when.add(cmd)
+	return cmd
+}

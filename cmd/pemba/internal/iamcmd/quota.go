@@ -1,0 +1,91 @@
+package iamcmd
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+	quotapb "github.com/yandex-cloud/go-genproto/yandex/cloud/quotamanager/v1"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newQuotaCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("quota", "Limit how many resources clouds and organizations contain", newQuotaListCommand(env), newQuotaSetCommand(env))
+}
+
+var newQuotas = quotapb.NewQuotaLimitServiceClient
+
+func newQuotaListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "list RESOURCE", Short: "List the quotas of a cloud or an organization with their usage",
+		Example: "  pemba iam quota list cloud/b1g0123456789abcdefg",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		return printRows(env.IO, "QUOTA USAGE LIMIT", func(string) ([]*quotapb.QuotaLimit, string, error) {
+			found, err := quotasOf(ctx, s, on)
+			return found, "", err
+		}, func(q *quotapb.QuotaLimit) []string {
+			return []string{q.GetQuotaId(), numberText(q.GetUsage(), "unknown"), numberText(q.GetLimit(), "none")}
+		})
+	})
+}
+
+// quotasOf returns the quotas of all services.
+func quotasOf(ctx context.Context, s *cli.Servers, on *iamv1.Resource) ([]*quotapb.QuotaLimit, error) {
+	services, err := cli.Call(ctx, s.Once, newQuotas, quotapb.QuotaLimitServiceClient.ListServices, &quotapb.ListServicesRequest{ResourceType: on.GetKind(), PageSize: pageSize})
+	if err != nil {
+		return nil, err
+	}
+	var all []*quotapb.QuotaLimit
+	for _, service := range services.GetServices() {
+		r, err := cli.Call(ctx, s.Once, newQuotas, quotapb.QuotaLimitServiceClient.List, &quotapb.ListQuotaLimitsRequest{
+			Resource: &quotapb.Resource{Type: on.GetKind(), Id: on.GetId()}, Service: service.GetId(), PageSize: pageSize,
+		})
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, r.GetQuotaLimits()...)
+	}
+	return all, nil
+}
+
+func numberText(n *wrapperspb.DoubleValue, absent string) string {
+	if n == nil {
+		return absent
+	}
+	return strconv.FormatFloat(n.GetValue(), 'f', -1, 64)
+}
+
+func newQuotaSetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "set RESOURCE QUOTA LIMIT", Short: "Limit how many resources a cloud or an organization contains",
+		Long: `Limit how many resources of a kind a cloud or an organization contains. "none" removes the
+limit. If there are more resources than the limit allows, they stay, but no others can be
+created. Only operators, the owners of the first organization, may do this.`,
+		Example: "  pemba iam quota set cloud/b1g0123456789abcdefg iam.serviceAccounts.count 100",
+		Args:    cli.ExactArgs(3),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		r := &iamv1.SetQuotaLimitRequest{Resource: on, QuotaId: args[1]}
+		if args[2] != "none" {
+			limit, err := strconv.ParseInt(args[2], 10, 64)
+			if err != nil {
+				return fmt.Errorf("limit %q: expected a number or none", args[2])
+			}
+			r.Limit = &limit
+		}
+		reply, err := callMutation(ctx, s, "setting the limit", newAdmin, iamv1.AdminServiceClient.SetQuotaLimit, r)
+		return printChange(env.IO, reply, err)
+	})
+}

@@ -1,0 +1,156 @@
+package iamcmd
+
+import (
+	"context"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/iam"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newResourceCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("resource", "Register resources of your services",
+		newResourceListCommand(env), newResourceGetCommand(env), newResourceRegisterCommand(env), newResourceUpdateCommand(env), newResourceUnregisterCommand(env))
+}
+
+func newResourceListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "list PARENT KIND", Short: "List the registered resources of a kind in a parent",
+		Example: "  pemba iam resource list folder/b1g0123456789abcdefg compute.instance",
+		Args:    cli.ExactArgs(2),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		parent, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		return printRows(env.IO, "RESOURCE ACCOUNT", func(token string) ([]*iamv1.PlacedResource, string, error) {
+			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListResources,
+				&iamv1.ListResourcesRequest{Parent: parent, Kind: args[1], PageSize: pageSize, PageToken: token})
+			return r.GetResources(), r.GetNextPageToken(), err
+		}, func(p *iamv1.PlacedResource) []string {
+			return []string{resourceText(p.GetResource()), p.GetServiceAccountId()}
+		})
+	})
+}
+
+func newResourceGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "get RESOURCE", Short: "Print the parent and the service account of a registered resource", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			on, err := parseResource(args[0])
+			if err != nil {
+				return err
+			}
+			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetResource, &iamv1.GetResourceRequest{Resource: on})
+			if err != nil {
+				return err
+			}
+			p := r.GetResource()
+			return printFields(env.IO, p, "resource", resourceText(p.GetResource()), "in", resourceText(p.GetParent()), "account", p.GetServiceAccountId(), "node_account", p.GetNodeServiceAccountId())
+		})
+}
+
+func newResourceRegisterCommand(env *cli.Env) *cobra.Command {
+	var parent, account, nodeAccount string
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "register RESOURCE --in PARENT", Short: "Register a resource of a service and its parent",
+		Long: `Register a resource of a service with its parent. Then you can grant roles on it, and it
+inherits the access bindings of its parents. Only registrars of the service that owns the
+kind may do this ("pemba iam registrar add"), and operators, the owners of the first
+organization. --account is the service account that the resource runs as: the caller must
+have permission to use it, and it cannot be deleted while the resource uses it.
+"pemba iam kinds" shows which accounts a kind takes.`,
+		Example: "  pemba iam resource register compute.instanceGroup/web --in folder/b1g0123456789abcdefg --account aje0123456789abcdefg",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		in, err := parseResource(parent)
+		if err != nil {
+			return err
+		}
+		reply, err := callMutation(ctx, s, "registering the resource", newAdmin, iamv1.AdminServiceClient.RegisterResource,
+			&iamv1.RegisterResourceRequest{Resource: on, Parent: in, ServiceAccountId: account, NodeServiceAccountId: nodeAccount})
+		return printChange(env.IO, reply, err)
+	})
+	cmd.Flags().StringVar(&parent, "in", "", "parent `RESOURCE`, for example folder/ID")
+	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account that it runs as")
+	cmd.Flags().StringVar(&nodeAccount, "node-account", "", "`ID` of the service account that the nodes of a cluster run as")
+	return requireFlags(cmd, "in")
+}
+
+func newResourceUpdateCommand(env *cli.Env) *cobra.Command {
+	r := &iamv1.UpdateResourceRequest{}
+	var cmd *cobra.Command
+	cmd = authenticatedCommand(env, &cobra.Command{
+		Use: "update RESOURCE", Short: "Change the service account that a resource runs as; its access bindings stay",
+		Example: "  pemba iam resource update compute.instanceGroup/web --account aje0123456789abcdefg",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		r.Resource = on
+		for flag, field := range map[string]string{"account": iam.FieldAccount, "node-account": iam.FieldNodeAccount} {
+			if cmd.Flags().Changed(flag) {
+				r.Fields = append(r.Fields, field)
+			}
+		}
+		if len(r.Fields) == 0 {
+			return cli.UsageError(cmd, "nothing to change; use --account or --node-account")
+		}
+		reply, err := callMutation(ctx, s, "updating the resource", newAdmin, iamv1.AdminServiceClient.UpdateResource, r)
+		return printChange(env.IO, reply, err)
+	})
+	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "`ID` of the service account that it runs as; empty = none")
+	cmd.Flags().StringVar(&r.NodeServiceAccountId, "node-account", "", "`ID` of the service account that the nodes of a cluster run as; empty = none")
+	return cmd
+}
+
+func newResourceUnregisterCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "unregister RESOURCE", Short: "Remove a resource and the access bindings on it", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			on, err := parseResource(args[0])
+			if err != nil {
+				return err
+			}
+			reply, err := callMutation(ctx, s, "unregistering the resource", newAdmin, iamv1.AdminServiceClient.UnregisterResource,
+				&iamv1.UnregisterResourceRequest{Resource: on})
+			return printChange(env.IO, reply, err)
+		})
+}
+
+func newKindsCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "kinds", Short: "List the kinds of resources", Args: cli.ExactArgs(0)},
+		func(ctx context.Context, s *cli.Servers, _ []string) error {
+			return printRows(env.IO, "KIND PERMISSIONS IN ACCOUNTS", func(string) ([]*iamv1.Kind, string, error) {
+				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListKinds, &iamv1.ListKindsRequest{})
+				return r.GetKinds(), "", err
+			}, func(k *iamv1.Kind) []string {
+				return []string{k.GetId(), k.GetPermissionPrefix() + ".*", strings.Join(k.GetParentKinds(), ","), accountsText(k)}
+			})
+		})
+}
+
+// accountsText names the flags for the service accounts that a kind takes; those in brackets are
+// optional.
+func accountsText(k *iamv1.Kind) string {
+	var flags []string
+	for _, f := range []struct {
+		name string
+		use  iamv1.AccountUse
+	}{{"--account", k.GetServiceAccount()}, {"--node-account", k.GetNodeServiceAccount()}} {
+		switch f.use {
+		case iamv1.AccountUse_ACCOUNT_USE_OPTIONAL:
+			flags = append(flags, "["+f.name+"]")
+		case iamv1.AccountUse_ACCOUNT_USE_REQUIRED:
+			flags = append(flags, f.name)
+		}
+	}
+	return strings.Join(flags, " ")
+}

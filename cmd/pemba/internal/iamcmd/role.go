@@ -1,0 +1,113 @@
+package iamcmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newRoleCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("role", "Manage roles: predefined roles of the catalogue, and custom roles",
+		newRoleListCommand(env), newRoleGetCommand(env), newRoleCreateCommand(env), newRoleUpdateCommand(env), newRoleDeleteCommand(env))
+}
+
+func newRoleListCommand(env *cli.Env) *cobra.Command {
+	r := &iamv1.ListRolesRequest{PageSize: pageSize}
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "list", Short: "List the predefined roles and the custom roles of the caller's organizations", Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return printRows(env.IO, "ID NAME DESCRIPTION", func(token string) ([]*iamv1.Role, string, error) {
+			r.PageToken = token
+			reply, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListRoles, r)
+			return reply.GetRoles(), reply.GetNextPageToken(), err
+		}, func(m *iamv1.Role) []string { return []string{m.GetId(), m.GetName(), m.GetDescription()} })
+	})
+	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "only custom roles of the organization with this `ID`")
+	cmd.Flags().BoolVar(&r.Shipped, "shipped", false, "only predefined roles")
+	return cmd
+}
+
+func newRoleGetCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "get ID", Short: "Print a role with its permissions", Example: "  pemba iam role get compute.editor", Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		reply, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetRole, &iamv1.GetRoleRequest{RoleId: args[0]})
+		if err != nil {
+			return err
+		}
+		return printRole(env.IO, reply.GetRole())
+	})
+}
+
+func printRole(stdio *cli.IO, m *iamv1.Role) error {
+	pairs := []string{
+		"id", m.GetId(), "name", m.GetName(), "organization", m.GetOrganizationId(), "description", m.GetDescription(),
+		"created", timeText(m.GetCreatedAt()),
+	}
+	for _, kind := range m.GetKinds() {
+		pairs = append(pairs, "grantable on", kind)
+	}
+	for _, id := range m.GetIncludedRoleIds() {
+		pairs = append(pairs, "includes", id)
+	}
+	for _, p := range m.GetPermissions() {
+		pairs = append(pairs, "permits", p)
+	}
+	return printFields(stdio, m, pairs...)
+}
+
+func newRoleCreateCommand(env *cli.Env) *cobra.Command {
+	r := &iamv1.CreateRoleRequest{}
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "create NAME --organization ORGANIZATION --permissions P,...", Short: "Create a custom role; print its ID",
+		Long: `Create a custom role in an organization. The caller must have all its permissions on the
+organization.`,
+		Example: "  pemba iam role create deployer --organization bpf0123456789abcdefg --permissions compute.instances.update,compute.instances.restart",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		r.Name = args[0]
+		reply, err := callMutation(ctx, s, "creating the role", newAdmin, iamv1.AdminServiceClient.CreateRole, r)
+		if err != nil {
+			return err
+		}
+		return printCreatedID(env.IO, reply.GetRole(), reply.GetRole().GetId())
+	})
+	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "`ID` of its organization")
+	cmd.Flags().StringVar(&r.Description, "description", "", "description, up to 256 characters")
+	cmd.Flags().StringSliceVar(&r.Permissions, "permissions", nil, "`PERMISSION,...` of the role")
+	return requireFlags(cmd, "organization", "permissions")
+}
+
+func newRoleUpdateCommand(env *cli.Env) *cobra.Command {
+	r := &iamv1.UpdateRoleRequest{}
+	var cmd *cobra.Command
+	cmd = authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Change a custom role", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			r.RoleId = args[0]
+			for _, name := range []string{"name", "description", "permissions"} {
+				if cmd.Flags().Changed(name) {
+					r.Fields = append(r.Fields, name)
+				}
+			}
+			if len(r.Fields) == 0 {
+				return cli.UsageError(cmd, "nothing to change; use at least one flag")
+			}
+			reply, err := callMutation(ctx, s, "updating the role", newAdmin, iamv1.AdminServiceClient.UpdateRole, r)
+			return printChange(env.IO, reply, err)
+		})
+	cmd.Flags().StringVar(&r.Name, "name", "", "new name")
+	cmd.Flags().StringVar(&r.Description, "description", "", "description, up to 256 characters")
+	cmd.Flags().StringSliceVar(&r.Permissions, "permissions", nil, "`PERMISSION,...` of the role; they replace the existing ones")
+	return cmd
+}
+
+func newRoleDeleteCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "delete ID", Short: "Delete a custom role that has no access bindings", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			reply, err := callMutation(ctx, s, "deleting the role", newAdmin, iamv1.AdminServiceClient.DeleteRole, &iamv1.DeleteRoleRequest{RoleId: args[0]})
+			return printChange(env.IO, reply, err)
+		})
+}

@@ -1,0 +1,112 @@
+package iamcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+var newTokens = iampb.NewIamTokenServiceClient
+
+func newTokenCommand(env *cli.Env) *cobra.Command {
+	var account string
+	cmd := &cobra.Command{
+		Use: "token", Short: "Create or revoke an IAM token",
+		Long: `Create an IAM token for the service account of --iam-key-file and print it. It is valid
+for up to 12 hours. --for creates one for another service account, which requires the
+permission iam.serviceAccounts.createToken on that account.`,
+		Example: `  export PEMBA_IAM_TOKEN=$(pemba iam token --iam-key-file owner.json)
+  pemba iam token --for aje0123456789abcdefg`,
+		Args: cli.ExactArgs(0),
+	}
+	id := addIdentityFlags(env, cmd)
+	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
+		made, err := authenticate(ctx, env, s, id)
+		if err == nil && account != "" {
+			made, err = cli.Call(withIAMToken(ctx, made.GetIamToken()), s.Retrying, newTokens, iampb.IamTokenServiceClient.CreateForServiceAccount,
+				&iampb.CreateIamTokenForServiceAccountRequest{ServiceAccountId: account})
+		}
+		return explainMissingIAM(printToken(env.IO, made, err))
+	})
+	cmd.Flags().StringVar(&account, "for", "", "`ID` of the service account that gets the token")
+	cmd.AddCommand(newTokenRevokeCommand(env))
+	return cmd
+}
+
+func printToken(stdio *cli.IO, made *iampb.CreateIamTokenResponse, err error) error {
+	switch {
+	case err != nil:
+		return err
+	case stdio.JSON:
+		return cli.PrintSparseMessage(stdio.Out, made)
+	}
+	_, err = fmt.Fprintln(stdio.Out, made.GetIamToken())
+	return err
+}
+
+func newTokenRevokeCommand(env *cli.Env) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "revoke TOKEN", Short: "Revoke an IAM token",
+		Long: `Revoke an IAM token on all nodes; "-" reads it from standard input. No permission is
+needed besides the token itself.`,
+		Args: cli.ExactArgs(1),
+	}
+	env.AddConnectionFlags(cmd)
+	env.CredentialFlags.AddTLSFlags(cmd)
+	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, args []string) error {
+		token, err := tokenArgument(env.IO, args[0])
+		if err == nil {
+			err = env.CheckTransport("IAM token", s.Addrs)
+		}
+		if err != nil {
+			return err
+		}
+		reply, err := cli.Call(ctx, s.Retrying, newTokens, iampb.IamTokenServiceClient.Revoke, &iampb.RevokeIamTokenRequest{IamToken: token})
+		return explainMissingIAM(printChange(env.IO, reply, err))
+	})
+	return cmd
+}
+
+// tokenArgument returns the token in an argument; "-" reads it from standard input.
+func tokenArgument(stdio *cli.IO, arg string) (string, error) {
+	if arg != "-" {
+		return checkToken(arg)
+	}
+	data, err := stdio.ReadFile(arg)
+	if err != nil {
+		return "", err
+	}
+	return checkToken(string(data))
+}
+
+// checkToken is CheckKey for an IAM token, without the blanks around it.
+func checkToken(text string) (string, error) {
+	token := strings.TrimSpace(text)
+	if _, err := cli.CheckKey("", token); err != nil || token == "" {
+		return "", errors.New("the IAM token contains spaces or other characters that a token cannot have; \"pemba iam token\" prints a valid one")
+	}
+	return token, nil
+}
+
+// readToken is tokenArgument for an optional flag.
+func readToken(stdio *cli.IO, flag *string) (err error) {
+	if *flag != "" {
+		*flag, err = tokenArgument(stdio, *flag)
+	}
+	return err
+}
+
+// unixText writes Unix seconds for people; 0 is "".
+func unixText(s int64) string {
+	if s == 0 {
+		return ""
+	}
+	return time.Unix(s, 0).UTC().Format(time.RFC3339)
+}

@@ -1,0 +1,272 @@
+package opscmd
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/audit"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func NewAuditCommand(env *cli.Env) *cobra.Command {
+	t := &auditOptions{env: env}
+	cmd := env.AddClientFlags(&cobra.Command{
+		Use:   "audit",
+		Short: "Print who has changed what, and which calls were refused",
+		Long: `Print the audit trail of the cluster, oldest first: every change of tuples, schemas,
+tenants, members and IAM data, and every refused call. A refused call had no valid
+credentials or no right to call; a denied check is an answer and is not recorded.
+"+ TUPLE" is a tuple that is new or has a new caveat or expiry, "- TUPLE" is one that was
+deleted or replaced. "tokens" are the consistency tokens before and after a write, for "pemba
+tuple undo". Values of IAM records are never recorded.
+
+With --json, each record is one line, and some have a token: --from TOKEN continues after
+that record on any node. If the connection breaks, the command resumes automatically.
+
+--data-dir reads the trail of a node that does not run, for example after its cluster was
+lost. It contains all changes, and the calls that this node refused.`,
+		Example: `  pemba audit --since 2h --caller ops --object document:readme
+  pemba audit --json --follow --from "$(cat token)"
+  pemba audit --data-dir /var/lib/pemba --tenant _iam --since 2026-05-04T12:00:00Z`,
+		Args: cli.ExactArgs(0),
+	})
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if t.dir != "" {
+			if err := cli.RefuseFlags(cmd, "with --data-dir", append(cli.ConnectionFlags, "follow")...); err != nil {
+				return err
+			}
+			return t.readDir(cmd.Context())
+		}
+		return env.WithServers(t.run)(cmd, args)
+	}
+	f := cmd.Flags()
+	f.Var(&t.since, "since", "only records at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
+	f.Var(&t.until, "until", "only records before this `TIME`")
+	f.StringVar(&t.caller, "caller", "", "only records of this `CALLER`: the name of a key or certificate, or an IAM subject")
+	f.StringVar(&t.object, "object", "", "only changes of tuples with this object or subject, `TYPE:ID`")
+	f.StringVar(&t.tenant, "tenant", "", "only records of this tenant; _iam has the IAM data, _pemba the members (default: all)")
+	f.StringVar(&t.from, "from", "", "only records after this `TOKEN`")
+	f.BoolVar(&t.follow, "follow", false, "print new records as they are written, until Ctrl-C")
+	f.StringVar(&t.dir, "data-dir", "", "read the data `DIRECTORY` of a node that does not run, instead of asking a server")
+	return cmd
+}
+
+// auditOptions prints the audit trail.
+type auditOptions struct {
+	env            *cli.Env
+	since, until   cli.TimeFlag
+	caller, object string
+	tenant, from   string
+	follow         bool
+	dir            string
+
+	out     *bufio.Writer
+	missing []string // nodes that did not answer
+}
+
+func (t *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) error {
+	object, err := t.chosen()
+	if err != nil {
+		return err
+	}
+	t.out = bufio.NewWriter(t.env.Out)
+	f := &cli.Stream[pb.AuditServiceClient, pb.ReadAuditTrailRequest, pb.ReadAuditTrailResponse]{
+		Client: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: t.take,
+		NextRequest: func() *pb.ReadAuditTrailRequest {
+			r := &pb.ReadAuditTrailRequest{Tenant: t.tenant, Caller: t.caller, From: t.from, Follow: t.follow, Since: t.since.Proto(), Until: t.until.Proto()}
+			if t.object != "" {
+				r.Object = &pb.Object{Type: object.Type, Id: object.ID}
+			}
+			return r
+		},
+		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout),
+	}
+	r := s.NewRetry()
+	r.Endless = t.follow
+	for {
+		if err = f.Run(ctx, r); err != nil || !t.follow || ctx.Err() != nil {
+			break
+		}
+		if err = cli.Sleep(ctx, cli.FirstPause); err != nil { // the server stops
+			break
+		}
+	}
+	if err == nil {
+		return nil
+	}
+	return cli.ResumeFrom(t.from, err)
+}
+
+// chosen returns what --object names, and checks the other flags that select records.
+func (t *auditOptions) chosen() (tuple.Object, error) {
+	if !t.until.IsZero() && !t.until.After(t.since.Time) {
+		return tuple.Object{}, errors.New("--until must be later than --since")
+	}
+	if t.object == "" {
+		return tuple.Object{}, nil
+	}
+	return tuple.ParseObject(t.object)
+}
+
+func (t *auditOptions) take(reply *pb.ReadAuditTrailResponse) error {
+	page := &audit.Page{Next: reply.GetToken(), Missing: reply.GetMissingNodes()}
+	for _, r := range reply.GetRecords() {
+		page.Records = append(page.Records, recordFrom(r))
+	}
+	return t.print(page)
+}
+
+// readDir reads a data directory.
+func (t *auditOptions) readDir(ctx context.Context) error {
+	if _, err := t.chosen(); err != nil {
+		return err
+	}
+	dir := filepath.Join(t.dir, "audit")
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("--data-dir %s: there is no audit trail in it", t.dir)
+	}
+	trail, err := audit.Open(dir, audit.Options{ReadOnly: true})
+	if err != nil {
+		return err
+	}
+	t.out = bufio.NewWriter(t.env.Out)
+	q := audit.Query{Since: t.since.Time, Until: t.until.Time, Tenant: t.tenant, Caller: t.caller, Object: t.object, From: t.from}
+	for {
+		page, err := trail.Read(ctx, q, nil)
+		if err != nil {
+			return err
+		}
+		if err := t.print(page); err != nil || page.End {
+			return err
+		}
+		q.From = page.Next
+	}
+}
+
+// recordJSON is a record as --json prints it.
+type recordJSON struct {
+	audit.Record
+	Token string `json:"token,omitempty"` // everything up to this record has been printed
+}
+
+func (t *auditOptions) print(p *audit.Page) error {
+	if !slices.Equal(p.Missing, t.missing) && len(p.Missing) > 0 {
+		fmt.Fprintf(t.env.Err, "pemba: no answer from %s, whose refused calls are missing\n", strings.Join(p.Missing, ", "))
+	}
+	t.missing = p.Missing
+	for i := range p.Records {
+		r := recordJSON{Record: p.Records[i]}
+		if i == len(p.Records)-1 {
+			r.Token = p.Next
+		}
+		if !t.env.JSON {
+			t.out.WriteString(recordText(&r.Record))
+		} else if err := cli.PrintJSON(t.out, r); err != nil {
+			return err
+		}
+	}
+	t.from = p.Next
+	return t.out.Flush()
+}
+
+// recordText formats a record for people. Callers choose some of its text, which must not look like
+// another record.
+func recordText(record *audit.Record) string {
+	r := new(*record)
+	r.Caller, r.Message = cli.Escape(r.Caller, ""), cli.Escape(r.Message, "")
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s ", r.Time.Format("2006-01-02T15:04:05.000Z07:00"))
+	switch r.Kind {
+	case audit.Gap:
+		fmt.Fprintf(&b, "no records of the revisions %d to %d\n", r.After+1, r.Revision)
+		return b.String()
+	case audit.Replica, audit.Export, audit.Backup, audit.Credential:
+		fmt.Fprintf(&b, "%s from %s: %s %s%s\n", r.Caller, cmp.Or(r.Address, r.Node), r.Kind, cmp.Or(r.Message, r.Tenant, "of the cluster"), repeatedText(r))
+		return b.String()
+	case audit.KeysFile:
+		fmt.Fprintf(&b, "keys file of %s: %s\n", r.Node, r.Message)
+		return b.String()
+	case audit.Refused:
+		fmt.Fprintf(&b, "%s from %s was refused by %s: %s %s", r.Caller, r.Address, r.Node, r.Method, r.Code)
+		if r.Message != "" {
+			fmt.Fprintf(&b, ", %s", r.Message)
+		}
+		b.WriteString(repeatedText(r) + "\n")
+		return b.String()
+	}
+	b.WriteString(r.Caller)
+	if r.Address != "" {
+		b.WriteString(" from " + r.Address)
+	}
+	fmt.Fprintf(&b, ": %s %s, revision %d\n", kindTexts[r.Kind], r.Tenant, r.Revision)
+	if r.TokenAfter != "" {
+		fmt.Fprintf(&b, "  tokens %s %s\n", r.TokenBefore, r.TokenAfter)
+	}
+	for _, c := range r.Deleted {
+		b.WriteString("  - " + c + "\n")
+	}
+	for _, c := range r.Written {
+		b.WriteString("  + " + c + "\n")
+	}
+	for _, key := range r.Records {
+		b.WriteString("  record " + key + "\n")
+	}
+	return b.String()
+}
+
+// repeatedText says how often the call of a record was repeated.
+func repeatedText(r *audit.Record) string {
+	if r.Count <= 1 {
+		return ""
+	}
+	return fmt.Sprintf(" (%d times until %s)", r.Count, r.Last.Format(time.TimeOnly))
+}
+
+var kindTexts = map[audit.Kind]string{
+	audit.Write: "write to", audit.CreateTenant: "create tenant", audit.DeleteTenant: "delete tenant", audit.Recover: "recover the cluster",
+}
+
+var recordKinds = map[pb.AuditRecord_Kind]audit.Kind{
+	pb.AuditRecord_KIND_KEYS_FILE: audit.KeysFile,
+	pb.AuditRecord_KIND_WRITE:     audit.Write, pb.AuditRecord_KIND_CREATE_TENANT: audit.CreateTenant, pb.AuditRecord_KIND_DELETE_TENANT: audit.DeleteTenant,
+	pb.AuditRecord_KIND_RECOVER: audit.Recover, pb.AuditRecord_KIND_REFUSED: audit.Refused, pb.AuditRecord_KIND_GAP: audit.Gap,
+	pb.AuditRecord_KIND_COPY: audit.Replica, pb.AuditRecord_KIND_EXPORT: audit.Export, pb.AuditRecord_KIND_BACKUP: audit.Backup,
+	pb.AuditRecord_KIND_CREDENTIAL: audit.Credential,
+}
+
+func recordFrom(p *pb.AuditRecord) audit.Record {
+	r := audit.Record{
+		ID: p.GetId(), Kind: recordKinds[p.GetKind()], Time: p.GetTime().AsTime(), Revision: p.GetRevision(), Tenant: p.GetTenant(), Caller: p.GetCaller(),
+		Address: p.GetAddress(), RequestID: p.GetRequestId(), Records: p.GetRecordKeys(), Schema: p.GetSchema(), Event: p.GetEvent(), After: p.GetAfterRevision(),
+		TokenBefore: p.GetTokenBefore(), TokenAfter: p.GetTokenAfter(),
+	}
+	for _, t := range p.GetDeleted() {
+		r.Deleted = append(r.Deleted, cli.TupleFrom(t).String())
+	}
+	for _, t := range p.GetWritten() {
+		r.Written = append(r.Written, cli.TupleFrom(t).String())
+	}
+	if c := p.GetKeysFile(); c != nil {
+		r.Node, r.Message = c.GetNodeId(), c.GetMessage()
+	}
+	if c := p.GetRefused(); c != nil {
+		r.Node, r.Method, r.Code, r.Reason, r.Message, r.Count = c.GetNodeId(), c.GetMethod(), c.GetCode(), c.GetReason(), c.GetMessage(), int(c.GetCount())
+		if c.GetLastTime() != nil {
+			r.Last = c.GetLastTime().AsTime()
+		}
+	}
+	return r
+}

@@ -1,0 +1,281 @@
+package opscmd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/system/gc"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/server"
+)
+
+func NewBackupCommand(env *cli.Env) *cobra.Command {
+	b := &backupOptions{env: env}
+	cmd := env.ClusterCommand(&cobra.Command{
+		Use:   "backup",
+		Short: "Write an archive of the whole cluster to a file or bucket",
+		Long: `Write an archive of the whole cluster at one revision: all tenants with their schemas and
+tuples, and the IAM layer, whose secrets stay encrypted with its master key. Any node can
+write it while it answers other requests. The audit trail is not in it; "pemba audit
+--follow" collects that.
+
+The archive is read back and verified before the command prints its location. If anything
+fails, no archive is left. An existing file is not overwritten. In a directory or bucket,
+the name contains the cluster, the time and the revision.
+
+Credentials for S3 come from $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY, from
+~/.aws/credentials, or from the machine's role.`,
+		Example: `  pemba backup --out /var/backups
+  pemba backup --out s3://backups/pemba --encrypt-to age1...
+  pemba backup list /var/backups`,
+		Args: cli.ExactArgs(0),
+	}, b.run)
+	f := cmd.Flags()
+	f.StringVar(&b.out, "out", "", "write to this file, directory or bucket, `FILE|DIR|s3://BUCKET/PREFIX`")
+	f.StringArrayVar(&b.encryptTo, "encrypt-to", nil, "encrypt the archive for this age `RECIPIENT`, age1...; can be repeated")
+	cli.AddEndpoint(cmd, &b.options)
+	cmd.AddCommand(newBackupListCommand(env.IO), newBackupVerifyCommand(env.IO))
+	return cmd
+}
+
+// backupOptions writes an archive.
+type backupOptions struct {
+	env       *cli.Env
+	out       string
+	encryptTo []string
+	options   backup.Options
+}
+
+func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) error {
+	recipients, err := backup.ParseRecipients(b.encryptTo)
+	if err != nil {
+		return fmt.Errorf("--encrypt-to: %w", err)
+	}
+	place, name, err := b.destination()
+	if err != nil {
+		return err
+	}
+	stream, in := io.Pipe()
+	received := make(chan error, 1)
+	go func() {
+		err := receiveBackup(ctx, s, in, b.env.NewProgress("MiB"))
+		_ = in.CloseWithError(err) // nil = io.EOF
+		received <- err
+	}()
+	archive, err := func() (*savedJSON, error) {
+		r, err := backup.NewReader(stream)
+		if err != nil {
+			return nil, err
+		}
+		if name == "" {
+			name = r.Manifest.Name()
+		}
+		size, err := backup.Save(ctx, place, name, func(w io.Writer) error { return backup.Copy(w, r, recipients...) })
+		return &savedJSON{place.Path(name), size, r.Manifest}, err
+	}()
+	_ = stream.CloseWithError(err)
+	if streamErr := <-received; cli.CodeOf(streamErr) != 0 {
+		return streamErr // the cause of err
+	}
+	if err != nil {
+		return err
+	}
+	if b.env.JSON {
+		return cli.PrintJSON(b.env.Out, archive)
+	}
+	_, err = fmt.Fprintln(b.env.Out, archive.Archive)
+	return err
+}
+
+// savedJSON is an archive as commands print it with --json.
+type savedJSON struct {
+	Archive  string          `json:"archive"` // location
+	Size     int64           `json:"size"`    // bytes
+	Manifest backup.Manifest `json:"manifest"`
+}
+
+// destination returns where the archive goes; name = "" means that the manifest names it.
+func (b *backupOptions) destination() (place backup.Place, name string, err error) {
+	dir := b.out
+	if b.out == "" {
+		return nil, "", errors.New("--out is missing: name a file, a directory or s3://BUCKET/PREFIX")
+	}
+	if b.out == "-" { // a pipeline would save its output, which is the name of a file
+		return nil, "", errors.New("--out -: an archive cannot go to standard output, because it is read back; name a file, a directory or s3://BUCKET/PREFIX")
+	}
+	if !backup.IsS3(b.out) && !strings.HasSuffix(b.out, "/") {
+		switch info, err := os.Stat(b.out); {
+		case errors.Is(err, os.ErrNotExist):
+			dir, name = backup.Split(b.out)
+		case err != nil:
+			return nil, "", fmt.Errorf("--out: %w", err)
+		case !info.IsDir():
+			return nil, "", fmt.Errorf("--out: %s exists and is not overwritten; use another name or a directory", b.out)
+		}
+	}
+	if !backup.IsS3(dir) {
+		if _, err := os.Stat(dir); err != nil {
+			return nil, "", fmt.Errorf("--out: %w", err)
+		}
+	}
+	place, err = backup.OpenPlace(dir, b.options)
+	return place, name, err
+}
+
+// receiveBackup writes the archive of the first server that sends one to w.
+func receiveBackup(ctx context.Context, s *cli.Servers, w io.Writer, p *cli.Progress) error {
+	var count int64
+	f := &cli.Stream[pb.ClusterServiceClient, pb.BackupRequest, pb.BackupResponse]{
+		Client: pb.NewClusterServiceClient, Method: pb.ClusterServiceClient.Backup,
+		Handle: func(reply *pb.BackupResponse) error {
+			n, err := w.Write(reply.GetData())
+			count += int64(n)
+			p.Show(count >> 20)
+			return err
+		},
+	}
+	defer func() { p.Done(count >> 20) }()
+	r := s.NewRetry()
+	for {
+		came, err := f.Attempt(ctx, r, &pb.BackupRequest{})
+		if err == nil || came { // another server has another revision
+			return err
+		}
+		if err := r.Next(ctx, err); err != nil {
+			return err
+		}
+	}
+}
+
+func readingBackups(stdio *cli.IO, cmd *cobra.Command, run func(ctx context.Context, stdio *cli.IO, location string, o backup.Options) error) *cobra.Command {
+	f := &cli.ArchiveFlags{}
+	cmd.Args = cli.ExactArgs(1)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		o, err := f.Read()
+		if err != nil {
+			return err
+		}
+		return run(cmd.Context(), stdio, args[0], o)
+	}
+	cmd.Flags().BoolVar(&stdio.JSON, "json", false, "print JSON")
+	f.Add(cmd)
+	return cmd
+}
+
+func newBackupListCommand(stdio *cli.IO) *cobra.Command {
+	return readingBackups(stdio, &cobra.Command{
+		Use:   "list LOCATION",
+		Short: "List the archives in a directory or bucket, oldest first",
+		Long: `List the archives in a directory or bucket, oldest first. Their names end with ".backup".
+This reads only the beginning of each archive; "pemba backup verify" reads all of it. The
+number of tuples in an encrypted archive is known only with its --identity.`,
+		Example: "  pemba backup list s3://backups/pemba",
+	}, listBackups)
+}
+
+func listBackups(ctx context.Context, stdio *cli.IO, location string, o backup.Options) error {
+	place, err := backup.OpenPlace(location, o)
+	if err != nil {
+		return err
+	}
+	entries, err := backup.List(ctx, place, o)
+	if err != nil {
+		return err
+	}
+	if stdio.JSON {
+		for _, e := range entries {
+			if err := cli.PrintJSON(stdio.Out, entryJSON{savedJSON{place.Path(e.Name), e.Size, e.Manifest}, errorText(e.Err)}); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	w := tabwriter.NewWriter(stdio.Out, 0, 0, 2, ' ', 0)
+	if len(entries) > 0 {
+		fmt.Fprintln(w, "TIME\tREVISION\tTUPLES\tSIZE\tNAME")
+	}
+	for _, e := range entries {
+		if e.Err != nil {
+			fmt.Fprintf(w, "-\t-\t-\t%s\t%s: %v\n", cli.BytesText(e.Size), e.Name, e.Err)
+			continue
+		}
+		m := &e.Manifest
+		fmt.Fprintf(w, "%s\t%d\t%s\t%s\t%s\n", m.Time.Format(time.RFC3339), m.Revision, tuplesIn(m), cli.BytesText(e.Size), e.Name)
+	}
+	return w.Flush()
+}
+
+// entryJSON is an archive in a list.
+type entryJSON struct {
+	savedJSON
+	Error string `json:"error,omitempty"`
+}
+
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return err.Error()
+}
+
+// tuplesIn is the number of all tuples, "encrypted" if it is unknown.
+func tuplesIn(m *backup.Manifest) string {
+	if m.Tuples == nil {
+		return "encrypted"
+	}
+	var sum int64
+	for _, n := range m.Tuples {
+		sum += n
+	}
+	return fmt.Sprint(sum)
+}
+
+func newBackupVerifyCommand(stdio *cli.IO) *cobra.Command {
+	return readingBackups(stdio, &cobra.Command{
+		Use:   "verify ARCHIVE",
+		Short: "Read a whole archive and report whether it can be restored",
+		Long: `Verify the checksums of an archive, load it into memory as "pemba restore" does, and print
+what it contains. Nothing is written. Without its --identity, only the checksums and the
+version of an encrypted archive can be verified.`,
+		Example: "  pemba backup verify nightly.backup",
+	}, verifyBackup)
+}
+
+func verifyBackup(ctx context.Context, stdio *cli.IO, location string, o backup.Options) error {
+	archive, err := backup.Open(ctx, location, o)
+	if err != nil {
+		return err
+	}
+	m := &archive.Manifest
+	gc.Tune(gc.MemoryLimit())
+	switch err := server.CheckRestore(ctx, archive); {
+	case errors.Is(err, backup.ErrEncrypted):
+		fmt.Fprintln(stdio.Err, "note: the archive is encrypted, so only its checksums were verified; use --identity to verify that it can be restored")
+	case err != nil:
+		return err
+	}
+	if stdio.JSON {
+		return cli.PrintJSON(stdio.Out, m)
+	}
+	var table bytes.Buffer
+	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(w, "cluster\t%s\nrevision\t%d\ntime\t%s\nfeature level\t%d\nwritten by\tpemba %s\n", m.Cluster, m.Revision, m.Time.Format(time.RFC3339), m.Level, m.Version)
+	if m.MasterKey != "" {
+		fmt.Fprintf(w, "IAM master key\t%s\n", m.MasterKey)
+	}
+	fmt.Fprintf(w, "tuples\t%s\n", tuplesIn(m))
+	w.Flush()
+	_, err = table.WriteTo(stdio.Out)
+	return err
+}

@@ -1,0 +1,229 @@
+package opscmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/graph"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+func NewClusterCommand(env *cli.Env) *cobra.Command {
+	cmd := cli.Group("cluster", "Show the state of the cluster and change its members")
+	cmd.AddCommand(newClusterStatusCommand(env))
+	cmd.AddCommand(newClusterChangeCommands(env)...)
+	cmd.AddCommand(newUpgradeCheckCommand(env), newHoldLevelCommand(env))
+	cmd.AddCommand(newClusterRecoverCommand(env.IO))
+	return cmd
+}
+
+func newClusterStatusCommand(env *cli.Env) *cobra.Command {
+	var alone, hash, wait bool
+	var voters int
+	cmd := env.ClusterCommand(&cobra.Command{
+		Use:   "status",
+		Short: "Print the state of the cluster and its nodes",
+		Long: `Print the cluster as one node sees it, and the state that each node reports. A node
+without a leader may be cut off from the others, so the next one in --addr is asked.
+With --hash, each node also hashes its data at the same revision; equal hashes mean
+equal data. This reads all data and blocks writes until it is finished.
+
+With --wait, the command waits for up to --timeout until the cluster is healthy: it
+has a leader, and every member answers, is ready and has caught up. Otherwise the
+exit status is 1. Use it in scripts that restart one node at a time.`,
+		Example: `  pemba cluster status
+  pemba cluster status --wait --timeout 1m && systemctl restart pemba`,
+		Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		request := &pb.StatusRequest{Nodes: !alone, Hash: hash}
+		if voters != 0 && alone {
+			return errors.New("--voters cannot be used with --alone")
+		}
+		if wait {
+			return waitForCluster(ctx, env, s, request, voters)
+		}
+		reply, err := clusterStatus(ctx, s, request)
+		if err != nil {
+			return err
+		}
+		return printStatus(env.IO, reply)
+	})
+	cmd.Flags().BoolVar(&alone, "alone", false, "ask only one node")
+	cmd.Flags().BoolVar(&hash, "hash", false, "print a hash of each node's data")
+	cmd.Flags().BoolVar(&wait, "wait", false, "wait until all members are healthy; exit with status 1 after --timeout")
+	cmd.Flags().IntVar(&voters, "voters", 0, "with --wait: also wait for this number of voters")
+	return cmd
+}
+
+// clusterStatus asks the servers in turn until one has a leader, because a node without one may be cut
+// off from the others. If none has a leader, it returns the first reply.
+func clusterStatus(ctx context.Context, s *cli.Servers, request *pb.StatusRequest) (first *pb.StatusResponse, err error) {
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	for range s.Addrs {
+		reply, err := cli.Call(ctx, s.Once, pb.NewClusterServiceClient, pb.ClusterServiceClient.Status, request)
+		switch {
+		case err != nil && first == nil:
+			return nil, err
+		case err != nil:
+			return first, nil
+		case reply.GetLeaderId() != "" || !request.GetNodes():
+			return reply, nil
+		}
+		first = cmp.Or(first, reply)
+		s.Advance()
+	}
+	return first, nil
+}
+
+func waitForCluster(ctx context.Context, env *cli.Env, s *cli.Servers, request *pb.StatusRequest, voters int) error {
+	reply, why, err := awaitHealthy(ctx, s, request, voters)
+	if err != nil {
+		return err
+	}
+	if err := printStatus(env.IO, reply); err != nil || why == "" {
+		return err
+	}
+	fmt.Fprintf(env.Err, "pemba: after %v the cluster is not healthy: %s\n", env.Timeout, why)
+	return cli.ExitStatus(cli.ExitNo)
+}
+
+func printStatus(stdio *cli.IO, r *pb.StatusResponse) error {
+	if stdio.JSON {
+		return cli.PrintMessage(stdio.Out, r)
+	}
+	return writeStatus(stdio.Out, r)
+}
+
+func writeStatus(to io.Writer, r *pb.StatusResponse) error {
+	w := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
+	state := strings.ToLower(strings.TrimPrefix(r.GetState().String(), "NODE_STATE_"))
+	if !r.GetReady() {
+		state += ", not ready"
+	}
+	leader := r.GetLeaderId()
+	if leader == "" {
+		leader = "none"
+	}
+	fmt.Fprintf(w, "node\t%s (%s, pemba %s)\n", r.GetNodeId(), state, r.GetVersion())
+	fmt.Fprintf(w, "leader\t%s in term %d, %s\n", leader, r.GetTerm(), contactText(r.GetLastContact().AsDuration()))
+	switch {
+	case r.GetClusterId() == "":
+		fmt.Fprintf(w, "cluster\tnone yet\n")
+	case r.GetIncarnation() == 0:
+		fmt.Fprintf(w, "cluster\t%s\n", r.GetClusterId())
+	default:
+		fmt.Fprintf(w, "cluster\t%s, incarnation %d\n", r.GetClusterId(), r.GetIncarnation())
+	}
+	if r.GetLevelHeld() {
+		fmt.Fprintf(w, "level\t%s\n", heldText(r.GetLevel()))
+	}
+	fmt.Fprintf(w, "revision\t%s\n", revisionText(r))
+	fmt.Fprintf(w, "log\tindex %d, committed %d, snapshot %d, %s\n",
+		r.GetLastLogIndex(), r.GetCommitIndex(), r.GetSnapshotIndex(), cli.BytesText(r.GetLogBytes()))
+	if free := r.GetDiskFreeBytes(); free >= 0 {
+		fmt.Fprintf(w, "disk\t%s free\n", cli.BytesText(free))
+	}
+	if limit := r.GetMemoryLimitBytes(); limit > 0 {
+		fmt.Fprintf(w, "memory\t%s of %s\n", cli.BytesText(r.GetMemoryUsedBytes()), cli.BytesText(limit))
+	}
+	if len(r.GetNodes()) == 0 {
+		for _, m := range r.GetMembers() {
+			fmt.Fprintf(w, "member\t%s %s %s\n", m.GetId(), m.GetAddress(), suffrage(m.GetVoter()))
+		}
+	}
+	differ := depthsDiffer(r.GetNodes())
+	for _, n := range r.GetNodes() {
+		text := nodeText(n)
+		if differ && n.GetProblem() == "" {
+			text += fmt.Sprintf(", --max-depth %d", depthOf(n))
+		}
+		if v := n.GetVersion(); v != "" && v != r.GetVersion() {
+			text += ", pemba " + v
+		}
+		fmt.Fprintf(w, "member\t%s\n", text)
+	}
+	return w.Flush()
+}
+
+// revisionText says what a node has applied. After a restart, a node applies its log only when there is
+// a leader, so until then it seems to have no data.
+func revisionText(r *pb.StatusResponse) string {
+	text := fmt.Sprintf("%d applied, readable from %d", r.GetAppliedRevision(), r.GetHorizonRevision())
+	if !r.GetReady() && r.GetLeaderId() == "" && r.GetLastLogIndex() > r.GetAppliedRevision() {
+		text += fmt.Sprintf("; log entries up to %d are applied when there is a leader", r.GetLastLogIndex())
+	}
+	return text
+}
+
+// depthsDiffer reports whether the nodes have different depth limits.
+func depthsDiffer(nodes []*pb.NodeStatus) bool {
+	told := slices.DeleteFunc(slices.Clone(nodes), func(n *pb.NodeStatus) bool { return n.GetProblem() != "" })
+	return slices.ContainsFunc(told, func(n *pb.NodeStatus) bool { return depthOf(n) != depthOf(told[0]) })
+}
+
+// depthOf returns a node's depth limit. Versions that do not report it have the default.
+func depthOf(n *pb.NodeStatus) int { return cmp.Or(int(n.GetMaxDepth()), graph.DefaultDepth) }
+
+// contactText formats the time since the last contact with a leader. A node that has had none reports
+// the maximum duration.
+func contactText(since time.Duration) string {
+	if since > 100*365*24*time.Hour {
+		return "no contact yet"
+	}
+	return fmt.Sprintf("last contact %s ago", since.Round(time.Millisecond))
+}
+
+func suffrage(voter bool) string {
+	if voter {
+		return "voter"
+	}
+	return "nonvoter"
+}
+
+// nodeText describes a node in one line.
+func nodeText(n *pb.NodeStatus) string {
+	text := fmt.Sprintf("%s %s %s", n.GetId(), n.GetAddress(), suffrage(n.GetVoter()))
+	if p := n.GetProblem(); p != "" {
+		return text + ": " + problemText(p)
+	}
+	text += fmt.Sprintf(", %s, revision %d", strings.ToLower(strings.TrimPrefix(n.GetState().String(), "NODE_STATE_")), n.GetAppliedRevision())
+	if n.GetLag() > 0 {
+		text += fmt.Sprintf(" (%d behind)", n.GetLag())
+	}
+	if !n.GetReady() {
+		text += ", not ready"
+	}
+	if limit := n.GetMemoryLimitBytes(); limit > 0 {
+		text += fmt.Sprintf(", %d %% of its memory", 100*n.GetMemoryUsedBytes()/limit)
+	}
+	if n.GetClientAddress() != "" {
+		text += ", clients at " + n.GetClientAddress()
+	}
+	if n.GetHash() != "" {
+		text += fmt.Sprintf(", hash %.16s at %d", n.GetHash(), n.GetHashRevision())
+	}
+	return text
+}
+
+// problemText says why a node did not report its status. Of gRPC's text about a failed connection, it
+// keeps only the end, which has the reason.
+func problemText(p string) string {
+	switch {
+	case strings.HasPrefix(p, "rpc error: code = Unavailable"):
+		return "no answer (" + cli.LastClause(p) + ")"
+	case strings.HasPrefix(p, "rpc error: code = DeadlineExceeded"):
+		return "no answer (timeout)"
+	}
+	return cli.OneLine(p)
+}

@@ -1,0 +1,75 @@
+package opscmd
+
+import (
+	"strings"
+	"testing"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+func TestUnwell_NamesWhatIsMissing(t *testing.T) {
+	for want, change := range map[string]func(*pb.StatusResponse){
+		"":                      func(*pb.StatusResponse) {},
+		"node n1 is not ready":  func(r *pb.StatusResponse) { r.Ready = false },
+		"node n1 has no leader": func(r *pb.StatusResponse) { r.LeaderId = "" },
+		"node n2: no answer (refused)": func(r *pb.StatusResponse) {
+			r.Nodes[1].Problem = "rpc error: code = Unavailable desc = connection error: refused"
+		},
+		"node n2: no answer (timeout)": func(r *pb.StatusResponse) {
+			r.Nodes[1].Problem = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
+		},
+		"node n2 is not ready": func(r *pb.StatusResponse) { r.Nodes[1].Ready = false },
+		"node n2 is 1001 revisions behind": func(r *pb.StatusResponse) {
+			r.Nodes[1].Lag = 1001
+		},
+	} {
+		r := healthyStatus()
+		change(r)
+		if got := clusterProblem(r, 0); got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+	if got, want := clusterProblem(healthyStatus(), 3), "the number of voters is 0, not 3"; got != want {
+		t.Errorf("%q, want %q", got, want)
+	}
+}
+
+func TestStatus_NamesDepthLimitsThatDiffer(t *testing.T) {
+	r := healthyStatus()
+	r.Nodes[0].MaxDepth = 50 // n2 is of a version that tells none
+	r.Nodes = append(r.Nodes, &pb.NodeStatus{Id: "n3", Problem: "away"})
+	for _, want := range []int{0, 2} {
+		var text strings.Builder
+		if err := writeStatus(&text, r); err != nil || strings.Count(text.String(), "--max-depth") != want {
+			t.Errorf("%v\n%s", err, &text)
+		}
+		r.Nodes[0].MaxDepth = 200
+	}
+}
+
+// A node that has started again and has no leader has applied nothing yet. It must
+// not look as if its data were gone.
+func TestStatus_SaysWhatTheLogHolds(t *testing.T) {
+	var out strings.Builder
+	r := &pb.StatusResponse{NodeId: "n1", ClusterId: "c", LastLogIndex: 42}
+	if err := writeStatus(&out, r); err != nil {
+		t.Fatal(err)
+	}
+	if !strings.Contains(out.String(), "log entries up to 42") || strings.Contains(out.String(), "incarnation") {
+		t.Error(out.String())
+	}
+}
+
+func TestNodeText_UnreachableInPlainWords(t *testing.T) {
+	text := nodeText(&pb.NodeStatus{Id: "n1", Address: "127.0.0.1:7070", Voter: true,
+		Problem: `rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:7070: connect: connection refused"`})
+	if want := "n1 127.0.0.1:7070 voter: no answer (connection refused)"; text != want {
+		t.Errorf("%q, want %q", text, want)
+	}
+}
+
+func healthyStatus() *pb.StatusResponse {
+	return &pb.StatusResponse{NodeId: "n1", Ready: true, LeaderId: "n1", ClusterId: "c", Nodes: []*pb.NodeStatus{
+		{Id: "n1", Ready: true}, {Id: "n2", Ready: true, Lag: 3},
+	}}
+}

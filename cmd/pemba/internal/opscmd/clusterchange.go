@@ -1,0 +1,104 @@
+package opscmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// newClusterChangeCommands change the members. Each waits until it is done.
+func newClusterChangeCommands(env *cli.Env) []*cobra.Command {
+	var removeForce, demoteForce bool
+	remove := env.ClusterCommand(&cobra.Command{
+		Use:   "remove ID",
+		Short: "Remove a node from the cluster permanently",
+		Long: `Remove a node from the cluster permanently. Its data directory cannot be used again.
+To add the machine again, start it with a new directory, preferably with a new ID.
+The command refuses if too few reachable voters would remain, unless --force is set.`,
+		Args: cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		_, err := changeMembers(ctx, s, pb.ClusterServiceClient.RemoveNode, &pb.RemoveNodeRequest{Id: args[0], Force: removeForce})
+		return err
+	})
+	remove.Flags().BoolVar(&removeForce, "force", false, "even if too few reachable voters remain")
+	demote := env.ClusterCommand(&cobra.Command{
+		Use:   "demote ID",
+		Short: "Turn a voter into a nonvoting replica",
+		Args:  cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		_, err := changeMembers(ctx, s, pb.ClusterServiceClient.DemoteNode, &pb.DemoteNodeRequest{Id: args[0], Force: demoteForce})
+		return err
+	})
+	demote.Flags().BoolVar(&demoteForce, "force", false, "even if too few reachable voters remain")
+	return []*cobra.Command{
+		env.ClusterCommand(&cobra.Command{
+			Use:   "add HOST:PORT",
+			Short: "Add a new node to the cluster; print its ID",
+			Long: `Add the new node whose client address is HOST:PORT, and print its ID. The node must
+run with --raft-addr, --join and a new directory, and must not belong to a cluster.
+You do not need this command if the node's --join lists addresses of the cluster.`,
+			Args: cli.ExactArgs(1),
+		}, func(ctx context.Context, s *cli.Servers, args []string) error {
+			return addNode(ctx, env.IO, s, args)
+		}),
+		remove,
+		env.ClusterCommand(&cobra.Command{
+			Use:   "promote ID",
+			Short: "Turn a replica that has caught up into a voter",
+			Args:  cli.ExactArgs(1),
+		}, func(ctx context.Context, s *cli.Servers, args []string) error {
+			_, err := changeMembers(ctx, s, pb.ClusterServiceClient.PromoteNode, &pb.PromoteNodeRequest{Id: args[0]})
+			return err
+		}),
+		demote,
+		env.ClusterCommand(&cobra.Command{
+			Use:   "transfer [ID]",
+			Short: "Transfer leadership to another voter; print its ID",
+			Args:  cli.MaxArgs(1),
+		}, func(ctx context.Context, s *cli.Servers, args []string) error {
+			return transferLeadership(ctx, env.IO, s, args)
+		}),
+	}
+}
+
+// changeMembers asks for a change of the members.
+func changeMembers[Q, R any](ctx context.Context, s *cli.Servers, method func(pb.ClusterServiceClient, context.Context, *Q, ...grpc.CallOption) (*R, error), question *Q) (*R, error) {
+	reply, err := cli.Call(ctx, s.Once, pb.NewClusterServiceClient, method, question)
+	if err != nil {
+		return nil, s.WrapUnknownOutcome(err, "the outcome is unknown; run \"pemba cluster status\" to see it")
+	}
+	return reply, nil
+}
+
+func addNode(ctx context.Context, stdio *cli.IO, s *cli.Servers, args []string) error {
+	reply, err := changeMembers(ctx, s, pb.ClusterServiceClient.AddNode, &pb.AddNodeRequest{ClientAddress: args[0]})
+	if err != nil {
+		return err
+	}
+	return printID(stdio, "id", reply.GetId())
+}
+
+func transferLeadership(ctx context.Context, stdio *cli.IO, s *cli.Servers, args []string) error {
+	request := &pb.TransferLeadershipRequest{}
+	if len(args) == 1 {
+		request.Id = args[0]
+	}
+	reply, err := changeMembers(ctx, s, pb.ClusterServiceClient.TransferLeadership, request)
+	if err != nil {
+		return err
+	}
+	return printID(stdio, "leader_id", reply.GetLeaderId())
+}
+
+func printID(stdio *cli.IO, key, id string) error {
+	if stdio.JSON {
+		return cli.PrintJSON(stdio.Out, map[string]any{key: id})
+	}
+	_, err := fmt.Fprintln(stdio.Out, id)
+	return err
+}

@@ -1,0 +1,71 @@
+package opscmd
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/check"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// loadedData is an authz.Node whose data does not change. It has only the methods of authz.Source.
+type loadedData struct {
+	authz.Node // nil
+	store      *store.Store
+}
+
+func (d loadedData) Store() *store.Store { return d.store }
+
+func (d loadedData) Ready() bool { return true }
+
+func (d loadedData) LastContact() time.Duration { return 0 }
+
+func (d loadedData) Wait(context.Context, uint64) error { return nil }
+
+func (d loadedData) CheckAhead(context.Context, uint64) error { return nil }
+
+func (d loadedData) ReadIndex(context.Context) (uint64, error) { return d.store.Revision(), nil }
+
+// compileSchemas compiles the schemas of all tenants, and that of the IAM, and returns how many
+// there are.
+func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
+	checker, err := check.New(check.Options{MaxCost: -1})
+	if err != nil {
+		return 0, err
+	}
+	defer checker.Close()
+	service := authz.New(loadedData{store: data}, checker, authz.Options{})
+	for after := ""; ; {
+		tenants := data.TenantsAfter(after, 100)
+		if len(tenants) == 0 {
+			return n, nil
+		}
+		for _, t := range tenants {
+			after = t.Name
+			view, err := data.View(t.Name, 0)
+			if err != nil {
+				return n, err
+			}
+			if _, _, has := view.Record(store.SchemaRecord); !has {
+				continue
+			}
+			switch {
+			case t.Name == iam.Tenant:
+				err = iam.New(iam.Config{Service: service, Log: slog.New(slog.DiscardHandler)}).CompileSchema(ctx)
+			case strings.HasPrefix(t.Name, "_"):
+				continue
+			default:
+				_, err = service.Viewpoint(ctx, t.Name, authz.Consistency{})
+			}
+			if err != nil {
+				return n, fmt.Errorf("the schema of tenant %s does not compile: %w", t.Name, err)
+			}
+			n++
+		}
+	}
+}

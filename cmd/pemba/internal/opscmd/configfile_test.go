@@ -1,0 +1,69 @@
+package opscmd
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+func TestConfig_NamesTheLineOfAMistake(t *testing.T) {
+	for text, want := range map[string]string{
+		"":                                  "",
+		"# only a comment":                  "",
+		"join: a:1,b:2\nhorizon: 5m":        "",
+		"join: [a:1, b:2]\nadmin-addr: off": "",
+		"\nhorizn: 1h":                      `:2: unknown key "horizn"; did you mean "horizon"?`,
+		"config: other.yaml":                `:1: unknown key "config"`,
+		"iam-master-key: secret":            `:1: unknown key "iam-master-key"`,
+		"node-id: a\n\nnode-id: b":          ":3: node-id is already set in line 1",
+		"horizon:":                          ":1: horizon has no value",
+		"horizon: [1h]":                     ":1: horizon: expected a single value",
+		"join: {a: b}":                      ":1: join: expected a single value or a list",
+		"join: [a, [b]]":                    ":1: join: expected a list of single values",
+		"insecure: perhaps":                 `:1: insecure: "perhaps": expected true or false`,
+		"data-dir: d\nmax-depth: many":      `:2: max-depth: "many": expected a number from 1 to 500`,
+		"- data-dir":                        ":1: expected lines such as",
+		"data-dir: a\n  b: c":               ": not YAML: ",
+		"data-dir: a\n---\ndata-dir: b":     "more than one YAML document",
+	} {
+		file := filepath.Join(t.TempDir(), "pemba.yaml")
+		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		cmd := &cobra.Command{}
+		addNodeFlags(cmd)
+		err := applyConfig(cmd.Flags(), origins{}, file)
+		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret")) {
+			t.Errorf("%q: got %v, want %q", text, err, want)
+		}
+	}
+}
+
+func TestServe_EachFlagHasAVariable(t *testing.T) {
+	cmd := &cobra.Command{}
+	addNodeFlags(cmd)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !strings.Contains(f.Usage, "[$"+cli.EnvName(f.Name)+"]") {
+			t.Errorf("--%s has no variable: add it to fromEnv", f.Name)
+		}
+	})
+}
+
+func TestStrict_EveryKeyOfTheConfigurationRefusesAnEmptyValue(t *testing.T) {
+	cmd := &cobra.Command{}
+	addNodeFlags(cmd)
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		for _, value := range []string{``, `""`, `[]`, `[""]`} {
+			settings, err := parseConfig("pemba.yaml", []byte(f.Name+": "+value))
+			if err != nil || settings[0].set(cmd.Flags()) == nil {
+				t.Errorf("%s: %s is accepted, or not YAML: %v", f.Name, value, err)
+			}
+		}
+	})
+}

@@ -1,0 +1,30 @@
+package opscmd
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/server"
+)
+
+func TestServeOptions_RefuseNegativeShutdownTimeout(t *testing.T) {
+	for drain, fine := range map[time.Duration]bool{-1: false, 0: true, time.Second: true} {
+		o := serveOptions{Config: server.Config{Addr: "127.0.0.1:1", AuditKeep: 1}, horizon: 1, auditSize: 64 << 20, drain: drain}
+		if err := o.complete(func(string) bool { return false }); (err == nil) != fine {
+			t.Errorf("%v: %v", drain, err)
+		}
+	}
+}
+
+// The zero value of a flag is often not the default of the configuration.
+func TestServeOptions_ZeroMeansNone(t *testing.T) {
+	for _, given := range []bool{false, true} {
+		o := serveOptions{Config: server.Config{Addr: "127.0.0.1:1", AuditKeep: 1, Telemetry: server.TelemetryConfig{AdminAddr: "off"}}, horizon: 1, auditSize: 64 << 20}
+		if err := o.complete(func(string) bool { return given }); err != nil {
+			t.Fatal(err)
+		}
+		if o.ShutdownTimeout >= 0 || o.CacheSize < 0 != given || o.Telemetry.AdminOptional == given || o.Telemetry.AdminAddr != "" || o.MemoryLimit <= 0 {
+			t.Errorf("given %v: %+v", given, o.Config)
+		}
+	}
+}

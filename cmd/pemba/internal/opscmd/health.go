@@ -1,0 +1,96 @@
+package opscmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+func NewHealthCommand(stdio *cli.IO) *cobra.Command {
+	var addr string
+	var alive bool
+	var timeout time.Duration
+	cmd := &cobra.Command{
+		Use:   "health",
+		Short: "Report whether a node is ready, for probes of containers",
+		Long: `Ask the admin port of a node whether it is ready to answer requests. The exit status is 0 if
+it is and 1 if it is not or does not answer. The admin port uses plain HTTP and needs no key
+or certificate. In a container, the command finds the port in the node's own variables or
+file. For nodes on other machines, "pemba cluster status" is more useful.`,
+		Example: `  pemba health
+  pemba health --alive
+  pemba health --config /etc/pemba/pemba.yaml`,
+		Args: cli.ExactArgs(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			url, err := healthURL(addr, alive)
+			if err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+			defer cancel()
+			text, ok := getHealth(ctx, url)
+			fmt.Fprintln(stdio.Out, text)
+			if !ok {
+				return cli.ExitStatus(cli.ExitNo)
+			}
+			return nil
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&addr, "admin-addr", defaultAdmin, "admin address of the node, `HOST:PORT`")
+	f.BoolVar(&alive, "alive", false, "only check that the process answers: a node that is not ready must not be restarted")
+	f.DurationVar(&timeout, "timeout", 5*time.Second, "time for the answer")
+	cli.FromEnv(cmd, "admin-addr")
+	addConfig(cmd, origins{})
+	return cmd
+}
+
+// healthURL takes the admin address of a node as its own configuration has it: there, no host
+// means all addresses of the machine.
+func healthURL(addr string, alive bool) (string, error) {
+	if addr == "off" {
+		return "", fmt.Errorf("--admin-addr off: the node has no admin port; ask its client port with \"pemba cluster status\"")
+	}
+	host, port, err := net.SplitHostPort(addr)
+	if err != nil || port == "" {
+		return "", fmt.Errorf("--admin-addr %q: expected HOST:PORT, for example %s", addr, defaultAdmin)
+	}
+	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+		host = "localhost"
+	}
+	path := "/readyz"
+	if alive {
+		path = "/healthz"
+	}
+	return "http://" + net.JoinHostPort(host, port) + path, nil
+}
+
+// getHealth returns what a probe answers, or why it does not.
+func getHealth(ctx context.Context, url string) (text string, ok bool) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err.Error(), false
+	}
+	client := &http.Client{Transport: &http.Transport{}} // without a proxy
+	reply, err := client.Do(request)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Sprintf("no answer from %s in time; the node hangs, or a firewall drops the connection", request.URL.Host), false
+	}
+	if err != nil {
+		return fmt.Sprintf("no answer from %s (%v); the node does not run, or it has another --admin-addr", request.URL.Host, system.RootCause(err)), false
+	}
+	defer reply.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(reply.Body, 1000)) // the status is enough
+	return cmp.Or(cli.OneLine(strings.TrimSpace(string(body))), reply.Status), reply.StatusCode == http.StatusOK
+}

@@ -1,0 +1,162 @@
+package opscmd
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/system"
+	"github.com/pemba-authz/pemba/server"
+)
+
+func NewKeyCommand(stdio *cli.IO) *cobra.Command {
+	cmd := cli.Group("key", "Create keys for clients")
+	var out, keysFile string
+	create := &cobra.Command{
+		Use:   "new NAME",
+		Short: "Create a key, and its line for the server's keys file",
+		Long: `Create a key for a client. NAME identifies the client in the audit trail. --out writes
+the key to a new file that only you can read; otherwise the key is printed. --keys-file
+appends a line with the hash of the key to the file for "pemba serve --keys-file";
+otherwise the line is printed.
+
+Without further flags, the client may do everything. --may limits it to some scopes:
+check (with lists), read (with expand and explain), write, schema, watch, tenant,
+cluster, backup and audit. "pemba whoami" prints what a key may do. Servers of earlier
+versions refuse to start with such a line.
+
+Clients authenticate with --key-file, --key or PEMBA_KEY. To replace a key, run the command
+again with the same name and --keys-file, and remove the old line when its key is no longer
+used. The new line has the restrictions of the old one, except those that you set. If the old
+key has an expiry, set a new one. Servers reload the file within seconds.`,
+		Example: `  pemba key new billing --out billing.key --keys-file keys.txt
+  pemba key new billing --may check --tenants shop --rate 5000
+  pemba key new deploy --may read,write,schema --tenants 'shop-*' --expires 2027-01-31`,
+		Args: cli.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return createKey(stdio, args[0], restrictionsOf(cmd), out, keysFile)
+		},
+	}
+	addRestrictions(create)
+	create.Flags().StringVar(&out, "out", "", "write the key to this new `FILE`, which only you can read")
+	create.Flags().StringVar(&keysFile, "keys-file", "", "append the line to this `FILE`")
+	cmd.AddCommand(create)
+	return cmd
+}
+
+// addRestrictions adds a flag for each restriction of a keys file.
+func addRestrictions(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.String("may", "", "`SCOPES` that the client has, such as check,read (default all)")
+	f.String("tenants", "", "`TENANTS` that the client may use, such as 'shop,test-*'; others do not exist for it (default all)")
+	f.String("expires", "", "`DATE` on which the key expires, at 00:00 UTC, such as 2027-01-31; or a time such as 2027-01-31T18:00:00Z")
+	f.String("rate", "", "maximum `NUMBER` of requests per second on each node; each check of a batch counts")
+	f.String("reads", "", "maximum `NUMBER` of tuples read per second on each node")
+}
+
+// restrictionsOf returns the given restrictions as they stand in a keys file.
+func restrictionsOf(cmd *cobra.Command) []string {
+	var words []string
+	for _, name := range []string{"may", "tenants", "expires", "rate", "reads"} {
+		if f := cmd.Flags().Lookup(name); f.Changed {
+			words = append(words, name+"="+f.Value.String())
+		}
+	}
+	return words
+}
+
+// createKey makes a key for the client called name. "" as a file means standard output.
+func createKey(stdio *cli.IO, name string, restrictions []string, out, keysFile string) error {
+	if out != "" && out == keysFile {
+		return fmt.Errorf("--out and --keys-file are both %s; use two files: the keys file must not contain keys, only their hashes", out)
+	}
+	old := restrictionsIn(keysFile, name, restrictions)
+	for _, r := range old {
+		if strings.HasPrefix(r, "expires=") { // often the reason for a new key, which would end with the old one
+			return fmt.Errorf("the old key has %s; set --expires for the new one", r)
+		}
+	}
+	restrictions = append(old, restrictions...)
+	key, line, err := server.NewKey(name, restrictions...)
+	if err != nil {
+		return err
+	}
+	if out != "" {
+		if err := writeSecret(out, key+"\n"); err != nil {
+			return err
+		}
+	}
+	if keysFile != "" {
+		if err := appendLine(keysFile, line); err != nil {
+			if out != "" {
+				os.Remove(out) // no server knows the key
+			}
+			return fmt.Errorf("write %s: %w", keysFile, system.RootCause(err))
+		}
+	}
+	if out == "" {
+		fmt.Fprintln(stdio.Out, key)
+	}
+	if keysFile == "" {
+		fmt.Fprintln(stdio.Out, line)
+	}
+	return nil
+}
+
+// restrictionsIn returns the restrictions in the last line with this name, except those that are given. A key that
+// replaces another one must not allow more. If there is no such line or file, there are none.
+func restrictionsIn(keysFile, name string, given []string) (restrictions []string) {
+	data, _ := os.ReadFile(keysFile) // appendLine returns the error
+	for line := range strings.Lines(string(data)) {
+		line, _, _ = strings.Cut(line, "#")
+		if fields := strings.Fields(line); len(fields) > 1 && fields[0] == name {
+			restrictions = fields[2:]
+		}
+	}
+	return slices.DeleteFunc(restrictions, func(old string) bool {
+		word, _, _ := strings.Cut(old, "=")
+		return slices.ContainsFunc(given, func(r string) bool { return strings.HasPrefix(r, word+"=") })
+	})
+}
+
+// writeSecret writes a new file that only its owner may read.
+func writeSecret(name, text string) error {
+	f, err := cli.CreateSecret(name)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	if closeErr := f.Close(); err == nil {
+		err = closeErr
+	}
+	if err != nil {
+		os.Remove(name)
+		return fmt.Errorf("write %s: %w", name, system.RootCause(err))
+	}
+	return nil
+}
+
+// appendLine adds a line to a keys file, which is created if it is absent. It holds
+// only hashes, and the user that the server runs as must be able to read it.
+func appendLine(file, line string) error {
+	data, err := os.ReadFile(file)
+	if err != nil && !os.IsNotExist(err) {
+		return err
+	}
+	if len(data) > 0 && data[len(data)-1] != '\n' {
+		line = "\n" + line
+	}
+	f, err := os.OpenFile(file, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(line + "\n")
+	if closeErr := f.Close(); err == nil {
+		err = closeErr
+	}
+	return err
+}

@@ -1,0 +1,97 @@
+package opscmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/examples"
+	webconsole "github.com/pemba-authz/pemba/internal/api/console"
+	"github.com/pemba-authz/pemba/internal/system/gc"
+	"github.com/pemba-authz/pemba/server"
+)
+
+// playgroundFiles are the files that the playground offers besides that of the user. The first one is
+// shown at the start.
+var playgroundFiles = []webconsole.File{
+	{Name: "notes.yaml", Text: []byte(examples.Notes)},
+	{Name: "docs.yaml", Text: []byte(examples.Docs)},
+	{Name: "saas.yaml", Text: []byte(examples.SaaS)},
+	{Name: "cloud.yaml", Text: []byte(examples.Cloud)},
+	{Name: "new.yaml", Text: []byte("schema: |-\n  definition user {}\nassertions:\n  assertTrue:\n  assertFalse:\n")},
+}
+
+func NewPlayCommand(stdio *cli.IO) *cobra.Command {
+	var addr string
+	var noOpen bool
+	cmd := &cobra.Command{
+		Use:   "play [FILE]",
+		Short: "Write a schema with tests in the browser",
+		Long: `Start a temporary node and open its console in the browser, with a schema, tuples and
+assertions side by side. While you type, the page shows errors and which assertions hold, and
+the other pages of the console answer questions about the same data. FILE is a validation file,
+as for "pemba validate"; the examples are there, too. The file does not change: the page
+offers the result as a download.
+
+Ctrl-C stops the node and deletes its data.`,
+		Example: "  pemba play\n  pemba play examples/docs.yaml",
+		Args:    cli.MaxArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			files := playgroundFiles
+			if len(args) > 0 {
+				text, err := stdio.ReadFile(args[0])
+				if err != nil {
+					return err
+				}
+				files = append([]webconsole.File{{Name: args[0], Text: text}}, playgroundFiles...)
+			}
+			playground, err := webconsole.NewPlayground(files...)
+			if err != nil {
+				return err
+			}
+			return runPlay(cmd.Context(), stdio, addr, playground, !noOpen)
+		},
+	}
+	cmd.Flags().StringVar(&addr, "grpc-addr", "127.0.0.1:0", "loopback address of the node, `HOST:PORT`; port 0 selects a free port")
+	cmd.Flags().BoolVar(&noOpen, "no-open", false, "only print the link, do not open the browser")
+	return cmd
+}
+
+// runPlay runs a node with an empty data directory until ctx ends.
+func runPlay(ctx context.Context, stdio *cli.IO, addr string, p *webconsole.Playground, open bool) (err error) {
+	dir, err := os.MkdirTemp("", "pemba-play-*")
+	if err != nil {
+		return fmt.Errorf("create a temporary directory: %w", err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	gc.Tune(gc.MemoryLimit())
+	node, err := server.Open(ctx, server.Config{
+		DataDir: filepath.Join(dir, "data"), Addr: addr, Playground: p, Version: cli.VersionText(),
+		Log: slog.New(slog.NewTextHandler(stdio.Err, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		// Each pause in typing leaves a compiled schema and records of the audit trail.
+		SchemaCacheSize: 16 << 20, AuditSize: 64 << 20,
+		ShutdownTimeout: time.Second,
+	})
+	if errors.Is(err, server.ErrNotReady) {
+		return nil // interrupted
+	}
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(stdio.Out, "playground: %s\nPress Ctrl-C to stop it and delete its data.\n", node.ConsoleURL())
+	if open {
+		cli.OpenBrowser(node.ConsoleURL()) // the link has been printed, so it does not matter if this fails
+	}
+	select {
+	case <-ctx.Done():
+	case <-node.Done():
+	}
+	return node.Close()
+}

@@ -1,0 +1,112 @@
+package opscmd
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/system/gc"
+	"github.com/pemba-authz/pemba/server"
+)
+
+// restoreOptions restores a whole cluster. It works on files and needs no server.
+type restoreOptions struct {
+	env     *cli.Env
+	dir, id string
+	cli.ArchiveFlags
+}
+
+func NewRestoreCommand(env *cli.Env) *cobra.Command {
+	r := &restoreOptions{env: env}
+	cmd := &cobra.Command{
+		Use:   "restore ARCHIVE",
+		Short: "Create the first node of a new cluster from a backup",
+		Long: `Create the data directory of a node from an archive that "pemba backup" has written, a file
+or s3://BUCKET/NAME. Then start the node; others can join it. To restore a single tenant
+into a running cluster, use "pemba tenant restore".
+
+The new cluster has its own ID. It can run beside the old one, whose nodes cannot join it,
+and refuses cursors, IAM tokens and logins from before. Consistency tokens of the writes in
+the archive stay valid for "at least". What was deleted after the backup exists again,
+including keys and access bindings of the IAM.
+
+The directory must be new or empty. Nothing is written if the archive is damaged or needs a
+later version of pemba.`,
+		Example: `  pemba restore nightly.backup --data-dir /var/lib/pemba --node-id n1
+  pemba restore s3://backups/pemba/NAME --data-dir drill --identity age.key`,
+		Args: cli.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args[0]) },
+	}
+	f := cmd.Flags()
+	f.StringVar(&r.dir, "data-dir", "./pemba-data", "new data directory")
+	f.StringVar(&r.id, "node-id", "n1", "ID of the node; it cannot change for a data directory")
+	f.BoolVar(&env.JSON, "json", false, "print JSON")
+	r.Add(cmd)
+	cli.FromEnv(cmd, "data-dir", "node-id")
+	return cmd
+}
+
+func (r *restoreOptions) run(ctx context.Context, location string) error {
+	if err := server.CheckNodeID(r.id); err != nil {
+		return err
+	}
+	gc.Tune(gc.MemoryLimit())
+	archive, err := r.Open(ctx, location)
+	if err != nil {
+		return err
+	}
+	log := slog.New(slog.NewTextHandler(r.env.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	restored, err := server.Restore(ctx, archive, r.dir, r.id, log)
+	if err != nil {
+		return err
+	}
+	return r.report(&archive.Manifest, restored)
+}
+
+// report says what was restored, and how to continue.
+func (r *restoreOptions) report(m *backup.Manifest, restored cluster.Restored) error {
+	tenants, tuples := 0, int64(0)
+	for name, n := range m.Tuples {
+		if !strings.HasPrefix(name, "_") {
+			tenants, tuples = tenants+1, tuples+n
+		}
+	}
+	if r.env.JSON {
+		return cli.PrintJSON(r.env.Out, map[string]any{
+			"cluster": restored.ClusterID, "revision": restored.Revision, "time": m.Time.UTC().Format(time.RFC3339), "tenants": tenants, "tuples": tuples, "master_key": m.MasterKey,
+		})
+	}
+	for _, note := range r.notes(m) {
+		fmt.Fprintln(r.env.Err, "note: "+note)
+	}
+	_, err := fmt.Fprintf(r.env.Out, `restored %s of %s, as of %s
+cluster %s is a new one, separate from %s
+start its first node with the usual flags, but without --join:
+  pemba serve --data-dir %s --node-id %s
+`, cli.TuplesText(int(tuples)), tenantsText(tenants), cli.ArchiveTime(m), restored.ClusterID, m.Cluster, cli.ShellWord(r.dir), cli.ShellWord(r.id))
+	return err
+}
+
+func (r *restoreOptions) notes(m *backup.Manifest) []string {
+	notes := []string{"what was deleted after the backup exists again, including access that was revoked; \"pemba audit\" of the old cluster lists the changes"}
+	if m.MasterKey != "" {
+		notes = append(notes,
+			"keys and access bindings of the IAM that were deleted after the backup exist again, too; IAM tokens and logins from before are invalid",
+			"to serve the IAM, the node needs --iam-master-key-file with the master key "+m.MasterKey)
+	}
+	return notes
+}
+
+func tenantsText(n int) string {
+	if n == 1 {
+		return "1 tenant"
+	}
+	return fmt.Sprintf("%d tenants", n)
+}

@@ -1,0 +1,204 @@
+package opscmd
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/backup"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// upgradeCheck collects the results of the checks before an upgrade.
+type upgradeCheck struct {
+	env     *cli.Env
+	config  string
+	backups string
+	cli.ArchiveFlags
+
+	lines  [][2]string
+	failed bool
+}
+
+func newUpgradeCheckCommand(env *cli.Env) *cobra.Command {
+	u := &upgradeCheck{env: env}
+	cmd := env.ClusterCommand(&cobra.Command{
+		Use:   "upgrade-check",
+		Short: "Check whether a running cluster can be upgraded to this version",
+		Long: `Run this command with the new version while the cluster runs the old one. It compares the
+versions and feature levels, checks the configuration of a node as "pemba config check"
+does, loads the latest archive with the new version and compiles all its schemas, and says
+until when the upgrade can be reverted. It changes nothing. The exit status is 1 if the
+upgrade would fail.`,
+		Example: `  ./pemba-new cluster upgrade-check --config /etc/pemba/pemba.yaml --backups s3://backups/pemba`,
+		Args:    cli.ExactArgs(0),
+	}, u.run)
+	f := cmd.Flags()
+	f.StringVar(&u.config, "config", "", "`FILE` with the configuration of a node")
+	f.StringVar(&u.backups, "backups", "", "directory or bucket with archives, `DIR|s3://BUCKET/PREFIX`")
+	u.Add(cmd)
+	for _, name := range []string{"identity", "s3-endpoint"} {
+		f.Lookup(name).Usage = "with --backups: " + f.Lookup(name).Usage
+	}
+	return cmd
+}
+
+func (u *upgradeCheck) run(ctx context.Context, s *cli.Servers, _ []string) error {
+	status, err := clusterStatus(ctx, s, &pb.StatusRequest{Nodes: true})
+	if err != nil {
+		return err
+	}
+	level := u.compareVersions(status)
+	u.checkConfig(ctx)
+	u.checkArchive(ctx, status.GetClusterId())
+	u.say("way back", "%s", rollbackText(status, level))
+	return u.print()
+}
+
+func (u *upgradeCheck) say(what, format string, args ...any) {
+	u.lines = append(u.lines, [2]string{what, fmt.Sprintf(format, args...)})
+}
+
+func (u *upgradeCheck) fail(what, format string, args ...any) {
+	u.failed = true
+	u.say(what, "PROBLEM: "+format, args...)
+}
+
+func (u *upgradeCheck) print() error {
+	if u.env.JSON {
+		checks := map[string]string{}
+		for _, l := range u.lines {
+			checks[strings.ReplaceAll(l[0], " ", "_")] = l[1]
+		}
+		if err := cli.PrintJSON(u.env.Out, map[string]any{"ok": !u.failed, "checks": checks}); err != nil {
+			return err
+		}
+	} else {
+		w := tabwriter.NewWriter(u.env.Out, 0, 0, 2, ' ', 0)
+		for _, l := range u.lines {
+			fmt.Fprintf(w, "%s\t%s\n", l[0], l[1])
+		}
+		if err := w.Flush(); err != nil {
+			return err
+		}
+	}
+	if u.failed {
+		return cli.ExitStatus(cli.ExitNo)
+	}
+	return nil
+}
+
+// compareVersions returns the cluster's feature level, 0 = unknown.
+func (u *upgradeCheck) compareVersions(r *pb.StatusResponse) (level int) {
+	var versions []string
+	for _, n := range r.GetNodes() {
+		if n.GetProblem() != "" {
+			continue
+		}
+		versions = append(versions, n.GetVersion())
+		if level == 0 || int(n.GetLevel()) < level {
+			level = int(n.GetLevel())
+		}
+	}
+	if r.GetLevel() > 0 { // versions before this one do not report it
+		level = int(r.GetLevel())
+	}
+	slices.Sort(versions)
+	u.say("versions", "%s; this program is %s", strings.Join(slices.Compact(versions), ", "), cli.VersionText())
+	if why := clusterProblem(r, 0); why != "" {
+		u.fail("cluster", "%s; upgrade only a healthy cluster", why)
+	} else {
+		u.say("cluster", "healthy (nodes: %d)", len(r.GetNodes()))
+	}
+	if level > store.FeatureLevel {
+		u.fail("level", "the cluster has feature level %d, and this program supports only %d: it is older", level, store.FeatureLevel)
+	} else {
+		u.say("level", "%d, this program supports %d", level, store.FeatureLevel)
+	}
+	return level
+}
+
+// rollbackText says until when an upgrade of a cluster with this level can be reverted.
+func rollbackText(r *pb.StatusResponse, level int) string {
+	switch {
+	case level >= store.FeatureLevel:
+		return "open: the feature level does not change"
+	case len(r.GetNodes()) < 2:
+		return "none: a single node cannot return to the previous version after it has started with this one; make a backup first"
+	case r.GetLevelHeld():
+		return "open until you run \"pemba cluster hold-level --release\""
+	}
+	return fmt.Sprintf("open until all nodes are upgraded; then the feature level rises to %d within seconds. To keep the way back open, "+
+		"run \"pemba cluster hold-level\" when the first node is upgraded", store.FeatureLevel)
+}
+
+// checkConfig does what "pemba config check" does.
+func (u *upgradeCheck) checkConfig(ctx context.Context) {
+	const what = "configuration"
+	if u.config == "" {
+		u.say(what, "not checked: use --config, or \"pemba config check\" with a node's variables")
+		return
+	}
+	cmd := newConfigCheckCommand(&cli.IO{Out: io.Discard, Err: u.env.Err})
+	cli.Strict(cmd)
+	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SetArgs([]string{"--config", u.config})
+	if err := cmd.ExecuteContext(ctx); err != nil {
+		u.fail(what, "%s", cli.OneLine(err.Error()))
+		return
+	}
+	u.say(what, "%s is valid", u.config)
+}
+
+func (u *upgradeCheck) checkArchive(ctx context.Context, cluster string) {
+	const what = "archive"
+	if u.backups == "" {
+		u.say(what, "not checked: use --backups")
+		return
+	}
+	path, m, schemas, err := u.loadLatest(ctx, cluster)
+	if err != nil {
+		u.fail(what, "%s", cli.OneLine(err.Error()))
+		return
+	}
+	u.say(what, "%s of %s is readable; all schemas compile (%d)", path, m.Time.UTC().Format(time.RFC3339), schemas)
+}
+
+// loadLatest loads the newest archive of a cluster and compiles its schemas.
+func (u *upgradeCheck) loadLatest(ctx context.Context, cluster string) (path string, m *backup.Manifest, schemas int, err error) {
+	o, err := u.Read()
+	if err != nil {
+		return "", nil, 0, err
+	}
+	place, err := backup.OpenPlace(u.backups, o)
+	if err != nil {
+		return "", nil, 0, err
+	}
+	all, err := backup.List(ctx, place, o)
+	if err != nil {
+		return "", nil, 0, err
+	}
+	all = slices.DeleteFunc(all, func(e backup.Entry) bool { return e.Manifest.Cluster != cluster })
+	if len(all) == 0 {
+		return "", nil, 0, fmt.Errorf("there is no archive of this cluster in %s; make one with \"pemba backup\"", u.backups)
+	}
+	path = place.Path(all[len(all)-1].Name)
+	archive, err := u.Open(ctx, path)
+	if err != nil {
+		return "", nil, 0, err
+	}
+	loaded := store.New(store.Options{})
+	if err := archive.Restore(ctx, loaded); err != nil {
+		return "", nil, 0, err
+	}
+	schemas, err = compileSchemas(ctx, loaded)
+	return path, &archive.Manifest, schemas, err
+}

@@ -1,0 +1,34 @@
+package lint
+
+import (
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestLayout_PackageMainIsSmall(t *testing.T) {
+	const limit = 300
+	lines := 0
+	for _, f := range goFiles(t) {
+		if f.dir == "cmd/pemba" && !f.test {
+			lines += strings.Count(read(t, f.path), "\n")
+		}
+	}
+	if lines == 0 || lines >= limit {
+		t.Errorf("package main has %d lines, want under %d; commands belong in cmd/pemba/internal", lines, limit)
+	}
+}
+
+func TestLayout_HasFewTopLevelFolders(t *testing.T) {
+	const limit = 16
+	folders := map[string]bool{"tools": true} // which sources skips
+	sources(t, func(path string) {
+		if folder, _, ok := strings.Cut(path, "/"); ok && !strings.HasPrefix(folder, ".") {
+			folders[folder] = true
+		}
+	})
+	if len(folders) > limit {
+		t.Errorf("%d top-level folders, want at most %d: %v", len(folders), limit, slices.Sorted(maps.Keys(folders)))
+	}
+}
