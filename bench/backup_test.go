@@ -71,13 +71,13 @@ func backupsUntil(b *testing.B, node *cluster.Node, stop <-chan struct{}) {
 func backupOf(b *testing.B, node *cluster.Node) time.Duration {
 	b.Helper()
 	start := time.Now()
-	place, err := backup.OpenPlace(b.TempDir(), backup.Options{})
+	index, err := backup.OpenPlace(b.TempDir(), backup.Options{})
 	if err != nil {
 		b.Error(err)
 		return 0
 	}
 	source := backup.NewSource(node.Store().Capture(), backup.Manifest{})
-	if _, err := backup.Save(b.Context(), place, "a", func(w io.Writer) error { return source.Write(w) }); err != nil {
+	if _, err := backup.Save(b.Context(), index, "a", func(w io.Writer) error { return source.Write(w) }); err != nil {
 		b.Error(err)
 	}
 	return time.Since(start)
@@ -86,15 +86,15 @@ func backupOf(b *testing.B, node *cluster.Node) time.Duration {
 // growth returns by how many bytes the resident memory of this process grows while f runs, at most.
 func growth(f func()) int64 {
 	before := anonymous()
-	most := before
+	limit := before
 	done := make(chan struct{})
 	go func() { f(); close(done) }()
 	for tick := time.Tick(10 * time.Millisecond); ; {
 		select {
 		case <-tick:
-			most = max(most, resident())
+			limit = max(limit, resident())
 		case <-done:
-			return most - before
+			return limit - before
 		}
 	}
 }

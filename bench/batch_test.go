@@ -13,7 +13,7 @@ import (
 func BenchmarkBatch(b *testing.B) {
 	w := worldOf(b, Plan{Workload: IAM, Tuples: benchTuples(b)})
 	view, ctx := w.view(b), b.Context()
-	questions := asked(w.draw(ring, 0, nil))
+	questions := graphQuestions(w.draw(ringSize, 0, nil))
 	for _, n := range []int{1, 8, 32, 128} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			b.ReportAllocs()
@@ -27,7 +27,7 @@ func BenchmarkBatch(b *testing.B) {
 				if at++; at%n != 0 { // b.Loop counts questions, not batches
 					continue
 				}
-				from := at % ring
+				from := at % ringSize
 				for i := range n { // as in timeEach
 					readQuestion(&questions[from+i])
 				}

@@ -75,7 +75,7 @@ func benchCatchUp(b *testing.B, bySnapshot bool) {
 	if got := f.nodes[late].Status().SnapshotIndex > 0; got != bySnapshot {
 		b.Errorf("a snapshot at the late node: %v", got)
 	}
-	b.ReportMetric(float64(f.again.Load()), "repeated")
+	b.ReportMetric(float64(f.retries.Load()), "repeated")
 	b.ReportMetric(took.Seconds(), "s-to-catch-up")
 	b.ReportMetric(before.rate, "writes/s-before")
 	b.ReportMetric(during.rate, "writes/s-during")
@@ -87,16 +87,16 @@ func benchCatchUp(b *testing.B, bySnapshot bool) {
 
 // localCluster is a cluster of three nodes in this process.
 type localCluster struct {
-	nodes  [3]*cluster.Node
-	cfgs   [3]cluster.Config
-	sights *directory
-	again  atomic.Int64 // repeated writes
+	nodes     [3]*cluster.Node
+	cfgs      [3]cluster.Config
+	discovery *discovery
+	retries   atomic.Int64 // repeated writes
 }
 
 func newLocalCluster(b *testing.B, change func(*cluster.Config)) *localCluster {
 	b.Helper()
 	quiet := slog.New(slog.DiscardHandler)
-	f := &localCluster{sights: &directory{nodes: map[string]*cluster.Node{}}}
+	f := &localCluster{discovery: &discovery{nodes: map[string]*cluster.Node{}}}
 	for i := range f.cfgs {
 		f.cfgs[i] = cluster.Config{
 			NodeID: fmt.Sprint("n", i+1), DataDir: filepath.Join(b.TempDir(), fmt.Sprint(i)), RaftAddr: freeAddr(b),
@@ -123,13 +123,13 @@ func newLocalCluster(b *testing.B, change func(*cluster.Config)) *localCluster {
 func (f *localCluster) start(b *testing.B, i int) {
 	b.Helper()
 	cfg := f.cfgs[i]
-	cfg.Peers, cfg.Discovery = node.New(cfg.Logger), f.sights
+	cfg.Peers, cfg.Discovery = node.New(cfg.Logger), f.discovery
 	n, err := cluster.Start(cfg)
 	if err != nil {
 		b.Fatal(err)
 	}
 	f.nodes[i] = n
-	f.sights.add(cfg.ClientAddr, n)
+	f.discovery.add(cfg.ClientAddr, n)
 }
 
 func (f *localCluster) leader(b *testing.B) int {
@@ -180,7 +180,7 @@ func (f *localCluster) write(b *testing.B, i int, c store.Command) {
 		switch {
 		case err == nil:
 			return
-		case f.again.Add(1) > 10_000 || b.Context().Err() != nil:
+		case f.retries.Add(1) > 10_000 || b.Context().Err() != nil:
 			b.Error(err)
 			return
 		}

@@ -25,8 +25,8 @@ func BenchmarkWorkloads(b *testing.B) {
 
 func benchmarkWorkload(b *testing.B, plan Plan) {
 	w := worldOf(b, plan)
-	b.Run("Uniform", func(b *testing.B) { w.benchmark(b, asked(w.draw(ring, 0, nil))) })
-	b.Run("Zipf", func(b *testing.B) { w.benchmark(b, asked(w.draw(ring, 1.1, nil))) })
+	b.Run("Uniform", func(b *testing.B) { w.benchmark(b, graphQuestions(w.draw(ringSize, 0, nil))) })
+	b.Run("Zipf", func(b *testing.B) { w.benchmark(b, graphQuestions(w.draw(ringSize, 1.1, nil))) })
 }
 
 // benchmark measures questions from strings and with resolved names.
@@ -59,7 +59,7 @@ func (w *world) benchmark(b *testing.B, questions []graph.Question) {
 func BenchmarkNestedDenied(b *testing.B) {
 	w := worldOf(b, Plan{Workload: Nested, Tuples: benchTuples(b)})
 	s := w.population.shape.(*nested)
-	questions := asked(w.draw(ring, 0, func(q *Question) bool {
+	questions := graphQuestions(w.draw(ringSize, 0, func(q *Question) bool {
 		tree, _, document, _ := number(q.Object.ID)
 		_, group, _ := s.sharedWith(document)
 		asks, _, _, _ := number(q.Subject.ID)

@@ -105,7 +105,7 @@ func TestClient_WrongAnswersFailLoudly(t *testing.T) {
 	}
 }
 
-func TestClient_DoesWhatItsAPICan(t *testing.T) {
+func TestClient_RunsOnlySupportedOperations(t *testing.T) {
 	load, _ := walkerLoad(t)
 	for _, op := range []Op{Echo, Stream, StreamEcho} {
 		load.Op = op

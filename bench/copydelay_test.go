@@ -29,7 +29,7 @@ func BenchmarkCopyDelay(b *testing.B) {
 		b.Cleanup(func() { r.Close() })
 		return func(b *testing.B) {
 			writer.delay(b, r)
-			g.stillLed(b)
+			g.hasSameLeader(b)
 		}
 	}
 	b.Run("follower", measure(g.followers[0]))

@@ -17,16 +17,16 @@ func BenchmarkCores(b *testing.B) {
 	}
 	w := worldOf(b, Plan{Workload: IAM, Tuples: benchTuples(b)})
 	ctx, view := b.Context(), w.view(b)
-	questions := asked(w.draw(ring, 0, nil))
+	questions := graphQuestions(w.draw(ringSize, 0, nil))
 	check := func(_, i int) {
 		if _, err := w.graph.Check(ctx, view, &questions[i%len(questions)]); err != nil {
 			b.Error(err)
 		}
 	}
 	chain := newChain(benchTuples(b) * 140 / 8)
-	places := make([]padded, 2)
-	load := func(who, _ int) { places[who].at = chain[places[who].at] }
-	places[1].at = uint64(len(chain) / 2)
+	indexes := make([]padded, 2)
+	load := func(who, _ int) { indexes[who].at = chain[indexes[who].at] }
+	indexes[1].at = uint64(len(chain) / 2)
 	var gains, controls, ratios []float64
 	for b.Loop() {
 		for range trials {
@@ -68,7 +68,7 @@ func callsPerSecond(goroutines int, f func(who, i int)) float64 {
 	start := time.Now()
 	for who := range goroutines {
 		wg.Go(func() {
-			i := who * ring / 2
+			i := who * ringSize / 2
 			for n := 0; time.Since(start) < length; n += batch {
 				for range batch {
 					f(who, i)
@@ -98,7 +98,7 @@ func BenchmarkGrowth(b *testing.B) {
 	var asks []func(i int)
 	for _, n := range sizes {
 		w := newWorld(b, planned(b, Plan{Workload: IAM, Tuples: n}))
-		view, questions := w.view(b), asked(w.draw(ring, 0, nil))
+		view, questions := w.view(b), graphQuestions(w.draw(ringSize, 0, nil))
 		asks = append(asks, func(i int) {
 			if _, err := w.graph.Check(ctx, view, &questions[i%len(questions)]); err != nil {
 				b.Error(err)

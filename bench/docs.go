@@ -48,17 +48,17 @@ type docs struct {
 }
 
 type company struct {
-	users, folders int
-	groups         groupTree
-	documents      int
-	last           int // number of tuples of the last document
-	granted        int // the first groups of the last level; only these have access to anything
-	wide, wideOnes int // level of the groups with access to an outermost folder; number of those that contain only groups with access
+	users, folders   int
+	groups           groupTree
+	documents        int
+	last             int // number of tuples of the last document
+	granted          int // the first groups of the last level; only these have access to anything
+	wide, wideGroups int // level of the groups with access to an outermost folder; number of those that contain only groups with access
 }
 
 const (
 	foldersInFolder = 4 // folders per folder
-	leastLeaves     = 8 // minimum number of groups on the last level
+	minLeaves       = 8 // minimum number of groups on the last level
 )
 
 func newDocs(p Plan) *docs {
@@ -79,26 +79,26 @@ func (s *docs) plan(i, budget int, p Plan) {
 	c := &s.companies[i]
 	c.users, c.folders = max(50, budget*6/100), max(10, budget/50)
 	c.groups = newGroupTree(p.Depth, p.Width, c.users/10)
-	c.groups.widen(leastLeaves)
+	c.groups.widen(minLeaves)
 	c.granted = c.groups.leaves() * 3 / 4
 	for c.wide < c.groups.last() && c.groups.sizes[c.wide] < 9 {
 		c.wide++
 	}
-	c.wideOnes = c.groups.sizes[c.wide]
-	for c.wideOnes > 0 {
-		if _, to := c.groups.leavesBelow(c.wide, c.wideOnes-1); to <= c.granted {
+	c.wideGroups = c.groups.sizes[c.wide]
+	for c.wideGroups > 0 {
+		if _, to := c.groups.leavesBelow(c.wide, c.wideGroups-1); to <= c.granted {
 			break
 		}
-		c.wideOnes--
+		c.wideGroups--
 	}
-	if c.wideOnes == 0 {
-		c.wide, c.wideOnes = c.groups.last(), c.granted
+	if c.wideGroups == 0 {
+		c.wide, c.wideGroups = c.groups.last(), c.granted
 	}
-	s.spend(i, budget)
+	s.planDocuments(i, budget)
 }
 
-// spend uses the rest of the budget for documents.
-func (s *docs) spend(i, budget int) {
+// planDocuments uses the rest of the budget for documents.
+func (s *docs) planDocuments(i, budget int) {
 	c := &s.companies[i]
 	for g := range c.groups.groups {
 		budget -= len(s.group(i, g))
@@ -106,7 +106,7 @@ func (s *docs) spend(i, budget int) {
 	for f := range c.folders {
 		budget -= len(s.folder(i, f))
 	}
-	c.documents, c.last = fill(budget, func(d int) int { return len(s.whole(i, d)) })
+	c.documents, c.last = fill(budget, func(d int) int { return len(s.allTuples(i, d)) })
 }
 
 func (s *docs) schema() (string, error) { return docsSchema, nil }
@@ -121,16 +121,16 @@ func (s *docs) object(c int, typ string, letter byte, n int) tuple.Object {
 	return tuple.Object{Type: typ, ID: s.id(c, letter, n)}
 }
 
-// who is a user, or the members of a group; n = -1 means none.
-type who struct {
+// grantee is a user, or the members of a group; n = -1 means none.
+type grantee struct {
 	group bool
 	n     int
 }
 
-var nobody = who{n: -1}
+var noGrantee = grantee{n: -1}
 
 // add adds a tuple for w, unless w is the zero subject or already has the relation.
-func (s *docs) add(p *objectTuples, c int, relation string, w who) {
+func (s *docs) add(p *objectTuples, c int, relation string, w grantee) {
 	switch {
 	case w.n < 0:
 	case w.group:
@@ -147,15 +147,17 @@ func (c *company) user(n int, d *attributeRand) int {
 	return n + leaves*d.intN((c.users-n+leaves-1)/leaves)
 }
 
-// insider returns a random user with access to something, outsider one without.
-func (c *company) insider(d *attributeRand) who { return who{n: c.user(d.intN(c.granted), d)} }
-func (c *company) outsider(d *attributeRand) int {
+// grantedUser returns a random user with access to something, outsider one without.
+func (c *company) grantedUser(d *attributeRand) grantee {
+	return grantee{n: c.user(d.intN(c.granted), d)}
+}
+func (c *company) ungrantedUser(d *attributeRand) int {
 	return c.user(c.granted+d.intN(c.groups.leaves()-c.granted), d)
 }
 
 // team returns a random group that contains only users.
-func (c *company) team(d *attributeRand) who {
-	return who{true, c.groups.starts[c.groups.last()] + d.intN(c.granted)}
+func (c *company) team(d *attributeRand) grantee {
+	return grantee{true, c.groups.starts[c.groups.last()] + d.intN(c.granted)}
 }
 
 // group returns the tuples of a group. Every user is in one group of the last level,
@@ -164,7 +166,7 @@ func (s *docs) group(c, g int) []tuple.Tuple {
 	of := &s.companies[c]
 	p := objectTuples{object: s.object(c, "group", 'g', g)}
 	of.groups.below(g, func(g int) { p.add("member", userset(s.object(c, "group", 'g', g))) })
-	level, n := of.groups.place(g)
+	level, n := of.groups.locate(g)
 	if level < of.groups.last() {
 		return p.tuples
 	}
@@ -173,9 +175,9 @@ func (s *docs) group(c, g int) []tuple.Tuple {
 	}
 	d := newAttributeRand(s.seed, c, 'g', g)
 	for range len(p.tuples) / 4 {
-		u := of.outsider(&d)
+		u := of.ungrantedUser(&d)
 		if n < of.granted {
-			u = of.insider(&d).n
+			u = of.grantedUser(&d).n
 		}
 		p.addNew("member", s.user(c, u))
 	}
@@ -191,13 +193,13 @@ func parent(f int) int {
 }
 
 // folderGrants returns the subjects with a relation on a folder.
-func (s *docs) folderGrants(c, f int) (owner, editor, viewer who) {
+func (s *docs) folderGrants(c, f int) (owner, editor, viewer grantee) {
 	of := &s.companies[c]
 	d := newAttributeRand(s.seed, c, 'f', f)
-	owner, editor, viewer = of.insider(&d), of.team(&d), of.insider(&d)
+	owner, editor, viewer = of.grantedUser(&d), of.team(&d), of.grantedUser(&d)
 	switch {
 	case parent(f) < 0:
-		viewer = who{true, of.groups.starts[of.wide] + d.intN(of.wideOnes)}
+		viewer = grantee{true, of.groups.starts[of.wide] + d.intN(of.wideGroups)}
 	case d.oneIn(2):
 		viewer = of.team(&d)
 	}
@@ -217,26 +219,26 @@ func (s *docs) folder(c, f int) []tuple.Tuple {
 }
 
 // documentGrants returns a document's folder and the subjects with a relation on it.
-func (s *docs) documentGrants(c, n int) (folder int, owner who, editors, viewers [2]who, banned who) {
+func (s *docs) documentGrants(c, n int) (folder int, owner grantee, editors, viewers [2]grantee, banned grantee) {
 	of := &s.companies[c]
 	d := newAttributeRand(s.seed, c, 'd', n)
-	folder, owner = d.intN(of.folders), of.insider(&d)
-	sometimes := func(chance int, draw func(*attributeRand) who) who {
+	folder, owner = d.intN(of.folders), of.grantedUser(&d)
+	sometimes := func(chance int, draw func(*attributeRand) grantee) grantee {
 		if w := draw(&d); d.oneIn(chance) {
 			return w
 		}
-		return nobody
+		return noGrantee
 	}
-	editors = [2]who{sometimes(3, of.insider), sometimes(3, of.team)}
-	viewers = [2]who{sometimes(2, of.insider), sometimes(3, of.team)}
-	if banned = sometimes(20, of.insider); banned == nobody {
+	editors = [2]grantee{sometimes(3, of.grantedUser), sometimes(3, of.team)}
+	viewers = [2]grantee{sometimes(2, of.grantedUser), sometimes(3, of.team)}
+	if banned = sometimes(20, of.grantedUser); banned == noGrantee {
 		banned = sometimes(40, of.team)
 	}
 	return folder, owner, editors, viewers, banned
 }
 
-// whole returns all tuples of a document, ignoring the budget.
-func (s *docs) whole(c, n int) []tuple.Tuple {
+// allTuples returns all tuples of a document, ignoring the budget.
+func (s *docs) allTuples(c, n int) []tuple.Tuple {
 	p := objectTuples{object: s.object(c, "document", 'd', n)}
 	folder, owner, editors, viewers, banned := s.documentGrants(c, n)
 	p.add("folder", plain(s.object(c, "folder", 'f', folder)))
@@ -254,7 +256,7 @@ func (s *docs) document(c, n int) []tuple.Tuple {
 	if n >= of.documents {
 		return nil
 	}
-	tuples := s.whole(c, n)
+	tuples := s.allTuples(c, n)
 	if n == of.documents-1 {
 		tuples = tuples[:of.last]
 	}

@@ -26,7 +26,7 @@ func (s *docs) question(n uint64) Question {
 		}
 		x -= p.chance
 	}
-	user := of.outsider(&d)
+	user := of.ungrantedUser(&d)
 	if d.float() < s.allowed/(1-bannedShare) {
 		user = s.member(c, s.grantee(c, document, permission, &d), &d)
 	}
@@ -37,28 +37,28 @@ func (s *docs) question(n uint64) Question {
 
 // grantee returns a random subject with a permission on a document, granted on the
 // document, its folder or an ancestor. It may still be banned.
-func (s *docs) grantee(c, document int, permission string, d *attributeRand) who {
+func (s *docs) grantee(c, document int, permission string, d *attributeRand) grantee {
 	folder, owner, editors, viewers, _ := s.documentGrants(c, document)
 	if permission == "share" || d.oneIn(2) {
 		return s.folderGrantee(c, folder, permission == "view", d)
 	}
-	among := []who{owner, editors[0], editors[1]}
+	among := []grantee{owner, editors[0], editors[1]}
 	if permission == "view" {
 		among = append(among, viewers[0], viewers[1])
 	}
-	if w := among[d.intN(len(among))]; w != nobody && document != s.companies[c].documents-1 {
+	if w := among[d.intN(len(among))]; w != noGrantee && document != s.companies[c].documents-1 {
 		return w
 	}
 	return s.folderGrantee(c, folder, permission == "view", d)
 }
 
 // folderGrantee returns a random subject that may edit or view folder f.
-func (s *docs) folderGrantee(c, f int, view bool, d *attributeRand) who {
+func (s *docs) folderGrantee(c, f int, view bool, d *attributeRand) grantee {
 	for parent(f) >= 0 && d.oneIn(2) {
 		f = parent(f)
 	}
 	owner, editor, viewer := s.folderGrants(c, f)
-	among := []who{owner, editor, viewer}
+	among := []grantee{owner, editor, viewer}
 	if !view {
 		among = among[:2]
 	}
@@ -66,7 +66,7 @@ func (s *docs) folderGrantee(c, f int, view bool, d *attributeRand) who {
 }
 
 // member returns w, or a random member if w is a group.
-func (s *docs) member(c int, w who, d *attributeRand) int {
+func (s *docs) member(c int, w grantee, d *attributeRand) int {
 	if !w.group {
 		return w.n
 	}

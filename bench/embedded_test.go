@@ -31,14 +31,14 @@ func BenchmarkEmbedded(b *testing.B) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // similar to the program's default
 	p := population(b, benchTuples(b), 1)
 	begun := time.Now()
-	ways, addr := mergedWays(b, p)
+	variants, addr := mergedVariants(b, p)
 	b.Logf("1M tuples written in %v", time.Since(begun))
 	c, err := client.Dial(client.Config{Addrs: []string{addr}})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer c.Close()
-	e := &embedded{p: p, ways: ways, addr: addr, client: c}
+	e := &embedded{p: p, variants: variants, addr: addr, client: c}
 	b.Run("check", e.check)
 	b.Run("copy", e.copy)
 	b.Run("visible", e.visible)
@@ -47,10 +47,10 @@ func BenchmarkEmbedded(b *testing.B) {
 }
 
 type embedded struct {
-	p      *Population
-	ways   []*mergedWay
-	addr   string
-	client *client.Client
+	p        *Population
+	variants []*mergedVariant
+	addr     string
+	client   *client.Client
 }
 
 func (e *embedded) open(b *testing.B) *replica.Replica {
@@ -71,43 +71,43 @@ func (e *embedded) open(b *testing.B) *replica.Replica {
 func (e *embedded) check(b *testing.B) {
 	r := e.open(b)
 	defer r.Close()
-	way := func(name string, ask func(context.Context, *Source) error) *mergedWay {
-		return &mergedWay{name: name, size: 1, ask: ask}
+	variant := func(name string, ask func(context.Context, *Source) error) *mergedVariant {
+		return &mergedVariant{name: name, size: 1, ask: ask}
 	}
 	check := func(ctx context.Context, source *Source) error {
 		q := source.Next()
 		_, err := r.Check(ctx, client.CheckRequest{Object: q.Object, Permission: q.Permission, Subject: q.Subject})
 		return err
 	}
-	none := way("none", func(_ context.Context, source *Source) error { source.Next(); return nil })
-	unary, merged, local, beside := e.ways[0], e.ways[1], way("local", check), way("local-beside-writes", check)
-	ways, questions := []*mergedWay{none, unary, merged, local, beside}, e.p.Questions(1, 0)
+	none := variant("none", func(_ context.Context, source *Source) error { source.Next(); return nil })
+	unary, merged, local, beside := e.variants[0], e.variants[1], variant("local", check), variant("local-beside-writes", check)
+	variants, questions := []*mergedVariant{none, unary, merged, local, beside}, e.p.Questions(1, 0)
 	var writes atomic.Int64
 	for b.Loop() {
-		for _, w := range ways {
+		for _, w := range variants {
 			runtime.GC()
 			stop := func() float64 { return 0 }
 			if w == beside {
 				stop = e.write(b, 1000, func(tuple.Tuple, string) { writes.Add(1) })
 			}
-			w.turn(b, questions, 64)
+			w.round(b, questions, 64)
 			stop()
 		}
 	}
-	cpu := func(w *mergedWay) float64 {
+	cpu := func(w *mergedVariant) float64 {
 		var all []float64
-		for i := range w.turns {
-			all = append(all, float64((w.turns[i].cpu - none.turns[i].cpu).Nanoseconds()))
+		for i := range w.rounds {
+			all = append(all, float64((w.rounds[i].cpu - none.rounds[i].cpu).Nanoseconds()))
 		}
 		return median(all) / 1e3
 	}
-	for _, w := range ways[1:] {
+	for _, w := range variants[1:] {
 		b.ReportMetric(cpu(w), w.name+"-cpu-µs")
-		b.ReportMetric(w.turns[0].allocs-none.turns[0].allocs, w.name+"-allocs")
+		b.ReportMetric(w.rounds[0].allocs-none.rounds[0].allocs, w.name+"-allocs")
 	}
 	b.ReportMetric(cpu(unary)/cpu(local), "unary/local")
 	b.ReportMetric(cpu(merged)/cpu(local), "merged/local")
-	b.ReportMetric(float64(writes.Load())/float64(len(beside.turns))/turnTime.Seconds(), "writes/s")
+	b.ReportMetric(float64(writes.Load())/float64(len(beside.rounds))/roundTime.Seconds(), "writes/s")
 	b.ReportMetric(0, "ns/op")
 	if s := r.Status(); len(s.Remote) > 0 {
 		b.Errorf("remote questions: %+v", s)

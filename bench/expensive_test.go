@@ -53,7 +53,7 @@ func BenchmarkBesideExpensive(b *testing.B) {
 			}
 			run(&alone, &aloneUsed) // warm-up
 			alone, aloneUsed = nil, nil
-			turns(b, rounds, 2, func(i int) {
+			alternate(b, rounds, 2, func(i int) {
 				if i == 0 {
 					run(&alone, &aloneUsed)
 					return

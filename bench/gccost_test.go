@@ -116,7 +116,7 @@ func collectedIn(b testing.TB, log string) time.Duration {
 	return time.Duration(sum * float64(time.Millisecond))
 }
 
-func TestCollectedIn_AddsWhatCyclesTook(t *testing.T) {
+func TestCollectedIn_SumsCycleTimes(t *testing.T) {
 	log := strings.Join([]string{
 		"gc 1 @0.012s 1%: 0.021+0.50+0.003 ms clock, 0.5+0.25/1.25/9.0+0.006 ms cpu, 4->4->1 MB, 4 MB goal, 0 MB stacks, 0 MB globals, 2 P",
 		"something else", "scvg: 1",

@@ -10,9 +10,9 @@ type groupTree struct {
 
 // newGroupTree returns depth levels. Each has width times as many groups as the
 // previous one, as long as that is at most most.
-func newGroupTree(depth, width, most int) groupTree {
+func newGroupTree(depth, width, limit int) groupTree {
 	l := groupTree{}
-	for size := 1; len(l.sizes) < depth; size = max(size, min(size*width, most)) {
+	for size := 1; len(l.sizes) < depth; size = max(size, min(size*width, limit)) {
 		l.starts = append(l.starts, l.groups)
 		l.sizes = append(l.sizes, size)
 		l.groups += size
@@ -21,8 +21,8 @@ func newGroupTree(depth, width, most int) groupTree {
 }
 
 // widen increases the last level to at least this many groups.
-func (l *groupTree) widen(least int) {
-	more := max(0, least-l.sizes[l.last()])
+func (l *groupTree) widen(minimum int) {
+	more := max(0, minimum-l.sizes[l.last()])
 	l.sizes[l.last()] += more
 	l.groups += more
 }
@@ -33,8 +33,8 @@ func (l *groupTree) last() int { return len(l.sizes) - 1 }
 // leaves returns the number of groups on the last level.
 func (l *groupTree) leaves() int { return l.sizes[l.last()] }
 
-// place returns the level of group g and its index there.
-func (l *groupTree) place(g int) (level, n int) {
+// locate returns the level of group g and its index there.
+func (l *groupTree) locate(g int) (level, n int) {
 	for level = l.last(); l.starts[level] > g; level-- {
 	}
 	return level, g - l.starts[level]
@@ -60,13 +60,13 @@ func (l *groupTree) leavesBelow(level, n int) (from, to int) {
 
 // leafBelow returns a random group of the last level below group g.
 func (l *groupTree) leafBelow(g int, d *attributeRand) int {
-	from, to := l.leavesBelow(l.place(g))
+	from, to := l.leavesBelow(l.locate(g))
 	return from + d.intN(to-from)
 }
 
 // below yields the groups that group g directly contains.
 func (l *groupTree) below(g int, yield func(g int)) {
-	level, n := l.place(g)
+	level, n := l.locate(g)
 	if level == l.last() {
 		return
 	}

@@ -141,15 +141,15 @@ func (s *faultyServer) load(t testing.TB, op Op, requests int64) Load {
 	}
 }
 
-// turns calls each of n trials once per round, in reverse order every other round.
+// alternate calls each of n trials once per round, in reverse order every other round.
 // -benchtime sets the number of rounds; least is the minimum.
-func turns(b *testing.B, least, n int, trial func(i int)) {
+func alternate(b *testing.B, minimum, n int, trial func(i int)) {
 	b.Helper()
 	order := make([]int, n)
 	for i := range order {
 		order[i] = i
 	}
-	for range max(b.N, least) {
+	for range max(b.N, minimum) {
 		for _, i := range order {
 			trial(i)
 		}

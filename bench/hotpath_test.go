@@ -83,16 +83,16 @@ var hot = []struct {
 	{name: "DeniedUnknown", object: "i", permission: "view", subject: "nobody", want: graph.Denied},
 }
 
-// A hotWay asks a question repeatedly and returns the cost.
-type hotWay struct {
-	name     string
-	promised bool // must not allocate
-	ask      func() (graph.Decision, error)
+// A hotVariant asks a question repeatedly and returns the cost.
+type hotVariant struct {
+	name        string
+	isAllocFree bool // must not allocate
+	ask         func() (graph.Decision, error)
 }
 
-// hotWays returns all ways to ask the i-th question of hot: with resolved names,
+// hotVariants returns all ways to ask the i-th question of hot: with resolved names,
 // from strings, and through services with and without a cache.
-func hotWays(t testing.TB, i int, g *graph.Graph, view store.View, services ...namedService) []hotWay {
+func hotVariants(t testing.TB, i int, g *graph.Graph, view store.View, services ...namedService) []hotVariant {
 	h := hot[i]
 	given := decodeContext(t, h.context)
 	object := tuple.Object{Type: "instance", ID: h.object}
@@ -104,7 +104,7 @@ func hotWays(t testing.TB, i int, g *graph.Graph, view store.View, services ...n
 		t.Fatal(err)
 	}
 	ctx := t.Context()
-	ways := []hotWay{
+	variants := []hotVariant{
 		{"resolved", h.context == "", func() (graph.Decision, error) {
 			a, err := g.CheckResolved(ctx, view, &resolved)
 			return a.Decision, err
@@ -116,12 +116,12 @@ func hotWays(t testing.TB, i int, g *graph.Graph, view store.View, services ...n
 	}
 	for _, s := range services {
 		r := authz.CheckRequest{Question: authz.Question{Object: object, Permission: h.permission, Subject: subject, Context: given}}
-		ways = append(ways, hotWay{s.name, false, func() (graph.Decision, error) {
+		variants = append(variants, hotVariant{s.name, false, func() (graph.Decision, error) {
 			a, err := s.Check(ctx, r)
 			return a.Decision, err
 		}})
 	}
-	return ways
+	return variants
 }
 
 type namedService struct {
@@ -167,14 +167,14 @@ func hotService(t testing.TB, cache int64) *authz.Service {
 func TestHotPath_AllocatesNothing(t *testing.T) {
 	g, view := memory(t, hotSchema, hotTuples(t))
 	for i, h := range hot {
-		for _, way := range hotWays(t, i, g, view) {
+		for _, variant := range hotVariants(t, i, g, view) {
 			n := allocations.PerRun(1000, 0, func() {
-				if got, err := way.ask(); err != nil || got != h.want {
-					t.Fatalf("%s, %s: %v, %v", h.name, way.name, got, err)
+				if got, err := variant.ask(); err != nil || got != h.want {
+					t.Fatalf("%s, %s: %v, %v", h.name, variant.name, got, err)
 				}
 			})
-			if way.promised && n != 0 && !racing {
-				t.Errorf("%s, %s: %v allocations", h.name, way.name, n)
+			if variant.isAllocFree && n != 0 && !racing {
+				t.Errorf("%s, %s: %v allocations", h.name, variant.name, n)
 			}
 		}
 	}
@@ -184,9 +184,9 @@ func TestHotPath_AllocatesNothingInTheService(t *testing.T) {
 	s := namedService{"service", hotService(t, -1)}
 	g, view := memory(t, hotSchema, hotTuples(t))
 	for i, h := range hot {
-		way := hotWays(t, i, g, view, s)[2]
+		variant := hotVariants(t, i, g, view, s)[2]
 		n := allocations.PerRun(1000, 0, func() {
-			if got, err := way.ask(); err != nil || got != h.want {
+			if got, err := variant.ask(); err != nil || got != h.want {
 				t.Fatalf("%s: %v, %v", h.name, got, err)
 			}
 		})
@@ -200,14 +200,14 @@ func BenchmarkHotPath(b *testing.B) {
 	g, view := memory(b, hotSchema, hotTuples(b))
 	services := []namedService{{"service", hotService(b, -1)}, {"cached", hotService(b, 64<<20)}}
 	for i, h := range hot {
-		for _, way := range hotWays(b, i, g, view, services...) {
-			b.Run(h.name+"/"+way.name, func(b *testing.B) {
-				if got, err := way.ask(); err != nil || got != h.want {
+		for _, variant := range hotVariants(b, i, g, view, services...) {
+			b.Run(h.name+"/"+variant.name, func(b *testing.B) {
+				if got, err := variant.ask(); err != nil || got != h.want {
 					b.Fatal(got, err)
 				}
 				b.ReportAllocs()
 				for b.Loop() {
-					if _, err := way.ask(); err != nil {
+					if _, err := variant.ask(); err != nil {
 						b.Fatal(err)
 					}
 				}

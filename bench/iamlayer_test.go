@@ -31,7 +31,7 @@ func iamPlan(b *testing.B) (p iamload.Plan) {
 func BenchmarkIAMLayer(b *testing.B) {
 	load := iamload.New(iamPlan(b))
 	w := iamLayerWorld(b, load)
-	questions := iamQuestions(load, ring)
+	questions := iamQuestions(load, ringSize)
 	w.benchmark(b, questions)
 	b.Run("Caller", func(b *testing.B) { // without system groups
 		alone := make([]graph.Question, len(questions))

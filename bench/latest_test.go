@@ -33,7 +33,7 @@ func BenchmarkLatest(b *testing.B) {
 	} {
 		b.Run(c.name, func(b *testing.B) {
 			compareLevels(b, p.Questions(1, 0), c.asked, c.written, c.nodes)
-			g.stillLed(b)
+			g.hasSameLeader(b)
 		})
 	}
 }
@@ -64,9 +64,9 @@ func compareLevels(b *testing.B, questions *Questions, asked, written *process, 
 		t.run(b) // warm-up
 		t.results, t.used = nil, 0
 	}
-	turns(b, rounds, len(trials), func(i int) { trials[i].run(b) })
+	alternate(b, rounds, len(trials), func(i int) { trials[i].run(b) })
 	for _, t := range trials {
-		verifyKept(b, questions.population, t.results)
+		verifySampled(b, questions.population, t.results)
 		b.ReportMetric(median(each(t.results, perSecond)), t.name+"/s")
 		b.ReportMetric(perCheck(t.used, t.results), t.name+"-cpu-us/check")
 	}
@@ -78,7 +78,7 @@ func compareLevels(b *testing.B, questions *Questions, asked, written *process, 
 func (t *levelTrial) run(b *testing.B) {
 	b.Helper()
 	before := processorTime(t.nodes)
-	done := writeBeside(b, t.written, t.load.Questions, t.writes, t.load.Duration)
+	done := writeConcurrently(b, t.written, t.load.Questions, t.writes, t.load.Duration)
 	r, err := t.load.Run(b.Context())
 	if err != nil {
 		b.Fatal(err)
@@ -112,28 +112,28 @@ func perCheck(used time.Duration, results []Result) float64 {
 	return float64(used.Microseconds()) / float64(checks)
 }
 
-// verifyKept compares a few hundred sampled answers with the reference.
-func verifyKept(b *testing.B, p *Population, results []Result) {
+// verifySampled compares a few hundred sampled answers with the reference.
+func verifySampled(b *testing.B, p *Population, results []Result) {
 	b.Helper()
-	const most = 300
+	const limit = 300
 	var kept []Answered
 	for _, r := range results {
 		kept = append(kept, r.answers...)
 	}
-	if n := len(kept); n > most {
-		for i := range most {
-			kept[i] = kept[i*n/most]
+	if n := len(kept); n > limit {
+		for i := range limit {
+			kept[i] = kept[i*n/limit]
 		}
-		kept = kept[:most]
+		kept = kept[:limit]
 	}
 	if err := p.Verify(kept); err != nil {
 		b.Fatal(err)
 	}
 }
 
-// writeBeside writes at a rate for a given time. The returned function waits for the
+// writeConcurrently writes at a rate for a given time. The returned function waits for the
 // end and returns the result.
-func writeBeside(b *testing.B, conn *grpc.ClientConn, questions *Questions, rate float64, length time.Duration) func() Result {
+func writeConcurrently(b *testing.B, conn *grpc.ClientConn, questions *Questions, rate float64, length time.Duration) func() Result {
 	if rate == 0 {
 		return func() Result { return Result{} }
 	}

@@ -37,14 +37,14 @@ func BenchmarkList(b *testing.B) {
 }
 
 func benchmarkList(b *testing.B, questions []Question, list func(*Question, func(graph.Listed) bool) error) {
-	longest, most := &questions[0], -1
+	longest, limit := &questions[0], -1
 	for i := range questions {
 		n := 0
 		if err := list(&questions[i], func(graph.Listed) bool { n++; return true }); err != nil {
 			b.Fatal(err)
 		}
-		if n > most {
-			longest, most = &questions[i], n
+		if n > limit {
+			longest, limit = &questions[i], n
 		}
 	}
 	results := 0

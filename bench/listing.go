@@ -60,13 +60,13 @@ func (l *listing) end(due time.Time, slot int, t *stats) error {
 	if slot < 0 {
 		return nil
 	}
-	kept, err := l.kept()
+	kept, err := l.sampled()
 	t.sample.groups[slot] = kept
 	return err
 }
 
-// kept returns the decisions that the list implies for the chosen IDs.
-func (l *listing) kept() ([]Answered, error) {
+// sampled returns the decisions that the list implies for the chosen IDs.
+func (l *listing) sampled() ([]Answered, error) {
 	var all []Answered
 	for id, times := range l.watched {
 		q := l.question

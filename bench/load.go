@@ -40,7 +40,7 @@ func (l *Load) validate() error {
 	case len(l.Conns)+len(l.Clients) == 0 || l.Callers < 1 || l.Duration <= 0 && l.Requests <= 0:
 		return errors.New("a load needs a connection, a caller, and a duration or a number of requests")
 	case !l.Op.Valid():
-		return fmt.Errorf("%q is no operation", l.Op)
+		return fmt.Errorf("%q is not an operation", l.Op)
 	case l.Op == Merged && len(l.Merging) == 0:
 		return errors.New("a load of merged checks needs a client that merges")
 	case len(l.Clients) > 0 && !slices.Contains(clientOps, l.Op):

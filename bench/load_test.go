@@ -91,7 +91,7 @@ func TestLoad_EndsWithTheErrorOfACall(t *testing.T) {
 	}
 }
 
-func TestLoad_CountsWhatTheServerHasNoRoomFor(t *testing.T) {
+func TestLoad_CountsRefusedRequests(t *testing.T) {
 	n := 0
 	s := &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) {
 		if n++; n%2 == 0 {
@@ -108,7 +108,7 @@ func TestLoad_CountsWhatTheServerHasNoRoomFor(t *testing.T) {
 
 // A pause of the server delays all requests that become due during it, not only
 // those in progress.
-func TestLoad_AnOpenLoopChargesForStandingStill(t *testing.T) {
+func TestLoad_OpenLoopCountsStalls(t *testing.T) {
 	const still = 300 * time.Millisecond
 	var once sync.Once
 	s := &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) {

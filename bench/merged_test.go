@@ -29,27 +29,27 @@ func BenchmarkMerged(b *testing.B) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // similar to the program's default
 	p := population(b, mergedTuples, 1)
 	questions := p.Questions(1, 0)
-	ways, _ := mergedWays(b, p)
+	variants, _ := mergedVariants(b, p)
 	for _, callers := range []int{1, 8, 64, 256} {
 		b.Run(fmt.Sprintf("callers=%d", callers), func(b *testing.B) {
-			for _, w := range ways {
-				w.turns = nil
+			for _, w := range variants {
+				w.rounds = nil
 			}
 			for b.Loop() {
-				for _, w := range ways {
+				for _, w := range variants {
 					runtime.GC()
-					w.turn(b, questions, callers)
+					w.round(b, questions, callers)
 				}
 			}
-			for _, w := range ways {
-				w.report(b, ways[0])
+			for _, w := range variants {
+				w.report(b, variants[0])
 			}
 		})
 	}
 }
 
-// mergedWays starts a node with p and returns the ways to ask it, and its address.
-func mergedWays(b *testing.B, p *Population) (ways []*mergedWay, addr string) {
+// mergedVariants starts a node with p and returns the ways to ask it, and its address.
+func mergedVariants(b *testing.B, p *Population) (variants []*mergedVariant, addr string) {
 	node := service(b, -1)
 	server := guard.New(guard.Config{Log: quiet})
 	native.Register(server, native.Config{Service: node})
@@ -75,7 +75,7 @@ func mergedWays(b *testing.B, p *Population) (ways []*mergedWay, addr string) {
 			return err
 		}
 	}
-	ways = []*mergedWay{
+	variants = []*mergedVariant{
 		{name: "unary", size: 1, ask: ask(unary)}, {name: "merged", size: 1, ask: ask(merged)},
 		{name: "batch32", size: 32, ask: askBatch(unary)},
 		{name: "direct", size: 1, ask: func(ctx context.Context, source *Source) error {
@@ -84,12 +84,12 @@ func mergedWays(b *testing.B, p *Population) (ways []*mergedWay, addr string) {
 			return err
 		}},
 	}
-	for _, w := range ways {
+	for _, w := range variants {
 		if err := w.ask(b.Context(), p.Questions(2, 0).Source()); err != nil {
 			b.Fatal(err)
 		}
 	}
-	return ways, listener.Addr().String()
+	return variants, listener.Addr().String()
 }
 
 func askBatch(c *client.Client) func(context.Context, *Source) error {
@@ -106,18 +106,18 @@ func askBatch(c *client.Client) func(context.Context, *Source) error {
 
 const (
 	mergedTuples = 1_000_000
-	turnTime     = 250 * time.Millisecond
+	roundTime    = 250 * time.Millisecond
 )
 
-// A mergedWay is one way to ask.
-type mergedWay struct {
-	name  string
-	size  int // questions per call
-	ask   func(context.Context, *Source) error
-	turns []mergedTurn
+// A mergedVariant is one way to ask.
+type mergedVariant struct {
+	name   string
+	size   int // questions per call
+	ask    func(context.Context, *Source) error
+	rounds []mergedRound
 }
 
-type mergedTurn struct {
+type mergedRound struct {
 	rate     float64       // checks/s
 	p50, p99 time.Duration // of calls
 	cpu      time.Duration // per check
@@ -125,8 +125,8 @@ type mergedTurn struct {
 	share    float64       // number of processors used
 }
 
-// turn asks questions for a while.
-func (w *mergedWay) turn(b *testing.B, questions *Questions, callers int) {
+// round asks questions for a while.
+func (w *mergedVariant) round(b *testing.B, questions *Questions, callers int) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var all []time.Duration
@@ -151,34 +151,34 @@ func (w *mergedWay) turn(b *testing.B, questions *Questions, callers int) {
 			all = append(all, took...)
 		})
 	}
-	time.AfterFunc(turnTime, func() { stop.Store(true) })
+	time.AfterFunc(roundTime, func() { stop.Store(true) })
 	wg.Wait()
 	took, used := time.Since(begin), ownProcessorTime()-cpu
 	runtime.ReadMemStats(&after)
 	slices.Sort(all)
 	n := len(all) * w.size
-	w.turns = append(w.turns, mergedTurn{
+	w.rounds = append(w.rounds, mergedRound{
 		rate: float64(n) / took.Seconds(), p50: all[len(all)/2], p99: all[len(all)*99/100], cpu: used / time.Duration(n),
 		allocs: float64(after.Mallocs-before.Mallocs) / float64(n), share: used.Seconds() / took.Seconds(),
 	})
 }
 
-func (w *mergedWay) report(b *testing.B, unary *mergedWay) {
-	metric := func(unit string, of func(mergedTurn) float64) {
-		values := make([]float64, len(w.turns))
-		for i, t := range w.turns {
+func (w *mergedVariant) report(b *testing.B, unary *mergedVariant) {
+	metric := func(unit string, of func(mergedRound) float64) {
+		values := make([]float64, len(w.rounds))
+		for i, t := range w.rounds {
 			values[i] = of(t)
 		}
 		b.ReportMetric(median(values), w.name+unit)
 	}
 	micros := func(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1e3 }
 	i := 0
-	metric("/unary", func(t mergedTurn) float64 { i++; return t.rate / unary.turns[i-1].rate })
-	metric("/s", func(t mergedTurn) float64 { return t.rate })
-	metric("-p50-µs", func(t mergedTurn) float64 { return micros(t.p50) })
-	metric("-p99-µs", func(t mergedTurn) float64 { return micros(t.p99) })
-	metric("-cpu-µs", func(t mergedTurn) float64 { return micros(t.cpu) })
-	metric("-allocs", func(t mergedTurn) float64 { return t.allocs })
+	metric("/unary", func(t mergedRound) float64 { i++; return t.rate / unary.rounds[i-1].rate })
+	metric("/s", func(t mergedRound) float64 { return t.rate })
+	metric("-p50-µs", func(t mergedRound) float64 { return micros(t.p50) })
+	metric("-p99-µs", func(t mergedRound) float64 { return micros(t.p99) })
+	metric("-cpu-µs", func(t mergedRound) float64 { return micros(t.cpu) })
+	metric("-allocs", func(t mergedRound) float64 { return t.allocs })
 	b.ReportMetric(0, "ns/op")
 }
 

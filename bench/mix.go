@@ -30,7 +30,7 @@ func ParseMix(text string) (Mix, error) {
 		name, value, ok := strings.Cut(strings.TrimSpace(part), "=")
 		weight, err := strconv.ParseFloat(value, 64)
 		if !ok || err != nil || !(weight >= 0 && weight <= 1e9) {
-			return nil, fmt.Errorf("%q: a share is written OP=SHARE, as check=95", part)
+			return nil, fmt.Errorf("%q: write a share as OP=SHARE, for example check=95", part)
 		}
 		switch op := Op(name); {
 		case name == "list":

@@ -46,7 +46,7 @@ func newNested(p Plan) *nested {
 			}
 		}
 	}
-	s.documents, s.last = fill(budget, func(n int) int { return len(s.whole(n)) })
+	s.documents, s.last = fill(budget, func(n int) int { return len(s.allTuples(n)) })
 	return s
 }
 
@@ -64,7 +64,7 @@ func (s *nested) user(tree, n int) tuple.Subject {
 // own, -1 = none.
 func (s *nested) second(tree, g int) int {
 	d := newAttributeRand(s.seed, tree, 'g', g)
-	level, n := s.groups.place(g)
+	level, n := s.groups.locate(g)
 	if !d.oneIn(10) || level == s.groups.last() || s.groups.sizes[level+1] < 2 {
 		return -1
 	}
@@ -82,7 +82,7 @@ func (s *nested) group(tree, g int) []tuple.Tuple {
 	if second := s.second(tree, g); second >= 0 {
 		hold(second)
 	}
-	if level, n := s.groups.place(g); level == s.groups.last() {
+	if level, n := s.groups.locate(g); level == s.groups.last() {
 		for u := n; u < s.users; u += s.groups.leaves() {
 			p.add("member", s.user(tree, u))
 		}
@@ -104,8 +104,8 @@ func (s *nested) sharedWith(n int) (tree, group, user int) {
 	return tree, group, user
 }
 
-// whole returns all tuples of a document, ignoring the budget.
-func (s *nested) whole(n int) []tuple.Tuple {
+// allTuples returns all tuples of a document, ignoring the budget.
+func (s *nested) allTuples(n int) []tuple.Tuple {
 	tree, group, user := s.sharedWith(n)
 	p := objectTuples{object: s.object(tree, "document", 'd', n)}
 	p.add("viewer", userset(s.object(tree, "group", 'g', group)))
@@ -116,7 +116,7 @@ func (s *nested) whole(n int) []tuple.Tuple {
 }
 
 func (s *nested) document(n int) []tuple.Tuple {
-	tuples := s.whole(n)
+	tuples := s.allTuples(n)
 	if n == s.documents-1 {
 		tuples = tuples[:s.last]
 	}

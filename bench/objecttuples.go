@@ -82,7 +82,7 @@ const maxCachedTuples = 2_000_000
 func cachedPages(f func(tuple.Object) []tuple.Tuple) func(tuple.Object) []tuple.Tuple {
 	var mu sync.Mutex
 	pages := make(map[tuple.Object][]tuple.Tuple)
-	room := maxCachedTuples
+	capacity := maxCachedTuples
 	return func(o tuple.Object) []tuple.Tuple {
 		mu.Lock()
 		known, ok := pages[o]
@@ -93,9 +93,9 @@ func cachedPages(f func(tuple.Object) []tuple.Tuple) func(tuple.Object) []tuple.
 		made := f(o)
 		mu.Lock()
 		defer mu.Unlock()
-		if _, again := pages[o]; !again && len(made) <= room {
+		if _, again := pages[o]; !again && len(made) <= capacity {
 			pages[o] = made
-			room -= len(made)
+			capacity -= len(made)
 		}
 		return made
 	}

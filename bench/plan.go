@@ -58,10 +58,10 @@ func (p Plan) complete() (Plan, error) {
 		p.Workload = IAM
 	}
 	if !slices.Contains(Workloads, p.Workload) {
-		return p, fmt.Errorf("%q is no workload; they are %s", p.Workload, strings.Join(Workloads, ", "))
+		return p, fmt.Errorf("%q is not a workload; use one of %s", p.Workload, strings.Join(Workloads, ", "))
 	}
 	if p.Tuples < MinTuples {
-		return p, fmt.Errorf("a population has at least %d tuples, not %d", MinTuples, p.Tuples)
+		return p, fmt.Errorf("a population needs at least %d tuples, not %d", MinTuples, p.Tuples)
 	}
 	if err := p.completeShape(); err != nil {
 		return p, err
@@ -82,7 +82,7 @@ func (p *Plan) completeShape() error {
 	for _, f := range []struct {
 		name  string
 		value *int
-		most  int
+		limit int
 		of    map[string]int // default for each workload with this field
 	}{
 		{"parts", &p.Parts, p.Tuples, map[string]int{IAM: max(1, p.Tuples/partTuples), Docs: max(1, p.Tuples/partTuples)}},
@@ -96,8 +96,8 @@ func (p *Plan) completeShape() error {
 			*f.value = standard
 		case !has:
 			return fmt.Errorf("the workload %s has no %s", p.Workload, f.name)
-		case *f.value < 0 || *f.value > f.most:
-			return fmt.Errorf("%s: %d is not between 1 and %d", f.name, *f.value, f.most)
+		case *f.value < 0 || *f.value > f.limit:
+			return fmt.Errorf("%s: %d is not between 1 and %d", f.name, *f.value, f.limit)
 		}
 	}
 	if err := p.completeRatio("skew", &p.Skew, 0.8, p.Workload == Social); err != nil {

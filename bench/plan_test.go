@@ -63,7 +63,7 @@ func TestPlan_HasExactlyItsSizeInDistinctTuples(t *testing.T) {
 	}
 }
 
-func TestPlan_TheSameSeedMakesTheSame(t *testing.T) {
+func TestPlan_IsDeterministic(t *testing.T) {
 	for _, c := range plans {
 		first, again := planned(t, c.plan), planned(t, c.plan)
 		if !slices.Equal(slices.Collect(first.Tuples()), slices.Collect(again.Tuples())) {
@@ -271,7 +271,7 @@ func TestLevels_EveryGroupIsInOneAbove(t *testing.T) {
 		for g := range l.groups {
 			empty := true
 			l.below(g, func(g int) { held[g]++; empty = false })
-			level, n := l.place(g)
+			level, n := l.locate(g)
 			if l.starts[level]+n != g || empty != (level == l.last()) {
 				t.Errorf("%v: group %d is the %d of level %d", l.sizes, g, n, level)
 			}

@@ -25,9 +25,9 @@ func BenchmarkReason(b *testing.B) {
 	for _, workload := range allWorkloads {
 		b.Run(workload, func(b *testing.B) {
 			w := worldOf(b, Plan{Workload: workload, Tuples: benchTuples(b)})
-			view, questions := w.view(b), asked(w.draw(1000, 0, nil))
+			view, questions := w.view(b), graphQuestions(w.draw(1000, 0, nil))
 			var times [2][]float64
-			turns(b, trials, 2, func(i int) {
+			alternate(b, trials, 2, func(i int) {
 				start := time.Now()
 				for k := range questions {
 					var err error
@@ -91,7 +91,7 @@ func BenchmarkBesideRemedies(b *testing.B) {
 			conns := serve(b, p, -1, 2)
 			load := Load{Conns: conns[:1], Op: Check, Callers: 8, Duration: length, Questions: p.Questions(1, 0)}
 			var checks [2][]float64
-			turns(b, trials, 2, func(i int) {
+			alternate(b, trials, 2, func(i int) {
 				ctx, cancel := context.WithCancel(b.Context())
 				var asking sync.WaitGroup
 				if i == 1 {

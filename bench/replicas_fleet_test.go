@@ -109,21 +109,21 @@ func (f *fleet) single(p *Population, name string, args ...string) *process {
 	return s
 }
 
-// A trio is a cluster of three voters and any number of nonvoters.
-type trio struct {
+// A voterGroup is a cluster of three voters and any number of nonvoters.
+type voterGroup struct {
 	leader    *process
 	term      uint64
 	followers []*process // other voters
 	replicas  []*process // nonvoters
 }
 
-func (g *trio) all() []*process {
+func (g *voterGroup) all() []*process {
 	return slices.Concat([]*process{g.leader}, g.followers, g.replicas)
 }
 
-// stillLed fails the benchmark if the leader has changed, because the figures for
+// hasSameLeader fails the benchmark if the leader has changed, because the figures for
 // "leader" would mix two nodes.
-func (g *trio) stillLed(b *testing.B) {
+func (g *voterGroup) hasSameLeader(b *testing.B) {
 	b.Helper()
 	if st := g.leader.status(b.Context()); st.GetTerm() != g.term {
 		b.Fatalf("the leader of term %d lost its office while it was measured, term %d: the machine is too busy", g.term, st.GetTerm())
@@ -132,7 +132,7 @@ func (g *trio) stillLed(b *testing.B) {
 
 // cluster starts three voters and some nonvoters with the population p, and waits
 // until all have caught up.
-func (f *fleet) cluster(p *Population, replicas int) *trio {
+func (f *fleet) cluster(p *Population, replicas int) *voterGroup {
 	f.b.Helper()
 	var servers []*process
 	var founders []string
@@ -152,7 +152,7 @@ func (f *fleet) cluster(p *Population, replicas int) *trio {
 		f.await("node "+s.name, func(ctx context.Context) error { return s.isReady(ctx, len(servers)) })
 	}
 	f.install(p, servers...)
-	g := &trio{replicas: servers[3:]}
+	g := &voterGroup{replicas: servers[3:]}
 	for _, s := range servers[:3] {
 		if st := s.status(f.b.Context()); st.GetState() == pb.NodeState_NODE_STATE_LEADER {
 			g.leader, g.term = s, st.GetTerm()

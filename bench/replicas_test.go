@@ -23,76 +23,76 @@ import (
 func BenchmarkReplicas(b *testing.B) {
 	f, p := newFleet(b), population(b, 100_000, 1)
 	g := f.cluster(p, 2)
-	nothing := &spread{name: "nothing"}
-	onLeader := &spread{name: "any-on-leader", asked: []*process{g.leader}}
-	onReplicas := &spread{name: "any-on-replicas", asked: g.replicas}
-	latestOnReplicas := &spread{name: "latest-on-replicas", asked: g.replicas, level: atLatest}
-	trials := []*spread{nothing, onLeader, onReplicas, latestOnReplicas}
+	nothing := &placement{name: "nothing"}
+	onLeader := &placement{name: "any-on-leader", asked: []*process{g.leader}}
+	onReplicas := &placement{name: "any-on-replicas", asked: g.replicas}
+	latestOnReplicas := &placement{name: "latest-on-replicas", asked: g.replicas, level: atLatest}
+	trials := []*placement{nothing, onLeader, onReplicas, latestOnReplicas}
 	for _, t := range trials {
 		t.group, t.questions = g, p.Questions(1, 0)
 	}
-	turns(b, spreadRounds, len(trials), func(i int) { trials[i].run(b) })
-	g.stillLed(b)
+	alternate(b, placementRounds, len(trials), func(i int) { trials[i].run(b) })
+	g.hasSameLeader(b)
 	for _, t := range trials {
-		verifyKept(b, p, t.reads())
+		verifySampled(b, p, t.reads())
 		t.report(b)
 	}
 	leader := useOf([]*process{g.leader})
-	const perThousand = 1e6 / spreadRate // milliseconds of processor time per 1,000 checks
+	const perThousand = 1e6 / placementRate // milliseconds of processor time per 1,000 checks
 	// Checks at any on replicas cost the leader nothing but load the machine
 	// equally, so they are the baseline.
 	b.ReportMetric((onLeader.over(leader)-onReplicas.over(leader))*perThousand, "leader-ms/1000-any-on-leader")
 	b.ReportMetric((latestOnReplicas.over(leader)-onReplicas.over(leader))*perThousand, "leader-ms/1000-latest-on-replicas")
 	b.ReportMetric(0, "ns/op")
-	b.Log("\n" + spreadTable(trials)) // testing shows at most ten lines
+	b.Log("\n" + placementTable(trials)) // testing shows at most ten lines
 }
 
 const (
-	spreadRate   = 4000 // checks per second: about 40 % of what two processors can handle, including clients
-	spreadWrites = 200  // per second
-	spreadLength = 2 * time.Second
-	spreadRounds = 5
+	placementRate   = 4000 // checks per second: about 40 % of what two processors can handle, including clients
+	placementWrites = 200  // per second
+	placementLength = 2 * time.Second
+	placementRounds = 5
 )
 
-// spread is one distribution of questions over the nodes.
-type spread struct {
+// placement is one distribution of questions over the nodes.
+type placement struct {
 	name      string
-	group     *trio
+	group     *voterGroup
 	asked     []*process // nil = no questions
 	level     *pb.Consistency
 	questions *Questions
-	rounds    []spreadRound
+	rounds    []placementRound
 }
 
-type spreadRound struct {
+type placementRound struct {
 	used          map[*process]float64 // share of one processor
 	reads, writes Result
 }
 
-func (s *spread) run(b *testing.B) {
+func (s *placement) run(b *testing.B) {
 	b.Helper()
 	load := Load{
-		Conns: dialAll(s.asked, s.level), Op: Check, Callers: 256, Rate: spreadRate, Duration: spreadLength,
+		Conns: dialAll(s.asked, s.level), Op: Check, Callers: 256, Rate: placementRate, Duration: placementLength,
 		Questions: s.questions, Verify: 256,
 	}
 	written := s.group.leader.dial(nil)
-	var r spreadRound
+	var r placementRound
 	used := usage(s.group.all())
-	done := writeBeside(b, written, s.questions, spreadWrites, spreadLength)
+	done := writeConcurrently(b, written, s.questions, placementWrites, placementLength)
 	if len(s.asked) > 0 {
 		var err error
 		if r.reads, err = load.Run(b.Context()); err != nil {
 			b.Fatal(err)
 		}
 	} else {
-		<-time.After(spreadLength)
+		<-time.After(placementLength)
 	}
 	r.used = used() // before the writers clean up
 	r.writes = done()
 	s.rounds = append(s.rounds, r)
 }
 
-func (s *spread) reads() []Result {
+func (s *placement) reads() []Result {
 	var reads []Result
 	for _, r := range s.rounds {
 		reads = append(reads, r.reads)
@@ -101,7 +101,7 @@ func (s *spread) reads() []Result {
 }
 
 // over returns the median of f over the rounds.
-func (s *spread) over(f func(spreadRound) float64) float64 {
+func (s *placement) over(f func(placementRound) float64) float64 {
 	var values []float64
 	for _, r := range s.rounds {
 		values = append(values, f(r))
@@ -110,8 +110,8 @@ func (s *spread) over(f func(spreadRound) float64) float64 {
 }
 
 // useOf returns the average processor usage of some servers.
-func useOf(servers []*process) func(spreadRound) float64 {
-	return func(r spreadRound) float64 {
+func useOf(servers []*process) func(placementRound) float64 {
+	return func(r placementRound) float64 {
 		sum := 0.0
 		for _, s := range servers {
 			sum += r.used[s]
@@ -120,13 +120,13 @@ func useOf(servers []*process) func(spreadRound) float64 {
 	}
 }
 
-func readP50(r spreadRound) float64     { return float64(r.reads.P50) }
-func readP99(r spreadRound) float64     { return float64(r.reads.P99) }
-func writeP50(r spreadRound) float64    { return float64(r.writes.P50) }
-func writeP99(r spreadRound) float64    { return float64(r.writes.P99) }
-func readsUnsent(r spreadRound) float64 { return float64(r.reads.Unsent) }
+func readP50(r placementRound) float64     { return float64(r.reads.P50) }
+func readP99(r placementRound) float64     { return float64(r.reads.P99) }
+func writeP50(r placementRound) float64    { return float64(r.writes.P50) }
+func writeP99(r placementRound) float64    { return float64(r.writes.P99) }
+func readsUnsent(r placementRound) float64 { return float64(r.reads.Unsent) }
 
-func (s *spread) report(b *testing.B) {
+func (s *placement) report(b *testing.B) {
 	b.ReportMetric(100*s.over(useOf([]*process{s.group.leader})), "leader-%cpu:"+s.name)
 	b.ReportMetric(s.over(writeP99), "write-p99-us:"+s.name)
 	if s.asked != nil {
@@ -134,9 +134,9 @@ func (s *spread) report(b *testing.B) {
 	}
 }
 
-// spreadTable prints what the trials came to: use in percent of one processor,
+// placementTable prints what the trials came to: use in percent of one processor,
 // times in microseconds.
-func spreadTable(trials []*spread) string {
+func placementTable(trials []*placement) string {
 	var out strings.Builder
 	w := tabwriter.NewWriter(&out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "questions\tleader\tfollower\treplica\tall nodes\treads p50\tp99\tunsent\twrites p50\tp99\t")

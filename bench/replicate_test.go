@@ -75,7 +75,7 @@ func openNodes(b *testing.B) func(int64) error {
 	for range 3 {
 		addrs = append(addrs, freeAddr(b))
 	}
-	sights := &directory{nodes: map[string]*cluster.Node{}}
+	sights := &discovery{nodes: map[string]*cluster.Node{}}
 	nodes := make([]*cluster.Node, 3)
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
 	defer cancel()
@@ -106,19 +106,19 @@ func openNodes(b *testing.B) func(int64) error {
 	}
 }
 
-// directory is how the nodes of one process find each other.
-type directory struct {
+// discovery is how the nodes of one process find each other.
+type discovery struct {
 	mu    sync.Mutex
 	nodes map[string]*cluster.Node // guarded by mu
 }
 
-func (d *directory) add(addr string, n *cluster.Node) {
+func (d *discovery) add(addr string, n *cluster.Node) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.nodes[addr] = n
 }
 
-func (d *directory) Discover(_ context.Context, addr string) ([]cluster.NodeInfo, error) {
+func (d *discovery) Discover(_ context.Context, addr string) ([]cluster.NodeInfo, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if n := d.nodes[addr]; n != nil {
@@ -137,15 +137,15 @@ func freeAddr(b *testing.B) string {
 	return lis.Addr().String()
 }
 
-// nothing is a state machine that does nothing.
-type nothing struct{}
+// noopFSM is a state machine that does nothing.
+type noopFSM struct{}
 
-func (nothing) Apply(*raft.Log) any                  { return nil }
-func (nothing) ApplyBatch(logs []*raft.Log) []any    { return make([]any, len(logs)) }
-func (nothing) Snapshot() (raft.FSMSnapshot, error)  { return nothing{}, nil }
-func (nothing) Restore(r io.ReadCloser) error        { return r.Close() }
-func (nothing) Persist(sink raft.SnapshotSink) error { return sink.Close() }
-func (nothing) Release()                             {}
+func (noopFSM) Apply(*raft.Log) any                  { return nil }
+func (noopFSM) ApplyBatch(logs []*raft.Log) []any    { return make([]any, len(logs)) }
+func (noopFSM) Snapshot() (raft.FSMSnapshot, error)  { return noopFSM{}, nil }
+func (noopFSM) Restore(r io.ReadCloser) error        { return r.Close() }
+func (noopFSM) Persist(sink raft.SnapshotSink) error { return sink.Close() }
+func (noopFSM) Release()                             {}
 
 // openPlain opens three members of plain Raft, and returns how to write at the
 // leader: callers' commands are grouped as pemba groups them, up to 128 or 256
@@ -179,7 +179,7 @@ func openPlain(b *testing.B) func(int64) error {
 		if err := raft.BootstrapCluster(conf, log, log, snaps, transports[i], members); err != nil {
 			b.Fatal(err)
 		}
-		r, err := raft.NewRaft(conf, nothing{}, log, log, snaps, transports[i])
+		r, err := raft.NewRaft(conf, noopFSM{}, log, log, snaps, transports[i])
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -189,7 +189,7 @@ func openPlain(b *testing.B) func(int64) error {
 			log.Close()
 		})
 	}
-	return newGrouper(b, awaitLeader(b, rafts)).write
+	return newBatcher(b, awaitLeader(b, rafts)).write
 }
 
 func awaitLeader(b *testing.B, rafts []*raft.Raft) *raft.Raft {
@@ -208,36 +208,36 @@ func awaitLeader(b *testing.B, rafts []*raft.Raft) *raft.Raft {
 	}
 }
 
-// grouper gathers what waits while two entries are in flight.
-type grouper struct {
+// batcher gathers what waits while two entries are in flight.
+type batcher struct {
 	raft  *raft.Raft
 	slots chan struct{}
-	queue chan *grouped
+	queue chan *batchedWrite
 }
 
-type grouped struct {
+type batchedWrite struct {
 	data []byte
 	done chan error
 }
 
-func newGrouper(b *testing.B, r *raft.Raft) *grouper {
-	g := &grouper{raft: r, slots: make(chan struct{}, 2), queue: make(chan *grouped, 1024)}
+func newBatcher(b *testing.B, r *raft.Raft) *batcher {
+	g := &batcher{raft: r, slots: make(chan struct{}, 2), queue: make(chan *batchedWrite, 1024)}
 	go g.run(b.Context())
 	return g
 }
 
-func (g *grouper) write(i int64) error {
+func (g *batcher) write(i int64) error {
 	c := benchCommand(i)
 	c.Time = time.Now().UnixNano()
-	w := &grouped{data: c.Append(nil), done: make(chan error, 1)}
+	w := &batchedWrite{data: c.Append(nil), done: make(chan error, 1)}
 	g.queue <- w
 	return <-w.done
 }
 
-func (g *grouper) run(ctx context.Context) {
+func (g *batcher) run(ctx context.Context) {
 	for {
 		g.slots <- struct{}{}
-		var group []*grouped
+		var group []*batchedWrite
 		select {
 		case w := <-g.queue:
 			group = append(group, w)

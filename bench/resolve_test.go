@@ -11,12 +11,12 @@ import (
 func BenchmarkResolve(b *testing.B) {
 	w := worldOf(b, Plan{Workload: IAM, Tuples: benchTuples(b)})
 	view := w.view(b)
-	questions := asked(w.draw(ring, 0, nil))
+	questions := graphQuestions(w.draw(ringSize, 0, nil))
 	b.Run("one", func(b *testing.B) {
 		b.ReportAllocs()
 		i := 0
 		for b.Loop() {
-			if _, err := w.graph.Resolve(view, &questions[i%ring]); err != nil {
+			if _, err := w.graph.Resolve(view, &questions[i%ringSize]); err != nil {
 				b.Fatal(err)
 			}
 			i++
@@ -29,7 +29,7 @@ func BenchmarkResolve(b *testing.B) {
 			i := 0
 			for b.Loop() {
 				if i%n == 0 {
-					at := i % ring
+					at := i % ringSize
 					w.graph.ResolveAll(view, questions[at:at+n], out, errs)
 				}
 				i++

@@ -13,18 +13,18 @@ import (
 // caller is free. So a server that pauses is charged for every request that becomes
 // due during the pause.
 type schedule struct {
-	load  Load // a copy, because goroutines may briefly outlive the run
-	start time.Time
-	end   chan struct{} // closed at the end of the duration
-	left  atomic.Int64  // closed loop with a limit: requests not yet started
-	due   chan int64    // open loop: due times in nanoseconds after the start; closed at the end
-	taken atomic.Int64  // open loop: started requests
-	lag   atomic.Int64  // open loop: delay of the last started request, nanoseconds
+	load    Load // a copy, because goroutines may briefly outlive the run
+	start   time.Time
+	end     chan struct{} // closed at the end of the duration
+	left    atomic.Int64  // closed loop with a limit: requests not yet started
+	due     chan int64    // open loop: due times in nanoseconds after the start; closed at the end
+	started atomic.Int64  // open loop: started requests
+	lag     atomic.Int64  // open loop: delay of the last started request, nanoseconds
 }
 
-// dueAhead is the capacity of the channel of due requests. Requests that do not fit
+// dueQueueSize is the capacity of the channel of due requests. Requests that do not fit
 // keep their due times.
-const dueAhead = 1 << 12
+const dueQueueSize = 1 << 12
 
 // begin starts the clock. Everything that it starts ends with ctx.
 func (l *Load) begin(ctx context.Context) *schedule {
@@ -35,7 +35,7 @@ func (l *Load) begin(ctx context.Context) *schedule {
 		context.AfterFunc(ctx, func() { timer.Stop() })
 	}
 	if l.Rate > 0 {
-		p.due = make(chan int64, dueAhead)
+		p.due = make(chan int64, dueQueueSize)
 		go p.feed(ctx, l.arrivals())
 	}
 	return p
@@ -60,7 +60,7 @@ func (p *schedule) feed(ctx context.Context, n int64) {
 	sleep := preciseSleep()
 	for i := range n {
 		at := p.load.at(i)
-		for ctx.Err() == nil && !p.isOver() {
+		for ctx.Err() == nil && !p.isDone() {
 			wait := time.Duration(at) - time.Since(p.start)
 			if wait <= 0 {
 				break
@@ -81,17 +81,17 @@ func (p *schedule) feed(ctx context.Context, n int64) {
 // end of the run.
 func (p *schedule) next(ctx context.Context) (time.Time, bool) {
 	if p.due == nil {
-		if p.isOver() || ctx.Err() != nil || p.load.Requests > 0 && p.left.Add(-1) < 0 {
+		if p.isDone() || ctx.Err() != nil || p.load.Requests > 0 && p.left.Add(-1) < 0 {
 			return time.Time{}, false
 		}
 		return time.Now(), true
 	}
 	select {
 	case at, ok := <-p.due:
-		if !ok || p.isOver() {
+		if !ok || p.isDone() {
 			return time.Time{}, false
 		}
-		p.taken.Add(1)
+		p.started.Add(1)
 		p.lag.Store(int64(time.Since(p.start)) - at)
 		return p.start.Add(time.Duration(at)), true
 	case <-ctx.Done():
@@ -99,7 +99,7 @@ func (p *schedule) next(ctx context.Context) (time.Time, bool) {
 	}
 }
 
-func (p *schedule) isOver() bool {
+func (p *schedule) isDone() bool {
 	select {
 	case <-p.end:
 		return true
@@ -116,10 +116,10 @@ func (p *schedule) unsent(t *stats) int64 {
 		return 0
 	}
 	waited, n := time.Since(p.start), p.load.arrivals()
-	for i := p.taken.Load(); i < n; i++ {
+	for i := p.started.Load(); i < n; i++ {
 		record(t.times, waited-time.Duration(p.load.at(i)))
 	}
-	return n - p.taken.Load()
+	return n - p.started.Load()
 }
 
 // behind reports whether the load was below the requested rate: requests were not

@@ -49,18 +49,18 @@ const communities = 4
 // widths returns the sizes of groups that are sorted by size.
 type widths struct {
 	scale, skew float64
-	most        int
+	maxWidth    int
 }
 
 // newWidths distributes about all members over groups.
-func newWidths(all, groups, most int, skew float64) widths {
-	return widths{float64(all) * (1 - skew) / math.Pow(float64(groups), 1-skew), skew, most}
+func newWidths(all, groups, limit int, skew float64) widths {
+	return widths{float64(all) * (1 - skew) / math.Pow(float64(groups), 1-skew), skew, limit}
 }
 
 // of returns the size of the i-th group, at least 1.
 func (w *widths) of(i int) int {
 	n := int(w.scale * math.Pow(float64(i+1), -w.skew))
-	return max(1, min(n, w.most))
+	return max(1, min(n, w.maxWidth))
 }
 
 func newSocial(p Plan) *social {
@@ -79,7 +79,7 @@ func newSocial(p Plan) *social {
 	for i := range s.users {
 		budget -= 1 + s.followers.of(i) + s.blocked(i)
 	}
-	s.posts, s.last = fill(budget, func(n int) int { return len(s.whole(n)) })
+	s.posts, s.last = fill(budget, func(n int) int { return len(s.allTuples(n)) })
 	return s
 }
 
@@ -93,22 +93,22 @@ func (s *social) user(n int) tuple.Subject {
 	return tuple.Subject{Type: "user", ID: id("n0", 'u', n)}
 }
 
-// crowd is a permutation of a community's users for one profile or circle. Its
+// audience is a permutation of a community's users for one profile or circle. Its
 // followers or members are the first users.
-type crowd struct {
+type audience struct {
 	order     permutation
 	community int
 }
 
-func (s *social) crowd(letter byte, n int) crowd {
+func (s *social) audience(letter byte, n int) audience {
 	d := newAttributeRand(s.seed, int(letter), n)
-	return crowd{newPermutation(uint64(s.users/communities), d.next()), n % communities}
+	return audience{newPermutation(uint64(s.users/communities), d.next()), n % communities}
 }
 
-func (c *crowd) at(i int) int { return int(c.order.at(uint64(i)))*communities + c.community }
+func (c *audience) at(i int) int { return int(c.order.at(uint64(i)))*communities + c.community }
 
 func (s *social) follower(profile, i int) int {
-	c := s.crowd('r', profile)
+	c := s.audience('r', profile)
 	return c.at(i)
 }
 
@@ -127,7 +127,7 @@ func (s *social) outer(n int) int {
 
 func (s *social) circle(n int) []tuple.Tuple {
 	p := objectTuples{object: s.object("circle", 'c', n)}
-	members := s.crowd('c', n)
+	members := s.audience('c', n)
 	for i := range s.members.of(n) {
 		p.add("member", s.user(members.at(i)))
 	}
@@ -143,7 +143,7 @@ func (s *social) circle(n int) []tuple.Tuple {
 func (s *social) profile(n int) []tuple.Tuple {
 	p := objectTuples{object: s.object("profile", 'r', n)}
 	p.add("owner", s.user(n))
-	followers := s.crowd('r', n)
+	followers := s.audience('r', n)
 	for i := range s.followers.of(n) {
 		u := s.user(followers.at(i))
 		p.add("follower", u)
@@ -177,8 +177,8 @@ func (s *social) postGrants(n int) (author int, tagged [2]int, audience int) {
 	return author, tagged, audience
 }
 
-// whole returns all tuples of a post, ignoring the budget.
-func (s *social) whole(n int) []tuple.Tuple {
+// allTuples returns all tuples of a post, ignoring the budget.
+func (s *social) allTuples(n int) []tuple.Tuple {
 	p := objectTuples{object: s.object("post", 'p', n)}
 	author, tagged, audience := s.postGrants(n)
 	p.add("author", plain(s.object("profile", 'r', author)))
@@ -194,7 +194,7 @@ func (s *social) whole(n int) []tuple.Tuple {
 }
 
 func (s *social) post(n int) []tuple.Tuple {
-	tuples := s.whole(n)
+	tuples := s.allTuples(n)
 	if n == s.posts-1 {
 		tuples = tuples[:s.last]
 	}

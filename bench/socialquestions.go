@@ -29,7 +29,7 @@ func (s *social) reader(post int, permission string, d *attributeRand) int {
 	case permission == "comment" || d.oneIn(10):
 		return tagged[0]
 	case audience >= 0 && d.oneIn(2):
-		members := s.crowd('c', audience)
+		members := s.audience('c', audience)
 		return members.at(d.intN(s.members.of(audience)))
 	}
 	return s.follower(author, d.intN(s.followers.of(author)))

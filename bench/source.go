@@ -52,11 +52,11 @@ func (q *Questions) Source() *Source {
 
 // Next returns the next question.
 func (s *Source) Next() Question {
-	var place uint64
+	var index uint64
 	if s.zipf != nil {
-		place = s.zipf.Uint64()
+		index = s.zipf.Uint64()
 	} else {
-		place = (s.next.Add(1) - 1) % s.total
+		index = (s.next.Add(1) - 1) % s.total
 	}
-	return s.population.shape.question(s.order.at(place))
+	return s.population.shape.question(s.order.at(index))
 }

@@ -80,23 +80,23 @@ type Answered struct {
 // sample is a random sample of the answers of a run. Every request has the same
 // probability. A request contributes one group of answers.
 type sample struct {
-	groups  [][]Answered
-	most    int // maximum number of groups
-	size    int // answers per group
-	offered int64
-	random  *rand.Rand
+	groups    [][]Answered
+	maxGroups int // maximum number of groups
+	size      int // answers per group
+	offered   int64
+	random    *rand.Rand
 }
 
 // newSample returns a sample of up to n answers. Lists contribute several answers
 // each.
 func newSample(op Op, n int, random *rand.Rand) sample {
-	s := sample{most: n, size: 1, random: random}
+	s := sample{maxGroups: n, size: 1, random: random}
 	if op.IsEcho() || op == Write {
-		s.most = 0
+		s.maxGroups = 0
 	}
 	if op == ListObjects || op == ListSubjects {
 		s.size = min(max(1, n/8), 64)
-		s.most = (n + s.size - 1) / s.size
+		s.maxGroups = (n + s.size - 1) / s.size
 	}
 	return s
 }
@@ -105,14 +105,14 @@ func newSample(op Op, n int, random *rand.Rand) sample {
 // sampled.
 func (s *sample) offer() int {
 	s.offered++
-	if len(s.groups) < s.most {
+	if len(s.groups) < s.maxGroups {
 		s.groups = append(s.groups, nil)
 		return len(s.groups) - 1
 	}
-	if s.most == 0 {
+	if s.maxGroups == 0 {
 		return -1
 	}
-	if i := s.random.Int64N(s.offered); i < int64(s.most) {
+	if i := s.random.Int64N(s.offered); i < int64(s.maxGroups) {
 		return int(i)
 	}
 	return -1

@@ -36,9 +36,9 @@ func BenchmarkTelemetry(b *testing.B) {
 		t.results, t.used = nil, 0
 	}
 	const rounds = 30
-	turns(b, rounds, len(trials), func(i int) { trials[i].run(b) })
+	alternate(b, rounds, len(trials), func(i int) { trials[i].run(b) })
 	for _, t := range trials {
-		verifyKept(b, p, t.results)
+		verifySampled(b, p, t.results)
 	}
 	b.ReportMetric(median(each(trials[0].results, perSecond)), "off/s")
 	b.ReportMetric(perCheck(trials[0].used, trials[0].results), "off-cpu-us/check")

@@ -116,12 +116,12 @@ func (w *world) view(b *testing.B) store.View {
 	return view
 }
 
-// ring is the number of prepared questions: enough that repeating them does not
+// ringSize is the number of prepared questions: enough that repeating them does not
 // benefit from warm caches.
-const ring = 1 << 17
+const ringSize = 1 << 17
 
-// asked converts questions to the type of package graph.
-func asked(q []Question) []graph.Question {
+// graphQuestions converts questions to the type of package graph.
+func graphQuestions(q []Question) []graph.Question {
 	now := time.Now().UnixNano()
 	out := make([]graph.Question, len(q))
 	for i := range q {

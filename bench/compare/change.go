@@ -25,10 +25,10 @@ var bounds = []struct {
 
 // change is a figure before and after.
 type change struct {
-	name     string
-	was, is  float64
-	had, has bool // whether the figure exists before and after
-	worse    bool
+	name                string
+	before, after       float64
+	hasBefore, hasAfter bool // whether the figure exists before and after
+	worse               bool
 }
 
 // compare pairs figures by name, keeping their order.
@@ -42,26 +42,26 @@ func compare(before, after figures) []change {
 	var all []change
 	for _, name := range slices.Sorted(maps.Keys(names)) {
 		c := change{name: name}
-		c.was, c.had = before[name]
-		c.is, c.has = after[name]
-		c.worse = c.had && (!c.has || c.is > c.most())
+		c.before, c.hasBefore = before[name]
+		c.after, c.hasAfter = after[name]
+		c.worse = c.hasBefore && (!c.hasAfter || c.after > c.limit())
 		if strings.Contains(name, " allowed") {
-			c.worse = c.worse || c.had && c.was > c.is+0.0001
+			c.worse = c.worse || c.hasBefore && c.before > c.after+0.0001
 		}
 		all = append(all, c)
 	}
 	return all
 }
 
-// most returns the maximum allowed value.
-func (c *change) most() float64 {
+// limit returns the maximum allowed value.
+func (c *change) limit() float64 {
 	_, unit, _ := strings.Cut(c.name, " ")
 	for _, b := range bounds {
 		if strings.HasPrefix(unit, b.unit) {
-			return c.was*(1+b.share) + b.amount
+			return c.before*(1+b.share) + b.amount
 		}
 	}
-	return c.was * 1.02
+	return c.before * 1.02
 }
 
 // printChanges prints a table and returns the number of figures that exceed their
@@ -81,14 +81,14 @@ func printChanges(out io.Writer, ref string, changes []change) (worse int) {
 	for i := range changes {
 		c := &changes[i]
 		difference, note := "", ""
-		if c.had && c.has && c.was != 0 {
-			difference = fmt.Sprintf("%+.1f %%", 100*(c.is/c.was-1))
+		if c.hasBefore && c.hasAfter && c.before != 0 {
+			difference = fmt.Sprintf("%+.1f %%", 100*(c.after/c.before-1))
 		}
 		if c.worse {
 			note = "WORSE"
 			worse++
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t\n", c.name, cell(c.was, c.had), cell(c.is, c.has), difference, cell(c.most(), c.had), note)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t\n", c.name, cell(c.before, c.hasBefore), cell(c.after, c.hasAfter), difference, cell(c.limit(), c.hasBefore), note)
 	}
 	w.Flush()
 	if worse > 0 {

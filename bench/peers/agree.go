@@ -43,7 +43,7 @@ func agree(ctx context.Context, systems []*system, p *bench.Population, question
 			return 0, err
 		}
 	}
-	if err := d.judge(ctx, systems, p, all[:min(judged, questions)]); err != nil {
+	if err := d.verify(ctx, systems, p, all[:min(judged, questions)]); err != nil {
 		return 0, err
 	}
 	if len(d.differences) > 0 {
@@ -56,8 +56,8 @@ func agree(ctx context.Context, systems []*system, p *bench.Population, question
 // the measurement.
 const agreeOrder = 0x5eed
 
-// askers is the number of concurrent questions to a system.
-const askers = 16
+// agreeCallers is the number of concurrent questions to a system.
+const agreeCallers = 16
 
 // decide asks a system all questions.
 func decide(ctx context.Context, s *system, questions []bench.Question) ([]bool, error) {
@@ -67,7 +67,7 @@ func decide(ctx context.Context, s *system, questions []bench.Question) ([]bool,
 	clients := s.backend.clients()
 	var next atomic.Int64
 	var wg sync.WaitGroup
-	for k := range askers {
+	for k := range agreeCallers {
 		wg.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(questions)) && ctx.Err() == nil; i = next.Add(1) - 1 {
 				var err error
@@ -95,14 +95,14 @@ func (d *disagreement) compareChecks(ctx context.Context, systems []*system, que
 		for k, a := range answers {
 			if a != first[k] {
 				d.differences = append(d.differences, fmt.Sprintf("%s: %s says %s, %s says %s",
-					questions[k], systems[0].name, word(first[k]), s.name, word(a)))
+					questions[k], systems[0].name, decisionText(first[k]), s.name, decisionText(a)))
 			}
 		}
 	}
 	return nil
 }
 
-func word(allowed bool) string {
+func decisionText(allowed bool) string {
 	if allowed {
 		return "allowed"
 	}
@@ -122,7 +122,7 @@ func (d *disagreement) compareLists(ctx context.Context, systems []*system, q be
 				first = ids
 			} else if !slices.Equal(ids, first) {
 				d.differences = append(d.differences, fmt.Sprintf("%s about %s: %s has %d results, %s %d: %s",
-					op, q, systems[0].name, len(first), s.name, len(ids), onlyOne(first, ids)))
+					op, q, systems[0].name, len(first), s.name, len(ids), firstDifference(first, ids)))
 			}
 		}
 	}
@@ -142,8 +142,8 @@ func list(ctx context.Context, s *system, op bench.Op, q bench.Question) ([]stri
 	return ids, err
 }
 
-// onlyOne returns an ID whose numbers of occurrences in two sorted lists differ.
-func onlyOne(a, b []string) string {
+// firstDifference returns an ID whose numbers of occurrences in two sorted lists differ.
+func firstDifference(a, b []string) string {
 	for i := range max(len(a), len(b)) {
 		switch {
 		case i >= len(b) || i < len(a) && a[i] < b[i]:
@@ -155,9 +155,9 @@ func onlyOne(a, b []string) string {
 	return "the same"
 }
 
-// judge compares answers of the first system with the reference. Those of the other
+// verify compares answers of the first system with the reference. Those of the other
 // systems have already been compared with the first.
-func (d *disagreement) judge(ctx context.Context, systems []*system, p *bench.Population, questions []bench.Question) error {
+func (d *disagreement) verify(ctx context.Context, systems []*system, p *bench.Population, questions []bench.Question) error {
 	answers, err := decide(ctx, systems[0], questions)
 	if err != nil {
 		return err

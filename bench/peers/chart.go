@@ -12,7 +12,7 @@ type chart struct {
 	title, x, y string
 	lines       []line
 	ticks       []tick                  // labels of the x axis; nil = powers of ten
-	place       func(x float64) float64 // transformation of x; nil = log10
+	scaleX      func(x float64) float64 // transformation of x; nil = log10
 }
 
 type line struct {
@@ -27,8 +27,8 @@ type tick struct {
 }
 
 const (
-	chartWidth, chartHeight = 560.0, 300.0
-	left, right, top, below = 70.0, 20.0, 30.0, 45.0
+	chartWidth, chartHeight  = 560.0, 300.0
+	left, right, top, bottom = 70.0, 20.0, 30.0, 45.0
 )
 
 // colors in the order of systemNames. They are distinguishable for color-blind
@@ -72,8 +72,8 @@ func (s span) at(v, a, b float64) float64 {
 }
 
 func (c *chart) onX(x float64) float64 {
-	if c.place != nil {
-		return c.place(x)
+	if c.scaleX != nil {
+		return c.scaleX(x)
 	}
 	return math.Log10(x)
 }
@@ -96,7 +96,7 @@ func (c *chart) bounds() (xs, ys span) {
 
 func (c *chart) axes(b *strings.Builder, xs, ys span) {
 	for e := ys.from; e <= ys.to; e++ {
-		y := ys.at(e, chartHeight-below, top)
+		y := ys.at(e, chartHeight-bottom, top)
 		fmt.Fprintf(b, `<line x1="%.4g" y1="%.4g" x2="%.4g" y2="%.4g" class="grid"/><text x="%.4g" y="%.4g" text-anchor="end">%s</text>`,
 			left, y, chartWidth-right, y, left-6, y+4, short(math.Pow(10, e)))
 	}
@@ -110,18 +110,18 @@ func (c *chart) axes(b *strings.Builder, xs, ys span) {
 		if v := c.onX(t.at); v >= xs.from && v <= xs.to {
 			x := xs.at(v, left, chartWidth-right)
 			fmt.Fprintf(b, `<line x1="%.4g" y1="%.4g" x2="%.4g" y2="%.4g" class="grid"/><text x="%.4g" y="%.4g" text-anchor="middle">%s</text>`,
-				x, top, x, chartHeight-below, x, chartHeight-below+14, t.text)
+				x, top, x, chartHeight-bottom, x, chartHeight-bottom+14, t.text)
 		}
 	}
 	fmt.Fprintf(b, `<text x="%.4g" y="%.4g" text-anchor="end">%s</text><text x="%.4g" y="%.4g" class="label">%s</text>`,
-		chartWidth-right, chartHeight-below+28, html.EscapeString(c.x), 4.0, top-8, html.EscapeString(c.y))
+		chartWidth-right, chartHeight-bottom+28, html.EscapeString(c.x), 4.0, top-8, html.EscapeString(c.y))
 }
 
 func (c *chart) line(b *strings.Builder, l line, xs, ys span) {
 	var path []string
 	for _, p := range l.points {
 		x := xs.at(c.onX(p[0]), left, chartWidth-right)
-		y := ys.at(math.Log10(p[1]), chartHeight-below, top)
+		y := ys.at(math.Log10(p[1]), chartHeight-bottom, top)
 		path = append(path, fmt.Sprintf("%.1f,%.1f", x, y))
 		fmt.Fprintf(b, `<circle cx="%.1f" cy="%.1f" r="2.5" fill="%s"><title>%s: %s, %s</title></circle>`,
 			x, y, colors[l.name], l.name, short(p[0]), short(p[1]))

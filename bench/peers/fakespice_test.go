@@ -119,7 +119,7 @@ func (f *fakeSpice) ImportBulkRelationships(stream grpc.ClientStreamingServer[v1
 		if err != nil {
 			return err
 		}
-		f.take(m.GetRelationships())
+		f.importAll(m.GetRelationships())
 	}
 }
 
@@ -136,11 +136,11 @@ func (f *fakeSpice) BulkImportRelationships(stream grpc.ClientStreamingServer[v1
 		if err != nil {
 			return err
 		}
-		f.take(m.GetRelationships())
+		f.importAll(m.GetRelationships())
 	}
 }
 
-func (f *fakeSpice) take(all []*v1.Relationship) {
+func (f *fakeSpice) importAll(all []*v1.Relationship) {
 	for _, r := range all {
 		f.write([]tuple.Tuple{fromSpice(r)}, nil)
 	}

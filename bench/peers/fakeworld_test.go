@@ -48,8 +48,8 @@ func (w *fakeWorld) size() int {
 	return n
 }
 
-// deleteType deletes up to most tuples of a type and reports whether there are more.
-func (w *fakeWorld) deleteType(typ string, most int) (more bool) {
+// deleteType deletes up to limit tuples of a type and reports whether there are more.
+func (w *fakeWorld) deleteType(typ string, limit int) (more bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for object, some := range w.tuples {
@@ -57,11 +57,11 @@ func (w *fakeWorld) deleteType(typ string, most int) (more bool) {
 			if object.Type != typ {
 				continue
 			}
-			if most == 0 {
+			if limit == 0 {
 				return true
 			}
 			delete(some, t)
-			most--
+			limit--
 		}
 	}
 	return false

@@ -74,8 +74,8 @@ func (r *row) table(title string) table {
 func latencies(r *row) chart {
 	c := chart{
 		title: "latency: " + r.point.String(), x: "share of the requests", y: "µs",
-		place: func(share float64) float64 { return -math.Log10(1 - share) },
-		ticks: []tick{{0, "0"}, {0.5, "50 %"}, {0.9, "90 %"}, {0.99, "99 %"}, {0.999, "99.9 %"}, {0.9999, "99.99 %"}},
+		scaleX: func(share float64) float64 { return -math.Log10(1 - share) },
+		ticks:  []tick{{0, "0"}, {0.5, "50 %"}, {0.9, "90 %"}, {0.99, "99 %"}, {0.999, "99.9 %"}, {0.9999, "99.99 %"}},
 	}
 	for _, name := range systemNames {
 		f := r.Systems[name]

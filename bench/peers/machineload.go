@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// busyness is the load on the machine from other programs.
-type busyness struct {
+// machineLoad is the load on the machine from other programs.
+type machineLoad struct {
 	LoadBefore string  `json:"load_before,omitempty"` // load averages before the run
 	Others     float64 `json:"others_share"`          // share of processor time that neither this program nor a measured server has used; -1 = unknown
 }

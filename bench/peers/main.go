@@ -116,7 +116,7 @@ func (c *comparison) end(ctx context.Context) error {
 func (c *comparison) measure(ctx context.Context) error {
 	c.report = &report{
 		Time: time.Now().UTC(), Note: c.note, Commit: bench.Commit(), Machine: bench.ThisMachine(), Consistency: consistency(c.level),
-		Command: published(os.Args), Connections: c.connections, Skew: c.zipf, Seconds: c.duration.Seconds(), Rounds: c.rounds,
+		Command: redacted(os.Args), Connections: c.connections, Skew: c.zipf, Seconds: c.duration.Seconds(), Rounds: c.rounds,
 		Systems: make(map[string]*installation),
 	}
 	stop := c.watchMachine()
@@ -210,7 +210,7 @@ func (c *comparison) meter(p *bench.Population) *meter {
 		batch: c.batch, skew: c.zipf, verify: c.verify, order: c.order,
 	}
 	if c.profile != nil {
-		m.during = func(ctx context.Context, s *system, _ point) { c.profile.take(ctx, s, c.duration) }
+		m.during = func(ctx context.Context, s *system, _ point) { c.profile.record(ctx, s, c.duration) }
 	}
 	return m
 }

@@ -12,7 +12,7 @@ import (
 func TestMarkdown_HoldsSeveralRuns(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "r.md")
 	for _, rate := range []float64{1234, 5678} {
-		r := report{busyness: busyness{Others: -1}, Systems: map[string]*installation{"openfga": {}},
+		r := report{machineLoad: machineLoad{Others: -1}, Systems: map[string]*installation{"openfga": {}},
 			Rows: []row{{point: point{Op: bench.Check, Callers: 2}, Systems: map[string]*figures{"openfga": {PerSecond: rate}}}}}
 		if err := r.appendMarkdown(file); err != nil {
 			t.Fatal(err)
@@ -29,7 +29,7 @@ func TestMarkdown_HoldsSeveralRuns(t *testing.T) {
 	}
 }
 
-func TestReport_LeavesOutWhatTooFewRequestsCannotTell(t *testing.T) {
+func TestReport_OmitsQuantilesOfTooFewRequests(t *testing.T) {
 	if got := duration(0) + count(0); got != "" {
 		t.Errorf("an absent figure is shown as %q", got)
 	}
@@ -54,7 +54,7 @@ func TestProgramOf_KnowsThisOne(t *testing.T) {
 func TestPublished_ShowsNoSecretAndNoPath(t *testing.T) {
 	args := []string{"/opt/bin/server", "serve", "--grpc-preshared-key", "k1", "--token=k2", "--datastore-uri", "file:/x/y", "--addr", "127.0.0.1:1", "--data=/tmp/d", "--quiet", "two words", "/tmp/e"}
 	want := "server serve --grpc-preshared-key ... --token=... --datastore-uri ... --addr 127.0.0.1:1 --data=d --quiet \"two words\" e"
-	if got := published(args); got != want {
+	if got := redacted(args); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }

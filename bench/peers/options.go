@@ -69,7 +69,7 @@ func parseOptions(args []string, out io.Writer) (*options, error) {
 		return nil, err
 	}
 	if f.NArg() > 0 {
-		return nil, fmt.Errorf("%q: there are flags only", f.Arg(0))
+		return nil, fmt.Errorf("%q: only flags are accepted", f.Arg(0))
 	}
 	return o, o.validate()
 }
@@ -89,7 +89,7 @@ func (o *options) addServerFlags(f *flag.FlagSet) {
 			for text := range strings.SplitSeq(s, ",") {
 				pid, err := strconv.Atoi(text)
 				if err != nil || pid < 1 {
-					return fmt.Errorf("%q is no process", text)
+					return fmt.Errorf("%q is not a process ID", text)
 				}
 				o.pids[name] = append(o.pids[name], pid)
 			}
@@ -134,13 +134,13 @@ func (o *options) addLoadFlags(f *flag.FlagSet) {
 		for text := range strings.SplitSeq(s, ",") {
 			n, err := strconv.Atoi(text)
 			if err != nil || n < 1 {
-				return fmt.Errorf("%q is no number of callers", text)
+				return fmt.Errorf("%q is not a number of callers", text)
 			}
 			o.callers = append(o.callers, n)
 		}
 		return nil
 	})
-	f.Func("sweep", "`parameter=values`, checks at each: "+strings.Join(parameters, ", ")+"; may come several times", func(s string) error {
+	f.Func("sweep", "`parameter=values`, checks at each: "+strings.Join(parameters, ", ")+"; can be repeated", func(s string) error {
 		parsed, err := parseSweep(s)
 		o.sweeps = append(o.sweeps, parsed)
 		return err
@@ -176,7 +176,7 @@ func parseOperation(text string) (operation, error) {
 	if ok {
 		var err error
 		if o.callers, err = strconv.Atoi(callers); err != nil || o.callers < 1 {
-			return o, fmt.Errorf("%q is no number of callers", callers)
+			return o, fmt.Errorf("%q is not a number of callers", callers)
 		}
 	}
 	return o, nil
@@ -206,13 +206,13 @@ func (o *options) validate() error {
 	case o.cpuProfile != "" && o.pemba == "" && o.spawn == "":
 		return fmt.Errorf("--cpuprofile is for pemba, which does not take part")
 	case o.level != string(fast) && o.level != string(full):
-		return fmt.Errorf("--consistency %q: it is fast or full", o.level)
+		return fmt.Errorf("--consistency %q: use fast or full", o.level)
 	case o.connections < 1 || o.rounds < 1 || o.batch < 1 || o.duration <= 0:
-		return fmt.Errorf("--connections, --rounds, --batch and --duration are positive")
+		return fmt.Errorf("--connections, --rounds, --batch and --duration must be positive")
 	case o.questions < 0 || o.lists < 0 || o.judged < 0 || o.verify < 0:
 		return fmt.Errorf("--questions, --lists, --judged and --verify cannot be negative")
 	case o.zipf != 0 && !(o.zipf > 1 && o.zipf <= 10):
-		return fmt.Errorf("--zipf %g: it is larger than 1, as 1.1", o.zipf)
+		return fmt.Errorf("--zipf %g: use a number above 1, for example 1.1", o.zipf)
 	}
 	return nil
 }

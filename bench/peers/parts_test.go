@@ -41,7 +41,7 @@ func TestOptions_AnOperationMayHaveItsOwnCallers(t *testing.T) {
 	}
 }
 
-func TestModelOf_RefusesWhatHasNoWord(t *testing.T) {
+func TestModelOf_RefusesWhatItCannotTranslate(t *testing.T) {
 	parsed, err := schema.Parse(`definition user {}
 		definition doc { relation parent: doc; relation viewer: user; permission view = parent.all(viewer) }`)
 	if err != nil {
@@ -90,7 +90,7 @@ func TestProfile_IsFetchedOnce(t *testing.T) {
 	defer admin.Close()
 	p := &profile{admin: strings.TrimPrefix(admin.URL, "http://"), file: filepath.Join(t.TempDir(), "cpu")}
 	for _, name := range []string{"spicedb", "pemba", "pemba"} {
-		p.take(t.Context(), &system{name: name}, 3*time.Second)
+		p.record(t.Context(), &system{name: name}, 3*time.Second)
 	}
 	if got, err := os.ReadFile(p.file); asked != 1 || string(got) != "/debug/pprof/profile?seconds=3" || p.err != nil {
 		t.Errorf("asked %d times, %q, %v, %v", asked, got, err, p.err)

@@ -11,18 +11,18 @@ import (
 
 // profile reads one CPU profile from pemba's admin listener during a run.
 type profile struct {
-	admin string // host:port
-	file  string
-	taken bool
-	err   error
+	admin    string // host:port
+	file     string
+	recorded bool
+	err      error
 }
 
-// take runs in parallel to each run of a point.
-func (p *profile) take(ctx context.Context, s *system, length time.Duration) {
-	if p.taken || s.name != "pemba" {
+// record runs in parallel to each run of a point.
+func (p *profile) record(ctx context.Context, s *system, length time.Duration) {
+	if p.recorded || s.name != "pemba" {
 		return
 	}
-	p.taken = true
+	p.recorded = true
 	seconds := max(1, int(length.Seconds()))
 	p.err = fetch(ctx, fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", p.admin, seconds), p.file)
 	if p.err != nil {

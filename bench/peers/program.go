@@ -29,7 +29,7 @@ func programOf(pid int) program {
 		for arg := range bytes.SplitSeq(bytes.TrimRight(line, "\x00"), []byte{0}) {
 			args = append(args, string(arg))
 		}
-		p.Command = published(args)
+		p.Command = redacted(args)
 	}
 	return p
 }
@@ -47,8 +47,8 @@ func versionOf(ctx context.Context, binary string) string {
 // secrets are substrings of flag names whose values must not appear in a report.
 var secrets = []string{"key", "token", "password", "secret", "uri"}
 
-// published returns a command line without secrets and paths.
-func published(args []string) string {
+// redacted returns a command line without secrets and paths.
+func redacted(args []string) string {
 	if len(args) == 0 {
 		return ""
 	}

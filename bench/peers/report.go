@@ -19,7 +19,7 @@ type report struct {
 	Commit  string        `json:"commit"`
 	Machine bench.Machine `json:"machine"`
 	Command string        `json:"command"` // of this program
-	busyness
+	machineLoad
 	Population  bench.Plan               `json:"population"`
 	Consistency consistency              `json:"consistency"`
 	Connections int                      `json:"connections"`

@@ -150,10 +150,10 @@ func TestAgree_AboutEveryWorkload(t *testing.T) {
 }
 
 func TestRun_ADifferenceEndsIt(t *testing.T) {
-	liar := &fakeFGA{}
-	liar.wrong = func(id string) bool { return strings.HasSuffix(id, "7") }
+	faulty := &fakeFGA{}
+	faulty.wrong = func(id string) bool { return strings.HasSuffix(id, "7") }
 	o := parsed(t, append(slices.Clone(small), "--workload", "docs", "--questions", "100", "--lists", "0",
-		"--spicedb", serveSpice(t, &fakeSpice{imports: imports{bulk: true}}), "--openfga", serveFGA(t, liar))...)
+		"--spicedb", serveSpice(t, &fakeSpice{imports: imports{bulk: true}}), "--openfga", serveFGA(t, faulty))...)
 	var out bytes.Buffer
 	err := run(t.Context(), o, &out, io.Discard)
 	var d *disagreement
@@ -167,13 +167,13 @@ func TestRun_ADifferenceEndsIt(t *testing.T) {
 
 func TestRun_AListThatEndsEarlyIsADifference(t *testing.T) {
 	a, b := []string{"a", "b", "c"}, []string{"a", "c"}
-	if got := onlyOne(a, b); got != "the first has b" {
+	if got := firstDifference(a, b); got != "the first has b" {
 		t.Error(got)
 	}
-	if got := onlyOne(b, a); got != "the second has b" {
+	if got := firstDifference(b, a); got != "the second has b" {
 		t.Error(got)
 	}
-	if got := onlyOne(a, a[:2]); got != "the first has c" {
+	if got := firstDifference(a, a[:2]); got != "the first has c" {
 		t.Error(got)
 	}
 }
@@ -212,7 +212,7 @@ func TestRun_ASystemThatFailsHasNoFiguresButAReason(t *testing.T) {
 	}
 }
 
-func TestSpiceDB_KeepsWhatIsNotOurs(t *testing.T) {
+func TestSpiceDB_KeepsAForeignSchema(t *testing.T) {
 	spice := &fakeSpice{source: "definition user {}", imports: imports{bulk: true}}
 	addr := serveSpice(t, spice)
 	o := parsed(t, append(slices.Clone(small), "--workload", "docs", "--spicedb", addr)...)
@@ -225,7 +225,7 @@ func TestSpiceDB_KeepsWhatIsNotOurs(t *testing.T) {
 	}
 }
 
-func TestSpiceDB_ImportsByTheWaysThatThereAre(t *testing.T) {
+func TestSpiceDB_UsesTheAvailableImportMethod(t *testing.T) {
 	p, err := bench.Plan{Workload: bench.Docs, Tuples: 1000}.Population()
 	if err != nil {
 		t.Fatal(err)

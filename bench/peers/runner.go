@@ -79,8 +79,8 @@ func (r *runner) processor() (time.Duration, bool) {
 	return used, err == nil
 }
 
-// judge compares the sampled answers with the reference and returns their number.
-func (r *runner) judge() (int, error) {
+// verify compares the sampled answers with the reference and returns their number.
+func (r *runner) verify() (int, error) {
 	verified := 0
 	for i := range r.rounds {
 		answers := r.rounds[i].Answers()
@@ -104,7 +104,7 @@ func (r *runner) figures(verified int) *figures {
 		PerSecond: s.PerSecond, Items: s.ItemsPerSecond, Allowed: s.AllowedShare, Refused: s.Refused,
 		Behind: r.behind, Verified: verified,
 	}
-	known := func(share float64) bool { return float64(requests)*(1-share) >= beyond-1e-6 }
+	known := func(share float64) bool { return float64(requests)*(1-share) >= minTailRequests-1e-6 }
 	for _, q := range []struct {
 		share float64
 		to    *float64

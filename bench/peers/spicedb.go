@@ -20,12 +20,12 @@ import (
 // spiceDB is a server that implements authzed.api.v1. It has a single schema and a
 // single set of tuples, which an installation replaces.
 type spiceDB struct {
-	conns   []*grpc.ClientConn
-	level   consistency
-	replace bool // allowed to replace existing data
-	ours    bool // this program has written the schema
-	fresh   *v1.ZedToken
-	types   []string // installed types
+	conns      []*grpc.ClientConn
+	level      consistency
+	replace    bool // allowed to replace existing data
+	ownsSchema bool // this program has written the schema
+	lastWrite  *v1.ZedToken
+	types      []string // installed types
 }
 
 func openSpiceDB(addr, token string, connections int, c consistency, replace bool) (*spiceDB, error) {
@@ -50,7 +50,7 @@ func (s *spiceDB) install(ctx context.Context, p *bench.Population) (time.Durati
 	if _, err := v1.NewSchemaServiceClient(s.conns[0]).WriteSchema(ctx, &v1.WriteSchemaRequest{Schema: source}); err != nil {
 		return 0, fmt.Errorf("write the schema: %w", err)
 	}
-	s.ours, s.types = true, storing(parsed)
+	s.ownsSchema, s.types = true, storedTypes(parsed)
 	start := time.Now()
 	if err := s.load(ctx, p); err != nil {
 		return 0, fmt.Errorf("import the tuples: %w", err)
@@ -69,19 +69,19 @@ func (s *spiceDB) clear(ctx context.Context) error {
 		return fmt.Errorf("read the schema: %w", err)
 	case known.GetSchemaText() == "":
 		return nil
-	case !s.replace && !s.ours:
+	case !s.replace && !s.ownsSchema:
 		return errHasSchema
 	}
 	parsed, err := schema.Parse(known.GetSchemaText())
 	if err != nil {
 		return fmt.Errorf("read the server's schema: %w", err)
 	}
-	s.types = storing(parsed)
+	s.types = storedTypes(parsed)
 	return s.remove(ctx)
 }
 
-// storing returns the types that can have tuples.
-func storing(s *schema.Schema) (types []string) {
+// storedTypes returns the types that can have tuples.
+func storedTypes(s *schema.Schema) (types []string) {
 	for _, d := range s.Definitions {
 		if slices.ContainsFunc(d.Relations, func(r *schema.Relation) bool { return !r.IsPermission() }) {
 			types = append(types, d.Name)
@@ -120,7 +120,7 @@ func (s *spiceDB) refresh(ctx context.Context, p *bench.Population) error {
 		if err != nil {
 			return fmt.Errorf("write a tuple: %w", err)
 		}
-		s.fresh = answer.GetWrittenAt()
+		s.lastWrite = answer.GetWrittenAt()
 	}
 	return nil
 }
@@ -141,5 +141,5 @@ func (s *spiceDB) consistency() *v1.Consistency {
 	if s.level == full {
 		return &v1.Consistency{Requirement: &v1.Consistency_FullyConsistent{FullyConsistent: true}}
 	}
-	return &v1.Consistency{Requirement: &v1.Consistency_AtLeastAsFresh{AtLeastAsFresh: s.fresh}}
+	return &v1.Consistency{Requirement: &v1.Consistency_AtLeastAsFresh{AtLeastAsFresh: s.lastWrite}}
 }

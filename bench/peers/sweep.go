@@ -36,7 +36,7 @@ func parseSweep(text string) (sweep, error) {
 	for part := range strings.SplitSeq(list, ",") {
 		n, err := parseNumber(part)
 		if err != nil || n < 1 && name != "writes" {
-			return s, fmt.Errorf("%q is no number for %s", part, name)
+			return s, fmt.Errorf("%q is not a number for %s", part, name)
 		}
 		s.values = append(s.values, n)
 	}

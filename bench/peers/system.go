@@ -38,9 +38,9 @@ type figures struct {
 	Distribution []quantile `json:"distribution"` // latencies of all rounds
 }
 
-// beyond is the minimum number of requests above a quantile. With fewer, the
+// minTailRequests is the minimum number of requests above a quantile. With fewer, the
 // quantile is not meaningful and is omitted.
-const beyond = 2
+const minTailRequests = 2
 
 // quantile is the latency that this share of the requests did not exceed.
 type quantile struct {
@@ -111,7 +111,7 @@ func (m *meter) measure(ctx context.Context, p point) (row, error) {
 	}
 	r := row{point: p, Systems: make(map[string]*figures), Failed: make(map[string]string)}
 	for _, run := range runs {
-		verified, err := run.judge()
+		verified, err := run.verify()
 		if err != nil {
 			return row{}, err
 		}

@@ -102,7 +102,7 @@ func TestOracle_LimitsOnlyFail(t *testing.T) {
 	failed := 0
 	worlds(t, 125, func(seed uint64) {
 		kinds := random.Everything
-		kinds.Knots = seed%2 == 0
+		kinds.Dense = seed%2 == 0
 		w := newWorld(t, seed, kinds)
 		for _, a := range w.history(3) {
 			q := a.question

@@ -12,16 +12,16 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// surely orders values for comparisons: conditional and failed are equal and lie
+// rank orders values for comparisons: conditional and failed are equal and lie
 // between denied and allowed.
-var surely = [...]int{Denied: 0, Conditional: 1, Failed: 1, Allowed: 2}
+var rank = [...]int{Denied: 0, Conditional: 1, Failed: 1, Allowed: 2}
 
-// said is what Diff claims about a relation or permission.
-type said struct{ gain, lose, named bool }
+// claim is what Diff claims about a relation or permission.
+type claim struct{ gain, lose, named bool }
 
 // claims collects the claims about everything that both schemas have.
-func claims(changes []schema.Change) map[kind]said {
-	out := map[kind]said{}
+func claims(changes []schema.Change) map[kind]claim {
+	out := map[kind]claim{}
 	add := func(k kind, c schema.ChangeKind) {
 		s := out[k]
 		s.named = true
@@ -41,13 +41,13 @@ func claims(changes []schema.Change) map[kind]said {
 }
 
 // broken describes how two values contradict a claim, or returns "".
-func (s said) broken(old, new Value) string {
+func (s claim) broken(old, new Value) string {
 	switch {
 	case !s.named && old != new:
 		return "it is not named"
-	case !s.gain && surely[new] > surely[old]:
+	case !s.gain && rank[new] > rank[old]:
 		return "nobody should gain it"
-	case !s.lose && surely[new] < surely[old]:
+	case !s.lose && rank[new] < rank[old]:
 		return "nobody should lose it"
 	}
 	return ""
@@ -60,8 +60,8 @@ func TestDiff_ClaimsHold(t *testing.T) {
 	worlds(t, 600, func(seed uint64) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		kinds := random.Everything
-		kinds.Knots = seed%4 == 0
-		kinds.Unsettled = seed%2 == 0
+		kinds.Dense = seed%4 == 0
+		kinds.NegativeCycles = seed%2 == 0
 		old := random.Schema(r, kinds)
 		new := mutant(r, old)
 		if r.IntN(2) == 0 {
@@ -75,8 +75,8 @@ func TestDiff_ClaimsHold(t *testing.T) {
 		for range 3 {
 			tuples := distinct(append(random.Tuples(r, old, 20, true), random.Tuples(r, new, 20, true)...))
 			for range 3 {
-				q := random.Asker(r, old)
-				if !understands(new, &q) {
+				q := random.Question(r, old)
+				if !defines(new, &q) {
 					continue
 				}
 				for a, v := range answersOf(t, old, new, tuples, &q) {
@@ -91,7 +91,7 @@ func TestDiff_ClaimsHold(t *testing.T) {
 		}
 	})
 	t.Log(count)
-	for _, s := range []said{{gain: true, named: true}, {lose: true, named: true}, {gain: true, lose: true, named: true}} {
+	for _, s := range []claim{{gain: true, named: true}, {lose: true, named: true}, {gain: true, lose: true, named: true}} {
 		if key := fmt.Sprintf("%+v differs=true", s); count[key] < 200 {
 			t.Errorf("%d answers with %s", count[key], key)
 		}
@@ -127,8 +127,8 @@ func distinct(tuples []tuple.Tuple) []tuple.Tuple {
 	})
 }
 
-// understands reports whether s defines everything that q names.
-func understands(s *schema.Schema, q *graph.Question) bool {
+// defines reports whether s defines everything that q names.
+func defines(s *schema.Schema, q *graph.Question) bool {
 	names := map[kind]bool{}
 	for _, d := range s.Definitions {
 		names[kind{d.Name, ""}] = true

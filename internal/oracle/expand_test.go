@@ -15,7 +15,7 @@ import (
 // expansion evaluates a tree for one set of subjects, bottom up. The tree contains
 // everything except the subject types that the schema allows.
 type expansion struct {
-	sight *questionView
+	view  *questionView
 	w     *World
 	trees map[Atom]*graph.Tree
 	table Table // from the previous iteration
@@ -25,7 +25,7 @@ type expansion struct {
 func (x *expansion) solve() Table {
 	x.table = Table{}
 	for a := range x.trees {
-		x.table[a] = Bounds{Denied, x.sight.admits(x.w.Schema, a)}
+		x.table[a] = Bounds{Denied, x.view.admits(x.w.Schema, a)}
 	}
 	for {
 		narrowed, changed := x.leastFixpoint(), false
@@ -45,7 +45,7 @@ func (x *expansion) leastFixpoint() Table {
 		changed = false
 		for a, tree := range x.trees {
 			v := x.eval(t, tree.Children[0])
-			if x.sight.subjects[tuple.Subject{Type: a.Object.Type, ID: a.Object.ID, Relation: a.Relation}] {
+			if x.view.subjects[tuple.Subject{Type: a.Object.Type, ID: a.Object.ID, Relation: a.Relation}] {
 				v = exactly(Allowed)
 			}
 			if v != t[a] {
@@ -75,11 +75,11 @@ func (x *expansion) eval(t Table, n *graph.Tree) Bounds {
 		out = t[Atom{n.Object, n.Relation}]
 	case graph.TreeSelf:
 		// The object is that of the enclosing relation; collect has set it.
-		if x.sight.subjects[tuple.Subject{Type: n.Object.Type, ID: n.Object.ID}] {
+		if x.view.subjects[tuple.Subject{Type: n.Object.Type, ID: n.Object.ID}] {
 			out = exactly(Allowed)
 		}
 	case graph.TreeSubject:
-		if s := n.Tuple.Subject; x.sight.subjects[s] || s.IsWildcard() && x.sight.types[s.Type] {
+		if s := n.Tuple.Subject; x.view.subjects[s] || s.IsWildcard() && x.view.types[s.Type] {
 			out = exactly(Allowed)
 		}
 	}
@@ -121,15 +121,15 @@ func TestExpand_EvaluatesToCheck(t *testing.T) {
 	var count tally
 	worlds(t, 250, func(seed uint64) {
 		k := random.Everything
-		k.Knots, k.Unsettled = seed%3 == 0, seed%2 == 0
+		k.Dense, k.NegativeCycles = seed%3 == 0, seed%2 == 0
 		w := newWorld(t, seed, k)
 		for _, a := range w.history(2) {
 			w.compareTree(a, &count)
 		}
 	})
 	t.Log(&count)
-	for v, least := range map[Value]float64{Allowed: 5, Denied: 5, Conditional: 1, Failed: 1} {
-		if count.share(v) < least {
+	for v, minimum := range map[Value]float64{Allowed: 5, Denied: 5, Conditional: 1, Failed: 1} {
+		if count.share(v) < minimum {
 			t.Errorf("%.1f %% of the decisions are %v", count.share(v), v)
 		}
 	}
@@ -146,7 +146,7 @@ func (w *world) compareTree(a asked, count *tally) {
 	for _, s := range w.subjects(&at, &q) {
 		q.Subjects = about(s)
 		want := Solve(&at, &q)
-		got := (&expansion{sight: newQuestionView(&at, &q), w: &at, trees: trees}).solve()
+		got := (&expansion{view: newQuestionView(&at, &q), w: &at, trees: trees}).solve()
 		for atom := range trees {
 			count.values[want[atom].Value()]++
 			if got[atom].Value() != want[atom].Value() {

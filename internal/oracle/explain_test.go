@@ -18,9 +18,9 @@ import (
 // explained is an explanation with the data that it must agree with.
 type explained struct {
 	*world
-	rev      uint64
-	question graph.Question
-	why      *graph.Explanation
+	rev         uint64
+	question    graph.Question
+	explanation *graph.Explanation
 }
 
 // explain returns the explanation of an answered question.
@@ -31,20 +31,20 @@ func (w *world) explain(a asked) explained {
 		w.t.Fatal(err)
 	}
 	x := explained{world: w, rev: a.rev, question: a.question}
-	if x.why, err = w.graph.Explain(context.Background(), v, &a.question); x.why.Root == nil {
+	if x.explanation, err = w.graph.Explain(context.Background(), v, &a.question); x.explanation.Root == nil {
 		x.fail("%v", err)
 	}
 	got := answer{Value: Failed}
 	if err == nil {
-		got.Value, got.Missing = [...]Value{Denied, Conditional, Allowed}[x.why.Decision], x.why.Missing
+		got.Value, got.Missing = [...]Value{Denied, Conditional, Allowed}[x.explanation.Decision], x.explanation.Missing
 	} else {
 		got.Err = err.Error()
 	}
 	if w.searchMode() == graph.SearchRandomly && strings.HasPrefix(a.answer.Err, "caveat ") && strings.HasPrefix(got.Err, "caveat ") {
 		a.answer.Err = got.Err // of several tuples whose caveats fail, either may be found first
 	}
-	if diff := cmp.Diff(a.answer, got); diff != "" || x.why.Err != got.Err {
-		x.fail("explained (-check +explain), Err %q:\n%s", x.why.Err, diff)
+	if diff := cmp.Diff(a.answer, got); diff != "" || x.explanation.Err != got.Err {
+		x.fail("explained (-check +explain), Err %q:\n%s", x.explanation.Err, diff)
 	}
 	return x
 }
@@ -53,8 +53,8 @@ func (x *explained) fail(format string, args ...any) {
 	x.t.Helper()
 	c := testCase{x.schema, x.tuples[x.rev], x.question}
 	var b strings.Builder
-	if x.why != nil {
-		_ = x.why.WriteText(&b)
+	if x.explanation != nil {
+		_ = x.explanation.WriteText(&b)
 	}
 	x.t.Fatalf("seed %d, revision %d: %s\n%s\n%s", x.seed, x.rev, fmt.Sprintf(format, args...), c.scenario("?"), b.String())
 }
@@ -68,7 +68,7 @@ func (x *explained) each(f func(s *graph.Step)) {
 			visit(c)
 		}
 	}
-	visit(x.why.Root)
+	visit(x.explanation.Root)
 }
 
 // values maps outcomes to values.
@@ -84,14 +84,14 @@ func TestExplain_AgreesWithCheck(t *testing.T) {
 	var kinds [graph.StepCycle + 1]int
 	worlds(t, 500, func(seed uint64) {
 		k := random.Everything
-		k.Knots, k.Unsettled = seed%3 == 0, seed%2 == 0
+		k.Dense, k.NegativeCycles = seed%3 == 0, seed%2 == 0
 		w := newWorld(t, seed, k)
 		for _, a := range w.history(4) {
 			x := w.explain(a)
 			x.each(func(s *graph.Step) {
 				kinds[s.Kind]++
 				if s.Relation != "" {
-					x.checkAtom(s, !k.Unsettled)
+					x.checkAtom(s, !k.NegativeCycles)
 				}
 			})
 		}
@@ -119,7 +119,7 @@ func (x *explained) checkAtom(s *graph.Step, names bool) {
 // TestExplain_StepsAddUp: the outcome of a step follows from those of its children.
 func TestExplain_StepsAddUp(t *testing.T) {
 	worlds(t, 400, func(seed uint64) {
-		w := newWorld(t, seed, random.Kinds{Negation: true, Traits: true, Knots: seed%3 == 0})
+		w := newWorld(t, seed, random.Kinds{Negation: true, Traits: true, Dense: seed%3 == 0})
 		for _, a := range w.history(4) {
 			x := w.explain(a)
 			x.each(func(s *graph.Step) {
@@ -152,14 +152,14 @@ func sum(s *graph.Step) (Value, bool) {
 		if s.Expired || s.Note != "" {
 			own = Denied
 		}
-		return min(own, least(of)), true
+		return min(own, minValue(of)), true
 	case graph.StepIntersection:
-		return least(of), true
+		return minValue(of), true
 	case graph.StepAll:
 		if len(of) == 0 {
 			return Denied, true
 		}
-		return least(of), true
+		return minValue(of), true
 	case graph.StepExclusion:
 		return min(of[0], not[of[1]]), true
 	}
@@ -170,7 +170,7 @@ func sum(s *graph.Step) (Value, bool) {
 	return out, true
 }
 
-func least(of []Value) Value {
+func minValue(of []Value) Value {
 	out := Allowed
 	for _, v := range of {
 		out = min(out, v)
@@ -182,7 +182,7 @@ func least(of []Value) Value {
 func TestExplain_PathIsEnough(t *testing.T) {
 	paths, saved, cut := 0, 0, 0
 	worlds(t, 400, func(seed uint64) {
-		w := newWorld(t, seed, random.Kinds{Traits: true, Knots: seed%2 == 0})
+		w := newWorld(t, seed, random.Kinds{Traits: true, Dense: seed%2 == 0})
 		for _, a := range w.history(4) {
 			if a.answer.Value != Allowed {
 				continue
@@ -257,7 +257,7 @@ func TestExplain_LimitsChangeNoOutcome(t *testing.T) {
 	failed, cut := 0, 0
 	explain := func(seed uint64) {
 		k := random.Everything
-		k.Knots = seed%2 == 0
+		k.Dense = seed%2 == 0
 		w := newWorld(t, seed, k)
 		w.graph.SetSearchMode(graph.SearchAlways) // so that repeated questions have equal costs
 		for _, a := range w.history(3) {

@@ -15,12 +15,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestImpact_IsWhatHappens compares the gains and losses of random schema changes with all answers
+// TestImpact_AgreesWithTheOracle compares the gains and losses of random schema changes with all answers
 // before and after, also for tuples that only one of the schemas allows.
-func TestImpact_IsWhatHappens(t *testing.T) {
+func TestImpact_AgreesWithTheOracle(t *testing.T) {
 	gained, lost, wildcards := 0, 0, 0
 	worlds(t, 200, func(seed uint64) {
-		w := newWorld(t, seed, random.Kinds{Negation: true, Traits: seed%2 == 0, Unsettled: seed%5 == 0})
+		w := newWorld(t, seed, random.Kinds{Negation: true, Traits: seed%2 == 0, NegativeCycles: seed%5 == 0})
 		r := rand.New(rand.NewPCG(seed, 1))
 		next := mutant(r, w.schema)
 		tuples := distinct(append(random.Tuples(r, w.schema, 25, true), random.Tuples(r, next, 10, true)...))
@@ -85,7 +85,7 @@ func wrongImpact(t *testing.T, schemas [2]*schema.Schema, tuples []tuple.Tuple, 
 			objects[o.Type] = append(objects[o.Type], o)
 		}
 	}
-	said := map[accessKey]int{} // +1 = gained, -1 = lost
+	claimed := map[accessKey]int{} // +1 = gained, -1 = lost
 	for _, p := range got {
 		if n := len(objects[p.Type]); p.Objects != n || p.Compared != n {
 			return fmt.Sprintf("%d of %d objects of type %s compared, there are %d", p.Compared, p.Objects, p.Type, n)
@@ -94,10 +94,10 @@ func wrongImpact(t *testing.T, schemas [2]*schema.Schema, tuples []tuple.Tuple, 
 			return "wrong counts"
 		}
 		for _, a := range p.Gained.Sample {
-			said[accessKey{a.Object, p.Name, a.Subject.Object()}] = 1
+			claimed[accessKey{a.Object, p.Name, a.Subject.Object()}] = 1
 		}
 		for _, a := range p.Lost.Sample {
-			said[accessKey{a.Object, p.Name, a.Subject.Object()}] = -1
+			claimed[accessKey{a.Object, p.Name, a.Subject.Object()}] = -1
 		}
 	}
 	isRight := map[accessKey]bool{}
@@ -108,13 +108,13 @@ func wrongImpact(t *testing.T, schemas [2]*schema.Schema, tuples []tuple.Tuple, 
 		if k.subject.ID == unknown {
 			name = all
 		}
-		told, isNamed := said[name]
-		if told != change && (isNamed || change == 0 || said[all] != change) {
-			return fmt.Sprintf("%v changes by %d, but the impact says %d, and %d for the wildcard", k, change, told, said[all])
+		results, isNamed := claimed[name]
+		if results != change && (isNamed || change == 0 || claimed[all] != change) {
+			return fmt.Sprintf("%v changes by %d, but the impact says %d, and %d for the wildcard", k, change, results, claimed[all])
 		}
 		isRight[name] = true
 	}
-	for k := range said {
+	for k := range claimed {
 		if !isRight[k] {
 			return fmt.Sprintf("%v is in the impact, but was not compared", k)
 		}
@@ -147,7 +147,7 @@ func changedAnswers(t *testing.T, schemas [2]*schema.Schema, tuples []tuple.Tupl
 					if a.Object.ID == unknown || a.Object.ID == tuple.Wildcard || !isCompared(schemas, a) {
 						continue
 					}
-					out[accessKey{a.Object, a.Relation, s}] += surely[b.Value()] * (2*side - 1)
+					out[accessKey{a.Object, a.Relation, s}] += rank[b.Value()] * (2*side - 1)
 				}
 			}
 		}

@@ -276,7 +276,7 @@ type lists struct{ objects, subjects [Allowed + 1]int }
 // subjects of a random type on one object of each type.
 func (n *lists) compare(w *world) {
 	rev := uint64(2 + w.rand.IntN(len(w.entries)-1))
-	v, base := viewOf(w.t, w.store, rev), random.Asker(w.rand, w.schema)
+	v, base := viewOf(w.t, w.store, rev), random.Question(w.rand, w.schema)
 	table := w.solve(rev, &base)
 	for _, d := range w.schema.Definitions {
 		for _, rel := range d.Relations {
@@ -320,7 +320,7 @@ func TestOracle_ListsAgreeWithCheck(t *testing.T) {
 	var n lists
 	worlds(t, 400, func(seed uint64) {
 		kinds := random.Everything
-		kinds.Knots = seed%3 == 0
+		kinds.Dense = seed%3 == 0
 		w := newWorld(t, seed, kinds)
 		for range 3 {
 			w.write(10 + w.rand.IntN(30))

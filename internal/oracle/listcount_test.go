@@ -12,22 +12,22 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// told is a result of a list without its ID.
-type told struct {
+// countResult is a result of a list without its ID.
+type countResult struct {
 	Value    Value
 	Missing  []string
 	Position uint64
 }
 
-// tell returns up to most results of a part of a list.
-func (l lister) tell(t testing.TB, g *graph.Graph, v store.View, part listPart, most int) (all []told) {
+// results returns up to limit results of a part of a list.
+func (l lister) results(t testing.TB, g *graph.Graph, v store.View, part listPart, limit int) (all []countResult) {
 	t.Helper()
 	if err := l(g, v, part, func(r graph.Listed) bool {
 		if part.noIDs && r.ID != "" {
 			t.Errorf("%q has an id", r.ID)
 		}
-		all = append(all, told{listedAnswer(r).Value, r.Missing, r.Position})
-		return len(all) < most
+		all = append(all, countResult{listedAnswer(r).Value, r.Missing, r.Position})
+		return len(all) < limit
 	}); err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func TestOracle_CountsAgreeWithLists(t *testing.T) {
 		}
 		v := viewOf(t, w.store, uint64(len(w.entries)))
 		for range 80 {
-			q := random.Asker(w.rand, w.schema)
+			q := random.Question(w.rand, w.schema)
 			d := pick(w.rand, w.schema.Definitions)
 			if len(d.Relations) == 0 {
 				continue
@@ -63,10 +63,10 @@ func TestOracle_CountsAgreeWithLists(t *testing.T) {
 				list = subjectsOf(q)
 			}
 			part := listPart{prefix: pick(w.rand, []string{"", "", "", "a", "b"}), skip: uint64(max(0, w.rand.IntN(8)-5))}
-			most := pick(w.rand, []int{2, 1 << 20, 1 << 20, 1 << 20})
-			want := list.tell(t, w.graph, v, part, most)
+			limit := pick(w.rand, []int{2, 1 << 20, 1 << 20, 1 << 20})
+			want := list.results(t, w.graph, v, part, limit)
 			part.noIDs = true
-			if diff := cmp.Diff(want, list.tell(t, w.graph, v, part, most)); diff != "" {
+			if diff := cmp.Diff(want, list.results(t, w.graph, v, part, limit)); diff != "" {
 				t.Fatalf("seed %d, %+v, part %+v (-list +count):\n%s", seed, q, part, diff)
 			}
 			for _, r := range want {

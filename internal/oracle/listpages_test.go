@@ -24,8 +24,8 @@ type page struct {
 	more    bool
 }
 
-// take returns up to n results after a position.
-func (l lister) take(t testing.TB, g *graph.Graph, v store.View, prefix string, skip uint64, n int) page {
+// page returns up to n results after a position.
+func (l lister) page(t testing.TB, g *graph.Graph, v store.View, prefix string, skip uint64, n int) page {
 	t.Helper()
 	p := page{last: skip}
 	err := l(g, v, listPart{prefix: prefix, skip: skip}, func(r graph.Listed) bool {
@@ -41,9 +41,9 @@ func (l lister) take(t testing.TB, g *graph.Graph, v store.View, prefix string, 
 	return p
 }
 
-// places returns stores with the same view: the original one, one after the horizon
+// equivalentViews returns stores with the same view: the original one, one after the horizon
 // has advanced and memory was reclaimed, and one restored from a snapshot.
-func (w *world) places(rev uint64) []func() (*graph.Graph, store.View) {
+func (w *world) equivalentViews(rev uint64) []func() (*graph.Graph, store.View) {
 	other := store.New(store.Options{})
 	var file bytes.Buffer
 	if _, err := w.store.Capture().WriteTo(&file); err != nil {
@@ -75,23 +75,23 @@ func TestOracle_PagesOfAListMakeTheList(t *testing.T) {
 			w.write(50 + w.rand.IntN(100))
 		}
 		rev := uint64(len(w.entries) - w.rand.IntN(2))
-		places := w.places(rev)
-		_, was := places[0]()
-		if _, is := places[1](); is.Generation() != was.Generation() {
+		views := w.equivalentViews(rev)
+		_, was := views[0]()
+		if _, is := views[1](); is.Generation() != was.Generation() {
 			moved++
 		}
 		for range 20 {
-			q := random.Asker(w.rand, w.schema)
+			q := random.Question(w.rand, w.schema)
 			d := pick(w.rand, w.schema.Definitions)
 			if len(d.Relations) == 0 {
 				continue
 			}
 			q.Object, q.Permission = pick(w.rand, random.Objects(d.Name)), pick(w.rand, d.Relations).Name
 			if w.rand.IntN(2) == 0 {
-				paged += w.comparePages(places, objectsOf(q))
+				paged += w.comparePages(views, objectsOf(q))
 			} else {
 				q.Subjects = []tuple.Subject{w.kind()}
-				paged += w.comparePages(places, subjectsOf(q))
+				paged += w.comparePages(views, subjectsOf(q))
 			}
 		}
 	})
@@ -102,14 +102,14 @@ func TestOracle_PagesOfAListMakeTheList(t *testing.T) {
 
 // comparePages compares a list with its pages, each read from a different store, and
 // with the part that has a prefix. It returns 1 if there were several pages.
-func (w *world) comparePages(places []func() (*graph.Graph, store.View), l lister) int {
-	g, v := places[0]()
-	whole := l.take(w.t, g, v, "", 0, 1<<20)
+func (w *world) comparePages(views []func() (*graph.Graph, store.View), l lister) int {
+	g, v := views[0]()
+	whole := l.page(w.t, g, v, "", 0, 1<<20)
 	var got page
 	pages := 0
 	for more := true; more; pages++ {
-		g, v := pick(w.rand, places)()
-		p := l.take(w.t, g, v, "", got.last, 1+w.rand.IntN(3))
+		g, v := pick(w.rand, views)()
+		p := l.page(w.t, g, v, "", got.last, 1+w.rand.IntN(3))
 		got.ids, got.answers, got.last, more = append(got.ids, p.ids...), append(got.answers, p.answers...), p.last, p.more
 	}
 	prefix := pick(w.rand, []string{"a", "b", "[", "*", "no", "b:1"})
@@ -119,8 +119,8 @@ func (w *world) comparePages(places []func() (*graph.Graph, store.View), l liste
 			part.ids, part.answers = append(part.ids, id), append(part.answers, whole.answers[i])
 		}
 	}
-	g, v = pick(w.rand, places)()
-	filtered := l.take(w.t, g, v, prefix, 0, 1<<20)
+	g, v = pick(w.rand, views)()
+	filtered := l.page(w.t, g, v, prefix, 0, 1<<20)
 	for what, pair := range map[string][2]page{"pages": {whole, got}, "prefix " + prefix: {part, filtered}} {
 		for i := range pair {
 			for j := range pair[i].answers {
@@ -143,13 +143,13 @@ func TestOracle_ListsWithinLimits(t *testing.T) {
 	failed, slack := 0, 0
 	worlds(t, 400, func(seed uint64) {
 		kinds := random.Everything
-		kinds.Knots = seed%2 == 0
+		kinds.Dense = seed%2 == 0
 		w := newWorld(t, seed, kinds)
 		w.graph.SetSearchMode(graph.SearchAlways) // so that repeated questions have equal costs
 		rev := w.write(20 + w.rand.IntN(40))
 		v := viewOf(t, w.store, rev)
 		for range 20 {
-			q := random.Asker(w.rand, w.schema)
+			q := random.Question(w.rand, w.schema)
 			d := pick(w.rand, w.schema.Definitions)
 			if len(d.Relations) == 0 {
 				continue
@@ -212,7 +212,7 @@ func TestOracle_ListReadsLimitIsAnError(t *testing.T) {
 		v := viewOf(t, w.store, rev)
 		for _, d := range w.schema.Definitions {
 			for _, rel := range d.Relations {
-				q := random.Asker(w.rand, w.schema)
+				q := random.Question(w.rand, w.schema)
 				q.Object, q.Permission = pick(w.rand, random.Objects(d.Name)), rel.Name
 				list := objectsOf
 				if w.rand.IntN(2) == 0 {

@@ -26,7 +26,7 @@ func (w *world) history(n int) []asked {
 	var out []asked
 	for range n {
 		rev := w.write(10 + w.rand.IntN(30))
-		base := random.Asker(w.rand, w.schema)
+		base := random.Question(w.rand, w.schema)
 		table := w.solve(rev, &base)
 		for _, q := range questions(w.rand, table, base, 4) {
 			out = append(out, asked{rev, q, ask(w.t, w.graph, w.store, rev, q)})

@@ -54,7 +54,7 @@ func TestReason_MissesWouldAllow(t *testing.T) {
 					continue
 				}
 				misses++
-				x := explained{world: w, rev: a.rev, question: a.question, why: r.Explanation}
+				x := explained{world: w, rev: a.rev, question: a.question, explanation: r.Explanation}
 				if got := x.askAssuming(miss.Paths); got.Value == Denied {
 					x.fail("it is denied even if the path counts\n%s", r)
 				}

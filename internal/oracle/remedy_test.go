@@ -14,8 +14,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestRemedy_IsWhatHappens writes each remedy and compares all answers before and after.
-func TestRemedy_IsWhatHappens(t *testing.T) {
+// TestRemedy_AgreesWithTheOracle writes each remedy and compares all answers before and after.
+func TestRemedy_AgreesWithTheOracle(t *testing.T) {
 	remedies := map[graph.Decision]int{}
 	several := 0
 	worlds(t, 250, func(seed uint64) {

@@ -39,7 +39,7 @@ func TestOracle_WalkAgrees(t *testing.T) {
 	var count tally
 	worlds(t, 300, func(seed uint64) {
 		kinds := random.Everything
-		kinds.Knots = seed%3 == 0
+		kinds.Dense = seed%3 == 0
 		w := newWorld(t, seed, kinds)
 		for range 4 {
 			w.write(10 + w.rand.IntN(30))
@@ -49,8 +49,8 @@ func TestOracle_WalkAgrees(t *testing.T) {
 		}
 	})
 	t.Log(&count)
-	for v, least := range map[Value]float64{Allowed: 15, Denied: 15, Conditional: 5, Failed: 3} {
-		if count.share(v) < least || count.share(v) > 60 {
+	for v, minimum := range map[Value]float64{Allowed: 15, Denied: 15, Conditional: 5, Failed: 3} {
+		if count.share(v) < minimum || count.share(v) > 60 {
 			t.Errorf("%.1f %% of the questions are %v", count.share(v), v)
 		}
 	}
@@ -59,7 +59,7 @@ func TestOracle_WalkAgrees(t *testing.T) {
 // compareAll compares walk and oracle for one subject at a random revision.
 func compareAll(w *world, count *tally) {
 	rev := uint64(2 + w.rand.IntN(len(w.entries)-1))
-	base := random.Asker(w.rand, w.schema)
+	base := random.Question(w.rand, w.schema)
 	table := w.solve(rev, &base)
 	qs := questions(w.rand, table, base, 8)
 	w.compareTogether(rev, qs)

@@ -65,7 +65,7 @@ func newWorld(t testing.TB, seed uint64, kinds random.Kinds) *world {
 	w.schema = random.Schema(w.rand, kinds)
 	w.store = store.New(store.Options{CollectMin: 1})
 	if seed%2 == 0 {
-		w.crowd()
+		w.shareMaskBits()
 	}
 	var err error
 	if w.graph, err = graph.Compile(w.schema, w.store.Symbols()); err != nil {
@@ -82,9 +82,9 @@ func newWorld(t testing.TB, seed uint64, kinds random.Kinds) *world {
 // searchMode makes worlds use the shortcut for unions always, never or randomly.
 func (w *world) searchMode() graph.SearchMode { return graph.SearchMode(w.seed / 3 % 3) }
 
-// crowd numbers the schema's shapes so that most of them share bits in masks, as in
+// shareMaskBits numbers the schema's shapes so that most of them share bits in masks, as in
 // a large schema.
-func (w *world) crowd() {
+func (w *world) shareMaskBits() {
 	w.t.Helper()
 	first, y := store.New(store.Options{}).Symbols(), w.store.Symbols()
 	if _, err := graph.Compile(w.schema, first); err != nil {
@@ -100,11 +100,11 @@ func (w *world) crowd() {
 		}
 		return y.Intern(first.Name(s))
 	}
-	const bits, most = 64, 3 // use only this many of all bits
+	const bits, limit = 64, 3 // use only this many of all bits
 	for id, n, end := store.ShapeID(1), 0, other(first, 0); id < end; id++ {
 		sh := first.Shape(id)
 		at := y.InternShape(store.Shape{Type: again(sh.Type), Relation: again(sh.Relation), SubjectType: again(sh.SubjectType), SubjectRelation: again(sh.SubjectRelation)})
-		for ; at%bits > most && at%bits < bits-1; n++ {
+		for ; at%bits > limit && at%bits < bits-1; n++ {
 			at = other(y, n)
 		}
 	}
@@ -197,8 +197,8 @@ func questions(r *rand.Rand, table Table, base graph.Question, n int) []graph.Qu
 			return cmp.Or(cmp.Compare(a.Object.String(), b.Object.String()), cmp.Compare(a.Relation, b.Relation))
 		})
 		r.Shuffle(len(atoms), func(i, j int) { atoms[i], atoms[j] = atoms[j], atoms[i] })
-		most := map[bool]int{true: n / 2, false: n}[v == Denied]
-		for _, a := range atoms[:min(most, len(atoms))] {
+		limit := map[bool]int{true: n / 2, false: n}[v == Denied]
+		for _, a := range atoms[:min(limit, len(atoms))] {
 			q := base
 			q.Object, q.Permission = a.Object, a.Relation
 			out = append(out, q)

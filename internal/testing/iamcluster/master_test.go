@@ -9,7 +9,7 @@ import (
 
 // restart restarts a node with different master keys, as operators do during a
 // rotation. The caller runs the other steps of a start.
-func (w *town) restart(id string, c iam.Config) *member {
+func (w *fixture) restart(id string, c iam.Config) *member {
 	w.t.Helper()
 	w.end(id)
 	m := w.start(id, c)
@@ -25,9 +25,9 @@ func (w *town) restart(id string, c iam.Config) *member {
 // The master key is replaced on one node after another. At every step, every node
 // issues tokens that all nodes accept.
 func TestMasterKey_IsReplacedNodeByNode(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		next := credential.NewMasterKey()
-		early := w.newRobot(w.nodes["n1"], "robot")
+		early := w.newAccount(w.nodes["n1"], "robot")
 		for _, m := range w.nodes { // as a start does
 			if err := m.CheckMaster(w.requestContext()); err != nil {
 				t.Fatal(err)
@@ -37,9 +37,9 @@ func TestMasterKey_IsReplacedNodeByNode(t *testing.T) {
 			for _, from := range w.nodes {
 				fresh := *early
 				var seen string
-				fresh.token, seen = w.token(from, early.keyID, early.who.ID)
+				fresh.token, seen = w.token(from, early.keyID, early.subject.ID)
 				for _, m := range w.nodes {
-					for _, r := range []*robot{early, &fresh} {
+					for _, r := range []*serviceAccount{early, &fresh} {
 						if got := w.ask(m, r, atLeast(seen)); got != "allowed" {
 							t.Errorf("%s: made on %s, asked on %s: %s", when, from.id, m.id, got)
 						}
@@ -70,7 +70,7 @@ func TestMasterKey_IsReplacedNodeByNode(t *testing.T) {
 // If all nodes have both keys first, a rotation of the signing key or a restart in
 // between does no harm.
 func TestMasterKey_IsReplacedInTwoRounds(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		next := credential.NewMasterKey()
 		prepared := iam.Config{Master: w.master, Old: next}
 		for _, id := range ids {
@@ -96,9 +96,9 @@ func TestMasterKey_IsReplacedInTwoRounds(t *testing.T) {
 }
 
 // After AbandonMaster on a follower, that node itself refuses old tokens.
-func TestMasterKey_IsGivenUpThroughAnyNode(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
-		old := w.newRobot(w.leader(), "robot")
+func TestMasterKey_IsRetiredThroughAnyNode(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *fixture) {
+		old := w.newAccount(w.leader(), "robot")
 		id := w.follower().id
 		w.end(id)
 		m := w.start(id, iam.Config{Master: credential.NewMasterKey()})
@@ -114,7 +114,7 @@ func TestMasterKey_IsGivenUpThroughAnyNode(t *testing.T) {
 		}
 		fresh := *old
 		var seen string
-		fresh.token, seen = w.token(m, old.keyID, old.who.ID)
+		fresh.token, seen = w.token(m, old.keyID, old.subject.ID)
 		for _, m := range w.nodes {
 			if got := w.ask(m, old, atLeast(seen)); got != "INVALID_TOKEN" {
 				t.Errorf("%s: an old token: %s", m.id, got)

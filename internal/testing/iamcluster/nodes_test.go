@@ -21,10 +21,10 @@ func atLeast(token string) authz.Consistency {
 
 var latest = authz.Consistency{Level: authz.Latest}
 
-func TestToken_OfOneNodeIsGoodOnAll(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+func TestToken_IsValidOnAllNodes(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		for _, from := range ids {
-			r := w.newRobot(w.nodes[from], "robot-"+from)
+			r := w.newAccount(w.nodes[from], "robot-"+from)
 			for _, at := range ids {
 				for _, c := range []authz.Consistency{atLeast(r.seen), latest} {
 					if got := w.ask(w.nodes[at], r, c); got != "allowed" {
@@ -36,48 +36,48 @@ func TestToken_OfOneNodeIsGoodOnAll(t *testing.T) {
 	})
 }
 
-// withdrawals remove a robot's access in different ways, and return the expected
+// revocations remove a robot's access in different ways, and return the expected
 // error.
-var withdrawals = map[string]func(w *town, m *member, r *robot) (seen string, told string){
-	"token revoked": func(w *town, m *member, r *robot) (string, string) {
+var revocations = map[string]func(w *fixture, m *member, r *serviceAccount) (seen string, reported string){
+	"token revoked": func(w *fixture, m *member, r *serviceAccount) (string, string) {
 		_, seen, err := m.RevokeToken(w.requestContext(), &iam.Call{}, r.token)
 		if err != nil {
 			w.t.Fatal(err)
 		}
 		return seen, "TOKEN_REVOKED"
 	},
-	"binding revoked": func(w *town, m *member, r *robot) (string, string) {
+	"binding revoked": func(w *fixture, m *member, r *serviceAccount) (string, string) {
 		op := w.done(m.UpdateBindings(w.requestContext(), w.owner(m), w.folder(), []iam.BindingDelta{{Binding: r.binding, Remove: true}}))
 		return op.Token, "denied"
 	},
-	"account suspended": func(w *town, m *member, r *robot) (string, string) {
-		return w.done(m.SuspendAccount(w.requestContext(), w.owner(m), r.who.ID)).Token, "ACCOUNT_SUSPENDED"
+	"account suspended": func(w *fixture, m *member, r *serviceAccount) (string, string) {
+		return w.done(m.SuspendAccount(w.requestContext(), w.owner(m), r.subject.ID)).Token, "ACCOUNT_SUSPENDED"
 	},
-	"account deleted": func(w *town, m *member, r *robot) (string, string) {
-		return w.done(m.DeleteAccount(w.requestContext(), w.owner(m), r.who.ID)).Token, "ACCOUNT_DELETED"
+	"account deleted": func(w *fixture, m *member, r *serviceAccount) (string, string) {
+		return w.done(m.DeleteAccount(w.requestContext(), w.owner(m), r.subject.ID)).Token, "ACCOUNT_DELETED"
 	},
-	"key deleted": func(w *town, m *member, r *robot) (string, string) {
+	"key deleted": func(w *fixture, m *member, r *serviceAccount) (string, string) {
 		return w.done(m.DeleteKey(w.requestContext(), w.owner(m), r.keyID)).Token, "KEY_DELETED"
 	},
 }
 
-func TestWithdrawn_IsHonouredNowhere(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+func TestRevoked_IsRefusedOnAllNodes(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		i := 0
-		for what, withdraw := range withdrawals {
+		for what, revoke := range revocations {
 			for _, at := range ids {
 				i++
-				r := w.newRobot(w.nodes[at], fmt.Sprint("robot-", i))
+				r := w.newAccount(w.nodes[at], fmt.Sprint("robot-", i))
 				for _, m := range w.nodes { // all nodes have cached it
 					if got := w.ask(m, r, atLeast(r.seen)); got != "allowed" {
 						t.Fatalf("%s: %s", m.id, got)
 					}
 				}
-				seen, told := withdraw(w, w.nodes[at], r)
+				seen, reported := revoke(w, w.nodes[at], r)
 				for _, m := range w.nodes {
 					for _, c := range []authz.Consistency{latest, atLeast(seen)} {
-						if got := w.ask(m, r, c); got != told {
-							t.Errorf("%s on %s, asked on %s, level %d: %s, want %s", what, at, m.id, c.Level, got, told)
+						if got := w.ask(m, r, c); got != reported {
+							t.Errorf("%s on %s, asked on %s, level %d: %s, want %s", what, at, m.id, c.Level, got, reported)
 						}
 					}
 				}
@@ -88,27 +88,27 @@ func TestWithdrawn_IsHonouredNowhere(t *testing.T) {
 
 // A partitioned node enforces earlier revocations at "any" until it exceeds the
 // staleness limit. It refuses all other levels.
-func TestWithdrawn_IsHonouredOnANodeThatIsCutOffForSecondsOnly(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+func TestRevoked_IsRefusedByAPartitionedNodeWithinSeconds(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		cut := w.follower()
-		robots, told := map[string]*robot{}, map[string]string{}
-		for what := range withdrawals {
-			robots[what] = w.newRobot(cut, fmt.Sprint("robot-", len(robots)))
+		accounts, reported := map[string]*serviceAccount{}, map[string]string{}
+		for what := range revocations {
+			accounts[what] = w.newAccount(cut, fmt.Sprint("robot-", len(accounts)))
 		}
 		w.lab.Cut(cut.id)
 		since := time.Now()
 		seen := map[string]string{}
 		other := w.leader()
-		for what, withdraw := range withdrawals {
-			seen[what], told[what] = withdraw(w, other, robots[what])
-			if got := w.ask(cut, robots[what], authz.Consistency{}); got != "allowed" {
+		for what, revoke := range revocations {
+			seen[what], reported[what] = revoke(w, other, accounts[what])
+			if got := w.ask(cut, accounts[what], authz.Consistency{}); got != "allowed" {
 				t.Errorf("%s: %s before it could know", what, got)
 			}
 		}
 		silent := func(when string) {
-			for what, r := range robots {
+			for what, r := range accounts {
 				for _, c := range []authz.Consistency{latest, atLeast(seen[what])} {
-					if got := w.ask(cut, r, c); got == "allowed" || got == told[what] {
+					if got := w.ask(cut, r, c); got == "allowed" || got == reported[what] {
 						t.Errorf("%s, %s: level %d answers %s on a node that is cut off", what, when, c.Level, got)
 					}
 				}
@@ -116,7 +116,7 @@ func TestWithdrawn_IsHonouredOnANodeThatIsCutOffForSecondsOnly(t *testing.T) {
 		}
 		var asked sync.WaitGroup
 		asked.Go(func() { silent("at once") })
-		w.eventually("refusals", func() bool { return w.ask(cut, robots["token revoked"], authz.Consistency{}) == "STALE" })
+		w.eventually("refusals", func() bool { return w.ask(cut, accounts["token revoked"], authz.Consistency{}) == "STALE" })
 		if d := time.Since(since); d < 9*time.Second || d > 11*time.Second {
 			t.Errorf("it answers for %v", d)
 		}
@@ -124,9 +124,9 @@ func TestWithdrawn_IsHonouredOnANodeThatIsCutOffForSecondsOnly(t *testing.T) {
 		silent("when it refuses")
 		w.lab.Reconnect(cut.id)
 		w.ready()
-		for what, r := range robots {
+		for what, r := range accounts {
 			for _, c := range []authz.Consistency{latest, atLeast(seen[what]), {}} {
-				if got := w.ask(cut, r, c); got != told[what] {
+				if got := w.ask(cut, r, c); got != reported[what] {
 					t.Errorf("%s: level %d answers %s after it is back", what, c.Level, got)
 				}
 			}
@@ -137,7 +137,7 @@ func TestWithdrawn_IsHonouredOnANodeThatIsCutOffForSecondsOnly(t *testing.T) {
 // A watch on a node without a leader ends when checks at "any" start to fail, even
 // without changes. It resumes on another node without a gap.
 func TestWatch_EndsOnANodeThatIsCutOff(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		leader, cut := w.leader(), w.follower()
 		schema := authz.WriteSchemaRequest{Source: "definition user {}\ndefinition doc { relation viewer: user }"}
 		from, _, err := leader.engine.WriteSchema(w.requestContext(), authz.Caller{Name: "test"}, schema)
@@ -177,7 +177,7 @@ func TestWatch_EndsOnANodeThatIsCutOff(t *testing.T) {
 }
 
 func TestChange_IsInTheListsOfOtherNodes(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		call := w.owner(w.nodes["n1"])
 		for i, from := range ids {
 			made := w.done(w.nodes[from].CreateFolder(w.requestContext(), call, w.CloudID, iam.About{Name: "in-" + from}))
@@ -198,7 +198,7 @@ func TestChange_IsInTheListsOfOtherNodes(t *testing.T) {
 
 // Acknowledged changes survive the loss of the leader.
 func TestLeader_LostAmongChanges(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		call := w.owner(w.nodes["n1"])
 		var mu sync.Mutex
 		made, failed := map[string]string{}, 0 // name -> ID
@@ -262,14 +262,14 @@ func TestLeader_LostAmongChanges(t *testing.T) {
 }
 
 // isGone reports whether a folder is deleted, at latest.
-func (w *town) isGone(m *member, call *iam.Call, id string) bool {
+func (w *fixture) isGone(m *member, call *iam.Call, id string) bool {
 	_, err := m.Folder(w.requestContext(), call, id)
 	var e *authz.Error
 	return asError(err, &e) && e.Reason == "RESOURCE_NOT_FOUND"
 }
 
-func TestJanitor_ActsOnTheLeaderAndGoesOnWithTheNext(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+func TestJanitor_RunsOnTheLeaderAndResumesOnTheNext(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		leader, follower := w.leader(), w.follower()
 		call := w.owner(leader)
 		delayed := func(name string) string {
@@ -308,8 +308,8 @@ func TestJanitor_ActsOnTheLeaderAndGoesOnWithTheNext(t *testing.T) {
 
 func TestRestart_FromASnapshotKeepsEverything(t *testing.T) {
 	small := func(c *cluster.Config) { c.SnapshotEntries, c.TrailingBytes = 16, 1 }
-	inTownOf(t, small, func(t *testing.T, w *town) {
-		r, kept := w.newRobot(w.nodes["n1"], "robot"), w.newRobot(w.nodes["n3"], "kept")
+	withClusterOf(t, small, func(t *testing.T, w *fixture) {
+		r, kept := w.newAccount(w.nodes["n1"], "robot"), w.newAccount(w.nodes["n3"], "kept")
 		if _, _, err := w.nodes["n2"].RevokeToken(w.requestContext(), &iam.Call{}, r.token); err != nil {
 			t.Fatal(err)
 		}
@@ -338,7 +338,7 @@ func TestRestart_FromASnapshotKeepsEverything(t *testing.T) {
 			if got := w.ask(m, r, latest); got != "TOKEN_REVOKED" {
 				t.Errorf("%s: a token that was revoked: %s", m.id, got)
 			}
-			if again, _ := w.token(m, r.keyID, r.who.ID); again == r.token {
+			if again, _ := w.token(m, r.keyID, r.subject.ID); again == r.token {
 				t.Errorf("%s: the same token", m.id)
 			}
 			if all, _, err := m.Folders(w.requestContext(), call, w.CloudID, "", iam.Page{}); err != nil || len(all) != 21 {
@@ -351,16 +351,16 @@ func TestRestart_FromASnapshotKeepsEverything(t *testing.T) {
 // A custom role that is created on one node is compiled on the others before the
 // first request needs it.
 func TestCustomRole_CountsOnAllNodes(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		for _, m := range w.nodes {
 			m.runMaintenance()
 		}
 		leader, follower := w.leader(), w.follower()
 		call := w.owner(leader)
 		op := w.done(leader.CreateRole(w.requestContext(), call, w.OrganizationID, "seer", "", []string{"resource-manager.folders.get"}))
-		r := w.newRobot(leader, "robot")
+		r := w.newAccount(leader, "robot")
 		w.done(leader.UpdateBindings(w.requestContext(), call, w.folder(), []iam.BindingDelta{{Binding: r.binding, Remove: true}}))
-		given := w.done(leader.UpdateBindings(w.requestContext(), call, w.folder(), []iam.BindingDelta{{Binding: iam.Binding{RoleID: op.Resource.ID, Subject: r.who}}}))
+		given := w.done(leader.UpdateBindings(w.requestContext(), call, w.folder(), []iam.BindingDelta{{Binding: iam.Binding{RoleID: op.Resource.ID, Subject: r.subject}}}))
 		for _, c := range []authz.Consistency{latest, atLeast(given.Token)} {
 			if got := w.ask(follower, r, c); got != "allowed" {
 				t.Errorf("level %d: %s", c.Level, got)

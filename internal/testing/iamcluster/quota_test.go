@@ -14,10 +14,10 @@ import (
 
 const accountQuota = "iam.serviceAccounts.count"
 
-func (w *town) cloud() iam.Resource { return iam.Resource{Kind: iam.CloudKind, ID: w.CloudID} }
+func (w *fixture) cloud() iam.Resource { return iam.Resource{Kind: iam.CloudKind, ID: w.CloudID} }
 
 // accounts returns the number of accounts in the first folder.
-func (w *town) accounts(m *member) int64 {
+func (w *fixture) accounts(m *member) int64 {
 	w.t.Helper()
 	all, next, err := m.Accounts(w.requestContext(), w.owner(m), w.FolderID, "", iam.Page{Size: iam.MaxPage})
 	if err != nil || next != "" {
@@ -27,18 +27,18 @@ func (w *town) accounts(m *member) int64 {
 }
 
 // limit sets the quota of accounts to n more than there are, once they are counted.
-func (w *town) limit(n int64) {
+func (w *fixture) limit(n int64) {
 	w.t.Helper()
 	w.eventually("a limit is set", func() bool {
 		m := w.follower()
-		most := w.accounts(m) + n
-		_, err := m.SetQuotaLimit(w.requestContext(), w.owner(m), w.cloud(), accountQuota, &most)
+		limit := w.accounts(m) + n
+		_, err := m.SetQuotaLimit(w.requestContext(), w.owner(m), w.cloud(), accountQuota, &limit)
 		return err == nil
 	})
 }
 
 // create creates an account, on one node after the other until the outcome is known.
-func (w *town) create(call iam.Call, members []*member, i int) string {
+func (w *fixture) create(call iam.Call, members []*member, i int) string {
 	call.Idempotency, call.Request = fmt.Sprint("call ", i), [32]byte{byte(i), byte(i >> 8)}
 	for try := i; ; try++ {
 		_, err := members[try%len(members)].CreateAccount(w.requestContext(), &call, w.FolderID, iam.About{Name: fmt.Sprint("racer-", i)}, 0)
@@ -53,8 +53,8 @@ func (w *town) create(call iam.Call, members []*member, i int) string {
 }
 
 // 64 callers race for the last place while the leader is lost. One of them gets it.
-func TestQuota_TheLastPlaceIsTakenOnceWhileTheLeaderIsKilled(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+func TestQuota_LastUnitIsUsedOnceWhileTheLeaderIsKilled(t *testing.T) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		w.leader().runMaintenance()
 		for round, delay := range []time.Duration{0, time.Millisecond, 5 * time.Millisecond, 50 * time.Millisecond} {
 			w.limit(1)
@@ -96,9 +96,9 @@ func TestQuota_TheLastPlaceIsTakenOnceWhileTheLeaderIsKilled(t *testing.T) {
 // node is upgraded, among concurrent changes.
 func TestQuota_CountsWhatAnUpgradedClusterHas(t *testing.T) {
 	level := 3
-	inTownOf(t, func(c *cluster.Config) { c.Level = level }, func(t *testing.T, w *town) {
+	withClusterOf(t, func(c *cluster.Config) { c.Level = level }, func(t *testing.T, w *fixture) {
 		for i := range 5 {
-			w.newRobot(w.leader(), fmt.Sprint("old-", i))
+			w.newAccount(w.leader(), fmt.Sprint("old-", i))
 		}
 		m, n := w.leader(), int64(0)
 		_, err := m.SetQuotaLimit(w.requestContext(), w.owner(m), w.cloud(), accountQuota, &n)
@@ -110,7 +110,7 @@ func TestQuota_CountsWhatAnUpgradedClusterHas(t *testing.T) {
 			w.end(id)
 			w.start(id, iam.Config{Master: w.master}).runMaintenance()
 			w.ready()
-			w.newRobot(w.nodes[id], "during-"+id)
+			w.newAccount(w.nodes[id], "during-"+id)
 		}
 		w.limit(-3) // below the usage
 		m = w.leader()

@@ -12,14 +12,14 @@ import (
 // After the majority is lost, a node answers questions at "any" for as long as its
 // configuration allows, and tells the age. The IAM and watches end after the default time.
 func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
-	inTown(t, func(t *testing.T, w *town) {
+	withCluster(t, func(t *testing.T, w *fixture) {
 		schema := authz.WriteSchemaRequest{Source: "definition user {}\ndefinition doc { relation viewer: user }"}
 		token, _, err := w.leader().engine.WriteSchema(w.requestContext(), authz.Caller{Name: "test"}, schema)
 		if err != nil {
 			t.Fatal(err)
 		}
 		left := w.follower()
-		r := w.newRobot(left, "robot")
+		r := w.newAccount(left, "robot")
 		question := authz.Question{Object: tuple.Object{Type: "doc", ID: "d"}, Permission: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"}}
 		asked := func(m *member, c authz.Consistency) string {
 			m.age = 0
@@ -40,9 +40,9 @@ func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
 		}
 		cut := time.Now()
 		for _, c := range []struct {
-			after     time.Duration
-			any, iam  string
-			toldOfAge bool
+			after      time.Duration
+			any, iam   string
+			reportsAge bool
 		}{
 			{5 * time.Second, "answered", "allowed", false},
 			{20 * time.Second, "answered", "STALE", true},
@@ -50,10 +50,10 @@ func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
 			{maxStaleness + 10*time.Second, "STALE", "STALE", false},
 		} {
 			<-time.After(time.Until(cut.Add(c.after)))
-			if got := asked(left, authz.Consistency{}); got != c.any || (left.age != 0) != c.toldOfAge {
+			if got := asked(left, authz.Consistency{}); got != c.any || (left.age != 0) != c.reportsAge {
 				t.Errorf("after %v: %s, age %v", c.after, got, left.age)
 			}
-			if off := left.age - c.after; c.toldOfAge && (off < -time.Second || off > 2*time.Second) {
+			if off := left.age - c.after; c.reportsAge && (off < -time.Second || off > 2*time.Second) {
 				t.Errorf("after %v: its age is %v", c.after, left.age)
 			}
 			if got := w.ask(left, r, authz.Consistency{}); got != c.iam {

@@ -23,7 +23,7 @@ func (l *Load) binding(n int) binding {
 	b := binding{at: random.IntN(l.plan.Resources)}
 	folder := l.folderOf(b.at)
 	b.organization = l.organizationOf(folder)
-	b.on = l.placeOf(random, b.at)
+	b.on = l.scopeOf(random, b.at)
 	kind := l.kindOf(b.at).ID
 	for range 8 {
 		if b.role = l.drawRole(random); b.role.allowedOn(kind) {
@@ -39,14 +39,14 @@ func (l *Load) binding(n int) binding {
 		b.user = members[random.IntN(len(members))]
 		b.to = tuple.Subject{Type: groupType, ID: l.group(b.organization, g).ID, Relation: "member"}
 	case random.IntN(systemEvery) == 0 && b.on == l.resource(b.at): // not on an ancestor, where that would be a mistake
-		groups := everybody(l.organization(b.organization))
+		groups := systemGroups(l.organization(b.organization))
 		b.to = groups[1+random.IntN(2)]
 	}
 	return b
 }
 
-// placeOf returns a resource or one of its ancestors, usually the folder.
-func (l *Load) placeOf(random *rand.Rand, resource int) tuple.Object {
+// scopeOf returns a resource or one of its ancestors, usually the folder.
+func (l *Load) scopeOf(random *rand.Rand, resource int) tuple.Object {
 	folder := l.folderOf(resource)
 	if random.IntN(aboveEvery) > 0 {
 		return l.resource(resource)

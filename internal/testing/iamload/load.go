@@ -37,7 +37,7 @@ func New(p Plan) *Load {
 	}
 	for i := range l.plan.Custom {
 		r := catalogue.CustomRole{ID: fmt.Sprintf("org%d.custom%d", i%l.plan.Organizations, i)}
-		for range l.plan.CustomHolds {
+		for range l.plan.CustomPermissions {
 			r.Permissions = append(r.Permissions, c.Permissions()[random.IntN(len(c.Permissions()))])
 		}
 		l.custom = append(l.custom, r)
@@ -158,9 +158,9 @@ func (l *Load) members(organization, n int) []int {
 	return out
 }
 
-// everybody returns the system groups of an organization's users. The last one
+// systemGroups returns the system groups of an organization's users. The last one
 // contains only users, not service accounts.
-func everybody(organization tuple.Object) []tuple.Subject {
+func systemGroups(organization tuple.Object) []tuple.Subject {
 	_, name, _ := strings.Cut(organization.ID, "/")
 	return []tuple.Subject{
 		{Type: systemType, ID: "allUsers"}, {Type: systemType, ID: "allAuthenticatedUsers"},
@@ -171,13 +171,13 @@ func everybody(organization tuple.Object) []tuple.Subject {
 // Tuples yields all tuples; a few occur more than once.
 func (l *Load) Tuples() iter.Seq[tuple.Tuple] {
 	return func(yield func(tuple.Tuple) bool) {
-		_ = l.places(yield) && l.memberships(yield) && l.bindings(yield)
+		_ = l.hierarchy(yield) && l.memberships(yield) && l.bindings(yield)
 	}
 }
 
-// places yields the hierarchy. Like the functions below, it reports whether to
+// hierarchy yields the hierarchy. Like the functions below, it reports whether to
 // continue.
-func (l *Load) places(yield func(tuple.Tuple) bool) bool {
+func (l *Load) hierarchy(yield func(tuple.Tuple) bool) bool {
 	put := func(child, parent tuple.Object) bool {
 		return yield(tuple.Tuple{Object: child, Relation: "parent", Subject: tuple.Subject{Type: parent.Type, ID: parent.ID}})
 	}

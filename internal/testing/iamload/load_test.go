@@ -12,10 +12,10 @@ import (
 )
 
 var small = Plan{
-	Organizations: 3, Clouds: 9, Folders: 60, Resources: 2000, Bindings: 6000, Users: 300, Groups: 40, Custom: 30, CustomHolds: 20,
+	Organizations: 3, Clouds: 9, Folders: 60, Resources: 2000, Bindings: 6000, Users: 300, Groups: 40, Custom: 30, CustomPermissions: 20,
 }
 
-func TestLoad_IsTheSameAgain(t *testing.T) {
+func TestLoad_IsDeterministic(t *testing.T) {
 	a, b := New(small), New(small)
 	if a.Schema() != b.Schema() || !slices.Equal(slices.Collect(a.Tuples()), slices.Collect(b.Tuples())) {
 		t.Error("another population of the same plan")
@@ -50,10 +50,10 @@ func newNaive(l *Load) *naive {
 	return n
 }
 
-func (n *naive) may(q Question) bool {
+func (n *naive) isAllowed(q Question) bool {
 	for at, found := q.Object, true; found; {
 		for relation, bound := range n.rows[at] {
-			if slices.Contains(n.grants[relation], q.Permission) && slices.ContainsFunc(bound, func(s tuple.Subject) bool { return n.is(q, s) }) {
+			if slices.Contains(n.grants[relation], q.Permission) && slices.ContainsFunc(bound, func(s tuple.Subject) bool { return n.matches(q, s) }) {
 				return true
 			}
 		}
@@ -65,7 +65,7 @@ func (n *naive) may(q Question) bool {
 	return false
 }
 
-func (n *naive) is(q Question, bound tuple.Subject) bool {
+func (n *naive) matches(q Question, bound tuple.Subject) bool {
 	if bound.Relation == "" {
 		return slices.Contains(q.Subjects, bound)
 	}
@@ -73,7 +73,7 @@ func (n *naive) is(q Question, bound tuple.Subject) bool {
 	return slices.ContainsFunc(members, func(s tuple.Subject) bool { return slices.Contains(q.Subjects, s) })
 }
 
-func TestLoad_QuestionsAreAnsweredAsTheWordsSay(t *testing.T) {
+func TestLoad_AgreesWithANaiveEvaluator(t *testing.T) {
 	l := New(small)
 	g, view := stored(t, l)
 	n := newNaive(l)
@@ -83,7 +83,7 @@ func TestLoad_QuestionsAreAnsweredAsTheWordsSay(t *testing.T) {
 		if err != nil {
 			t.Fatalf("%+v: %v", q, err)
 		}
-		if want := n.may(q); (a.Decision == graph.Allowed) != want {
+		if want := n.isAllowed(q); (a.Decision == graph.Allowed) != want {
 			t.Errorf("%+v: %v, want %v", q, a.Decision, want)
 		}
 	}
@@ -94,7 +94,7 @@ func TestLoad_HasQuestionsOfBothAnswers(t *testing.T) {
 	n, allowed := newNaive(l), 0
 	const questions = 1000
 	for i := range questions {
-		if n.may(l.Question(i)) {
+		if n.isAllowed(l.Question(i)) {
 			allowed++
 		}
 	}

@@ -13,16 +13,16 @@ import (
 // users and groups are spread evenly over organizations, folders over clouds, and
 // resources over folders.
 type Plan struct {
-	Seed          uint64 // default 1
-	Organizations int    // default 10
-	Clouds        int    // default 100
-	Folders       int    // default 10,000
-	Resources     int    // in folders; default 1,000,000
-	Bindings      int    // default 1,000,000
-	Users         int    // default 100,000: user accounts, service accounts, federated users
-	Groups        int    // default 5,000
-	Custom        int    // custom roles; default 0
-	CustomHolds   int    // permissions of each; default 50
+	Seed              uint64 // default 1
+	Organizations     int    // default 10
+	Clouds            int    // default 100
+	Folders           int    // default 10,000
+	Resources         int    // in folders; default 1,000,000
+	Bindings          int    // default 1,000,000
+	Users             int    // default 100,000: user accounts, service accounts, federated users
+	Groups            int    // default 5,000
+	Custom            int    // custom roles; default 0
+	CustomPermissions int    // permissions of each; default 50
 
 	// Skew is the exponent of the Zipf distribution of roles; default 1.1.
 	Skew float64
@@ -30,17 +30,17 @@ type Plan struct {
 
 func (p Plan) withDefaults() Plan {
 	return Plan{
-		Seed:          cmp.Or(p.Seed, 1),
-		Organizations: cmp.Or(p.Organizations, 10),
-		Clouds:        cmp.Or(p.Clouds, 100),
-		Folders:       cmp.Or(p.Folders, 10_000),
-		Resources:     cmp.Or(p.Resources, 1_000_000),
-		Bindings:      cmp.Or(p.Bindings, 1_000_000),
-		Users:         cmp.Or(p.Users, 100_000),
-		Groups:        cmp.Or(p.Groups, 5_000),
-		Custom:        p.Custom,
-		CustomHolds:   cmp.Or(p.CustomHolds, 50),
-		Skew:          cmp.Or(p.Skew, 1.1),
+		Seed:              cmp.Or(p.Seed, 1),
+		Organizations:     cmp.Or(p.Organizations, 10),
+		Clouds:            cmp.Or(p.Clouds, 100),
+		Folders:           cmp.Or(p.Folders, 10_000),
+		Resources:         cmp.Or(p.Resources, 1_000_000),
+		Bindings:          cmp.Or(p.Bindings, 1_000_000),
+		Users:             cmp.Or(p.Users, 100_000),
+		Groups:            cmp.Or(p.Groups, 5_000),
+		Custom:            p.Custom,
+		CustomPermissions: cmp.Or(p.CustomPermissions, 50),
+		Skew:              cmp.Or(p.Skew, 1.1),
 	}
 }
 

@@ -33,7 +33,7 @@ func (l *Load) Question(n int) Question {
 		}
 	}
 	who := l.user(organization, user)
-	implied := everybody(l.organization(organization))
+	implied := systemGroups(l.organization(organization))
 	if who.Type == "iam.serviceAccount" {
 		implied = implied[:2]
 	}

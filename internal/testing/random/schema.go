@@ -12,14 +12,14 @@ import (
 
 // Kinds selects optional features of random schemas.
 type Kinds struct {
-	Negation  bool // "-" and .all()
-	Unsettled bool // recursion through negation, which may have no answer
-	Traits    bool // caveats and expiry
-	Knots     bool // few types with many relations between them
+	Negation       bool // "-" and .all()
+	NegativeCycles bool // recursion through negation, which may have no answer
+	Traits         bool // caveats and expiry
+	Dense          bool // few types with many relations between them
 }
 
 // Everything selects the whole language.
-var Everything = Kinds{Negation: true, Unsettled: true, Traits: true}
+var Everything = Kinds{Negation: true, NegativeCycles: true, Traits: true}
 
 var (
 	typeNames       = []string{"user", "group", "folder", "doc", "site"}
@@ -35,14 +35,14 @@ caveat quota(used int, seats int) { used / seats < 2 }
 caveat tagged(tags map<string>, key string) { tags[key] == "yes" }
 `
 
-type maker struct {
+type generator struct {
 	*rand.Rand
 	kinds   Kinds
 	schema  *schema.Schema
 	members map[string]map[string]*schema.Relation // by type
 }
 
-func (m *maker) chance(percent int) bool { return m.IntN(100) < percent }
+func (m *generator) chance(percent int) bool { return m.IntN(100) < percent }
 
 func pick[T any](r *rand.Rand, of []T) T { return of[r.IntN(len(of))] }
 
@@ -61,19 +61,19 @@ func some[T any](r *rand.Rand, all []T, low, high int) []T {
 // Schema returns a valid schema with two to five definitions.
 func Schema(r *rand.Rand, kinds Kinds) *schema.Schema {
 	for {
-		m := &maker{Rand: r, kinds: kinds, members: map[string]map[string]*schema.Relation{}}
+		m := &generator{Rand: r, kinds: kinds, members: map[string]map[string]*schema.Relation{}}
 		s := m.make()
 		warnings, err := schema.Validate(s)
 		if err != nil {
 			panic(fmt.Sprintf("random schema: %v\n%s", err, schema.Print(s)))
 		}
-		if len(warnings) == 0 || kinds.Unsettled && m.chance(50) {
+		if len(warnings) == 0 || kinds.NegativeCycles && m.chance(50) {
 			return s
 		}
 	}
 }
 
-func (m *maker) make() *schema.Schema {
+func (m *generator) make() *schema.Schema {
 	m.schema = &schema.Schema{Uses: []schema.Use{{Flag: "expiration"}, {Flag: "self"}}}
 	if m.kinds.Traits {
 		parsed, err := schema.Parse(caveats)
@@ -82,11 +82,11 @@ func (m *maker) make() *schema.Schema {
 		}
 		m.schema.Caveats = some(m.Rand, parsed.Caveats, 1, 2)
 	}
-	most := 4
-	if m.kinds.Knots {
-		most = 1
+	limit := 4
+	if m.kinds.Dense {
+		limit = 1
 	}
-	for i, name := range append([]string{"user"}, some(m.Rand, typeNames[1:], 1, most)...) {
+	for i, name := range append([]string{"user"}, some(m.Rand, typeNames[1:], 1, limit)...) {
 		m.declare(name, i == 0)
 	}
 	for _, d := range m.schema.Definitions {
@@ -107,7 +107,7 @@ func (m *maker) make() *schema.Schema {
 }
 
 // declare adds a definition with member names. If bare, it usually has none.
-func (m *maker) declare(name string, bare bool) {
+func (m *generator) declare(name string, bare bool) {
 	d := &schema.Definition{Name: name}
 	m.members[name] = map[string]*schema.Relation{}
 	if !bare || m.chance(25) {
@@ -126,7 +126,7 @@ func (m *maker) declare(name string, bare bool) {
 
 // restrict gives rel one to four subject types. Relations named parent accept only
 // objects, so that arrows can follow them.
-func (m *maker) restrict(rel *schema.Relation) {
+func (m *generator) restrict(rel *schema.Relation) {
 	seen := map[string]bool{}
 	for range 1 + m.IntN(4) {
 		t := m.restriction(rel)
@@ -137,10 +137,10 @@ func (m *maker) restrict(rel *schema.Relation) {
 	}
 }
 
-func (m *maker) restriction(rel *schema.Relation) schema.TypeRestriction {
+func (m *generator) restriction(rel *schema.Relation) schema.TypeRestriction {
 	d := pick(m.Rand, m.schema.Definitions)
 	users, usersets := 50, 60
-	if m.kinds.Knots {
+	if m.kinds.Dense {
 		users, usersets = 20, 85
 	}
 	if rel.Name != "parent" && m.chance(users) {
@@ -166,7 +166,7 @@ func (m *maker) restriction(rel *schema.Relation) schema.TypeRestriction {
 	return t
 }
 
-func (m *maker) expr(d *schema.Definition, depth int) schema.Expr {
+func (m *generator) expr(d *schema.Definition, depth int) schema.Expr {
 	if depth >= 3 || m.chance(25+15*depth) {
 		return m.leaf(d)
 	}
@@ -182,7 +182,7 @@ func (m *maker) expr(d *schema.Definition, depth int) schema.Expr {
 	return &schema.Union{Children: []schema.Expr{first, second}}
 }
 
-func (m *maker) leaf(d *schema.Definition) schema.Expr {
+func (m *generator) leaf(d *schema.Definition) schema.Expr {
 	switch n := m.IntN(100); {
 	case n < 3:
 		return &schema.Nil{}
@@ -197,7 +197,7 @@ func (m *maker) leaf(d *schema.Definition) schema.Expr {
 }
 
 // arrow returns a random arrow of d, nil if no relation leads to an object.
-func (m *maker) arrow(d *schema.Definition) schema.Expr {
+func (m *generator) arrow(d *schema.Definition) schema.Expr {
 	var all []*schema.Arrow
 	for _, ts := range d.Relations {
 		if ts.Rewrite != nil || slices.ContainsFunc(ts.Types, func(t schema.TypeRestriction) bool { return t.Wildcard }) {

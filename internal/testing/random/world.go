@@ -21,8 +21,8 @@ var Begin = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano()
 const second = int64(time.Second)
 
 var (
-	ids       = []string{"a", "b:1", "c@x.org", "[d]"}
-	unheardOf = []string{"nobody", "no-one"} // occur in no tuple
+	ids        = []string{"a", "b:1", "c@x.org", "[d]"}
+	unknownIDs = []string{"nobody", "no-one"} // occur in no tuple
 )
 
 // Objects returns the objects of a type that random tuples use.
@@ -156,16 +156,16 @@ func Subject(r *rand.Rand, s *schema.Schema) tuple.Subject {
 		sub.Relation = pick(r, d.Relations).Name
 	}
 	if r.IntN(100) < 6 {
-		sub.ID = pick(r, unheardOf)
+		sub.ID = pick(r, unknownIDs)
 	}
 	return sub
 }
 
-// Asker returns a random question without a permission. Its object is in no tuple;
+// Question returns a random question without a permission. Its object is in no tuple;
 // callers replace it with one that is.
-func Asker(r *rand.Rand, s *schema.Schema) graph.Question {
+func Question(r *rand.Rand, s *schema.Schema) graph.Question {
 	q := graph.Question{Subjects: []tuple.Subject{Subject(r, s)}, Context: Context(r, s), Now: Time(r)}
-	q.Object = tuple.Object{Type: pick(r, s.Definitions).Name, ID: pick(r, unheardOf)}
+	q.Object = tuple.Object{Type: pick(r, s.Definitions).Name, ID: pick(r, unknownIDs)}
 	if r.IntN(100) < 35 { // a caller with additional subjects, sometimes more than the walk handles in parallel
 		for range 1 + r.IntN(1+r.IntN(8)) {
 			q.Subjects = append(q.Subjects, Subject(r, s))

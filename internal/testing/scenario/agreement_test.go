@@ -45,18 +45,20 @@ func isAboutTheQuestion(err error) bool {
 	return err != nil && !errors.As(err, &caveat) && !errors.As(err, &cycle)
 }
 
-// told is the answer of one verb to a question.
-type told struct {
+// verbAnswer is the answer of one verb to a question.
+type verbAnswer struct {
 	decision graph.Decision
 	missing  []string
 	failed   bool
 }
 
-func (x told) String() string { return fmt.Sprintf("%v %v failed=%v", x.decision, x.missing, x.failed) }
+func (x verbAnswer) String() string {
+	return fmt.Sprintf("%v %v failed=%v", x.decision, x.missing, x.failed)
+}
 
-func agree(t *testing.T, q *graph.Question, verb string, a graph.Answer, err error, got told) {
+func agree(t *testing.T, q *graph.Question, verb string, a graph.Answer, err error, got verbAnswer) {
 	t.Helper()
-	want := told{a.Decision, a.Missing, err != nil}
+	want := verbAnswer{a.Decision, a.Missing, err != nil}
 	if want.failed {
 		want.decision, want.missing = graph.Denied, nil
 	}
@@ -65,16 +67,16 @@ func agree(t *testing.T, q *graph.Question, verb string, a graph.Answer, err err
 	}
 }
 
-func toldBy(listed []graph.Listed, id string) (told, bool) {
+func answerIn(listed []graph.Listed, id string) (verbAnswer, bool) {
 	for _, l := range listed {
 		if l.ID == id {
-			return told{l.Decision, l.Missing, l.Err != nil}, true
+			return verbAnswer{l.Decision, l.Missing, l.Err != nil}, true
 		}
 	}
-	return told{}, false
+	return verbAnswer{}, false
 }
 
-func fromObjects(t *testing.T, g *graph.Graph, v store.View, q *graph.Question) told {
+func fromObjects(t *testing.T, g *graph.Graph, v store.View, q *graph.Question) verbAnswer {
 	t.Helper()
 	var all []graph.Listed
 	_, err := g.ListObjects(context.Background(), v, &graph.ObjectsQuestion{
@@ -83,12 +85,12 @@ func fromObjects(t *testing.T, g *graph.Graph, v store.View, q *graph.Question) 
 	if err != nil {
 		t.Errorf("list objects %s#%s@%v: %v", q.Object.Type, q.Permission, q.Subjects, err)
 	}
-	got, _ := toldBy(all, q.Object.ID)
+	got, _ := answerIn(all, q.Object.ID)
 	return got
 }
 
 // fromSubjects also handles subjects that only a wildcard covers.
-func fromSubjects(t *testing.T, g *graph.Graph, v store.View, q *graph.Question) told {
+func fromSubjects(t *testing.T, g *graph.Graph, v store.View, q *graph.Question) verbAnswer {
 	t.Helper()
 	s := q.Subjects[0]
 	var all []graph.Listed
@@ -98,17 +100,17 @@ func fromSubjects(t *testing.T, g *graph.Graph, v store.View, q *graph.Question)
 	if err != nil {
 		t.Errorf("list subjects %s#%s: %v", q.Object, q.Permission, err)
 	}
-	got, ok := toldBy(all, s.ID)
+	got, ok := answerIn(all, s.ID)
 	if !ok {
-		got, _ = toldBy(all, "*")
+		got, _ = answerIn(all, "*")
 	}
 	return got
 }
 
-func fromExplain(g *graph.Graph, v store.View, q *graph.Question) told {
+func fromExplain(g *graph.Graph, v store.View, q *graph.Question) verbAnswer {
 	e, err := g.Explain(context.Background(), v, q)
 	if e.Root == nil {
-		return told{failed: true}
+		return verbAnswer{failed: true}
 	}
-	return told{e.Decision, e.Missing, err != nil}
+	return verbAnswer{e.Decision, e.Missing, err != nil}
 }

@@ -40,7 +40,7 @@ type api struct {
 	tuples      pembav1.TupleServiceClient
 	schemas     pembav1.SchemaServiceClient
 	addr        string
-	beyond      bool // the file has used a command that the API does not have
+	unsupported bool // the file has used a command that the API does not have
 }
 
 func openAPI(t *testing.T) *api {
@@ -97,9 +97,9 @@ func serve(t *testing.T, s *guard.Server) *grpc.ClientConn {
 // Skips reports whether the API lacks a command: limits of a question, several
 // subjects, schemas that orphan tuples, and everything after such a schema.
 func (a *api) Skips(d *datadriven.TestData) bool {
-	a.beyond = a.beyond || d.HasArg("unchecked")
+	a.unsupported = a.unsupported || d.HasArg("unchecked")
 	limited := d.HasArg("depth") || d.HasArg("reads") || d.HasArg("contextual")
-	return a.beyond || limited || d.Cmd == "check" && subjectSet.MatchString(d.Input)
+	return a.unsupported || limited || d.Cmd == "check" && subjectSet.MatchString(d.Input)
 }
 
 // SetTime sets the clock of node and service.

@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// asking returns an engine that uses a checker of this cache size.
-func asking(t *testing.T, maxCost int64, ask func(c *check.Checker, g *graph.Graph, v store.View, q *graph.Question) (graph.Answer, error)) Engine {
+// checkerEngine returns an engine that uses a checker of this cache size.
+func checkerEngine(t *testing.T, maxCost int64, ask func(c *check.Checker, g *graph.Graph, v store.View, q *graph.Question) (graph.Answer, error)) Engine {
 	t.Helper()
 	c, err := check.New(check.Options{MaxCost: maxCost, Eager: true})
 	if err != nil {
@@ -36,13 +36,13 @@ func twice(c *check.Checker, g *graph.Graph, v store.View, q *graph.Question) (g
 }
 
 func TestScenarios_CheckerCold(t *testing.T) {
-	rerun(t, func(t *testing.T) Engine { return asking(t, 0, once) })
+	rerun(t, func(t *testing.T) Engine { return checkerEngine(t, 0, once) })
 }
 
 func TestScenarios_CheckerWarm(t *testing.T) {
-	rerun(t, func(t *testing.T) Engine { return asking(t, 0, twice) })
+	rerun(t, func(t *testing.T) Engine { return checkerEngine(t, 0, twice) })
 }
 
 func TestScenarios_CheckerOfOneEntry(t *testing.T) {
-	rerun(t, func(t *testing.T) Engine { return asking(t, check.EntryCost, twice) })
+	rerun(t, func(t *testing.T) Engine { return checkerEngine(t, check.EntryCost, twice) })
 }

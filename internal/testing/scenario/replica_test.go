@@ -16,7 +16,7 @@ import (
 func TestScenarios_Replicas(t *testing.T) {
 	var local uint64
 	rerun(t, func(t *testing.T) Engine {
-		a := &copied{api: openAPI(t), t: t}
+		a := &replicatedAPI{api: openAPI(t), t: t}
 		var err error
 		if a.client, err = client.Dial(client.Config{Addrs: []string{a.addr}}); err != nil {
 			t.Fatal(err)
@@ -35,15 +35,15 @@ func TestScenarios_Replicas(t *testing.T) {
 	}
 }
 
-// copied is an api whose checks are repeated by replicas.
-type copied struct {
+// replicatedAPI is an api whose checks are repeated by replicas.
+type replicatedAPI struct {
 	*api
 	t        *testing.T
 	client   *client.Client
 	replicas []*replica.Replica
 }
 
-func (a *copied) open(c replica.Config) {
+func (a *replicatedAPI) open(c replica.Config) {
 	a.t.Helper()
 	c.MaxStaleness = time.Second
 	r, err := replica.Open(a.ctx, a.client, c)
@@ -57,7 +57,7 @@ func (a *copied) open(c replica.Config) {
 }
 
 // Check compares the answers of server and copies.
-func (a *copied) Check(at string, q graph.Question) (graph.Answer, error) {
+func (a *replicatedAPI) Check(at string, q graph.Question) (graph.Answer, error) {
 	answer, err := a.api.Check(at, q)
 	if err != nil {
 		return answer, err

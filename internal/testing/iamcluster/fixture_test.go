@@ -33,11 +33,11 @@ var keys = sync.OnceValue(func() keyPair {
 // maxStaleness is longer than the default, which applies to the IAM in any case.
 const maxStaleness = 2 * time.Minute
 
-// ids are the nodes of a town.
+// ids are the nodes of a fixture.
 var ids = []string{"n1", "n2", "n3"}
 
-// town is an IAM on three nodes.
-type town struct {
+// fixture is an IAM on three nodes.
+type fixture struct {
 	*iam.Initialized
 	t      *testing.T
 	lab    *testcluster.Lab
@@ -59,14 +59,14 @@ type member struct {
 	stop context.CancelFunc // ends its maintenance; nil = not running
 }
 
-// inTown runs f in virtual time with an initialized IAM, and checks at the end that
+// withCluster runs f in virtual time with an initialized IAM, and checks at the end that
 // all nodes have equal data.
-func inTown(t *testing.T, f func(t *testing.T, w *town)) {
+func withCluster(t *testing.T, f func(t *testing.T, w *fixture)) {
 	t.Helper()
-	inTownOf(t, nil, f)
+	withClusterOf(t, nil, f)
 }
 
-func inTownOf(t *testing.T, change func(*cluster.Config), f func(t *testing.T, w *town)) {
+func withClusterOf(t *testing.T, change func(*cluster.Config), f func(t *testing.T, w *fixture)) {
 	t.Helper()
 	keys()
 	if underRace {
@@ -76,7 +76,7 @@ func inTownOf(t *testing.T, change func(*cluster.Config), f func(t *testing.T, w
 		t.Cleanup(func() { runtime.GOMAXPROCS(processors) })
 	}
 	synctest.Test(t, func(t *testing.T) {
-		w := &town{t: t, lab: testcluster.New(), master: credential.NewMasterKey(), nodes: map[string]*member{}, change: change}
+		w := &fixture{t: t, lab: testcluster.New(), master: credential.NewMasterKey(), nodes: map[string]*member{}, change: change}
 		defer func() { <-time.After(time.Minute) }() // let background work of closed connections finish
 		defer w.close()
 		for _, id := range ids {
@@ -93,7 +93,7 @@ func inTownOf(t *testing.T, change func(*cluster.Config), f func(t *testing.T, w
 }
 
 // start starts a node with its previous disk, if any.
-func (w *town) start(id string, c iam.Config) *member {
+func (w *fixture) start(id string, c iam.Config) *member {
 	w.t.Helper()
 	config := cluster.Config{NodeID: id, Join: ids, BootstrapExpect: len(ids), Logger: slog.New(slog.DiscardHandler)}
 	if w.change != nil {
@@ -125,7 +125,7 @@ func (m *member) runMaintenance() {
 }
 
 // end shuts a node down.
-func (w *town) end(id string) {
+func (w *fixture) end(id string) {
 	w.t.Helper()
 	m := w.nodes[id]
 	delete(w.nodes, id)
@@ -141,21 +141,21 @@ func (w *town) end(id string) {
 }
 
 // kill stops a node without notifying the others.
-func (w *town) kill(id string) {
+func (w *fixture) kill(id string) {
 	w.t.Helper()
 	w.lab.Cut(id)
 	w.eventually(id+" knows that it is alone", func() bool { return !w.nodes[id].node.IsLeader() })
 	w.end(id)
 }
 
-func (w *town) close() {
+func (w *fixture) close() {
 	for id := range w.nodes {
 		w.end(id)
 	}
 }
 
 // eventually advances the time until ok returns true.
-func (w *town) eventually(what string, ok func() bool) {
+func (w *fixture) eventually(what string, ok func() bool) {
 	w.t.Helper()
 	for range 1200 {
 		if ok() {
@@ -166,7 +166,7 @@ func (w *town) eventually(what string, ok func() bool) {
 	w.t.Fatalf("not within a minute: %s", what)
 }
 
-func (w *town) ready() {
+func (w *fixture) ready() {
 	w.t.Helper()
 	for _, m := range w.nodes {
 		w.eventually(m.id+" is ready", m.engine.Serving)
@@ -175,7 +175,7 @@ func (w *town) ready() {
 }
 
 // leader waits for a leader and returns it.
-func (w *town) leader() *member {
+func (w *fixture) leader() *member {
 	w.t.Helper()
 	var found *member
 	w.eventually("a leader", func() bool {
@@ -194,7 +194,7 @@ func (w *town) leader() *member {
 }
 
 // follower returns a node that is not the leader.
-func (w *town) follower() *member {
+func (w *fixture) follower() *member {
 	leader := w.leader()
 	for _, id := range ids {
 		if m := w.nodes[id]; m != nil && m != leader {
@@ -205,7 +205,7 @@ func (w *town) follower() *member {
 }
 
 // agree waits until all nodes have equal data.
-func (w *town) agree() {
+func (w *fixture) agree() {
 	w.t.Helper()
 	type state struct {
 		rev uint64
@@ -227,14 +227,14 @@ func (w *town) agree() {
 }
 
 // requestContext returns the context of a request.
-func (w *town) requestContext() context.Context {
+func (w *fixture) requestContext() context.Context {
 	ctx, cancel := context.WithTimeout(w.t.Context(), 3*time.Second)
 	w.t.Cleanup(cancel)
 	return ctx
 }
 
 // assertion returns a JWT that is valid now.
-func (w *town) assertion(keyID, accountID string) string {
+func (w *fixture) assertion(keyID, accountID string) string {
 	w.t.Helper()
 	f := credential.KeyFile{ID: keyID, ServiceAccountID: accountID, PrivateKey: keys().private}
 	jwt, err := f.Assertion(time.Now(), credential.VendorAudience)
@@ -245,7 +245,7 @@ func (w *town) assertion(keyID, accountID string) string {
 }
 
 // token returns a token for an account, issued by m.
-func (w *town) token(m *member, keyID, accountID string) (token, consistency string) {
+func (w *fixture) token(m *member, keyID, accountID string) (token, consistency string) {
 	w.t.Helper()
 	token, _, consistency, err := m.CreateToken(w.requestContext(), &iam.Call{}, w.assertion(keyID, accountID))
 	if err != nil {
@@ -255,14 +255,14 @@ func (w *town) token(m *member, keyID, accountID string) (token, consistency str
 }
 
 // owner returns a call of the first owner with a token issued by m.
-func (w *town) owner(m *member) *iam.Call {
+func (w *fixture) owner(m *member) *iam.Call {
 	w.t.Helper()
 	token, _ := w.token(m, w.KeyID, w.AccountID)
 	return &iam.Call{Token: token}
 }
 
 // done fails the test unless a change has succeeded and is done.
-func (w *town) done(op *iam.Operation, err error) *iam.Operation {
+func (w *fixture) done(op *iam.Operation, err error) *iam.Operation {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
@@ -273,26 +273,26 @@ func (w *town) done(op *iam.Operation, err error) *iam.Operation {
 	return op
 }
 
-func (w *town) folder() iam.Resource { return iam.Resource{Kind: iam.FolderKind, ID: w.FolderID} }
+func (w *fixture) folder() iam.Resource { return iam.Resource{Kind: iam.FolderKind, ID: w.FolderID} }
 
-// robot is a service account with a key, a token, and permission to see the folder.
-type robot struct {
-	who          iam.Subject
+// serviceAccount is a service account with a key, a token, and permission to see the folder.
+type serviceAccount struct {
+	subject      iam.Subject
 	keyID, token string
 	binding      iam.Binding
 	seen         string // consistency token of a view that includes all of it
 }
 
-func (w *town) newRobot(m *member, name string) *robot {
+func (w *fixture) newAccount(m *member, name string) *serviceAccount {
 	w.t.Helper()
 	owner := w.owner(m)
 	account := w.done(m.CreateAccount(w.requestContext(), owner, w.FolderID, iam.About{Name: name}, 0)).Resource.ID
-	r := &robot{who: iam.Subject{Type: iam.ServiceAccount, ID: account}}
+	r := &serviceAccount{subject: iam.Subject{Type: iam.ServiceAccount, ID: account}}
 	k, err := m.AddKey(w.requestContext(), owner, account, "", keys().public)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	r.keyID, r.binding = k.ID, iam.Binding{RoleID: "viewer", Subject: r.who}
+	r.keyID, r.binding = k.ID, iam.Binding{RoleID: "viewer", Subject: r.subject}
 	w.done(m.UpdateBindings(w.requestContext(), owner, w.folder(), []iam.BindingDelta{{Binding: r.binding}}))
 	r.token, r.seen = w.token(m, k.ID, account)
 	return r
@@ -300,7 +300,7 @@ func (w *town) newRobot(m *member, name string) *robot {
 
 // ask returns m's answer to whether the robot may see the folder: allowed, denied or
 // the reason of an error.
-func (w *town) ask(m *member, r *robot, c authz.Consistency) string {
+func (w *fixture) ask(m *member, r *serviceAccount, c authz.Consistency) string {
 	a, err := m.Authorize(w.requestContext(), &iam.AuthorizeRequest{
 		Token: r.token, Permission: "resource-manager.folders.get", Path: []iam.Resource{w.folder()}, Consistency: c,
 	})

@@ -25,9 +25,9 @@ func BenchmarkBesideWriter(b *testing.B) {
 }
 
 const (
-	besideRate  = 10_000 // tuples per second
-	besideBatch = 100    // tuples per write
-	besideTime  = 300 * time.Millisecond
+	concurrentRate  = 10_000 // tuples per second
+	concurrentBatch = 100    // tuples per write
+	concurrentTime  = 300 * time.Millisecond
 )
 
 func rusageOf(who int) time.Duration {
@@ -61,7 +61,7 @@ func readFor(length time.Duration, ask func(i int)) (each float64, n int) {
 	return each, n
 }
 
-// writeUntil writes at besideRate until stop is closed, and returns the number of
+// writeUntil writes at concurrentRate until stop is closed, and returns the number of
 // tuples.
 func writeUntil(stop <-chan struct{}, write func(n int)) int {
 	sleep := preciseSleep()
@@ -69,17 +69,17 @@ func writeUntil(stop <-chan struct{}, write func(n int)) int {
 	for start := time.Now(); ; n++ {
 		select {
 		case <-stop:
-			return n * besideBatch
+			return n * concurrentBatch
 		default:
 		}
 		write(n)
-		if wait := time.Duration(n+1)*time.Second*besideBatch/besideRate - time.Since(start); wait > 0 {
+		if wait := time.Duration(n+1)*time.Second*concurrentBatch/concurrentRate - time.Since(start); wait > 0 {
 			sleep(wait)
 		}
 	}
 }
 
-// writing runs f while write is called at besideRate, and returns the tuples written
+// writing runs f while write is called at concurrentRate, and returns the tuples written
 // per second.
 func writing(write func(n int), f func()) float64 {
 	stop, written := make(chan struct{}), make(chan int)
@@ -93,9 +93,9 @@ func writing(write func(n int), f func()) float64 {
 
 // scratchBatch returns the n-th batch of tuples that affect no question.
 func scratchBatch(p *Population, n int) []store.Update {
-	updates := make([]store.Update, besideBatch)
+	updates := make([]store.Update, concurrentBatch)
 	for i := range updates {
-		number := n*besideBatch + i
+		number := n*concurrentBatch + i
 		updates[i] = store.Update{Op: store.OpTouch, Tuple: p.Scratch(fmt.Sprint("bench-i", number), fmt.Sprint("bench-u", number%1000))}
 	}
 	return updates
@@ -103,7 +103,7 @@ func scratchBatch(p *Population, n int) []store.Update {
 
 func benchmarkBesideStore(b *testing.B) {
 	w := worldOf(b, Plan{Workload: IAM, Tuples: benchTuples(b)})
-	ctx, questions := b.Context(), asked(w.draw(ring, 0, nil))
+	ctx, questions := b.Context(), graphQuestions(w.draw(ringSize, 0, nil))
 	ask := func(i int) {
 		view, err := w.store.View("default", 0)
 		if err != nil {
@@ -121,9 +121,9 @@ func benchmarkBesideStore(b *testing.B) {
 	var alone, beside, ratios, rates []float64
 	for b.Loop() {
 		for range 2 * trials {
-			a, _ := readFor(besideTime, ask)
+			a, _ := readFor(concurrentTime, ask)
 			var c float64
-			rates = append(rates, writing(write, func() { c, _ = readFor(besideTime, ask) }))
+			rates = append(rates, writing(write, func() { c, _ = readFor(concurrentTime, ask) }))
 			alone, beside, ratios = append(alone, a), append(beside, c), append(ratios, c/a)
 		}
 	}
@@ -139,12 +139,12 @@ func benchmarkBesideLatest(b *testing.B) {
 	s := serviceWith(b, p)
 	ctx := b.Context()
 	source := p.Questions(1, 0).Source()
-	questions := make([]Question, ring)
+	questions := make([]Question, ringSize)
 	for i := range questions {
 		questions[i] = source.Next()
 	}
 	ask := func(i int) {
-		q := &questions[i%ring]
+		q := &questions[i%ringSize]
 		r := authz.CheckRequest{Question: authz.Question{Object: q.Object, Permission: q.Permission, Subject: q.Subject},
 			Consistency: authz.Consistency{Level: authz.Latest}}
 		if _, err := s.Check(ctx, r); err != nil {
@@ -164,7 +164,7 @@ func benchmarkBesideLatest(b *testing.B) {
 			used, n := readProcess(ask)
 			a := float64(used) / float64(n)
 			before := rusageOf(syscall.RUSAGE_SELF)
-			rate := writing(write, func() { preciseSleep()(besideTime) })
+			rate := writing(write, func() { preciseSleep()(concurrentTime) })
 			writes := float64(rusageOf(syscall.RUSAGE_SELF) - before)
 			var total time.Duration
 			together := writing(write, func() { total, n = readProcess(ask) })
@@ -180,10 +180,10 @@ func benchmarkBesideLatest(b *testing.B) {
 	b.ReportMetric(median(rates), "tuples/s")
 }
 
-// besideCallers is the number of concurrent callers. They share the read rounds of
+// concurrentCallers is the number of concurrent callers. They share the read rounds of
 // latest, as on a busy node. A single caller would mostly measure the scheduling of
 // goroutines.
-const besideCallers = 64
+const concurrentCallers = 64
 
 // readProcess asks questions with many callers for a while. It returns the processor
 // time of the whole process and the number of questions.
@@ -191,9 +191,9 @@ func readProcess(ask func(i int)) (used time.Duration, n int) {
 	before := rusageOf(syscall.RUSAGE_SELF)
 	var next atomic.Int64
 	var wg sync.WaitGroup
-	for range besideCallers {
+	for range concurrentCallers {
 		wg.Go(func() {
-			for start := time.Now(); time.Since(start) < besideTime; {
+			for start := time.Now(); time.Since(start) < concurrentTime; {
 				ask(int(next.Add(1)))
 			}
 		})
