@@ -205,10 +205,11 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	if err != nil {
 		return err
 	}
-	source, err := b.service.Backup(ctx, authz.Caller{Name: "system:backup"}, b.version)
+	data, err := b.service.Backup(ctx, authz.Caller{Name: "system:backup"})
 	if err != nil {
 		return err
 	}
+	source := backup.NewSource(data.Data, backup.Manifest{Time: data.Time, Level: data.Level, Version: b.version})
 	m := &source.Manifest
 	size, err := backup.Save(ctx, place, m.Name(), func(w io.Writer) error { return source.Write(w, recipients...) })
 	if err != nil {

@@ -5,13 +5,19 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/audit"
-	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/store"
 )
 
+// A Backup is the data of a cluster at one revision. Package backup makes an archive of it.
+type Backup struct {
+	Data  *store.Capture
+	Time  time.Time // in whole seconds
+	Level int       // feature level that a node needs to read Data
+}
+
 // Backup captures the data of the whole cluster, reserved tenants included. It contains every
-// write that was acknowledged before the call. version is that of this program. Callers must be
-// allowed to see everything.
-func (s *Service) Backup(ctx context.Context, by Caller, version string) (*backup.Source, error) {
+// write that was acknowledged before the call. Callers must be allowed to see everything.
+func (s *Service) Backup(ctx context.Context, by Caller) (*Backup, error) {
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err
 	}
@@ -20,7 +26,5 @@ func (s *Service) Backup(ctx context.Context, by Caller, version string) (*backu
 		return nil, notReady()
 	}
 	s.recordCall(audit.Backup, by, "", "pemba.v1.ClusterService/Backup")
-	return backup.NewSource(capture, backup.Manifest{
-		Time: s.node.Now().UTC().Truncate(time.Second), Level: s.node.FeatureLevel(), Version: version,
-	}), nil
+	return &Backup{Data: capture, Time: s.node.Now().UTC().Truncate(time.Second), Level: s.node.FeatureLevel()}, nil
 }

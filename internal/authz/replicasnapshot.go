@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/system/throttle"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -159,7 +159,7 @@ func (c *replicas) snapshot(from *store.Store, key snapshotKey, types []string) 
 	if err != nil {
 		return nil, err
 	}
-	capture.Yield = backup.Yield()
+	capture.Yield = new(throttle.Throttle).Yield
 	v, err := from.View(key.tenant, capture.Revision())
 	if err != nil {
 		return nil, err

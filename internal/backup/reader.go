@@ -12,6 +12,8 @@ import (
 	"io"
 
 	"filippo.io/age"
+
+	"github.com/pemba-authz/pemba/internal/system/throttle"
 )
 
 var (
@@ -156,7 +158,7 @@ func (a *Reader) Verify() error {
 	if a.body == nil {
 		rest = a.sealed
 	}
-	_, err := io.Copy(new(pace), rest)
+	_, err := io.Copy(new(throttle.Throttle), rest)
 	return err
 }
 

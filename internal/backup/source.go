@@ -5,6 +5,7 @@ import (
 
 	"filippo.io/age"
 
+	"github.com/pemba-authz/pemba/internal/system/throttle"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -25,7 +26,7 @@ type Source struct {
 func NewSource(c *store.Capture, m Manifest) *Source {
 	m.Cluster, m.Incarnation = c.Cluster()
 	m.Revision, m.Tuples, m.MasterKey = c.Revision(), c.Tuples(), string(c.Record(iamTenant, masterKeyRecord))
-	c.Yield = Yield()
+	c.Yield = new(throttle.Throttle).Yield
 	return &Source{m, c}
 }
 

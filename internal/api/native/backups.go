@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/backup"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -25,10 +26,11 @@ func (s *clusterServer) Backup(_ *pembav1.BackupRequest, stream grpc.ServerStrea
 	defer cancel()
 	bounded, release := s.bounded(ctx)
 	defer release()
-	source, err := s.service.Backup(bounded, guard.Caller(ctx), s.version)
+	b, err := s.service.Backup(bounded, guard.Caller(ctx))
 	if err != nil {
 		return stopped(ctx, err)
 	}
+	source := backup.NewSource(b.Data, backup.Manifest{Time: b.Time, Level: b.Level, Version: s.version})
 	return source.Write(&backupStream{ctx, stream, s.streams})
 }
 

@@ -37,14 +37,14 @@ var plan = []row{
 	{"internal/api", 7, []string{"internal/audit", "internal/authz", "internal/backup", "internal/iam", "tuple", "proto", "internal/telemetry", "internal/api/guard"}},
 	{"internal/iam/iamfile", 5, []string{"internal/iam"}}, // for cmd
 	{"internal/iam", 5, []string{"internal/audit", "internal/authz", "tuple", "internal/oidc"}},
-	// Not cluster: services with a replica contain no Raft.
-	{"internal/authz", 4, []string{"internal/audit", "internal/backup", "check", "graph", "cluster/member", "schema", "store", "tuple"}},
+	// Neither cluster nor backup: services with a replica contain no Raft and no S3 client.
+	{"internal/authz", 4, []string{"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple", "internal/system/throttle"}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
 	{"cluster/member", 3, []string{"store"}}, // what members of a cluster say about themselves
 	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system/descriptors"}},
 	{"internal/validationfile", 3, []string{"graph", "schema", "store", "tuple"}},
 	{"internal/audit", 2, []string{"store", "tuple"}},
-	{"internal/backup", 2, []string{"store"}},
+	{"internal/backup", 2, []string{"store", "internal/system"}},
 	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}}, // who gains and loses access by a schema
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}}, // explanations in a few lines
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/prefetch"}},

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// Services that hold a copy of the tuples contain neither Raft nor a server.
-func TestImports_ReplicasContainNoRaft(t *testing.T) {
+// Services with a replica link no Raft, no S3 client and no server.
+func TestImports_ReplicasLinkNoServerCode(t *testing.T) {
+	serverOnly := []string{"github.com/hashicorp/raft", "go.etcd.io/bbolt", "github.com/minio", "filippo.io/age", "server", "internal/api", "internal/backup"}
 	cmd := exec.Command("go", "list", "-deps", "./client/replica")
 	cmd.Dir = root
 	out, err := cmd.Output()
@@ -17,7 +18,7 @@ func TestImports_ReplicasContainNoRaft(t *testing.T) {
 	deps := strings.Fields(string(out))
 	for _, dep := range deps {
 		own, _ := strings.CutPrefix(dep, module+"/")
-		if isOrBelow(dep, "github.com/hashicorp/raft") || isOrBelow(dep, "go.etcd.io/bbolt") || own == "cluster" || within(own, []string{"server", "internal/api"}) {
+		if own == "cluster" || within(own, serverOnly) {
 			t.Errorf("client/replica depends on %s", dep)
 		}
 	}
