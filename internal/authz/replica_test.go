@@ -2,7 +2,6 @@ package authz
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -208,17 +207,21 @@ func TestReplica_EndsWithTheLeader(t *testing.T) {
 	}
 }
 
-func TestCompareVersions(t *testing.T) {
-	ordered := []string{"", "v0.9.0", "v1.0.0-rc.1", "v1.0.0", "v1.0.2", "v1.0.10", "v1.2.0", "v2.0.0"}
-	for i, a := range ordered {
-		for j, b := range ordered {
-			if got := compareVersions(a, b); got != cmp.Compare(i, j) {
-				t.Errorf("%q and %q: %d", a, b, got)
+func TestReplica_NeedsTheMinimumVersion(t *testing.T) {
+	ordered := []string{"(devel)", "v0.9.0", "v1.0.0-rc.1", "v1.0.0-rc.2", "v1.0.0-rc.10", "v1.0.0", "v1.0.2+dirty", "v1.0.10", "v1.2.0", "v2.0.0"}
+	for i, version := range ordered {
+		for j := 1; j < len(ordered); j++ {
+			s := &Service{core: &core{opts: Options{MinReplicaVersion: ordered[j]}}}
+			if err := s.checkReplicaVersion(version); (err == nil) != (i >= j) {
+				t.Errorf("%s with the minimum %s: %v", version, ordered[j], err)
 			}
 		}
+		if IsVersion(version) != (i > 0) {
+			t.Errorf("IsVersion(%q) is wrong", version)
+		}
 	}
-	if IsVersion("1.2") || IsVersion("devel") || !IsVersion("v1.2.3") {
-		t.Error("IsVersion")
+	if IsVersion("") || IsVersion("1.2.3") || IsVersion("v1.2") || IsVersion("v1.2.3x") {
+		t.Error("IsVersion accepts an incomplete or invalid version")
 	}
 }
 
