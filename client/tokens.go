@@ -1,13 +1,10 @@
 package client
 
 import (
-	"bytes"
-	"encoding/base64"
-	"encoding/binary"
-	"hash/crc32"
-	"strings"
+	"cmp"
 	"sync"
 
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -85,8 +82,9 @@ type tokens struct {
 }
 
 type writeToken struct {
-	text string
-	at   position
+	text   string
+	at     consistencytoken.Position
+	parsed bool // at is set
 }
 
 func (t *tokens) newest(tenant string) string {
@@ -98,10 +96,11 @@ func (t *tokens) newest(tenant string) string {
 // note stores token unless a newer one is known: replies may arrive in another order than
 // the writes took effect.
 func (t *tokens) note(tenant, token string) {
-	next := writeToken{token, positionOf(token)}
+	at, err := consistencytoken.Parse(token)
+	next := writeToken{token, at, err == nil}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if known, ok := t.byTenant[tenant]; ok && !known.at.before(next.at) {
+	if known, ok := t.byTenant[tenant]; ok && !known.isBefore(next) {
 		return
 	}
 	if t.byTenant == nil {
@@ -119,49 +118,12 @@ func (t *tokens) forget(tenant, token string) {
 	}
 }
 
-// A position is the part of a token that orders tokens: the cluster, its incarnation, the
-// incarnation of the tenant, and the revision.
-type position struct {
-	known   bool
-	cluster [16]byte
-	order   [3]uint64
-}
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// positionOf parses a token. A token with an unknown format has no position and counts as
-// newer than all others.
-func positionOf(token string) (p position) {
-	text, ok := strings.CutPrefix(token, "pt1_")
-	raw, err := base64.RawURLEncoding.DecodeString(text)
-	if !ok || err != nil || len(raw) < len(p.cluster)+4 {
-		return position{}
-	}
-	body, sum := raw[:len(raw)-4], raw[len(raw)-4:]
-	if crc32.Checksum(body, castagnoli) != binary.LittleEndian.Uint32(sum) {
-		return position{}
-	}
-	body = body[copy(p.cluster[:], body):]
-	for i := range p.order {
-		v, n := binary.Uvarint(body)
-		if n <= 0 {
-			return position{}
-		}
-		p.order[i], body = v, body[n:]
-	}
-	p.known = true
-	return p
-}
-
-// before reports whether q is newer.
-func (p position) before(q position) bool {
-	if !p.known || !q.known || !bytes.Equal(p.cluster[:], q.cluster[:]) {
+// isBefore reports whether next is newer than t. A token with an unknown format or of another
+// cluster cannot be compared, so the one that arrived later counts as newer.
+func (t writeToken) isBefore(next writeToken) bool {
+	p, q := t.at, next.at
+	if !t.parsed || !next.parsed || p.Cluster != q.Cluster {
 		return true
 	}
-	for i := range p.order {
-		if p.order[i] != q.order[i] {
-			return p.order[i] < q.order[i]
-		}
-	}
-	return false
+	return cmp.Or(cmp.Compare(p.Incarnation, q.Incarnation), cmp.Compare(p.Tenant, q.Tenant), cmp.Compare(p.Revision, q.Revision)) < 0
 }

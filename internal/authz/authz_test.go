@@ -17,6 +17,7 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -175,14 +176,14 @@ func TestCheck_LatestSeesEveryAcknowledgedWrite(t *testing.T) {
 func TestTokens_EachMisuseIsNamed(t *testing.T) {
 	w, other := newWorld(t), newWorld(t)
 	good := w.touch("doc:a#viewer@user:ann")
-	p, err := parseToken(good)
+	p, err := consistencytoken.Parse(good)
 	if err != nil {
 		t.Fatal(err)
 	}
-	change := func(f func(p *position)) string {
+	change := func(f func(p *consistencytoken.Position)) string {
 		q := p
 		f(&q)
-		return q.text()
+		return q.String()
 	}
 	for token, want := range map[string]string{
 		"":                                   "MALFORMED_TOKEN",
@@ -190,11 +191,11 @@ func TestTokens_EachMisuseIsNamed(t *testing.T) {
 		good + "A":                           "MALFORMED_TOKEN",
 		strings.Repeat(good, 10):             "MALFORMED_TOKEN",
 		other.touch("doc:a#viewer@user:ann"): "FOREIGN_TOKEN",
-		change(func(p *position) { p.incarnation++ }):       "OLD_INCARNATION",
-		change(func(p *position) { p.tenant++ }):            "OTHER_TENANT",
-		change(func(p *position) { p.revision += 1000 }):    "TOKEN_AHEAD",
-		change(func(p *position) { p.revision = p.tenant }): "NO_SCHEMA",
-		change(func(p *position) { p.revision = 0 }):        "MALFORMED_TOKEN",
+		change(func(p *consistencytoken.Position) { p.Incarnation++ }):       "OLD_INCARNATION",
+		change(func(p *consistencytoken.Position) { p.Tenant++ }):            "OTHER_TENANT",
+		change(func(p *consistencytoken.Position) { p.Revision += 1000 }):    "TOKEN_AHEAD",
+		change(func(p *consistencytoken.Position) { p.Revision = p.Tenant }): "NO_SCHEMA",
+		change(func(p *consistencytoken.Position) { p.Revision = 0 }):        "MALFORMED_TOKEN",
 	} {
 		r := ask("doc:a", "view", "user:ann")
 		r.Consistency = Consistency{Exactly, token}
@@ -202,11 +203,11 @@ func TestTokens_EachMisuseIsNamed(t *testing.T) {
 			t.Errorf("%.40q: %s, want %s", token, got, want)
 		}
 	}
-	if _, err := w.node.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.revision + 1}); err != nil {
+	if _, err := w.node.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.Revision + 1}); err != nil {
 		t.Fatal(err)
 	}
 	w.touch("doc:a#viewer@user:bob")
-	if _, err := w.node.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.revision + 1}); err != nil {
+	if _, err := w.node.Propose(t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.Revision + 1}); err != nil {
 		t.Fatal(err)
 	}
 	r := ask("doc:a", "view", "user:ann")
@@ -527,10 +528,10 @@ func TestBatchCheck_ItemsFailIndependently(t *testing.T) {
 }
 
 func FuzzParseToken(f *testing.F) {
-	f.Add(position{store.ClusterDigest("x"), 1, 2, 3}.text())
+	f.Add(consistencytoken.Position{Cluster: store.ClusterDigest("x"), Incarnation: 1, Tenant: 2, Revision: 3}.String())
 	f.Fuzz(func(t *testing.T, s string) {
-		if p, err := parseToken(s); err == nil && p.text() != s {
-			t.Fatalf("%q is read as %+v, which is %q", s, p, p.text())
+		if p, err := consistencytoken.Parse(s); err == nil && p.String() != s {
+			t.Fatalf("%q is read as %+v, which is %q", s, p, p.String())
 		}
 	})
 }

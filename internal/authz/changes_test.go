@@ -9,6 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -24,8 +25,8 @@ func (w *world) changes(ctx context.Context, r ChangesRequest) (texts []string, 
 }
 
 func (w *world) forgetHistory(token string) {
-	p, _ := parseToken(token)
-	if _, err := w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.revision}); err != nil {
+	p, _ := consistencytoken.Parse(token)
+	if _, err := w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: p.Revision}); err != nil {
 		w.t.Fatal(err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -117,7 +118,7 @@ func (s *Service) catchUp(ctx context.Context) error {
 const tokenField = "consistency.token"
 
 func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency) (store.View, error) {
-	p, err := parseToken(c.Token)
+	p, err := consistencytoken.Parse(c.Token)
 	if err != nil {
 		return store.View{}, malformedToken(tokenField, c.Token)
 	}
@@ -127,7 +128,7 @@ func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency)
 		}
 		return store.View{}, err
 	}
-	at := p.revision
+	at := p.Revision
 	if c.Level == AtLeast {
 		if err := s.checkAge(ctx); err != nil {
 			return store.View{}, err
@@ -138,7 +139,7 @@ func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency)
 	switch {
 	case err != nil:
 		return v, s.viewError(err)
-	case v.Incarnation() != p.tenant: // deleted and created again during the wait
+	case v.Incarnation() != p.Tenant: // deleted and created again during the wait
 		return v, otherTenant(tokenField, c.Token)
 	}
 	return v, nil
@@ -148,13 +149,13 @@ func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency)
 // to this cluster and tenant. It fails immediately if the cluster has not committed
 // the revision. The order matters: a node that lags may not know the tenant or the
 // restore yet, so it must not refuse the token before.
-func (s *Service) awaitToken(ctx context.Context, p position, tenant, field, token string) error {
+func (s *Service) awaitToken(ctx context.Context, p consistencytoken.Position, tenant, field, token string) error {
 	if !s.node.Ready() {
 		return notReady()
 	}
 	digest, incarnation := s.clusterIncarnation()
-	if p.cluster == digest && p.incarnation >= incarnation && p.revision > s.node.Store().Revision() && !faulty.NoWait {
-		if err := s.awaitRevision(ctx, p.revision); err != nil {
+	if p.Cluster == digest && p.Incarnation >= incarnation && p.Revision > s.node.Store().Revision() && !faulty.NoWait {
+		if err := s.awaitRevision(ctx, p.Revision); err != nil {
 			return nodeError(err)
 		}
 	}
@@ -166,12 +167,12 @@ func (s *Service) awaitToken(ctx context.Context, p position, tenant, field, tok
 
 // checkCluster checks that p belongs to this cluster and was issued after the last
 // restore.
-func (s *Service) checkCluster(p position, field, token string) error {
+func (s *Service) checkCluster(p consistencytoken.Position, field, token string) error {
 	switch digest, incarnation := s.clusterIncarnation(); {
-	case p.cluster != digest:
+	case p.Cluster != digest:
 		return &Error{Code: Invalid, Reason: "FOREIGN_TOKEN", Field: field, Value: token,
 			Message: "the token belongs to another cluster, or is from before a restore", Fix: "use a token from this cluster"}
-	case p.incarnation != incarnation:
+	case p.Incarnation != incarnation:
 		return &Error{Code: Invalid, Reason: "OLD_INCARNATION", Field: field, Value: token,
 			Message: "the token is from before this cluster was recovered", Fix: "read again and use the token of that response"}
 	}
@@ -179,14 +180,14 @@ func (s *Service) checkCluster(p position, field, token string) error {
 }
 
 // checkTenant checks that p belongs to the current incarnation of the tenant.
-func (s *Service) checkTenant(p position, tenant, field, token string) error {
+func (s *Service) checkTenant(p consistencytoken.Position, tenant, field, token string) error {
 	info, ok := s.node.Store().Tenant(tenant)
 	switch {
 	case !ok:
 		return s.unknownTenant(tenant)
-	case info.Incarnation != p.tenant:
+	case info.Incarnation != p.Tenant:
 		return otherTenant(field, token)
-	case p.revision < p.tenant: // cannot have been issued
+	case p.Revision < p.Tenant: // cannot have been issued
 		return malformedToken(field, token)
 	}
 	return nil
@@ -205,8 +206,8 @@ func otherTenant(field, token string) *Error {
 // issuedToken caches the token of the newest revision. Questions between two writes
 // share it.
 type issuedToken struct {
-	position
-	text string
+	position consistencytoken.Position
+	text     string
 }
 
 // token returns the token of v's revision.
@@ -216,12 +217,12 @@ func (s *Service) token(v store.View) string {
 
 func (s *Service) tokenAt(tenant, rev uint64) string {
 	digest, incarnation := s.clusterIncarnation()
-	p := position{digest, incarnation, tenant, rev}
+	p := consistencytoken.Position{Cluster: digest, Incarnation: incarnation, Tenant: tenant, Revision: rev}
 	slot := &s.issued[tenant%uint64(len(s.issued))]
 	if last := slot.Load(); last != nil && last.position == p {
 		return last.text
 	}
-	next := &issuedToken{p, p.text()}
+	next := &issuedToken{p, p.String()}
 	slot.Store(next)
 	return next.text
 }

@@ -12,6 +12,7 @@ import (
 	"hash"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -24,7 +25,7 @@ const (
 	macBytes     = 16
 )
 
-// A cursor is the position where an answer ended: request, view, time, and place in
+// A cursor is the position where an answer ended: request, view, time, and offset in
 // the result. Its text is authenticated with the cluster's secret, so clients cannot
 // forge it and the place needs no validation.
 type cursor struct {
@@ -175,8 +176,8 @@ func (s *Service) resume(ctx context.Context, tenant string, c Consistency, from
 	case cur.incarnation < incarnation:
 		return cursorError("OLD_INCARNATION", from, "the cursor is from before this cluster was restored", "start again without a cursor")
 	}
-	at := position{incarnation: cur.incarnation, tenant: cur.tenant, revision: cur.revision}
-	at.cluster, _ = s.clusterIncarnation()
+	at := consistencytoken.Position{Incarnation: cur.incarnation, Tenant: cur.tenant, Revision: cur.revision}
+	at.Cluster, _ = s.clusterIncarnation()
 	if err := s.awaitToken(ctx, at, name, "cursor", from); err != nil {
 		return err
 	}

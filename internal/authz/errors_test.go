@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 )
 
 // Errors in normal operation, such as a lost leader, are never INTERNAL.
@@ -43,13 +44,13 @@ func TestWatch_ReportsWhyItsContextEnded(t *testing.T) {
 		cancel(going)
 		return ctx, func(error) {}
 	}}), t}
-	p, err := parseToken(w.touch("doc:a#viewer@user:ann"))
+	p, err := consistencytoken.Parse(w.touch("doc:a#viewer@user:ann"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.revision += 10
+	p.Revision += 10
 	for range 100 {
-		_, err = stopping.Watch(t.Context(), WatchRequest{From: p.text()})
+		_, err = stopping.Watch(t.Context(), WatchRequest{From: p.String()})
 		if reasonOf(t, err) != "TOKEN_AHEAD" { // the node had already answered
 			break
 		}

@@ -118,7 +118,7 @@ func (s *Service) list(ctx context.Context, tenant string, c Consistency, from s
 	}
 	at, n := binary.Uvarint(p.position)
 	if n != len(p.position) || n <= 0 {
-		return nil, internal(fmt.Errorf("cursor of a list has place %x", p.position))
+		return nil, internal(fmt.Errorf("cursor of a list has position %x", p.position))
 	}
 	l.at = at
 	return l, nil

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -24,14 +25,14 @@ const (
 
 // provenanceOf returns how p relates to the tenant at v. The tenant's own predecessors come
 // first: it may have been restored from another archive than the cluster.
-func provenanceOf(data *store.Store, v store.View, p position) provenance {
+func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) provenance {
 	result := unrelated
-	if p.revision < p.tenant { // cannot have been issued
+	if p.Revision < p.Tenant { // cannot have been issued
 		return result
 	}
 	for q := range v.Predecessors() {
-		if q.Cluster == p.cluster && q.Incarnation == p.incarnation && q.Tenant == p.tenant {
-			if p.revision <= q.Revision {
+		if q.Cluster == p.Cluster && q.Incarnation == p.Incarnation && q.Tenant == p.Tenant {
+			if p.Revision <= q.Revision {
 				return contained
 			}
 			result = lost
@@ -43,10 +44,10 @@ func provenanceOf(data *store.Store, v store.View, p position) provenance {
 	}
 	for q := range system.Predecessors() {
 		switch {
-		case q.Cluster != p.cluster || q.Incarnation != p.incarnation:
-		case p.revision > q.Revision:
+		case q.Cluster != p.Cluster || q.Incarnation != p.Incarnation:
+		case p.Revision > q.Revision:
 			result = lost
-		case p.tenant == v.Incarnation():
+		case p.Tenant == v.Incarnation():
 			return contained
 		default:
 			return ofOtherTenant
@@ -56,9 +57,9 @@ func provenanceOf(data *store.Store, v store.View, p position) provenance {
 }
 
 // viewAfterRestore returns a view for AtLeast with a token that awaitToken has refused.
-func (s *Service) viewAfterRestore(ctx context.Context, tenant, token string, p position, refused error) (store.View, error) {
+func (s *Service) viewAfterRestore(ctx context.Context, tenant, token string, p consistencytoken.Position, refused error) (store.View, error) {
 	digest, incarnation := s.clusterIncarnation()
-	isOwn := p.cluster == digest && p.incarnation == incarnation
+	isOwn := p.Cluster == digest && p.Incarnation == incarnation
 	if !s.node.Ready() || ctx.Err() != nil || isOwn && !hasReason(refused, "OTHER_TENANT") {
 		return store.View{}, refused
 	}
@@ -82,7 +83,7 @@ func (s *Service) viewAfterRestore(ctx context.Context, tenant, token string, p 
 		return store.View{}, refused
 	}
 	reason := "OLD_INCARNATION"
-	if p.cluster != digest {
+	if p.Cluster != digest {
 		reason = "FOREIGN_TOKEN"
 	}
 	return store.View{}, &Error{Code: Invalid, Reason: reason, Field: tokenField, Value: token,
@@ -114,7 +115,7 @@ func NewestTokens(data *store.Store, v store.View) []string {
 			q.Tenant = v.Incarnation()
 		}
 		if q.Tenant <= q.Revision { // otherwise, the tenant was created later
-			tokens = append(tokens, position{q.Cluster, q.Incarnation, q.Tenant, q.Revision}.text())
+			tokens = append(tokens, consistencytoken.Position{Cluster: q.Cluster, Incarnation: q.Incarnation, Tenant: q.Tenant, Revision: q.Revision}.String())
 		}
 	}
 	return tokens[max(len(tokens)-store.MaxPredecessors, 0):]
@@ -127,11 +128,11 @@ func predecessorsOf(tokens []string) (record []byte, err error) {
 			Message: fmt.Sprintf("%d tokens; the limit is %d", len(tokens), store.MaxPredecessors), Fix: "omit the oldest ones"}
 	}
 	for i, token := range tokens {
-		p, err := parseToken(token)
-		if err != nil || p.tenant == 0 {
+		p, err := consistencytoken.Parse(token)
+		if err != nil || p.Tenant == 0 {
 			return nil, malformedToken(fmt.Sprintf("tokens[%d]", i), token)
 		}
-		record = store.AppendPredecessor(record, store.Predecessor{Cluster: p.cluster, Incarnation: p.incarnation, Tenant: p.tenant, Revision: p.revision})
+		record = store.AppendPredecessor(record, store.Predecessor{Cluster: p.Cluster, Incarnation: p.Incarnation, Tenant: p.Tenant, Revision: p.Revision})
 	}
 	return record, nil
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -247,7 +248,7 @@ func (c *ReplicaStream) token() string {
 // than that of the data: after a restore, no replica may resume from it.
 func (s *Service) replicaToken(key snapshotKey, at uint64) string {
 	digest, _ := s.clusterIncarnation()
-	return position{digest, key.cluster, key.incarnation, at}.text()
+	return consistencytoken.Position{Cluster: digest, Incarnation: key.cluster, Tenant: key.incarnation, Revision: at}.String()
 }
 
 // needsMoreTypes reports whether the permissions need further types since a change of the schema.

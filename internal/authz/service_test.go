@@ -11,6 +11,7 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -23,26 +24,26 @@ func TestToken_AheadOfTheNodeIsNotAnUnknownTenant(t *testing.T) {
 	w := newWorld(t)
 	digest, current := w.clusterIncarnation()
 	ahead := w.node.Store().Revision() + 10
-	later := position{digest, current, ahead, ahead}
-	reborn := position{digest, current + 1, w.incarnation(), ahead}
+	later := consistencytoken.Position{Cluster: digest, Incarnation: current, Tenant: ahead, Revision: ahead}
+	reborn := consistencytoken.Position{Cluster: digest, Incarnation: current + 1, Tenant: w.incarnation(), Revision: ahead}
 	r := ask("doc:a", "view", "user:ann")
 	for _, level := range []Level{AtLeast, Exactly} {
-		r.Tenant, r.Consistency = "new", Consistency{level, later.text()}
+		r.Tenant, r.Consistency = "new", Consistency{level, later.String()}
 		if got := w.decide(r); got != "TOKEN_AHEAD" {
 			t.Errorf("level %d, a tenant created later: %s", level, got)
 		}
-		r.Tenant, r.Consistency = "", Consistency{level, reborn.text()}
+		r.Tenant, r.Consistency = "", Consistency{level, reborn.String()}
 		if got := w.decide(r); got != "TOKEN_AHEAD" {
 			t.Errorf("level %d, a later life: %s", level, got)
 		}
 	}
-	_, err := w.Watch(t.Context(), WatchRequest{Tenant: "new", From: later.text()})
+	_, err := w.Watch(t.Context(), WatchRequest{Tenant: "new", From: later.String()})
 	if got := reasonOf(t, err); got != "TOKEN_AHEAD" {
 		t.Errorf("watch: %s", got)
 	}
 	_, err = w.Write(t.Context(), ann, WriteRequest{
 		Updates:       updates(t, Touch, "doc:a#viewer@user:ann"),
-		Preconditions: []Precondition{{Kind: SchemaUnchanged, Since: reborn.text()}},
+		Preconditions: []Precondition{{Kind: SchemaUnchanged, Since: reborn.String()}},
 	})
 	if got := reasonOf(t, err); got != "TOKEN_AHEAD" {
 		t.Errorf("precondition: %s", got)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -69,8 +70,8 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 		if w.at, err = s.since(ctx, name, r.From, "from"); err != nil {
 			return nil, err
 		}
-		p, _ := parseToken(r.From)
-		w.incarnation = p.tenant
+		p, _ := consistencytoken.Parse(r.From)
+		w.incarnation = p.Tenant
 	}
 	_, w.clusterIncarnation = s.clusterIncarnation()
 	w.next = w.at

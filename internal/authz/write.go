@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -273,11 +274,11 @@ func preconditions(in []Precondition) ([]store.Precondition, error) {
 			return nil, internal(fmt.Errorf("precondition kind %d", p.Kind))
 		}
 		if p.isSince() {
-			at, err := parseToken(p.Since)
+			at, err := consistencytoken.Parse(p.Since)
 			if err != nil {
 				return nil, malformedToken(fmt.Sprintf("preconditions[%d].since", i), p.Since)
 			}
-			sp.Since = at.revision
+			sp.Since = at.Revision
 		}
 		out = append(out, sp)
 	}
@@ -306,11 +307,11 @@ func (s *Service) validatePreconditions(ctx context.Context, g *graph.Graph, ten
 // since returns the revision of a precondition's token. It refuses revisions that
 // the cluster has not reached, because such a condition would always hold.
 func (s *Service) since(ctx context.Context, tenant, token, field string) (uint64, error) {
-	p, err := parseToken(token)
+	p, err := consistencytoken.Parse(token)
 	if err != nil {
 		return 0, malformedToken(field, token)
 	}
-	return p.revision, s.awaitToken(ctx, p, tenant, field, token)
+	return p.Revision, s.awaitToken(ctx, p, tenant, field, token)
 }
 
 func proposeError(err error) *Error {

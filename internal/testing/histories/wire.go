@@ -3,10 +3,7 @@
 package histories
 
 import (
-	"encoding/base64"
-	"encoding/binary"
 	"fmt"
-	"strings"
 	"time"
 
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
@@ -14,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -21,20 +19,11 @@ import (
 // revisionOf returns the revision in a token. Tokens are opaque to clients; the
 // harness decodes them because revisions order everything.
 func revisionOf(token string) (uint64, error) {
-	raw, err := base64.RawURLEncoding.DecodeString(strings.TrimPrefix(token, "pt1_"))
-	if err != nil || len(raw) < 16 {
-		return 0, fmt.Errorf("token %q cannot be read", token)
+	p, err := consistencytoken.Parse(token)
+	if err != nil {
+		return 0, fmt.Errorf("parse %q: %w", token, err)
 	}
-	raw = raw[16:]
-	var fields [3]uint64 // incarnation, tenant, revision
-	for i := range fields {
-		v, n := binary.Uvarint(raw)
-		if n <= 0 {
-			return 0, fmt.Errorf("token %q cannot be read", token)
-		}
-		fields[i], raw = v, raw[n:]
-	}
-	return fields[2], nil
+	return p.Revision, nil
 }
 
 func consistency(l level, token string) *pb.Consistency {

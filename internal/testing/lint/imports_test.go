@@ -38,7 +38,7 @@ var plan = []row{
 	{"internal/iam/iamfile", 5, []string{"internal/iam"}}, // for cmd
 	{"internal/iam", 5, []string{"internal/audit", "internal/authz", "tuple", "internal/oidc"}},
 	// Neither cluster nor backup: services with a replica contain no Raft and no S3 client.
-	{"internal/authz", 4, []string{"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple", "internal/system/throttle"}},
+	{"internal/authz", 4, []string{"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple", "internal/consistencytoken", "internal/system/throttle"}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
 	{"cluster/member", 3, []string{"store"}}, // what members of a cluster say about themselves
 	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system/descriptors"}},
@@ -53,9 +53,10 @@ var plan = []row{
 	{"tuple", 0, nil},
 	{"client/pembatest", 9, []string{everything}}, // for tests of applications
 	{"client/replica", 9, []string{"internal/authz", "check", "client", "store", "tuple", "internal/system/stripe"}},
-	{"client", 1, []string{"proto", "tuple"}},
+	{"client", 1, []string{"proto", "tuple", "internal/consistencytoken", "internal/system"}},
 	{"proto", 0, nil},
 	{"internal/telemetry", 0, nil},
+	{"internal/consistencytoken", 0, nil},
 	{"internal/oidc", 0, nil},
 	{"internal/system", 0, nil},
 	{"internal/openapi", 1, []string{"proto"}}, // a generator
