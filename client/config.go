@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/proto/codec"
 )
 
@@ -83,7 +84,7 @@ func (c Config) withDefaults() (Config, error) {
 		if err != nil || port == "" {
 			return c, fmt.Errorf("config: address %q: expected HOST:PORT, for example 127.0.0.1:50051", addr)
 		}
-		if c.Key != "" && c.TLS == nil && !c.Insecure && !isLoopback(host) {
+		if c.Key != "" && c.TLS == nil && !c.Insecure && !system.IsLoopback(host) {
 			return c, fmt.Errorf("config: address %s: refusing to send the key without TLS to a non-loopback address; set TLS, or Insecure to allow it", addr)
 		}
 	}
@@ -91,11 +92,6 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("config: timeout %v is negative", c.Timeout)
 	}
 	return c, nil
-}
-
-func isLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
 }
 
 func (c Config) dialOptions() []grpc.DialOption {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -191,11 +192,7 @@ func isUnspecified(addr string) bool {
 
 func isLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return false
-	}
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
+	return err == nil && system.IsLoopback(host)
 }
 
 func (c *Config) raftConfig() *raft.Config {

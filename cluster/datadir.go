@@ -7,6 +7,8 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/system"
 )
 
 // dataDir is the data directory of one node, locked while open:
@@ -83,32 +85,10 @@ func (d *dataDir) Load() ([]byte, error) {
 
 // Save replaces node.json durably.
 func (d *dataDir) Save(text []byte) error {
-	tmp := d.file("node.json.tmp")
-	if err := writeSynced(tmp, text); err != nil {
+	if err := system.WriteFileAtomic(d.file("node.json"), text, time.Time{}); err != nil {
 		return fmt.Errorf("write identity: %w", err)
 	}
-	if err := os.Rename(tmp, d.file("node.json")); err != nil {
-		return fmt.Errorf("write identity: %w", err)
-	}
-	return syncDir(d.path)
-}
-
-func writeSynced(name string, data []byte) error {
-	f, err := os.OpenFile(name, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	return errors.Join(err, f.Sync(), f.Close())
-}
-
-// syncDir makes the directory's entries durable.
-func syncDir(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return nil
 }
 
 // newSecret returns a random secret for a new cluster; see store.Store.Secret.

@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
@@ -97,7 +98,7 @@ func (d *disk) openFiles(cfg *Config) error {
 	if err := d.ensureDiskID(); err != nil {
 		return err
 	}
-	if err := syncDir(d.dir.path); err != nil {
+	if err := system.SyncDir(d.dir.path); err != nil {
 		return err
 	}
 	return d.checkLog()

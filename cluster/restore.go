@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/internal/system"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -227,17 +228,17 @@ func (d *dataDir) removeRestored() error {
 // publish moves the complete files to their places.
 func (d *dataDir) publish() error {
 	for _, name := range stateFiles {
-		if err := syncDir(d.path); err != nil {
+		if err := system.SyncDir(d.path); err != nil {
 			return err
 		}
 		if err := os.Rename(filepath.Join(d.file(stagingDir), name), d.file(name)); err != nil {
 			return err
 		}
 	}
-	if err := syncDir(d.path); err != nil {
+	if err := system.SyncDir(d.path); err != nil {
 		return err
 	}
-	return errors.Join(syncDir(filepath.Dir(d.path)), os.RemoveAll(d.file(stagingDir)))
+	return errors.Join(system.SyncDir(filepath.Dir(d.path)), os.RemoveAll(d.file(stagingDir)))
 }
 
 // writeState creates the files of a node that is the only member of the cluster of s.

@@ -11,11 +11,13 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/system"
 )
 
 // snapshotStore is Raft's snapshot store, but stricter. If Raft cannot read a
@@ -134,10 +136,7 @@ func writeMetaChecksum(dir string) error {
 	if err != nil {
 		return err
 	}
-	if err := writeSynced(filepath.Join(dir, checksumFile), []byte(metaChecksum(meta))); err != nil {
-		return err
-	}
-	return syncDir(dir)
+	return system.WriteFileAtomic(filepath.Join(dir, checksumFile), []byte(metaChecksum(meta)), time.Time{})
 }
 
 const snapshotFix = "if there is a newer snapshot, move the directory of this one away; otherwise " + corruptFix

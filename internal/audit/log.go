@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/system"
 )
 
 const (
@@ -253,7 +255,7 @@ func (l *log) writeNewest(s *segment, data []byte, sync bool) (err error) {
 	if err := l.file.Sync(); err != nil {
 		return err
 	}
-	return syncDir(l.dir)
+	return system.SyncDir(l.dir)
 }
 
 // seal replaces the file of a full segment by a compressed one.
@@ -283,7 +285,7 @@ func (l *log) store(s *segment) (*segment, error) {
 	if s.last.IsZero() {
 		packed.last = l.Now()
 	}
-	return packed, writeFile(l.sealedName(packed), text, packed.last)
+	return packed, system.WriteFileAtomic(l.sealedName(packed), text, packed.last)
 }
 
 // insert fills a gap, or a part of one.

@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/system"
 )
 
 // directory is a Place in the file system. Its files belong to their owner only, because they
@@ -39,17 +41,17 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 	if err := write(f); err != nil {
 		return err
 	}
-	if err := errors.Join(context.Cause(ctx), f.Sync(), f.Close()); err != nil {
+	if err := errors.Join(context.Cause(ctx), f.Sync()); err != nil { // now, so that little time passes between Lstat and the rename
 		return err
 	}
 	// A hard link could not replace a file that appears now, but some shared file systems have none.
 	if _, err := os.Lstat(d.Path(name)); !errors.Is(err, os.ErrNotExist) {
 		return cmp.Or(err, errors.New("the file exists and is not overwritten"))
 	}
-	if err := os.Rename(f.Name(), d.Path(name)); err != nil {
+	if err := system.CommitFile(f, d.Path(name)); err != nil {
 		return err
 	}
-	return d.sync()
+	return system.SyncDir(string(d))
 }
 
 // removeAbandoned removes what crashed processes have left. Otherwise, it would fill the disk in time.
@@ -63,15 +65,6 @@ func (d directory) removeAbandoned() {
 			_ = os.Remove(d.Path(e.Name())) // the next backup tries again
 		}
 	}
-}
-
-// sync makes new and removed names durable.
-func (d directory) sync() error {
-	f, err := os.Open(string(d))
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 func (d directory) Open(ctx context.Context, name string) (io.ReadCloser, error) {

@@ -1,5 +1,5 @@
-// Package system has what the server and the command line client share: reading files of
-// certificates and keys, and short errors of files and sockets.
+// Package system has small helpers for files and sockets: atomic writes, certificates and keys,
+// loopback addresses, and short errors.
 package system
 
 import (

@@ -41,9 +41,9 @@ var plan = []row{
 	{"internal/authz", 4, []string{"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple", "internal/consistencytoken", "internal/system/throttle"}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
 	{"cluster/member", 3, []string{"store"}}, // what members of a cluster say about themselves
-	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system/descriptors"}},
+	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system"}},
 	{"internal/validationfile", 3, []string{"graph", "schema", "store", "tuple"}},
-	{"internal/audit", 2, []string{"store", "tuple"}},
+	{"internal/audit", 2, []string{"store", "tuple", "internal/system"}},
 	{"internal/backup", 2, []string{"store", "internal/system"}},
 	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}}, // who gains and loses access by a schema
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}}, // explanations in a few lines

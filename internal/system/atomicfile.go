@@ -1,0 +1,47 @@
+package system
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"time"
+)
+
+// WriteFileAtomic durably creates or replaces a file that only its owner may read. After a crash,
+// name has the old or the new content, and name+".tmp" may exist. A zero modTime means now.
+func WriteFileAtomic(name string, data []byte, modTime time.Time) error {
+	f, err := os.OpenFile(name+".tmp", os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(data); err == nil && !modTime.IsZero() {
+		err = os.Chtimes(f.Name(), modTime, modTime)
+	}
+	if err == nil {
+		err = CommitFile(f, name)
+	}
+	if err != nil {
+		f.Close()
+		os.Remove(f.Name())
+		return err
+	}
+	return SyncDir(filepath.Dir(name))
+}
+
+// CommitFile flushes a temporary file to disk, closes it and renames it to name, which must be in
+// the same directory. The new name is durable only after SyncDir.
+func CommitFile(temporary *os.File, name string) error {
+	if err := errors.Join(temporary.Sync(), temporary.Close()); err != nil {
+		return err
+	}
+	return os.Rename(temporary.Name(), name)
+}
+
+// SyncDir makes a directory's entries durable.
+func SyncDir(path string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
