@@ -5,9 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -154,22 +152,16 @@ func (c *keyCache) fetch(i *issuer) {
 func (c *keyCache) download(ctx context.Context, from source) ([]jose.JSONWebKey, error) {
 	keySet := from.url
 	if !from.isKeySet {
-		var config struct {
-			Issuer string `json:"issuer"`
-			Keys   string `json:"jwks_uri"`
-		}
-		if err := c.get(ctx, strings.TrimSuffix(from.url, "/")+"/.well-known/openid-configuration", &config); err != nil {
+		config, err := discover(ctx, c.client, c.checkURL, from.url)
+		if err != nil {
 			return nil, err
 		}
-		if config.Issuer != from.url {
-			return nil, fmt.Errorf("its configuration names the issuer %q", config.Issuer)
-		}
-		keySet = config.Keys
+		keySet = config.KeySetURL
 	}
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if err := c.get(ctx, keySet, &set); err != nil {
+	if err := getJSON(ctx, c.client, c.checkURL, keySet, &set); err != nil {
 		return nil, err
 	}
 	if len(set.Keys) > maxKeys {
@@ -189,32 +181,4 @@ func (c *keyCache) download(ctx context.Context, from source) ([]jose.JSONWebKey
 	return keys, nil
 }
 
-func (c *keyCache) get(ctx context.Context, url string, into any) error {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return err
-	}
-	if err := checkURL(r, c.allowed); err != nil {
-		return err
-	}
-	r.Header.Set("Accept", "application/json")
-	reply, err := c.client.Do(r)
-	if err != nil {
-		return err
-	}
-	defer reply.Body.Close()
-	if reply.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET %s: %s", r.URL.Redacted(), reply.Status)
-	}
-	data, err := io.ReadAll(io.LimitReader(reply.Body, maxReply+1))
-	if err != nil {
-		return fmt.Errorf("GET %s: %w", r.URL.Redacted(), err)
-	}
-	if len(data) > maxReply {
-		return fmt.Errorf("GET %s: the reply has more than %d bytes", r.URL.Redacted(), maxReply)
-	}
-	if err := json.Unmarshal(data, into); err != nil {
-		return fmt.Errorf("GET %s: %w", r.URL.Redacted(), err)
-	}
-	return nil
-}
+func (c *keyCache) checkURL(r *http.Request) error { return checkURL(r, c.allowed) }

@@ -1,0 +1,67 @@
+package oidc
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+)
+
+// Metadata is the configuration that an issuer publishes.
+type Metadata struct {
+	Issuer        string `json:"issuer"`
+	KeySetURL     string `json:"jwks_uri"`
+	AuthURL       string `json:"authorization_endpoint"`
+	TokenURL      string `json:"token_endpoint"`
+	DeviceAuthURL string `json:"device_authorization_endpoint"`
+}
+
+// Discover reads the configuration of an issuer (OpenID Connect Discovery 1.0, section 4). It is
+// for clients: unlike a Verifier, it connects to any address.
+func Discover(ctx context.Context, client *http.Client, issuer string) (Metadata, error) {
+	return discover(ctx, client, func(*http.Request) error { return nil }, issuer)
+}
+
+func discover(ctx context.Context, client *http.Client, check func(*http.Request) error, issuer string) (Metadata, error) {
+	var m Metadata
+	if err := getJSON(ctx, client, check, strings.TrimSuffix(issuer, "/")+"/.well-known/openid-configuration", &m); err != nil {
+		return Metadata{}, err
+	}
+	if m.Issuer != issuer {
+		return Metadata{}, fmt.Errorf("its configuration names the issuer %q", m.Issuer)
+	}
+	return m, nil
+}
+
+// getJSON reads a JSON document of limited size, unless check refuses the request.
+func getJSON(ctx context.Context, client *http.Client, check func(*http.Request) error, url string, into any) error {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	if err := check(r); err != nil {
+		return err
+	}
+	r.Header.Set("Accept", "application/json")
+	reply, err := client.Do(r)
+	if err != nil {
+		return err
+	}
+	defer reply.Body.Close()
+	if reply.StatusCode != http.StatusOK {
+		return fmt.Errorf("GET %s: %s", r.URL.Redacted(), reply.Status)
+	}
+	data, err := io.ReadAll(io.LimitReader(reply.Body, maxReply+1))
+	if err != nil {
+		return fmt.Errorf("GET %s: %w", r.URL.Redacted(), err)
+	}
+	if len(data) > maxReply {
+		return fmt.Errorf("GET %s: the reply has more than %d bytes", r.URL.Redacted(), maxReply)
+	}
+	if err := json.Unmarshal(data, into); err != nil {
+		return fmt.Errorf("GET %s: %w", r.URL.Redacted(), err)
+	}
+	return nil
+}
