@@ -162,6 +162,9 @@ func (l *layer) start(ctx context.Context) error {
 	if l.Service == nil {
 		return nil
 	}
+	if err := insist(ctx, func() error { return l.CheckMigrations(ctx) }); err != nil {
+		return err
+	}
 	if l.old != nil {
 		if err := insist(ctx, func() error { return l.Reseal(ctx, l.old) }); err != nil {
 			return fmt.Errorf("encrypt the IAM secrets with the new master key: %w", err)

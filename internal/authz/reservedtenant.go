@@ -207,8 +207,8 @@ type ReservedWrite struct {
 	Records []RecordUpdate
 	Require []Requirement
 
-	Counts []Count // need feature level 4
-	Event  []byte  // for the audit trail; lost below feature level 4
+	Counts []Count
+	Event  []byte // for the audit trail
 
 	// Reserved lets the write use the memory reserve of a full store. Set it only
 	// for writes that remove access or data.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -20,8 +19,6 @@ const (
 	// restoreRecord is the key of the record that holds RestoreRequest.Source. It stays in
 	// the restored tenant, so that FinishRestore can be repeated.
 	restoreRecord = "restore"
-	// restoreLevel is the feature level that added store.KindOpenTenant.
-	restoreLevel = 4
 	// maxRestoring is the maximum number of tenants that Restoring returns.
 	maxRestoring = 100
 )
@@ -44,8 +41,6 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 	case r.Source == "" || !validImportID(r.Source):
 		return &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "source", Value: r.Source,
 			Message: "invalid source", Fix: fmt.Sprintf("use 1 to %d letters, digits, '-', '_', '.' and ':'", maxImportID)}
-	case s.node.FeatureLevel() < restoreLevel:
-		return nodeError(member.ErrLevel)
 	}
 	records := []store.RecordUpdate{{Key: restoreRecord, Value: []byte(r.Source)}}
 	if len(r.Tokens) > 0 {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -267,14 +266,5 @@ func TestRestore_ByACallerWithSomeTenants(t *testing.T) {
 		if _, err := w.FinishRestore(ctx, ann, RestoreEnd{Tenant: "old", Source: "s1"}); err != nil {
 			t.Errorf("finish with tenants=%s: %v", tenants, err)
 		}
-	}
-}
-
-// Members of older versions cannot read the command that opens the tenant.
-func TestRestore_NeedsALevel(t *testing.T) {
-	w := newWorldOf(t, cluster.Config{Level: restoreLevel - 1})
-	err := w.BeginRestore(t.Context(), ann, RestoreRequest{Tenant: "old", Source: "s1"})
-	if err == nil || reasonOf(t, err) != "LEVEL" {
-		t.Error(err)
 	}
 }

@@ -50,9 +50,6 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 	}
 	id, secret := credential.NewID(accessKeyPrefix), credential.NewAccessSecret()
 	op, err := s.change(ctx, call, "CreateAccessKey", "Create access key", func(c *change) error {
-		if err := s.mustSupportCredentials(); err != nil {
-			return err
-		}
 		a, err := c.keyAccount(accountID, "iam.accessKeys.create")
 		if err != nil {
 			return err

@@ -55,9 +55,6 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (made 
 	secret = credential.NewAPIKey()
 	id, hash := credential.HashedID(apiKeyPrefix, secret)
 	op, err := s.change(ctx, call, "CreateApiKey", "Create API key", func(c *change) error {
-		if err := s.mustSupportCredentials(); err != nil {
-			return err
-		}
 		a, err := c.keyAccount(k.AccountID, "iam.apiKeys.create")
 		if err != nil {
 			return err

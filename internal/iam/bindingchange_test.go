@@ -242,10 +242,10 @@ func TestUpdateBindings_FederationsBelongToOneOrganization(t *testing.T) {
 	w := newTown(t, false)
 	fed := Subject{System, "group:federation:fed:users"}
 	w.refused(w.update(w.admin, w.folder, plus("viewer", fed)), "SUBJECT_NOT_FOUND")
-	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("fed"), Value: []byte("other")})
+	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("fed"), Value: encode(Federation{ID: "fed", OrganizationID: "other"})})
 	w.commit(false)
 	w.refused(w.update(w.admin, w.folder, plus("viewer", fed)), "SUBJECT_NOT_FOUND")
-	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("fed"), Value: []byte("org")})
+	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("fed"), Value: encode(Federation{ID: "fed", OrganizationID: "org"})})
 	joe := w.addUser(User{ID: "joe", Type: FederatedUser, FederationID: "fed", Organizations: []string{"org"}})
 	w.commit(false)
 	w.refused(w.update(w.admin, w.folder, plus("viewer", fed)), "")

@@ -77,9 +77,6 @@ func (w *cascade) deleteLeaf(r Resource) (gone bool, err error) {
 			c.drop(cloudKey(r.ID))
 			c.dropLimits(r)
 			c.release(Resource{OrganizationKind, cloud.OrganizationID}, CloudKind, cloud.Name)
-			if err := c.countCloudLess(cloud.OrganizationID); err != nil {
-				return false, err
-			}
 		}
 	case FolderKind:
 		var f Folder

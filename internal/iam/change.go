@@ -27,7 +27,6 @@ type change struct {
 
 	needed         map[tuple.Key]bool // tuples that are already in write.Require
 	operationBytes int64              // size of the stored operation
-	uncounted      bool               // the commit requires that no change counts resources; see mustCount
 	told           int                // users in c.op that events of earlier commands have named
 }
 

@@ -55,7 +55,7 @@ func (s *Service) CreateCloud(ctx context.Context, call *Call, organizationID st
 		c.add(cloud.resource().below(in))
 		c.add(roleTuple(CloudOwner, cloud.resource(), c.caller.Subject))
 		c.op.Resource, c.op.Parent, c.op.Cloud = cloud.resource(), in, cloud
-		return c.countClouds(organizationID, 1)
+		return nil
 	})
 }
 
@@ -83,27 +83,6 @@ func (c *change) mayCreateCloud(in Resource) error {
 
 // cloudsKey holds the number of clouds in an organization. It is also the usage of a quota.
 func cloudsKey(organizationID string) string { return "clouds/" + organizationID }
-
-// countClouds counts clouds as long as not every change counts what it adds and removes.
-func (c *change) countClouds(organizationID string, more int) error {
-	if c.mustCount() {
-		return nil
-	}
-	var n int
-	_, err := c.load(cloudsKey(organizationID), &n)
-	c.put(cloudsKey(organizationID), n+more)
-	return err
-}
-
-// countCloudLess is countClouds for a deleted cloud. The count of an organization that is being
-// deleted does not matter, and one command may delete several of its clouds.
-func (c *change) countCloudLess(organizationID string) error {
-	var o Organization
-	if _, err := load(c.view, organizationKey(organizationID), &o); err != nil || o.Status == Deleting {
-		return err
-	}
-	return c.countClouds(organizationID, -1)
-}
 
 // cloud reads a cloud for a change. The caller needs a permission on it.
 func (c *change) cloud(id, permission string) (*Cloud, error) {

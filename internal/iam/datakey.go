@@ -100,9 +100,6 @@ func (c *change) dataKey() (*credential.DataKey, error) {
 	if k, err := c.s.dataKey(c.view); err != nil || k != nil {
 		return k.orNil(), err
 	}
-	if err := c.s.mustSupportCredentials(); err != nil {
-		return nil, err
-	}
 	master, err := c.master()
 	if err != nil {
 		return nil, unavailable(err)

@@ -20,9 +20,6 @@ func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string,
 		if err := c.mustOperate(); err != nil {
 			return err
 		}
-		if err := s.mustSupportCredentials(); err != nil {
-			return err
-		}
 		first := c.op.Resource
 		if id == first.ID {
 			return precondition("FIRST_ORGANIZATION", "the first organization cannot be deleted", "delete its clouds instead")

@@ -109,13 +109,7 @@ func checkMoment(field string, t time.Time) error {
 
 // prepare checks what the caller must be allowed to do at all.
 func (s *Service) prepare(r *eventReader) error {
-	now, err := s.catalogueAt(r.view)
-	if err != nil {
-		return err
-	}
-	if !now.HasPermission(listEvents) { // until all members know it
-		return levelTooLow()
-	}
+	var err error
 	if r.first, err = firstOrganization(r.view); err != nil || r.on == (Resource{}) {
 		return err
 	}

@@ -57,15 +57,11 @@ func (f *Federation) nameID(name string) string {
 	}, name)
 }
 
-// federationAt returns a federation at a view, nil if it does not exist. Earlier versions
-// stored only the ID of its organization.
+// federationAt returns a federation at a view, nil if it does not exist. A record that is not
+// JSON is left over from a federation that had no users when federations became resources.
 func federationAt(v *authz.ReservedView, id string) (*Federation, error) {
-	data, found := v.Record(federationKey(id))
-	if !found {
+	if data, _ := v.Record(federationKey(id)); len(data) == 0 || data[0] != '{' {
 		return nil, nil
-	}
-	if len(data) > 0 && data[0] != '{' {
-		return &Federation{ID: id, OrganizationID: string(data)}, nil
 	}
 	var f Federation
 	_, err := load(v, federationKey(id), &f)
@@ -136,9 +132,6 @@ func (s *Service) CreateFederation(ctx context.Context, call *Call, f Federation
 		return nil, err
 	}
 	return s.change(ctx, call, "CreateFederation", "Create federation", func(c *change) error {
-		if err := s.mustSupportCredentials(); err != nil {
-			return err
-		}
 		in := Resource{OrganizationKind, f.OrganizationID}
 		if _, err := c.activeOrganization(in.ID); err != nil {
 			return err
@@ -201,9 +194,6 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 		return nil, err
 	}
 	return s.change(ctx, call, "UpdateFederation", "Update federation", func(c *change) error {
-		if err := s.mustSupportCredentials(); err != nil {
-			return err
-		}
 		f, err := c.federation(u.ID, "organization-manager.federations.update")
 		if err != nil {
 			return err
@@ -310,21 +300,4 @@ func usersOf(v *authz.ReservedView, f *Federation) func(yield func(Subject) bool
 			}
 		}
 	}
-}
-
-// everyUserOf is usersOf with the users of earlier versions whom convertFederations has yet to
-// add. It reads all federated users of the organization.
-func everyUserOf(v *authz.ReservedView, f *Federation) ([]Subject, error) {
-	var all []Subject
-	in := Resource{OrganizationKind, f.OrganizationID}
-	for t := range v.Tuples(tuple.Filter{Type: resourceType, ID: in.String(), Relation: userRelation, SubjectType: "iam." + string(FederatedUser)}) {
-		var u User
-		if _, err := load(v, userKey(t.Subject.ID), &u); err != nil {
-			return nil, err
-		}
-		if u.FederationID == f.ID {
-			all = append(all, u.Subject())
-		}
-	}
-	return all, nil
 }

@@ -6,8 +6,6 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // newFederation creates a federation of the first organization.
@@ -223,45 +221,4 @@ func TestFederation_NeedsPermissions(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-}
-
-// Earlier versions stored the ID of a federation's organization and nothing else.
-func TestConvertFederations_KeepsIDs(t *testing.T) {
-	w := newTown(t, false)
-	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("old"), Value: []byte("org")})
-	joe := w.addUser(User{ID: "joe", Type: FederatedUser, FederationID: "old", Login: "joe", Organizations: []string{"org"}})
-	w.updates = append(w.updates, authz.Update{Op: authz.Touch, Tuple: userTuple(w.org, joe)})
-	elsewhere := w.addOrganization("elsewhere")
-	w.below(Resource{FederationKind, "old"}, elsewhere) // by a registrar
-	w.put(maintenanceKey, maintenanceRecord{Hour: 1 << 40})
-	w.commit(false)
-	if err := w.maintain(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	f, err := w.Federation(t.Context(), w.as(w.boss), "old")
-	if err != nil || f.ID != "old" || f.OrganizationID != "org" || f.Provider.isSet() {
-		t.Fatal(f, err)
-	}
-	if parent, _ := parentOf(w.now(), f.resource()); parent != w.org {
-		t.Error("it is in", parent)
-	}
-	users, _, err := w.FederationUsers(t.Context(), w.as(w.boss), "old", "", Page{})
-	if err != nil || len(users) != 1 || users[0].ID != "joe" {
-		t.Error(users, err)
-	}
-	_, err = w.Provider(t.Context(), &Call{}, "old")
-	w.refused(err, "NO_IDENTITY_PROVIDER")
-	_, err = w.SetProvider(t.Context(), w.as(w.boss), "old", sso)
-	w.refused(err, "")
-	if _, done := w.now().Record(convertedKey); !done {
-		t.Error("it is not known to be done")
-	}
-
-	// One without users is found when it gets one.
-	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("empty"), Value: []byte("org")})
-	w.commit(false)
-	_, err = w.AddUser(t.Context(), w.as(w.boss), "org", User{Type: FederatedUser, Login: "ann", FederationID: "empty"})
-	w.refused(err, "")
-	_, err = w.Federation(t.Context(), w.as(w.boss), "empty")
-	w.refused(err, "")
 }

@@ -62,9 +62,6 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 	}
 	return s.changeUsers(ctx, call, "AddFederatedUserAccounts", "Add users to federation", "organization-manager.federations.addUserAccounts", federationID, names, usersAdded,
 		func(c *change, f *Federation, some []string) error {
-			if err := s.mustSupportCredentials(); err != nil {
-				return err
-			}
 			if _, err := c.activeOrganization(f.OrganizationID); err != nil {
 				return err
 			}
@@ -286,18 +283,12 @@ func (c *change) joinFederation(u *User, organizationID string) error {
 	switch {
 	case err != nil:
 		return err
-	case f == nil && c.s.mustSupportCredentials() != nil:
-		c.putBytes(federationKey(u.FederationID), []byte(organizationID)) // as earlier versions do
-		return nil
 	case f == nil:
 		return invalid("federation_id", u.FederationID, "there is no such federation", "create it first, or check the ID")
 	case f.OrganizationID != organizationID:
 		return invalid("federation_id", u.FederationID, "the federation belongs to another organization", "use one of this organization")
 	case f.Deleting:
 		return beingDeleted(f.resource())
-	}
-	if c.s.mustSupportCredentials() == nil {
-		c.convertFederation(f) // if it had no users, nothing has done so yet
 	}
 	u.Login = f.nameID(u.Login)
 	return nil

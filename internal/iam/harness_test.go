@@ -14,6 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/oidc"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // keyPair is an authorized key. Tests share a few, because generating one is slow.
@@ -248,9 +249,6 @@ func (s *site) mustHaveCountedRight() {
 	if err != nil {
 		return // not initialized
 	}
-	if s.tenant.FeatureLevel() < quotaLevel {
-		return // nothing is counted
-	}
 	lacks, err := s.uncounted(context.Background(), v)
 	if err != nil {
 		s.t.Fatal(err)
@@ -270,4 +268,31 @@ func (s *site) now() *authz.ReservedView {
 		s.t.Fatal(err)
 	}
 	return v
+}
+
+// uncounted returns by how much each counter is below the number of resources at a view.
+func (s *Service) uncounted(ctx context.Context, v *authz.ReservedView) (map[string]int64, error) {
+	c := s.systemChange(ctx, v)
+	lacks := map[string]int64{}
+	lack := func(key string) {
+		if _, known := lacks[key]; !known {
+			n, _ := numberAt(v, key)
+			lacks[key] = -n
+		}
+	}
+	for t := range v.Tuples(tuple.Filter{Type: resourceType, Relation: parentRelation}) {
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
+		}
+		for _, q := range quotas {
+			if r := resourceOf(t.Object.ID); r.Kind == q.scope {
+				lack(q.usageKey(r.ID))
+			}
+		}
+		if q, scope := c.quotaFor(t); q != nil {
+			lack(q.usageKey(scope))
+			lacks[q.usageKey(scope)]++
+		}
+	}
+	return lacks, nil
 }

@@ -53,6 +53,9 @@ func (s *Service) Initialize(ctx context.Context, by authz.Caller, r InitializeR
 			return nil, err
 		}
 		if !v.HasSchema() {
+			if err := s.checkFeatureLevel(); err != nil {
+				return nil, err
+			}
 			if err := s.initializeSchema(ctx, by, &v); err != nil && !isConflict(err) {
 				return nil, err
 			}
@@ -88,22 +91,12 @@ func (s *Service) initializeSchema(ctx context.Context, by authz.Caller, v *auth
 	if err != nil {
 		return err
 	}
-	source := catalogue.ShippedSource()
-	switch {
-	case s.mustSupportCredentials() != nil:
-		source = catalogue.SourceForOlderNodes(1)
-	case s.mustSupport(accountsLevel) != nil:
-		source = catalogue.SourceForOlderNodes(2)
-	}
-	c.putBytes(catalogueKey, zip(source))
+	c.putBytes(catalogueKey, zip(catalogue.ShippedSource()))
 	c.putBytes(masterKey, []byte(s.config.Master.Fingerprint()))
 	c.put(signingKey, keyringRecord{Current: key.ID, Keys: []sealedKey{key}})
 	c.put(maintenanceKey, maintenanceRecord{Hour: hourOf(v.Time)})
-	if s.mustSupportCredentials() == nil {
-		c.putBytes(convertedKey, []byte("yes"))
-	}
-	if s.tenant.FeatureLevel() >= quotaLevel {
-		c.putBytes(countingKey, []byte(counted))
+	for _, m := range migrations {
+		c.putBytes(m.record, []byte(m.done))
 	}
 	c.write.WriteSchema = true
 	c.tell(&Event{Kind: createSigningKeyEvent})
@@ -162,7 +155,7 @@ func (c *change) addOrganization(r *InitializeRequest, bits int) (*Initialized, 
 		c.add(t)
 	}
 	for _, err := range []error{
-		c.countClouds(o.ID, 1), c.claim(o.resource(), CloudKind, cloud.Name, cloud.ID), c.claim(cloud.resource(), FolderKind, folder.Name, folder.ID),
+		c.claim(o.resource(), CloudKind, cloud.Name, cloud.ID), c.claim(cloud.resource(), FolderKind, folder.Name, folder.ID),
 		c.claim(cloud.resource(), ServiceAccountKind, a.Name, a.ID),
 	} {
 		if err != nil {

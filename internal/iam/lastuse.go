@@ -71,7 +71,7 @@ func (s *Service) writeLastUses(ctx context.Context) {
 	defer cancel()
 	for {
 		used := s.uses.take(maxLastUses)
-		if len(used) == 0 || s.mustSupportCredentials() != nil {
+		if len(used) == 0 {
 			return
 		}
 		if err := s.writeUses(ctx, used); err != nil {

@@ -30,7 +30,7 @@ const maintenanceKey = "janitor"
 
 // RunMaintenance runs background maintenance until ctx ends. Every node calls it. The leader
 // runs due deletions, deletes expired records (operations, idempotency keys, revocations),
-// retires signing keys, updates the role catalogue, and converts and counts data of earlier versions.
+// retires signing keys, and updates the role catalogue.
 // Each node limits the memory of operations, writes when credentials were last used, and
 // compiles new catalogues and custom roles before the first request needs them.
 func (s *Service) RunMaintenance(ctx context.Context) {
@@ -92,7 +92,7 @@ func (s *Service) maintain(ctx context.Context) error {
 	for more := true; more && err == nil; {
 		more, err = s.deleteExpired(ctx)
 	}
-	return errors.Join(append(errs, err, s.retireKeys(ctx), s.updateCatalogue(ctx), s.convertFederations(ctx), s.countResources(ctx))...)
+	return errors.Join(append(errs, err, s.retireKeys(ctx), s.updateCatalogue(ctx))...)
 }
 
 func isNotInitialized(err error) bool {

@@ -126,9 +126,6 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 		}
 	}
 	return s.change(ctx, call, "SetIdentityProvider", "Change how users sign in", func(c *change) error {
-		if err := s.mustSupportCredentials(); err != nil {
-			return err
-		}
 		if federationID == "" {
 			if err := c.mustOperate(); err != nil {
 				return err
@@ -164,11 +161,7 @@ func (c *change) mayActAsUsers(f *Federation) error {
 			return err
 		}
 	}
-	all, err := everyUserOf(c.view, f)
-	if err != nil {
-		return err
-	}
-	for _, who := range all {
+	for who := range usersOf(c.view, f) {
 		if err := c.ctx.Err(); err != nil {
 			return err
 		}

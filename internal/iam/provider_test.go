@@ -91,22 +91,6 @@ func TestSetProvider_RequiresTheRightToActAsAllUsers(t *testing.T) {
 	s.refuses("IMPERSONATION_CHAIN", err)
 }
 
-// Users of earlier versions are listed in their federation a little later than in their
-// organization.
-func TestSetProvider_SeesUsersOfEarlierVersions(t *testing.T) {
-	w := newTown(t, false)
-	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("old"), Value: []byte("org")})
-	joe := w.addUser(User{ID: "joe", Type: FederatedUser, FederationID: "old", Login: "joe", Organizations: []string{"org"}})
-	w.updates = append(w.updates, authz.Update{Op: authz.Touch, Tuple: userTuple(w.org, joe)})
-	w.grant(OrganizationOwner, joe, w.org)
-	w.grant("organization-manager.federations.editor", w.editor, w.org)
-	w.commit(false)
-	_, err := w.AddUser(t.Context(), w.as(w.boss), "org", User{Type: FederatedUser, Login: "ann", FederationID: "old"})
-	w.refused(err, "")
-	_, err = w.SetProvider(t.Context(), w.as(w.editor), "old", sso)
-	w.refused(err, "PERMISSION_DENIED")
-}
-
 // With Config.Strict the caller needs everything that the users have, through the groups of
 // their federation and organization, too, even if there are no users yet.
 func TestSetProvider_StrictRequiresAllRoles(t *testing.T) {

@@ -36,7 +36,7 @@ const maxQuotaLimit = 1_000_000_000
 func (q *quota) service() string { return serviceOf(q.id) }
 
 // usageKey holds the number of resources in use: the tuples that place a resource of the kind
-// below the scope. It is right once everything is counted; see countresources.go.
+// below the scope.
 func (q *quota) usageKey(scope string) string {
 	if q.kind == CloudKind {
 		return cloudsKey(scope)
@@ -66,7 +66,7 @@ func quotaOf(on Resource, id string) (*quota, error) {
 type Quota struct {
 	ID    string
 	Limit *int64 // nil = none
-	Usage *int64 // nil = not known yet, after an upgrade from a version without quotas
+	Usage int64
 }
 
 // Quota returns a quota of a cloud or an organization.
@@ -155,10 +155,7 @@ func (c *Caller) maySeeQuotas(ctx context.Context, v *authz.ReservedView, servic
 
 func (q *quota) at(v *authz.ReservedView, scope string) *Quota {
 	out := &Quota{ID: q.id}
-	if state, _ := v.Record(countingKey); string(state) == counted {
-		usage, _ := numberAt(v, q.usageKey(scope))
-		out.Usage = &usage
-	}
+	out.Usage, _ = numberAt(v, q.usageKey(scope))
 	if limit, has := numberAt(v, q.limitKey(scope)); has {
 		out.Limit = &limit
 	}
@@ -187,9 +184,6 @@ func (s *Service) SetQuotaLimit(ctx context.Context, call *Call, on Resource, id
 	}
 	return s.change(ctx, call, "SetQuotaLimit", "Set quota limit", func(c *change) error {
 		if err := c.mustOperate(); err != nil {
-			return err
-		}
-		if err := c.mustHaveCounted(); err != nil {
 			return err
 		}
 		var err error
@@ -228,7 +222,7 @@ func (c *change) count(t tuple.Tuple, by int64) {
 		return
 	}
 	q, scope := c.quotaFor(t)
-	if q == nil || !c.mustCount() {
+	if q == nil {
 		return
 	}
 	if by < 0 {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"time"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 )
@@ -16,7 +15,7 @@ func (s *site) usage(on Resource, id string) int64 {
 	if err != nil {
 		s.t.Fatal(err)
 	}
-	return *q.Usage
+	return q.Usage
 }
 
 // limit sets a limit.
@@ -171,7 +170,7 @@ func TestSetQuotaLimit_Refusals(t *testing.T) {
 	for _, role := range []string{"iam.auditor", "quota-manager.viewer"} {
 		who := s.newAccount("who-"+role[:3], s.folder())
 		s.give(role, who, s.cloud())
-		if q, err := s.Quota(ctx, s.as(who), s.cloud(), accounts); err != nil || q.Limit != nil || *q.Usage == 0 {
+		if q, err := s.Quota(ctx, s.as(who), s.cloud(), accounts); err != nil || q.Limit != nil || q.Usage == 0 {
 			t.Errorf("%s: %+v, %v", role, q, err)
 		}
 	}
@@ -189,71 +188,6 @@ func TestQuota_LimitsEndWithTheirCloud(t *testing.T) {
 	s.done(s.DeleteCloud(t.Context(), s.owner, c.ID, 1))
 	if _, left := s.now().Record("quota-limit/resource-manager.folders.count/" + c.ID); left {
 		t.Error("the limit is still stored")
-	}
-}
-
-// uncount makes the data like those of a version without quotas.
-func (s *site) uncount() {
-	s.t.Helper()
-	v := s.now()
-	c := s.systemChange(s.t.Context(), v)
-	c.drop(countingKey)
-	for _, q := range quotas {
-		if q.scope == CloudKind {
-			c.drop(q.usageKey(s.CloudID))
-		}
-	}
-	if _, err := s.tenant.Commit(s.t.Context(), maintenance, c.write); err != nil {
-		s.t.Fatal(err)
-	}
-}
-
-func TestQuota_ResourcesOfEarlierVersionsAreCounted(t *testing.T) {
-	s := newSite(t)
-	ctx := t.Context()
-	const accounts = "iam.serviceAccounts.count"
-	old := s.newAccount("old", s.folder())
-	s.uncount()
-	s.newAccount("uncounted", s.folder())
-	s.done(s.CreateCloud(ctx, s.owner, s.OrganizationID, About{Name: "uncounted"}))
-	if q, err := s.Quota(ctx, s.owner, s.cloud(), accounts); err != nil || q.Usage != nil {
-		t.Errorf("%+v, %v: usage before everything is counted", q, err)
-	}
-	one := int64(1)
-	_, err := s.SetQuotaLimit(ctx, s.owner, s.cloud(), accounts, &one)
-	s.refuses("COUNTING", err)
-
-	// A change that was evaluated before the counting began cannot commit after it.
-	late, err := s.begin(ctx, s.owner)
-	if err != nil {
-		t.Fatal(err)
-	}
-	late.add(Resource{ServiceAccountKind, "late"}.below(s.folder()))
-	if err := s.commitCounts(ctx, s.now(), nil, []byte("0"), nil); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.tenant.Commit(ctx, late.by(), late.write); !isConflict(err) {
-		t.Errorf("a change that does not count: %v, want a conflict", err)
-	}
-
-	// Changes between the view that is counted and the commit are not lost, and only
-	// one of two nodes that count succeeds.
-	v := s.now()
-	s.newAccount("new", s.folder())
-	s.done(s.DeleteAccount(ctx, s.owner, old.ID))
-	if err := s.addUncounted(ctx, v, []byte("0")); err != nil {
-		t.Fatal(err)
-	}
-	if err := s.addUncounted(ctx, v, []byte("0")); !isConflict(err) {
-		t.Errorf("counted twice: %v, want a conflict", err)
-	}
-	if got := s.usage(s.cloud(), accounts); got != 3 {
-		t.Errorf("%d accounts, want 3", got)
-	}
-	s.uncount()
-	s.pass(time.Second)
-	if got := s.usage(s.cloud(), accounts); got != 3 {
-		t.Errorf("%d accounts after maintenance has counted them, want 3", got)
 	}
 }
 

@@ -2,9 +2,6 @@ package iam
 
 import (
 	"testing"
-
-	"github.com/pemba-authz/pemba/cluster"
-	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
 func TestRunsAs_IsWhatTheKindTakes(t *testing.T) {
@@ -77,20 +74,6 @@ func TestUpdateResource_OfAGroupWithoutAccount(t *testing.T) {
 	other := Resource{"compute.instanceGroup", "other"}
 	s.registerAsBefore(other, s.folder())
 	s.done(s.Unregister(t.Context(), s.owner, other))
-}
-
-// Nodes of earlier versions cannot read a catalogue with accounts.
-func TestRunsAs_NeedsUpgradedNodes(t *testing.T) {
-	s := newEmptySiteIn(t, cluster.Config{Level: accountsLevel - 1})
-	s.found()
-	if c, err := s.catalogueAt(s.now()); err != nil || c.DefinesAccounts() || c.Number() != 2 {
-		t.Errorf("catalogue %d, %v", c.Number(), err)
-	}
-	_, err := s.SetCatalogue(t.Context(), s.owner, catalogue.ShippedSource())
-	s.refuses("LEVEL", err)
-	s.done(s.Register(t.Context(), s.owner, Resource{"compute.instanceGroup", "g"}, s.folder(), RunsAs{}))
-	_, err = s.Register(t.Context(), s.owner, Resource{"k8s.cluster", "c"}, s.folder(), RunsAs{NodeAccountID: s.AccountID})
-	s.refuses("INVALID_FIELD", err)
 }
 
 // A service registers a group for a user. The service may register it, and the user may use the

@@ -114,8 +114,7 @@ func isThere(v *authz.ReservedView, r Resource) bool {
 	return ok
 }
 
-// CompileSchema returns an error if the stored data do not make a valid schema.
+// CompileSchema returns an error if the stored data is too old or does not make a valid schema.
 func (s *Service) CompileSchema(ctx context.Context) error {
-	_, err := s.view(ctx, authz.Consistency{Level: authz.Any})
-	return err
+	return s.checkMigrations(ctx, authz.Any)
 }

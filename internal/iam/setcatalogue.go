@@ -79,16 +79,6 @@ func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (
 		if err := c.mustOperate(); err != nil {
 			return err
 		}
-		if next.DefinesScopes() {
-			if err := s.mustSupportCredentials(); err != nil {
-				return err
-			}
-		}
-		if next.DefinesAccounts() {
-			if err := s.mustSupport(accountsLevel); err != nil {
-				return err
-			}
-		}
 		now, err := s.catalogueAt(c.view)
 		if err != nil {
 			return err

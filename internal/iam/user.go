@@ -125,9 +125,6 @@ func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error)
 	if found, err := c.load(userKey(string(id)), &old); err != nil || !found || slices.Contains(old.Organizations, in.ID) {
 		return false, err
 	}
-	if err := c.s.mustSupportCredentials(); err != nil {
-		return false, err
-	}
 	leaving := deletion{Resource: in, Subject: old.Subject()}
 	if found, err := c.load(leaving.key(), &leaving); err != nil || found {
 		return false, orElse(err, precondition("BEING_DELETED", fmt.Sprintf("the earlier access of %s is still being removed", old.Subject()), "try again later"))

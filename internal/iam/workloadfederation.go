@@ -98,9 +98,6 @@ func (s *Service) CreateWorkloadFederation(ctx context.Context, call *Call, f Wo
 	if err := checkAudiences(f.Audiences); err != nil {
 		return nil, err
 	}
-	if err := s.mustSupportCredentials(); err != nil {
-		return nil, err
-	}
 	return s.change(ctx, call, "CreateWorkloadFederation", "Create workload identity federation", func(c *change) error {
 		in := Resource{FolderKind, f.FolderID}
 		if _, err := c.activeFolder(f.FolderID); err != nil {

@@ -48,14 +48,11 @@ func protoQuotaOwner(service string) *quotav1.Service {
 	return &quotav1.Service{Id: service, Name: quotaOwners[service]}
 }
 
-// protoQuota translates a quota. It omits a limit that does not exist and a usage that is unknown.
+// protoQuota translates a quota. It omits a limit that does not exist.
 func protoQuota(q *core.Quota) *quotav1.QuotaLimit {
-	out := &quotav1.QuotaLimit{QuotaId: q.ID}
+	out := &quotav1.QuotaLimit{QuotaId: q.ID, Usage: wrapperspb.Double(float64(q.Usage))}
 	if q.Limit != nil {
 		out.Limit = wrapperspb.Double(float64(*q.Limit))
-	}
-	if q.Usage != nil {
-		out.Usage = wrapperspb.Double(float64(*q.Usage))
 	}
 	return out
 }

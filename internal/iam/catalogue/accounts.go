@@ -16,13 +16,9 @@ var accountUses = map[string]AccountUse{"-": NoAccount, "optional": OptionalAcco
 
 func (u AccountUse) String() string { return [...]string{"no", "an optional", "a required"}[u] }
 
-// DefinesAccounts reports whether the source has the section [accounts].
-func (c *Catalogue) DefinesAccounts() bool { return c.ownAccounts }
-
 // accounts parses which service accounts each kind takes.
 func (p *parser) accounts() error {
 	c := p.cat
-	c.ownAccounts = p.rows[accountsSection] != nil
 	seen := map[string]bool{}
 	for _, r := range p.rows[accountsSection] {
 		k := c.kindOf[r.fields[0]]

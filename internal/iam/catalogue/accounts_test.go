@@ -20,7 +20,7 @@ func TestAccounts_SayWhichAKindTakes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if k, _ := before.Kind("a.part"); before.DefinesAccounts() || k.Account != OptionalAccount || k.NodeAccount != NoAccount {
+	if k, _ := before.Kind("a.part"); k.Account != OptionalAccount || k.NodeAccount != NoAccount {
 		t.Errorf("without the section: %+v", k)
 	}
 	if got, want := before.Diff(c), "+ kind a.part has a required account and an optional account of its nodes"; !slices.Equal(got, []string{want}) {

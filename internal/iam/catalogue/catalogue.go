@@ -25,8 +25,6 @@ type Catalogue struct {
 	scopes      []*Scope // by ID
 	scopeOf     map[string]*Scope
 	defaults    bits  // permissions of the default scopes
-	ownScopes   bool  // the source has [scopes]
-	ownAccounts bool  // the source has [accounts]
 	base        *base // the part of the schema that does not depend on custom roles
 }
 

@@ -27,9 +27,6 @@ func (c *Catalogue) Scopes() []*Scope { return c.scopes }
 // HasScope reports whether the catalogue has a scope.
 func (c *Catalogue) HasScope(id string) bool { return c.scopeOf[id] != nil }
 
-// DefinesScopes reports whether the source has the section [scopes].
-func (c *Catalogue) DefinesScopes() bool { return c.ownScopes }
-
 // InScope reports whether an API key with these scopes (none = the default ones) can be used
 // for a permission. It cannot be used for roles, nor with scopes that the catalogue lacks.
 func (c *Catalogue) InScope(scopes []string, permission string) bool {
@@ -68,8 +65,8 @@ func isManaging(permission string) bool {
 // scopes parses the scopes of API keys.
 func (p *parser) scopes() error {
 	c, words := p.cat, 0
-	c.scopeOf, c.defaults, c.ownScopes = map[string]*Scope{}, newBits(len(c.permissions)), p.rows[scopesSection] != nil
-	if !c.ownScopes {
+	c.scopeOf, c.defaults = map[string]*Scope{}, newBits(len(c.permissions))
+	if p.rows[scopesSection] == nil {
 		p.addScope(&Scope{ID: servicesScope, Default: true, permissions: p.allServices()})
 	}
 	for _, r := range p.rows[scopesSection] {

@@ -34,7 +34,7 @@ func TestScopes_WithoutSectionAllServicesAreInScope(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(c.Scopes()) != 1 || !c.HasScope("pemba.services") || c.DefinesScopes() {
+	if len(c.Scopes()) != 1 || !c.HasScope("pemba.services") {
 		t.Errorf("%+v", c.Scopes())
 	}
 	if !c.InScope(nil, "a.parts.create") || c.InScope(nil, "iam.keys.create") || c.InScope([]string{"pemba.services"}, "iam.keys.create") {

@@ -25,17 +25,6 @@ func ShippedSource() []byte { return shippedSource() }
 
 var shippedSource = sync.OnceValue(func() []byte { return marked(Number, shippedSections()) })
 
-// SourceForOlderNodes returns the source without the sections that nodes with the built-in
-// catalogue number do not know. It has this number, so that clusters replace it once all nodes
-// are upgraded.
-func SourceForOlderNodes(number int) []byte {
-	known := []string{"kinds", "verbs", "roles", "grants"}
-	if number > 1 {
-		known = append(known, scopesSection)
-	}
-	return marked(number, sectionsOf(known...))
-}
-
 var shippedSections = sync.OnceValue(func() []byte { return sectionsOf("kinds", "verbs", "roles", "grants", scopesSection, accountsSection) })
 
 func sectionsOf(names ...string) []byte {

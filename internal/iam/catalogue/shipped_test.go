@@ -71,17 +71,6 @@ func TestUpdate_KeepsWhatIsUsed(t *testing.T) {
 	}
 }
 
-// Nodes of an older version refuse sections that they do not know.
-func TestSourceForOlderNodes_IsReplacedLater(t *testing.T) {
-	for number, scopes := range map[int]bool{1: false, 2: true} {
-		source := SourceForOlderNodes(number)
-		c, err := Parse(source)
-		if err != nil || c.Number() != number || c.DefinesScopes() != scopes || bytes.Contains(source, []byte("\n[accounts]")) {
-			t.Errorf("number %d: %d, error %v", number, c.Number(), err)
-		}
-	}
-}
-
 func TestComplete_AddsWhatIsMissing(t *testing.T) {
 	const own = firstLine + "\n[kinds]\n[verbs]\niam\troles\tread\tget\n[roles]\nmine\t-\t*\t-\tours\n[grants]\nmine\tiam.roles.*\n"
 	source, err := Complete([]byte(own), []string{"resource-manager.cloud"}, []string{"iam.roles.get", "iam.roles.create"})

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam"
 )
@@ -84,46 +83,10 @@ func TestQuota_LastUnitIsUsedOnceWhileTheLeaderIsKilled(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if n := w.accounts(m); created.Load() != 1 || n != before+1 || *q.Usage != n || *q.Limit != n {
-					t.Errorf("leader lost after %v, %s: %d calls succeeded, %d accounts, %d before; usage %d of %d", delay, m.id, created.Load(), n, before, *q.Usage, *q.Limit)
+				if n := w.accounts(m); created.Load() != 1 || n != before+1 || q.Usage != n || *q.Limit != n {
+					t.Errorf("leader lost after %v, %s: %d calls succeeded, %d accounts, %d before; usage %d of %d", delay, m.id, created.Load(), n, before, q.Usage, *q.Limit)
 				}
 			}
-		}
-	})
-}
-
-// A cluster of the version before has accounts above any quota. It counts them when the last
-// node is upgraded, among concurrent changes.
-func TestQuota_CountsWhatAnUpgradedClusterHas(t *testing.T) {
-	level := 3
-	withClusterOf(t, func(c *cluster.Config) { c.Level = level }, func(t *testing.T, w *fixture) {
-		for i := range 5 {
-			w.newAccount(w.leader(), fmt.Sprint("old-", i))
-		}
-		m, n := w.leader(), int64(0)
-		_, err := m.SetQuotaLimit(w.requestContext(), w.owner(m), w.cloud(), accountQuota, &n)
-		if e := (*authz.Error)(nil); !asError(err, &e) || e.Reason != "LEVEL" {
-			t.Errorf("before the upgrade: %v", err)
-		}
-		level = 4
-		for _, id := range ids {
-			w.end(id)
-			w.start(id, iam.Config{Master: w.master}).runMaintenance()
-			w.ready()
-			w.newAccount(w.nodes[id], "during-"+id)
-		}
-		w.limit(-3) // below the usage
-		m = w.leader()
-		_, err = m.CreateAccount(w.requestContext(), w.owner(m), w.FolderID, iam.About{Name: "more"}, 0)
-		if e := (*authz.Error)(nil); !asError(err, &e) || e.Reason != "QUOTA_EXCEEDED" {
-			t.Errorf("above the limit: %v", err)
-		}
-		q, err := m.Quota(w.requestContext(), w.owner(m), w.cloud(), accountQuota)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if n := w.accounts(m); *q.Usage != n || n != 9 {
-			t.Errorf("usage %d, %d accounts, want 9", *q.Usage, n)
 		}
 	})
 }
