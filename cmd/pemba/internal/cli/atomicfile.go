@@ -50,17 +50,11 @@ func (f *AtomicFile) Write(p []byte) (int, error) {
 func (f *AtomicFile) WriteString(s string) (int, error) { return f.Write([]byte(s)) }
 
 // Commit closes the file. It flushes a regular file to disk and renames it.
-func (f *AtomicFile) Commit() (err error) {
+func (f *AtomicFile) Commit() error {
 	if f.IsTemporary {
-		err = f.Sync()
+		return f.WrapError(system.CommitFile(f.File, f.name))
 	}
-	if closeErr := f.Close(); err == nil {
-		err = closeErr
-	}
-	if err == nil && f.IsTemporary {
-		err = os.Rename(f.File.Name(), f.name)
-	}
-	return f.WrapError(err)
+	return f.WrapError(f.Close())
 }
 
 // Discard removes what was written to a regular file, unless it was committed.

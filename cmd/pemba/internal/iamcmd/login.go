@@ -3,10 +3,8 @@ package iamcmd
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
@@ -19,6 +17,7 @@ import (
 	"golang.org/x/oauth2"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/oidc"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -99,10 +98,11 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 		return err
 	}
 	client := &http.Client{Timeout: issuerWait}
-	endpoint, err := discover(ctx, client, p.GetIssuer())
+	issuer, err := oidc.Discover(ctx, client, p.GetIssuer())
 	if err != nil {
 		return fmt.Errorf("issuer %s: %w", p.GetIssuer(), err)
 	}
+	endpoint := oauth2.Endpoint{AuthURL: issuer.AuthURL, TokenURL: issuer.TokenURL, DeviceAuthURL: issuer.DeviceAuthURL, AuthStyle: oauth2.AuthStyleInParams}
 	config := &oauth2.Config{ClientID: p.GetClientIds()[0], ClientSecret: o.clientSecret, Endpoint: endpoint, Scopes: []string{"openid", "email", "profile"}}
 	wait, cancel := context.WithTimeoutCause(context.WithValue(ctx, oauth2.HTTPClient, client), signInWait, errSignInWait)
 	defer cancel()
@@ -136,35 +136,6 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 		}
 	}
 	return nil
-}
-
-// discover reads the endpoints of an issuer (OpenID Connect Discovery 1.0).
-func discover(ctx context.Context, client *http.Client, issuer string) (oauth2.Endpoint, error) {
-	var config struct {
-		Issuer string `json:"issuer"`
-		Auth   string `json:"authorization_endpoint"`
-		Token  string `json:"token_endpoint"`
-		Device string `json:"device_authorization_endpoint"`
-	}
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(issuer, "/")+"/.well-known/openid-configuration", nil)
-	if err != nil {
-		return oauth2.Endpoint{}, err
-	}
-	reply, err := client.Do(r)
-	if err != nil {
-		return oauth2.Endpoint{}, err
-	}
-	defer reply.Body.Close()
-	if reply.StatusCode != http.StatusOK {
-		return oauth2.Endpoint{}, fmt.Errorf("GET %s: %s", r.URL, reply.Status)
-	}
-	if err := json.NewDecoder(io.LimitReader(reply.Body, 1<<20)).Decode(&config); err != nil {
-		return oauth2.Endpoint{}, fmt.Errorf("GET %s: %w", r.URL, err)
-	}
-	if config.Issuer != issuer {
-		return oauth2.Endpoint{}, fmt.Errorf("it calls itself %q", config.Issuer)
-	}
-	return oauth2.Endpoint{AuthURL: config.Auth, TokenURL: config.Token, DeviceAuthURL: config.Device, AuthStyle: oauth2.AuthStyleInParams}, nil
 }
 
 // signInWithBrowser uses the authorization code flow with PKCE (RFC 7636) and a redirect to this
