@@ -1,5 +1,7 @@
 // Package examples holds the example policies as validation files: schema,
 // tuples and assertions in one YAML text, which "pemba validate" proves.
+//
+// This package is not part of the supported API and may change in any version.
 package examples
 
 import _ "embed"

@@ -1,5 +1,7 @@
 // Package graph answers questions about tuples: check, list objects, list subjects, expand
 // and explain. Compile turns a schema into a Graph, which is safe for concurrent use.
+//
+// This package is not part of the supported API and may change in any version.
 package graph
 
 import (

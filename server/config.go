@@ -105,7 +105,7 @@ type Config struct {
 
 	// Playground adds a page to the console with which every client can replace the default
 	// tenant. It needs a loopback address. nil = none.
-	Playground *console.Playground
+	Playground *Playground
 
 	// Version is the version of the program.
 	Version string
@@ -121,6 +121,18 @@ type Config struct {
 	Cluster   ClusterConfig
 	IAM       IAMConfig
 	Telemetry TelemetryConfig
+}
+
+// A Playground is a page of the console on which people edit and test validation files.
+type Playground = console.Playground
+
+// A PlaygroundFile is a validation file: its Name, which people see, and its Text.
+type PlaygroundFile = console.File
+
+// NewPlayground returns a Playground that offers files and shows the first one. It fails if a
+// file is invalid.
+func NewPlayground(files ...PlaygroundFile) (*Playground, error) {
+	return console.NewPlayground(files...)
 }
 
 func (c Config) withDefaults() Config {

@@ -45,7 +45,7 @@ func openPlayground(t *testing.T, p *console.Playground) *Server {
 }
 
 func TestPlayground_ChecksAndLoadsEachFile(t *testing.T) {
-	p, err := console.NewPlayground(console.File{Name: "policy.yaml", Text: []byte(policyFile)})
+	p, err := NewPlayground(PlaygroundFile{Name: "policy.yaml", Text: []byte(policyFile)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -5,15 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"os"
 	"runtime/debug"
 	"sync"
 
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/backup"
-	"github.com/pemba-authz/pemba/internal/iam"
-	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/internal/restore"
 )
 
 // RestoreConfig makes new nodes restore a backup instead of bootstrapping an empty cluster. It has no
@@ -107,7 +104,7 @@ func (s *Server) restore(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("--restore-from: %w", err)
 	}
-	restored, err := Restore(ctx, archive, c.DataDir, c.NodeID, s.log)
+	restored, err := restore.CreateDataDir(ctx, archive, c.DataDir, c.NodeID, s.log)
 	if errors.Is(err, backup.ErrEncrypted) {
 		return fmt.Errorf("--restore-from: %w; use --restore-identity", err)
 	}
@@ -118,29 +115,4 @@ func (s *Server) restore(ctx context.Context) (err error) {
 	s.log.Warn("restored a backup as a new cluster; revoke again what was revoked after its time",
 		"archive", location, "as_of", archive.Manifest.Time, "old_cluster", archive.Manifest.Cluster, "cluster", restored.ClusterID)
 	return nil
-}
-
-// Restore creates the data directory of the first node of a new cluster from an archive. The
-// directory must be new or empty, or that of a node that never belonged to a cluster.
-func Restore(ctx context.Context, a *backup.Archive, dataDir, nodeID string, log *slog.Logger) (cluster.Restored, error) {
-	return cluster.Restore(cluster.Config{DataDir: dataDir, NodeID: nodeID, Logger: log}, loader(ctx, a))
-}
-
-// CheckRestore returns why Restore would refuse an archive. It loads all data into memory and writes
-// nothing.
-func CheckRestore(ctx context.Context, a *backup.Archive) error {
-	return cluster.CheckRestore(loader(ctx, a))
-}
-
-// loader returns the function that loads an archive for package cluster.
-func loader(ctx context.Context, a *backup.Archive) cluster.Loader {
-	return func(s *store.Store, id string) ([]store.Command, error) {
-		if err := a.Restore(ctx, s); err != nil {
-			return nil, err
-		}
-		if _, has := s.Tenant(iam.Tenant); !has {
-			return nil, nil
-		}
-		return []store.Command{{Kind: store.KindWrite, Tenant: iam.Tenant, Actor: "system:restore", Records: iam.RestoredRecords(id)}}, nil
-	}
 }

@@ -1,6 +1,8 @@
 // Package store is a multi-version, in-memory tuple store: a deterministic
 // state machine that applies log entries and is read through views at a
 // revision. See DESIGN.md.
+//
+// This package is not part of the supported API and may change in any version.
 package store
 
 import (

@@ -1,6 +1,8 @@
 // Package member describes the members of a cluster: their status, what an operator can do
 // with them, and their errors. Package cluster uses the types by the same names. They are
 // separate so that programs which only read do not contain Raft.
+//
+// This package is not part of the supported API and may change in any version.
 package member
 
 import (

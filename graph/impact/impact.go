@@ -1,4 +1,6 @@
 // Package impact compares who has access under two schemas.
+//
+// This package is not part of the supported API and may change in any version.
 package impact
 
 import (

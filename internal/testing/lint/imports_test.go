@@ -35,6 +35,7 @@ var plan = []row{
 	{"internal/api/node", 7, []string{"internal/audit", "cluster", "store", "proto"}}, // what members say to each other, not to clients
 	{"internal/api/console", 7, []string{"internal/authz", "internal/validationfile", "internal/api/guard"}},
 	{"internal/api", 7, []string{"internal/audit", "internal/authz", "internal/backup", "internal/iam", "tuple", "proto", "internal/telemetry", "internal/api/guard"}},
+	{"internal/restore", 6, []string{"internal/iam", "internal/backup", "cluster", "store"}},
 	{"internal/iam/iamfile", 5, []string{"internal/iam"}}, // for cmd
 	{"internal/iam", 5, []string{"internal/audit", "internal/authz", "tuple", "internal/oidc"}},
 	// Neither cluster nor backup: services with a replica contain no Raft and no S3 client.

@@ -15,9 +15,9 @@ import (
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/restore"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/server"
 )
 
 func NewBackupCommand(env *cli.Env) *cobra.Command {
@@ -259,7 +259,7 @@ func verifyBackup(ctx context.Context, stdio *cli.IO, location string, o backup.
 	}
 	m := &archive.Manifest
 	gc.Tune(gc.MemoryLimit())
-	switch err := server.CheckRestore(ctx, archive); {
+	switch err := restore.Check(ctx, archive); {
 	case errors.Is(err, backup.ErrEncrypted):
 		fmt.Fprintln(stdio.Err, "note: the archive is encrypted, so only its checksums were verified; use --identity to verify that it can be restored")
 	case err != nil:

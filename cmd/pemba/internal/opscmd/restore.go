@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/restore"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 	"github.com/pemba-authz/pemba/server"
 )
@@ -63,7 +64,7 @@ func (r *restoreOptions) run(ctx context.Context, location string) error {
 		return err
 	}
 	log := slog.New(slog.NewTextHandler(r.env.Err, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	restored, err := server.Restore(ctx, archive, r.dir, r.id, log)
+	restored, err := restore.CreateDataDir(ctx, archive, r.dir, r.id, log)
 	if err != nil {
 		return err
 	}

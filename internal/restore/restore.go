@@ -1,0 +1,37 @@
+// Package restore starts a new cluster from an archive, for the server and the command line.
+package restore
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/iam"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// CreateDataDir creates the data directory of the first node of a new cluster from an archive. The
+// directory must be new or empty, or that of a node that never belonged to a cluster.
+func CreateDataDir(ctx context.Context, a *backup.Archive, dataDir, nodeID string, log *slog.Logger) (cluster.Restored, error) {
+	return cluster.Restore(cluster.Config{DataDir: dataDir, NodeID: nodeID, Logger: log}, loader(ctx, a))
+}
+
+// Check returns why CreateDataDir would refuse an archive. It loads all data into memory and writes
+// nothing.
+func Check(ctx context.Context, a *backup.Archive) error {
+	return cluster.CheckRestore(loader(ctx, a))
+}
+
+// loader returns the function that loads an archive for package cluster.
+func loader(ctx context.Context, a *backup.Archive) cluster.Loader {
+	return func(s *store.Store, id string) ([]store.Command, error) {
+		if err := a.Restore(ctx, s); err != nil {
+			return nil, err
+		}
+		if _, has := s.Tenant(iam.Tenant); !has {
+			return nil, nil
+		}
+		return []store.Command{{Kind: store.KindWrite, Tenant: iam.Tenant, Actor: "system:restore", Records: iam.RestoredRecords(id)}}, nil
+	}
+}

@@ -1,0 +1,82 @@
+package lint
+
+import (
+	"go/ast"
+	"path"
+	"strings"
+	"testing"
+)
+
+// supported are the packages that other modules can rely on.
+var supported = []string{"client", "tuple", "schema", "server", "proto"}
+
+func TestAPI_OtherPackagesSayThatTheyMayChange(t *testing.T) {
+	const notice = "This package is not part of the supported API and may change in any version."
+	hasNotice := map[string]bool{}
+	for _, f := range goFiles(t) {
+		if !f.test && f.ast.Name.Name != "main" && !within(f.dir, supported) && !isInternal(f.dir) {
+			hasNotice[f.dir] = hasNotice[f.dir] || strings.Contains(f.ast.Doc.Text(), notice)
+		}
+	}
+	for dir, ok := range hasNotice {
+		if !ok {
+			t.Errorf("the comment of package %s must say: %s", dir, notice)
+		}
+	}
+}
+
+// Other modules cannot name internal types, and should not need unsupported ones. An alias makes
+// such a type part of the API.
+func TestAPI_SupportedPackagesNeedNoOthers(t *testing.T) {
+	for _, f := range goFiles(t) {
+		if f.test || !within(f.dir, supported) || isInternal(f.dir) {
+			continue
+		}
+		unsupported := map[string]bool{}
+		for _, spec := range f.ast.Imports {
+			dir, own := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), module+"/")
+			name := path.Base(dir)
+			if spec.Name != nil {
+				name = spec.Name.Name
+			}
+			unsupported[name] = own && (!within(dir, supported) || isInternal(dir))
+		}
+		var visit func(ast.Node) bool
+		visit = func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.FuncDecl:
+				if n.Name.IsExported() && (n.Recv == nil || isExportedType(n.Recv.List[0].Type)) {
+					ast.Inspect(n.Type, visit)
+				}
+				return false
+			case *ast.TypeSpec:
+				return n.Name.IsExported() && !n.Assign.IsValid()
+			case *ast.StructType:
+				for _, field := range n.Fields.List {
+					if len(field.Names) == 0 || field.Names[0].IsExported() {
+						ast.Inspect(field.Type, visit)
+					}
+				}
+				return false
+			case *ast.ValueSpec:
+				return false
+			case *ast.SelectorExpr:
+				if pkg, ok := n.X.(*ast.Ident); ok && unsupported[pkg.Name] {
+					t.Errorf("%s: the API uses %s.%s; use an alias or a plain type", f.line(n), pkg.Name, n.Sel.Name)
+				}
+			}
+			return true
+		}
+		ast.Inspect(f.ast, visit)
+	}
+}
+
+func isInternal(dir string) bool { return strings.Contains("/"+dir+"/", "/internal/") }
+
+func isExportedType(e ast.Expr) bool {
+	if pointer, ok := e.(*ast.StarExpr); ok {
+		e = pointer.X
+	}
+	name, ok := e.(*ast.Ident)
+	return ok && name.IsExported()
+}
