@@ -71,7 +71,7 @@ func backupsUntil(b *testing.B, node *cluster.Node, stop <-chan struct{}) {
 func backupOf(b *testing.B, node *cluster.Node) time.Duration {
 	b.Helper()
 	start := time.Now()
-	index, err := backup.OpenPlace(b.TempDir(), backup.Options{})
+	index, err := backup.OpenStorage(b.TempDir(), backup.Options{})
 	if err != nil {
 		b.Error(err)
 		return 0

@@ -87,7 +87,7 @@ func (n *Node) backfillAudit() {
 	var retry <-chan time.Time
 	for {
 		select {
-		case <-n.disk.trail.Lacking():
+		case <-n.disk.trail.GapFound():
 		case <-retry:
 		case <-n.stop:
 			return

@@ -57,7 +57,7 @@ func (c *BackupConfig) validate() error {
 	if _, err := backup.ParseRecipients(c.EncryptTo); err != nil {
 		return fmt.Errorf("--backup-encrypt-to: %w", err)
 	}
-	if _, err := backup.OpenPlace(c.To, backup.Options{}); err != nil {
+	if _, err := backup.OpenStorage(c.To, backup.Options{}); err != nil {
 		return fmt.Errorf("--backup-to: %w", err)
 	}
 	return nil
@@ -201,7 +201,7 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	if err != nil {
 		return err
 	}
-	place, err := backup.OpenPlace(b.config.To, backup.Options{})
+	place, err := backup.OpenStorage(b.config.To, backup.Options{})
 	if err != nil {
 		return err
 	}

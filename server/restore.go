@@ -47,7 +47,7 @@ func (c *Config) validateRestore() error {
 	case c.Cluster.Nonvoter && c.restores():
 		return errors.New("--restore-node names this node, but a read replica (--nonvoter) forms no cluster")
 	}
-	if _, err := backup.OpenPlace(r.From, backup.Options{}); err != nil {
+	if _, err := backup.OpenStorage(r.From, backup.Options{}); err != nil {
 		return fmt.Errorf("--restore-from: %w", err)
 	}
 	return nil
@@ -61,7 +61,7 @@ func (c *Config) restores() bool {
 // checkBootstrap returns the function for cluster.Config.CheckBootstrap. If there are archives, an
 // empty cluster most likely means that all disks were lost, and it would look healthy.
 func (c *Config) checkBootstrap() func(context.Context) error {
-	open := sync.OnceValues(func() (backup.Place, error) { return backup.OpenPlace(c.Backup.To, backup.Options{}) })
+	open := sync.OnceValues(func() (backup.Storage, error) { return backup.OpenStorage(c.Backup.To, backup.Options{}) })
 	return func(ctx context.Context) error {
 		if c.Restore.From != "" {
 			return fmt.Errorf("waiting for node %s to restore a backup (--restore-node)", cmp.Or(c.Restore.Node, c.NodeID))

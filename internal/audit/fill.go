@@ -11,9 +11,9 @@ func (t *Trail) Fill(ctx context.Context, members []Reader) error {
 	answered, complete := len(members) == 0, true
 	for _, gap := range t.changes.gaps() {
 		for gap.After < gap.Until {
-			part, silent := fetch(ctx, gap, members)
-			answered = answered || silent < len(members)
-			if part.Lines == nil && silent > 0 {
+			part, unreachable := fetch(ctx, gap, members)
+			answered = answered || unreachable < len(members)
+			if part.Lines == nil && unreachable > 0 {
 				complete = false
 				break
 			}
@@ -38,21 +38,21 @@ func (t *Trail) Fill(ctx context.Context, members []Reader) error {
 // fetch returns the records at the beginning of a gap. If no member has them, it returns a part
 // without lines up to the next records that a member has. silent is the number of members that
 // do not answer.
-func fetch(ctx context.Context, gap Part, members []Reader) (p Part, silent int) {
+func fetch(ctx context.Context, gap Part, members []Reader) (p Part, unreachable int) {
 	absent := gap
 	for _, read := range members {
 		p, err := read(ctx, gap.After)
 		switch {
 		case err != nil:
-			silent++
+			unreachable++
 		case p.After == p.Until: // nothing
 		case p.After == gap.After:
 			p.Until = min(p.Until, gap.Until)
 			p.Lines = append([]byte{}, p.Lines[:offsetAfter(p.Lines, p.Until)]...) // not nil
-			return p, silent
+			return p, unreachable
 		default:
 			absent.Until = min(absent.Until, p.After)
 		}
 	}
-	return absent, silent
+	return absent, unreachable
 }

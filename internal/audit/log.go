@@ -17,7 +17,7 @@ const (
 	segmentBytes = 8 << 20        // size of a segment before it is compressed
 	segmentAge   = 24 * time.Hour // also ends a segment
 	maxUnsaved   = 4              // segments in memory; then appending waits for the disk
-	savePause    = time.Second    // between writes to the newest segment's file: under load, it is compressed first
+	saveInterval = time.Second    // between writes to the newest segment's file: under load, it is compressed first
 )
 
 // A log is a series of lines, ordered by position, in the files of a directory. A file holds
@@ -175,7 +175,7 @@ func (l *log) run(stop <-chan struct{}, now *atomic.Int64) {
 		select {
 		case <-l.wake:
 			select { // for more, to write less often
-			case <-time.After(savePause):
+			case <-time.After(saveInterval):
 			case <-l.full:
 			case <-stop:
 				return

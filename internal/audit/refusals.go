@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	countFor    = time.Minute // equal refusals within this time become one record
+	mergeWindow = time.Minute // equal refusals within this time become one record
 	maxRefusals = 1000        // different ones of anonymous callers within this time; the others are one record
 	maxNamed    = 10_000      // the same for callers with a name
 	maxOfClient = 250         // those of one name, or without a name of one address; its others are one record
@@ -60,7 +60,7 @@ type refusals struct {
 	since            map[refusalKey]*Record // guarded by mu; those that follow a recorded one
 	of               map[sender]int         // guarded by mu; number of refused calls in since
 	named, anonymous int                    // guarded by mu; the same for all senders with and without a name
-	spent            int64                  // guarded by mu; bytes of anonymous refusals that count against maxSpent
+	anonymousBytes   int64                  // guarded by mu; bytes of anonymous refusals that count against maxAnonymousBytes
 	last             uint64                 // guarded by mu; position of the last record
 }
 
@@ -90,11 +90,11 @@ func (r *refusals) add(c *Refusal) {
 		c = r.limit(c)
 	}
 	key := c.key()
-	if again := r.since[key]; again != nil {
-		if again.Count++; again.Count == 1 {
-			again.Time = now
+	if repeated := r.since[key]; repeated != nil {
+		if repeated.Count++; repeated.Count == 1 {
+			repeated.Time = now
 		}
-		again.Last = now
+		repeated.Last = now
 		return
 	}
 	record := Record{
@@ -112,7 +112,7 @@ func (r *refusals) limit(c *Refusal) *Refusal {
 	from := c.sender()
 	others := &Refusal{Kind: Refused, Code: c.Code, Reason: "OTHERS", Message: "more calls than can be recorded one by one"}
 	switch {
-	case from.name != "" && r.named >= maxNamed, from.name == "" && (r.anonymous >= maxRefusals || r.spent >= r.maxSpent()):
+	case from.name != "" && r.named >= maxNamed, from.name == "" && (r.anonymous >= maxRefusals || r.anonymousBytes >= r.maxAnonymousBytes()):
 		return others
 	case r.of[from] >= maxOfClient:
 		others.Caller, others.Address = from.name, from.address
@@ -121,7 +121,7 @@ func (r *refusals) limit(c *Refusal) *Refusal {
 		r.named++
 	default:
 		r.anonymous++
-		r.spent += int64(2 * (recordBytes + len(c.Event) + len(c.Message))) // with the record of its repetitions
+		r.anonymousBytes += int64(2 * (recordBytes + len(c.Event) + len(c.Message))) // with the record of its repetitions
 	}
 	r.of[from]++
 	return c
@@ -130,9 +130,9 @@ func (r *refusals) limit(c *Refusal) *Refusal {
 // recordBytes estimates a line without its event and message.
 const recordBytes = 300
 
-// maxSpent is a quarter of the log. Anonymous callers may write that much at once, and as much again in
+// maxAnonymousBytes is a quarter of the log. Anonymous callers may write that much at once, and as much again in
 // the time for which records are kept, so they cannot make the log delete the records of others.
-func (r *refusals) maxSpent() int64 { return r.log.Size / 4 }
+func (r *refusals) maxAnonymousBytes() int64 { return r.log.Size / 4 }
 
 // write appends a record. Its position is the time of writing, or later, since positions
 // are unique and ascend.
@@ -148,18 +148,18 @@ func (r *refusals) write(record Record) {
 func (r *refusals) flush() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, again := range r.since {
-		if again.Count > 0 {
-			r.write(*again)
+	for _, repeated := range r.since {
+		if repeated.Count > 0 {
+			r.write(*repeated)
 		}
 	}
 	r.since, r.of, r.named, r.anonymous = map[refusalKey]*Record{}, map[sender]int{}, 0, 0
-	r.spent = max(r.spent-r.maxSpent()/max(int64(r.log.Keep/countFor), 1), 0)
+	r.anonymousBytes = max(r.anonymousBytes-r.maxAnonymousBytes()/max(int64(r.log.Keep/mergeWindow), 1), 0)
 }
 
 // run flushes every minute and when stop is closed.
 func (r *refusals) run(stop <-chan struct{}) {
-	tick := time.NewTicker(countFor)
+	tick := time.NewTicker(mergeWindow)
 	defer tick.Stop()
 	for {
 		select {

@@ -55,10 +55,10 @@ type Trail struct {
 	refusals refusals
 	applied  uint64 // see AppliedAtOpen
 
-	line    []byte        // used by Changed only
-	now     atomic.Int64  // the cluster's time, Unix nanoseconds; 0 = not known yet
-	missing atomic.Bool   // changes are missing that other members may have
-	lacking chan struct{} // capacity 1; see Lacking
+	line     []byte        // used by Changed only
+	now      atomic.Int64  // the cluster's time, Unix nanoseconds; 0 = not known yet
+	missing  atomic.Bool   // changes are missing that other members may have
+	gapFound chan struct{} // capacity 1; see Lacking
 
 	stop chan struct{}
 	done sync.WaitGroup
@@ -67,7 +67,7 @@ type Trail struct {
 // Open opens the trail in a directory. The caller closes it.
 func Open(dir string, o Options) (*Trail, error) {
 	o = o.withDefaults()
-	t := &Trail{node: o.Node, lacking: make(chan struct{}, 1), stop: make(chan struct{})}
+	t := &Trail{node: o.Node, gapFound: make(chan struct{}, 1), stop: make(chan struct{})}
 	// Refused calls must not displace changes, no matter how many there are.
 	ofChanges, ofRefused := o, o
 	ofRefused.Size = o.Size / 8
@@ -88,7 +88,7 @@ func Open(dir string, o Options) (*Trail, error) {
 	t.refusals = refusals{node: o.Node, log: t.refused, last: t.refused.last.at, since: map[refusalKey]*Record{}, of: map[sender]int{}}
 	t.refused.complete(t.refusals.last) // a crash may have come before the log said so
 	if len(t.changes.gaps()) > 0 && !o.ReadOnly {
-		t.lack()
+		t.reportGap()
 	}
 	if !o.ReadOnly {
 		t.done.Go(func() { t.changes.run(t.stop, &t.now) })
@@ -143,13 +143,13 @@ func (t *Trail) AppliedAtOpen() uint64 {
 // there are missing unless the trail has them.
 func (t *Trail) Restored(revision uint64) {
 	if t != nil && t.changes.skip(revision) {
-		t.lack()
+		t.reportGap()
 	}
 }
 
-func (t *Trail) lack() {
+func (t *Trail) reportGap() {
 	t.missing.Store(true)
-	notify(t.lacking)
+	notify(t.gapFound)
 }
 
 // Gaps returns the number of places where changes are missing. Fill closes those that another
@@ -161,8 +161,8 @@ func (t *Trail) Gaps() int {
 	return len(t.changes.gaps())
 }
 
-// Lacking receives a value whenever Fill should be called.
-func (t *Trail) Lacking() <-chan struct{} { return t.lacking }
+// GapFound receives a value whenever Fill should be called.
+func (t *Trail) GapFound() <-chan struct{} { return t.gapFound }
 
 // Sync makes all changes durable that were recorded before the call. Raft's log must not be
 // compacted before, since it is what missing changes are recorded from after a crash.

@@ -367,7 +367,7 @@ func TestTrail_AnonymousCallersCannotFillTheLog(t *testing.T) {
 }
 
 // A client that has made many refused calls can still not copy a tenant without its name in the trail.
-func TestTrail_AClientCannotHideItsCopies(t *testing.T) {
+func TestTrail_AClientCannotHideItsReplicas(t *testing.T) {
 	trail := open(t, t.TempDir(), Options{})
 	defer closed(t, trail)
 	for i := range 2 * maxRefusals {

@@ -29,7 +29,7 @@ func (t *Trail) Writes(ctx context.Context, tenant string, after, until uint64) 
 		return nil, 0, ErrGap
 	}
 	if !hasRecord(p.Lines) { // Fill covers the revisions before the beginning of the trail with such a part
-		if begun, err := t.changes.hasRecordUpTo(after); err != nil || !begun {
+		if hasStarted, err := t.changes.hasRecordUpTo(after); err != nil || !hasStarted {
 			return nil, 0, cmp.Or(err, ErrGap)
 		}
 	}

@@ -13,9 +13,9 @@ import (
 )
 
 // Written finds the changes that wrote tuples as an incarnation of a tenant has them at a revision. It
-// searches the changes back to since, until it has found all, or keepOn returns false, or records are
+// searches the changes back to since, until it has found all, or shouldContinue returns false, or records are
 // missing. A tuple whose record is nil was written before that time, or at an unknown one if since is zero.
-func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, keepOn func() bool) (found []*Record, since time.Time, err error) {
+func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool) (found []*Record, since time.Time, err error) {
 	if err := t.changes.await(ctx, revision); err != nil {
 		return nil, since, err
 	}
@@ -32,7 +32,7 @@ func (t *Trail) Written(ctx context.Context, tenant string, incarnation, revisio
 			if found[i] != nil {
 				continue
 			}
-			if !keepOn() {
+			if !shouldContinue() {
 				return found, since, nil
 			}
 			if found[i], err = lastWrite(p.Lines, tenant, incarnation, tp.String()); err != nil {

@@ -57,7 +57,7 @@ func ParseRecipients(texts []string) ([]age.Recipient, error) {
 // An Archive is an undamaged archive in a file or bucket.
 type Archive struct {
 	Manifest Manifest
-	place    Place
+	storage  Storage
 	name     string
 	options  Options
 }
@@ -67,11 +67,11 @@ type Archive struct {
 // later reads.
 func Open(ctx context.Context, location string, o Options) (*Archive, error) {
 	dir, name := Split(location)
-	place, err := OpenPlace(dir, o)
+	storage, err := OpenStorage(dir, o)
 	if err != nil {
 		return nil, err
 	}
-	a, err := openIn(ctx, place, name, o)
+	a, err := openIn(ctx, storage, name, o)
 	if err == nil && a.Manifest.Level > store.FeatureLevel {
 		return nil, fmt.Errorf("%s needs feature level %d, but this version of pemba has %d; use the version that wrote it, %s",
 			location, a.Manifest.Level, store.FeatureLevel, a.Manifest.Version)
@@ -80,15 +80,15 @@ func Open(ctx context.Context, location string, o Options) (*Archive, error) {
 }
 
 // openIn opens and verifies an archive in a place.
-func openIn(ctx context.Context, p Place, name string, o Options) (*Archive, error) {
-	a := &Archive{place: p, name: name, options: o}
+func openIn(ctx context.Context, p Storage, name string, o Options) (*Archive, error) {
+	a := &Archive{storage: p, name: name, options: o}
 	r, err := a.read(ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer r.Close()
 	if err := r.Verify(); err != nil {
-		return nil, a.wrong(err)
+		return nil, a.wrapError(err)
 	}
 	a.Manifest = r.Manifest
 	return a, nil
@@ -104,9 +104,9 @@ func (a *Archive) Snapshot(ctx context.Context) (io.ReadCloser, error) {
 	}
 	switch {
 	case !r.Manifest.describes(&a.Manifest):
-		err = a.wrong(errors.New("it was replaced while it was being read"))
+		err = a.wrapError(errors.New("it was replaced while it was being read"))
 	case r.body == nil:
-		err = a.wrong(ErrEncrypted)
+		err = a.wrapError(ErrEncrypted)
 	}
 	if err != nil {
 		r.Close()
@@ -123,11 +123,11 @@ func (a *Archive) Restore(ctx context.Context, s *store.Store) error {
 	}
 	defer r.Close()
 	if err := s.Restore(r); err != nil {
-		return a.wrong(err)
+		return a.wrapError(err)
 	}
 	id, incarnation := s.Cluster()
 	if m := &a.Manifest; id != m.Cluster || incarnation != m.Incarnation || s.Revision() != m.Revision {
-		return a.wrong(damaged("its manifest does not describe its data"))
+		return a.wrapError(damaged("its manifest does not describe its data"))
 	}
 	return nil
 }
@@ -139,18 +139,18 @@ type file struct {
 }
 
 func (a *Archive) read(ctx context.Context) (*file, error) {
-	in, err := a.place.Open(ctx, a.name)
+	in, err := a.storage.Open(ctx, a.name)
 	if err != nil {
 		return nil, err
 	}
 	r, err := NewReader(in, a.options.Identities...)
 	if err != nil {
 		in.Close()
-		return nil, a.wrong(err)
+		return nil, a.wrapError(err)
 	}
 	return &file{r, in}, nil
 }
 
-func (a *Archive) wrong(err error) error {
-	return fmt.Errorf("read %s: %w", a.place.Path(a.name), err)
+func (a *Archive) wrapError(err error) error {
+	return fmt.Errorf("read %s: %w", a.storage.Path(a.name), err)
 }

@@ -27,7 +27,7 @@ const (
 	metadataTimeout = 5 * time.Second
 )
 
-// bucket is a Place in an S3 bucket.
+// bucket is a Storage in an S3 bucket.
 type bucket struct {
 	core    minio.Core
 	name    string
@@ -102,8 +102,8 @@ func (c *timedConn) Write(p []byte) (int, error) {
 
 func (b *bucket) Path(name string) string { return s3Scheme + b.name + "/" + b.prefix + name }
 
-// wrong says what has failed where.
-func (b *bucket) wrong(verb, name string, err error) error {
+// wrapError says what has failed where.
+func (b *bucket) wrapError(verb, name string, err error) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		err = fmt.Errorf("the server did not respond for %v", b.timeout)
 	}
@@ -124,7 +124,7 @@ func (b *bucket) Create(ctx context.Context, name string, write func(io.Writer) 
 		err := write(in)
 		if err != nil {
 			// The library takes a plain io.ErrUnexpectedEOF for the end of the object.
-			_ = in.CloseWithError(fmt.Errorf("make the archive: %w", err))
+			_ = in.CloseWithError(fmt.Errorf("create the archive: %w", err))
 		} else {
 			in.Close()
 		}
@@ -138,7 +138,7 @@ func (b *bucket) Create(ctx context.Context, name string, write func(io.Writer) 
 		err = writeErr
 	}
 	if err != nil {
-		return b.wrong("write", name, err)
+		return b.wrapError("write", name, err)
 	}
 	return nil
 }
@@ -151,7 +151,7 @@ func (b *bucket) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 		if b.prefix+name == "" || minio.ToErrorResponse(err).Code == minio.NoSuchKey {
 			err = errors.New("there is no such archive; use one that \"pemba backup list\" prints")
 		}
-		return nil, b.wrong("read", name, err)
+		return nil, b.wrapError("read", name, err)
 	}
 	return &object{body, b}, nil
 }
@@ -176,7 +176,7 @@ func (b *bucket) List(ctx context.Context) ([]File, error) {
 	var out []File
 	for o := range b.core.Client.ListObjects(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix}) {
 		if o.Err != nil {
-			return nil, b.wrong("list", "", o.Err)
+			return nil, b.wrapError("list", "", o.Err)
 		}
 		if name := strings.TrimPrefix(o.Key, b.prefix); name != "" && !strings.HasSuffix(name, "/") {
 			out = append(out, File{name, o.Size})
@@ -187,7 +187,7 @@ func (b *bucket) List(ctx context.Context) ([]File, error) {
 
 func (b *bucket) Remove(ctx context.Context, name string) error {
 	if err := b.core.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}); err != nil {
-		return b.wrong("delete", name, err)
+		return b.wrapError("delete", name, err)
 	}
 	return nil
 }

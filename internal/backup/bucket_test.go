@@ -199,9 +199,9 @@ func TestBucket_ServerLosesTheLastPart(t *testing.T) {
 }
 
 // "pemba config check" and the start of a node find such a mistake in this way.
-func TestOpenPlace_RefusesABucketThatCannotExist(t *testing.T) {
+func TestOpenStorage_RefusesABucketThatCannotExist(t *testing.T) {
 	for _, location := range []string{"s3://", "s3:///pemba", "s3://backups?region=x"} {
-		if _, err := OpenPlace(location, Options{}); err == nil || !strings.Contains(err.Error(), location) {
+		if _, err := OpenStorage(location, Options{}); err == nil || !strings.Contains(err.Error(), location) {
 			t.Errorf("%s: %v", location, err)
 		}
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// directory is a Place in the file system. Its files belong to their owner only, because they
+// directory is a Storage in the file system. Its files belong to their owner only, because they
 // contain the cluster's secret.
 type directory string
 

@@ -27,7 +27,7 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 		return location, nil
 	}
 	o.Identities = nil // older archives may have other recipients
-	p, err := OpenPlace(location, o)
+	p, err := OpenStorage(location, o)
 	if err != nil {
 		return "", err
 	}
@@ -59,7 +59,7 @@ func Newest(ctx context.Context, location string, o Options) (string, error) {
 }
 
 // Any returns the location of an archive in a place, damaged or not; "" = there is none.
-func Any(ctx context.Context, p Place) (string, error) {
+func Any(ctx context.Context, p Storage) (string, error) {
 	files, err := p.List(ctx)
 	if err != nil {
 		return "", err

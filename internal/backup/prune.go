@@ -11,7 +11,7 @@ import (
 // just been verified; only older ones are deleted. Each archive that counts is verified again, and a
 // file that is not the archive that its name says is neither counted nor deleted. Prune returns the
 // deleted names. The error also names the files that did not count.
-func Prune(ctx context.Context, p Place, newest *Manifest, keep int) (deleted []string, err error) {
+func Prune(ctx context.Context, p Storage, newest *Manifest, keep int) (deleted []string, err error) {
 	files, err := p.List(ctx)
 	if err != nil {
 		return nil, err

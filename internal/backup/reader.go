@@ -130,7 +130,7 @@ func (a *Reader) explain(err error) error {
 		return sealErr
 	}
 	if err == io.EOF {
-		return damaged("it ends too early")
+		return damaged("it is truncated")
 	}
 	return err
 }
@@ -174,9 +174,9 @@ func (s *sealedReader) Read(p []byte) (int, error) {
 	if s.err != nil || len(p) == 0 {
 		return 0, s.err
 	}
-	most := min(len(p), s.in.Size()-endingSize)
-	seen, err := s.in.Peek(most + endingSize)
-	if n := len(seen) - endingSize; n > 0 {
+	limit := min(len(p), s.in.Size()-trailerSize)
+	seen, err := s.in.Peek(limit + trailerSize)
+	if n := len(seen) - trailerSize; n > 0 {
 		copy(p, seen[:n])
 		s.sum.Write(seen[:n])
 		_, _ = s.in.Discard(n) // it is in the buffer
@@ -184,9 +184,9 @@ func (s *sealedReader) Read(p []byte) (int, error) {
 	}
 	switch s.err = err; {
 	case err != io.EOF:
-	case !bytes.HasPrefix(seen, []byte(ending)) || len(seen) < endingSize:
+	case !bytes.HasPrefix(seen, []byte(trailer)) || len(seen) < trailerSize:
 		s.err = damaged("it is incomplete")
-	case string(seen) != ending+hex.EncodeToString(s.sum.Sum(nil))+"\n":
+	case string(seen) != trailer+hex.EncodeToString(s.sum.Sum(nil))+"\n":
 		s.err = damaged("its checksum does not match")
 	}
 	return 0, s.err

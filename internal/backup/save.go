@@ -11,7 +11,7 @@ import (
 
 // Save creates an archive of what write writes, and verifies it by reading it back. If that
 // fails, it removes the archive. It returns the archive's size in bytes.
-func Save(ctx context.Context, p Place, name string, write func(io.Writer) error) (int64, error) {
+func Save(ctx context.Context, p Storage, name string, write func(io.Writer) error) (int64, error) {
 	var size int64
 	err := p.Create(ctx, name, func(w io.Writer) error { return write(&countingWriter{ctx, w, &size}) })
 	if err != nil {
@@ -48,7 +48,7 @@ type Entry struct {
 }
 
 // List lists the archives in a place, whose names end with ".backup", from old to new.
-func List(ctx context.Context, p Place, o Options) ([]Entry, error) {
+func List(ctx context.Context, p Storage, o Options) ([]Entry, error) {
 	files, err := p.List(ctx)
 	if err != nil {
 		return nil, err
@@ -67,8 +67,8 @@ func List(ctx context.Context, p Place, o Options) ([]Entry, error) {
 }
 
 // manifestOf reads the manifest of an archive.
-func manifestOf(ctx context.Context, p Place, name string, o Options) (Manifest, error) {
-	r, err := (&Archive{place: p, name: name, options: o}).read(ctx)
+func manifestOf(ctx context.Context, p Storage, name string, o Options) (Manifest, error) {
+	r, err := (&Archive{storage: p, name: name, options: o}).read(ctx)
 	if err != nil {
 		return Manifest{}, err
 	}

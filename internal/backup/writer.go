@@ -24,9 +24,9 @@ import (
 const (
 	magicStart  = "pemba backup "
 	magic       = magicStart + "1\n"
-	ending      = "pemba end "
+	trailer     = "pemba end "
 	hexSize     = 2 * sha256.Size
-	endingSize  = len(ending) + hexSize + 1
+	trailerSize = len(trailer) + hexSize + 1
 	maxManifest = 256 << 20 // bytes; 100 for each of 2.5 million tenants
 )
 
@@ -76,7 +76,7 @@ func (a *Writer) Close() error {
 	if err := a.body.Close(); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(a.out.w, "%s%s\n", ending, a.out.text())
+	_, err := fmt.Fprintf(a.out.w, "%s%s\n", trailer, a.out.text())
 	return err
 }
 

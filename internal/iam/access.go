@@ -61,14 +61,14 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 		return nil, err
 	}
 	for w := range m.effectiveBindings(v, out.Path) {
-		if ok, err := s.gives(v, w.RoleID, name); err != nil {
+		if ok, err := s.roleGrants(v, w.RoleID, name); err != nil {
 			return nil, err
 		} else if ok {
 			out.Bindings = append(out.Bindings, w.BindingAt)
 		}
 	}
 	if out.Allowed != (len(out.Bindings) > 0) {
-		return nil, broken("say why", fmt.Errorf("%s has %s on %s: %v, by %d bindings", who, name, on, out.Allowed, len(out.Bindings)))
+		return nil, internalError("explain a decision", fmt.Errorf("%s has %s on %s: %v, by %d bindings", who, name, on, out.Allowed, len(out.Bindings)))
 	}
 	return out, nil
 }
@@ -82,9 +82,9 @@ func (m membership) subjects() []tuple.Subject {
 	return out
 }
 
-// gives reports whether a role is or includes the role name, or grants the
+// roleGrants reports whether a role is or includes the role name, or grants the
 // permission name.
-func (s *Service) gives(v *authz.ReservedView, role, name string) (bool, error) {
+func (s *Service) roleGrants(v *authz.ReservedView, role, name string) (bool, error) {
 	if role == name {
 		return true, nil
 	}
@@ -96,7 +96,7 @@ func (s *Service) gives(v *authz.ReservedView, role, name string) (bool, error) 
 		return true, nil
 	}
 	for _, included := range r.Includes {
-		if ok, err := s.gives(v, included, name); err != nil || ok {
+		if ok, err := s.roleGrants(v, included, name); err != nil || ok {
 			return ok, err
 		}
 	}
@@ -194,7 +194,7 @@ func (l *listing) bindingsOn(ctx context.Context, m membership, who Subject, on 
 // may list, or all of them if callers ask about themselves. Bindings of public
 // groups are listed only if the question is about such a group.
 func (l *listing) visibleGrants(ctx context.Context, m membership, who Subject) ([]BindingAt, error) {
-	for _, public := range []tuple.Subject{everybody, authenticated} {
+	for _, public := range []tuple.Subject{allUsers, authenticated} {
 		if public != who.tuple() {
 			delete(m, public)
 		}

@@ -8,7 +8,7 @@ import (
 )
 
 func TestWhy_NamesEveryBinding(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	crew := w.addGroup("viewers", w.org, w.nobody)
 	w.grant("compute.viewer", crew, w.cloud)
 	w.grant("editor", w.nobody, w.folder)
@@ -31,7 +31,7 @@ func TestWhy_NamesEveryBinding(t *testing.T) {
 }
 
 func TestWhy_OthersRightsTakeAPermission(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	_, err := w.Why(t.Context(), w.as(w.nobody), w.editor, "viewer", w.folder)
 	w.refused(err, "PERMISSION_DENIED")
 	_, _, err = w.What(t.Context(), w.as(w.nobody), w.editor, w.folder, Page{})
@@ -49,7 +49,7 @@ func TestWhy_OthersRightsTakeAPermission(t *testing.T) {
 }
 
 func TestWho_ListsSubjectsWithThePermission(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	crew := w.addGroup("viewers", w.org, w.nobody)
 	w.grant("compute.viewer", crew, w.cloud)
 	w.commit(false)
@@ -65,7 +65,7 @@ func TestWho_ListsSubjectsWithThePermission(t *testing.T) {
 }
 
 func TestSubjectBindings_OfOneOrganization(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	other := w.addOrganization("other")
 	crew := w.addGroup("viewers", w.org, w.ann)
 	w.addUser(User{ID: "ann", Type: UserAccount, Organizations: []string{"org", "other"}})

@@ -69,7 +69,7 @@ func (s *Service) CreateAccessKey(ctx context.Context, call *Call, accountID, de
 		return nil, "", err
 	}
 	if op.AccessKey.ID != id {
-		return nil, "", keyMadeBefore(op.AccessKey.ID)
+		return nil, "", keyAlreadyCreated(op.AccessKey.ID)
 	}
 	op.AccessKey.Token = op.Token
 	return op.AccessKey, secret, nil

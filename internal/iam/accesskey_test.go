@@ -7,7 +7,7 @@ import (
 )
 
 // newAccessKey creates a static key of an account.
-func (s *site) newAccessKey(of Subject) (k *AccessKey, secret string) {
+func (s *testIAM) newAccessKey(of Subject) (k *AccessKey, secret string) {
 	s.t.Helper()
 	k, secret, err := s.CreateAccessKey(s.t.Context(), s.owner, of.ID, "")
 	if err != nil {
@@ -17,7 +17,7 @@ func (s *site) newAccessKey(of Subject) (k *AccessKey, secret string) {
 }
 
 func TestCreateAccessKey_ShowsTheSecretOnce(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	call := *s.owner
 	call.Idempotency = "k"
@@ -45,7 +45,7 @@ func TestCreateAccessKey_ShowsTheSecretOnce(t *testing.T) {
 
 // Row 1.4/8: managing access keys requires accessKeyAdmin or keyAdmin on the account.
 func TestAccessKeys_Row8NeedAdminOfAccessKeys(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	old, _ := s.newAccessKey(a)
 	for role, allowed := range map[string]bool{
@@ -77,7 +77,7 @@ func TestAccessKeys_Row8NeedAdminOfAccessKeys(t *testing.T) {
 }
 
 func TestAccessKey_EndsWithItsAccount(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	k, _ := s.newAccessKey(a)
 	s.done(s.DeleteAccount(t.Context(), s.owner, a.ID))

@@ -12,7 +12,7 @@ import (
 
 // Row 1.4/6: creating an account requires iam.serviceAccounts.admin on the folder.
 func TestCreateAccount_Row6NeedsAdminOfAccounts(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	for role, allowed := range map[string]bool{"iam.serviceAccounts.admin": true, "editor": true, "iam.serviceAccounts.user": false, "viewer": false, "iam.serviceAccounts.keyAdmin": false} {
 		f := s.newFolder(strings.ToLower("f-" + strings.ReplaceAll(role, ".", "-")))
 		who := s.newAccount("a", f, role)
@@ -26,7 +26,7 @@ func TestCreateAccount_Row6NeedsAdminOfAccounts(t *testing.T) {
 
 // Row 1.4/7: updating or deleting an account requires editor on it.
 func TestUpdateAccount_Row7NeedsEditorOfTheAccount(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	on := Resource{ServiceAccountKind, a.ID}
 	user, editor := s.newAccount("user", s.folder()), s.newAccount("editor", s.folder())
@@ -47,7 +47,7 @@ func TestUpdateAccount_Row7NeedsEditorOfTheAccount(t *testing.T) {
 
 // Limits of the protos: names of accounts are unique per cloud.
 func TestCreateAccount_NamesAreUniqueInACloud(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	s.newAccount("a", s.folder())
 	f := s.newFolder("f")
 	_, err := s.CreateAccount(t.Context(), s.owner, f.ID, About{Name: "a"}, 0)
@@ -58,7 +58,7 @@ func TestCreateAccount_NamesAreUniqueInACloud(t *testing.T) {
 
 // Restriction 1.5.11: suspended accounts cannot authenticate, but keep their data.
 func TestSuspendAccount_EndsAuthentication(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "viewer")
 	k, err := s.AddKey(t.Context(), s.owner, a.ID, "", otherKeys().public)
 	if err != nil {
@@ -82,7 +82,7 @@ func TestSuspendAccount_EndsAuthentication(t *testing.T) {
 
 // Restriction 1.5.11: accounts may have an expiry time.
 func TestAccount_ExpiresWithItsTokens(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	op := s.done(s.CreateAccount(t.Context(), s.owner, s.FolderID, About{Name: "a"}, s.clock.Load()+int64(time.Hour)))
 	who := Subject{ServiceAccount, op.Account.ID}
 	k, err := s.AddKey(t.Context(), s.owner, who.ID, "", otherKeys().public)
@@ -107,8 +107,8 @@ func TestAccount_ExpiresWithItsTokens(t *testing.T) {
 }
 
 // Restriction 1.5.7: deleting an account deletes its keys and all references to it.
-func TestDeleteAccount_TakesEverythingThatNamesIt(t *testing.T) {
-	s := newSite(t)
+func TestDeleteAccount_DeletesEverythingThatNamesIt(t *testing.T) {
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "viewer")
 	k, err := s.AddKey(t.Context(), s.owner, a.ID, "", otherKeys().public)
 	if err != nil {
@@ -136,7 +136,7 @@ func TestDeleteAccount_LargerThanACommand(t *testing.T) {
 	old := cascadeTuples
 	cascadeTuples = 4
 	defer func() { cascadeTuples = old }()
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "viewer", "editor", "compute.admin", "compute.viewer", "kms.admin")
 	op := s.done(s.DeleteAccount(t.Context(), s.owner, a.ID))
 	if left := s.traces(a.ID); len(left) > 0 {
@@ -149,7 +149,7 @@ func TestDeleteAccount_LargerThanACommand(t *testing.T) {
 
 // Restriction 1.5.2: a cloud always has an owner.
 func TestDeleteAccount_KeepsOwners(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	_, err := s.DeleteAccount(t.Context(), s.owner, s.AccountID)
 	s.refuses("LAST_OWNER", err)
 	admin := s.newAccount("admin", s.folder())
@@ -172,7 +172,7 @@ func TestDeleteAccount_KeepsOwners(t *testing.T) {
 }
 
 func TestAccounts_AreSortedByName(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFolder("f")
 	for _, name := range []string{"b", "a", "c"} {
 		s.newAccount(name, f)
@@ -190,7 +190,7 @@ func TestAccounts_AreSortedByName(t *testing.T) {
 // A retry with the same idempotency key has no second effect; a different request
 // with that key fails.
 func TestChange_IdempotencyKey(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	call := *s.owner
 	call.Idempotency, call.Request = "k1", [32]byte{1}
 	first := s.done(s.CreateAccount(t.Context(), &call, s.FolderID, About{Name: "a"}, 0))
@@ -211,8 +211,8 @@ func TestChange_IdempotencyKey(t *testing.T) {
 	s.done(s.CreateAccount(t.Context(), &call, s.FolderID, About{Name: "d"}, 0))
 }
 
-func TestOperation_IsShownToItsMakerAndToWhoMaySeeTheResource(t *testing.T) {
-	s := newSite(t)
+func TestOperation_IsShownToItsCreatorAndToWhoMaySeeTheResource(t *testing.T) {
+	s := newTestIAM(t)
 	op := s.done(s.CreateFolder(t.Context(), s.owner, s.CloudID, About{Name: "f"}))
 	viewer, nobody := s.newAccount("viewer", op.Resource, "viewer"), s.newAccount("nobody", s.folder())
 	for _, call := range []*Call{s.owner, s.as(viewer)} {
@@ -238,8 +238,8 @@ func TestOperation_IsShownToItsMakerAndToWhoMaySeeTheResource(t *testing.T) {
 }
 
 // Earlier versions let services register credentials.
-func TestDeleteAccount_TakesWhatServicesKeepInIt(t *testing.T) {
-	s := newSite(t)
+func TestDeleteAccount_DeletesRegisteredChildren(t *testing.T) {
+	s := newTestIAM(t)
 	robot := s.newAccount("robot", s.folder())
 	in, key := Resource{ServiceAccountKind, robot.ID}, Resource{"iam.apiKey", "k1"}
 	s.registerAsBefore(key, in)

@@ -9,7 +9,7 @@ import (
 
 // takeovers tries every way to gain the access of a service account. The account is
 // suspended and about to expire when they start.
-func (w *town) takeovers(call *Call, account Subject) map[string]error {
+func (w *sampleOrg) takeovers(call *Call, account Subject) map[string]error {
 	ctx := w.t.Context()
 	errs := map[string]error{}
 	_, errs["let it authenticate again"] = w.ReactivateAccount(ctx, call, account.ID)
@@ -26,7 +26,7 @@ func (w *town) takeovers(call *Call, account Subject) map[string]error {
 }
 
 // target creates an account that takeovers can use.
-func (w *town) target(name string) Subject {
+func (w *sampleOrg) target(name string) Subject {
 	a := &Account{ID: name, FolderID: w.folder.ID, CloudID: w.cloud.ID, Suspended: true, ExpiresAt: time.Now().UnixNano() + int64(time.Hour)}
 	w.put(accountKey(name), a)
 	w.put(disabledKey(name), disabled{a.Suspended, a.ExpiresAt})
@@ -37,7 +37,7 @@ func (w *town) target(name string) Subject {
 // With Config.Strict, an editor cannot grant admin. Creating a key for an account
 // with that role must not be a way around it.
 func TestActAs_StrictRequiresAllRolesOfTheAccount(t *testing.T) {
-	w := newTown(t, true)
+	w := newSampleOrg(t, true)
 	keeper := w.addAccount("keeper", w.folder)
 	w.grant("iam.admin", keeper, w.folder)
 	w.put(registrarsKey, map[string][]string{"compute": {"keeper"}})
@@ -79,7 +79,7 @@ func TestActAs_StrictRequiresAllRolesOfTheAccount(t *testing.T) {
 // admin must not gain that permission by creating a key for an account that has the
 // role, or by joining a group.
 func TestActAs_OwnersPermissionsRequireThem(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	op, err := w.CreateRole(t.Context(), w.as(w.boss), w.org.ID, "deleter", "", []string{"resource-manager.clouds.delete"})
 	if err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestActAs_OwnersPermissionsRequireThem(t *testing.T) {
 // Registrars can register resources in all organizations. An admin of a registrar's
 // folder must not gain that by creating a key for it.
 func TestActAs_RegistrarsRequireARegistrar(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	compute := w.target("compute-service")
 	w.put(registrarsKey, map[string][]string{"compute": {compute.ID}})
 	w.grant("iam.serviceAccounts.keyAdmin", compute, w.folder)
@@ -130,7 +130,7 @@ func TestActAs_RegistrarsRequireARegistrar(t *testing.T) {
 
 // Credentials created with an impersonated token would outlive its revocation.
 func TestActAs_NotWithATokenByImpersonation(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	third := w.target("third")
 	w.put(registrarsKey, map[string][]string{"compute": {w.admin.ID}})
 	w.commit(false)

@@ -48,7 +48,7 @@ const maxScopes = 100
 // CreateAPIKey creates an API key for k.AccountID ("" = the caller's own account) with the
 // description, scopes and expiry of k. It returns the secret and does not store it, so a
 // call that repeats an idempotency key fails.
-func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (made *APIKey, secret string, err error) {
+func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (created *APIKey, secret string, err error) {
 	if err := checkDescription(k.Description); err != nil {
 		return nil, "", err
 	}
@@ -76,7 +76,7 @@ func (s *Service) CreateAPIKey(ctx context.Context, call *Call, k APIKey) (made 
 		return nil, "", err
 	}
 	if op.APIKey.ID != id {
-		return nil, "", keyMadeBefore(op.APIKey.ID)
+		return nil, "", keyAlreadyCreated(op.APIKey.ID)
 	}
 	op.APIKey.Token = op.Token
 	return op.APIKey, secret, nil

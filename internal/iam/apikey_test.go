@@ -11,7 +11,7 @@ import (
 )
 
 // newAPIKey creates an API key of an account.
-func (s *site) newAPIKey(of Subject, scopes ...string) (k *APIKey, secret string) {
+func (s *testIAM) newAPIKey(of Subject, scopes ...string) (k *APIKey, secret string) {
 	s.t.Helper()
 	k, secret, err := s.CreateAPIKey(s.t.Context(), s.owner, APIKey{AccountID: of.ID, Scopes: scopes})
 	if err != nil {
@@ -21,7 +21,7 @@ func (s *site) newAPIKey(of Subject, scopes ...string) (k *APIKey, secret string
 }
 
 func TestCreateAPIKey_ShowsTheSecretOnce(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	call := *s.owner
 	call.Idempotency = "k"
@@ -43,7 +43,7 @@ func TestCreateAPIKey_ShowsTheSecretOnce(t *testing.T) {
 	}
 }
 
-func (s *site) operationsOn(r Resource) []*Operation {
+func (s *testIAM) operationsOn(r Resource) []*Operation {
 	s.t.Helper()
 	ops, _, err := s.Operations(s.t.Context(), s.owner, r, Page{})
 	if err != nil || len(ops) == 0 {
@@ -54,7 +54,7 @@ func (s *site) operationsOn(r Resource) []*Operation {
 
 // Row 1.4/8: managing API keys requires apiKeyAdmin or keyAdmin on the account.
 func TestAPIKeys_Row8NeedAdminOfAPIKeys(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	old, _ := s.newAPIKey(a)
 	for role, allowed := range map[string]bool{
@@ -86,7 +86,7 @@ func TestAPIKeys_Row8NeedAdminOfAPIKeys(t *testing.T) {
 }
 
 func TestCreateAPIKey_ChecksItsFields(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	for field, k := range map[string]APIKey{
 		"expires_at": {ExpiresAt: s.clock.Load()}, "scopes[0]": {Scopes: []string{"none"}}, "scopes": {Scopes: make([]string, maxScopes+1)},
 		"description": {Description: strings.Repeat("x", maxDescription+1)},
@@ -100,7 +100,7 @@ func TestCreateAPIKey_ChecksItsFields(t *testing.T) {
 
 // Who may not create a key of an account may not strengthen one either.
 func TestUpdateAPIKey_NeedsTheRightToCreateIt(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	soon := s.clock.Load() + int64(time.Hour)
 	k, _, err := s.CreateAPIKey(t.Context(), s.owner, APIKey{ExpiresAt: soon})
 	if err != nil {
@@ -119,7 +119,7 @@ func TestUpdateAPIKey_NeedsTheRightToCreateIt(t *testing.T) {
 }
 
 func TestAPIKey_EndsWithItsAccount(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	k, _ := s.newAPIKey(a)
 	s.done(s.DeleteAccount(t.Context(), s.owner, a.ID))
@@ -135,7 +135,7 @@ func TestAPIKey_EndsWithItsAccount(t *testing.T) {
 }
 
 func TestAPIKeyScopes_AreThoseOfTheCatalogue(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	var all []string
 	for p := (Page{Size: 10}); ; {
 		ids, next, err := s.APIKeyScopes(t.Context(), s.owner, p)
@@ -158,7 +158,7 @@ func TestAPIKeyScopes_AreThoseOfTheCatalogue(t *testing.T) {
 }
 
 // with asks whether an API key can be used for something in the first folder.
-func (s *site) with(secret, permission string) (Authorized, error) {
+func (s *testIAM) with(secret, permission string) (Authorized, error) {
 	s.t.Helper()
 	return s.Authorize(s.t.Context(), &AuthorizeRequest{
 		APIKey: secret, Permission: permission, Path: []Resource{{"compute.instance", "i"}, s.folder()}, Explain: true, Consistency: authz.Consistency{Level: authz.Latest},
@@ -166,7 +166,7 @@ func (s *site) with(secret, permission string) (Authorized, error) {
 }
 
 func TestAuthorize_APIKeysAreLimitedToTheirScopes(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "editor", "iam.serviceAccounts.keyAdmin")
 	custom := s.done(s.CreateRole(t.Context(), s.owner, s.OrganizationID, "mine", "", []string{"compute.instances.start"})).Resource.ID
 	s.give(custom, a, s.folder())
@@ -204,7 +204,7 @@ func TestAuthorize_APIKeysAreLimitedToTheirScopes(t *testing.T) {
 
 // Each change is seen by the next decision, although callers are cached.
 func TestAuthorize_APIKeysEnd(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "editor")
 	works := func(secret string) {
 		t.Helper()
@@ -247,7 +247,7 @@ func TestAuthorize_APIKeysEnd(t *testing.T) {
 }
 
 func TestAPIKey_ShowsWhenItWasLastUsed(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	k, secret := s.newAPIKey(s.root())
 	for range 3 {
 		at := s.clock.Load()
@@ -267,7 +267,7 @@ func TestAPIKey_ShowsWhenItWasLastUsed(t *testing.T) {
 
 // Otherwise, a new description could undo a new expiry.
 func TestUpdateAPIKey_KeepsConcurrentChanges(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	k, _ := s.newAPIKey(s.newAccount("robot", s.folder()))
 	c, err := s.begin(t.Context(), s.owner)
 	if err != nil {

@@ -61,9 +61,9 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (Authorize
 	}
 	out.Allowed = by >= 0
 	if r.Explain {
-		there := v // a copy, so that v does not escape to the heap without Explain
-		if out.Binding, out.Path, err = s.explain(ctx, &there, caller, r.Permission, r.Path, by); err == nil {
-			out.MissingScope, err = s.missingScope(&there, caller, r.Permission)
+		escaping := v // a copy, so that v does not escape to the heap without Explain
+		if out.Binding, out.Path, err = s.explain(ctx, &escaping, caller, r.Permission, r.Path, by); err == nil {
+			out.MissingScope, err = s.missingScope(&escaping, caller, r.Permission)
 		}
 	}
 	return out, err
@@ -217,7 +217,7 @@ func isKind(kind string) bool {
 // explain returns the binding that allows path[by] (nil if by is -1) and the path
 // extended up to the organization.
 func (s *Service) explain(ctx context.Context, v *authz.ReservedView, c *Caller, name string, path []Resource, by int) (*BindingAt, []Resource, error) {
-	whole := path
+	fullPath := path
 	for i, r := range path {
 		if _, below := parentOf(v, r); !below {
 			continue
@@ -226,18 +226,18 @@ func (s *Service) explain(ctx context.Context, v *authz.ReservedView, c *Caller,
 		if err != nil {
 			return nil, nil, err
 		}
-		whole = append(path[:i:i], up...)
+		fullPath = append(path[:i:i], up...)
 		break
 	}
 	if by < 0 {
-		return nil, whole, nil
+		return nil, fullPath, nil
 	}
 	b, err := s.witness(ctx, v, c, name, path[by])
 	if err == nil && b == nil {
-		err = broken("explain what is allowed", fmt.Errorf("%s on %s is denied", name, path[by]))
+		err = internalError("explain what is allowed", fmt.Errorf("%s on %s is denied", name, path[by]))
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	return &b.BindingAt, whole, nil
+	return &b.BindingAt, fullPath, nil
 }

@@ -11,8 +11,8 @@ import (
 
 // metropolis creates 100 folders, each with 100 instances, an account and a user,
 // and bindings on folders, clouds and instances.
-func metropolis(b testing.TB) (w *plot, subjects []Subject, vms [][]Resource) {
-	w = newPlot(b, false)
+func metropolis(b testing.TB) (w *fixture, subjects []Subject, vms [][]Resource) {
+	w = newFixture(b, false)
 	roles := []string{"viewer", "editor", "compute.viewer", "compute.operator", "compute.admin", "iam.viewer", "load-balancer.editor"}
 	r := rand.New(rand.NewPCG(1, 2))
 	org := w.addOrganization("org")
@@ -117,7 +117,7 @@ func TestAuthorize_AllocatesLittle(t *testing.T) {
 	if racing {
 		t.Skip("pools lose items")
 	}
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	vm := Resource{"compute.instance", "vm"}
 	w.below(vm, w.folder)
 	w.commit(false)

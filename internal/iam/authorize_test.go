@@ -12,7 +12,7 @@ import (
 var latest = authz.Consistency{Level: authz.Latest}
 
 // asks authorizes and returns "yes", "no" or the reason of an error.
-func (w *town) asks(r AuthorizeRequest) string {
+func (w *sampleOrg) asks(r AuthorizeRequest) string {
 	w.t.Helper()
 	r.Consistency = latest
 	a, err := w.Authorize(w.t.Context(), &r)
@@ -23,7 +23,7 @@ func (w *town) asks(r AuthorizeRequest) string {
 }
 
 func TestAuthorize_PathsLeadUp(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	vm, disk := Resource{"compute.instance", "vm"}, Resource{"compute.disk", "unknown"}
 	w.below(vm, w.folder)
 	other := w.addFolder("other", w.cloud)
@@ -65,7 +65,7 @@ func TestAuthorize_PathsLeadUp(t *testing.T) {
 // The table of 1.4: each row names a role that suffices and one that does not. The
 // tests of the catalogue cover all other roles.
 func TestAuthorize_TableOfRoles(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	for _, row := range []struct {
 		row        string
 		role       string
@@ -110,7 +110,7 @@ func TestAuthorize_TableOfRoles(t *testing.T) {
 
 // Names that are not in the catalogue are refused, even if the schema has them.
 func TestAuthorize_KnowsPermissionsAndRolesOnly(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	for name, want := range map[string]string{
 		"compute.instances.get": "yes", "viewer": "yes", "editor": "yes", "admin": "no", "resource-manager.clouds.owner": "no",
 		"": "UNKNOWN_PERMISSION", "parent": "UNKNOWN_PERMISSION", "user": "UNKNOWN_PERMISSION", "r.editor": "UNKNOWN_PERMISSION",
@@ -123,7 +123,7 @@ func TestAuthorize_KnowsPermissionsAndRolesOnly(t *testing.T) {
 }
 
 func TestAuthorize_DisabledCallersGetAnError(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	call := w.as(w.editor)
 	ask := func(want string) {
 		t.Helper()
@@ -157,7 +157,7 @@ func TestAuthorize_DisabledCallersGetAnError(t *testing.T) {
 }
 
 func TestAuthorize_RevokedTokenIsForgotten(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	r := AuthorizeRequest{Token: w.as(w.editor).Token, Permission: "viewer", Path: []Resource{w.folder}}
 	if got := w.asks(r); got != "yes" {
 		t.Fatal(got)
@@ -175,7 +175,7 @@ func TestAuthorize_RevokedTokenIsForgotten(t *testing.T) {
 
 // Public groups of 1.1: with and without authentication.
 func TestAuthorize_PublicGroups(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	open := w.addFolder("open", w.cloud)
 	w.grant("compute.images.user", Subject{System, AllAuthenticatedUsers}, w.folder)
 	w.grant("compute.images.user", Subject{System, AllUsers}, open)
@@ -194,7 +194,7 @@ func TestAuthorize_PublicGroups(t *testing.T) {
 }
 
 func TestAuthorize_ExplainsByWhichBinding(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	crew := w.addGroup("viewers", w.org, w.nobody)
 	w.grant("compute.viewer", crew, w.cloud)
 	vm := Resource{"compute.instance", "vm"}
@@ -217,7 +217,7 @@ func TestAuthorize_ExplainsByWhichBinding(t *testing.T) {
 }
 
 func TestBulkAuthorize_AnswersAtOneView(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	r := BulkRequest{Subject: w.editor, Permissions: []string{"compute.instances.get", "iam.serviceAccounts.updateAccessBindings"}, Paths: [][]Resource{{w.folder}, {w.cloud}}, Consistency: latest}
 	indexes := func(f BulkFilter) (out []string) {
 		t.Helper()

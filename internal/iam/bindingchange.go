@@ -11,9 +11,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// bindingsLife is how long the record of a resource's last binding change is kept.
+// bindingsTTL is how long the record of a resource's last binding change is kept.
 // It must exceed the time between reading a view and committing a change.
-const bindingsLife = time.Hour
+const bindingsTTL = time.Hour
 
 // bindingsKey holds the ID of the operation that last changed the bindings of a
 // resource. SetBindings requires it to be unchanged at commit.
@@ -85,7 +85,7 @@ type bindings struct {
 	before       map[Binding]bool
 	now          int               // number of bindings after the change
 	adds         bool              // a binding is added
-	gone         []BindingAt       // bindings that are removed
+	removed      []BindingAt       // bindings that are removed
 	subjects     map[Subject]error // result of checking each subject
 	grants       map[string]error  // result of mayGrant for each role
 }
@@ -109,7 +109,7 @@ func (c *change) beginBindings(on Resource) (*bindings, error) {
 	b.now = len(b.before)
 	c.op.Resource = on
 	c.put(bindingsKey(on), c.op.ID)
-	c.expire(bindingsKey(on), bindingsLife)
+	c.expire(bindingsKey(on), bindingsTTL)
 	return b, nil
 }
 
@@ -131,8 +131,8 @@ func (c *change) organizationOf(on Resource) (organization string, err error) {
 
 // requireTuple requires that a tuple still exists at commit.
 func (c *change) requireTuple(k tuple.Key) {
-	if !c.needed[k] {
-		c.needed[k] = true
+	if !c.requiredTuples[k] {
+		c.requiredTuples[k] = true
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleExists, Key: k})
 	}
 }
@@ -141,12 +141,12 @@ func (c *change) requireTuple(k tuple.Key) {
 // requirements on bindingsKey and on their subjects guarantee that they still exist.
 func (b *bindings) set(wanted []Binding) error {
 	b.c.write.Require = append(b.c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: bindingsKey(b.on)})
-	stays := map[Binding]bool{}
+	wantedSet := map[Binding]bool{}
 	for i, w := range wanted {
-		if stays[w] {
+		if wantedSet[w] {
 			continue
 		}
-		stays[w] = true
+		wantedSet[w] = true
 		if err := b.mustBeSubject(w.Subject); err != nil {
 			return at(setField(i), err)
 		}
@@ -158,7 +158,7 @@ func (b *bindings) set(wanted []Binding) error {
 		}
 	}
 	for _, old := range bindingsOn(b.c.view, b.on) {
-		if stays[old] {
+		if wantedSet[old] {
 			continue
 		}
 		if err := b.remove(old); err != nil {
@@ -241,7 +241,7 @@ func (b *bindings) remove(w Binding) error {
 		}
 	}
 	b.c.remove(BindingAt{b.on, w}.tuple())
-	b.gone = append(b.gone, BindingAt{b.on, w})
+	b.removed = append(b.removed, BindingAt{b.on, w})
 	if b.before[w] {
 		b.now--
 		b.c.op.Deltas = append(b.c.op.Deltas, BindingDelta{Remove: true, Binding: w})
@@ -254,7 +254,7 @@ func (b *bindings) finish() error {
 	if b.now > MaxBindings && b.now > len(b.before) { // concurrent updates can exceed the limit
 		return tooManyBindings(len(b.before), b.now, b.on)
 	}
-	return b.c.keepOwners(b.gone)
+	return b.c.keepOwners(b.removed)
 }
 
 // role returns a role of the catalogue or of the resource's organization.

@@ -13,9 +13,9 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// town is a plot with one organization and subjects with typical roles.
-type town struct {
-	*plot
+// sampleOrg is a plot with one organization and subjects with typical roles.
+type sampleOrg struct {
+	*fixture
 	org, cloud, folder Resource
 	sa                 Resource // a service account as a resource
 
@@ -28,10 +28,10 @@ type town struct {
 	group  Subject
 }
 
-func newTown(t testing.TB, strict bool) *town {
+func newSampleOrg(t testing.TB, strict bool) *sampleOrg {
 	t.Helper()
-	p := newPlot(t, strict)
-	w := &town{plot: p}
+	p := newFixture(t, strict)
+	w := &sampleOrg{fixture: p}
 	w.org = p.addOrganization("org")
 	p.put(organizationsKey, []string{"org"})
 	p.records = append(p.records, authz.RecordUpdate{Key: masterKey, Value: []byte(p.config.Master.Fingerprint())})
@@ -52,7 +52,7 @@ func newTown(t testing.TB, strict bool) *town {
 }
 
 // update changes bindings; a "-" before a role removes it.
-func (w *town) update(by Subject, on Resource, deltas ...BindingDelta) error {
+func (w *sampleOrg) update(by Subject, on Resource, deltas ...BindingDelta) error {
 	w.t.Helper()
 	_, err := w.UpdateBindings(w.t.Context(), w.as(by), on, deltas)
 	return err
@@ -62,7 +62,7 @@ func plus(role string, who Subject) BindingDelta  { return BindingDelta{Binding:
 func minus(role string, who Subject) BindingDelta { return BindingDelta{true, Binding{role, who}} }
 
 // can asks whether a subject has a permission or role on a resource.
-func (w *town) can(who Subject, name string, on Resource) bool {
+func (w *sampleOrg) can(who Subject, name string, on Resource) bool {
 	w.t.Helper()
 	a, err := w.Authorize(w.t.Context(), &AuthorizeRequest{Subject: who, Permission: name, Path: []Resource{on}, Consistency: authz.Consistency{Level: authz.Latest}})
 	if err != nil {
@@ -83,7 +83,7 @@ func reason(err error) string {
 	return ""
 }
 
-func (w *town) refused(err error, want string) {
+func (w *sampleOrg) refused(err error, want string) {
 	w.t.Helper()
 	if got := reason(err); got != want {
 		w.t.Errorf("%v: reason %q, want %q", err, got, want)
@@ -91,7 +91,7 @@ func (w *town) refused(err error, want string) {
 }
 
 func TestUpdateBindings_GrantsAndRevokes(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	if w.can(w.nobody, "compute.instances.get", w.folder) {
 		t.Error("allowed before")
 	}
@@ -114,7 +114,7 @@ func TestUpdateBindings_GrantsAndRevokes(t *testing.T) {
 // TestUpdateBindings_RevokeInAFullStore: a revocation also writes tuples, for its
 // operation.
 func TestUpdateBindings_RevokeInAFullStore(t *testing.T) {
-	s := newEmptySiteIn(t, cluster.Config{Store: store.Options{MaxVersions: 256}})
+	s := newEmptyIAMWith(t, cluster.Config{Store: store.Options{MaxVersions: 256}})
 	s.found()
 	who := s.newAccount("ann", s.folder(), "viewer")
 	update := func(d BindingDelta) error {
@@ -134,7 +134,7 @@ func TestUpdateBindings_RevokeInAFullStore(t *testing.T) {
 
 // Rows 1.4/9 and 1.4/11, and restriction 1.5.1: who may grant roles on what.
 func TestUpdateBindings_Row11WhoMayAssignRoles(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	for _, role := range []string{"admin", "iam.admin", "resource-manager.admin", "organization-manager.admin"} {
 		who := w.addAccount("may-"+role, w.folder)
 		w.grant(role, who, w.cloud)
@@ -159,7 +159,7 @@ func TestUpdateBindings_Row11WhoMayAssignRoles(t *testing.T) {
 // Restriction 1.5.1, service pages: service admins may grant roles on their
 // resources.
 func TestUpdateBindings_ServiceAdminsForTheirKinds(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	vm := Resource{"compute.instance", "vm"}
 	w.below(vm, w.folder)
 	computer, accounter, grouper := w.addAccount("computer", w.folder), w.addAccount("accounter", w.folder), w.addAccount("grouper", w.folder)
@@ -178,7 +178,7 @@ func TestUpdateBindings_ServiceAdminsForTheirKinds(t *testing.T) {
 
 // Contradiction (a) of 1.5: readers may list bindings.
 func TestBindings_AreReadByAuditors(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	got, next, err := w.Bindings(t.Context(), w.as(w.editor), w.folder, Page{})
 	want := []Binding{{"admin", w.admin}, {"editor", w.editor}}
 	if err != nil || next != "" {
@@ -195,8 +195,8 @@ func TestBindings_AreReadByAuditors(t *testing.T) {
 	w.refused(err, "RESOURCE_NOT_FOUND")
 }
 
-func TestBindings_ComeInPages(t *testing.T) {
-	w := newTown(t, false)
+func TestBindings_ArePaginated(t *testing.T) {
+	w := newSampleOrg(t, false)
 	for i := range 5 {
 		w.grant("viewer", w.addAccount(fmt.Sprintf("more%d", i), w.folder), w.folder)
 	}
@@ -218,7 +218,7 @@ func TestBindings_ComeInPages(t *testing.T) {
 }
 
 func TestBindings_RefuseForgedPageTokens(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	call := w.as(w.boss)
 	_, next, err := w.Bindings(t.Context(), call, w.folder, Page{Size: 1})
 	if err != nil || next == "" {
@@ -239,7 +239,7 @@ func TestBindings_RefuseForgedPageTokens(t *testing.T) {
 }
 
 func TestUpdateBindings_FederationsBelongToOneOrganization(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	fed := Subject{System, "group:federation:fed:users"}
 	w.refused(w.update(w.admin, w.folder, plus("viewer", fed)), "SUBJECT_NOT_FOUND")
 	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("fed"), Value: encode(Federation{ID: "fed", OrganizationID: "other"})})
@@ -255,7 +255,7 @@ func TestUpdateBindings_FederationsBelongToOneOrganization(t *testing.T) {
 }
 
 func TestSetBindings_LeavesNoOthers(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	want := []Binding{{"admin", w.admin}, {"viewer", w.ann}}
 	op, err := w.SetBindings(t.Context(), w.as(w.admin), w.folder, []Binding{want[1], want[0], want[1]})
 	if err != nil {
@@ -274,7 +274,7 @@ func TestSetBindings_LeavesNoOthers(t *testing.T) {
 }
 
 func TestSetBindings_ThousandOnAResource(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	var all []Binding
 	for i := range MaxBindings + 1 {
 		all = append(all, Binding{"viewer", w.addAccount(fmt.Sprintf("many%d", i), w.folder)})
@@ -301,7 +301,7 @@ func TestSetBindings_ThousandOnAResource(t *testing.T) {
 
 // Restriction 1.5.8: roles apply to certain kinds of resources.
 func TestUpdateBindings_RolesAreForKinds(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	w.refused(w.update(w.lord, w.folder, plus(CloudOwner, w.ann)), "ROLE_NOT_FOR_KIND")
 	w.refused(w.update(w.lord, w.folder, plus("resource-manager.clouds.member", w.ann)), "ROLE_NOT_FOR_KIND")
 	w.refused(w.update(w.lord, w.cloud, plus("resource-manager.clouds.member", w.ann)), "")
@@ -309,8 +309,8 @@ func TestUpdateBindings_RolesAreForKinds(t *testing.T) {
 	w.refused(w.update(w.boss, w.org, plus("iam.userAccounts.refreshTokenViewer", w.ann)), "")
 }
 
-func TestUpdateBindings_RolesAndSubjectsMustBeThere(t *testing.T) {
-	w := newTown(t, false)
+func TestUpdateBindings_RolesAndSubjectsMustExist(t *testing.T) {
+	w := newSampleOrg(t, false)
 	other := w.addOrganization("other")
 	theirs := w.addFolder("theirs", w.addCloud("their-cloud", other))
 	strangers := []Subject{
@@ -337,7 +337,7 @@ func TestUpdateBindings_RolesAndSubjectsMustBeThere(t *testing.T) {
 
 // Bindings of a role that no longer exists can be removed.
 func TestUpdateBindings_RemoveWhatHasLostItsRole(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	const role = "access-transparency.billingProvider"
 	w.grant(role, w.nobody, w.folder)
 	w.commit(false)
@@ -355,7 +355,7 @@ func TestUpdateBindings_RemoveWhatHasLostItsRole(t *testing.T) {
 
 // Concurrent updates can exceed the limit; removing bindings must still work.
 func TestUpdateBindings_CanShrinkAnOverfullSet(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	for i := range MaxBindings + 1 { // and those of the town
 		w.grant("viewer", w.addUser(User{ID: fmt.Sprint("user", i), Type: UserAccount, Organizations: []string{"org"}}), w.folder)
 		if i == MaxBindings/2 {

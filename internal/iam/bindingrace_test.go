@@ -8,7 +8,7 @@ import (
 
 // attempt evaluates a change of bindings, runs concurrent, and then commits the
 // change.
-func (w *town) attempt(by Subject, decide func(c *change) error, concurrent func()) error {
+func (w *sampleOrg) attempt(by Subject, decide func(c *change) error, concurrent func()) error {
 	w.t.Helper()
 	c, err := w.begin(w.t.Context(), w.as(by))
 	if err != nil {
@@ -23,7 +23,7 @@ func (w *town) attempt(by Subject, decide func(c *change) error, concurrent func
 	return err
 }
 
-func (w *town) adds(on Resource, b Binding) func(c *change) error {
+func (w *sampleOrg) adds(on Resource, b Binding) func(c *change) error {
 	return func(c *change) error {
 		d, err := c.beginBindings(on)
 		if err != nil {
@@ -33,7 +33,7 @@ func (w *town) adds(on Resource, b Binding) func(c *change) error {
 	}
 }
 
-func (w *town) mustConflict(what string, err error) {
+func (w *sampleOrg) mustConflict(what string, err error) {
 	w.t.Helper()
 	if !isConflict(err) {
 		w.t.Errorf("%s: %v, want a conflict", what, err)
@@ -42,7 +42,7 @@ func (w *town) mustConflict(what string, err error) {
 
 // If the basis of a decision changes before the commit, the commit fails.
 func TestUpdateBindings_FailIfTheirBasisChanges(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	try := func(what string, concurrent func()) {
 		w.mustConflict(what, w.attempt(w.admin, w.adds(w.folder, Binding{"viewer", w.nobody}), concurrent))
 	}
@@ -67,7 +67,7 @@ func TestUpdateBindings_FailIfTheirBasisChanges(t *testing.T) {
 }
 
 func TestUpdateBindings_FailWhereTheGrantersGroupShrinks(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	member := w.addAccount("member", w.folder)
 	crew := w.addGroup("admins", w.org, member)
 	w.grant("admin", crew, w.folder)
@@ -79,7 +79,7 @@ func TestUpdateBindings_FailWhereTheGrantersGroupShrinks(t *testing.T) {
 }
 
 func TestSetBindings_FailsAfterAConcurrentAddition(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	sets := func(c *change) error {
 		d, err := c.beginBindings(w.folder)
 		if err != nil {
@@ -94,7 +94,7 @@ func TestSetBindings_FailsAfterAConcurrentAddition(t *testing.T) {
 // In every order, the result is the set, or the set and the bindings that were added
 // after it.
 func TestSetBindings_AgainstUpdates(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	for round := range 10 {
 		late := w.addAccount(fmt.Sprintf("late%d", round), w.folder)
 		w.commit(false)

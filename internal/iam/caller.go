@@ -33,7 +33,7 @@ type Caller struct {
 func (c *Caller) IsAnonymous() bool { return c.Subject == Subject{} }
 
 var (
-	everybody     = Subject{System, AllUsers}.tuple()
+	allUsers      = Subject{System, AllUsers}.tuple()
 	authenticated = Subject{System, AllAuthenticatedUsers}.tuple()
 )
 
@@ -112,7 +112,7 @@ func (c *Caller) mustHaveCredential(v *authz.ReservedView, claims *credential.Cl
 	return nil
 }
 
-var anonymous = &Caller{subjects: []tuple.Subject{everybody}}
+var anonymous = &Caller{subjects: []tuple.Subject{allUsers}}
 
 // complete adds the caller's system groups and caches the caller.
 func (s *Service) complete(v *authz.ReservedView, key callerKey, c *Caller) error {
@@ -121,7 +121,7 @@ func (s *Service) complete(v *authz.ReservedView, key callerKey, c *Caller) erro
 		return err
 	}
 	c.subjects = append([]tuple.Subject{c.Subject.tuple()}, implied...)
-	s.callers.keep(v, key, c)
+	s.callers.put(v, key, c)
 	return nil
 }
 
@@ -185,7 +185,7 @@ func (c *Caller) mustBeUsable(v *authz.ReservedView, who Subject) error {
 	if who.Type != ServiceAccount {
 		key = userKey(who.ID)
 	}
-	there, federation, err := isKnown(v, key, who)
+	found, federation, err := isKnown(v, key, who)
 	if err != nil {
 		return err
 	}
@@ -194,10 +194,10 @@ func (c *Caller) mustBeUsable(v *authz.ReservedView, who Subject) error {
 		if err != nil {
 			return err
 		}
-		there = there && (f == nil || !f.Deleting)
+		found = found && (f == nil || !f.Deleting)
 		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: federationKey(federation)})
 	}
-	if !there {
+	if !found {
 		return unauthenticated("ACCOUNT_DELETED", who.String()+" does not exist", "check the ID, or use another account")
 	}
 	expiresAt, err := mustNotBeDisabled(v, who)
@@ -215,7 +215,7 @@ func (c *Caller) mustBeUsable(v *authz.ReservedView, who Subject) error {
 
 // isKnown reports whether a service account or a user of this type exists, and returns the
 // federation of a federated user.
-func isKnown(v *authz.ReservedView, key string, who Subject) (there bool, federation string, err error) {
+func isKnown(v *authz.ReservedView, key string, who Subject) (exists bool, federation string, err error) {
 	if who.Type == ServiceAccount {
 		_, ok := v.Record(key)
 		return ok, "", nil
@@ -253,7 +253,7 @@ func (s *Service) implied(v *authz.ReservedView, who Subject) ([]tuple.Subject, 
 	if who == (Subject{}) {
 		return nil, nil
 	}
-	out := []tuple.Subject{everybody, authenticated}
+	out := []tuple.Subject{allUsers, authenticated}
 	if who.Type != UserAccount && who.Type != FederatedUser {
 		return out, nil
 	}

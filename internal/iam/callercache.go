@@ -50,7 +50,7 @@ type cachedCaller struct {
 // other value can have the same address.
 type recordValue struct {
 	value []byte
-	there bool
+	found bool
 }
 
 func (k *callerCache) set(key callerKey) *callerSet {
@@ -73,7 +73,7 @@ func (k *callerCache) find(v *authz.ReservedView, key callerKey) *Caller {
 	set := k.set(key)
 	for i := range set {
 		if known := set[i].Load(); known != nil && known.key == key {
-			if known.holds(v) {
+			if known.isValidAt(v) {
 				return known.caller
 			}
 			return nil
@@ -82,30 +82,30 @@ func (k *callerCache) find(v *authz.ReservedView, key callerKey) *Caller {
 	return nil
 }
 
-func (k *cachedCaller) holds(v *authz.ReservedView) bool {
+func (k *cachedCaller) isValidAt(v *authz.ReservedView) bool {
 	c := k.caller
 	if c.until != 0 && c.until <= v.Time {
 		return false
 	}
-	moment := v.StateID()
-	if moment != 0 && moment == k.checkedAt.Load() {
+	stateID := v.StateID()
+	if stateID != 0 && stateID == k.checkedAt.Load() {
 		return true
 	}
 	for i := range c.dependsOn {
-		value, there := v.Record(c.dependsOn[i].Record)
-		if seen := &k.records[i]; there != seen.there || len(value) != len(seen.value) || unsafe.SliceData(value) != unsafe.SliceData(seen.value) {
+		value, found := v.Record(c.dependsOn[i].Record)
+		if seen := &k.records[i]; found != seen.found || len(value) != len(seen.value) || unsafe.SliceData(value) != unsafe.SliceData(seen.value) {
 			return false
 		}
 	}
-	k.checkedAt.Store(moment)
+	k.checkedAt.Store(stateID)
 	return true
 }
 
-// keep caches a caller that was derived at v.
-func (k *callerCache) keep(v *authz.ReservedView, key callerKey, c *Caller) {
+// put caches a caller that was derived at v.
+func (k *callerCache) put(v *authz.ReservedView, key callerKey, c *Caller) {
 	known := &cachedCaller{key: key, caller: c, records: make([]recordValue, len(c.dependsOn))}
 	for i := range c.dependsOn {
-		known.records[i].value, known.records[i].there = v.Record(c.dependsOn[i].Record)
+		known.records[i].value, known.records[i].found = v.Record(c.dependsOn[i].Record)
 	}
 	set := k.set(key)
 	at := int(k.next.Add(1) % callerWays)

@@ -12,7 +12,7 @@ import (
 // canceled. The caller needs permission to delete the resource. No other operation
 // can be canceled. It returns the operation with that ID.
 func (s *Service) CancelOperation(ctx context.Context, call *Call, id string) (*Operation, error) {
-	for range maxTries {
+	for range maxAttempts {
 		c, err := s.begin(ctx, call)
 		if err != nil {
 			return nil, err
@@ -47,7 +47,7 @@ func (c *change) cancel(id string) (*Operation, error) {
 	if found, err := c.load(d.key(), &d); err != nil || !found || !slices.Contains(d.Operations, id) {
 		return nil, orElse(err, precondition("OPERATION_RUNS", "the operation cannot be canceled", "wait until it has finished"))
 	}
-	if err := c.revive(op.Resource); err != nil {
+	if err := c.cancelDeletion(op.Resource); err != nil {
 		return nil, err
 	}
 	if err := c.end(&d, true); err != nil {
@@ -64,7 +64,7 @@ func (c *change) cancel(id string) (*Operation, error) {
 	if err := c.locate(e, path); err != nil {
 		return nil, err
 	}
-	c.tell(e)
+	c.setEvent(e)
 	return &op, nil
 }
 
@@ -76,8 +76,8 @@ func orElse(err error, e *Error) error {
 	return e
 }
 
-// revive reactivates a folder, cloud or organization that is pending deletion.
-func (c *change) revive(r Resource) error {
+// cancelDeletion reactivates a folder, cloud or organization that is pending deletion.
+func (c *change) cancelDeletion(r Resource) error {
 	status := Active
 	switch r.Kind {
 	case FolderKind:

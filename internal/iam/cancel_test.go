@@ -6,7 +6,7 @@ import (
 )
 
 func TestCancelOperation_RestoresAFolder(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f, who := s.filled("saved", 1)
 	ops := make([]*Operation, 2)
 	for i := range ops {
@@ -41,7 +41,7 @@ func TestCancelOperation_RestoresAFolder(t *testing.T) {
 }
 
 func TestCancelOperation_FailsAfterTheDeletionHasStarted(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f, _ := s.filled("doomed", 1)
 	op, err := s.DeleteFolder(t.Context(), s.owner, f.ID, s.clock.Load()+1)
 	if err != nil {
@@ -57,7 +57,7 @@ func TestCancelOperation_FailsAfterTheDeletionHasStarted(t *testing.T) {
 }
 
 func TestCancelOperation_RestoresACloud(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	c := s.done(s.CreateCloud(t.Context(), s.owner, s.OrganizationID, About{Name: "c"})).Resource
 	op, err := s.DeleteCloud(t.Context(), s.owner, c.ID, 0)
 	if err != nil {
@@ -71,7 +71,7 @@ func TestCancelOperation_RestoresACloud(t *testing.T) {
 
 // Callers without access must not learn from the error whether an operation is done.
 func TestCancelOperation_ChecksPermissionsFirst(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	stranger, viewer := s.newAccount("stranger", s.folder()), s.newAccount("viewer", s.folder(), "viewer")
 	done := s.done(s.CreateAccount(t.Context(), s.owner, s.FolderID, About{Name: "a"}, 0))
 	f := s.newFolder("f")

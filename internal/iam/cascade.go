@@ -178,7 +178,7 @@ const recheckPrefix = "stragglers/"
 
 func (c *change) recheckLater(r Resource, who Subject) {
 	key := recheckPrefix + r.String() + "/" + who.String()
-	if _, filed := c.view.Record(key); !filed {
+	if _, scheduled := c.view.Record(key); !scheduled {
 		c.put(key, lateReferences{r, who})
 		c.expire(key, 0)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxTries is how often a change is evaluated again after a conflict.
-const maxTries = 10
+// maxAttempts is how often a change is evaluated again after a conflict.
+const maxAttempts = 10
 
 // change is one attempt at a change: the view it reads, the writes it collects, and
 // the requirements that must still hold at commit. Not safe for concurrent use.
@@ -25,9 +25,9 @@ type change struct {
 	op     *Operation
 	write  authz.ReservedWrite
 
-	needed         map[tuple.Key]bool // tuples that are already in write.Require
+	requiredTuples map[tuple.Key]bool // tuples that are already in write.Require
 	operationBytes int64              // size of the stored operation
-	told           int                // users in c.op that events of earlier commands have named
+	reportedUsers  int                // users in c.op that events of earlier commands have named
 }
 
 // change evaluates and commits a change and retries it after conflicts. It calls do
@@ -36,7 +36,7 @@ type change struct {
 func (s *Service) change(ctx context.Context, call *Call, kind, description string, do func(c *change) error) (*Operation, error) {
 	call.kind = kind
 	var last error
-	for range maxTries {
+	for range maxAttempts {
 		c, err := s.begin(ctx, call)
 		if err != nil {
 			return nil, err
@@ -59,7 +59,7 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 		if err != nil {
 			return nil, err
 		}
-		c.tell(e)
+		c.setEvent(e)
 		c.op.Token, last = s.tenant.Commit(ctx, c.by(), c.write)
 		if last == nil {
 			s.operations.count(c.operationBytes)
@@ -87,7 +87,7 @@ func (s *Service) begin(ctx context.Context, call *Call) (*change, error) {
 		return nil, unauthenticated("NO_TOKEN", "changes require authentication", "send an IAM token")
 	}
 	c := &change{
-		ctx: ctx, s: s, call: call, view: v, caller: caller, needed: map[tuple.Key]bool{},
+		ctx: ctx, s: s, call: call, view: v, caller: caller, requiredTuples: map[tuple.Key]bool{},
 		write: authz.ReservedWrite{At: v, Require: append([]authz.Requirement(nil), caller.dependsOn...)},
 	}
 	return c, c.authenticateUser()

@@ -102,7 +102,7 @@ func (c *change) cloudRecord(id string) (*Cloud, error) {
 	var cloud Cloud
 	found, err := load(c.view, cloudKey(id), &cloud)
 	if err == nil && !found {
-		err = broken("read a cloud", fmt.Errorf("no cloud %q", id))
+		err = internalError("read a cloud", fmt.Errorf("no cloud %q", id))
 	}
 	return &cloud, err
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-func TestCreateCloud_MakesItsMakerTheOwner(t *testing.T) {
-	s := newSite(t)
+func TestCreateCloud_MakesItsCreatorTheOwner(t *testing.T) {
+	s := newTestIAM(t)
 	who := s.newAccount("maker", s.folder())
 	s.give("editor", who, s.organization())
 	c := s.done(s.CreateCloud(t.Context(), s.as(who), s.OrganizationID, About{Name: "new"})).Resource
@@ -19,7 +19,7 @@ func TestCreateCloud_MakesItsMakerTheOwner(t *testing.T) {
 // Resource Manager's page: creating a cloud requires editor or
 // resource-manager.editor on the organization, the first one only authentication.
 func TestCreateCloud_TheFirstOneNeedsOnlyAUser(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ann, bob := s.newUser("ann"), s.newUser("bob")
 	stranger := s.newAccount("stranger", s.folder())
 	_, err := s.CreateCloud(t.Context(), s.as(ann), s.OrganizationID, About{Name: "ann"})
@@ -42,7 +42,7 @@ func TestCreateCloud_TheFirstOneNeedsOnlyAUser(t *testing.T) {
 }
 
 func TestClouds_ShowsThoseThatTheCallerMayGet(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	who := s.newAccount("some", s.folder())
 	var mine []string
 	for i := range 6 {
@@ -78,7 +78,7 @@ func TestClouds_ShowsThoseThatTheCallerMayGet(t *testing.T) {
 }
 
 func TestUpdateCloud_NeedsEditor(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	viewer, editor := s.newAccount("viewer", s.folder()), s.newAccount("editor", s.folder())
 	s.give("resource-manager.viewer", viewer, s.cloud())
 	s.give("resource-manager.editor", editor, s.cloud())
@@ -92,7 +92,7 @@ func TestUpdateCloud_NeedsEditor(t *testing.T) {
 
 // Resource Manager's page: deleting a cloud requires resource-manager.clouds.owner.
 func TestDeleteCloud_NeedsItsOwner(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	c := s.done(s.CreateCloud(t.Context(), s.owner, s.OrganizationID, About{Name: "c"})).Resource
 	admin, lord := s.newAccount("admin", s.folder()), s.newAccount("lord", s.folder())
 	s.give("admin", admin, s.organization())
@@ -104,11 +104,11 @@ func TestDeleteCloud_NeedsItsOwner(t *testing.T) {
 	s.refuses("RESOURCE_NOT_FOUND", err)
 }
 
-func TestDeleteCloud_TakesItsFoldersAndOwners(t *testing.T) {
+func TestDeleteCloud_DeletesItsFoldersAndOwners(t *testing.T) {
 	old := cascadeTuples
 	cascadeTuples = 9
 	defer func() { cascadeTuples = old }()
-	s := newSite(t)
+	s := newTestIAM(t)
 	c := s.done(s.CreateCloud(t.Context(), s.owner, s.OrganizationID, About{Name: "c"})).Resource
 	f := s.done(s.CreateFolder(t.Context(), s.owner, c.ID, About{Name: "f"})).Resource
 	lord := s.newAccount("lord", f)

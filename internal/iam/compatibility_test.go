@@ -8,7 +8,7 @@ import (
 )
 
 func TestCheckMigrations_RefusesUnfinishedData(t *testing.T) {
-	if err := newEmptySite(t).CheckMigrations(t.Context()); err != nil {
+	if err := newEmptyIAM(t).CheckMigrations(t.Context()); err != nil {
 		t.Errorf("before the initialization: %v", err)
 	}
 	for _, update := range []authz.RecordUpdate{
@@ -16,7 +16,7 @@ func TestCheckMigrations_RefusesUnfinishedData(t *testing.T) {
 		{Key: "quota-counting", Delete: true},
 		{Key: "quota-counting", Value: []byte("0")},
 	} {
-		s := newSite(t)
+		s := newTestIAM(t)
 		if err := s.CheckMigrations(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -29,8 +29,8 @@ func TestCheckMigrations_RefusesUnfinishedData(t *testing.T) {
 }
 
 func TestInitialize_NeedsTheMinimumFeatureLevel(t *testing.T) {
-	s := newEmptySiteIn(t, cluster.Config{Level: minFeatureLevel - 1})
+	s := newEmptyIAMWith(t, cluster.Config{Level: minFeatureLevel - 1})
 	_, err := s.Initialize(t.Context(), maintenance, InitializeRequest{PublicPEM: rootKeys().public})
 	s.refuses("LEVEL", err)
-	newEmptySiteIn(t, cluster.Config{Level: minFeatureLevel}).found()
+	newEmptyIAMWith(t, cluster.Config{Level: minFeatureLevel}).found()
 }

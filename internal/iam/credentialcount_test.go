@@ -10,7 +10,7 @@ import (
 )
 
 // counts returns the counts of an event by credential and code.
-func (s *site) counts(event CredentialEvent) map[string]uint64 {
+func (s *testIAM) counts(event CredentialEvent) map[string]uint64 {
 	out := map[string]uint64{}
 	for _, c := range s.CredentialCounts() {
 		if c.Event == event {
@@ -22,7 +22,7 @@ func (s *site) counts(event CredentialEvent) map[string]uint64 {
 
 // Metrics of table 1.7: the vendor's six counters.
 func TestFacts_1_7_CountersOfCredentials(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	s.Service = s.open(Config{Master: s.config.Master, CountKeys: true})
 	ctx := t.Context()
 	robot := s.newAccount("robot", s.folder())
@@ -80,7 +80,7 @@ func TestFacts_1_7_CountersOfCredentials(t *testing.T) {
 
 // A change that is tried again has authenticated its caller once.
 func TestCredentialCounts_EachCallOnce(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	call := *s.owner
 	before := s.counts(Authenticated)["authorized_key 0  "]
 	for range 3 {

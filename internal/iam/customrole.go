@@ -52,18 +52,18 @@ func (s *Service) CreateRole(ctx context.Context, call *Call, organizationID, na
 		if err := c.require("iam.roles.create", in); err != nil {
 			return err
 		}
-		made := r
-		made.ID, made.CreatedAt = credential.NewID("cr0"), c.view.Time
-		if err := c.setPermissions(&made, permissions); err != nil {
+		created := r
+		created.ID, created.CreatedAt = credential.NewID("cr0"), c.view.Time
+		if err := c.setPermissions(&created, permissions); err != nil {
 			return err
 		}
-		if err := c.claim(in, RoleKind, name, made.ID); err != nil {
+		if err := c.claim(in, RoleKind, name, created.ID); err != nil {
 			return err
 		}
-		if err := c.addRoleID(&made); err != nil {
+		if err := c.addRoleID(&created); err != nil {
 			return err
 		}
-		c.putRole(&made)
+		c.putRole(&created)
 		return nil
 	})
 }
@@ -71,8 +71,8 @@ func (s *Service) CreateRole(ctx context.Context, call *Call, organizationID, na
 // UpdateRole changes a custom role for everybody who holds it. Callers may add only
 // permissions that they have on the organization.
 func (s *Service) UpdateRole(ctx context.Context, call *Call, u RoleUpdate) (*Operation, error) {
-	said := Role{Name: u.Name, Description: u.Description}
-	if err := said.checkUpdate(); err != nil {
+	update := Role{Name: u.Name, Description: u.Description}
+	if err := update.checkUpdate(); err != nil {
 		return nil, err
 	}
 	return s.change(ctx, call, "UpdateRole", "Update role", func(c *change) error {
@@ -207,10 +207,10 @@ func (c *change) countRoles(organization string, by int) (n int, err error) {
 	return n, nil
 }
 
-func tooManyRoles(where string, most int) *Error {
+func tooManyRoles(where string, limit int) *Error {
 	return &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_ROLES",
-		Message: fmt.Sprintf("%s can have at most %d custom roles", where, most), Fix: "delete unused roles",
-		Err: &LimitError{"iam.roles.count", int64(most), int64(most), int64(most) + 1}}
+		Message: fmt.Sprintf("%s can have at most %d custom roles", where, limit), Fix: "delete unused roles",
+		Err: &LimitError{"iam.roles.count", int64(limit), int64(limit), int64(limit) + 1}}
 }
 
 // setPermissions sets the permissions of r. New permissions must be in the catalogue, and

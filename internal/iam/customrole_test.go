@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func (w *town) role(by Subject, name string, permissions ...string) (*Role, error) {
+func (w *sampleOrg) role(by Subject, name string, permissions ...string) (*Role, error) {
 	w.t.Helper()
 	op, err := w.CreateRole(w.t.Context(), w.as(by), w.org.ID, name, "", permissions)
 	if err != nil {
@@ -17,7 +17,7 @@ func (w *town) role(by Subject, name string, permissions ...string) (*Role, erro
 }
 
 func TestCreateRole_GrantsItsPermissionsAndNoMore(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	r, err := w.role(w.boss, "starter", "compute.instances.start", "compute.instances.stop", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +36,7 @@ func TestCreateRole_GrantsItsPermissionsAndNoMore(t *testing.T) {
 // Restriction 1.5.3 for custom roles: authors can include only permissions that they
 // hold.
 func TestCreateRole_OnlyOfWhatItsAuthorHolds(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	author := w.addAccount("author", w.folder)
 	w.commit(false)
 	maker, err := w.role(w.boss, "role-maker", "iam.roles.create", "iam.roles.update", "compute.instances.start")
@@ -70,8 +70,8 @@ func TestCreateRole_OnlyOfWhatItsAuthorHolds(t *testing.T) {
 	w.refused(err, "PERMISSION_DENIED")
 }
 
-func TestCreateRole_RefusesWhatIsNoRole(t *testing.T) {
-	w := newTown(t, false)
+func TestCreateRole_RefusesAnInvalidRole(t *testing.T) {
+	w := newSampleOrg(t, false)
 	for _, permissions := range [][]string{nil, {"compute.instances.fly"}, {"viewer"}, {"parent"}, {"r.admin"}, make([]string, MaxRolePermissions+1)} {
 		_, err := w.role(w.boss, "bad", permissions...)
 		w.refused(err, "INVALID_FIELD")
@@ -85,7 +85,7 @@ func TestCreateRole_RefusesWhatIsNoRole(t *testing.T) {
 }
 
 func TestCreateRole_LimitPerOrganization(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	w.put(roleCountKey("org"), MaxCustomRoles-1)
 	w.commit(false)
 	r, err := w.role(w.boss, "last", "compute.instances.start")
@@ -102,7 +102,7 @@ func TestCreateRole_LimitPerOrganization(t *testing.T) {
 }
 
 func TestUpdateRole_CountsForAllWhoHaveIt(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	r, err := w.role(w.boss, "starter", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestUpdateRole_CountsForAllWhoHaveIt(t *testing.T) {
 }
 
 func TestDeleteRole_RefusesGrantedRoles(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	r, err := w.role(w.boss, "starter", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
@@ -136,7 +136,7 @@ func TestDeleteRole_RefusesGrantedRoles(t *testing.T) {
 }
 
 func TestCustomRole_IsOfOneOrganization(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	other := w.addOrganization("other")
 	theirBoss := w.addUser(User{ID: "their-boss", Type: UserAccount, Organizations: []string{"other"}})
 	w.grant(OrganizationOwner, theirBoss, other)
@@ -153,7 +153,7 @@ func TestCustomRole_IsOfOneOrganization(t *testing.T) {
 }
 
 func TestRoles_ListsTheCatalogueAndOnesOwn(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	r, err := w.role(w.boss, "starter", "compute.instances.start")
 	if err != nil {
 		t.Fatal(err)
@@ -193,7 +193,7 @@ func TestRoles_ListsTheCatalogueAndOnesOwn(t *testing.T) {
 // All organizations share one schema: custom roles of one organization must not make
 // it larger than the engine allows.
 func TestCreateRole_LimitOfAllPermissions(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	w.put(grantCountKey, maxAllGrants-2)
 	w.commit(false)
 	r, err := w.role(w.boss, "last", "compute.instances.start")
@@ -219,7 +219,7 @@ func TestCreateRole_LimitOfAllPermissions(t *testing.T) {
 
 // 1.3: an admin must not gain an owner's permissions through a custom role.
 func TestCustomRole_OfWhatOnlyOwnersHaveIsGivenByThem(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	r, err := w.role(w.boss, "wrecker", "resource-manager.clouds.delete", "resource-manager.clouds.get")
 	if err != nil {
 		t.Fatal(err)

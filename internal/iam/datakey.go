@@ -25,11 +25,11 @@ const decoyID = accessKeyPrefix + "00000000000000000"
 func (r *dataKeyRecord) open(master *credential.MasterKey) (*credential.DataKey, error) {
 	raw, err := master.Open(r.Sealed, dataKeyContext)
 	if err != nil {
-		return nil, broken("open the data key", err)
+		return nil, internalError("open the data key", err)
 	}
 	k, err := credential.ParseDataKey(raw)
 	if err != nil || k.ID() != r.ID {
-		return nil, broken("open the data key", fmt.Errorf("what is sealed for %q: %v, %w", r.ID, k, err))
+		return nil, internalError("open the data key", fmt.Errorf("what is sealed for %q: %v, %w", r.ID, k, err))
 	}
 	return k, nil
 }

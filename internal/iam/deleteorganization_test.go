@@ -8,7 +8,7 @@ import (
 )
 
 // within runs do with another organization in place of the first one.
-func (s *site) within(made *Initialized, owner *Call, do func()) {
+func (s *testIAM) within(made *Initialized, owner *Call, do func()) {
 	first, operator := s.Initialized, s.owner
 	s.Initialized, s.owner = made, owner
 	defer func() { s.Initialized, s.owner = first, operator }()
@@ -24,7 +24,7 @@ func TestDeleteOrganization_DeletesEverythingInIt(t *testing.T) {
 }
 
 func deleteFullOrganization(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ann := s.newUser("ann")
 	s.give("viewer", ann, s.folder())
 	made, owner := s.newOrganization("globex")
@@ -74,7 +74,7 @@ func deleteFullOrganization(t *testing.T) {
 }
 
 func TestDeleteOrganization_WaitsAndCanBeCanceled(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
 	staff := s.newAccount("second-operator", s.folder())
 	s.give(OrganizationOwner, staff, s.organization())
@@ -115,7 +115,7 @@ func TestDeleteOrganization_WaitsAndCanBeCanceled(t *testing.T) {
 	}
 	s.done(s.CreateGroup(ctx, owner, id, About{Name: "x"}))
 	s.pass(25 * time.Hour)
-	if !isThere(s.now(), in) {
+	if !resourceExists(s.now(), in) {
 		t.Error("the organization is gone")
 	}
 	s.renew()
@@ -123,13 +123,13 @@ func TestDeleteOrganization_WaitsAndCanBeCanceled(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.pass(25 * time.Hour)
-	if isThere(s.now(), in) {
+	if resourceExists(s.now(), in) {
 		t.Error("the organization is still there")
 	}
 }
 
 func TestDeleteOrganization_IsForOperatorsAndNotForTheFirst(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
 	for id, want := range map[string]string{s.OrganizationID: "FIRST_ORGANIZATION", "none": "RESOURCE_NOT_FOUND"} {
 		_, err := s.DeleteOrganization(t.Context(), s.owner, id, 1)

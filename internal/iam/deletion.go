@@ -93,7 +93,7 @@ func (c *change) keepOwnersOutside(above, gone Resource) error {
 func (c *change) keepOtherOwners(of Resource, gone string, isGone func(Subject) (bool, error)) error {
 	role := ownerOf(of.Kind)
 	row := roleTuple(role, of, Subject{})
-	going, others := false, []Subject{}
+	losesOwner, others := false, []Subject{}
 	for t := range c.view.Tuples(tuple.Filter{Type: row.Object.Type, ID: row.Object.ID, Relation: row.Relation}) {
 		who := subjectOf(t.Subject)
 		is, err := isGone(who)
@@ -101,12 +101,12 @@ func (c *change) keepOtherOwners(of Resource, gone string, isGone func(Subject) 
 			return err
 		}
 		if is {
-			going = true
+			losesOwner = true
 		} else {
 			others = append(others, who)
 		}
 	}
-	if going {
+	if losesOwner {
 		if err := c.require(role, of); err != nil {
 			return err
 		}
@@ -114,7 +114,7 @@ func (c *change) keepOtherOwners(of Resource, gone string, isGone func(Subject) 
 			return precondition("LAST_OWNER", fmt.Sprintf("%s would have no owner without %s", of, gone), "add another owner first")
 		}
 	}
-	c.write.Require = append(c.write.Require, c.sameRow(row.Object, row.Relation))
+	c.write.Require = append(c.write.Require, c.rowUnmodified(row.Object, row.Relation))
 	return nil
 }
 
@@ -147,7 +147,7 @@ func (s *Service) runJob(ctx context.Context, key string) error {
 	for {
 		more, err := s.runJobStep(ctx, key)
 		switch {
-		case isConflict(err) && conflicts < maxTries:
+		case isConflict(err) && conflicts < maxAttempts:
 			conflicts++
 		case err != nil:
 			return err
@@ -188,7 +188,7 @@ func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err er
 			}
 		}
 	}
-	if err := c.tellJob(&d, status); err != nil {
+	if err := c.setJobEvent(&d, status); err != nil {
 		return false, err
 	}
 	_, err = s.tenant.Commit(ctx, maintenance, c.write)
@@ -243,7 +243,7 @@ func (c *change) end(d *deletion, canceled bool) error {
 		if found {
 			op.Done, op.Canceled, op.ModifiedAt = true, canceled, c.view.Time
 			c.put(operationKey(id), &op)
-			c.expire(operationKey(id), operationLife)
+			c.expire(operationKey(id), operationTTL)
 		}
 	}
 	return nil
@@ -251,7 +251,7 @@ func (c *change) end(d *deletion, canceled bool) error {
 
 // systemChange starts a change that the system itself makes.
 func (s *Service) systemChange(ctx context.Context, v *authz.ReservedView) *change {
-	return &change{ctx: ctx, s: s, call: &Call{}, view: v, caller: &Caller{}, needed: map[tuple.Key]bool{}, write: authz.ReservedWrite{At: v, Reserved: true}}
+	return &change{ctx: ctx, s: s, call: &Call{}, view: v, caller: &Caller{}, requiredTuples: map[tuple.Key]bool{}, write: authz.ReservedWrite{At: v, Reserved: true}}
 }
 
 // maintenance is the name of background maintenance in the audit log.

@@ -28,7 +28,7 @@ func (s *Service) memberships(v *authz.ReservedView, who Subject) (membership, e
 	if err != nil {
 		return nil, err
 	}
-	return membershipOf(v, append([]tuple.Subject{who.tuple(), everybody}, implied...)), nil
+	return membershipOf(v, append([]tuple.Subject{who.tuple(), allUsers}, implied...)), nil
 }
 
 // membershipOf returns a subject with its system groups, and the groups that contain the

@@ -52,7 +52,7 @@ func (s *Service) CreateEphemeralKey(ctx context.Context, call *Call, r Ephemera
 	if err != nil {
 		return nil, err
 	}
-	if err := s.setLife(v, &claims, caller.ExpiresAt); err != nil {
+	if err := s.setLifetime(v, &claims, caller.ExpiresAt); err != nil {
 		return nil, orPrecondition(err)
 	}
 	if end := claims.IssuedAt + int64(r.Duration/time.Second); r.Duration != 0 {

@@ -43,7 +43,7 @@ func denied(who Subject, permission string, on Resource) *Error {
 		Metadata: map[string]string{"permission": permission, "resource": on.String(), "subject": name}}
 }
 
-func broken(what string, err error) *Error {
+func internalError(what string, err error) *Error {
 	return &Error{Code: authz.Internal, Reason: "INTERNAL", Message: "internal error", Err: fmt.Errorf("%s: %w", what, err)}
 }
 

@@ -104,7 +104,7 @@ func (c *change) event() (*Event, error) {
 	if op.User != nil {
 		e.Users = append(e.Users, op.User.ID)
 	}
-	e.Users = append(e.Users, op.SubjectIDs...)[c.told:]
+	e.Users = append(e.Users, op.SubjectIDs...)[c.reportedUsers:]
 	e.Logins = op.LoginIDs
 	path, err := op.path(c.view)
 	if err != nil {
@@ -199,17 +199,17 @@ func nameIn(record []byte) (string, error) {
 		Name string `json:"name"`
 	}
 	if err := json.Unmarshal(record, &named); err != nil {
-		return "", broken("read a name", err)
+		return "", internalError("read a name", err)
 	}
 	return named.Name, nil
 }
 
-// tell adds an event to the command of a change.
-func (c *change) tell(e *Event) { c.write.Event = encode(e) }
+// setEvent adds an event to the command of a change.
+func (c *change) setEvent(e *Event) { c.write.Event = encode(e) }
 
-// tellJob adds the event of a command of a deletion. The event that has started it names who
+// setJobEvent adds the event of a command of a deletion. The event that has started it names who
 // has requested it. Users who are deleted with something else have no operation.
-func (c *change) tellJob(d *deletion, status EventStatus) error {
+func (c *change) setJobEvent(d *deletion, status EventStatus) error {
 	if len(d.Operations) == 0 {
 		return nil
 	}
@@ -228,28 +228,28 @@ func (c *change) tellJob(d *deletion, status EventStatus) error {
 	if err := c.locate(e, path); err != nil {
 		return err
 	}
-	c.tell(e)
+	c.setEvent(e)
 	return nil
 }
 
-// tellLogin adds an event about a login.
-func (c *change) tellLogin(kind string, call *Call, l *Login) error {
+// setLoginEvent adds an event about a login.
+func (c *change) setLoginEvent(kind string, call *Call, l *Login) error {
 	e := call.event(kind)
 	e.Subject, e.Users, e.Logins = l.subject(), []string{l.UserID}, []string{l.ID}
-	return c.tellOf(e, l.FederationID)
+	return c.setCallerEvent(e, l.FederationID)
 }
 
-// tellRevoked adds the event that an IAM token is revoked. Its possession authenticates the
+// setRevokedEvent adds the event that an IAM token is revoked. Its possession authenticates the
 // caller.
-func (c *change) tellRevoked(call *Call, t *credential.Claims) error {
+func (c *change) setRevokedEvent(call *Call, t *credential.Claims) error {
 	e := call.event(revokeTokenEvent)
 	e.bearer(t)
 	e.Revoked = t.ID
-	return c.tellOf(e, "")
+	return c.setCallerEvent(e, "")
 }
 
-// tellOf adds an event about its subject. federationID is that of a user who may be new.
-func (c *change) tellOf(e *Event, federationID string) error {
+// setCallerEvent adds an event about its subject. federationID is that of a user who may be new.
+func (c *change) setCallerEvent(e *Event, federationID string) error {
 	path, err := homeOf(c.view, e.Subject, federationID)
 	if err != nil {
 		return err
@@ -257,7 +257,7 @@ func (c *change) tellOf(e *Event, federationID string) error {
 	if err := c.locate(e, path); err != nil {
 		return err
 	}
-	c.tell(e)
+	c.setEvent(e)
 	return nil
 }
 

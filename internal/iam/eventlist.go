@@ -91,10 +91,10 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 // CPU, also for callers who may see nothing of it.
 func (s *Service) readTrail(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	busy := &Error{Code: authz.ResourceExhausted, Reason: "AUDIT_BUSY", Message: "this node is busy reading the audit trail for other callers", Fix: "try again later"}
-	if err := enter(ctx, s.readingTrail, busy); err != nil {
+	if err := acquire(ctx, s.trailSlot, busy); err != nil {
 		return nil, err
 	}
-	defer func() { <-s.readingTrail }()
+	defer func() { <-s.trailSlot }()
 	page, err := s.tenant.Audit(ctx, q)
 	return page, at("page_token", err)
 }
@@ -113,7 +113,7 @@ func (s *Service) prepare(r *eventReader) error {
 	if r.first, err = firstOrganization(r.view); err != nil || r.on == (Resource{}) {
 		return err
 	}
-	if !isThere(r.view, r.on) {
+	if !resourceExists(r.view, r.on) {
 		return nil
 	}
 	return r.caller.must(r.ctx, r.view, listEvents, r.on)
@@ -161,7 +161,7 @@ func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
 	}
 	var e Event
 	if err := json.Unmarshal(record.Event, &e); err != nil {
-		return nil, broken("read the event "+record.ID, err)
+		return nil, internalError("read the event "+record.ID, err)
 	}
 	if len(e.Path) == 0 {
 		e.Path = []Resource{r.first}
@@ -190,7 +190,7 @@ func sizeOf(record *audit.Record) int {
 func scopeOf(v *authz.ReservedView, path []Resource) (Resource, bool, error) {
 	for i, r := range path {
 		if r.Kind == OrganizationKind {
-			if isThere(v, r) {
+			if resourceExists(v, r) {
 				return r, true, nil
 			}
 			continue
@@ -212,7 +212,7 @@ func (r *eventReader) maySee(on Resource) (bool, error) {
 	if known {
 		return ok, nil
 	}
-	if !isThere(r.view, on) {
+	if !resourceExists(r.view, on) {
 		r.may[on] = false
 		return false, nil
 	}
@@ -300,14 +300,14 @@ func (r *eventReader) addChanges(e *RecordedEvent) error {
 	for _, text := range e.Record.Written {
 		t, err := tuple.ParseTuple(text)
 		if err != nil {
-			return broken("read the event "+e.Record.ID, err)
+			return internalError("read the event "+e.Record.ID, err)
 		}
 		replaced[t.Key()] = true
 	}
 	for _, text := range e.Record.Deleted {
 		t, err := tuple.ParseTuple(text)
 		if err != nil {
-			return broken("read the event "+e.Record.ID, err)
+			return internalError("read the event "+e.Record.ID, err)
 		}
 		if replaced[t.Key()] {
 			delete(replaced, t.Key())

@@ -14,7 +14,7 @@ import (
 )
 
 // events returns all events that a caller may see on a resource, zero = anywhere.
-func (s *site) events(call *Call, on Resource) []*RecordedEvent {
+func (s *testIAM) events(call *Call, on Resource) []*RecordedEvent {
 	s.t.Helper()
 	var all []*RecordedEvent
 	for token := ""; ; {
@@ -41,7 +41,7 @@ func typesOf(events []*RecordedEvent) []string {
 // Section 1.7: the events of the vendor's audit logs, under their names.
 func TestFacts_1_7_AuditEvents(t *testing.T) {
 	w := newStaff(t, Federation{About: About{Name: "staff"}}, "")
-	s, ctx := w.site, t.Context()
+	s, ctx := w.testIAM, t.Context()
 	f := s.newFolder("f")
 	robot := s.newAccount("robot", f)
 	account := Resource{ServiceAccountKind, robot.ID}
@@ -153,7 +153,7 @@ func TestFacts_1_7_AuditEvents(t *testing.T) {
 // Changes without an operation, and those that the server makes itself.
 func TestEvents_WithoutOperations(t *testing.T) {
 	w := newStaff(t, Federation{CreateUsers: true}, "")
-	s := w.site
+	s := w.testIAM
 	session := w.signIn("ann")
 	w.clock.Add(int64(25 * 24 * time.Hour)) // the refresh token ends soon, so it is replaced
 	s.renew()
@@ -187,7 +187,7 @@ func TestEvents_WithoutOperations(t *testing.T) {
 }
 
 func TestEvents_OfCredentialsForAnotherAccount(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	robot := s.newAccount("robot", s.folder())
 	if _, _, _, err := s.CreateTokenFor(t.Context(), s.owner, robot.ID); err != nil {
 		t.Fatal(err)
@@ -207,7 +207,7 @@ func TestEvents_OfCredentialsForAnotherAccount(t *testing.T) {
 }
 
 func TestEvents_OfADeletion(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFolder("f")
 	robot := s.newAccount("robot", f, "viewer")
 	account := Resource{ServiceAccountKind, robot.ID}
@@ -233,7 +233,7 @@ func TestEvents_OfADeletion(t *testing.T) {
 
 // Who may see an event depends on the nearest ancestor that still exists.
 func TestEvents_NeedARole(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f, vm := s.newFolder("f"), Resource{"compute.instance", "vm"}
 	onFolder, onCloud, nobody := s.newAccount("on-folder", s.folder()), s.newAccount("on-cloud", s.folder()), s.newAccount("nobody", s.folder())
 	s.give("auditor", onFolder, f)
@@ -273,7 +273,7 @@ func TestEvents_NeedARole(t *testing.T) {
 }
 
 func TestEvents_OfAnotherOrganizationAreHidden(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	made := s.done(s.CreateOrganization(t.Context(), s.owner, InitializeRequest{OrganizationName: "two", PublicPEM: otherKeys().public})).Initialized
 	there, in := s.withKey(made.KeyID, made.AccountID, otherKeys()), Resource{OrganizationKind, made.OrganizationID}
 	s.done(s.CreateFolder(t.Context(), there, made.CloudID, About{Name: "secret"}))
@@ -303,8 +303,8 @@ func TestEvents_OfAnotherOrganizationAreHidden(t *testing.T) {
 	}
 }
 
-func TestEvents_ComeInPages(t *testing.T) {
-	s := newSite(t)
+func TestEvents_ArePaginated(t *testing.T) {
+	s := newTestIAM(t)
 	for i := range 5 {
 		s.newFolder(fmt.Sprint("f", i))
 	}
@@ -340,7 +340,7 @@ func must[A any](a A, err error) func(testing.TB) A {
 
 // The position of the next page contains the time, and JSON has no year 10000.
 func TestEvents_RefusesTimesOutOfRange(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	for _, far := range []time.Time{time.Unix(1<<50, 0), time.Unix(-1<<50, 0)} {
 		for _, q := range []EventQuery{{Since: far}, {Until: far}} {
 			_, err := s.Events(t.Context(), s.owner, q)
@@ -350,13 +350,13 @@ func TestEvents_RefusesTimesOutOfRange(t *testing.T) {
 }
 
 func TestEvents_OneCallReadsAtATime(t *testing.T) {
-	s := newSite(t)
-	s.readingTrail <- struct{}{}
+	s := newTestIAM(t)
+	s.trailSlot <- struct{}{}
 	ctx, cancel := context.WithDeadline(t.Context(), time.Unix(0, 0))
 	defer cancel()
 	_, err := s.readTrail(ctx, audit.Query{})
 	s.refuses("AUDIT_BUSY", err)
-	<-s.readingTrail
+	<-s.trailSlot
 	s.events(s.owner, Resource{})
 	s.events(s.owner, Resource{})
 }

@@ -113,8 +113,8 @@ func bindingsEvent(verb, kind string) string {
 // "resourcemanager.ListFolderOperations".
 func eventOfMethod(method string) string {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
-	service, isVendors := strings.CutPrefix(service, "yandex.cloud.")
-	if !isVendors {
+	service, isVendorAPI := strings.CutPrefix(service, "yandex.cloud.")
+	if !isVendorAPI {
 		return "iam." + name
 	}
 	at := strings.LastIndexByte(service, '.') + 1

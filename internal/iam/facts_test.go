@@ -7,7 +7,7 @@ import (
 )
 
 // allows asks like a service that has authenticated the subject itself.
-func (s *site) allows(who Subject, permission string, path ...Resource) bool {
+func (s *testIAM) allows(who Subject, permission string, path ...Resource) bool {
 	s.t.Helper()
 	a, err := s.Authorize(s.t.Context(), &AuthorizeRequest{Subject: who, Permission: permission, Path: path, Consistency: authz.Consistency{Level: authz.Latest}})
 	if err != nil {
@@ -19,7 +19,7 @@ func (s *site) allows(who Subject, permission string, path ...Resource) bool {
 // Table 1.1: a role can be granted to each type of subject, under the type and ID of
 // the wire format, and applies to no other subject.
 func TestFacts_1_1_SubjectsOfBindings(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ann, bob := s.newUser("ann"), s.newUser("bob")
 	robot, other := s.newAccount("robot", s.folder()), s.newAccount("other", s.folder())
 	staff := s.newFederation(Federation{})
@@ -61,7 +61,7 @@ func TestFacts_1_1_SubjectsOfBindings(t *testing.T) {
 // The kinds of 1.2: bindings on the organization, the cloud and the folder apply to
 // all resources below, bindings on a resource only to that one.
 func TestFacts_1_2_ResourceKinds(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	robot := s.newAccount("robot", s.folder())
 	viewer, onCloud, onOrganization := s.newAccount("v", s.folder(), "viewer"), s.newAccount("c", s.folder()), s.newAccount("o", s.folder())
 	s.give("viewer", onCloud, s.cloud())
@@ -148,7 +148,7 @@ func TestFacts_1_2_ResourceKinds(t *testing.T) {
 // 1.5.4: editors and admins lack the excluded permissions. 1.4, row 4: iam.auditor
 // can see the folder and the cloud.
 func TestFacts_1_5_4_ExclusionsAreAbsentPermissions(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	who := map[string]Subject{}
 	for _, role := range []string{"editor", "admin", "iam.auditor"} {
 		a := s.newAccount("who-"+role[:3], s.folder())
@@ -183,7 +183,7 @@ func TestFacts_1_5_4_ExclusionsAreAbsentPermissions(t *testing.T) {
 
 // 1.5.9: a request with the consistency token of a change sees the change.
 func TestFacts_1_5_9_ChangesTakeEffectWithTheirToken(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	robot := s.newAccount("robot", s.folder())
 	for _, remove := range []bool{false, true} {
 		op := s.done(s.UpdateBindings(t.Context(), s.owner, s.folder(), []BindingDelta{{Remove: remove, Binding: Binding{"viewer", robot}}}))

@@ -67,7 +67,7 @@ func (s *Service) CreateFederatedCredential(ctx context.Context, call *Call, acc
 			return err
 		}
 		k := &FederatedCredential{ID: credential.NewID(federatedCredentialPrefix), AccountID: a.ID, FederationID: f.ID, Workload: workload, CreatedAt: c.view.Time}
-		if err := c.mustFit(k); err != nil {
+		if err := c.checkCredentialLimits(k); err != nil {
 			return err
 		}
 		c.put(federatedCredentialKey(k.ID), k)
@@ -99,11 +99,11 @@ func (c *change) mustShareOrganization(a *Account, f *WorkloadFederation) error 
 	return nil
 }
 
-// mustFit refuses a credential that exists or for which there is no room. The commit
+// checkCredentialLimits refuses a credential that exists or for which there is no room. The commit
 // requires that no other credential has been added to the federation.
-func (c *change) mustFit(k *FederatedCredential) error {
+func (c *change) checkCredentialLimits(k *FederatedCredential) error {
 	list := credentialsOf(k.FederationID)
-	c.write.Require = append(c.write.Require, c.sameRow(list, holdsRelation))
+	c.write.Require = append(c.write.Require, c.rowUnmodified(list, holdsRelation))
 	n := 0
 	for range c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {
 		n++

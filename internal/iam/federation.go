@@ -139,14 +139,14 @@ func (s *Service) CreateFederation(ctx context.Context, call *Call, f Federation
 		if err := c.require("organization-manager.federations.create", in); err != nil {
 			return err
 		}
-		made := f
-		made.ID, made.CreatedAt, made.Provider = credential.NewID("bpf"), c.view.Time, Provider{}
-		if err := c.claim(in, FederationKind, made.Name, made.ID); err != nil {
+		created := f
+		created.ID, created.CreatedAt, created.Provider = credential.NewID("bpf"), c.view.Time, Provider{}
+		if err := c.claim(in, FederationKind, created.Name, created.ID); err != nil {
 			return err
 		}
-		c.put(federationKey(made.ID), &made)
-		c.add(made.resource().below(in))
-		c.op.Resource, c.op.Parent, c.op.Federation = made.resource(), in, &made
+		c.put(federationKey(created.ID), &created)
+		c.add(created.resource().below(in))
+		c.op.Resource, c.op.Parent, c.op.Federation = created.resource(), in, &created
 		return nil
 	})
 }
@@ -238,7 +238,7 @@ func (s *SAMLSettings) update(u *SAMLSettings, fields []string) {
 
 // mustHaveNoUsers refuses to change how names are compared while there are names.
 func (c *change) mustHaveNoUsers(f *Federation) error {
-	c.write.Require = append(c.write.Require, c.sameRow(f.resource().object(), userRelation))
+	c.write.Require = append(c.write.Require, c.rowUnmodified(f.resource().object(), userRelation))
 	for range usersOf(c.view, f) {
 		return precondition("FEDERATION_HAS_USERS", fmt.Sprintf("%s has users, so %s is fixed", f.resource(), FieldIgnoreCase), "create another federation")
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // newFederation creates a federation of the first organization.
-func (s *site) newFederation(f Federation) *Federation {
+func (s *testIAM) newFederation(f Federation) *Federation {
 	s.t.Helper()
 	f.OrganizationID = s.OrganizationID
 	if f.Name == "" {
@@ -18,13 +18,13 @@ func (s *site) newFederation(f Federation) *Federation {
 	return s.done(s.CreateFederation(s.t.Context(), s.owner, f)).Federation
 }
 
-func (s *site) newFederatedUser(f *Federation, name string) Subject {
+func (s *testIAM) newFederatedUser(f *Federation, name string) Subject {
 	s.t.Helper()
 	return s.done(s.AddFederationUsers(s.t.Context(), s.owner, f.ID, []string{name})).Users[0].Subject()
 }
 
-func TestFederation_LivesAndDiesWithItsUsers(t *testing.T) {
-	s := newSite(t)
+func TestFederation_IsDeletedWithItsUsers(t *testing.T) {
+	s := newTestIAM(t)
 	f := s.newFederation(Federation{SAML: SAMLSettings{Issuer: "i", URL: "u", Binding: 1}})
 	s.done(s.UpdateFederation(t.Context(), s.owner, FederationUpdate{Federation: Federation{ID: f.ID, CreateUsers: true, About: About{Description: "all"}}, Fields: []string{FieldDescription, FieldCreateUsers}}))
 	f.CreateUsers, f.Description = true, "all"
@@ -56,7 +56,7 @@ func TestFederation_LivesAndDiesWithItsUsers(t *testing.T) {
 // A federation with more users than one command can delete is deleted in several. Its users
 // cannot authenticate from the first one on.
 func TestDeleteFederation_InSeveralCommands(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	defer func(n int) { cascadeRecords = n }(cascadeRecords)
 	cascadeRecords = 5
 	f := s.newFederation(Federation{})
@@ -80,8 +80,8 @@ func TestDeleteFederation_InSeveralCommands(t *testing.T) {
 	}
 }
 
-func TestFederationUsers_ComeAndGo(t *testing.T) {
-	s := newSite(t)
+func TestFederationUsers_AreAddedAndRemoved(t *testing.T) {
+	s := newTestIAM(t)
 	f, other := s.newFederation(Federation{}), s.newFederation(Federation{About: About{Name: "other"}})
 	op := s.done(s.AddFederationUsers(t.Context(), s.owner, f.ID, []string{"ann", "bob", "ann"}))
 	again := s.done(s.AddFederationUsers(t.Context(), s.owner, f.ID, []string{"bob"}))
@@ -118,7 +118,7 @@ func TestFederationUsers_ComeAndGo(t *testing.T) {
 
 // The same idempotency key must not add anything twice, in any of the commands.
 func TestFederationUsers_ManyAtOnceAndAgain(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFederation(Federation{})
 	names := make([]string, MaxFederationUsers)
 	for i := range names {
@@ -145,7 +145,7 @@ func TestFederationUsers_ManyAtOnceAndAgain(t *testing.T) {
 }
 
 func TestFederation_NamesInLowerCase(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f, exact := s.newFederation(Federation{IgnoreCase: true}), s.newFederation(Federation{About: About{Name: "exact"}})
 	ann := s.newFederatedUser(f, "Ann.Ë@Example.com")
 	if u, err := s.User(t.Context(), s.owner, ann.ID); err != nil || u.Login != "ann.ë@example.com" {
@@ -171,7 +171,7 @@ func TestFederation_NamesInLowerCase(t *testing.T) {
 // Neither deleting a federation, nor deleting or suspending its users, may leave an
 // organization or a cloud without an owner, or take the role from an owner without having it.
 func TestFederation_KeepsOwners(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFederation(Federation{})
 	ann, bob := s.newFederatedUser(f, "ann"), s.newFederatedUser(f, "bob")
 	s.give(OrganizationOwner, ann, s.organization())
@@ -203,7 +203,7 @@ func TestFederation_KeepsOwners(t *testing.T) {
 }
 
 func TestFederation_NeedsPermissions(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFederation(Federation{})
 	nobody := s.as(s.newAccount("nobody", s.folder()))
 	errs := map[string]error{}

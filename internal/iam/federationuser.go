@@ -21,13 +21,13 @@ const (
 // the change is not atomic; repeating it completes it. Each command has an operation, and
 // the last one, which is returned, names everything that was changed.
 func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description, permission, federationID string, all []string, size int,
-	do func(c *change, f *Federation, some []string) error) (op *Operation, err error) {
+	do func(c *change, f *Federation, batch []string) error) (op *Operation, err error) {
 	if len(all) == 0 || len(all) > MaxFederationUsers {
 		return nil, invalid("subject_ids", "", fmt.Sprintf("a call can change 1 to %d users", MaxFederationUsers), "use several calls")
 	}
 	n := 0
 	call.kind = kind
-	for some := range slices.Chunk(all, size) {
+	for batch := range slices.Chunk(all, size) {
 		part, before := *call, op
 		if n++; call.Idempotency != "" && n > 1 {
 			part.Idempotency = fmt.Sprintf("%s\x00%d", call.Idempotency, n)
@@ -40,9 +40,9 @@ func (s *Service) changeUsers(ctx context.Context, call *Call, kind, description
 			c.op.Resource = f.resource()
 			if before != nil {
 				c.op.Users, c.op.SubjectIDs, c.op.MissingIDs = slices.Clone(before.Users), slices.Clone(before.SubjectIDs), slices.Clone(before.MissingIDs)
-				c.told = len(before.Users) + len(before.SubjectIDs)
+				c.reportedUsers = len(before.Users) + len(before.SubjectIDs)
 			}
-			return do(c, f, some)
+			return do(c, f, batch)
 		}); err != nil {
 			return nil, err
 		}
@@ -61,12 +61,12 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 		}
 	}
 	return s.changeUsers(ctx, call, "AddFederatedUserAccounts", "Add users to federation", "organization-manager.federations.addUserAccounts", federationID, names, usersAdded,
-		func(c *change, f *Federation, some []string) error {
+		func(c *change, f *Federation, batch []string) error {
 			if _, err := c.activeOrganization(f.OrganizationID); err != nil {
 				return err
 			}
 			seen := map[string]bool{}
-			for _, name := range some {
+			for _, name := range batch {
 				name = f.nameID(name)
 				if seen[name] {
 					continue
@@ -173,8 +173,8 @@ func (c *change) usersWithIDs(f *Federation, ids []string) ([]*User, error) {
 // DeleteFederationUsers deletes users of a federation with everything that refers to them.
 func (s *Service) DeleteFederationUsers(ctx context.Context, call *Call, federationID string, ids []string) (*Operation, error) {
 	return s.changeUsers(ctx, call, "DeleteFederatedUserAccounts", "Delete users of federation", "organization-manager.federations.deleteUserAccounts", federationID, ids, usersChanged,
-		func(c *change, f *Federation, some []string) error {
-			users, err := c.usersWithIDs(f, some)
+		func(c *change, f *Federation, batch []string) error {
+			users, err := c.usersWithIDs(f, batch)
 			if err != nil {
 				return err
 			}
@@ -196,8 +196,8 @@ func (s *Service) DeleteFederationUsers(ctx context.Context, call *Call, federat
 // ReactivateFederationUsers. reason is for the operation.
 func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federationID string, ids []string, reason string) (*Operation, error) {
 	return s.changeUsers(ctx, call, "SuspendFederatedUserAccounts", "Suspend users of federation", "organization-manager.federations.suspendUserAccounts", federationID, ids, usersChanged,
-		func(c *change, f *Federation, some []string) error {
-			users, err := c.usersWithIDs(f, some)
+		func(c *change, f *Federation, batch []string) error {
+			users, err := c.usersWithIDs(f, batch)
 			if err != nil {
 				return err
 			}
@@ -216,8 +216,8 @@ func (s *Service) SuspendFederationUsers(ctx context.Context, call *Call, federa
 // access, so the caller must be allowed to act as each of them.
 func (s *Service) ReactivateFederationUsers(ctx context.Context, call *Call, federationID string, ids []string) (*Operation, error) {
 	return s.changeUsers(ctx, call, "ReactivateFederatedUserAccounts", "Reactivate users of federation", "organization-manager.federations.reactivateUserAccounts", federationID, ids, usersChanged,
-		func(c *change, f *Federation, some []string) error {
-			users, err := c.usersWithIDs(f, some)
+		func(c *change, f *Federation, batch []string) error {
+			users, err := c.usersWithIDs(f, batch)
 			if err != nil {
 				return err
 			}

@@ -12,7 +12,7 @@ import (
 )
 
 func TestCreateFolder_InheritsFromItsCloud(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	op := s.done(s.CreateFolder(t.Context(), s.owner, s.CloudID, About{Name: "two", Description: "second", Labels: map[string]string{"a": "b"}}))
 	got, err := s.Folder(t.Context(), s.owner, op.Resource.ID)
 	if err != nil {
@@ -30,7 +30,7 @@ func TestCreateFolder_InheritsFromItsCloud(t *testing.T) {
 // Row 1.4 of Resource Manager's page: creating folders requires editor or
 // resource-manager.editor.
 func TestCreateFolder_NeedsEditorOfTheCloud(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	for role, allowed := range map[string]bool{"editor": true, "resource-manager.editor": true, "admin": true, "viewer": false, "iam.serviceAccounts.admin": false, "compute.admin": false} {
 		who := s.newAccount("a-"+fmt.Sprint(len(role))+string(role[0]), s.folder())
 		s.give(role, who, s.cloud())
@@ -48,7 +48,7 @@ func TestCreateFolder_NeedsEditorOfTheCloud(t *testing.T) {
 }
 
 func TestFolders_NamesAreUniqueInACloud(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFolder("one")
 	_, err := s.CreateFolder(t.Context(), s.owner, s.CloudID, About{Name: "one"})
 	if e := s.refuses("RESOURCE_EXISTS", err); e.Code != authz.AlreadyExists {
@@ -63,7 +63,7 @@ func TestFolders_NamesAreUniqueInACloud(t *testing.T) {
 }
 
 func TestUpdateFolder_ChangesNamedFieldsOnly(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFolder("one")
 	u := FolderUpdate{ID: f.ID, About: About{Name: "two", Description: "new", Labels: map[string]string{"k": "v"}}, Fields: []string{FieldDescription}}
 	op := s.done(s.UpdateFolder(t.Context(), s.owner, u))
@@ -76,8 +76,8 @@ func TestUpdateFolder_ChangesNamedFieldsOnly(t *testing.T) {
 	s.refuses("INVALID_FIELD", err)
 }
 
-func TestFolders_ComeInPagesByName(t *testing.T) {
-	s := newSite(t)
+func TestFolders_ArePaginatedByName(t *testing.T) {
+	s := newTestIAM(t)
 	for _, name := range []string{"c", "a", "b"} {
 		s.newFolder(name)
 	}
@@ -111,7 +111,7 @@ func TestFolders_ComeInPagesByName(t *testing.T) {
 }
 
 // filled creates a folder with accounts, keys, bindings and resources.
-func (s *site) filled(name string, accounts int) (f Resource, who []Subject) {
+func (s *testIAM) filled(name string, accounts int) (f Resource, who []Subject) {
 	s.t.Helper()
 	f = s.newFolder(name)
 	for i := range accounts {
@@ -128,7 +128,7 @@ func (s *site) filled(name string, accounts int) (f Resource, who []Subject) {
 
 // traces returns everything stored that mentions one of the strings, for tests of
 // deletions.
-func (s *site) traces(of ...string) (out []string) {
+func (s *testIAM) traces(of ...string) (out []string) {
 	v := s.now()
 	for _, id := range of {
 		for _, typ := range []string{resourceType, groupType} {
@@ -144,8 +144,8 @@ func (s *site) traces(of ...string) (out []string) {
 
 // Restriction 1.5.13: a folder is PENDING_DELETION until delete_after, then it is
 // deleted.
-func TestDeleteFolder_WaitsAndThenTakesEverything(t *testing.T) {
-	s := newSite(t)
+func TestDeleteFolder_WaitsAndThenDeletesEverything(t *testing.T) {
+	s := newTestIAM(t)
 	f, who := s.filled("doomed", 3)
 	group := s.newGroup("crew", who...)
 	op, err := s.DeleteFolder(t.Context(), s.owner, f.ID, s.clock.Load()+int64(time.Hour))
@@ -184,7 +184,7 @@ func TestDeleteFolder_WaitsAndThenTakesEverything(t *testing.T) {
 }
 
 func TestDeleteFolder_DefaultIsADay(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFolder("doomed")
 	op, err := s.DeleteFolder(t.Context(), s.owner, f.ID, 0)
 	if err != nil || op.DeleteAfter != s.clock.Load()+int64(24*time.Hour) {
@@ -203,7 +203,7 @@ func TestDeleteFolder_ImmediatelyInManyCommands(t *testing.T) {
 	old := cascadeTuples
 	cascadeTuples = 7
 	defer func() { cascadeTuples = old }()
-	s := newSite(t)
+	s := newTestIAM(t)
 	f, who := s.filled("doomed", 4)
 	op := s.done(s.DeleteFolder(t.Context(), s.owner, f.ID, 1))
 	if op.Kind != "DeleteFolder" || op.Resource != f {
@@ -223,7 +223,7 @@ func TestDeleteFolder_IsFinishedByAnotherNode(t *testing.T) {
 	old := cascadeTuples
 	cascadeTuples = 7
 	defer func() { cascadeTuples = old }()
-	s := newSite(t)
+	s := newTestIAM(t)
 	f, _ := s.filled("doomed", 3)
 	op, err := s.DeleteFolder(t.Context(), s.owner, f.ID, s.clock.Load()+1)
 	if err != nil {
@@ -252,7 +252,7 @@ func TestDeleteFolder_IsFinishedByAnotherNode(t *testing.T) {
 }
 
 func TestDeleteFolder_RefusesNewResources(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f, who := s.filled("doomed", 1)
 	if _, err := s.DeleteFolder(t.Context(), s.owner, f.ID, 0); err != nil {
 		t.Fatal(err)
@@ -266,7 +266,7 @@ func TestDeleteFolder_RefusesNewResources(t *testing.T) {
 }
 
 func TestDeleteFolder_NeedsEditor(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFolder("f")
 	viewer, editor := s.newAccount("viewer", s.folder()), s.newAccount("editor", s.folder())
 	s.give("viewer", viewer, f)
@@ -279,7 +279,7 @@ func TestDeleteFolder_NeedsEditor(t *testing.T) {
 // Restriction 1.5.2: a cloud always has an owner, also if all of them are accounts
 // in a deleted folder.
 func TestDeleteFolder_KeepsOwners(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	_, err := s.DeleteFolder(t.Context(), s.owner, s.FolderID, 1)
 	s.refuses("LAST_OWNER", err)
 	f := s.newFolder("f")
@@ -300,7 +300,7 @@ func TestDeleteFolder_KeepsOwners(t *testing.T) {
 
 // The conditions are checked again when the deletion starts.
 func TestDeleteFolder_WaitsForAnotherOwner(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFolder("f")
 	heir, ann := s.newAccount("heir", f), s.newUser("ann")
 	s.give(CloudOwner, heir, s.cloud())

@@ -11,8 +11,8 @@ import (
 
 // While the store is full, access can be revoked but not granted. A revocation also
 // writes an operation.
-func TestFullStore_TakesRevocations(t *testing.T) {
-	s := newSite(t)
+func TestFullStore_AcceptsRevocations(t *testing.T) {
+	s := newTestIAM(t)
 	ctx := t.Context()
 	in := s.newFolder("f")
 	viewer := func(who Subject) Binding { return Binding{RoleID: "viewer", Subject: who} }

@@ -153,7 +153,7 @@ func (s *Service) DeleteGroup(ctx context.Context, call *Call, id string) (*Oper
 		c.op.Resource = g.resource()
 		// Members must not change until the commit: a deleted group must not grant
 		// anything.
-		c.write.Require = append(c.write.Require, c.sameRow(g.members(), memberRelation))
+		c.write.Require = append(c.write.Require, c.rowUnmodified(g.members(), memberRelation))
 		return c.removeReferences(g.resource(), g.subject())
 	})
 	g := Group{ID: id}

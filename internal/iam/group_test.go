@@ -10,7 +10,7 @@ import (
 )
 
 func TestCreateGroup_NamesAreThoseOfGroups(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	g := s.done(s.CreateGroup(t.Context(), s.owner, s.OrganizationID, About{Name: "Crew_of.A-1"})).Group
 	got, err := s.Group(t.Context(), s.owner, g.ID)
 	if diff := cmp.Diff(g, got); diff != "" || err != nil {
@@ -31,7 +31,7 @@ func TestCreateGroup_NamesAreThoseOfGroups(t *testing.T) {
 }
 
 func TestGroups_NeedPermissions(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	g := s.newGroup("crew")
 	viewer, admin := s.newAccount("viewer", s.folder()), s.newAccount("admin", s.folder())
 	s.give("viewer", viewer, s.organization())
@@ -56,8 +56,8 @@ func TestGroups_NeedPermissions(t *testing.T) {
 
 func second[A any](_ A, err error) error { return err }
 
-func TestUpdateGroupMembers_TellsWhatHadAnEffect(t *testing.T) {
-	s := newSite(t)
+func TestUpdateGroupMembers_ReportsWhatHadAnEffect(t *testing.T) {
+	s := newTestIAM(t)
 	ann, bob, a := s.newUser("ann"), s.newUser("bob"), s.newAccount("a", s.folder())
 	g := s.newGroup("crew", ann)
 	op := s.done(s.UpdateGroupMembers(t.Context(), s.owner, g.ID, []MemberDelta{
@@ -89,7 +89,7 @@ func TestUpdateGroupMembers_TellsWhatHadAnEffect(t *testing.T) {
 }
 
 func TestUpdateGroupMembers_TakesOnlySubjectsOfTheOrganization(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	g, other := s.newGroup("crew"), s.newGroup("other")
 	for _, who := range []Subject{
 		{UserAccount, "none"}, {ServiceAccount, "none"}, {FederatedUser, s.newUser("ann").ID}, other.subject(), {System, AllUsers}, {UserAccount, ""},
@@ -106,7 +106,7 @@ func TestUpdateGroupMembers_TakesOnlySubjectsOfTheOrganization(t *testing.T) {
 }
 
 func TestUpdateGroupMembers_ThousandAtOnce(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	var deltas []MemberDelta
 	c := s.systemChange(t.Context(), s.now())
 	for i := range MaxMemberDeltas {
@@ -129,7 +129,7 @@ func TestUpdateGroupMembers_ThousandAtOnce(t *testing.T) {
 
 // Members have the roles of their group while they are members.
 func TestGroup_GivesItsMembersWhatItHas(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ann := s.newUser("ann")
 	g := s.newGroup("crew", ann)
 	s.give("viewer", g.subject(), s.folder())
@@ -145,7 +145,7 @@ func TestGroup_GivesItsMembersWhatItHas(t *testing.T) {
 // Restriction 1.5.2 for groups: adding members to a group that owns a cloud makes
 // them owners.
 func TestUpdateGroupMembers_OfOwnersTakesAnOwner(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	g := s.newGroup("lords", s.newUser("ann"))
 	s.give(CloudOwner, g.subject(), s.cloud())
 	admin := s.newAccount("admin", s.folder())
@@ -164,7 +164,7 @@ func TestUpdateGroupMembers_OfOwnersTakesAnOwner(t *testing.T) {
 
 // Restriction 1.5.3: with Strict, callers can grant only what they hold.
 func TestUpdateGroupMembers_StrictTakesAllThatTheGroupHolds(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	g, ann := s.newGroup("crew"), s.newUser("ann")
 	grouper := s.newAccount("grouper", s.folder())
 	s.give("organization-manager.groups.admin", grouper, s.organization())
@@ -180,8 +180,8 @@ func TestUpdateGroupMembers_StrictTakesAllThatTheGroupHolds(t *testing.T) {
 	s.done(strict.UpdateGroupMembers(t.Context(), s.as(grouper), g.ID, add))
 }
 
-func TestDeleteGroup_TakesItsMembersAndBindings(t *testing.T) {
-	s := newSite(t)
+func TestDeleteGroup_DeletesItsMembersAndBindings(t *testing.T) {
+	s := newTestIAM(t)
 	ann := s.newUser("ann")
 	g := s.newGroup("crew", ann)
 	s.give("viewer", g.subject(), s.folder())
@@ -203,7 +203,7 @@ func TestDeleteGroup_LargerThanACommand(t *testing.T) {
 	old := cascadeTuples
 	cascadeTuples = 5
 	defer func() { cascadeTuples = old }()
-	s := newSite(t)
+	s := newTestIAM(t)
 	var who []Subject
 	for i := range 12 {
 		who = append(who, s.newUser(fmt.Sprint("u", i)))
@@ -222,7 +222,7 @@ func TestDeleteGroup_LargerThanACommand(t *testing.T) {
 // Members who join during the deletion are removed an hour later. Until then the
 // group grants nothing.
 func TestDeleteGroup_RemovesLateMembers(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	g, ann := s.newGroup("crew"), s.newUser("ann")
 	s.done(s.DeleteGroup(t.Context(), s.owner, g.ID))
 	c := s.systemChange(t.Context(), s.now())

@@ -33,8 +33,8 @@ var (
 	otherKeys = sync.OnceValue(newKeyPair)
 )
 
-// site is an initialized service on a real node with a clock that the test sets.
-type site struct {
+// testIAM is an initialized service on a real node with a clock that the test sets.
+type testIAM struct {
 	*Service
 	*Initialized
 	t     testing.TB
@@ -45,13 +45,13 @@ type site struct {
 	owner *Call         // of the first account, which owns everything
 }
 
-// newEmptySite returns a site that is not initialized.
-func newEmptySite(t testing.TB) *site { return newEmptySiteIn(t, cluster.Config{}) }
+// newEmptyIAM returns a site that is not initialized.
+func newEmptyIAM(t testing.TB) *testIAM { return newEmptyIAMWith(t, cluster.Config{}) }
 
-// newEmptySiteIn is like newEmptySite, with further settings of the node.
-func newEmptySiteIn(t testing.TB, c cluster.Config) *site {
+// newEmptyIAMWith is like newEmptyIAM, with further settings of the node.
+func newEmptyIAMWith(t testing.TB, c cluster.Config) *testIAM {
 	t.Helper()
-	s := &site{t: t, clock: new(atomic.Int64)}
+	s := &testIAM{t: t, clock: new(atomic.Int64)}
 	s.clock.Store(time.Date(2026, 3, 14, 15, 9, 26, 0, time.UTC).UnixNano())
 	quiet := slog.New(slog.NewTextHandler(io.Discard, nil))
 	used := func(bool) int64 {
@@ -69,7 +69,7 @@ func newEmptySiteIn(t testing.TB, c cluster.Config) *site {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		s.mustHaveCountedRight()
+		s.checkQuotaUsage()
 		s.check.Close()
 		if err := s.node.Store().Verify(); err != nil {
 			t.Error(err)
@@ -83,7 +83,7 @@ func newEmptySiteIn(t testing.TB, c cluster.Config) *site {
 }
 
 // open returns another service on the site's node, like a restarted process.
-func (s *site) open(c Config) *Service {
+func (s *testIAM) open(c Config) *Service {
 	c.Log = slog.New(slog.NewTextHandler(io.Discard, nil))
 	if c.Issuers == nil {
 		c.Issuers = oidc.New(oidc.Config{AllowHosts: []string{"localhost"}, Now: func() time.Time { return time.Unix(0, s.clock.Load()) }})
@@ -92,14 +92,14 @@ func (s *site) open(c Config) *Service {
 	return New(c)
 }
 
-func newSite(t testing.TB) *site {
+func newTestIAM(t testing.TB) *testIAM {
 	t.Helper()
-	s := newEmptySite(t)
+	s := newEmptyIAM(t)
 	s.found()
 	return s
 }
 
-func (s *site) found() {
+func (s *testIAM) found() {
 	s.t.Helper()
 	var err error
 	if s.Initialized, err = s.Initialize(s.t.Context(), authz.Caller{Name: "test"}, InitializeRequest{PublicPEM: rootKeys().public}); err != nil {
@@ -109,7 +109,7 @@ func (s *site) found() {
 }
 
 // assertion signs a JWT with an account's key.
-func (s *site) assertion(keyID, accountID string, k keyPair) string {
+func (s *testIAM) assertion(keyID, accountID string, k keyPair) string {
 	s.t.Helper()
 	f := credential.KeyFile{ID: keyID, ServiceAccountID: accountID, PrivateKey: k.private}
 	jwt, err := f.Assertion(time.Unix(0, s.clock.Load()), credential.VendorAudience)
@@ -120,7 +120,7 @@ func (s *site) assertion(keyID, accountID string, k keyPair) string {
 }
 
 // withKey returns a call with a token that was issued for a key.
-func (s *site) withKey(keyID, accountID string, k keyPair) *Call {
+func (s *testIAM) withKey(keyID, accountID string, k keyPair) *Call {
 	s.t.Helper()
 	token, _, _, err := s.CreateToken(s.t.Context(), &Call{}, s.assertion(keyID, accountID, k))
 	if err != nil {
@@ -130,7 +130,7 @@ func (s *site) withKey(keyID, accountID string, k keyPair) *Call {
 }
 
 // as returns a call of a subject that needs no key.
-func (s *site) as(who Subject) *Call {
+func (s *testIAM) as(who Subject) *Call {
 	s.t.Helper()
 	v, err := s.view(s.t.Context(), authz.Consistency{Level: authz.Latest})
 	if err != nil {
@@ -147,7 +147,7 @@ func (s *site) as(who Subject) *Call {
 }
 
 // pass advances the clock and runs maintenance.
-func (s *site) pass(d time.Duration) {
+func (s *testIAM) pass(d time.Duration) {
 	s.t.Helper()
 	s.clock.Add(int64(d))
 	if err := s.maintain(s.t.Context()); err != nil {
@@ -156,15 +156,15 @@ func (s *site) pass(d time.Duration) {
 }
 
 // renew gives the owner a new token.
-func (s *site) renew() { s.owner = s.withKey(s.KeyID, s.AccountID, rootKeys()) }
+func (s *testIAM) renew() { s.owner = s.withKey(s.KeyID, s.AccountID, rootKeys()) }
 
-func (s *site) organization() Resource { return Resource{OrganizationKind, s.OrganizationID} }
-func (s *site) cloud() Resource        { return Resource{CloudKind, s.CloudID} }
-func (s *site) folder() Resource       { return Resource{FolderKind, s.FolderID} }
-func (s *site) root() Subject          { return Subject{ServiceAccount, s.AccountID} }
+func (s *testIAM) organization() Resource { return Resource{OrganizationKind, s.OrganizationID} }
+func (s *testIAM) cloud() Resource        { return Resource{CloudKind, s.CloudID} }
+func (s *testIAM) folder() Resource       { return Resource{FolderKind, s.FolderID} }
+func (s *testIAM) root() Subject          { return Subject{ServiceAccount, s.AccountID} }
 
 // done fails the test unless a change has succeeded and is done.
-func (s *site) done(op *Operation, err error) *Operation {
+func (s *testIAM) done(op *Operation, err error) *Operation {
 	s.t.Helper()
 	if err != nil {
 		s.t.Fatal(err)
@@ -176,7 +176,7 @@ func (s *site) done(op *Operation, err error) *Operation {
 }
 
 // refuses fails the test unless err has the reason and a readable message.
-func (s *site) refuses(reason string, err error) *Error {
+func (s *testIAM) refuses(reason string, err error) *Error {
 	s.t.Helper()
 	e, ok := err.(*Error)
 	if !ok {
@@ -188,13 +188,13 @@ func (s *site) refuses(reason string, err error) *Error {
 	return e
 }
 
-func (s *site) newFolder(name string) Resource {
+func (s *testIAM) newFolder(name string) Resource {
 	s.t.Helper()
 	return s.done(s.CreateFolder(s.t.Context(), s.owner, s.CloudID, About{Name: name})).Resource
 }
 
 // newAccount creates an account in a folder with roles on that folder.
-func (s *site) newAccount(name string, in Resource, roles ...string) Subject {
+func (s *testIAM) newAccount(name string, in Resource, roles ...string) Subject {
 	s.t.Helper()
 	op := s.done(s.CreateAccount(s.t.Context(), s.owner, in.ID, About{Name: name}, 0))
 	who := Subject{ServiceAccount, op.Resource.ID}
@@ -204,13 +204,13 @@ func (s *site) newAccount(name string, in Resource, roles ...string) Subject {
 	return who
 }
 
-func (s *site) newUser(login string) Subject {
+func (s *testIAM) newUser(login string) Subject {
 	s.t.Helper()
 	op := s.done(s.AddUser(s.t.Context(), s.owner, s.OrganizationID, User{Type: UserAccount, Login: login}))
 	return op.User.Subject()
 }
 
-func (s *site) newGroup(name string, members ...Subject) *Group {
+func (s *testIAM) newGroup(name string, members ...Subject) *Group {
 	s.t.Helper()
 	g := s.done(s.CreateGroup(s.t.Context(), s.owner, s.OrganizationID, About{Name: name})).Group
 	if len(members) > 0 {
@@ -223,13 +223,13 @@ func (s *site) newGroup(name string, members ...Subject) *Group {
 	return g
 }
 
-func (s *site) give(role string, who Subject, on Resource) {
+func (s *testIAM) give(role string, who Subject, on Resource) {
 	s.t.Helper()
 	s.done(s.UpdateBindings(s.t.Context(), s.owner, on, []BindingDelta{{Binding: Binding{role, who}}}))
 }
 
 // can reports whether a subject has a permission now.
-func (s *site) can(who Subject, permission string, on Resource) bool {
+func (s *testIAM) can(who Subject, permission string, on Resource) bool {
 	s.t.Helper()
 	v, caller, err := s.read(s.t.Context(), s.as(who))
 	if err != nil {
@@ -242,8 +242,8 @@ func (s *site) can(who Subject, permission string, on Resource) bool {
 	return ok
 }
 
-// mustHaveCountedRight compares the usage of all quotas with the resources that exist.
-func (s *site) mustHaveCountedRight() {
+// checkQuotaUsage compares the usage of all quotas with the resources that exist.
+func (s *testIAM) checkQuotaUsage() {
 	s.t.Helper()
 	v, err := s.view(context.Background(), authz.Consistency{Level: authz.Latest})
 	if err != nil {
@@ -261,7 +261,7 @@ func (s *site) mustHaveCountedRight() {
 }
 
 // now returns the newest view.
-func (s *site) now() *authz.ReservedView {
+func (s *testIAM) now() *authz.ReservedView {
 	s.t.Helper()
 	v, err := s.view(s.t.Context(), authz.Consistency{Level: authz.Latest})
 	if err != nil {

@@ -25,7 +25,7 @@ func pathOf(v *authz.ReservedView, r Resource) ([]Resource, error) {
 			return path, nil
 		}
 		if len(path) == maxLevels {
-			return nil, broken("find the path of a resource", fmt.Errorf("more than %d levels above %s", maxLevels, path[0]))
+			return nil, internalError("find the path of a resource", fmt.Errorf("more than %d levels above %s", maxLevels, path[0]))
 		}
 		path, r = append(path, up), up
 	}
@@ -119,7 +119,7 @@ func (c *change) mustBeActive(in Resource) ([]Resource, error) {
 		case OrganizationKind:
 			_, err = c.activeOrganization(r.ID)
 		default:
-			c.write.Require = append(c.write.Require, c.sameRow(r.object(), parentRelation))
+			c.write.Require = append(c.write.Require, c.rowUnmodified(r.object(), parentRelation))
 		}
 		if err != nil {
 			return nil, err
@@ -128,8 +128,8 @@ func (c *change) mustBeActive(in Resource) ([]Resource, error) {
 	return path, nil
 }
 
-// sameRow requires that the tuples of an object and relation are unchanged.
-func (c *change) sameRow(o tuple.Object, relation string) authz.Requirement {
+// rowUnmodified requires that the tuples of an object and relation are unchanged.
+func (c *change) rowUnmodified(o tuple.Object, relation string) authz.Requirement {
 	return authz.Requirement{Kind: authz.RowUnmodified, Key: tuple.Key{Object: o, Relation: relation}}
 }
 

@@ -47,7 +47,7 @@ func (s *Service) Initialize(ctx context.Context, by authz.Caller, r InitializeR
 	if err := s.tenant.Create(ctx, by); err != nil {
 		return nil, err
 	}
-	for range maxTries {
+	for range maxAttempts {
 		v, err := s.tenant.View(ctx, authz.Consistency{Level: authz.Latest})
 		if err != nil {
 			return nil, err
@@ -99,7 +99,7 @@ func (s *Service) initializeSchema(ctx context.Context, by authz.Caller, v *auth
 		c.putBytes(m.record, []byte(m.done))
 	}
 	c.write.WriteSchema = true
-	c.tell(&Event{Kind: createSigningKeyEvent})
+	c.setEvent(&Event{Kind: createSigningKeyEvent})
 	_, err = s.tenant.Commit(ctx, by, c.write)
 	return err
 }
@@ -124,7 +124,7 @@ func (s *Service) initializeOrganization(ctx context.Context, by authz.Caller, v
 	}
 	c.put(organizationsKey, []string{f.OrganizationID})
 	c.put(initializedKey, f)
-	c.tell(&Event{Kind: initializeEvent, Path: []Resource{{OrganizationKind, f.OrganizationID}}, Name: r.OrganizationName})
+	c.setEvent(&Event{Kind: initializeEvent, Path: []Resource{{OrganizationKind, f.OrganizationID}}, Name: r.OrganizationName})
 	f.Token, err = s.tenant.Commit(ctx, by, c.write)
 	return f, err
 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestInitialize_CreatesTheFirstResources(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ctx := t.Context()
 	o, err := s.Organization(ctx, s.owner, s.OrganizationID)
 	if err != nil || o.Name != "default" {
@@ -35,7 +35,7 @@ func TestInitialize_CreatesTheFirstResources(t *testing.T) {
 }
 
 func TestInitialize_FailsTheSecondTime(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	again := func(public string) *Error {
 		_, err := s.Initialize(t.Context(), authz.Caller{}, InitializeRequest{PublicPEM: public})
 		e := s.refuses("ALREADY_INITIALIZED", err)
@@ -54,9 +54,9 @@ func TestInitialize_FailsTheSecondTime(t *testing.T) {
 
 // The process may stop after each command.
 func TestInitialize_ResumesAfterACrash(t *testing.T) {
-	for name, before := range map[string]func(s *site){
-		"tenant": func(s *site) {},
-		"tenant and schema": func(s *site) {
+	for name, before := range map[string]func(s *testIAM){
+		"tenant": func(s *testIAM) {},
+		"tenant and schema": func(s *testIAM) {
 			v, err := s.tenant.View(t.Context(), authz.Consistency{Level: authz.Latest})
 			if err != nil {
 				t.Fatal(err)
@@ -67,7 +67,7 @@ func TestInitialize_ResumesAfterACrash(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newEmptySite(t)
+			s := newEmptyIAM(t)
 			if err := s.tenant.Create(t.Context(), authz.Caller{}); err != nil {
 				t.Fatal(err)
 			}
@@ -84,7 +84,7 @@ func TestInitialize_ResumesAfterACrash(t *testing.T) {
 }
 
 func TestInitialize_RefusesBadNamesAndKeys(t *testing.T) {
-	s := newEmptySite(t)
+	s := newEmptyIAM(t)
 	_, err := s.Initialize(t.Context(), authz.Caller{}, InitializeRequest{PublicPEM: "no"})
 	s.refuses("INVALID_FIELD", err)
 	_, err = s.Initialize(t.Context(), authz.Caller{}, InitializeRequest{PublicPEM: rootKeys().public, CloudName: "Bad Name"})
@@ -92,7 +92,7 @@ func TestInitialize_RefusesBadNamesAndKeys(t *testing.T) {
 }
 
 func TestService_NeedsInitialization(t *testing.T) {
-	s := newEmptySite(t)
+	s := newEmptyIAM(t)
 	_, err := s.Folder(t.Context(), &Call{}, "x")
 	s.refuses("IAM_NOT_INITIALIZED", err)
 	_, err = s.CreateFolder(t.Context(), &Call{}, "x", About{Name: "x"})
@@ -108,7 +108,7 @@ func TestService_NeedsInitialization(t *testing.T) {
 }
 
 func TestCheckMaster_RefusesAnotherKey(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	if err := s.CheckMaster(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestCheckMaster_RefusesAnotherKey(t *testing.T) {
 }
 
 func TestReseal_MovesTheSecretsToAnotherMasterKey(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	next := s.open(Config{Master: credential.NewMasterKey()})
 	s.refuses("OTHER_MASTER_KEY", next.Reseal(t.Context(), credential.NewMasterKey()))
 	for range 2 { // the second call has nothing to do
@@ -144,7 +144,7 @@ func TestReseal_MovesTheSecretsToAnotherMasterKey(t *testing.T) {
 
 // A node that was not restarted during the rotation has only the old master key.
 func TestReseal_LeavesANodeWithTheOldMasterKeyWhatItHasOpened(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	next := s.open(Config{Master: credential.NewMasterKey()})
 	if err := next.Reseal(t.Context(), s.config.Master); err != nil {
 		t.Fatal(err)
@@ -177,7 +177,7 @@ func TestReseal_LeavesANodeWithTheOldMasterKeyWhatItHasOpened(t *testing.T) {
 }
 
 func TestCheckMaster_AcceptsEitherOfTwoKeys(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	second := credential.NewMasterKey()
 	before := s.open(Config{Master: s.config.Master, Old: second})
 	after := s.open(Config{Master: second, Old: s.config.Master})
@@ -209,8 +209,8 @@ func TestCheckMaster_AcceptsEitherOfTwoKeys(t *testing.T) {
 	}
 }
 
-func TestAbandonMaster_VoidsAllTokensAndNothingElse(t *testing.T) {
-	s := newSite(t)
+func TestAbandonMaster_InvalidatesAllTokensAndNothingElse(t *testing.T) {
+	s := newTestIAM(t)
 	lost := s.config.Master.Fingerprint()
 	next := s.open(Config{Master: credential.NewMasterKey()})
 	s.refuses("OTHER_MASTER_KEY", next.AbandonMaster(t.Context(), credential.NewMasterKey().Fingerprint()))

@@ -64,12 +64,12 @@ func (s *Service) CreateKey(ctx context.Context, call *Call, accountID, descript
 		return nil, "", err
 	}
 	if k.PublicPEM != public {
-		return nil, "", keyMadeBefore(k.ID)
+		return nil, "", keyAlreadyCreated(k.ID)
 	}
 	return k, credential.LabelPrivateKey(k.ID, private), nil
 }
 
-func keyMadeBefore(id string) *Error {
+func keyAlreadyCreated(id string) *Error {
 	return &Error{Code: authz.AlreadyExists, Reason: "KEY_MADE_BEFORE", Value: id, Metadata: map[string]string{"key_id": id},
 		Message: fmt.Sprintf("this call already created key %s, and its secret cannot be returned again", id), Fix: "delete this key and repeat the call with a new idempotency key"}
 }
@@ -86,7 +86,7 @@ func (s *Service) mayCreateKey(ctx context.Context, call *Call, accountID string
 		return err
 	}
 	if done != nil && done.Key != nil {
-		return keyMadeBefore(done.Key.ID)
+		return keyAlreadyCreated(done.Key.ID)
 	}
 	_, err = c.keyAccount(accountID, "iam.keys.create")
 	return err
@@ -110,8 +110,8 @@ func (c *change) keyAccount(accountID, permission string) (*Account, error) {
 	return a, err
 }
 
-// enter takes a place in a semaphore. It returns busy if the deadline passes first.
-func enter(ctx context.Context, semaphore chan struct{}, busy *Error) error {
+// acquire takes a place in a semaphore. It returns busy if the deadline passes first.
+func acquire(ctx context.Context, semaphore chan struct{}, busy *Error) error {
 	select {
 	case semaphore <- struct{}{}:
 		return nil
@@ -126,13 +126,13 @@ func enter(ctx context.Context, semaphore chan struct{}, busy *Error) error {
 // generateKey generates a key. One call runs at a time.
 func (s *Service) generateKey(ctx context.Context, bits int) (private, public string, err error) {
 	busy := &Error{Code: authz.ResourceExhausted, Reason: "KEY_MAKER_BUSY", Message: "this node is busy creating other keys", Fix: "try again, or create the key yourself and send the public key"}
-	if err := enter(ctx, s.makingKey, busy); err != nil {
+	if err := acquire(ctx, s.keyGenSlot, busy); err != nil {
 		return "", "", err
 	}
-	defer func() { <-s.makingKey }()
+	defer func() { <-s.keyGenSlot }()
 	private, public, err = credential.GenerateKey(bits)
 	if err != nil {
-		return "", "", broken("make a key", err)
+		return "", "", internalError("generate a key", err)
 	}
 	return private, public, nil
 }

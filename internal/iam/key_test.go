@@ -10,7 +10,7 @@ import (
 )
 
 func TestCreateKey_ShowsThePrivateHalfOnce(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	k, private, err := s.CreateKey(t.Context(), s.owner, a.ID, "mine", 0)
 	if err != nil || k.Bits != 2048 || k.AccountID != a.ID || k.Token == "" {
@@ -31,7 +31,7 @@ func TestCreateKey_ShowsThePrivateHalfOnce(t *testing.T) {
 }
 
 func TestCreateKey_ARetryCannotShowItAgain(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	call := *s.owner
 	call.Idempotency = "k"
@@ -49,8 +49,8 @@ func TestCreateKey_ARetryCannotShowItAgain(t *testing.T) {
 }
 
 func TestCreateKey_FailsIfItCannotStartInTime(t *testing.T) {
-	s := newSite(t)
-	s.makingKey <- struct{}{}
+	s := newTestIAM(t)
+	s.keyGenSlot <- struct{}{}
 	ctx, cancel := context.WithDeadline(t.Context(), time.Unix(0, 0))
 	defer cancel()
 	_, _, err := s.generateKey(ctx, 2048)
@@ -62,7 +62,7 @@ func TestCreateKey_FailsIfItCannotStartInTime(t *testing.T) {
 // Row 1.4/8: managing keys requires authorizedKeyAdmin or keyAdmin on the account,
 // also for callers' own keys.
 func TestKeys_Row8NeedAdminOfKeys(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	on := Resource{ServiceAccountKind, a.ID}
 	for role, allowed := range map[string]bool{
@@ -92,7 +92,7 @@ func TestKeys_Row8NeedAdminOfKeys(t *testing.T) {
 
 // Without an account, List returns the caller's own keys and requires no permission.
 func TestKeys_AnAccountMaySeeItsOwn(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a, b := s.newAccount("a", s.folder()), s.newAccount("b", s.folder())
 	k, err := s.AddKey(t.Context(), s.owner, a.ID, "", otherKeys().public)
 	if err != nil {
@@ -113,7 +113,7 @@ func TestKeys_AnAccountMaySeeItsOwn(t *testing.T) {
 }
 
 func TestAddKey_ChecksTheKey(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	_, err := s.AddKey(t.Context(), s.owner, "", "", "no key")
 	s.refuses("INVALID_FIELD", err)
 	_, err = s.AddKey(t.Context(), s.owner, "", strings.Repeat("x", 257), otherKeys().public)
@@ -125,7 +125,7 @@ func TestAddKey_ChecksTheKey(t *testing.T) {
 }
 
 func TestDeleteKey_EndsItsTokens(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "viewer")
 	k, err := s.AddKey(t.Context(), s.owner, a.ID, "", otherKeys().public)
 	if err != nil {
@@ -139,8 +139,8 @@ func TestDeleteKey_EndsItsTokens(t *testing.T) {
 	s.refuses("INVALID_ASSERTION", err)
 }
 
-func TestKeys_OnesOwnComeInPages(t *testing.T) {
-	s := newSite(t)
+func TestKeys_OwnKeysArePaginated(t *testing.T) {
+	s := newTestIAM(t)
 	for range 2 {
 		if _, err := s.AddKey(t.Context(), s.owner, "", "", otherKeys().public); err != nil {
 			t.Fatal(err)

@@ -55,7 +55,7 @@ func sealContext(id string) string { return "signing key " + id }
 func newSealedKey(under *credential.MasterKey, now int64) (sealedKey, error) {
 	key, err := credential.NewSigningKey(rand.Reader)
 	if err != nil {
-		return sealedKey{}, broken("make a signing key", err)
+		return sealedKey{}, internalError("generate a signing key", err)
 	}
 	return sealedKey{ID: key.ID, Public: key.Public, Sealed: under.Seal(key.MarshalPrivate(), sealContext(key.ID)), CreatedAt: now}, nil
 }
@@ -85,7 +85,7 @@ func (s *Service) keyring(v *authz.ReservedView) (*keyring, error) {
 		}
 	}
 	if k.current == nil && k.locked == nil {
-		return nil, broken("open the signing key", fmt.Errorf("no key %q", r.Current))
+		return nil, internalError("open the signing key", fmt.Errorf("no key %q", r.Current))
 	}
 	s.ring.Store(k)
 	return k, nil
@@ -101,7 +101,7 @@ func (s *Service) open(k *sealedKey, before *keyring) (*credential.SigningKey, *
 	}
 	under, ok := credential.SealedUnder(k.Sealed)
 	if !ok {
-		return nil, broken("open the signing key", credential.ErrSealed)
+		return nil, internalError("open the signing key", credential.ErrSealed)
 	}
 	master, other := s.masterOf(under)
 	if other != nil {
@@ -109,11 +109,11 @@ func (s *Service) open(k *sealedKey, before *keyring) (*credential.SigningKey, *
 	}
 	private, err := master.Open(k.Sealed, sealContext(k.ID))
 	if err != nil {
-		return nil, broken("open the signing key", err)
+		return nil, internalError("open the signing key", err)
 	}
 	key, err := credential.ParseSigningKey(private)
 	if err != nil || key.ID != k.ID {
-		return nil, broken("open the signing key", fmt.Errorf("what is sealed for %q: %v, %w", k.ID, key, err))
+		return nil, internalError("open the signing key", fmt.Errorf("what is sealed for %q: %v, %w", k.ID, key, err))
 	}
 	return key, nil
 }

@@ -22,8 +22,8 @@ type lastUses struct {
 	times map[string]int64 // by ID of the credential, Unix nanoseconds; guarded by mu
 }
 
-// note records that a credential was used at a time.
-func (u *lastUses) note(id string, ns int64) {
+// record records that a credential was used at a time.
+func (u *lastUses) record(id string, ns int64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if isLaterHour(u.times[id], ns) {
@@ -38,7 +38,7 @@ func (u *lastUses) note(id string, ns int64) {
 // once an hour.
 func (u *lastUses) noteCaller(c *Caller, ns int64) {
 	if last := c.usedAt.Load(); isLaterHour(last, ns) && c.usedAt.CompareAndSwap(last, ns) {
-		u.note(c.KeyID, ns)
+		u.record(c.KeyID, ns)
 	}
 }
 
@@ -76,7 +76,7 @@ func (s *Service) writeLastUses(ctx context.Context) {
 		}
 		if err := s.writeUses(ctx, used); err != nil {
 			for id, ns := range used {
-				s.uses.note(id, ns)
+				s.uses.record(id, ns)
 			}
 			s.config.Log.Info("cannot write when credentials were last used; will be tried again", "error", err)
 			return
@@ -97,7 +97,7 @@ func (s *Service) writeUses(ctx context.Context, used map[string]int64) error {
 			return err
 		}
 		// A credential that has been deleted must not get a new record, which would stay forever.
-		if _, there := v.Record(credentialKey(id)); there && isLaterHour(last, ns) {
+		if _, found := v.Record(credentialKey(id)); found && isLaterHour(last, ns) {
 			c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: credentialKey(id)})
 			c.put(lastUseKey(id), ns)
 		}

@@ -6,7 +6,7 @@ import (
 )
 
 // lastUsed returns when the owner's key was last used, as the API shows it.
-func (s *site) lastUsed() int64 {
+func (s *testIAM) lastUsed() int64 {
 	s.t.Helper()
 	k, err := s.Key(s.t.Context(), s.owner, s.KeyID)
 	if err != nil {
@@ -16,7 +16,7 @@ func (s *site) lastUsed() int64 {
 }
 
 func TestLastUses_AreWrittenOnceAnHour(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	first := s.clock.Load()
 	if at := s.lastUsed(); at != 0 {
 		t.Errorf("used at %d before it was written", at)
@@ -42,7 +42,7 @@ func TestLastUses_AreWrittenOnceAnHour(t *testing.T) {
 
 // A use that is written after its key was deleted leaves nothing behind.
 func TestLastUses_EndWithTheirKey(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	var ids []string
 	for range 2 {

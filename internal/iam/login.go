@@ -40,9 +40,9 @@ type Login struct {
 const (
 	maxLogins = 20 // of a user
 
-	refreshTokenLife = 31 * 24 * time.Hour
-	renewBefore      = 7 * 24 * time.Hour // the end of a refresh token
-	replacedLife     = time.Minute        // of a refresh token that was replaced
+	refreshTokenTTL = 31 * 24 * time.Hour
+	renewBefore     = 7 * 24 * time.Hour // the end of a refresh token
+	replacedTTL     = time.Minute        // of a refresh token that was replaced
 
 	maxUserAgent = 256 // bytes
 )
@@ -110,7 +110,7 @@ type Session struct {
 // for user accounts.
 func (s *Service) login(ctx context.Context, call *Call, federationID, idToken string) (session *Session, err error) {
 	defer func() { s.credentials.count(TokenCreated, ofIDToken, "", "", err) }()
-	for range maxTries {
+	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
 		if err != nil {
 			return nil, err
@@ -184,7 +184,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	now := c.view.Time
 	l := &Login{
 		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID, Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, Restored: restoredAs(c.view),
-		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, ExpiresAt: now + int64(refreshTokenLife),
+		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, ExpiresAt: now + int64(refreshTokenTTL),
 	}
 	token := credential.NewRefreshToken(l.ID)
 	l.Hash = credential.HashRefreshToken(token)
@@ -196,11 +196,11 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 		c.dropLogin(all[0])
 		all = all[1:]
 	}
-	c.write.Require = append(c.write.Require, c.sameRow(loginsOf(u.ID), holdsRelation))
+	c.write.Require = append(c.write.Require, c.rowUnmodified(loginsOf(u.ID), holdsRelation))
 	c.put(loginKey(l.ID), l)
 	c.add(l.listed())
-	c.expire(loginKey(l.ID), refreshTokenLife)
-	return l, token, c.tellLogin(loginEvent, call, l)
+	c.expire(loginKey(l.ID), refreshTokenTTL)
+	return l, token, c.setLoginEvent(loginEvent, call, l)
 }
 
 // userOf returns the user whom verified claims name. Where the federation says so, it creates
@@ -256,9 +256,9 @@ func (c *change) usableUser(id string) (*User, error) {
 
 // shortText returns the beginning of a text that a client has sent, without what cannot be
 // printed.
-func shortText(text string, most int) string {
-	text = strings.ToValidUTF8(text[:min(len(text), most)], "")
-	if !isText(text, most) {
+func shortText(text string, maxBytes int) string {
+	text = strings.ToValidUTF8(text[:min(len(text), maxBytes)], "")
+	if !isText(text, maxBytes) {
 		return ""
 	}
 	return text
@@ -273,7 +273,7 @@ func (s *Service) session(v *authz.ReservedView, call *Call, l *Login) (*Session
 		return nil, err
 	}
 	call.Seen = seen
-	s.uses.note(l.ID, v.Time)
+	s.uses.record(l.ID, v.Time)
 	return &Session{Token: token, ExpiresAt: expiresAt}, nil
 }
 
@@ -320,7 +320,7 @@ func (s *Service) Refresh(ctx context.Context, call *Call, token string, renew b
 	if !ok {
 		return nil, invalidRefreshToken()
 	}
-	for range maxTries {
+	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
 		if err != nil {
 			return nil, err
@@ -357,7 +357,7 @@ func (c *change) refresh(call *Call, l *Login, token string, renew bool) (*Sessi
 	case replaced && now >= l.ReplacedUntil:
 		c.s.config.Log.Warn("a replaced refresh token was used again, so its login was revoked", "login", l.ID, "user", l.UserID, "address", call.Address)
 		c.dropLogin(l)
-		return nil, orElse(c.tellLogin(leakedLoginEvent, call, l), invalidRefreshToken())
+		return nil, orElse(c.setLoginEvent(leakedLoginEvent, call, l), invalidRefreshToken())
 	case !replaced && subtle.ConstantTimeCompare(hash, l.Hash) == 0, l.ExpiresAt <= now:
 		return nil, invalidRefreshToken()
 	}
@@ -370,10 +370,10 @@ func (c *change) refresh(call *Call, l *Login, token string, renew bool) (*Sessi
 	}
 	session.RefreshToken = credential.NextRefreshToken(token, c.s.tenant.Secret())
 	if !replaced {
-		l.Replaced, l.ReplacedUntil = l.Hash, now+int64(replacedLife)
-		l.Hash, l.ExpiresAt = credential.HashRefreshToken(session.RefreshToken), now+int64(refreshTokenLife)
+		l.Replaced, l.ReplacedUntil = l.Hash, now+int64(replacedTTL)
+		l.Hash, l.ExpiresAt = credential.HashRefreshToken(session.RefreshToken), now+int64(refreshTokenTTL)
 		c.put(loginKey(l.ID), l)
-		err = c.tellLogin(loginEvent, call, l)
+		err = c.setLoginEvent(loginEvent, call, l)
 	}
 	return session, err
 }

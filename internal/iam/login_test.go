@@ -16,14 +16,14 @@ import (
 
 // staff is a federation whose users sign in with a provider in this process.
 type staff struct {
-	*site
+	*testIAM
 	*Federation
 	issuer *oidctest.Provider
 }
 
 func newStaff(t testing.TB, f Federation, nameClaim string) *staff {
 	t.Helper()
-	s := newSite(t)
+	s := newTestIAM(t)
 	w := &staff{s, s.newFederation(f), oidctest.NewProvider(t)}
 	s.done(s.SetProvider(t.Context(), s.owner, w.ID, w.provider(nameClaim)))
 	return w
@@ -270,7 +270,7 @@ func TestRefresh_ReplacesTokensThatEndSoon(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	w.newFederatedUser(w.Federation, "ann")
 	first := w.signIn("ann").RefreshToken
-	w.pass(refreshTokenLife - renewBefore - time.Second)
+	w.pass(refreshTokenTTL - renewBefore - time.Second)
 	if session, err := w.refresh(first); err != nil || session.RefreshToken != "" {
 		t.Fatal("too early:", session, err)
 	}
@@ -298,7 +298,7 @@ func TestRefresh_ReplacesTokensThatEndSoon(t *testing.T) {
 			t.Fatalf("new tokens %q", next)
 		}
 	}
-	w.pass(replacedLife - time.Second)
+	w.pass(replacedTTL - time.Second)
 	if session, err := w.refresh(first); err != nil || session.RefreshToken != next[0] {
 		t.Error("within a minute:", session, err)
 	}
@@ -325,7 +325,7 @@ func TestRefresh_EndsAfter31Days(t *testing.T) {
 	if all, _, err := w.Logins(t.Context(), w.owner, ann.ID, Page{}); err != nil || all[0].LastUsedAt != w.clock.Load() {
 		t.Error(all[0].LastUsedAt, err)
 	}
-	w.pass(refreshTokenLife - time.Hour)
+	w.pass(refreshTokenTTL - time.Hour)
 	session, err := w.Refresh(t.Context(), &Call{}, token, false)
 	if err != nil || session.ExpiresAt != w.clock.Load()/1e9+3600 {
 		t.Fatal("the IAM token lives longer than the login:", session, err)

@@ -67,7 +67,7 @@ type LoginFilter struct {
 // user's organizations, or the refresh token.
 func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (*Operation, error) {
 	return s.change(ctx, call, "RevokeRefreshToken", "Revoke refresh tokens", func(c *change) error {
-		userID, some, err := c.selectLogins(&f)
+		userID, selected, err := c.selectLogins(&f)
 		if err != nil {
 			return err
 		}
@@ -86,7 +86,7 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 		}
 		c.write.Reserved = true
 		c.op.SubjectIDs = []string{userID}
-		for _, l := range some {
+		for _, l := range selected {
 			c.dropLogin(l)
 			c.op.LoginIDs = append(c.op.LoginIDs, l.ID)
 		}
@@ -95,7 +95,7 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 }
 
 // selectLogins returns the selected logins and their user.
-func (c *change) selectLogins(f *LoginFilter) (userID string, some []*Login, err error) {
+func (c *change) selectLogins(f *LoginFilter) (userID string, selected []*Login, err error) {
 	if f.ID == "" && f.RefreshToken == "" {
 		if userID = f.UserID; userID == "" {
 			userID = c.caller.Subject.ID

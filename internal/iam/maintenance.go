@@ -34,14 +34,14 @@ const maintenanceKey = "janitor"
 // Each node limits the memory of operations, writes when credentials were last used, and
 // compiles new catalogues and custom roles before the first request needs them.
 func (s *Service) RunMaintenance(ctx context.Context) {
-	var follows sync.WaitGroup
-	follows.Go(func() { s.tenant.Follow(ctx) })
-	follows.Go(func() { s.limitOperations(ctx) })
-	defer follows.Wait()
+	var workers sync.WaitGroup
+	workers.Go(func() { s.tenant.Follow(ctx) })
+	workers.Go(func() { s.limitOperations(ctx) })
+	defer workers.Wait()
 	tick := time.NewTicker(maintenancePeriod)
 	defer tick.Stop()
-	wrote := time.Now() // the last uses of credentials
-	var told string     // the last logged error and its time: a repeated error is logged once a minute
+	lastWrite := time.Now() // the last uses of credentials
+	var lastError string    // the last logged error and its time: a repeated error is logged once a minute
 	var at time.Time
 	for {
 		select {
@@ -50,18 +50,18 @@ func (s *Service) RunMaintenance(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		if time.Since(wrote) >= lastUsePeriod {
-			wrote = time.Now()
+		if time.Since(lastWrite) >= lastUsePeriod {
+			lastWrite = time.Now()
 			s.writeLastUses(ctx)
 		}
 		if !s.tenant.IsLeader() {
 			continue
 		}
 		err := s.maintain(ctx)
-		if err == nil || ctx.Err() != nil || err.Error() == told && time.Since(at) < time.Minute {
+		if err == nil || ctx.Err() != nil || err.Error() == lastError && time.Since(at) < time.Minute {
 			continue
 		}
-		told, at = err.Error(), time.Now()
+		lastError, at = err.Error(), time.Now()
 		s.config.Log.Warn("cleanup of deleted IAM resources failed and will be retried", "error", err)
 	}
 }
@@ -170,11 +170,11 @@ func (w *cascade) deleteExpired(key string) (done bool, err error) {
 			return err == nil, err
 		}
 		if !op.Done {
-			c.expire(key, operationLife)
+			c.expire(key, operationTTL)
 			return true, nil
 		}
-		if left := op.ModifiedAt + int64(operationLife) - c.view.Time; left > 0 {
-			c.expire(key, time.Duration(left)) // it finished later than this bucket expected
+		if remaining := op.ModifiedAt + int64(operationTTL) - c.view.Time; remaining > 0 {
+			c.expire(key, time.Duration(remaining)) // it finished later than this bucket expected
 			return true, nil
 		}
 		if !w.removeTuples(tuple.Filter{Type: operationType, ID: op.ID}, "") {
@@ -193,12 +193,12 @@ func (w *cascade) deleteExpired(key string) (done bool, err error) {
 		c.drop(lastUseKey(l.ID))
 		c.remove(l.listed())
 	case strings.HasPrefix(key, recheckPrefix):
-		var left lateReferences
-		found, err := c.load(key, &left)
+		var remaining lateReferences
+		found, err := c.load(key, &remaining)
 		if err != nil || !found {
 			return err == nil, err
 		}
-		if !w.recheck(&left) {
+		if !w.recheck(&remaining) {
 			return false, nil
 		}
 	}
@@ -213,13 +213,13 @@ func (w *cascade) recheck(s *lateReferences) (done bool) {
 	if s.Resource != (Resource{}) {
 		// Services choose the IDs of their resources, so the same ID may exist
 		// again.
-		if _, there := parentOf(c.view, s.Resource); there {
+		if _, found := parentOf(c.view, s.Resource); found {
 			return true
 		}
-		c.write.Require = append(c.write.Require, c.sameRow(s.Resource.object(), parentRelation))
+		c.write.Require = append(c.write.Require, c.rowUnmodified(s.Resource.object(), parentRelation))
 	}
 	if s.Subject.Type == UserAccount || s.Subject.Type == FederatedUser {
-		if _, there := c.view.Record(userKey(s.Subject.ID)); there {
+		if _, found := c.view.Record(userKey(s.Subject.ID)); found {
 			return true
 		}
 	}

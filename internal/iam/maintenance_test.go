@@ -11,7 +11,7 @@ import (
 )
 
 func TestMaintenance_WritesNothingWhenIdle(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	s.pass(20 * time.Hour)
 	before := s.now().Revision()
 	for range 3 {
@@ -23,7 +23,7 @@ func TestMaintenance_WritesNothingWhenIdle(t *testing.T) {
 }
 
 func TestMaintenance_CatchesUpAfterALongTime(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	op := s.done(s.CreateFolder(t.Context(), s.owner, s.CloudID, About{Name: "f"}))
 	s.pass(300 * 24 * time.Hour)
 	if _, ok := s.now().Record(operationKey(op.ID)); ok {
@@ -37,7 +37,7 @@ func TestMaintenance_CatchesUpAfterALongTime(t *testing.T) {
 
 // Operations that are not done do not expire.
 func TestMaintenance_KeepsPendingOperations(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFolder("f")
 	op, err := s.DeleteFolder(t.Context(), s.owner, f.ID, s.clock.Load()+int64(20*24*time.Hour))
 	if err != nil {
@@ -60,7 +60,7 @@ func TestMaintenance_KeepsPendingOperations(t *testing.T) {
 }
 
 func TestMaintenance_DeletesMoreThanOneCommandHolds(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	var ids []string
 	for i := range 2*maxExpired + 10 {
 		c := s.systemChange(t.Context(), s.now())
@@ -84,7 +84,7 @@ func TestMaintenance_DeletesMoreThanOneCommandHolds(t *testing.T) {
 }
 
 func TestRunMaintenance_EndsWithItsContext(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -97,7 +97,7 @@ func TestRunMaintenance_EndsWithItsContext(t *testing.T) {
 
 // Resources that are created in a folder during its deletion are refused or deleted.
 func TestDeleteFolder_RacesWithCreations(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFolder("f")
 	a := s.newAccount("a", f)
 	var wg sync.WaitGroup
@@ -156,7 +156,7 @@ func TestDeleteFolder_RacesWithCreations(t *testing.T) {
 
 // Only one of two clouds can be the first.
 func TestCreateCloud_RacesForTheFirst(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ann := s.newUser("ann")
 	s.give(OrganizationOwner, ann, s.organization())
 	s.done(s.DeleteCloud(t.Context(), s.owner, s.CloudID, 1))

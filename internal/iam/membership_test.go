@@ -9,7 +9,7 @@ import (
 )
 
 func TestAddUser_JoinsTheUserAccountOfAnotherOrganization(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ann := s.done(s.AddUser(t.Context(), s.owner, s.OrganizationID, User{Type: UserAccount, Login: "ann", Email: "ann@example.com"})).User
 	made, owner := s.newOrganization("globex")
 	in := Resource{OrganizationKind, made.OrganizationID}
@@ -37,7 +37,7 @@ func TestAddUser_JoinsTheUserAccountOfAnotherOrganization(t *testing.T) {
 }
 
 func TestRemoveUser_FromOneOfSeveralOrganizations(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
 	ann := s.newUser("ann")
 	s.give("viewer", ann, s.folder())
@@ -72,7 +72,7 @@ func TestRemoveUser_FromOneOfSeveralOrganizations(t *testing.T) {
 
 // The rules for owners apply to the organization that the user leaves, and only to that.
 func TestRemoveUser_KeepsTheOwnersOfTheOrganization(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
 	in := Resource{OrganizationKind, made.OrganizationID}
 	ann := s.newUser("ann")
@@ -97,7 +97,7 @@ func TestRemoveUser_KeepsTheOwnersOfTheOrganization(t *testing.T) {
 
 // The user still exists, so a grant that commits after the removal would be effective.
 func TestRemoveUser_StopsConcurrentGrants(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
 	ann := s.newUser("ann")
 	group := s.newGroup("crew")
@@ -132,7 +132,7 @@ func TestRemoveUser_StopsConcurrentGrants(t *testing.T) {
 
 // A grant that commits before the removal, but after its view, is removed by the job.
 func TestRemoveUser_FindsGrantsThatItHasNotSeen(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
 	ann := s.newUser("ann")
 	s.within(made, owner, func() { s.newUser("ann") })
@@ -167,7 +167,7 @@ func TestRemoveUser_FindsGrantsThatItHasNotSeen(t *testing.T) {
 
 // Otherwise an organization could add the users of another one and then end their logins.
 func TestLogins_OfASharedUserTakeAPermissionInEachOrganization(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
 	ann := s.newUser("ann")
 	manage := func(call *Call) (list, revoke error) {

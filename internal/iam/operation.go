@@ -67,8 +67,8 @@ type Operation struct {
 }
 
 const (
-	operationLife   = 14 * 24 * time.Hour // how long a finished operation can be looked up, at most
-	idempotencyLife = 24 * time.Hour      // how long an idempotency key is remembered
+	operationTTL   = 14 * 24 * time.Hour // how long a finished operation can be looked up, at most
+	idempotencyTTL = 24 * time.Hour      // how long an idempotency key is remembered
 )
 
 // idempotent is the stored outcome of a call with an idempotency key.
@@ -88,7 +88,7 @@ func (c *change) record() {
 	record := encode(op)
 	c.operationBytes = int64(len(record)) + operationOverhead
 	c.putBytes(operationKey(op.ID), record)
-	c.expire(operationKey(op.ID), operationLife)
+	c.expire(operationKey(op.ID), operationTTL)
 	if op.Resource != (Resource{}) {
 		c.add(tuple.Tuple{Object: tuple.Object{Type: operationType, ID: op.ID}, Relation: onRelation, Subject: op.Resource.subject()})
 	}
@@ -98,7 +98,7 @@ func (c *change) record() {
 	if c.call.Idempotency != "" {
 		key := c.idempotencyKey()
 		c.put(key, idempotent{c.call.Request, op.ID})
-		c.expire(key, idempotencyLife)
+		c.expire(key, idempotencyTTL)
 	}
 }
 
@@ -128,7 +128,7 @@ func (op *Operation) scope(v *authz.ReservedView) Resource {
 		return op.Resource
 	}
 	for _, r := range op.Above {
-		if isThere(v, r) {
+		if resourceExists(v, r) {
 			return r
 		}
 	}

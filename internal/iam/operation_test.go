@@ -3,7 +3,7 @@ package iam
 import "testing"
 
 func TestOperation_OfADeletionIsVisibleOnTheNearestParent(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFolder("f")
 	onFolder, onCloud, nobody := s.newAccount("on-folder", s.folder()), s.newAccount("on-cloud", s.folder()), s.newAccount("nobody", s.folder())
 	s.give("viewer", onFolder, f)
@@ -41,7 +41,7 @@ func TestOperation_OfADeletionIsVisibleOnTheNearestParent(t *testing.T) {
 
 // Services choose the IDs of their resources, so a deleted one may exist again elsewhere.
 func TestOperation_OfADeletionIsHiddenFromTheNextOwnerOfTheID(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	vm, f := Resource{"compute.instance", "vm"}, s.newFolder("f")
 	next := s.newAccount("next", s.folder())
 	s.give("viewer", next, f)
@@ -53,7 +53,7 @@ func TestOperation_OfADeletionIsHiddenFromTheNextOwnerOfTheID(t *testing.T) {
 }
 
 func TestOperation_OfADeletedRoleIsVisibleOnTheOrganization(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	viewer := s.newAccount("viewer", s.folder())
 	s.give("viewer", viewer, s.organization())
 	r := s.done(s.CreateRole(t.Context(), s.owner, s.OrganizationID, "r", "", []string{"compute.instances.get"})).Role

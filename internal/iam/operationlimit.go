@@ -93,7 +93,7 @@ func (s *Service) deleteOldOperations(ctx context.Context) error {
 func (w *cascade) deleteOldOperations(limit int64) (more bool, err error) {
 	c := w.c
 	now := c.view.Time
-	for at := now + int64(operationLife); at > now+int64(idempotencyLife+time.Hour); at -= int64(time.Hour) {
+	for at := now + int64(operationTTL); at > now+int64(idempotencyTTL+time.Hour); at -= int64(time.Hour) {
 		bucket := expiryBucket(at)
 		for t := range c.view.Tuples(tuple.Filter{Type: bucket.Type, ID: bucket.ID, Relation: holdsRelation}) { // newest first
 			key := t.Subject.ID
@@ -123,7 +123,7 @@ func (w *cascade) deleteOperation(listed tuple.Tuple) error {
 	if _, err := load(c.view, listed.Subject.ID, &op); err != nil {
 		return err
 	}
-	if !op.Done || expiryBucket(op.ModifiedAt+int64(operationLife)) != listed.Object {
+	if !op.Done || expiryBucket(op.ModifiedAt+int64(operationTTL)) != listed.Object {
 		return nil
 	}
 	c.drop(listed.Subject.ID)

@@ -10,7 +10,7 @@ import (
 )
 
 // operationsSize returns the number and the size of all stored operations.
-func (s *site) operationsSize() (n int, bytes int64) {
+func (s *testIAM) operationsSize() (n int, bytes int64) {
 	s.t.Helper()
 	v, err := s.node.Store().View(Tenant, s.node.Store().Revision())
 	if err != nil {
@@ -23,7 +23,7 @@ func (s *site) operationsSize() (n int, bytes int64) {
 }
 
 // deleteReached does what limitOperations does, if the limit has been reached.
-func (s *site) deleteReached() {
+func (s *testIAM) deleteReached() {
 	s.t.Helper()
 	select {
 	case <-s.operations.reached:
@@ -35,14 +35,14 @@ func (s *site) deleteReached() {
 }
 
 // change changes a binding and returns the operation.
-func (s *site) changeBinding(i int, who Subject) *Operation {
+func (s *testIAM) changeBinding(i int, who Subject) *Operation {
 	s.t.Helper()
 	return s.done(s.UpdateBindings(s.t.Context(), s.owner, s.folder(), []BindingDelta{{Remove: i%2 == 1, Binding: Binding{"viewer", who}}}))
 }
 
 // A hundred changes a second for a minute, with room for about twenty seconds of operations.
 func TestOperations_TakeLimitedMemory(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	who := s.newAccount("who", s.folder())
 	const limit = 1 << 20
 	s.operations.set(limit)
@@ -78,7 +78,7 @@ func TestOperations_TakeLimitedMemory(t *testing.T) {
 
 // At the usual limit, one command deletes hundreds of operations.
 func TestOperations_AreDeletedWithTheirTuples(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	who := s.newAccount("who", s.folder())
 	for i := range 2 * cascadeRecords {
 		s.changeBinding(i, who)
@@ -101,7 +101,7 @@ func TestOperations_AreDeletedWithTheirTuples(t *testing.T) {
 }
 
 func TestOperations_KeepsWhatHasNotFinished(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f, who := s.newFolder("f"), s.newAccount("who", s.folder())
 	pending, err := s.DeleteFolder(t.Context(), s.owner, f.ID, s.clock.Load()+int64(3*time.Hour))
 	if err != nil {
@@ -142,7 +142,7 @@ func TestOperations_KeepsWhatHasNotFinished(t *testing.T) {
 }
 
 func TestChange_RefusesARepetitionWhoseOperationIsGone(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	call := *s.owner
 	call.Idempotency = "once"
 	f := s.done(s.CreateFolder(t.Context(), &call, s.CloudID, About{Name: "f"})).Folder
@@ -162,7 +162,7 @@ func TestChange_RefusesARepetitionWhoseOperationIsGone(t *testing.T) {
 
 // The node's background task does this, too, not only the tests above.
 func TestRunMaintenance_LimitsOperations(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	who := s.newAccount("who", s.folder())
 	first := s.changeBinding(0, who)
 	s.operations.set(10_000)

@@ -7,14 +7,14 @@ import (
 )
 
 // newOrganization creates another organization, and returns calls as its owner.
-func (s *site) newOrganization(name string) (*Initialized, *Call) {
+func (s *testIAM) newOrganization(name string) (*Initialized, *Call) {
 	s.t.Helper()
 	f := s.done(s.CreateOrganization(s.t.Context(), s.owner, InitializeRequest{OrganizationName: name, PublicPEM: otherKeys().public})).Initialized
 	return f, s.withKey(f.KeyID, f.AccountID, otherKeys())
 }
 
 func TestCreateOrganization_HasAnOwnerOfItsOwn(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	made, owner := s.newOrganization("globex")
 	o, err := s.Organization(t.Context(), owner, made.OrganizationID)
 	if err != nil || o.Name != "globex" {
@@ -35,7 +35,7 @@ func TestCreateOrganization_HasAnOwnerOfItsOwn(t *testing.T) {
 }
 
 func TestCreateOrganization_IsSafeToRepeat(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	call := &Call{Token: s.owner.Token, Idempotency: "once"}
 	r := InitializeRequest{OrganizationName: "globex", PublicPEM: otherKeys().public}
 	first := s.done(s.CreateOrganization(t.Context(), call, r))
@@ -50,7 +50,7 @@ func TestCreateOrganization_IsSafeToRepeat(t *testing.T) {
 }
 
 func TestUpdateOrganization_NeedsItsEditor(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	viewer := s.newAccount("viewer", s.folder())
 	s.give("organization-manager.viewer", viewer, s.organization())
 	u := OrganizationUpdate{ID: s.OrganizationID, About: About{Description: "no"}, Title: "All of us", Fields: []string{FieldTitle}}
@@ -66,7 +66,7 @@ func TestUpdateOrganization_NeedsItsEditor(t *testing.T) {
 }
 
 func TestOrganizations_ShowsThoseThatTheCallerMayGet(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	nobody := s.newAccount("nobody", s.folder())
 	if l, _, err := s.Organizations(t.Context(), s.owner, "", Page{}); err != nil || len(l) != 1 || l[0].ID != s.OrganizationID {
 		t.Error(l, err)
@@ -78,7 +78,7 @@ func TestOrganizations_ShowsThoseThatTheCallerMayGet(t *testing.T) {
 
 // Rows 1.4/3 to 1.4/5: roles that are required to see an account, a folder, a cloud.
 func TestGet_Rows3To5NeedReadersOfTheResource(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	on := Resource{ServiceAccountKind, a.ID}
 	for i, x := range []struct {

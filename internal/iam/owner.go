@@ -196,7 +196,7 @@ func (c *change) eachIdentity(account Subject, do func(who Subject) error) error
 		return err
 	}
 	for _, g := range implied {
-		if g == everybody || g == authenticated {
+		if g == allUsers || g == authenticated {
 			continue
 		}
 		if err := do(subjectOf(g)); err != nil {

@@ -9,7 +9,7 @@ import (
 
 // Row 1.4/10 and restriction 1.5.2: only owners add and remove owners.
 func TestOwner_Row10IsGrantedByOwnersAlone(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	admin := w.addAccount("cloud-admin", w.folder)
 	w.grant("admin", admin, w.cloud)
 	w.grant("organization-manager.admin", admin, w.org)
@@ -28,14 +28,14 @@ func TestOwner_Row10IsGrantedByOwnersAlone(t *testing.T) {
 }
 
 func TestOwner_IsNoSystemGroup(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	w.refused(w.update(w.lord, w.cloud, plus(CloudOwner, Subject{System, AllUsers})), "INVALID_FIELD")
 	w.refused(w.update(w.lord, w.cloud, plus(CloudOwner, Subject{System, "group:organization:org:users"})), "INVALID_FIELD")
 }
 
 // Restriction 1.5.2: owners can be removed, except the last one.
 func TestOwner_TheLastOneCannotBeRemoved(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	w.refused(w.update(w.lord, w.cloud, minus(CloudOwner, w.lord)), "LAST_OWNER")
 	w.refused(w.update(w.boss, w.org, minus(OrganizationOwner, w.boss)), "LAST_OWNER")
 	_, err := w.SetBindings(t.Context(), w.as(w.lord), w.cloud, nil)
@@ -58,7 +58,7 @@ func TestOwner_TheLastOneCannotBeRemoved(t *testing.T) {
 
 // Concurrent revocations cannot remove the last two owners.
 func TestOwner_RacingRevocationsLeaveOne(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	for round := range 20 {
 		other := w.addAccount(fmt.Sprintf("lord%d", round), w.folder)
 		w.commit(false)
@@ -83,7 +83,7 @@ func TestOwner_RacingRevocationsLeaveOne(t *testing.T) {
 
 // An expiring owner does not count as one that remains.
 func TestOwner_ExpiringOnesDoNotCount(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	passing := s.newAccount("passing", s.folder())
 	s.give(CloudOwner, passing, s.cloud())
 	op := s.done(s.UpdateAccount(t.Context(), s.owner, AccountUpdate{ID: passing.ID, ExpiresAt: s.clock.Load() + int64(time.Hour), Fields: []string{FieldExpiresAt}}))
@@ -100,7 +100,7 @@ func TestOwner_ExpiringOnesDoNotCount(t *testing.T) {
 // Admins of a folder must not gain an owner's access by creating credentials for an
 // owner's account there.
 func TestOwner_CredentialsRequireAnOwner(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	admin := s.newAccount("admin", s.folder(), "admin")
 	lord := s.newAccount("lord", s.folder()) // an owner through a group
 	g := s.newGroup("lords", lord)
@@ -116,7 +116,7 @@ func TestOwner_CredentialsRequireAnOwner(t *testing.T) {
 		_, made := s.AddKey(t.Context(), call, as, "", otherKeys().public)
 		_, _, _, token := s.CreateTokenFor(t.Context(), call, as)
 		_, runs := s.Register(t.Context(), call, Resource{"compute.instanceGroup", by.ID + as}, s.folder(), RunsAs{AccountID: as})
-		return map[string]error{"make a key": made, "make a token": token, "run as it": runs}
+		return map[string]error{"generate a key": made, "make a token": token, "run as it": runs}
 	}
 	for what, err := range try(admin, robot.ID) {
 		if err != nil {
@@ -145,7 +145,7 @@ func TestOwner_CredentialsRequireAnOwner(t *testing.T) {
 
 // Only owners can reactivate a suspended or expired owner.
 func TestOwner_ReactivationRequiresAnOwner(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	admin := s.as(s.newAccount("admin", s.folder(), "admin"))
 	lord, robot := s.newAccount("lord", s.folder()), s.newAccount("robot", s.folder())
 	s.give(CloudOwner, lord, s.cloud())

@@ -125,7 +125,7 @@ func (l *listing) cut(n int) (from, to int, next string) {
 // mustHave returns an error if the caller lacks a permission on a resource or the
 // resource does not exist.
 func (l *listing) mustHave(ctx context.Context, permission string, on Resource) error {
-	if !isThere(l.now, on) {
+	if !resourceExists(l.now, on) {
 		return notFound(on)
 	}
 	return l.caller.must(ctx, l.now, permission, on)

@@ -41,11 +41,11 @@ func (s *Service) witness(ctx context.Context, v *authz.ReservedView, c *Caller,
 		return nil, err
 	}
 	for b := range membershipOf(v, c.identities()).effectiveBindings(v, path) {
-		if ok, err := s.gives(v, b.RoleID, name); err != nil {
+		if ok, err := s.roleGrants(v, b.RoleID, name); err != nil {
 			return nil, err
 		} else if ok {
 			return &b, nil
 		}
 	}
-	return nil, broken("find what allows", fmt.Errorf("%s has %s on %s, but no binding that gives it", c.Subject, name, on))
+	return nil, internalError("find what allows", fmt.Errorf("%s has %s on %s, but no binding that gives it", c.Subject, name, on))
 }

@@ -15,7 +15,7 @@ import (
 
 // land is a random plot with an oracle that holds the same data.
 type land struct {
-	*plot
+	*fixture
 	*oracle
 	rand      *rand.Rand
 	king      Subject // may change everything
@@ -29,7 +29,7 @@ type land struct {
 
 func newLand(t *testing.T, seed uint64) *land {
 	t.Logf("seed %d", seed)
-	l := &land{plot: newPlot(t, false), oracle: newOracle(catalogue.Shipped()), rand: rand.New(rand.NewPCG(seed, 1))}
+	l := &land{fixture: newFixture(t, false), oracle: newOracle(catalogue.Shipped()), rand: rand.New(rand.NewPCG(seed, 1))}
 	l.roles = []string{
 		"auditor", "viewer", "editor", "admin", "iam.serviceAccounts.user", "iam.serviceAccounts.admin", "iam.serviceAccounts.keyAdmin",
 		"iam.serviceAccounts.tokenCreator", "iam.editor", "iam.admin", "resource-manager.editor", "resource-manager.clouds.member", CloudOwner,
@@ -117,7 +117,7 @@ func (l *land) plantSubjects() {
 	l.king = l.subjects[0]
 	for _, r := range l.resources {
 		if role := ownerOf(r.Kind); role != "" {
-			l.plot.grant(role, l.king, r)
+			l.fixture.grant(role, l.king, r)
 			l.bindings[BindingAt{r, Binding{role, l.king}}] = true
 		}
 	}
@@ -164,7 +164,7 @@ func (l *land) change() {
 // because the role's kinds have changed.
 func (l *land) grantAnyhow() {
 	if b := l.someBinding(); !l.bindings[b] {
-		l.plot.grant(b.RoleID, b.Subject, b.Resource)
+		l.fixture.grant(b.RoleID, b.Subject, b.Resource)
 		l.bindings[b] = true
 	}
 }
@@ -204,7 +204,7 @@ func (l *land) updateBindings() {
 		return
 	}
 	op, err := l.UpdateBindings(l.t.Context(), l.as(l.king), b.Resource, []BindingDelta{delta})
-	l.tell(b.Resource, op, err)
+	l.setEvent(b.Resource, op, err)
 }
 
 func (l *land) setBindings() {
@@ -216,12 +216,12 @@ func (l *land) setBindings() {
 		}
 	}
 	op, err := l.SetBindings(l.t.Context(), l.as(l.king), on, append(keep, l.someBinding().Binding))
-	l.tell(on, op, err)
+	l.setEvent(on, op, err)
 }
 
-// tell updates the oracle with an operation. Refusals that random roles and subjects
+// setEvent updates the oracle with an operation. Refusals that random roles and subjects
 // can cause are ignored.
-func (l *land) tell(on Resource, op *Operation, err error) {
+func (l *land) setEvent(on Resource, op *Operation, err error) {
 	l.t.Helper()
 	if err != nil {
 		if !slices.Contains([]string{"ROLE_NOT_FOR_KIND", "ROLE_NOT_FOUND", "SUBJECT_NOT_FOUND", "LAST_OWNER", "PERMISSION_DENIED", "INVALID_FIELD"}, reason(err)) {

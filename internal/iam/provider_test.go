@@ -12,7 +12,7 @@ import (
 var sso = Provider{Issuer: "https://sso.example.com", ClientIDs: []string{"pemba"}, NameClaim: "email"}
 
 // now returns the newest view.
-func (p *plot) now() *authz.ReservedView {
+func (p *fixture) now() *authz.ReservedView {
 	p.t.Helper()
 	v, err := p.view(p.t.Context(), authz.Consistency{Level: authz.Latest})
 	if err != nil {
@@ -22,7 +22,7 @@ func (p *plot) now() *authz.ReservedView {
 }
 
 func TestProvider_IsPublic(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFederation(Federation{})
 	s.done(s.SetProvider(t.Context(), s.owner, f.ID, sso))
 	s.done(s.SetProvider(t.Context(), s.owner, "", sso))
@@ -39,8 +39,8 @@ func TestProvider_IsPublic(t *testing.T) {
 	s.refuses("NO_IDENTITY_PROVIDER", err)
 }
 
-func TestSetProvider_ChecksWhatItIsTold(t *testing.T) {
-	s := newSite(t)
+func TestSetProvider_ValidatesItsInput(t *testing.T) {
+	s := newTestIAM(t)
 	for _, p := range []Provider{
 		{Issuer: "sso.example.com", ClientIDs: []string{"a"}}, {Issuer: "ftp://sso", ClientIDs: []string{"a"}}, {Issuer: "https://a:b@sso", ClientIDs: []string{"a"}},
 		{Issuer: "https://sso?x=1", ClientIDs: []string{"a"}}, {Issuer: "https://sso/" + strings.Repeat("a", maxIssuer), ClientIDs: []string{"a"}},
@@ -55,7 +55,7 @@ func TestSetProvider_ChecksWhatItIsTold(t *testing.T) {
 // The issuer can sign in as every user of the federation. Changing it must not be a way to
 // get what the caller could not get otherwise.
 func TestSetProvider_RequiresTheRightToActAsAllUsers(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	f := s.newFederation(Federation{})
 	editor := s.newAccount("editor", s.folder())
 	s.give("organization-manager.federations.editor", editor, s.organization())
@@ -94,7 +94,7 @@ func TestSetProvider_RequiresTheRightToActAsAllUsers(t *testing.T) {
 // With Config.Strict the caller needs everything that the users have, through the groups of
 // their federation and organization, too, even if there are no users yet.
 func TestSetProvider_StrictRequiresAllRoles(t *testing.T) {
-	w := newTown(t, true)
+	w := newSampleOrg(t, true)
 	w.grant("organization-manager.federations.editor", w.editor, w.org)
 	w.commit(false)
 	op, err := w.CreateFederation(t.Context(), w.as(w.boss), Federation{OrganizationID: "org", About: About{Name: "staff"}})

@@ -144,7 +144,7 @@ func quotaServices(kind string) ([]string, error) {
 // maySeeQuotas refuses callers without permission for the quotas of a service or for all
 // quotas. The resource must exist.
 func (c *Caller) maySeeQuotas(ctx context.Context, v *authz.ReservedView, service string, on Resource) error {
-	if !isThere(v, on) {
+	if !resourceExists(v, on) {
 		return notFound(on)
 	}
 	if ok, err := c.allows(ctx, v, service+".quotas.get", on); err != nil || ok {

@@ -9,7 +9,7 @@ import (
 )
 
 // usage returns how much of a quota is in use.
-func (s *site) usage(on Resource, id string) int64 {
+func (s *testIAM) usage(on Resource, id string) int64 {
 	s.t.Helper()
 	q, err := s.Quota(s.t.Context(), s.owner, on, id)
 	if err != nil {
@@ -19,14 +19,14 @@ func (s *site) usage(on Resource, id string) int64 {
 }
 
 // limit sets a limit.
-func (s *site) limit(on Resource, id string, n int64) {
+func (s *testIAM) limit(on Resource, id string, n int64) {
 	s.t.Helper()
 	s.done(s.SetQuotaLimit(s.t.Context(), s.owner, on, id, &n))
 }
 
 // Quotas of table 1.7: each counts its resources, and a limit refuses one more.
 func TestFacts_1_7_Quotas(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ctx := t.Context()
 	robot := s.newAccount("robot", s.folder())
 	names := 0
@@ -114,7 +114,7 @@ func TestFacts_1_7_Quotas(t *testing.T) {
 func TestQuota_DeletingContentsFreesIt(t *testing.T) {
 	defer func(n int) { cascadeRecords = n }(cascadeRecords)
 	cascadeRecords = 7 // so that it takes several commands
-	s := newSite(t)
+	s := newTestIAM(t)
 	ids := []string{"iam.serviceAccounts.count", "iam.apiKeys.count", "resource-manager.folders.count"}
 	var before []int64
 	for _, id := range ids {
@@ -142,7 +142,7 @@ func TestQuota_DeletingContentsFreesIt(t *testing.T) {
 }
 
 func TestSetQuotaLimit_Refusals(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ctx := t.Context()
 	admin := s.newAccount("admin", s.folder())
 	s.give(CloudOwner, admin, s.cloud())
@@ -182,7 +182,7 @@ func TestSetQuotaLimit_Refusals(t *testing.T) {
 
 // A limit ends with its cloud: the record would stay forever.
 func TestQuota_LimitsEndWithTheirCloud(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	c := s.done(s.CreateCloud(t.Context(), s.owner, s.OrganizationID, About{Name: "short"})).Resource
 	s.limit(c, "resource-manager.folders.count", 3)
 	s.done(s.DeleteCloud(t.Context(), s.owner, c.ID, 1))
@@ -193,7 +193,7 @@ func TestQuota_LimitsEndWithTheirCloud(t *testing.T) {
 
 // Deletions that remove the same key at the same time count it once.
 func TestQuota_ConcurrentDeletionsCountOnce(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	who := s.newAccount("robot", s.folder())
 	k, _ := s.newAPIKey(who)
 	c, err := s.begin(t.Context(), s.owner)

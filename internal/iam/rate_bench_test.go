@@ -9,7 +9,7 @@ import (
 )
 
 // callers runs do with n concurrent callers and reports the total calls per second.
-func callers(b *testing.B, s *site, n int, do func(ctx context.Context, call *Call, i int64) error) {
+func callers(b *testing.B, s *testIAM, n int, do func(ctx context.Context, call *Call, i int64) error) {
 	var next atomic.Int64
 	b.SetParallelism(n) // multiplied by GOMAXPROCS
 	b.RunParallel(func(pb *testing.PB) {
@@ -27,7 +27,7 @@ func callers(b *testing.B, s *site, n int, do func(ctx context.Context, call *Ca
 // Issuing tokens and making changes on one node that syncs its disk for every
 // change. Clients use the same processors.
 func BenchmarkRate(b *testing.B) {
-	s := newSite(b)
+	s := newTestIAM(b)
 	jwt := s.assertion(s.KeyID, s.AccountID, rootKeys())
 	var names atomic.Int64
 	works := []struct {
@@ -66,7 +66,7 @@ func BenchmarkRate(b *testing.B) {
 func BenchmarkQuota(b *testing.B) {
 	for _, limit := range []*int64{nil, new(int64(maxQuotaLimit))} {
 		b.Run(fmt.Sprintf("limited=%v", limit != nil), func(b *testing.B) {
-			s := newSite(b)
+			s := newTestIAM(b)
 			s.done(s.SetQuotaLimit(b.Context(), s.owner, s.cloud(), "iam.serviceAccounts.count", limit))
 			callers(b, s, 64/runtime.GOMAXPROCS(0), func(ctx context.Context, call *Call, i int64) error {
 				return second(s.CreateAccount(ctx, call, s.FolderID, About{Name: fmt.Sprint("n", i)}, 0))

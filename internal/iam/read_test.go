@@ -10,7 +10,7 @@ import (
 // Subjects whose role was revoked must not retain read access on a node without a
 // leader by requesting a view that is at least an old one.
 func TestRead_AtLeastIsNoStalerThanAny(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	seen := s.newFolder("f") // and with it a view
 	v := s.now()
 	lost := New(Config{Master: s.config.Master, Log: s.config.Log,

@@ -50,7 +50,7 @@ func load(v *authz.ReservedView, key string, out any) (bool, error) {
 		return false, nil
 	}
 	if err := json.Unmarshal(data, out); err != nil {
-		return false, broken("read record "+key, err)
+		return false, internalError("read record "+key, err)
 	}
 	return true, nil
 }

@@ -100,7 +100,7 @@ func (c *change) register(r, parent Resource, as RunsAs) error {
 	if _, there := parentOf(c.view, r); there {
 		return exists("resource", r.String(), fmt.Sprintf("%s is already registered", r))
 	}
-	c.write.Require = append(c.write.Require, c.sameRow(r.object(), parentRelation))
+	c.write.Require = append(c.write.Require, c.rowUnmodified(r.object(), parentRelation))
 	// The ID may have been used before: remove references that were added while
 	// the earlier resource was deleted.
 	w := newCascade(c)
@@ -128,7 +128,7 @@ func (s *Service) Unregister(ctx context.Context, call *Call, r Resource) (*Oper
 		for t := range c.view.Tuples(within) {
 			return precondition("NOT_EMPTY", fmt.Sprintf("%s is in %s", resourceOf(t.Object.ID), r), "unregister it first")
 		}
-		c.write.Require = append(c.write.Require, c.sameRow(r.object(), parentRelation), authz.Requirement{Kind: authz.NoTuple, Filter: within})
+		c.write.Require = append(c.write.Require, c.rowUnmodified(r.object(), parentRelation), authz.Requirement{Kind: authz.NoTuple, Filter: within})
 		c.op.Resource, c.op.Parent = r, parent
 		return c.removeReferences(r, Subject{})
 	})

@@ -10,7 +10,7 @@ import (
 // must be allowed to use the account, which cannot be deleted while the group
 // exists.
 func TestRegister_RunsAsAnAccount(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	g := Resource{"compute.instanceGroup", "group1"}
 	compute := s.newRegistrar("compute")
@@ -39,7 +39,7 @@ func TestRegister_RunsAsAnAccount(t *testing.T) {
 
 // Restriction 1.5.5: account and group in the same folder.
 func TestRegister_RefusesAnAccountOfAnotherFolder(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.newFolder("f"))
 	g := Resource{"compute.instanceGroup", "group1"}
 	_, err := s.Register(t.Context(), s.owner, g, s.folder(), RunsAs{AccountID: a.ID})
@@ -49,7 +49,7 @@ func TestRegister_RefusesAnAccountOfAnotherFolder(t *testing.T) {
 }
 
 func TestRegister_RolesOfTheFolderReachTheResource(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	vm := Resource{"compute.instance", "vm1"}
 	viewer, other := s.newAccount("viewer", s.folder(), "compute.viewer"), s.newAccount("other", s.folder(), "kms.admin")
 	s.done(s.Register(t.Context(), s.owner, vm, s.folder(), RunsAs{}))
@@ -68,7 +68,7 @@ func TestRegister_RolesOfTheFolderReachTheResource(t *testing.T) {
 }
 
 func TestRegister_RefusesWhatIsNoServicesResource(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	for r, parent := range map[Resource]Resource{
 		{FolderKind, "x"}: s.cloud(), {ServiceAccountKind, "x"}: s.folder(), {KeyKind, "x"}: {ServiceAccountKind, s.AccountID}, {GroupKind, "x"}: s.organization(),
 		{"none.such", "x"}: s.folder(), {"compute.instance", ""}: s.folder(), {"compute.instance", "a/b"}: s.folder(), {"compute.instance", "x"}: s.cloud(),
@@ -81,8 +81,8 @@ func TestRegister_RefusesWhatIsNoServicesResource(t *testing.T) {
 }
 
 // A resource that reuses an ID starts without bindings.
-func TestUnregister_TakesItsBindings(t *testing.T) {
-	s := newSite(t)
+func TestUnregister_DeletesItsBindings(t *testing.T) {
+	s := newTestIAM(t)
 	vm, ann := Resource{"compute.instance", "vm1"}, s.newUser("ann")
 	s.done(s.Register(t.Context(), s.owner, vm, s.folder(), RunsAs{}))
 	s.give("compute.viewer", ann, vm)
@@ -100,7 +100,7 @@ func TestUnregister_TakesItsBindings(t *testing.T) {
 }
 
 // registerAsBefore registers a resource without the checks of Register, like an earlier version.
-func (s *site) registerAsBefore(r, parent Resource) {
+func (s *testIAM) registerAsBefore(r, parent Resource) {
 	s.t.Helper()
 	c := s.systemChange(s.t.Context(), s.now())
 	c.add(r.below(parent))
@@ -110,7 +110,7 @@ func (s *site) registerAsBefore(r, parent Resource) {
 }
 
 func TestRegister_RefusesCredentials(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	registrar := s.newRegistrar("iam")
 	account := Resource{ServiceAccountKind, registrar.ID}
 	for kind, parent := range map[string]Resource{

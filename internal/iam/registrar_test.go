@@ -9,7 +9,7 @@ import (
 )
 
 // newRegistrar creates a service account that may register the resources of a service.
-func (s *site) newRegistrar(service string) Subject {
+func (s *testIAM) newRegistrar(service string) Subject {
 	s.t.Helper()
 	who := s.newAccount(service+"-service", s.folder())
 	s.done(s.AddRegistrar(s.t.Context(), s.owner, Registrar{service, who.ID}))
@@ -19,7 +19,7 @@ func (s *site) newRegistrar(service string) Subject {
 // Resource IDs are unique across folders. Otherwise an editor of folder B could
 // register an unregistered resource of folder A in B and then delete it.
 func TestRegister_TakesARegistrarOfTheService(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	pay, victims, own := Resource{"compute.instance", "pay-8"}, s.newFolder("a"), s.newFolder("b")
 	attacker := s.newAccount("attacker", own, "compute.admin", "admin")
 	_, err := s.Register(t.Context(), s.as(attacker), pay, own, RunsAs{})
@@ -50,7 +50,7 @@ func TestRegister_TakesARegistrarOfTheService(t *testing.T) {
 }
 
 func TestRegistrar_IsNamedByOperators(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	cloudOwner := s.newAccount("lord", s.folder())
 	s.give(CloudOwner, cloudOwner, s.cloud())
 	r := Registrar{"compute", cloudOwner.ID}
@@ -78,7 +78,7 @@ func TestRegistrar_IsNamedByOperators(t *testing.T) {
 }
 
 func TestRegistrar_HasALimit(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	c := s.systemChange(t.Context(), s.now())
 	var ids []string
 	for i := range maxRegistrars {

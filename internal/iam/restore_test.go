@@ -8,7 +8,7 @@ import (
 )
 
 // restore does to the site what a restore does, and starts the service again.
-func (s *site) restore(cluster string) {
+func (s *testIAM) restore(cluster string) {
 	s.t.Helper()
 	write := authz.ReservedWrite{At: s.now(), Records: RestoredRecords(cluster)}
 	if _, err := s.tenant.Commit(s.t.Context(), authz.Caller{Name: "test"}, write); err != nil {
@@ -18,7 +18,7 @@ func (s *site) restore(cluster string) {
 }
 
 // What was issued before a restore may have been revoked since the backup.
-func TestRestore_VoidsTokensAndLoginsAndKeepsKeys(t *testing.T) {
+func TestRestore_InvalidatesTokensAndLoginsAndKeepsKeys(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	w.newFederatedUser(w.Federation, "ann")
 	account := w.newAccount("a", w.folder())
@@ -65,7 +65,7 @@ func TestRestore_VoidsTokensAndLoginsAndKeepsKeys(t *testing.T) {
 
 // The secrets in a backup are sealed by the master key of its time.
 func TestCompleteRestore_NeedsTheMasterKeyOfTheBackup(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	old := s.config.Master
 	s.restore("c")
 	s.Service = s.open(Config{Master: credential.NewMasterKey()})
@@ -80,7 +80,7 @@ func TestCompleteRestore_NeedsTheMasterKeyOfTheBackup(t *testing.T) {
 }
 
 func TestCompleteRestore_DoesNothingWithoutARestore(t *testing.T) {
-	s := newEmptySite(t)
+	s := newEmptyIAM(t)
 	if err := s.CompleteRestore(t.Context()); err != nil {
 		t.Fatal(err)
 	}

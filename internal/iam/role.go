@@ -156,8 +156,8 @@ func (l *listing) customRoles(ctx context.Context, f *RoleFilter) ([]*Role, erro
 		} else if !found || !f.selects(&r) {
 			continue
 		}
-		ok, asked := known[r.OrganizationID]
-		if !asked {
+		ok, checked := known[r.OrganizationID]
+		if !checked {
 			var err error
 			if ok, err = l.caller.allows(ctx, l.now, getOrganization, Resource{OrganizationKind, r.OrganizationID}); err != nil {
 				return nil, err

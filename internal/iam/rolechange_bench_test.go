@@ -15,7 +15,7 @@ import (
 
 // plantRoles creates custom roles with about fifty permissions each, in few
 // commands.
-func (s *site) plantRoles(n int) (ids []string) {
+func (s *testIAM) plantRoles(n int) (ids []string) {
 	s.t.Helper()
 	cat, err := s.catalogueAt(s.now())
 	if err != nil {
@@ -46,7 +46,7 @@ func (s *site) plantRoles(n int) (ids []string) {
 func BenchmarkRoleChange(b *testing.B) {
 	for _, n := range []int{1, 1000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			s := newSite(b)
+			s := newTestIAM(b)
 			ids := s.plantRoles(n)
 			ctx, stop := context.WithCancel(b.Context())
 			var all sync.WaitGroup
@@ -77,7 +77,7 @@ func BenchmarkRoleChange(b *testing.B) {
 }
 
 // askAlways asks at "any" in a loop and records the longest wait.
-func (s *site) askAlways(ctx context.Context, longest *atomic.Int64) {
+func (s *testIAM) askAlways(ctx context.Context, longest *atomic.Int64) {
 	r := &AuthorizeRequest{Token: s.owner.Token, Permission: "viewer", Path: []Resource{s.folder()}}
 	for ctx.Err() == nil {
 		begin := time.Now()

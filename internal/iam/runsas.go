@@ -58,7 +58,7 @@ func (s *Service) UpdateResource(ctx context.Context, call *Call, r Resource, as
 		if err != nil {
 			return err
 		}
-		c.write.Require = append(c.write.Require, c.sameRow(r.object(), accountRelation), c.sameRow(r.object(), nodeAccountRelation))
+		c.write.Require = append(c.write.Require, c.rowUnmodified(r.object(), accountRelation), c.rowUnmodified(r.object(), nodeAccountRelation))
 		was := accountsOf(c.view, r)
 		next := was
 		if slices.Contains(fields, FieldAccount) {
@@ -86,7 +86,7 @@ func (c *change) runAsOne(use catalogue.AccountUse, r Resource, path []Resource,
 	case next == "" && use == catalogue.RequiredAccount:
 		return invalid(field, "", fmt.Sprintf("a %s needs a service account", r.Kind), "name a service account in the same folder")
 	case next != "" && use == catalogue.NoAccount:
-		return invalid(field, next, fmt.Sprintf("a %s does not take this one", r.Kind), "omit it; \"pemba iam kinds\" shows which accounts a kind takes")
+		return invalid(field, next, fmt.Sprintf("a %s does not accept this account", r.Kind), "omit it; \"pemba iam kinds\" shows which accounts a kind takes")
 	case next == was:
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 )
 
 func TestRunsAs_IsWhatTheKindTakes(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a, b := s.newAccount("a", s.folder()).ID, s.newAccount("b", s.folder()).ID
 	group, cluster := Resource{"compute.instanceGroup", "g"}, Resource{"k8s.cluster", "c"}
 	for _, c := range []struct {
@@ -41,7 +41,7 @@ func TestRunsAs_IsWhatTheKindTakes(t *testing.T) {
 }
 
 func TestUpdateResource_KeepsBindings(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	g, ann := Resource{"compute.instanceGroup", "g"}, s.newUser("ann")
 	s.done(s.Register(t.Context(), s.owner, g, s.folder(), RunsAs{AccountID: s.newAccount("a", s.folder()).ID}))
 	s.give("compute.viewer", ann, g)
@@ -59,7 +59,7 @@ func TestUpdateResource_KeepsBindings(t *testing.T) {
 // Earlier versions register instance groups without an account. They keep working until their
 // next update.
 func TestUpdateResource_OfAGroupWithoutAccount(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	g, ann := Resource{"compute.instanceGroup", "g"}, s.newUser("ann")
 	s.registerAsBefore(g, s.folder())
 	s.give("compute.viewer", ann, g)
@@ -79,7 +79,7 @@ func TestUpdateResource_OfAGroupWithoutAccount(t *testing.T) {
 // A service registers a group for a user. The service may register it, and the user may use the
 // account; neither of them needs the other's right.
 func TestRegister_ForAUser(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	compute, ann, bob := s.newRegistrar("compute"), s.newUser("ann"), s.newUser("bob")
 	s.give("iam.serviceAccounts.user", ann, accountResource(a))
@@ -133,20 +133,20 @@ func TestRegister_ForAUser(t *testing.T) {
 
 // Both rights must still exist when the command is applied.
 func TestRegister_ForAUserFailsIfARightIsLost(t *testing.T) {
-	for what, lose := range map[string]func(s *site, user *Call, compute, ann, a Subject){
-		"the user's token is revoked": func(s *site, user *Call, _, _, _ Subject) {
+	for what, lose := range map[string]func(s *testIAM, user *Call, compute, ann, a Subject){
+		"the user's token is revoked": func(s *testIAM, user *Call, _, _, _ Subject) {
 			if _, _, err := s.RevokeToken(t.Context(), &Call{}, user.Token); err != nil {
 				t.Fatal(err)
 			}
 		},
-		"the user loses the right to use the account": func(s *site, _ *Call, _, ann, a Subject) {
+		"the user loses the right to use the account": func(s *testIAM, _ *Call, _, ann, a Subject) {
 			s.done(s.UpdateBindings(t.Context(), s.owner, accountResource(a), []BindingDelta{{Remove: true, Binding: Binding{"iam.serviceAccounts.user", ann}}}))
 		},
-		"the service is no longer a registrar": func(s *site, _ *Call, compute, _, _ Subject) {
+		"the service is no longer a registrar": func(s *testIAM, _ *Call, compute, _, _ Subject) {
 			s.done(s.RemoveRegistrar(t.Context(), s.owner, Registrar{"compute", compute.ID}))
 		},
 	} {
-		s := newSite(t)
+		s := newTestIAM(t)
 		a, compute, ann := s.newAccount("a", s.folder()), s.newRegistrar("compute"), s.newUser("ann")
 		s.give("iam.serviceAccounts.user", ann, accountResource(a))
 		call, user := s.as(compute), s.as(ann)

@@ -55,11 +55,11 @@ func (s *Service) catalogueAt(v *authz.ReservedView) (*catalogue.Catalogue, erro
 	}
 	source, err := unzip(record)
 	if err != nil {
-		return nil, broken("read the catalogue", err)
+		return nil, internalError("read the catalogue", err)
 	}
 	c, err := catalogue.Parse(source)
 	if err != nil {
-		return nil, broken("read the catalogue", err)
+		return nil, internalError("read the catalogue", err)
 	}
 	s.catalogue.Store(&cachedCatalogue{record, c})
 	return c, nil
@@ -97,15 +97,15 @@ func (s *Service) permissionOn(v *authz.ReservedView, on Resource, action string
 	if !ok {
 		return "", invalid("resource", on.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
 	}
-	if !isThere(v, on) {
+	if !resourceExists(v, on) {
 		return "", notFound(on)
 	}
 	return kind.Permissions + "." + action, nil
 }
 
-// isThere reports whether a resource exists: an organization if it has a record, all
+// resourceExists reports whether a resource exists: an organization if it has a record, all
 // others if they have a parent.
-func isThere(v *authz.ReservedView, r Resource) bool {
+func resourceExists(v *authz.ReservedView, r Resource) bool {
 	if r.Kind == OrganizationKind {
 		_, ok := v.Record(organizationKey(r.ID))
 		return ok

@@ -21,8 +21,8 @@ func (s *Service) schemaName(v *authz.ReservedView, name string) (string, error)
 	if err != nil {
 		return "", err
 	}
-	if asked, ok := names.of[name]; ok {
-		return asked, nil
+	if inSchema, ok := names.of[name]; ok {
+		return inSchema, nil
 	}
 	if _, custom := v.Record(roleKey(name)); custom {
 		return catalogue.NameOf(name), nil

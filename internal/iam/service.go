@@ -65,9 +65,9 @@ type Service struct {
 	names      atomic.Pointer[schemaNames]
 	operations operationLimit
 
-	credentials  credentialCounts
-	makingKey    chan struct{} // semaphore: one RSA key at a time, because it takes seconds of CPU
-	readingTrail chan struct{} // semaphore; see readTrail
+	credentials credentialCounts
+	keyGenSlot  chan struct{} // semaphore: one RSA key at a time, because it takes seconds of CPU
+	trailSlot   chan struct{} // semaphore; see readTrail
 }
 
 // maxCachedTokens is the number of verified tokens in the cache.
@@ -81,7 +81,7 @@ func New(c Config) *Service {
 	if c.Issuers == nil {
 		c.Issuers = oidc.New(oidc.Config{})
 	}
-	s := &Service{config: c, tokens: credential.NewTokens(maxCachedTokens), makingKey: make(chan struct{}, 1), readingTrail: make(chan struct{}, 1)}
+	s := &Service{config: c, tokens: credential.NewTokens(maxCachedTokens), keyGenSlot: make(chan struct{}, 1), trailSlot: make(chan struct{}, 1)}
 	s.operations.set(maxOperationBytes)
 	s.callers.seed = maphash.MakeSeed()
 	s.credentials.byKey, s.credentials.keys = c.CountKeys, map[string]*keyCounts{}

@@ -32,7 +32,7 @@ func (s *Service) Catalogue(ctx context.Context, call *Call) (source []byte, err
 		return nil, notInitialized()
 	}
 	if source, err = unzip(record); err != nil {
-		return nil, broken("read the catalogue", err)
+		return nil, internalError("read the catalogue", err)
 	}
 	return source, nil
 }
@@ -59,12 +59,12 @@ func (s *Service) SetCatalogue(ctx context.Context, call *Call, source []byte) (
 		return nil, invalid("catalogue", "", fmt.Sprintf("the catalogue is larger than %d bytes", maxCatalogue), "make it smaller")
 	}
 	// Check the permission first: parsing a catalogue is expensive.
-	asks, err := s.begin(ctx, call)
+	precheck, err := s.begin(ctx, call)
 	if err != nil {
 		return nil, err
 	}
-	asks.op = &Operation{}
-	if err := asks.mustOperate(); err != nil {
+	precheck.op = &Operation{}
+	if err := precheck.mustOperate(); err != nil {
 		return nil, err
 	}
 	next, err := newCatalogue(source)
@@ -194,7 +194,7 @@ func (c *change) customRolesFit(next *catalogue.Catalogue) ([]catalogue.CustomRo
 	for _, id := range ids {
 		var r Role
 		if found, err := load(c.view, roleKey(id), &r); err != nil || !found {
-			return nil, broken("read a custom role", fmt.Errorf("custom role %s: found %v: %w", id, found, err))
+			return nil, internalError("read a custom role", fmt.Errorf("custom role %s: found %v: %w", id, found, err))
 		}
 		if _, taken := next.Role(id); taken {
 			return nil, precondition("ROLE_TAKEN", fmt.Sprintf("the catalogue has a role %s, but this is the ID of a custom role", id), "use another ID")

@@ -25,7 +25,7 @@ func without(prefixes ...string) []byte {
 }
 
 func TestSetCatalogue_ReplacesIt(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	source, err := s.Catalogue(t.Context(), s.owner)
 	if err != nil || string(source) != string(catalogue.ShippedSource()) {
 		t.Fatal(len(source), err)
@@ -39,7 +39,7 @@ func TestSetCatalogue_ReplacesIt(t *testing.T) {
 }
 
 func TestSetCatalogue_Refuses(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	admin := s.newAccount("admin", s.folder())
 	s.give("admin", admin, s.organization())
 	_, err := s.SetCatalogue(t.Context(), s.as(admin), catalogue.ShippedSource())
@@ -51,7 +51,7 @@ func TestSetCatalogue_Refuses(t *testing.T) {
 }
 
 func TestSetCatalogue_KeepsWhatIsGranted(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	const role = "access-transparency.billingProvider"
 	ann := s.newUser("ann")
 	s.give(role, ann, s.organization())
@@ -65,7 +65,7 @@ func TestSetCatalogue_KeepsWhatIsGranted(t *testing.T) {
 }
 
 func TestSetCatalogue_KeepsPermissionsOfCustomRoles(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	s.done(s.CreateRole(t.Context(), s.owner, s.OrganizationID, "mine", "", []string{"access-transparency.subscriptions.get"}))
 	_, err := s.SetCatalogue(t.Context(), s.owner, without("access-transparency"))
 	s.refuses("PERMISSION_IN_USE", err)
@@ -73,7 +73,7 @@ func TestSetCatalogue_KeepsPermissionsOfCustomRoles(t *testing.T) {
 
 // Kinds, permissions and roles that package iam itself uses cannot be removed.
 func TestSetCatalogue_KeepsWhatTheIAMNeeds(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	for _, line := range []string{CloudOwner + "\t", "organization-manager.group\t"} {
 		_, err := s.SetCatalogue(t.Context(), s.owner, without(line))
 		s.refuses("INVALID_FIELD", err)
@@ -82,7 +82,7 @@ func TestSetCatalogue_KeepsWhatTheIAMNeeds(t *testing.T) {
 
 // Other callers must not make a node parse megabytes.
 func TestSetCatalogue_IsReadForItsOperatorOnly(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	_, err := s.SetCatalogue(t.Context(), &Call{}, []byte("nonsense"))
 	s.refuses("NO_TOKEN", err)
 	_, err = s.SetCatalogue(t.Context(), s.as(s.newAccount("editor", s.folder(), "editor")), []byte("nonsense"))
@@ -91,7 +91,7 @@ func TestSetCatalogue_IsReadForItsOperatorOnly(t *testing.T) {
 
 // A catalogue that the engine cannot compile would disable the IAM.
 func TestSetCatalogue_RefusesWhatDoesNotCompile(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	if err := s.mustCompile(t.Context(), catalogue.Shipped(), nil); err != nil {
 		t.Fatal(err)
 	}

@@ -43,9 +43,9 @@ func (g *Signature) mustBeCurrent(now int64) error {
 	return nil
 }
 
-// isMadeWith reports whether a secret key made the signature, for the time, region and
+// isSignedWith reports whether a secret key made the signature, for the time, region and
 // service that it claims.
-func (g *Signature) isMadeWith(secret string) bool {
+func (g *Signature) isSignedWith(secret string) bool {
 	at := time.Unix(g.SignedAt, 0).UTC().Format("20060102T150405Z")
 	day, _, _ := strings.Cut(at, "T")
 	scope := strings.Join([]string{day, g.Region, g.Service, "aws4_request"}, "/")
@@ -88,7 +88,7 @@ func (s *Service) verifySignature(v *authz.ReservedView, g *Signature) (*Caller,
 	if err != nil {
 		return nil, err
 	}
-	if !g.isMadeWith(secret) || k.ID == decoyID {
+	if !g.isSignedWith(secret) || k.ID == decoyID {
 		return nil, mismatch()
 	}
 	c, err := s.accessKeyCaller(v, k)
@@ -120,14 +120,14 @@ func (d *dataKey) accessKey(v *authz.ReservedView, id string) (*AccessKey, strin
 	}
 	var k AccessKey
 	if err := json.Unmarshal(record, &k); err != nil {
-		return nil, "", broken("read an access key", err)
+		return nil, "", internalError("read an access key", err)
 	}
 	if under, _ := credential.SealedUnder(k.Sealed); under != d.ID() { // its data key was discarded
 		return d.accessKey(v, "")
 	}
 	secret, err := d.Open(k.Sealed, accessKeyContext(k.ID))
 	if err != nil {
-		return nil, "", broken("open an access key", err)
+		return nil, "", internalError("open an access key", err)
 	}
 	return &k, string(secret), nil
 }
@@ -151,7 +151,7 @@ func (s *Service) accessKeyCaller(v *authz.ReservedView, k *AccessKey) (*Caller,
 // sessionSigner returns the caller of a signature with an ephemeral key.
 func (s *Service) sessionSigner(v *authz.ReservedView, data *dataKey, g *Signature) (*Caller, error) {
 	session, secret, ok := data.sessions.OpenSession(g.SessionToken)
-	if !g.isMadeWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {
+	if !g.isSignedWith(secret) || !ok || session.AccessKeyID != g.AccessKeyID {
 		return nil, mismatch()
 	}
 	if session.ExpiresAt <= v.Time/1e9 {

@@ -10,7 +10,7 @@ import (
 )
 
 // sign returns a signature of now.
-func (s *site) sign(keyID, secret, session string) *Signature {
+func (s *testIAM) sign(keyID, secret, session string) *Signature {
 	at := time.Unix(0, s.clock.Load()).UTC()
 	g := &Signature{AccessKeyID: keyID, SessionToken: session, SignedAt: at.Unix(), Region: "ru-central1", Service: "s3"}
 	day := at.Format("20060102")
@@ -19,9 +19,9 @@ func (s *site) sign(keyID, secret, session string) *Signature {
 	return g
 }
 
-func (s *site) signer(g *Signature) (*Caller, error) { return s.Service.signer(s.now(), g) }
+func (s *testIAM) signer(g *Signature) (*Caller, error) { return s.Service.signer(s.now(), g) }
 
-func (s *site) newEphemeralKey(call *Call, r EphemeralKeyRequest) *EphemeralKey {
+func (s *testIAM) newEphemeralKey(call *Call, r EphemeralKeyRequest) *EphemeralKey {
 	s.t.Helper()
 	r.SessionName = "test"
 	k, err := s.CreateEphemeralKey(s.t.Context(), call, r)
@@ -32,7 +32,7 @@ func (s *site) newEphemeralKey(call *Call, r EphemeralKeyRequest) *EphemeralKey 
 }
 
 func TestSigner_StaticKeyAuthenticatesItsAccount(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	k, secret := s.newAccessKey(a)
 	g := s.sign(k.KeyID(), secret, "")
@@ -56,7 +56,7 @@ func TestSigner_StaticKeyAuthenticatesItsAccount(t *testing.T) {
 
 // An unknown key must get the same error as a wrong signature.
 func TestSigner_RefusesEveryDifference(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	_, err := s.signer(s.sign("YCAJE", "", ""))
 	s.refuses("SIGNATURE_MISMATCH", err) // there is no data key yet
 	k, secret := s.newAccessKey(s.root())
@@ -101,7 +101,7 @@ func TestSigner_RefusesEveryDifference(t *testing.T) {
 
 // No caller can sign with the record that takes the place of unknown keys.
 func TestSigner_RefusesTheDecoy(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	s.newAccessKey(s.root())
 	data, err := s.dataKey(s.now())
 	if err != nil {
@@ -116,7 +116,7 @@ func TestSigner_RefusesTheDecoy(t *testing.T) {
 }
 
 func TestSigner_ChecksTheTime(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	k, secret := s.newAccessKey(s.root())
 	for _, c := range []struct {
 		later     time.Duration
@@ -142,7 +142,7 @@ func TestSigner_ChecksTheTime(t *testing.T) {
 }
 
 func TestCreateEphemeralKey_EndsWithTheTokenThatRequestedIt(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	before := s.now().Revision()
 	s.newEphemeralKey(s.owner, EphemeralKeyRequest{}) // makes the data key
@@ -187,7 +187,7 @@ func TestCreateEphemeralKey_EndsWithTheTokenThatRequestedIt(t *testing.T) {
 
 // For another account it takes what impersonating the account takes.
 func TestCreateEphemeralKey_NeedsTheRightsOfImpersonation(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a, on := s.newAccount("a", s.folder()), s.folder()
 	for role, allowed := range map[string]bool{
 		"iam.serviceAccounts.tokenCreator": true, "iam.serviceAccounts.accessKeyAdmin": false, "editor": false,
@@ -217,7 +217,7 @@ func TestCreateEphemeralKey_NeedsTheRightsOfImpersonation(t *testing.T) {
 }
 
 func TestCreateEphemeralKey_RefusesPoliciesAndBadNames(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	for field, r := range map[string]EphemeralKeyRequest{"policy": {SessionName: "x", Policy: "{}"}, "session_name": {SessionName: "a b"}} {
 		_, err := s.CreateEphemeralKey(t.Context(), s.owner, r)
 		if e := s.refuses("INVALID_FIELD", err); e.Field != field {
@@ -227,7 +227,7 @@ func TestCreateEphemeralKey_RefusesPoliciesAndBadNames(t *testing.T) {
 }
 
 func TestDataKey_SurvivesAnotherMasterKey(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	k, secret := s.newAccessKey(s.root())
 	e := s.newEphemeralKey(s.owner, EphemeralKeyRequest{})
 	works := func(on *Service) (errs [2]error) {
@@ -258,7 +258,7 @@ func TestDataKey_SurvivesAnotherMasterKey(t *testing.T) {
 }
 
 func TestAbandonMaster_DiscardsStaticKeys(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	k, secret := s.newAccessKey(s.root())
 	lost := s.config.Master.Fingerprint()
 	s.Service = s.open(Config{Master: credential.NewMasterKey()})

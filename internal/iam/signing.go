@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	// retiredLife is how long a signing key is kept after it has been replaced: the
+	// retiredTTL is how long a signing key is kept after it has been replaced: the
 	// maximum lifetime of a token plus an allowance for clock differences between
 	// nodes.
-	retiredLife = credential.MaxTokenLife + 10*time.Minute
+	retiredTTL = credential.MaxTokenLife + 10*time.Minute
 
-	mostSigningKeys = 16
+	maxSigningKeys = 16
 )
 
 // RotateSigningKey creates a new signing key for IAM tokens. Existing tokens stay
@@ -29,7 +29,7 @@ func (s *Service) RotateSigningKey(ctx context.Context, call *Call) (*Operation,
 		if found, err := c.load(signingKey, &r); err != nil || !found {
 			return err
 		}
-		if len(r.Keys) >= mostSigningKeys {
+		if len(r.Keys) >= maxSigningKeys {
 			return precondition("TOO_MANY_SIGNING_KEYS", "too many keys of the last 12 hours are still needed to verify tokens", "wait until the oldest of them expires")
 		}
 		master, err := c.master()
@@ -112,14 +112,14 @@ func (s *Service) retireKeys(ctx context.Context) error {
 		return err
 	}
 	kept := slices.DeleteFunc(slices.Clone(r.Keys), func(k sealedKey) bool {
-		return k.ID != r.Current && k.RetiredAt+int64(retiredLife) <= v.Time
+		return k.ID != r.Current && k.RetiredAt+int64(retiredTTL) <= v.Time
 	})
 	if len(kept) == len(r.Keys) {
 		return nil
 	}
 	r.Keys = kept
 	c.put(signingKey, &r)
-	c.tell(&Event{Kind: deleteSigningKeysEvent})
+	c.setEvent(&Event{Kind: deleteSigningKeysEvent})
 	if _, err = s.tenant.Commit(ctx, maintenance, c.write); isConflict(err) {
 		return nil // the next round returns the error
 	}
@@ -137,7 +137,7 @@ func (s *Service) Reseal(ctx context.Context, old *credential.MasterKey) error {
 // changeKeys commits the change that by makes to the secrets, unless by reports that
 // nothing is left to do or the IAM is not initialized.
 func (s *Service) changeKeys(ctx context.Context, caller, event string, by func(*change) (done bool, err error)) error {
-	for range maxTries {
+	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
 		if isNotInitialized(err) {
 			return nil
@@ -150,16 +150,16 @@ func (s *Service) changeKeys(ctx context.Context, caller, event string, by func(
 		if err != nil || done {
 			return err
 		}
-		c.tell(&Event{Kind: event})
-		if err = s.commitHere(ctx, authz.Caller{Name: caller}, c); !isConflict(err) {
+		c.setEvent(&Event{Kind: event})
+		if err = s.commitAndWait(ctx, authz.Caller{Name: caller}, c); !isConflict(err) {
 			return err
 		}
 	}
 	return &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the signing keys keep changing", Fix: "try again later"}
 }
 
-// commitHere commits a change and waits until this node has applied it.
-func (s *Service) commitHere(ctx context.Context, by authz.Caller, c *change) error {
+// commitAndWait commits a change and waits until this node has applied it.
+func (s *Service) commitAndWait(ctx context.Context, by authz.Caller, c *change) error {
 	token, err := s.tenant.Commit(ctx, by, c.write)
 	if err != nil {
 		return err
@@ -185,7 +185,7 @@ func (c *change) reseal(old *credential.MasterKey) (done bool, err error) {
 	for i, k := range r.Keys {
 		private, err := old.Open(k.Sealed, sealContext(k.ID))
 		if err != nil {
-			return false, broken("open a signing key", err)
+			return false, internalError("open a signing key", err)
 		}
 		r.Keys[i].Sealed = own.Seal(private, sealContext(k.ID))
 	}

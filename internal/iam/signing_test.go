@@ -6,7 +6,7 @@ import (
 )
 
 // ringSize returns the number of stored signing keys.
-func (s *site) ringSize() int {
+func (s *testIAM) ringSize() int {
 	s.t.Helper()
 	ring, err := s.keyring(s.now())
 	if err != nil {
@@ -15,8 +15,8 @@ func (s *site) ringSize() int {
 	return len(ring.keys)
 }
 
-func TestRotateSigningKey_OldTokensHoldAndNewOnesAreOfTheNewKey(t *testing.T) {
-	s := newSite(t)
+func TestRotateSigningKey_OldTokensStayValidAndNewOnesAreOfTheNewKey(t *testing.T) {
+	s := newTestIAM(t)
 	before, err := s.keyring(s.now())
 	if err != nil {
 		t.Fatal(err)
@@ -55,14 +55,14 @@ func TestRotateSigningKey_OldTokensHoldAndNewOnesAreOfTheNewKey(t *testing.T) {
 }
 
 func TestRotateSigningKey_NeedsTheOwnerOfTheFirstOrganization(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	admin := s.newAccount("admin", s.folder())
 	s.give("admin", admin, s.organization())
 	_, err := s.RotateSigningKey(t.Context(), s.as(admin))
 	if e := s.refuses("PERMISSION_DENIED", err); e.Metadata["permission"] != OrganizationOwner {
 		t.Error(e)
 	}
-	for range mostSigningKeys - 1 {
+	for range maxSigningKeys - 1 {
 		s.done(s.RotateSigningKey(t.Context(), s.owner))
 	}
 	_, err = s.RotateSigningKey(t.Context(), s.owner)

@@ -68,23 +68,23 @@ func (c *change) mustHoldOwners(r *Role, on Resource) error {
 // permission. The results are equal, because the schema derives permissions from the
 // same roles.
 func (c *change) mustHoldAll(permissions []string, on Resource) error {
-	ways, err := c.callerBindings(on)
+	bindings, err := c.callerBindings(on)
 	if err != nil {
 		return err
 	}
 	roles := map[string]*Role{}
 	for _, p := range permissions {
 		var by *effectiveBinding
-		for i := range ways {
-			r, ok := roles[ways[i].RoleID]
+		for i := range bindings {
+			r, ok := roles[bindings[i].RoleID]
 			if !ok {
-				if r, err = c.s.roleAt(c.view, ways[i].RoleID); err != nil {
+				if r, err = c.s.roleAt(c.view, bindings[i].RoleID); err != nil {
 					return err
 				}
-				roles[ways[i].RoleID] = r
+				roles[bindings[i].RoleID] = r
 			}
 			if r != nil && r.has(p) {
-				by = &ways[i]
+				by = &bindings[i]
 				break
 			}
 		}

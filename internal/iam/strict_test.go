@@ -8,7 +8,7 @@ import (
 
 // Restriction 1.5.3: with Strict, callers can grant only what they hold.
 func TestStrict_GrantsRequireHoldingTheRole(t *testing.T) {
-	w := newTown(t, true)
+	w := newSampleOrg(t, true)
 	granter := w.addAccount("granter", w.folder)
 	w.grant("iam.admin", granter, w.folder)
 	w.commit(false)
@@ -22,7 +22,7 @@ func TestStrict_GrantsRequireHoldingTheRole(t *testing.T) {
 }
 
 func TestStrict_IsOffUnlessAskedFor(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	granter := w.addAccount("granter", w.folder)
 	w.grant("iam.admin", granter, w.folder)
 	w.commit(false)
@@ -31,7 +31,7 @@ func TestStrict_IsOffUnlessAskedFor(t *testing.T) {
 
 // What the granter holds must still be true at commit.
 func TestStrict_RequiresTheGrantersRolesAtCommit(t *testing.T) {
-	w := newTown(t, true)
+	w := newSampleOrg(t, true)
 	v, err := w.view(t.Context(), authz.Consistency{Level: authz.Latest})
 	if err != nil {
 		t.Fatal(err)

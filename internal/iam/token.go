@@ -32,7 +32,7 @@ func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (toke
 		}
 		public, err := credential.ParsePublicKey(k.PublicPEM)
 		if err != nil {
-			return nil, "", broken("read the key "+kid, err)
+			return nil, "", internalError("read the key "+kid, err)
 		}
 		return public, k.AccountID, nil
 	})
@@ -47,7 +47,7 @@ func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (toke
 	}
 	claims = credential.Claims{SubjectType: string(ServiceAccount), SubjectID: a.AccountID, KeyID: a.KeyID}
 	if token, expiresAt, consistency, err = s.mint(v, claims, 0); err == nil {
-		s.uses.note(a.KeyID, v.Time)
+		s.uses.record(a.KeyID, v.Time)
 	}
 	return token, expiresAt, consistency, err
 }
@@ -131,7 +131,7 @@ func orPrecondition(err error) error {
 // mint signs a token for an account or a user. c.ID is the ID of the token that requests it, if any.
 // until limits its lifetime, in Unix seconds, 0 = no extra limit.
 func (s *Service) mint(v *authz.ReservedView, c credential.Claims, until int64) (token string, expiresAt int64, consistency string, err error) {
-	if err := s.setLife(v, &c, until); err != nil {
+	if err := s.setLifetime(v, &c, until); err != nil {
 		return "", 0, "", err
 	}
 	if c.ID != "" {
@@ -163,9 +163,9 @@ func revocations(tokenID string) []string {
 	return keys
 }
 
-// setLife sets the times of claims whose subject can authenticate: as late an expiry as
+// setLifetime sets the times of claims whose subject can authenticate: as late an expiry as
 // possible, but not after that of the subject or until (Unix seconds, 0 = no extra limit).
-func (s *Service) setLife(v *authz.ReservedView, c *credential.Claims, until int64) error {
+func (s *Service) setLifetime(v *authz.ReservedView, c *credential.Claims, until int64) error {
 	who := Subject{SubjectType(c.SubjectType), c.SubjectID}
 	var subject Caller
 	if err := subject.mustBeUsable(v, who); err != nil {
@@ -190,7 +190,7 @@ func (s *Service) setLife(v *authz.ReservedView, c *credential.Claims, until int
 // sufficient, so the call needs no other authentication. Revoking an expired or
 // revoked token succeeds.
 func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (of Subject, consistency string, err error) {
-	for range maxTries {
+	for range maxAttempts {
 		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
 		if err != nil {
 			return Subject{}, "", err
@@ -213,7 +213,7 @@ func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (of
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: key})
 		c.putBytes(key, []byte(of.String()))
 		c.expire(key, time.Duration(claims.ExpiresAt*1e9-v.Time))
-		if err := c.tellRevoked(call, claims); err != nil {
+		if err := c.setRevokedEvent(call, claims); err != nil {
 			return Subject{}, "", err
 		}
 		consistency, err = s.tenant.Commit(ctx, authz.Caller{Name: of.String(), Address: call.Address}, c.write)

@@ -10,7 +10,7 @@ import (
 
 // Row 1.4/1: a token requires only authentication and is valid for 12 hours.
 func TestCreateToken_Row1NeedsOnlyAKey(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	k, err := s.AddKey(t.Context(), s.owner, a.ID, "", otherKeys().public)
 	if err != nil {
@@ -30,7 +30,7 @@ func TestCreateToken_Row1NeedsOnlyAKey(t *testing.T) {
 }
 
 func TestCreateToken_RefusesAssertions(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	late := s.assertion(s.KeyID, s.AccountID, rootKeys())
 	early := func() string {
@@ -66,7 +66,7 @@ func TestCreateToken_RefusesAssertions(t *testing.T) {
 // Row 1.4/12 and restriction 1.5.6: tokenCreator may impersonate, and the token
 // names the impersonator.
 func TestCreateTokenFor_Row12NeedsTokenCreator(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "viewer")
 	on := Resource{ServiceAccountKind, a.ID}
 	creator, user := s.newAccount("creator", s.folder()), s.newAccount("user", s.folder())
@@ -94,7 +94,7 @@ func TestCreateTokenFor_Row12NeedsTokenCreator(t *testing.T) {
 }
 
 func TestCreateTokenFor_DoesNotOutliveTheImpersonator(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder())
 	until := s.clock.Load()/1e9 + 12*3600
 	s.clock.Add(int64(7 * time.Hour))
@@ -111,7 +111,7 @@ func TestCreateTokenFor_DoesNotOutliveTheImpersonator(t *testing.T) {
 
 // An impersonated token becomes invalid with the token, key or account of the impersonator.
 func TestCreateTokenFor_EndsWithTheImpersonator(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	a := s.newAccount("a", s.folder(), "viewer")
 	for name, end := range map[string]func(who Subject, k *Key, used string){
 		"revoked": func(_ Subject, _ *Key, used string) {
@@ -144,8 +144,8 @@ func TestCreateTokenFor_EndsWithTheImpersonator(t *testing.T) {
 	}
 }
 
-func TestRevokeToken_EndsItForGood(t *testing.T) {
-	s := newSite(t)
+func TestRevokeToken_IsPermanent(t *testing.T) {
+	s := newTestIAM(t)
 	token := s.owner.Token
 	of, consistency, err := s.RevokeToken(t.Context(), &Call{}, token)
 	if err != nil || of != s.root() || consistency == "" {
@@ -172,7 +172,7 @@ func TestRevokeToken_EndsItForGood(t *testing.T) {
 
 // A revocation is deleted when the token would have expired.
 func TestRevokeToken_IsForgottenAfterTheTokensLife(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	v := s.now()
 	ring, err := s.keyring(v)
 	if err != nil {

@@ -40,7 +40,7 @@ func (s *Service) updateCatalogue(ctx context.Context) error {
 	if err := c.replaceCatalogue(now, next, zip(source)); err != nil {
 		return err
 	}
-	c.tell(&Event{Kind: updateCatalogueEvent})
+	c.setEvent(&Event{Kind: updateCatalogueEvent})
 	if _, err = s.tenant.Commit(ctx, maintenance, c.write); err == nil {
 		s.config.Log.Info("role catalogue updated", "from", now.Number(), "to", next.Number())
 	} else if isConflict(err) {
@@ -55,7 +55,7 @@ func (c *change) updatedCatalogue(now *catalogue.Catalogue, edited bool) ([]byte
 		record, _ := c.view.Record(catalogueKey)
 		source, err := unzip(record)
 		if err != nil {
-			return nil, broken("read the catalogue", err)
+			return nil, internalError("read the catalogue", err)
 		}
 		return catalogue.Complete(source, ownKinds, neededPermissions())
 	}
@@ -73,7 +73,7 @@ func (c *change) updatedCatalogue(now *catalogue.Catalogue, edited bool) ([]byte
 	for _, id := range custom {
 		var r Role
 		if found, err := load(c.view, roleKey(id), &r); err != nil || !found {
-			return nil, broken("read a custom role", errors.Join(err, errors.New(id)))
+			return nil, internalError("read a custom role", errors.Join(err, errors.New(id)))
 		}
 		permissions = append(permissions, r.Permissions...)
 	}

@@ -28,7 +28,7 @@ func olderCatalogue(t *testing.T) string {
 }
 
 func TestUpdateCatalogue_WaitsForAllNodesAndKeepsWhatIsUsed(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	older := olderCatalogue(t)
 	s.done(s.SetCatalogue(t.Context(), s.owner, []byte(older)))
 	ann := s.newUser("ann")
@@ -62,7 +62,7 @@ func TestUpdateCatalogue_WaitsForAllNodesAndKeepsWhatIsUsed(t *testing.T) {
 }
 
 func TestUpdateCatalogue_LeavesAnOperatorsAlone(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	own := without("# Roles: ")
 	s.done(s.SetCatalogue(t.Context(), s.owner, own))
 	s.pass(0)
@@ -73,7 +73,7 @@ func TestUpdateCatalogue_LeavesAnOperatorsAlone(t *testing.T) {
 
 // A later version may need permissions that an operator's catalogue does not have.
 func TestUpdateCatalogue_AddsWhatTheIAMNeeds(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	const needed = "organization-manager.users.delete"
 	older := strings.NewReplacer("users\tadmin\tcreate delete", "users\tadmin\tcreate", " "+needed, "").Replace(string(without("# Roles: ")))
 	c := s.systemChange(t.Context(), s.now())

@@ -51,8 +51,8 @@ func (u *User) check() error {
 	return nil
 }
 
-func isText(text string, most int) bool {
-	if len(text) > most || !utf8.ValidString(text) {
+func isText(text string, maxBytes int) bool {
+	if len(text) > maxBytes || !utf8.ValidString(text) {
 		return false
 	}
 	for _, r := range text {

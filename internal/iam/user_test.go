@@ -8,7 +8,7 @@ import (
 
 // Row 1.4/2: get and getByLogin require only authentication.
 func TestUser_Row2OnlyAuthentication(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ann := s.newUser("ann@example.com")
 	nobody := s.as(s.newAccount("nobody", s.folder()))
 	u, err := s.User(t.Context(), nobody, ann.ID)
@@ -25,8 +25,8 @@ func TestUser_Row2OnlyAuthentication(t *testing.T) {
 	s.refuses("RESOURCE_NOT_FOUND", err)
 }
 
-func TestAddUser_ChecksWhatItIsTold(t *testing.T) {
-	s := newSite(t)
+func TestAddUser_ValidatesItsInput(t *testing.T) {
+	s := newTestIAM(t)
 	s.newUser("ann")
 	for _, u := range []User{
 		{}, {Type: ServiceAccount, Login: "a"}, {Type: UserAccount}, {Type: UserAccount, Login: "a\nb"}, {Type: UserAccount, Login: "a", FederationID: "f"},
@@ -55,7 +55,7 @@ func TestAddUser_ChecksWhatItIsTold(t *testing.T) {
 
 // Table 1.1: users are implicitly members of system groups.
 func TestUser_IsInTheSystemGroupsOfItsOrganizationAndFederation(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ann := s.newUser("ann")
 	fed := s.newFederatedUser(s.newFederation(Federation{}), "fred")
 	account := s.newAccount("a", s.folder())
@@ -70,8 +70,8 @@ func TestUser_IsInTheSystemGroupsOfItsOrganizationAndFederation(t *testing.T) {
 	s.refuses("ACCOUNT_DELETED", err)
 }
 
-func TestRemoveUser_TakesBindingsAndMemberships(t *testing.T) {
-	s := newSite(t)
+func TestRemoveUser_DeletesBindingsAndMemberships(t *testing.T) {
+	s := newTestIAM(t)
 	ann := s.newUser("ann")
 	s.newGroup("crew", ann)
 	s.give("viewer", ann, s.folder())
@@ -89,7 +89,7 @@ func TestRemoveUser_TakesBindingsAndMemberships(t *testing.T) {
 
 // Restriction 1.5.2: only owners can remove owners, and never the last one.
 func TestRemoveUser_KeepsOwners(t *testing.T) {
-	s := newSite(t)
+	s := newTestIAM(t)
 	ann := s.newUser("ann")
 	s.give(OrganizationOwner, ann, s.organization())
 	admin := s.newAccount("admin", s.folder())
@@ -109,7 +109,7 @@ func TestRemoveUser_KeepsOwners(t *testing.T) {
 // Otherwise an organization could create users who inherit what another organization
 // has granted to its federation.
 func TestAddUser_FederationsBelongToOneOrganization(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	other := w.addOrganization("other")
 	w.grant(OrganizationOwner, w.admin, other)
 	w.commit(false)

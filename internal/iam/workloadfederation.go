@@ -106,14 +106,14 @@ func (s *Service) CreateWorkloadFederation(ctx context.Context, call *Call, f Wo
 		if err := c.require("iam.workloadIdentityFederations.create", in); err != nil {
 			return err
 		}
-		made := f
-		made.ID, made.CreatedAt, made.DisabledAt = credential.NewID("ajo"), c.view.Time, 0
-		if err := c.claim(in, WorkloadFederationKind, made.Name, made.ID); err != nil {
+		created := f
+		created.ID, created.CreatedAt, created.DisabledAt = credential.NewID("ajo"), c.view.Time, 0
+		if err := c.claim(in, WorkloadFederationKind, created.Name, created.ID); err != nil {
 			return err
 		}
-		c.put(workloadFederationKey(made.ID), &made)
-		c.add(made.resource().below(in))
-		c.op.Resource, c.op.Parent, c.op.WorkloadFederation = made.resource(), in, &made
+		c.put(workloadFederationKey(created.ID), &created)
+		c.add(created.resource().below(in))
+		c.op.Resource, c.op.Parent, c.op.WorkloadFederation = created.resource(), in, &created
 		return nil
 	})
 }
@@ -243,12 +243,12 @@ func (c *change) mayChangeSignIn(was, is *WorkloadFederation) error {
 // the commit fail if a credential has been added by then.
 func (c *change) eachLinkedAccount(federationID string, do func(account Subject) error) error {
 	list := credentialsOf(federationID)
-	c.write.Require = append(c.write.Require, c.sameRow(list, holdsRelation))
+	c.write.Require = append(c.write.Require, c.rowUnmodified(list, holdsRelation))
 	done := map[string]bool{}
 	for t := range c.view.Tuples(tuple.Filter{Type: list.Type, ID: list.ID, Relation: holdsRelation}) {
 		var k FederatedCredential
 		if found, err := load(c.view, t.Subject.ID, &k); err != nil || !found {
-			return broken("read the credentials of a federation", fmt.Errorf("%s: found %v: %w", t.Subject.ID, found, err))
+			return internalError("read the credentials of a federation", fmt.Errorf("%s: found %v: %w", t.Subject.ID, found, err))
 		}
 		if done[k.AccountID] {
 			continue

@@ -17,7 +17,7 @@ func (w *workloads) update(call *Call, f WorkloadFederation, fields ...string) e
 	return err
 }
 
-func TestWorkloadFederations_LiveAndDie(t *testing.T) {
+func TestWorkloadFederations_Lifecycle(t *testing.T) {
 	w := newWorkloads(t)
 	if err := w.update(w.owner, WorkloadFederation{About: About{Name: "ci", Description: "x"}, Audiences: []string{"new"}}, FieldName, FieldAudiences, FieldKeySetURL); err != nil {
 		t.Fatal(err)
@@ -155,7 +155,7 @@ func TestFederatedCredentials_NeedBothPermissions(t *testing.T) {
 }
 
 func TestFederatedCredentials_StayInTheirOrganization(t *testing.T) {
-	w := newTown(t, false)
+	w := newSampleOrg(t, false)
 	far := w.addFolder("far-folder", w.addCloud("far-cloud", w.addOrganization("far")))
 	w.put(workloadFederationKey("fed"), WorkloadFederation{ID: "fed", FolderID: far.ID})
 	w.below(Resource{WorkloadFederationKind, "fed"}, far)

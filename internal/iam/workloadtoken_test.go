@@ -14,7 +14,7 @@ import (
 // workloads is a site with an issuer, a federation that trusts it, and an account that
 // one of its workloads is linked to.
 type workloads struct {
-	*site
+	*testIAM
 	issuer     *oidctest.Issuer
 	federation *WorkloadFederation
 	account    Subject
@@ -28,10 +28,10 @@ const (
 
 func newWorkloads(t *testing.T) *workloads {
 	t.Helper()
-	s := newSite(t)
+	s := newTestIAM(t)
 	now := func() time.Time { return time.Unix(0, s.clock.Load()) }
 	s.Service = s.open(Config{Master: s.config.Master, Issuers: oidc.New(oidc.Config{AllowHosts: []string{"127.0.0.1"}, Now: now})})
-	w := &workloads{site: s, issuer: oidctest.New(t)}
+	w := &workloads{testIAM: s, issuer: oidctest.New(t)}
 	w.federation = w.federate("github", w.folder(), w.issuer)
 	w.account = w.newAccount("deployer", w.folder())
 	w.credential = w.link(w.account, w.federation, workload)

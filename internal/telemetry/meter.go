@@ -59,7 +59,7 @@ func (m *Method) Begin() Call {
 		return Call{}
 	}
 	s := &m.stripes[rand.Uint32()&uint32(len(m.stripes)-1)]
-	s.begun.Add(1)
+	s.started.Add(1)
 	return Call{m, s, time.Since(origin)}
 }
 
@@ -117,12 +117,12 @@ func (m *Method) stats() (s MethodStats, called bool) {
 		}
 	}
 	s.Latency.Sum = time.Duration(nanoseconds).Seconds()
-	var begun uint64
+	var started uint64
 	for i := range m.stripes {
-		begun += m.stripes[i].begun.Load()
+		started += m.stripes[i].started.Load()
 	}
 	ended := s.Latency.Count()
 	s.Codes[0] = ended - failed
-	s.InFlight = begun - ended
-	return s, begun > 0
+	s.InFlight = started - ended
+	return s, started > 0
 }

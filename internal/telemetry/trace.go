@@ -15,18 +15,18 @@ import (
 // A Tracer selects requests for tracing and starts their spans. A nil Tracer traces
 // nothing. Safe for concurrent use.
 type Tracer struct {
-	tracer trace.Tracer
-	most   uint64 // threshold for a random number: smaller ones are traced
+	tracer    trace.Tracer
+	threshold uint64 // threshold for a random number: smaller ones are traced
 }
 
 // NewTracer returns a tracer that follows the caller's decision, and samples this
 // ratio of the requests whose callers made none.
 func NewTracer(provider trace.TracerProvider, ratio float64) *Tracer {
-	most := uint64(math.MaxUint64)
+	threshold := uint64(math.MaxUint64)
 	if ratio < 1 {
-		most = uint64(max(ratio, 0) * (1 << 63) * 2)
+		threshold = uint64(max(ratio, 0) * (1 << 63) * 2)
 	}
-	return &Tracer{tracer: provider.Tracer("github.com/pemba-authz/pemba"), most: most}
+	return &Tracer{tracer: provider.Tracer("github.com/pemba-authz/pemba"), threshold: threshold}
 }
 
 // Request starts the span of a request that arrived with ctx over gRPC. Untraced
@@ -51,7 +51,7 @@ func (t *Tracer) Request(ctx context.Context, service, method string) (context.C
 // Sample starts a new trace for a randomly selected request. ctx may belong to the
 // stream of the request; its trace is ignored.
 func (t *Tracer) Sample(ctx context.Context, service, method string) (context.Context, Span) {
-	if t == nil || t.most == 0 || rand.Uint64() > t.most {
+	if t == nil || t.threshold == 0 || rand.Uint64() > t.threshold {
 		return ctx, Span{}
 	}
 	return t.begin(ctx, service, method, trace.WithNewRoot())

@@ -62,14 +62,14 @@ func wildcardText(base string, except []string) string {
 }
 
 // expect compares the subjects of one permission with those listed.
-func (w *world) expect(ctx context.Context, file string, e Expectation) (wrong Errors) {
+func (w *evaluator) expect(ctx context.Context, file string, e Expectation) (errs Errors) {
 	fail := func(line int, format string, args ...any) {
-		wrong = append(wrong, &Error{Name: file, Line: line, Text: e.Target.Text + ": " + fmt.Sprintf(format, args...)})
+		errs = append(errs, &Error{Name: file, Line: line, Text: e.Target.Text + ": " + fmt.Sprintf(format, args...)})
 	}
 	found, err := w.members(ctx, e.Target.Text)
 	if err != nil {
 		fail(e.Target.Line, "%v", err)
-		return wrong
+		return errs
 	}
 	for _, line := range e.Subjects {
 		want, err := parseMember(line.Text)
@@ -89,12 +89,12 @@ func (w *world) expect(ctx context.Context, file string, e Expectation) (wrong E
 	for _, text := range slices.Sorted(maps.Keys(found)) {
 		fail(e.Target.Line, "[%s] is %s, but is not listed", text, strings.Join(found[text], "/"))
 	}
-	return wrong
+	return errs
 }
 
 // members finds everyone who has a permission, by the text of a member: who is
 // written in a relation that leads to the permission, if a check agrees.
-func (w *world) members(ctx context.Context, target string) (map[string][]string, error) {
+func (w *evaluator) members(ctx context.Context, target string) (map[string][]string, error) {
 	object, permission, ok := strings.Cut(target, "#")
 	if !ok {
 		return nil, errors.New("expected object#permission, for example doc:readme#view")
@@ -103,7 +103,7 @@ func (w *world) members(ctx context.Context, target string) (map[string][]string
 	if err != nil {
 		return nil, err
 	}
-	r := &reach{world: w, seen: make(map[row]bool), via: make(map[tuple.Subject]map[string]bool)}
+	r := &reach{evaluator: w, seen: make(map[row]bool), via: make(map[tuple.Subject]map[string]bool)}
 	if err := r.relation(o, permission); err != nil {
 		return nil, err
 	}
@@ -124,7 +124,7 @@ func (w *world) members(ctx context.Context, target string) (map[string][]string
 const unnamedID = "\u2400nobody"
 
 // memberText is how a subject is written among the members, "" if a check denies it.
-func (w *world) memberText(ctx context.Context, o tuple.Object, permission string, s tuple.Subject) (string, error) {
+func (w *evaluator) memberText(ctx context.Context, o tuple.Object, permission string, s tuple.Subject) (string, error) {
 	question := tuple.Key{Object: o, Relation: permission, Subject: s}
 	if s.IsWildcard() {
 		question.Subject.ID = unnamedID
@@ -148,7 +148,7 @@ func (w *world) memberText(ctx context.Context, o tuple.Object, permission strin
 }
 
 // exceptions are the subjects that fare worse than the wildcard of their type.
-func (w *world) exceptions(ctx context.Context, q tuple.Key, wildcard graph.Decision) ([]string, error) {
+func (w *evaluator) exceptions(ctx context.Context, q tuple.Key, wildcard graph.Decision) ([]string, error) {
 	var except []string
 	for _, id := range w.idsOf(q.Subject.Type) {
 		q.Subject.ID = id
@@ -168,7 +168,7 @@ func (w *world) exceptions(ctx context.Context, q tuple.Key, wildcard graph.Deci
 }
 
 // idsOf are the ids of the single subjects of a type, sorted.
-func (w *world) idsOf(typ string) []string {
+func (w *evaluator) idsOf(typ string) []string {
 	ids := make(map[string]bool)
 	for _, d := range w.graph.Schema().Definitions {
 		for t := range w.view.Tuples(tuple.Filter{Type: d.Name, SubjectType: typ, SubjectRelation: tuple.Plain}) {

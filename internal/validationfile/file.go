@@ -90,7 +90,7 @@ func parse(f *File, data []byte) (*File, error) {
 	for err == nil {
 		var next yaml.Node
 		if err = documents.Decode(&next); err == nil && next.Content[0].Tag != "!!null" {
-			return nil, f.wrong(&next, "there is more than one YAML document; use a file for each")
+			return nil, f.errorAt(&next, "there is more than one YAML document; use a file for each")
 		}
 	}
 	if !errors.Is(err, io.EOF) {
@@ -106,10 +106,10 @@ func parse(f *File, data []byte) (*File, error) {
 	seen := map[string]int{}
 	for key, value := range pairs(root.Content[0]) {
 		if first := seen[key.Value]; first > 0 {
-			return nil, f.wrong(key, "duplicate key %q; the first is in line %d", key.Value, first)
+			return nil, f.errorAt(key, "duplicate key %q; the first is in line %d", key.Value, first)
 		}
 		if seen[key.Value] = key.Line; seen["schema"] > 0 && seen["schemaFile"] > 0 {
-			return nil, f.wrong(key, "use only one of schema and schemaFile")
+			return nil, f.errorAt(key, "use only one of schema and schemaFile")
 		}
 		if err := f.part(key, value); err != nil {
 			return nil, err
@@ -145,17 +145,17 @@ func (f *File) part(key, value *yaml.Node) error {
 	case "validation":
 		return f.validation(value)
 	}
-	return f.wrong(key, "unknown key %q; the keys are schema, schemaFile, relationships, assertions and validation", key.Value)
+	return f.errorAt(key, "unknown key %q; the keys are schema, schemaFile, relationships, assertions and validation", key.Value)
 }
 
-func (f *File) wrong(at *yaml.Node, format string, args ...any) error {
+func (f *File) errorAt(at *yaml.Node, format string, args ...any) error {
 	return &Error{Name: f.Name, Line: at.Line, Text: fmt.Sprintf(format, args...)}
 }
 
 // text reads a scalar; the text of a block begins on the line after its "|".
 func (f *File) text(n *yaml.Node, to *Part) error {
 	if n.Kind != yaml.ScalarNode {
-		return f.wrong(n, "expected text here")
+		return f.errorAt(n, "expected text here")
 	}
 	*to = Part{n.Value, n.Line}
 	if n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0 {
@@ -170,7 +170,7 @@ func (f *File) schemaFile(n *yaml.Node) error {
 		return err
 	}
 	if f.isText {
-		return f.wrong(n, "schemaFile works only in files; write the schema itself, with the key schema")
+		return f.errorAt(n, "schemaFile works only in files; write the schema itself, with the key schema")
 	}
 	data, err := os.ReadFile(filepath.Join(filepath.Dir(f.Name), at.Text))
 	if err != nil {
@@ -178,7 +178,7 @@ func (f *File) schemaFile(n *yaml.Node) error {
 		if errors.As(err, &path) {
 			err = path.Err
 		}
-		return f.wrong(n, "read schemaFile %s: %v", at.Text, err)
+		return f.errorAt(n, "read schemaFile %s: %v", at.Text, err)
 	}
 	f.Schema = Part{string(data), 1}
 	return nil
@@ -201,11 +201,11 @@ func (f *File) relationships(n *yaml.Node) error {
 func (f *File) assertions(n *yaml.Node) error {
 	kinds := []string{"assertTrue", "assertCaveated", "assertFalse"}
 	if n.Kind != yaml.MappingNode && n.Tag != "!!null" {
-		return f.wrong(n, "assertions must be a mapping with the keys %s", strings.Join(kinds, ", "))
+		return f.errorAt(n, "assertions must be a mapping with the keys %s", strings.Join(kinds, ", "))
 	}
 	for key, value := range pairs(n) {
 		if !slices.Contains(kinds, key.Value) {
-			return f.wrong(key, "unknown key %q in assertions; the keys are %s", key.Value, strings.Join(kinds, ", "))
+			return f.errorAt(key, "unknown key %q in assertions; the keys are %s", key.Value, strings.Join(kinds, ", "))
 		}
 		lines, err := f.list(value)
 		if err != nil {
@@ -220,7 +220,7 @@ func (f *File) assertions(n *yaml.Node) error {
 
 func (f *File) validation(n *yaml.Node) error {
 	if n.Kind != yaml.MappingNode && n.Tag != "!!null" {
-		return f.wrong(n, `validation must be a mapping from object#permission to a list of "[subject] is <object#relation>"`)
+		return f.errorAt(n, `validation must be a mapping from object#permission to a list of "[subject] is <object#relation>"`)
 	}
 	for key, value := range pairs(n) {
 		subjects, err := f.list(value)
@@ -238,7 +238,7 @@ func (f *File) list(n *yaml.Node) ([]Part, error) {
 		return nil, nil
 	}
 	if n.Kind != yaml.SequenceNode {
-		return nil, f.wrong(n, "expected a list here")
+		return nil, f.errorAt(n, "expected a list here")
 	}
 	out := make([]Part, len(n.Content))
 	for i, item := range n.Content {

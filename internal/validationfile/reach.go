@@ -17,9 +17,9 @@ type row struct {
 // permission, without judging whether they suffice for it: that is for a check
 // to say. What an exclusion takes away is not followed.
 type reach struct {
-	world *world
-	seen  map[row]bool
-	via   map[tuple.Subject]map[string]bool // subject -> "<object#relation>"
+	evaluator *evaluator
+	seen      map[row]bool
+	via       map[tuple.Subject]map[string]bool // subject -> "<object#relation>"
 }
 
 // relation follows a relation or permission that must exist.
@@ -33,7 +33,7 @@ func (r *reach) relation(o tuple.Object, name string) error {
 }
 
 func (r *reach) find(typ, name string) *schema.Relation {
-	for _, d := range r.world.graph.Schema().Definitions {
+	for _, d := range r.evaluator.graph.Schema().Definitions {
 		if d.Name != typ {
 			continue
 		}
@@ -56,16 +56,16 @@ func (r *reach) follow(o tuple.Object, rel *schema.Relation) {
 		r.expr(o, rel, rel.Rewrite)
 		return
 	}
-	for t := range r.world.tuples(o, rel.Name) {
+	for t := range r.evaluator.tuples(o, rel.Name) {
 		r.add(t.Subject, at)
 		if t.Subject.Relation != "" {
-			r.maybe(t.Subject.Object(), t.Subject.Relation)
+			r.visitIfDefined(t.Subject.Object(), t.Subject.Relation)
 		}
 	}
 }
 
-// maybe follows a relation that the object's type need not have.
-func (r *reach) maybe(o tuple.Object, name string) {
+// visitIfDefined follows a relation that the object's type need not have.
+func (r *reach) visitIfDefined(o tuple.Object, name string) {
 	if rel := r.find(o.Type, name); rel != nil {
 		r.follow(o, rel)
 	}
@@ -81,10 +81,10 @@ func (r *reach) add(s tuple.Subject, at row) {
 func (r *reach) expr(o tuple.Object, in *schema.Relation, e schema.Expr) {
 	switch e := e.(type) {
 	case *schema.Ref:
-		r.maybe(o, e.Name)
+		r.visitIfDefined(o, e.Name)
 	case *schema.Arrow:
-		for t := range r.world.tuples(o, e.Tupleset) {
-			r.maybe(t.Subject.Object(), e.Target)
+		for t := range r.evaluator.tuples(o, e.Tupleset) {
+			r.visitIfDefined(t.Subject.Object(), e.Target)
 		}
 	case *schema.Self:
 		r.add(tuple.Subject{Type: o.Type, ID: o.ID}, row{o, in.Name})

@@ -13,21 +13,21 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Result says what became of a file.
+// A Result is the outcome of validating a file.
 type Result struct {
 	IsSchemaValid bool          // otherwise nothing else was checked
 	Tuples        []tuple.Tuple // that the schema allows
-	Mistakes      Errors        // in the order of the file
-	Warnings      Errors        // about IDs that appear in no tuple, where that is no mistake yet
-	Held          []int         // the lines of assertions and expected subjects without a mistake
+	Errors        Errors        // in the order of the file
+	Warnings      Errors        // about IDs that appear in no tuple, where that is not an error yet
+	Passed        []int         // the lines of assertions and expected subjects without an error
 }
 
 // Validate checks schema and tuples, and what must follow from them. Its error is not the
 // file's fault.
 func (f *File) Validate(ctx context.Context) (*Result, error) {
-	parsed, _, mistakes := CheckSchema(f.Name, f.Schema.Text, f.Schema.Line)
-	if len(mistakes) > 0 {
-		return &Result{Mistakes: mistakes}, nil
+	parsed, _, errs := CheckSchema(f.Name, f.Schema.Text, f.Schema.Line)
+	if len(errs) > 0 {
+		return &Result{Errors: errs}, nil
 	}
 	s := store.New(store.Options{})
 	g, err := graph.Compile(parsed, s.Symbols())
@@ -35,22 +35,22 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	r := &Result{IsSchemaValid: true}
-	r.Tuples, r.Mistakes = f.CheckTuples(g)
-	w, err := newWorld(s, g, r.Tuples)
+	r.Tuples, r.Errors = f.CheckTuples(g)
+	w, err := newEvaluator(s, g, r.Tuples)
 	if err != nil {
 		return nil, err
 	}
 	var lines []int
 	for _, a := range f.Assertions {
-		mistakes := w.assert(ctx, f.Name, a)
-		if q, _, err := a.Question(); err == nil && mistakes == nil { // otherwise the reason says it
+		errs := w.assert(ctx, f.Name, a)
+		if q, _, err := a.Question(); err == nil && errs == nil { // otherwise the reason says it
 			r.Warnings = append(r.Warnings, w.unknown(ctx, f.Name, a.Line, w.question(q, nil))...)
 		}
-		r.Mistakes = append(r.Mistakes, mistakes...)
+		r.Errors = append(r.Errors, errs...)
 		lines = append(lines, a.Line)
 	}
 	for _, e := range f.Expected {
-		r.Mistakes = append(r.Mistakes, w.expect(ctx, f.Name, e)...)
+		r.Errors = append(r.Errors, w.expect(ctx, f.Name, e)...)
 		object, _, _ := strings.Cut(e.Target.Text, "#")
 		if o, err := tuple.ParseObject(object); err == nil {
 			r.Warnings = append(r.Warnings, w.unknown(ctx, f.Name, e.Target.Line, &graph.Question{Object: o})...)
@@ -62,23 +62,23 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
 	}
-	slices.SortStableFunc(r.Mistakes, func(a, b *Error) int { return a.Line - b.Line })
+	slices.SortStableFunc(r.Errors, func(a, b *Error) int { return a.Line - b.Line })
 	warned := map[string]bool{}
 	r.Warnings = slices.DeleteFunc(r.Warnings, func(w *Error) bool { // once for each ID
-		again := warned[w.Text]
+		isDuplicate := warned[w.Text]
 		warned[w.Text] = true
-		return again
+		return isDuplicate
 	})
 	failed := map[int]bool{}
-	for _, m := range r.Mistakes {
+	for _, m := range r.Errors {
 		failed[m.Line] = true
 	}
-	r.Held = slices.DeleteFunc(lines, func(line int) bool { return failed[line] })
+	r.Passed = slices.DeleteFunc(lines, func(line int) bool { return failed[line] })
 	return r, nil
 }
 
 // unknown warns of IDs that appear in no tuple: with a misspelled one, an assertFalse tests nothing.
-func (w *world) unknown(ctx context.Context, file string, line int, q *graph.Question) (warnings Errors) {
+func (w *evaluator) unknown(ctx context.Context, file string, line int, q *graph.Question) (warnings Errors) {
 	for _, u := range reason.FindUnknown(ctx, w.view, q) {
 		warnings = append(warnings, &Error{Name: file, Line: line, Text: "warning: " + u.String()})
 	}
@@ -90,24 +90,24 @@ var asserted = map[string]graph.Decision{
 }
 
 // assert returns nothing when the assertion holds.
-func (w *world) assert(ctx context.Context, file string, a Assertion) Errors {
-	wrong := func(format string, args ...any) Errors {
+func (w *evaluator) assert(ctx context.Context, file string, a Assertion) Errors {
+	failure := func(format string, args ...any) Errors {
 		return Errors{{Name: file, Line: a.Line, Text: fmt.Sprintf("%s %s: ", a.Kind, a.Text) + fmt.Sprintf(format, args...)}}
 	}
 	q, caveatContext, err := a.Question()
 	if err != nil {
-		return wrong("%v", err)
+		return failure("%v", err)
 	}
 	answer, err := w.ask(ctx, q, caveatContext)
 	if err != nil {
-		return wrong("%v", err)
+		return failure("%v", err)
 	}
 	if want := asserted[a.Kind]; answer.Decision != want {
 		missing := ""
 		if len(answer.Missing) > 0 {
 			missing = " on " + strings.Join(answer.Missing, ", ")
 		}
-		failed := wrong("%s%s, not %s", answer.Decision, missing, want)
+		failed := failure("%s%s, not %s", answer.Decision, missing, want)
 		if why, _ := reason.Explain(ctx, w.graph, w.view, w.question(q, caveatContext)); why.Root != nil {
 			failed[0].Reason = why.String()
 		}

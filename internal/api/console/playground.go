@@ -71,8 +71,8 @@ func (p *Playground) Register(to *guard.Server, service *authz.Service) {
 // An outcome is the response to a validation file. Lines count from 1.
 type outcome struct {
 	IsSchemaValid bool      `json:"isSchemaValid"` // otherwise nothing else was checked, and nothing was loaded
-	Mistakes      []mistake `json:"mistakes"`
-	Held          []int     `json:"held"` // lines of assertions and expected subjects
+	Errors        []mistake `json:"mistakes"`
+	Passed        []int     `json:"held"` // lines of assertions and expected subjects
 }
 
 type mistake struct {
@@ -117,14 +117,14 @@ func (p *Playground) load(ctx context.Context, text []byte) (*outcome, error) {
 	defer cancel()
 	f, err := validationfile.ParseText(text)
 	if wrong := (*validationfile.Error)(nil); errors.As(err, &wrong) {
-		return outcomeOf(&validationfile.Result{Mistakes: validationfile.Errors{wrong}}), nil
+		return outcomeOf(&validationfile.Result{Errors: validationfile.Errors{wrong}}), nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	if len(f.Tuples) > maxTuples {
 		wrong := &validationfile.Error{Line: f.Tuples[maxTuples].Line, Text: fmt.Sprintf("the playground takes at most %d tuples", maxTuples)}
-		return outcomeOf(&validationfile.Result{Mistakes: validationfile.Errors{wrong}}), nil
+		return outcomeOf(&validationfile.Result{Errors: validationfile.Errors{wrong}}), nil
 	}
 	r, err := f.Validate(ctx)
 	if err != nil {
@@ -155,9 +155,9 @@ func (p *Playground) replace(ctx context.Context, schema string, r *validationfi
 }
 
 func outcomeOf(r *validationfile.Result) *outcome {
-	o := &outcome{IsSchemaValid: r.IsSchemaValid, Held: append([]int{}, r.Held...), Mistakes: []mistake{}}
-	for _, m := range r.Mistakes {
-		o.Mistakes = append(o.Mistakes, mistake{m.Line, m.Column, m.Text, m.Reason})
+	o := &outcome{IsSchemaValid: r.IsSchemaValid, Passed: append([]int{}, r.Passed...), Errors: []mistake{}}
+	for _, m := range r.Errors {
+		o.Errors = append(o.Errors, mistake{m.Line, m.Column, m.Text, m.Reason})
 	}
 	return o
 }

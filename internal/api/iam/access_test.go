@@ -77,7 +77,7 @@ func TestAuthorize_DecidesForSubjectTokenAndNobody(t *testing.T) {
 
 // A missing identity is an error of the calling service. It must not be answered as a question
 // about another subject or an anonymous one.
-func TestAuthorize_RefusesAnIdentityThatIsNone(t *testing.T) {
+func TestAuthorize_RefusesAnInvalidIdentity(t *testing.T) {
 	s := openOwn(t)
 	for name, r := range map[string]*pb.AuthorizeRequest{
 		"absent":        {},
@@ -146,7 +146,7 @@ func TestAuthorize_ExplainsWhatAllowed(t *testing.T) {
 	}
 }
 
-func TestAuthenticate_TellsWhoImpersonates(t *testing.T) {
+func TestAuthenticate_ReportsWhoImpersonates(t *testing.T) {
 	s := openOwn(t)
 	who, token := s.viewer(t)
 	got := must(s.access.Authenticate(s.service, &pb.AuthenticateRequest{IamToken: token, Consistency: latestView()}))(t).GetCaller()

@@ -55,7 +55,7 @@ func signatureOf(g *pb.Signature) (*core.Signature, error) {
 	if g.GetSignedAt() <= 0 {
 		return nil, missing("signature.signed_at", "set it to the time of the signature")
 	}
-	if life := g.GetExpiresIn(); life < 0 || life > 7*24*60*60 {
+	if lifetime := g.GetExpiresIn(); lifetime < 0 || lifetime > 7*24*60*60 {
 		return nil, invalid("signature.expires_in", "it is out of range", "send 0 to 604,800 seconds")
 	}
 	return &core.Signature{
@@ -92,7 +92,7 @@ func noPath(field string) error {
 	return missing(field, "set it to the resource to check")
 }
 
-func halfResource(field string) error {
+func incompleteResource(field string) error {
 	return missing(field, "a resource needs a kind and an ID")
 }
 
@@ -104,7 +104,7 @@ func pathOf(field string, path []*pb.Resource) ([]core.Resource, error) {
 	out := make([]core.Resource, len(path))
 	for i, r := range path {
 		if out[i] = ownResource(r); out[i].Kind == "" || out[i].ID == "" {
-			return nil, halfResource(at(field, i))
+			return nil, incompleteResource(at(field, i))
 		}
 	}
 	return out, nil

@@ -15,7 +15,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-func TestAccessKeys_LiveAndDie(t *testing.T) {
+func TestAccessKeys_Lifecycle(t *testing.T) {
 	s := open(t)
 	keys := awscompatibility.NewAccessKeyServiceClient(s.conn)
 	id, _ := s.account(t, "robot")

@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-func TestServiceAccounts_LiveAndDie(t *testing.T) {
+func TestServiceAccounts_Lifecycle(t *testing.T) {
 	s := open(t)
 	expires := timestamppb.New(time.Now().Add(time.Hour).Truncate(time.Second))
 	op := must(s.accounts.Create(s.ctx, &iamv1.CreateServiceAccountRequest{

@@ -20,7 +20,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-func TestAPIKeys_LiveAndDie(t *testing.T) {
+func TestAPIKeys_Lifecycle(t *testing.T) {
 	s := open(t)
 	keys := iamv1.NewApiKeyServiceClient(s.conn)
 	id, _ := s.account(t, "robot")
@@ -63,7 +63,7 @@ func TestAPIKeys_CheckScopesAndExpiry(t *testing.T) {
 	}
 }
 
-func TestAccess_TakesAPIKeys(t *testing.T) {
+func TestAccess_AcceptsAPIKeys(t *testing.T) {
 	s := openOwn(t)
 	made := must(iamv1.NewApiKeyServiceClient(s.conn).Create(s.ctx, &iamv1.CreateApiKeyRequest{Scopes: []string{"yc.logging.write"}}))(t)
 	secret := made.GetSecret()

@@ -121,7 +121,7 @@ func TestBindings_UpdateTellsWhatHadAnEffect(t *testing.T) {
 	}
 }
 
-func TestBindings_OfOrganizationsAreAnsweredWithNothing(t *testing.T) {
+func TestBindings_OfOrganizationsAreAnsweredWithEmpty(t *testing.T) {
 	s := open(t)
 	robot, _ := s.account(t, "robot")
 	r := &access.UpdateAccessBindingsRequest{ResourceId: s.OrganizationID, AccessBindingDeltas: []*access.AccessBindingDelta{added("viewer", "serviceAccount", robot)}}

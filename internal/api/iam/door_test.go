@@ -178,7 +178,7 @@ func TestEndpoints_AreThisNode(t *testing.T) {
 	refused(t, err, "NotFound ENDPOINT_NOT_FOUND")
 }
 
-func TestDoor_MethodsThatLackSayWhy(t *testing.T) {
+func TestDoor_UnimplementedMethodsSayWhy(t *testing.T) {
 	d := &door{log: discard}
 	_, err := d.serve(context.Background(), "/s/M", &lacking("not here", "M")[0], nil)
 	if status.Convert(err).Message() != "not here" {

@@ -13,7 +13,7 @@ import (
 // endpoints serves endpoint.ApiEndpointService. It returns the address of this node for every
 // service of which the node serves at least a part.
 func (d *door) endpoints(address string) Mounted {
-	here := func(id string) *endpoint.ApiEndpoint { return &endpoint.ApiEndpoint{Id: id, Address: address} }
+	endpointOf := func(id string) *endpoint.ApiEndpoint { return &endpoint.ApiEndpoint{Id: id, Address: address} }
 	ids := endpointIDs()
 	return d.service("yandex.cloud.endpoint.ApiEndpointService", "yandex/cloud/endpoint/api_endpoint_service.proto",
 		opened(rpc("Get", func(_ context.Context, _ *core.Call, r *endpoint.GetApiEndpointRequest) (*endpoint.ApiEndpoint, error) {
@@ -22,10 +22,10 @@ func (d *door) endpoints(address string) Mounted {
 				return nil, &authz.Error{Code: authz.NotFound, Reason: "ENDPOINT_NOT_FOUND", Field: "api_endpoint_id", Value: id,
 					Message: "this server has no service with this ID", Fix: "list the endpoints to see the supported services"}
 			}
-			return here(id), nil
+			return endpointOf(id), nil
 		})),
 		opened(rpc("List", func(context.Context, *core.Call, *endpoint.ListApiEndpointsRequest) (*endpoint.ListApiEndpointsResponse, error) {
-			return &endpoint.ListApiEndpointsResponse{Endpoints: all(ids, here)}, nil
+			return &endpoint.ListApiEndpointsResponse{Endpoints: all(ids, endpointOf)}, nil
 		})),
 	)
 }

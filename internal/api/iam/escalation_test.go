@@ -151,7 +151,7 @@ func (w *stage) robotOf(t *testing.T, name string) context.Context {
 }
 
 // Who may make credentials where an owner stands is not an owner for that.
-func TestEscalation_IntoThePlaceOfAnOwner(t *testing.T) {
+func TestEscalation_ByReplacingAnOwner(t *testing.T) {
 	w := openStage(t, false)
 	_, admin := w.computing(t, "admin", given{"admin", w.folder()})
 	_, lord := w.computing(t, "lord", given{core.CloudOwner, w.cloud()})

@@ -174,7 +174,7 @@ func (w *stage) ownersOf(t *testing.T, on *pb.Resource) (ids []string) {
 }
 
 // 1.5.3, the older rule, as an option: callers cannot grant what they do not have.
-func TestEscalation_StrictlyNobodyGrantsMoreThanHeHolds(t *testing.T) {
+func TestEscalation_StrictlyNobodyGrantsMoreThanTheyHold(t *testing.T) {
 	w := openStage(t, true)
 	id, _ := w.someone(t, "somebody")
 	_, iamAdmin := w.someone(t, "iam.admin", given{"iam.admin", w.folder()})

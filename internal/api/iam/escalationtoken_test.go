@@ -180,7 +180,7 @@ type ended struct {
 	want string
 }
 
-func TestEscalation_ByTokensThatHaveBeenGood(t *testing.T) {
+func TestEscalation_ByFormerlyValidTokens(t *testing.T) {
 	w := openStage(t, false)
 	for _, c := range []ended{
 		{"suspended", func(t *testing.T, id string, _ *credential.KeyFile) {

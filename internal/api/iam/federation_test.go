@@ -27,7 +27,7 @@ func (s *site) federation(t *testing.T, name string) *samlv1.Federation {
 	}))(t))
 }
 
-func TestFederations_LiveAndDie(t *testing.T) {
+func TestFederations_Lifecycle(t *testing.T) {
 	s := open(t)
 	made := s.federation(t, "staff")
 	got := must(s.federations().Get(s.ctx, &samlv1.GetFederationRequest{FederationId: made.GetId()}))(t)

@@ -79,14 +79,14 @@ func (s groupService) listMembers(ctx context.Context, call *core.Call, r *orgv1
 
 // updateMembers looks up the types of the members, because the request contains only their IDs.
 func (s groupService) updateMembers(ctx context.Context, call *core.Call, r *orgv1.UpdateGroupMembersRequest) (*operation.Operation, error) {
-	look := *call
+	lookup := *call
 	var deltas []core.MemberDelta
 	for _, d := range r.GetMemberDeltas() {
-		member, err := s.memberOf(ctx, &look, d.GetSubjectId())
+		member, err := s.memberOf(ctx, &lookup, d.GetSubjectId())
 		if err != nil {
 			return nil, err
 		}
-		look.Stale, look.Consistency = true, authz.Consistency{Level: authz.AtLeast, Token: look.Seen} // one read index for all
+		lookup.Stale, lookup.Consistency = true, authz.Consistency{Level: authz.AtLeast, Token: lookup.Seen} // one read index for all
 		deltas = append(deltas, core.MemberDelta{Remove: d.GetAction() == orgv1.MemberDelta_REMOVE, Member: member})
 	}
 	op, err := s.iam.UpdateGroupMembers(ctx, call, r.GetGroupId(), deltas)

@@ -28,7 +28,7 @@ func (s *site) user(t *testing.T, login string) string {
 	return op.User.ID
 }
 
-func TestGroups_LiveAndDie(t *testing.T) {
+func TestGroups_Lifecycle(t *testing.T) {
 	s := open(t)
 	id := s.group(t, "Ops.Team")
 	op := must(s.groups.Update(s.ctx, &orgv1.UpdateGroupRequest{GroupId: id, Description: "on call", UpdateMask: mask("description")}))(t)
@@ -110,7 +110,7 @@ func TestGroups_HaveBindingsOfTheirOwn(t *testing.T) {
 	}
 }
 
-func TestGroups_OfOtherDirectoriesAreNotThere(t *testing.T) {
+func TestGroups_OfOtherDirectoriesAreUnimplemented(t *testing.T) {
 	s := open(t)
 	_, err := s.groups.CreateExternal(s.ctx, nil)
 	refused(t, err, "Unimplemented")

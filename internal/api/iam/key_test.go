@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-func TestKeys_LiveAndDie(t *testing.T) {
+func TestKeys_Lifecycle(t *testing.T) {
 	s := open(t)
 	id, _ := s.account(t, "robot")
 	made := must(s.keys.Create(s.ctx, &iamv1.CreateKeyRequest{ServiceAccountId: id, Description: "first"}))(t)

@@ -188,7 +188,7 @@ func outcomeOf(op *core.Operation) outcome {
 
 // bindingAnswers has the form of the operations that change access bindings, by kind of resource.
 var bindingAnswers = func() map[string]bindingsAnswer {
-	answers := map[string]bindingsAnswer{core.OrganizationKind: withNothing}
+	answers := map[string]bindingsAnswer{core.OrganizationKind: withEmpty}
 	for _, k := range guardedKinds {
 		answers[k.kind] = k.answer
 	}

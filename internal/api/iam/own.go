@@ -57,8 +57,8 @@ func (d *door) adminService() Mounted {
 // own implements pemba.iam.v1.AdminService.
 type own struct{ iam *core.Service }
 
-// made returns the reply to a change, which fill makes of the operation.
-func made[A proto.Message](op *core.Operation, err error, fill func(op *core.Operation) A) (A, error) {
+// responseOf returns the reply to a change, which fill makes of the operation.
+func responseOf[A proto.Message](op *core.Operation, err error, fill func(op *core.Operation) A) (A, error) {
 	if err != nil {
 		var none A
 		return none, err
@@ -122,8 +122,8 @@ func list[A, B any](from []A, one func(A) B) []B {
 	return to
 }
 
-// stamp translates Unix nanoseconds; 0 = none.
-func stamp(ns int64) *timestamppb.Timestamp {
+// timestampOrNil translates Unix nanoseconds; 0 = none.
+func timestampOrNil(ns int64) *timestamppb.Timestamp {
 	if ns == 0 {
 		return nil
 	}

@@ -43,7 +43,7 @@ func TestAdmin_AnswersNobodyWithoutAToken(t *testing.T) {
 	refused(t, err, "Unauthenticated INVALID_TOKEN")
 }
 
-func TestAdmin_UserComesAndGoes(t *testing.T) {
+func TestAdmin_AddsAndRemovesAUser(t *testing.T) {
 	s := openOwn(t)
 	added := must(s.admin.AddUser(s.ctx, &pb.AddUserRequest{OrganizationId: s.OrganizationID, Login: "ann", Email: "ann@example.com"}))(t)
 	u := added.GetUser()
@@ -66,30 +66,30 @@ func TestAdmin_UserComesAndGoes(t *testing.T) {
 	}
 }
 
-func TestAdmin_CustomRoleLives(t *testing.T) {
+func TestAdmin_CustomRoleLifecycle(t *testing.T) {
 	s := openOwn(t)
-	made := must(s.admin.CreateRole(s.ctx, &pb.CreateRoleRequest{OrganizationId: s.OrganizationID, Name: "reader", Permissions: []string{"compute.instances.get"}}))(t).GetRole()
-	must(s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{RoleId: made.GetId(), Fields: []string{"permissions"}, Permissions: []string{"compute.instances.list"}}))(t)
-	got := must(s.admin.GetRole(s.ctx, &pb.GetRoleRequest{RoleId: made.GetId()}))(t).GetRole()
+	responseOf := must(s.admin.CreateRole(s.ctx, &pb.CreateRoleRequest{OrganizationId: s.OrganizationID, Name: "reader", Permissions: []string{"compute.instances.get"}}))(t).GetRole()
+	must(s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{RoleId: responseOf.GetId(), Fields: []string{"permissions"}, Permissions: []string{"compute.instances.list"}}))(t)
+	got := must(s.admin.GetRole(s.ctx, &pb.GetRoleRequest{RoleId: responseOf.GetId()}))(t).GetRole()
 	if got.GetName() != "reader" || !slices.Equal(got.GetPermissions(), []string{"compute.instances.list"}) {
 		t.Error(got)
 	}
-	_, err := s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{RoleId: made.GetId(), Fields: []string{"owner"}})
+	_, err := s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{RoleId: responseOf.GetId(), Fields: []string{"owner"}})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
-	_, err = s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{RoleId: made.GetId(), Permissions: got.GetPermissions()})
+	_, err = s.admin.UpdateRole(s.ctx, &pb.UpdateRoleRequest{RoleId: responseOf.GetId(), Permissions: got.GetPermissions()})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 	_, err = s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{OrganizationId: s.OrganizationID, Shipped: true})
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 	listed := must(s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{OrganizationId: s.OrganizationID}))(t).GetRoles()
-	if len(listed) != 1 || listed[0].GetId() != made.GetId() || listed[0].GetPermissions() != nil {
+	if len(listed) != 1 || listed[0].GetId() != responseOf.GetId() || listed[0].GetPermissions() != nil {
 		t.Error(listed)
 	}
 	shipped := must(s.admin.ListRoles(s.ctx, &pb.ListRolesRequest{Shipped: true, PageSize: 1000}))(t).GetRoles()
 	if len(shipped) < 600 {
 		t.Errorf("%d roles", len(shipped))
 	}
-	must(s.admin.DeleteRole(s.ctx, &pb.DeleteRoleRequest{RoleId: made.GetId()}))(t)
-	_, err = s.admin.GetRole(s.ctx, &pb.GetRoleRequest{RoleId: made.GetId()})
+	must(s.admin.DeleteRole(s.ctx, &pb.DeleteRoleRequest{RoleId: responseOf.GetId()}))(t)
+	_, err = s.admin.GetRole(s.ctx, &pb.GetRoleRequest{RoleId: responseOf.GetId()})
 	if status.Code(err) != codes.NotFound {
 		t.Error(err)
 	}
@@ -235,7 +235,7 @@ func TestAdmin_CatalogueComesBackAsItWas(t *testing.T) {
 	}
 }
 
-func TestAdmin_TellsWhyWhoAndWhat(t *testing.T) {
+func TestAdmin_ReportsWhyWhoAndWhat(t *testing.T) {
 	s := openOwn(t)
 	id, as := s.account(t, "reader")
 	s.grant(t, "viewer", "serviceAccount", id)

@@ -54,7 +54,7 @@ func (o own) setAccessBindings(ctx context.Context, call *core.Call, r *pb.SetAc
 		return nil, err
 	}
 	op, err := o.iam.SetBindings(ctx, call, on, list(r.GetAccessBindings(), ownBinding))
-	return made(op, err, func(op *core.Operation) *pb.SetAccessBindingsResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.SetAccessBindingsResponse {
 		return &pb.SetAccessBindingsResponse{EffectiveDeltas: list(op.Deltas, pbDelta), OperationId: op.ID}
 	})
 }
@@ -69,7 +69,7 @@ func (o own) updateAccessBindings(ctx context.Context, call *core.Call, r *pb.Up
 		return nil, err
 	}
 	op, err := o.iam.UpdateBindings(ctx, call, on, deltas)
-	return made(op, err, func(op *core.Operation) *pb.UpdateAccessBindingsResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.UpdateAccessBindingsResponse {
 		return &pb.UpdateAccessBindingsResponse{EffectiveDeltas: list(op.Deltas, pbDelta), OperationId: op.ID}
 	})
 }

@@ -34,7 +34,7 @@ func (o own) getCatalogue(ctx context.Context, call *core.Call, _ *pb.GetCatalog
 
 func (o own) setCatalogue(ctx context.Context, call *core.Call, r *pb.SetCatalogueRequest) (*pb.SetCatalogueResponse, error) {
 	op, err := o.iam.SetCatalogue(ctx, call, r.GetSource())
-	return made(op, err, func(op *core.Operation) *pb.SetCatalogueResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.SetCatalogueResponse {
 		return &pb.SetCatalogueResponse{OperationId: op.ID}
 	})
 }

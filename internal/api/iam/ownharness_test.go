@@ -52,12 +52,12 @@ func openOwn(t *testing.T) *ownSite {
 	c := Config{Service: layer, Address: here, Log: discard}
 	s := dialOwn(t, serveOwn(t, engine, append(Vendor(c), Own(c)...)))
 	private, public := sharedKey()
-	made, err := s.setup.Initialize(s.service, &pb.InitializeRequest{PublicKey: public})
+	responseOf, err := s.setup.Initialize(s.service, &pb.InitializeRequest{PublicKey: public})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Initialized = &core.Initialized{OrganizationID: made.GetOrganizationId(), CloudID: made.GetCloudId(), FolderID: made.GetFolderId(),
-		AccountID: made.GetServiceAccountId(), KeyID: made.GetKeyId(), Token: made.GetToken()}
+	s.Initialized = &core.Initialized{OrganizationID: responseOf.GetOrganizationId(), CloudID: responseOf.GetCloudId(), FolderID: responseOf.GetFolderId(),
+		AccountID: responseOf.GetServiceAccountId(), KeyID: responseOf.GetKeyId(), Token: responseOf.GetToken()}
 	s.iam, s.key = layer, keyFile(s.KeyID, s.AccountID, private)
 	s.ctx = s.as(t, s.token(t, s.key))
 	return s

@@ -14,13 +14,13 @@ func (o own) addKey(ctx context.Context, call *core.Call, r *pb.AddKeyRequest) (
 		return nil, err
 	}
 	return &pb.AddKeyResponse{
-		KeyId: k.ID, ServiceAccountId: k.AccountID, CreatedAt: stamp(k.CreatedAt), KeyAlgorithm: fmt.Sprint("RSA_", k.Bits),
+		KeyId: k.ID, ServiceAccountId: k.AccountID, CreatedAt: timestampOrNil(k.CreatedAt), KeyAlgorithm: fmt.Sprint("RSA_", k.Bits),
 	}, nil
 }
 
 func (o own) rotateSigningKey(ctx context.Context, call *core.Call, _ *pb.RotateSigningKeyRequest) (*pb.RotateSigningKeyResponse, error) {
 	op, err := o.iam.RotateSigningKey(ctx, call)
-	return made(op, err, func(op *core.Operation) *pb.RotateSigningKeyResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.RotateSigningKeyResponse {
 		return &pb.RotateSigningKeyResponse{OperationId: op.ID}
 	})
 }

@@ -15,7 +15,7 @@ func (o own) createOrganization(ctx context.Context, call *core.Call, r *pb.Crea
 		OrganizationName: r.GetName(), CloudName: r.GetCloudName(), FolderName: r.GetFolderName(),
 		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(),
 	})
-	return made(op, err, func(op *core.Operation) *pb.CreateOrganizationResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.CreateOrganizationResponse {
 		f := op.Initialized
 		return &pb.CreateOrganizationResponse{
 			OrganizationId: f.OrganizationID, CloudId: f.CloudID, FolderId: f.FolderID, ServiceAccountId: f.AccountID, KeyId: f.KeyID, OperationId: op.ID,
@@ -25,7 +25,7 @@ func (o own) createOrganization(ctx context.Context, call *core.Call, r *pb.Crea
 
 func (o own) deleteOrganization(ctx context.Context, call *core.Call, r *pb.DeleteOrganizationRequest) (*pb.DeleteOrganizationResponse, error) {
 	op, err := o.iam.DeleteOrganization(ctx, call, r.GetOrganizationId(), deletionOf(r.GetDeleteAfter()))
-	return made(op, err, func(op *core.Operation) *pb.DeleteOrganizationResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.DeleteOrganizationResponse {
 		return &pb.DeleteOrganizationResponse{OperationId: op.ID}
 	})
 }

@@ -18,7 +18,7 @@ func (o own) getIdentityProvider(ctx context.Context, call *core.Call, r *pb.Get
 func (o own) setIdentityProvider(ctx context.Context, call *core.Call, r *pb.SetIdentityProviderRequest) (*pb.SetIdentityProviderResponse, error) {
 	p := r.GetIdentityProvider()
 	op, err := o.iam.SetProvider(ctx, call, r.GetFederationId(), core.Provider{Issuer: p.GetIssuer(), ClientIDs: p.GetClientIds(), NameClaim: p.GetNameClaim()})
-	return made(op, err, func(op *core.Operation) *pb.SetIdentityProviderResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.SetIdentityProviderResponse {
 		return &pb.SetIdentityProviderResponse{OperationId: op.ID}
 	})
 }

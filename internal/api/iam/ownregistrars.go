@@ -13,14 +13,14 @@ func ownRegistrar(r *pb.Registrar) core.Registrar {
 
 func (o own) addRegistrar(ctx context.Context, call *core.Call, r *pb.AddRegistrarRequest) (*pb.AddRegistrarResponse, error) {
 	op, err := o.iam.AddRegistrar(ctx, call, ownRegistrar(r.GetRegistrar()))
-	return made(op, err, func(op *core.Operation) *pb.AddRegistrarResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.AddRegistrarResponse {
 		return &pb.AddRegistrarResponse{OperationId: op.ID}
 	})
 }
 
 func (o own) removeRegistrar(ctx context.Context, call *core.Call, r *pb.RemoveRegistrarRequest) (*pb.RemoveRegistrarResponse, error) {
 	op, err := o.iam.RemoveRegistrar(ctx, call, ownRegistrar(r.GetRegistrar()))
-	return made(op, err, func(op *core.Operation) *pb.RemoveRegistrarResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.RemoveRegistrarResponse {
 		return &pb.RemoveRegistrarResponse{OperationId: op.ID}
 	})
 }

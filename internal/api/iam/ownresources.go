@@ -24,7 +24,7 @@ func (o own) registerResource(ctx context.Context, call *core.Call, r *pb.Regist
 		return nil, err
 	}
 	op, err := o.iam.Register(ctx, call, on, parent, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()})
-	return made(op, err, func(op *core.Operation) *pb.RegisterResourceResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.RegisterResourceResponse {
 		return &pb.RegisterResourceResponse{OperationId: op.ID}
 	})
 }
@@ -56,7 +56,7 @@ func (o own) updateResource(ctx context.Context, call *core.Call, r *pb.UpdateRe
 		return nil, err
 	}
 	op, err := o.iam.UpdateResource(ctx, call, on, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()}, fields)
-	return made(op, err, func(op *core.Operation) *pb.UpdateResourceResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.UpdateResourceResponse {
 		return &pb.UpdateResourceResponse{OperationId: op.ID}
 	})
 }
@@ -67,7 +67,7 @@ func (o own) unregisterResource(ctx context.Context, call *core.Call, r *pb.Unre
 		return nil, err
 	}
 	op, err := o.iam.Unregister(ctx, call, on)
-	return made(op, err, func(op *core.Operation) *pb.UnregisterResourceResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.UnregisterResourceResponse {
 		return &pb.UnregisterResourceResponse{OperationId: op.ID}
 	})
 }

@@ -10,7 +10,7 @@ import (
 func pbRole(r *core.Role) *pb.Role {
 	return &pb.Role{
 		Id: r.ID, Description: r.Description, Permissions: r.Permissions, IncludedRoleIds: r.Includes, Kinds: r.Kinds,
-		OrganizationId: r.OrganizationID, Name: r.Name, CreatedAt: stamp(r.CreatedAt),
+		OrganizationId: r.OrganizationID, Name: r.Name, CreatedAt: timestampOrNil(r.CreatedAt),
 	}
 }
 
@@ -23,7 +23,7 @@ func listedRole(r *core.Role) *pb.Role {
 
 func (o own) createRole(ctx context.Context, call *core.Call, r *pb.CreateRoleRequest) (*pb.CreateRoleResponse, error) {
 	op, err := o.iam.CreateRole(ctx, call, r.GetOrganizationId(), r.GetName(), r.GetDescription(), r.GetPermissions())
-	return made(op, err, func(op *core.Operation) *pb.CreateRoleResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.CreateRoleResponse {
 		return &pb.CreateRoleResponse{Role: pbRole(op.Role), OperationId: op.ID}
 	})
 }
@@ -43,14 +43,14 @@ func (o own) updateRole(ctx context.Context, call *core.Call, r *pb.UpdateRoleRe
 	op, err := o.iam.UpdateRole(ctx, call, core.RoleUpdate{
 		ID: r.GetRoleId(), Name: r.GetName(), Description: r.GetDescription(), Permissions: r.GetPermissions(), Fields: fields,
 	})
-	return made(op, err, func(op *core.Operation) *pb.UpdateRoleResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.UpdateRoleResponse {
 		return &pb.UpdateRoleResponse{Role: pbRole(op.Role), OperationId: op.ID}
 	})
 }
 
 func (o own) deleteRole(ctx context.Context, call *core.Call, r *pb.DeleteRoleRequest) (*pb.DeleteRoleResponse, error) {
 	op, err := o.iam.DeleteRole(ctx, call, r.GetRoleId())
-	return made(op, err, func(op *core.Operation) *pb.DeleteRoleResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.DeleteRoleResponse {
 		return &pb.DeleteRoleResponse{OperationId: op.ID}
 	})
 }

@@ -10,7 +10,7 @@ import (
 
 func pbUser(u *core.User) *pb.User {
 	return &pb.User{
-		Id: u.ID, Type: string(u.Type), CreatedAt: stamp(u.CreatedAt), OrganizationIds: u.Organizations,
+		Id: u.ID, Type: string(u.Type), CreatedAt: timestampOrNil(u.CreatedAt), OrganizationIds: u.Organizations,
 		FederationId: u.FederationID, Login: u.Login, Email: u.Email,
 	}
 }
@@ -20,7 +20,7 @@ func (o own) addUser(ctx context.Context, call *core.Call, r *pb.AddUserRequest)
 		Type:  cmp.Or(core.SubjectType(r.GetType()), core.UserAccount),
 		Login: r.GetLogin(), Email: r.GetEmail(), FederationID: r.GetFederationId(),
 	})
-	return made(op, err, func(op *core.Operation) *pb.AddUserResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.AddUserResponse {
 		return &pb.AddUserResponse{User: pbUser(op.User), OperationId: op.ID}
 	})
 }
@@ -43,7 +43,7 @@ func (o own) listUsers(ctx context.Context, call *core.Call, r *pb.ListUsersRequ
 
 func (o own) removeUser(ctx context.Context, call *core.Call, r *pb.RemoveUserRequest) (*pb.RemoveUserResponse, error) {
 	op, err := o.iam.RemoveUser(ctx, call, r.GetOrganizationId(), r.GetUserId())
-	return made(op, err, func(op *core.Operation) *pb.RemoveUserResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.RemoveUserResponse {
 		return &pb.RemoveUserResponse{OperationId: op.ID}
 	})
 }

@@ -69,7 +69,7 @@ func (o own) setQuotaLimit(ctx context.Context, call *core.Call, r *pb.SetQuotaL
 		return nil, err
 	}
 	op, err := o.iam.SetQuotaLimit(ctx, call, on, r.GetQuotaId(), r.Limit)
-	return made(op, err, func(op *core.Operation) *pb.SetQuotaLimitResponse {
+	return responseOf(op, err, func(op *core.Operation) *pb.SetQuotaLimitResponse {
 		return &pb.SetQuotaLimitResponse{OperationId: op.ID}
 	})
 }

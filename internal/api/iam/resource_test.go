@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-func TestClouds_LiveAndDie(t *testing.T) {
+func TestClouds_Lifecycle(t *testing.T) {
 	s := open(t)
 	op := must(s.clouds.Create(s.ctx, &resv1.CreateCloudRequest{OrganizationId: s.OrganizationID, Name: "second", Labels: map[string]string{"a": "b"}}))(t)
 	made := response[*resv1.Cloud](t, op)
@@ -40,7 +40,7 @@ func TestClouds_LiveAndDie(t *testing.T) {
 	refused(t, err, "NotFound RESOURCE_NOT_FOUND")
 }
 
-func TestFolders_LiveAndDie(t *testing.T) {
+func TestFolders_Lifecycle(t *testing.T) {
 	s := open(t)
 	op := must(s.folders.Create(s.ctx, &resv1.CreateFolderRequest{CloudId: s.CloudID, Name: "second"}))(t)
 	made := response[*resv1.Folder](t, op)
@@ -87,7 +87,7 @@ func TestFolders_DeletionWaitsAndCanBeCancelled(t *testing.T) {
 	}
 }
 
-func TestPolicies_AreNotThere(t *testing.T) {
+func TestPolicies_AreUnimplemented(t *testing.T) {
 	s := open(t)
 	_, err := s.folders.BindAccessPolicy(s.ctx, nil)
 	refused(t, err, "Unimplemented")

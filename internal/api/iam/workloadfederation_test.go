@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-func TestWorkloadFederations_LiveAndDie(t *testing.T) {
+func TestWorkloadFederations_Lifecycle(t *testing.T) {
 	s := open(t)
 	federations, credentials := oidcv1.NewFederationServiceClient(s.conn), workloadv1.NewFederatedCredentialServiceClient(s.conn)
 	op := must(federations.Create(s.ctx, &oidcv1.CreateFederationRequest{

@@ -8,7 +8,7 @@ import (
 // Diff returns what next removes ("- ...") and adds ("+ ..."): kinds, permissions, roles, what
 // roles grant, and scopes. Equal catalogues have no differences.
 func (c *Catalogue) Diff(next *Catalogue) []string {
-	was, is := c.facts(), next.facts()
+	was, is := c.lines(), next.lines()
 	var out []string
 	for _, f := range was {
 		if _, kept := slices.BinarySearch(is, f); !kept {
@@ -24,9 +24,9 @@ func (c *Catalogue) Diff(next *Catalogue) []string {
 	return out
 }
 
-// facts returns one sorted line for each kind, permission, role, scope, and permission of a role
+// lines returns one sorted line for each kind, permission, role, scope, and permission of a role
 // or scope.
-func (c *Catalogue) facts() []string {
+func (c *Catalogue) lines() []string {
 	var out []string
 	for _, k := range c.kinds {
 		out = append(out, "kind "+k.ID+" in "+orDash(k.Parents))

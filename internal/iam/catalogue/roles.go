@@ -143,7 +143,7 @@ func (p *parser) inclusionOrder() ([]int, error) {
 			case !known:
 				return row{line: p.line[i]}.errorf("%s includes %.100q, which is not a role", roles[i].ID, id)
 			case state[j] == open:
-				return row{line: p.line[i]}.errorf("%s includes %s, which includes it in turn; take one of the inclusions away", roles[i].ID, id)
+				return row{line: p.line[i]}.errorf("%s includes %s, which includes it in turn; remove one of the inclusions", roles[i].ID, id)
 			case state[j] == fresh:
 				if err := visit(j); err != nil {
 					return err

@@ -157,9 +157,9 @@ func (c *assertionClaims) judge(account string, at time.Time, audiences []string
 	case *c.ExpiresAt <= *c.IssuedAt:
 		return refuse("exp", "The JWT expires before it was issued (fields 'iat' and 'exp')")
 	case *c.ExpiresAt-*c.IssuedAt > unixSeconds(MaxAssertionLife.Seconds()):
-		return refuse("exp", "The JWT holds for more than an hour (fields 'iat' and 'exp')")
+		return refuse("exp", "The JWT is valid for more than an hour (fields 'iat' and 'exp')")
 	case c.NotBefore != nil && *c.NotBefore > skewed:
-		return refuse("nbf", "The JWT does not hold yet (field 'nbf')")
+		return refuse("nbf", "The JWT is not valid yet (field 'nbf')")
 	}
 	return nil
 }

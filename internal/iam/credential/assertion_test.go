@@ -299,7 +299,7 @@ func TestVerifyAssertion_ReturnsTheErrorOfTheLookup(t *testing.T) {
 	refusedFor(t, "nothing", "kid", got, err)
 }
 
-func TestVerifyAssertion_RefusesWhatIsNoJWT(t *testing.T) {
+func TestVerifyAssertion_RefusesAnInvalidJWT(t *testing.T) {
 	f := key1()
 	good := makeJWT(t, f, goodHeader(f), goodPayload(f))
 	parts := strings.Split(good, ".")
@@ -353,7 +353,7 @@ func TestVerifyAssertion_RefusesPayloadsWithoutClaims(t *testing.T) {
 
 // If a member occurs twice, the last one counts and must be the one that is
 // validated.
-func TestVerifyAssertion_JudgesTheClaimThatCounts(t *testing.T) {
+func TestVerifyAssertion_ChecksTheEffectiveClaim(t *testing.T) {
 	f := key1()
 	payload := segmentText(t, goodPayload(f))
 	twice := strings.TrimSuffix(payload, "}") + `,"exp":99999999999}`

@@ -30,7 +30,7 @@ func NewSigningKey(random io.Reader) (*SigningKey, error) {
 	}
 	seed := make([]byte, ed25519.SeedSize)
 	if _, err := io.ReadFull(random, seed); err != nil {
-		return nil, fmt.Errorf("make signing key: %w", err)
+		return nil, fmt.Errorf("generate signing key: %w", err)
 	}
 	return ParseSigningKey(seed)
 }

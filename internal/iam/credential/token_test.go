@@ -80,7 +80,7 @@ func TestVerify_ReturnsWhatWasSigned(t *testing.T) {
 	}
 }
 
-func TestVerify_DoesNotJudgeTime(t *testing.T) {
+func TestVerify_DoesNotCheckTime(t *testing.T) {
 	key := newSigningKey(t)
 	c := someClaims()
 	c.IssuedAt, c.ExpiresAt = 1, 2
@@ -93,7 +93,7 @@ func TestVerify_DoesNotJudgeTime(t *testing.T) {
 	}
 }
 
-func TestVerify_RefusesWhatIsNoToken(t *testing.T) {
+func TestVerify_RefusesAnInvalidToken(t *testing.T) {
 	key := newSigningKey(t)
 	good := key.Sign(someClaims())
 	payload, signature := good[3:len(good)-87], good[len(good)-86:]
@@ -252,7 +252,7 @@ func TestVerify_RefusesRememberedTokensOfAReplacedKey(t *testing.T) {
 	}
 }
 
-func TestVerify_RefusesAKeyThatIsNone(t *testing.T) {
+func TestVerify_RefusesAnInvalidKey(t *testing.T) {
 	key := newSigningKey(t)
 	token := key.Sign(someClaims())
 	for _, public := range []ed25519.PublicKey{nil, key.Public[:31], append(bytes.Clone(key.Public), 0)} {
@@ -304,7 +304,7 @@ func TestParseSigningKey_ReadsWhatMarshalPrivateWrote(t *testing.T) {
 	}
 }
 
-func TestNewSigningKey_TellsWhenRandomEnds(t *testing.T) {
+func TestNewSigningKey_ReportsWhenRandomEnds(t *testing.T) {
 	if k, err := NewSigningKey(bytes.NewReader(make([]byte, 31))); err == nil {
 		t.Error(k)
 	}

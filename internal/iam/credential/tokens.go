@@ -35,10 +35,10 @@ type tokenSet struct {
 
 // A tokenEntry is a valid token. Only asked is mutable.
 type tokenEntry struct {
-	token  string
-	claims Claims
-	public [ed25519.PublicKeySize]byte // the key that verified the signature
-	asked  atomic.Bool                 // used since the last search for a free slot
+	token      string
+	claims     Claims
+	public     [ed25519.PublicKeySize]byte // the key that verified the signature
+	referenced atomic.Bool                 // used since the last search for a free slot
 }
 
 // TokenStats are counters since the start.
@@ -49,11 +49,11 @@ type TokenStats struct {
 
 // NewTokens returns a verifier that caches at most this many tokens, rounded up to a
 // multiple of eight; 0 = 65,536. A token takes about 700 bytes.
-func NewTokens(most int) *Tokens {
-	if most <= 0 {
-		most = defaultTokens
+func NewTokens(capacity int) *Tokens {
+	if capacity <= 0 {
+		capacity = defaultTokens
 	}
-	return &Tokens{seed: maphash.MakeSeed(), sets: make([]tokenSet, (most+tokenWays-1)/tokenWays)}
+	return &Tokens{seed: maphash.MakeSeed(), sets: make([]tokenSet, (capacity+tokenWays-1)/tokenWays)}
 }
 
 // Verify returns the claims of a token if a key that keyOf returns has signed it. It
@@ -126,8 +126,8 @@ func (s *tokenSet) find(tag uint32, token string) *tokenEntry {
 			continue
 		}
 		if e := s.entries[i].Load(); e != nil && e.token == token {
-			if !e.asked.Load() { // written once, so that readers can share the cache line
-				e.asked.Store(true)
+			if !e.referenced.Load() { // written once, so that readers can share the cache line
+				e.referenced.Store(true)
 			}
 			return e
 		}
@@ -145,14 +145,14 @@ func (s *tokenSet) keep(hash uint64, e *tokenEntry) {
 			victim = i
 			break
 		}
-		if victim < 0 && !old.asked.Load() {
+		if victim < 0 && !old.referenced.Load() {
 			victim = i
 		}
 	}
 	if victim < 0 {
 		victim = int(hash % tokenWays)
 		for i := range s.entries {
-			s.entries[i].Load().asked.Store(false)
+			s.entries[i].Load().referenced.Store(false)
 		}
 	}
 	s.entries[victim].Store(e)

@@ -9,7 +9,7 @@ import (
 )
 
 // resolve finds the subject that a declaration of a node mentions.
-func (p *planner) resolve(ctx context.Context, at *Node, m Mention) (Subject, bool) {
+func (p *planner) resolve(ctx context.Context, at *Node, m Reference) (Subject, bool) {
 	typ, name, _ := strings.Cut(m.Text, ":")
 	who := Subject{Type: typ}
 	organization := at.above(Organization)
@@ -34,7 +34,7 @@ func (p *planner) resolve(ctx context.Context, at *Node, m Mention) (Subject, bo
 	case systemType:
 		return p.resolveGroup(ctx, organization, m)
 	default:
-		p.wrong(m.Place, "%q: expected userAccount:LOGIN, federatedUser:FEDERATION/NAME, serviceAccount:NAME, group:NAME or system:allUsers", m.Text)
+		p.errorAt(m.Position, "%q: expected userAccount:LOGIN, federatedUser:FEDERATION/NAME, serviceAccount:NAME, group:NAME or system:allUsers", m.Text)
 		return who, false
 	}
 	if who.Node == nil {
@@ -42,15 +42,15 @@ func (p *planner) resolve(ctx context.Context, at *Node, m Mention) (Subject, bo
 		if typ == "serviceAccount" && !two {
 			hint = "; write serviceAccount:CLOUD/NAME if it is in another cloud"
 		}
-		p.wrong(m.Place, "there is no %s in %s; correct the name or declare it%s", m.Text, organization, hint)
+		p.errorAt(m.Position, "there is no %s in %s; correct the name or declare it%s", m.Text, organization, hint)
 		return who, false
 	}
-	p.mentioned[who.Node] = m.Place
+	p.referenced[who.Node] = m.Position
 	return who, true
 }
 
 // resolveGroup finds a system group.
-func (p *planner) resolveGroup(ctx context.Context, organization *Node, m Mention) (Subject, bool) {
+func (p *planner) resolveGroup(ctx context.Context, organization *Node, m Reference) (Subject, bool) {
 	who := Subject{Type: systemType}
 	part := strings.Split(m.Text, ":") // system:group:KIND:NAME:users
 	switch {
@@ -63,22 +63,22 @@ func (p *planner) resolveGroup(ctx context.Context, organization *Node, m Mentio
 		who.Node = p.find(ctx, organization, Federation, part[3])
 	}
 	if who.Node == nil {
-		p.wrong(m.Place, "unknown system group %q; use system:allUsers, system:allAuthenticatedUsers, system:group:organization:%s:users or system:group:federation:NAME:users", m.Text, organization.Name)
+		p.errorAt(m.Position, "unknown system group %q; use system:allUsers, system:allAuthenticatedUsers, system:group:organization:%s:users or system:group:federation:NAME:users", m.Text, organization.Name)
 	}
 	return who, who.Node != nil
 }
 
 // role finds a role that a declaration of a node mentions.
-func (p *planner) role(ctx context.Context, at *Node, m Mention) (GrantedRole, bool) {
+func (p *planner) role(ctx context.Context, at *Node, m Reference) (GrantedRole, bool) {
 	if r, ok := p.Catalogue.Role(m.Text); ok {
 		if at.Kind.Resource != "" && r.Kinds != nil && !slices.Contains(r.Kinds, at.Kind.Resource) {
-			p.wrong(m.Place, "role %s cannot be granted on %s, only on %s", r.ID, at, strings.Join(r.Kinds, ", "))
+			p.errorAt(m.Position, "role %s cannot be granted on %s, only on %s", r.ID, at, strings.Join(r.Kinds, ", "))
 		}
 		return GrantedRole{ID: r.ID}, true
 	}
 	n := p.find(ctx, at.above(Organization), Role, m.Text)
 	if n == nil {
-		p.wrong(m.Place, "unknown role %q; \"pemba iam role list\" shows the predefined roles", m.Text)
+		p.errorAt(m.Position, "unknown role %q; \"pemba iam role list\" shows the predefined roles", m.Text)
 	}
 	return GrantedRole{Node: n}, n != nil
 }
@@ -108,7 +108,7 @@ func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
 			continue
 		}
 		if who.Type == systemType && p.isOwner(role) {
-			p.wrong(b.Subject.Place, "only users, service accounts and groups can be owners")
+			p.errorAt(b.Subject.Position, "only users, service accounts and groups can be owners")
 		}
 		g := Grant{role, who}
 		if !is[g.key()] && !want[g.key()] {

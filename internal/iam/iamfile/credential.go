@@ -50,11 +50,11 @@ func (t *tree) credentials(ctx context.Context, account *Node) []*Credential {
 }
 
 // resolveCredential finds the federation of a credential that a file lists.
-func (p *planner) resolveCredential(ctx context.Context, account *Node, m Mention) *Credential {
+func (p *planner) resolveCredential(ctx context.Context, account *Node, m Reference) *Credential {
 	name, workload, ok := strings.Cut(m.Text, " ")
 	path := strings.Split(name, "/")
 	if !ok || len(path) > 3 {
-		p.wrong(m.Place, "%q: expected FEDERATION SUBJECT, for example github repo:acme/shop:ref:refs/heads/main", m.Text)
+		p.errorAt(m.Position, "%q: expected FEDERATION SUBJECT, for example github repo:acme/shop:ref:refs/heads/main", m.Text)
 		return nil
 	}
 	in := account.Parent
@@ -71,10 +71,10 @@ func (p *planner) resolveCredential(ctx context.Context, account *Node, m Mentio
 		f = p.find(ctx, in, WorkloadFederation, path[len(path)-1])
 	}
 	if f == nil {
-		p.wrong(m.Place, "there is no workload identity federation %s; declare it, or write FOLDER/NAME or CLOUD/FOLDER/NAME if it is elsewhere", name)
+		p.errorAt(m.Position, "there is no workload identity federation %s; declare it, or write FOLDER/NAME or CLOUD/FOLDER/NAME if it is elsewhere", name)
 		return nil
 	}
-	p.mentioned[f] = m.Place
+	p.referenced[f] = m.Position
 	return &Credential{Federation: f, Workload: workload}
 }
 

@@ -5,42 +5,42 @@ import (
 	"fmt"
 )
 
-// Place is a line of a file.
-type Place struct {
+// Position is a line of a file.
+type Position struct {
 	File string
 	Line int
 }
 
-func (p Place) String() string { return fmt.Sprintf("%s:%d", p.File, p.Line) }
+func (p Position) String() string { return fmt.Sprintf("%s:%d", p.File, p.Line) }
 
-func (p Place) compare(q Place) int { return cmp.Or(cmp.Compare(p.File, q.File), p.Line-q.Line) }
+func (p Position) compare(q Position) int { return cmp.Or(cmp.Compare(p.File, q.File), p.Line-q.Line) }
 
-// Mistake is something in a file that is wrong.
-type Mistake struct {
-	Place
+// Error is something in a file that is wrong.
+type Error struct {
+	Position
 	Text string
 }
 
-func (m Mistake) Error() string { return m.Place.String() + ": " + m.Text }
+func (m Error) Error() string { return m.Position.String() + ": " + m.Text }
 
 // Declaration is what a file says about one thing.
 type Declaration struct {
 	Kind *Kind
-	Place
+	Position
 	Path   []string // names of its parents from the organization on, then its own; just its own below another declaration
 	Fields Fields   // those that the file has
 	Below  map[*Kind][]*Declaration
 
 	// Members of a group; nil = the file does not list them.
-	Members []Mention
+	Members []Reference
 
 	// Credentials of a service account, "FEDERATION SUBJECT"; nil = the file does not list them.
-	Credentials []Mention
+	Credentials []Reference
 
 	Bindings []Binding
 
 	// Other access bindings of these roles are revoked, or those of all roles.
-	Authoritative    []Mention
+	Authoritative    []Reference
 	AllAuthoritative bool
 }
 
@@ -50,14 +50,14 @@ func (d *Declaration) Name() string { return d.Path[len(d.Path)-1] }
 // Fields are fields by name. See Field for their types.
 type Fields map[string]any
 
-// Mention is a name and where it is.
-type Mention struct {
+// Reference is a name and where it is.
+type Reference struct {
 	Text string
-	Place
+	Position
 }
 
 // Binding grants a role, written as its ID or as the name of a custom role.
 type Binding struct {
-	Role    Mention
-	Subject Mention // TYPE:NAME
+	Role    Reference
+	Subject Reference // TYPE:NAME
 }

@@ -80,7 +80,7 @@ func (w *writer) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.Node
 	for _, n := range sorted(nodes) {
 		if _, ok := w.catalogue.Role(n.Name); ok && k == Role {
 			w.skip("%s: a predefined role has the same name", n)
-		} else if n.Going {
+		} else if n.Deleting {
 			w.skip("%s: it will be deleted", n)
 		} else {
 			out.Content = append(out.Content, scalar(n.Name), w.node(ctx, n))
@@ -129,7 +129,7 @@ func (w *writer) node(ctx context.Context, n *Node) *yaml.Node {
 // isKnown reports whether a file can name a subject.
 func (w *writer) isKnown(who Subject) bool {
 	for n := who.Node; n != nil; n = n.Parent {
-		if n.Going {
+		if n.Deleting {
 			return false
 		}
 	}

@@ -15,8 +15,8 @@ type Node struct {
 	Now    Fields       // its fields on the server; those that are not set may be missing
 	Want   *Declaration // nil = no file declares it
 
-	// Going says that its deletion is scheduled.
-	Going bool
+	// Deleting says that its deletion is scheduled.
+	Deleting bool
 
 	below map[*Kind][]*Node          // read from the server, and those that are only declared
 	read  map[*Kind]bool             // whether the server's nodes are in below

@@ -21,32 +21,32 @@ import (
 const maxFile = 16 << 20
 
 // Parse reads a file and returns its declarations, or everything that is wrong with it.
-func Parse(name string, data []byte) ([]*Declaration, []Mistake) {
+func Parse(name string, data []byte) ([]*Declaration, []Error) {
 	p := parser{file: name}
 	if len(data) > maxFile {
-		p.wrong(1, "the file has %d bytes, the limit is %d; divide it", len(data), maxFile)
-		return nil, p.mistakes
+		p.errorAt(1, "the file has %d bytes, the limit is %d; divide it", len(data), maxFile)
+		return nil, p.errs
 	}
 	var all []*Declaration
 	for documents := yaml.NewDecoder(bytes.NewReader(data)); ; {
 		var root yaml.Node
 		if err := documents.Decode(&root); errors.Is(err, io.EOF) {
-			return all, p.mistakes
+			return all, p.errs
 		} else if err != nil {
 			p.notYAML(err)
-			return nil, p.mistakes
+			return nil, p.errs
 		}
 		all = append(all, p.document(root.Content[0])...)
 	}
 }
 
 type parser struct {
-	file     string
-	mistakes []Mistake
+	file string
+	errs []Error
 }
 
-func (p *parser) wrong(line int, format string, args ...any) {
-	p.mistakes = append(p.mistakes, Mistake{Place{p.file, line}, fmt.Sprintf(format, args...)})
+func (p *parser) errorAt(line int, format string, args ...any) {
+	p.errs = append(p.errs, Error{Position{p.file, line}, fmt.Sprintf(format, args...)})
 }
 
 var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
@@ -59,7 +59,7 @@ func (p *parser) notYAML(err error) {
 			line = n
 		}
 	}
-	p.wrong(line, "not YAML: %s", text)
+	p.errorAt(line, "not YAML: %s", text)
 }
 
 func (p *parser) document(n *yaml.Node) []*Declaration {
@@ -67,7 +67,7 @@ func (p *parser) document(n *yaml.Node) []*Declaration {
 	p.keys(n, func(key, value *yaml.Node) {
 		at := slices.IndexFunc(levels, func(k *Kind) bool { return k.Section == key.Value })
 		if at < 0 {
-			p.wrong(key.Line, "unknown field %q; a file begins with organizations, clouds or folders", key.Value)
+			p.errorAt(key.Line, "unknown field %q; a file begins with organizations, clouds or folders", key.Value)
 			return
 		}
 		all = append(all, p.section(levels[at], at+1, value)...)
@@ -81,14 +81,14 @@ func (p *parser) keys(n *yaml.Node, visit func(key, value *yaml.Node)) {
 		return
 	}
 	if n.Kind != yaml.MappingNode {
-		p.wrong(n.Line, "expected names or fields here, each followed by a colon%s", noAlias(n))
+		p.errorAt(n.Line, "expected names or fields here, each followed by a colon%s", noAlias(n))
 		return
 	}
 	seen := map[string]int{}
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		key := n.Content[i]
 		if first, ok := seen[key.Value]; ok {
-			p.wrong(key.Line, "duplicate name %q; the first is in line %d", key.Value, first)
+			p.errorAt(key.Line, "duplicate name %q; the first is in line %d", key.Value, first)
 			continue
 		}
 		seen[key.Value] = key.Line
@@ -109,15 +109,15 @@ func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
 	if k.IsList {
 		for _, m := range p.list(n) {
 			if p.name(k, m.Text, m.Line) {
-				all = append(all, &Declaration{Kind: k, Place: m.Place, Path: []string{m.Text}})
+				all = append(all, &Declaration{Kind: k, Position: m.Position, Path: []string{m.Text}})
 			}
 		}
 		return all
 	}
 	p.keys(n, func(key, value *yaml.Node) {
-		d := &Declaration{Kind: k, Place: Place{p.file, key.Line}, Path: strings.Split(key.Value, "/"), Fields: Fields{}, Below: map[*Kind][]*Declaration{}}
+		d := &Declaration{Kind: k, Position: Position{p.file, key.Line}, Path: strings.Split(key.Value, "/"), Fields: Fields{}, Below: map[*Kind][]*Declaration{}}
 		if len(d.Path) != parts {
-			p.wrong(key.Line, "%q: write the name of the %s here as %s", key.Value, k.Noun, []string{"NAME", "ORGANIZATION/NAME", "ORGANIZATION/CLOUD/NAME"}[parts-1])
+			p.errorAt(key.Line, "%q: write the name of the %s here as %s", key.Value, k.Noun, []string{"NAME", "ORGANIZATION/NAME", "ORGANIZATION/CLOUD/NAME"}[parts-1])
 			return
 		}
 		for i, name := range d.Path {
@@ -143,7 +143,7 @@ func (p *parser) name(k *Kind, name string, line int) bool {
 	}
 	err := iam.CheckName(kind, name)
 	if err != nil {
-		p.wrong(line, "%s %q: %v", k.Noun, name, err)
+		p.errorAt(line, "%s %q: %v", k.Noun, name, err)
 	}
 	return err == nil
 }
@@ -151,7 +151,7 @@ func (p *parser) name(k *Kind, name string, line int) bool {
 // field reads one field of a declaration.
 func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 	if value.Tag == "!!null" && slices.Contains(d.Kind.fieldNames(), key.Value) { // often a variable of a template that was not set
-		p.wrong(key.Line, `%s has no value; give one, write "", [] or {} to empty it, or delete the line to leave it as it is`, key.Value)
+		p.errorAt(key.Line, `%s has no value; give one, write "", [] or {} to empty it, or delete the line to leave it as it is`, key.Value)
 		return
 	}
 	if f, ok := d.Kind.field(key.Value); ok {
@@ -172,7 +172,7 @@ func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 	case key.Value == "bindings" && d.Kind.Binds:
 		p.keys(value, func(role, subjects *yaml.Node) {
 			for _, m := range p.list(subjects) {
-				d.Bindings = append(d.Bindings, Binding{Mention{role.Value, Place{p.file, role.Line}}, m})
+				d.Bindings = append(d.Bindings, Binding{Reference{role.Value, Position{p.file, role.Line}}, m})
 			}
 		})
 	case key.Value == "authoritative_roles" && d.Kind.Binds:
@@ -180,7 +180,7 @@ func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 			d.Authoritative = p.list(value)
 		}
 	default:
-		p.wrong(key.Line, "unknown field %q; use %s", key.Value, strings.Join(d.Kind.fieldNames(), ", "))
+		p.errorAt(key.Line, "unknown field %q; use %s", key.Value, strings.Join(d.Kind.fieldNames(), ", "))
 	}
 }
 
@@ -214,7 +214,7 @@ func (p *parser) value(d *Declaration, f Field, n *yaml.Node) {
 	case bool:
 		on, err := strconv.ParseBool(n.Value)
 		if err != nil {
-			p.wrong(n.Line, "%s: expected true or false", f.Name)
+			p.errorAt(n.Line, "%s: expected true or false", f.Name)
 		}
 		d.Fields[f.Name] = on
 	case []string:
@@ -232,7 +232,7 @@ func (p *parser) value(d *Declaration, f Field, n *yaml.Node) {
 
 func (p *parser) text(n *yaml.Node) (text string, ok bool) {
 	if n.Kind != yaml.ScalarNode {
-		p.wrong(n.Line, "expected text here%s", noAlias(n))
+		p.errorAt(n.Line, "expected text here%s", noAlias(n))
 		return "", false
 	}
 	if n.Tag == "!!null" {
@@ -242,13 +242,13 @@ func (p *parser) text(n *yaml.Node) (text string, ok bool) {
 }
 
 // list reads a list of texts. It reports duplicates.
-func (p *parser) list(n *yaml.Node) []Mention {
-	out := []Mention{} // not nil: an empty list is one, too
+func (p *parser) list(n *yaml.Node) []Reference {
+	out := []Reference{} // not nil: an empty list is one, too
 	if n.Tag == "!!null" {
 		return out
 	}
 	if n.Kind != yaml.SequenceNode {
-		p.wrong(n.Line, "expected a list here, for example [a, b]%s", noAlias(n))
+		p.errorAt(n.Line, "expected a list here, for example [a, b]%s", noAlias(n))
 		return out
 	}
 	seen := map[string]bool{}
@@ -257,11 +257,11 @@ func (p *parser) list(n *yaml.Node) []Mention {
 		switch {
 		case !ok:
 		case text == "":
-			p.wrong(item.Line, "an item of the list is empty")
+			p.errorAt(item.Line, "an item of the list is empty")
 		case seen[text]:
-			p.wrong(item.Line, "duplicate %q", text)
+			p.errorAt(item.Line, "duplicate %q", text)
 		default:
-			out = append(out, Mention{text, Place{p.file, item.Line}})
+			out = append(out, Reference{text, Position{p.file, item.Line}})
 		}
 		seen[text] = true
 	}
@@ -273,7 +273,7 @@ func (p *parser) about(d *Declaration) {
 	text, _ := d.Fields["description"].(string)
 	labels, _ := d.Fields["labels"].(map[string]string)
 	if err := iam.CheckAbout(text, labels); err != nil {
-		p.wrong(d.Line, "%s %s: %v", d.Kind.Noun, d.Name(), err)
+		p.errorAt(d.Line, "%s %s: %v", d.Kind.Noun, d.Name(), err)
 	}
 	limits, _ := d.Fields["quotas"].(map[string]string)
 	for _, id := range sortedKeys(limits) {
@@ -281,17 +281,17 @@ func (p *parser) about(d *Declaration) {
 		if n, err := strconv.ParseInt(limits[id], 10, 64); err == nil {
 			limit = &n
 		} else if limits[id] != NoLimit {
-			p.wrong(d.Line, "%s %s: quota %s: expected a number or %s, not %q", d.Kind.Noun, d.Name(), id, NoLimit, limits[id])
+			p.errorAt(d.Line, "%s %s: quota %s: expected a number or %s, not %q", d.Kind.Noun, d.Name(), id, NoLimit, limits[id])
 		}
 		if err := iam.CheckQuota(d.Kind.Resource, id, limit); err != nil {
-			p.wrong(d.Line, "%s %s: quota %s: %v", d.Kind.Noun, d.Name(), id, err)
+			p.errorAt(d.Line, "%s %s: quota %s: %v", d.Kind.Noun, d.Name(), id, err)
 		}
 	}
 	if at, given := d.Fields["expires_at"].(string); at == "never" {
 		d.Fields["expires_at"] = ""
 	} else if given {
 		if t, err := time.Parse(time.RFC3339, at); err != nil {
-			p.wrong(d.Line, "%s %s: expires_at %q: expected never or a time, for example 2030-01-31T00:00:00Z", d.Kind.Noun, d.Name(), at)
+			p.errorAt(d.Line, "%s %s: expires_at %q: expected never or a time, for example 2030-01-31T00:00:00Z", d.Kind.Noun, d.Name(), at)
 		} else {
 			d.Fields["expires_at"] = t.UTC().Format(time.RFC3339)
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestParse_NamesEveryMistakeWithItsLine(t *testing.T) {
+func TestParse_NamesEveryErrorWithItsLine(t *testing.T) {
 	for _, c := range []struct{ name, file, want string }{
 		{"no YAML", "organizations: [", "f:1: not YAML: did not find expected node content"},
 		{"unknown section", "accounts: {}", `f:1: unknown field "accounts"; a file begins with organizations, clouds or folders`},
@@ -40,8 +40,8 @@ func TestParse_NamesEveryMistakeWithItsLine(t *testing.T) {
 		{"empty sections", "organizations:\n  acme:\n    clouds: {}\n    users: []", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, mistakes := Parse("f", []byte(c.file))
-			if diff := cmp.Diff(c.want, Mistakes(mistakes).Error()); diff != "" {
+			_, errs := Parse("f", []byte(c.file))
+			if diff := cmp.Diff(c.want, Errors(errs).Error()); diff != "" {
 				t.Error(diff)
 			}
 		})
@@ -63,9 +63,9 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte("organizations:\n  acme:\n    users: [ann]\n    bindings: {viewer: [userAccount:ann]}\nfolders: {a/b/c: {service_accounts: {ci: }}}"))
 	f.Add([]byte("a: &a [*a]"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		found, mistakes := Parse("f", data)
+		found, errs := Parse("f", data)
 		for _, d := range found {
-			if len(mistakes) == 0 && (d.Kind == nil || d.Name() == "" || d.Line < 1) {
+			if len(errs) == 0 && (d.Kind == nil || d.Name() == "" || d.Line < 1) {
 				t.Errorf("%+v", d)
 			}
 		}

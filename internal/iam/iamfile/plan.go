@@ -30,10 +30,10 @@ type Plan struct {
 	Unlisted int
 }
 
-// Mistakes are all mistakes in files.
-type Mistakes []Mistake
+// Errors are all mistakes in files.
+type Errors []Error
 
-func (m Mistakes) Error() string {
+func (m Errors) Error() string {
 	var lines []string
 	for _, one := range m {
 		lines = append(lines, one.Error())
@@ -46,18 +46,18 @@ type planner struct {
 	*tree
 	Options
 	Plan
-	mistakes  Mistakes
-	declared  []*Node         // parents before what they contain
-	mentioned map[*Node]Place // by an access binding or as a member
-	owners    map[*Node]map[string]bool
-	granted   map[*Node]bool // custom roles, nil = not known yet
+	errs       Errors
+	declared   []*Node            // parents before what they contain
+	referenced map[*Node]Position // by an access binding or as a member
+	owners     map[*Node]map[string]bool
+	granted    map[*Node]bool // custom roles, nil = not known yet
 }
 
 // NewPlan compares declarations with the data of a server. Its error is of type Mistakes if the
 // files are wrong, and of type MissingPermissions if the caller may not read what they declare
 // or make the changes.
 func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options) (*Plan, error) {
-	p := &planner{tree: newTree(server), Options: o, mentioned: map[*Node]Place{}, owners: map[*Node]map[string]bool{}}
+	p := &planner{tree: newTree(server), Options: o, referenced: map[*Node]Position{}, owners: map[*Node]map[string]bool{}}
 	slices.SortStableFunc(files, func(a, b *Declaration) int { return cmp.Compare(len(a.Path), len(b.Path)) })
 	for _, d := range files {
 		if parent := p.parentOf(ctx, d); parent != nil {
@@ -84,9 +84,9 @@ func (p *planner) problem(ctx context.Context) error {
 	if p.err != nil {
 		return p.err
 	}
-	if len(p.denied) == 0 && len(p.mistakes) > 0 {
-		slices.SortStableFunc(p.mistakes, func(a, b Mistake) int { return a.Place.compare(b.Place) })
-		return p.mistakes
+	if len(p.denied) == 0 && len(p.errs) > 0 {
+		slices.SortStableFunc(p.errs, func(a, b Error) int { return a.Position.compare(b.Position) })
+		return p.errs
 	}
 	missing := p.denied
 	if !p.DryRun {
@@ -102,8 +102,8 @@ func (p *planner) problem(ctx context.Context) error {
 	return nil
 }
 
-func (p *planner) wrong(at Place, format string, args ...any) {
-	p.mistakes = append(p.mistakes, Mistake{at, fmt.Sprintf(format, args...)})
+func (p *planner) errorAt(at Position, format string, args ...any) {
+	p.errs = append(p.errs, Error{at, fmt.Sprintf(format, args...)})
 }
 
 // parentOf finds the parent of something that a file declares by its path.
@@ -112,7 +112,7 @@ func (p *planner) parentOf(ctx context.Context, d *Declaration) *Node {
 	for i, name := range d.Path[:len(d.Path)-1] {
 		in := n
 		if n = p.find(ctx, in, levels[i], name); n == nil {
-			p.wrong(d.Place, "there is no %s %s that you may view; correct the name or declare it", levels[i].Noun, strings.Join(d.Path[:i+1], "/"))
+			p.errorAt(d.Position, "there is no %s %s that you may view; correct the name or declare it", levels[i].Noun, strings.Join(d.Path[:i+1], "/"))
 			return nil
 		}
 	}
@@ -125,17 +125,17 @@ func (p *planner) declare(ctx context.Context, in *Node, d *Declaration) {
 	switch {
 	case n == nil && d.Kind == Organization:
 		if p.err == nil {
-			p.wrong(d.Place, "there is no organization %s that you may view; an operator can create it: pemba iam organization create %s --key-file FILE", d.Name(), d.Name())
+			p.errorAt(d.Position, "there is no organization %s that you may view; an operator can create it: pemba iam organization create %s --key-file FILE", d.Name(), d.Name())
 		}
 		return
 	case n == nil:
 		n = &Node{Kind: d.Kind, Name: d.Name()}
 		in.add(n)
 	case n.Want != nil:
-		p.wrong(d.Place, "duplicate %s; it is already declared in %s", n, n.Want.Place)
+		p.errorAt(d.Position, "duplicate %s; it is already declared in %s", n, n.Want.Position)
 		return
-	case n.Going:
-		p.wrong(d.Place, "%s will be deleted; cancel that first (pemba iam operation list, pemba iam operation cancel)", n)
+	case n.Deleting:
+		p.errorAt(d.Position, "%s will be deleted; cancel that first (pemba iam operation list, pemba iam operation cancel)", n)
 		return
 	}
 	n.Want = d
@@ -157,7 +157,7 @@ func (p *planner) change(ctx context.Context, n *Node) {
 	if n.ID == "" {
 		for _, f := range n.Kind.Fields {
 			if f.Needed && len(items(n.Want.Fields[f.Name])) == 0 {
-				p.wrong(n.Want.Place, "%s needs the field %s", n, f.Name)
+				p.errorAt(n.Want.Position, "%s needs the field %s", n, f.Name)
 			}
 		}
 		p.Steps = append(p.Steps, &Step{Action: Create, Node: n})
@@ -169,7 +169,7 @@ func (p *planner) change(ctx context.Context, n *Node) {
 		switch {
 		case !set || f.isSame(f.before(n, next), next):
 		case f.Fixed:
-			p.wrong(n.Want.Place, "the %s of %s cannot change from %v to %v; declare it under another name", f.Name, n, n.Now[f.Name], next)
+			p.errorAt(n.Want.Position, "the %s of %s cannot change from %v to %v; declare it under another name", f.Name, n, n.Now[f.Name], next)
 		default:
 			s.Fields = append(s.Fields, f.Name)
 		}
@@ -187,7 +187,7 @@ func (p *planner) checkAccount(ctx context.Context, n *Node) {
 	denied := p.denied // the server knows the other folders in any case
 	for _, f := range p.below(ctx, n.above(Cloud), Folder) {
 		if other := p.find(ctx, f, Account, n.Name); f != n.Parent && other != nil {
-			p.wrong(n.Want.Place, "there is already a %s; the names of service accounts are unique in a cloud", other)
+			p.errorAt(n.Want.Position, "there is already a %s; the names of service accounts are unique in a cloud", other)
 			break
 		}
 	}
@@ -200,11 +200,11 @@ func (p *planner) checkRole(n *Node) {
 		return
 	}
 	if _, ok := p.Catalogue.Role(n.Name); ok {
-		p.wrong(n.Want.Place, "there is a predefined role %s; use another name", n.Name)
+		p.errorAt(n.Want.Position, "there is a predefined role %s; use another name", n.Name)
 	}
 	for _, permission := range n.List("permissions") {
 		if !p.Catalogue.HasPermission(permission) {
-			p.wrong(n.Want.Place, "role %s: unknown permission %q; \"pemba iam role get\" shows the permissions of a role", n.Name, permission)
+			p.errorAt(n.Want.Position, "role %s: unknown permission %q; \"pemba iam role get\" shows the permissions of a role", n.Name, permission)
 		}
 	}
 }
@@ -227,7 +227,7 @@ func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
 		}
 		switch {
 		case who.Type == "group" || who.Type == systemType:
-			p.wrong(m.Place, "%s: only users and service accounts can be members of a group", m.Text)
+			p.errorAt(m.Position, "%s: only users and service accounts can be members of a group", m.Text)
 		case !is[who.key()] && !want[who.key()]:
 			add = append(add, who)
 		}

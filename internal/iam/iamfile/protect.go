@@ -44,8 +44,8 @@ func (p *planner) bindingsOn(ctx context.Context, n *Node) []Grant {
 // mayRevoke reports whether an access binding may go. It keeps those of the caller and of the last
 // owner. Owners of the organization can do without owning its clouds.
 func (p *planner) mayRevoke(ctx context.Context, n *Node, g Grant) bool {
-	spare := n.Kind == Cloud && g.Role.ID == iam.CloudOwner && p.ownersOf(ctx, n.Parent)[p.Caller.String()]
-	if p.isCaller(g.Subject) && !spare {
+	hasOtherOwner := n.Kind == Cloud && g.Role.ID == iam.CloudOwner && p.ownersOf(ctx, n.Parent)[p.Caller.String()]
+	if p.isCaller(g.Subject) && !hasOtherOwner {
 		p.keep("%s on %s for %s: it runs this command", g.Role, n, g.Subject.textIn(n))
 		return false
 	}
@@ -80,15 +80,15 @@ func (p *planner) subjectsIn(ctx context.Context, n *Node) map[string]bool {
 // mayDelete reports whether a node may go. It keeps roles that are granted, what contains the caller,
 // the caller's groups, and the last owner of an organization or a cloud.
 func (p *planner) mayDelete(ctx context.Context, n *Node) bool {
-	var needed []Place
-	for who, at := range p.mentioned {
+	var needed []Position
+	for who, at := range p.referenced {
 		if who.isIn(n) {
 			needed = append(needed, at)
 		}
 	}
 	if len(needed) > 0 {
-		first := slices.MinFunc(needed, Place.compare)
-		p.wrong(first, "--prune would delete %s, which this line needs; declare it", n)
+		first := slices.MinFunc(needed, Position.compare)
+		p.errorAt(first, "--prune would delete %s, which this line needs; declare it", n)
 		return false
 	}
 	gone := p.subjectsIn(ctx, n)
@@ -122,7 +122,7 @@ func (p *planner) mayLose(ctx context.Context, n *Node, gone map[string]bool) bo
 	organization := n.above(Organization)
 	owned := append([]*Node{organization}, p.below(ctx, organization, Cloud)...)
 	for _, r := range owned {
-		if !r.isIn(n) && !r.Going && !p.hasOwnerBeside(ctx, r, gone) {
+		if !r.isIn(n) && !r.Deleting && !p.hasOwnerOutside(ctx, r, gone) {
 			p.keep("%s: it is or contains the last owner of %s", n, r)
 			return false
 		}
@@ -135,9 +135,9 @@ func (p *planner) mayLose(ctx context.Context, n *Node, gone map[string]bool) bo
 	return true
 }
 
-// hasOwnerBeside reports whether an organization or a cloud has an owner who is not gone, or had none
+// hasOwnerOutside reports whether an organization or a cloud has an owner who is not gone, or had none
 // among these.
-func (p *planner) hasOwnerBeside(ctx context.Context, r *Node, gone map[string]bool) bool {
+func (p *planner) hasOwnerOutside(ctx context.Context, r *Node, gone map[string]bool) bool {
 	lost := false
 	for key := range p.ownersOf(ctx, r) {
 		if !gone[key] {

@@ -21,7 +21,7 @@ func (p *planner) prune(ctx context.Context) {
 				continue
 			}
 			for _, c := range sorted(p.below(ctx, n, k)) {
-				if c.Want == nil && !c.Going && !holds[c] {
+				if c.Want == nil && !c.Deleting && !holds[c] {
 					unlisted = append(unlisted, c)
 				}
 			}

@@ -77,21 +77,21 @@ func (s *Step) Lines() []string {
 
 // changeText describes the change of a field: the old and the new text, or what comes and goes.
 func changeText(name string, old, next any) string {
-	gone, come := items(old), items(next)
+	before, after := items(old), items(next)
 	switch next := next.(type) {
 	case string:
-		return fmt.Sprintf("%s %q -> %q", name, strings.Join(gone, ""), next)
+		return fmt.Sprintf("%s %q -> %q", name, strings.Join(before, ""), next)
 	case bool:
 		return fmt.Sprintf("%s %v -> %v", name, !next, next)
 	}
 	text := name
-	for _, v := range come {
-		if !slices.Contains(gone, v) {
+	for _, v := range after {
+		if !slices.Contains(before, v) {
 			text += " +" + v
 		}
 	}
-	for _, v := range gone {
-		if !slices.Contains(come, v) {
+	for _, v := range before {
+		if !slices.Contains(after, v) {
 			text += " -" + v
 		}
 	}

@@ -20,15 +20,15 @@ import (
 // Go's default. How much room it gets depends on how often it fills up: under
 // load, many collections a second would take processors from requests.
 const (
-	leastRoom = 32 << 20  // bytes of garbage before it is collected
-	liveShare = 16        // or what lives, divided by this: a collection has to mark and sweep that, if not to look into it
-	mostRoom  = 512 << 20 // the same, when it comes fast
-	tooOften  = 100 * time.Millisecond
-	rarely    = 250 * time.Millisecond
-	leastLive = 4 << 20 // below it, Go does not collect
+	minHeadroom = 32 << 20  // bytes of garbage before it is collected
+	liveShare   = 16        // or what lives, divided by this: a collection has to mark and sweep that, if not to look into it
+	maxHeadroom = 512 << 20 // the same, when it comes fast
+	tooOften    = 100 * time.Millisecond
+	rarely      = 250 * time.Millisecond
+	minLive     = 4 << 20 // below it, Go does not collect
 
-	limitShare = 32 // or the memory limit divided by this, if that is less
-	limitRoom  = 64 // the limit divided by this: the least room, if need be above the limit
+	limitShare    = 32 // or the memory limit divided by this, if that is less
+	limitHeadroom = 64 // the limit divided by this: the least room, if need be above the limit
 
 	idleTicks = 3       // without load before memory is given back
 	idleBytes = 1 << 20 // allocated between two ticks: less is no load
@@ -38,11 +38,11 @@ const (
 // collector sets how much garbage may pile up. Its methods are called from one
 // goroutine at a time.
 type collector struct {
-	limit   uint64 // of the process's memory
-	raised  uint64 // what Go takes for it
-	room    uint64
-	percent int
-	last    time.Time // the end of the last collection
+	limit    uint64 // of the process's memory
+	raised   uint64 // what Go takes for it
+	headroom uint64
+	percent  int
+	last     time.Time // the end of the last collection
 }
 
 // Tune takes over from Go's default for the rest of the process, which may
@@ -60,10 +60,10 @@ func Tune(limit uint64) {
 
 // adjust is called after each collection.
 func (c *collector) adjust(now time.Time, m memory) {
-	c.room = min(nextRoom(c.room, now.Sub(c.last), m), c.limit/limitShare)
+	c.headroom = min(nextHeadroom(c.headroom, now.Sub(c.last), m), c.limit/limitShare)
 	c.last = now
 	// Setting it stops the world for a moment, so small changes are not worth it.
-	if p := collectorPercent(c.room, m.live); p < c.percent*9/10 || p > c.percent*11/10 {
+	if p := collectorPercent(c.headroom, m.live); p < c.percent*9/10 || p > c.percent*11/10 {
 		c.percent = p
 		debug.SetGCPercent(p)
 	}
@@ -76,7 +76,7 @@ func (c *collector) adjust(now time.Time, m memory) {
 // raisedLimit is the memory limit, or as much more as it takes to leave some room for
 // garbage: Go would collect without end to keep a limit that it cannot keep.
 func raisedLimit(limit, live uint64) uint64 {
-	least := live + limit/limitRoom
+	least := live + limit/limitHeadroom
 	return max(limit, least+least/32) // which Go itself needs
 }
 
@@ -92,23 +92,23 @@ func MemoryLimit() uint64 {
 	return limit
 }
 
-// nextRoom returns the room for garbage after a collection that came so long
+// nextHeadroom returns the room for garbage after a collection that came so long
 // after the one before it. It is never less than the part of the heap that a
 // collection looks into, which is then read once a heap full at most.
-func nextRoom(room uint64, since time.Duration, m memory) uint64 {
+func nextHeadroom(headroom uint64, since time.Duration, m memory) uint64 {
 	switch {
 	case since < tooOften:
-		room *= 2
+		headroom *= 2
 	case since > rarely:
-		room /= 2
+		headroom /= 2
 	}
-	return max(min(max(room, leastRoom, m.live/liveShare), mostRoom), m.scanned)
+	return max(min(max(headroom, minHeadroom, m.live/liveShare), maxHeadroom), m.scanned)
 }
 
 // collectorPercent is the least GOGC value that gives garbage that much room.
-func collectorPercent(room, live uint64) int {
-	live = max(live, leastLive)
-	return int((room*100 + live - 1) / live)
+func collectorPercent(headroom, live uint64) int {
+	live = max(live, minLive)
+	return int((headroom*100 + live - 1) / live)
 }
 
 // memory is what the runtime says about the heap, in bytes.

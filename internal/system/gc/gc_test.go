@@ -5,33 +5,33 @@ import (
 	"time"
 )
 
-func TestNextRoom_GrowsWithTheRateOfCollections(t *testing.T) {
-	room := uint64(0)
+func TestNextHeadroom_GrowsWithTheRateOfCollections(t *testing.T) {
+	headroom := uint64(0)
 	for _, step := range []struct {
 		since  time.Duration
 		memory memory
 		want   uint64
 	}{
-		{time.Minute, memory{}, leastRoom},
-		{time.Millisecond, memory{}, 2 * leastRoom},
-		{time.Millisecond, memory{}, 4 * leastRoom},
-		{(tooOften + rarely) / 2, memory{}, 4 * leastRoom},
-		{time.Millisecond, memory{}, 8 * leastRoom},
-		{time.Millisecond, memory{}, 16 * leastRoom},
-		{time.Millisecond, memory{}, mostRoom},
-		{time.Second, memory{scanned: 2 * mostRoom}, 2 * mostRoom}, // a large heap that must be looked into
-		{time.Minute, memory{}, mostRoom},
-		{time.Minute, memory{}, mostRoom / 2},
+		{time.Minute, memory{}, minHeadroom},
+		{time.Millisecond, memory{}, 2 * minHeadroom},
+		{time.Millisecond, memory{}, 4 * minHeadroom},
+		{(tooOften + rarely) / 2, memory{}, 4 * minHeadroom},
+		{time.Millisecond, memory{}, 8 * minHeadroom},
+		{time.Millisecond, memory{}, 16 * minHeadroom},
+		{time.Millisecond, memory{}, maxHeadroom},
+		{time.Second, memory{scanned: 2 * maxHeadroom}, 2 * maxHeadroom}, // a large heap that must be looked into
+		{time.Minute, memory{}, maxHeadroom},
+		{time.Minute, memory{}, maxHeadroom / 2},
 		{time.Minute, memory{live: liveShare * 200 << 20}, 200 << 20}, // a large one that need not
-		{time.Minute, memory{live: 1 << 40}, mostRoom},
+		{time.Minute, memory{live: 1 << 40}, maxHeadroom},
 	} {
-		if room = nextRoom(room, step.since, step.memory); room != step.want {
-			t.Fatalf("a collection after %v with %+v: room %d, not %d", step.since, step.memory, room, step.want)
+		if headroom = nextHeadroom(headroom, step.since, step.memory); headroom != step.want {
+			t.Fatalf("a collection after %v with %+v: room %d, not %d", step.since, step.memory, headroom, step.want)
 		}
 	}
 }
 
-func TestCollectorPercent_IsTheRoomOverWhatLives(t *testing.T) {
+func TestCollectorPercent_IsHeadroomOverLiveHeap(t *testing.T) {
 	for live, want := range map[uint64]int{0: 1600, 1 << 20: 1600, 64 << 20: 100, 512 << 20: 13, 1 << 40: 1} {
 		if got := collectorPercent(64<<20, live); got != want {
 			t.Errorf("%d live bytes: %d %%, not %d %%", live, got, want)

@@ -40,7 +40,7 @@ type validationResult struct {
 	Tuples     int      `json:"tuples"`
 	Assertions int      `json:"assertions"`
 	Expected   int      `json:"expected"`
-	Mistakes   []string `json:"mistakes,omitempty"` // "file:line: what", in the order of the file
+	Errors     []string `json:"mistakes,omitempty"` // "file:line: what", in the order of the file
 	Warnings   []string `json:"warnings,omitempty"` // like Mistakes, but the file is OK
 	Reasons    []string `json:"reasons,omitempty"`  // for each mistake why the answer is another one, "" = it is no failed assertion
 }
@@ -74,7 +74,7 @@ func printValidationResult(stdio *cli.IO, v validationResult) error {
 	for _, w := range v.Warnings {
 		fmt.Fprintln(stdio.Err, w)
 	}
-	for i, m := range v.Mistakes {
+	for i, m := range v.Errors {
 		fmt.Fprintln(stdio.Out, m)
 		if len(v.Reasons) > 0 && v.Reasons[i] != "" {
 			fmt.Fprintln(stdio.Out, "  "+strings.ReplaceAll(strings.TrimSpace(v.Reasons[i]), "\n", "\n  "))
@@ -93,7 +93,7 @@ func validateFile(ctx context.Context, name string, data []byte) (validationResu
 	f, err := validationfile.Parse(name, data)
 	var wrong *validationfile.Error
 	if errors.As(err, &wrong) {
-		v.Mistakes = []string{wrong.Error()}
+		v.Errors = []string{wrong.Error()}
 		return v, nil
 	}
 	if err != nil {
@@ -103,8 +103,8 @@ func validateFile(ctx context.Context, name string, data []byte) (validationResu
 	if err != nil {
 		return v, err
 	}
-	for _, m := range r.Mistakes {
-		v.Mistakes = append(v.Mistakes, cli.OneLine(m.Error()))
+	for _, m := range r.Errors {
+		v.Errors = append(v.Errors, cli.OneLine(m.Error()))
 		if r.IsSchemaValid {
 			v.Reasons = append(v.Reasons, m.Reason)
 		}
@@ -115,6 +115,6 @@ func validateFile(ctx context.Context, name string, data []byte) (validationResu
 	if r.IsSchemaValid {
 		v.Tuples, v.Assertions, v.Expected = len(f.Tuples), len(f.Assertions), len(f.Expected)
 	}
-	v.OK = len(r.Mistakes) == 0
+	v.OK = len(r.Errors) == 0
 	return v, nil
 }

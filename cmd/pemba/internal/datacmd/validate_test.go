@@ -13,7 +13,7 @@ func mistakes(t *testing.T, file string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return v.Mistakes
+	return v.Errors
 }
 
 // trickySubjects has each way in which a subject may be written among the
@@ -113,7 +113,7 @@ func FuzzValidate(f *testing.F) {
 			return // not the file system
 		}
 		v, err := validateFile(t.Context(), "f", []byte(file))
-		if err == nil && v.OK != (len(v.Mistakes) == 0) {
+		if err == nil && v.OK != (len(v.Errors) == 0) {
 			t.Errorf("%+v", v)
 		}
 	})

@@ -63,7 +63,7 @@ bindings and the last owners always stay.`,
 // readDeclarations reads all files, and prints everything that is wrong with them.
 func readDeclarations(stdio *cli.IO, names []string) ([]*iamfile.Declaration, error) {
 	var all []*iamfile.Declaration
-	var mistakes iamfile.Mistakes
+	var mistakes iamfile.Errors
 	for _, name := range names {
 		data, err := stdio.ReadFile(name)
 		if err != nil {
@@ -80,7 +80,7 @@ func readDeclarations(stdio *cli.IO, names []string) ([]*iamfile.Declaration, er
 
 // reportErrors prints all mistakes or missing permissions, one a line.
 func reportErrors(stdio *cli.IO, err error) error {
-	var mistakes iamfile.Mistakes
+	var mistakes iamfile.Errors
 	var missing iamfile.MissingPermissions
 	switch {
 	case errors.As(err, &mistakes):
@@ -192,7 +192,7 @@ func applyChanges(ctx context.Context, stdio *cli.IO, f fileServer, plan *iamfil
 		if err != nil {
 			where := step.Lines()[0]
 			if d := step.Node.Want; d != nil {
-				where = d.Place.String() + ": " + where
+				where = d.Position.String() + ": " + where
 			}
 			return &cli.HintError{Err: fmt.Errorf("%s: %w", where, err), OnSignal: true,
 				Hint: fmt.Sprintf("%d of %d changes were made; run the command again to make the others", done, changes)}

@@ -96,7 +96,7 @@ func (f fileServer) Below(ctx context.Context, n *iamfile.Node, k *iamfile.Kind)
 			return r.GetFolders(), r.GetNextPageToken(), err
 		}, func(m *rmpb.Folder) *iamfile.Node {
 			out := nodeOf(m)
-			out.Going = m.GetStatus() != rmpb.Folder_ACTIVE
+			out.Deleting = m.GetStatus() != rmpb.Folder_ACTIVE
 			return out
 		})
 	case iamfile.Account:
@@ -181,7 +181,7 @@ func (f fileServer) clouds(ctx context.Context, organization string) ([]*iamfile
 		} else if err != nil {
 			return nil, err
 		}
-		n.Going = slices.ContainsFunc(operations, func(op *operationpb.Operation) bool {
+		n.Deleting = slices.ContainsFunc(operations, func(op *operationpb.Operation) bool {
 			return !op.GetDone() && op.GetMetadata().MessageIs(&rmpb.DeleteCloudMetadata{})
 		})
 	}

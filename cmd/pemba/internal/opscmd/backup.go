@@ -106,7 +106,7 @@ type savedJSON struct {
 }
 
 // destination returns where the archive goes; name = "" means that the manifest names it.
-func (b *backupOptions) destination() (place backup.Place, name string, err error) {
+func (b *backupOptions) destination() (place backup.Storage, name string, err error) {
 	dir := b.out
 	if b.out == "" {
 		return nil, "", errors.New("--out is missing: name a file, a directory or s3://BUCKET/PREFIX")
@@ -129,7 +129,7 @@ func (b *backupOptions) destination() (place backup.Place, name string, err erro
 			return nil, "", fmt.Errorf("--out: %w", err)
 		}
 	}
-	place, err = backup.OpenPlace(dir, b.options)
+	place, err = backup.OpenStorage(dir, b.options)
 	return place, name, err
 }
 
@@ -185,7 +185,7 @@ number of tuples in an encrypted archive is known only with its --identity.`,
 }
 
 func listBackups(ctx context.Context, stdio *cli.IO, location string, o backup.Options) error {
-	place, err := backup.OpenPlace(location, o)
+	place, err := backup.OpenStorage(location, o)
 	if err != nil {
 		return err
 	}

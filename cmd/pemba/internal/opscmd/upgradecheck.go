@@ -178,7 +178,7 @@ func (u *upgradeCheck) loadLatest(ctx context.Context, cluster string) (path str
 	if err != nil {
 		return "", nil, 0, err
 	}
-	place, err := backup.OpenPlace(u.backups, o)
+	place, err := backup.OpenStorage(u.backups, o)
 	if err != nil {
 		return "", nil, 0, err
 	}

@@ -13,9 +13,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// plot is a service whose data is written directly into its tenant, which is a fast
+// fixture is a service whose data is written directly into its tenant, which is a fast
 // way to create many resources and subjects.
-type plot struct {
+type fixture struct {
 	*Service
 	t testing.TB
 
@@ -23,7 +23,7 @@ type plot struct {
 	records []authz.RecordUpdate
 }
 
-func newPlot(t testing.TB, strict bool) *plot {
+func newFixture(t testing.TB, strict bool) *fixture {
 	t.Helper()
 	quiet := slog.New(slog.NewTextHandler(io.Discard, nil))
 	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), MinFreeDisk: -1, Logger: quiet})
@@ -44,7 +44,7 @@ func newPlot(t testing.TB, strict bool) *plot {
 		}
 	})
 	s := New(Config{Service: authz.New(node, checker, authz.Options{}), Master: credential.NewMasterKey(), Strict: strict, Log: quiet})
-	p := &plot{Service: s, t: t}
+	p := &fixture{Service: s, t: t}
 	if err := s.tenant.Create(t.Context(), authz.Caller{Name: "test"}); err != nil {
 		t.Fatal(err)
 	}
@@ -58,20 +58,20 @@ func newPlot(t testing.TB, strict bool) *plot {
 	return p
 }
 
-func (p *plot) put(key string, v any) {
+func (p *fixture) put(key string, v any) {
 	p.records = append(p.records, authz.RecordUpdate{Key: key, Value: encode(v)})
 }
 
-func (p *plot) below(r, parent Resource) {
+func (p *fixture) below(r, parent Resource) {
 	p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: r.below(parent)})
 }
 
-func (p *plot) grant(role string, who Subject, on Resource) {
+func (p *fixture) grant(role string, who Subject, on Resource) {
 	p.updates = append(p.updates, authz.Update{Op: authz.Touch, Tuple: BindingAt{on, Binding{role, who}}.tuple()})
 }
 
 // commit writes everything added since the last call.
-func (p *plot) commit(schema bool) {
+func (p *fixture) commit(schema bool) {
 	p.t.Helper()
 	v, err := p.tenant.View(p.t.Context(), authz.Consistency{Level: authz.Latest})
 	if err != nil {
@@ -84,37 +84,37 @@ func (p *plot) commit(schema bool) {
 	p.updates, p.records = nil, nil
 }
 
-func (p *plot) addOrganization(id string) Resource {
+func (p *fixture) addOrganization(id string) Resource {
 	p.put(organizationKey(id), Organization{ID: id, About: About{Name: id}})
 	return Resource{OrganizationKind, id}
 }
 
-func (p *plot) addCloud(id string, in Resource) Resource {
+func (p *fixture) addCloud(id string, in Resource) Resource {
 	r := Resource{CloudKind, id}
 	p.put(cloudKey(id), Cloud{ID: id, OrganizationID: in.ID, About: About{Name: id}})
 	p.below(r, in)
 	return r
 }
 
-func (p *plot) addFolder(id string, in Resource) Resource {
+func (p *fixture) addFolder(id string, in Resource) Resource {
 	r := Resource{FolderKind, id}
 	p.put(folderKey(id), Folder{ID: id, CloudID: in.ID, About: About{Name: id}})
 	p.below(r, in)
 	return r
 }
 
-func (p *plot) addAccount(id string, in Resource) Subject {
+func (p *fixture) addAccount(id string, in Resource) Subject {
 	p.put(accountKey(id), Account{ID: id, FolderID: in.ID, About: About{Name: id}})
 	p.below(Resource{ServiceAccountKind, id}, in)
 	return Subject{ServiceAccount, id}
 }
 
-func (p *plot) addUser(u User) Subject {
+func (p *fixture) addUser(u User) Subject {
 	p.put(userKey(u.ID), u)
 	return u.Subject()
 }
 
-func (p *plot) addGroup(id string, in Resource, members ...Subject) Subject {
+func (p *fixture) addGroup(id string, in Resource, members ...Subject) Subject {
 	p.put(groupKey(id), Group{ID: id, OrganizationID: in.ID, About: About{Name: id}})
 	p.below(Resource{GroupKind, id}, in)
 	for _, m := range members {
@@ -124,7 +124,7 @@ func (p *plot) addGroup(id string, in Resource, members ...Subject) Subject {
 }
 
 // as returns a call of a subject.
-func (p *plot) as(who Subject) *Call {
+func (p *fixture) as(who Subject) *Call {
 	p.t.Helper()
 	v, err := p.view(p.t.Context(), authz.Consistency{Level: authz.Latest})
 	if err != nil {

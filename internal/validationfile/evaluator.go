@@ -12,21 +12,21 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-const worldTenant = "default"
+const evaluatorTenant = "default"
 
-// world is a schema and tuples in the memory of this process, to be asked
+// evaluator is a schema and tuples in the memory of this process, to be asked
 // without a server.
-type world struct {
+type evaluator struct {
 	graph *graph.Graph
 	view  store.View
 	now   int64
 }
 
-// newWorld loads tuples that g allows. The symbols of g are those of s, which is empty.
-func newWorld(s *store.Store, g *graph.Graph, tuples []tuple.Tuple) (*world, error) {
-	w := &world{graph: g, now: time.Now().UnixNano()}
+// newEvaluator loads tuples that g allows. The symbols of g are those of s, which is empty.
+func newEvaluator(s *store.Store, g *graph.Graph, tuples []tuple.Tuple) (*evaluator, error) {
+	w := &evaluator{graph: g, now: time.Now().UnixNano()}
 	load := loader{store: s, now: w.now}
-	load.apply(store.Command{Kind: store.KindInit, Tenant: worldTenant, ClusterID: uuid.NewString(), ClusterSecret: make([]byte, 32)})
+	load.apply(store.Command{Kind: store.KindInit, Tenant: evaluatorTenant, ClusterID: uuid.NewString(), ClusterSecret: make([]byte, 32)})
 	for _, t := range tuples {
 		load.add(t)
 	}
@@ -35,19 +35,19 @@ func newWorld(s *store.Store, g *graph.Graph, tuples []tuple.Tuple) (*world, err
 		return nil, load.err
 	}
 	var err error
-	w.view, err = s.View(worldTenant, 0)
+	w.view, err = s.View(evaluatorTenant, 0)
 	return w, err
 }
 
 // ask answers one question with the caveat context of an assertion.
-func (w *world) ask(ctx context.Context, q tuple.Key, caveatContext map[string]any) (graph.Answer, error) {
+func (w *evaluator) ask(ctx context.Context, q tuple.Key, caveatContext map[string]any) (graph.Answer, error) {
 	if q.Subject.IsWildcard() {
 		return graph.Answer{}, errors.New("a wildcard cannot be the subject of a check")
 	}
 	return w.graph.Check(ctx, w.view, w.question(q, caveatContext))
 }
 
-func (w *world) question(q tuple.Key, caveatContext map[string]any) *graph.Question {
+func (w *evaluator) question(q tuple.Key, caveatContext map[string]any) *graph.Question {
 	return &graph.Question{
 		Object: q.Object, Permission: q.Relation, Subjects: []tuple.Subject{q.Subject},
 		Context: caveatContext, Now: w.now,
@@ -55,7 +55,7 @@ func (w *world) question(q tuple.Key, caveatContext map[string]any) *graph.Quest
 }
 
 // tuples yields the tuples of one relation of an object that have not expired.
-func (w *world) tuples(o tuple.Object, relation string) func(yield func(tuple.Tuple) bool) {
+func (w *evaluator) tuples(o tuple.Object, relation string) func(yield func(tuple.Tuple) bool) {
 	return func(yield func(tuple.Tuple) bool) {
 		for t := range w.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: relation}) {
 			if (t.Expires == 0 || t.Expires > w.now) && !yield(t) {
@@ -84,7 +84,7 @@ func (l *loader) add(t tuple.Tuple) {
 
 func (l *loader) flush() {
 	if len(l.updates) > 0 {
-		l.apply(store.Command{Kind: store.KindWrite, Tenant: worldTenant, Updates: l.updates})
+		l.apply(store.Command{Kind: store.KindWrite, Tenant: evaluatorTenant, Updates: l.updates})
 		l.updates = nil
 	}
 }

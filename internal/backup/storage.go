@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// A Place holds archives: a directory, or the objects with a prefix in an S3 bucket.
-type Place interface {
+// A Storage holds archives: a directory, or the objects with a prefix in an S3 bucket.
+type Storage interface {
 	// Create makes a file of what write writes. The file appears under its name when it is complete
 	// and durable, and not at all after an error. A directory refuses to replace a file.
 	Create(ctx context.Context, name string, write func(io.Writer) error) error
@@ -35,7 +35,7 @@ const s3Scheme = "s3://"
 func IsS3(location string) bool { return strings.HasPrefix(location, s3Scheme) }
 
 // Split splits the location of a file into its place and its name.
-func Split(location string) (place, name string) {
+func Split(location string) (storage, name string) {
 	if !IsS3(location) {
 		return filepath.Dir(location), filepath.Base(location)
 	}
@@ -45,8 +45,8 @@ func Split(location string) (place, name string) {
 	return location, ""
 }
 
-// OpenPlace returns the place at location: a directory or s3://BUCKET/PREFIX.
-func OpenPlace(location string, o Options) (Place, error) {
+// OpenStorage returns the place at location: a directory or s3://BUCKET/PREFIX.
+func OpenStorage(location string, o Options) (Storage, error) {
 	if IsS3(location) {
 		return openBucket(location, o)
 	}
