@@ -74,7 +74,7 @@ var batchRequests = sync.Pool{New: func() any {
 }}
 
 func newBatcher(c *Client) *batcher {
-	ctx := metadata.NewOutgoingContext(c.closed, metadata.Pairs(cheapOnly, "1"))
+	ctx := metadata.NewOutgoingContext(c.pool.Context(), metadata.Pairs(cheapOnly, "1"))
 	return &batcher{client: c, ctx: ctx, lines: map[batchKey]*batchLine{}}
 }
 

@@ -7,13 +7,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/keepalive"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/proto/codec"
 )
 
 // Config configures a Client. Zero fields have their defaults.
@@ -59,15 +57,6 @@ type Config struct {
 	DialOptions []grpc.DialOption
 }
 
-const (
-	maxServers      = 64       // bits of a mask
-	maxReplyBytes   = 16 << 20 // of one message
-	connectTimeout  = 20 * time.Second
-	reconnectPause  = time.Second      // maximum pause between two attempts to connect
-	keepaliveTime   = 11 * time.Second // without traffic, before a ping; servers refuse pings more often than every 10 s
-	keepaliveAnswer = 4 * time.Second  // without an answer to a ping, before the connection is closed
-)
-
 // withDefaults validates c and sets its defaults.
 func (c Config) withDefaults() (Config, error) {
 	if c.Timeout == 0 {
@@ -76,8 +65,8 @@ func (c Config) withDefaults() (Config, error) {
 	if c.HedgeAfter == 0 {
 		c.HedgeAfter = 250 * time.Millisecond
 	}
-	if len(c.Addrs) == 0 || len(c.Addrs) > maxServers {
-		return c, fmt.Errorf("config: %d addresses, want 1 to %d", len(c.Addrs), maxServers)
+	if len(c.Addrs) == 0 || len(c.Addrs) > failover.MaxServers {
+		return c, fmt.Errorf("config: %d addresses, want 1 to %d", len(c.Addrs), failover.MaxServers)
 	}
 	for _, addr := range c.Addrs {
 		host, port, err := net.SplitHostPort(addr)
@@ -99,15 +88,5 @@ func (c Config) dialOptions() []grpc.DialOption {
 	if c.TLS != nil {
 		transport = credentials.NewTLS(c.TLS)
 	}
-	pause := backoff.DefaultConfig
-	pause.BaseDelay, pause.MaxDelay = 100*time.Millisecond, reconnectPause
-	return append([]grpc.DialOption{
-		grpc.WithTransportCredentials(transport),
-		grpc.WithDisableServiceConfig(),
-		grpc.WithDisableRetry(), // this package retries, because it knows which calls are safe to repeat
-		grpc.WithConnectParams(grpc.ConnectParams{Backoff: pause, MinConnectTimeout: connectTimeout}),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveAnswer}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxReplyBytes), grpc.ForceCodecV2(codec.Codec{})),
-		grpc.WithIdleTimeout(0), // a new connection costs more than an idle one
-	}, c.DialOptions...)
+	return append([]grpc.DialOption{grpc.WithTransportCredentials(transport)}, c.DialOptions...)
 }

@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -52,8 +53,8 @@ type CopyRevision struct {
 }
 
 const (
-	pingPause   = time.Second     // maximum time between two pings
-	copySilence = 4 * time.Second // maximum time between two messages; servers send one at least every second
+	pingPause       = time.Second     // maximum time between two pings
+	copyIdleTimeout = 4 * time.Second // maximum time between two messages; servers send one at least every second
 )
 
 // Copy streams a tenant's schema and tuples, and then all changes. Package client/replica
@@ -64,8 +65,11 @@ func (c *Client) Copy(ctx context.Context, r CopyRequest) iter.Seq2[CopyPart, er
 		start := &pb.CopyStart{Tenant: c.tenant(r.Tenant), Permissions: r.Permissions, Version: r.Version}
 		var asked *pings // of the current stream
 		var entry []byte // of an incomplete revision
-		f := &flow[pb.CopyResponse]{client: c, patience: copySilence, endless: true, interrupted: r.Interrupted}
-		f.open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.CopyResponse], error) {
+		f := &failover.Stream[pb.CopyResponse]{IdleTimeout: copyIdleTimeout}
+		if r.Interrupted != nil {
+			f.OnError = func(s *failover.Server, err error, _ bool) { r.Interrupted(errorOf(s.Addr, err)) }
+		}
+		f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.CopyResponse], error) {
 			stream, err := pb.NewTupleServiceClient(conn).Copy(ctx)
 			if err != nil {
 				return nil, err
@@ -76,7 +80,7 @@ func (c *Client) Copy(ctx context.Context, r CopyRequest) iter.Seq2[CopyPart, er
 			go asked.send(ctx, stream, min(cmp.Or(r.MaxAge, 10*time.Second)/4, pingPause))
 			return stream, nil
 		}
-		f.take = func(m *pb.CopyResponse) next {
+		f.Handle = func(m *pb.CopyResponse) error {
 			part := CopyPart{Token: m.GetToken()}
 			if s := m.GetSnapshot(); s != nil {
 				part.First, part.Snapshot = s.GetFirst(), s.GetData()
@@ -100,11 +104,11 @@ func (c *Client) Copy(ctx context.Context, r CopyRequest) iter.Seq2[CopyPart, er
 				start.From = part.Token
 			}
 			if !yield(part, nil) {
-				return enough
+				return failover.ErrStop
 			}
-			return more
+			return nil
 		}
-		if err := f.run(ctx); err != nil {
+		if err := runStream(ctx, c, f, true); err != nil {
 			yield(CopyPart{}, err)
 		}
 	}

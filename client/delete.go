@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -42,19 +43,19 @@ func (c *Client) DeleteAllMatching(ctx context.Context, tenant string, f tuple.F
 	var d Deletion
 	tenant = c.tenant(tenant)
 	calls, before, complete := 0, uint64(0), false
-	stream := &flow[pb.DeleteMatchingResponse]{client: c, patience: silence}
-	stream.open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteMatchingResponse], error) {
+	stream := &failover.Stream[pb.DeleteMatchingResponse]{IdleTimeout: watchIdleTimeout}
+	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.DeleteMatchingResponse], error) {
 		calls, before = calls+1, d.Deleted
 		return pb.NewTupleServiceClient(conn).DeleteMatching(ctx, &pb.DeleteMatchingRequest{Tenant: tenant, Filter: filterMessage(f), All: true})
 	}
-	stream.take = func(m *pb.DeleteMatchingResponse) next {
+	stream.Handle = func(m *pb.DeleteMatchingResponse) error {
 		d = Deletion{before + m.GetDeleted(), m.GetAtomic() && calls == 1, m.GetToken()}
 		complete = m.GetComplete()
 		c.tokens.note(tenant, d.Token) // also if a later write fails
-		return more
+		return nil
 	}
 	for !complete { // the server limits the tuples of one call
-		if err := stream.run(ctx); err != nil {
+		if err := runStream(ctx, c, stream, false); err != nil {
 			return d, err
 		}
 	}

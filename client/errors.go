@@ -116,36 +116,3 @@ func reasonOf(err error) string {
 	}
 	return ""
 }
-
-// A retry says how to continue after a failed attempt.
-type retry uint8
-
-const (
-	never     retry = iota // the error is the result
-	elsewhere              // this server is unavailable; try another one
-	later                  // the condition is temporary; try any server again
-)
-
-// retryOf returns how to continue after e if the call still has time.
-func retryOf(e *Error) retry {
-	switch e.Code {
-	case codes.Unavailable:
-		switch e.Reason {
-		case "NO_LEADER", "SCHEMA_BUSY", "DISK_FULL":
-			return later
-		}
-		return elsewhere
-	case codes.DeadlineExceeded, codes.Canceled: // of the attempt, not of the call
-		return elsewhere
-	case codes.Unknown:
-		if e.Reason == UnknownOutcome {
-			return later
-		}
-	case codes.ResourceExhausted:
-		switch e.Reason {
-		case "OVERLOADED", "TOO_MANY_READS", "TOO_MANY_STREAMS", "SLOW_READER":
-			return later
-		}
-	}
-	return never
-}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -21,8 +22,8 @@ import (
 func awaitReady(t *testing.T, c *Client) {
 	t.Helper()
 	await(t, func() bool {
-		for _, s := range c.servers {
-			if !s.ready.Load() {
+		for _, s := range c.pool.Servers {
+			if !s.IsHealthy() {
 				return false
 			}
 		}
@@ -83,7 +84,7 @@ func TestClient_FailsOverUnderLoad(t *testing.T) {
 		servers[i%3].Kill()
 		await(t, func() bool { return reads.Load() > before+100 && writes.Load() > beforeWrites+10 })
 		servers[i%3] = node.ServeOn(addrs[i%3], testserver.Config{})
-		await(t, func() bool { return c.servers[i%3].rank() == healthy })
+		await(t, func() bool { return c.pool.Servers[i%3].IsHealthy() })
 	}
 	close(stop)
 	workers.Wait()
@@ -125,7 +126,7 @@ func TestCheck_AsksAnotherServerWhenOneHangs(t *testing.T) {
 				t.Fatalf("got %+v, %v", a, err)
 			}
 		}
-		if n := asked.Load(); n < tooSlow || n >= calls/2 {
+		if n := asked.Load(); n < failover.MaxSlowReads || n >= calls/2 {
 			t.Errorf("the server that hangs was asked %d times of %d", n, calls)
 		}
 	})
@@ -209,12 +210,12 @@ func TestClient_ComesBackWhenHealthSaysSo(t *testing.T) {
 	c := dial(t, Config{Addrs: []string{a.Addr, b.Addr}}).startAt(0)
 	awaitReady(t, c)
 	a.SetReady(false)
-	c.markDown(c.servers[0])
-	if s := c.pick(0, 0); s != c.servers[1] {
-		t.Errorf("%s is picked", s.addr)
+	c.pool.MarkDown(c.pool.Servers[0])
+	if s := c.pool.Pick(0); s != c.pool.Servers[1] {
+		t.Errorf("%s is picked", s.Addr)
 	}
 	a.SetReady(true)
-	await(t, func() bool { return c.pick(0, 0) == c.servers[0] })
+	await(t, func() bool { return c.pool.Pick(0) == c.pool.Servers[0] })
 }
 
 func TestClient_SpreadAsksAllServers(t *testing.T) {
@@ -309,8 +310,8 @@ func TestClient_LeavesServersThatHangPastTheDeadline(t *testing.T) {
 						failed++
 					}
 				}
-				if failed != tooSlow {
-					t.Errorf("%d of 50 checks failed, want %d", failed, tooSlow)
+				if failed != failover.MaxSlowReads {
+					t.Errorf("%d of 50 checks failed, want %d", failed, failover.MaxSlowReads)
 				}
 			})
 		})
@@ -320,7 +321,7 @@ func TestClient_LeavesServersThatHangPastTheDeadline(t *testing.T) {
 func TestCheck_ADeadlineInThePastIsNoServersFault(t *testing.T) {
 	c := dial(t, Config{Addrs: []string{(&fake{check: allow}).serve(t), (&fake{check: allow}).serve(t)}}).startAt(0)
 	awaitReady(t, c)
-	for range 2 * tooSlow {
+	for range 2 * failover.MaxSlowReads {
 		if _, err := c.Check(within(t, -time.Second), ask(t, "doc:a#view@user:ann")); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
@@ -330,7 +331,7 @@ func TestCheck_ADeadlineInThePastIsNoServersFault(t *testing.T) {
 			}
 		}
 	}
-	if c.servers[0].slow.Load() != 0 {
+	if c.pool.Servers[0].SlowReads() != 0 {
 		t.Error("the server counts as slow")
 	}
 }

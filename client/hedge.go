@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -34,9 +35,9 @@ type hedge struct {
 
 // hedged is the read that a hedge belongs to.
 type hedged struct {
-	ctx    context.Context // of the call; each attempt derives its own
-	server *server         // of the first attempt
-	other  *server         // for the second attempt, nil = none
+	ctx    context.Context  // of the call; each attempt derives its own
+	server *failover.Server // of the first attempt
+	other  *failover.Server // for the second attempt, nil = none
 	method string
 	in     proto.Message
 	out    proto.Message            // reply of the first attempt
@@ -92,7 +93,7 @@ func (h *hedge) run() {
 		h.mu.Unlock()
 		return
 	}
-	if c.hedging.Add(1) > maxHedging && !h.call.server.down.Load() {
+	if c.hedging.Add(1) > maxHedging && !h.call.server.IsDown() {
 		c.hedging.Add(-1)
 		h.timer.Reset(c.config.HedgeAfter)
 		h.mu.Unlock()
@@ -107,8 +108,8 @@ func (h *hedge) run() {
 	var reply proto.Message
 	err := c.beside(ctx, call.server, func(ctx context.Context) error {
 		reply = call.kind.New().Interface()
-		if err := call.other.conn.Invoke(c.outgoing(ctx), call.method, call.in, reply, static...); err != nil {
-			return errorOf(call.other.addr, err)
+		if err := call.other.Conn.Invoke(c.outgoing(ctx), call.method, call.in, reply, static...); err != nil {
+			return err
 		}
 		if isCheapOnly(call.ctx) {
 			return nil
@@ -131,12 +132,12 @@ const cheapOnly = "pemba-cheap-only"
 
 // beside makes a second attempt at a read while s is slow. If the read is expensive, only s
 // works on it, unless s hangs.
-func (c *Client) beside(ctx context.Context, s *server, ask func(context.Context) error) error {
+func (c *Client) beside(ctx context.Context, s *failover.Server, ask func(context.Context) error) error {
 	err := ask(metadata.AppendToOutgoingContext(ctx, cheapOnly, "1"))
-	if !isExpensive(err) || s.isHealthy(ctx) || ctx.Err() != nil {
+	if !isExpensive(err) || s.CheckHealth(ctx) || ctx.Err() != nil {
 		return err
 	}
-	c.markDown(s)
+	c.pool.MarkDown(s)
 	return ask(ctx)
 }
 
@@ -146,7 +147,9 @@ func isCheapOnly(ctx context.Context) bool {
 	return len(md.Get(cheapOnly)) > 0
 }
 
-func isExpensive(err error) bool { return reasonOf(err) == "EXPENSIVE" }
+func isExpensive(err error) bool {
+	return failover.Reason(err) == "EXPENSIVE" || reasonOf(err) == "EXPENSIVE"
+}
 
 // expensiveItem returns the error of the first item of a batch that was too expensive, or
 // nil.
@@ -161,14 +164,14 @@ func expensiveItem(reply proto.Message) error {
 }
 
 // settle returns the result of the better attempt after the first one has ended with err.
-func (h *hedge) settle(err error, tried *uint64) (proto.Message, *server, error) {
+func (h *hedge) settle(err error, attempts *failover.Call) (proto.Message, *failover.Server, error) {
 	h.mu.Lock()
 	begun, call := h.begun, h.call
 	h.mu.Unlock()
 	if !begun {
 		return call.out, call.server, err
 	}
-	if err == nil || retryOf(errorOf(call.server.addr, err)) == never {
+	if err == nil || !failover.IsTemporary(err) {
 		h.cancel()
 		<-h.done // the caller may reuse the request now
 		return call.out, call.server, err
@@ -177,14 +180,14 @@ func (h *hedge) settle(err error, tried *uint64) (proto.Message, *server, error)
 	if isExpensive(h.err) {
 		return call.out, call.server, err // the other server can still answer it in full
 	}
-	*tried |= call.other.bit
+	attempts.MarkTried(call.other)
 	if h.err != nil {
-		if retryOf(errorOf(call.server.addr, err)) == elsewhere && call.ctx.Err() == nil {
-			h.client.markDown(call.server)
+		if failover.IsServerFailure(err) && call.ctx.Err() == nil {
+			h.client.pool.MarkDown(call.server)
 		}
-		h.client.judge(call.ctx, call.server, false)
+		h.client.pool.RecordRead(call.ctx, call.server, false)
 		return h.reply, call.other, h.err
 	}
-	h.client.late(call.server) // the second server was faster although it started later
+	h.client.pool.RecordSlow(call.server) // the second server was faster although it started later
 	return h.reply, call.other, nil
 }

@@ -9,6 +9,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -98,7 +99,7 @@ func expensively(t *testing.T, e expensiveRead, calls int) {
 						t.Fatalf("got %v, %v", allowed, err)
 					}
 				}
-				if e.first == nil && (c.servers[0].down.Load() || c.servers[0].slow.Load() != 0) {
+				if e.first == nil && (c.pool.Servers[0].IsDown() || c.pool.Servers[0].SlowReads() != 0) {
 					t.Error("the first server counts as slow")
 				}
 			})
@@ -109,7 +110,7 @@ func expensively(t *testing.T, e expensiveRead, calls int) {
 // While one server works at an expensive question, no other one does, and the first
 // is not blamed for the time that it takes.
 func TestHedge_DoesNotRepeatExpensiveWork(t *testing.T) {
-	expensively(t, expensiveRead{}, 2*tooSlow)
+	expensively(t, expensiveRead{}, 2*failover.MaxSlowReads)
 }
 
 func TestHedge_AsksForTheWholeAnswerWhenTheFirstServerFails(t *testing.T) {

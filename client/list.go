@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -198,11 +199,11 @@ func list[R, T any](ctx context.Context, c *Client, l listing[R, T]) iter.Seq2[T
 func (l *listing[R, T]) run(ctx context.Context, c *Client, at Consistency, yield func(T, error) bool) (begun bool, err error) {
 	from := place{at: at, cursor: l.cursor, limit: uint32(max(l.limit, 0))}
 	left := l.limit
-	f := &flow[R]{client: c, patience: c.config.Timeout}
-	f.open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
+	f := &failover.Stream[R]{IdleTimeout: c.config.Timeout}
+	f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		return l.open(ctx, conn, from)
 	}
-	f.take = func(message *R) next {
+	f.Handle = func(message *R) error {
 		begun = true
 		results, page := l.read(message)
 		if l.page != nil {
@@ -210,16 +211,16 @@ func (l *listing[R, T]) run(ctx context.Context, c *Client, at Consistency, yiel
 		}
 		for _, result := range results {
 			if !yield(result, nil) {
-				return enough
+				return failover.ErrStop
 			}
 		}
 		left -= len(results)
 		from = place{cursor: page.Cursor, limit: uint32(max(left, 0))}
 		if page.Cursor == "" || l.limit > 0 && left <= 0 {
-			return complete
+			return failover.ErrComplete
 		}
-		return more
+		return nil
 	}
-	err = f.run(ctx)
+	err = runStream(ctx, c, f, false)
 	return begun, err
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -36,9 +37,9 @@ type Change struct {
 	Tuple   tuple.Tuple // the new version, or the deleted one
 }
 
-// silence is how long a watch waits for a message before it tries another server. Servers
+// watchIdleTimeout is how long a watch waits for a message before it tries another server. Servers
 // send one at least every five seconds.
-const silence = 20 * time.Second
+const watchIdleTimeout = 20 * time.Second
 
 // Watch yields complete revisions in order, without gaps, until ctx ends or the caller stops.
 // After a failure it resumes, on another server if necessary. It ends with an *Error if it
@@ -51,28 +52,28 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 			filter = filterMessage(r.Filter)
 		}
 		var part Revision // the received messages of the current revision
-		f := &flow[pb.WatchResponse]{client: c, patience: silence, endless: true}
-		f.open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.WatchResponse], error) {
+		f := &failover.Stream[pb.WatchResponse]{IdleTimeout: watchIdleTimeout}
+		f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.WatchResponse], error) {
 			part = Revision{} // the server sends an incomplete revision again
 			return pb.NewTupleServiceClient(conn).Watch(ctx, &pb.WatchRequest{Tenant: c.tenant(r.Tenant), From: from, ObjectTypes: r.Types, Filter: filter})
 		}
-		f.take = func(m *pb.WatchResponse) next {
+		f.Handle = func(m *pb.WatchResponse) error {
 			part.add(m)
 			if part.Token == "" {
-				return more
+				return nil
 			}
 			from = part.Token
 			whole := part
 			part = Revision{}
 			if !r.Beats && len(whole.Changes) == 0 && !whole.SchemaChanged {
-				return more
+				return nil
 			}
 			if !yield(whole, nil) {
-				return enough
+				return failover.ErrStop
 			}
-			return more
+			return nil
 		}
-		if err := f.run(ctx); err != nil {
+		if err := runStream(ctx, c, f, true); err != nil {
 			yield(Revision{}, err)
 		}
 	}

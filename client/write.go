@@ -3,13 +3,13 @@ package client
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/google/uuid"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -103,10 +103,10 @@ func (c *Client) WriteWithCounts(ctx context.Context, r WriteRequest) (WriteResu
 	}
 	ctx, cancel := c.bound(ctx)
 	defer cancel()
-	w := write{client: c, message: message, servers: c.failover(int(c.start.Load()))}
-	err = w.servers.run(ctx, func(s *server) (*server, error) { return s, w.attempt(ctx, s) })
+	w := write{client: c, message: message, call: c.pool.NewCall(int(c.start.Load()), failover.Policy{})}
+	s, err := w.call.Run(ctx, func(s *failover.Server) (*failover.Server, error) { return s, w.attempt(ctx, s) })
 	if err != nil {
-		return WriteResult{}, w.failed(err)
+		return WriteResult{}, w.failed(ctx, s, err)
 	}
 	c.tokens.note(message.GetTenant(), w.reply.GetToken())
 	n := w.reply.GetCounts()
@@ -138,49 +138,32 @@ var operations = map[Op]pb.Update_Operation{
 
 // A write is a Write call.
 type write struct {
-	client  *Client
-	message *pb.WriteRequest
-	servers failover
-	reply   *pb.WriteResponse
-	doubt   bool // an earlier attempt may have taken effect
+	client         *Client
+	message        *pb.WriteRequest
+	call           failover.Call
+	reply          *pb.WriteResponse
+	outcomeUnknown bool // an earlier attempt may have taken effect
 }
 
-// attempt sends the write to s. If another server is as healthy, it leaves half of the remaining time
-// to the others, because s may hang.
-func (w *write) attempt(ctx context.Context, s *server) error {
+// attempt sends the write to s. ctx must have a deadline.
+func (w *write) attempt(ctx context.Context, s *failover.Server) error {
 	c := w.client
-	other := c.pick(0, s.bit)
-	if end, ok := ctx.Deadline(); ok && other != nil && other.rank() >= s.rank() {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/2)
-		defer cancel()
-	}
+	ctx, cancel := context.WithTimeout(ctx, w.call.AttemptTimeout(ctx, s))
+	defer cancel()
 	w.reply = new(pb.WriteResponse)
 	var by peer.Peer
-	err := s.conn.Invoke(c.outgoing(ctx), pb.TupleService_Write_FullMethodName, w.message, w.reply, grpc.StaticMethod(), grpc.Peer(&by))
-	if err != nil && by.Addr != nil && mayHaveApplied(errorOf(s.addr, err)) {
-		w.doubt = true
+	err := s.Conn.Invoke(c.outgoing(ctx), pb.TupleService_Write_FullMethodName, w.message, w.reply, grpc.StaticMethod(), grpc.Peer(&by))
+	if err != nil && by.Addr != nil && failover.MayHaveApplied(err) {
+		w.outcomeUnknown = true
 	}
 	return err
 }
 
-// mayHaveApplied reports whether a request that failed with e may have taken effect. A server
-// that gives a reason for UNAVAILABLE has not started it.
-func mayHaveApplied(e *Error) bool {
-	switch e.Code {
-	case codes.DeadlineExceeded, codes.Canceled:
-		return true
-	case codes.Unavailable, codes.Unknown, codes.Internal:
-		return e.Reason == "" || e.Reason == UnknownOutcome || e.Code == codes.Internal
-	}
-	return false
-}
-
 // failed returns the error of the write after its last attempt failed with err. If an earlier
 // attempt may have taken effect, only errors that depend on the request ID are certain.
-func (w *write) failed(err error) error {
-	e := errorOf("", err)
-	if !w.doubt || e.Code == codes.AlreadyExists || e.Reason == "PRECONDITION_FAILED" {
+func (w *write) failed(ctx context.Context, s *failover.Server, err error) error {
+	e := errorOf("", w.client.callError(ctx, s, err))
+	if !w.outcomeUnknown || failover.IsConclusive(err) {
 		return e
 	}
 	return &Error{

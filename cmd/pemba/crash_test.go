@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -115,7 +116,7 @@ func (c *crash) start() {
 		said, _ := os.ReadFile(log.Name())
 		c.t.Fatalf("%v; it said:\n%s", err, said)
 	}
-	if c.conn, err = cli.Dial(c.addr, grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
+	if c.conn, err = failover.Dial(c.addr, grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -193,7 +194,7 @@ func (c *crash) send(w *crashWrite) error {
 	defer cancel()
 	reply, err := pb.NewTupleServiceClient(c.conn).Write(ctx, &pb.WriteRequest{Updates: []*pb.Update{update}, RequestId: w.id})
 	if err != nil {
-		if st, _ := cli.StatusOf(err); st.Code() == codes.AlreadyExists {
+		if st := failover.Status(err); st.Code() == codes.AlreadyExists {
 			c.t.Errorf("doc:%s: its creation was applied twice: %v", w.doc, err)
 		}
 		return err

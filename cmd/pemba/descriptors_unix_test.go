@@ -16,7 +16,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -94,7 +94,7 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 		return kill
 	}
 	killReplica := startReplica()
-	client, err := cli.Dial(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	client, err := failover.Dial(s.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -193,7 +193,7 @@ func (f *full) must(in io.Reader, args ...string) {
 }
 
 func (f *full) dial(addr string) *grpc.ClientConn {
-	c, err := cli.Dial(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
+	c, err := failover.Dial(addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		f.t.Fatal(err)
 	}

@@ -54,7 +54,8 @@ var plan = []row{
 	{"tuple", 0, nil},
 	{"client/pembatest", 9, []string{everything}}, // for tests of applications
 	{"client/replica", 9, []string{"internal/authz", "check", "client", "store", "tuple", "internal/system/stripe"}},
-	{"client", 1, []string{"proto", "tuple", "internal/consistencytoken", "internal/system"}},
+	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
+	{"internal/failover", 1, []string{"proto"}},
 	{"proto", 0, nil},
 	{"internal/telemetry", 0, nil},
 	{"internal/consistencytoken", 0, nil},
@@ -69,7 +70,7 @@ var plan = []row{
 const testFloor = 10
 
 // wire lists the packages that may speak gRPC and protobuf.
-var wire = []string{"internal/api", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "internal/testing"}
+var wire = []string{"internal/api", "internal/failover", "client", "cmd", "bench", "proto", "server", "internal/telemetry", "internal/testing"}
 
 // A home says where an outside library may be imported. Product and tests alike.
 type home struct {

@@ -16,6 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 )
 
@@ -268,7 +269,7 @@ func (b *benchRun) dial() error {
 		return err
 	}
 	for range b.options.connections {
-		conn, err := cli.Dial(first.Addrs[0], first.Options...)
+		conn, err := failover.Dial(first.Addrs[0], first.Options...)
 		if err != nil {
 			return err
 		}
@@ -343,7 +344,7 @@ func (b *benchRun) measure(ctx context.Context) (*bench.Report, error) {
 
 // remote lets a failed call be explained as that of any other command.
 func (b *benchRun) remote(err error) error {
-	if st, ok := cli.StatusOf(err); ok {
+	if st := failover.Status(err); st != nil {
 		return &cli.RemoteError{Addr: b.conns[0].Target()[len("passthrough:///"):], Status: st}
 	}
 	return err

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/failover"
 )
 
 // FormatError formats an error in one line. For an error of a server, that is its message with the field,
@@ -20,7 +22,7 @@ func FormatError(err error) string {
 		return OneLine(err.Error())
 	}
 	text := remote.Status.Message()
-	if reasonOf(remote.Status) == "" {
+	if failover.Reason(remote) == "" {
 		text = transportText(remote)
 	}
 	line := OneLine(remote.withDetails(text))
@@ -87,7 +89,7 @@ func (e *RemoteError) withDetails(text string) string {
 		text = strings.TrimSuffix(text, ": "+fix)
 	}
 	text, field = e.locateInput(text, field)
-	if value != "" && !containsValue(text, value) && reasonOf(e.Status) != "SCHEMA_ORPHANS_TUPLES" { // whose message tells more
+	if value != "" && !containsValue(text, value) && failover.Reason(e) != "SCHEMA_ORPHANS_TUPLES" { // whose message tells more
 		text += ": " + strconv.QuoteToGraphic(value)
 	}
 	if field != "" && !strings.Contains(text, field) {
@@ -162,15 +164,6 @@ func containsValue(text, value string) bool {
 	return strings.Contains(text, value) || strings.Contains(text, strings.Trim(strconv.Quote(value), `"`))
 }
 
-func reasonOf(s *status.Status) string {
-	for _, d := range s.Details() {
-		if info, ok := d.(*errdetails.ErrorInfo); ok {
-			return info.GetReason()
-		}
-	}
-	return ""
-}
-
 // LastClause returns the last part of a nested message, such as "connection refused".
 func LastClause(s string) string {
 	if _, why, ok := strings.Cut(s, "x509: "); ok {
@@ -186,15 +179,6 @@ func OneLine(s string) string {
 	return strings.ReplaceAll(strings.TrimSpace(s), "\n", "; ")
 }
 
-// StatusOf finds the gRPC status in err, with its own message.
-func StatusOf(err error) (*status.Status, bool) {
-	var s interface{ GRPCStatus() *status.Status }
-	if !errors.As(err, &s) {
-		return nil, false
-	}
-	return s.GRPCStatus(), true
-}
-
 // RemoteError is the error of a request to a server.
 type RemoteError struct {
 	Addr    string
@@ -206,3 +190,6 @@ type RemoteError struct {
 func (e *RemoteError) Error() string {
 	return e.Addr + ": " + e.Status.Code().String() + ": " + e.Status.Message()
 }
+
+// GRPCStatus returns the status with its details.
+func (e *RemoteError) GRPCStatus() *status.Status { return e.Status }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -177,12 +178,14 @@ func (d *deletion) run(ctx context.Context, s *cli.Servers) error {
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.DeleteMatching,
 		NextRequest: d.request, Handle: d.take,
 	}
+	// It is safe to repeat a deletion, unless there is a limit: an interrupted call may have
+	// deleted more tuples than it reported.
+	f.Retry = cli.RetryUntilTimeout
+	if d.limit > 0 {
+		f.Retry = cli.RetryUntilSent
+	}
 	for {
-		r := s.NewRetry()
-		// It is safe to repeat a deletion, unless there is a limit: an interrupted call may have
-		// deleted more tuples than it reported.
-		r.Started, r.Once = d.limit == 0, d.limit > 0
-		err := f.Run(ctx, r)
+		err := f.Run(ctx, s)
 		if err != nil || d.complete || d.limit > 0 || d.deleted == d.before {
 			return err
 		}
@@ -212,7 +215,7 @@ func (d *deletion) take(reply *pb.DeleteMatchingResponse) error {
 // failed adds to err how many tuples were deleted before it, and how to restore them.
 func (d *deletion) failed(err error) error {
 	switch {
-	case cli.IsResumable(err):
+	case failover.IsTemporary(err):
 		err = fmt.Errorf("%s %s deleted, and possibly more, before this error; repeat the command to continue: %w",
 			cli.TuplesText(int(d.deleted)), wereText(d.deleted), err)
 	case d.deleted > 0:

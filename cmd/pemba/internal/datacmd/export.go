@@ -139,7 +139,7 @@ func (e *export) run(ctx context.Context, s *cli.Servers) error {
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Export,
 		NextRequest: e.request, Handle: e.take,
 	}
-	err := f.Run(ctx, s.NewRetry())
+	err := f.Run(ctx, s)
 	e.progress.Done(e.count)
 	if flushErr := e.out.Flush(); err == nil {
 		err = flushErr

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -45,43 +47,36 @@ func (t *importer) run(ctx context.Context) error {
 			t.source.stop()
 		}
 	}()
-	r := t.servers.NewRetry()
-	r.Started = true
-	for {
+	call := t.servers.NewCall(failover.Policy{WaitForRateLimit: true})
+	return t.servers.Finish(call.Run(ctx, func(s *failover.Server) (*failover.Server, error) {
 		before := t.durable
-		err := t.attempt(ctx, r)
-		if err == nil || cli.IsResumable(err) && t.isDurable() {
-			return nil
+		err := t.attempt(ctx, s.Conn, call.AttemptTimeout(ctx, s))
+		if failover.IsTemporary(err) && t.isDurable() {
+			return s, nil
 		}
 		if t.durable > before {
-			r.Progressed()
+			call.Progressed(s)
 		}
-		if err := r.Next(ctx, err); err != nil {
-			return err
-		}
-	}
+		return s, err
+	}))
 }
 
 // attempt sends the remaining tuples over one stream.
-func (t *importer) attempt(ctx context.Context, r *cli.Retry) error {
-	conn, err := t.servers.Conn()
+func (t *importer) attempt(ctx context.Context, conn *grpc.ClientConn, timeout time.Duration) error {
+	w := failover.NewWatchdog(ctx)
+	defer w.Close()
+	w.Start(timeout)
+	stream, err := pb.NewTupleServiceClient(conn).Import(w.Context())
 	if err != nil {
-		return err
-	}
-	w := cli.NewWatchdog(ctx)
-	defer w.Stop()
-	w.Start(r.AttemptTimeout())
-	stream, err := pb.NewTupleServiceClient(conn).Import(w.Ctx)
-	if err != nil {
-		return w.WrapError(t.servers.WrapError(err))
+		return w.Explain(err)
 	}
 	first, err := t.start(stream)
 	if err != nil {
-		return w.WrapError(t.servers.WrapError(err))
+		return w.Explain(err)
 	}
 	w.Pause()
 	t.earlier = t.counts
-	if err := t.begin(w.Ctx, conn, first.GetDurableSequence()); err != nil {
+	if err := t.begin(w.Context(), conn, first.GetDurableSequence()); err != nil {
 		return err
 	}
 	return t.exchange(stream, w)
@@ -127,7 +122,7 @@ func (t *importer) begin(ctx context.Context, conn grpc.ClientConnInterface, dur
 func (t *importer) sameTenant(ctx context.Context, conn grpc.ClientConnInterface) error {
 	at := &pb.Consistency{Level: &pb.Consistency_AtLeast{AtLeast: t.token}}
 	_, err := pb.NewSchemaServiceClient(conn).ReadSchema(ctx, &pb.ReadSchemaRequest{Tenant: t.env.Tenant, Consistency: at})
-	return t.servers.WrapError(err)
+	return err
 }
 
 func (t *importer) isInFlight(sequence uint64) bool {
@@ -154,13 +149,13 @@ func (t *importer) acknowledge(durable uint64) {
 // failed says how far the import got, and how to continue.
 func (t *importer) failed(err error, resume string) error {
 	var remote *cli.RemoteError
-	if errors.As(err, &remote) && len(t.window) > 0 && !cli.IsResumable(err) {
+	if errors.As(err, &remote) && len(t.window) > 0 && !failover.IsTemporary(err) {
 		remote.Updates = t.window[0].from
 	}
 	if t.durable > 0 {
 		err = fmt.Errorf("%s %s written before this error: %w", cli.TuplesText(int(t.durable)), wereText(t.durable), err)
 	}
-	if t.durable == 0 && (len(t.window) == 0 || !cli.IsResumable(err)) {
+	if t.durable == 0 && (len(t.window) == 0 || !failover.IsTemporary(err)) {
 		return err
 	}
 	return &cli.HintError{Err: err, Hint: "resume with: " + resume, OnSignal: true}

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"io"
 
-	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -13,7 +13,7 @@ var errEndedEarly = errors.New("the server ended the import before all tuples we
 // exchange sends the batches of the window and then those of the source, and receives answers at the
 // same time. It returns when everything is durable, or everything before a mistake in the input, or
 // when the stream ends.
-func (t *importer) exchange(stream importStream, w *cli.Watchdog) error {
+func (t *importer) exchange(stream importStream, w *failover.Watchdog) error {
 	in := receive(stream)
 	w.Start(t.servers.Timeout)
 	for _, b := range t.window {
@@ -46,7 +46,7 @@ func (t *importer) exchange(stream importStream, w *cli.Watchdog) error {
 			} else if t.complete {
 				return nil
 			} else {
-				return w.WrapError(t.servers.WrapError(in.failure()))
+				return w.Explain(in.failure())
 			}
 		}
 	}

@@ -83,7 +83,7 @@ func listObjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 		},
 		Handle: func(r *pb.ListObjectsResponse) error { return handlePart(l, r, r.GetObjects()) },
 	}
-	return l.end(f.Run(ctx, s.NewRetry()))
+	return l.end(f.Run(ctx, s))
 }
 
 func newListSubjectsCommand(env *cli.Env) *cobra.Command {
@@ -142,5 +142,5 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 		},
 		Handle: func(r *pb.ListSubjectsResponse) error { return handlePart(l, r, r.GetSubjects()) },
 	}
-	return l.end(f.Run(ctx, s.NewRetry()))
+	return l.end(f.Run(ctx, s))
 }

@@ -103,7 +103,7 @@ func (r *read) run(ctx context.Context, s *cli.Servers) error {
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Read,
 		NextRequest: r.request, Handle: r.take,
 	}
-	if err := f.Run(ctx, s.NewRetry()); err != nil {
+	if err := f.Run(ctx, s); err != nil {
 		return cli.WithCursor(err, r.token != "", r.cursor)
 	}
 	if r.cursor != "" {

@@ -76,7 +76,7 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 			return &pb.DiffTenantsRequest{Tenant: args[0], NewTenant: args[1], Cursor: d.cursor}
 		},
 	}
-	return f.Run(ctx, s.NewRetry())
+	return f.Run(ctx, s)
 }
 
 func (d *tenantDiff) take(reply *pb.DiffTenantsResponse) error {

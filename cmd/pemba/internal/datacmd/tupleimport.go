@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/system"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -142,7 +143,7 @@ func runImport(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Com
 	}
 	if err != nil {
 		// If the file must be corrected first, its new content would have another ID.
-		return t.failed(err, resumeCommand(cmd, in.name, id, o.id != "" || !cli.IsResumable(err)))
+		return t.failed(err, resumeCommand(cmd, in.name, id, o.id != "" || !failover.IsTemporary(err)))
 	}
 	return printResult(env.IO, writeResult{t.token, t.durable, t.counts})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -148,9 +149,8 @@ func (u *undo) readChanges(ctx context.Context, s *cli.Servers, to string, visit
 			return nil
 		},
 	}
-	r := s.NewRetry()
-	r.Started = true
-	return f.Run(ctx, r)
+	f.Retry = cli.RetryUntilTimeout
+	return f.Run(ctx, s)
 }
 
 // record notes a change between FROM and TO.
@@ -213,7 +213,7 @@ func (u *undo) write(ctx context.Context, w *writer, b *updateBatch) error {
 		}
 		w.options.since = u.token
 		err := w.send(ctx, left)
-		if reason := cli.RemoteReason(err); reason != "PRECONDITION_FAILED" && reason != "TOKEN_TOO_OLD" || attempt == maxConflicts {
+		if reason := failover.Reason(err); reason != "PRECONDITION_FAILED" && reason != "TOKEN_TOO_OLD" || attempt == maxConflicts {
 			return err
 		}
 		if err := u.catchUp(ctx, w.servers); err != nil {

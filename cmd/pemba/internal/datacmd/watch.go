@@ -62,19 +62,9 @@ func (w *watch) run(ctx context.Context, s *cli.Servers) error {
 	f := &cli.Stream[pb.TupleServiceClient, pb.WatchRequest, pb.WatchResponse]{
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Watch,
 		NextRequest: w.request, Handle: w.take,
-		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout), OnDisconnect: w.lost,
+		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout), OnDisconnect: w.lost, Retry: cli.RetryForever,
 	}
-	r := s.NewRetry()
-	r.Endless = true
-	for {
-		if err := f.Run(ctx, r); err != nil || ctx.Err() != nil {
-			return cli.ResumeFrom(w.token, err)
-		}
-		w.lost(nil) // a server does not end a watch, unless it stops
-		if err := cli.Sleep(ctx, cli.FirstPause); err != nil {
-			return cli.ResumeFrom(w.token, err)
-		}
-	}
+	return cli.ResumeFrom(w.token, f.Run(ctx, s))
 }
 
 func (w *watch) request() *pb.WatchRequest {

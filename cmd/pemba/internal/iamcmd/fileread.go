@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/iamfile"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -30,7 +31,7 @@ func missingPermission(err error) error {
 	if cli.CodeOf(err) != codes.PermissionDenied {
 		return err
 	}
-	st, _ := cli.StatusOf(err)
+	st := failover.Status(err)
 	for _, d := range st.Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok && info.GetMetadata()["permission"] != "" {
 			return &iamfile.Denied{Permission: info.GetMetadata()["permission"]}
@@ -212,7 +213,7 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.GetIdentityProvider, &iamv1.GetIdentityProviderRequest{FederationId: n.ID})
 		p := r.GetIdentityProvider()
 		n.Now["issuer"], n.Now["client_ids"], n.Now["name_claim"] = p.GetIssuer(), p.GetClientIds(), p.GetNameClaim()
-		if cli.RemoteReason(err) == "NO_IDENTITY_PROVIDER" {
+		if failover.Reason(err) == "NO_IDENTITY_PROVIDER" {
 			return nil
 		}
 		return missingPermission(err)

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
@@ -110,7 +111,7 @@ func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create fu
 // refused removes the key file if no server has accepted the key. It keeps the file if that is
 // unknown, perhaps from an earlier attempt.
 func (f *keyFile) refused(s *cli.Servers, err error) error {
-	if cli.RemoteReason(err) != "ALREADY_INITIALIZED" && (f.old || s.OutcomeUnknown || errors.Is(err, context.Canceled)) {
+	if failover.Reason(err) != "ALREADY_INITIALIZED" && (f.old || s.OutcomeUnknown || errors.Is(err, context.Canceled)) {
 		return &cli.HintError{Err: err, OnSignal: true,
 			Hint: fmt.Sprintf("the outcome is unknown; repeat the same command, which continues with the key in %s", f.name)}
 	}

@@ -152,7 +152,7 @@ func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Va
 	}
 	for range s.Addrs {
 		var reply *tokenReply
-		reply, err = postToken(ctx, client, scheme, s.Addrs[s.Current], form)
+		reply, err = postToken(ctx, client, scheme, s.Addr(), form)
 		if refused := (*tokenRefusal)(nil); err == nil || errors.As(err, &refused) && refused.Code != "temporarily_unavailable" {
 			return reply, err
 		}

@@ -94,20 +94,13 @@ func (t *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) erro
 		},
 		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout),
 	}
-	r := s.NewRetry()
-	r.Endless = t.follow
-	for {
-		if err = f.Run(ctx, r); err != nil || !t.follow || ctx.Err() != nil {
-			break
-		}
-		if err = cli.Sleep(ctx, cli.FirstPause); err != nil { // the server stops
-			break
-		}
+	if t.follow {
+		f.Retry = cli.RetryForever
 	}
-	if err == nil {
-		return nil
+	if err := f.Run(ctx, s); err != nil {
+		return cli.ResumeFrom(t.from, err)
 	}
-	return cli.ResumeFrom(t.from, err)
+	return nil
 }
 
 // chosen returns what --object names, and checks the other flags that select records.

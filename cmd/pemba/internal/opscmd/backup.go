@@ -146,16 +146,9 @@ func receiveBackup(ctx context.Context, s *cli.Servers, w io.Writer, p *cli.Prog
 		},
 	}
 	defer func() { p.Done(count >> 20) }()
-	r := s.NewRetry()
-	for {
-		came, err := f.Attempt(ctx, r, &pb.BackupRequest{})
-		if err == nil || came { // another server has another revision
-			return err
-		}
-		if err := r.Next(ctx, err); err != nil {
-			return err
-		}
-	}
+	f.NextRequest = func() *pb.BackupRequest { return &pb.BackupRequest{} }
+	f.Retry = cli.RetryUntilReceived // another server has another revision
+	return f.Run(ctx, s)
 }
 
 func readingBackups(stdio *cli.IO, cmd *cobra.Command, run func(ctx context.Context, stdio *cli.IO, location string, o backup.Options) error) *cobra.Command {

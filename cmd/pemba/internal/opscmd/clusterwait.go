@@ -61,8 +61,10 @@ func awaitHealthy(ctx context.Context, s *cli.Servers, request *pb.StatusRequest
 		case time.Until(end) < healthPollInterval:
 			return nil, "", err
 		}
-		if err := cli.Sleep(ctx, healthPollInterval); err != nil {
-			return nil, "", err
+		select {
+		case <-time.After(healthPollInterval):
+		case <-ctx.Done():
+			return nil, "", ctx.Err()
 		}
 	}
 }

@@ -1,0 +1,104 @@
+package failover
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+func withReason(code codes.Code, reason string) error {
+	st, _ := status.New(code, reason).WithDetails(&errdetails.ErrorInfo{Reason: reason})
+	return st.Err()
+}
+
+// threeServers returns a pool without connections, for attempts that do not use them.
+func threeServers() *Pool {
+	return &Pool{closed: context.Background(), Servers: []*Server{{Addr: "a"}, {Addr: "b", Index: 1}, {Addr: "c", Index: 2}}}
+}
+
+func TestCall_ChoosesServersAndTheError(t *testing.T) {
+	var (
+		refused   = status.Error(codes.Unavailable, "connection refused")
+		timeout   = status.Error(codes.DeadlineExceeded, "timeout")
+		invalid   = status.Error(codes.InvalidArgument, "invalid")
+		noLeader  = withReason(codes.Unavailable, "NO_LEADER")
+		rateLimit = withReason(codes.ResourceExhausted, "RATE_LIMIT")
+		local     = fmt.Errorf("write the output: %w", context.Canceled)
+	)
+	for _, c := range []struct {
+		name    string
+		policy  Policy
+		results []error // of the attempts
+		servers string  // that get them
+		want    error
+		by      string
+	}{
+		{"rounds", Policy{}, []error{refused, refused, timeout, noLeader, nil}, "bcabc", nil, "c"},
+		{"one round", Policy{FailFast: true}, []error{refused, refused, refused}, "bca", refused, "a"},
+		{"a reason says most", Policy{FailFast: true}, []error{refused, noLeader, timeout}, "bca", noLeader, "c"},
+		{"then a timeout", Policy{FailFast: true}, []error{timeout, refused, refused}, "bca", timeout, "b"},
+		{"a refusal is final", Policy{}, []error{noLeader, invalid}, "bc", invalid, "c"},
+		{"so is a local error", Policy{}, []error{local}, "b", local, "b"},
+		{"and a rate limit", Policy{}, []error{rateLimit}, "b", rateLimit, "b"},
+		{"unless the call waits", Policy{WaitForRateLimit: true}, []error{rateLimit, nil}, "bc", nil, "c"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			call, servers := threeServers().NewCall(1, c.policy), ""
+			by, err := call.Run(t.Context(), func(s *Server) (*Server, error) {
+				if servers += s.Addr; len(servers) > len(c.results) {
+					return s, nil
+				}
+				return s, c.results[len(servers)-1]
+			})
+			if servers != c.servers || err != c.want || by.Addr != c.by {
+				t.Errorf("%s: tried %s, got %v from %s; want %s, %v from %s", c.name, servers, err, by.Addr, c.servers, c.want, c.by)
+			}
+		})
+	}
+}
+
+func TestCall_ServersThatHangShareTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		call := threeServers().NewCall(0, Policy{Timeout: 8 * time.Second, SplitTimeout: true, FailFast: true})
+		var timeouts []time.Duration
+		_, _ = call.Run(t.Context(), func(s *Server) (*Server, error) {
+			timeouts = append(timeouts, call.AttemptTimeout(t.Context(), s))
+			<-time.After(timeouts[len(timeouts)-1])
+			return s, errNoResponse
+		})
+		if want := []time.Duration{4 * time.Second, 2 * time.Second, 2 * time.Second}; !slices.Equal(timeouts, want) {
+			t.Errorf("got %v, want %v", timeouts, want)
+		}
+	})
+}
+
+func TestCall_ProgressRestartsTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		call := threeServers().NewCall(0, Policy{Timeout: time.Minute, SplitTimeout: true, FailFast: true})
+		start := time.Now()
+		_, _ = call.Run(t.Context(), func(s *Server) (*Server, error) {
+			if time.Since(start) == 0 {
+				<-time.After(time.Hour)
+				call.Progressed(s)
+			}
+			return s, ErrStreamEnded
+		})
+		if after := time.Since(start) - time.Hour; after < time.Minute-2*maxBackoff || after > time.Minute {
+			t.Errorf("the call ended %v after its progress, want about a minute", after)
+		}
+	})
+}
+
+func TestOpen_RefusesTooManyAddresses(t *testing.T) {
+	if _, err := Open(Config{Addrs: make([]string, MaxServers+1)}); err == nil || !strings.Contains(err.Error(), "want 1 to 64") {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,110 @@
+package failover
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+)
+
+// A Server is the connection to one address, and what its Pool knows about it.
+type Server struct {
+	Addr  string
+	Index int // in Pool.Servers
+	Conn  *grpc.ClientConn
+
+	ready atomic.Bool  // the connection is up
+	down  atomic.Bool  // it did not answer; probe resets this
+	slow  atomic.Int32 // how many reads in a row it answered later than a hedge, or not before the deadline
+
+	pause       time.Duration // before the next probe; only probe uses it
+	recoveredAt time.Time     // when the last probe succeeded; only probe uses it
+}
+
+// Ranks of servers, in ascending order.
+const (
+	failing = iota
+	connecting
+	healthy
+)
+
+func (s *Server) rank() int {
+	switch {
+	case s.down.Load():
+		return failing
+	case !s.ready.Load():
+		return connecting
+	}
+	return healthy
+}
+
+// IsHealthy reports whether s is connected and not down.
+func (s *Server) IsHealthy() bool { return s.rank() == healthy }
+
+// IsDown reports whether s has failed, and no probe has succeeded since.
+func (s *Server) IsDown() bool { return s.down.Load() }
+
+// SlowReads returns how many reads in a row s has answered too late.
+func (s *Server) SlowReads() int { return int(s.slow.Load()) }
+
+// watch keeps the connection open and updates ready until ctx ends.
+func (s *Server) watch(ctx context.Context) {
+	for {
+		state := s.Conn.GetState()
+		s.ready.Store(state == connectivity.Ready)
+		if state == connectivity.Idle {
+			s.Conn.Connect()
+		}
+		if state == connectivity.Shutdown || !s.Conn.WaitForStateChange(ctx, state) {
+			return
+		}
+	}
+}
+
+const (
+	minProbeInterval = 50 * time.Millisecond
+	maxProbeInterval = 5 * time.Second
+	probeTimeout     = time.Second
+	stableAfter      = 10 * time.Second // a server that fails again earlier is probed less often
+)
+
+// probe checks the server's health until it is healthy or ctx ends. If probes succeed but
+// calls fail, the pauses become longer.
+func (s *Server) probe(ctx context.Context) {
+	if s.pause == 0 || time.Since(s.recoveredAt) > stableAfter {
+		s.pause = minProbeInterval
+	}
+	for {
+		timer := time.NewTimer(s.pause/2 + rand.N(s.pause))
+		select {
+		case <-timer.C:
+		case <-ctx.Done():
+			timer.Stop()
+			return
+		}
+		s.pause = min(2*s.pause, maxProbeInterval)
+		if s.CheckHealth(ctx) {
+			s.recoveredAt = time.Now()
+			s.slow.Store(0)
+			s.down.Store(false)
+			return
+		}
+	}
+}
+
+// CheckHealth asks s whether it serves requests.
+func (s *Server) CheckHealth(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	reply, err := healthpb.NewHealthClient(s.Conn).Check(ctx, &healthpb.HealthCheckRequest{})
+	if status.Code(err) == codes.Unimplemented {
+		return true
+	}
+	return err == nil && reply.GetStatus() == healthpb.HealthCheckResponse_SERVING
+}
