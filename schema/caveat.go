@@ -58,7 +58,7 @@ type programs struct {
 // CompileCaveat type-checks and plans c. It keeps c but does not modify it. Errors
 // have type Errors, with positions in the schema.
 func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
-	env, ast, errs := checkCaveat(c)
+	env, ast, errs := checkCaveat(c, nil)
 	if len(errs) > 0 {
 		return nil, errs
 	}
@@ -69,7 +69,7 @@ func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
 	out := &CompiledCaveat{
 		caveat: c, unused: unusedParams(c, ast), matches: usesPatterns(ast), quick: quick,
 		unrestricted: sync.OnceValues(func() (programs, error) {
-			env, ast, errs := checkCaveat(c) // check again instead of keeping both, because most caveats never need them
+			env, ast, errs := checkCaveat(c, nil) // check again instead of keeping both, because most caveats never need them
 			if len(errs) > 0 {
 				return programs{}, errs
 			}
@@ -86,7 +86,7 @@ func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
 }
 
 func planCaveat(env *cel.Env, ast *cel.Ast, maxCost uint64) (p programs, err error) {
-	limits := []cel.ProgramOption{cel.CostLimit(maxCost), cel.CostTracking(callCost{}), cel.MemoryLimit(maxCaveatMemory)}
+	limits := []cel.ProgramOption{cel.CostLimit(maxCost), cel.CostTracking(callCost{}), cel.MemoryLimit(maxCaveatMemory), cel.CustomDecoratorV2(limitPatterns)}
 	if p.full, err = env.Program(ast, append(limits, cel.EvalOptions(cel.OptOptimize))...); err != nil {
 		return p, err
 	}
@@ -265,8 +265,8 @@ func (c *CompiledCaveat) fieldError(param string, err error) error {
 	}
 }
 
-// checkCaveat type-checks c.
-func checkCaveat(c *Caveat) (*cel.Env, *cel.Ast, Errors) {
+// checkCaveat type-checks c. It subtracts the work from budget, and fails before it would exceed it; nil = no limit.
+func checkCaveat(c *Caveat, budget *float64) (*cel.Env, *cel.Ast, Errors) {
 	errs := checkParams(c)
 	if len(errs) > 0 {
 		return nil, nil, errs
@@ -278,7 +278,20 @@ func checkCaveat(c *Caveat) (*cel.Env, *cel.Ast, Errors) {
 	if err != nil {
 		return nil, nil, Errors{ErrorAt(c.Pos, c.Name, "%v", err)}
 	}
-	ast, issues := env.Compile(c.Body)
+	spend := func(work float64) bool {
+		*budget -= work
+		return *budget >= 0
+	}
+	if budget != nil && !spend(parseWork(c.Body)) {
+		return nil, nil, tooComplex(c)
+	}
+	ast, issues := env.Parse(c.Body)
+	if issues.Err() == nil {
+		if budget != nil && !spend(checkWork(c, ast)) {
+			return nil, nil, tooComplex(c)
+		}
+		ast, issues = env.Check(ast)
+	}
 	if issues.Err() != nil {
 		return nil, nil, bodyErrors(c, issues.Errors())
 	}
@@ -286,6 +299,12 @@ func checkCaveat(c *Caveat) (*cel.Env, *cel.Ast, Errors) {
 		return nil, nil, Errors{ErrorAt(c.BodyPos, "", "the expression of caveat %s must have the type bool, not %s", c.Name, ast.OutputType())}
 	}
 	return env, ast, nil
+}
+
+func tooComplex(c *Caveat) Errors {
+	err := ErrorAt(c.Pos, c.Name, "the caveats up to this one are too complex to compile")
+	err.Hint = "use fewer macros, nested lists and maps, maps whose keys are not constants, and large regular expressions"
+	return Errors{err}
 }
 
 // baseEnv is the CEL environment that all caveats share.
@@ -353,7 +372,10 @@ func (v *validator) caveat(c *Caveat) {
 		}
 		return
 	}
-	_, ast, errs := checkCaveat(c)
+	if v.budget != nil && *v.budget < 0 { // reported already
+		return
+	}
+	_, ast, errs := checkCaveat(c, v.budget)
 	for _, err := range errs {
 		v.report(err, nil)
 	}

@@ -163,13 +163,16 @@ type callCost struct{}
 
 var sizeCalculator = types.NewSizeCalculator(types.SizeCalculatorStringUnitLength(10))
 
-func (callCost) CallCost(function, overload string, args []ref.Val, _ ref.Val) *uint64 {
+func (callCost) CallCost(function, overload string, args []ref.Val, result ref.Val) *uint64 {
 	cost := uint64(1)
 	switch {
 	case function == operators.Index, function == overloads.Size, overload == overloads.InMap, overload == overloads.AddList:
 		return &cost
 	case function == overloads.Matches:
 		return nil
+	case function == matchesVariable:
+		cost = variableMatchCost(args, result)
+		return &cost
 	}
 	for _, arg := range args {
 		switch arg.(type) {

@@ -15,8 +15,22 @@ import (
 //
 // Names with a position must follow the rules of the schema language. Names without
 // one come from another dialect and need only be valid for package tuple.
+//
+// It refuses caveats that could take more than a few seconds to compile, so it is safe for untrusted text.
 func Validate(s *Schema) ([]Warning, error) {
+	budget := maxCompileWork
+	return validate(s, &budget)
+}
+
+// ValidateStored is like Validate, for a schema that some version has accepted before. It has no limit of work.
+func ValidateStored(s *Schema) error {
+	_, err := validate(s, nil)
+	return err
+}
+
+func validate(s *Schema, budget *float64) ([]Warning, error) {
 	v := &validator{
+		budget:     budget,
 		schema:     s,
 		defs:       map[string]*definitionInfo{},
 		caveats:    map[string]*Caveat{},
@@ -54,6 +68,7 @@ func Validate(s *Schema) ([]Warning, error) {
 }
 
 type validator struct {
+	budget  *float64 // see checkCaveat
 	schema  *Schema
 	defs    map[string]*definitionInfo
 	caveats map[string]*Caveat

@@ -12,18 +12,16 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// compile compiles a schema of at most most bytes.
-func compile(source string, maxSource int, syms *store.Symbols) (*graph.Graph, []schema.Warning, error) {
+// compile compiles a schema of at most maxSource bytes, which validate checks.
+func compile(source string, maxSource int, syms *store.Symbols, validate func(*schema.Schema) error) (*graph.Graph, error) {
 	ast, err := schema.ParseLimit(source, maxSource)
-	if err != nil {
-		return nil, nil, err
+	if err == nil {
+		err = validate(ast)
 	}
-	warnings, err := schema.Validate(ast)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	g, err := graph.Compile(ast, syms)
-	return g, warnings, err
+	return graph.Compile(ast, syms)
 }
 
 // compileStandalone compiles a schema that is not in force, using a slot. It copies the
@@ -35,7 +33,11 @@ func (s *Service) compileStandalone(ctx context.Context, source string, maxSourc
 		return nil, nil, err
 	}
 	defer t.release()
-	g, warnings, err := compile(source, maxSource, s.node.Store().Symbols().Clone())
+	var warnings []schema.Warning
+	g, err := compile(source, maxSource, s.node.Store().Symbols().Clone(), func(ast *schema.Schema) (err error) {
+		warnings, err = schema.Validate(ast)
+		return err
+	})
 	if err != nil {
 		return nil, nil, schemaError(err)
 	}

@@ -127,7 +127,7 @@ func compileAt(v store.View, l *ReservedTenant, source []byte) (*graph.Graph, in
 		}
 		maxSource = maxReservedSchema
 	}
-	g, _, err := compile(text, maxSource, v.Symbols())
+	g, err := compile(text, maxSource, v.Symbols(), schema.ValidateStored)
 	return g, len(text), err
 }
 

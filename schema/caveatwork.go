@@ -1,0 +1,159 @@
+package schema
+
+import (
+	"regexp"
+	"strings"
+	"time"
+
+	"cel.dev/cel-go/cel"
+	"cel.dev/cel-go/common/ast"
+	"cel.dev/cel-go/common/overloads"
+	"cel.dev/cel-go/common/types"
+	"cel.dev/cel-go/common/types/ref"
+	"cel.dev/cel-go/interpreter"
+)
+
+// CEL cannot be interrupted while it compiles, and short expressions can take it hours. So the work is
+// estimated from the text first. Estimates are upper bounds of processor time, in nanoseconds, fitted to
+// measurements; FuzzValidate_TakesLimitedTime compares them.
+
+// maxCompileWork is the limit for all caveats of a schema.
+const maxCompileWork = float64(2 * time.Second)
+
+var macroCall = regexp.MustCompile(`\b(?:has|all|exists|exists_one|map|filter)\b`)
+
+// parseWork estimates the work of parsing an expression. The parser counts all nodes after each macro.
+func parseWork(body string) float64 {
+	macros := float64(len(macroCall.FindAllStringIndex(body, -1)))
+	return 200_000 + float64(len(body))*(2000+macros*macros*20)
+}
+
+// checkWork estimates the work of type-checking and planning a parsed expression. That depends on the
+// size of its types. Each literal that is not flat, and each call of type, may add a level to them. Each map
+// whose keys are not constants may double them, as in list.map(x, {x: x}).
+func checkWork(c *Caveat, parsed *cel.Ast) float64 {
+	nodes, depth, width, patterns := float64(len(c.Params)), 1.0, 1.0, 0.0
+	for i := range c.Params {
+		levels := 1.0
+		for t := c.Params[i].Type.Elem; t != nil; t = t.Elem {
+			levels++
+		}
+		depth = max(depth, levels)
+	}
+	ast.PreOrderVisit(parsed.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
+		nodes++
+		switch e.Kind() {
+		case ast.ListKind:
+			if !areLiterals(e.AsList().Elements()) {
+				depth++
+			}
+		case ast.MapKind:
+			var keys, values []ast.Expr
+			for _, entry := range e.AsMap().Entries() {
+				keys, values = append(keys, entry.AsMapEntry().Key()), append(values, entry.AsMapEntry().Value())
+			}
+			if !areLiterals(keys) {
+				width *= 2
+			}
+			if !areLiterals(keys) || !areLiterals(values) {
+				depth++
+			}
+		case ast.CallKind:
+			switch call := e.AsCall(); {
+			case call.FunctionName() == overloads.TypeConvertType:
+				depth++
+			case call.FunctionName() == overloads.Matches && len(call.Args()) > 0:
+				patterns += literalPatternWork(call.Args()[len(call.Args())-1])
+			}
+		}
+	}))
+	return nodes*(12_000+width*depth*(150+depth*depth)) + patterns
+}
+
+// areLiterals reports whether there are expressions, and all are constants of simple types.
+func areLiterals(all []ast.Expr) bool {
+	for _, e := range all {
+		if e.Kind() != ast.LiteralKind {
+			return false
+		}
+	}
+	return len(all) > 0
+}
+
+// literalPatternWork estimates the work for the constants in a pattern, which CEL compiles several times.
+func literalPatternWork(pattern ast.Expr) (work float64) {
+	ast.PreOrderVisit(pattern, ast.NewExprVisitor(func(e ast.Expr) {
+		switch v := e.AsLiteral().(type) {
+		case types.String:
+			work += 5 * patternWork(string(v))
+		case types.Bytes:
+			work += 5 * patternWork(string(v))
+		}
+	}))
+	return work
+}
+
+// wideRange matches the end of a range of characters that may be large.
+var wideRange = regexp.MustCompile(`-(?:\\x\{|[^\x00-\x{7ff}])`)
+
+// patternWork estimates the work of compiling a regular expression. Unicode classes are expensive, and so
+// are large ranges if flags can make them ignore case: each of their characters is then folded.
+func patternWork(pattern string) float64 {
+	work := 10_000 + 500*len(pattern) + 60_000*(strings.Count(pattern, `\p`)+strings.Count(pattern, `\P`))
+	if strings.Contains(pattern, "{") { // repetitions are expanded
+		work += 200_000
+	}
+	if strings.Contains(pattern, "(?") {
+		work += 5_000_000*len(wideRange.FindAllStringIndex(pattern, -1)) + 100_000*strings.Count(pattern, "-")
+	}
+	return float64(work)
+}
+
+// A pattern that is not a constant is compiled in each evaluation, and may come from a request. It is matched by
+// a function of this name, whose cost includes that.
+const matchesVariable = "matches_variable"
+
+const (
+	workPerCost    = 1000 // of patternWork, for one unit of maxCaveatCost
+	maxPatternWork = maxCaveatCost * workPerCost / 4
+)
+
+// limitPatterns is a decorator that replaces calls of matches whose pattern is not a constant.
+func limitPatterns(i interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
+	call, ok := i.(interpreter.InterpretableCall)
+	if !ok || call.Function() != overloads.Matches || len(call.Args()) != 2 {
+		return i, nil
+	}
+	if _, isConstant := call.Args()[1].(interpreter.InterpretableConst); isConstant {
+		return i, nil
+	}
+	return interpreter.NewCall(call.ID(), matchesVariable, matchesVariable, call.Args(), matchVariable), nil
+}
+
+func matchVariable(args ...ref.Val) ref.Val {
+	text, isText := args[0].(types.String)
+	pattern, isPattern := args[1].(types.String)
+	if !isText || !isPattern {
+		return types.NoSuchOverloadErr()
+	}
+	if patternWork(string(pattern)) > maxPatternWork {
+		return types.NewErr("the regular expression is too complex")
+	}
+	switch size, err := types.RegexProgramSize(string(pattern)); {
+	case err != nil:
+		return types.WrapErr(err)
+	case size > maxRegexSize:
+		return types.NewErr("regex program size %d exceeds limit of %d", size, maxRegexSize)
+	}
+	return text.Match(pattern)
+}
+
+// variableMatchCost returns the cost of a call of matchVariable.
+func variableMatchCost(args []ref.Val, result ref.Val) uint64 {
+	pattern, _ := args[1].(types.String)
+	cost := uint64(min(patternWork(string(pattern)), maxPatternWork) / workPerCost)
+	if types.IsError(result) {
+		return cost
+	}
+	return cost + uint64(sizeOf(args[0]))*uint64(len(pattern)/4+1)
+}
