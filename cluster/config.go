@@ -77,9 +77,10 @@ type Config struct {
 	Transport  raft.Transport                       // replaces the network transport
 	WrapLog    func(raft.LogStore) raft.LogStore    // wraps the Raft log
 	FreeDisk   func() (free, size int64, err error) // replaces statfs of DataDir
-	MemoryUsed func(collect bool) int64             // replaces the live heap size; collect = after a garbage collection
-	Level      int                                  // replaces the program's feature level
-	Store      store.Options                        // must be the same on all members
+	MemoryUsed func(collect bool) int64             // replaces the sizes of the live heap and of the state; collect = after a garbage collection
+	stateSize  func(*store.Store) int64
+	Level      int           // replaces the program's feature level
+	Store      store.Options // must be the same on all members
 
 	CommitTimeout time.Duration // interval of messages without entries; see pipeline; 50 ms
 }
@@ -129,8 +130,10 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.DeadNonvoterAfter, 72*time.Hour)
 	setDefault(&c.Level, featureLevel)
 	setDefault(&c.CommitTimeout, 50*time.Millisecond)
-	if c.MemoryUsed == nil {
-		c.MemoryUsed = heapUse
+	if used := c.MemoryUsed; used == nil {
+		c.MemoryUsed, c.stateSize = heapUse, (*store.Store).Size
+	} else if c.stateSize == nil {
+		c.stateSize = func(*store.Store) int64 { return used(false) }
 	}
 	if c.Now == nil {
 		c.Now = func() int64 { return time.Now().UnixNano() }

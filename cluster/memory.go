@@ -73,28 +73,29 @@ func (n *Node) watchMemory() {
 	}
 }
 
-// measureMemory records how much memory this node uses and sets the budget for
-// compactions. Unfinished compactions and snapshots that are being loaded do
-// not count as used: the reserve is meant for them.
+// measureMemory records how much memory the replicated state takes, and sets the budget for
+// compactions from the whole heap. Requests, caches, unfinished compactions and snapshots that are
+// being loaded do not count as used: the reserve is meant for them, and callers of one node must not
+// be able to stop the writes of the cluster.
 func (n *Node) measureMemory() {
 	m := &n.memory
 	if m.isLoading.Load() {
 		m.hasGarbage = true
 		return
 	}
-	live := n.cfg.MemoryUsed(false)
-	isShort := MemoryUse{Used: live, Limit: n.cfg.MemoryLimit}.Share() >= shortMemory
-	copies, isStuck := n.store.SetCopyBudget(int64(maxMemory*float64(n.cfg.MemoryLimit))-live, isShort)
+	m.used.Store(n.cfg.stateSize(n.store))
+	share := n.memoryUse().Share()
+	isShort := share >= shortMemory
+	copies, isStuck := n.store.SetCopyBudget(int64(maxMemory*float64(n.cfg.MemoryLimit))-n.cfg.MemoryUsed(false), isShort)
 	if copies == 0 && m.hasGarbage || isShort && time.Since(m.collected) > garbageAge {
-		live = n.cfg.MemoryUsed(true)
+		n.cfg.MemoryUsed(true) // so that the next budget is right
 		m.collected = time.Now()
 	}
 	m.hasGarbage = copies > 0
-	m.used.Store(live - copies)
 	switch {
-	case isStuck && n.memoryUse().Share() >= fullMemory:
+	case isStuck && share >= fullMemory:
 		n.reloadIfFirst()
-	case copies == 0:
+	case copies == 0 && share >= fullMemory:
 		_ = n.checkFit() // an error has already failed the node
 	}
 }

@@ -168,3 +168,19 @@ func TestMemory_HasAReserveForRevocations(t *testing.T) {
 		}
 	})
 }
+
+// What requests hold on one node must not stop the writes of the cluster.
+func TestMemory_OnlyReplicatedStateCounts(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		used := memories{}
+		ids := l.startThree(t, func(cfg *Config) {
+			used.limited(cfg)
+			cfg.stateSize = (*store.Store).Size
+		})
+		used[ids[0]].Store(95)
+		<-time.After(3 * memoryPace)
+		if isFull(t, l.nodes[ids[1]].Node) {
+			t.Error("the heap of a node counts")
+		}
+	})
+}

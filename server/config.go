@@ -64,7 +64,7 @@ type Config struct {
 	// MemoryLimit; negative = no cache.
 	CacheSize int64
 
-	// SchemaCacheSize is the memory for compiled schemas, in bytes. Default 256 MiB.
+	// SchemaCacheSize is the memory for compiled schemas, in bytes. Default 256 MiB, at most an eighth of MemoryLimit.
 	SchemaCacheSize int64
 
 	// MinReplicaVersion is the oldest version of pemba, such as v1.2.3, that a replica may have.
@@ -140,6 +140,7 @@ func (c Config) withDefaults() Config {
 	c.Addr = cmp.Or(c.Addr, "127.0.0.1:0")
 	c.MemoryLimit = cmp.Or(c.MemoryLimit, int64(gc.MemoryLimit()))
 	c.CacheSize = cmp.Or(c.CacheSize, min(64<<20, c.MemoryLimit/16))
+	c.SchemaCacheSize = cmp.Or(c.SchemaCacheSize, min(authz.DefaultSchemaCache, c.MemoryLimit/8))
 	c.MaxDepth = cmp.Or(c.MaxDepth, graph.DefaultDepth)
 	c.MaxStaleness = cmp.Or(c.MaxStaleness, authz.DefaultMaxStaleness)
 	c.ForeignTokens = cmp.Or(c.ForeignTokens, "error")

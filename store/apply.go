@@ -136,6 +136,7 @@ func (a *applier) write(c *Command) Outcome {
 		return *fail
 	}
 	g := ts.ensureRefs(c.creations(), a.state.horizon)
+	g.size = 0
 	if c.RequestID == "" {
 		return a.change(g, c)
 	}

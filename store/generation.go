@@ -69,7 +69,10 @@ type generation struct {
 	// Writer only: the number of versions that ended at or below the horizon,
 	// and the running compaction, nil if there is none.
 	deadFacts, deadRecords int
+	deadRecordBytes        int64
 	compaction             *compaction
+
+	size int64 // writer only: its part of Store.Size, 0 = it has changed since that was computed
 }
 
 // shapeStat holds when tuples of a shape last changed.

@@ -4,7 +4,7 @@ import "unsafe"
 
 // Memory is the memory, in bytes, that the tuples of all tenants take. It
 // includes allocated space that has not been used yet, for which the system may
-// not have provided memory. Records and request outcomes are not included.
+// not have provided memory. Records and request outcomes are not included; see Store.Size.
 type Memory struct {
 	Facts   int64 // tuple versions in the order of their creation
 	Extras  int64 // deletions, caveats, expiries

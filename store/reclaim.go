@@ -5,7 +5,7 @@ package store
 const maxImmediateCopy = 8192
 
 // startCompaction trims the change log at the horizon and starts a compaction if at
-// least percent % of the versions are dead. It reports whether there is work
+// least percent % of the versions are dead, or of the memory, if records are large. It reports whether there is work
 // for scheduleReclaim. It runs within Apply; compaction does not change any
 // answer, so nodes may do it at different times.
 func (s *Store) startCompaction(ts *tenantState, horizon uint64, percent int) (worthwhile bool) {
@@ -13,7 +13,9 @@ func (s *Store) startCompaction(ts *tenantState, horizon uint64, percent int) (w
 	g.trim(horizon)
 	dead := g.deadFacts + g.deadRecords
 	all := int(g.facts.len() + g.records.versions.len())
-	if g.compaction == nil && dead >= s.opts.CollectMin && 100*dead >= percent*all && s.reserveCopy(g, dead, all) {
+	isWasteful := dead >= s.opts.CollectMin && 100*dead >= percent*all ||
+		g.deadRecordBytes >= int64(s.opts.CollectMin)*versionBytes && 100*g.deadRecordBytes >= int64(percent)*(g.records.bytes+int64(all)*versionBytes)
+	if g.compaction == nil && isWasteful && s.reserveCopy(g, dead, all) {
 		g.compaction = newCompaction(g)
 		if all <= maxImmediateCopy && s.opts.copyStep == 0 {
 			ts.reclaim(3*maxImmediateCopy, horizon)
@@ -69,6 +71,7 @@ func (s *Store) SetCopyBudget(room int64, isShort bool) (taken int64, lacksBudge
 // pages. It processes about n elements and reports whether work remains.
 func (ts *tenantState) reclaim(n int, horizon uint64) (more bool) {
 	g := ts.gen.Load()
+	g.size = 0
 	if g.compaction == nil {
 		return g.nodes.repack(max(1, n/256), horizon)
 	}
@@ -84,6 +87,7 @@ func (ts *tenantState) reclaim(n int, horizon uint64) (more bool) {
 func (g *generation) trim(horizon uint64) {
 	g.log.trim(horizon, func(number uint64, c change) {
 		g.countDead(c)
+		g.size = 0
 		if g.compaction != nil {
 			g.compaction.noteTrimmed(number, c)
 		}
@@ -99,6 +103,9 @@ func (g *generation) countDead(c change) {
 	case changeRecord:
 		if v := g.records.versions.at(c.ref); v.older != 0 || v.isDeletion {
 			g.deadRecords++
+			if v.older != 0 {
+				g.deadRecordBytes += g.records.versions.at(v.older).bytes()
+			}
 		}
 	}
 }

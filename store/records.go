@@ -22,6 +22,7 @@ type recordVersion struct {
 type records struct {
 	versions slab[recordVersion]
 	index    table // key -> newest version
+	bytes    int64 // writer only: memory of all versions
 }
 
 func hashKey(key string) uint64 { return mix(mixSeed, maphash.String(hashSeed, key), 0) }
@@ -44,6 +45,7 @@ func (r *records) put(v recordVersion) uint32 {
 	ref, e := r.versions.next()
 	*e = v
 	r.versions.publish()
+	r.bytes += v.bytes()
 	if v.older != 0 {
 		r.versions.at(v.older).newer = ref
 		r.index.replace(hashKey(v.key), v.older, ref)

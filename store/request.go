@@ -60,13 +60,14 @@ type request struct {
 }
 
 // requests stores the outcomes of recent request IDs in the order in which they
-// were applied. Writer only, except that a Capture shares the elements of kept,
+// were applied. Writer only, except that a Capture shares the elements of entries,
 // which never change.
 type requests struct {
-	index   map[requestKey]uint64 // position, counted from the first request ever
-	entries []request
-	first   uint64 // position of kept[0]
-	floor   int64  // IDs created at or before this time are refused
+	index    map[requestKey]uint64 // position, counted from the first request ever
+	byTenant map[string]int        // number of entries
+	entries  []request
+	first    uint64 // position of entries[0]
+	floor    int64  // IDs created at or before this time are refused
 }
 
 func (r *requests) find(k requestKey) *request {
@@ -78,8 +79,9 @@ func (r *requests) find(k requestKey) *request {
 
 func (r *requests) add(q request) {
 	if r.index == nil {
-		r.index = map[requestKey]uint64{}
+		r.index, r.byTenant = map[requestKey]uint64{}, map[string]int{}
 	}
+	r.byTenant[q.key.tenant]++
 	r.index[q.key] = r.first + uint64(len(r.entries))
 	r.entries = append(r.entries, q)
 }
@@ -91,7 +93,11 @@ func (r *requests) expire(now int64) {
 	n := 0
 	for n < len(r.entries) && (r.entries[n].created <= r.floor || len(r.entries)-n > maxRequests) {
 		r.floor = max(r.floor, r.entries[n].created)
-		delete(r.index, r.entries[n].key)
+		key := r.entries[n].key
+		delete(r.index, key)
+		if r.byTenant[key.tenant]--; r.byTenant[key.tenant] == 0 {
+			delete(r.byTenant, key.tenant)
+		}
 		n++
 	}
 	r.first += uint64(n)

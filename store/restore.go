@@ -59,7 +59,7 @@ func (s *Store) restore(r io.Reader, only string) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
 	s.requests, s.reclaiming = l.requests, nil
-	s.state.Store(&l.state)
+	s.publish(&l.state, nil)
 	return nil
 }
 
@@ -80,7 +80,7 @@ func (s *Store) Drop(keep string) {
 		next.tenants = next.tenants.with(ts)
 	}
 	s.reclaiming = nil
-	s.state.Store(&next)
+	s.publish(&next, nil)
 }
 
 // IsDropped reports whether Restore has yet to replace data that Drop has

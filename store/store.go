@@ -41,6 +41,7 @@ type Store struct {
 	syms        *Symbols
 	writeMu     sync.Mutex
 	state       atomic.Pointer[state]
+	signals     signals
 	requests    requests       // guarded by writeMu
 	onEffect    func(*Effect)  // guarded by writeMu; nil = none
 	effects     *effects       // guarded by writeMu; nil = not collected
@@ -81,6 +82,7 @@ func New(opts Options) *Store {
 	opts.CollectPercent = cmp.Or(opts.CollectPercent, 50)
 	opts.MaxVersions = cmp.Or(opts.MaxVersions, maxVersions)
 	s := &Store{opts: opts, syms: newSymbols(), copyBudget: math.MaxInt64}
+	s.signals.byTenant = map[string]*Signal{}
 	s.state.Store(&state{})
 	return s
 }
@@ -170,7 +172,7 @@ func (s *Store) Apply(rev uint64, entry []byte) []Outcome {
 		a.report(i, &e.Commands[i], outcomes[i])
 	}
 	s.requests.expire(next.time)
-	s.state.Store(&next)
+	s.publish(&next, e.Commands)
 	if s.opts.copyStep > 0 {
 		s.reclaim(s.opts.copyStep)
 	}

@@ -50,6 +50,13 @@ func (y *Symbols) Clone() *Symbols {
 	return &Symbols{ids: maps.Clone(y.ids), names: slices.Clone(y.names), shapes: slices.Clone(y.shapes), shapeID: maps.Clone(y.shapeID)}
 }
 
+// len returns the number of names and shapes.
+func (y *Symbols) len() int {
+	y.mu.RLock()
+	defer y.mu.RUnlock()
+	return len(y.names) + len(y.shapes)
+}
+
 // Intern returns the Sym of name and adds it if necessary. The empty name is 0.
 func (y *Symbols) Intern(name string) Sym {
 	if id := y.Lookup(name); id != 0 || name == "" {

@@ -117,6 +117,9 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 	if err != nil {
 		return c, err
 	}
+	if err := s.checkTenantLimit(&c, true); err != nil {
+		return c, err
+	}
 	c.Incarnation = v.Incarnation()
 	_, _, written := v.Record(store.SchemaRecord)
 	since := v.Revision()

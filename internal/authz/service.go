@@ -70,6 +70,7 @@ type core struct {
 	opts      Options
 	scheduler *scheduler
 	graphs    graphs
+	reserves  reserveStarts
 	replicas  replicas
 	foreign   foreignTokens
 	cluster   atomic.Pointer[clusterName]

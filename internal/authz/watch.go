@@ -40,6 +40,9 @@ type Watch struct {
 	at                 uint64 // all revisions up to this one have been delivered
 	ready              []store.Revision
 	next               uint64 // the value of at after ready has been delivered
+
+	signal     *store.Signal // of the first change after signalFrom; nil = none is requested yet
+	signalFrom uint64
 }
 
 // maxWatched is the maximum number of changes that a watch buffers, unless one
@@ -82,7 +85,7 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 func (w *Watch) Token() string { return w.service.tokenAt(w.incarnation, w.at) }
 
 // Next returns the next revision with requested changes, or one without changes
-// after patience has passed. It fails with the reason STALE when a check with
+// after timeout has passed. It fails with the reason STALE when a check with
 // consistency Any would: this node may be missing changes.
 func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevision, error) {
 	if err := w.service.checkFresh(); err != nil {
@@ -107,17 +110,38 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 		case !first && timer.Err() != nil:
 			return WatchedRevision{Token: w.Token()}, nil
 		}
-		if err = w.service.node.Wait(timer, w.at+1); err == nil {
-			err = w.read()
-		} else if timer.Err() != nil && ctx.Err() == nil {
+		if !w.wait(timer) {
+			if ctx.Err() != nil {
+				return WatchedRevision{}, contextError(ctx.Err())
+			}
 			return WatchedRevision{Token: w.Token()}, nil
-		} else {
-			err = nodeError(err)
 		}
-		if err != nil {
+		if err := w.read(); err != nil {
 			return WatchedRevision{}, err
 		}
 	}
+}
+
+// wait returns true when there may be changes after w.at, and false if ctx ends first. It advances w.at past
+// revisions of other tenants, which do not wake it.
+func (w *Watch) wait(ctx context.Context) bool {
+	if w.signal == nil {
+		w.signal, w.signalFrom = w.service.node.Store().NextChange(w.tenant)
+	}
+	if w.at < w.signalFrom {
+		return true
+	}
+	select {
+	case <-w.signal.Done():
+	case <-ctx.Done():
+	}
+	quiet, isDone := w.signal.Quiet()
+	w.at = max(w.at, quiet)
+	w.next = w.at
+	if isDone {
+		w.signal = nil
+	}
+	return isDone
 }
 
 // requested removes the changes that were not requested.

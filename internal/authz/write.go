@@ -198,6 +198,9 @@ func (s *Service) writeCommand(ctx context.Context, tenant string, by Caller, r 
 	if err := s.validatePreconditions(ctx, g, tenant, r.Preconditions); err != nil {
 		return c, err
 	}
+	if err := s.checkTenantLimit(&c, c.Revokes); err != nil {
+		return c, err
+	}
 	if strings.HasPrefix(tenant, store.RestoringPrefix) {
 		return c, checkEach(g, r.Updates, checkRestored)
 	}

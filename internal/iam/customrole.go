@@ -19,7 +19,8 @@ const (
 	maxAllCustomRoles  = 5000 // in all organizations
 	MaxRolePermissions = 1000 // per custom role
 
-	maxAllGrants = catalogue.MaxCustomGrants // sum of the permissions of all custom roles
+	maxAllGrants          = catalogue.MaxCustomGrants // sum of the permissions of all custom roles
+	maxOrganizationGrants = maxAllGrants / 4          // the same, in one organization
 )
 
 // FieldPermissions is a field of RoleUpdate.
@@ -238,8 +239,43 @@ func (c *change) setPermissions(r *Role, permissions []string) error {
 		return err
 	}
 	had := len(r.Permissions)
+	if len(sorted) > had {
+		if err := c.checkOrganizationGrants(r.OrganizationID, len(sorted)-had); err != nil {
+			return err
+		}
+	}
 	r.Permissions, c.write.Reserved = sorted, len(added) == 0
 	return c.countGrants(len(sorted) - had)
+}
+
+// checkOrganizationGrants refuses to add permissions to the custom roles of an organization beyond its share.
+// It needs no requirements of its own, because every change of them also changes grantCountKey.
+func (c *change) checkOrganizationGrants(organization string, added int) error {
+	var all int
+	if _, err := load(c.view, grantCountKey, &all); err != nil || all+added <= maxOrganizationGrants {
+		return err
+	}
+	var ids []string
+	if _, err := load(c.view, customRolesKey, &ids); err != nil {
+		return err
+	}
+	n := added
+	for _, id := range ids {
+		var r Role
+		if _, err := load(c.view, roleKey(id), &r); err != nil {
+			return err
+		}
+		if r.OrganizationID == organization {
+			n += len(r.Permissions)
+		}
+	}
+	if n <= maxOrganizationGrants {
+		return nil
+	}
+	return &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_GRANTS",
+		Message: fmt.Sprintf("the custom roles of the organization %s together would have %d permissions; the limit is %d", organization, n, maxOrganizationGrants),
+		Fix:     "delete unused roles, or use predefined roles",
+		Err:     &LimitError{"iam.rolePermissions.count", maxOrganizationGrants, int64(n - added), int64(n)}}
 }
 
 // grantCountKey holds the sum of the permissions of all custom roles.

@@ -101,6 +101,18 @@ func TestCreateRole_LimitPerOrganization(t *testing.T) {
 	w.refused(err, "")
 }
 
+func TestCreateRole_LeavesPermissionsForOtherOrganizations(t *testing.T) {
+	for organization, want := range map[string]string{"org": "TOO_MANY_GRANTS", "other": ""} {
+		w := newTown(t, false)
+		w.put(roleKey("large"), &Role{ID: "large", OrganizationID: organization, Permissions: slices.Repeat([]string{"p"}, maxOrganizationGrants)})
+		w.put(customRolesKey, []string{"large"})
+		w.put(grantCountKey, maxOrganizationGrants)
+		w.commit(false)
+		_, err := w.role(w.boss, "more", "compute.instances.start")
+		w.refused(err, want)
+	}
+}
+
 func TestUpdateRole_CountsForAllWhoHaveIt(t *testing.T) {
 	w := newSampleOrg(t, false)
 	r, err := w.role(w.boss, "starter", "compute.instances.start")

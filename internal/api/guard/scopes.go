@@ -31,12 +31,14 @@ var scopes = map[string]authz.Scopes{
 	"pemba.v1.SchemaService/SchemaHistory":  authz.ScopeRead,
 	"pemba.v1.SchemaService/WriteSchema":    authz.ScopeSchema,
 
-	"pemba.v1.TenantService/ListTenants":   authz.ScopeRead, // readers must not need the right to delete
-	"pemba.v1.TenantService/CreateTenant":  authz.ScopeTenant,
-	"pemba.v1.TenantService/DeleteTenant":  authz.ScopeTenant,
-	"pemba.v1.TenantService/BeginRestore":  authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite,
-	"pemba.v1.TenantService/FinishRestore": authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite,
-	"pemba.v1.TenantService/DiffTenants":   authz.ScopeRead,
+	"pemba.v1.TenantService/ListTenants":    authz.ScopeRead, // readers must not need the right to delete
+	"pemba.v1.TenantService/CreateTenant":   authz.ScopeTenant,
+	"pemba.v1.TenantService/GetTenantLimit": authz.ScopeRead,
+	"pemba.v1.TenantService/SetTenantLimit": authz.ScopeCluster,
+	"pemba.v1.TenantService/DeleteTenant":   authz.ScopeTenant,
+	"pemba.v1.TenantService/BeginRestore":   authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite,
+	"pemba.v1.TenantService/FinishRestore":  authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite,
+	"pemba.v1.TenantService/DiffTenants":    authz.ScopeRead,
 
 	"pemba.v1.ClusterService/Status":             authz.ScopeCluster,
 	"pemba.v1.ClusterService/AddNode":            authz.ScopeCluster,

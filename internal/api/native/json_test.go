@@ -58,6 +58,8 @@ var jsonRequests = map[string]string{
 	"SchemaService/SchemaHistory":       `{}`,
 	"TenantService/CreateTenant":        `{"name": "_reserved"}`,
 	"TenantService/ListTenants":         `{}`,
+	"TenantService/GetTenantLimit":      `{"default": true}`,
+	"TenantService/SetTenantLimit":      `{"default": true, "unlimited": true}`,
 	"TenantService/DeleteTenant":        `{"name": "none"}`,
 	"TenantService/BeginRestore":        `{"tenant": "default", "source": "a"}`,
 	"TenantService/FinishRestore":       `{"tenant": "none", "source": "a"}`,

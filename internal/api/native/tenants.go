@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -64,4 +65,53 @@ func (s *tenantServer) DeleteTenant(ctx context.Context, r *pembav1.DeleteTenant
 		return nil, renamed(err, "tenant", "name")
 	}
 	return &pembav1.DeleteTenantResponse{}, nil
+}
+
+// GetTenantLimit returns the size and the limit of a tenant.
+func (s *tenantServer) GetTenantLimit(ctx context.Context, r *pembav1.GetTenantLimitRequest) (*pembav1.GetTenantLimitResponse, error) {
+	if err := checkLimitTarget(r.GetTenant(), r.GetDefault()); err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	limit, err := s.service.TenantLimit(ctx, r.GetTenant())
+	if err != nil {
+		return nil, err
+	}
+	return &pembav1.GetTenantLimitResponse{Limit: protoLimit(limit)}, nil
+}
+
+// SetTenantLimit sets the limit of a tenant.
+func (s *tenantServer) SetTenantLimit(ctx context.Context, r *pembav1.SetTenantLimitRequest) (*pembav1.SetTenantLimitResponse, error) {
+	if err := checkLimitTarget(r.GetTenant(), r.GetDefault()); err != nil {
+		return nil, err
+	}
+	maxSize := max(r.GetMaxSizeBytes(), 1) // so that no size has a special meaning
+	switch _, isSize := r.GetLimit().(*pembav1.SetTenantLimitRequest_MaxSizeBytes); {
+	case r.GetUnlimited():
+		maxSize = authz.NoLimit
+	case r.GetUseDefault():
+		maxSize = authz.DefaultLimit
+	case !isSize:
+		return nil, missing("limit", "set max_size_bytes, unlimited or use_default")
+	}
+	ctx, cancel := s.bounded(ctx)
+	defer cancel()
+	limit, err := s.service.SetTenantLimit(ctx, guard.Caller(ctx), r.GetTenant(), maxSize)
+	if err != nil {
+		return nil, err
+	}
+	return &pembav1.SetTenantLimitResponse{Limit: protoLimit(limit)}, nil
+}
+
+// checkLimitTarget keeps a name that is empty by mistake from selecting all tenants.
+func checkLimitTarget(tenant string, isDefault bool) error {
+	if (tenant == "") != isDefault {
+		return invalid("tenant", tenant, "either a name or default")
+	}
+	return nil
+}
+
+func protoLimit(l authz.TenantLimit) *pembav1.TenantLimit {
+	return &pembav1.TenantLimit{SizeBytes: l.Size, MaxSizeBytes: max(l.MaxSize, 0), Default: l.IsDefault}
 }

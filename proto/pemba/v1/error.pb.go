@@ -107,6 +107,8 @@ type Error struct {
 	//   - ISSUER_UNAVAILABLE (UNAVAILABLE): the keys of the OpenID issuer cannot be fetched;
 	//   - AUDIT_INCOMPLETE (UNAVAILABLE): the node is fetching records of the audit trail
 	//     from other members;
+	//   - TENANT_FULL (RESOURCE_EXHAUSTED): the tenant has reached its limit; see
+	//     TenantService.SetTenantLimit;
 	//   - STORE_FULL (RESOURCE_EXHAUSTED): a voter uses 65 % of its memory limit, or the
 	//     tenant has 1,056,964,608 tuple versions. Deletions still work and, up to
 	//     1,073,741,824 versions, writes that also delete tuples. Deleted tuples count

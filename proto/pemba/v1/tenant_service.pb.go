@@ -372,6 +372,339 @@ func (*DeleteTenantResponse) Descriptor() ([]byte, []int) {
 	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{6}
 }
 
+// TenantLimit is how much memory a tenant takes and may take.
+type TenantLimit struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Estimate for its tuples, schema, history and recent request IDs.
+	SizeBytes int64 `protobuf:"varint,1,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// 0 = no limit.
+	MaxSizeBytes int64 `protobuf:"varint,2,opt,name=max_size_bytes,json=maxSizeBytes,proto3" json:"max_size_bytes,omitempty"`
+	// The limit is that of all tenants without their own.
+	Default       bool `protobuf:"varint,3,opt,name=default,proto3" json:"default,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantLimit) Reset() {
+	*x = TenantLimit{}
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantLimit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantLimit) ProtoMessage() {}
+
+func (x *TenantLimit) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantLimit.ProtoReflect.Descriptor instead.
+func (*TenantLimit) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *TenantLimit) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *TenantLimit) GetMaxSizeBytes() int64 {
+	if x != nil {
+		return x.MaxSizeBytes
+	}
+	return 0
+}
+
+func (x *TenantLimit) GetDefault() bool {
+	if x != nil {
+		return x.Default
+	}
+	return false
+}
+
+// GetTenantLimitRequest selects a limit. Set exactly one of its fields.
+type GetTenantLimitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of a tenant.
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// The limit of all tenants without their own.
+	Default       bool `protobuf:"varint,2,opt,name=default,proto3" json:"default,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTenantLimitRequest) Reset() {
+	*x = GetTenantLimitRequest{}
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTenantLimitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTenantLimitRequest) ProtoMessage() {}
+
+func (x *GetTenantLimitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTenantLimitRequest.ProtoReflect.Descriptor instead.
+func (*GetTenantLimitRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *GetTenantLimitRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *GetTenantLimitRequest) GetDefault() bool {
+	if x != nil {
+		return x.Default
+	}
+	return false
+}
+
+// GetTenantLimitResponse is the latest limit.
+type GetTenantLimitResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Always set.
+	Limit         *TenantLimit `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTenantLimitResponse) Reset() {
+	*x = GetTenantLimitResponse{}
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTenantLimitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTenantLimitResponse) ProtoMessage() {}
+
+func (x *GetTenantLimitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTenantLimitResponse.ProtoReflect.Descriptor instead.
+func (*GetTenantLimitResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *GetTenantLimitResponse) GetLimit() *TenantLimit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
+}
+
+// SetTenantLimitRequest sets a limit. Set either tenant or default.
+type SetTenantLimitRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of a tenant.
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// The limit of all tenants without their own.
+	Default bool `protobuf:"varint,2,opt,name=default,proto3" json:"default,omitempty"`
+	// Required.
+	//
+	// Types that are valid to be assigned to Limit:
+	//
+	//	*SetTenantLimitRequest_MaxSizeBytes
+	//	*SetTenantLimitRequest_Unlimited
+	//	*SetTenantLimitRequest_UseDefault
+	Limit         isSetTenantLimitRequest_Limit `protobuf_oneof:"limit"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTenantLimitRequest) Reset() {
+	*x = SetTenantLimitRequest{}
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTenantLimitRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTenantLimitRequest) ProtoMessage() {}
+
+func (x *SetTenantLimitRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTenantLimitRequest.ProtoReflect.Descriptor instead.
+func (*SetTenantLimitRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *SetTenantLimitRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *SetTenantLimitRequest) GetDefault() bool {
+	if x != nil {
+		return x.Default
+	}
+	return false
+}
+
+func (x *SetTenantLimitRequest) GetLimit() isSetTenantLimitRequest_Limit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
+}
+
+func (x *SetTenantLimitRequest) GetMaxSizeBytes() int64 {
+	if x != nil {
+		if x, ok := x.Limit.(*SetTenantLimitRequest_MaxSizeBytes); ok {
+			return x.MaxSizeBytes
+		}
+	}
+	return 0
+}
+
+func (x *SetTenantLimitRequest) GetUnlimited() bool {
+	if x != nil {
+		if x, ok := x.Limit.(*SetTenantLimitRequest_Unlimited); ok {
+			return x.Unlimited
+		}
+	}
+	return false
+}
+
+func (x *SetTenantLimitRequest) GetUseDefault() bool {
+	if x != nil {
+		if x, ok := x.Limit.(*SetTenantLimitRequest_UseDefault); ok {
+			return x.UseDefault
+		}
+	}
+	return false
+}
+
+type isSetTenantLimitRequest_Limit interface {
+	isSetTenantLimitRequest_Limit()
+}
+
+type SetTenantLimitRequest_MaxSizeBytes struct {
+	// At least 65,536.
+	MaxSizeBytes int64 `protobuf:"varint,3,opt,name=max_size_bytes,json=maxSizeBytes,proto3,oneof"`
+}
+
+type SetTenantLimitRequest_Unlimited struct {
+	// No limit, also if there is a default. Must be true.
+	Unlimited bool `protobuf:"varint,4,opt,name=unlimited,proto3,oneof"`
+}
+
+type SetTenantLimitRequest_UseDefault struct {
+	// Remove the limit, so that the default applies. Must be true.
+	UseDefault bool `protobuf:"varint,5,opt,name=use_default,json=useDefault,proto3,oneof"`
+}
+
+func (*SetTenantLimitRequest_MaxSizeBytes) isSetTenantLimitRequest_Limit() {}
+
+func (*SetTenantLimitRequest_Unlimited) isSetTenantLimitRequest_Limit() {}
+
+func (*SetTenantLimitRequest_UseDefault) isSetTenantLimitRequest_Limit() {}
+
+// SetTenantLimitResponse means that the limit is durable.
+type SetTenantLimitResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The limit that applies now.
+	Limit         *TenantLimit `protobuf:"bytes,1,opt,name=limit,proto3" json:"limit,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTenantLimitResponse) Reset() {
+	*x = SetTenantLimitResponse{}
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTenantLimitResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTenantLimitResponse) ProtoMessage() {}
+
+func (x *SetTenantLimitResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTenantLimitResponse.ProtoReflect.Descriptor instead.
+func (*SetTenantLimitResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *SetTenantLimitResponse) GetLimit() *TenantLimit {
+	if x != nil {
+		return x.Limit
+	}
+	return nil
+}
+
 // BeginRestoreRequest describes the tenant.
 type BeginRestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -392,7 +725,7 @@ type BeginRestoreRequest struct {
 
 func (x *BeginRestoreRequest) Reset() {
 	*x = BeginRestoreRequest{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -404,7 +737,7 @@ func (x *BeginRestoreRequest) String() string {
 func (*BeginRestoreRequest) ProtoMessage() {}
 
 func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -417,7 +750,7 @@ func (x *BeginRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreRequest.ProtoReflect.Descriptor instead.
 func (*BeginRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BeginRestoreRequest) GetTenant() string {
@@ -457,7 +790,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -469,7 +802,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -482,7 +815,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{13}
 }
 
 // FinishRestoreRequest says what must be there.
@@ -501,7 +834,7 @@ type FinishRestoreRequest struct {
 
 func (x *FinishRestoreRequest) Reset() {
 	*x = FinishRestoreRequest{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -513,7 +846,7 @@ func (x *FinishRestoreRequest) String() string {
 func (*FinishRestoreRequest) ProtoMessage() {}
 
 func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -526,7 +859,7 @@ func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreRequest.ProtoReflect.Descriptor instead.
 func (*FinishRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *FinishRestoreRequest) GetTenant() string {
@@ -561,7 +894,7 @@ type FinishRestoreResponse struct {
 
 func (x *FinishRestoreResponse) Reset() {
 	*x = FinishRestoreResponse{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -573,7 +906,7 @@ func (x *FinishRestoreResponse) String() string {
 func (*FinishRestoreResponse) ProtoMessage() {}
 
 func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -586,7 +919,7 @@ func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreResponse.ProtoReflect.Descriptor instead.
 func (*FinishRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FinishRestoreResponse) GetToken() string {
@@ -612,7 +945,7 @@ type DiffTenantsRequest struct {
 
 func (x *DiffTenantsRequest) Reset() {
 	*x = DiffTenantsRequest{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -624,7 +957,7 @@ func (x *DiffTenantsRequest) String() string {
 func (*DiffTenantsRequest) ProtoMessage() {}
 
 func (x *DiffTenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -637,7 +970,7 @@ func (x *DiffTenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffTenantsRequest.ProtoReflect.Descriptor instead.
 func (*DiffTenantsRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DiffTenantsRequest) GetTenant() string {
@@ -674,7 +1007,7 @@ type DiffTenantsResponse struct {
 
 func (x *DiffTenantsResponse) Reset() {
 	*x = DiffTenantsResponse{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -686,7 +1019,7 @@ func (x *DiffTenantsResponse) String() string {
 func (*DiffTenantsResponse) ProtoMessage() {}
 
 func (x *DiffTenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -699,7 +1032,7 @@ func (x *DiffTenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffTenantsResponse.ProtoReflect.Descriptor instead.
 func (*DiffTenantsResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DiffTenantsResponse) GetDifferences() []*TupleDifference {
@@ -738,7 +1071,27 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\")\n" +
 	"\x13DeleteTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
-	"\x14DeleteTenantResponse\"u\n" +
+	"\x14DeleteTenantResponse\"l\n" +
+	"\vTenantLimit\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x01 \x01(\x03R\tsizeBytes\x12$\n" +
+	"\x0emax_size_bytes\x18\x02 \x01(\x03R\fmaxSizeBytes\x12\x18\n" +
+	"\adefault\x18\x03 \x01(\bR\adefault\"I\n" +
+	"\x15GetTenantLimitRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x18\n" +
+	"\adefault\x18\x02 \x01(\bR\adefault\"E\n" +
+	"\x16GetTenantLimitResponse\x12+\n" +
+	"\x05limit\x18\x01 \x01(\v2\x15.pemba.v1.TenantLimitR\x05limit\"\xbd\x01\n" +
+	"\x15SetTenantLimitRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x18\n" +
+	"\adefault\x18\x02 \x01(\bR\adefault\x12&\n" +
+	"\x0emax_size_bytes\x18\x03 \x01(\x03H\x00R\fmaxSizeBytes\x12\x1e\n" +
+	"\tunlimited\x18\x04 \x01(\bH\x00R\tunlimited\x12!\n" +
+	"\vuse_default\x18\x05 \x01(\bH\x00R\n" +
+	"useDefaultB\a\n" +
+	"\x05limit\"E\n" +
+	"\x16SetTenantLimitResponse\x12+\n" +
+	"\x05limit\x18\x01 \x01(\v2\x15.pemba.v1.TenantLimitR\x05limit\"u\n" +
 	"\x13BeginRestoreRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
@@ -758,11 +1111,13 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"j\n" +
 	"\x13DiffTenantsResponse\x12;\n" +
 	"\vdifferences\x18\x01 \x03(\v2\x19.pemba.v1.TupleDifferenceR\vdifferences\x12\x16\n" +
-	"\x06cursor\x18\x02 \x01(\tR\x06cursor2\xe8\x03\n" +
+	"\x06cursor\x18\x02 \x01(\tR\x06cursor2\x92\x05\n" +
 	"\rTenantService\x12M\n" +
 	"\fCreateTenant\x12\x1d.pemba.v1.CreateTenantRequest\x1a\x1e.pemba.v1.CreateTenantResponse\x12J\n" +
 	"\vListTenants\x12\x1c.pemba.v1.ListTenantsRequest\x1a\x1d.pemba.v1.ListTenantsResponse\x12M\n" +
-	"\fDeleteTenant\x12\x1d.pemba.v1.DeleteTenantRequest\x1a\x1e.pemba.v1.DeleteTenantResponse\x12M\n" +
+	"\fDeleteTenant\x12\x1d.pemba.v1.DeleteTenantRequest\x1a\x1e.pemba.v1.DeleteTenantResponse\x12S\n" +
+	"\x0eGetTenantLimit\x12\x1f.pemba.v1.GetTenantLimitRequest\x1a .pemba.v1.GetTenantLimitResponse\x12S\n" +
+	"\x0eSetTenantLimit\x12\x1f.pemba.v1.SetTenantLimitRequest\x1a .pemba.v1.SetTenantLimitResponse\x12M\n" +
 	"\fBeginRestore\x12\x1d.pemba.v1.BeginRestoreRequest\x1a\x1e.pemba.v1.BeginRestoreResponse\x12P\n" +
 	"\rFinishRestore\x12\x1e.pemba.v1.FinishRestoreRequest\x1a\x1f.pemba.v1.FinishRestoreResponse\x12L\n" +
 	"\vDiffTenants\x12\x1c.pemba.v1.DiffTenantsRequest\x1a\x1d.pemba.v1.DiffTenantsResponse0\x01B5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
@@ -779,43 +1134,54 @@ func file_pemba_v1_tenant_service_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_tenant_service_proto_rawDescData
 }
 
-var file_pemba_v1_tenant_service_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_pemba_v1_tenant_service_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_pemba_v1_tenant_service_proto_goTypes = []any{
-	(*CreateTenantRequest)(nil),   // 0: pemba.v1.CreateTenantRequest
-	(*CreateTenantResponse)(nil),  // 1: pemba.v1.CreateTenantResponse
-	(*ListTenantsRequest)(nil),    // 2: pemba.v1.ListTenantsRequest
-	(*ListTenantsResponse)(nil),   // 3: pemba.v1.ListTenantsResponse
-	(*Tenant)(nil),                // 4: pemba.v1.Tenant
-	(*DeleteTenantRequest)(nil),   // 5: pemba.v1.DeleteTenantRequest
-	(*DeleteTenantResponse)(nil),  // 6: pemba.v1.DeleteTenantResponse
-	(*BeginRestoreRequest)(nil),   // 7: pemba.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),  // 8: pemba.v1.BeginRestoreResponse
-	(*FinishRestoreRequest)(nil),  // 9: pemba.v1.FinishRestoreRequest
-	(*FinishRestoreResponse)(nil), // 10: pemba.v1.FinishRestoreResponse
-	(*DiffTenantsRequest)(nil),    // 11: pemba.v1.DiffTenantsRequest
-	(*DiffTenantsResponse)(nil),   // 12: pemba.v1.DiffTenantsResponse
-	(*TupleDifference)(nil),       // 13: pemba.v1.TupleDifference
+	(*CreateTenantRequest)(nil),    // 0: pemba.v1.CreateTenantRequest
+	(*CreateTenantResponse)(nil),   // 1: pemba.v1.CreateTenantResponse
+	(*ListTenantsRequest)(nil),     // 2: pemba.v1.ListTenantsRequest
+	(*ListTenantsResponse)(nil),    // 3: pemba.v1.ListTenantsResponse
+	(*Tenant)(nil),                 // 4: pemba.v1.Tenant
+	(*DeleteTenantRequest)(nil),    // 5: pemba.v1.DeleteTenantRequest
+	(*DeleteTenantResponse)(nil),   // 6: pemba.v1.DeleteTenantResponse
+	(*TenantLimit)(nil),            // 7: pemba.v1.TenantLimit
+	(*GetTenantLimitRequest)(nil),  // 8: pemba.v1.GetTenantLimitRequest
+	(*GetTenantLimitResponse)(nil), // 9: pemba.v1.GetTenantLimitResponse
+	(*SetTenantLimitRequest)(nil),  // 10: pemba.v1.SetTenantLimitRequest
+	(*SetTenantLimitResponse)(nil), // 11: pemba.v1.SetTenantLimitResponse
+	(*BeginRestoreRequest)(nil),    // 12: pemba.v1.BeginRestoreRequest
+	(*BeginRestoreResponse)(nil),   // 13: pemba.v1.BeginRestoreResponse
+	(*FinishRestoreRequest)(nil),   // 14: pemba.v1.FinishRestoreRequest
+	(*FinishRestoreResponse)(nil),  // 15: pemba.v1.FinishRestoreResponse
+	(*DiffTenantsRequest)(nil),     // 16: pemba.v1.DiffTenantsRequest
+	(*DiffTenantsResponse)(nil),    // 17: pemba.v1.DiffTenantsResponse
+	(*TupleDifference)(nil),        // 18: pemba.v1.TupleDifference
 }
 var file_pemba_v1_tenant_service_proto_depIdxs = []int32{
 	4,  // 0: pemba.v1.ListTenantsResponse.tenants:type_name -> pemba.v1.Tenant
-	13, // 1: pemba.v1.DiffTenantsResponse.differences:type_name -> pemba.v1.TupleDifference
-	0,  // 2: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
-	2,  // 3: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
-	5,  // 4: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
-	7,  // 5: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
-	9,  // 6: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
-	11, // 7: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
-	1,  // 8: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
-	3,  // 9: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
-	6,  // 10: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
-	8,  // 11: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
-	10, // 12: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
-	12, // 13: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
-	8,  // [8:14] is the sub-list for method output_type
-	2,  // [2:8] is the sub-list for method input_type
-	2,  // [2:2] is the sub-list for extension type_name
-	2,  // [2:2] is the sub-list for extension extendee
-	0,  // [0:2] is the sub-list for field type_name
+	7,  // 1: pemba.v1.GetTenantLimitResponse.limit:type_name -> pemba.v1.TenantLimit
+	7,  // 2: pemba.v1.SetTenantLimitResponse.limit:type_name -> pemba.v1.TenantLimit
+	18, // 3: pemba.v1.DiffTenantsResponse.differences:type_name -> pemba.v1.TupleDifference
+	0,  // 4: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
+	2,  // 5: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
+	5,  // 6: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
+	8,  // 7: pemba.v1.TenantService.GetTenantLimit:input_type -> pemba.v1.GetTenantLimitRequest
+	10, // 8: pemba.v1.TenantService.SetTenantLimit:input_type -> pemba.v1.SetTenantLimitRequest
+	12, // 9: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
+	14, // 10: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
+	16, // 11: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
+	1,  // 12: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
+	3,  // 13: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
+	6,  // 14: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
+	9,  // 15: pemba.v1.TenantService.GetTenantLimit:output_type -> pemba.v1.GetTenantLimitResponse
+	11, // 16: pemba.v1.TenantService.SetTenantLimit:output_type -> pemba.v1.SetTenantLimitResponse
+	13, // 17: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
+	15, // 18: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
+	17, // 19: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
+	12, // [12:20] is the sub-list for method output_type
+	4,  // [4:12] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tenant_service_proto_init() }
@@ -824,13 +1190,18 @@ func file_pemba_v1_tenant_service_proto_init() {
 		return
 	}
 	file_pemba_v1_tuple_proto_init()
+	file_pemba_v1_tenant_service_proto_msgTypes[10].OneofWrappers = []any{
+		(*SetTenantLimitRequest_MaxSizeBytes)(nil),
+		(*SetTenantLimitRequest_Unlimited)(nil),
+		(*SetTenantLimitRequest_UseDefault)(nil),
+	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tenant_service_proto_rawDesc), len(file_pemba_v1_tenant_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,12 +19,14 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	TenantService_CreateTenant_FullMethodName  = "/pemba.v1.TenantService/CreateTenant"
-	TenantService_ListTenants_FullMethodName   = "/pemba.v1.TenantService/ListTenants"
-	TenantService_DeleteTenant_FullMethodName  = "/pemba.v1.TenantService/DeleteTenant"
-	TenantService_BeginRestore_FullMethodName  = "/pemba.v1.TenantService/BeginRestore"
-	TenantService_FinishRestore_FullMethodName = "/pemba.v1.TenantService/FinishRestore"
-	TenantService_DiffTenants_FullMethodName   = "/pemba.v1.TenantService/DiffTenants"
+	TenantService_CreateTenant_FullMethodName   = "/pemba.v1.TenantService/CreateTenant"
+	TenantService_ListTenants_FullMethodName    = "/pemba.v1.TenantService/ListTenants"
+	TenantService_DeleteTenant_FullMethodName   = "/pemba.v1.TenantService/DeleteTenant"
+	TenantService_GetTenantLimit_FullMethodName = "/pemba.v1.TenantService/GetTenantLimit"
+	TenantService_SetTenantLimit_FullMethodName = "/pemba.v1.TenantService/SetTenantLimit"
+	TenantService_BeginRestore_FullMethodName   = "/pemba.v1.TenantService/BeginRestore"
+	TenantService_FinishRestore_FullMethodName  = "/pemba.v1.TenantService/FinishRestore"
+	TenantService_DiffTenants_FullMethodName    = "/pemba.v1.TenantService/DiffTenants"
 )
 
 // TenantServiceClient is the client API for TenantService service.
@@ -42,6 +44,12 @@ type TenantServiceClient interface {
 	// tenant that is created with the same name later refuses tokens and cursors of the
 	// old one.
 	DeleteTenant(ctx context.Context, in *DeleteTenantRequest, opts ...grpc.CallOption) (*DeleteTenantResponse, error)
+	// GetTenantLimit returns how much memory a tenant takes and may take.
+	GetTenantLimit(ctx context.Context, in *GetTenantLimitRequest, opts ...grpc.CallOption) (*GetTenantLimitResponse, error)
+	// SetTenantLimit sets how much memory a tenant may take. Beyond that, writes that add
+	// data fail with the reason TENANT_FULL; deletions work, and revocations have a reserve.
+	// The limit also applies to a later tenant of the same name.
+	SetTenantLimit(ctx context.Context, in *SetTenantLimitRequest, opts ...grpc.CallOption) (*SetTenantLimitResponse, error)
 	// BeginRestore creates a tenant that is being restored, for example from a backup. Write
 	// its tuples with TupleService.Import and restoring set, then call FinishRestore. Until
 	// then, all other calls fail with the reason TENANT_RESTORING, except DeleteTenant. If the
@@ -88,6 +96,26 @@ func (c *tenantServiceClient) DeleteTenant(ctx context.Context, in *DeleteTenant
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DeleteTenantResponse)
 	err := c.cc.Invoke(ctx, TenantService_DeleteTenant_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tenantServiceClient) GetTenantLimit(ctx context.Context, in *GetTenantLimitRequest, opts ...grpc.CallOption) (*GetTenantLimitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetTenantLimitResponse)
+	err := c.cc.Invoke(ctx, TenantService_GetTenantLimit_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tenantServiceClient) SetTenantLimit(ctx context.Context, in *SetTenantLimitRequest, opts ...grpc.CallOption) (*SetTenantLimitResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetTenantLimitResponse)
+	err := c.cc.Invoke(ctx, TenantService_SetTenantLimit_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -148,6 +176,12 @@ type TenantServiceServer interface {
 	// tenant that is created with the same name later refuses tokens and cursors of the
 	// old one.
 	DeleteTenant(context.Context, *DeleteTenantRequest) (*DeleteTenantResponse, error)
+	// GetTenantLimit returns how much memory a tenant takes and may take.
+	GetTenantLimit(context.Context, *GetTenantLimitRequest) (*GetTenantLimitResponse, error)
+	// SetTenantLimit sets how much memory a tenant may take. Beyond that, writes that add
+	// data fail with the reason TENANT_FULL; deletions work, and revocations have a reserve.
+	// The limit also applies to a later tenant of the same name.
+	SetTenantLimit(context.Context, *SetTenantLimitRequest) (*SetTenantLimitResponse, error)
 	// BeginRestore creates a tenant that is being restored, for example from a backup. Write
 	// its tuples with TupleService.Import and restoring set, then call FinishRestore. Until
 	// then, all other calls fail with the reason TENANT_RESTORING, except DeleteTenant. If the
@@ -178,6 +212,12 @@ func (UnimplementedTenantServiceServer) ListTenants(context.Context, *ListTenant
 }
 func (UnimplementedTenantServiceServer) DeleteTenant(context.Context, *DeleteTenantRequest) (*DeleteTenantResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTenant not implemented")
+}
+func (UnimplementedTenantServiceServer) GetTenantLimit(context.Context, *GetTenantLimitRequest) (*GetTenantLimitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTenantLimit not implemented")
+}
+func (UnimplementedTenantServiceServer) SetTenantLimit(context.Context, *SetTenantLimitRequest) (*SetTenantLimitResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetTenantLimit not implemented")
 }
 func (UnimplementedTenantServiceServer) BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method BeginRestore not implemented")
@@ -263,6 +303,42 @@ func _TenantService_DeleteTenant_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TenantService_GetTenantLimit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTenantLimitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TenantServiceServer).GetTenantLimit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TenantService_GetTenantLimit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TenantServiceServer).GetTenantLimit(ctx, req.(*GetTenantLimitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TenantService_SetTenantLimit_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetTenantLimitRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TenantServiceServer).SetTenantLimit(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TenantService_SetTenantLimit_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TenantServiceServer).SetTenantLimit(ctx, req.(*SetTenantLimitRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _TenantService_BeginRestore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(BeginRestoreRequest)
 	if err := dec(in); err != nil {
@@ -328,6 +404,14 @@ var TenantService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteTenant",
 			Handler:    _TenantService_DeleteTenant_Handler,
+		},
+		{
+			MethodName: "GetTenantLimit",
+			Handler:    _TenantService_GetTenantLimit_Handler,
+		},
+		{
+			MethodName: "SetTenantLimit",
+			Handler:    _TenantService_SetTenantLimit_Handler,
 		},
 		{
 			MethodName: "BeginRestore",

@@ -11,8 +11,8 @@ import (
 )
 
 func NewTenantCommand(env *cli.Env) *cobra.Command {
-	cmd := cli.Group("tenant", "Create, list, delete, restore and compare tenants")
-	cmd.AddCommand(newTenantCreateCommand(env), newTenantListCommand(env), newTenantDeleteCommand(env), newTenantRestoreCommand(env), newTenantDiffCommand(env))
+	cmd := cli.Group("tenant", "Create, list, delete, limit, restore and compare tenants")
+	cmd.AddCommand(newTenantCreateCommand(env), newTenantListCommand(env), newTenantDeleteCommand(env), newTenantLimitCommand(env), newTenantRestoreCommand(env), newTenantDiffCommand(env))
 	return cmd
 }
 

@@ -75,7 +75,7 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 	f.StringVar(&o.NodeID, "node-id", "n1", "ID of the node; it cannot change for a data directory")
 	f.Var(&o.memory, "memory-limit", "maximum memory of the node; 0 = 90 % of the memory of the container or machine")
 	f.Var(&o.cacheSize, "cache-size", "memory for cached decisions, by default at most 1/16 of --memory-limit; 0 = no cache")
-	f.Var(&o.schemas, "schema-cache-size", "memory for compiled schemas, about 25 times the size of their text; tenants with the same text share one")
+	f.Var(&o.schemas, "schema-cache-size", "memory for compiled schemas, about 25 times the size of their text; tenants with the same text share one; by default at most an eighth of --memory-limit")
 	f.Var(&o.maxDepth, "max-depth", "maximum `NUMBER` of steps from object to object in a check or list, 1 to 500; use the same on all nodes")
 	f.StringVar(&o.MinReplicaVersion, "min-replica-version", "", "oldest `VERSION` of pemba with which programs may copy tenants to answer checks, such as v1.2.3 (default: any)")
 	f.DurationVar(&o.horizon, "horizon", time.Hour, "how long old revisions stay readable")
@@ -115,7 +115,10 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	// In the configuration, 0 means the default, and a negative number what 0 means in a flag.
 	orNone := func(n int64) int64 { return cmp.Or(n, -1) }
 	o.HistoryRetention, o.ShutdownTimeout = o.horizon, time.Duration(orNone(int64(o.drain)))
-	o.MemoryLimit, o.SchemaCacheSize, o.MaxDepth = cmp.Or(int64(o.memory), int64(gc.MemoryLimit())), max(int64(o.schemas), 1), o.maxDepth.steps()
+	o.MemoryLimit, o.MaxDepth = cmp.Or(int64(o.memory), int64(gc.MemoryLimit())), o.maxDepth.steps()
+	if isGiven("schema-cache-size") {
+		o.SchemaCacheSize = max(int64(o.schemas), 1)
+	}
 	if isGiven("cache-size") {
 		o.CacheSize = orNone(int64(o.cacheSize))
 	}

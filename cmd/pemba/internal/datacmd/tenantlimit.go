@@ -1,0 +1,96 @@
+package datacmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+type tenantLimitOptions struct {
+	isDefault bool
+	maxSize   string
+}
+
+func newTenantLimitCommand(env *cli.Env) *cobra.Command {
+	o := &tenantLimitOptions{}
+	cmd := env.ClusterCommand(&cobra.Command{
+		Use:   "limit NAME | --default",
+		Short: "Show or set how much memory a tenant may take",
+		Long: `Print the size of a tenant and its limit. --max-size sets the limit, so that one tenant
+cannot fill the store. --default shows or sets the limit of all tenants without their own;
+initially there is none.
+
+The size is an estimate of the memory for the tenant's tuples, schema, history and recent
+request IDs. At its limit, writes that add data fail with TENANT_FULL. Deletions still work,
+and there is a reserve for bans and schemas.`,
+		Example: `  pemba tenant limit acme --max-size 500MiB
+  pemba tenant limit --default --max-size 100MiB
+  pemba tenant limit acme --max-size default`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if o.isDefault {
+				return cli.ExactArgs(0)(cmd, args)
+			}
+			return cli.ExactArgs(1)(cmd, args)
+		},
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		name := ""
+		if !o.isDefault {
+			name = args[0]
+		}
+		limit, err := tenantLimit(ctx, s, name, o)
+		if err != nil {
+			return err
+		}
+		return printTenantLimit(env.IO, limit, o.isDefault)
+	})
+	cmd.Flags().BoolVar(&o.isDefault, "default", false, "the limit of all tenants without their own")
+	cmd.Flags().StringVar(&o.maxSize, "max-size", "", "set the limit to a `SIZE` such as 500MiB, to none, or back to default")
+	return cmd
+}
+
+// tenantLimit returns the limit, after setting it if o says so.
+func tenantLimit(ctx context.Context, s *cli.Servers, name string, o *tenantLimitOptions) (*pb.TenantLimit, error) {
+	request := &pb.SetTenantLimitRequest{Tenant: name, Default: o.isDefault}
+	switch o.maxSize {
+	case "":
+		reply, err := cli.Call(ctx, s.Once, pb.NewTenantServiceClient, pb.TenantServiceClient.GetTenantLimit, &pb.GetTenantLimitRequest{Tenant: name, Default: o.isDefault})
+		return reply.GetLimit(), err
+	case "none":
+		request.Limit = &pb.SetTenantLimitRequest_Unlimited{Unlimited: true}
+	case "default":
+		request.Limit = &pb.SetTenantLimitRequest_UseDefault{UseDefault: true}
+	default:
+		var size cli.ByteSize
+		if err := size.Set(o.maxSize); err != nil {
+			return nil, fmt.Errorf("--max-size: %w, none or default", err)
+		}
+		request.Limit = &pb.SetTenantLimitRequest_MaxSizeBytes{MaxSizeBytes: int64(size)}
+	}
+	reply, err := cli.Call(ctx, s.Once, pb.NewTenantServiceClient, pb.TenantServiceClient.SetTenantLimit, request)
+	if err != nil {
+		return nil, s.WrapUnknownOutcome(err, "it is unknown whether the limit was set; setting it again is safe")
+	}
+	return reply.GetLimit(), nil
+}
+
+func printTenantLimit(stdio *cli.IO, limit *pb.TenantLimit, isDefault bool) error {
+	if stdio.JSON {
+		return cli.PrintJSON(stdio.Out, map[string]any{"size_bytes": limit.GetSizeBytes(), "max_size_bytes": limit.GetMaxSizeBytes(), "default": limit.GetDefault()})
+	}
+	text := "none"
+	if limit.GetMaxSizeBytes() > 0 {
+		text = cli.BytesText(limit.GetMaxSizeBytes())
+	}
+	if limit.GetDefault() {
+		text += " (default)"
+	}
+	if !isDefault {
+		fmt.Fprintln(stdio.Out, "size ", cli.BytesText(limit.GetSizeBytes()))
+	}
+	_, err := fmt.Fprintln(stdio.Out, "limit", text)
+	return err
+}

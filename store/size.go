@@ -1,0 +1,67 @@
+package store
+
+import "unsafe"
+
+// Estimates of memory, in bytes.
+const (
+	versionBytes = 45  // a tuple version with its postings, without names
+	nodeBytes    = 40  // an object or subject, without its ID
+	requestBytes = 350 // the outcome of a request ID, with its key and its entry in the index
+	symbolBytes  = 100 // a name or a shape
+	recordBytes  = int64(unsafe.Sizeof(recordVersion{})) + 16
+	tenantBytes  = int64(unsafe.Sizeof(generation{})) + 512
+)
+
+func (v *recordVersion) bytes() int64 { return recordBytes + int64(len(v.key)+len(v.value)) }
+
+// Size returns the memory of the replicated state in bytes: the tuples, history and records of all tenants, and
+// the outcomes of requests. Unfinished compactions do not count. It blocks the writer for a time proportional to
+// the number of tenants.
+func (s *Store) Size() int64 {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	size := int64(len(s.requests.entries))*requestBytes + int64(s.syms.len())*symbolBytes
+	for ts := range s.state.Load().tenants.all() {
+		g := ts.gen.Load()
+		if g.size == 0 {
+			var m Memory
+			m.add(g)
+			g.size = m.Total() - m.Copies + g.records.bytes + tenantBytes
+		}
+		size += g.size
+	}
+	return size
+}
+
+// TenantSize estimates the memory, in bytes, that a tenant needs: its tuples and records above the horizon, and the
+// outcomes of its requests. Unlike Size, it falls as soon as deleted data leaves the history. It is 0 if there is no
+// such tenant, may differ between nodes, and waits for the writer.
+func (s *Store) TenantSize(tenant string) int64 {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	ts := s.state.Load().tenant(tenant)
+	if ts == nil {
+		return 0
+	}
+	g := ts.gen.Load()
+	size := g.records.bytes - g.deadRecordBytes + int64(s.requests.byTenant[tenant])*requestBytes
+	if all := g.facts.len(); all > 0 {
+		names := float64(g.nodes.len())*nodeBytes + float64(g.strings.used)*textUnit
+		size += int64(float64(g.versions()) * (versionBytes + names/float64(all)))
+	}
+	return size
+}
+
+// Growth estimates by how many bytes c adds to TenantSize; 0 if it only deletes.
+func (c *Command) Growth() int64 {
+	size := 0
+	for i := range c.Updates {
+		if u := &c.Updates[i]; u.Op != OpDelete {
+			size += versionBytes + nodeBytes + len(u.Tuple.Object.ID) + len(u.Tuple.Subject.ID) + len(u.Tuple.Context)
+		}
+	}
+	for _, r := range c.Records {
+		size += len(r.Value)
+	}
+	return int64(size)
+}
