@@ -84,16 +84,40 @@ func NewDependencies(s *Schema) *Dependencies {
 			}
 		}
 	}
-	// A permission that is subtracted, such as "blocked = banned + org->banned", is a ban, not access.
-	d.polarity = propagate(d.uses, permissions)
-	maps.DeleteFunc(permissions, func(n vertex, _ Polarity) bool { return d.polarity[n] != Grants })
-	maps.Copy(d.polarity, propagate(d.uses, permissions))
+	d.classify(permissions)
 	for _, n := range relations {
 		if d.Polarity(n.typ, n.name) != Denies {
 			d.checked = append(d.checked, n)
 		}
 	}
 	return d
+}
+
+// classify sets the polarities. Which permissions mean access is a guess from their structure.
+func (d *Dependencies) classify(permissions map[vertex]Polarity) {
+	d.polarity = propagate(d.uses, permissions)
+	excluding, granting := map[vertex]Polarity{}, map[vertex][]dependency{}
+	for n, uses := range d.uses {
+		for _, e := range uses {
+			if e.polarity&Denies != 0 {
+				excluding[n] = Grants
+			}
+			if e.polarity&Grants != 0 {
+				granting[n] = append(granting[n], e)
+			}
+		}
+	}
+	// A permission that is subtracted and subtracts nothing, such as "blocked = banned + org->banned", is a ban.
+	excluding = propagate(d.usedBy, excluding)
+	maps.DeleteFunc(permissions, func(n vertex, _ Polarity) bool { return d.polarity[n] != Grants && excluding[n] == 0 })
+	maps.Copy(d.polarity, propagate(d.uses, permissions))
+	// What is always subtracted remains a ban if a permission is subtracted in turn, as in "request = member - view".
+	granted := propagate(granting, permissions)
+	for n, p := range d.polarity {
+		if p == Mixed && granted[n] == 0 {
+			d.polarity[n] = Denies
+		}
+	}
 }
 
 func (d *Dependencies) add(from, to vertex, p Polarity) {

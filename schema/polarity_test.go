@@ -30,6 +30,7 @@ func TestDependencies_OrderChanges(t *testing.T) {
 		{"permission view = parent.all(viewer)", "+parent < +viewer", "doc#parent"},
 		// A relation that gives one permission and takes another has a safe place between the others.
 		{"permission view = viewer - banned; permission ask = pardoned - viewer", "+banned < +viewer < +pardoned", ""},
+		{"permission view = viewer - banned; permission ask = pardoned - view", "+banned < +viewer < +pardoned", "doc#viewer"},
 		{"permission a = banned - pardoned; permission b = pardoned - banned", "+banned +pardoned", "doc#banned doc#pardoned"},
 	} {
 		s, err := Parse(common + tt.permissions + "\n}")

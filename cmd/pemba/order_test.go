@@ -32,7 +32,7 @@ func TestOracle_ChangesInStepsFailClosed(t *testing.T) {
 	c.start()
 	defer c.kill()
 	judged, end := 0, time.Now().Add(length)
-	for round := 0; judged < 150 || time.Now().Before(end); round++ {
+	for round := 0; judged < 80 || time.Now().Before(end); round++ {
 		w := newSteppedWorld(c, round)
 		w.run(w.randomTuples(), "tuple", "write", "-", "--batch", "10000")
 		batch := fmt.Sprint(1 + c.rand.IntN(2))

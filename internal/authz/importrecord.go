@@ -56,6 +56,7 @@ func (i *Import) recordCommand(value []byte, pre ...store.Precondition) store.Co
 	return store.Command{
 		Kind: store.KindWrite, Tenant: i.tenant, Incarnation: i.incarnation, Actor: i.by.Name, Address: i.by.Address,
 		Records: []store.RecordUpdate{{Key: i.key, Value: value, Delete: value == nil}}, Preconditions: pre,
+		Revokes: true, // so that a full store accepts an import of bans
 	}
 }
 

@@ -97,6 +97,8 @@ func (d *deletion) deleteMatching(ctx context.Context, s *cli.Servers) (err erro
 		return err
 	case d.dryRun:
 		return d.preview(ctx, s)
+	case d.filter.Type == "" && d.filter.Relation != "" && !d.all: // as in "$unset#banned@user:eve"
+		return fmt.Errorf("--filter %q has a relation without an object, so it matches every object; see what it matches with --dry-run, and confirm with --all", d.filterText)
 	case d.filter.IsBroad() && !d.all: // a server of an earlier version would accept it
 		return fmt.Errorf("--filter %q has a type without an ID, so it matches every ID of that type; see what it matches with --dry-run, and confirm with --all", d.filterText)
 	}
@@ -131,7 +133,11 @@ func (d *deletion) undoHint() string {
 	if d.deleted == 0 || d.start == "" {
 		return ""
 	}
-	words := []string{"undo with:", d.cmd.Parent().CommandPath(), "undo", d.start, d.token, "--filter", cli.ShellWord(d.filterText), "--only", deletedTuple}
+	to := d.token
+	if !d.complete { // a write in flight or a second run may delete the bans of these grants
+		to = latestRevision
+	}
+	words := []string{"undo with:", d.cmd.Parent().CommandPath(), "undo", d.start, to, "--filter", cli.ShellWord(d.filterText), "--only", deletedTuple}
 	if d.env.Tenant != "" {
 		words = append(words, "--tenant", cli.ShellWord(d.env.Tenant))
 	}
@@ -204,6 +210,10 @@ func (d *deletion) take(reply *pb.DeleteMatchingResponse) error {
 	if unsafe := reply.GetUnsafeRelations(); len(unsafe) > 0 && !d.warned {
 		d.warned = true
 		warnUnsafe(d.env.IO, mixedRelations, unsafe)
+	}
+	if d.start == "" && d.deleted >= maxBatch && !d.warned {
+		d.warned = true
+		fmt.Fprintln(d.env.Err, unorderedWarning)
 	}
 	if reply.GetToken() != "" {
 		d.token = reply.GetToken()

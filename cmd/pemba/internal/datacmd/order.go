@@ -107,7 +107,7 @@ func orderPlan(ctx context.Context, env *cli.Env, s *cli.Servers, p *plan, schem
 	}
 	reply, err := orderUpdates(ctx, env, s, &p.samples, schema)
 	if cli.CodeOf(err) == codes.Unimplemented {
-		fmt.Fprintln(env.Err, "warning: the server is too old to order the writes; until they are complete, subjects may have access that they have neither before nor after")
+		fmt.Fprintln(env.Err, unorderedWarning)
 		return nil
 	} else if err != nil {
 		return err
@@ -175,6 +175,8 @@ func replacedRelations(ctx context.Context, env *cli.Env, s *cli.Servers, p *pla
 	return slices.Sorted(maps.Keys(found)), err
 }
 
+const unorderedWarning = "warning: the server is too old to order the writes; until they are complete, subjects may have access that they have neither before nor after"
+
 const mixedRelations = "these changes can both give access and take it away"
 
 // warnUnsafe warns that there is no safe order because of the named parts of the schema, if there are any.
@@ -239,8 +241,8 @@ func noteExpired(stdio *cli.IO, p *plan) {
 	switch p.expired {
 	case 0:
 	case 1:
-		fmt.Fprintln(stdio.Err, "note: 1 tuple has already expired and has no effect")
+		fmt.Fprintln(stdio.Err, "note: 1 tuple has already expired, so writing it is like deleting it")
 	default:
-		fmt.Fprintf(stdio.Err, "note: %d tuples have already expired and have no effect\n", p.expired)
+		fmt.Fprintf(stdio.Err, "note: %d tuples have already expired, so writing them is like deleting them\n", p.expired)
 	}
 }

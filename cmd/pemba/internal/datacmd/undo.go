@@ -25,10 +25,11 @@ func newTupleUndoCommand(env *cli.Env) *cobra.Command {
 		Long: `Revert the changes of tuples after the consistency token FROM, up to the token TO: restore
 deleted tuples, reset changed caveats and expiries, and delete added tuples. A deletion by filter
 prints this command, and "pemba audit" shows the tokens of every write. The command shows its
-plan and asks before it writes. Changes of the schema are not reverted.
+plan and asks before it writes. TO can be "now". Changes of the schema are not reverted.
 
 Tuples that have changed again since TO are left alone. But deleting a tuple that was already
-gone leaves no trace, so a revocation after TO may be undone: read the plan.
+gone, or writing a ban again, leaves no trace, so a revocation after TO may be undone: read the
+plan.
 
 The changes come from the history or, beyond it, from the audit trail. If some are missing
 there, nothing is written. The command needs the scopes read and write, and audit for the trail.
@@ -47,6 +48,9 @@ there, nothing is written. The command needs the scopes read and write, and audi
 	return cmd
 }
 
+// latestRevision is a value of TO.
+const latestRevision = "now"
+
 // undo reverts the changes between two tokens.
 type undo struct {
 	env          *cli.Env
@@ -57,6 +61,7 @@ type undo struct {
 	reversals     []*reversal // in the order of their first change
 	byKey         map[string]*reversal
 	schemaChanged bool
+	isPlanned     bool   // the changes up to TO have been read
 	token         string // all changes up to it have been read
 }
 
@@ -88,9 +93,14 @@ func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
 		return err
 	}
 	u.token = args[0]
-	if err := u.readChanges(ctx, s, args[1], u.record); err != nil {
+	to := args[1]
+	if to == latestRevision {
+		to = ""
+	}
+	if err := u.readChanges(ctx, s, to, u.record); err != nil {
 		return err
 	}
+	u.isPlanned = true
 	u.reversals = slices.DeleteFunc(u.reversals, func(r *reversal) bool {
 		return r.before == r.after || u.only != "" && r.kind() != u.only
 	})
@@ -113,8 +123,10 @@ func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
 		}
 	}
 	w := &writer{env: u.env, servers: s}
-	if err := (batching{size: u.batch}).each(p.ordered, func(b *updateBatch) error { return u.write(ctx, w, b) }); err != nil {
-		return &cli.HintError{Err: w.failed(err), Hint: "repeat the command to continue", OnSignal: w.result.Tuples > 0}
+	if err := (batching{size: u.batch}).each(p.ordered, func(b *updateBatch) error { return u.write(ctx, w, b) }); err != nil && w.result.Tuples > 0 {
+		return &cli.HintError{Err: w.failed(err), Hint: "repeat the command to continue", OnSignal: true}
+	} else if err != nil {
+		return err
 	}
 	if skipped := p.total - int(w.result.Tuples); skipped > 0 {
 		fmt.Fprintf(u.env.Err, "note: %s changed after the plan and %s left alone\n", cli.TuplesText(skipped), wereText(uint64(skipped)))
@@ -142,7 +154,7 @@ func (u *undo) readChanges(ctx context.Context, s *cli.Servers, to string, visit
 				}
 				visit(cli.TupleFrom(t).Key().String(), d)
 			}
-			u.schemaChanged = u.schemaChanged || to != "" && reply.GetSchemaChanged()
+			u.schemaChanged = u.schemaChanged || !u.isPlanned && reply.GetSchemaChanged()
 			if reply.GetToken() != "" {
 				u.token = reply.GetToken()
 			}
@@ -252,8 +264,8 @@ func (u *undo) printPlan() error {
 	if u.schemaChanged {
 		fmt.Fprintln(u.env.Err, "note: the schema changed between these tokens, which is not reverted")
 	}
-	if counts["restore"] > 0 {
-		fmt.Fprintln(u.env.Err, "warning: deleting a tuple that was already gone leaves no trace; repeat any later revocation of these tuples")
+	if len(u.reversals) > counts["skip"] {
+		fmt.Fprintln(u.env.Err, "warning: a write that changes nothing, such as deleting a tuple that is already gone, leaves no trace; repeat any later revocation or ban of these tuples")
 	}
 	return nil
 }

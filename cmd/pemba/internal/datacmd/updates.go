@@ -176,15 +176,27 @@ func parseTupleLine(line string) (tuple.Tuple, error) {
 	}
 	decoder := json.NewDecoder(strings.NewReader(line))
 	decoder.DisallowUnknownFields()
-	var j cli.TupleJSON
+	var j struct {
+		cli.TupleJSON
+		Caveat  *string `json:"caveat"`
+		Expires *string `json:"expires"`
+	}
 	err := decoder.Decode(&j)
+	for to, from := range map[*string]*string{&j.TupleJSON.Caveat: j.Caveat, &j.TupleJSON.Expires: j.Expires} {
+		if from == nil {
+			continue
+		}
+		if *to = *from; *from == "" { // a tuple without it grants more
+			return tuple.Tuple{}, fmt.Errorf("tuple %q: a caveat or an expiry is empty; give a value, or omit the field", line)
+		}
+	}
 	if err == nil && decoder.More() {
 		err = errors.New("unexpected text after the object")
 	}
 	if err != nil {
 		return tuple.Tuple{}, fmt.Errorf(`tuple %q: expected {"object":"doc:readme","relation":"viewer","subject":"user:ann"}: %w`, line, err)
 	}
-	return tupleFromJSON(j)
+	return tupleFromJSON(j.TupleJSON)
 }
 
 // tupleFromJSON is JsonTuple backwards.
