@@ -14,6 +14,7 @@ TIME     ?= 10m
 SEED     ?=
 BENCH    ?= .
 TOOLS    := bin/tools
+MODULES  := $(shell find * -mindepth 1 -name go.mod -not -path 'bin/*' -not -path 'tools/*' -exec dirname {} \;)
 SIM      := Oracle|History|Crash|Sim
 RACY     := ./store ./graph ./check ./cluster ./internal/authz ./internal/api/native ./internal/api/guard ./client
 # Tests without goroutines that take long under the race detector.
@@ -27,41 +28,54 @@ help: ## List the targets
 build: ## Build bin/pemba (static)
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/pemba ./cmd/pemba
 
-# With -vet=off, go test does not repeat what lint has done. The tests of a package take less than two
-# minutes on 2 cores, but the default limit of 10 minutes is too low for a slow or busy machine.
+# With -vet=off, go test does not repeat what go vet has done. The default limit of 10 minutes is too low for a slow or busy machine.
+GOTEST := test -vet=off -timeout 30m
+
 .PHONY: test
-test: lint ## Lint, then run all tests, the concurrent packages also under the race detector if there is a C compiler (what CI runs)
-	$(GO) test -vet=off -timeout 30m ./...
-	$(MAKE) sdktest
-	@if command -v $(CC) >/dev/null; then \
-		echo "$(GO) test -race -short $(RACY)"; CGO_ENABLED=1 $(GO) test -vet=off -race -short -timeout 30m -skip '$(NOT_RACY)' $(RACY); \
-	else echo "no C compiler: the race detector is left out"; fi
+test: lint ## Lint, then run the tests that need only Go
+	$(GO) $(GOTEST) ./...
 
-.PHONY: sdktest
-sdktest: bin/plain/pemba ## Drive pemba and examples/instancegroups with the Go SDKs of the cloud vendor and of AWS, in modules of their own
-	$(GO) -C internal/api/iam/sdktest vet ./...
-	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba $(GO) -C internal/api/iam/sdktest test -vet=off -count=1 ./...
-	$(GO) -C examples/instancegroups vet ./...
-	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba $(GO) -C examples/instancegroups test -vet=off -count=1 ./...
+# Tests of the main module that run other programs have the build tag "external".
+.PHONY: ci
+ci: vet-modules peerstest sdktest nodetest alerttest browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
 
-# Built like the tests, so that nothing is compiled twice.
+.PHONY: vet-modules
+vet-modules: ## Run go vet on the other modules, and on files with build tags
+	$(GO) vet -tags external ./...
+	$(GO) vet -tags faults ./store ./cluster ./internal/system/faulty
+	for module in $(MODULES); do $(GO) -C $$module vet ./...; done
+
+.PHONY: tidy
+tidy: ## Update go.mod and go.sum of every module, after a dependency has changed
+	for module in . $(MODULES); do $(GO) -C $$module mod tidy; done
+
+.PHONY: peerstest
+peerstest: ## Test bench/peers, the comparison with other servers
+	$(GO) -C bench/peers $(GOTEST) ./...
+
+# Built with the flags of the tests: each other combination of CGO_ENABLED, -trimpath and -race compiles the dependencies again.
 .PHONY: bin/plain/pemba
 bin/plain/pemba:
 	$(GO) build -o $@ ./cmd/pemba
 
+WITH_PEMBA := PEMBA_BINARY=$(CURDIR)/bin/plain/pemba
+
+.PHONY: sdktest
+sdktest: bin/plain/pemba ## Drive pemba and examples/instancegroups with the Go SDKs of the cloud vendor and of AWS
+	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest $(GOTEST) -count=1 ./...
+	$(WITH_PEMBA) $(GO) -C examples/instancegroups $(GOTEST) -count=1 ./...
+
 .PHONY: sdktest-v1
 sdktest-v1: bin/plain/pemba ## Like sdktest, also with version 1 of the vendor's SDK, which takes minutes to compile
-	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba $(GO) -C internal/api/iam/sdktest test -count=1 -tags sdkv1 ./...
+	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest test -count=1 -tags sdkv1 ./...
 
 .PHONY: nodetest
-nodetest: build $(TOOLS)/buf ## Call the JSON API with the npm package @connectrpc/connect-node (needs node and npm)
-	$(TOOLS)/buf build proto -o bin/pemba.binpb
-	internal/api/native/nodetest/run.sh bin/pemba bin/pemba.binpb
+nodetest: $(TOOLS)/nodetest/node_modules ## Call the JSON API with the npm package @connectrpc/connect-node (needs node and npm)
+	NODE_MODULES=$(CURDIR)/$< $(GO) $(GOTEST) -count=1 -tags external ./internal/testing/nodetest
 
 .PHONY: browsertest
-browsertest: bin/plain/pemba $(TOOLS)/axe.min.js ## Drive the web console with headless Chromium (CHROMIUM= names another browser; needs npm), in a module of its own
-	$(GO) -C internal/api/console/browsertest vet ./...
-	PEMBA_BINARY=$(CURDIR)/bin/plain/pemba AXE=$(CURDIR)/$(TOOLS)/axe.min.js $(GO) -C internal/api/console/browsertest test -count=1 ./...
+browsertest: bin/plain/pemba $(TOOLS)/browsertest/node_modules ## Drive the web console with headless Chromium (CHROMIUM= names another browser; needs npm)
+	$(WITH_PEMBA) AXE=$(CURDIR)/$(TOOLS)/browsertest/node_modules/axe-core/axe.min.js $(GO) -C internal/api/console/browsertest $(GOTEST) -count=1 ./...
 
 .PHONY: alerttest
 alerttest: ## Test the alert rules (needs promtool, from Debian's package prometheus)
@@ -69,8 +83,12 @@ alerttest: ## Test the alert rules (needs promtool, from Debian's package promet
 	promtool test rules deploy/prometheus/pemba.test.yml
 
 .PHONY: race
-race: ## Run all tests under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) test -race ./...
+race: ## Run the tests of the concurrent packages under the race detector (needs a C compiler)
+	CGO_ENABLED=1 $(GO) $(GOTEST) -race -short -skip '$(NOT_RACY)' $(RACY)
+
+.PHONY: race-all
+race-all: ## Run all tests under the race detector
+	CGO_ENABLED=1 $(GO) $(GOTEST) -race ./...
 
 .PHONY: lint
 lint: $(TOOLS)/staticcheck ## Check gofmt, go vet and staticcheck
@@ -180,9 +198,10 @@ $(TOOLS)/protoc-gen-go-vtproto: go.mod go.sum
 $(TOOLS)/protoc-gen-go: go.mod go.sum
 	$(GO) build -o $@ google.golang.org/protobuf/cmd/protoc-gen-go
 
-# The lock file has the hash of the package.
-$(TOOLS)/axe.min.js: internal/api/console/browsertest/package-lock.json
-	mkdir -p $(TOOLS)/axe
-	cp internal/api/console/browsertest/package.json $< $(TOOLS)/axe
-	npm ci --prefix $(TOOLS)/axe --ignore-scripts --no-audit --no-fund
-	cp $(TOOLS)/axe/node_modules/axe-core/axe.min.js $@
+# The lock files have the versions and hashes of the npm packages.
+$(TOOLS)/browsertest/node_modules: internal/api/console/browsertest/package.json internal/api/console/browsertest/package-lock.json
+$(TOOLS)/nodetest/node_modules: internal/testing/nodetest/package.json internal/testing/nodetest/package-lock.json
+$(TOOLS)/browsertest/node_modules $(TOOLS)/nodetest/node_modules:
+	mkdir -p $(@D) && cp $^ $(@D)
+	npm ci --prefix $(@D) --ignore-scripts --no-audit --no-fund
+	touch $@

@@ -45,7 +45,6 @@ func (b *builder) build(faulty bool) (program, error) {
 		args = append(args, "-tags", "faults")
 	}
 	cmd := exec.Command("go", append(args, "github.com/pemba-authz/pemba/cmd/pemba")...)
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return program{}, fmt.Errorf("build the program: %w\n%s", err, out)
 	}

@@ -3,6 +3,7 @@ package browsertest
 import (
 	"bytes"
 	"context"
+	_ "embed"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/chromedp/cdproto/cdp"
 	"github.com/chromedp/cdproto/input"
+	cdppage "github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 )
@@ -20,8 +22,11 @@ import (
 // pemba is the binary under test.
 var pemba = os.Getenv("PEMBA_BINARY")
 
-// patience bounds each wait for a page.
-const patience = 20 * time.Second
+// timeout bounds each wait for the browser. Only a test that fails reaches it.
+const timeout = 2 * time.Minute
+
+//go:embed testdata/idle.js
+var idleScript string
 
 // serve runs a server that ends with the test, and returns the URL of its console.
 func serve(t *testing.T, flags ...string) string {
@@ -81,7 +86,8 @@ type page struct {
 // open shows a console in a window of the given width.
 func open(t *testing.T, url string, width int) *page {
 	t.Helper()
-	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true))
+	options := append(chromedp.DefaultExecAllocatorOptions[:], chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true),
+		chromedp.WSURLReadTimeout(timeout))
 	if path := os.Getenv("CHROMIUM"); path != "" {
 		options = append(options, chromedp.ExecPath(path))
 	}
@@ -93,7 +99,10 @@ func open(t *testing.T, url string, width int) *page {
 	ctx, end := chromedp.NewContext(browser)
 	t.Cleanup(end)
 	p := &page{t: t, ctx: ctx, url: url}
-	p.do(chromedp.EmulateViewport(int64(width), 800))
+	p.do(chromedp.EmulateViewport(int64(width), 800), chromedp.Func(func(ctx context.Context, t *chromedp.Target) error {
+		_, err := cdp.Call(ctx, t, cdppage.AddScriptToEvaluateOnNewDocument, cdppage.AddScriptToEvaluateOnNewDocumentParams{Source: idleScript})
+		return err
+	}))
 	p.visit("")
 	return p
 }
@@ -148,9 +157,20 @@ func (p *page) tabTo(selector, text string) {
 	p.t.Fatalf("Tab does not reach %s %q", selector, text)
 }
 
+// click clicks the first element that selector matches, once the page is idle.
 func (p *page) click(selector string) {
 	p.t.Helper()
-	p.do(chromedp.Click(chromedp.CSS(selector)))
+	p.awaitTrue(fmt.Sprintf(`document.querySelector(%q)?.checkVisibility()`, selector))
+	center, err := chromedp.Run(p.ctx, chromedp.Evaluate[[2]float64](fmt.Sprintf(`(() => {
+		const e = document.querySelector(%q);
+		e.scrollIntoView({ block: "center" });
+		const [box] = e.getClientRects();
+		return [box.x + box.width / 2, box.y + box.height / 2];
+	})()`, selector)))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	p.do(chromedp.MouseClickXY(center[0], center[1]))
 }
 
 // replace edits the text of a field.
@@ -164,19 +184,18 @@ func (p *page) replace(selector, old, new string) {
 	})()`, selector, old, new))
 }
 
-// await waits until an element that selector matches contains text.
+// await waits until the page is idle and an element that selector matches contains text.
 func (p *page) await(selector, text string) {
 	p.t.Helper()
-	if !p.isTrue(fmt.Sprintf(`(async () => {
-		const end = Date.now() + %d;
-		while (![...document.querySelectorAll(%q)].some((e) => e.textContent.includes(%q))) {
-			if (Date.now() > end) return false;
-			await new Promise((resolve) => setTimeout(resolve, 20));
-		}
-		return true;
-	})()`, patience.Milliseconds(), selector, text)) {
+	p.awaitTrue(fmt.Sprintf(`[...document.querySelectorAll(%q)].some((e) => e.textContent.includes(%q))`, selector, text))
+}
+
+// awaitTrue waits until the page is idle and an expression is true.
+func (p *page) awaitTrue(expression string) {
+	p.t.Helper()
+	if !p.isTrue(fmt.Sprintf(`awaitIdle(() => %s, %d)`, expression, timeout.Milliseconds())) {
 		shown, _ := chromedp.Run(p.ctx, chromedp.Evaluate[string]("document.body.innerText"))
-		p.t.Fatalf("%s does not contain %q; the page has:\n%s", selector, text, shown)
+		p.t.Fatalf("timed out waiting for %s; the page has:\n%s", expression, shown)
 	}
 }
 

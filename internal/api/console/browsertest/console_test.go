@@ -61,7 +61,7 @@ func TestAsk_CopiesATest(t *testing.T) {
 	p.await(".decision", "Copy as test")
 	p.isTrue(`Object.defineProperty(navigator, "clipboard", { value: { writeText: (text) => (window.copied = text) } }) === navigator`)
 	p.click(".decision button")
-	p.await(".decision", "Copied")
+	p.awaitTrue("window.copied")
 	copied, err := chromedp.Run(p.ctx, chromedp.Evaluate[string]("window.copied"))
 	if err != nil {
 		t.Fatal(err)

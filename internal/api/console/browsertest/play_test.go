@@ -71,7 +71,7 @@ func TestPlay_NewcomerWritesAModel(t *testing.T) {
 			if reach(".file select"); !byKeyboard {
 				p.press(kb.Escape)
 			}
-			p.press("new")
+			p.press("n") // new.yaml; whether several keys make one word depends on their timing
 			p.await(".state", "No assertions")
 			// The editor repeats the indentation of the line before.
 			reach(schemaPane)
@@ -106,6 +106,7 @@ func TestPlay_NewcomerWritesAModel(t *testing.T) {
 func TestPlay_DownloadsValidationFiles(t *testing.T) {
 	p := open(t, play(t, "../../../../examples/notes/policy.yaml"), 360)
 	p.isTrue(`(URL.createObjectURL = (file) => { window.saved = file.text(); return "#/play"; }) !== undefined`)
+	p.isTrue(`(HTMLAnchorElement.prototype.click = () => {}) !== undefined`) // or the browser would save the files in the home directory
 	for i, want := range []string{"4 tuples, 3 assertions", "4 tuples, 3 assertions", "", "", "", "0 tuples, 0 assertions"} {
 		p.isTrue(fmt.Sprintf(`(() => {
 			document.querySelector(".state").textContent = "";
