@@ -9,59 +9,21 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pemba-authz/pemba/client/internal/bridge"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
-
-// A CopyRequest says what to copy.
-type CopyRequest struct {
-	Tenant      string
-	Permissions []string // TYPE#PERMISSION: only the tuples that these depend on; empty = all
-	Version     string   // of pemba, which evaluates the copy
-
-	// MaxAge is the age that the copy may have. Its age is measured at least four times as
-	// often. Default 10 s.
-	MaxAge time.Duration
-
-	// Interrupted is told why the stream was interrupted. Copy then resumes it, if it can. It may be
-	// nil.
-	Interrupted func(error)
-}
-
-// A CopyPart is a part of a snapshot, or the changes that follow it.
-type CopyPart struct {
-	First    bool   // a new snapshot begins; earlier data is no longer valid
-	Tuples   int64  // with First: the approximate number of tuples; with Counted: the exact one at Token
-	Counted  bool   // Tuples is the exact number
-	Snapshot []byte // the next bytes of the snapshot
-
-	// Revisions are the next changes. After a failure, some of them may be repeated.
-	Revisions []CopyRevision
-	Token     string // everything up to here has been received; "" = not yet
-
-	// If Asked is set, the copy now contains everything that was committed before Asked minus
-	// Age, and the server's time was Time at some moment since Asked.
-	Asked time.Time
-	Age   time.Duration
-	Time  time.Time
-}
-
-// A CopyRevision contains the changes of a revision, encoded for pemba's store.
-type CopyRevision struct {
-	Revision uint64
-	Entry    []byte
-}
 
 const (
 	pingPause       = time.Second     // maximum time between two pings
 	copyIdleTimeout = 4 * time.Second // maximum time between two messages; servers send one at least every second
 )
 
-// Copy streams a tenant's schema and tuples, and then all changes. Package client/replica
-// answers checks from them; other programs should use Watch. Like Watch, Copy resumes after
+// copyTenant streams a tenant's schema and tuples, and then all changes. Package client/replica
+// answers checks from them; other programs should use Watch. Like Watch, it resumes after
 // failures and ends with an *Error if it cannot.
-func (c *Client) Copy(ctx context.Context, r CopyRequest) iter.Seq2[CopyPart, error] {
-	return func(yield func(CopyPart, error) bool) {
+func (c *Client) copyTenant(ctx context.Context, r bridge.CopyRequest) iter.Seq2[bridge.CopyPart, error] {
+	return func(yield func(bridge.CopyPart, error) bool) {
 		start := &pb.CopyStart{Tenant: c.tenant(r.Tenant), Permissions: r.Permissions, Version: r.Version}
 		var asked *pings // of the current stream
 		var entry []byte // of an incomplete revision
@@ -81,7 +43,7 @@ func (c *Client) Copy(ctx context.Context, r CopyRequest) iter.Seq2[CopyPart, er
 			return stream, nil
 		}
 		f.Handle = func(m *pb.CopyResponse) error {
-			part := CopyPart{Token: m.GetToken()}
+			part := bridge.CopyPart{Token: m.GetToken()}
 			if s := m.GetSnapshot(); s != nil {
 				part.First, part.Snapshot = s.GetFirst(), s.GetData()
 				if s.GetFirst() {
@@ -90,7 +52,7 @@ func (c *Client) Copy(ctx context.Context, r CopyRequest) iter.Seq2[CopyPart, er
 			}
 			for _, r := range m.GetRevisions() {
 				if entry = append(entry, r.GetEntry()...); !r.GetIncomplete() {
-					part.Revisions = append(part.Revisions, CopyRevision{r.GetRevision(), entry})
+					part.Revisions = append(part.Revisions, bridge.CopyRevision{Revision: r.GetRevision(), Entry: entry})
 					entry = nil
 				}
 			}
@@ -109,7 +71,7 @@ func (c *Client) Copy(ctx context.Context, r CopyRequest) iter.Seq2[CopyPart, er
 			return nil
 		}
 		if err := runStream(ctx, c, f, true); err != nil {
-			yield(CopyPart{}, err)
+			yield(bridge.CopyPart{}, err)
 		}
 	}
 }

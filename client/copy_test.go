@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/client/internal/bridge"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
@@ -13,7 +14,7 @@ func TestCopy_MeasuresItsAgeRarely(t *testing.T) {
 	node.WriteSchema(schema)
 	c := dial(t, Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}})
 	var first time.Time
-	for part, err := range c.Copy(within(t, time.Minute), CopyRequest{}) {
+	for part, err := range c.copyTenant(within(t, time.Minute), bridge.CopyRequest{}) {
 		switch {
 		case err != nil:
 			t.Fatal(err)

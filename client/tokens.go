@@ -49,18 +49,9 @@ func (c Consistency) message() *pb.Consistency {
 	return nil
 }
 
-// IsLatest reports whether c is Latest.
-func (c Consistency) IsLatest() bool { return c.level == latest }
-
-// IsExact reports whether c is Exactly.
-func (c Consistency) IsExact() bool { return c.level == exactly }
-
-// Token returns the token of AtLeast and Exactly, otherwise "".
-func (c Consistency) Token() string { return c.token }
-
-// Effective returns the tenant and the consistency of a read that asks for these: zero values
+// effective returns the tenant and the consistency of a read that asks for these: zero values
 // are replaced by what Config says. "" is the tenant "default".
-func (c *Client) Effective(tenant string, asked Consistency) (string, Consistency) {
+func (c *Client) effective(tenant string, asked Consistency) (string, Consistency) {
 	tenant = c.tenant(tenant)
 	return tenant, c.consistency(tenant, asked)
 }

@@ -65,14 +65,14 @@ func (c *counter) sum() (n uint64) {
 
 // route decides who answers a question. d is the copy if why is local.
 func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, at authz.Consistency, why reason) {
-	tenant, effective := r.client.Effective(tenant, asked)
+	tenant, effective := effectiveRead(r.client, tenant, asked)
 	if tenant != r.config.Tenant && (tenant != "" || r.config.Tenant != defaultTenant) {
 		return nil, at, otherTenant
 	}
-	switch at.Token = effective.Token(); {
-	case effective.IsLatest():
+	switch at.Token = tokenOf(effective); {
+	case effective == client.Latest():
 		return nil, at, latest
-	case effective.IsExact():
+	case isExact(effective):
 		at.Level = authz.Exactly
 	case at.Token != "", effective == client.AtLeast(""): // without a token, it is an error
 		at.Level = authz.AtLeast
@@ -92,7 +92,7 @@ func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, at
 // not older than MaxStaleness either: servers have their own bound, which may be longer.
 // ask sends the question with the consistency that was asked for.
 func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked client.Consistency, ask func() error) (client.Consistency, error) {
-	if asked.IsLatest() || asked.IsExact() {
+	if asked == client.Latest() || isExact(asked) {
 		return asked, nil
 	}
 	if d, at, why := r.route(tenant, asked); why == local {
@@ -100,7 +100,7 @@ func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked cl
 			return client.AtLeast(p.Token), nil
 		}
 	}
-	if asked == client.AtLeast(asked.Token()) {
+	if asked == client.AtLeast(tokenOf(asked)) {
 		return client.Latest(), ask() // Latest includes every valid token, but would hide that one is invalid
 	}
 	return client.Latest(), nil
