@@ -42,8 +42,8 @@ func admit(ctx context.Context, c Checker, r CheckRequest, err error) admission 
 }
 
 // logUndecided logs why there is no decision, unless the caller has left.
-func logUndecided(ctx context.Context, err error, about ...any) {
+func logUndecided(ctx context.Context, err error, attrs ...any) {
 	if ctx.Err() != context.Canceled {
-		slog.ErrorContext(ctx, "access cannot be decided", append(about, "err", err)...)
+		slog.ErrorContext(ctx, "access cannot be decided", append(attrs, "err", err)...)
 	}
 }

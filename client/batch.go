@@ -22,10 +22,10 @@ const (
 // the calls are slow, and later checks do not wait for them.
 type batcher struct {
 	client *Client
-	ctx    context.Context // of all batches; has the header cheapOnly
+	ctx    context.Context // of all batches; has the header cheapOnlyHeader
 
-	mu    sync.Mutex
-	lines map[batchKey]*batchLine // guarded by mu
+	mu     sync.Mutex
+	queues map[batchKey]*batchQueue // guarded by mu
 }
 
 // A batchKey is what the checks of a batch have in common.
@@ -34,8 +34,8 @@ type batchKey struct {
 	at     Consistency
 }
 
-// A batchLine is the calls with one key that checks wait for. The batcher's mu guards it.
-type batchLine struct {
+// A batchQueue is the calls with one key that checks wait for. The batcher's mu guards it.
+type batchQueue struct {
 	key      batchKey
 	inFlight int
 	open     *batch // collects checks; nil = none
@@ -43,7 +43,7 @@ type batchLine struct {
 
 // A batch is the checks of one BatchCheck call.
 type batch struct {
-	line    *batchLine
+	queue   *batchQueue
 	timer   *time.Timer
 	request *batchRequest
 	n       int // checks
@@ -74,32 +74,32 @@ var batchRequests = sync.Pool{New: func() any {
 }}
 
 func newBatcher(c *Client) *batcher {
-	ctx := metadata.NewOutgoingContext(c.pool.Context(), metadata.Pairs(cheapOnly, "1"))
-	return &batcher{client: c, ctx: ctx, lines: map[batchKey]*batchLine{}}
+	ctx := metadata.NewOutgoingContext(c.pool.Context(), metadata.Pairs(cheapOnlyHeader, "1"))
+	return &batcher{client: c, ctx: ctx, queues: map[batchKey]*batchQueue{}}
 }
 
 // join adds a check to a batch and returns its index there. If the batch is nil, the
 // caller sends the check by itself and then calls ended.
-func (b *batcher) join(key batchKey, r *CheckRequest, contextJSON string) (*batchLine, *batch, int) {
+func (b *batcher) join(key batchKey, r *CheckRequest, contextJSON string) (*batchQueue, *batch, int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	line := b.lines[key]
-	if line == nil {
-		line = &batchLine{key: key, inFlight: 1}
-		b.lines[key] = line
-		return line, nil, 0
+	queue := b.queues[key]
+	if queue == nil {
+		queue = &batchQueue{key: key, inFlight: 1}
+		b.queues[key] = queue
+		return queue, nil, 0
 	}
-	if line.open == nil {
-		t := &batch{line: line, request: batchRequests.Get().(*batchRequest), done: make(chan struct{})}
+	if queue.open == nil {
+		t := &batch{queue: queue, request: batchRequests.Get().(*batchRequest), done: make(chan struct{})}
 		t.timer = time.AfterFunc(maxBatchWait, func() { b.expire(t) })
-		line.open = t
+		queue.open = t
 	}
-	t := line.open
+	t := queue.open
 	i := t.add(r, contextJSON)
 	if t.n == maxBatchItems {
-		go b.send(line.close())
+		go b.send(queue.close())
 	}
-	return line, t, i
+	return queue, t, i
 }
 
 func (t *batch) add(r *CheckRequest, contextJSON string) int {
@@ -113,44 +113,44 @@ func (t *batch) add(r *CheckRequest, contextJSON string) int {
 }
 
 // close returns the open batch, which is in flight from now on.
-func (l *batchLine) close() *batch {
-	t := l.open
-	l.open = nil
-	l.inFlight++
+func (q *batchQueue) close() *batch {
+	t := q.open
+	q.open = nil
+	q.inFlight++
 	t.timer.Stop()
 	return t
 }
 
-// expire sends t if it is still open, and starts a new line with it.
+// expire sends t if it is still open, and starts a new queue with it.
 func (b *batcher) expire(t *batch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if slow := t.line; slow.open == t {
+	if slow := t.queue; slow.open == t {
 		slow.open = nil
-		t.line = &batchLine{key: slow.key, inFlight: 1}
-		b.lines[slow.key] = t.line
+		t.queue = &batchQueue{key: slow.key, inFlight: 1}
+		b.queues[slow.key] = t.queue
 		go b.send(t)
 	}
 }
 
-// ended handles the end of a check that was sent by itself.
-func (b *batcher) ended(line *batchLine) {
-	if t := b.next(line); t != nil {
+// callEnded handles the end of a check that was sent by itself.
+func (b *batcher) callEnded(queue *batchQueue) {
+	if t := b.next(queue); t != nil {
 		go b.send(t)
 	}
 }
 
 // next handles the end of a call. It returns the batch to send now, if there is one.
-func (b *batcher) next(line *batchLine) *batch {
+func (b *batcher) next(queue *batchQueue) *batch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	line.inFlight--
+	queue.inFlight--
 	switch {
-	case line.inFlight > 0:
-	case line.open != nil:
-		return line.close()
-	case b.lines[line.key] == line:
-		delete(b.lines, line.key)
+	case queue.inFlight > 0:
+	case queue.open != nil:
+		return queue.close()
+	case b.queues[queue.key] == queue:
+		delete(b.queues, queue.key)
 	}
 	return nil
 }
@@ -159,20 +159,20 @@ func (b *batcher) next(line *batchLine) *batch {
 func (b *batcher) send(t *batch) {
 	for t != nil {
 		m := &t.request.message
-		m.Tenant, m.Consistency, m.Items = t.line.key.tenant, t.line.key.at.message(), t.request.items[:t.n]
+		m.Tenant, m.Consistency, m.Items = t.queue.key.tenant, t.queue.key.at.message(), t.request.items[:t.n]
 		reply, err := b.client.read(b.ctx, pb.PermissionService_BatchCheck_FullMethodName, m, new(pb.BatchCheckResponse))
 		batchRequests.Put(t.request)
 		if t.err = err; err == nil {
-			t.take(reply.(*pb.BatchCheckResponse))
+			t.setAnswers(reply.(*pb.BatchCheckResponse))
 		}
 		close(t.done)
 		runtime.Gosched() // so that the next checks of these callers join the open batch
-		t = b.next(t.line)
+		t = b.next(t.queue)
 	}
 }
 
-// take copies the answers from p and releases it.
-func (t *batch) take(p *pb.BatchCheckResponse) {
+// setAnswers copies the answers from p and releases it.
+func (t *batch) setAnswers(p *pb.BatchCheckResponse) {
 	defer p.ReturnToVTPool()
 	t.answers = make([]Answer, t.n)
 	if len(p.GetResults()) != t.n {

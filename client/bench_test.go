@@ -57,10 +57,10 @@ func plain(stub pb.PermissionServiceClient) error {
 
 func BenchmarkClient(b *testing.B) {
 	c := benchClient(b)
-	question := ask(b, "doc:a#view@user:ann")
+	request := ask(b, "doc:a#view@user:ann")
 	b.ReportAllocs()
 	for b.Loop() {
-		if err := own(c, question); err != nil {
+		if err := own(c, request); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -71,19 +71,19 @@ func benchClient(b testing.TB) *Client {
 	return dial(b, Config{Addrs: []string{f.serve(b), f.serve(b), f.serve(b)}, Key: "pk1_x"})
 }
 
-func own(c *Client, question CheckRequest) error {
+func own(c *Client, request CheckRequest) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	_, err := c.Check(ctx, question)
+	_, err := c.Check(ctx, request)
 	return err
 }
 
 func TestCheck_AllocatesLittleMoreThanAPlainStub(t *testing.T) {
-	stub, c, question := plainStub(t), benchClient(t), ask(t, "doc:a#view@user:ann")
-	const calls, room = 2000, 2.5
+	stub, c, request := plainStub(t), benchClient(t), ask(t, "doc:a#view@user:ann")
+	const calls, capacity = 2000, 2.5
 	before := allocations.PerRun(calls, 0, func() { _ = plain(stub) })
-	after := allocations.PerRun(calls, before+room, func() { _ = own(c, question) })
-	if after > before+room {
+	after := allocations.PerRun(calls, before+capacity, func() { _ = own(c, request) })
+	if after > before+capacity {
 		t.Errorf("a check allocates %v times, with a plain stub %v", after, before)
 	}
 }

@@ -11,11 +11,11 @@ import (
 	"github.com/pemba-authz/pemba/internal/failover"
 )
 
-// static tells gRPC that method names are constants, for its statistics.
-var static = []grpc.CallOption{grpc.StaticMethod()}
+// staticMethod tells gRPC that method names are constants, for its statistics.
+var staticMethod = []grpc.CallOption{grpc.StaticMethod()}
 
-// bound adds Config.Timeout to a context without a deadline.
-func (c *Client) bound(ctx context.Context) (context.Context, context.CancelFunc) {
+// withTimeout adds Config.Timeout to a context without a deadline.
+func (c *Client) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	if _, has := ctx.Deadline(); has {
 		return ctx, func() {}
 	}
@@ -25,7 +25,7 @@ func (c *Client) bound(ctx context.Context) (context.Context, context.CancelFunc
 // read makes a call that may be repeated and sent to several servers at once, until one
 // answers or ctx ends. It returns the reply, which is out or another message of its type.
 func (c *Client) read(ctx context.Context, method string, in, out proto.Message) (proto.Message, error) {
-	ctx, cancel := c.bound(ctx)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	call := c.pool.NewCall(c.first(), failover.Policy{})
 	var reply proto.Message
@@ -42,16 +42,16 @@ func (c *Client) callError(ctx context.Context, s *failover.Server, err error) e
 	case err == nil:
 		return nil
 	case s == nil:
-		return c.final(ctx, errorOf("", err))
+		return c.finalError(ctx, errorOf("", err))
 	case failover.IsTemporary(err) || failover.IsRateLimit(err):
-		return c.final(ctx, errorOf(s.Addr, err))
+		return c.finalError(ctx, errorOf(s.Addr, err))
 	}
 	return errorOf(s.Addr, err)
 }
 
-// final returns the error of a call whose last attempt ended with e. After a timeout, the
+// finalError returns the error of a call whose last attempt ended with e. After a timeout, the
 // message includes the last server's error.
-func (c *Client) final(ctx context.Context, e *Error) error {
+func (c *Client) finalError(ctx context.Context, e *Error) error {
 	if c.pool.Context().Err() != nil {
 		return &Error{Code: codes.Canceled, Message: "the client is closed"}
 	}
@@ -71,22 +71,22 @@ func (c *Client) final(ctx context.Context, e *Error) error {
 // the server that sent it. It marks the other server as tried.
 func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.Server, method string, in, out proto.Message) (proto.Message, *failover.Server, error) {
 	if len(c.pool.Servers) == 1 || c.config.HedgeAfter < 0 {
-		err := s.Conn.Invoke(c.outgoing(ctx), method, in, out, static...)
+		err := s.Conn.Invoke(c.withKey(ctx), method, in, out, staticMethod...)
 		c.pool.RecordRead(ctx, s, err == nil)
 		return out, s, err
 	}
 	outer := ctx
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	h := c.hedge()
-	h.begin(hedged{outer, s, call.Next(), method, in, out, out.ProtoReflect().Type(), cancel})
-	err := s.Conn.Invoke(c.outgoing(ctx), method, in, out, static...)
+	h := c.newHedge()
+	h.start(hedgedRead{outer, s, call.Next(), method, in, out, out.ProtoReflect().Type(), cancel})
+	err := s.Conn.Invoke(c.withKey(ctx), method, in, out, staticMethod...)
 	if h.end() {
 		c.hedges.Put(h)
 		c.pool.RecordRead(outer, s, err == nil)
 		return out, s, err
 	}
-	return h.settle(err, call)
+	return h.result(err, call)
 }
 
 // runStream receives the messages of a stream, on any server. Only ctx ends the retries of an endless
@@ -94,6 +94,6 @@ func (c *Client) attempt(ctx context.Context, call *failover.Call, s *failover.S
 // an *Error.
 func runStream[R any](ctx context.Context, c *Client, stream *failover.Stream[R], endless bool) error {
 	call := c.pool.NewCall(c.first(), failover.Policy{Timeout: stream.IdleTimeout, Endless: endless, WaitForRateLimit: endless})
-	s, err := stream.Run(c.outgoing(ctx), &call)
+	s, err := stream.Run(c.withKey(ctx), &call)
 	return c.callError(ctx, s, err)
 }

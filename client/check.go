@@ -60,7 +60,7 @@ func (c *Client) Check(ctx context.Context, r CheckRequest) (Answer, error) {
 	tenant := c.tenant(r.Tenant)
 	at := c.consistency(tenant, r.Consistency)
 	answer, err := c.checkAt(ctx, &r, at)
-	if err != nil && at != r.Consistency && c.forgets(tenant, at, err) {
+	if err != nil && at != r.Consistency && c.dropsWriteToken(tenant, at, err) {
 		return c.checkAt(ctx, &r, Latest())
 	}
 	return answer, err
@@ -75,7 +75,7 @@ func (c *Client) checkAt(ctx context.Context, r *CheckRequest, at Consistency) (
 	if c.merging && c.isConnected() && mergeable(ctx, r, context) {
 		return c.checkMerged(ctx, r, at, context)
 	}
-	return c.checkAlone(ctx, r, at)
+	return c.checkUnbatched(ctx, r, at)
 }
 
 // Allowed reports whether a subject has a permission on an object, without context. It
@@ -102,22 +102,22 @@ func (d Decision) check() error {
 	return nil
 }
 
-// remembering calls read with the requested consistency, or with at least this Client's
+// withWriteToken calls read with the requested consistency, or with at least this Client's
 // newest write.
-func (c *Client) remembering(tenant string, asked Consistency, read func(Consistency) error) error {
+func (c *Client) withWriteToken(tenant string, asked Consistency, read func(Consistency) error) error {
 	tenant = c.tenant(tenant)
 	at := c.consistency(tenant, asked)
 	err := read(at)
-	if err != nil && at != asked && c.forgets(tenant, at, err) {
+	if err != nil && at != asked && c.dropsWriteToken(tenant, at, err) {
 		return read(Latest())
 	}
 	return err
 }
 
-// forgets removes the token of at if err says that the cluster no longer accepts it, because
+// dropsWriteToken removes the token of at if err says that the cluster no longer accepts it, because
 // the cluster was restored or the tenant was deleted and created again. The caller then reads
 // the latest view instead.
-func (c *Client) forgets(tenant string, at Consistency, err error) bool {
+func (c *Client) dropsWriteToken(tenant string, at Consistency, err error) bool {
 	switch reasonOf(err) {
 	case "FOREIGN_TOKEN", "OLD_INCARNATION", "OTHER_TENANT", "TOKEN_AHEAD":
 		c.tokens.forget(tenant, at.token)
@@ -164,7 +164,7 @@ func (r BatchResult) Allowed() bool { return r.Err == nil && r.Decision == Allow
 // BatchCheck answers several questions. If one fails, only its result has an error.
 func (c *Client) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
 	var answer BatchAnswer
-	err := c.remembering(r.Tenant, r.Consistency, func(at Consistency) error {
+	err := c.withWriteToken(r.Tenant, r.Consistency, func(at Consistency) error {
 		message, err := c.batchMessage(&r, at)
 		if err != nil {
 			return err

@@ -26,7 +26,7 @@ func open(t testing.TB, c Config) *Client {
 	return dial(t, c)
 }
 
-func TestCheck_TellsTheDecision(t *testing.T) {
+func TestCheck_ReportsTheDecision(t *testing.T) {
 	c := open(t, Config{})
 	token := touch(t, c, "doc:a#viewer@user:ann", `doc:a#viewer@user:kim[adult]`)
 	for question, want := range map[string]Decision{

@@ -15,15 +15,15 @@ import (
 
 // A Client is a client of one cluster. It is safe for concurrent use.
 type Client struct {
-	config   Config
-	pool     *failover.Pool
-	metadata metadata.MD // the key; nil = none
-	merging  bool        // concurrent checks share calls
-	batcher  *batcher
-	start    atomic.Uint32 // index of the preferred server
-	hedging  atomic.Int32  // hedges in flight
-	hedges   sync.Pool     // of *hedge
-	tokens   tokens
+	config         Config
+	pool           *failover.Pool
+	metadata       metadata.MD // the key; nil = none
+	merging        bool        // concurrent checks share calls
+	batcher        *batcher
+	start          atomic.Uint32 // index of the preferred server
+	hedgesInFlight atomic.Int32  // hedges in flight
+	hedges         sync.Pool     // of *hedge
+	tokens         tokens
 }
 
 // Dial returns a Client. It does not wait for a connection and fails only if the
@@ -63,8 +63,8 @@ func (c *Client) tenant(named string) string {
 	return named
 }
 
-// outgoing adds the key to ctx. It replaces a token that an application forwards to other services.
-func (c *Client) outgoing(ctx context.Context) context.Context {
+// withKey adds the key to ctx. It replaces a token that an application forwards to other services.
+func (c *Client) withKey(ctx context.Context) context.Context {
 	if c.metadata == nil {
 		return ctx
 	}
@@ -93,9 +93,9 @@ func (c *Client) Conn() grpc.ClientConnInterface { return anyServer{c} }
 type anyServer struct{ client *Client }
 
 func (a anyServer) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	return a.client.pool.Pick(a.client.first()).Conn.Invoke(a.client.outgoing(ctx), method, args, reply, opts...)
+	return a.client.pool.Pick(a.client.first()).Conn.Invoke(a.client.withKey(ctx), method, args, reply, opts...)
 }
 
 func (a anyServer) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	return a.client.pool.Pick(a.client.first()).Conn.NewStream(a.client.outgoing(ctx), desc, method, opts...)
+	return a.client.pool.Pick(a.client.first()).Conn.NewStream(a.client.withKey(ctx), desc, method, opts...)
 }

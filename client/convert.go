@@ -68,7 +68,7 @@ func contextText(field string, context map[string]any) (string, error) {
 	}
 	text, err := json.Marshal(context)
 	if err != nil {
-		return "", invalid(field, fmt.Errorf("the context is not valid JSON: %w", err))
+		return "", invalidField(field, fmt.Errorf("the context is not valid JSON: %w", err))
 	}
 	return string(text), nil
 }

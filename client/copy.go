@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	pingPause       = time.Second     // maximum time between two pings
+	maxPingInterval = time.Second     // maximum time between two pings
 	copyIdleTimeout = 4 * time.Second // maximum time between two messages; servers send one at least every second
 )
 
@@ -25,8 +25,8 @@ const (
 func (c *Client) copyTenant(ctx context.Context, r bridge.CopyRequest) iter.Seq2[bridge.CopyPart, error] {
 	return func(yield func(bridge.CopyPart, error) bool) {
 		start := &pb.CopyStart{Tenant: c.tenant(r.Tenant), Permissions: r.Permissions, Version: r.Version}
-		var asked *pings // of the current stream
-		var entry []byte // of an incomplete revision
+		var asked *pinger // of the current stream
+		var entry []byte  // of an incomplete revision
 		f := &failover.Stream[pb.CopyResponse]{IdleTimeout: copyIdleTimeout}
 		if r.Interrupted != nil {
 			f.OnError = func(s *failover.Server, err error, _ bool) { r.Interrupted(errorOf(s.Addr, err)) }
@@ -36,10 +36,10 @@ func (c *Client) copyTenant(ctx context.Context, r bridge.CopyRequest) iter.Seq2
 			if err != nil {
 				return nil, err
 			}
-			entry, asked = nil, &pings{}
+			entry, asked = nil, &pinger{}
 			// An error of Send is io.EOF; the next Recv returns the reason.
 			_ = stream.Send(&pb.CopyRequest{Start: start, Ping: asked.next()})
-			go asked.send(ctx, stream, min(cmp.Or(r.MaxAge, 10*time.Second)/4, pingPause))
+			go asked.send(ctx, stream, min(cmp.Or(r.MaxAge, 10*time.Second)/4, maxPingInterval))
 			return stream, nil
 		}
 		f.Handle = func(m *pb.CopyResponse) error {
@@ -76,16 +76,16 @@ func (c *Client) copyTenant(ctx context.Context, r bridge.CopyRequest) iter.Seq2
 	}
 }
 
-// pings measures the age of a copy. Messages may have waited in buffers, so only the answer to
+// pinger measures the age of a copy. Messages may have waited in buffers, so only the answer to
 // a ping proves that the data was current after the ping was sent.
-type pings struct {
+type pinger struct {
 	mu     sync.Mutex
 	number uint64    // guarded by mu; of the last ping
 	sent   time.Time // guarded by mu; when it was sent, zero after its answer
 }
 
 // next returns the number of a new ping, 0 if the last one has no answer yet.
-func (p *pings) next() uint64 {
+func (p *pinger) next() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.sent.IsZero() {
@@ -97,7 +97,7 @@ func (p *pings) next() uint64 {
 }
 
 // answered returns when ping n was sent, zero if it is not the one that waits for an answer.
-func (p *pings) answered(n uint64) (sent time.Time) {
+func (p *pinger) answered(n uint64) (sent time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if n == p.number {
@@ -107,7 +107,7 @@ func (p *pings) answered(n uint64) (sent time.Time) {
 }
 
 // send sends pings until the stream's context ends.
-func (p *pings) send(ctx context.Context, stream grpc.BidiStreamingClient[pb.CopyRequest, pb.CopyResponse], pause time.Duration) {
+func (p *pinger) send(ctx context.Context, stream grpc.BidiStreamingClient[pb.CopyRequest, pb.CopyResponse], pause time.Duration) {
 	tick := time.NewTicker(max(pause, time.Millisecond))
 	defer tick.Stop()
 	for {

@@ -22,7 +22,7 @@ func TestCopy_MeasuresItsAgeRarely(t *testing.T) {
 		case first.IsZero():
 			first = part.Asked
 		default:
-			if pause := part.Asked.Sub(first); pause < pingPause/2 {
+			if pause := part.Asked.Sub(first); pause < maxPingInterval/2 {
 				t.Errorf("a ping after %v", pause)
 			}
 			return

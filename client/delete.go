@@ -51,7 +51,7 @@ func (c *Client) DeleteAllMatching(ctx context.Context, tenant string, f tuple.F
 	stream.Handle = func(m *pb.DeleteMatchingResponse) error {
 		d = Deletion{before + m.GetDeleted(), m.GetAtomic() && calls == 1, m.GetToken()}
 		complete = m.GetComplete()
-		c.tokens.note(tenant, d.Token) // also if a later write fails
+		c.tokens.record(tenant, d.Token) // also if a later write fails
 		return nil
 	}
 	for !complete { // the server limits the tuples of one call

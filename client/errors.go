@@ -63,9 +63,9 @@ func (e *Error) Is(target error) bool {
 func errorOf(addr string, err error) *Error {
 	var own *Error
 	if errors.As(err, &own) {
-		told := *own // the caller may modify the result
-		told.Addr = cmp.Or(told.Addr, addr)
-		return &told
+		copied := *own // the caller may modify the result
+		copied.Addr = cmp.Or(copied.Addr, addr)
+		return &copied
 	}
 	st, ok := status.FromError(err)
 	if !ok {
@@ -103,8 +103,8 @@ func itemError(p *pb.Error) *Error {
 	return e
 }
 
-// invalid returns the error for a request that cannot be encoded.
-func invalid(field string, err error) *Error {
+// invalidField returns the error for a request that cannot be encoded.
+func invalidField(field string, err error) *Error {
 	return &Error{Code: codes.InvalidArgument, Reason: "INVALID_FIELD", Field: field, Message: err.Error()}
 }
 

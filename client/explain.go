@@ -22,10 +22,10 @@ type Explanation struct {
 	Why    *pb.ExplainStep // complete: the path that allows access, or everything that was tried
 	Text   string          // Reason and Why for people
 
-	// Remedies are the smallest changes that lead to the opposite decision. IsCut means that there
+	// Remedies are the smallest changes that lead to the opposite decision. IsTruncated means that there
 	// may be others.
-	Remedies []*pb.Remedy
-	IsCut    bool
+	Remedies    []*pb.Remedy
+	IsTruncated bool
 
 	// AuditSince is how far back the audit trail was searched. Tuples of Reason that were not
 	// found there are older. Zero = unknown.
@@ -39,7 +39,7 @@ type Explanation struct {
 // there is nothing to explain.
 func (c *Client) Explain(ctx context.Context, r ExplainRequest) (Explanation, error) {
 	var e Explanation
-	err := c.remembering(r.Check.Tenant, r.Check.Consistency, func(at Consistency) error {
+	err := c.withWriteToken(r.Check.Tenant, r.Check.Consistency, func(at Consistency) error {
 		check, err := c.checkMessage(&r.Check, at)
 		if err != nil {
 			return err
@@ -55,7 +55,7 @@ func (c *Client) Explain(ctx context.Context, r ExplainRequest) (Explanation, er
 }
 
 func explanationFrom(p *pb.ExplainResponse) (Explanation, error) {
-	e := Explanation{Reason: p.GetReason(), Why: p.GetWhy(), Text: p.GetText(), Remedies: p.GetRemedies(), IsCut: p.GetRemediesTruncated()}
+	e := Explanation{Reason: p.GetReason(), Why: p.GetWhy(), Text: p.GetText(), Remedies: p.GetRemedies(), IsTruncated: p.GetRemediesTruncated()}
 	if p.GetSince() != nil {
 		e.Since = p.GetSince().AsTime()
 	}

@@ -37,7 +37,7 @@ func TestExplain_ReturnsReasonAndTree(t *testing.T) {
 	r := ExplainRequest{Check: ask(t, "doc:a#view@user:ann"), Remedies: true}
 	r.Check.Consistency = AtLeast(token)
 	with, err := c.Explain(t.Context(), r)
-	if err != nil || len(with.Remedies) != 1 || with.IsCut {
+	if err != nil || len(with.Remedies) != 1 || with.IsTruncated {
 		t.Fatalf("got %+v, %v", with.Remedies, err)
 	}
 	if m := with.Remedies[0]; len(m.GetAdd()) != 0 || tupleFrom(m.GetDelete()[0]) != parse(t, "doc:a#viewer@user:ann") {

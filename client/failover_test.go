@@ -57,11 +57,11 @@ func TestClient_FailsOverUnderLoad(t *testing.T) {
 	stop := make(chan struct{})
 	var reads, writes atomic.Int64
 	var workers sync.WaitGroup
-	question := ask(t, "doc:a#view@user:ann")
+	request := ask(t, "doc:a#view@user:ann")
 	for range 8 {
 		workers.Go(func() {
 			for running(stop) {
-				if a, err := c.Check(context.Background(), question); err != nil || !a.Allowed() {
+				if a, err := c.Check(context.Background(), request); err != nil || !a.Allowed() {
 					t.Errorf("check: %+v, %v", a, err)
 				}
 				reads.Add(1)
@@ -142,7 +142,7 @@ func TestCheck_ManyCallsLeaveAServerThatHangs(t *testing.T) {
 		c := dial(t, Config{Addrs: []string{hang.serve(t), good.serve(t)}, HedgeAfter: 20 * time.Millisecond}).startAt(0)
 		awaitReady(t, c)
 		var workers sync.WaitGroup
-		for range 10 * maxHedging {
+		for range 10 * maxHedges {
 			workers.Go(func() {
 				if _, err := c.Check(within(t, 10*time.Second), ask(t, "doc:a#view@user:ann")); err != nil {
 					t.Error(err)
@@ -179,7 +179,7 @@ func TestClient_LeavesAServerThatCannotReachTheLeader(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		var w writes
 		lost := w.fake(func(context.Context, int) error { return refuse(codes.Unavailable, "NO_LEADER", "try again later") })
-		lost.health = sick{}
+		lost.health = unhealthy{}
 		good := w.fake(func(context.Context, int) error { return nil })
 		c := dial(t, Config{Addrs: []string{lost.serve(t), good.serve(t)}}).startAt(0)
 		awaitReady(t, c)
@@ -204,7 +204,7 @@ func TestCheck_LeavesAServerThatAcceptsConnectionsOnly(t *testing.T) {
 	})
 }
 
-func TestClient_ComesBackWhenHealthSaysSo(t *testing.T) {
+func TestClient_ReturnsToAServerThatIsHealthyAgain(t *testing.T) {
 	node := testserver.Open(t)
 	a, b := node.Serve(testserver.Config{}), node.Serve(testserver.Config{})
 	c := dial(t, Config{Addrs: []string{a.Addr, b.Addr}}).startAt(0)
@@ -288,7 +288,7 @@ func TestClient_LeavesServersThatHangPastTheDeadline(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			testserver.InVirtualTime(t, func(t *testing.T) {
-				hang := &fake{health: sick{}, check: func(ctx context.Context, _ *pb.CheckRequest) (*pb.CheckResponse, error) {
+				hang := &fake{health: unhealthy{}, check: func(ctx context.Context, _ *pb.CheckRequest) (*pb.CheckResponse, error) {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				}, list: func(_ *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {

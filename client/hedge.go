@@ -13,9 +13,9 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// maxHedging limits the hedges in flight. Otherwise they would double the load on servers
+// maxHedges limits the hedges in flight. Otherwise they would double the load on servers
 // that are slow because they are overloaded.
-const maxHedging = 16
+const maxHedges = 16
 
 // A hedge sends a read to a second server if the first attempt takes longer than
 // Config.HedgeAfter. Hedges are reused.
@@ -23,30 +23,30 @@ type hedge struct {
 	client *Client
 	timer  *time.Timer // runs run
 
-	mu     sync.Mutex
-	call   hedged
-	over   bool          // the first attempt has ended; guarded by mu
-	begun  bool          // the second attempt has started; guarded by mu
-	done   chan struct{} // closed when the second attempt has ended
-	cancel func()        // cancels the second attempt
-	reply  proto.Message // of the second attempt; set before done is closed
-	err    error         // likewise
+	mu            sync.Mutex
+	call          hedgedRead
+	firstEnded    bool          // the first attempt has ended; guarded by mu
+	secondStarted bool          // the second attempt has started; guarded by mu
+	done          chan struct{} // closed when the second attempt has ended
+	cancel        func()        // cancels the second attempt
+	reply         proto.Message // of the second attempt; set before done is closed
+	err           error         // likewise
 }
 
-// hedged is the read that a hedge belongs to.
-type hedged struct {
-	ctx    context.Context  // of the call; each attempt derives its own
-	server *failover.Server // of the first attempt
-	other  *failover.Server // for the second attempt, nil = none
-	method string
-	in     proto.Message
-	out    proto.Message            // reply of the first attempt
-	kind   protoreflect.MessageType // of out, to create the second attempt's reply
-	cancel func()                   // cancels the first attempt
+// hedgedRead is the read that a hedge belongs to.
+type hedgedRead struct {
+	ctx       context.Context  // of the call; each attempt derives its own
+	server    *failover.Server // of the first attempt
+	other     *failover.Server // for the second attempt, nil = none
+	method    string
+	in        proto.Message
+	out       proto.Message            // reply of the first attempt
+	replyType protoreflect.MessageType // of out, to create the second attempt's reply
+	cancel    func()                   // cancels the first attempt
 }
 
-// hedge returns an unused hedge.
-func (c *Client) hedge() *hedge {
+// newHedge returns an unused hedge.
+func (c *Client) newHedge() *hedge {
 	if h, _ := c.hedges.Get().(*hedge); h != nil {
 		return h
 	}
@@ -56,10 +56,10 @@ func (c *Client) hedge() *hedge {
 	return h
 }
 
-// begin starts the timer for the second attempt.
-func (h *hedge) begin(call hedged) {
+// start starts the timer for the second attempt.
+func (h *hedge) start(call hedgedRead) {
 	h.mu.Lock()
-	h.call, h.over, h.begun = call, false, false
+	h.call, h.firstEnded, h.secondStarted = call, false, false
 	h.mu.Unlock()
 	if call.other != nil {
 		h.timer.Reset(h.client.config.HedgeAfter)
@@ -72,16 +72,16 @@ func (h *hedge) end() bool {
 	stopped := h.call.other == nil || h.timer.Stop()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !stopped && !h.begun {
+	if !stopped && !h.secondStarted {
 		// run has been started but not locked mu yet; it will see over.
-		h.over = true
+		h.firstEnded = true
 		return false
 	}
-	h.over = true
-	if !h.begun {
-		h.call = hedged{}
+	h.firstEnded = true
+	if !h.secondStarted {
+		h.call = hedgedRead{}
 	}
-	return !h.begun
+	return !h.secondStarted
 }
 
 // run makes the second attempt. If too many are in flight, it waits again, unless the first
@@ -89,26 +89,26 @@ func (h *hedge) end() bool {
 func (h *hedge) run() {
 	c := h.client
 	h.mu.Lock()
-	if h.over {
+	if h.firstEnded {
 		h.mu.Unlock()
 		return
 	}
-	if c.hedging.Add(1) > maxHedging && !h.call.server.IsDown() {
-		c.hedging.Add(-1)
+	if c.hedgesInFlight.Add(1) > maxHedges && !h.call.server.IsDown() {
+		c.hedgesInFlight.Add(-1)
 		h.timer.Reset(c.config.HedgeAfter)
 		h.mu.Unlock()
 		return
 	}
 	ctx, cancel := context.WithCancel(h.call.ctx)
-	h.begun, h.done, h.cancel = true, make(chan struct{}), cancel
+	h.secondStarted, h.done, h.cancel = true, make(chan struct{}), cancel
 	call := h.call
 	h.mu.Unlock()
-	defer c.hedging.Add(-1)
+	defer c.hedgesInFlight.Add(-1)
 	defer cancel()
 	var reply proto.Message
-	err := c.beside(ctx, call.server, func(ctx context.Context) error {
-		reply = call.kind.New().Interface()
-		if err := call.other.Conn.Invoke(c.outgoing(ctx), call.method, call.in, reply, static...); err != nil {
+	err := c.secondAttempt(ctx, call.server, func(ctx context.Context) error {
+		reply = call.replyType.New().Interface()
+		if err := call.other.Conn.Invoke(c.withKey(ctx), call.method, call.in, reply, staticMethod...); err != nil {
 			return err
 		}
 		if isCheapOnly(call.ctx) {
@@ -119,21 +119,21 @@ func (h *hedge) run() {
 	h.mu.Lock()
 	h.reply, h.err = reply, err
 	close(h.done)
-	first := h.over
+	first := h.firstEnded
 	h.mu.Unlock()
 	if !first && err == nil {
 		call.cancel()
 	}
 }
 
-// cheapOnly is the header of reads that the server should answer only if they are cheap.
+// cheapOnlyHeader is the header of reads that the server should answer only if they are cheap.
 // Otherwise it returns the reason EXPENSIVE.
-const cheapOnly = "pemba-cheap-only"
+const cheapOnlyHeader = "pemba-cheap-only"
 
-// beside makes a second attempt at a read while s is slow. If the read is expensive, only s
+// secondAttempt makes a second attempt at a read while s is slow. If the read is expensive, only s
 // works on it, unless s hangs.
-func (c *Client) beside(ctx context.Context, s *failover.Server, ask func(context.Context) error) error {
-	err := ask(metadata.AppendToOutgoingContext(ctx, cheapOnly, "1"))
+func (c *Client) secondAttempt(ctx context.Context, s *failover.Server, ask func(context.Context) error) error {
+	err := ask(metadata.AppendToOutgoingContext(ctx, cheapOnlyHeader, "1"))
 	if !isExpensive(err) || s.CheckHealth(ctx) || ctx.Err() != nil {
 		return err
 	}
@@ -141,10 +141,10 @@ func (c *Client) beside(ctx context.Context, s *failover.Server, ask func(contex
 	return ask(ctx)
 }
 
-// isCheapOnly reports whether the call itself has the header cheapOnly.
+// isCheapOnly reports whether the call itself has the header cheapOnlyHeader.
 func isCheapOnly(ctx context.Context) bool {
 	md, _ := metadata.FromOutgoingContext(ctx)
-	return len(md.Get(cheapOnly)) > 0
+	return len(md.Get(cheapOnlyHeader)) > 0
 }
 
 func isExpensive(err error) bool {
@@ -163,12 +163,12 @@ func expensiveItem(reply proto.Message) error {
 	return nil
 }
 
-// settle returns the result of the better attempt after the first one has ended with err.
-func (h *hedge) settle(err error, attempts *failover.Call) (proto.Message, *failover.Server, error) {
+// result returns the result of the better attempt after the first one has ended with err.
+func (h *hedge) result(err error, attempts *failover.Call) (proto.Message, *failover.Server, error) {
 	h.mu.Lock()
-	begun, call := h.begun, h.call
+	started, call := h.secondStarted, h.call
 	h.mu.Unlock()
-	if !begun {
+	if !started {
 		return call.out, call.server, err
 	}
 	if err == nil || !failover.IsTemporary(err) {

@@ -33,7 +33,7 @@ func (e *expensiveRead) slowly(ctx context.Context) error {
 
 // elsewhere is what the second server answers.
 func (e *expensiveRead) elsewhere(t *testing.T, ctx context.Context) error {
-	if len(metadata.ValueFromIncomingContext(ctx, cheapOnly)) > 0 {
+	if len(metadata.ValueFromIncomingContext(ctx, cheapOnlyHeader)) > 0 {
 		e.refused <- struct{}{}
 		return refuse(codes.FailedPrecondition, "EXPENSIVE", "")
 	}
@@ -117,12 +117,12 @@ func TestHedge_AsksForTheWholeAnswerWhenTheFirstServerFails(t *testing.T) {
 	expensively(t, expensiveRead{first: refuse(codes.Unavailable, "SHUTTING_DOWN", ""), whole: true}, 1)
 }
 
-// sick is a server whose health check hangs, as all of it does.
-type sick struct {
+// unhealthy is a server whose health check hangs, as all of it does.
+type unhealthy struct {
 	healthpb.UnimplementedHealthServer
 }
 
-func (sick) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+func (unhealthy) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
@@ -130,17 +130,17 @@ func (sick) Check(ctx context.Context, _ *healthpb.HealthCheckRequest) (*healthp
 func TestHedge_AsksForTheWholeAnswerWhenTheFirstServerHangs(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		e := expensiveRead{refused: make(chan struct{}, 1), whole: true}
-		hang := &fake{health: sick{}, check: func(ctx context.Context, _ *pb.CheckRequest) (*pb.CheckResponse, error) {
+		hang := &fake{health: unhealthy{}, check: func(ctx context.Context, _ *pb.CheckRequest) (*pb.CheckResponse, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}}
-		well := &fake{check: func(ctx context.Context, r *pb.CheckRequest) (*pb.CheckResponse, error) {
+		healthy := &fake{check: func(ctx context.Context, r *pb.CheckRequest) (*pb.CheckResponse, error) {
 			if err := e.elsewhere(t, ctx); err != nil {
 				return nil, err
 			}
 			return allow(ctx, r)
 		}}
-		c := dial(t, Config{Addrs: []string{hang.serve(t), well.serve(t)}, HedgeAfter: 10 * time.Millisecond}).startAt(0)
+		c := dial(t, Config{Addrs: []string{hang.serve(t), healthy.serve(t)}, HedgeAfter: 10 * time.Millisecond}).startAt(0)
 		awaitReady(t, c)
 		if a, err := c.Check(within(t, 10*time.Second), ask(t, "doc:a#view@user:ann")); err != nil || !a.Allowed() {
 			t.Errorf("got %+v, %v", a, err)

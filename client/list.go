@@ -63,11 +63,11 @@ type Listed struct {
 func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq2[Listed, error] {
 	contextJSON, err := contextText("context_json", r.Context)
 	if err != nil {
-		return failed[Listed](err)
+		return errorSeq[Listed](err)
 	}
-	return list(ctx, c, listing[pb.ListObjectsResponse, Listed]{
+	return list(ctx, c, listStream[pb.ListObjectsResponse, Listed]{
 		tenant: r.Tenant, at: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
-		open: func(ctx context.Context, conn *grpc.ClientConn, from place) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
+		open: func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[pb.ListObjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListObjects(ctx, &pb.ListObjectsRequest{
 				Tenant: c.tenant(r.Tenant), Type: r.Type, Permission: r.Permission, Subject: subjectMessage(r.Subject),
 				ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), IdPrefix: r.IDPrefix,
@@ -77,7 +77,7 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 		read: func(m *pb.ListObjectsResponse) ([]Listed, Page) {
 			out := make([]Listed, len(m.GetObjects()))
 			for i, o := range m.GetObjects() {
-				out[i] = listed(o.GetId(), o.GetDecision(), o.GetMissingContext(), o.GetError())
+				out[i] = listedFrom(o.GetId(), o.GetDecision(), o.GetMissingContext(), o.GetError())
 			}
 			return out, Page{m.GetToken(), m.GetCursor(), m.GetDecisionTime().AsTime()}
 		},
@@ -88,11 +88,11 @@ func (c *Client) ListObjects(ctx context.Context, r ListObjectsRequest) iter.Seq
 func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.Seq2[Listed, error] {
 	contextJSON, err := contextText("context_json", r.Context)
 	if err != nil {
-		return failed[Listed](err)
+		return errorSeq[Listed](err)
 	}
-	return list(ctx, c, listing[pb.ListSubjectsResponse, Listed]{
+	return list(ctx, c, listStream[pb.ListSubjectsResponse, Listed]{
 		tenant: r.Tenant, at: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
-		open: func(ctx context.Context, conn *grpc.ClientConn, from place) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
+		open: func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[pb.ListSubjectsResponse], error) {
 			return pb.NewPermissionServiceClient(conn).ListSubjects(ctx, &pb.ListSubjectsRequest{
 				Tenant: c.tenant(r.Tenant), Object: objectMessage(r.Object), Permission: r.Permission,
 				SubjectType: r.SubjectType, SubjectRelation: r.SubjectRelation, IdPrefix: r.IDPrefix,
@@ -103,7 +103,7 @@ func (c *Client) ListSubjects(ctx context.Context, r ListSubjectsRequest) iter.S
 		read: func(m *pb.ListSubjectsResponse) ([]Listed, Page) {
 			out := make([]Listed, len(m.GetSubjects()))
 			for i, s := range m.GetSubjects() {
-				out[i] = listed(s.GetId(), s.GetDecision(), s.GetMissingContext(), s.GetError())
+				out[i] = listedFrom(s.GetId(), s.GetDecision(), s.GetMissingContext(), s.GetError())
 			}
 			return out, Page{m.GetToken(), m.GetCursor(), m.GetDecisionTime().AsTime()}
 		},
@@ -122,9 +122,9 @@ type ReadRequest struct {
 
 // ReadTuples lists the tuples that match a filter. Errors are as for ListObjects.
 func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.Tuple, error] {
-	return list(ctx, c, listing[pb.ReadResponse, tuple.Tuple]{
+	return list(ctx, c, listStream[pb.ReadResponse, tuple.Tuple]{
 		tenant: r.Tenant, at: r.Consistency, cursor: r.Cursor, limit: r.Limit, page: r.Page,
-		open: func(ctx context.Context, conn *grpc.ClientConn, from place) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
+		open: func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
 			return pb.NewTupleServiceClient(conn).Read(ctx, &pb.ReadRequest{
 				Tenant: c.tenant(r.Tenant), Filter: filterMessage(r.Filter),
 				Consistency: from.at.message(), Limit: from.limit, Cursor: from.cursor,
@@ -140,7 +140,7 @@ func (c *Client) ReadTuples(ctx context.Context, r ReadRequest) iter.Seq2[tuple.
 	})
 }
 
-func listed(id string, d pb.Decision, missing []string, err *pb.Error) Listed {
+func listedFrom(id string, d pb.Decision, missing []string, err *pb.Error) Listed {
 	l := Listed{ID: id, Decision: decisionFrom(d), Missing: missing}
 	switch {
 	case err != nil:
@@ -151,40 +151,40 @@ func listed(id string, d pb.Decision, missing []string, err *pb.Error) Listed {
 	return l
 }
 
-// failed returns a list that consists of an error.
-func failed[T any](err error) iter.Seq2[T, error] {
+// errorSeq returns a list that consists of an error.
+func errorSeq[T any](err error) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
 		yield(none, err)
 	}
 }
 
-// A place is where a list starts or resumes.
-type place struct {
+// A listPosition is where a list starts or resumes.
+type listPosition struct {
 	at     Consistency // unset with a cursor, which determines the view
 	cursor string
 	limit  uint32 // remaining results; 0 = all
 }
 
-// A listing is a list of results T that arrive in messages R.
-type listing[R, T any] struct {
+// A listStream is a list of results T that arrive in messages R.
+type listStream[R, T any] struct {
 	tenant string
 	at     Consistency
 	cursor string
 	limit  int
 	page   *Page
-	open   func(ctx context.Context, conn *grpc.ClientConn, from place) (grpc.ServerStreamingClient[R], error)
+	open   func(ctx context.Context, conn *grpc.ClientConn, from listPosition) (grpc.ServerStreamingClient[R], error)
 	read   func(message *R) ([]T, Page)
 }
 
-func list[R, T any](ctx context.Context, c *Client, l listing[R, T]) iter.Seq2[T, error] {
+func list[R, T any](ctx context.Context, c *Client, l listStream[R, T]) iter.Seq2[T, error] {
 	if l.cursor != "" {
 		l.at = Any() // the cursor determines the view
 	}
 	return func(yield func(T, error) bool) {
 		at := c.consistency(c.tenant(l.tenant), l.at)
-		begun, err := l.run(ctx, c, at, yield)
-		if err != nil && !begun && at != l.at && c.forgets(c.tenant(l.tenant), at, err) {
+		started, err := l.run(ctx, c, at, yield)
+		if err != nil && !started && at != l.at && c.dropsWriteToken(c.tenant(l.tenant), at, err) {
 			_, err = l.run(ctx, c, Latest(), yield)
 		}
 		if err != nil {
@@ -196,15 +196,15 @@ func list[R, T any](ctx context.Context, c *Client, l listing[R, T]) iter.Seq2[T
 
 // run yields the results until the list is complete or yield returns false. begun reports
 // whether there was a message.
-func (l *listing[R, T]) run(ctx context.Context, c *Client, at Consistency, yield func(T, error) bool) (begun bool, err error) {
-	from := place{at: at, cursor: l.cursor, limit: uint32(max(l.limit, 0))}
+func (l *listStream[R, T]) run(ctx context.Context, c *Client, at Consistency, yield func(T, error) bool) (started bool, err error) {
+	from := listPosition{at: at, cursor: l.cursor, limit: uint32(max(l.limit, 0))}
 	left := l.limit
 	f := &failover.Stream[R]{IdleTimeout: c.config.Timeout}
 	f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		return l.open(ctx, conn, from)
 	}
 	f.Handle = func(message *R) error {
-		begun = true
+		started = true
 		results, page := l.read(message)
 		if l.page != nil {
 			*l.page = page
@@ -215,12 +215,12 @@ func (l *listing[R, T]) run(ctx context.Context, c *Client, at Consistency, yiel
 			}
 		}
 		left -= len(results)
-		from = place{cursor: page.Cursor, limit: uint32(max(left, 0))}
+		from = listPosition{cursor: page.Cursor, limit: uint32(max(left, 0))}
 		if page.Cursor == "" || l.limit > 0 && left <= 0 {
 			return failover.ErrComplete
 		}
 		return nil
 	}
 	err = runStream(ctx, c, f, false)
-	return begun, err
+	return started, err
 }

@@ -20,7 +20,7 @@ import (
 
 var ann = tuple.Subject{Type: "user", ID: "ann"}
 
-func TestListObjects_TellsDecisionsAndPages(t *testing.T) {
+func TestListObjects_ReportsDecisionsAndPages(t *testing.T) {
 	c := open(t, Config{})
 	token := touch(t, c, "doc:a#viewer@user:ann", "doc:b#viewer@user:ann[adult]", "doc:c#owner@user:ann", "doc:d#owner@user:bob")
 	var page Page
@@ -94,9 +94,9 @@ func TestListObjects_StopsWhenNoMoreAreWanted(t *testing.T) {
 	}
 }
 
-// pieces lists 10 objects in messages of two, and breaks off after the third,
+// partsOfRevision lists 10 objects in messages of two, and breaks off after the third,
 // in the way that the test says.
-func pieces(breaks func(grpc.ServerStreamingServer[pb.ListObjectsResponse]) error, asked *[]*pb.ListObjectsRequest) *fake {
+func partsOfRevision(breaks func(grpc.ServerStreamingServer[pb.ListObjectsResponse]) error, asked *[]*pb.ListObjectsRequest) *fake {
 	return &fake{list: func(r *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 		*asked = append(*asked, r)
 		next := 0
@@ -121,7 +121,7 @@ func pieces(breaks func(grpc.ServerStreamingServer[pb.ListObjectsResponse]) erro
 	}}
 }
 
-func TestListObjects_GoesOnElsewhereAtTheSameView(t *testing.T) {
+func TestListObjects_ResumesElsewhereAtTheSameView(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		for name, breaks := range map[string]func(grpc.ServerStreamingServer[pb.ListObjectsResponse]) error{
 			"broken": func(grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
@@ -136,7 +136,7 @@ func TestListObjects_GoesOnElsewhereAtTheSameView(t *testing.T) {
 			},
 		} {
 			var asked []*pb.ListObjectsRequest
-			f := pieces(breaks, &asked)
+			f := partsOfRevision(breaks, &asked)
 			c := dial(t, Config{Addrs: []string{f.serve(t), f.serve(t)}, Timeout: 300 * time.Millisecond})
 			var got []string
 			for o, err := range c.ListObjects(t.Context(), ListObjectsRequest{Type: "doc", Permission: "view", Subject: ann, Consistency: Latest(), Limit: 100}) {
@@ -174,7 +174,7 @@ var lateStreams = grpc.WithStreamInterceptor(func(ctx context.Context, d *grpc.S
 func TestListObjects_LeavesAServerThatHangsFromTheStart(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		var calls atomic.Int32
-		hang := &fake{health: sick{}, list: func(_ *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
+		hang := &fake{health: unhealthy{}, list: func(_ *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 			calls.Add(1)
 			<-s.Context().Done()
 			return s.Context().Err()
@@ -215,11 +215,11 @@ func TestListObjects_GivesUpWhenNobodyAnswers(t *testing.T) {
 
 func TestListObjects_GivesUpWhenOneHangsAndTheOthersAreGone(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		hang := &fake{health: sick{}, list: func(_ *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
+		hang := &fake{health: unhealthy{}, list: func(_ *pb.ListObjectsRequest, s grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 			<-s.Context().Done()
 			return s.Context().Err()
 		}}
-		gone := &fake{health: sick{}, list: func(*pb.ListObjectsRequest, grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
+		gone := &fake{health: unhealthy{}, list: func(*pb.ListObjectsRequest, grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 			return status.Error(codes.Unavailable, "gone")
 		}}
 		for limit, addrs := range map[time.Duration][]string{1500 * time.Millisecond: {hang.serve(t)}, time.Minute: {hang.serve(t), gone.serve(t)}} {

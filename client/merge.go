@@ -55,33 +55,33 @@ func mergeable(ctx context.Context, r *CheckRequest, contextJSON string) bool {
 // checkMerged sends a check together with others. A check that gets no decision is
 // sent again by itself: it may be expensive, or its error must not mention the others.
 func (c *Client) checkMerged(ctx context.Context, r *CheckRequest, at Consistency, contextJSON string) (Answer, error) {
-	begun := time.Now()
-	line, b, i := c.batcher.join(batchKey{c.tenant(r.Tenant), at}, r, contextJSON)
+	started := time.Now()
+	queue, b, i := c.batcher.join(batchKey{c.tenant(r.Tenant), at}, r, contextJSON)
 	if b == nil {
-		defer c.batcher.ended(line)
-		return c.checkAlone(ctx, r, at)
+		defer c.batcher.callEnded(queue)
+		return c.checkUnbatched(ctx, r, at)
 	}
 	select {
 	case <-b.done:
 	case <-ctx.Done():
-		return Answer{}, c.final(ctx, errorOf("", ctx.Err()))
+		return Answer{}, c.finalError(ctx, errorOf("", ctx.Err()))
 	}
 	if b.err == nil && b.answers[i].Decision != NoDecision {
 		return b.answers[i], nil
 	}
 	if _, has := ctx.Deadline(); !has {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithDeadline(ctx, begun.Add(c.config.Timeout))
+		ctx, cancel = context.WithDeadline(ctx, started.Add(c.config.Timeout))
 		defer cancel()
 	}
 	if b.err != nil && ctx.Err() != nil {
 		return Answer{}, errorOf("", b.err)
 	}
-	return c.checkAlone(ctx, r, at)
+	return c.checkUnbatched(ctx, r, at)
 }
 
-// checkAlone sends a check in a call of its own.
-func (c *Client) checkAlone(ctx context.Context, r *CheckRequest, at Consistency) (Answer, error) {
+// checkUnbatched sends a check in a call of its own.
+func (c *Client) checkUnbatched(ctx context.Context, r *CheckRequest, at Consistency) (Answer, error) {
 	message, err := c.checkMessage(r, at)
 	if err != nil {
 		return Answer{}, err

@@ -232,7 +232,7 @@ func TestMerge_DoesNotWaitForASlowCall(t *testing.T) {
 	await(t, func() bool {
 		c.batcher.mu.Lock()
 		defer c.batcher.mu.Unlock()
-		return len(c.batcher.lines) == 0
+		return len(c.batcher.queues) == 0
 	})
 	// The next check does not wait for the slow call either, so it is sent by itself.
 	if a, err := c.Check(within(t, time.Minute), ask(t, "doc:a#view@user:ann")); err != nil || a.Allowed() {
@@ -242,7 +242,7 @@ func TestMerge_DoesNotWaitForASlowCall(t *testing.T) {
 
 // A check without a decision in its batch is sent again by itself, which here is denied.
 func TestMerge_SendsChecksWithoutADecisionAgain(t *testing.T) {
-	spoil := func(change func(*pb.BatchCheckResponse)) func(context.Context, *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
+	corrupt := func(change func(*pb.BatchCheckResponse)) func(context.Context, *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
 		return func(ctx context.Context, r *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
 			p, err := allowAll(ctx, r)
 			change(p)
@@ -256,16 +256,16 @@ func TestMerge_SendsChecksWithoutADecisionAgain(t *testing.T) {
 		},
 		"expensive": func(ctx context.Context, r *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
 			p, err := allowAll(ctx, r)
-			if len(metadata.ValueFromIncomingContext(ctx, cheapOnly)) != 1 {
+			if len(metadata.ValueFromIncomingContext(ctx, cheapOnlyHeader)) != 1 {
 				t.Error("the batch asks for expensive answers")
 			}
 			p.Results[0] = &pb.BatchCheckResult{Error: &pb.Error{Code: int32(codes.FailedPrecondition), Reason: "EXPENSIVE"}}
 			return p, err
 		},
-		"no results":       spoil(func(p *pb.BatchCheckResponse) { p.Results = nil }),
-		"too many results": spoil(func(p *pb.BatchCheckResponse) { p.Results = append(p.Results, p.Results[0]) }),
-		"no decision":      spoil(func(p *pb.BatchCheckResponse) { p.Results[0].Decision = 0 }),
-		"unknown decision": spoil(func(p *pb.BatchCheckResponse) { p.Results[0].Decision = 77 }),
+		"no results":       corrupt(func(p *pb.BatchCheckResponse) { p.Results = nil }),
+		"too many results": corrupt(func(p *pb.BatchCheckResponse) { p.Results = append(p.Results, p.Results[0]) }),
+		"no decision":      corrupt(func(p *pb.BatchCheckResponse) { p.Results[0].Decision = 0 }),
+		"unknown decision": corrupt(func(p *pb.BatchCheckResponse) { p.Results[0].Decision = 77 }),
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSlowFirst()
@@ -371,7 +371,7 @@ func TestMerge_ChecksWithMetadataAreSentByThemselves(t *testing.T) {
 	}
 }
 
-func TestConfig_MergesUnlessSomebodyWatchesCalls(t *testing.T) {
+func TestConfig_MergesUnlessThereAreDialOptions(t *testing.T) {
 	options := []grpc.DialOption{grpc.WithUserAgent("x")}
 	for _, c := range []struct {
 		config Config

@@ -26,7 +26,7 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 		return nil, err
 	}
 	var out []Listed
-	err = c.remembering(r.Tenant, r.Consistency, func(at Consistency) error {
+	err = c.withWriteToken(r.Tenant, r.Consistency, func(at Consistency) error {
 		reply, err := c.read(ctx, pb.PermissionService_ListPermissions_FullMethodName, &pb.ListPermissionsRequest{
 			Tenant: c.tenant(r.Tenant), Object: objectMessage(r.Object), Subject: subjectMessage(r.Subject),
 			ContextJson: contextJSON, ContextualTuples: tupleMessages(r.Contextual), Consistency: at.message(),
@@ -35,7 +35,7 @@ func (c *Client) ListPermissions(ctx context.Context, r ListPermissionsRequest) 
 			return err
 		}
 		for _, p := range reply.(*pb.ListPermissionsResponse).GetPermissions() {
-			out = append(out, listed(p.GetName(), p.GetDecision(), p.GetMissingContext(), p.GetError()))
+			out = append(out, listedFrom(p.GetName(), p.GetDecision(), p.GetMissingContext(), p.GetError()))
 		}
 		return nil
 	})

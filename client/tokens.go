@@ -84,9 +84,9 @@ func (t *tokens) newest(tenant string) string {
 	return t.byTenant[tenant].text
 }
 
-// note stores token unless a newer one is known: replies may arrive in another order than
+// record stores token unless a newer one is known: replies may arrive in another order than
 // the writes took effect.
-func (t *tokens) note(tenant, token string) {
+func (t *tokens) record(tenant, token string) {
 	at, err := consistencytoken.Parse(token)
 	next := writeToken{token, at, err == nil}
 	t.mu.Lock()

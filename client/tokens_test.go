@@ -25,7 +25,7 @@ func TestTokens_TheNewestWriteCountsHoweverWritesFinish(t *testing.T) {
 		var memory tokens
 		newest := 0
 		for _, i := range random.Perm(len(inOrder))[:50] {
-			memory.note("t", inOrder[i])
+			memory.record("t", inOrder[i])
 			newest = max(newest, i)
 		}
 		if got := memory.newest("t"); got != inOrder[newest] {
@@ -37,7 +37,7 @@ func TestTokens_TheNewestWriteCountsHoweverWritesFinish(t *testing.T) {
 func TestTokens_OfAnUnknownFormTheLastCounts(t *testing.T) {
 	var memory tokens
 	for _, token := range []string{"x", "pt2_abc", "pt1_%%%", "pt1_AAAA", "y"} {
-		memory.note("t", token)
+		memory.record("t", token)
 		if memory.newest("t") != token {
 			t.Errorf("%s is not the newest", token)
 		}
@@ -85,7 +85,7 @@ func TestClient_ForgetsItsWritesWithTheCluster(t *testing.T) {
 	other.WriteSchema(schema)
 	moved := dial(t, Config{Addrs: []string{other.Serve(testserver.Config{}).Addr}, ReadYourWrites: true})
 	for i := range 2 {
-		moved.tokens.note("", c.tokens.newest(""))
+		moved.tokens.record("", c.tokens.newest(""))
 		if i == 0 {
 			if a, err := moved.Check(t.Context(), ask(t, "doc:a#view@user:ann")); err != nil || a.Decision != Denied {
 				t.Errorf("check: %+v, %v", a, err)

@@ -19,9 +19,9 @@ type WatchRequest struct {
 	Types  []string     // object types; empty = all
 	Filter tuple.Filter // zero = all tuples
 
-	// Beats also yields revisions without changes, every few seconds, to keep a stored
+	// Heartbeats also yields revisions without changes, every few seconds, to keep a stored
 	// token recent.
-	Beats bool
+	Heartbeats bool
 }
 
 // A Revision contains all changes of one revision, at most one for each tuple.
@@ -65,7 +65,7 @@ func (c *Client) Watch(ctx context.Context, r WatchRequest) iter.Seq2[Revision, 
 			from = part.Token
 			whole := part
 			part = Revision{}
-			if !r.Beats && len(whole.Changes) == 0 && !whole.SchemaChanged {
+			if !r.Heartbeats && len(whole.Changes) == 0 && !whole.SchemaChanged {
 				return nil
 			}
 			if !yield(whole, nil) {

@@ -17,7 +17,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-func TestWatch_GoesOnWithoutGapWhenServersDie(t *testing.T) {
+func TestWatch_ResumesWithoutGapWhenServersDie(t *testing.T) {
 	node := testserver.Open(t)
 	node.WriteSchema(schema)
 	a, b := node.Serve(testserver.Config{}), node.Serve(testserver.Config{})
@@ -129,13 +129,13 @@ func TestWatch_LeavesAStaleServerAndEndsWithItsKey(t *testing.T) {
 	}
 }
 
-func TestWatch_BeatsAreForThoseWhoAsk(t *testing.T) {
+func TestWatch_HeartbeatsAreOptional(t *testing.T) {
 	node := testserver.Open(t)
 	node.WriteSchema(schema)
 	s := node.Serve(testserver.Config{Heartbeat: time.Millisecond})
 	c := dial(t, Config{Addrs: []string{s.Addr}})
 	beats := 0
-	for r, err := range c.Watch(within(t, time.Minute), WatchRequest{Beats: true}) {
+	for r, err := range c.Watch(within(t, time.Minute), WatchRequest{Heartbeats: true}) {
 		if err != nil || r.Token == "" || len(r.Changes) > 0 {
 			t.Fatalf("got %+v, %v", r, err)
 		}

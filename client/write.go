@@ -101,14 +101,14 @@ func (c *Client) WriteWithCounts(ctx context.Context, r WriteRequest) (WriteResu
 	if err != nil {
 		return WriteResult{}, err
 	}
-	ctx, cancel := c.bound(ctx)
+	ctx, cancel := c.withTimeout(ctx)
 	defer cancel()
 	w := write{client: c, message: message, call: c.pool.NewCall(int(c.start.Load()), failover.Policy{})}
 	s, err := w.call.Run(ctx, func(s *failover.Server) (*failover.Server, error) { return s, w.attempt(ctx, s) })
 	if err != nil {
 		return WriteResult{}, w.failed(ctx, s, err)
 	}
-	c.tokens.note(message.GetTenant(), w.reply.GetToken())
+	c.tokens.record(message.GetTenant(), w.reply.GetToken())
 	n := w.reply.GetCounts()
 	return WriteResult{w.reply.GetToken(), int(n.GetCreated()), int(n.GetChanged()), int(n.GetDeleted()), int(n.GetUnchanged())}, nil
 }
@@ -152,7 +152,7 @@ func (w *write) attempt(ctx context.Context, s *failover.Server) error {
 	defer cancel()
 	w.reply = new(pb.WriteResponse)
 	var by peer.Peer
-	err := s.Conn.Invoke(c.outgoing(ctx), pb.TupleService_Write_FullMethodName, w.message, w.reply, grpc.StaticMethod(), grpc.Peer(&by))
+	err := s.Conn.Invoke(c.withKey(ctx), pb.TupleService_Write_FullMethodName, w.message, w.reply, grpc.StaticMethod(), grpc.Peer(&by))
 	if err != nil && by.Addr != nil && failover.MayHaveApplied(err) {
 		w.outcomeUnknown = true
 	}

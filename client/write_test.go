@@ -25,7 +25,7 @@ func filter(t testing.TB, text string) tuple.Filter {
 	return f
 }
 
-func TestWrite_HoldsToItsPreconditions(t *testing.T) {
+func TestWrite_EnforcesItsPreconditions(t *testing.T) {
 	c := open(t, Config{})
 	first := touch(t, c, "doc:a#viewer@user:ann")
 	for name, p := range map[string]Precondition{
@@ -84,7 +84,7 @@ func TestDeleteMatching_OfASubjectOnAllTypes(t *testing.T) {
 	}
 }
 
-func TestWrite_CreateOfWhatIsThereIsRefused(t *testing.T) {
+func TestWrite_CreateOfAnExistingTupleIsRefused(t *testing.T) {
 	c := open(t, Config{})
 	r := WriteRequest{Updates: []Update{{Create, parse(t, "doc:a#viewer@user:ann")}}}
 	if _, err := c.Write(t.Context(), r); err != nil {
@@ -222,7 +222,7 @@ func TestWrite_SaysWhenItMayHaveHappened(t *testing.T) {
 	})
 }
 
-func TestWrite_IsNotInDoubtWhenItNeverWentOut(t *testing.T) {
+func TestWrite_OutcomeIsKnownIfItWasNeverSent(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		addr, s := (&fake{}).server(t)
 		s.Stop()
@@ -234,7 +234,7 @@ func TestWrite_IsNotInDoubtWhenItNeverWentOut(t *testing.T) {
 	})
 }
 
-func TestWrite_ARefusalAfterDoubtIsNotCertain(t *testing.T) {
+func TestWrite_OutcomeStaysUnknownAfterARefusal(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		for reason, want := range map[string]string{
 			"PRECONDITION_FAILED": "PRECONDITION_FAILED", // the request id vouches for it

@@ -33,7 +33,7 @@ func (r *Replica) Check(ctx context.Context, q client.CheckRequest) (client.Answ
 		}
 		why = undecided
 	}
-	if err := r.enter(why); err != nil {
+	if err := r.acquireRemote(why); err != nil {
 		return client.Answer{}, err
 	}
 	defer func() { <-r.remote }()
@@ -93,7 +93,7 @@ func (r *Replica) BatchCheck(ctx context.Context, q client.BatchRequest) (client
 		}
 		why = undecided
 	}
-	if err := r.enter(why); err != nil {
+	if err := r.acquireRemote(why); err != nil {
 		return client.BatchAnswer{}, err
 	}
 	defer func() { <-r.remote }()
@@ -119,12 +119,12 @@ func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, at authz.Co
 		if i == 0 {
 			contextual = q.Contextual
 		}
-		var facts []tuple.Tuple
-		if request.Questions[i], facts, ok = questionOf(question.Object, question.Permission, question.Subject, question.Context, contextual); !ok {
+		var tuples []tuple.Tuple
+		if request.Questions[i], tuples, ok = questionOf(question.Object, question.Permission, question.Subject, question.Context, contextual); !ok {
 			return answer, false
 		}
 		if i == 0 {
-			request.Contextual = facts
+			request.Contextual = tuples
 		}
 	}
 	a, err := d.reader.BatchCheck(ctx, request)
@@ -142,22 +142,22 @@ func (d *dataset) batch(ctx context.Context, q *client.BatchRequest, at authz.Co
 }
 
 // questionOf translates a question as a server does. ok is false if a server would refuse it.
-func questionOf(o tuple.Object, permission string, s tuple.Subject, context map[string]any, facts []tuple.Tuple) (q authz.Question, contextual []tuple.Tuple, ok bool) {
-	q = authz.Question{Object: o, Permission: permission, Subject: plain(s)}
+func questionOf(o tuple.Object, permission string, s tuple.Subject, context map[string]any, tuples []tuple.Tuple) (q authz.Question, contextual []tuple.Tuple, ok bool) {
+	q = authz.Question{Object: o, Permission: permission, Subject: withoutEllipsis(s)}
 	if len(context) > 0 {
 		if q.Context, ok = contextOf(context); !ok {
 			return q, nil, false
 		}
 	}
-	if len(facts) > 0 {
-		contextual, ok = contextualOf(facts)
+	if len(tuples) > 0 {
+		contextual, ok = contextualOf(tuples)
 		return q, contextual, ok
 	}
 	return q, nil, true
 }
 
-// plain removes the relation that means none.
-func plain(s tuple.Subject) tuple.Subject {
+// withoutEllipsis removes the relation that means none.
+func withoutEllipsis(s tuple.Subject) tuple.Subject {
 	if s.Relation == tuple.Plain {
 		s.Relation = ""
 	}
@@ -174,13 +174,13 @@ func contextOf(context map[string]any) (map[string]any, bool) {
 	return values, err == nil
 }
 
-func contextualOf(facts []tuple.Tuple) ([]tuple.Tuple, bool) {
-	if len(facts) > maxContextual {
+func contextualOf(tuples []tuple.Tuple) ([]tuple.Tuple, bool) {
+	if len(tuples) > maxContextual {
 		return nil, false
 	}
-	out := make([]tuple.Tuple, len(facts))
-	for i, t := range facts {
-		t.Subject = plain(t.Subject)
+	out := make([]tuple.Tuple, len(tuples))
+	for i, t := range tuples {
+		t.Subject = withoutEllipsis(t.Subject)
 		if t.Caveat != "" {
 			context, err := tuple.CanonicalContext([]byte(t.Context))
 			if err != nil {

@@ -95,7 +95,7 @@ func TestStatus_CountsQuestionsToAnOldCopy(t *testing.T) {
 	if err := r.Close(); err != nil { // so that nothing updates the copy
 		t.Fatal(err)
 	}
-	old.fresh.Store(&freshness{asked: time.Now().Add(-2 * time.Hour)})
+	old.fresh.Store(&freshness{pingSentAt: time.Now().Add(-2 * time.Hour)})
 	r.data.Store(old)
 	q := ask(t, "document:a#view@user:ann", client.Any())
 	exactly := ask(t, "document:a#view@user:ann", client.Exactly(*old.token.Load())) // its key may have been revoked

@@ -24,35 +24,35 @@ type dataset struct {
 	applied atomic.Pointer[chan struct{}] // closed when the store's revision increases
 
 	// Only the follower uses these.
-	marks   []mark    // ascending; where the horizon can be raised to
-	looked  time.Time // when the memory was last measured
-	refused error     // there is no schema, or this program cannot compile it
+	marks           []revisionTime // ascending; where the horizon can be raised to
+	memoryCheckedAt time.Time      // when the memory was last measured
+	refused         error          // there is no schema, or this program cannot compile it
 }
 
 // freshness says how current a dataset is: it contains everything that was committed before asked
 // minus age. The server's time was now, in Unix nanoseconds, at some moment between asked and told.
 type freshness struct {
-	asked, told time.Time
-	age         time.Duration
-	now         int64
+	pingSentAt, receivedAt time.Time
+	age                    time.Duration
+	now                    int64
 }
 
-// A mark is a revision at a time.
-type mark struct {
+// A revisionTime is a revision at a time.
+type revisionTime struct {
 	at  time.Time
 	rev uint64
 }
 
 const (
-	retention = time.Minute     // how far back views are readable
-	markPause = 5 * time.Second // between two marks, and two measurements of the memory
-	tokenWait = 20 * time.Millisecond
+	retention    = time.Minute     // how far back views are readable
+	markInterval = 5 * time.Second // between two marks, and two measurements of the memory
+	tokenWait    = 20 * time.Millisecond
 )
 
-var errLate = errors.New("the replica does not have the revision yet")
+var errBehind = errors.New("the replica does not have the revision yet")
 
 func newDataset(tenant string, from *store.Store, checker *check.Checker, maxStaleness time.Duration) *dataset {
-	d := &dataset{tenant: tenant, store: from, marks: []mark{{time.Now(), from.Revision()}}}
+	d := &dataset{tenant: tenant, store: from, marks: []revisionTime{{time.Now(), from.Revision()}}}
 	d.reader = authz.NewReader(d, checker, authz.Options{
 		MaxStaleness: maxStaleness, Now: d.now, SchemaCache: 1, // byte; the two newest schemas are kept regardless
 		TellAge: func(context.Context, time.Duration) bool { return true }, // the program has set the limit
@@ -73,7 +73,7 @@ func since(t time.Time) time.Duration {
 // data, but never early: a ban that expires must not end before.
 func (d *dataset) now() int64 {
 	f := d.fresh.Load()
-	return f.now + int64(time.Since(f.told))
+	return f.now + int64(time.Since(f.receivedAt))
 }
 
 // Store implements authz.Source.
@@ -88,7 +88,7 @@ func (d *dataset) LastContact() time.Duration {
 	if f == nil {
 		return math.MaxInt64
 	}
-	return f.age + since(f.asked)
+	return f.age + since(f.pingSentAt)
 }
 
 // Wait implements authz.Source. It waits only briefly: the cluster may have the revision.
@@ -106,7 +106,7 @@ func (d *dataset) Wait(ctx context.Context, rev uint64) error {
 		select {
 		case <-applied:
 		case <-timer.C:
-			return errLate
+			return errBehind
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -117,7 +117,7 @@ func (d *dataset) Wait(ctx context.Context, rev uint64) error {
 func (d *dataset) CheckAhead(context.Context, uint64) error { return nil }
 
 // ReadIndex implements authz.Source. Only the cluster knows the latest revision.
-func (d *dataset) ReadIndex(context.Context) (uint64, error) { return 0, errLate }
+func (d *dataset) ReadIndex(context.Context) (uint64, error) { return 0, errBehind }
 
 // apply applies the changes of a revision. It ignores revisions that the copy already has.
 func (d *dataset) apply(rev uint64, entry []byte) error {
@@ -143,10 +143,10 @@ func (d *dataset) apply(rev uint64, entry []byte) error {
 // horizon returns the revision to which apply raises the horizon, 0 = not now.
 func (d *dataset) horizon(rev uint64) (to uint64) {
 	now := time.Now()
-	if now.Sub(d.marks[len(d.marks)-1].at) < markPause {
+	if now.Sub(d.marks[len(d.marks)-1].at) < markInterval {
 		return 0
 	}
-	d.marks = append(d.marks, mark{now, rev})
+	d.marks = append(d.marks, revisionTime{now, rev})
 	for len(d.marks) > 1 && now.Sub(d.marks[1].at) >= retention {
 		d.marks = d.marks[1:]
 		to = d.marks[0].rev

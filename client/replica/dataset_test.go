@@ -20,7 +20,7 @@ func TestApply_IgnoresTheAge(t *testing.T) {
 	w := newWorld(t)
 	r := w.open(Config{})
 	d := newDataset(defaultTenant, r.data.Load().store, r.checker, time.Second)
-	d.fresh.Store(&freshness{asked: time.Now().Add(-time.Hour), now: time.Now().UnixNano()})
+	d.fresh.Store(&freshness{pingSentAt: time.Now().Add(-time.Hour), now: time.Now().UnixNano()})
 	f := follower{replica: r, data: d}
 	if err := f.apply(&bridge.CopyPart{}); err != nil || d.refused != nil {
 		t.Errorf("the copy would never answer: %v", err)
@@ -34,7 +34,7 @@ func TestNow_IsNeverEarly(t *testing.T) {
 	r := w.open(Config{})
 	f := follower{replica: &Replica{config: r.config, changed: make(chan struct{})}, data: newDataset(defaultTenant, r.data.Load().store, r.checker, time.Minute)}
 	server := time.Now()
-	if err := f.take(&bridge.CopyPart{Asked: server.Add(-time.Second), Time: server}); err != nil {
+	if err := f.handle(&bridge.CopyPart{Asked: server.Add(-time.Second), Time: server}); err != nil {
 		t.Fatal(err)
 	}
 	if now := f.data.now(); now > time.Now().UnixNano() {
@@ -66,7 +66,7 @@ func TestApply_RaisesTheHorizon(t *testing.T) {
 		age  time.Duration // of the mark at rev+1
 		want uint64
 	}{{retention - 20*time.Second, rev}, {retention, rev + 1}} {
-		f.data.marks = []mark{{time.Now().Add(-2 * retention), rev}, {time.Now().Add(-tc.age), rev + 1}}
+		f.data.marks = []revisionTime{{time.Now().Add(-2 * retention), rev}, {time.Now().Add(-tc.age), rev + 1}}
 		if err := f.data.apply(f.data.store.Revision()+1, entry); err != nil {
 			t.Fatal(err)
 		}
@@ -77,7 +77,7 @@ func TestApply_RaisesTheHorizon(t *testing.T) {
 }
 
 // A snapshot can take longer than MaxStaleness. Wait must not return before the copy answers questions.
-func TestTake_PublishesOnlyACurrentCopy(t *testing.T) {
+func TestHandle_PublishesOnlyACurrentCopy(t *testing.T) {
 	t.Parallel()
 	r, f, _ := newWorld(t).detached()
 	r.config.MaxStaleness = time.Hour
@@ -86,7 +86,7 @@ func TestTake_PublishesOnlyACurrentCopy(t *testing.T) {
 		age  time.Duration
 		want bool
 	}{{2 * time.Hour, false}, {0, true}} {
-		if err := f.take(&bridge.CopyPart{Asked: time.Now().Add(-tc.age), Time: time.Now()}); err != nil {
+		if err := f.handle(&bridge.CopyPart{Asked: time.Now().Add(-tc.age), Time: time.Now()}); err != nil {
 			t.Fatal(err)
 		}
 		if s := r.Status(); s.Ready != tc.want || (s.Err == nil) != tc.want || (r.data.Load() != nil) != tc.want {
@@ -108,7 +108,7 @@ func TestCheck_WithALaterSchemaLanguage(t *testing.T) {
 	}{{"definition user {} later", 0, "later"}, {docs, 1, ""}} {
 		command := store.Command{Kind: store.KindWrite, Tenant: defaultTenant, Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(tc.schema)}}}
 		entry := (&store.Entry{Commands: []store.Command{command}}).Append(nil)
-		if err := f.take(&bridge.CopyPart{Revisions: []bridge.CopyRevision{{Revision: rev + uint64(i) + 1, Entry: entry}}}); err != nil {
+		if err := f.handle(&bridge.CopyPart{Revisions: []bridge.CopyRevision{{Revision: rev + uint64(i) + 1, Entry: entry}}}); err != nil {
 			t.Fatal(err)
 		}
 		a, err := r.Check(within(t), ask(t, "document:a#view@user:ann", client.Any()))
@@ -143,7 +143,7 @@ func TestApply_ForgetsOldSchemas(t *testing.T) {
 		text := fmt.Sprintf("%s%sdefinition version%d {}\n", docs, &types, i)
 		command := store.Command{Kind: store.KindWrite, Tenant: defaultTenant, Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(text)}}}
 		revision := bridge.CopyRevision{Revision: rev + uint64(i) + 1, Entry: (&store.Entry{Commands: []store.Command{command}}).Append(nil)}
-		if err := f.take(&bridge.CopyPart{Revisions: []bridge.CopyRevision{revision}}); err != nil {
+		if err := f.handle(&bridge.CopyPart{Revisions: []bridge.CopyRevision{revision}}); err != nil {
 			t.Fatal(err)
 		}
 		if i == 2 {
@@ -157,13 +157,13 @@ func TestApply_ForgetsOldSchemas(t *testing.T) {
 }
 
 // Changes can make a copy larger than allowed long after it was loaded.
-func TestTake_LimitsTheMemoryOfAGrowingCopy(t *testing.T) {
+func TestHandle_LimitsTheMemoryOfAGrowingCopy(t *testing.T) {
 	t.Parallel()
 	_, f, rev := newWorld(t, "document:a#viewer@user:ann").detached()
 	f.replica.config.MaxBytes = 1
-	f.data.looked = time.Now().Add(-markPause)
+	f.data.memoryCheckedAt = time.Now().Add(-markInterval)
 	part := &bridge.CopyPart{Revisions: []bridge.CopyRevision{{Revision: rev + 1, Entry: (&store.Entry{}).Append(nil)}}}
-	if err := f.take(part); !errors.Is(err, errTooLarge) {
+	if err := f.handle(part); !errors.Is(err, errTooLarge) {
 		t.Errorf("got %v, want %v", err, errTooLarge)
 	}
 }

@@ -23,8 +23,8 @@ func Example() {
 	if err := r.Wait(ctx); err != nil { // optional: until then, the cluster answers
 		panic(err)
 	}
-	gift, ann := tuple.Object{Type: "note", ID: "gift"}, tuple.Subject{Type: "user", ID: "ann"}
-	fmt.Println(r.Allowed(ctx, gift, "view", ann))
+	grant, ann := tuple.Object{Type: "note", ID: "gift"}, tuple.Subject{Type: "user", ID: "ann"}
+	fmt.Println(r.Allowed(ctx, grant, "view", ann))
 	fmt.Println(r.Status().Local, "answered locally")
 	// Output:
 	// true <nil>

@@ -20,10 +20,10 @@ const (
 )
 
 var (
-	errClosed   = errors.New("the replica is closed")
-	errLost     = errors.New("the replica has a different number of tuples than the server")
-	errTooLarge = errors.New("the replica needs more memory than Config.MaxBytes")
-	errOld      = errors.New("the replica is older than Config.MaxStaleness")
+	errClosed      = errors.New("the replica is closed")
+	errLostChanges = errors.New("the replica has a different number of tuples than the server")
+	errTooLarge    = errors.New("the replica needs more memory than Config.MaxBytes")
+	errStale       = errors.New("the replica is older than Config.MaxStaleness")
 )
 
 // appliedError says that the local store has refused a change.
@@ -41,7 +41,7 @@ func (e *appliedError) Error() string {
 func (r *Replica) run(ctx context.Context) {
 	pause := minBackoff
 	for {
-		began := time.Now()
+		startedAt := time.Now()
 		f := follower{replica: r}
 		err := f.follow(ctx)
 		f.close()
@@ -49,14 +49,14 @@ func (r *Replica) run(ctx context.Context) {
 			r.set(nil, errClosed, true)
 			return
 		}
-		if errors.Is(err, errLost) {
+		if errors.Is(err, errLostChanges) {
 			r.counts.lost.Add(1)
 		}
 		r.set(nil, err, !f.wasReady)
 		switch {
 		case errors.Is(err, errTooLarge):
 			pause = maxBackoff
-		case f.wasReady && time.Since(began) > maxBackoff:
+		case f.wasReady && time.Since(startedAt) > maxBackoff:
 			pause = minBackoff
 		}
 		timer := time.NewTimer(pause/2 + rand.N(pause))
@@ -72,8 +72,8 @@ func (r *Replica) run(ctx context.Context) {
 // A follower receives one copy and its changes. One goroutine uses it.
 type follower struct {
 	replica  *Replica
-	loading  *loading // a snapshot that is being received; nil = none
-	data     *dataset // nil = the snapshot is incomplete
+	loader   *snapshotLoader // a snapshot that is being received; nil = none
+	data     *dataset        // nil = the snapshot is incomplete
 	wasReady bool
 }
 
@@ -85,22 +85,22 @@ func (f *follower) follow(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := f.take(&part); err != nil {
+		if err := f.handle(&part); err != nil {
 			return err
 		}
 	}
 	return ctx.Err()
 }
 
-// take processes a message.
-func (f *follower) take(part *bridge.CopyPart) error {
+// handle processes a message.
+func (f *follower) handle(part *bridge.CopyPart) error {
 	if part.First {
 		if err := f.begin(part.Tuples); err != nil {
 			return err
 		}
 	}
-	if f.loading != nil {
-		if err := f.load(part); err != nil || f.loading != nil {
+	if f.loader != nil {
+		if err := f.load(part); err != nil || f.loader != nil {
 			return err
 		}
 	}
@@ -113,14 +113,14 @@ func (f *follower) take(part *bridge.CopyPart) error {
 	}
 	if part.Counted {
 		if n, _, err := d.store.CountTuples(f.replica.config.Tenant, 0, nil); err != nil || n != part.Tuples {
-			return errors.Join(errLost, err)
+			return errors.Join(errLostChanges, err)
 		}
 	}
 	if part.Token != "" {
 		d.token.Store(&part.Token)
 	}
 	if !part.Asked.IsZero() {
-		d.fresh.Store(&freshness{asked: part.Asked, told: time.Now(), age: part.Age, now: part.Time.UnixNano()})
+		d.fresh.Store(&freshness{pingSentAt: part.Asked, receivedAt: time.Now(), age: part.Age, now: part.Time.UnixNano()})
 	}
 	if d.fresh.Load() == nil {
 		return nil
@@ -132,7 +132,7 @@ func (f *follower) take(part *bridge.CopyPart) error {
 	case d.refused != nil:
 		f.replica.set(nil, d.refused, true)
 	case !isUsed && d.LastContact() > f.replica.config.MaxStaleness:
-		f.replica.interrupted(errOld) // the snapshot took long; the next ping is answered faster
+		f.replica.interrupted(errStale) // the snapshot took long; the next ping is answered faster
 	case !isUsed, !part.Asked.IsZero() && f.replica.lastError() != nil:
 		f.wasReady = true
 		f.replica.set(d, nil, false)
@@ -145,10 +145,10 @@ func (f *follower) take(part *bridge.CopyPart) error {
 func (f *follower) begin(tuples int64) error {
 	f.close()
 	f.replica.set(nil, f.replica.lastError(), false)
-	if most := f.replica.config.MaxBytes; most > 0 && tuples > most/bytesPerTuple {
+	if limit := f.replica.config.MaxBytes; limit > 0 && tuples > limit/bytesPerTuple {
 		return fmt.Errorf("%w: %d tuples", errTooLarge, tuples)
 	}
-	f.loading = newLoading(f.replica.config.MaxBytes)
+	f.loader = newSnapshotLoader(f.replica.config.MaxBytes)
 	return nil
 }
 
@@ -170,14 +170,14 @@ func (r *Replica) lastError() error {
 
 // load passes on a part of the snapshot. After the last one, f.data is set.
 func (f *follower) load(part *bridge.CopyPart) error {
-	if _, err := f.loading.to.Write(part.Snapshot); err != nil {
+	if _, err := f.loader.to.Write(part.Snapshot); err != nil {
 		return loadError(err)
 	}
 	if part.Token == "" {
 		return nil
 	}
-	loaded, err := f.loading.end()
-	if f.loading = nil; err != nil {
+	loaded, err := f.loader.end()
+	if f.loader = nil; err != nil {
 		return loadError(err)
 	}
 	f.data = newDataset(f.replica.config.Tenant, loaded, f.replica.checker, f.replica.config.MaxStaleness)
@@ -209,12 +209,12 @@ func (f *follower) apply(part *bridge.CopyPart) error {
 
 // checkMemory returns errTooLarge if the copy has become too large.
 func (f *follower) checkMemory() error {
-	most := f.replica.config.MaxBytes
-	if most == 0 || time.Since(f.data.looked) < markPause {
+	limit := f.replica.config.MaxBytes
+	if limit == 0 || time.Since(f.data.memoryCheckedAt) < markInterval {
 		return nil
 	}
-	f.data.looked = time.Now()
-	if used := f.data.store.Stats().Memory; used.Total() > most {
+	f.data.memoryCheckedAt = time.Now()
+	if used := f.data.store.Stats().Memory; used.Total() > limit {
 		return fmt.Errorf("%w: %d bytes", errTooLarge, used.Total())
 	}
 	return nil
@@ -222,24 +222,24 @@ func (f *follower) checkMemory() error {
 
 // close frees what f has received.
 func (f *follower) close() {
-	if f.loading != nil {
-		f.loading.to.CloseWithError(errClosed)
-		_, _ = f.loading.end()
-		f.loading = nil
+	if f.loader != nil {
+		f.loader.to.CloseWithError(errClosed)
+		_, _ = f.loader.end()
+		f.loader = nil
 	}
 	f.data = nil
 }
 
-// loading is a snapshot that is loaded while it is received.
-type loading struct {
+// snapshotLoader is a snapshot that is loaded while it is received.
+type snapshotLoader struct {
 	to     *io.PipeWriter
 	store  *store.Store
 	result chan error // capacity 1
 }
 
-func newLoading(maxBytes int64) *loading {
+func newSnapshotLoader(maxBytes int64) *snapshotLoader {
 	from, to := io.Pipe()
-	l := &loading{to: to, store: store.New(store.Options{MaxRestored: maxBytes}), result: make(chan error, 1)}
+	l := &snapshotLoader{to: to, store: store.New(store.Options{MaxRestored: maxBytes}), result: make(chan error, 1)}
 	go func() {
 		err := l.store.Restore(from)
 		from.CloseWithError(err) // nil = io.ErrClosedPipe
@@ -249,7 +249,7 @@ func newLoading(maxBytes int64) *loading {
 }
 
 // end waits until everything has been loaded.
-func (l *loading) end() (*store.Store, error) {
+func (l *snapshotLoader) end() (*store.Store, error) {
 	l.to.Close()
 	return l.store, <-l.result
 }

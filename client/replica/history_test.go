@@ -116,7 +116,7 @@ func repeat(t *testing.T, r *Replica, q client.BatchRequest, response client.Bat
 		switch {
 		case err == nil:
 			return a, true
-		case errors.Is(err, errLate) && r.data.Load() == d && ctx.Err() == nil: // the change is on its way
+		case errors.Is(err, errBehind) && r.data.Load() == d && ctx.Err() == nil: // the change is on its way
 		case errors.Is(err, store.ErrHorizon), r.data.Load() != d:
 			return a, false
 		default:

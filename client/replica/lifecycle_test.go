@@ -51,13 +51,13 @@ func TestReplica_CopiesOnlyWhatItsPermissionsNeed(t *testing.T) {
 	w.touch("folder:f#bill@invoice:i")
 	w.schema(strings.Replace(strings.Replace(docs, "relation parent: folder\n", "relation parent: folder\n  relation bill: invoice\n", 1),
 		"viewer + parent->view", "viewer + parent->view + bill->pay", 1))
-	question := ask(t, "folder:f#view@user:ann", client.Latest())
-	if a, err := w.Check(within(t), question); err != nil || !a.Allowed() {
+	request := ask(t, "folder:f#view@user:ann", client.Latest())
+	if a, err := w.Check(within(t), request); err != nil || !a.Allowed() {
 		t.Fatalf("the server: %v, %v", a.Decision, err)
 	}
-	question.Consistency = client.Any()
+	request.Consistency = client.Any()
 	await(t, "the copy has invoices", func() bool {
-		if a, err := r.Check(within(t), question); err != nil {
+		if a, err := r.Check(within(t), request); err != nil {
 			t.Fatal(err)
 		} else if !a.Allowed() {
 			return false // the schema change is on its way
@@ -67,7 +67,7 @@ func TestReplica_CopiesOnlyWhatItsPermissionsNeed(t *testing.T) {
 	})
 }
 
-func TestReplica_TellsWhyThereIsNoCopy(t *testing.T) {
+func TestReplica_ReportsWhyThereIsNoCopy(t *testing.T) {
 	t.Parallel()
 	w := newWorldWith(t, server.Config{MinReplicaVersion: "v999.0.0"}, "", "document:a#viewer@user:ann")
 	current := newWorld(t, "document:a#viewer@user:ann", "document:b#viewer@user:ann")
@@ -107,7 +107,7 @@ func TestReplica_TellsWhyThereIsNoCopy(t *testing.T) {
 }
 
 // Neither Wait nor Status leaves it open why no server answers.
-func TestReplica_TellsWhyItIsNotUpdated(t *testing.T) {
+func TestReplica_ReportsWhyItIsNotUpdated(t *testing.T) {
 	t.Parallel()
 	node := testserver.Open(t)
 	node.WriteSchema(docs)
@@ -152,17 +152,17 @@ func TestReplica_DeletesTheCopyWithItsTenant(t *testing.T) {
 		t.Fatal(err)
 	}
 	r := w.open(Config{Tenant: "shop"})
-	question := ask(t, "document:a#view@user:ann", client.Any()) // in the tenant of the replica, though the client has another one
-	if a, err := r.Check(within(t), question); err != nil || !a.Allowed() {
+	request := ask(t, "document:a#view@user:ann", client.Any()) // in the tenant of the replica, though the client has another one
+	if a, err := r.Check(within(t), request); err != nil || !a.Allowed() {
 		t.Fatalf("%v, %v", a.Decision, err)
 	}
-	batch, err := r.BatchCheck(within(t), client.BatchRequest{Questions: []client.Question{{Object: question.Object, Permission: "view", Subject: question.Subject}}})
+	batch, err := r.BatchCheck(within(t), client.BatchRequest{Questions: []client.Question{{Object: request.Object, Permission: "view", Subject: request.Subject}}})
 	if err != nil || batch.Results[0].Decision != client.Allowed {
 		t.Fatalf("%+v, %v", batch, err)
 	}
 	for id, list := range map[string]iter.Seq2[client.Listed, error]{
-		"a":   r.ListObjects(within(t), client.ListObjectsRequest{Type: "document", Permission: "view", Subject: question.Subject}),
-		"ann": r.ListSubjects(within(t), client.ListSubjectsRequest{Object: question.Object, Permission: "view", SubjectType: "user"}),
+		"a":   r.ListObjects(within(t), client.ListObjectsRequest{Type: "document", Permission: "view", Subject: request.Subject}),
+		"ann": r.ListSubjects(within(t), client.ListSubjectsRequest{Object: request.Object, Permission: "view", SubjectType: "user"}),
 	} {
 		var found []string
 		for l, err := range list {
@@ -182,7 +182,7 @@ func TestReplica_DeletesTheCopyWithItsTenant(t *testing.T) {
 	await(t, "the copy is deleted", func() bool { return !r.Status().Ready })
 	create()
 	await(t, "the new tenant is copied", func() bool {
-		a, err := r.Check(within(t), question)
+		a, err := r.Check(within(t), request)
 		if err == nil && a.Allowed() {
 			t.Fatal("allowed by a tuple of the deleted tenant")
 		}
@@ -279,10 +279,10 @@ func TestReplica_FindsLostChanges(t *testing.T) {
 	r := w.open(Config{})
 	f := follower{replica: r, data: r.data.Load()}
 	token := *f.data.token.Load()
-	if err := f.take(&bridge.CopyPart{Counted: true, Tuples: 2, Token: token}); err != nil {
+	if err := f.handle(&bridge.CopyPart{Counted: true, Tuples: 2, Token: token}); err != nil {
 		t.Errorf("with the correct number: %v", err)
 	}
-	if err := f.take(&bridge.CopyPart{Counted: true, Tuples: 3, Token: token}); !errors.Is(err, errLost) {
+	if err := f.handle(&bridge.CopyPart{Counted: true, Tuples: 3, Token: token}); !errors.Is(err, errLostChanges) {
 		t.Errorf("with another number: %v", err)
 	}
 }

@@ -105,7 +105,7 @@ func (r *Replica) list(fromReplica func() ([]client.Listed, reason), fromCluster
 			}
 			return
 		}
-		if err := r.enter(why); err != nil {
+		if err := r.acquireRemote(why); err != nil {
 			yield(client.Listed{}, err)
 			return
 		}

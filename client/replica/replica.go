@@ -50,15 +50,15 @@ type Config struct {
 }
 
 const (
-	defaultStaleness = 10 * time.Second
-	defaultRemote    = 100
-	defaultTenant    = "default"
-	cacheBytes       = 8 << 20 // of cached answers
+	defaultMaxStaleness = 10 * time.Second
+	defaultMaxRemote    = 100
+	defaultTenant       = "default"
+	cacheBytes          = 8 << 20 // of cached answers
 )
 
 func (c Config) withDefaults() (Config, error) {
-	c.MaxStaleness = cmp.Or(c.MaxStaleness, defaultStaleness)
-	c.MaxRemote = cmp.Or(c.MaxRemote, defaultRemote)
+	c.MaxStaleness = cmp.Or(c.MaxStaleness, defaultMaxStaleness)
+	c.MaxRemote = cmp.Or(c.MaxRemote, defaultMaxRemote)
 	if c.MaxStaleness < 0 || c.MaxRemote < 0 || c.MaxBytes < 0 {
 		return c, errors.New("a limit is negative")
 	}

@@ -24,10 +24,10 @@ func TestReplica_ResumesOnAnotherServer(t *testing.T) {
 		s := servers[i%2]
 		s.Kill()
 		text := fmt.Sprintf("document:%d#viewer@user:ann", i)
-		question := ask(t, text, client.AtLeast(w.touch(text)))
+		request := ask(t, text, client.AtLeast(w.touch(text)))
 		await(t, "the change", func() bool {
 			before := r.Status().Local
-			a, err := r.Check(within(t), question)
+			a, err := r.Check(within(t), request)
 			if err != nil || !a.Allowed() {
 				t.Fatal(a.Decision, err)
 			}

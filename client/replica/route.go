@@ -111,8 +111,8 @@ func (r *Replica) covers(typ, name string) bool {
 	return r.covered == nil || r.covered[permission{typ, name}]
 }
 
-// enter counts a question for the cluster. The caller receives from r.remote after the answer.
-func (r *Replica) enter(why reason) error {
+// acquireRemote counts a question for the cluster. The caller receives from r.remote after the answer.
+func (r *Replica) acquireRemote(why reason) error {
 	if d := r.data.Load(); why == undecided && d != nil && d.LastContact() > r.config.MaxStaleness {
 		why = isStale // that was the error
 	}

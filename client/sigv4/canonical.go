@@ -20,7 +20,7 @@ const s3 = "s3"
 // canonicalRequest returns the text whose hash the client has signed. See "Create a signed
 // AWS API request" in the AWS documentation of IAM.
 func canonicalRequest(r *http.Request, query url.Values, s *claim, service string) (string, error) {
-	if err := s.mustCover(r.Header); err != nil {
+	if err := s.checkSignedHeaders(r.Header); err != nil {
 		return "", err
 	}
 	path, err := canonicalPath(r.URL, service)

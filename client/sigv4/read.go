@@ -60,7 +60,7 @@ func Read(r *http.Request) (*iamv1.Signature, error) {
 		AccessKeyId: scope[0], SessionToken: s.token, Signature: s.signature,
 		SignedAt: at.Unix(), ExpiresIn: s.expiresIn, Region: scope[2], Service: scope[3],
 	}
-	if err := mustFit(out); err != nil {
+	if err := checkLengths(out); err != nil {
 		return nil, err
 	}
 	canonical, err := canonicalRequest(r, query, s, out.GetService())
@@ -71,8 +71,8 @@ func Read(r *http.Request) (*iamv1.Signature, error) {
 	return out, nil
 }
 
-// mustFit refuses what pemba does not accept as a signature, so that it does not reach pemba.
-func mustFit(s *iamv1.Signature) error {
+// checkLengths refuses what pemba does not accept as a signature, so that it does not reach pemba.
+func checkLengths(s *iamv1.Signature) error {
 	digits, err := hex.DecodeString(s.GetSignature())
 	if err != nil || len(digits) != sha256.Size {
 		return errors.New("the signature must have 64 hexadecimal digits")
@@ -101,7 +101,7 @@ type claim struct {
 }
 
 func claimOf(r *http.Request, query url.Values) (*claim, error) {
-	authorization, err := only(r.Header.Values("Authorization"), "Authorization")
+	authorization, err := singleValue(r.Header.Values("Authorization"), "Authorization")
 	if err != nil {
 		return nil, err
 	}
@@ -160,7 +160,7 @@ func claimInURL(h http.Header, query url.Values) (*claim, error) {
 type reader struct{ err error }
 
 func (r *reader) optional(from url.Values, name string) string {
-	value, err := only(from[name], name)
+	value, err := singleValue(from[name], name)
 	if r.err == nil {
 		r.err = err
 	}
@@ -175,7 +175,7 @@ func (r *reader) required(from url.Values, name string) string {
 	return value
 }
 
-func only(values []string, name string) (string, error) {
+func singleValue(values []string, name string) (string, error) {
 	switch len(values) {
 	case 0:
 		return "", nil
@@ -185,9 +185,9 @@ func only(values []string, name string) (string, error) {
 	return "", fmt.Errorf("the request has %d values of %s", len(values), name)
 }
 
-// mustCover refuses signatures that leave out a header which changes what AWS-compatible
+// checkSignedHeaders refuses signatures that leave out a header which changes what AWS-compatible
 // services do.
-func (s *claim) mustCover(h http.Header) error {
+func (s *claim) checkSignedHeaders(h http.Header) error {
 	if !slices.IsSorted(s.headers) || len(slices.Compact(slices.Clone(s.headers))) != len(s.headers) {
 		return errors.New("the names of the signed headers must be sorted and different")
 	}

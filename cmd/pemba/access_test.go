@@ -75,7 +75,7 @@ func startServe(t *testing.T, flags ...string) served {
 }
 
 // client runs a client command and returns its status and what it said.
-func (s served) client(args ...string) (status int, said string) {
+func (s served) client(args ...string) (status int, output string) {
 	status, out, err := pemba("", append([]string{"cluster", "status", "--addr", s.addr, "--timeout", "1m"}, args...)...)
 	return status, out + err
 }
@@ -105,8 +105,8 @@ func TestServe_TLSRefusesPlaintextAndWrongAuthorities(t *testing.T) {
 		{cli.ExitError, "no TLS connection to " + s.addr, []string{"--tls-ca", other.File}},
 		{cli.ExitError, "no TLS connection to " + s.addr, []string{"--tls"}},
 	} {
-		if status, said := s.client(c.flags...); status != c.status || !strings.Contains(said, c.want) {
-			t.Errorf("%v: status %d, %s", c.flags, status, said)
+		if status, output := s.client(c.flags...); status != c.status || !strings.Contains(output, c.want) {
+			t.Errorf("%v: status %d, %s", c.flags, status, output)
 		}
 	}
 }
@@ -126,8 +126,8 @@ func TestServe_ClientsNeedACertificateOfTheAuthority(t *testing.T) {
 		{cli.ExitError, "no TLS connection to", []string{"--tls-ca", ca.File, "--tls-cert", bad, "--tls-key", badKey}},
 		{cli.ExitError, "no TLS connection to", []string{"--tls-ca", ca.File}},
 	} {
-		if status, said := s.client(c.flags...); status != c.status || !strings.Contains(said, c.want) {
-			t.Errorf("%v: status %d, %s", c.flags, status, said)
+		if status, output := s.client(c.flags...); status != c.status || !strings.Contains(output, c.want) {
+			t.Errorf("%v: status %d, %s", c.flags, status, output)
 		}
 	}
 }
@@ -183,29 +183,29 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 	t.Parallel() // it waits until the server reads its files again
 	file := filepath.Join(t.TempDir(), "keys")
 	key := func(name string) string {
-		status, out, said := pemba("", "key", "new", name, "--keys-file", file)
+		status, out, stderr := pemba("", "key", "new", name, "--keys-file", file)
 		if status != cli.ExitOK {
-			t.Fatal(said)
+			t.Fatal(stderr)
 		}
 		return strings.TrimSpace(out)
 	}
 	first := key("app")
 	s := startServe(t, "--keys-file", file)
 	for given, want := range map[string]string{"": "the value is empty", "pk1_wrong": "the key is not valid", first: "leader"} {
-		if _, said := s.client("--key", given); !strings.Contains(said, want) {
-			t.Errorf("key %q: %s", given, said)
+		if _, output := s.client("--key", given); !strings.Contains(output, want) {
+			t.Errorf("key %q: %s", given, output)
 		}
 	}
-	if _, said := s.client(); !strings.Contains(said, "requires a key") {
-		t.Errorf("without a key: %s", said)
+	if _, output := s.client(); !strings.Contains(output, "requires a key") {
+		t.Errorf("without a key: %s", output)
 	}
 	second := key("app")
 	awaitThat(t, func() bool { status, _ := s.client("--key", second); return status == cli.ExitOK })
-	if status, said := s.client("--key", first); status != cli.ExitOK {
-		t.Errorf("the first key beside the second: %s", said)
+	if status, output := s.client("--key", first); status != cli.ExitOK {
+		t.Errorf("the first key beside the second: %s", output)
 	}
-	watched, said := &lockedBuffer{}, &lockedBuffer{}
-	go run([]string{"tuple", "watch", "--tokens", "--addr", s.addr, "--key", first}, strings.NewReader(""), watched, said)
+	watched, output := &lockedBuffer{}, &lockedBuffer{}
+	go run([]string{"tuple", "watch", "--tokens", "--addr", s.addr, "--key", first}, strings.NewReader(""), watched, output)
 	awaitThat(t, func() bool { return strings.HasPrefix(watched.String(), "token ") })
 	lines := strings.Split(strings.TrimSpace(string(must(os.ReadFile(file)))), "\n")
 	if err := os.WriteFile(file, []byte("# only the second\n"+lines[1]+" # new\n"), 0o600); err != nil {
@@ -213,18 +213,18 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 	}
 	awaitThat(t, func() bool { status, _ := s.client("--key", first); return status == cli.ExitError })
 	awaitThat(t, func() bool {
-		text := said.String() // of the watch with the first key
+		text := output.String() // of the watch with the first key
 		return strings.Contains(text, "the key is not valid") && strings.Contains(text, "resume with --from pt1_")
 	})
-	if status, said := s.client("--key", second); status != cli.ExitOK {
-		t.Errorf("the second key alone: %s", said)
+	if status, output := s.client("--key", second); status != cli.ExitOK {
+		t.Errorf("the second key alone: %s", output)
 	}
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	awaitThat(t, func() bool { return strings.Contains(s.log.String(), "has no keys") })
-	if status, said := s.client("--key", second); status != cli.ExitError || !strings.Contains(said, "the key is not valid") {
-		t.Errorf("after the file was emptied: %s", said)
+	if status, output := s.client("--key", second); status != cli.ExitError || !strings.Contains(output, "the key is not valid") {
+		t.Errorf("after the file was emptied: %s", output)
 	}
 	if logged := s.log.String(); strings.Contains(logged, first) || strings.Contains(logged, second) {
 		t.Error("the log holds a key")

@@ -19,9 +19,9 @@ import (
 // exportTo serves an export and writes it, and the schema, to files.
 func exportTo(t *testing.T, name, schema string) {
 	t.Helper()
-	_, addr := serveStreamer(t, act{messages: []proto.Message{exported("", "doc:1#viewer@user:ann")}})
-	if code, out, said := pemba("", "tuple", "export", "--out", name, "--schema-file", schema, "--addr", addr); code != cli.ExitOK || out != "t\n" {
-		t.Errorf("status %d, %s%s", code, out, said)
+	_, addr := serveStreams(t, streamScript{messages: []proto.Message{exported("", "doc:1#viewer@user:ann")}})
+	if code, out, stderr := pemba("", "tuple", "export", "--out", name, "--schema-file", schema, "--addr", addr); code != cli.ExitOK || out != "t\n" {
+		t.Errorf("status %d, %s%s", code, out, stderr)
 	}
 }
 
@@ -80,12 +80,12 @@ func TestOut_AFailedExportReplacesNeitherFile(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	_, addr := serveStreamer(t, act{
+	_, addr := serveStreams(t, streamScript{
 		messages: []proto.Message{exported("c", "doc:1#viewer@user:ann")},
 		end:      status.Error(codes.PermissionDenied, "the key was revoked"),
 	})
-	if code, out, said := pemba("", "tuple", "export", "--out", tuples, "--schema-file", schema, "--addr", addr); code != cli.ExitError || out != "" {
-		t.Errorf("status %d, %s%s", code, out, said)
+	if code, out, stderr := pemba("", "tuple", "export", "--out", tuples, "--schema-file", schema, "--addr", addr); code != cli.ExitError || out != "" {
+		t.Errorf("status %d, %s%s", code, out, stderr)
 	}
 	wantFile(t, tuples, "old")
 	wantFile(t, schema, "old")
@@ -95,11 +95,11 @@ func TestOut_AFailedExportReplacesNeitherFile(t *testing.T) {
 }
 
 func TestOut_TheSchemaNeedsItsOwnFile(t *testing.T) {
-	_, addr := serveStreamer(t)
+	_, addr := serveStreams(t)
 	name := filepath.Join(t.TempDir(), "all")
-	code, out, said := pemba("", "tuple", "export", "--out", name, "--schema-file", name, "--addr", addr)
-	if want := "pemba: --out and --schema-file are both " + name + "; use two files\n"; code != cli.ExitError || out+said != want {
-		t.Errorf("status %d, %s%s", code, out, said)
+	code, out, stderr := pemba("", "tuple", "export", "--out", name, "--schema-file", name, "--addr", addr)
+	if want := "pemba: --out and --schema-file are both " + name + "; use two files\n"; code != cli.ExitError || out+stderr != want {
+		t.Errorf("status %d, %s%s", code, out, stderr)
 	}
 }
 

@@ -19,13 +19,13 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// deciding is a node that answers checks with err.
-type deciding struct {
+// decidingServer is a node that answers checks with err.
+type decidingServer struct {
 	pb.UnimplementedPermissionServiceServer
 	err error
 }
 
-func (d deciding) Check(context.Context, *pb.CheckRequest) (*pb.CheckResponse, error) {
+func (d decidingServer) Check(context.Context, *pb.CheckRequest) (*pb.CheckResponse, error) {
 	return &pb.CheckResponse{}, d.err
 }
 
@@ -42,7 +42,7 @@ func TestClientsPage_ServiceConfigUsesTheNodesThatAnswer(t *testing.T) {
 	for _, err := range []error{status.Error(codes.Unavailable, "no leader"), nil} {
 		l := listen(t)
 		s := grpc.NewServer()
-		pb.RegisterPermissionServiceServer(s, deciding{err: err})
+		pb.RegisterPermissionServiceServer(s, decidingServer{err: err})
 		go s.Serve(l)
 		t.Cleanup(s.Stop)
 		state.Addresses = append(state.Addresses, resolver.Address{Addr: l.Addr().String()})

@@ -14,13 +14,13 @@ import (
 
 // Well is a cluster of two members that lacks nothing.
 
-// told is a node that reports this status.
-type told struct {
+// statusServer is a node that reports this status.
+type statusServer struct {
 	pb.UnimplementedClusterServiceServer
 	reply *pb.StatusResponse
 }
 
-func (n told) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+func (n statusServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
 	return n.reply, nil
 }
 
@@ -30,7 +30,7 @@ func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
 		serve := func(r *pb.StatusResponse) string {
 			l := listen(t)
 			s := grpc.NewServer()
-			pb.RegisterClusterServiceServer(s, told{reply: r})
+			pb.RegisterClusterServiceServer(s, statusServer{reply: r})
 			go s.Serve(l)
 			t.Cleanup(s.Stop)
 			return l.Addr().String()
@@ -45,42 +45,42 @@ func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
 			{[]string{"--addr", isolated + "," + serve(healthyStatus()), "--alone"}, "n3 ("},
 			{[]string{"--addr", isolated + ",127.0.0.1:1"}, "n3 ("},
 		} {
-			status, out, said := pemba("", append([]string{"cluster", "status"}, c.args...)...)
+			status, out, stderr := pemba("", append([]string{"cluster", "status"}, c.args...)...)
 			if status != cli.ExitOK || !strings.Contains(out, c.want) {
-				t.Errorf("%v: status %d: %s%s", c.args, status, out, said)
+				t.Errorf("%v: status %d: %s%s", c.args, status, out, stderr)
 			}
 		}
 	})
 }
 
-// ailing is a cluster that becomes healthy after some requests.
-type ailing struct {
+// recoveringServer is a cluster that becomes healthy after some requests.
+type recoveringServer struct {
 	pb.UnimplementedClusterServiceServer
 	questions int
 }
 
-func (a *ailing) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
+func (a *recoveringServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResponse, error) {
 	r := healthyStatus()
 	a.questions--
 	r.Nodes[1].Ready = a.questions < 0
 	return r, nil
 }
 
-func TestStatus_WaitsUntilTheClusterIsWell(t *testing.T) {
+func TestStatus_WaitsUntilTheClusterIsHealthy(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		for questions, want := range map[int]int{2: cli.ExitOK, 1000: cli.ExitNo} {
 			l := listen(t)
 			s := grpc.NewServer()
-			pb.RegisterClusterServiceServer(s, &ailing{questions: questions})
+			pb.RegisterClusterServiceServer(s, &recoveringServer{questions: questions})
 			go s.Serve(l)
 			t.Cleanup(s.Stop)
 			timeout := "1m"
 			if want == cli.ExitNo {
 				timeout = "300ms"
 			}
-			status, out, said := pemba("", "cluster", "status", "--wait", "--timeout", timeout, "--addr", l.Addr().String())
-			if status != want || !strings.Contains(out, "leader") || (want == cli.ExitNo) != strings.Contains(said, "n2 is not ready") {
-				t.Errorf("status %d, want %d: %s%s", status, want, out, said)
+			status, out, stderr := pemba("", "cluster", "status", "--wait", "--timeout", timeout, "--addr", l.Addr().String())
+			if status != want || !strings.Contains(out, "leader") || (want == cli.ExitNo) != strings.Contains(stderr, "n2 is not ready") {
+				t.Errorf("status %d, want %d: %s%s", status, want, out, stderr)
 			}
 		}
 	})

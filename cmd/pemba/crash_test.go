@@ -113,8 +113,8 @@ func (c *crash) start() {
 	}
 	c.t.Cleanup(func() { c.cmd.Process.Kill() })
 	if _, err := awaitFile(addrFile); err != nil {
-		said, _ := os.ReadFile(log.Name())
-		c.t.Fatalf("%v; it said:\n%s", err, said)
+		output, _ := os.ReadFile(log.Name())
+		c.t.Fatalf("%v; it said:\n%s", err, output)
 	}
 	if c.conn, err = failover.Dial(c.addr, grpc.WithTransportCredentials(insecure.NewCredentials())); err != nil {
 		c.t.Fatal(err)
@@ -144,11 +144,11 @@ func (c *crash) killDuringWrites(round int) {
 	const writers = 8
 	acknowledged := make(chan struct{}, writers)
 	stop := make(chan struct{})
-	made := make([][]*crashWrite, writers)
+	created := make([][]*crashWrite, writers)
 	var wg sync.WaitGroup
 	for w := range writers {
 		wg.Go(func() {
-			made[w] = c.writeUntilKilled(fmt.Sprintf("r%d-w%d", round, w), acknowledged, stop)
+			created[w] = c.writeUntilKilled(fmt.Sprintf("r%d-w%d", round, w), acknowledged, stop)
 		})
 	}
 	for range 50 + c.rand.IntN(300) {
@@ -157,7 +157,7 @@ func (c *crash) killDuringWrites(round int) {
 	close(stop)
 	c.kill()
 	wg.Wait()
-	for _, m := range made {
+	for _, m := range created {
 		c.writes = append(c.writes, m...)
 	}
 }

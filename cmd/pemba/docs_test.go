@@ -26,21 +26,21 @@ func pages(t *testing.T) []string {
 	return names
 }
 
-// shown is a command of a page and what the page says that it prints.
-type shown struct {
+// docCommand is a command of a page and what the page says that it prints.
+type docCommand struct {
 	line    int    // of the command
 	command string // without the prompt; a "\" at the end of a line continues it
 	prints  []string
 }
 
 // console returns the commands in the ```console blocks of a page.
-func console(t *testing.T, page string) []shown {
+func console(t *testing.T, page string) []docCommand {
 	t.Helper()
 	text, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var out []shown
+	var out []docCommand
 	indent, inside := "", false
 	for i, line := range strings.Split(string(text), "\n") {
 		if fence, bare := indented(line); strings.HasPrefix(bare, "```") {
@@ -52,7 +52,7 @@ func console(t *testing.T, page string) []shown {
 		switch {
 		case !inside:
 		case prompt:
-			out = append(out, shown{line: i + 1, command: command})
+			out = append(out, docCommand{line: i + 1, command: command})
 		case len(out) == 0:
 			t.Fatalf("%s:%d: output without a command", page, i+1)
 		default:
@@ -69,7 +69,7 @@ func indented(line string) (blanks, rest string) {
 }
 
 // add takes the next line of a block: more of the command, or what it prints.
-func (s *shown) add(line string) {
+func (s *docCommand) add(line string) {
 	if strings.HasSuffix(s.command, `\`) {
 		s.command += "\n" + line
 	} else {
@@ -150,7 +150,7 @@ func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 	}
 }
 
-func TestDocs_DotsStandForAnything(t *testing.T) {
+func TestDocs_DotsMatchAnything(t *testing.T) {
 	for _, c := range []struct {
 		want []string
 		got  string
@@ -219,10 +219,10 @@ var example = regexp.MustCompile(`\.\./examples/((?:notes/)?\w+\.yaml)`)
 // first; none if it names none.
 func exampleLines(t *testing.T, page string) map[string]bool {
 	t.Helper()
-	stands := make(map[string]bool)
+	isPresent := make(map[string]bool)
 	m := example.FindStringSubmatch(page)
 	if m == nil || !strings.Contains(page, "```zed") {
-		return stands
+		return isPresent
 	}
 	name := "../../examples/" + m[1]
 	data, err := os.ReadFile(name)
@@ -234,9 +234,9 @@ func exampleLines(t *testing.T, page string) map[string]bool {
 		t.Fatal(err)
 	}
 	for line := range strings.Lines(file.Schema.Text) {
-		stands[strings.TrimSpace(line)] = true
+		isPresent[strings.TrimSpace(line)] = true
 	}
-	return stands
+	return isPresent
 }
 
 func TestDocs_SchemasAreTheExamples(t *testing.T) {
@@ -245,13 +245,13 @@ func TestDocs_SchemasAreTheExamples(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		stands := exampleLines(t, string(text))
+		isPresent := exampleLines(t, string(text))
 		inside := false
 		for i, line := range strings.Split(string(text), "\n") {
 			switch line = strings.TrimSpace(line); {
 			case strings.HasPrefix(line, "```"):
 				inside = line == "```zed"
-			case inside && !stands[line]:
+			case inside && !isPresent[line]:
 				t.Errorf("%s:%d: not in the schema of the example: %s", page, i+1, line)
 			}
 		}

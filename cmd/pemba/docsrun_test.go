@@ -29,7 +29,7 @@ const defaultAddr = "127.0.0.1:50051"
 // runAll runs the commands in one shell, in a directory that holds the examples,
 // and returns what each printed. The default address is addr, "" = a free one; a
 // page may name others. What the commands leave running ends with the test.
-func runAll(t *testing.T, commands []shown, addr string) []string {
+func runAll(t *testing.T, commands []docCommand, addr string) []string {
 	t.Helper()
 	ports := movePorts(commands)
 	if addr == "" {
@@ -53,7 +53,7 @@ func runAll(t *testing.T, commands []shown, addr string) []string {
 
 // inScript returns the command with an index as the script runs it. The next command runs when
 // one that ends with "&" has printed what the page says.
-func (s shown) inScript(i int) string {
+func (s docCommand) inScript(i int) string {
 	command, inBackground := strings.CutSuffix(s.command, "&")
 	if !inBackground || len(s.prints) == 0 {
 		return s.command
@@ -126,9 +126,9 @@ var loopback = regexp.MustCompile(`127\.0\.0\.1:(\d{3,4})[\d$]`)
 // that it names may be taken.
 type moved map[string]string
 
-func movePorts(commands []shown) moved {
+func movePorts(commands []docCommand) moved {
 	m := moved{}
-	for _, c := range append(commands, shown{command: defaultAddr}) {
+	for _, c := range append(commands, docCommand{command: defaultAddr}) {
 		for _, found := range loopback.FindAllStringSubmatch(c.command, -1) {
 			if m[found[1]] == "" {
 				m[found[1]] = strconv.Itoa(freeport.Ten() / 10)
@@ -153,8 +153,8 @@ func (m moved) there(text string) string {
 }
 
 // use reports whether a page runs a program.
-func use(commands []shown, program string) bool {
-	return slices.ContainsFunc(commands, func(c shown) bool { return strings.Contains(c.command, program+" ") })
+func use(commands []docCommand, program string) bool {
+	return slices.ContainsFunc(commands, func(c docCommand) bool { return strings.Contains(c.command, program+" ") })
 }
 
 func missing(program string) bool {

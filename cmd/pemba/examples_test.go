@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/schema"
 )
 
-func TestExamples_Hold(t *testing.T) {
+func TestExamples_AreValid(t *testing.T) {
 	files, err := filepath.Glob("../../examples/*.yaml")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("%d files, %v", len(files), err)

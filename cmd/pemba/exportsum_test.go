@@ -17,9 +17,9 @@ func wholeExport(tuples string) string {
 	return cli.ExportBegin + "\n" + tuples + sum.End() + "\n"
 }
 
-// TestImport_RefusesAnExportThatWasCutOff cuts an export at every byte. An import of what is
+// TestImport_RefusesAnExportThatIsTruncated cuts an export at every byte. An import of what is
 // left must write nothing: not even whole lines, as one that is missing may have taken access away.
-func TestImport_RefusesAnExportThatWasCutOff(t *testing.T) {
+func TestImport_RefusesAnExportThatIsTruncated(t *testing.T) {
 	tuples := "doc:a#viewer@user:bobby\ndoc:a#banned@user:bob\n"
 	all := wholeExport(tuples)
 	s := newImporter()
@@ -29,22 +29,22 @@ func TestImport_RefusesAnExportThatWasCutOff(t *testing.T) {
 		if err := os.WriteFile(name, []byte(all[:n]), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		code, _, said := pemba("", "tuple", "import", name, "--addr", addr)
+		code, _, stderr := pemba("", "tuple", "import", name, "--addr", addr)
 		if len(s.stored) > 0 || n > len(cli.ExportBegin) && code != cli.ExitError {
-			t.Fatalf("cut to %q: status %d, %s, %v", all[:n], code, said, s.stored)
+			t.Fatalf("cut to %q: status %d, %s, %v", all[:n], code, stderr, s.stored)
 		}
 	}
-	code, _, said := pemba(all[:strings.Index(all, "// end")], "tuple", "import", "-", "--addr", addr)
-	if want := "pemba: line 3: the export is truncated: its last line is missing; export again or, if you edited it, delete line 1\n"; code != cli.ExitError || said != want || len(s.stored) > 0 {
-		t.Errorf("standard input: status %d, %s, %v", code, said, s.stored)
+	code, _, stderr := pemba(all[:strings.Index(all, "// end")], "tuple", "import", "-", "--addr", addr)
+	if want := "pemba: line 3: the export is truncated: its last line is missing; export again or, if you edited it, delete line 1\n"; code != cli.ExitError || stderr != want || len(s.stored) > 0 {
+		t.Errorf("standard input: status %d, %s, %v", code, stderr, s.stored)
 	}
 	if err := os.WriteFile(name, []byte(all), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	for _, from := range []string{name, "-"} {
 		clear(s.stored)
-		if code, _, said := pemba(all, "tuple", "import", from, "--addr", addr); code != cli.ExitOK || len(s.stored) != 2 {
-			t.Errorf("%s: status %d, %s, %v", from, code, said, s.stored)
+		if code, _, stderr := pemba(all, "tuple", "import", from, "--addr", addr); code != cli.ExitOK || len(s.stored) != 2 {
+			t.Errorf("%s: status %d, %s, %v", from, code, stderr, s.stored)
 		}
 	}
 }
@@ -65,9 +65,9 @@ func TestImport_TakesAnEditedExportWithoutItsFirstLine(t *testing.T) {
 		{"the second of two is cut off", a + b[:strings.Index(b, "// end")], 0},
 	} {
 		clear(s.stored)
-		code, _, said := pemba(c.text, "tuple", "import", "-", "--addr", addr)
-		if (code == cli.ExitOK) != (c.stored > 0) || len(s.stored) != c.stored || code != cli.ExitOK && !strings.Contains(said, "if you edited it, delete line ") {
-			t.Errorf("%s: status %d, %s, %v", c.name, code, said, s.stored)
+		code, _, stderr := pemba(c.text, "tuple", "import", "-", "--addr", addr)
+		if (code == cli.ExitOK) != (c.stored > 0) || len(s.stored) != c.stored || code != cli.ExitOK && !strings.Contains(stderr, "if you edited it, delete line ") {
+			t.Errorf("%s: status %d, %s, %v", c.name, code, stderr, s.stored)
 		}
 	}
 }

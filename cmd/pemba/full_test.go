@@ -59,16 +59,16 @@ func TestSim_FullCluster(t *testing.T) {
 	f.must(strings.NewReader(crashSchema), "schema", "write", "-")
 
 	stop := f.check()
-	said, err := f.run(tuplesFrom(0, 2_500_000), "tuple", "import", "-", "--id", "too-much")
+	output, err := f.run(tuplesFrom(0, 2_500_000), "tuple", "import", "-", "--id", "too-much")
 	f.alive()
-	if err == nil || !strings.Contains(said, "memory is almost full") {
-		t.Fatalf("an import that does not fit ends with %v:\n%s", err, said)
+	if err == nil || !strings.Contains(output, "memory is almost full") {
+		t.Fatalf("an import that does not fit ends with %v:\n%s", err, output)
 	}
 	var used, limit int64
 	for _, n := range f.status().GetNodes() {
 		used, limit = max(used, n.GetMemoryUsedBytes()), n.GetMemoryLimitBytes()
 	}
-	tuples := importedBefore(t, said)
+	tuples := importedBefore(t, output)
 	t.Logf("full with %d tuples, %d %% of the memory", tuples, 100*used/limit)
 	if used < limit*6/10 {
 		t.Errorf("full with %d of %d bytes in use", used, limit)
@@ -81,28 +81,28 @@ func TestSim_FullCluster(t *testing.T) {
 	stop = f.check()
 	defer stop()
 	f.must(tuplesFrom(0, tuples*4/10), "tuple", "delete", "-")
-	began := time.Now()
+	startedAt := time.Now()
 	for {
-		if said, err = f.run(tuplesFrom(tuples, tuples/4), "tuple", "import", "-", "--id", "more"); err == nil {
+		if output, err = f.run(tuplesFrom(tuples, tuples/4), "tuple", "import", "-", "--id", "more"); err == nil {
 			break
 		}
-		if time.Since(began) > 5*time.Minute {
-			t.Fatalf("writes do not resume after deletions: %s", said)
+		if time.Since(startedAt) > 5*time.Minute {
+			t.Fatalf("writes do not resume after deletions: %s", output)
 		}
 		<-time.After(time.Second)
 	}
-	t.Logf("a quarter as much again fits %v after the deletions", time.Since(began).Round(time.Second))
+	t.Logf("a quarter as much again fits %v after the deletions", time.Since(startedAt).Round(time.Second))
 	f.alive()
 }
 
 var imported = regexp.MustCompile(`(\d+) tuples were written before this error`)
 
 // importedBefore returns how many tuples an import says it has written before it failed.
-func importedBefore(t *testing.T, said string) int {
+func importedBefore(t *testing.T, output string) int {
 	t.Helper()
-	m := imported.FindStringSubmatch(said)
+	m := imported.FindStringSubmatch(output)
 	if m == nil {
-		t.Fatalf("the import does not say how many tuples it has written:\n%s", said)
+		t.Fatalf("the import does not say how many tuples it has written:\n%s", output)
 	}
 	n, err := strconv.Atoi(m[1])
 	if err != nil {
@@ -178,17 +178,17 @@ func (f *full) alive() {
 // run runs a command of the client, and returns what it says.
 func (f *full) run(in io.Reader, args ...string) (string, error) {
 	c := exec.Command("pemba", append(args, "--addr", strings.Join(f.addrs, ","), "--timeout", "5m")...)
-	var said bytes.Buffer
-	c.Stdin, c.Stdout, c.Stderr = in, &said, &said
+	var output bytes.Buffer
+	c.Stdin, c.Stdout, c.Stderr = in, &output, &output
 	err := c.Run()
-	return said.String(), err
+	return output.String(), err
 }
 
 func (f *full) must(in io.Reader, args ...string) {
 	f.t.Helper()
-	if said, err := f.run(in, args...); err != nil {
+	if output, err := f.run(in, args...); err != nil {
 		f.alive()
-		f.t.Fatalf("pemba %s: %v\n%s", strings.Join(args, " "), err, said)
+		f.t.Fatalf("pemba %s: %v\n%s", strings.Join(args, " "), err, output)
 	}
 }
 
@@ -215,9 +215,9 @@ func (f *full) status() *pb.StatusResponse {
 // answer for a minute.
 func (f *full) check() (stop func()) {
 	ctx, cancel := context.WithCancel(f.t.Context())
-	var asking sync.WaitGroup
+	var checking sync.WaitGroup
 	for _, addr := range f.addrs {
-		asking.Go(func() {
+		checking.Go(func() {
 			c := f.dial(addr)
 			defer c.Close()
 			answered := time.Now()
@@ -239,6 +239,6 @@ func (f *full) check() (stop func()) {
 	}
 	return func() {
 		cancel()
-		asking.Wait()
+		checking.Wait()
 	}
 }

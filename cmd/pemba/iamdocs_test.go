@@ -86,7 +86,7 @@ func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
 	}
 }
 
-func TestIAMDocs_FlagsAndVariablesAreThere(t *testing.T) {
+func TestIAMDocs_FlagsAndVariablesExist(t *testing.T) {
 	flags, usages := map[string]bool{"help": true}, ""
 	eachFlag(newRoot(&cli.Env{IO: &cli.IO{}}), func(f *pflag.Flag) {
 		flags[f.Name] = true
@@ -112,7 +112,7 @@ func TestIAMDocs_FlagsAndVariablesAreThere(t *testing.T) {
 
 // A middleware stands before a server that wants keys.
 func TestIAMDocs_MiddlewareGuards(t *testing.T) {
-	s, dir := startLayer(t)
+	s, dir := startIAM(t)
 	owner := filepath.Join(dir, "owner.json")
 	iamOutput(t, s, "init", "--key-file", owner, "--key", s.key)
 	token := iamOutput(t, s, "token", "--iam-key-file", owner)
@@ -133,7 +133,7 @@ func TestIAMDocs_MiddlewareGuards(t *testing.T) {
 			done := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "done") })
 			guarded := guard(accessClient(t, s.addr, c.key), "compute.instances.create", where, done)
 			var w *httptest.ResponseRecorder
-			for ctx := soon(t); ctx.Err() == nil; {
+			for ctx := testContext(t); ctx.Err() == nil; {
 				r := httptest.NewRequest(http.MethodPost, "/", nil)
 				if c.header != "" {
 					r.Header.Set("Authorization", c.header)
@@ -150,14 +150,14 @@ func TestIAMDocs_MiddlewareGuards(t *testing.T) {
 	}
 }
 
-// layerServer is a server with the IAM layer that wants keys.
-type layerServer struct {
+// iamServer is a server with the IAM layer that wants keys.
+type iamServer struct {
 	served
 	key string
 }
 
-// startLayer starts one; its files are in the directory.
-func startLayer(t *testing.T, flags ...string) (s layerServer, dir string) {
+// startIAM starts one; its files are in the directory.
+func startIAM(t *testing.T, flags ...string) (s iamServer, dir string) {
 	t.Helper()
 	dir = t.TempDir()
 	master, keys := filepath.Join(dir, "master.key"), filepath.Join(dir, "keys.txt")
@@ -166,15 +166,15 @@ func startLayer(t *testing.T, flags ...string) (s layerServer, dir string) {
 		t.Fatal(err)
 	}
 	_, key, _ := pemba("", "key", "new", "service", "--keys-file", keys)
-	return layerServer{startServe(t, append(flags, "--iam-master-key-file", master, "--keys-file", keys)...), strings.TrimSpace(key)}, dir
+	return iamServer{startServe(t, append(flags, "--iam-master-key-file", master, "--keys-file", keys)...), strings.TrimSpace(key)}, dir
 }
 
 // iamOutput is what "pemba iam" prints, which has to succeed.
-func iamOutput(t *testing.T, s layerServer, args ...string) string {
+func iamOutput(t *testing.T, s iamServer, args ...string) string {
 	t.Helper()
-	status, out, said := pemba("", append(append([]string{"iam"}, args...), "--addr", s.addr)...)
+	status, out, stderr := pemba("", append(append([]string{"iam"}, args...), "--addr", s.addr)...)
 	if status != 0 {
-		t.Fatalf("pemba iam %s: %s", strings.Join(args, " "), said)
+		t.Fatalf("pemba iam %s: %s", strings.Join(args, " "), stderr)
 	}
 	return strings.TrimSpace(out)
 }

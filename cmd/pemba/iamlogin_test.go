@@ -16,7 +16,7 @@ import (
 )
 
 // signIn runs "pemba iam login" and opens the page that it names.
-func signIn(t *testing.T, s layerServer, file string, args ...string) (status int, said string) {
+func signIn(t *testing.T, s iamServer, file string, args ...string) (status int, output string) {
 	t.Helper()
 	r, w := io.Pipe()
 	ended := make(chan int, 1)
@@ -27,7 +27,7 @@ func signIn(t *testing.T, s layerServer, file string, args ...string) (status in
 	}()
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
-		said += lines.Text() + "\n"
+		output += lines.Text() + "\n"
 		if strings.HasPrefix(lines.Text(), "http") {
 			page, err := http.Get(lines.Text())
 			if err != nil {
@@ -39,63 +39,63 @@ func signIn(t *testing.T, s layerServer, file string, args ...string) (status in
 			}
 		}
 	}
-	return <-ended, said
+	return <-ended, output
 }
 
 func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 	issuer := oidctest.NewProvider(t)
-	s, dir := startLayer(t, "--iam-allow-issuer", "localhost")
+	s, dir := startIAM(t, "--iam-allow-issuer", "localhost")
 	owner, file := filepath.Join(dir, "owner.json"), filepath.Join(dir, "config", "login.json")
-	made := iamOutput(t, s, "init", "--key-file", owner, "--key", s.key)
-	organization := strings.Fields(made)[1]
+	created := iamOutput(t, s, "init", "--key-file", owner, "--key", s.key)
+	organization := strings.Fields(created)[1]
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
 	staff := iamOutput(t, s, "federation", "create", "staff", "--organization", organization, "--issuer", issuer.URL, "--client-id", "pemba", "--create-users")
 	os.Unsetenv("PEMBA_IAM_KEY_FILE")
 	t.Setenv("PEMBA_IAM_LOGIN_FILE", file)
 	for _, flow := range [][]string{{"--federation", staff}, {"--federation", staff, "--device"}} {
 		issuer.SignIn(map[string]any{"sub": "ann", "exp": time.Now().Add(time.Minute).Unix()})
-		if status, said := signIn(t, s, file, flow...); status != 0 || !strings.Contains(said, "You are signed in") {
-			t.Fatalf("%v: %d %s", flow, status, said)
+		if status, output := signIn(t, s, file, flow...); status != 0 || !strings.Contains(output, "You are signed in") {
+			t.Fatalf("%v: %d %s", flow, status, output)
 		}
 		if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 			t.Error(info.Mode(), err)
 		}
 		// Users may create the first cloud of an organization, and then own it. There is one already.
-		status, _, said := pemba("", "iam", "cloud", "create", "second", "--organization", organization, "--addr", s.addr)
-		if status == 0 || !strings.Contains(said, "federatedUser:aje") || !strings.Contains(said, "lacks the permission resource-manager.clouds.create") {
-			t.Errorf("%d %s", status, said)
+		status, _, stderr := pemba("", "iam", "cloud", "create", "second", "--organization", organization, "--addr", s.addr)
+		if status == 0 || !strings.Contains(stderr, "federatedUser:aje") || !strings.Contains(stderr, "lacks the permission resource-manager.clouds.create") {
+			t.Errorf("%d %s", status, stderr)
 		}
-		if status, _, said := pemba("", "iam", "kinds", "--addr", "127.0.0.1:1"); status == 0 || !strings.Contains(said, "you are signed in at "+s.addr) {
-			t.Errorf("another server gets the token: %s", said)
+		if status, _, stderr := pemba("", "iam", "kinds", "--addr", "127.0.0.1:1"); status == 0 || !strings.Contains(stderr, "you are signed in at "+s.addr) {
+			t.Errorf("another server gets the token: %s", stderr)
 		}
 		data, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
 		iamOutput(t, s, "logout")
-		if status, _, said := pemba("", "iam", "kinds", "--addr", s.addr); status == 0 || !strings.Contains(said, "pemba iam login") {
-			t.Errorf("after the logout: %s", said)
+		if status, _, stderr := pemba("", "iam", "kinds", "--addr", s.addr); status == 0 || !strings.Contains(stderr, "pemba iam login") {
+			t.Errorf("after the logout: %s", stderr)
 		}
 		if err := os.WriteFile(file, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if status, _, said := pemba("", "iam", "kinds", "--addr", s.addr); status == 0 || !strings.Contains(said, "revoked") {
-			t.Errorf("with a copy of the login: %s", said)
+		if status, _, stderr := pemba("", "iam", "kinds", "--addr", s.addr); status == 0 || !strings.Contains(stderr, "revoked") {
+			t.Errorf("with a copy of the login: %s", stderr)
 		}
 		iamOutput(t, s, "logout") // of what has ended
 	}
 
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
-	if status, said := signIn(t, s, file, "--federation", staff); status != 0 || !strings.Contains(said, "unset it to act as this user") {
-		t.Errorf("with a key file: %d %s", status, said)
+	if status, output := signIn(t, s, file, "--federation", staff); status != 0 || !strings.Contains(output, "unset it to act as this user") {
+		t.Errorf("with a key file: %d %s", status, output)
 	}
 	os.Unsetenv("PEMBA_IAM_KEY_FILE")
 
 	issuer.SignIn(map[string]any{"sub": "ann", "exp": time.Now().Add(-time.Hour).Unix()})
-	if status, said := signIn(t, s, file, "--federation", staff); status == 0 || !strings.Contains(said, "ID token: it has expired") {
-		t.Errorf("with an old ID token: %s", said)
+	if status, output := signIn(t, s, file, "--federation", staff); status == 0 || !strings.Contains(output, "ID token: it has expired") {
+		t.Errorf("with an old ID token: %s", output)
 	}
-	if status, said := signIn(t, s, file); status == 0 || !strings.Contains(said, "no identity provider for user accounts") {
-		t.Errorf("without an identity provider: %s", said)
+	if status, output := signIn(t, s, file); status == 0 || !strings.Contains(output, "no identity provider for user accounts") {
+		t.Errorf("without an identity provider: %s", output)
 	}
 }

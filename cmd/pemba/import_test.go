@@ -166,7 +166,7 @@ func importTestFile(t *testing.T, n int) (name string, want map[string]string) {
 	return name, want
 }
 
-func TestImport_GoesOnByItselfWhereverItBreaks(t *testing.T) {
+func TestImport_ResumesAutomaticallyAfterAnyFailure(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		const tuples, batch = 23, 2
 		name, want := importTestFile(t, tuples)
@@ -175,9 +175,9 @@ func TestImport_GoesOnByItselfWhereverItBreaks(t *testing.T) {
 				s := newImporter()
 				s.breakAt, s.written = at, written
 				addr := serveImporter(t, s)
-				status, out, said := pemba("", "tuple", "import", name, "--batch", fmt.Sprint(batch), "--addr", addr)
-				if status != cli.ExitOK || out != fmt.Sprintf("t%d\n", tuples) || strings.Contains(said, "pemba: ") {
-					t.Errorf("broken at %d, written %v: status %d, %s%s", at, written, status, out, said)
+				status, out, stderr := pemba("", "tuple", "import", name, "--batch", fmt.Sprint(batch), "--addr", addr)
+				if status != cli.ExitOK || out != fmt.Sprintf("t%d\n", tuples) || strings.Contains(stderr, "pemba: ") {
+					t.Errorf("broken at %d, written %v: status %d, %s%s", at, written, status, out, stderr)
 				}
 				if diff := cmp.Diff(want, s.stored); diff != "" {
 					t.Errorf("broken at %d, written %v: %s", at, written, diff)
@@ -200,17 +200,17 @@ func TestImport_ResumesWhereverItEnded(t *testing.T) {
 			s := newImporter()
 			s.breakAt, s.written, s.dead = at, at%2 == 0, true
 			addr := serveImporter(t, s)
-			status, out, said := pemba("", "tuple", "import", name, "--batch", fmt.Sprint(batch), "--addr", addr, "--timeout", "300ms")
-			how := resumeLine.FindStringSubmatch(said)
-			if status != cli.ExitError || out != "" || how == nil || how[1] != name {
-				t.Fatalf("broken at %d: status %d, %s%s", at, status, out, said)
+			status, out, stderr := pemba("", "tuple", "import", name, "--batch", fmt.Sprint(batch), "--addr", addr, "--timeout", "300ms")
+			options := resumeLine.FindStringSubmatch(stderr)
+			if status != cli.ExitError || out != "" || options == nil || options[1] != name {
+				t.Fatalf("broken at %d: status %d, %s%s", at, status, out, stderr)
 			}
 			before := maps.Clone(s.progress)
 			s.dead, s.starts = false, nil
 			// Another size of batches, to go on in the midst of one.
-			status, out, said = pemba("", append([]string{"tuple", "import", name}, strings.Fields(strings.NewReplacer("--batch 2", "--batch 3", "300ms", "10s").Replace(how[2]))...)...)
+			status, out, stderr = pemba("", append([]string{"tuple", "import", name}, strings.Fields(strings.NewReplacer("--batch 2", "--batch 3", "300ms", "10s").Replace(options[2]))...)...)
 			if status != cli.ExitOK || out != fmt.Sprintf("t%d\n", tuples) {
-				t.Errorf("broken at %d: resumed with status %d, %s%s", at, status, out, said)
+				t.Errorf("broken at %d: resumed with status %d, %s%s", at, status, out, stderr)
 			}
 			if diff := cmp.Diff(want, s.stored); diff != "" {
 				t.Errorf("broken at %d behind %v: %s", at, before, diff)
@@ -222,13 +222,13 @@ func TestImport_ResumesWhereverItEnded(t *testing.T) {
 	})
 }
 
-func TestImport_IsDoneWhenOnlyItsEndIsNotTold(t *testing.T) {
+func TestImport_IsDoneWhenOnlyItsEndIsLost(t *testing.T) {
 	name, want := importTestFile(t, 5)
 	s := newImporter()
 	s.losing = 1
-	status, out, said := pemba("", "tuple", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
+	status, out, stderr := pemba("", "tuple", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
 	if status != cli.ExitOK || out != "t5\n" {
-		t.Errorf("status %d, %s%s", status, out, said)
+		t.Errorf("status %d, %s%s", status, out, stderr)
 	}
 	if diff := cmp.Diff(want, s.stored); diff != "" {
 		t.Error(diff)
@@ -241,9 +241,9 @@ func TestImport_AsksForItsTenantWhenItsEndIsForgotten(t *testing.T) {
 	for _, recreated := range []bool{false, true} {
 		s := newImporter()
 		s.breakAt, s.written, s.forgets, s.recreated = 4, true, true, recreated
-		status, out, said := pemba("", "tuple", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
-		if recreated && (status != cli.ExitError || !strings.Contains(said, "another tenant")) || !recreated && (status != cli.ExitOK || out != "t7\n") {
-			t.Errorf("recreated %v: status %d, %s%s", recreated, status, out, said)
+		status, out, stderr := pemba("", "tuple", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
+		if recreated && (status != cli.ExitError || !strings.Contains(stderr, "another tenant")) || !recreated && (status != cli.ExitOK || out != "t7\n") {
+			t.Errorf("recreated %v: status %d, %s%s", recreated, status, out, stderr)
 		}
 		if diff := cmp.Diff(want, s.stored); !recreated && diff != "" {
 			t.Error(diff)
@@ -251,51 +251,51 @@ func TestImport_AsksForItsTenantWhenItsEndIsForgotten(t *testing.T) {
 	}
 }
 
-func TestImport_BeginsAnewWithoutResumeEvenWhenTheStartBreaks(t *testing.T) {
+func TestImport_StartsAgainWithoutResumeEvenWhenTheStartBreaks(t *testing.T) {
 	name, want := importTestFile(t, 6)
 	s := newImporter()
-	status, _, said := pemba("", "tuple", "import", name, "--id", "x", "--batch", "2", "--addr", serveImporter(t, s))
+	status, _, stderr := pemba("", "tuple", "import", name, "--id", "x", "--batch", "2", "--addr", serveImporter(t, s))
 	if status != cli.ExitOK {
-		t.Fatalf("status %d, %s", status, said)
+		t.Fatalf("status %d, %s", status, stderr)
 	}
 	clear(s.stored)
 	s.progress["x"] = 4 // of a run that was cut off
 	s.breakAt, s.batches = 1, nil
-	status, _, said = pemba("", "tuple", "import", name, "--id", "x", "--batch", "2", "--addr", serveImporter(t, s))
+	status, _, stderr = pemba("", "tuple", "import", name, "--id", "x", "--batch", "2", "--addr", serveImporter(t, s))
 	if status != cli.ExitOK {
-		t.Fatalf("status %d, %s", status, said)
+		t.Fatalf("status %d, %s", status, stderr)
 	}
 	if diff := cmp.Diff(want, s.stored); diff != "" {
 		t.Error(diff)
 	}
 }
 
-func TestImport_DoesNotGoOnInATenantThatHasForgottenIt(t *testing.T) {
+func TestImport_DoesNotResumeInATenantThatHasForgottenIt(t *testing.T) {
 	name, _ := importTestFile(t, 9*datacmd.MaxBatchesInFlight)
 	s := newImporter()
 	s.breakAt, s.forgets = 3, true
-	status, out, said := pemba("", "tuple", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
-	if status != cli.ExitError || out != "" || !strings.Contains(said, "4 tuples were written before this error: the cluster does not know import") {
-		t.Errorf("status %d, %s%s", status, out, said)
+	status, out, stderr := pemba("", "tuple", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
+	if status != cli.ExitError || out != "" || !strings.Contains(stderr, "4 tuples were written before this error: the cluster does not know import") {
+		t.Errorf("status %d, %s%s", status, out, stderr)
 	}
 }
 
 func TestImport_OfStandardInputResumes(t *testing.T) {
 	s := newImporter()
 	s.breakAt, s.written = 2, true
-	status, out, said := pemba("a:1#b@c:d\na:2#b@c:d\na:3#b@c:d\n", "tuple", "import", "-", "--batch", "1", "--addr", serveImporter(t, s))
-	if status != cli.ExitOK || out != "t3\n" || len(s.starts) != 2 || !strings.HasPrefix(said, "warning: the server is too old to order the writes") {
-		t.Errorf("status %d, %d starts, %s%s", status, len(s.starts), out, said)
+	status, out, stderr := pemba("a:1#b@c:d\na:2#b@c:d\na:3#b@c:d\n", "tuple", "import", "-", "--batch", "1", "--addr", serveImporter(t, s))
+	if status != cli.ExitOK || out != "t3\n" || len(s.starts) != 2 || !strings.HasPrefix(stderr, "warning: the server is too old to order the writes") {
+		t.Errorf("status %d, %d starts, %s%s", status, len(s.starts), out, stderr)
 	}
 }
 
 func TestImport_TheLaterOfTwoLinesWins(t *testing.T) {
 	s := newImporter()
 	in := "a:1#b@c:d\na:2#b@c:d\na:1#b@c:d[x]\n" + `{"object":"a:2","relation":"b","subject":"c:d","expires":"2030-01-02T03:04:05Z"}` + "\n"
-	status, _, said := pemba(in, "tuple", "import", "-", "--addr", serveImporter(t, s))
+	status, _, stderr := pemba(in, "tuple", "import", "-", "--addr", serveImporter(t, s))
 	want := map[string]string{"a:1#b@c:d": "a:1#b@c:d[x]", "a:2#b@c:d": "a:2#b@c:d[expiration:2030-01-02T03:04:05Z]"}
 	if diff := cmp.Diff(want, s.stored); status != cli.ExitOK || diff != "" || len(s.batches) != 2 {
-		t.Errorf("status %d, %d batches, %s%s", status, len(s.batches), said, diff)
+		t.Errorf("status %d, %d batches, %s%s", status, len(s.batches), stderr, diff)
 	}
 }
 
@@ -307,9 +307,9 @@ func TestImport_SendsAheadOfTheAnswers(t *testing.T) {
 	go server.Serve(l)
 	t.Cleanup(server.Stop)
 	name, _ := importTestFile(t, 3*datacmd.MaxBatchesInFlight)
-	status, out, said := pemba("", "tuple", "import", name, "--batch", "1", "--addr", l.Addr().String(), "--timeout", "1m")
+	status, out, stderr := pemba("", "tuple", "import", name, "--batch", "1", "--addr", l.Addr().String(), "--timeout", "1m")
 	if status != cli.ExitOK {
-		t.Errorf("status %d, %s%s", status, out, said)
+		t.Errorf("status %d, %s%s", status, out, stderr)
 	}
 }
 

@@ -34,14 +34,14 @@ func (l heldLog) StoreLogs(logs []*raft.Log) error {
 
 func (l heldLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// trio is three nodes of one process that find each other by their names.
-type trio struct {
+// threeNodes is three nodes of one process that find each other by their names.
+type threeNodes struct {
 	mu    sync.Mutex
 	nodes map[string]*cluster.Node // guarded by mu
 	gates map[string]*sync.RWMutex
 }
 
-func (t *trio) Discover(_ context.Context, name string) ([]cluster.NodeInfo, error) {
+func (t *threeNodes) Discover(_ context.Context, name string) ([]cluster.NodeInfo, error) {
 	t.mu.Lock()
 	n := t.nodes[name]
 	t.mu.Unlock()
@@ -51,10 +51,10 @@ func (t *trio) Discover(_ context.Context, name string) ([]cluster.NodeInfo, err
 	return []cluster.NodeInfo{n.Info()}, nil
 }
 
-func newTrio(t *testing.T) *trio {
+func newThreeNodes(t *testing.T) *threeNodes {
 	t.Helper()
 	names := []string{"n1", "n2", "n3"}
-	c := &trio{nodes: map[string]*cluster.Node{}, gates: map[string]*sync.RWMutex{}}
+	c := &threeNodes{nodes: map[string]*cluster.Node{}, gates: map[string]*sync.RWMutex{}}
 	for _, name := range names {
 		gate := &sync.RWMutex{}
 		c.gates[name] = gate
@@ -72,7 +72,7 @@ func newTrio(t *testing.T) *trio {
 		c.mu.Unlock()
 	}
 	for _, n := range c.nodes {
-		if err := n.AwaitReady(soon(t)); err != nil {
+		if err := n.AwaitReady(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -80,9 +80,9 @@ func newTrio(t *testing.T) *trio {
 }
 
 // pick returns the leader and the name of a follower.
-func (c *trio) pick(t *testing.T) (leader *cluster.Node, other string) {
+func (c *threeNodes) pick(t *testing.T) (leader *cluster.Node, other string) {
 	t.Helper()
-	for ctx := soon(t); ctx.Err() == nil; {
+	for ctx := testContext(t); ctx.Err() == nil; {
 		for name, n := range c.nodes {
 			if n.Status().State == "Leader" {
 				leader = n
@@ -100,10 +100,10 @@ func (c *trio) pick(t *testing.T) (leader *cluster.Node, other string) {
 }
 
 // sameState checks that all nodes come to hold the same.
-func (c *trio) sameState(t *testing.T) {
+func (c *threeNodes) sameState(t *testing.T) {
 	t.Helper()
 	var states []string
-	for ctx := soon(t); ctx.Err() == nil; <-time.After(20 * time.Millisecond) {
+	for ctx := testContext(t); ctx.Err() == nil; <-time.After(20 * time.Millisecond) {
 		states = nil
 		for _, n := range c.nodes {
 			at, sum := n.Store().Hash()
@@ -116,23 +116,23 @@ func (c *trio) sameState(t *testing.T) {
 	t.Errorf("states differ: %s", states)
 }
 
-func soon(t *testing.T) context.Context {
+func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// persist repeats a step while there is no leader, as clients do: on a busy machine, that can
+// retry repeats a step while there is no leader, as clients do: on a busy machine, that can
 // happen at any time.
-func persist(t *testing.T, step func() error) {
+func retry(t *testing.T, step func() error) {
 	t.Helper()
-	if err := persistently(soon(t), step); err != nil {
+	if err := retryValue(testContext(t), step); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// persistently is persist for any goroutine.
-func persistently(ctx context.Context, step func() error) error {
+// retryValue is persist for any goroutine.
+func retryValue(ctx context.Context, step func() error) error {
 	for {
 		err := step()
 		var e *authz.Error
@@ -153,9 +153,9 @@ func serviceOn(t *testing.T, n *cluster.Node) (s *authz.Service, asked chan stru
 	}
 	t.Cleanup(checker.Close)
 	asked = make(chan struct{})
-	tell := sync.OnceFunc(func() { close(asked) })
+	report := sync.OnceFunc(func() { close(asked) })
 	return authz.New(n, checker, authz.Options{StartSpan: func(ctx context.Context, _ string) (context.Context, func(error)) {
-		tell()
+		report()
 		return ctx, func(error) {}
 	}}), asked
 }
@@ -168,7 +168,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 		bare = "definition user {}\ndefinition doc { relation viewer: user }"
 		wide = "definition user {}\ndefinition doc { relation viewer: user\n relation editor: user }"
 	)
-	c := newTrio(t)
+	c := newThreeNodes(t)
 	by := authz.Caller{Name: "ann"}
 	for name, schemas := range map[string][3]string{ // before, at the first try, after
 		"the node knows only a schema that forbids the write": {bare, wide, wide},
@@ -181,8 +181,8 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			there, asked := serviceOn(t, c.nodes[lagging])
 			schema := func(source string) {
 				t.Helper()
-				persist(t, func() error {
-					_, _, err := here.WriteSchema(soon(t), by, authz.WriteSchemaRequest{Source: source})
+				retry(t, func() error {
+					_, _, err := here.WriteSchema(testContext(t), by, authz.WriteSchemaRequest{Source: source})
 					return err
 				})
 			}
@@ -194,7 +194,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 				return authz.WriteRequest{RequestID: id, Updates: []authz.Update{{Op: op, Tuple: tp}}}
 			}
 			schema(schemas[0])
-			if err := c.nodes[lagging].Wait(soon(t), leader.Store().Revision()); err != nil {
+			if err := c.nodes[lagging].Wait(testContext(t), leader.Store().Revision()); err != nil {
 				t.Fatal(err)
 			}
 			c.gates[lagging].Lock()
@@ -202,20 +202,20 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			t.Cleanup(release)
 			schema(schemas[1])
 			try, token := edit(authz.Create, uuid.Must(uuid.NewV7()).String()), ""
-			persist(t, func() (err error) {
-				token, err = here.Write(soon(t), by, try)
+			retry(t, func() (err error) {
+				token, err = here.Write(testContext(t), by, try)
 				return err
 			})
-			persist(t, func() error {
-				_, err := here.Write(soon(t), by, edit(authz.Delete, ""))
+			retry(t, func() error {
+				_, err := here.Write(testContext(t), by, edit(authz.Delete, ""))
 				return err
 			})
 			schema(schemas[2])
 			told := make(chan string, 1)
 			go func() {
 				var again string
-				err := persistently(soon(t), func() (err error) {
-					again, err = there.Write(soon(t), by, try)
+				err := retryValue(testContext(t), func() (err error) {
+					again, err = there.Write(testContext(t), by, try)
 					return err
 				})
 				if err != nil {

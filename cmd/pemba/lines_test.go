@@ -9,16 +9,16 @@ import (
 )
 
 func TestLines_NamesTheLineThatIsTooLong(t *testing.T) {
-	_, addr := serveFaulty(t, &faulty{})
-	status, _, said := pemba("a:b#c@d:e\n"+strings.Repeat("x", cli.MaxLine+1)+"\n", "tuple", "write", "-", "--addr", addr)
-	if status != cli.ExitError || said != "pemba: line 2 is too long: the limit is 1 MiB\n" {
-		t.Errorf("status %d, %s", status, said)
+	_, addr := serveFaulty(t, &faultyServer{})
+	status, _, stderr := pemba("a:b#c@d:e\n"+strings.Repeat("x", cli.MaxLine+1)+"\n", "tuple", "write", "-", "--addr", addr)
+	if status != cli.ExitError || stderr != "pemba: line 2 is too long: the limit is 1 MiB\n" {
+		t.Errorf("status %d, %s", status, stderr)
 	}
 }
 
 // A last line without a newline may be cut off: user:bob may have been user:bobby.
 func TestLines_TheLastHasANewline(t *testing.T) {
-	_, addr := serveFaulty(t, &faulty{write: func(context.Context) error { t.Error("written"); return nil }})
+	_, addr := serveFaulty(t, &faultyServer{write: func(context.Context) error { t.Error("written"); return nil }})
 	const file = "schema: definition doc {}\nrelationships: |-\n  doc:a#viewer@user:bob"
 	for _, c := range []struct{ in, line, command string }{
 		{"doc:a#viewer@user:bob", "line 1", "tuple write -"},
@@ -28,13 +28,13 @@ func TestLines_TheLastHasANewline(t *testing.T) {
 		{"doc:a view user:bob", "line 1", "check -"},
 		{file, "-:3", "import -"},
 	} {
-		code, out, said := pemba(c.in, append(strings.Fields(c.command), "--addr", addr)...)
-		if want := "pemba: " + c.line + ": the last line does not end with a newline"; code != cli.ExitError || out != "" || !strings.HasPrefix(said, want) {
-			t.Errorf("%s: status %d, %s%s", c.command, code, out, said)
+		code, out, stderr := pemba(c.in, append(strings.Fields(c.command), "--addr", addr)...)
+		if want := "pemba: " + c.line + ": the last line does not end with a newline"; code != cli.ExitError || out != "" || !strings.HasPrefix(stderr, want) {
+			t.Errorf("%s: status %d, %s%s", c.command, code, out, stderr)
 		}
 	}
 	// A comment grants nothing.
-	if code, out, said := pemba("// nothing", "tuple", "write", "-", "--addr", addr); code != cli.ExitOK {
-		t.Errorf("status %d, %s%s", code, out, said)
+	if code, out, stderr := pemba("// nothing", "tuple", "write", "-", "--addr", addr); code != cli.ExitOK {
+		t.Errorf("status %d, %s%s", code, out, stderr)
 	}
 }

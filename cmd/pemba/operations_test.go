@@ -56,7 +56,7 @@ var (
 	metricWord   = regexp.MustCompile(`\bpemba_[a-z_]+\b`)
 )
 
-func TestDocs_FlagsAndVariablesAreThere(t *testing.T) {
+func TestDocs_FlagsAndVariablesExist(t *testing.T) {
 	flags, variables := map[string]bool{"help": true}, map[string]bool{}
 	eachFlag(newRoot(&cli.Env{IO: &cli.IO{}}), func(f *pflag.Flag) {
 		flags[f.Name] = true
@@ -82,7 +82,7 @@ func TestDocs_FlagsAndVariablesAreThere(t *testing.T) {
 	}
 }
 
-func TestOperations_MetricsAreThere(t *testing.T) {
+func TestOperations_MetricsExist(t *testing.T) {
 	ca := testcerts.New(t)
 	cert, key := ca.Issue("server", 2)
 	keys := filepath.Join(t.TempDir(), "keys")
@@ -189,9 +189,9 @@ func TestDeployment_YAMLIsYAML(t *testing.T) {
 func checkServes(t *testing.T, args []string) {
 	t.Helper()
 	args = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return strings.HasPrefix(arg, "--data-dir=") })
-	var said bytes.Buffer
-	if status := run(append(args, "--data-dir", t.TempDir()), strings.NewReader(""), &said, &said); status != cli.ExitError || !strings.Contains(said.String(), "no such file") {
-		t.Errorf("%q: status %d, %s", args, status, &said)
+	var output bytes.Buffer
+	if status := run(append(args, "--data-dir", t.TempDir()), strings.NewReader(""), &output, &output); status != cli.ExitError || !strings.Contains(output.String(), "no such file") {
+		t.Errorf("%q: status %d, %s", args, status, &output)
 	}
 }
 

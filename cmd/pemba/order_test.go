@@ -31,27 +31,27 @@ func TestOracle_ChangesInStepsFailClosed(t *testing.T) {
 	c := &crash{t: t, rand: rand.New(rand.NewPCG(seed, 2)), dir: t.TempDir()}
 	c.start()
 	defer c.kill()
-	judged, end := 0, time.Now().Add(length)
-	for round := 0; judged < 80 || time.Now().Before(end); round++ {
+	validated, end := 0, time.Now().Add(length)
+	for round := 0; validated < 80 || time.Now().Before(end); round++ {
 		w := newSteppedWorld(c, round)
 		w.run(w.randomTuples(), "tuple", "write", "-", "--batch", "10000")
 		batch := fmt.Sprint(1 + c.rand.IntN(2))
 		from := w.token()
-		judged += w.judge(func() string {
+		validated += w.judge(func() string {
 			return w.run(w.randomTuples(), "tuple", []string{"write", "import"}[round%2], "-", "--batch", batch)
 		})
-		judged += w.judge(func() string { return w.run(w.someStored(), "tuple", "delete", "-", "--batch", batch) })
+		validated += w.judge(func() string { return w.run(w.someStored(), "tuple", "delete", "-", "--batch", batch) })
 		to := w.token()
-		judged += w.judge(func() string { return w.run("", "tuple", "undo", from, to, "--yes", "--batch", batch) })
+		validated += w.judge(func() string { return w.run("", "tuple", "undo", from, to, "--yes", "--batch", batch) })
 		if before, now := w.state(from), w.state(w.token()); !maps.Equal(before, now) {
 			t.Fatalf("undo leaves\n%v\ninstead of\n%v", now, before)
 		}
-		judged += w.judge(func() (said string) {
+		validated += w.judge(func() (output string) {
 			typ := w.schema.Definitions[c.rand.IntN(len(w.schema.Definitions))].Name
-			for said == "" || strings.HasSuffix(strings.Split(said, "\nundo with")[0], "there may be more") && !strings.Contains(said, "warning") {
-				said = w.run("", "tuple", "delete", "--filter", typ, "--all", "--limit", batch)
+			for output == "" || strings.HasSuffix(strings.Split(output, "\nundo with")[0], "there may be more") && !strings.Contains(output, "warning") {
+				output = w.run("", "tuple", "delete", "--filter", typ, "--all", "--limit", batch)
 			}
-			return said
+			return output
 		})
 	}
 }
@@ -95,8 +95,8 @@ func TestCrash_AnInterruptedImportFailsClosed(t *testing.T) {
 	c.start()
 	defer c.kill()
 	halfway := w.allowed(w.state(w.token()))
-	if said := w.run("", "import", file, "--resume"); strings.Contains(said, "warning") || !strings.Contains(said, "not counted") {
-		t.Errorf("the import did not resume quietly: %s", said)
+	if output := w.run("", "import", file, "--resume"); strings.Contains(output, "warning") || !strings.Contains(output, "not counted") {
+		t.Errorf("the import did not resume quietly: %s", output)
 	}
 	after := w.allowed(w.state(w.token()))
 	for access := range halfway {
@@ -120,8 +120,8 @@ type steppedWorld struct {
 func newSteppedWorld(c *crash, round int) *steppedWorld {
 	w := &steppedWorld{c: c, tenant: fmt.Sprint("t", round), schema: random.Schema(c.rand, random.Kinds{Negation: true, Traits: round%3 == 0})}
 	w.question = graph.Question{Context: random.Context(c.rand, w.schema), Now: random.Time(c.rand)}
-	if status, _, said := pemba("", "tenant", "create", w.tenant, "--addr", c.addr); status != cli.ExitOK {
-		c.t.Fatal(said)
+	if status, _, stderr := pemba("", "tenant", "create", w.tenant, "--addr", c.addr); status != cli.ExitOK {
+		c.t.Fatal(stderr)
 	}
 	w.run(schema.Print(w.schema), "schema", "write", "-")
 	return w
@@ -130,11 +130,11 @@ func newSteppedWorld(c *crash, round int) *steppedWorld {
 // run returns what a command prints on standard error.
 func (w *steppedWorld) run(stdin string, args ...string) string {
 	w.c.t.Helper()
-	status, _, said := pemba(stdin, append(args, "--addr", w.c.addr, "--tenant", w.tenant, "--timeout", "1m")...)
+	status, _, stderr := pemba(stdin, append(args, "--addr", w.c.addr, "--tenant", w.tenant, "--timeout", "1m")...)
 	if status != cli.ExitOK {
-		w.c.t.Fatalf("%v: %s", args, said)
+		w.c.t.Fatalf("%v: %s", args, stderr)
 	}
-	return said
+	return stderr
 }
 
 // century moves the expiries of random worlds, so that none passes while the test runs.
@@ -216,10 +216,10 @@ func (w *steppedWorld) addAllowed(to map[string]bool, world *oracle.World, subje
 
 // judge runs a command and checks all revisions that it has written. It returns 1 if there were several and
 // no warning, else 0.
-func (w *steppedWorld) judge(command func() (said string)) int {
+func (w *steppedWorld) judge(command func() (output string)) int {
 	from := w.token()
-	said := command()
-	if strings.Contains(said, "warning: no order") {
+	output := command()
+	if strings.Contains(output, "warning: no order") {
 		return 0
 	}
 	states := w.states(from, w.token())
@@ -246,7 +246,7 @@ func (w *steppedWorld) judge(command func() (said string)) int {
 	for i, state := range states[1 : len(states)-1] {
 		for access := range allowed(state) {
 			if !before[access] && !after[access] {
-				w.c.t.Fatalf("write %d allows %s\n%s\nbefore: %v\nthen: %v\nafter: %v\n%s", i+1, access, schema.Print(w.schema), states[0], state, states[len(states)-1], said)
+				w.c.t.Fatalf("write %d allows %s\n%s\nbefore: %v\nthen: %v\nafter: %v\n%s", i+1, access, schema.Print(w.schema), states[0], state, states[len(states)-1], output)
 			}
 		}
 	}

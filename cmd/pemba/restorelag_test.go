@@ -18,7 +18,7 @@ definition doc {
   relation banned: user
   permission view = viewer - banned
 }`
-	c := newTrio(t)
+	c := newThreeNodes(t)
 	leader, lagging := c.pick(t)
 	here, _ := serviceOn(t, leader)
 	there, _ := serviceOn(t, c.nodes[lagging])
@@ -29,7 +29,7 @@ definition doc {
 			if err != nil {
 				return err
 			}
-			i, err := here.Import(soon(t), by, authz.ImportRequest{Tenant: "old", ID: "s", Resume: true, Restoring: true})
+			i, err := here.Import(testContext(t), by, authz.ImportRequest{Tenant: "old", ID: "s", Resume: true, Restoring: true})
 			if err != nil {
 				return err
 			}
@@ -37,10 +37,10 @@ definition doc {
 			if done, _ := i.Progress(); done == sequence {
 				return nil
 			}
-			if err := i.Add(soon(t), sequence, []tuple.Tuple{tp}); err != nil {
+			if err := i.Add(testContext(t), sequence, []tuple.Tuple{tp}); err != nil {
 				return err
 			}
-			_, err = i.Next(soon(t))
+			_, err = i.Next(testContext(t))
 			return err
 		}
 	}
@@ -49,37 +49,37 @@ definition doc {
 	}}
 	refused := func() {
 		t.Helper()
-		a, err := there.Check(soon(t), view)
+		a, err := there.Check(testContext(t), view)
 		var e *authz.Error
 		if !errors.As(err, &e) || e.Reason != "TENANT_RESTORING" && e.Reason != "STALE" { // it has no contact to the leader
 			t.Errorf("the lagging node: %v, %v", a.Decision, err)
 		}
 	}
 
-	persist(t, func() error {
-		return here.BeginRestore(soon(t), by, authz.RestoreRequest{Tenant: "old", Source: "s", Schema: schema})
+	retry(t, func() error {
+		return here.BeginRestore(testContext(t), by, authz.RestoreRequest{Tenant: "old", Source: "s", Schema: schema})
 	})
-	persist(t, load(1, "doc:a#viewer@user:ben"))
-	persist(t, func() error { return c.nodes[lagging].Wait(soon(t), leader.Store().Revision()) })
+	retry(t, load(1, "doc:a#viewer@user:ben"))
+	retry(t, func() error { return c.nodes[lagging].Wait(testContext(t), leader.Store().Revision()) })
 	refused()
 	for name, n := range c.nodes { // the third node takes over
 		if n != leader && name != lagging {
-			persist(t, func() error { _, err := here.TransferLeadership(soon(t), name); return err })
+			retry(t, func() error { _, err := here.TransferLeadership(testContext(t), name); return err })
 		}
 	}
 	c.gates[lagging].Lock()
 	release := sync.OnceFunc(c.gates[lagging].Unlock)
 	defer release()
-	persist(t, load(2, "doc:a#banned@user:ben"))
-	persist(t, func() (err error) {
-		view.Consistency.Token, err = here.FinishRestore(soon(t), by, authz.RestoreEnd{Tenant: "old", Source: "s", Tuples: 2})
+	retry(t, load(2, "doc:a#banned@user:ben"))
+	retry(t, func() (err error) {
+		view.Consistency.Token, err = here.FinishRestore(testContext(t), by, authz.RestoreEnd{Tenant: "old", Source: "s", Tuples: 2})
 		return err
 	})
 	refused()
 	release()
 	view.Consistency.Level = authz.AtLeast
-	persist(t, func() error {
-		a, err := there.Check(soon(t), view)
+	retry(t, func() error {
+		a, err := there.Check(testContext(t), view)
 		if err == nil && a.Decision != authz.Denied {
 			t.Errorf("the banned user: %v", a.Decision)
 		}

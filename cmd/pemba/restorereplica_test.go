@@ -42,20 +42,20 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	lost, err := service.Write(soon(t), client.WriteRequest{Updates: []client.Update{{Op: client.Touch, Tuple: later}}})
+	lost, err := service.Write(testContext(t), client.WriteRequest{Updates: []client.Update{{Op: client.Touch, Tuple: later}}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := replica.Open(soon(t), service, replica.Config{})
+	r, err := replica.Open(testContext(t), service, replica.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer r.Close()
-	if err := r.Wait(soon(t)); err != nil {
+	if err := r.Wait(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
-	question := client.CheckRequest{Object: later.Object, Permission: later.Relation, Subject: later.Subject}
-	if a, err := r.Check(soon(t), question); err != nil || !a.Allowed() || r.Status().Local != 1 {
+	request := client.CheckRequest{Object: later.Object, Permission: later.Relation, Subject: later.Subject}
+	if a, err := r.Check(testContext(t), request); err != nil || !a.Allowed() || r.Status().Local != 1 {
 		t.Fatalf("%+v, %v, %+v", a, err, r.Status())
 	}
 
@@ -65,21 +65,21 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 	}
 	run("restore", archive, "--data-dir", data)
 	c.start()
-	began := time.Now()
+	startedAt := time.Now()
 	for local := uint64(1); ; local = r.Status().Local {
-		took := time.Since(began)
-		a, err := r.Check(soon(t), question)
+		took := time.Since(startedAt)
+		a, err := r.Check(testContext(t), request)
 		switch {
 		case err == nil && a.Allowed() && took > 5*time.Second:
 			t.Fatalf("allowed by the old cluster's data after %v: %+v", took, r.Status())
 		case err == nil && !a.Allowed() && r.Status().Local > local: // by the copy of the new cluster
 			t.Logf("after %v", took)
-			local, question.Consistency = r.Status().Local, client.AtLeast(strings.TrimSpace(string(stored)))
-			if _, err := r.Check(soon(t), question); err != nil || r.Status().Local == local {
+			local, request.Consistency = r.Status().Local, client.AtLeast(strings.TrimSpace(string(stored)))
+			if _, err := r.Check(testContext(t), request); err != nil || r.Status().Local == local {
 				t.Errorf("the copy does not answer with a token from before the backup: %v, %+v", err, r.Status())
 			}
-			question.Consistency = client.AtLeast(lost)
-			if _, err := r.Check(soon(t), question); err == nil {
+			request.Consistency = client.AtLeast(lost)
+			if _, err := r.Check(testContext(t), request); err == nil {
 				t.Error("the token of a lost write is accepted")
 			}
 			c.kill()

@@ -12,10 +12,10 @@ import (
 	"testing"
 )
 
-// TestCrash_ImportAndWatchGoOn kills a node with -9 while one client imports a
+// TestCrash_ImportAndWatchResume kills a node with -9 while one client imports a
 // file and another watches. Both must go on by themselves: the import writes
 // everything, the watch prints each tuple exactly once.
-func TestCrash_ImportAndWatchGoOn(t *testing.T) {
+func TestCrash_ImportAndWatchResume(t *testing.T) {
 	const tuples, kills = 6000, 3
 	seed, _ := simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)

@@ -24,9 +24,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 )
 
-// startsForEver is a data directory with which a node never finishes its start: the
+// startsForever is a data directory with which a node never finishes its start: the
 // description of a snapshot is a pipe without a writer. It returns once reached is closed.
-func startsForEver(t *testing.T) (dir string, reached <-chan struct{}) {
+func startsForever(t *testing.T) (dir string, reached <-chan struct{}) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "data")
 	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: dir, Logger: slog.New(slog.DiscardHandler)})
@@ -57,7 +57,7 @@ func startsForEver(t *testing.T) (dir string, reached <-chan struct{}) {
 func TestServe_WhileItStarts(t *testing.T) {
 	for sig, want := range map[syscall.Signal]int{syscall.SIGINT: 130, syscall.SIGTERM: 143} {
 		t.Run(sig.String(), func(t *testing.T) {
-			dir, reached := startsForEver(t)
+			dir, reached := startsForever(t)
 			addr := freeport.Addr()
 			cmd := exec.Command("pemba", "serve", "--data-dir", dir, "--grpc-addr", addr)
 			if err := cmd.Start(); err != nil {

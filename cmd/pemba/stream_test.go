@@ -23,24 +23,24 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// streamer answers streaming methods by a script: each call sends the messages
+// streamServer answers streaming methods by a script: each call sends the messages
 // of the next act.
-type streamer struct {
+type streamServer struct {
 	pb.UnimplementedTupleServiceServer
 	pb.UnimplementedPermissionServiceServer
 	mu    sync.Mutex
-	acts  []act
+	acts  []streamScript
 	asked []proto.Message
 }
 
-// act is what one call does: messages, then an end.
-type act struct {
+// streamScript is what one call does: messages, then an end.
+type streamScript struct {
 	messages []proto.Message
 	end      error // nil = the stream is complete
 	hang     bool  // there is no end
 }
 
-func play[R any](s *streamer, asked proto.Message, stream grpc.ServerStreamingServer[R]) error {
+func play[R any](s *streamServer, asked proto.Message, stream grpc.ServerStreamingServer[R]) error {
 	s.mu.Lock()
 	s.asked = append(s.asked, asked)
 	if len(s.acts) == 0 {
@@ -61,33 +61,33 @@ func play[R any](s *streamer, asked proto.Message, stream grpc.ServerStreamingSe
 	return now.end
 }
 
-func (s *streamer) Read(r *pb.ReadRequest, stream grpc.ServerStreamingServer[pb.ReadResponse]) error {
+func (s *streamServer) Read(r *pb.ReadRequest, stream grpc.ServerStreamingServer[pb.ReadResponse]) error {
 	return play(s, r, stream)
 }
 
-func (s *streamer) Export(r *pb.ExportRequest, stream grpc.ServerStreamingServer[pb.ExportResponse]) error {
+func (s *streamServer) Export(r *pb.ExportRequest, stream grpc.ServerStreamingServer[pb.ExportResponse]) error {
 	return play(s, r, stream)
 }
 
-func (s *streamer) DeleteMatching(r *pb.DeleteMatchingRequest, stream grpc.ServerStreamingServer[pb.DeleteMatchingResponse]) error {
+func (s *streamServer) DeleteMatching(r *pb.DeleteMatchingRequest, stream grpc.ServerStreamingServer[pb.DeleteMatchingResponse]) error {
 	return play(s, r, stream)
 }
 
-func (s *streamer) Watch(r *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.WatchResponse]) error {
+func (s *streamServer) Watch(r *pb.WatchRequest, stream grpc.ServerStreamingServer[pb.WatchResponse]) error {
 	return play(s, r, stream)
 }
 
-func (s *streamer) ListObjects(r *pb.ListObjectsRequest, stream grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
+func (s *streamServer) ListObjects(r *pb.ListObjectsRequest, stream grpc.ServerStreamingServer[pb.ListObjectsResponse]) error {
 	return play(s, r, stream)
 }
 
-func (s *streamer) ListSubjects(r *pb.ListSubjectsRequest, stream grpc.ServerStreamingServer[pb.ListSubjectsResponse]) error {
+func (s *streamServer) ListSubjects(r *pb.ListSubjectsRequest, stream grpc.ServerStreamingServer[pb.ListSubjectsResponse]) error {
 	return play(s, r, stream)
 }
 
-func serveStreamer(t *testing.T, acts ...act) (s *streamer, addr string) {
+func serveStreams(t *testing.T, acts ...streamScript) (s *streamServer, addr string) {
 	t.Helper()
-	s = &streamer{acts: acts}
+	s = &streamServer{acts: acts}
 	l := listen(t)
 	server := grpc.NewServer()
 	pb.RegisterTupleServiceServer(server, s)
@@ -134,16 +134,16 @@ func objects(first, last int, complete bool) []proto.Message {
 	return out
 }
 
-func TestFlow_GoesOnBehindTheLastMessage(t *testing.T) {
+func TestStream_ResumesAfterTheLastMessage(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		s, addr := serveStreamer(t,
-			act{messages: objects(1, 2, false), end: errGone},
-			act{end: errGone},
-			act{messages: objects(3, 3, false), end: refused(codes.ResourceExhausted, "SLOW_READER")},
-			act{messages: objects(4, 5, true)})
-		code, out, said := pemba("", "list", "objects", "doc", "view", "user:ann", "--latest", "--limit", "9", "--addr", addr)
-		if code != cli.ExitOK || out != "doc:1\ndoc:2\ndoc:3\ndoc:4\ndoc:5\n" || said != "" {
-			t.Errorf("status %d, %s%s", code, out, said)
+		s, addr := serveStreams(t,
+			streamScript{messages: objects(1, 2, false), end: errGone},
+			streamScript{end: errGone},
+			streamScript{messages: objects(3, 3, false), end: refused(codes.ResourceExhausted, "SLOW_READER")},
+			streamScript{messages: objects(4, 5, true)})
+		code, out, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--latest", "--limit", "9", "--addr", addr)
+		if code != cli.ExitOK || out != "doc:1\ndoc:2\ndoc:3\ndoc:4\ndoc:5\n" || stderr != "" {
+			t.Errorf("status %d, %s%s", code, out, stderr)
 		}
 		var asked []string
 		for _, m := range s.asked {
@@ -157,45 +157,45 @@ func TestFlow_GoesOnBehindTheLastMessage(t *testing.T) {
 	})
 }
 
-func TestFlow_IsCompleteWhenOnlyItsEndIsLost(t *testing.T) {
+func TestStream_IsCompleteWhenOnlyItsEndIsLost(t *testing.T) {
 	for _, limit := range []string{"0", "2"} {
-		_, addr := serveStreamer(t, act{messages: objects(1, 2, limit == "0"), end: errGone})
-		code, out, said := pemba("", "list", "objects", "doc", "view", "user:ann", "--limit", limit, "--addr", addr)
+		_, addr := serveStreams(t, streamScript{messages: objects(1, 2, limit == "0"), end: errGone})
+		code, out, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--limit", limit, "--addr", addr)
 		more := ""
 		if limit == "2" {
 			more = "more: --cursor c2\n"
 		}
-		if code != cli.ExitOK || out != "doc:1\ndoc:2\n" || said != more {
-			t.Errorf("limit %s: status %d, %s%s", limit, code, out, said)
+		if code != cli.ExitOK || out != "doc:1\ndoc:2\n" || stderr != more {
+			t.Errorf("limit %s: status %d, %s%s", limit, code, out, stderr)
 		}
 	}
 }
 
-func TestFlow_DoesNotGoOnAfterARefusal(t *testing.T) {
-	s, addr := serveStreamer(t, act{messages: objects(1, 1, false), end: refused(codes.FailedPrecondition, "READS_LIMIT")})
-	code, out, said := pemba("", "list", "objects", "doc", "view", "user:ann", "--addr", addr)
-	if code != cli.ExitError || out != "doc:1\n" || said != "pemba: no\ncontinue with: --cursor c1\n" || len(s.asked) != 1 {
-		t.Errorf("status %d, %d asked, %s%s", code, len(s.asked), out, said)
+func TestStream_DoesNotResumeAfterARefusal(t *testing.T) {
+	s, addr := serveStreams(t, streamScript{messages: objects(1, 1, false), end: refused(codes.FailedPrecondition, "READS_LIMIT")})
+	code, out, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--addr", addr)
+	if code != cli.ExitError || out != "doc:1\n" || stderr != "pemba: no\ncontinue with: --cursor c1\n" || len(s.asked) != 1 {
+		t.Errorf("status %d, %d asked, %s%s", code, len(s.asked), out, stderr)
 	}
 }
 
-func TestFlow_AServerThatHangsInTheMiddleIsLeft(t *testing.T) {
+func TestStream_LeavesAServerThatHangsInTheMiddle(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		_, first := serveStreamer(t, act{messages: objects(1, 1, false), hang: true})
-		_, second := serveStreamer(t, act{messages: objects(2, 2, true)})
-		code, out, said := pemba("", "list", "objects", "doc", "view", "user:ann", "--addr", first+","+second, "--timeout", "200ms")
+		_, first := serveStreams(t, streamScript{messages: objects(1, 1, false), hang: true})
+		_, second := serveStreams(t, streamScript{messages: objects(2, 2, true)})
+		code, out, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--addr", first+","+second, "--timeout", "200ms")
 		if code != cli.ExitOK || out != "doc:1\ndoc:2\n" {
-			t.Errorf("status %d, %s%s", code, out, said)
+			t.Errorf("status %d, %s%s", code, out, stderr)
 		}
 	})
 }
 
-func TestFlow_EndsWhenNothingComesWithinTheTimeout(t *testing.T) {
+func TestStream_EndsWhenNothingComesWithinTheTimeout(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		_, addr := serveStreamer(t, act{messages: objects(1, 1, false), hang: true}, act{hang: true}, act{hang: true}, act{hang: true})
-		code, _, said := pemba("", "list", "objects", "doc", "view", "user:ann", "--addr", addr, "--timeout", "100ms")
-		if code != cli.ExitError || !strings.HasPrefix(said, "pemba: no answer from "+addr+" before the timeout") {
-			t.Errorf("status %d, %s", code, said)
+		_, addr := serveStreams(t, streamScript{messages: objects(1, 1, false), hang: true}, streamScript{hang: true}, streamScript{hang: true}, streamScript{hang: true})
+		code, _, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--addr", addr, "--timeout", "100ms")
+		if code != cli.ExitError || !strings.HasPrefix(stderr, "pemba: no answer from "+addr+" before the timeout") {
+			t.Errorf("status %d, %s", code, stderr)
 		}
 	})
 }
@@ -207,11 +207,11 @@ func TestList_PrintsWhatDependsAndWhatCannotBeDecided(t *testing.T) {
 		{Id: "kim", Decision: pb.Decision_DECISION_CONDITIONAL, MissingContext: []string{"hour", "ip"}},
 		{Id: "zoe", Error: &pb.Error{Reason: "DEPTH_LIMIT", Message: "too deep", Fix: "look"}},
 	}}}
-	_, addr := serveStreamer(t, act{messages: messages}, act{messages: messages})
-	code, out, said := pemba("", "list", "subjects", "doc:1", "view", "user", "--addr", addr)
+	_, addr := serveStreams(t, streamScript{messages: messages}, streamScript{messages: messages})
+	code, out, stderr := pemba("", "list", "subjects", "doc:1", "view", "user", "--addr", addr)
 	want := "user:*\nuser:bob  except\nuser:kim  conditional on hour, ip\n"
-	if code != cli.ExitError || out != want || said != "pemba: user:zoe: too deep; look\n" {
-		t.Errorf("status %d, %s%s", code, out, said)
+	if code != cli.ExitError || out != want || stderr != "pemba: user:zoe: too deep; look\n" {
+		t.Errorf("status %d, %s%s", code, out, stderr)
 	}
 	code, out, _ = pemba("", "list", "subjects", "doc:1", "view", "user", "--json", "--addr", addr)
 	want = `{"subject":"user:*","decision":"allowed"}
@@ -226,22 +226,22 @@ func TestList_PrintsWhatDependsAndWhatCannotBeDecided(t *testing.T) {
 }
 
 func TestList_CountsWhatBrokenStreamsListed(t *testing.T) {
-	_, addr := serveStreamer(t,
-		act{messages: []proto.Message{&pb.ListObjectsResponse{Count: 5, Cursor: "c5"}}, end: errGone},
-		act{messages: []proto.Message{&pb.ListObjectsResponse{Count: 3}}})
-	code, out, said := pemba("", "list", "objects", "doc", "view", "user:ann", "--count", "--addr", addr)
+	_, addr := serveStreams(t,
+		streamScript{messages: []proto.Message{&pb.ListObjectsResponse{Count: 5, Cursor: "c5"}}, end: errGone},
+		streamScript{messages: []proto.Message{&pb.ListObjectsResponse{Count: 3}}})
+	code, out, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--count", "--addr", addr)
 	if code != cli.ExitOK || out != "8\n" {
-		t.Errorf("status %d, %s%s", code, out, said)
+		t.Errorf("status %d, %s%s", code, out, stderr)
 	}
 }
 
 func TestList_CountSaysWhatIsUndecided(t *testing.T) {
 	messages := []proto.Message{&pb.ListSubjectsResponse{Count: 9, ConditionalCount: 4, UndecidedCount: 2, ExceptedCount: 1}}
-	_, addr := serveStreamer(t, act{messages: messages}, act{messages: messages})
-	code, out, said := pemba("", "list", "subjects", "doc:1", "view", "user", "--count", "--addr", addr)
+	_, addr := serveStreams(t, streamScript{messages: messages}, streamScript{messages: messages})
+	code, out, stderr := pemba("", "list", "subjects", "doc:1", "view", "user", "--count", "--addr", addr)
 	want := "pemba: of these, conditional on missing context: 4\npemba: of these, exceptions from the wildcard: 1\npemba: of these, undecided: 2\n"
-	if code != cli.ExitError || out != "9\n" || said != want {
-		t.Errorf("status %d, %s%s", code, out, said)
+	if code != cli.ExitError || out != "9\n" || stderr != want {
+		t.Errorf("status %d, %s%s", code, out, stderr)
 	}
 	code, out, _ = pemba("", "list", "subjects", "doc:1", "view", "user", "--count", "--json", "--addr", addr)
 	want = `{"count":9,"conditional":4,"excepted":1,"undecided":2,"token":"","decision_time":"1970-01-01T00:00:00Z"}` + "\n"
@@ -252,23 +252,23 @@ func TestList_CountSaysWhatIsUndecided(t *testing.T) {
 
 func TestRead_PagesByLimitAndCursor(t *testing.T) {
 	page := &pb.ReadResponse{Tuples: tuples("doc:1#viewer@user:ann", "doc:2#viewer@user:ann"), Token: "t", Cursor: "c2"}
-	s, addr := serveStreamer(t, act{messages: []proto.Message{page}}, act{messages: []proto.Message{&pb.ReadResponse{Token: "t"}}})
-	code, out, said := pemba("", "tuple", "read", "doc", "--limit", "2", "--addr", addr)
-	if code != cli.ExitOK || out != "doc:1#viewer@user:ann\ndoc:2#viewer@user:ann\n" || said != "more: --cursor c2\n" {
-		t.Errorf("status %d, %s%s", code, out, said)
+	s, addr := serveStreams(t, streamScript{messages: []proto.Message{page}}, streamScript{messages: []proto.Message{&pb.ReadResponse{Token: "t"}}})
+	code, out, stderr := pemba("", "tuple", "read", "doc", "--limit", "2", "--addr", addr)
+	if code != cli.ExitOK || out != "doc:1#viewer@user:ann\ndoc:2#viewer@user:ann\n" || stderr != "more: --cursor c2\n" {
+		t.Errorf("status %d, %s%s", code, out, stderr)
 	}
-	code, out, said = pemba("", "tuple", "read", "doc", "--limit", "2", "--cursor", "c2", "--addr", addr)
-	if code != cli.ExitOK || out+said != "" || s.asked[1].(*pb.ReadRequest).GetCursor() != "c2" {
-		t.Errorf("status %d, %s%s", code, out, said)
+	code, out, stderr = pemba("", "tuple", "read", "doc", "--limit", "2", "--cursor", "c2", "--addr", addr)
+	if code != cli.ExitOK || out+stderr != "" || s.asked[1].(*pb.ReadRequest).GetCursor() != "c2" {
+		t.Errorf("status %d, %s%s", code, out, stderr)
 	}
 }
 
 func TestRead_IsCompleteWhenItBreaksAtTheLimit(t *testing.T) {
 	page := &pb.ReadResponse{Tuples: tuples("doc:1#viewer@user:ann", "doc:2#viewer@user:ann"), Token: "t", Cursor: "c2"}
-	s, addr := serveStreamer(t, act{messages: []proto.Message{page}, end: errGone}, act{messages: []proto.Message{page}})
-	code, out, said := pemba("", "tuple", "read", "doc", "--limit", "2", "--addr", addr)
-	if code != cli.ExitOK || strings.Count(out, "\n") != 2 || said != "more: --cursor c2\n" || len(s.asked) != 1 {
-		t.Errorf("status %d, %d asked, %s%s", code, len(s.asked), out, said)
+	s, addr := serveStreams(t, streamScript{messages: []proto.Message{page}, end: errGone}, streamScript{messages: []proto.Message{page}})
+	code, out, stderr := pemba("", "tuple", "read", "doc", "--limit", "2", "--addr", addr)
+	if code != cli.ExitOK || strings.Count(out, "\n") != 2 || stderr != "more: --cursor c2\n" || len(s.asked) != 1 {
+		t.Errorf("status %d, %d asked, %s%s", code, len(s.asked), out, stderr)
 	}
 }
 
@@ -276,15 +276,15 @@ func exported(cursor string, texts ...string) *pb.ExportResponse {
 	return &pb.ExportResponse{Schema: "definition user {}", Tuples: tuples(texts...), Token: "t", Cursor: cursor}
 }
 
-func TestExport_GoesOnAndWritesWholeFiles(t *testing.T) {
+func TestExport_ResumesAndWritesWholeFiles(t *testing.T) {
 	dir := t.TempDir()
 	name, schema := filepath.Join(dir, "all"), filepath.Join(dir, "schema.zed")
-	_, addr := serveStreamer(t,
-		act{messages: []proto.Message{exported("c1", "doc:1#viewer@user:ann")}, end: errGone},
-		act{messages: []proto.Message{exported("", "doc:2#viewer@user:ann[open]")}})
-	code, out, said := pemba("", "tuple", "export", "--out", name, "--schema-file", schema, "--addr", addr)
-	if code != cli.ExitOK || out != "t\n" || said != "" {
-		t.Fatalf("status %d, %s%s", code, out, said)
+	_, addr := serveStreams(t,
+		streamScript{messages: []proto.Message{exported("c1", "doc:1#viewer@user:ann")}, end: errGone},
+		streamScript{messages: []proto.Message{exported("", "doc:2#viewer@user:ann[open]")}})
+	code, out, stderr := pemba("", "tuple", "export", "--out", name, "--schema-file", schema, "--addr", addr)
+	if code != cli.ExitOK || out != "t\n" || stderr != "" {
+		t.Fatalf("status %d, %s%s", code, out, stderr)
 	}
 	for file, want := range map[string]string{name: wholeExport("doc:1#viewer@user:ann\ndoc:2#viewer@user:ann[open]\n"), schema: "definition user {}\n"} {
 		if data, err := os.ReadFile(file); err != nil || string(data) != want {
@@ -295,39 +295,39 @@ func TestExport_GoesOnAndWritesWholeFiles(t *testing.T) {
 
 func TestExport_LeavesNoFileWhenItFails(t *testing.T) {
 	dir := t.TempDir()
-	_, addr := serveStreamer(t, act{
+	_, addr := serveStreams(t, streamScript{
 		messages: []proto.Message{exported("c1", "doc:1#viewer@user:ann")}, end: refused(codes.OutOfRange, "CURSOR_TOO_OLD"),
 	})
-	code, out, said := pemba("", "tuple", "export", "--out", filepath.Join(dir, "all"), "--addr", addr)
+	code, out, stderr := pemba("", "tuple", "export", "--out", filepath.Join(dir, "all"), "--addr", addr)
 	entries, err := os.ReadDir(dir)
 	if code != cli.ExitError || out != "" || err != nil || len(entries) > 0 {
-		t.Errorf("status %d, %s%s, %v, %v", code, out, said, entries, err)
+		t.Errorf("status %d, %s%s, %v, %v", code, out, stderr, entries, err)
 	}
 }
 
-func TestDeleteMatching_GoesOnUntilNothingIsLeft(t *testing.T) {
-	s, addr := serveStreamer(t,
-		act{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 2, Token: "t2"}}, end: errGone},
-		act{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 3, Token: "t5"}}}, // the server's own limit
-		act{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 1, Complete: true, Token: "t6"}}})
-	code, out, said := pemba("", "tuple", "delete", "--filter", "doc", "--all", "--addr", addr)
-	if code != cli.ExitOK || out != "t6\n" || !strings.HasPrefix(said, "deleted 6 tuples\nnote: this deletion was not atomic") || len(s.asked) != 3 {
-		t.Errorf("status %d, %d asked, %s%s", code, len(s.asked), out, said)
+func TestDeleteMatching_ResumesUntilNothingIsLeft(t *testing.T) {
+	s, addr := serveStreams(t,
+		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 2, Token: "t2"}}, end: errGone},
+		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 3, Token: "t5"}}}, // the server's own limit
+		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 1, Complete: true, Token: "t6"}}})
+	code, out, stderr := pemba("", "tuple", "delete", "--filter", "doc", "--all", "--addr", addr)
+	if code != cli.ExitOK || out != "t6\n" || !strings.HasPrefix(stderr, "deleted 6 tuples\nnote: this deletion was not atomic") || len(s.asked) != 3 {
+		t.Errorf("status %d, %d asked, %s%s", code, len(s.asked), out, stderr)
 	}
 }
 
-func TestDeleteMatching_ALimitStandsNoRepetition(t *testing.T) {
-	s, addr := serveStreamer(t,
-		act{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 2, Token: "t2"}}, end: errGone},
-		act{end: errGone},
-		act{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 3, Token: "t3"}}})
+func TestDeleteMatching_WithALimitIsNotRepeated(t *testing.T) {
+	s, addr := serveStreams(t,
+		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 2, Token: "t2"}}, end: errGone},
+		streamScript{end: errGone},
+		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 3, Token: "t3"}}})
 	for _, want := range []string{
 		"pemba: 2 tuples were deleted, and possibly more, before this error; repeat the command to continue: no server answers at ",
 		"pemba: 0 tuples were deleted, and possibly more, before this error; repeat the command to continue: no server answers at ",
 		"deleted 3 tuples and reached --limit; there may be more\n",
 	} {
-		if _, _, said := pemba("", "tuple", "delete", "--filter", "doc", "--all", "--limit", "3", "--addr", addr); !strings.HasPrefix(said, want) {
-			t.Error(said)
+		if _, _, stderr := pemba("", "tuple", "delete", "--filter", "doc", "--all", "--limit", "3", "--addr", addr); !strings.HasPrefix(stderr, want) {
+			t.Error(stderr)
 		}
 	}
 	if len(s.asked) != 3 {
@@ -341,23 +341,23 @@ func TestWatch_PrintsEachRevisionOnceWhateverBreaks(t *testing.T) {
 	}
 	added := change(pb.TupleChange_OPERATION_TOUCHED, "doc:1#viewer@user:ann")
 	gone := change(pb.TupleChange_OPERATION_DELETED, "doc:2#viewer@user:ann")
-	s, addr := serveStreamer(t,
-		act{messages: []proto.Message{&pb.WatchResponse{Token: "t0"}, &pb.WatchResponse{Changes: []*pb.TupleChange{added}}}, end: errGone},
-		act{messages: []proto.Message{
+	s, addr := serveStreams(t,
+		streamScript{messages: []proto.Message{&pb.WatchResponse{Token: "t0"}, &pb.WatchResponse{Changes: []*pb.TupleChange{added}}}, end: errGone},
+		streamScript{messages: []proto.Message{
 			&pb.WatchResponse{Token: "t0"},
 			&pb.WatchResponse{Changes: []*pb.TupleChange{added}, SchemaChanged: true},
 			&pb.WatchResponse{Changes: []*pb.TupleChange{gone}, Token: "t1"},
 			&pb.WatchResponse{Token: "t1"},
 			&pb.WatchResponse{Token: "t2"},
 		}, end: refused(codes.ResourceExhausted, "SLOW_READER")},
-		act{end: refused(codes.OutOfRange, "TOKEN_TOO_OLD")})
-	code, out, said := pemba("", "tuple", "watch", "--tokens", "--types", "doc,folder", "--addr", addr)
+		streamScript{end: refused(codes.OutOfRange, "TOKEN_TOO_OLD")})
+	code, out, stderr := pemba("", "tuple", "watch", "--tokens", "--types", "doc,folder", "--addr", addr)
 	want := "token t0\nschema changed\n+ doc:1#viewer@user:ann\n- doc:2#viewer@user:ann\ntoken t1\ntoken t2\n"
 	if code != cli.ExitError || out != want {
 		t.Errorf("status %d, %s", code, cmp.Diff(want, out))
 	}
-	if strings.Count(said, "the watch was interrupted and resumes") != 2 || !strings.HasSuffix(said, "\npemba: no\n") {
-		t.Error(said)
+	if strings.Count(stderr, "the watch was interrupted and resumes") != 2 || !strings.HasSuffix(stderr, "\npemba: no\n") {
+		t.Error(stderr)
 	}
 	var from []string
 	for _, m := range s.asked {
@@ -375,15 +375,15 @@ func TestWatch_GivesUpWhenItCannotBegin(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		l := listen(t)
 		l.Close()
-		code, out, said := pemba("", "tuple", "watch", "--from", "t", "--addr", l.Addr().String())
-		if code != cli.ExitError || out != "" || !strings.HasPrefix(said, "pemba: no server answers at ") || strings.Contains(said, "resume") {
-			t.Errorf("status %d, %s%s", code, out, said)
+		code, out, stderr := pemba("", "tuple", "watch", "--from", "t", "--addr", l.Addr().String())
+		if code != cli.ExitError || out != "" || !strings.HasPrefix(stderr, "pemba: no server answers at ") || strings.Contains(stderr, "resume") {
+			t.Errorf("status %d, %s%s", code, out, stderr)
 		}
 	})
 }
 
 func TestWatch_SaysWhereToResumeWhenItIsInterrupted(t *testing.T) {
-	_, addr := serveStreamer(t, act{messages: []proto.Message{&pb.WatchResponse{Token: "t7"}}, hang: true})
+	_, addr := serveStreams(t, streamScript{messages: []proto.Message{&pb.WatchResponse{Token: "t7"}}, hang: true})
 	ctx, cancel := context.WithCancelCause(t.Context())
 	out := &signalWriter{want: "token t7\n", then: func() { cancel(signalError{syscall.SIGINT}) }}
 	var stderr strings.Builder

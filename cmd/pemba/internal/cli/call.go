@@ -39,11 +39,11 @@ type Invoker func(context.Context, attemptFunc) error
 
 // Call calls a unary method, given as the constructor of a generated client and
 // one of its methods, and returns the reply.
-func Call[C, Q, R any](ctx context.Context, how Invoker, client func(grpc.ClientConnInterface) C,
-	method func(C, context.Context, *Q, ...grpc.CallOption) (*R, error), question *Q) (*R, error) {
+func Call[C, Q, R any](ctx context.Context, options Invoker, client func(grpc.ClientConnInterface) C,
+	method func(C, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
 	var reply *R
-	err := how(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		reply, err = method(client(conn), ctx, question)
+	err := options(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+		reply, err = method(client(conn), ctx, request)
 		return err
 	})
 	return reply, err

@@ -65,8 +65,8 @@ func Exactly(token string) *pb.Consistency {
 }
 
 // WithCursor adds to err the cursor with which a command can print the remaining results.
-func WithCursor(err error, begun bool, cursor string) error {
-	if !begun || cursor == "" {
+func WithCursor(err error, started bool, cursor string) error {
+	if !started || cursor == "" {
 		return err
 	}
 	return &HintError{Err: err, Hint: "continue with: --cursor " + cursor}

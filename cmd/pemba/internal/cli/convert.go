@@ -75,7 +75,7 @@ type TupleJSON struct {
 	Expires  string          `json:"expires,omitempty"`
 }
 
-func JsonTuple(t tuple.Tuple) TupleJSON {
+func TupleToJSON(t tuple.Tuple) TupleJSON {
 	j := TupleJSON{
 		Object: t.Object.String(), Relation: t.Relation, Subject: t.Subject.String(),
 		Caveat: t.Caveat, Context: json.RawMessage(t.Context),
@@ -118,8 +118,8 @@ func PrintSparseMessage(w io.Writer, m proto.Message) error {
 }
 
 // printProto is for both; protojson's own spacing varies.
-func printProto(w io.Writer, m proto.Message, how protojson.MarshalOptions) error {
-	data, err := how.Marshal(m)
+func printProto(w io.Writer, m proto.Message, options protojson.MarshalOptions) error {
+	data, err := options.Marshal(m)
 	if err != nil {
 		return err
 	}

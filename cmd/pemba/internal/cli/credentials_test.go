@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestCredentials_TheKeyStaysOffPlaintextNetworks(t *testing.T) {
+func TestCredentials_TheKeyIsNotSentInPlaintext(t *testing.T) {
 	for _, c := range []struct {
 		addr string
 		o    CredentialFlags

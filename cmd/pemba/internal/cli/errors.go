@@ -111,13 +111,13 @@ func (e *RemoteError) locateInput(text, field string) (string, string) {
 	if len(e.Updates) == 0 {
 		return text, field
 	}
-	told := text
+	original := text
 	text = updateIndex.ReplaceAllStringFunc(text, func(index string) string {
 		in, ok := e.update(index)
 		switch {
 		case !ok:
 			return index
-		case in.Line == 0 && strings.Contains(told, in.Text):
+		case in.Line == 0 && strings.Contains(original, in.Text):
 			return "another argument"
 		}
 		return in.location()
@@ -126,7 +126,7 @@ func (e *RemoteError) locateInput(text, field string) (string, string) {
 	if !ok {
 		return text, field
 	}
-	if in.Line > 0 || len(e.Updates) > 1 && !strings.Contains(told, in.Text) {
+	if in.Line > 0 || len(e.Updates) > 1 && !strings.Contains(original, in.Text) {
 		text = in.location() + ": " + text
 	}
 	return text, ""
@@ -157,9 +157,9 @@ func WithInputs(err error, updates []Input) error {
 
 // containsValue reports whether text shows value, or the beginning of a long one.
 func containsValue(text, value string) bool {
-	const most = 64
-	if len(value) > most {
-		value = strings.ToValidUTF8(value[:most], "")
+	const limit = 64
+	if len(value) > limit {
+		value = strings.ToValidUTF8(value[:limit], "")
 	}
 	return strings.Contains(text, value) || strings.Contains(text, strings.Trim(strconv.Quote(value), `"`))
 }

@@ -30,7 +30,7 @@ func TestTransportText_TLSNameMismatch(t *testing.T) {
 }
 
 // During an upgrade, some nodes do not know the new commands yet. Other servers know none.
-func TestExplain_OfACommandThatTheServerDoesNotKnow(t *testing.T) {
+func TestFormatError_OfACommandThatTheServerDoesNotKnow(t *testing.T) {
 	const proxy = "unexpected HTTP status code received from server: 404 (Not Found)"
 	for text, want := range map[string]string{
 		"unknown method Backup for service pemba.v1.ClusterService": "n1:50051 has a version of pemba without this command; use the address of a node that has been upgraded",

@@ -17,9 +17,9 @@ const (
 
 // PrintInterrupted prints what a user must know after interrupting a command.
 func PrintInterrupted(stderr io.Writer, err error) {
-	var doubt *unknownOutcomeError
-	if errors.As(err, &doubt) {
-		fmt.Fprintln(stderr, "pemba: "+doubt.message)
+	var unknown *unknownOutcomeError
+	if errors.As(err, &unknown) {
+		fmt.Fprintln(stderr, "pemba: "+unknown.message)
 	}
 	var hint *HintError
 	if errors.As(err, &hint) && hint.OnSignal {

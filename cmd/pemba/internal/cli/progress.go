@@ -15,8 +15,8 @@ type Progress struct {
 	shown       bool
 }
 
-// progressPause is the least time between two lines.
-const progressPause = 200 * time.Millisecond
+// progressInterval is the least time between two lines.
+const progressInterval = 200 * time.Millisecond
 
 // NewProgress counts what on standard error, if that is a terminal.
 func (stdio *IO) NewProgress(what string) *Progress {
@@ -37,7 +37,7 @@ func (p *Progress) Begin(count int64) {
 
 // Show prints the current count.
 func (p *Progress) Show(count int64) {
-	if p == nil || time.Since(p.last) < progressPause {
+	if p == nil || time.Since(p.last) < progressInterval {
 		return
 	}
 	p.last = time.Now()

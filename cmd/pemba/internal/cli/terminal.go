@@ -16,8 +16,8 @@ import (
 type Terminal struct {
 	Raw io.Writer
 
-	mu   sync.Mutex
-	rest []byte // guarded by mu; the beginning of a character whose end has not been written yet
+	mu          sync.Mutex
+	partialRune []byte // guarded by mu; the beginning of a character whose end has not been written yet
 }
 
 // EscapeIfTerminal returns a terminal if w is one, and otherwise w: files and pipes get the exact text.
@@ -42,14 +42,14 @@ func IsTerminal(stream any) bool {
 func (t *Terminal) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	text := append(t.rest, p...)
+	text := append(t.partialRune, p...)
 	end := len(text)
 	for i := max(end-utf8.UTFMax+1, 0); i < end; i++ {
 		if !utf8.FullRune(text[i:]) {
 			end = i
 		}
 	}
-	t.rest = append([]byte(nil), text[end:]...)
+	t.partialRune = append([]byte(nil), text[end:]...)
 	if _, err := io.WriteString(t.Raw, Escape(strings.ReplaceAll(string(text[:end]), "\r\n", "\n"), "\n\t")); err != nil {
 		return 0, err
 	}

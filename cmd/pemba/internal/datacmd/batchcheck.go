@@ -23,7 +23,7 @@ func checkLines(ctx context.Context, env *cli.Env, s *cli.Servers, o *checkOptio
 	if err != nil {
 		return err
 	}
-	b := &batchCheck{env: env, servers: s, at: consistency, contextual: contextual, all: true}
+	b := &batchCheck{env: env, servers: s, at: consistency, contextual: contextual, allAllowed: true}
 	for in, err := range cli.Lines(ctx, env.In) {
 		if err == nil {
 			err = b.add(ctx, in, o.context)
@@ -38,7 +38,7 @@ func checkLines(ctx context.Context, env *cli.Env, s *cli.Servers, o *checkOptio
 	if !b.pinned { // exit status 0 would mean "allowed"
 		return errors.New("standard input has no question; expected lines such as doc:readme view user:ann")
 	}
-	if !b.all {
+	if !b.allAllowed {
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	return nil
@@ -53,7 +53,7 @@ type batchCheck struct {
 	contextual []*pb.Tuple
 	items      []*pb.BatchCheckItem
 	from       []cli.Input // of items
-	all        bool        // every question so far was answered with allowed
+	allAllowed bool        // every question so far was answered with allowed
 }
 
 // add puts a question into the batch, and asks the batch when it is full.
@@ -98,7 +98,7 @@ func (b *batchCheck) flush(ctx context.Context) error {
 		if err := printAnswer(b.env.IO, question, r); err != nil {
 			return err
 		}
-		b.all = b.all && r.GetDecision() == pb.Decision_DECISION_ALLOWED
+		b.allAllowed = b.allAllowed && r.GetDecision() == pb.Decision_DECISION_ALLOWED
 	}
 	if !b.pinned {
 		b.at, b.pinned = cli.Exactly(reply.GetToken()), true

@@ -106,7 +106,7 @@ func (d *deletion) deleteMatching(ctx context.Context, s *cli.Servers) (err erro
 	err = d.run(ctx, s)
 	d.progress.Done(int64(d.deleted))
 	if err != nil {
-		return d.failed(err)
+		return d.wrapError(err)
 	}
 	if env.JSON {
 		return cli.PrintJSON(env.Out, map[string]any{"deleted": d.deleted, "complete": d.complete, "atomic": d.atomic, "start_token": d.start, "token": d.token})
@@ -182,7 +182,7 @@ func (d *deletion) preview(ctx context.Context, s *cli.Servers) error {
 func (d *deletion) run(ctx context.Context, s *cli.Servers) error {
 	f := &cli.Stream[pb.TupleServiceClient, pb.DeleteMatchingRequest, pb.DeleteMatchingResponse]{
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.DeleteMatching,
-		NextRequest: d.request, Handle: d.take,
+		NextRequest: d.request, Handle: d.handle,
 	}
 	// It is safe to repeat a deletion, unless there is a limit: an interrupted call may have
 	// deleted more tuples than it reported.
@@ -203,7 +203,7 @@ func (d *deletion) request() *pb.DeleteMatchingRequest {
 	return &pb.DeleteMatchingRequest{Tenant: d.env.Tenant, Filter: cli.FilterMessage(d.filter), Limit: d.limit, All: d.all}
 }
 
-func (d *deletion) take(reply *pb.DeleteMatchingResponse) error {
+func (d *deletion) handle(reply *pb.DeleteMatchingResponse) error {
 	d.deleted, d.complete = d.before+reply.GetDeleted(), reply.GetComplete()
 	d.atomic = reply.GetAtomic() && d.calls == 1 // an interrupted call may have deleted some
 	d.start = cmp.Or(d.start, reply.GetStartToken())
@@ -222,8 +222,8 @@ func (d *deletion) take(reply *pb.DeleteMatchingResponse) error {
 	return nil
 }
 
-// failed adds to err how many tuples were deleted before it, and how to restore them.
-func (d *deletion) failed(err error) error {
+// wrapError adds to err how many tuples were deleted before it, and how to restore them.
+func (d *deletion) wrapError(err error) error {
 	switch {
 	case failover.IsTemporary(err):
 		err = fmt.Errorf("%s %s deleted, and possibly more, before this error; repeat the command to continue: %w",

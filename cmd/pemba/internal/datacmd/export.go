@@ -137,7 +137,7 @@ func (e *export) writeTo(ctx context.Context, s *cli.Servers, w io.Writer) error
 func (e *export) run(ctx context.Context, s *cli.Servers) error {
 	f := &cli.Stream[pb.TupleServiceClient, pb.ExportRequest, pb.ExportResponse]{
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Export,
-		NextRequest: e.request, Handle: e.take,
+		NextRequest: e.request, Handle: e.handle,
 	}
 	err := f.Run(ctx, s)
 	e.progress.Done(e.count)
@@ -157,7 +157,7 @@ func (e *export) request() *pb.ExportRequest {
 	return &pb.ExportRequest{Tenant: e.env.Tenant, Consistency: e.consistency, Cursor: e.cursor, Filter: e.filter}
 }
 
-func (e *export) take(reply *pb.ExportResponse) error {
+func (e *export) handle(reply *pb.ExportResponse) error {
 	if e.token == "" && e.schemaFile != "" {
 		if err := e.writeSchema(cli.WithFinalNewline(reply.GetSchema())); err != nil {
 			return err

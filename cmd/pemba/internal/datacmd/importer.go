@@ -27,15 +27,15 @@ type importer struct {
 	input    updateSource
 	progress *cli.Progress
 
-	source   *batchSource   // nil until a server says where to begin
-	window   []*updateBatch // read and not durable, oldest first
-	acked    bool           // a batch of this run is durable
-	durable  uint64
-	token    string      // of the first view with everything durable
-	counts   writeCounts // of the durable batches whose answers have come
-	earlier  writeCounts // the same, of the streams before the current one
-	closed   bool        // a server was told that everything had been sent
-	complete bool
+	source        *batchSource   // nil until a server says where to begin
+	window        []*updateBatch // read and not durable, oldest first
+	acked         bool           // a batch of this run is durable
+	durable       uint64
+	token         string      // of the first view with everything durable
+	counts        writeCounts // of the durable batches whose answers have come
+	earlierCounts writeCounts // the same, of the streams before the current one
+	closed        bool        // a server was told that everything had been sent
+	complete      bool
 }
 
 type importStream = grpc.BidiStreamingClient[pb.ImportRequest, pb.ImportResponse]
@@ -75,8 +75,8 @@ func (t *importer) attempt(ctx context.Context, conn *grpc.ClientConn, timeout t
 		return w.Explain(err)
 	}
 	w.Pause()
-	t.earlier = t.counts
-	if err := t.begin(w.Context(), conn, first.GetDurableSequence()); err != nil {
+	t.earlierCounts = t.counts
+	if err := t.resumeAt(w.Context(), conn, first.GetDurableSequence()); err != nil {
 		return err
 	}
 	return t.exchange(stream, w)
@@ -94,8 +94,8 @@ func (t *importer) start(stream importStream) (*pb.ImportResponse, error) {
 	return stream.Recv()
 }
 
-// begin continues after what a server reports as durable.
-func (t *importer) begin(ctx context.Context, conn grpc.ClientConnInterface, durable uint64) error {
+// resumeAt continues after what a server reports as durable.
+func (t *importer) resumeAt(ctx context.Context, conn grpc.ClientConnInterface, durable uint64) error {
 	if t.source == nil {
 		t.durable = durable
 		t.progress.Begin(int64(durable))
@@ -109,17 +109,17 @@ func (t *importer) begin(ctx context.Context, conn grpc.ClientConnInterface, dur
 	case durable == 0 && t.closed && t.options.restoring:
 		return nil // the end is durable; if the tenant was deleted instead, it cannot be opened
 	case durable == 0 && t.closed:
-		return t.sameTenant(ctx, conn)
+		return t.checkSameTenant(ctx, conn)
 	case durable == 0:
 		return fmt.Errorf("the cluster does not know import %q any more; the tenant may have been deleted; start a new import", t.options.id)
 	}
 	return fmt.Errorf("import %q has reached tuple %d, which this command did not send; another import with the same ID is running", t.options.id, durable)
 }
 
-// sameTenant returns nil if the tenant is the one that the import began in. The
+// checkSameTenant returns nil if the tenant is the one that the import began in. The
 // import is then forgotten because its end is durable, and sending the rest again
 // changes nothing.
-func (t *importer) sameTenant(ctx context.Context, conn grpc.ClientConnInterface) error {
+func (t *importer) checkSameTenant(ctx context.Context, conn grpc.ClientConnInterface) error {
 	at := &pb.Consistency{Level: &pb.Consistency_AtLeast{AtLeast: t.token}}
 	_, err := pb.NewSchemaServiceClient(conn).ReadSchema(ctx, &pb.ReadSchemaRequest{Tenant: t.env.Tenant, Consistency: at})
 	return err
@@ -146,8 +146,8 @@ func (t *importer) acknowledge(durable uint64) {
 	t.progress.Show(int64(t.durable))
 }
 
-// failed says how far the import got, and how to continue.
-func (t *importer) failed(err error, resume string) error {
+// wrapError says how far the import got, and how to continue.
+func (t *importer) wrapError(err error, resume string) error {
 	var remote *cli.RemoteError
 	if errors.As(err, &remote) && len(t.window) > 0 && !failover.IsTemporary(err) {
 		remote.Updates = t.window[0].from

@@ -65,7 +65,7 @@ func (t *importer) handleResponse(reply *pb.ImportResponse) {
 		t.token = reply.GetToken()
 	}
 	t.acknowledge(reply.GetDurableSequence())
-	t.complete, t.counts = reply.GetComplete(), t.earlier.plus(reply.GetCounts())
+	t.complete, t.counts = reply.GetComplete(), t.earlierCounts.plus(reply.GetCounts())
 }
 
 // sendBatch sends a batch. receive returns the error of a broken stream.

@@ -78,7 +78,7 @@ func listObjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 			return &pb.ListObjectsRequest{
 				Tenant: env.Tenant, Type: args[0], Permission: args[1], Subject: cli.SubjectMessage(subject),
 				ContextJson: o.context, ContextualTuples: l.contextual, Consistency: l.consistency,
-				IdPrefix: o.prefix, Limit: l.left(), Cursor: l.cursor, CountOnly: o.count,
+				IdPrefix: o.prefix, Limit: l.remaining(), Cursor: l.cursor, CountOnly: o.count,
 			}
 		},
 		Handle: func(r *pb.ListObjectsResponse) error { return handlePart(l, r, r.GetObjects()) },
@@ -137,7 +137,7 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 			return &pb.ListSubjectsRequest{
 				Tenant: env.Tenant, Object: cli.ObjectMessage(object), Permission: args[1], SubjectType: typ, SubjectRelation: relation,
 				ContextJson: o.context, ContextualTuples: l.contextual, Consistency: l.consistency,
-				IdPrefix: o.prefix, Limit: l.left(), Cursor: l.cursor, CountOnly: o.count,
+				IdPrefix: o.prefix, Limit: l.remaining(), Cursor: l.cursor, CountOnly: o.count,
 			}
 		},
 		Handle: func(r *pb.ListSubjectsResponse) error { return handlePart(l, r, r.GetSubjects()) },

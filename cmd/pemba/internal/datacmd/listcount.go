@@ -14,15 +14,15 @@ type listCount struct {
 	Undecided   int64 `json:"undecided,omitempty"`
 }
 
-// counted is what the messages of both lists say of all results so far.
-type counted interface {
+// countResponse is what the messages of both lists say of all results so far.
+type countResponse interface {
 	GetCount() int64
 	GetConditionalCount() int64
 	GetUndecidedCount() int64
 }
 
 // with returns the sum of c and what a message says.
-func (c listCount) with(part counted) listCount {
+func (c listCount) with(part countResponse) listCount {
 	c.Results += part.GetCount()
 	c.Conditional += part.GetConditionalCount()
 	c.Undecided += part.GetUndecidedCount()

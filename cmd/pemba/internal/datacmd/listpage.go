@@ -32,7 +32,7 @@ type list struct {
 // listPart is what the messages of both lists have in common.
 type listPart interface {
 	GetCursor() string
-	counted
+	countResponse
 	GetToken() string
 	GetDecisionTime() *timestamppb.Timestamp
 }
@@ -63,11 +63,11 @@ func (l *list) complete() bool {
 		return false
 	}
 	l.before, l.consistency = l.count, nil // the cursor names the view
-	return l.cursor == "" || l.options.Limit > 0 && l.left() == 0
+	return l.cursor == "" || l.options.Limit > 0 && l.remaining() == 0
 }
 
-// left is the limit of the next stream, 0 = none.
-func (l *list) left() uint32 {
+// remaining is the limit of the next stream, 0 = none.
+func (l *list) remaining() uint32 {
 	return l.options.Limit - uint32(min(l.count.Results, int64(l.options.Limit)))
 }
 

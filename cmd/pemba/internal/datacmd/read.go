@@ -101,7 +101,7 @@ type read struct {
 func (r *read) run(ctx context.Context, s *cli.Servers) error {
 	f := &cli.Stream[pb.TupleServiceClient, pb.ReadRequest, pb.ReadResponse]{
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Read,
-		NextRequest: r.request, Handle: r.take,
+		NextRequest: r.request, Handle: r.handle,
 	}
 	if err := f.Run(ctx, s); err != nil {
 		return cli.WithCursor(err, r.token != "", r.cursor)
@@ -124,12 +124,12 @@ func (r *read) request() *pb.ReadRequest {
 	}
 }
 
-func (r *read) take(reply *pb.ReadResponse) error {
+func (r *read) handle(reply *pb.ReadResponse) error {
 	r.token, r.cursor = reply.GetToken(), reply.GetCursor()
 	if r.limit > 0 {
-		came := uint32(len(reply.GetTuples()))
-		r.full = came >= r.limit
-		r.limit -= min(came, r.limit)
+		received := uint32(len(reply.GetTuples()))
+		r.full = received >= r.limit
+		r.limit -= min(received, r.limit)
 	}
 	return r.visit(reply.GetTuples())
 }
@@ -141,7 +141,7 @@ func printTuples(stdio *cli.IO, out *bufio.Writer, messages []*pb.Tuple) error {
 		if !stdio.JSON {
 			out.WriteString(t.String())
 			out.WriteByte('\n')
-		} else if err := cli.PrintJSON(out, cli.JsonTuple(t)); err != nil {
+		} else if err := cli.PrintJSON(out, cli.TupleToJSON(t)); err != nil {
 			return err
 		}
 	}

@@ -10,7 +10,7 @@ import (
 // validateSchemas prints the mistakes in all files to standard output and the warnings to standard error,
 // one per line.
 func validateSchemas(stdio *cli.IO, names []string) error {
-	good := true
+	ok := true
 	for _, name := range names {
 		source, first, err := schemaSource(stdio, name)
 		if err != nil {
@@ -21,11 +21,11 @@ func validateSchemas(stdio *cli.IO, names []string) error {
 			fmt.Fprintln(stdio.Err, line)
 		}
 		for _, line := range mistakes {
-			good = false
+			ok = false
 			fmt.Fprintln(stdio.Out, line)
 		}
 	}
-	if !good {
+	if !ok {
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	return nil

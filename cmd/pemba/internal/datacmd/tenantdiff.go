@@ -68,7 +68,7 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 	}
 	d.out = bufio.NewWriter(d.env.Out)
 	f := &cli.Stream[pb.TenantServiceClient, pb.DiffTenantsRequest, pb.DiffTenantsResponse]{
-		Client: pb.NewTenantServiceClient, Method: pb.TenantServiceClient.DiffTenants, Handle: d.take,
+		Client: pb.NewTenantServiceClient, Method: pb.TenantServiceClient.DiffTenants, Handle: d.handle,
 		NextRequest: func() *pb.DiffTenantsRequest {
 			if d.begun && d.cursor == "" {
 				return nil
@@ -79,7 +79,7 @@ func (d *tenantDiff) run(ctx context.Context, s *cli.Servers, args []string) err
 	return f.Run(ctx, s)
 }
 
-func (d *tenantDiff) take(reply *pb.DiffTenantsResponse) error {
+func (d *tenantDiff) handle(reply *pb.DiffTenantsResponse) error {
 	d.begun, d.cursor = true, reply.GetCursor()
 	var only []*pb.Tuple
 	for _, x := range reply.GetDifferences() {
@@ -105,10 +105,10 @@ func (d *tenantDiff) take(reply *pb.DiffTenantsResponse) error {
 
 // print prints a difference. after is the new state of a changed tuple.
 func (d *tenantDiff) print(kind string, shown, after *pb.Tuple) error {
-	text, line := cli.TupleFrom(shown).String(), differenceJSON{Change: kind, TupleJSON: cli.JsonTuple(cli.TupleFrom(shown))}
+	text, line := cli.TupleFrom(shown).String(), differenceJSON{Change: kind, TupleJSON: cli.TupleToJSON(cli.TupleFrom(shown))}
 	if kind == changedTuple {
 		t := cli.TupleFrom(after)
-		changed := cli.JsonTuple(t)
+		changed := cli.TupleToJSON(t)
 		text, line.New = text+" to "+t.String(), &changed
 	}
 	if d.env.JSON {

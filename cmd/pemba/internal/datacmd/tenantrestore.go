@@ -58,10 +58,10 @@ func (r *tenantRestore) run(ctx context.Context, s *cli.Servers, args []string) 
 	if err != nil {
 		return err
 	}
-	if err := hasTenant(&archive.Manifest, from); err != nil {
+	if err := requireTenant(&archive.Manifest, from); err != nil {
 		return err
 	}
-	data, err := tenantIn(ctx, archive, from)
+	data, err := loadTenant(ctx, archive, from)
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (r *tenantRestore) run(ctx context.Context, s *cli.Servers, args []string) 
 	return err
 }
 
-func hasTenant(m *backup.Manifest, name string) error {
+func requireTenant(m *backup.Manifest, name string) error {
 	if strings.HasPrefix(name, "_") {
 		return fmt.Errorf("tenant %q is reserved and can be restored only with the whole cluster", name)
 	}
@@ -105,16 +105,16 @@ func hasTenant(m *backup.Manifest, name string) error {
 		return nil
 	}
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(m.Tuples)), func(s string) bool { return strings.HasPrefix(s, "_") })
-	const most = 10
+	const limit = 10
 	more := ""
-	if len(names) > most {
-		names, more = names[:most], ", ..."
+	if len(names) > limit {
+		names, more = names[:limit], ", ..."
 	}
 	return fmt.Errorf("the archive has no tenant %q; it has %s%s", name, strings.Join(names, ", "), more)
 }
 
-// tenantIn loads one tenant of an archive.
-func tenantIn(ctx context.Context, a *backup.Archive, name string) (*store.Store, error) {
+// loadTenant loads one tenant of an archive.
+func loadTenant(ctx context.Context, a *backup.Archive, name string) (*store.Store, error) {
 	snapshot, err := a.Snapshot(ctx)
 	if err != nil {
 		return nil, err

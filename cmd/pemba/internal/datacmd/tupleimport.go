@@ -143,7 +143,7 @@ func runImport(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Com
 	}
 	if err != nil {
 		// If the file must be corrected first, its new content would have another ID.
-		return t.failed(err, resumeCommand(cmd, in.name, id, o.id != "" || !failover.IsTemporary(err)))
+		return t.wrapError(err, resumeCommand(cmd, in.name, id, o.id != "" || !failover.IsTemporary(err)))
 	}
 	return printResult(env.IO, writeResult{t.token, t.durable, t.counts})
 }
@@ -163,9 +163,9 @@ var notInID = regexp.MustCompile(`[^A-Za-z0-9._-]+`)
 
 // cleanName returns the last part of a file's name, with only the characters that an import ID may have.
 func cleanName(file string) string {
-	const most = 100
+	const limit = 100
 	name := notInID.ReplaceAllString(filepath.Base(file), "-")
-	return name[:min(len(name), most)]
+	return name[:min(len(name), limit)]
 }
 
 // resumeCommand is the command line that continues an import. It contains the ID if the file alone is

@@ -124,7 +124,7 @@ func (u *undo) run(ctx context.Context, s *cli.Servers, args []string) error {
 	}
 	w := &writer{env: u.env, servers: s}
 	if err := (batching{size: u.batch}).each(p.ordered, func(b *updateBatch) error { return u.write(ctx, w, b) }); err != nil && w.result.Tuples > 0 {
-		return &cli.HintError{Err: w.failed(err), Hint: "repeat the command to continue", OnSignal: true}
+		return &cli.HintError{Err: w.wrapError(err), Hint: "repeat the command to continue", OnSignal: true}
 	} else if err != nil {
 		return err
 	}
@@ -279,7 +279,7 @@ func (u *undo) printAction(out io.Writer, action string, r *reversal) {
 		_ = cli.PrintJSON(out, struct {
 			Action string `json:"action"`
 			cli.TupleJSON
-		}{action, cli.JsonTuple(t)})
+		}{action, cli.TupleToJSON(t)})
 	case action == "reset":
 		fmt.Fprintf(out, "%-7s  %s to %s\n", action, r.after, text)
 	default:

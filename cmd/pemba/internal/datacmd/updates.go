@@ -199,7 +199,7 @@ func parseTupleLine(line string) (tuple.Tuple, error) {
 	return tupleFromJSON(j.TupleJSON)
 }
 
-// tupleFromJSON is JsonTuple backwards.
+// tupleFromJSON is TupleToJSON backwards.
 func tupleFromJSON(j cli.TupleJSON) (t tuple.Tuple, err error) {
 	if t.Object, err = tuple.ParseObject(j.Object); err != nil {
 		return t, err

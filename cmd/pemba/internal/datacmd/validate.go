@@ -46,7 +46,7 @@ type validationResult struct {
 }
 
 func validateFiles(ctx context.Context, stdio *cli.IO, names []string) error {
-	good := true
+	ok := true
 	for _, name := range names {
 		data, err := stdio.ReadFile(name)
 		if err != nil {
@@ -56,12 +56,12 @@ func validateFiles(ctx context.Context, stdio *cli.IO, names []string) error {
 		if err != nil {
 			return fmt.Errorf("validate %s: %w", name, err)
 		}
-		good = good && v.OK
+		ok = ok && v.OK
 		if err := printValidationResult(stdio, v); err != nil {
 			return err
 		}
 	}
-	if !good {
+	if !ok {
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	return nil
@@ -91,9 +91,9 @@ func printValidationResult(stdio *cli.IO, v validationResult) error {
 func validateFile(ctx context.Context, name string, data []byte) (validationResult, error) {
 	v := validationResult{File: name}
 	f, err := validationfile.Parse(name, data)
-	var wrong *validationfile.Error
-	if errors.As(err, &wrong) {
-		v.Errors = []string{wrong.Error()}
+	var invalid *validationfile.Error
+	if errors.As(err, &invalid) {
+		v.Errors = []string{invalid.Error()}
 		return v, nil
 	}
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func mistakes(t *testing.T, file string) []string {
+func validationErrors(t *testing.T, file string) []string {
 	t.Helper()
 	v, err := validateFile(t.Context(), "f", []byte(file))
 	if err != nil {
@@ -68,12 +68,12 @@ validation:
 `
 
 func TestValidate_FindsEverySubject(t *testing.T) {
-	if diff := cmp.Diff([]string(nil), mistakes(t, trickySubjects)); diff != "" {
+	if diff := cmp.Diff([]string(nil), validationErrors(t, trickySubjects)); diff != "" {
 		t.Errorf("mistakes (-want +got):\n%s", diff)
 	}
 }
 
-func TestValidate_NamesTheLineOfAMistake(t *testing.T) {
+func TestValidate_NamesTheLineOfAError(t *testing.T) {
 	const schema = "schema: |-\n  definition user {}\n  definition doc { relation viewer: user }\n"
 	for _, c := range []struct{ file, want string }{
 		{"", "f:1: a validation file must be a mapping"},
@@ -91,7 +91,7 @@ func TestValidate_NamesTheLineOfAMistake(t *testing.T) {
 		{schema + "validation:\n  doc:a#owner: []\n", `type "doc" has no relation or permission "owner"`},
 		{"schemaFile: absent.zed\n", "f:1: read schemaFile absent.zed: no such file or directory"},
 	} {
-		got := mistakes(t, c.file)
+		got := validationErrors(t, c.file)
 		if len(got) != 1 || !strings.Contains(got[0], c.want) {
 			t.Errorf("%q: %q, want %q", c.file, got, c.want)
 		}
@@ -100,7 +100,7 @@ func TestValidate_NamesTheLineOfAMistake(t *testing.T) {
 
 func TestValidate_AcceptsEmptyParts(t *testing.T) {
 	file := "schema: definition user {}\nrelationships:\nassertions:\n  assertTrue:\n  assertFalse: []\nvalidation:\n"
-	if got := mistakes(t, file); got != nil {
+	if got := validationErrors(t, file); got != nil {
 		t.Errorf("%q", got)
 	}
 }

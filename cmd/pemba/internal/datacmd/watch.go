@@ -45,34 +45,34 @@ type watch struct {
 	filter string
 	tokens bool
 
-	out     *bufio.Writer
-	chosen  *pb.TupleFilter   // what filter says, nil = all
-	token   string            // everything up to here has been printed
-	printed string            // the token that was printed last
-	changes []*pb.TupleChange // of a revision that has come in part
-	schema  bool
+	out           *bufio.Writer
+	filterMessage *pb.TupleFilter   // what filter says, nil = all
+	token         string            // everything up to here has been printed
+	printed       string            // the token that was printed last
+	changes       []*pb.TupleChange // of a revision that has come in part
+	schema        bool
 }
 
 func (w *watch) run(ctx context.Context, s *cli.Servers) error {
 	var err error
-	if w.chosen, err = cli.OptionalFilter(w.filter); err != nil {
+	if w.filterMessage, err = cli.OptionalFilter(w.filter); err != nil {
 		return err
 	}
 	w.out = bufio.NewWriter(w.env.Out)
 	f := &cli.Stream[pb.TupleServiceClient, pb.WatchRequest, pb.WatchResponse]{
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Watch,
-		NextRequest: w.request, Handle: w.take,
-		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout), OnDisconnect: w.lost, Retry: cli.RetryForever,
+		NextRequest: w.request, Handle: w.handle,
+		IdleTimeout: max(s.Timeout, cli.WatchIdleTimeout), OnDisconnect: w.reportDisconnect, Retry: cli.RetryForever,
 	}
 	return cli.ResumeFrom(w.token, f.Run(ctx, s))
 }
 
 func (w *watch) request() *pb.WatchRequest {
 	w.changes, w.schema = w.changes[:0], false // an incomplete revision is sent again
-	return &pb.WatchRequest{Tenant: w.env.Tenant, From: w.from, ObjectTypes: w.types, Filter: w.chosen}
+	return &pb.WatchRequest{Tenant: w.env.Tenant, From: w.from, ObjectTypes: w.types, Filter: w.filterMessage}
 }
 
-func (w *watch) lost(err error) {
+func (w *watch) reportDisconnect(err error) {
 	why := ""
 	if err != nil {
 		why = ": " + cli.FormatError(err)
@@ -80,7 +80,7 @@ func (w *watch) lost(err error) {
 	fmt.Fprintf(w.env.Err, "pemba: the watch was interrupted and resumes%s\n", why)
 }
 
-func (w *watch) take(reply *pb.WatchResponse) error {
+func (w *watch) handle(reply *pb.WatchResponse) error {
 	w.changes = append(w.changes, reply.GetChanges()...)
 	w.schema = w.schema || reply.GetSchemaChanged()
 	if reply.GetToken() == "" {
@@ -139,7 +139,7 @@ type changeJSON struct {
 func jsonRevision(changes []*pb.TupleChange, schema bool, token string) revisionJSON {
 	r := revisionJSON{Schema: schema, Token: token}
 	for _, c := range changes {
-		j := changeJSON{Operation: "touched", Tuple: cli.JsonTuple(cli.TupleFrom(c.GetTuple()))}
+		j := changeJSON{Operation: "touched", Tuple: cli.TupleToJSON(cli.TupleFrom(c.GetTuple()))}
 		if c.GetOperation() == pb.TupleChange_OPERATION_DELETED {
 			j.Operation = "deleted"
 		}

@@ -27,8 +27,8 @@ func (o *writeOptions) add(cmd *cobra.Command) {
 		"print each tuple when it is durable, instead of the consistency token; standard input is then written as it arrives, in its own order")
 }
 
-// doubt says that a batch of n may have been written, and what to do then.
-func (o *writeOptions) doubt(n int) string {
+// unknownOutcomeText says that a batch of n may have been written, and what to do then.
+func (o *writeOptions) unknownOutcomeText(n int) string {
 	switch o.operation {
 	case pb.Update_OPERATION_DELETE:
 		return fmt.Sprintf("it is unknown whether the last batch of %s was deleted; deleting it again is safe", cli.TuplesText(n))
@@ -49,7 +49,7 @@ func writeTuples(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 		write = w.writeAsRead
 	}
 	if err := write(ctx, args); err != nil {
-		return w.failed(err)
+		return w.wrapError(err)
 	}
 	if o.print && !env.JSON {
 		w.result.Token = ""
@@ -136,7 +136,7 @@ func (w *writer) send(ctx context.Context, b *updateBatch) error {
 	}
 	reply, err := cli.Call(ctx, w.servers.RetryingRateLimited, pb.NewTupleServiceClient, pb.TupleServiceClient.Write, request)
 	if err != nil {
-		return w.servers.WrapUnknownOutcome(cli.WithInputs(err, b.from), w.options.doubt(len(b.updates)))
+		return w.servers.WrapUnknownOutcome(cli.WithInputs(err, b.from), w.options.unknownOutcomeText(len(b.updates)))
 	}
 	w.result = writeResult{reply.GetToken(), w.result.Tuples + uint64(len(b.updates)), w.result.plus(reply.GetCounts())}
 	if w.options.print {
@@ -147,8 +147,8 @@ func (w *writer) send(ctx context.Context, b *updateBatch) error {
 	return nil
 }
 
-// failed adds to err how many tuples were written before it.
-func (w *writer) failed(err error) error {
+// wrapError adds to err how many tuples were written before it.
+func (w *writer) wrapError(err error) error {
 	n, done := w.result.Tuples, "written"
 	if w.options.operation == pb.Update_OPERATION_DELETE {
 		done = "deleted"

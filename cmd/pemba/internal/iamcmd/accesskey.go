@@ -58,11 +58,11 @@ func newAccessKeyCreateCommand(env *cli.Env) *cobra.Command {
 		Example: `  (umask 077; echo "[ci]"; pemba iam access-key create --account aje0123456789abcdefg) >> ~/.aws/credentials`,
 		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		made, err := callMutation(ctx, s, "creating the access key", newAccessKeys, awspb.AccessKeyServiceClient.Create, r)
+		created, err := callMutation(ctx, s, "creating the access key", newAccessKeys, awspb.AccessKeyServiceClient.Create, r)
 		if err != nil {
 			return err
 		}
-		return printCredentials(env.IO, made, "# access key "+made.GetAccessKey().GetId(), made.GetAccessKey().GetKeyId(), made.GetSecret(), "")
+		return printCredentials(env.IO, created, "# access key "+created.GetAccessKey().GetId(), created.GetAccessKey().GetKeyId(), created.GetSecret(), "")
 	})
 	cmd.Flags().StringVar(&r.ServiceAccountId, "account", "", "`ID` of the service account (default: the caller)")
 	cmd.Flags().StringVar(&r.Description, "description", "", "description, up to 256 characters")
@@ -121,11 +121,11 @@ service account, which requires the permission iam.serviceAccounts.createToken o
 		if life != 0 {
 			r.Duration = durationpb.New(life)
 		}
-		made, err := cli.Call(ctx, s.Retrying, awspb.NewTemporaryAccessKeyServiceClient, awspb.TemporaryAccessKeyServiceClient.CreateEphemeral, r)
+		created, err := cli.Call(ctx, s.Retrying, awspb.NewTemporaryAccessKeyServiceClient, awspb.TemporaryAccessKeyServiceClient.CreateEphemeral, r)
 		if err != nil {
 			return err
 		}
-		return printCredentials(env.IO, made, "# until "+timeText(made.GetExpiresAt()), made.GetAccessKeyId(), made.GetSecret(), made.GetSessionToken())
+		return printCredentials(env.IO, created, "# until "+timeText(created.GetExpiresAt()), created.GetAccessKeyId(), created.GetSecret(), created.GetSessionToken())
 	})
 	cmd.Flags().StringVar(&r.SubjectId, "for", "", "`ID` of the service account that gets the key (default: the caller)")
 	cmd.Flags().StringVar(&r.SessionName, "session", "pemba", "`NAME` of the session, which services can log")

@@ -69,8 +69,8 @@ func readDeclarations(stdio *cli.IO, names []string) ([]*iamfile.Declaration, er
 		if err != nil {
 			return nil, err
 		}
-		found, wrong := iamfile.Parse(name, data)
-		all, mistakes = append(all, found...), append(mistakes, wrong...)
+		found, invalid := iamfile.Parse(name, data)
+		all, mistakes = append(all, found...), append(mistakes, invalid...)
 	}
 	if len(mistakes) > 0 {
 		return nil, reportErrors(stdio, mistakes)

@@ -116,22 +116,22 @@ func readBindings(stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Inp
 	}
 	var out []*iamv1.AccessBinding
 	var from []cli.Input
-	var wrong error
+	var invalid error
 	err = cli.ReadLines(bytes.NewReader(data), file, func(in cli.Input) bool {
 		words := strings.Fields(in.Text)
 		if len(words) != 2 {
-			wrong = in.WrapError(fmt.Errorf("%q: expected ROLE SUBJECT, for example viewer userAccount:ID", in.Text))
+			invalid = in.WrapError(fmt.Errorf("%q: expected ROLE SUBJECT, for example viewer userAccount:ID", in.Text))
 			return false
 		}
 		who, err := parseSubjectID(words[1])
 		if err != nil {
-			wrong = in.WrapError(err)
+			invalid = in.WrapError(err)
 			return false
 		}
 		out, from = append(out, &iamv1.AccessBinding{RoleId: words[0], Subject: who}), append(from, in)
 		return true
 	})
-	return out, from, errors.Join(err, wrong)
+	return out, from, errors.Join(err, invalid)
 }
 
 func printDeltas(stdio *cli.IO, deltas []*iamv1.AccessBindingDelta) error {

@@ -28,9 +28,9 @@ const pageSize = 1000
 // callMutation is ask for a change to the IAM layer. It may be repeated, as an
 // idempotency key makes that safe. what names the change in doubt.
 func callMutation[C, Q, R any](ctx context.Context, s *cli.Servers, what string, client func(grpc.ClientConnInterface) C,
-	method func(C, context.Context, *Q, ...grpc.CallOption) (*R, error), question *Q) (*R, error) {
+	method func(C, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, "idempotency-key", uuid.NewString())
-	reply, err := cli.Call(ctx, s.Retrying, client, method, question)
+	reply, err := cli.Call(ctx, s.Retrying, client, method, request)
 	if err != nil {
 		return nil, s.WrapUnknownOutcome(err, what+": the outcome is unknown; check the current state before you try again")
 	}
@@ -40,8 +40,8 @@ func callMutation[C, Q, R any](ctx context.Context, s *cli.Servers, what string,
 // callOperation is callMutation for a method that returns an operation. It returns an error if the operation
 // has failed.
 func callOperation[C, Q any](ctx context.Context, s *cli.Servers, what string, client func(grpc.ClientConnInterface) C,
-	method func(C, context.Context, *Q, ...grpc.CallOption) (*operationpb.Operation, error), question *Q) (*operationpb.Operation, error) {
-	op, err := callMutation(ctx, s, what, client, method, question)
+	method func(C, context.Context, *Q, ...grpc.CallOption) (*operationpb.Operation, error), request *Q) (*operationpb.Operation, error) {
+	op, err := callMutation(ctx, s, what, client, method, request)
 	if err != nil {
 		return nil, err
 	}

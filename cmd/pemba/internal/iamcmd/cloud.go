@@ -79,7 +79,7 @@ func newCloudUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newCloudDeleteCommand(env *cli.Env) *cobra.Command {
-	var when lateDeletion
+	var when deletionFlags
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "delete ID", Short: "Delete a cloud with everything in it",
 		Long: `Delete a cloud with everything in it: after one day, at the time in --after, or

@@ -49,13 +49,13 @@ func newFederationGetCommand(env *cli.Env) *cobra.Command {
 				return err
 			}
 			return printFields(env.IO, f, "id", f.GetId(), "name", f.GetName(), "organization", f.GetOrganizationId(), "description", f.GetDescription(),
-				"labels", labelsText(f.GetLabels()), "create_users", yes(f.GetAutoCreateAccountOnLogin()), "ignore_case", yes(f.GetCaseInsensitiveNameIds()),
+				"labels", labelsText(f.GetLabels()), "create_users", yesNo(f.GetAutoCreateAccountOnLogin()), "ignore_case", yesNo(f.GetCaseInsensitiveNameIds()),
 				"created", timeText(f.GetCreatedAt()))
 		})
 }
 
-// yes is the text of a setting that is on; "" = it is off.
-func yes(on bool) string {
+// yesNo is the text of a setting that is on; "" = it is off.
+func yesNo(on bool) string {
 	if on {
 		return "yes"
 	}
@@ -76,16 +76,16 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 		// The vendor's API requires SAML settings. They have no effect.
 		r.Name, r.Description, r.Labels = args[0], about.description, about.labels
 		r.Issuer, r.SsoUrl, r.SsoBinding = provider.issuer, provider.issuer, samlpb.BindingType_REDIRECT
-		made := &samlpb.Federation{}
+		created := &samlpb.Federation{}
 		op, err := callOperation(ctx, s, "creating the federation", newFederations, samlpb.FederationServiceClient.Create, r)
-		id, err := idOf(op, err, made)
+		id, err := idOf(op, err, created)
 		if err != nil {
 			return err
 		}
 		if _, err := setProvider(ctx, s, id, provider.message()); err != nil {
 			return fmt.Errorf("federation %s was created, but its users cannot sign in yet; continue with \"pemba iam provider set\": %w", id, err)
 		}
-		return printCreatedID(env.IO, made, id)
+		return printCreatedID(env.IO, created, id)
 	})
 	about.add(cmd)
 	provider.add(cmd)

@@ -84,7 +84,7 @@ func newFolderUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newFolderDeleteCommand(env *cli.Env) *cobra.Command {
-	var when lateDeletion
+	var when deletionFlags
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "delete ID", Short: "Delete a folder with everything in it",
 		Long: `Delete a folder with everything in it: after one day, at the time in --after, or
@@ -104,19 +104,19 @@ cancels the deletion.`,
 	return cmd
 }
 
-// lateDeletion has the flags of a deletion that can be scheduled.
-type lateDeletion struct {
+// deletionFlags has the flags of a deletion that can be scheduled.
+type deletionFlags struct {
 	at  string
 	now bool
 }
 
-func (d *lateDeletion) add(cmd *cobra.Command) {
+func (d *deletionFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&d.at, "after", "", "`TIME` of the deletion, for example 2030-01-31T00:00:00Z")
 	cmd.Flags().BoolVar(&d.now, "now", false, "delete it immediately")
 }
 
 // after returns the time for the request, nil = the server's default.
-func (d *lateDeletion) after() (*timestamppb.Timestamp, error) {
+func (d *deletionFlags) after() (*timestamppb.Timestamp, error) {
 	switch {
 	case d.now && d.at != "":
 		return nil, errors.New("use only one of --after and --now")

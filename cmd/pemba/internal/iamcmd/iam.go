@@ -65,11 +65,11 @@ func resourceGroup(use, short string, commands ...*cobra.Command) *cobra.Command
 func authenticatedCommand(env *cli.Env, cmd *cobra.Command, w cli.RunFunc) *cobra.Command {
 	id := addIdentityFlags(env, cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, args []string) error {
-		made, err := authenticate(ctx, env, s, id)
+		created, err := authenticate(ctx, env, s, id)
 		if err != nil {
 			return explainMissingIAM(err)
 		}
-		return explainMissingIAM(w(withIAMToken(ctx, made.GetIamToken()), s, args))
+		return explainMissingIAM(w(withIAMToken(ctx, created.GetIamToken()), s, args))
 	})
 	return cmd
 }

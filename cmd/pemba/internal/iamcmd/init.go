@@ -98,7 +98,7 @@ func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create fu
 	}
 	reply, err := create(f.key.PublicKey)
 	if err != nil {
-		return f.refused(s, err)
+		return f.handleFailure(s, err)
 	}
 	f.key.ID, f.key.ServiceAccountID, f.key.CreatedAt = reply.GetKeyId(), reply.GetServiceAccountId(), time.Now()
 	if err := f.complete(); err != nil {
@@ -108,10 +108,10 @@ func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create fu
 		"folder_id", reply.GetFolderId(), "service_account_id", reply.GetServiceAccountId())
 }
 
-// refused removes the key file if no server has accepted the key. It keeps the file if that is
+// handleFailure removes the key file if no server has accepted the key. It keeps the file if that is
 // unknown, perhaps from an earlier attempt.
-func (f *keyFile) refused(s *cli.Servers, err error) error {
-	if failover.Reason(err) != "ALREADY_INITIALIZED" && (f.old || s.OutcomeUnknown || errors.Is(err, context.Canceled)) {
+func (f *keyFile) handleFailure(s *cli.Servers, err error) error {
+	if failover.Reason(err) != "ALREADY_INITIALIZED" && (f.existed || s.OutcomeUnknown || errors.Is(err, context.Canceled)) {
 		return &cli.HintError{Err: err, OnSignal: true,
 			Hint: fmt.Sprintf("the outcome is unknown; repeat the same command, which continues with the key in %s", f.name)}
 	}

@@ -13,9 +13,9 @@ import (
 // KeyFile is a key file that is being created. The key is written before the server gets its public half,
 // so that it cannot be lost. The IDs, which the server assigns, are added afterwards.
 type keyFile struct {
-	name string
-	key  *credential.KeyFile
-	old  bool // from an earlier attempt
+	name    string
+	key     *credential.KeyFile
+	existed bool // from an earlier attempt
 }
 
 // incompleteKeyFile is the content of the file until it is complete.
@@ -57,7 +57,7 @@ func incompleteError(name string) *keyFile {
 	if err != nil || json.Unmarshal(data, &half) != nil || !half.Incomplete {
 		return nil
 	}
-	return &keyFile{name: name, old: true, key: &credential.KeyFile{KeyAlgorithm: half.Algorithm, PublicKey: half.PublicKey, PrivateKey: half.PrivateKey}}
+	return &keyFile{name: name, existed: true, key: &credential.KeyFile{KeyAlgorithm: half.Algorithm, PublicKey: half.PublicKey, PrivateKey: half.PrivateKey}}
 }
 
 // complete writes the file with the key's ids.

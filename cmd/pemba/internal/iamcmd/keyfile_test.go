@@ -26,7 +26,7 @@ func newKeyFileForTest(t *testing.T) *keyFile {
 func TestKeyFile_StaysWhenTheOutcomeIsUnknown(t *testing.T) {
 	f := newKeyFileForTest(t)
 	lost := &cli.RemoteError{Addr: "here", Status: status.New(codes.DeadlineExceeded, "no answer")}
-	err := f.refused(&cli.Servers{OutcomeUnknown: true}, lost)
+	err := f.handleFailure(&cli.Servers{OutcomeUnknown: true}, lost)
 	var hint *cli.HintError
 	if !errors.As(err, &hint) || !hint.OnSignal {
 		t.Errorf("%v", err)
@@ -41,15 +41,15 @@ func TestKeyFile_StaysWhenTheOutcomeIsUnknown(t *testing.T) {
 func TestKeyFile_StaysWhenALaterAttemptIsRefused(t *testing.T) {
 	f := incompleteError(newKeyFileForTest(t).name)
 	refusal := &cli.RemoteError{Addr: "here", Status: status.New(codes.Unauthenticated, "this server requires a key")}
-	if err := f.refused(&cli.Servers{}, refusal); !errors.Is(err, refusal) || incompleteError(f.name) == nil {
+	if err := f.handleFailure(&cli.Servers{}, refusal); !errors.Is(err, refusal) || incompleteError(f.name) == nil {
 		t.Error(err)
 	}
 }
 
-func TestKeyFile_GoesWhenTheServerRefuses(t *testing.T) {
+func TestKeyFile_IsDeletedWhenTheServerRefuses(t *testing.T) {
 	f := newKeyFileForTest(t)
 	refusal := &cli.RemoteError{Addr: "here", Status: status.New(codes.FailedPrecondition, "the IAM is already initialized")}
-	if err := f.refused(&cli.Servers{}, refusal); !errors.Is(err, refusal) {
+	if err := f.handleFailure(&cli.Servers{}, refusal); !errors.Is(err, refusal) {
 		t.Error(err)
 	}
 	if _, err := os.Stat(f.name); !errors.Is(err, os.ErrNotExist) {

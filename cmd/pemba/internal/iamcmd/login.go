@@ -22,11 +22,11 @@ import (
 )
 
 const (
-	signInWait = 10 * time.Minute // for the person
-	issuerWait = 20 * time.Second // for one request to the issuer
+	signInTimeout = 10 * time.Minute // for the person
+	issuerTimeout = 20 * time.Second // for one request to the issuer
 )
 
-var errSignInWait = fmt.Errorf("no sign-in within %s; try again", signInWait)
+var errSignInTimeout = fmt.Errorf("no sign-in within %s; try again", signInTimeout)
 
 // loginOptions say how a person signs in.
 type loginOptions struct {
@@ -71,12 +71,12 @@ func newLogoutCommand(env *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		made, err := refreshLogin(ctx, env, s, l)
+		created, err := refreshLogin(ctx, env, s, l)
 		if err == nil {
-			_, err = cli.Call(withIAMToken(ctx, made.GetIamToken()), s.Retrying, iampb.NewRefreshTokenServiceClient, iampb.RefreshTokenServiceClient.Revoke,
+			_, err = cli.Call(withIAMToken(ctx, created.GetIamToken()), s.Retrying, iampb.NewRefreshTokenServiceClient, iampb.RefreshTokenServiceClient.Revoke,
 				&iampb.RevokeRefreshTokenRequest{Filter: &iampb.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: l.RefreshToken}})
 		}
-		if refused := (*tokenRefusal)(nil); err != nil && !(errors.As(err, &refused) && refused.Code == "invalid_grant") {
+		if refused := (*tokenError)(nil); err != nil && !(errors.As(err, &refused) && refused.Code == "invalid_grant") {
 			return fmt.Errorf("the login is still valid: %w", err)
 		}
 		return l.remove()
@@ -97,14 +97,14 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 	if err != nil {
 		return err
 	}
-	client := &http.Client{Timeout: issuerWait}
+	client := &http.Client{Timeout: issuerTimeout}
 	issuer, err := oidc.Discover(ctx, client, p.GetIssuer())
 	if err != nil {
 		return fmt.Errorf("issuer %s: %w", p.GetIssuer(), err)
 	}
 	endpoint := oauth2.Endpoint{AuthURL: issuer.AuthURL, TokenURL: issuer.TokenURL, DeviceAuthURL: issuer.DeviceAuthURL, AuthStyle: oauth2.AuthStyleInParams}
 	config := &oauth2.Config{ClientID: p.GetClientIds()[0], ClientSecret: o.clientSecret, Endpoint: endpoint, Scopes: []string{"openid", "email", "profile"}}
-	wait, cancel := context.WithTimeoutCause(context.WithValue(ctx, oauth2.HTTPClient, client), signInWait, errSignInWait)
+	wait, cancel := context.WithTimeoutCause(context.WithValue(ctx, oauth2.HTTPClient, client), signInTimeout, errSignInTimeout)
 	defer cancel()
 	signIn := signInWithBrowser
 	if o.device {
@@ -159,7 +159,7 @@ func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config
 		}
 		fmt.Fprintln(w, "Close this page and return to the terminal.")
 	})
-	server := &http.Server{Handler: mux, ReadHeaderTimeout: issuerWait}
+	server := &http.Server{Handler: mux, ReadHeaderTimeout: issuerTimeout}
 	go server.Serve(listener) //nolint:errcheck // ends with Close
 	defer func() {
 		end, cancel := context.WithTimeout(context.Background(), time.Second)

@@ -36,7 +36,7 @@ func (o *identityOptions) loginPath() (string, error) {
 	}
 	dir, err := os.UserConfigDir()
 	if err != nil {
-		return "", fmt.Errorf("no place for the login file; set --iam-login-file or PEMBA_IAM_LOGIN_FILE: %w", err)
+		return "", fmt.Errorf("no directory for the login file; set --iam-login-file or PEMBA_IAM_LOGIN_FILE: %w", err)
 	}
 	return filepath.Join(dir, "pemba", "login.json"), nil
 }
@@ -122,14 +122,14 @@ type tokenReply struct {
 	RefreshToken string `json:"refresh_token"`
 }
 
-// tokenRefusal is an error of /oauth/token.
-type tokenRefusal struct {
+// tokenError is an error of /oauth/token.
+type tokenError struct {
 	addr, request string
 	Code          string `json:"error"`
 	Description   string `json:"error_description"`
 }
 
-func (e *tokenRefusal) Error() string {
+func (e *tokenError) Error() string {
 	if e.Code == "invalid_grant" {
 		return e.Description + "; use \"pemba iam login\" again"
 	}
@@ -153,7 +153,7 @@ func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Va
 	for range s.Addrs {
 		var reply *tokenReply
 		reply, err = postToken(ctx, client, scheme, s.Addr(), form)
-		if refused := (*tokenRefusal)(nil); err == nil || errors.As(err, &refused) && refused.Code != "temporarily_unavailable" {
+		if refused := (*tokenError)(nil); err == nil || errors.As(err, &refused) && refused.Code != "temporarily_unavailable" {
 			return reply, err
 		}
 		s.Advance()
@@ -177,7 +177,7 @@ func postToken(ctx context.Context, client *http.Client, scheme, addr string, fo
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", addr, err)
 	}
-	reply, refusal := &tokenReply{}, &tokenRefusal{addr: addr, request: answer.Header.Get("X-Request-Id")}
+	reply, refusal := &tokenReply{}, &tokenError{addr: addr, request: answer.Header.Get("X-Request-Id")}
 	if answer.StatusCode == http.StatusOK && json.Unmarshal(data, reply) == nil && reply.AccessToken != "" {
 		return reply, nil
 	}

@@ -95,7 +95,7 @@ func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {
 }
 
 func newOrganizationDeleteCommand(env *cli.Env) *cobra.Command {
-	var when lateDeletion
+	var when deletionFlags
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "delete ID", Short: "Delete an organization with everything in it",
 		Long: `Delete an organization with everything in it, and the users who belong to no other one:

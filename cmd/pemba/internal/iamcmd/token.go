@@ -28,26 +28,26 @@ permission iam.serviceAccounts.createToken on that account.`,
 	}
 	id := addIdentityFlags(env, cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
-		made, err := authenticate(ctx, env, s, id)
+		created, err := authenticate(ctx, env, s, id)
 		if err == nil && account != "" {
-			made, err = cli.Call(withIAMToken(ctx, made.GetIamToken()), s.Retrying, newTokens, iampb.IamTokenServiceClient.CreateForServiceAccount,
+			created, err = cli.Call(withIAMToken(ctx, created.GetIamToken()), s.Retrying, newTokens, iampb.IamTokenServiceClient.CreateForServiceAccount,
 				&iampb.CreateIamTokenForServiceAccountRequest{ServiceAccountId: account})
 		}
-		return explainMissingIAM(printToken(env.IO, made, err))
+		return explainMissingIAM(printToken(env.IO, created, err))
 	})
 	cmd.Flags().StringVar(&account, "for", "", "`ID` of the service account that gets the token")
 	cmd.AddCommand(newTokenRevokeCommand(env))
 	return cmd
 }
 
-func printToken(stdio *cli.IO, made *iampb.CreateIamTokenResponse, err error) error {
+func printToken(stdio *cli.IO, created *iampb.CreateIamTokenResponse, err error) error {
 	switch {
 	case err != nil:
 		return err
 	case stdio.JSON:
-		return cli.PrintSparseMessage(stdio.Out, made)
+		return cli.PrintSparseMessage(stdio.Out, created)
 	}
-	_, err = fmt.Fprintln(stdio.Out, made.GetIamToken())
+	_, err = fmt.Fprintln(stdio.Out, created.GetIamToken())
 	return err
 }
 

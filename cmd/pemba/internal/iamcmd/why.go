@@ -115,10 +115,10 @@ the subject and the resource of the binding. Without SUBJECT, it is the caller.`
 }
 
 // betweenArgs says in one line what is missing or too much.
-func betweenArgs(least, most int) cobra.PositionalArgs {
+func betweenArgs(minimum, limit int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < least || len(args) > most {
-			return cli.UsageError(cmd, fmt.Sprintf("%s takes %d to %d arguments, got %d: %s", cmd.CommandPath(), least, most, len(args), cli.Synopsis(cmd)))
+		if len(args) < minimum || len(args) > limit {
+			return cli.UsageError(cmd, fmt.Sprintf("%s takes %d to %d arguments, got %d: %s", cmd.CommandPath(), minimum, limit, len(args), cli.Synopsis(cmd)))
 		}
 		return nil
 	}

@@ -78,13 +78,13 @@ type auditOptions struct {
 }
 
 func (t *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) error {
-	object, err := t.chosen()
+	object, err := t.matches()
 	if err != nil {
 		return err
 	}
 	t.out = bufio.NewWriter(t.env.Out)
 	f := &cli.Stream[pb.AuditServiceClient, pb.ReadAuditTrailRequest, pb.ReadAuditTrailResponse]{
-		Client: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: t.take,
+		Client: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: t.handle,
 		NextRequest: func() *pb.ReadAuditTrailRequest {
 			r := &pb.ReadAuditTrailRequest{Tenant: t.tenant, Caller: t.caller, From: t.from, Follow: t.follow, Since: t.since.Proto(), Until: t.until.Proto()}
 			if t.object != "" {
@@ -103,8 +103,8 @@ func (t *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	return nil
 }
 
-// chosen returns what --object names, and checks the other flags that select records.
-func (t *auditOptions) chosen() (tuple.Object, error) {
+// matches returns what --object names, and checks the other flags that select records.
+func (t *auditOptions) matches() (tuple.Object, error) {
 	if !t.until.IsZero() && !t.until.After(t.since.Time) {
 		return tuple.Object{}, errors.New("--until must be later than --since")
 	}
@@ -114,7 +114,7 @@ func (t *auditOptions) chosen() (tuple.Object, error) {
 	return tuple.ParseObject(t.object)
 }
 
-func (t *auditOptions) take(reply *pb.ReadAuditTrailResponse) error {
+func (t *auditOptions) handle(reply *pb.ReadAuditTrailResponse) error {
 	page := &audit.Page{Next: reply.GetToken(), Missing: reply.GetMissingNodes()}
 	for _, r := range reply.GetRecords() {
 		page.Records = append(page.Records, recordFrom(r))
@@ -124,7 +124,7 @@ func (t *auditOptions) take(reply *pb.ReadAuditTrailResponse) error {
 
 // readDir reads a data directory.
 func (t *auditOptions) readDir(ctx context.Context) error {
-	if _, err := t.chosen(); err != nil {
+	if _, err := t.matches(); err != nil {
 		return err
 	}
 	dir := filepath.Join(t.dir, "audit")

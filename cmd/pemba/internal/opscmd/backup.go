@@ -62,7 +62,7 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 	if err != nil {
 		return fmt.Errorf("--encrypt-to: %w", err)
 	}
-	place, name, err := b.destination()
+	storage, name, err := b.destination()
 	if err != nil {
 		return err
 	}
@@ -81,8 +81,8 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 		if name == "" {
 			name = r.Manifest.Name()
 		}
-		size, err := backup.Save(ctx, place, name, func(w io.Writer) error { return backup.Copy(w, r, recipients...) })
-		return &savedJSON{place.Path(name), size, r.Manifest}, err
+		size, err := backup.Save(ctx, storage, name, func(w io.Writer) error { return backup.Copy(w, r, recipients...) })
+		return &savedJSON{storage.Path(name), size, r.Manifest}, err
 	}()
 	_ = stream.CloseWithError(err)
 	if streamErr := <-received; cli.CodeOf(streamErr) != 0 {
@@ -106,7 +106,7 @@ type savedJSON struct {
 }
 
 // destination returns where the archive goes; name = "" means that the manifest names it.
-func (b *backupOptions) destination() (place backup.Storage, name string, err error) {
+func (b *backupOptions) destination() (storage backup.Storage, name string, err error) {
 	dir := b.out
 	if b.out == "" {
 		return nil, "", errors.New("--out is missing: name a file, a directory or s3://BUCKET/PREFIX")
@@ -129,8 +129,8 @@ func (b *backupOptions) destination() (place backup.Storage, name string, err er
 			return nil, "", fmt.Errorf("--out: %w", err)
 		}
 	}
-	place, err = backup.OpenStorage(dir, b.options)
-	return place, name, err
+	storage, err = backup.OpenStorage(dir, b.options)
+	return storage, name, err
 }
 
 // receiveBackup writes the archive of the first server that sends one to w.
@@ -151,7 +151,7 @@ func receiveBackup(ctx context.Context, s *cli.Servers, w io.Writer, p *cli.Prog
 	return f.Run(ctx, s)
 }
 
-func readingBackups(stdio *cli.IO, cmd *cobra.Command, run func(ctx context.Context, stdio *cli.IO, location string, o backup.Options) error) *cobra.Command {
+func archiveCommand(stdio *cli.IO, cmd *cobra.Command, run func(ctx context.Context, stdio *cli.IO, location string, o backup.Options) error) *cobra.Command {
 	f := &cli.ArchiveFlags{}
 	cmd.Args = cli.ExactArgs(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -167,7 +167,7 @@ func readingBackups(stdio *cli.IO, cmd *cobra.Command, run func(ctx context.Cont
 }
 
 func newBackupListCommand(stdio *cli.IO) *cobra.Command {
-	return readingBackups(stdio, &cobra.Command{
+	return archiveCommand(stdio, &cobra.Command{
 		Use:   "list LOCATION",
 		Short: "List the archives in a directory or bucket, oldest first",
 		Long: `List the archives in a directory or bucket, oldest first. Their names end with ".backup".
@@ -178,17 +178,17 @@ number of tuples in an encrypted archive is known only with its --identity.`,
 }
 
 func listBackups(ctx context.Context, stdio *cli.IO, location string, o backup.Options) error {
-	place, err := backup.OpenStorage(location, o)
+	storage, err := backup.OpenStorage(location, o)
 	if err != nil {
 		return err
 	}
-	entries, err := backup.List(ctx, place, o)
+	entries, err := backup.List(ctx, storage, o)
 	if err != nil {
 		return err
 	}
 	if stdio.JSON {
 		for _, e := range entries {
-			if err := cli.PrintJSON(stdio.Out, entryJSON{savedJSON{place.Path(e.Name), e.Size, e.Manifest}, errorText(e.Err)}); err != nil {
+			if err := cli.PrintJSON(stdio.Out, entryJSON{savedJSON{storage.Path(e.Name), e.Size, e.Manifest}, errorText(e.Err)}); err != nil {
 				return err
 			}
 		}
@@ -235,7 +235,7 @@ func tuplesIn(m *backup.Manifest) string {
 }
 
 func newBackupVerifyCommand(stdio *cli.IO) *cobra.Command {
-	return readingBackups(stdio, &cobra.Command{
+	return archiveCommand(stdio, &cobra.Command{
 		Use:   "verify ARCHIVE",
 		Short: "Read a whole archive and report whether it can be restored",
 		Long: `Verify the checksums of an archive, load it into memory as "pemba restore" does, and print

@@ -7,7 +7,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-func TestUnwell_NamesWhatIsMissing(t *testing.T) {
+func TestClusterProblem_NamesWhatIsMissing(t *testing.T) {
 	for want, change := range map[string]func(*pb.StatusResponse){
 		"":                      func(*pb.StatusResponse) {},
 		"node n1 is not ready":  func(r *pb.StatusResponse) { r.Ready = false },

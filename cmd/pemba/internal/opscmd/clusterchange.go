@@ -67,8 +67,8 @@ You do not need this command if the node's --join lists addresses of the cluster
 }
 
 // changeMembers asks for a change of the members.
-func changeMembers[Q, R any](ctx context.Context, s *cli.Servers, method func(pb.ClusterServiceClient, context.Context, *Q, ...grpc.CallOption) (*R, error), question *Q) (*R, error) {
-	reply, err := cli.Call(ctx, s.Once, pb.NewClusterServiceClient, method, question)
+func changeMembers[Q, R any](ctx context.Context, s *cli.Servers, method func(pb.ClusterServiceClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
+	reply, err := cli.Call(ctx, s.Once, pb.NewClusterServiceClient, method, request)
 	if err != nil {
 		return nil, s.WrapUnknownOutcome(err, "the outcome is unknown; run \"pemba cluster status\" to see it")
 	}

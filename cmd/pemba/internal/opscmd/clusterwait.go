@@ -11,7 +11,7 @@ import (
 
 const (
 	healthPollInterval = 200 * time.Millisecond // how often the status of the cluster is read
-	wellLag            = 1000                   // revisions that a healthy node may be behind
+	maxHealthyLag      = 1000                   // revisions that a healthy node may be behind
 )
 
 // clusterProblem returns why a cluster is not healthy according to one node, "" = it is healthy. It must have
@@ -33,7 +33,7 @@ func clusterProblem(r *pb.StatusResponse, voters int) string {
 			return fmt.Sprintf("node %s: %s", n.GetId(), problemText(n.GetProblem()))
 		case !n.GetReady():
 			return fmt.Sprintf("node %s is not ready", n.GetId())
-		case n.GetLag() > wellLag:
+		case n.GetLag() > maxHealthyLag:
 			return fmt.Sprintf("node %s is %d revisions behind", n.GetId(), n.GetLag())
 		}
 	}

@@ -37,7 +37,7 @@ the node. It also names variables that look like those of pemba but have no effe
 		Args:    cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			noteUnknownVariables(stdio, cmd.Root())
-			if err := o.complete(o.from.has); err != nil {
+			if err := o.complete(o.sources.has); err != nil {
 				return err
 			}
 			o.Log = newLogger(stdio, o)
@@ -85,7 +85,7 @@ comments. Secrets are replaced with "***".`,
 		Example: `  pemba config print --config /etc/pemba/pemba.yaml`,
 		Args:    cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return printConfig(stdio.Out, cmd.Flags(), o.from)
+			return printConfig(stdio.Out, cmd.Flags(), o.sources)
 		},
 		Annotations: map[string]string{cli.PrintsFlags: "true"},
 	}
@@ -94,7 +94,7 @@ comments. Secrets are replaced with "***".`,
 }
 
 // printConfig writes a line for each flag, and one for the master key.
-func printConfig(w io.Writer, flags *pflag.FlagSet, from origins) error {
+func printConfig(w io.Writer, flags *pflag.FlagSet, from flagSources) error {
 	var all strings.Builder
 	var failed error
 	flags.VisitAll(func(f *pflag.Flag) {
@@ -103,8 +103,8 @@ func printConfig(w io.Writer, flags *pflag.FlagSet, from origins) error {
 		}
 		line, err := yaml.Marshal(&yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{{Kind: yaml.ScalarNode, Value: f.Name}, yamlValue(f)}})
 		text := strings.TrimSpace(string(line))
-		if place := from[f.Name]; place != "" {
-			text += " # " + place
+		if location := from[f.Name]; location != "" {
+			text += " # " + location
 		} else {
 			text = "# " + text
 		}
@@ -147,12 +147,12 @@ func textNode(s string) *yaml.Node {
 // secrets: they are in files. By mistake, one can have an age identity in place of its recipient, or a
 // master key in place of its file.
 var (
-	urlSecrets   = regexp.MustCompile(`(://)[^/?#]*@|(\?).*`)
-	wrongSecrets = regexp.MustCompile(`(?i)AGE-SECRET-KEY-\w*|^[0-9a-f]{64}$|^[0-9a-z+/_-]{43}=$`)
+	urlSecrets       = regexp.MustCompile(`(://)[^/?#]*@|(\?).*`)
+	misplacedSecrets = regexp.MustCompile(`(?i)AGE-SECRET-KEY-\w*|^[0-9a-f]{64}$|^[0-9a-z+/_-]{43}=$`)
 )
 
 func redact(value string) string {
-	return urlSecrets.ReplaceAllStringFunc(wrongSecrets.ReplaceAllString(value, "***"), redactPart)
+	return urlSecrets.ReplaceAllStringFunc(misplacedSecrets.ReplaceAllString(value, "***"), redactPart)
 }
 
 func redactPart(part string) string {

@@ -23,16 +23,16 @@ var notInConfig = map[string]bool{"config": true, "help": true}
 // maxConfig bounds a configuration file, in bytes.
 const maxConfig = 1 << 20
 
-// origins says where the value of each flag comes from, by the name of the flag: "--FLAG", "$VARIABLE"
+// flagSources says where the value of each flag comes from, by the name of the flag: "--FLAG", "$VARIABLE"
 // or "FILE:LINE". Flags with their default value are absent.
-type origins map[string]string
+type flagSources map[string]string
 
-func (o origins) has(flag string) bool { return o[flag] != "" }
+func (o flagSources) has(flag string) bool { return o[flag] != "" }
 
 // addConfig adds --config to a command with flags of a node. A flag overrides its variable, and a
 // variable overrides the file. It must be added after all other flags. from is filled before the
 // command runs.
-func addConfig(cmd *cobra.Command, from origins) {
+func addConfig(cmd *cobra.Command, from flagSources) {
 	var file string
 	cmd.Flags().StringVar(&file, "config", "", "read flags from this YAML `FILE`, for example \"data-dir: /var/lib/pemba\"; flags and variables override it")
 	cli.FromEnv(cmd, "config")
@@ -58,7 +58,7 @@ func addConfig(cmd *cobra.Command, from origins) {
 
 // applyConfig sets the flags that a file names, unless they come from elsewhere. The whole file
 // must be valid, also where it is overridden or the command lacks a flag.
-func applyConfig(flags *pflag.FlagSet, from origins, file string) error {
+func applyConfig(flags *pflag.FlagSet, from flagSources, file string) error {
 	data, err := system.ReadFile(file)
 	if err != nil {
 		return fmt.Errorf("--config: %w", err)

@@ -12,7 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
-func TestConfig_NamesTheLineOfAMistake(t *testing.T) {
+func TestConfig_NamesTheLineOfAError(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                  "",
 		"# only a comment":                  "",
@@ -38,7 +38,7 @@ func TestConfig_NamesTheLineOfAMistake(t *testing.T) {
 		}
 		cmd := &cobra.Command{}
 		addNodeFlags(cmd)
-		err := applyConfig(cmd.Flags(), origins{}, file)
+		err := applyConfig(cmd.Flags(), flagSources{}, file)
 		if want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret")) {
 			t.Errorf("%q: got %v, want %q", text, err, want)
 		}
@@ -50,7 +50,7 @@ func TestServe_EachFlagHasAVariable(t *testing.T) {
 	addNodeFlags(cmd)
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if !strings.Contains(f.Usage, "[$"+cli.EnvName(f.Name)+"]") {
-			t.Errorf("--%s has no variable: add it to fromEnv", f.Name)
+			t.Errorf("--%s has no variable: add it to cli.FromEnv", f.Name)
 		}
 	})
 }

@@ -8,9 +8,9 @@ import (
 )
 
 func TestServeOptions_RefuseNegativeShutdownTimeout(t *testing.T) {
-	for drain, fine := range map[time.Duration]bool{-1: false, 0: true, time.Second: true} {
-		o := serveOptions{Config: server.Config{Addr: "127.0.0.1:1", AuditKeep: 1}, horizon: 1, auditSize: 64 << 20, drain: drain}
-		if err := o.complete(func(string) bool { return false }); (err == nil) != fine {
+	for drain, ok := range map[time.Duration]bool{-1: false, 0: true, time.Second: true} {
+		o := serveOptions{Config: server.Config{Addr: "127.0.0.1:1", AuditKeep: 1}, horizon: 1, auditSize: 64 << 20, shutdownTimeout: drain}
+		if err := o.complete(func(string) bool { return false }); (err == nil) != ok {
 			t.Errorf("%v: %v", drain, err)
 		}
 	}

@@ -52,7 +52,7 @@ file. For nodes on other machines, "pemba cluster status" is more useful.`,
 	f.BoolVar(&alive, "alive", false, "only check that the process answers: a node that is not ready must not be restarted")
 	f.DurationVar(&timeout, "timeout", 5*time.Second, "time for the answer")
 	cli.FromEnv(cmd, "admin-addr")
-	addConfig(cmd, origins{})
+	addConfig(cmd, flagSources{})
 	return cmd
 }
 

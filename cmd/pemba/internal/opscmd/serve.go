@@ -26,17 +26,17 @@ import (
 // of the configuration. See complete.
 type serveOptions struct {
 	server.Config
-	addrFile  string
-	memory    cli.ByteSize
-	cacheSize cli.ByteSize
-	schemas   cli.ByteSize
-	auditSize cli.ByteSize
-	maxDepth  depthLimit
-	horizon   time.Duration
-	drain     time.Duration
-	logLevel  LogLevel
-	logFormat logFormat
-	from      origins
+	addrFile        string
+	memory          cli.ByteSize
+	cacheSize       cli.ByteSize
+	schemas         cli.ByteSize
+	auditSize       cli.ByteSize
+	maxDepth        depthLimit
+	horizon         time.Duration
+	shutdownTimeout time.Duration
+	logLevel        LogLevel
+	logFormat       logFormat
+	sources         flagSources
 }
 
 func NewServeCommand(stdio *cli.IO) *cobra.Command {
@@ -54,7 +54,7 @@ reloads its keys file and certificates. It refuses to start with damaged data.`,
   pemba serve --config /etc/pemba/pemba.yaml`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := o.complete(o.from.has); err != nil {
+			if err := o.complete(o.sources.has); err != nil {
 				return err
 			}
 			return runServe(cmd.Context(), stdio, o)
@@ -66,7 +66,7 @@ reloads its keys file and certificates. It refuses to start with damaged data.`,
 
 // addNodeFlags adds the flags of a node. The options are complete when the command runs.
 func addNodeFlags(cmd *cobra.Command) *serveOptions {
-	o := &serveOptions{cacheSize: 64 << 20, schemas: authz.DefaultSchemaCache, auditSize: 4 << 30, from: origins{}}
+	o := &serveOptions{cacheSize: 64 << 20, schemas: authz.DefaultSchemaCache, auditSize: 4 << 30, sources: flagSources{}}
 	f := cmd.Flags()
 	f.StringVar(&o.DataDir, "data-dir", "./pemba-data", "directory for the log and snapshots")
 	f.StringVar(&o.Addr, "grpc-addr", "127.0.0.1:50051", "client address, `HOST:PORT`, for gRPC; port 0 selects a free port")
@@ -83,7 +83,7 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 	f.StringVar(&o.ForeignTokens, "foreign-tokens", "error", "`MODE` for requests with at least whose token is of a write that was lost in a restore, or of another cluster: error, or latest to answer from the newest data")
 	f.DurationVar(&o.AuditKeep, "audit-keep", 90*24*time.Hour, "how long to keep records of the audit trail")
 	f.Var(&o.auditSize, "audit-size", "maximum size of the audit trail on disk; the oldest records are deleted first")
-	f.DurationVar(&o.drain, "shutdown-timeout", 10*time.Second, "time for open requests to finish when the node stops")
+	f.DurationVar(&o.shutdownTimeout, "shutdown-timeout", 10*time.Second, "time for open requests to finish when the node stops")
 	f.Var(&o.logLevel, "log-level", "minimum `LEVEL` to log: debug, info, warn or error")
 	f.DurationVar(&o.LogSlow, "log-slow", 0, "log requests that take at least this long, for example 100ms; at most 10 in 10 seconds")
 	f.Var(&o.logFormat, "log-format", "`FORMAT` of the log: text or json")
@@ -94,7 +94,7 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 	addRestoreFlags(cmd, &o.Restore)
 	addIAMFlags(cmd, &o.IAM)
 	cli.FromEnv(cmd, "data-dir", "grpc-addr", "addr-file", "load", "node-id", "memory-limit", "cache-size", "schema-cache-size", "max-depth", "min-replica-version", "horizon", "max-staleness", "foreign-tokens", "audit-keep", "audit-size", "shutdown-timeout", "log-level", "log-format", "log-slow")
-	addConfig(cmd, o.from)
+	addConfig(cmd, o.sources)
 	return o
 }
 
@@ -109,12 +109,12 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 		return fmt.Errorf("--audit-size %s: use at least 64MiB", &o.auditSize)
 	case o.LogSlow < 0:
 		return fmt.Errorf("--log-slow %s: it must not be negative; 0 logs none", o.LogSlow)
-	case o.drain < 0:
-		return fmt.Errorf("--shutdown-timeout %s: it must not be negative; 0 cancels open requests immediately", o.drain)
+	case o.shutdownTimeout < 0:
+		return fmt.Errorf("--shutdown-timeout %s: it must not be negative; 0 cancels open requests immediately", o.shutdownTimeout)
 	}
 	// In the configuration, 0 means the default, and a negative number what 0 means in a flag.
 	orNone := func(n int64) int64 { return cmp.Or(n, -1) }
-	o.HistoryRetention, o.ShutdownTimeout = o.horizon, time.Duration(orNone(int64(o.drain)))
+	o.HistoryRetention, o.ShutdownTimeout = o.horizon, time.Duration(orNone(int64(o.shutdownTimeout)))
 	o.MemoryLimit, o.MaxDepth = cmp.Or(int64(o.memory), int64(gc.MemoryLimit())), o.maxDepth.steps()
 	if isGiven("schema-cache-size") {
 		o.SchemaCacheSize = max(int64(o.schemas), 1)

@@ -71,7 +71,7 @@ func addBackupFlags(cmd *cobra.Command, c *server.BackupConfig) {
 // addRestoreFlags adds the flags with which new nodes restore a backup.
 func addRestoreFlags(cmd *cobra.Command, c *server.RestoreConfig) {
 	f := cmd.Flags()
-	f.StringVar(&c.From, "restore-from", "", "if the node has no data and no --join address belongs to a cluster, restore this archive or the newest one in this place, `ARCHIVE|DIR|s3://BUCKET/PREFIX`")
+	f.StringVar(&c.From, "restore-from", "", "if the node has no data and no --join address belongs to a cluster, restore this archive or the newest one in this directory or bucket, `ARCHIVE|DIR|s3://BUCKET/PREFIX`")
 	f.StringVar(&c.Node, "restore-node", "", "with --restore-from and --join: `ID` of the one node that restores; the others join it")
 	f.StringVar(&c.Identity, "restore-identity", "", "with --restore-from: `FILE` with the age identity of an encrypted archive")
 	cli.FromEnv(cmd, "restore-from", "restore-node", "restore-identity")

@@ -59,17 +59,17 @@ func (u *upgradeCheck) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	level := u.compareVersions(status)
 	u.checkConfig(ctx)
 	u.checkArchive(ctx, status.GetClusterId())
-	u.say("way back", "%s", rollbackText(status, level))
+	u.report("way back", "%s", rollbackText(status, level))
 	return u.print()
 }
 
-func (u *upgradeCheck) say(what, format string, args ...any) {
+func (u *upgradeCheck) report(what, format string, args ...any) {
 	u.lines = append(u.lines, [2]string{what, fmt.Sprintf(format, args...)})
 }
 
 func (u *upgradeCheck) fail(what, format string, args ...any) {
 	u.failed = true
-	u.say(what, "PROBLEM: "+format, args...)
+	u.report(what, "PROBLEM: "+format, args...)
 }
 
 func (u *upgradeCheck) print() error {
@@ -112,16 +112,16 @@ func (u *upgradeCheck) compareVersions(r *pb.StatusResponse) (level int) {
 		level = int(r.GetLevel())
 	}
 	slices.Sort(versions)
-	u.say("versions", "%s; this program is %s", strings.Join(slices.Compact(versions), ", "), cli.VersionText())
+	u.report("versions", "%s; this program is %s", strings.Join(slices.Compact(versions), ", "), cli.VersionText())
 	if why := clusterProblem(r, 0); why != "" {
 		u.fail("cluster", "%s; upgrade only a healthy cluster", why)
 	} else {
-		u.say("cluster", "healthy (nodes: %d)", len(r.GetNodes()))
+		u.report("cluster", "healthy (nodes: %d)", len(r.GetNodes()))
 	}
 	if level > store.FeatureLevel {
 		u.fail("level", "the cluster has feature level %d, and this program supports only %d: it is older", level, store.FeatureLevel)
 	} else {
-		u.say("level", "%d, this program supports %d", level, store.FeatureLevel)
+		u.report("level", "%d, this program supports %d", level, store.FeatureLevel)
 	}
 	return level
 }
@@ -144,7 +144,7 @@ func rollbackText(r *pb.StatusResponse, level int) string {
 func (u *upgradeCheck) checkConfig(ctx context.Context) {
 	const what = "configuration"
 	if u.config == "" {
-		u.say(what, "not checked: use --config, or \"pemba config check\" with a node's variables")
+		u.report(what, "not checked: use --config, or \"pemba config check\" with a node's variables")
 		return
 	}
 	cmd := newConfigCheckCommand(&cli.IO{Out: io.Discard, Err: u.env.Err})
@@ -155,13 +155,13 @@ func (u *upgradeCheck) checkConfig(ctx context.Context) {
 		u.fail(what, "%s", cli.OneLine(err.Error()))
 		return
 	}
-	u.say(what, "%s is valid", u.config)
+	u.report(what, "%s is valid", u.config)
 }
 
 func (u *upgradeCheck) checkArchive(ctx context.Context, cluster string) {
 	const what = "archive"
 	if u.backups == "" {
-		u.say(what, "not checked: use --backups")
+		u.report(what, "not checked: use --backups")
 		return
 	}
 	path, m, schemas, err := u.loadLatest(ctx, cluster)
@@ -169,7 +169,7 @@ func (u *upgradeCheck) checkArchive(ctx context.Context, cluster string) {
 		u.fail(what, "%s", cli.OneLine(err.Error()))
 		return
 	}
-	u.say(what, "%s of %s is readable; all schemas compile (%d)", path, m.Time.UTC().Format(time.RFC3339), schemas)
+	u.report(what, "%s of %s is readable; all schemas compile (%d)", path, m.Time.UTC().Format(time.RFC3339), schemas)
 }
 
 // loadLatest loads the newest archive of a cluster and compiles its schemas.
@@ -178,11 +178,11 @@ func (u *upgradeCheck) loadLatest(ctx context.Context, cluster string) (path str
 	if err != nil {
 		return "", nil, 0, err
 	}
-	place, err := backup.OpenStorage(u.backups, o)
+	storage, err := backup.OpenStorage(u.backups, o)
 	if err != nil {
 		return "", nil, 0, err
 	}
-	all, err := backup.List(ctx, place, o)
+	all, err := backup.List(ctx, storage, o)
 	if err != nil {
 		return "", nil, 0, err
 	}
@@ -190,7 +190,7 @@ func (u *upgradeCheck) loadLatest(ctx context.Context, cluster string) (path str
 	if len(all) == 0 {
 		return "", nil, 0, fmt.Errorf("there is no archive of this cluster in %s; make one with \"pemba backup\"", u.backups)
 	}
-	path = place.Path(all[len(all)-1].Name)
+	path = storage.Path(all[len(all)-1].Name)
 	archive, err := u.Open(ctx, path)
 	if err != nil {
 		return "", nil, 0, err

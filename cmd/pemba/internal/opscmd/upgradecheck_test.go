@@ -8,7 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-func TestUpgradeCheck_SaysUntilWhenThereIsAWayBack(t *testing.T) {
+func TestUpgradeCheck_SaysUntilWhenRollbackIsPossible(t *testing.T) {
 	nodes := func(n int) []*pb.NodeStatus { return make([]*pb.NodeStatus, n) }
 	for want, c := range map[string]struct {
 		status *pb.StatusResponse

@@ -23,8 +23,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// faulty is a server whose answers to writes and reads are the test's.
-type faulty struct {
+// faultyServer is a server whose answers to writes and reads are the test's.
+type faultyServer struct {
 	pb.UnimplementedTupleServiceServer
 	pb.UnimplementedSchemaServiceServer
 	pb.UnimplementedPermissionServiceServer
@@ -33,15 +33,15 @@ type faulty struct {
 	asked []*pb.BatchCheckRequest
 }
 
-func (f *faulty) Write(ctx context.Context, _ *pb.WriteRequest) (*pb.WriteResponse, error) {
+func (f *faultyServer) Write(ctx context.Context, _ *pb.WriteRequest) (*pb.WriteResponse, error) {
 	return &pb.WriteResponse{Token: "t"}, f.write(ctx)
 }
 
-func (f *faulty) WriteSchema(ctx context.Context, _ *pb.WriteSchemaRequest) (*pb.WriteSchemaResponse, error) {
+func (f *faultyServer) WriteSchema(ctx context.Context, _ *pb.WriteSchemaRequest) (*pb.WriteSchemaResponse, error) {
 	return &pb.WriteSchemaResponse{Token: "t"}, f.write(ctx)
 }
 
-func (f *faulty) Read(_ *pb.ReadRequest, stream grpc.ServerStreamingServer[pb.ReadResponse]) error {
+func (f *faultyServer) Read(_ *pb.ReadRequest, stream grpc.ServerStreamingServer[pb.ReadResponse]) error {
 	if f.read != nil {
 		return f.read(stream.Context())
 	}
@@ -49,7 +49,7 @@ func (f *faulty) Read(_ *pb.ReadRequest, stream grpc.ServerStreamingServer[pb.Re
 }
 
 // BatchCheck allows everything, each batch at a view of its own.
-func (f *faulty) BatchCheck(_ context.Context, r *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
+func (f *faultyServer) BatchCheck(_ context.Context, r *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
 	f.asked = append(f.asked, r)
 	reply := &pb.BatchCheckResponse{Token: fmt.Sprintf("t%d", len(f.asked))}
 	for range r.GetItems() {
@@ -78,7 +78,7 @@ func listen(t *testing.T) net.Listener {
 }
 
 // serveFaulty starts f and returns its address.
-func serveFaulty(t *testing.T, f *faulty, options ...grpc.ServerOption) (*grpc.Server, string) {
+func serveFaulty(t *testing.T, f *faultyServer, options ...grpc.ServerOption) (*grpc.Server, string) {
 	t.Helper()
 	l := listen(t)
 	s := grpc.NewServer(options...)
@@ -102,9 +102,9 @@ func pemba(stdin string, args ...string) (status int, stdout, stderr string) {
 }
 
 // A user who investigates an outage must not take such an answer for the current state.
-func TestAsking_NotesThatAnAnswerIsOld(t *testing.T) {
+func TestCommand_NotesThatAnAnswerIsOld(t *testing.T) {
 	for age, want := range map[string]string{"": "", "75": "data that is 1m15s old"} {
-		_, addr := serveFaulty(t, &faulty{}, grpc.StreamInterceptor(func(f any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+		_, addr := serveFaulty(t, &faultyServer{}, grpc.StreamInterceptor(func(f any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 			if age != "" {
 				if err := s.SetHeader(metadata.Pairs("pemba-data-age", age)); err != nil {
 					return err
@@ -119,23 +119,23 @@ func TestAsking_NotesThatAnAnswerIsOld(t *testing.T) {
 	}
 }
 
-const doubtful = "was written; writing it again"
+const unknownOutcomeText = "was written; writing it again"
 
-func TestWrite_SaysThatASilentServerMayHaveCarriedItOut(t *testing.T) {
+func TestWrite_ReportsAnUnknownOutcomeAfterATimeout(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		_, addr := serveFaulty(t, &faulty{write: hang})
+		_, addr := serveFaulty(t, &faultyServer{write: hang})
 		for _, c := range []struct {
 			want, stdin string
 			args        []string
 		}{
-			{"it is unknown whether the last batch of 2 tuples " + doubtful + " is safe: no answer from " + addr + " before the timeout", "a:b#c@d:e\na:b#c@d:f\n", []string{"tuple", "write", "-"}},
-			{"it is unknown whether the last batch of 1 tuple " + doubtful + " without --create is safe", "", []string{"tuple", "write", "--create", "a:b#c@d:e"}},
+			{"it is unknown whether the last batch of 2 tuples " + unknownOutcomeText + " is safe: no answer from " + addr + " before the timeout", "a:b#c@d:e\na:b#c@d:f\n", []string{"tuple", "write", "-"}},
+			{"it is unknown whether the last batch of 1 tuple " + unknownOutcomeText + " without --create is safe", "", []string{"tuple", "write", "--create", "a:b#c@d:e"}},
 			{"it is unknown whether the last batch of 1 tuple was deleted", "", []string{"tuple", "delete", "a:b#c@d:e"}},
-			{"it is unknown whether the schema " + doubtful + " is safe", "definition user {}", []string{"schema", "write", "-"}},
+			{"it is unknown whether the schema " + unknownOutcomeText + " is safe", "definition user {}", []string{"schema", "write", "-"}},
 		} {
-			status, _, said := pemba(c.stdin, append(c.args, "--addr", addr, "--timeout", "200ms")...)
-			if status != cli.ExitError || !strings.HasPrefix(said, "pemba: "+c.want) || strings.Count(said, "\n") != 1 {
-				t.Errorf("%v: status %d, %s", c.args, status, said)
+			status, _, stderr := pemba(c.stdin, append(c.args, "--addr", addr, "--timeout", "200ms")...)
+			if status != cli.ExitError || !strings.HasPrefix(stderr, "pemba: "+c.want) || strings.Count(stderr, "\n") != 1 {
+				t.Errorf("%v: status %d, %s", c.args, status, stderr)
 			}
 		}
 	})
@@ -145,71 +145,71 @@ func TestWrite_RemembersAnEarlierAttemptWhenNoServerIsLeft(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		var server *grpc.Server
 		ready := make(chan struct{})
-		f := &faulty{write: func(ctx context.Context) error {
+		f := &faultyServer{write: func(ctx context.Context) error {
 			<-ready
 			go server.Stop() // closes the connections, as kill -9 does
 			return hang(ctx)
 		}}
 		server, addr := serveFaulty(t, f)
 		close(ready)
-		_, _, said := pemba("", "tuple", "write", "a:b#c@d:e", "--addr", addr, "--timeout", "1s")
-		if !strings.Contains(said, doubtful) || !strings.Contains(said, "no server answers at "+addr) {
-			t.Error(said)
+		_, _, stderr := pemba("", "tuple", "write", "a:b#c@d:e", "--addr", addr, "--timeout", "1s")
+		if !strings.Contains(stderr, unknownOutcomeText) || !strings.Contains(stderr, "no server answers at "+addr) {
+			t.Error(stderr)
 		}
 	})
 }
 
-func TestWrite_IsNotInDoubtWhenItNeverWentOut(t *testing.T) {
+func TestWrite_OutcomeIsKnownIfItWasNeverSent(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		stalled := listen(t).Addr().String() // takes connections and says nothing
 		closed := listen(t)
 		closed.Close()
 		for _, addr := range []string{stalled, closed.Addr().String()} {
-			status, _, said := pemba("", "tuple", "write", "a:b#c@d:e", "--addr", addr, "--timeout", "200ms")
-			if status != cli.ExitError || strings.Contains(said, "unknown") {
-				t.Errorf("status %d, %s", status, said)
+			status, _, stderr := pemba("", "tuple", "write", "a:b#c@d:e", "--addr", addr, "--timeout", "200ms")
+			if status != cli.ExitError || strings.Contains(stderr, "unknown") {
+				t.Errorf("status %d, %s", status, stderr)
 			}
 		}
 	})
 }
 
-func TestWrite_IsNotInDoubtAfterARefusal(t *testing.T) {
-	_, addr := serveFaulty(t, &faulty{write: func(context.Context) error { return status.Error(codes.InvalidArgument, "no") }})
-	if _, _, said := pemba("", "tuple", "write", "a:b#c@d:e", "--addr", addr); said != "pemba: no\n" {
-		t.Error(said)
+func TestWrite_OutcomeIsKnownAfterARefusal(t *testing.T) {
+	_, addr := serveFaulty(t, &faultyServer{write: func(context.Context) error { return status.Error(codes.InvalidArgument, "no") }})
+	if _, _, stderr := pemba("", "tuple", "write", "a:b#c@d:e", "--addr", addr); stderr != "pemba: no\n" {
+		t.Error(stderr)
 	}
 }
 
 func TestServers_AStalledAddressLeavesTimeForTheOthers(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		stalled := listen(t).Addr().String()
-		_, hanging := serveFaulty(t, &faulty{write: hang})
-		_, good := serveFaulty(t, &faulty{write: func(context.Context) error { return nil }})
+		_, hanging := serveFaulty(t, &faultyServer{write: hang})
+		_, good := serveFaulty(t, &faultyServer{write: func(context.Context) error { return nil }})
 		addrs := strings.Join([]string{stalled, hanging, good}, ",")
 		start := time.Now()
 		for _, args := range [][]string{{"tuple", "write", "a:b#c@d:e"}, {"schema", "write", "-"}, {"tuple", "read", "a"}} {
-			status, _, said := pemba("", append(args, "--addr", addrs, "--timeout", "900ms")...)
+			status, _, stderr := pemba("", append(args, "--addr", addrs, "--timeout", "900ms")...)
 			if status != cli.ExitOK {
-				t.Errorf("%v after %s: status %d, %s", args, time.Since(start), status, said)
+				t.Errorf("%v after %s: status %d, %s", args, time.Since(start), status, stderr)
 			}
 		}
 	})
 }
 
 func TestErrors_AMessageThatIsTooLargeSaysWhatToDo(t *testing.T) {
-	_, addr := serveFaulty(t, &faulty{}, grpc.MaxRecvMsgSize(64))
-	status, _, said := pemba(strings.Repeat("// long\n", 100), "schema", "write", "-", "--addr", addr)
-	if status != cli.ExitError || !strings.HasSuffix(said, "; send smaller requests\n") {
-		t.Errorf("status %d, %s", status, said)
+	_, addr := serveFaulty(t, &faultyServer{}, grpc.MaxRecvMsgSize(64))
+	status, _, stderr := pemba(strings.Repeat("// long\n", 100), "schema", "write", "-", "--addr", addr)
+	if status != cli.ExitError || !strings.HasSuffix(stderr, "; send smaller requests\n") {
+		t.Errorf("status %d, %s", status, stderr)
 	}
 }
 
 func TestCheckLines_AnswersAllBatchesAtTheViewOfTheFirst(t *testing.T) {
-	f := &faulty{}
+	f := &faultyServer{}
 	_, addr := serveFaulty(t, f)
-	status, out, said := pemba(strings.Repeat("a:b c d:e\n", 2*datacmd.MaxBatchCheck+1), "check", "-", "--latest", "--addr", addr)
+	status, out, stderr := pemba(strings.Repeat("a:b c d:e\n", 2*datacmd.MaxBatchCheck+1), "check", "-", "--latest", "--addr", addr)
 	if status != cli.ExitOK || strings.Count(out, "allowed\n") != 2*datacmd.MaxBatchCheck+1 || len(f.asked) != 3 {
-		t.Fatalf("status %d, %d batches, %s", status, len(f.asked), said)
+		t.Fatalf("status %d, %d batches, %s", status, len(f.asked), stderr)
 	}
 	if f.asked[0].GetConsistency().GetLatest() == nil {
 		t.Errorf("the first batch is asked with %v", f.asked[0].GetConsistency())
@@ -221,12 +221,12 @@ func TestCheckLines_AnswersAllBatchesAtTheViewOfTheFirst(t *testing.T) {
 	}
 }
 
-// TestRound_ARefusalSaysMoreThanSilence: of two servers, one has a reason and the
+// TestServers_ARefusalIsReportedInsteadOfATimeout: of two servers, one has a reason and the
 // other is not there.
-func TestRound_ARefusalSaysMoreThanSilence(t *testing.T) {
+func TestServers_ARefusalIsReportedInsteadOfATimeout(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		refuse := noLeader(t)
-		_, addr := serveFaulty(t, &faulty{write: refuse, read: refuse})
+		_, addr := serveFaulty(t, &faultyServer{write: refuse, read: refuse})
 		gone := listen(t)
 		gone.Close()
 		for _, addrs := range []string{addr + "," + gone.Addr().String(), gone.Addr().String() + "," + addr} {
@@ -251,49 +251,49 @@ func noLeader(t *testing.T) func(context.Context) error {
 	return func(context.Context) error { return refusal.Err() }
 }
 
-// TestPersist_AnEarlierRefusalSaysMoreThanSilence: a server refuses the first
+// TestServers_AnEarlierRefusalIsReportedInsteadOfATimeout: a server refuses the first
 // attempt with a reason, and says nothing to those that follow.
-func TestPersist_AnEarlierRefusalSaysMoreThanSilence(t *testing.T) {
+func TestServers_AnEarlierRefusalIsReportedInsteadOfATimeout(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		refuse, attempts := noLeader(t), 0
-		_, addr := serveFaulty(t, &faulty{write: func(ctx context.Context) error {
+		_, addr := serveFaulty(t, &faultyServer{write: func(ctx context.Context) error {
 			if attempts++; attempts == 1 {
 				return refuse(ctx)
 			}
 			return hang(ctx)
 		}})
 		code, _, stderr := pemba("", "tuple", "write", "doc:a#viewer@user:b", "--timeout", "500ms", "--addr", addr)
-		if code != cli.ExitError || !strings.Contains(stderr, doubtful) || !strings.Contains(stderr, "there is no leader") {
+		if code != cli.ExitError || !strings.Contains(stderr, unknownOutcomeText) || !strings.Contains(stderr, "there is no leader") {
 			t.Errorf("status %d, %q", code, stderr)
 		}
 	})
 }
 
-// TestWrite_StaysInDoubtAfterALaterRefusal: what the first attempt did, the
+// TestWrite_OutcomeStaysUnknownAfterALaterRefusal: what the first attempt did, the
 // refusal of the second does not tell.
-func TestWrite_StaysInDoubtAfterALaterRefusal(t *testing.T) {
+func TestWrite_OutcomeStaysUnknownAfterALaterRefusal(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		for code, doubt := range map[codes.Code]bool{codes.InvalidArgument: true, codes.AlreadyExists: false} {
-			_, hanging := serveFaulty(t, &faulty{write: hang})
-			_, refusing := serveFaulty(t, &faulty{write: func(context.Context) error { return status.Error(code, "no") }})
-			_, _, said := pemba("", "tuple", "write", "a:b#c@d:e", "--timeout", "600ms", "--addr", hanging+","+refusing)
-			if strings.Contains(said, doubtful) != doubt || !strings.HasSuffix(said, "no\n") {
-				t.Errorf("%v: %s", code, said)
+		for code, unknown := range map[codes.Code]bool{codes.InvalidArgument: true, codes.AlreadyExists: false} {
+			_, hanging := serveFaulty(t, &faultyServer{write: hang})
+			_, refusing := serveFaulty(t, &faultyServer{write: func(context.Context) error { return status.Error(code, "no") }})
+			_, _, stderr := pemba("", "tuple", "write", "a:b#c@d:e", "--timeout", "600ms", "--addr", hanging+","+refusing)
+			if strings.Contains(stderr, unknownOutcomeText) != unknown || !strings.HasSuffix(stderr, "no\n") {
+				t.Errorf("%v: %s", code, stderr)
 			}
 		}
 	})
 }
 
-func TestWrite_SaysWhatIsInDoubtWhenItIsInterrupted(t *testing.T) {
+func TestWrite_ReportsAnUnknownOutcomeWhenItIsInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
-	_, addr := serveFaulty(t, &faulty{write: func(ctx context.Context) error {
+	_, addr := serveFaulty(t, &faultyServer{write: func(ctx context.Context) error {
 		cancel(signalError{syscall.SIGINT})
 		return hang(ctx)
 	}})
-	var said bytes.Buffer
-	execute(ctx, &cli.Env{IO: &cli.IO{Out: &said, Err: &said}}, []string{"tuple", "write", "a:b#c@d:e", "--addr", addr, "--timeout", "1m"})
-	if want := "pemba: it is unknown whether the last batch of 1 tuple " + doubtful + " is safe\n"; said.String() != want {
-		t.Errorf("%q, want %q", said.String(), want)
+	var output bytes.Buffer
+	execute(ctx, &cli.Env{IO: &cli.IO{Out: &output, Err: &output}}, []string{"tuple", "write", "a:b#c@d:e", "--addr", addr, "--timeout", "1m"})
+	if want := "pemba: it is unknown whether the last batch of 1 tuple " + unknownOutcomeText + " is safe\n"; output.String() != want {
+		t.Errorf("%q, want %q", output.String(), want)
 	}
 }
 

@@ -9,11 +9,11 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
-func TestKeyNew_OnlyTheOwnerReadsTheKey(t *testing.T) {
+func TestKeyCreate_OnlyTheOwnerReadsTheKey(t *testing.T) {
 	dir := t.TempDir()
 	key, keys, public := filepath.Join(dir, "app.key"), filepath.Join(dir, "keys"), filepath.Join(dir, "public")
-	if status, _, said := pemba("", "key", "new", "app", "--out", key, "--keys-file", keys); status != cli.ExitOK {
-		t.Fatal(said)
+	if status, _, stderr := pemba("", "key", "new", "app", "--out", key, "--keys-file", keys); status != cli.ExitOK {
+		t.Fatal(stderr)
 	}
 	if err := os.WriteFile(public, nil, 0o644); err != nil {
 		t.Fatal(err)
