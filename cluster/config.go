@@ -48,7 +48,7 @@ type Config struct {
 	Peers     Peers     // connects to other members; nil = no other members, and nothing is forwarded
 	Discovery Discovery // finds nodes at the addresses in Join
 
-	HeartbeatTimeout time.Duration // a follower starts an election after so long without contact; 1 s
+	HeartbeatTimeout time.Duration // a follower starts an election after so long without contact, or sooner; see monitorLeader; 1 s
 	ElectionTimeout  time.Duration // an election without a winner is repeated after so long; 1 s
 	LeaseTimeout     time.Duration // a leader steps down after so long without a quorum; 500 ms
 
@@ -71,13 +71,18 @@ type Config struct {
 	Mono   func() int64 // monotonic clock in nanoseconds, to check Now; Go's, or none if Now is set
 	Logger *slog.Logger // slog.Default()
 
+	// OnSync is called with the duration of each synced write of log entries, the
+	// term or the vote. It must not block. nil = none.
+	OnSync func(time.Duration)
+
 	// For tests and the fault harness:
 
-	Disk       *Disk                                // replaces the files of DataDir
-	Transport  raft.Transport                       // replaces the network transport
-	WrapLog    func(raft.LogStore) raft.LogStore    // wraps the Raft log
-	FreeDisk   func() (free, size int64, err error) // replaces statfs of DataDir
-	MemoryUsed func(collect bool) int64             // replaces the sizes of the live heap and of the state; collect = after a garbage collection
+	Disk       *Disk                                        // replaces the files of DataDir
+	Transport  raft.Transport                               // replaces the network transport
+	Probe      func(ctx context.Context, addr string) error // replaces connecting to a node port; none with Transport
+	WrapLog    func(raft.LogStore) raft.LogStore            // wraps the Raft log
+	FreeDisk   func() (free, size int64, err error)         // replaces statfs of DataDir
+	MemoryUsed func(collect bool) int64                     // replaces the sizes of the live heap and of the state; collect = after a garbage collection
 	stateSize  func(*store.Store) int64
 	Level      int           // replaces the program's feature level
 	Store      store.Options // must be the same on all members
@@ -101,7 +106,7 @@ const (
 	waitWarnInterval = 5 * time.Second  // between warnings while a starting node waits for a leader
 	retainSnapshots  = 2                // the older one is for manual recovery; the node never uses it
 	raftPoolSize     = 3                // connections kept to each member
-	raftDialTimeout  = 10 * time.Second
+	raftRPCTimeout   = 10 * time.Second
 	maxFounders      = 9
 	minTrailingLogs  = 64 // entries; with fewer, even followers that keep up would need snapshots
 )
@@ -130,6 +135,9 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.DeadNonvoterAfter, 72*time.Hour)
 	setDefault(&c.Level, featureLevel)
 	setDefault(&c.CommitTimeout, 50*time.Millisecond)
+	if c.Probe == nil && c.Transport == nil {
+		c.Probe = probeTCP
+	}
 	if used := c.MemoryUsed; used == nil {
 		c.MemoryUsed, c.stateSize = heapUse, (*store.Store).Size
 	} else if c.stateSize == nil {

@@ -16,10 +16,11 @@ type followerStates struct {
 	sent  map[raft.ServerID]snapshotSent // guarded by mu; last snapshot sent to each follower
 	clock uint64                         // guarded by mu; logical clock: counts requests and read index rounds
 	acks  map[raft.ServerID]ack          // guarded by mu
-	acked signal                         // acks has changed
+	asked map[raft.ServerID]bool         // guarded by mu; a request for the follower's term is pending
+	acked signal                         // acks or asked has changed
 }
 
-// ack says that a follower accepted a request of the leader of term. sent is
+// ack says that a follower was in term when it answered a request. sent is
 // when the request was sent, on the logical clock.
 type ack struct{ sent, term uint64 }
 
@@ -50,18 +51,39 @@ func (c *followerStates) noteAck(id raft.ServerID, sent, term uint64) {
 	}
 }
 
-// hasQuorum reports whether a majority of voters, including self, has accepted
-// a request of term that was sent after since.
+// hasQuorum reports whether a majority of voters, including self, has answered
+// in term a request that was sent after since.
 func (c *followerStates) hasQuorum(self raft.ServerID, voters []raft.ServerID, since, term uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	n := 0
-	for _, v := range voters {
-		if a := c.acks[v]; v == self || a.sent > since && a.term == term {
-			n++
-		}
+	return isMajority(voters, func(v raft.ServerID) bool {
+		a := c.acks[v]
+		return v == self || a.sent > since && a.term == term
+	})
+}
+
+// beginTermRequest returns the logical time of a request for id's term. ok is
+// false if one is pending, or if id has answered a request sent after since.
+func (c *followerStates) beginTermRequest(id raft.ServerID, since uint64) (sent uint64, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.asked[id] || c.acks[id].sent > since {
+		return 0, false
 	}
-	return n > len(voters)/2
+	if c.asked == nil {
+		c.asked = map[raft.ServerID]bool{}
+	}
+	c.asked[id] = true
+	c.clock++
+	return c.clock, true
+}
+
+// endTermRequest allows the next request to id.
+func (c *followerStates) endTermRequest(id raft.ServerID) {
+	defer c.acked.notify()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.asked, id)
 }
 
 // noteContact records an answer of id, whose log reaches up to index log.

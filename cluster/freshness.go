@@ -45,6 +45,9 @@ func (f *freshness) age() time.Duration {
 // freshnessRetryInterval is the pause after a failed round.
 const freshnessRetryInterval = 50 * time.Millisecond
 
+// maxFreshnessInterval keeps views fresh although the heartbeat timeout is long.
+const maxFreshnessInterval = 500 * time.Millisecond
+
 // keepFresh runs until the node stops. It runs a read index round twice per
 // heartbeat timeout to learn how old this node's views are.
 func (n *Node) keepFresh() {
@@ -57,7 +60,7 @@ func (n *Node) keepFresh() {
 		if err == nil {
 			err = n.Wait(ctx, rev)
 		}
-		interval := n.cfg.HeartbeatTimeout / 2
+		interval := min(n.cfg.HeartbeatTimeout/2, maxFreshnessInterval)
 		if err == nil {
 			n.freshness.confirm(asked)
 		} else {

@@ -174,7 +174,7 @@ func (s *slowNetwork) RequestVote(id raft.ServerID, target raft.ServerAddress, a
 }
 
 func (s *slowNetwork) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 && args.LeaderCommitIndex == 0; !heartbeat {
+	if !isHeartbeat(args) {
 		delayMessage(target)
 	}
 	return s.NetworkTransport.AppendEntries(id, target, args, resp)

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -27,11 +29,13 @@ type lab struct {
 	blocked      map[string]bool                 // pairs of addresses (from, to) between which everything is lost
 	hangs        map[string]chan struct{}        // by address of the leader; see hang
 	old          map[string]bool                 // IDs of nodes that report only what older versions do
-	delays       map[string]time.Duration        // by address: how long heartbeats to it take
+	delays       map[string]time.Duration        // by address: how long heartbeats and requests for its term take
 	linksChanged chan struct{}                   // closed and replaced when links change
 
 	beforeInstall atomic.Pointer[func()] // called before a node sends a snapshot; nil = nothing
 	unresponsive  atomic.Bool            // leaders do not answer followers that forward writes and reads
+	termRequests  atomic.Int64           // calls of Peer.Term
+	rejects       atomic.Bool            // cut links refuse connections, like a firewall, instead of dropping them
 
 	nodes map[string]*labNode // by ID; changed only by the test's goroutine, with mu held
 	disks sync.Mutex          // held while an identity is read or written
@@ -264,6 +268,7 @@ func (l *lab) tryStart(cfg Config) error {
 	l.connect()
 	l.mu.Unlock()
 	cfg.Transport, cfg.Peers, cfg.Discovery = labTransport{wire, l}, &labPeers{l, addr}, &labDiscovery{l, addr}
+	cfg.Probe = func(ctx context.Context, to string) error { return l.probe(ctx, addr, to) }
 	run, dead := cfg, new(atomic.Bool)
 	disk := *cfg.Disk
 	disk.Identity = labIdentity{disk.Identity, &l.disks, dead}
@@ -276,6 +281,21 @@ func (l *lab) tryStart(cfg Config) error {
 		l.mu.Unlock()
 	}
 	return err
+}
+
+// probe is a TCP connection attempt.
+func (l *lab) probe(ctx context.Context, from, to string) error {
+	l.mu.Lock()
+	isCut, isDown := l.isCut(from, to), l.transports[to] == nil
+	l.mu.Unlock()
+	switch {
+	case isCut && !l.rejects.Load():
+		<-ctx.Done()
+		return ctx.Err()
+	case isCut || isDown:
+		return syscall.ECONNREFUSED
+	}
+	return nil
 }
 
 // running returns the running node called id, nil if there is none. Any
@@ -347,6 +367,15 @@ func (l *lab) blockRaft(a, b string) {
 	a, b = l.nodes[a].cfg.AdvertiseAddr, l.nodes[b].cfg.AdvertiseAddr
 	l.raftBlocked[a+" "+b], l.raftBlocked[b+" "+a] = true, true
 	l.connect()
+}
+
+// delay makes heartbeats to these nodes, and requests for their terms, take d.
+func (l *lab) delay(d time.Duration, ids ...string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, id := range ids {
+		l.delays[l.nodes[id].cfg.AdvertiseAddr] = d
+	}
 }
 
 // heal restores all links.

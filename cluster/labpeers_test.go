@@ -93,12 +93,25 @@ func call[T any](ctx context.Context, p *labPeer, f func(context.Context, *Servi
 	}
 }
 
-func (p *labPeer) ReadIndex(ctx context.Context) (uint64, error) {
+func (p *labPeer) ReadIndex(ctx context.Context, caller TermReport) (uint64, error) {
 	if p.lab.unresponsive.Load() {
 		<-ctx.Done()
 		return 0, context.Cause(ctx)
 	}
-	return call(ctx, p, func(ctx context.Context, s *Service) (uint64, error) { return s.ReadIndex(ctx) })
+	return call(ctx, p, func(ctx context.Context, s *Service) (uint64, error) { return s.ReadIndex(ctx, caller) })
+}
+
+// Term delays the answer, not the request: the report may be old when it arrives.
+func (p *labPeer) Term(ctx context.Context) (TermReport, error) {
+	p.lab.termRequests.Add(1)
+	r, err := call(ctx, p, func(_ context.Context, s *Service) (TermReport, error) { return s.Term(), nil })
+	p.lab.mu.Lock()
+	delay := p.lab.delays[p.to]
+	p.lab.mu.Unlock()
+	if delay > 0 && !sleep(ctx, delay) {
+		return TermReport{}, context.Cause(ctx)
+	}
+	return r, err
 }
 
 func (p *labPeer) Info(ctx context.Context) (NodeInfo, error) {

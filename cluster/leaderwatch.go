@@ -99,6 +99,7 @@ func (n *Node) retry(ctx context.Context, s *leaderSearch, changed <-chan struct
 	s.backoff = min(2*s.backoff, maxBackoff)
 	select {
 	case <-changed:
+		s.backoff = minBackoff // a new leader is ready a moment after it becomes known
 	case <-timer.C:
 	case <-ctx.Done():
 		return false

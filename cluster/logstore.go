@@ -139,17 +139,22 @@ func (s stableStore) SetUint64(key []byte, val uint64) error {
 // diskWatchdog fails the node when a disk operation fails or takes too long.
 type diskWatchdog struct {
 	deadline time.Duration
-	fail     func(error) // may be called from any goroutine and more than once
+	fail     func(error)         // may be called from any goroutine and more than once
+	observe  func(time.Duration) // see Config.OnSync
 }
 
 // begin starts to watch an operation. The returned function ends it and returns
 // its error.
 func (g diskWatchdog) begin(what string) func(error) error {
+	began := time.Now()
 	timer := time.AfterFunc(g.deadline, func() {
 		g.fail(fmt.Errorf("%s: the disk has not responded for %v", what, g.deadline))
 	})
 	return func(err error) error {
 		timer.Stop()
+		if g.observe != nil {
+			g.observe(time.Since(began))
+		}
 		if err != nil {
 			g.fail(fmt.Errorf("%s: %w", what, err))
 		}

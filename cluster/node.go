@@ -43,6 +43,7 @@ type Node struct {
 	membership   chan struct{}             // capacity 1; full while the members are being changed; see lockMembership
 	operation    atomic.Pointer[Operation] // being performed; nil = none
 	transfers    transferState
+	failover     failover
 	memory       memory
 	invitations  invitations
 	joinErr      atomic.Pointer[error] // error of the last joinStep
@@ -173,7 +174,7 @@ func newNode(cfg Config, d *disk) *Node {
 		inner = cfg.WrapLog(inner)
 	}
 	n.logs = &logStore{
-		LogStore: inner, watchdog: diskWatchdog{cfg.WriteDeadline, n.fail},
+		LogStore: inner, watchdog: diskWatchdog{cfg.WriteDeadline, n.fail, cfg.OnSync},
 		onFull: make(chan struct{}, 1), fullAt: cfg.SnapshotBytes, trailing: trailingLog{keep: cfg.TrailingBytes},
 	}
 	d.snaps.log, d.snaps.stop = n.logs, n.stop
@@ -196,6 +197,7 @@ func (n *Node) start() error {
 	}
 	n.transport.admit, n.transport.isInstalled = n.admitMessage, n.hasInstalled
 	n.transport.isCommitted, n.transport.sendCommits = n.hasCommitted, n.sendCommits
+	n.transport.replicatesTo = n.replicatesTo
 	if err := n.startRaft(stable); err != nil {
 		return errors.Join(err, n.transport.Close())
 	}
@@ -234,6 +236,7 @@ func (n *Node) start() error {
 		n.loops.Go(n.joinLoop)
 		n.loops.Go(n.watchVoteStatus)
 		n.loops.Go(n.reconcile)
+		n.loops.Go(n.monitorLeader)
 	}
 	return nil
 }

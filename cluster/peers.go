@@ -31,7 +31,9 @@ type Peer interface {
 	// Propose opens an ordered stream of commands, which ends with ctx. After
 	// an error, nothing has been sent.
 	Propose(ctx context.Context) (Proposals, error)
-	ReadIndex(ctx context.Context) (uint64, error)
+	ReadIndex(ctx context.Context, caller TermReport) (uint64, error)
+	// Term calls Service.Term, which members have from feature level 5.
+	Term(ctx context.Context) (TermReport, error)
 	Info(ctx context.Context) (NodeInfo, error)
 	// Promise calls Service.Promise. ErrNotProposed means that the node
 	// refused.

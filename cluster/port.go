@@ -218,12 +218,17 @@ func (p *port) dialNode(ctx context.Context, addr string) (net.Conn, error) {
 // raftStreams is Raft's side of the port. Closing it closes the port.
 type raftStreams struct {
 	*virtualListener
-	port *port
+	port        *port
+	dialTimeout time.Duration
 }
 
+// dialTimeouts is how many election timeouts it may take to connect. During a
+// longer attempt, TCP's back-off would miss the end of a network partition.
+const dialTimeouts = 2
+
 // Dial connects to another member's Raft.
-func (s *raftStreams) Dial(addr raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+func (s *raftStreams) Dial(addr raft.ServerAddress, _ time.Duration) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), s.dialTimeout)
 	defer cancel()
 	return s.port.dial(ctx, string(addr), connRaft)
 }

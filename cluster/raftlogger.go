@@ -61,6 +61,7 @@ var demoted = []string{
 	"failed to decode incoming command", // a closed connection
 	"peer has newer term",               // another node leads
 	"rejecting pre-vote request since we have a leader",
+	"rejecting pre-vote request since our last", // another follower has the newest log
 }
 
 // Log writes one line.

@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
-
-	"github.com/hashicorp/raft"
 
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
@@ -131,56 +128,23 @@ func (n *Node) confirm() (uint64, error) {
 	case <-n.stop:
 		return 0, ErrClosed
 	}
-	if n.raft.CurrentTerm() != t.term {
-		return 0, ErrNotLeader
-	}
-	since := n.transport.followers.tick()
 	commit := n.raft.CommitIndex()
-	if err := n.verify(since, t); err != nil {
+	if err := n.awaitMajority(t); err != nil {
 		return 0, err
 	}
-	if n.raft.CurrentTerm() != t.term || !n.IsLeader() {
+	if !n.leadsIn(t.term) {
 		return 0, ErrNotLeader
 	}
 	return n.logs.commands.lastCommand(commit), nil
-}
-
-// verify returns nil once a majority of voters has accepted a request of t that
-// was sent after since. Raft's own check makes it send heartbeats at once, but
-// is weaker: it counts answers to earlier heartbeats, which can wait in the
-// buffers of a suspended process, and answers of nonvoters.
-func (n *Node) verify(since uint64, t *leaderTerm) error {
-	if err := n.raft.VerifyLeader().Error(); err != nil {
-		if errors.Is(err, raft.ErrRaftShutdown) {
-			return ErrClosed
-		}
-		return fmt.Errorf("verify leader: %w", ErrNotLeader)
-	}
-	timer := time.NewTimer(n.cfg.HeartbeatTimeout)
-	defer timer.Stop()
-	for {
-		acked := n.transport.followers.acked.changed()
-		if n.transport.followers.hasQuorum(raft.ServerID(n.cfg.NodeID), n.voters(), since, t.term) {
-			return nil
-		}
-		select {
-		case <-acked:
-		case <-t.ended:
-			return fmt.Errorf("verify leader: %w", ErrNotLeader)
-		case <-timer.C:
-			return fmt.Errorf("verify leader: no majority answers: %w", ErrNotLeader)
-		case <-n.stop:
-			return ErrClosed
-		}
-	}
 }
 
 // askLeaderTimeouts is how many heartbeat timeouts the leader may take to
 // answer. After that, there should be a new leader.
 const askLeaderTimeouts = 3
 
-// askLeader runs a round on a follower: it asks the leader, which starts a
-// round of its own after that. It ends early when changed is closed.
+// askLeader runs a round on a follower: it asks the leader, and reports the
+// term that this node has now that the round has begun. It ends early when
+// changed is closed.
 func (n *Node) askLeader(changed <-chan struct{}) (uint64, error) {
 	to := n.route()
 	if to.id == "" {
@@ -196,7 +160,7 @@ func (n *Node) askLeader(changed <-chan struct{}) (uint64, error) {
 		}
 		cancel()
 	})
-	rev, err := n.cfg.Peers.Peer(to.addr).ReadIndex(ctx)
+	rev, err := n.cfg.Peers.Peer(to.addr).ReadIndex(ctx, n.termReport())
 	if err != nil {
 		// Not %w: the leader's error may be ErrUnknownOutcome, which is only
 		// meaningful for writes.

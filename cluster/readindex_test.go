@@ -51,14 +51,11 @@ func TestReadIndex_SeesEveryAcknowledgedWrite(t *testing.T) {
 }
 
 func TestReadIndex_ManyCallersShareRounds(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n, g := gated(t, nil)
-		// Raft's main loop writes the log, so no round completes while writes
-		// are blocked.
-		open := g.block()
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		n := l.nodes[l.leaderOf(t, ids...)]
+		l.delay(30*time.Millisecond, ids...)
 		var wg sync.WaitGroup
-		wg.Go(func() { propose(t, n, write(1)) })
-		synctest.Wait()
 		rounds := map[*round]bool{}
 		var mu sync.Mutex
 		for range 10_000 {
@@ -73,13 +70,10 @@ func TestReadIndex_ManyCallersShareRounds(t *testing.T) {
 				}
 			})
 		}
-		synctest.Wait()
-		open()
 		wg.Wait()
 		if len(rounds) > 2 {
 			t.Errorf("10,000 callers took %d rounds", len(rounds))
 		}
-		closed(t, n)
 	})
 }
 
@@ -162,11 +156,12 @@ func TestReadIndex_NonvotersDoNotConfirmALeader(t *testing.T) {
 		}
 		l.awaitReady(t, "r1", "r2")
 		leader := l.leaderOf(t, ids...)
-		for _, id := range followers(leader, ids) {
-			l.blockRaft(leader, id)
-		}
+		l.partition([]string{leader, "r1", "r2"}, followers(leader, ids))
 		<-time.After(50 * time.Millisecond) // pending answers arrive
 		n := l.nodes[leader]
+		if rev, err := l.nodes["r1"].joinRound(t.Context()); err == nil {
+			t.Errorf("confirmed at %d by the nonvoter that asked", rev)
+		}
 		for n.IsLeader() { // until its lease ends
 			if rev, err := n.joinRound(t.Context()); err == nil {
 				t.Errorf("confirmed at %d by nonvoters", rev)
@@ -185,11 +180,7 @@ func TestReadIndex_WaitsForVotersFarAway(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
 		leader := l.leaderOf(t, ids...)
-		l.mu.Lock()
-		for _, id := range followers(leader, ids) {
-			l.delays[l.nodes[id].cfg.AdvertiseAddr] = 30 * time.Millisecond
-		}
-		l.mu.Unlock()
+		l.delay(30*time.Millisecond, followers(leader, ids)...)
 		cfg := l.config("r1", "n1")
 		cfg.Nonvoter = true
 		l.start(t, cfg)

@@ -94,28 +94,32 @@ func (n *Node) openSender(to route) (commandSender, error) {
 	if to.id == "" {
 		return nil, ErrNotLeader
 	}
-	ctx, end := context.WithCancel(context.Background())
-	opening := time.AfterFunc(n.cfg.HeartbeatTimeout, end)
-	stream, err := n.cfg.Peers.Peer(to.addr).Propose(ctx)
+	ctx, cancel := context.WithCancel(context.Background())
+	l := &remoteSender{to: to, cancel: cancel}
+	n.loops.Go(func() { n.watchSender(ctx, l) })
+	opening := time.AfterFunc(n.cfg.HeartbeatTimeout, cancel)
+	var err error
+	l.stream, err = n.cfg.Peers.Peer(to.addr).Propose(ctx)
 	if !opening.Stop() && err == nil {
 		err = context.DeadlineExceeded
 	}
 	if err != nil {
-		end()
+		cancel()
 		return nil, fmt.Errorf("%w: leader %s at %s is not reachable: %w", ErrNotLeader, to.id, to.addr, err)
 	}
-	l := &remoteSender{to: to, stream: stream, cancel: end}
-	n.loops.Go(func() { n.watchSender(ctx, l) })
 	return l, nil
 }
 
 // watchSender closes l when the node stops, or senderGracePeriod after the leader has
-// changed.
+// changed. It does not wait for a leader that was lost.
 func (n *Node) watchSender(ctx context.Context, l *remoteSender) {
 	for {
 		changed := n.leaderChange.changed()
 		if now := n.route(); now != (route{}) && now != l.to {
 			l.broken.Store(true)
+			if n.failover.lostTerm.Load() == l.to.term {
+				l.cancel()
+			}
 			select {
 			case <-time.After(senderGracePeriod):
 				l.cancel()

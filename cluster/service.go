@@ -35,9 +35,12 @@ func (s *Service) Submit(ctx context.Context, g Group) (results func() []Result)
 	}
 }
 
-// ReadIndex runs a read index round that starts after the call. It works only
-// on a leader.
-func (s *Service) ReadIndex(ctx context.Context) (uint64, error) {
+// ReadIndex returns a read index for reads that began before the caller made
+// its report. It works only on a leader.
+func (s *Service) ReadIndex(ctx context.Context, caller TermReport) (uint64, error) {
+	if rev, ok := s.node.confirmWith(caller); ok {
+		return rev, nil
+	}
 	if !s.node.IsLeader() {
 		return 0, ErrNotLeader
 	}

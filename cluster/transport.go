@@ -25,13 +25,18 @@ type transport struct {
 	// committed is the highest commit index that a leader has reported since
 	// the start, 0 = none yet.
 	committed atomic.Uint64
+	// isBacklogged says that a request waits for Raft, which is busy with its disk.
+	isBacklogged atomic.Bool
 
 	admit       func(raft.RPC) error                    // returns why Raft must not see a request, nil if it may; set before forwardRequests runs
 	isInstalled func(*raft.InstallSnapshotRequest) bool // reports whether this node already has what a snapshot contains; set before forwardRequests runs
 	isCommitted func(index, term uint64) bool           // see hasCommitted; set before Raft starts
 	sendCommits func(*pipeline)                         // runs for each pipeline until it is closed; set before Raft starts
 
-	transferTimeout time.Duration // timeout for the target of a leadership transfer
+	replicatesTo func(id raft.ServerID, addr raft.ServerAddress, term uint64) bool // see Node.replicatesTo; set before Raft starts
+
+	heartbeatInterval time.Duration // see awaitFollower
+	transferTimeout   time.Duration // timeout for the target of a leadership transfer
 
 	addresses addressBook // of members that have moved
 	followers followerStates
@@ -41,7 +46,8 @@ type transport struct {
 // newTransport listens on cfg.RaftAddr. Without an address, it returns an
 // in-memory transport and no port, because the cluster has a single member.
 func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*transport, *port, error) {
-	t := &transport{Transport: cfg.Transport, requests: make(chan raft.RPC), stop: stop, transferTimeout: cfg.ElectionTimeout, admit: func(raft.RPC) error { return nil },
+	t := &transport{Transport: cfg.Transport, requests: make(chan raft.RPC), stop: stop, transferTimeout: cfg.ElectionTimeout, heartbeatInterval: cfg.HeartbeatTimeout / 10,
+		admit:       func(raft.RPC) error { return nil },
 		isInstalled: func(*raft.InstallSnapshotRequest) bool { return false }}
 	switch {
 	case t.Transport != nil:
@@ -53,7 +59,7 @@ func newTransport(cfg *Config, stop chan struct{}, lineage func() lineage) (*tra
 			return nil, nil, fmt.Errorf("listen on raft address %s: %w", cfg.RaftAddr, err)
 		}
 		t.Transport = transportWithFaults(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-			Stream: &raftStreams{p.raft, p}, MaxPool: raftPoolSize, Timeout: raftDialTimeout, Logger: newRaftLogger(cfg.Logger),
+			Stream: &raftStreams{p.raft, p, dialTimeouts * cfg.ElectionTimeout}, MaxPool: raftPoolSize, Timeout: raftRPCTimeout, Logger: newRaftLogger(cfg.Logger),
 		}))
 		return t, p, nil
 	}
@@ -121,6 +127,12 @@ func (t *transport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress,
 	done := t.followers.sendSnapshot(id, args.LastLogIndex)
 	err := t.Transport.InstallSnapshot(id, t.addresses.current(id, target), args, resp, data)
 	done(err)
+	if err != nil {
+		if file, ok := data.(io.Closer); ok {
+			file.Close() // it must not take disk space after a newer snapshot has replaced it
+		}
+		t.awaitFollower(id, target, args.RPCHeader, args.Term)
+	}
 	return err
 }
 
@@ -147,8 +159,10 @@ func (t *transport) forwardRequests() {
 				respondToSnapshot(rpc, &raft.InstallSnapshotResponse{Term: r.Term, Success: true}, nil)
 				continue
 			}
+			t.isBacklogged.Store(true)
 			t.noteCommit(rpc)
 			t.send(withID(capCommitIndex(rpc)))
+			t.isBacklogged.Store(false)
 		case <-t.stop:
 			return
 		}
@@ -214,9 +228,45 @@ func respondToSnapshot(rpc raft.RPC, resp any, err error) {
 	}()
 }
 
-// AppendEntries sends entries or a heartbeat and records which followers
-// answer.
+// AppendEntries sends entries or a heartbeat.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	err := t.appendEntries(id, target, args, resp)
+	if err != nil && !isHeartbeat(args) {
+		t.awaitFollower(id, target, args.RPCHeader, args.Term)
+	}
+	return err
+}
+
+func isHeartbeat(r *raft.AppendEntriesRequest) bool {
+	return r.PrevLogEntry == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
+}
+
+// awaitFollower delays the error of a request until the follower answers a
+// heartbeat. Raft doubles its pause after each error, up to 10 s, and nothing
+// ends a pause early. This way an outage of any length is one error.
+func (t *transport) awaitFollower(id raft.ServerID, target raft.ServerAddress, header raft.RPCHeader, term uint64) {
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: header, Term: term}
+	for t.replicatesTo(id, target, term) && t.appendEntries(id, target, heartbeat, new(raft.AppendEntriesResponse)) != nil {
+		select {
+		case <-time.After(t.heartbeatInterval):
+		case <-t.stop:
+			return
+		}
+	}
+}
+
+// replicatesTo reports whether this node leads in term, and has a member with
+// this ID and configured address.
+func (n *Node) replicatesTo(id raft.ServerID, addr raft.ServerAddress, term uint64) bool {
+	if t := n.leaderTerm.Load(); t == nil || t.term != term {
+		return false
+	}
+	m, ok := n.member(string(id))
+	return ok && m.Address == addr
+}
+
+// appendEntries sends a request and records which followers answer.
+func (t *transport) appendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	sent := t.followers.tick()
 	err := t.Transport.AppendEntries(id, t.addresses.current(id, target), args, resp)
 	if err == nil {
@@ -270,8 +320,8 @@ func (t *transport) send(rpc raft.RPC) {
 }
 
 // campaign makes Raft start an election at once, as after a leadership
-// transfer. This is always safe. It saves a sole voter the wait for a heartbeat
-// timeout.
+// transfer. This is always safe, but there is no pre-vote, and voters agree even
+// if they have a leader.
 func (t *transport) campaign() {
 	answer := make(chan raft.RPCResponse, 1)
 	t.send(raft.RPC{

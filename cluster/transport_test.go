@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -14,7 +15,7 @@ func TestTransport_GetsTheVoteOfARestartedMember(t *testing.T) {
 	stop := make(chan struct{})
 	defer close(stop)
 	open := func() (*transport, *port) {
-		tr, p, err := newTransport(&Config{RaftAddr: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler)}, stop, func() lineage { return lineage{} })
+		tr, p, err := newTransport(&Config{RaftAddr: "127.0.0.1:0", ElectionTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler)}, stop, func() lineage { return lineage{} })
 		if err != nil {
 			t.Fatal(err)
 		}

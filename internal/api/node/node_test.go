@@ -51,6 +51,20 @@ func TestPeers_AnyNodeTakesWritesAndReadIndexes(t *testing.T) {
 }
 
 // The address of a node that was started alone is its name.
+func TestPeers_CarriesTermReports(t *testing.T) {
+	members := founded(t, nil)
+	asked := members[1]
+	before := asked.Status()
+	got, err := members[0].cfg.Peers.Peer(asked.Info().Addr).Term(deadline(t))
+	if err != nil || got.NodeID != before.NodeID || got.Cluster != before.ClusterID || got.Term < before.Term {
+		t.Errorf("got %+v, %v from %+v", got, err, before)
+	}
+	want := cluster.TermReport{NodeID: "n1", Cluster: "c", Generation: 2, Term: 3}
+	if got := termReportIn(termReportOut(want)); got != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
 func TestPeers_SaysWhatANodeWithoutAPortNeeds(t *testing.T) {
 	p := New(nil)
 	defer p.Close()

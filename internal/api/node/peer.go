@@ -44,8 +44,12 @@ func errorIn(err error) error {
 
 func nothing[R any](R) struct{} { return struct{}{} }
 
-func (p *peer) ReadIndex(ctx context.Context) (uint64, error) {
-	return ask(ctx, p, nodev1.NodeServiceClient.ReadIndex, &nodev1.ReadIndexRequest{}, (*nodev1.ReadIndexResponse).GetRevision)
+func (p *peer) ReadIndex(ctx context.Context, caller cluster.TermReport) (uint64, error) {
+	return ask(ctx, p, nodev1.NodeServiceClient.ReadIndex, &nodev1.ReadIndexRequest{Caller: termReportOut(caller)}, (*nodev1.ReadIndexResponse).GetRevision)
+}
+
+func (p *peer) Term(ctx context.Context) (cluster.TermReport, error) {
+	return ask(ctx, p, nodev1.NodeServiceClient.Term, &nodev1.TermRequest{}, func(r *nodev1.TermResponse) cluster.TermReport { return termReportIn(r.GetReport()) })
 }
 
 func (p *peer) Info(ctx context.Context) (cluster.NodeInfo, error) {

@@ -85,9 +85,13 @@ func statusOf(err error) error {
 	return st.Err()
 }
 
-func (s *server) ReadIndex(ctx context.Context, _ *nodev1.ReadIndexRequest) (*nodev1.ReadIndexResponse, error) {
-	rev, err := s.service.ReadIndex(ctx)
+func (s *server) ReadIndex(ctx context.Context, r *nodev1.ReadIndexRequest) (*nodev1.ReadIndexResponse, error) {
+	rev, err := s.service.ReadIndex(ctx, termReportIn(r.GetCaller()))
 	return answered(rev, err, func(rev uint64) *nodev1.ReadIndexResponse { return &nodev1.ReadIndexResponse{Revision: rev} })
+}
+
+func (s *server) Term(context.Context, *nodev1.TermRequest) (*nodev1.TermResponse, error) {
+	return &nodev1.TermResponse{Report: termReportOut(s.service.Term())}, nil
 }
 
 func (s *server) Discover(context.Context, *nodev1.DiscoverRequest) (*nodev1.DiscoverResponse, error) {

@@ -33,6 +33,14 @@ func resultIn(r *nodev1.Result) cluster.Result {
 	}}
 }
 
+func termReportOut(r cluster.TermReport) *nodev1.TermReport {
+	return &nodev1.TermReport{NodeId: r.NodeID, ClusterId: r.Cluster, Generation: r.Generation, Term: r.Term}
+}
+
+func termReportIn(r *nodev1.TermReport) cluster.TermReport {
+	return cluster.TermReport{NodeID: r.GetNodeId(), Cluster: r.GetClusterId(), Generation: r.GetGeneration(), Term: r.GetTerm()}
+}
+
 func nodeInfoOut(s cluster.NodeInfo) *nodev1.DiscoverResponse {
 	return &nodev1.DiscoverResponse{
 		NodeId: s.NodeID, DiskId: s.DiskID, Address: s.Addr, Stage: string(s.Stage), ClusterId: s.ClusterID,

@@ -8,6 +8,7 @@ const On = false
 // The bugs. See on.go.
 const (
 	StaleRead         = false
+	MinorityRead      = false
 	EarlyAck          = false
 	NoSync            = false
 	CacheForEver      = false

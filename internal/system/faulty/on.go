@@ -19,6 +19,8 @@ var (
 	// StaleRead: a read index is the node's own commit index, without confirming
 	// that it is still the leader.
 	StaleRead = bug("stale-read")
+	// MinorityRead: one voter less than a majority confirms a leader for a read.
+	MinorityRead = bug("minority-read")
 	// EarlyAck: the log reports entries as durable before it has written them.
 	EarlyAck = bug("early-ack")
 	// NoSync: the log reports entries as durable after writing them, without a sync.

@@ -71,8 +71,12 @@ func call[T any](ctx context.Context, p *peer, f func(context.Context, *cluster.
 	}
 }
 
-func (p *peer) ReadIndex(ctx context.Context) (uint64, error) {
-	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (uint64, error) { return s.ReadIndex(ctx) })
+func (p *peer) ReadIndex(ctx context.Context, caller cluster.TermReport) (uint64, error) {
+	return call(ctx, p, func(ctx context.Context, s *cluster.Service) (uint64, error) { return s.ReadIndex(ctx, caller) })
+}
+
+func (p *peer) Term(ctx context.Context) (cluster.TermReport, error) {
+	return call(ctx, p, func(_ context.Context, s *cluster.Service) (cluster.TermReport, error) { return s.Term(), nil })
 }
 
 func (p *peer) Info(ctx context.Context) (cluster.NodeInfo, error) {

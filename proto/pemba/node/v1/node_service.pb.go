@@ -287,16 +287,174 @@ func (x *Result) GetReplayed() bool {
 	return false
 }
 
-// ReadIndexRequest has no settings.
-type ReadIndexRequest struct {
+// TermReport says that a node was in a Raft term when it made the report.
+type TermReport struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ID of the node; empty = it may not vote, and reports nothing.
+	NodeId string `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	// UUID of its cluster.
+	ClusterId string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	// Number of the latest recovery of that cluster.
+	Generation uint64 `protobuf:"varint,3,opt,name=generation,proto3" json:"generation,omitempty"`
+	// The term.
+	Term          uint64 `protobuf:"varint,4,opt,name=term,proto3" json:"term,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TermReport) Reset() {
+	*x = TermReport{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TermReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TermReport) ProtoMessage() {}
+
+func (x *TermReport) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TermReport.ProtoReflect.Descriptor instead.
+func (*TermReport) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *TermReport) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *TermReport) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *TermReport) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *TermReport) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+// TermRequest has no settings.
+type TermRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TermRequest) Reset() {
+	*x = TermRequest{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TermRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TermRequest) ProtoMessage() {}
+
+func (x *TermRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TermRequest.ProtoReflect.Descriptor instead.
+func (*TermRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{5}
+}
+
+// TermResponse is the asked node's term.
+type TermResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Made after the request arrived.
+	Report        *TermReport `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TermResponse) Reset() {
+	*x = TermResponse{}
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TermResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TermResponse) ProtoMessage() {}
+
+func (x *TermResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TermResponse.ProtoReflect.Descriptor instead.
+func (*TermResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *TermResponse) GetReport() *TermReport {
+	if x != nil {
+		return x.Report
+	}
+	return nil
+}
+
+// ReadIndexRequest asks for the reads that have begun on the caller.
+type ReadIndexRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Made after these reads began. A leader may ignore it.
+	Caller        *TermReport `protobuf:"bytes,1,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[4]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -308,7 +466,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[4]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -321,7 +479,14 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{4}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ReadIndexRequest) GetCaller() *TermReport {
+	if x != nil {
+		return x.Caller
+	}
+	return nil
 }
 
 // ReadIndexResponse is a leader's answer.
@@ -335,7 +500,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[5]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -347,7 +512,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[5]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -360,7 +525,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{5}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReadIndexResponse) GetRevision() uint64 {
@@ -379,7 +544,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[6]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -391,7 +556,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[6]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -404,7 +569,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{6}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{9}
 }
 
 // DiscoverResponse is who the asked node is.
@@ -443,7 +608,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[7]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -455,7 +620,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[7]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -468,7 +633,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DiscoverResponse) GetNodeId() string {
@@ -570,7 +735,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[8]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -582,7 +747,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[8]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -595,7 +760,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -636,7 +801,7 @@ type Founder struct {
 
 func (x *Founder) Reset() {
 	*x = Founder{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[9]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +813,7 @@ func (x *Founder) String() string {
 func (*Founder) ProtoMessage() {}
 
 func (x *Founder) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[9]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +826,7 @@ func (x *Founder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Founder.ProtoReflect.Descriptor instead.
 func (*Founder) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Founder) GetId() string {
@@ -701,7 +866,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[10]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -713,7 +878,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[10]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -726,7 +891,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{13}
 }
 
 // JoinRequest is what a node says of itself to the leader.
@@ -760,7 +925,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[11]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -772,7 +937,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[11]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -785,7 +950,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *JoinRequest) GetId() string {
@@ -882,7 +1047,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[12]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +1059,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[12]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1072,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -949,7 +1114,7 @@ type InviteRequest struct {
 
 func (x *InviteRequest) Reset() {
 	*x = InviteRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[13]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1126,7 @@ func (x *InviteRequest) String() string {
 func (*InviteRequest) ProtoMessage() {}
 
 func (x *InviteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[13]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1139,7 @@ func (x *InviteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteRequest.ProtoReflect.Descriptor instead.
 func (*InviteRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *InviteRequest) GetAddress() string {
@@ -993,7 +1158,7 @@ type InviteResponse struct {
 
 func (x *InviteResponse) Reset() {
 	*x = InviteResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[14]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1005,7 +1170,7 @@ func (x *InviteResponse) String() string {
 func (*InviteResponse) ProtoMessage() {}
 
 func (x *InviteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[14]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1018,7 +1183,7 @@ func (x *InviteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InviteResponse.ProtoReflect.Descriptor instead.
 func (*InviteResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{17}
 }
 
 // OperateRequest is what an operator asks of the leader.
@@ -1040,7 +1205,7 @@ type OperateRequest struct {
 
 func (x *OperateRequest) Reset() {
 	*x = OperateRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[15]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1052,7 +1217,7 @@ func (x *OperateRequest) String() string {
 func (*OperateRequest) ProtoMessage() {}
 
 func (x *OperateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[15]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1065,7 +1230,7 @@ func (x *OperateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperateRequest.ProtoReflect.Descriptor instead.
 func (*OperateRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *OperateRequest) GetKind() string {
@@ -1114,7 +1279,7 @@ type OperateResponse struct {
 
 func (x *OperateResponse) Reset() {
 	*x = OperateResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[16]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1126,7 +1291,7 @@ func (x *OperateResponse) String() string {
 func (*OperateResponse) ProtoMessage() {}
 
 func (x *OperateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[16]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1139,7 +1304,7 @@ func (x *OperateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OperateResponse.ProtoReflect.Descriptor instead.
 func (*OperateResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *OperateResponse) GetLeaderId() string {
@@ -1158,7 +1323,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[17]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1170,7 +1335,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[17]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1183,7 +1348,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{20}
 }
 
 // StatusResponse is how a node is.
@@ -1231,7 +1396,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[18]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1243,7 +1408,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[18]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1256,7 +1421,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{18}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *StatusResponse) GetId() string {
@@ -1396,7 +1561,7 @@ type MarkRequest struct {
 
 func (x *MarkRequest) Reset() {
 	*x = MarkRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[19]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1408,7 +1573,7 @@ func (x *MarkRequest) String() string {
 func (*MarkRequest) ProtoMessage() {}
 
 func (x *MarkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[19]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1421,7 +1586,7 @@ func (x *MarkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkRequest.ProtoReflect.Descriptor instead.
 func (*MarkRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *MarkRequest) GetMarker() string {
@@ -1440,7 +1605,7 @@ type MarkResponse struct {
 
 func (x *MarkResponse) Reset() {
 	*x = MarkResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1452,7 +1617,7 @@ func (x *MarkResponse) String() string {
 func (*MarkResponse) ProtoMessage() {}
 
 func (x *MarkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[20]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1465,7 +1630,7 @@ func (x *MarkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkResponse.ProtoReflect.Descriptor instead.
 func (*MarkResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
 }
 
 // HashRequest asks for the hash at a marker.
@@ -1479,7 +1644,7 @@ type HashRequest struct {
 
 func (x *HashRequest) Reset() {
 	*x = HashRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1656,7 @@ func (x *HashRequest) String() string {
 func (*HashRequest) ProtoMessage() {}
 
 func (x *HashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[21]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1669,7 @@ func (x *HashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashRequest.ProtoReflect.Descriptor instead.
 func (*HashRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{21}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *HashRequest) GetMarker() string {
@@ -1527,7 +1692,7 @@ type HashResponse struct {
 
 func (x *HashResponse) Reset() {
 	*x = HashResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1704,7 @@ func (x *HashResponse) String() string {
 func (*HashResponse) ProtoMessage() {}
 
 func (x *HashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[22]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1717,7 @@ func (x *HashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HashResponse.ProtoReflect.Descriptor instead.
 func (*HashResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *HashResponse) GetRevision() uint64 {
@@ -1582,7 +1747,7 @@ type ReadAuditRequest struct {
 
 func (x *ReadAuditRequest) Reset() {
 	*x = ReadAuditRequest{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1594,7 +1759,7 @@ func (x *ReadAuditRequest) String() string {
 func (*ReadAuditRequest) ProtoMessage() {}
 
 func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[23]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1607,7 +1772,7 @@ func (x *ReadAuditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditRequest.ProtoReflect.Descriptor instead.
 func (*ReadAuditRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{23}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ReadAuditRequest) GetRefused() bool {
@@ -1640,7 +1805,7 @@ type ReadAuditResponse struct {
 
 func (x *ReadAuditResponse) Reset() {
 	*x = ReadAuditResponse{}
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1817,7 @@ func (x *ReadAuditResponse) String() string {
 func (*ReadAuditResponse) ProtoMessage() {}
 
 func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_node_v1_node_service_proto_msgTypes[24]
+	mi := &file_pemba_node_v1_node_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1830,7 @@ func (x *ReadAuditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAuditResponse.ProtoReflect.Descriptor instead.
 func (*ReadAuditResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{24}
+	return file_pemba_node_v1_node_service_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ReadAuditResponse) GetAfter() uint64 {
@@ -1710,8 +1875,21 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x03R\x05index\x12\x16\n" +
 	"\x06detail\x18\x05 \x01(\tR\x06detail\x12\x1a\n" +
-	"\breplayed\x18\x06 \x01(\bR\breplayed\"\x12\n" +
-	"\x10ReadIndexRequest\"/\n" +
+	"\breplayed\x18\x06 \x01(\bR\breplayed\"x\n" +
+	"\n" +
+	"TermReport\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x03 \x01(\x04R\n" +
+	"generation\x12\x12\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\r\n" +
+	"\vTermRequest\"A\n" +
+	"\fTermResponse\x121\n" +
+	"\x06report\x18\x01 \x01(\v2\x19.pemba.node.v1.TermReportR\x06report\"E\n" +
+	"\x10ReadIndexRequest\x121\n" +
+	"\x06caller\x18\x01 \x01(\v2\x19.pemba.node.v1.TermReportR\x06caller\"/\n" +
 	"\x11ReadIndexResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\"\x11\n" +
 	"\x0fDiscoverRequest\"\xe4\x02\n" +
@@ -1817,10 +1995,11 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x11ReadAuditResponse\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x14\n" +
-	"\x05lines\x18\x03 \x01(\fR\x05lines2\xad\x06\n" +
+	"\x05lines\x18\x03 \x01(\fR\x05lines2\xee\x06\n" +
 	"\vNodeService\x12L\n" +
 	"\aPropose\x12\x1d.pemba.node.v1.ProposeRequest\x1a\x1e.pemba.node.v1.ProposeResponse(\x010\x01\x12N\n" +
-	"\tReadIndex\x12\x1f.pemba.node.v1.ReadIndexRequest\x1a .pemba.node.v1.ReadIndexResponse\x12K\n" +
+	"\tReadIndex\x12\x1f.pemba.node.v1.ReadIndexRequest\x1a .pemba.node.v1.ReadIndexResponse\x12?\n" +
+	"\x04Term\x12\x1a.pemba.node.v1.TermRequest\x1a\x1b.pemba.node.v1.TermResponse\x12K\n" +
 	"\bDiscover\x12\x1e.pemba.node.v1.DiscoverRequest\x1a\x1f.pemba.node.v1.DiscoverResponse\x12H\n" +
 	"\aPromise\x12\x1d.pemba.node.v1.PromiseRequest\x1a\x1e.pemba.node.v1.PromiseResponse\x12?\n" +
 	"\x04Join\x12\x1a.pemba.node.v1.JoinRequest\x1a\x1b.pemba.node.v1.JoinResponse\x12E\n" +
@@ -1843,65 +2022,72 @@ func file_pemba_node_v1_node_service_proto_rawDescGZIP() []byte {
 	return file_pemba_node_v1_node_service_proto_rawDescData
 }
 
-var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_pemba_node_v1_node_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_pemba_node_v1_node_service_proto_goTypes = []any{
 	(*Failure)(nil),           // 0: pemba.node.v1.Failure
 	(*ProposeRequest)(nil),    // 1: pemba.node.v1.ProposeRequest
 	(*ProposeResponse)(nil),   // 2: pemba.node.v1.ProposeResponse
 	(*Result)(nil),            // 3: pemba.node.v1.Result
-	(*ReadIndexRequest)(nil),  // 4: pemba.node.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil), // 5: pemba.node.v1.ReadIndexResponse
-	(*DiscoverRequest)(nil),   // 6: pemba.node.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),  // 7: pemba.node.v1.DiscoverResponse
-	(*PromiseRequest)(nil),    // 8: pemba.node.v1.PromiseRequest
-	(*Founder)(nil),           // 9: pemba.node.v1.Founder
-	(*PromiseResponse)(nil),   // 10: pemba.node.v1.PromiseResponse
-	(*JoinRequest)(nil),       // 11: pemba.node.v1.JoinRequest
-	(*JoinResponse)(nil),      // 12: pemba.node.v1.JoinResponse
-	(*InviteRequest)(nil),     // 13: pemba.node.v1.InviteRequest
-	(*InviteResponse)(nil),    // 14: pemba.node.v1.InviteResponse
-	(*OperateRequest)(nil),    // 15: pemba.node.v1.OperateRequest
-	(*OperateResponse)(nil),   // 16: pemba.node.v1.OperateResponse
-	(*StatusRequest)(nil),     // 17: pemba.node.v1.StatusRequest
-	(*StatusResponse)(nil),    // 18: pemba.node.v1.StatusResponse
-	(*MarkRequest)(nil),       // 19: pemba.node.v1.MarkRequest
-	(*MarkResponse)(nil),      // 20: pemba.node.v1.MarkResponse
-	(*HashRequest)(nil),       // 21: pemba.node.v1.HashRequest
-	(*HashResponse)(nil),      // 22: pemba.node.v1.HashResponse
-	(*ReadAuditRequest)(nil),  // 23: pemba.node.v1.ReadAuditRequest
-	(*ReadAuditResponse)(nil), // 24: pemba.node.v1.ReadAuditResponse
+	(*TermReport)(nil),        // 4: pemba.node.v1.TermReport
+	(*TermRequest)(nil),       // 5: pemba.node.v1.TermRequest
+	(*TermResponse)(nil),      // 6: pemba.node.v1.TermResponse
+	(*ReadIndexRequest)(nil),  // 7: pemba.node.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil), // 8: pemba.node.v1.ReadIndexResponse
+	(*DiscoverRequest)(nil),   // 9: pemba.node.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),  // 10: pemba.node.v1.DiscoverResponse
+	(*PromiseRequest)(nil),    // 11: pemba.node.v1.PromiseRequest
+	(*Founder)(nil),           // 12: pemba.node.v1.Founder
+	(*PromiseResponse)(nil),   // 13: pemba.node.v1.PromiseResponse
+	(*JoinRequest)(nil),       // 14: pemba.node.v1.JoinRequest
+	(*JoinResponse)(nil),      // 15: pemba.node.v1.JoinResponse
+	(*InviteRequest)(nil),     // 16: pemba.node.v1.InviteRequest
+	(*InviteResponse)(nil),    // 17: pemba.node.v1.InviteResponse
+	(*OperateRequest)(nil),    // 18: pemba.node.v1.OperateRequest
+	(*OperateResponse)(nil),   // 19: pemba.node.v1.OperateResponse
+	(*StatusRequest)(nil),     // 20: pemba.node.v1.StatusRequest
+	(*StatusResponse)(nil),    // 21: pemba.node.v1.StatusResponse
+	(*MarkRequest)(nil),       // 22: pemba.node.v1.MarkRequest
+	(*MarkResponse)(nil),      // 23: pemba.node.v1.MarkResponse
+	(*HashRequest)(nil),       // 24: pemba.node.v1.HashRequest
+	(*HashResponse)(nil),      // 25: pemba.node.v1.HashResponse
+	(*ReadAuditRequest)(nil),  // 26: pemba.node.v1.ReadAuditRequest
+	(*ReadAuditResponse)(nil), // 27: pemba.node.v1.ReadAuditResponse
 }
 var file_pemba_node_v1_node_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.node.v1.ProposeResponse.results:type_name -> pemba.node.v1.Result
 	0,  // 1: pemba.node.v1.Result.failure:type_name -> pemba.node.v1.Failure
-	9,  // 2: pemba.node.v1.PromiseRequest.founders:type_name -> pemba.node.v1.Founder
-	1,  // 3: pemba.node.v1.NodeService.Propose:input_type -> pemba.node.v1.ProposeRequest
-	4,  // 4: pemba.node.v1.NodeService.ReadIndex:input_type -> pemba.node.v1.ReadIndexRequest
-	6,  // 5: pemba.node.v1.NodeService.Discover:input_type -> pemba.node.v1.DiscoverRequest
-	8,  // 6: pemba.node.v1.NodeService.Promise:input_type -> pemba.node.v1.PromiseRequest
-	11, // 7: pemba.node.v1.NodeService.Join:input_type -> pemba.node.v1.JoinRequest
-	13, // 8: pemba.node.v1.NodeService.Invite:input_type -> pemba.node.v1.InviteRequest
-	15, // 9: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
-	17, // 10: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
-	19, // 11: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
-	21, // 12: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
-	23, // 13: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
-	2,  // 14: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
-	5,  // 15: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
-	7,  // 16: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
-	10, // 17: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
-	12, // 18: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
-	14, // 19: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
-	16, // 20: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
-	18, // 21: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
-	20, // 22: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
-	22, // 23: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
-	24, // 24: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
-	14, // [14:25] is the sub-list for method output_type
-	3,  // [3:14] is the sub-list for method input_type
-	3,  // [3:3] is the sub-list for extension type_name
-	3,  // [3:3] is the sub-list for extension extendee
-	0,  // [0:3] is the sub-list for field type_name
+	4,  // 2: pemba.node.v1.TermResponse.report:type_name -> pemba.node.v1.TermReport
+	4,  // 3: pemba.node.v1.ReadIndexRequest.caller:type_name -> pemba.node.v1.TermReport
+	12, // 4: pemba.node.v1.PromiseRequest.founders:type_name -> pemba.node.v1.Founder
+	1,  // 5: pemba.node.v1.NodeService.Propose:input_type -> pemba.node.v1.ProposeRequest
+	7,  // 6: pemba.node.v1.NodeService.ReadIndex:input_type -> pemba.node.v1.ReadIndexRequest
+	5,  // 7: pemba.node.v1.NodeService.Term:input_type -> pemba.node.v1.TermRequest
+	9,  // 8: pemba.node.v1.NodeService.Discover:input_type -> pemba.node.v1.DiscoverRequest
+	11, // 9: pemba.node.v1.NodeService.Promise:input_type -> pemba.node.v1.PromiseRequest
+	14, // 10: pemba.node.v1.NodeService.Join:input_type -> pemba.node.v1.JoinRequest
+	16, // 11: pemba.node.v1.NodeService.Invite:input_type -> pemba.node.v1.InviteRequest
+	18, // 12: pemba.node.v1.NodeService.Operate:input_type -> pemba.node.v1.OperateRequest
+	20, // 13: pemba.node.v1.NodeService.Status:input_type -> pemba.node.v1.StatusRequest
+	22, // 14: pemba.node.v1.NodeService.Mark:input_type -> pemba.node.v1.MarkRequest
+	24, // 15: pemba.node.v1.NodeService.Hash:input_type -> pemba.node.v1.HashRequest
+	26, // 16: pemba.node.v1.NodeService.ReadAudit:input_type -> pemba.node.v1.ReadAuditRequest
+	2,  // 17: pemba.node.v1.NodeService.Propose:output_type -> pemba.node.v1.ProposeResponse
+	8,  // 18: pemba.node.v1.NodeService.ReadIndex:output_type -> pemba.node.v1.ReadIndexResponse
+	6,  // 19: pemba.node.v1.NodeService.Term:output_type -> pemba.node.v1.TermResponse
+	10, // 20: pemba.node.v1.NodeService.Discover:output_type -> pemba.node.v1.DiscoverResponse
+	13, // 21: pemba.node.v1.NodeService.Promise:output_type -> pemba.node.v1.PromiseResponse
+	15, // 22: pemba.node.v1.NodeService.Join:output_type -> pemba.node.v1.JoinResponse
+	17, // 23: pemba.node.v1.NodeService.Invite:output_type -> pemba.node.v1.InviteResponse
+	19, // 24: pemba.node.v1.NodeService.Operate:output_type -> pemba.node.v1.OperateResponse
+	21, // 25: pemba.node.v1.NodeService.Status:output_type -> pemba.node.v1.StatusResponse
+	23, // 26: pemba.node.v1.NodeService.Mark:output_type -> pemba.node.v1.MarkResponse
+	25, // 27: pemba.node.v1.NodeService.Hash:output_type -> pemba.node.v1.HashResponse
+	27, // 28: pemba.node.v1.NodeService.ReadAudit:output_type -> pemba.node.v1.ReadAuditResponse
+	17, // [17:29] is the sub-list for method output_type
+	5,  // [5:17] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_pemba_node_v1_node_service_proto_init() }
@@ -1915,7 +2101,7 @@ func file_pemba_node_v1_node_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_node_v1_node_service_proto_rawDesc), len(file_pemba_node_v1_node_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   25,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

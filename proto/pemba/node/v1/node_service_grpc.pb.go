@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 const (
 	NodeService_Propose_FullMethodName   = "/pemba.node.v1.NodeService/Propose"
 	NodeService_ReadIndex_FullMethodName = "/pemba.node.v1.NodeService/ReadIndex"
+	NodeService_Term_FullMethodName      = "/pemba.node.v1.NodeService/Term"
 	NodeService_Discover_FullMethodName  = "/pemba.node.v1.NodeService/Discover"
 	NodeService_Promise_FullMethodName   = "/pemba.node.v1.NodeService/Promise"
 	NodeService_Join_FullMethodName      = "/pemba.node.v1.NodeService/Join"
@@ -45,6 +46,9 @@ type NodeServiceClient interface {
 	// ReadIndex returns a revision that reflects every write acknowledged before
 	// the call; only a leader answers.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
+	// Term returns the asked node's current Raft term, with which a leader
+	// confirms that it still leads. Requires feature level 5.
+	Term(ctx context.Context, in *TermRequest, opts ...grpc.CallOption) (*TermResponse, error)
 	// Discover tells who the asked node is.
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
 	// Promise makes a fresh node promise to found a cluster.
@@ -90,6 +94,16 @@ func (c *nodeServiceClient) ReadIndex(ctx context.Context, in *ReadIndexRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReadIndexResponse)
 	err := c.cc.Invoke(ctx, NodeService_ReadIndex_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *nodeServiceClient) Term(ctx context.Context, in *TermRequest, opts ...grpc.CallOption) (*TermResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TermResponse)
+	err := c.cc.Invoke(ctx, NodeService_Term_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -199,6 +213,9 @@ type NodeServiceServer interface {
 	// ReadIndex returns a revision that reflects every write acknowledged before
 	// the call; only a leader answers.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
+	// Term returns the asked node's current Raft term, with which a leader
+	// confirms that it still leads. Requires feature level 5.
+	Term(context.Context, *TermRequest) (*TermResponse, error)
 	// Discover tells who the asked node is.
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)
 	// Promise makes a fresh node promise to found a cluster.
@@ -232,6 +249,9 @@ func (UnimplementedNodeServiceServer) Propose(grpc.BidiStreamingServer[ProposeRe
 }
 func (UnimplementedNodeServiceServer) ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadIndex not implemented")
+}
+func (UnimplementedNodeServiceServer) Term(context.Context, *TermRequest) (*TermResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Term not implemented")
 }
 func (UnimplementedNodeServiceServer) Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Discover not implemented")
@@ -302,6 +322,24 @@ func _NodeService_ReadIndex_Handler(srv interface{}, ctx context.Context, dec fu
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(NodeServiceServer).ReadIndex(ctx, req.(*ReadIndexRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _NodeService_Term_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TermRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).Term(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_Term_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).Term(ctx, req.(*TermRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -478,6 +516,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadIndex",
 			Handler:    _NodeService_ReadIndex_Handler,
+		},
+		{
+			MethodName: "Term",
+			Handler:    _NodeService_Term_Handler,
 		},
 		{
 			MethodName: "Discover",

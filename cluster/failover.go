@@ -1,0 +1,212 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net"
+	"slices"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// Raft notices a lost leader after one to three heartbeat timeouts, and shorter
+// timeouts would replace leaders that are only busy. So followers start the
+// election themselves: at once if the leader's port refuses connections,
+// otherwise after exactly one timeout. The kernel of a busy or suspended leader
+// still accepts connections.
+//
+// This only decides when an election starts, so it cannot affect safety. If it
+// does not lead to a new leader, Raft's own timers do.
+
+// probeAfter is how long a leader may be silent before its port is probed. It
+// sends something every one to two CommitTimeouts.
+const probeAfter = 120 * time.Millisecond
+
+// pollsPerTimeout is the number of probes or pre-votes in an election timeout.
+const pollsPerTimeout = 50
+
+// failover is the state of a node's attempts to replace a leader.
+type failover struct {
+	lostTerm atomic.Uint64         // the last term whose leader this node gave up
+	rival    atomic.Pointer[rival] // nil = none yet
+}
+
+// rival is the last request of a better candidate for this node's vote.
+type rival struct {
+	term uint64 // that it wants to win
+	at   time.Time
+}
+
+// monitorLeader runs until the node stops and replaces leaders that are lost.
+func (n *Node) monitorLeader() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	n.cancelOnStop(ctx, cancel)
+	for wait := probeAfter; sleep(ctx, wait); {
+		term := n.raft.CurrentTerm()
+		id, addr := n.leader() // the address that the leader itself has sent, so it is current
+		contact := n.raft.LastContact()
+		if wait = probeAfter - time.Since(contact); wait > 0 {
+			continue
+		}
+		if wait = probeAfter; id == "" || !n.mayCampaign(term) {
+			continue
+		}
+		wait = n.pollInterval()
+		why := n.whyLost(ctx, addr, contact)
+		if why != "" && n.raft.LastContact().Equal(contact) && !n.transport.isBacklogged.Load() {
+			n.log.Warn("the leader is lost; asking the other voters for an election", "leader", id, "why", why)
+			n.replaceLeader(ctx, term)
+		}
+	}
+}
+
+func (n *Node) pollInterval() time.Duration { return n.cfg.ElectionTimeout / pollsPerTimeout }
+
+// mayCampaign reports whether this node is a follower in term that Raft itself
+// would make a candidate.
+func (n *Node) mayCampaign(term uint64) bool {
+	return n.raft.State() == raft.Follower && n.raft.CurrentTerm() == term && n.Err() == nil &&
+		voteStatus(n.voteStatus.Load()) == mayVote && slices.Contains(n.voters(), raft.ServerID(n.cfg.NodeID))
+}
+
+// whyLost returns why the leader at addr, silent since contact, counts as lost,
+// or "".
+func (n *Node) whyLost(ctx context.Context, addr string, contact time.Time) string {
+	left := n.cfg.HeartbeatTimeout - time.Since(contact)
+	if left <= 0 {
+		return "it has been silent for " + n.cfg.HeartbeatTimeout.String()
+	}
+	ctx, cancel := context.WithTimeout(ctx, min(left, n.cfg.HeartbeatTimeout/4))
+	defer cancel()
+	if n.cfg.Probe != nil && errors.Is(n.cfg.Probe(ctx, addr), syscall.ECONNREFUSED) {
+		return "its port refuses connections"
+	}
+	return ""
+}
+
+// probeTCP connects to addr and disconnects. It does not start TLS, which a
+// busy process would not answer.
+func probeTCP(ctx context.Context, addr string) error {
+	var d net.Dialer
+	conn, err := d.DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+// replaceLeader starts an election once a majority grants a pre-vote, which
+// voters do only if they have lost the leader, too. It returns early if there is
+// a leader again, or when Raft's timer starts an election.
+func (n *Node) replaceLeader(ctx context.Context, term uint64) {
+	n.failover.lostTerm.Store(term)
+	n.transport.sendHeartbeat(term) // forget the leader, so that this node grants pre-votes
+	last, err := n.lastEntry()
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	hasMajority := n.requestPreVotes(ctx, term+1, last)
+	// All followers get here at about the same time. If two of them campaigned,
+	// they could split the votes. So a winner waits for one more interval, in
+	// which the request of a better candidate arrives.
+	for won := false; sleep(ctx, n.pollInterval()); {
+		if id, _ := n.leader(); id != "" || !n.mayCampaign(term) {
+			return
+		}
+		wins := hasMajority() && !n.hasRival(term+1)
+		if won && wins {
+			n.transport.campaign()
+			return
+		}
+		won = wins
+	}
+}
+
+// requestPreVotes asks each voter for a pre-vote again and again, until ctx
+// ends. The returned function counts their latest answers.
+func (n *Node) requestPreVotes(ctx context.Context, term uint64, last logPosition) (hasMajority func() bool) {
+	self := raft.ServerID(n.cfg.NodeID)
+	request := &raft.RequestPreVoteRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: n.transport.EncodePeer(self, n.transport.LocalAddr())},
+		Term:      term, LastLogIndex: last.index, LastLogTerm: last.term,
+	}
+	voters := slices.DeleteFunc(slices.Clone(n.members()), func(m raft.Server) bool { return m.Suffrage != raft.Voter })
+	granted := make([]atomic.Bool, len(voters))
+	for i, m := range voters {
+		if m.ID == self {
+			granted[i].Store(true)
+			continue
+		}
+		go func() { // ends with ctx and the transport's own timeout
+			for again := true; again; again = sleep(ctx, n.pollInterval()) {
+				var resp raft.RequestPreVoteResponse
+				err := n.transport.RequestPreVote(m.ID, m.Address, request, &resp)
+				granted[i].Store(err == nil && resp.Granted)
+			}
+		}()
+	}
+	return func() bool {
+		count := 0
+		for i := range granted {
+			if granted[i].Load() {
+				count++
+			}
+		}
+		return count > len(voters)/2
+	}
+}
+
+// noteRival records a request of a candidate that this node must not compete
+// with: one that has begun its election, or has a newer log, or has the same
+// log and a lower ID.
+func (n *Node) noteRival(rpc raft.RPC) {
+	switch r := rpc.Command.(type) {
+	case *raft.RequestVoteRequest:
+		n.failover.rival.Store(&rival{r.Term, time.Now()})
+	case *raft.RequestPreVoteRequest:
+		own, err := n.lastEntry()
+		if err == nil && cmp.Or(cmp.Compare(r.LastLogTerm, own.term), cmp.Compare(r.LastLogIndex, own.index), cmp.Compare(n.cfg.NodeID, string(r.ID))) > 0 {
+			n.failover.rival.Store(&rival{r.Term, time.Now()})
+		}
+	}
+}
+
+// hasRival reports whether another candidate may be about to win term. It needs
+// time to sync its term and its vote.
+func (n *Node) hasRival(term uint64) bool {
+	r := n.failover.rival.Load()
+	return r != nil && r.term >= term && time.Since(r.at) < n.cfg.ElectionTimeout/2
+}
+
+// logPosition identifies a log entry.
+type logPosition struct{ term, index uint64 }
+
+// lastEntry returns the position of the last entry in the log or, if the log
+// is empty, in the snapshot.
+func (n *Node) lastEntry() (logPosition, error) {
+	var e raft.Log
+	if n.logs.GetLog(n.raft.LastIndex(), &e) == nil {
+		return logPosition{e.Term, e.Index}, nil
+	}
+	meta, err := n.disk.snaps.newestMeta()
+	return logPosition{meta.Term, meta.Index}, err
+}
+
+// sleep waits for d. It returns false if ctx ends first.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
