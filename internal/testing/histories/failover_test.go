@@ -23,14 +23,14 @@ func TestHistory_Failover(t *testing.T) {
 		signal          syscall.Signal
 		median, longest time.Duration // guaranteed limits
 	}{
-		{"kill", syscall.SIGKILL, 3 * time.Second, 6 * time.Second},
+		{"kill", syscall.SIGKILL, 500 * time.Millisecond, 3 * time.Second},
 		{"terminate", syscall.SIGTERM, 500 * time.Millisecond, 500 * time.Millisecond},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			got := p.loseLeaders(t, c.signal, length)
 			t.Log(got)
 			if got.median() > c.median || got.longest() > c.longest {
-				t.Errorf("writes are to go on within %v in the median and %v at worst", c.median, c.longest)
+				t.Errorf("writes must resume within %v in the median and %v at worst", c.median, c.longest)
 			}
 			for _, f := range got.failed() {
 				t.Errorf("a read at any failed %s", f)

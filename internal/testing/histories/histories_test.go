@@ -109,6 +109,25 @@ func TestHistory_Cluster(t *testing.T) {
 	}
 }
 
+// TestHistory_Leadership injects only the faults that change leaders and majorities, in
+// rounds with three and five nodes in turn.
+func TestHistory_Leadership(t *testing.T) {
+	seed, length := simulation(t)
+	if length == 0 {
+		t.Skip("takes a minute; set PEMBA_SIM")
+	}
+	p := plan{setup: setup{program: buildProgram(t, false), cut: true}, length: min(length, roundTime), faults: []string{
+		"kill", "kill the leader", "restart the leader", "suspend", "suspend the leader", "transfer", "demote", "demote the leader", "torn log",
+		"cut off the leader", "cut incoming", "cut incoming of the leader", "cut outgoing", "cut outgoing of the leader", "cut one pair",
+		"split", "split with a bridge", "reject all at the leader", "reject most at the leader", "reject one at the leader",
+	}}
+	end := time.Now().Add(length)
+	for p.seed = seed; p.seed == seed || time.Now().Before(end); p.seed++ {
+		p.nodes, p.rapid = 3+2*int(p.seed%2), p.seed%4 >= 2
+		t.Run("round", func(t *testing.T) { runPlan(t, p) })
+	}
+}
+
 // TestHistory_Staleness freezes nodes for longer than the staleness limit of "any"
 // and asks them before they can have caught up.
 func TestHistory_Staleness(t *testing.T) {

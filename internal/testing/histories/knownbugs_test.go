@@ -27,6 +27,8 @@ type knownBug struct {
 
 var knownBugs = []knownBug{
 	{name: "stale-read", faults: []string{"cut off the leader", "suspend"}, timeout: time.Minute, symptoms: []string{"real time: "}},
+	{name: "minority-read", faults: []string{"reject all at the leader"}, timeout: time.Minute, symptoms: []string{"real time: "}},
+	{name: "minority-read of five", nodes: 5, faults: []string{"reject most at the leader"}, timeout: 2 * time.Minute, symptoms: []string{"real time: "}},
 	{name: "early-ack", faults: []string{"kill all"}, timeout: 2 * time.Minute,
 		symptoms: []string{"acknowledged write: ", "TOKEN_AHEAD", "does not exist", "real time: ", "UNKNOWN_TENANT"}},
 	{name: "no-sync", faults: []string{"power loss of all"}, timeout: 2 * time.Minute, disk: 192 << 20,

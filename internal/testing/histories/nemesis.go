@@ -54,6 +54,9 @@ var faults = []fault{
 	{name: "cut incoming of the leader", inject: (*nemesis).cutIncoming, leader: true, possible: canCut, net: true},
 	{name: "cut outgoing", inject: (*nemesis).cutOutgoing, possible: canCut, net: true},
 	{name: "cut outgoing of the leader", inject: (*nemesis).cutOutgoing, leader: true, possible: canCut, net: true},
+	{name: "reject all at the leader", inject: (*nemesis).rejectAll, leader: true, possible: canCut, net: true},
+	{name: "reject most at the leader", inject: (*nemesis).rejectMost, leader: true, possible: canSplit, net: true},
+	{name: "reject one at the leader", inject: (*nemesis).rejectOne, leader: true, possible: canCut, net: true},
 	{name: "cut one pair", inject: (*nemesis).cutPair, possible: canCut, net: true},
 	{name: "cut one from the leader", inject: (*nemesis).cutPairLong, leader: true, possible: canCut, net: true, byNameOnly: true},
 	{name: "split", inject: (*nemesis).split, possible: canSplit, net: true},
@@ -74,6 +77,8 @@ var faults = []fault{
 	{name: "power loss of all", inject: (*nemesis).losePowerOfAll, possible: (*cluster).hasDisks},
 	{name: "torn log", inject: (*nemesis).tearLog, possible: canJoin},
 	{name: "transfer", inject: (*nemesis).transfer, possible: canJoin},
+	{name: "demote", inject: (*nemesis).demoteFor, possible: canJoin},
+	{name: "demote the leader", inject: (*nemesis).demoteFor, leader: true, possible: canJoin},
 	{name: "freeze", inject: (*nemesis).freeze, possible: canCut, byNameOnly: true},
 	{name: "freeze the leader", inject: (*nemesis).freeze, leader: true, possible: canCut, byNameOnly: true},
 }
@@ -250,6 +255,35 @@ func (m *nemesis) cutOutgoing(ctx context.Context, n *node) error {
 	return m.cutFor(ctx, [2][]int{{n.index}, m.otherIndexes(n)})
 }
 
+// rejectAll cuts n off behind a firewall that refuses connections. The others take it for
+// dead and replace it, before it notices.
+func (m *nemesis) rejectAll(ctx context.Context, n *node) error {
+	return m.rejectFor(ctx, n, m.otherIndexes(n))
+}
+
+// rejectMost leaves n one follower, which is cut off from the others, too.
+func (m *nemesis) rejectMost(ctx context.Context, n *node) error {
+	rest := m.otherIndexes(n)
+	m.rand.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
+	if err := m.cluster.net.cut(rest[1:], rest[:1]); err != nil {
+		return err
+	}
+	return m.rejectFor(ctx, n, rest[1:])
+}
+
+// rejectOne separates n from one other node, which takes it for dead.
+func (m *nemesis) rejectOne(ctx context.Context, n *node) error {
+	rest := m.otherIndexes(n)
+	return m.rejectFor(ctx, n, rest[m.rand.IntN(len(rest)):][:1])
+}
+
+func (m *nemesis) rejectFor(ctx context.Context, n *node, rejected []int) error {
+	if err := m.cluster.net.reject(rejected, n.index); err != nil {
+		return err
+	}
+	return m.cutFor(ctx, [2][]int{{n.index}, rejected})
+}
+
 func (m *nemesis) cutPair(ctx context.Context, n *node) error {
 	return m.cutFor(ctx, m.somePair(n)...)
 }
@@ -321,6 +355,26 @@ func (m *nemesis) removeMember(ctx context.Context, n *node) error {
 		return nil // an earlier attempt has succeeded
 	}
 	return err
+}
+
+// demoteFor takes n's vote for a while. The request may be refused, or take effect after
+// an error.
+func (m *nemesis) demoteFor(ctx context.Context, n *node) error {
+	anyNode := func() pb.ClusterServiceClient {
+		return pb.NewClusterServiceClient(m.cluster.conns[m.rand.IntN(len(m.cluster.nodes))])
+	}
+	wait, cancel := context.WithTimeout(context.WithoutCancel(ctx), nodeTimeout)
+	defer cancel()
+	if _, err := anyNode().DemoteNode(wait, &pb.DemoteNodeRequest{Id: n.name()}); err != nil && !m.quiet {
+		m.logf("demote %s: %v", n.name(), err)
+	}
+	m.hold(ctx)
+	return retryUntil(wait, func() error {
+		attempt, cancel := context.WithTimeout(wait, 10*time.Second)
+		defer cancel()
+		_, err := anyNode().PromoteNode(attempt, &pb.PromoteNodeRequest{Id: n.name()})
+		return err
+	})
 }
 
 // transfer requests a random new leader. The request may be refused.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -18,6 +19,7 @@ type network struct {
 	hub       *sandbox // nil = all sandboxes use loopback, and cuts are impossible
 	sandboxes []*sandbox
 	cuts      map[cut]bool
+	rejects   map[cut]bool
 }
 
 // cut drops packets from one sandbox to another. Both are indexes into network.sandboxes.
@@ -49,7 +51,7 @@ func separate(n int) (*network, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &network{hub: hub, cuts: map[cut]bool{}}
+	w := &network{hub: hub, cuts: map[cut]bool{}, rejects: map[cut]bool{}}
 	err = runAll(hub, "ip link set lo up", "ip link add hub type bridge", "ip link set hub up", "ip addr add 10.9.0.254/"+netMask+" dev hub")
 	for i := 0; i < n && err == nil; i++ {
 		err = w.attach(i)
@@ -99,7 +101,7 @@ func (w *network) cut(from, to []int) error {
 			if f == t || w.cuts[c] {
 				continue
 			}
-			if err := w.sandboxes[t].run(fmt.Sprintf("ip rule add pref %d from %s blackhole", 100+f, w.sandboxes[f].ip)); err != nil {
+			if err := w.sandboxes[t].run(fmt.Sprintf("ip rule add pref %d iif eth0 from %s blackhole", 100+f, w.sandboxes[f].ip)); err != nil {
 				return err
 			}
 			w.cuts[c] = true
@@ -108,8 +110,40 @@ func (w *network) cut(from, to []int) error {
 	return nil
 }
 
-// heal ends all cuts.
+// reject makes the connections from each sandbox in from to the sandbox to fail at once,
+// like a firewall that answers with resets.
+func (w *network) reject(from []int, to int) error {
+	for _, f := range from {
+		if err := w.changeReject("add", cut{f, to}); err != nil {
+			return err
+		}
+		w.rejects[cut{f, to}] = true
+	}
+	return nil
+}
+
+// changeReject adds or deletes a route that ends at the sender, where nothing listens on the
+// receiver's address. A rule keeps the sender from answering ARP requests for it.
+func (w *network) changeReject(verb string, c cut) error {
+	from, to := w.sandboxes[c.from], w.sandboxes[c.to]
+	commands := []string{
+		fmt.Sprintf("ip rule %s pref %d iif eth0 to %s blackhole", verb, 200+c.to, to.ip),
+		fmt.Sprintf("ip route %s local %s dev lo src %s", verb, to.ip, from.ip),
+	}
+	if verb == "del" {
+		slices.Reverse(commands)
+	}
+	return runAll(from, commands...)
+}
+
+// heal ends all cuts and rejects.
 func (w *network) heal() error {
+	for c := range w.rejects {
+		if err := w.changeReject("del", c); err != nil {
+			return err
+		}
+		delete(w.rejects, c)
+	}
 	for c := range w.cuts {
 		if err := w.sandboxes[c.to].run(fmt.Sprintf("ip rule del pref %d", 100+c.from)); err != nil {
 			return err

@@ -4,7 +4,9 @@ package histories
 
 import (
 	"context"
+	"errors"
 	"net"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -54,6 +56,34 @@ func TestNetwork_CutIsOneWay(t *testing.T) {
 	}
 	say(here, there, "d", true)
 	say(there, here, "e", true)
+}
+
+func TestNetwork_RejectRefusesConnections(t *testing.T) {
+	if err := canUnshare(); err != nil {
+		t.Skip(err)
+	}
+	w, err := separate(2)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.close()
+	// Without the rule, the cut would make the attempt time out.
+	if err := errors.Join(w.reject([]int{0}, 1), w.cut([]int{1}, []int{0})); err != nil {
+		t.Fatal(err)
+	}
+	err = w.sandboxes[0].do(func() error {
+		_, err := net.DialTimeout("tcp", w.sandboxes[1].ip+":7000", dialTimeout)
+		return err
+	})
+	if !errors.Is(err, syscall.ECONNREFUSED) {
+		t.Errorf("got %v", err)
+	}
+	if err := w.heal(); err != nil {
+		t.Fatal(err)
+	}
+	from, to := connect(t, w)
+	from.Close()
+	to.Close()
 }
 
 // connect connects sandbox 0 to sandbox 1.
