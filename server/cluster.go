@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"time"
 
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/api/node"
@@ -38,6 +39,10 @@ type ClusterConfig struct {
 	// Nonvoter makes the node a read replica without a vote.
 	Nonvoter bool
 
+	// ElectionTimeout is how long a leader may be silent before the others replace it, from 200 ms
+	// to 10 s. A leader whose port refuses connections is replaced sooner. Default 1 s.
+	ElectionTimeout time.Duration
+
 	// TLSCert, TLSKey and TLSCA are files for TLS between nodes: the certificate of this node, its
 	// private key, and the authorities of the other nodes' certificates. They are reloaded when
 	// they change. "" = plaintext.
@@ -50,6 +55,11 @@ type ClusterConfig struct {
 	// then read and write everything without a key.
 	Insecure bool
 }
+
+const (
+	minElectionTimeout = 200 * time.Millisecond // a leader steps down after half of it, and syncs can take that long
+	maxElectionTimeout = 10 * time.Second       // by then, followers are too stale to answer
+)
 
 // validate refuses contradictions, and a node port without TLS that Insecure does not allow. guarded
 // means that clients must authenticate: then the node port needs TLS on loopback, too.
@@ -74,6 +84,8 @@ func (c *ClusterConfig) validate(guarded bool) error {
 		return err
 	}
 	switch {
+	case c.ElectionTimeout != 0 && (c.ElectionTimeout < minElectionTimeout || c.ElectionTimeout > maxElectionTimeout):
+		return fmt.Errorf("--election-timeout %v: it must be between %v and %v", c.ElectionTimeout, minElectionTimeout, maxElectionTimeout)
 	case given != 0 && given != 4:
 		return errors.New("--node-tls-cert, --node-tls-key, --node-tls-ca and --node-names must be used together")
 	case given == 0 && !c.Insecure && (guarded || !system.IsLoopback(host)):
@@ -128,6 +140,7 @@ func (s *Server) join(c *cluster.Config, addr string) error {
 	}
 	c.RaftAddr, c.AdvertiseAddr, c.InsecureNodes = with.RaftAddr, with.AdvertiseAddr, with.Insecure
 	c.Join, c.BootstrapExpect, c.Nonvoter = with.Join, with.BootstrapExpect, with.Nonvoter
+	c.HeartbeatTimeout = with.ElectionTimeout // Raft's other timeouts follow it
 	c.ClientAddr = with.reachable(addr)
 	c.Peers, c.Discovery = node.New(s.log), node.NewDiscovery(s.discoveryTLS())
 	if _, err := with.joinAuthorities(); err != nil {

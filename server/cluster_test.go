@@ -3,6 +3,7 @@ package server
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestClusterConfig_RefusesWhatContradictsItself(t *testing.T) {
@@ -27,6 +28,9 @@ func TestClusterConfig_RefusesWhatContradictsItself(t *testing.T) {
 		{ClusterConfig{RaftAddr: "0.0.0.0:1", Insecure: true}, "--advertise-addr"},
 		{ClusterConfig{RaftAddr: ":1", Insecure: true}, "--advertise-addr"},
 		{ClusterConfig{RaftAddr: "0.0.0.0:1", AdvertiseAddr: "n1:1", Insecure: true}, ""},
+		{ClusterConfig{RaftAddr: "127.0.0.1:1", ElectionTimeout: 5 * time.Second}, ""},
+		{ClusterConfig{RaftAddr: "127.0.0.1:1", ElectionTimeout: time.Millisecond}, "--election-timeout 1ms"},
+		{ClusterConfig{RaftAddr: "127.0.0.1:1", ElectionTimeout: time.Minute}, "between 200ms and 10s"},
 		{ClusterConfig{RaftAddr: "10.0.0.1:1"}, "--insecure-nodes"},
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", TLSCert: "cert"}, "must be used together"},
 	} {

@@ -146,7 +146,7 @@ func (s *Server) run(ctx context.Context, restore bool) error {
 	if err != nil {
 		return err
 	}
-	node, err := s.openNode(ctx, listener)
+	node, err := s.openNode(ctx, listener, m)
 	if err != nil {
 		listener.Close()
 		return err
@@ -190,13 +190,13 @@ func (s *Server) listen() (net.Listener, error) {
 
 // openNode opens the data directory. For a single node, it closes listener and returns when
 // the node is ready: no other node looks for it, and clients get a clear error until then.
-func (s *Server) openNode(ctx context.Context, listener net.Listener) (*cluster.Node, error) {
+func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor) (*cluster.Node, error) {
 	o := &s.config
 	c := cluster.Config{
 		NodeID: o.NodeID, DataDir: o.DataDir, HorizonWindow: o.HistoryRetention, MemoryLimit: o.MemoryLimit,
 		AuditKeep: o.AuditKeep, AuditSize: o.AuditSize,
 		Version: o.Version, MaxDepth: o.MaxDepth, RoleCatalogue: catalogue.Number, Logger: s.log,
-		CheckBootstrap: o.checkBootstrap(), Restores: o.restores(),
+		CheckBootstrap: o.checkBootstrap(), Restores: o.restores(), OnSync: m.observeSync,
 	}
 	if err := s.join(&c, listener.Addr().String()); err != nil {
 		return nil, err

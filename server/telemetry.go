@@ -49,6 +49,7 @@ func (c *TelemetryConfig) validate() error {
 // A monitor has the metrics, probes and traces of a node.
 type monitor struct {
 	meter    *telemetry.Meter            // nil = there are no readers
+	syncs    prometheus.Histogram        // of the Raft log
 	tracer   *telemetry.Tracer           // nil = off
 	flush    func(context.Context) error // of traces; nil = off
 	admin    *http.Server                // nil = off
@@ -61,6 +62,10 @@ type monitor struct {
 // report that the node is stopping.
 func (s *Server) openMonitor(ctx context.Context) (*monitor, error) {
 	c, m := &s.config.Telemetry, &monitor{log: s.log, serving: ctx}
+	m.syncs = prometheus.NewHistogram(prometheus.HistogramOpts{
+		Name: "pemba_disk_sync_duration_seconds", Help: "Time to write and sync log entries, the term or the vote.",
+		Buckets: prometheus.ExponentialBuckets(0.000125, 2, 17), // up to 8 s
+	})
 	if c.OTLPEndpoint != "" {
 		var err error
 		m.tracer, m.flush, err = telemetry.Export(context.Background(), telemetry.ExportConfig{
@@ -78,13 +83,16 @@ func (s *Server) openMonitor(ctx context.Context) (*monitor, error) {
 	if listener != nil {
 		m.meter = &telemetry.Meter{}
 		metrics := prometheus.NewRegistry()
-		metrics.MustRegister(m, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+		metrics.MustRegister(m, m.syncs, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 		m.admin = serveAdmin(listener, metrics, m.notReady, s.log)
 		s.adminAddr = listener.Addr().String()
 		s.log.Info("serving metrics and probes", "addr", s.adminAddr)
 	}
 	return m, nil
 }
+
+// observeSync records the duration of a disk sync.
+func (m *monitor) observeSync(d time.Duration) { m.syncs.Observe(d.Seconds()) }
 
 // Describe names no metrics: which there are depends on the configuration.
 func (m *monitor) Describe(chan<- *prometheus.Desc) {}

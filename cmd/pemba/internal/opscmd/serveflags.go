@@ -49,12 +49,13 @@ func addClusterFlags(cmd *cobra.Command, c *server.ClusterConfig) {
 	f.StringVar(&c.JoinCA, "join-ca", "", "`FILE` with the authorities to trust at the --join addresses (default: those of the system and of --node-tls-ca)")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "number of new nodes that form a cluster, once all --join addresses answer and none belongs to a cluster; remove this flag when the cluster exists")
 	f.BoolVar(&c.Nonvoter, "nonvoter", false, "with --join: join as a read replica without a vote")
+	f.DurationVar(&c.ElectionTimeout, "election-timeout", time.Second, "with --raft-addr: replace a leader that is silent for this long; increase it on all nodes for slow networks or disks")
 	f.StringVar(&c.TLSCert, "node-tls-cert", "", "`FILE` with the certificate for TLS between nodes; reloaded when it changes")
 	f.StringVar(&c.TLSKey, "node-tls-key", "", "`FILE` with the private key of --node-tls-cert")
 	f.StringVar(&c.TLSCA, "node-tls-ca", "", "`FILE` with the authorities that sign the nodes' certificates")
 	f.StringSliceVar(&c.Names, "node-names", nil, "`NAMES` in certificates to accept from other nodes")
 	f.BoolVar(&c.Insecure, "insecure-nodes", false, "with --raft-addr: allow plaintext between nodes; anybody who can reach --raft-addr can then read and write everything")
-	cli.FromEnv(cmd, "raft-addr", "advertise-addr", "join", "join-ca", "bootstrap-expect", "nonvoter", "node-tls-cert", "node-tls-key", "node-tls-ca", "node-names", "insecure-nodes")
+	cli.FromEnv(cmd, "raft-addr", "advertise-addr", "join", "join-ca", "bootstrap-expect", "nonvoter", "election-timeout", "node-tls-cert", "node-tls-key", "node-tls-ca", "node-names", "insecure-nodes")
 }
 
 // addBackupFlags adds the flags of scheduled backups.
