@@ -121,6 +121,8 @@ type Config struct {
 	Cluster   ClusterConfig
 	IAM       IAMConfig
 	Telemetry TelemetryConfig
+
+	newGuard func(guard.Config) *guard.Server // for tests; default guard.New
 }
 
 // A Playground is a page of the console on which people edit and test validation files.
@@ -146,6 +148,9 @@ func (c Config) withDefaults() Config {
 	c.ForeignTokens = cmp.Or(c.ForeignTokens, "error")
 	c.ShutdownTimeout = cmp.Or(c.ShutdownTimeout, 10*time.Second)
 	c.Backup.Every, c.Backup.Keep = cmp.Or(c.Backup.Every, 24*time.Hour), cmp.Or(c.Backup.Keep, 7)
+	if c.newGuard == nil {
+		c.newGuard = guard.New
+	}
 	if c.Log == nil {
 		c.Log = slog.Default()
 	}

@@ -2,111 +2,293 @@ package server
 
 import (
 	"bufio"
+	"bytes"
+	"compress/gzip"
 	"encoding/binary"
+	"fmt"
 	"io"
 	"net"
+	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	iampb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A flood sends the same unary gRPC call again and again over one connection, and counts the
-// answers. Its frames are ready-made, so it costs far less than the server: clients usually run on
-// other machines.
-type flood struct {
-	conn     net.Conn
-	call     []byte // the frames of a call, without a stream ID
-	data     int    // where the second frame begins
-	next     uint32 // stream ID
-	answered atomic.Int64
-	reader   sync.WaitGroup
+// An attacker is a gRPC client that never opens its flow-control window, so it takes no response.
+type attacker struct {
+	n     *conformanceNode
+	conn  net.Conn
+	next  uint32       // stream ID
+	open  []uint32     // streams since the last reset
+	ended atomic.Int64 // of these, by the server
+	pong  chan struct{}
 }
 
-// Frames of HTTP/2 (RFC 9113, section 6).
-const (
-	frameData, frameHeaders, frameSettings, framePing, frameWindowUpdate = 0, 1, 4, 6, 8
-
-	flagAck, flagEndStream, flagEndHeaders = 1, 1, 4
-)
-
-func frame(kind, flags byte, payload []byte) []byte {
-	return append([]byte{byte(len(payload) >> 16), byte(len(payload) >> 8), byte(len(payload)), kind, flags, 0, 0, 0, 0}, payload...)
+func (n *conformanceNode) newAttacker() *attacker {
+	a := &attacker{n: n, conn: n.dialAsAttacker(), next: 1, pong: make(chan struct{}, 1)}
+	const initialWindow = "\x00\x04\x00\x00\x00\x00"
+	a.write(append([]byte(http2Preface), frame(frameSettings, 0, []byte(initialWindow))...))
+	var reader sync.WaitGroup
+	reader.Go(a.read)
+	n.t.Cleanup(func() {
+		a.conn.Close()
+		reader.Wait()
+	})
+	return a
 }
 
-// newFlood connects to a server. ended is called after n calls have ended, and may send others.
-func newFlood(b *testing.B, addr, key, method string, message proto.Message, ended func(f *flood, n int)) *flood {
-	b.Helper()
-	conn, err := net.Dial("tcp", addr)
+// dialAsAttacker connects from another address than other clients, where loopback has several.
+func (n *conformanceNode) dialAsAttacker() net.Conn {
+	conn, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", n.Addr())
 	if err != nil {
-		b.Fatal(err)
+		n.t.Skip("no second loopback address: ", err)
 	}
-	var headers []byte
-	for _, h := range [][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", method}, {":authority", "pemba"},
-		{"content-type", "application/grpc"}, {"te", "trailers"}, {"authorization", "Bearer " + key}} {
-		headers = append(headers, 0, byte(len(h[0]))) // a literal without indexing (RFC 7541, section 6.2.2)
-		headers = append(append(append(headers, h[0]...), byte(len(h[1]))), h[1]...)
-	}
-	text, err := proto.Marshal(message)
-	if err != nil {
-		b.Fatal(err)
-	}
-	call := frame(frameHeaders, flagEndHeaders, headers)
-	f := &flood{conn: conn, data: len(call), next: 1}
-	f.call = append(call, frame(frameData, flagEndStream, append([]byte{0, 0, 0, 0, byte(len(text))}, text...))...)
-	hello := append([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), frame(frameSettings, 0, nil)...)
-	hello = append(hello, frame(frameWindowUpdate, 0, binary.BigEndian.AppendUint32(nil, 1<<30))...)
-	if _, err := conn.Write(hello); err != nil {
-		b.Fatal(err)
-	}
-	f.reader.Go(func() { f.read(ended) })
-	return f
+	return conn
 }
 
-// send sends n calls. Only one goroutine at a time may use it.
-func (f *flood) send(n int) {
-	var frames []byte
-	for range n {
-		binary.BigEndian.PutUint32(f.call[5:], f.next)
-		binary.BigEndian.PutUint32(f.call[f.data+5:], f.next)
-		frames = append(frames, f.call...)
-		f.next += 2
+func (a *attacker) write(frames []byte) {
+	if _, err := a.conn.Write(frames); err != nil {
+		a.n.t.Fatal(err)
 	}
-	_, _ = f.conn.Write(frames) // fails only at the end
 }
 
-// read reads until the connection is closed.
-func (f *flood) read(ended func(*flood, int)) {
-	from, head, n := bufio.NewReaderSize(f.conn, 64<<10), make([]byte, 9), 0
-	for {
+func (a *attacker) read() {
+	for from, head := bufio.NewReader(a.conn), make([]byte, 9); ; {
 		if _, err := io.ReadFull(from, head); err != nil {
 			return
 		}
-		payload, err := from.Peek(int(head[0])<<16 | int(head[1])<<8 | int(head[2]))
-		if err != nil {
-			return
-		}
+		_, _ = from.Discard(int(head[0])<<16 | int(head[1])<<8 | int(head[2])) // the next read fails, too
 		switch kind, flags := head[3], head[4]; {
-		case kind == frameData:
-			f.answered.Add(1)
 		case kind == frameHeaders && flags&flagEndStream != 0:
-			n++
-		case (kind == framePing || kind == frameSettings) && flags&flagAck == 0:
-			if kind == frameSettings {
-				payload = nil
-			}
-			_, _ = f.conn.Write(frame(kind, flagAck, payload))
-		}
-		_, _ = from.Discard(int(head[0])<<16 | int(head[1])<<8 | int(head[2]))
-		if from.Buffered() == 0 && n > 0 {
-			ended(f, n)
-			n = 0
+			a.ended.Add(1)
+		case kind == framePing && flags&flagAck != 0:
+			a.pong <- struct{}{}
 		}
 	}
 }
 
-func (f *flood) close() {
-	f.conn.Close()
-	f.reader.Wait()
+func onStream(id uint32, frame []byte) []byte {
+	binary.BigEndian.PutUint32(frame[5:], id)
+	return frame
+}
+
+// An attack is what an attacker sends after the headers of a call.
+type attack struct {
+	data       []byte
+	isComplete bool
+}
+
+func message(flags byte, size int, data []byte) []byte {
+	return append(binary.BigEndian.AppendUint32([]byte{flags}, uint32(size)), data...)
+}
+
+func completeAttack(t *testing.T, request proto.Message, compress bool) attack {
+	data, err := proto.Marshal(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !compress {
+		return attack{message(0, len(data), data), true}
+	}
+	var compressed bytes.Buffer
+	z := gzip.NewWriter(&compressed)
+	_, _ = z.Write(data) // into memory
+	_ = z.Close()
+	return attack{message(1, compressed.Len(), compressed.Bytes()), true}
+}
+
+// flood makes calls, and returns when the server has ended each of them or counts it.
+func (a *attacker) flood(method, token string, calls int, how attack) {
+	a.n.t.Helper()
+	var frames []byte
+	for range calls {
+		frames = append(frames, onStream(a.next, headersFrame("/"+method, token, [2]string{"grpc-encoding", "gzip"}))...)
+		if how.isComplete {
+			frames = append(frames, onStream(a.next, frame(frameData, flagEndStream, how.data))...)
+		} else if how.data != nil {
+			frames = append(frames, onStream(a.next, frame(frameData, 0, how.data))...)
+		}
+		a.open, a.next = append(a.open, a.next), a.next+2
+	}
+	a.write(frames)
+	a.n.eventually(method+": each call is counted or has ended", func() bool { return int(a.ended.Load())+a.n.used("requests") >= len(a.open) })
+}
+
+// reset cancels all calls, and returns when the server has released all that they held.
+func (a *attacker) reset() {
+	a.n.t.Helper()
+	var frames []byte
+	for _, id := range a.open {
+		frames = append(frames, onStream(id, frame(frameReset, 0, []byte{0, 0, 0, 8}))...)
+	}
+	a.write(append(frames, frame(framePing, 0, make([]byte, 8))...))
+	<-a.pong
+	a.open = nil
+	a.ended.Store(0)
+	a.n.awaitIdle()
+}
+
+func (n *conformanceNode) awaitIdle() {
+	n.t.Helper()
+	n.eventually("nothing is held", func() bool {
+		for _, u := range n.guard.Usage() {
+			if u.Used != 0 && u.Limit != "connections" {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// expectService fails if one caller has more than its share, or if others are not served.
+func (n *conformanceNode) expectService(during string) {
+	n.t.Helper()
+	for _, u := range n.guard.Usage() {
+		if u.Limit != "connections" && u.Used > max(u.Max*3/4, 1) {
+			n.t.Fatalf("%s: one caller holds %+v", during, u)
+		}
+	}
+	for _, m := range []string{pb.TupleService_Write_FullMethodName, pb.PermissionService_Check_FullMethodName, pb.PermissionService_Expand_FullMethodName} {
+		if reason, text := n.about("bank", n.keys.of["other"], m); reason != "answered" {
+			n.t.Fatalf("%s: %s of another tenant: %s", during, m, text)
+		}
+	}
+	if _, err := healthpb.NewHealthClient(n.conn).Check(n.t.Context(), &healthpb.HealthCheckRequest{}); err != nil {
+		n.t.Fatalf("%s: health: %v", during, err)
+	}
+}
+
+// iamToken initializes the IAM and returns a token of its owner.
+func (n *conformanceNode) iamToken() string {
+	private, public, err := credential.GenerateKey(2048)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	owner, err := iampb.NewSetupServiceClient(n.conn).Initialize(n.as(n.keys.of["other"]), &iampb.InitializeRequest{PublicKey: public})
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	key := credential.KeyFile{ID: owner.GetKeyId(), ServiceAccountID: owner.GetServiceAccountId(), PrivateKey: private}
+	jwt, err := key.Assertion(time.Now(), credential.VendorAudience)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	token, err := newToken(n.t.Context(), n.t, n.conn, jwt)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return token
+}
+
+func TestConformance_Floods(t *testing.T) {
+	const calls = 16
+	n := openConformance(t, func(c *guard.Config) {
+		c.MaxRequests, c.MaxReads, c.MaxStreams, c.MaxBytes, c.MaxStall = calls, 8, 8, 1<<20, time.Hour
+	})
+	n.createTenant("bank")
+	tokens := map[guard.Auth]string{guard.AuthKey: n.keys.of["admin"], guard.AuthProbe: n.keys.of["admin"], guard.AuthFrontDoor: n.iamToken()}
+	bomb := completeAttack(t, wrapperspb.String(strings.Repeat("x", 100<<10)), true)
+	a := n.newAttacker()
+	for _, m := range n.guard.Methods() {
+		for _, token := range []string{"", tokens[m.Auth]} {
+			during := fmt.Sprintf("%s, with credentials: %v", m.Name, token != "")
+			if m.IsRoute {
+				method, path := routeOf(m, "shop")
+				n.floodRoute(during, method+" "+path, token, calls)
+				continue
+			}
+			if m.Tenant != "" && token != "" {
+				n.createTenant("shop")
+			}
+			for name, how := range map[string]attack{
+				"no request": {}, "incomplete request": {data: message(0, 100<<10, []byte("begin"))},
+				"compressed request": bomb, "unread response": completeAttack(t, requestFor(t, m, "shop"), false),
+			} {
+				n.awaitIdle()
+				a.flood(m.Name, token, calls, how)
+				if int(a.ended.Load()) < calls { // otherwise, it holds nothing
+					n.expectService(during + ", " + name)
+				}
+				a.reset()
+			}
+		}
+	}
+	for _, token := range []string{"", n.keys.of["admin"], tokens[guard.AuthFrontDoor]} {
+		n.floodRoute("JSON", "POST "+pb.TupleService_Write_FullMethodName, token, calls)
+		n.floodRoute("REST", "POST /iam/v1/serviceAccounts", token, calls)
+	}
+	metrics := n.metrics(t)
+	for _, reason := range []string{"TOO_MANY_REQUESTS", "TOO_MANY_READS", "TOO_MANY_STREAMS", "TOO_MANY_BYTES"} {
+		if metrics[fmt.Sprintf("pemba_limit_refusals_total{reason=%q}", reason)] == 0 {
+			t.Errorf("no metric for %s", reason)
+		}
+	}
+}
+
+// floodRoute announces bodies and does not send them.
+func (n *conformanceNode) floodRoute(during, route, token string, calls int) {
+	n.t.Helper()
+	var conns []net.Conn
+	for range calls {
+		conn := n.dialAsAttacker()
+		conns = append(conns, conn)
+		fmt.Fprintf(conn, "%s HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer %s\r\nContent-Length: 100000\r\nExpect: 100-continue\r\n\r\n", route, token)
+		if _, err := conn.Read(make([]byte, 1)); err != nil { // a response, or the request for the body
+			n.t.Fatal(during, err)
+		}
+	}
+	n.expectService(during)
+	for _, conn := range conns {
+		conn.Close()
+	}
+	n.awaitIdle()
+}
+
+func liveHeap() int64 {
+	var stats runtime.MemStats
+	runtime.GC()
+	runtime.GC() // empties the pools
+	runtime.ReadMemStats(&stats)
+	return int64(stats.HeapAlloc + stats.StackInuse)
+}
+
+// Each of these floods would hold 200 MB or more.
+func TestConformance_FloodsHoldLittleMemory(t *testing.T) {
+	n := openConformance(t, func(c *guard.Config) { *c = c.WithMemory(256 << 20) })
+	n.createTenant("bank")
+	n.createTenant("shop")
+	key := n.keys.of["admin"]
+	schema := &pb.WriteSchemaRequest{Tenant: "shop", Schema: "definition user {}\n" + strings.Repeat("// padding\n", 20_000)}
+	if _, err := pb.NewSchemaServiceClient(n.conn).WriteSchema(n.as(key), schema); err != nil {
+		t.Fatal(err)
+	}
+	replica := &pb.CopyRequest{Start: &pb.CopyStart{Tenant: "shop", ObjectTypes: strings.Fields(strings.Repeat(strings.Repeat("x", 60)+" ", 4000))}}
+	for _, c := range []struct {
+		method, token string
+		how           attack
+	}{
+		{"grpc.health.v1.Health/Watch", "", completeAttack(t, wrapperspb.String(strings.Repeat("x", 260_000)), true)},
+		{"pemba.v1.TupleService/Copy", key, attack{data: completeAttack(t, replica, true).data}},
+		{"pemba.v1.SchemaService/ReadSchema", key, completeAttack(t, &pb.ReadSchemaRequest{Tenant: "shop"}, false)},
+	} {
+		a, before := n.newAttacker(), liveHeap()
+		a.flood(c.method, c.token, 1000, c.how)
+		n.expectService(c.method)
+		if grown := liveHeap() - before; grown > 64<<20 {
+			t.Errorf("%s holds %d MiB", c.method, grown>>20)
+		}
+		a.conn.Close() // without resets
+		n.awaitIdle()
+	}
 }

@@ -9,8 +9,6 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/internal/api/guard"
-	apiiam "github.com/pemba-authz/pemba/internal/api/iam"
-	"github.com/pemba-authz/pemba/internal/api/native"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/backup"
 	"github.com/pemba-authz/pemba/internal/iam"
@@ -22,7 +20,7 @@ import (
 type measured struct {
 	version string // the program's
 	meter   *telemetry.Meter
-	native  *native.Server
+	guard   *guard.Server
 	service *authz.Service
 	checker *check.Checker
 	store   *store.Store
@@ -38,7 +36,7 @@ type measured struct {
 func (m *measured) collect(out chan<- prometheus.Metric) {
 	e := metricsTo{out}
 	e.requests(m.meter.Stats())
-	e.streams(m.native.Stats())
+	e.limits(m.guard)
 	e.load(m.service.Load())
 	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
@@ -114,13 +112,21 @@ func (e metricsTo) requests(methods []telemetry.MethodStats) {
 	}
 }
 
-func (e metricsTo) streams(s native.Stats) {
-	const underWay, most = "pemba_streams", "pemba_streams_limit"
-	const help, helpMost = "Open streams, including lists and other reads.", "Maximum number of open streams; more are refused."
-	e.gauge(underWay, help, float64(s.Reads), "kind", "read")
-	e.gauge(underWay, help, float64(s.Watches), "kind", "lasting")
-	e.gauge(most, helpMost, float64(s.MaxReads), "kind", "read")
-	e.gauge(most, helpMost, float64(s.MaxWatches), "kind", "lasting")
+// streamKinds are the labels of pemba_streams, by limit.
+var streamKinds = map[string]string{guard.LimitReads: "read", guard.LimitStreams: "lasting"}
+
+func (e metricsTo) limits(g *guard.Server) {
+	for _, u := range g.Usage() {
+		e.gauge("pemba_limit_used", "How much of a limit the callers of a pool hold.", float64(u.Used), "limit", u.Limit, "pool", u.Pool)
+		e.gauge("pemba_limit_max", "The limit for all callers of a pool; each gets a share of it.", float64(u.Max), "limit", u.Limit, "pool", u.Pool)
+		if kind := streamKinds[u.Limit]; kind != "" && u.Pool == guard.ClientPool {
+			e.gauge("pemba_streams", "Open streams, including lists and other reads.", float64(u.Used), "kind", kind)
+			e.gauge("pemba_streams_limit", "Maximum number of open streams; more are refused.", float64(u.Max), "kind", kind)
+		}
+	}
+	for reason, n := range g.Refusals() {
+		e.counter("pemba_limit_refusals_total", "Requests and connections that a limit has refused or ended, by reason.", n, "reason", reason)
+	}
 }
 
 func (e metricsTo) load(l authz.Load) {
@@ -249,7 +255,7 @@ func (e metricsTo) credentials(all []iam.CredentialCount, byKey bool) {
 	const created, createdHelp = "pemba_iam_tokens_created_total", "Requests for IAM tokens, by credential and gRPC code."
 	const used, usedHelp = "pemba_iam_authentications_total", "Authenticated requests and refused ones, by credential and gRPC code; an IAM token counts as the credential that it was created with."
 	for _, c := range all {
-		labels := []string{"credential", c.Credential, "code", apiiam.CodeOf(c.Code).String()}
+		labels := []string{"credential", c.Credential, "code", guard.GRPCCode(c.Code).String()}
 		if byKey {
 			labels = append(labels, "service_account", c.AccountID, "key_id", c.KeyID)
 		}

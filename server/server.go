@@ -260,7 +260,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	defer checker.Close()
 	service := authz.New(node, checker, authz.Options{
 		StartSpan: m.part(node), SchemaCache: c.SchemaCacheSize, Limits: graph.Limits{Depth: c.MaxDepth},
-		Caller: guard.CallerOf(s.callers.clients()), MaxStaleness: c.MaxStaleness, TellAge: guard.TellAge,
+		Caller: guard.CallerOf, MaxStaleness: c.MaxStaleness, TellAge: guard.TellAge,
 		MinReplicaVersion: c.MinReplicaVersion, ForeignTokensLatest: c.ForeignTokens == "latest",
 	})
 	if listener == nil { // the node is alone and ready; its first client finds the policy
@@ -274,19 +274,21 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	defer listener.Close()
 	s.addr = listener.Addr().String()
 	layer := s.openLayer(node, service)
-	front := guard.New(guard.Config{
+	guardConfig := guard.Config{
 		Log: s.log, TLS: tlsConfig(s.tls), ClientCAs: clientCAs(s.tls), Clients: s.callers.clients(), Meter: m.meter, Tracer: m.tracer,
 		Refused: node.Refused, AllowOrigins: c.AllowOrigins, LogSlow: c.LogSlow, MaxTokenBytes: c.OIDC.maxTokenBytes(),
-	})
-	front.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(alive), SelfAuthenticating: true})
-	api := native.Register(front, native.Config{Service: service, Version: c.Version})
+	}.WithMemory(c.MemoryLimit)
+	guardConfig.MaxConnections = min(guardConfig.MaxConnections, descriptors.MaxClients())
+	front := c.newGuard(guardConfig)
+	front.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(alive), Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
+	native.Register(front, native.Config{Service: service, Version: c.Version})
 	console.Register(front)
 	if c.Playground != nil {
 		c.Playground.Register(front, service)
 	}
 	layer.register(front, c.Cluster.reachable(s.addr))
 	m.measured.Store(&measured{
-		version: c.Version, meter: m.meter, native: api, service: service, checker: checker, store: node.Store(), layer: layer, tls: s.tls, nodeTLS: s.nodeTLS, callers: s.callers,
+		version: c.Version, meter: m.meter, guard: front, service: service, checker: checker, store: node.Store(), layer: layer, tls: s.tls, nodeTLS: s.nodeTLS, callers: s.callers,
 		backups: node.BackupRecord, joining: node.JoinError,
 	})
 	s.jobs.every(healthEvery, updateHealth(service, front))

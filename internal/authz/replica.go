@@ -26,6 +26,7 @@ type ReplicaRequest struct {
 // concurrently with other methods.
 type ReplicaStream struct {
 	service            *Service
+	caller             string // see Options.Caller
 	tenant             string
 	incarnation        uint64
 	clusterIncarnation uint64
@@ -86,6 +87,7 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 		return nil, err
 	}
 	c := &ReplicaStream{service: s, tenant: name, permissions: r.Permissions, needsSnapshot: r.From == "", pinged: make(chan struct{}, 1)}
+	c.caller, _ = s.scheduler.caller(ctx)
 	_, c.clusterIncarnation = s.clusterIncarnation()
 	if r.From != "" {
 		if c.at, err = s.since(ctx, name, r.From, "from"); err != nil {

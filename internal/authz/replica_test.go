@@ -163,7 +163,6 @@ func TestReplica_SharesSnapshots(t *testing.T) {
 		if err := c.beginSnapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		w.replicas.sending <- struct{}{}
 		s := c.snapshot
 		c.load(t)
 		return s
@@ -180,13 +179,13 @@ func TestReplica_SharesSnapshots(t *testing.T) {
 		t.Error("a snapshot with an old schema")
 	}
 	for range maxSnapshots {
-		w.replicas.sending <- struct{}{}
+		w.replicas.sending = append(w.replicas.sending, &ReplicaStream{caller: "other"})
 	}
 	c := w.openReplica(ReplicaRequest{})
 	if part, err := c.Next(t.Context()); err != nil || part.First || part.Snapshot != nil {
 		t.Errorf("while others are being sent: %+v, %v", part, err)
 	}
-	<-w.replicas.sending
+	w.replicas.releaseSlot(w.replicas.sending[0])
 	c.next(t, func(p ReplicaPart) bool { return p.First })
 }
 

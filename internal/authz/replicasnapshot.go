@@ -30,10 +30,11 @@ const (
 
 // replicas is what the replicas of a node share.
 type replicas struct {
-	sending chan struct{} // holds one element for each snapshot that is being sent
-	waiting atomic.Int32  // replicas that wait to send theirs
+	waiting atomic.Int32 // replicas that wait to send theirs
 
 	mu         sync.Mutex
+	sending    []*ReplicaStream             // guarded by mu; those that have a slot for their snapshot
+	slotFreed  chan struct{}                // guarded by mu; closed and replaced when sending shrinks
 	nextSendAt time.Time                    // guarded by mu; when the parts that were given out are sent at snapshotRate
 	open       map[*ReplicaStream]struct{}  // guarded by mu
 	feeds      map[snapshotKey]*replicaFeed // guarded by mu; those that have replicas and have not failed
@@ -262,21 +263,55 @@ func (s *replicaSnapshot) read(ctx context.Context, i int) (part []byte, isLast 
 	}
 }
 
-// acquireSlot waits for up to heartbeatInterval until a snapshot may be sent, and reports whether it may. Then the
-// caller receives from sending at the end.
-func (c *replicas) acquireSlot(ctx context.Context) (acquired bool, err error) {
+// acquireSlot waits for up to heartbeatInterval until stream may send a snapshot, and reports whether
+// it may. Then the caller calls releaseSlot at the end.
+func (c *replicas) acquireSlot(ctx context.Context, stream *ReplicaStream) (acquired bool, err error) {
 	c.waiting.Add(1)
 	defer c.waiting.Add(-1)
 	heartbeat := time.NewTimer(heartbeatInterval)
 	defer heartbeat.Stop()
-	select {
-	case c.sending <- struct{}{}:
-		return true, nil
-	case <-heartbeat.C:
-		return false, nil
-	case <-ctx.Done():
-		return false, contextError(context.Cause(ctx))
+	for {
+		acquired, freed := c.trySlot(stream)
+		if acquired {
+			return true, nil
+		}
+		select {
+		case <-freed:
+		case <-heartbeat.C:
+			return false, nil
+		case <-ctx.Done():
+			return false, contextError(context.Cause(ctx))
+		}
 	}
+}
+
+// trySlot takes a slot, or returns a channel that is closed when one is freed. Clients can stall, so a
+// tenant gets at most half of the slots, and the last one goes only to a caller that has none.
+func (c *replicas) trySlot(stream *ReplicaStream) (acquired bool, freed <-chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	available, ofTenant := maxSnapshots, 0
+	for _, other := range c.sending {
+		if other.caller == stream.caller {
+			available = maxSnapshots - 1
+		}
+		if other.tenant == stream.tenant {
+			ofTenant++
+		}
+	}
+	if len(c.sending) >= available || ofTenant >= maxSnapshots/2 {
+		return false, c.slotFreed
+	}
+	c.sending = append(c.sending, stream)
+	return true, nil
+}
+
+func (c *replicas) releaseSlot(stream *ReplicaStream) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sending = slices.DeleteFunc(c.sending, func(other *ReplicaStream) bool { return other == stream })
+	close(c.slotFreed)
+	c.slotFreed = make(chan struct{})
 }
 
 var errSlowReplica = &Error{Code: ResourceExhausted, Reason: "SLOW_READER",
@@ -291,11 +326,11 @@ func (c *ReplicaStream) isSlow() bool {
 // the part is being written, it returns empty messages.
 func (c *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error) {
 	if c.snapshot == nil {
-		if acquired, err := c.service.replicas.acquireSlot(ctx); !acquired {
+		if acquired, err := c.service.replicas.acquireSlot(ctx, c); !acquired {
 			return ReplicaPart{}, err
 		}
 		if err := c.beginSnapshot(ctx); err != nil {
-			<-c.service.replicas.sending
+			c.service.replicas.releaseSlot(c)
 			return ReplicaPart{}, err
 		}
 	} else if c.readTime += time.Since(c.lastPartAt); c.isSlow() {
@@ -312,6 +347,7 @@ func (c *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error)
 	part := ReplicaPart{Snapshot: data}
 	if c.part == 0 {
 		part.First, part.Types, part.Tuples = true, c.types, c.snapshot.tuples
+		spendReads(ctx, int(c.snapshot.tuples))
 	}
 	if c.part++; isLast {
 		c.at = c.snapshot.revision
@@ -327,6 +363,6 @@ func (c *ReplicaStream) endSnapshot() {
 	if c.snapshot != nil {
 		c.snapshot.leave()
 		c.snapshot = nil
-		<-c.service.replicas.sending
+		c.service.replicas.releaseSlot(c)
 	}
 }

@@ -113,13 +113,44 @@ func TestReplicaSnapshot_IsSharedAfterItIsComplete(t *testing.T) {
 	})
 }
 
+func TestReplica_StalledClientsLeaveSlotsForOthers(t *testing.T) {
+	var all replicas
+	for i, c := range []struct {
+		caller, tenant string
+		want           bool
+	}{
+		{"mallory", "shop", true}, {"mallory", "shop", true}, {"eve", "shop", false},
+		{"mallory", "outlet", true}, {"mallory", "third", false},
+		{"ops", "bank", true}, {"late", "other", false},
+	} {
+		if got, _ := all.trySlot(&ReplicaStream{caller: c.caller, tenant: c.tenant}); got != c.want {
+			t.Errorf("replica %d: %+v", i, c)
+		}
+	}
+}
+
+func TestReplica_SnapshotCountsAsReads(t *testing.T) {
+	w := newWorld(t)
+	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
+	var usage Usage
+	for c, isFirst := w.openReplica(ReplicaRequest{}), false; !isFirst; {
+		part, err := c.Next(WithUsage(t.Context(), &usage))
+		if err != nil {
+			t.Fatal(err)
+		}
+		isFirst = part.First
+	}
+	if usage.Reads() != 2 {
+		t.Errorf("%d reads, want 2", usage.Reads())
+	}
+}
+
 // A client that reads slowly must not keep others from their snapshots for ever.
 func TestReplica_CutsOffSlowReadersWhileOthersWait(t *testing.T) {
 	w := newWorld(t)
 	slow := func() error {
 		t.Helper()
 		c := w.openReplica(ReplicaRequest{})
-		w.replicas.sending <- struct{}{}
 		if err := c.beginSnapshot(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -150,7 +181,6 @@ func TestReplica_DoesNotResumeAfterARestore(t *testing.T) {
 	node := &storeNode{w.node, data()}
 	w.Service = New(node, w.checker, Options{})
 	c := w.openReplica(ReplicaRequest{})
-	w.replicas.sending <- struct{}{}
 	if err := c.beginSnapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}

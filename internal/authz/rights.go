@@ -13,8 +13,7 @@ import (
 // Scopes is a set of things that a caller may do.
 type Scopes uint16
 
-// The scopes. Front doors require them; which method needs which is a table in package
-// internal/api/guard.
+// The scopes. Each front door's guard.Rules say which method needs which.
 const (
 	ScopeCheck   Scopes = 1 << iota // checks and lists
 	ScopeRead                       // tuples, schemas and names of tenants; expand and explain

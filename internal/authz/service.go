@@ -97,7 +97,7 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 		scheduler:  newScheduler(runtime.GOMAXPROCS(0), opts.Caller),
 		graphs:     graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
 		watchSlots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),
-		replicas:   replicas{sending: make(chan struct{}, maxSnapshots), open: map[*ReplicaStream]struct{}{}, feeds: map[snapshotKey]*replicaFeed{}},
+		replicas:   replicas{slotFreed: make(chan struct{}), open: map[*ReplicaStream]struct{}{}, feeds: map[snapshotKey]*replicaFeed{}},
 	}}
 }
 

@@ -2,6 +2,7 @@ package authz
 
 import (
 	"context"
+	"time"
 
 	"github.com/pemba-authz/pemba/store"
 )
@@ -18,8 +19,26 @@ func (s *Service) startSpan(ctx context.Context, name string) (context.Context, 
 	return s.opts.StartSpan(ctx, name)
 }
 
+type maxWaitKey struct{}
+
+// WithMaxWait returns a context in which each wait for the cluster takes at most d. It is for
+// streams, which have no deadline as a whole.
+func WithMaxWait(ctx context.Context, d time.Duration) context.Context {
+	return context.WithValue(ctx, maxWaitKey{}, d)
+}
+
+// limitWait applies WithMaxWait to one wait.
+func limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	if d, ok := ctx.Value(maxWaitKey{}).(time.Duration); ok {
+		return context.WithTimeout(ctx, d)
+	}
+	return ctx, func() {}
+}
+
 // replicate calls the node's Propose.
 func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome, error) {
+	ctx, cancel := limitWait(ctx)
+	defer cancel()
 	ctx, done := s.startSpan(ctx, "propose")
 	out, err := s.node.Propose(ctx, c)
 	done(err)
@@ -28,6 +47,8 @@ func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome
 
 // replicateReserved calls the node's ProposeReserved.
 func (s *Service) replicateReserved(ctx context.Context, c store.Command) (store.Outcome, error) {
+	ctx, cancel := limitWait(ctx)
+	defer cancel()
 	ctx, done := s.startSpan(ctx, "propose")
 	out, err := s.node.ProposeReserved(ctx, c)
 	done(err)
@@ -37,6 +58,8 @@ func (s *Service) replicateReserved(ctx context.Context, c store.Command) (store
 // readIndex waits until the store has applied everything that was committed before
 // the call.
 func (s *Service) readIndex(ctx context.Context) (err error) {
+	ctx, cancel := limitWait(ctx)
+	defer cancel()
 	ctx, done := s.startSpan(ctx, "read index")
 	defer func() { done(err) }()
 	rev, err := s.node.ReadIndex(ctx)
@@ -49,6 +72,8 @@ func (s *Service) readIndex(ctx context.Context) (err error) {
 // awaitRevision waits until the store has applied rev. It fails immediately if the
 // cluster has not committed rev.
 func (s *Service) awaitRevision(ctx context.Context, rev uint64) (err error) {
+	ctx, cancel := limitWait(ctx)
+	defer cancel()
 	ctx, done := s.startSpan(ctx, "wait for revision")
 	defer func() { done(err) }()
 	if err := s.node.CheckAhead(ctx, rev); err != nil {

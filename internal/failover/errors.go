@@ -39,7 +39,7 @@ func IsTemporary(err error) bool {
 		return Reason(err) == UnknownOutcome
 	case codes.ResourceExhausted:
 		switch Reason(err) {
-		case "OVERLOADED", "TOO_MANY_READS", "TOO_MANY_STREAMS", "SLOW_READER":
+		case "OVERLOADED", "TOO_MANY_READS", "TOO_MANY_STREAMS", "TOO_MANY_REQUESTS", "TOO_MANY_BYTES", "SLOW_READER":
 			return true
 		}
 	}

@@ -291,6 +291,20 @@ func (s *Service) Authenticate(ctx context.Context, token string, at authz.Consi
 	return s.caller(v, token)
 }
 
+// TokenSubject returns the subject of a token whose signature and lifetime are valid by local data,
+// otherwise "". It ignores revocations, so it is for accounting, never for decisions.
+func (s *Service) TokenSubject(ctx context.Context, token string) string {
+	v, err := s.view(ctx, authz.Consistency{Level: authz.Any})
+	if err != nil {
+		return ""
+	}
+	claims, err := s.verifyToken(v, token)
+	if err != nil {
+		return ""
+	}
+	return Subject{SubjectType(claims.SubjectType), claims.SubjectID}.String()
+}
+
 func isUnknownTenant(err error) bool {
 	var e *Error
 	return errors.As(err, &e) && e.Reason == "UNKNOWN_TENANT"

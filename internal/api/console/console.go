@@ -27,7 +27,7 @@ func Register(to *guard.Server) {
 		panic(err) // the directory is embedded
 	}
 	serve := http.StripPrefix(Path, http.FileServerFS(files))
-	to.Handle(guard.Handler{Pattern: "GET " + Path, SelfAuthenticating: true, Handler: protected(serve.ServeHTTP)})
+	to.Handle(guard.Handler{Pattern: "GET " + Path, Rule: guard.PublicRoute, Handler: protected(serve.ServeHTTP)})
 }
 
 // protected adds the headers that protect the pages.

@@ -23,6 +23,9 @@ const (
 	playFilesURL = Path + "files.js"
 )
 
+// playRule is that of a request that replaces a tenant.
+var playRule = guard.Rule{Kind: guard.KindWrite, Scopes: authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite, MaxRequestBytes: maxText}
+
 // A File is a validation file with the name that people see.
 type File struct {
 	Name string
@@ -60,11 +63,11 @@ func NewPlayground(files ...File) (*Playground, error) {
 func (p *Playground) Register(to *guard.Server, service *authz.Service) {
 	p.service = service
 	to.Handle(
-		guard.Handler{Pattern: "GET " + playFilesURL, SelfAuthenticating: true, Handler: protected(func(w http.ResponseWriter, _ *http.Request) {
+		guard.Handler{Pattern: "GET " + playFilesURL, Rule: guard.PublicRoute, Handler: protected(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
 			_, _ = w.Write(p.module) // fails only if the client is gone
 		})},
-		guard.Handler{Pattern: "POST " + playPath, MaxRequestBytes: maxText, Handler: protected(p.serve)},
+		guard.Handler{Pattern: "POST " + playPath, Rule: playRule, Handler: protected(p.serve)},
 	)
 }
 

@@ -3,15 +3,10 @@ package guard
 import (
 	"context"
 	"strings"
-	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 
-	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
-	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // Clients authenticates the sender of a request by a bearer token, which is a key or an ID token, or
@@ -35,49 +30,64 @@ func Keys(find func(key string) (name string, ok bool)) Clients {
 	}
 }
 
-// admitted authenticates and authorizes the caller of a method. It returns the context for the
-// handler, and the client.
-type admitted func(ctx context.Context) (context.Context, Client, error)
-
-// needsNoKey reports whether everybody may call a method: nodes that look for their cluster have no key.
-func needsNoKey(s Service, method string) bool {
-	return "/"+s.Desc.ServiceName+"/"+method == pembav1.ClusterService_Discover_FullMethodName
+// authorize authenticates the caller, and refuses it if it lacks a scope or is above its rate.
+func (c *call) authorize() (err error) {
+	s, m := c.server, c.method
+	if m.Auth != AuthKey || s.Clients == nil {
+		c.client = c.conn.certificate
+		return nil
+	}
+	if c.client, err = c.authenticate(); err != nil {
+		s.unauthenticated.add(c.conn.address, m.Name, DomainError(err))
+		return err
+	}
+	if m.isTranscoder { // the method that it calls counts the request
+		return c.client.Rights.WithinLimits()
+	}
+	if err := c.client.Rights.Require(m.Scopes, m.Name); err != nil {
+		return err
+	}
+	return c.client.Rights.Admit()
 }
 
-// admission returns how callers of a method are admitted. Callers that only ask questions are
-// not named in ctx: nothing needs the name, and it would cost an allocation.
-func (g guard) admission(s Service, method string) admitted {
-	if needsNoKey(s, method) {
-		g.clients = nil
+// reauthorize returns an error if the credentials of an open stream have been revoked, or if its
+// rights have changed.
+func (c *call) reauthorize() error {
+	client, err := c.authenticate()
+	if err != nil || client.Rights == c.client.Rights {
+		return err
 	}
-	return g.admissionTo(s.Desc.ServiceName+"/"+method, s.Question)
+	if err := client.Rights.Require(c.method.Scopes, c.method.Name); err != nil {
+		return err
+	}
+	return errRightsChanged
 }
 
-func (g guard) admissionTo(name string, isQuestion bool) admitted {
-	if g.clients == nil {
-		return func(ctx context.Context) (context.Context, Client, error) {
-			if !isQuestion {
-				ctx = audit.WithCall(ctx)
+// findShare returns the pool and the caller that a call counts against.
+func (c *call) findShare() (*pool, callerID) {
+	s, m := c.server, c.method
+	address := callerID{name: c.conn.network}
+	switch {
+	case m.Auth == AuthKey:
+		return s.pools.clients, c.client.idOr(address)
+	case m.Auth == AuthFrontDoor && m.subject != nil:
+		if subject := m.subject(c); subject != "" {
+			return s.pools.clients, callerID{"subject", subject}
+		}
+	case m.Auth == AuthLogin:
+		return s.pools.logins, address
+	case m.Auth == AuthProbe:
+		// Many clients behind one proxy may watch health.
+		if m.IsStream && s.Clients == nil {
+			return s.pools.clients, c.client.idOr(address)
+		} else if m.IsStream {
+			if client, err := c.authenticate(); err == nil {
+				return s.pools.clients, client.idOr(address)
 			}
-			return ctx, Client{}, nil
 		}
+		return s.pools.probes, address
 	}
-	need, known := scopes[name]
-	return func(ctx context.Context) (context.Context, Client, error) {
-		c, err := g.identify(ctx)
-		if err == nil {
-			if err = c.permit(name, need, known); err == nil {
-				err = c.Rights.Admit()
-			}
-		}
-		if !isQuestion {
-			ctx = audit.WithCall(withClient(ctx, c))
-		}
-		if c.Rights != nil {
-			ctx = authz.WithRights(ctx, c.Rights)
-		}
-		return ctx, c, err
-	}
+	return s.pools.anonymous, address
 }
 
 var (
@@ -92,25 +102,12 @@ var (
 		Fix: "open the stream again"}
 )
 
-// identify returns the client that has sent ctx's request. It logs who is not known.
-func (g guard) identify(ctx context.Context) (Client, error) {
-	c, err := g.clientOf(ctx)
-	if err != nil && g.refusals != nil {
-		g.refusals.note(Caller(ctx).Address, err)
-	}
-	return c, err
-}
-
-func (g guard) clientOf(ctx context.Context) (Client, error) {
-	values := metadata.ValueFromIncomingContext(ctx, "authorization")
+func (c *call) authenticate() (Client, error) {
+	values := metadata.ValueFromIncomingContext(c, "authorization")
 	if len(values) == 0 {
-		certificate, expires := "", time.Time{}
-		if p, ok := peer.FromContext(ctx); ok {
-			certificate, expires = certificateName(p.AuthInfo)
-		}
-		c, err := g.clients(ctx, "", certificate)
-		c.Expires = expires
-		return c, err
+		client, err := c.server.Clients(c, "", c.conn.certificate.Name)
+		client.Expires = c.conn.certificate.Expires
+		return client, err
 	}
 	const scheme = "Bearer "
 	switch text := values[0]; {
@@ -119,48 +116,6 @@ func (g guard) clientOf(ctx context.Context) (Client, error) {
 	case len(text) == len(scheme):
 		return Client{}, ErrWrongKey // not ErrNoKey: the certificate counts only without this header
 	default:
-		return g.clients(ctx, text[len(scheme):], "")
-	}
-}
-
-// whileAdmitted returns a stream's handler that ends when the client's key is revoked or its rights
-// change. The given handler runs in its own goroutine, because it may be blocked in Send or Recv, which
-// gRPC releases only after the stream has ended.
-func (g guard) whileAdmitted(name string, handler grpc.StreamHandler) grpc.StreamHandler {
-	if g.clients == nil {
-		return handler
-	}
-	need, known := scopes[name]
-	return func(srv any, stream grpc.ServerStream) error {
-		ctx, cancel := context.WithCancel(stream.Context())
-		defer cancel()
-		rights := authz.RightsOf(ctx)
-		ended := make(chan error, 1)
-		go func() {
-			defer func() {
-				if p := recover(); p != nil {
-					ended <- Panicked(p)
-				}
-			}()
-			ended <- handler(srv, boundedStream{stream, ctx})
-		}()
-		tick := time.NewTicker(g.recheck)
-		defer tick.Stop()
-		for {
-			select {
-			case err := <-ended:
-				return err
-			case <-tick.C:
-				c, err := g.identify(ctx)
-				if err == nil && c.Rights != rights {
-					if err = c.permit(name, need, known); err == nil {
-						err = errRightsChanged
-					}
-				}
-				if err != nil {
-					return err
-				}
-			}
-		}
+		return c.server.Clients(c, text[len(scheme):], "")
 	}
 }

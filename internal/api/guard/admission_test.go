@@ -5,18 +5,18 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"fmt"
 	"net/url"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
-	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // right admits one key, whose name is "app".
@@ -26,42 +26,62 @@ func withKey(ctx context.Context, value string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", value)
 }
 
-func TestAdmission_ThoseWhoWriteAreCalledByTheirKey(t *testing.T) {
-	var callers []authz.Caller
-	desc := pembav1.TupleService_ServiceDesc
-	desc.Methods = []grpc.MethodDesc{{MethodName: "Write", Handler: func(_ any, ctx context.Context, _ func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-		callers = append(callers, Caller(ctx))
-		return nil, nil
+// directCheck returns a function that calls a guarded method of KindCheck without a network.
+func directCheck(c Config) func() {
+	service := Service{Rules: Rules{"Do": {Kind: KindCheck}}, Desc: &grpc.ServiceDesc{ServiceName: "a.Service", Methods: []grpc.MethodDesc{
+		{MethodName: "Do", Handler: func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) { return nil, nil }},
 	}}}
-	for _, g := range []guard{{}, {clients: Keys(right)}} {
-		ctx := metadata.NewIncomingContext(context.Background(), metadata.Pairs("authorization", "Bearer right"))
-		if _, err := g.around(Service{Desc: &desc}).Methods[0].Handler(nil, ctx, nil, nil); err != nil {
-			t.Fatal(err)
+	handler, from := New(c).wrapService(service).Methods[0].Handler, &conn{}
+	from.owner.Store(&other)
+	ctx := metadata.NewIncomingContext(peer.NewContext(context.Background(), &peer.Peer{AuthInfo: from}), metadata.Pairs("authorization", "Bearer right"))
+	return func() { _, _ = handler(nil, ctx, nil, nil) }
+}
+
+func TestAdmission_AllocatesLittleForChecks(t *testing.T) {
+	tracer, _ := recorded.New(0.000001)
+	for name, c := range map[string]struct {
+		config Config
+		limit  float64
+	}{
+		"measured":  {Config{Meter: &telemetry.Meter{}, Tracer: tracer}, 3},
+		"with keys": {Config{Clients: Keys(right)}, 4}, // gRPC copies the header's values
+	} {
+		if n := allocations.PerRun(1000, c.limit, directCheck(c.config)); n > c.limit {
+			t.Errorf("%s: a call allocates %v times, want %v", name, n, c.limit)
 		}
-	}
-	if len(callers) != 2 || callers[0].Name != "anonymous" || callers[1].Name != "app" {
-		t.Errorf("got %v", callers)
 	}
 }
 
-func TestGuard_AllocatesNothingWithoutKeys(t *testing.T) {
-	desc := pembav1.PermissionService_ServiceDesc
-	desc.Methods = []grpc.MethodDesc{{MethodName: "Check", Handler: func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
-		return nil, nil
-	}}}
-	tracer, _ := recorded.New(0.000001)
-	for name, c := range map[string]struct {
-		guard guard
-		most  float64
+func TestAdmission_FindsTheShare(t *testing.T) {
+	subject := func(ctx context.Context) string {
+		return strings.Join(metadata.ValueFromIncomingContext(ctx, "subject"), "")
+	}
+	for _, c := range []struct {
+		clients       Clients
+		auth          Auth
+		header, value string
+		want          string
 	}{
-		"bare":      {guard{}, 0},
-		"watched":   {guard{meter: &telemetry.Meter{}, tracer: tracer}, 0},
-		"with keys": {guard{clients: Keys(right)}, 1}, // gRPC copies the header's values
+		{Keys(right), AuthKey, "authorization", "Bearer right", "clients: key app: key app"},
+		{nil, AuthKey, "a", "b", "clients: 127.0.0.1: 127.0.0.1"},
+		{Keys(right), AuthFrontDoor, "subject", "ann", "clients: subject ann: subject ann"},
+		{Keys(right), AuthFrontDoor, "a", "b", "anonymous: 127.0.0.1: anonymous"},
+		{Keys(right), AuthNone, "subject", "ann", "anonymous: 127.0.0.1: anonymous"},
+		{Keys(right), AuthLogin, "a", "b", "logins: 127.0.0.1: logins"},
+		{Keys(right), AuthProbe, "a", "b", "probes: 127.0.0.1: probes"},
 	} {
-		handler := c.guard.around(Service{Desc: &desc, Question: true}).Methods[0].Handler
-		ctx := metadata.NewIncomingContext(context.Background(), metadata.Pairs("authorization", "Bearer right"))
-		if n := allocations.PerRun(1000, c.most, func() { _, _ = handler(nil, ctx, nil, nil) }); n > c.most {
-			t.Errorf("%s: a call allocates %v times, want %v", name, n, c.most)
+		service := withAuth(c.auth, does("a.Service", func(ctx context.Context) error {
+			name, _ := CallerOf(ctx)
+			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).id, name); got != c.want {
+				t.Errorf("pool, caller and queue for processors are %q, want %q", got, c.want)
+			}
+			return nil
+		}))
+		service.Subject = subject
+		s := New(Config{Clients: c.clients})
+		s.Register(service)
+		if err := invoke(metadata.AppendToOutgoingContext(deadline(t), c.header, c.value), client(t, s), "a.Service"); err != nil {
+			t.Error(err)
 		}
 	}
 }
@@ -77,11 +97,11 @@ func TestCertificateName_IsThatOfAVerifiedCertificate(t *testing.T) {
 		"spiffe://example/billing": {DNSNames: []string{"dns"}, URIs: []*url.URL{spiffe}},
 	} {
 		shown := tls.ConnectionState{PeerCertificates: []*x509.Certificate{c}}
-		if got, _ := certificateName(credentials.TLSInfo{State: shown}); got != "" {
+		if got := certificateClient(&shown).Name; got != "" {
 			t.Errorf("%s: %q is the name of one that is not verified", want, got)
 		}
 		shown.VerifiedChains = [][]*x509.Certificate{{c}}
-		if got, _ := certificateName(credentials.TLSInfo{State: shown}); got != want {
+		if got := certificateClient(&shown).Name; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

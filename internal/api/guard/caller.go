@@ -3,13 +3,12 @@ package guard
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"crypto/x509"
-	"net"
+	"strings"
 	"time"
 
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -33,25 +32,26 @@ const (
 	ShownIDToken     = "ID token"
 )
 
-type clientKey struct{}
-
-func withClient(ctx context.Context, c Client) context.Context {
-	if c.Name == "" {
-		return ctx
-	}
-	return context.WithValue(ctx, clientKey{}, c)
+// A callerID names who holds a share.
+type callerID struct {
+	kind string // of credential; "" = name is an address
+	name string
 }
 
-// ClientOf returns the client that has sent the request of a context. Services that are
-// Questions do not learn that.
-func ClientOf(ctx context.Context) Client {
-	if c, ok := ctx.Value(clientKey{}).(Client); ok {
-		return c
+func (id callerID) String() string { return strings.TrimPrefix(id.kind+" "+id.name, " ") }
+
+// idOr returns the ID of the client, or address if it has no credentials.
+func (c Client) idOr(address callerID) callerID {
+	if c.Name == "" {
+		return address
 	}
-	if p, ok := peer.FromContext(ctx); ok {
-		if name, expires := certificateName(p.AuthInfo); name != "" {
-			return Client{Name: name, Shown: ShownCertificate, Expires: expires}
-		}
+	return callerID{c.Shown, c.Name}
+}
+
+// ClientOf returns the client that has sent the request of a context.
+func ClientOf(ctx context.Context) Client {
+	if c := callOf(ctx); c != nil {
+		return c.client
 	}
 	return Client{}
 }
@@ -59,47 +59,45 @@ func ClientOf(ctx context.Context) Client {
 // Caller describes the caller for the audit trail: the name of its key or else of its certificate,
 // and its address.
 func Caller(ctx context.Context) authz.Caller {
-	caller := authz.Caller{}
-	if p, ok := peer.FromContext(ctx); ok {
-		caller.Address = p.Addr.String()
-		if host, _, err := net.SplitHostPort(caller.Address); err == nil {
-			caller.Address = host
-		}
+	if c := callOf(ctx); c != nil {
+		return c.caller()
 	}
-	caller.Name = cmp.Or(ClientOf(ctx).Name, audit.Anonymous)
-	return caller
+	return authz.Caller{Name: audit.Anonymous}
 }
 
-// CallerOf returns the function for authz.Options.Caller. A caller is a key, else
-// the client's certificate, else its address.
-func CallerOf(clients Clients) func(context.Context) (name string, cheapOnly bool) {
-	g := guard{clients: clients}
-	return func(ctx context.Context) (string, bool) {
-		return g.whoAsks(ctx), len(metadata.ValueFromIncomingContext(ctx, cheapOnly)) > 0
-	}
+func (c *call) caller() authz.Caller {
+	return authz.Caller{Name: cmp.Or(c.client.Name, c.conn.certificate.Name, audit.Anonymous), Address: c.conn.address}
 }
 
-func (g guard) whoAsks(ctx context.Context) string {
-	if g.clients != nil {
-		if c, err := g.clientOf(ctx); err == nil {
-			return c.Shown + " " + c.Name
-		}
+// callerName names the caller in the log.
+func (c *call) callerName() string {
+	if c.id.kind != "" {
+		return c.id.String()
 	}
-	if c := ClientOf(ctx); c.Name != "" {
-		return c.Shown + " " + c.Name
-	}
-	return Caller(ctx).Address
+	return c.client.idOr(callerID{name: c.conn.address}).String()
 }
 
-// certificateName returns the first name of the certificate that a client has proven
-// to have, "" = none, and when it expires.
-func certificateName(info credentials.AuthInfo) (name string, expires time.Time) {
-	t, ok := info.(credentials.TLSInfo)
-	if !ok || len(t.State.VerifiedChains) == 0 {
-		return "", time.Time{}
+// CallerOf is the function for authz.Options.Caller, which divides processor time. Callers without
+// verified credentials count as one, unless the server requires none.
+func CallerOf(ctx context.Context) (name string, isCheapOnly bool) {
+	switch c := callOf(ctx); {
+	case c == nil || c.pool == nil:
+	case c.pool == c.server.pools.clients:
+		name = c.id.String()
+	default:
+		name = c.pool.name
 	}
-	c := t.State.VerifiedChains[0][0]
-	return nameOf(c), c.NotAfter
+	return name, len(metadata.ValueFromIncomingContext(ctx, cheapOnly)) > 0
+}
+
+// certificateClient returns the client by the first name of the certificate that it has proven to
+// have; zero = none.
+func certificateClient(state *tls.ConnectionState) Client {
+	if len(state.VerifiedChains) == 0 {
+		return Client{}
+	}
+	c := state.VerifiedChains[0][0]
+	return Client{Name: nameOf(c), Shown: ShownCertificate, Expires: c.NotAfter}
 }
 
 func nameOf(c *x509.Certificate) string {

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"log/slog"
@@ -24,8 +25,7 @@ type Config struct {
 	// connection can stay open longer than its certificate is valid.
 	ClientCAs func() *x509.CertPool
 
-	// Clients authenticates callers. nil = all callers may do everything. Health and
-	// ClusterService.Discover never need a key.
+	// Clients authenticates callers. nil = all callers may do everything. It applies to methods with AuthKey.
 	Clients Clients
 
 	// MaxTokenBytes is the room for a long bearer token, beyond the 16 KiB that the headers of any
@@ -55,38 +55,63 @@ type Config struct {
 	// Tracer traces requests; nil = they are not traced.
 	Tracer *telemetry.Tracer
 
-	// MaxRequestBytes is the maximum size of a request message. gRPC refuses larger ones with
-	// RESOURCE_EXHAUSTED without reading them. It is greater than the limits of the fields
-	// require, so that most errors about the size can name a field. Default 16 MiB.
+	// MaxRequestBytes is the maximum size of a request message, also after decompression. It is
+	// greater than the limits of the fields require, so that most errors about the size can name a
+	// field. Default 16 MiB.
 	MaxRequestBytes int
 
-	// MaxBytes limits the total size of requests in progress, on the wire. It applies separately to
-	// questions, to HTTP requests that need no key, and to all others. Requests of up to 4 KiB are
-	// not counted. A call that exceeds the limit gets RESOURCE_EXHAUSTED; a stream waits for up to
+	// The following limits are divided among callers: see limiter. They apply to callers with
+	// credentials. Anonymous callers, logins and probes each have another eighth.
+
+	// MaxRequests limits open requests, from their headers until their responses are sent. Default 65,536.
+	MaxRequests int
+
+	// MaxReads limits open calls of KindRead. Default 64.
+	MaxReads int
+
+	// MaxStreams limits open calls of KindLongStream. Default 4,096.
+	MaxStreams int
+
+	// MaxBytes limits the encoded size of messages above 4 KiB, separately for questions, for other
+	// requests, and for responses. A unary call above it is refused; a stream waits for up to
 	// MaxStall first. A write takes about ten times its size in memory. Default 64 MiB.
 	MaxBytes int
 
-	// MaxStall limits how long a stream waits because of MaxBytes, how long the body of an HTTP
-	// request may take to arrive, and the message of a call that needs no key. Default 30 s.
+	// MaxConnections limits all connections. A quarter is for those without credentials. Default 65,536.
+	MaxConnections int
+
+	// MaxWait is the deadline of unary calls that have none. In streams, it limits each wait for
+	// other nodes. Default 30 s.
+	MaxWait time.Duration
+
+	// MaxStall is how long a client may take to send or receive one message, and how long a stream
+	// waits because of MaxBytes. Default 30 s.
 	MaxStall time.Duration
 }
 
+// WithMemory returns c with limits that suit a process with this much memory, in bytes.
+func (c Config) WithMemory(limit int64) Config {
+	fit := func(cost, floor, ceiling int64) int { return int(min(max(limit/cost, floor), ceiling)) }
+	c.MaxRequests = fit(64<<10, 2048, defaultRequests)
+	c.MaxStreams = fit(256<<10, 256, defaultStreams)
+	c.MaxBytes = fit(16, 8<<20, defaultBytes)
+	c.MaxConnections = fit(256<<10, 512, defaultConnections)
+	return c
+}
+
+const defaultRequests, defaultStreams, defaultBytes, defaultConnections = 1 << 16, 4096, 64 << 20, 1 << 16
+
 // withDefaults returns c with every limit set.
 func (c Config) withDefaults() Config {
-	if c.Log == nil {
-		c.Log = slog.Default()
-	}
-	if c.Recheck <= 0 {
-		c.Recheck = time.Second
-	}
-	if c.MaxRequestBytes <= 0 {
-		c.MaxRequestBytes = 16 << 20
-	}
-	if c.MaxBytes <= 0 {
-		c.MaxBytes = 64 << 20
-	}
-	if c.MaxStall <= 0 {
-		c.MaxStall = 30 * time.Second
-	}
+	c.Log = cmp.Or(c.Log, slog.Default())
+	c.Recheck = cmp.Or(c.Recheck, time.Second)
+	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, 16<<20)
+	c.MaxRequests = cmp.Or(c.MaxRequests, defaultRequests)
+	c.MaxReads = cmp.Or(c.MaxReads, 64)
+	c.MaxStreams = cmp.Or(c.MaxStreams, defaultStreams)
+	c.MaxBytes = cmp.Or(c.MaxBytes, defaultBytes)
+	c.MaxConnections = cmp.Or(c.MaxConnections, defaultConnections)
+	c.MaxWait = cmp.Or(c.MaxWait, 30*time.Second)
+	c.MaxStall = cmp.Or(c.MaxStall, 30*time.Second)
 	return c
 }

@@ -13,7 +13,7 @@ import (
 // take that memory.
 func TestTranscode_TakesNoMemoryForWhatIsOnlyAnnounced(t *testing.T) {
 	toMethod := toService
-	toMethod.Patterns = []string{"/a.Service/"}
+	toMethod.Patterns = map[string]Auth{"/a.Service/": AuthKey}
 	onBoth(t, Config{}, func(s *Server) {
 		s.Register(does("a.Service", func(context.Context) error { return nil }))
 		s.Transcode(toMethod)

@@ -15,8 +15,8 @@ const maxHeaderBytes = 16 << 10
 
 // limitAnonymousHeaders applies maxHeaderBytes to gRPC methods that the guard does not
 // authenticate. Anybody can keep such calls open; all others end unless their token is valid.
-func limitAnonymousHeaders(ctx context.Context, call *tap.Info) (context.Context, error) {
-	if isMethod(strings.TrimPrefix(call.FullMethodName, "/")) {
+func (s *Server) limitAnonymousHeaders(ctx context.Context, call *tap.Info) (context.Context, error) {
+	if m := s.methods[strings.TrimPrefix(call.FullMethodName, "/")]; m != nil && m.Auth == AuthKey {
 		return ctx, nil
 	}
 	size := 0

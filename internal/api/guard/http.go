@@ -2,6 +2,7 @@ package guard
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"math"
 	"net"
@@ -9,16 +10,15 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
-	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/system"
-	"github.com/pemba-authz/pemba/internal/telemetry"
 )
 
 // A Handler answers HTTP requests for a front door. The context of a request is like that
@@ -26,109 +26,85 @@ import (
 type Handler struct {
 	Pattern string // of http.ServeMux
 	Handler http.Handler
+	Rule    Rule
 
 	// Refuse writes a refusal of the guard in the front door's format; nil = WriteError.
 	Refuse func(http.ResponseWriter, *authz.Error)
 
-	// SelfAuthenticating means that the handler authenticates its callers itself, or that they
-	// need no credentials.
-	SelfAuthenticating bool
-
-	// MaxRequestBytes bounds the body; 0 = Config.MaxRequestBytes. Reading more ends with an
-	// *http.MaxBytesError if the client has not told the length in advance.
-	MaxRequestBytes int
+	// Subject verifies callers of a route with AuthFrontDoor. nil = all count as anonymous.
+	Subject SubjectFunc
 }
+
+// PublicRoute is the rule of pages that everybody may read.
+var PublicRoute = Rule{Kind: KindCheck, Auth: AuthNone}
 
 // httpService is the service of HTTP requests in metrics and traces.
 const httpService = "http"
 
-// handler returns h guarded.
-func (g guard) handler(h Handler) http.Handler {
-	open := g.clients == nil
-	g = g.of(&h)
-	measured := g.meter.Method(httpService, h.Pattern, false)
-	admit := g.admissionTo(h.Pattern, false)
-	return http.HandlerFunc(func(to http.ResponseWriter, r *http.Request) {
-		call, w := measured.Begin(), &response{ResponseWriter: to}
-		ctx, slow := g.slow.Begin(audit.WithCall(metadata.NewIncomingContext(r.Context(), headersOf(r))))
-		var span telemetry.Span
-		var caller Client
-		defer func() {
-			g.record(ctx, caller, h.Pattern, w.code(), w.err)
-			if span.Traced() {
-				span.Int("http.response.status_code", int64(w.status))
-				span.End()
-			}
-			slow.End(ctx, h.Pattern, codeOf(w.status))
-			call.End(uint32(codeOf(w.status)))
-		}()
-		err := g.foreign(r, open)
-		if err == nil {
-			ctx, caller, err = admit(ctx)
+// wrapHandler returns h guarded.
+func (s *Server) wrapHandler(h Handler) http.Handler {
+	m := s.addMethod(&method{
+		Method:  Method{Rule: h.Rule, Name: h.Pattern, IsRoute: true, IsStream: h.Rule.Kind == KindLongStream || h.Rule.Interruptible},
+		service: httpService, shortName: h.Pattern, subject: h.Subject,
+	})
+	if h.Refuse == nil {
+		h.Refuse = WriteError
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c := s.newHTTPCall(w, r, m)
+		ctx, err := c.begin()
+		defer func() { c.end(ctx, c.http.code(), c.http.err) }()
+		if m.Tenant != "" {
+			c.slow.SetTenant(r.PathValue(m.Tenant))
 		}
 		if err == nil {
-			if ctx, span = g.tracer.Request(ctx, httpService, h.Pattern); span.Traced() {
-				span.Text("rpc.system", httpService)
-				span.Text("pemba.caller", caller.Name)
-			}
-			err = g.serve(h.Handler, w, r.WithContext(ctx))
+			err = c.serveHTTP(h.Handler, c.http, r.WithContext(ctx))
+		}
+		if aborted := c.aborted.Load(); aborted != nil {
+			err = aborted
 		}
 		if err != nil {
-			g.refuse(h, w, span, domainError(err))
+			c.refuseHTTP(err, h.Refuse)
 		}
 	})
 }
 
-// of returns g with the rules of h, and sets the defaults of h.
-func (g guard) of(h *Handler) guard {
-	if h.SelfAuthenticating {
-		// The bytes of a body count before it arrives. Anybody can announce one and never send it.
-		g.clients, g.changes = nil, g.strangers
-	}
-	if h.MaxRequestBytes > 0 {
-		g.most = h.MaxRequestBytes
-	}
-	if h.Refuse == nil {
-		h.Refuse = WriteError
-	}
-	return g
+func (s *Server) newHTTPCall(w http.ResponseWriter, r *http.Request, m *method) *call {
+	c := s.newCall(metadata.NewIncomingContext(r.Context(), headersOf(r)), m)
+	c.http = &response{ResponseWriter: w, call: c, request: r, begun: time.Now()}
+	return c
 }
 
-// serve calls a handler with the bytes of the request's body counted. It returns why it
+// serveHTTP calls a handler with the bytes of the request's body counted. It returns why it
 // does not, or the handler's panic.
-func (g guard) serve(h http.Handler, w *response, r *http.Request) (err error) {
+func (c *call) serveHTTP(h http.Handler, w http.ResponseWriter, r *http.Request) (err error) {
 	defer recovered(&err)
-	give, err := g.hold(w, r)
-	if err != nil {
-		return err
-	}
-	defer give()
-	h.ServeHTTP(w, r)
-	return nil
-}
-
-// hold bounds the body of a request and counts its bytes until give is called.
-func (g guard) hold(w http.ResponseWriter, r *http.Request) (give func(), err error) {
-	n := int(r.ContentLength)
-	if n < 0 { // unknown; small ones must not count as the largest
-		head := make([]byte, smallRequest)
-		if n, err = io.ReadFull(r.Body, head); err == nil {
-			n = g.most
+	size := int(r.ContentLength)
+	if size < 0 { // unknown; small ones must not count as the largest
+		head := make([]byte, smallMessage)
+		if size, err = io.ReadFull(r.Body, head); err == nil {
+			size = c.method.MaxRequestBytes
 		}
 		r.Body = struct {
 			io.Reader
 			io.Closer
-		}{io.MultiReader(bytes.NewReader(head[:min(n, len(head))]), r.Body), r.Body}
+		}{io.MultiReader(bytes.NewReader(head[:min(size, len(head))]), r.Body), r.Body}
 	}
-	if n > g.most {
-		return nil, tooLarge(n, g.most)
+	if _, err := c.holdRequest(size, false); err != nil {
+		return err
 	}
-	held := g.changes.weight(n)
-	if !g.changes.take(r.Context(), held) {
-		return nil, g.changes.exhausted()
+	r.Body = http.MaxBytesReader(c.http, r.Body, int64(c.method.MaxRequestBytes))
+	if c.method.IsStream {
+		// net/http notices that the client is gone only after the end of the body.
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			return malformed("the body is incomplete or too long")
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		defer c.startWatchdog()()
 	}
-	r.Body = http.MaxBytesReader(w, r.Body, int64(g.most))
-	return func() { g.changes.give(r.Context(), held) }, nil
+	h.ServeHTTP(w, r)
+	return nil
 }
 
 // recovered sets err to a handler's panic. Functions defer it.
@@ -136,23 +112,19 @@ func recovered(err *error) {
 	if p := recover(); p == http.ErrAbortHandler {
 		panic(p)
 	} else if p != nil {
-		*err = Panicked(p)
+		*err = PanicError(p)
 	}
 }
 
-// refuse writes err, unless the handler had begun to answer before it panicked. Then it
-// closes the connection, so that the client does not take the answer for a complete one.
-func (g guard) refuse(h Handler, w *response, span telemetry.Span, err *authz.Error) {
-	span.Failed(err.Reason)
-	if err.Code == authz.Internal {
-		g.log.Error("request failed", "method", h.Pattern, "error", err, "cause", err.Err)
-	}
-	if w.status != 0 {
-		w.status = http.StatusInternalServerError // for metrics
+// refuseHTTP writes err, unless the handler has begun to answer. Then it closes the connection, so
+// that the client does not take the response for a complete one.
+func (c *call) refuseHTTP(err error, write func(http.ResponseWriter, *authz.Error)) {
+	LogInternal(c.server.Log, err, "method", c.method.Name)
+	c.http.err = DomainError(err)
+	if c.http.status != 0 {
 		panic(http.ErrAbortHandler)
 	}
-	Failed(w, err)
-	h.Refuse(w, err)
+	write(c.http, c.http.err)
 }
 
 func headersOf(r *http.Request) metadata.MD {
@@ -163,15 +135,15 @@ func headersOf(r *http.Request) metadata.MD {
 	return headers
 }
 
-// foreign refuses requests of web pages from other origins: any page can send requests to its
+// checkOrigin refuses requests of web pages from other origins: any page can send requests to its
 // visitor's machine. Without keys, it also refuses foreign names in the Host header, because a page
 // could make its own name resolve to loopback (DNS rebinding).
-func (g guard) foreign(r *http.Request, open bool) error {
-	if err := g.origins.Check(r); err != nil {
+func (s *Server) checkOrigin(r *http.Request) error {
+	if err := s.origins.Check(r); err != nil {
 		return &authz.Error{Code: authz.PermissionDenied, Reason: "FOREIGN_ORIGIN", Message: "the request comes from a web page of another origin",
 			Fix: "send it from a program or from a page of this server, or start the server with --allow-origin", Err: err}
 	}
-	if !open {
+	if s.Clients != nil {
 		return nil
 	}
 	asked := (&url.URL{Host: r.Host}).Hostname() // without port and brackets
@@ -187,15 +159,18 @@ func isLoopback(a net.Addr) bool {
 	return err == nil && system.IsLoopback(host)
 }
 
-// A response remembers its status.
+// A response remembers its status, and limits the time of each write.
 type response struct {
 	http.ResponseWriter
-	status int           // 0 = nothing has been written
-	err    *authz.Error  // see Failed
-	retry  time.Duration // when the client may try again, after a refusal for too many requests
+	call    *call
+	request *http.Request
+	begun   time.Time
+	status  int          // 0 = nothing has been written
+	err     *authz.Error // see Failed
+	retry   atomic.Int64 // Error.Retry of a transcoded call
 }
 
-// Failed tells the audit trail why a handler refuses a request. WriteError calls it; handlers that
+// Failed tells the audit trail and the metrics why a handler refuses a request. WriteError calls it; handlers that
 // write errors in another way call it themselves.
 func Failed(w http.ResponseWriter, err *authz.Error) {
 	if r, ok := w.(*response); ok {
@@ -206,11 +181,7 @@ func Failed(w http.ResponseWriter, err *authz.Error) {
 // code returns the gRPC code of the error, or else of the status.
 func (w *response) code() codes.Code {
 	if w.err != nil {
-		for _, row := range statuses {
-			if row.domain == w.err.Code {
-				return row.grpc
-			}
-		}
+		return GRPCCode(w.err.Code)
 	}
 	return codeOf(w.status)
 }
@@ -220,10 +191,11 @@ func (w *response) WriteHeader(status int) {
 		status = http.StatusMethodNotAllowed
 	}
 	if status == http.StatusTooManyRequests && w.Header().Get("Retry-After") == "" {
+		retry := time.Duration(w.retry.Load())
 		if w.err != nil {
-			w.retry = w.err.Retry
+			retry = w.err.Retry
 		}
-		w.Header().Set("Retry-After", strconv.Itoa(max(1, int(math.Ceil(w.retry.Seconds())))))
+		w.Header().Set("Retry-After", strconv.Itoa(max(1, int(math.Ceil(retry.Seconds())))))
 	}
 	if w.status == 0 && status >= http.StatusOK {
 		w.status = status
@@ -235,7 +207,23 @@ func (w *response) Write(b []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
 	}
+	// Streams may take longer than net/http's limit for a response, which is twice MaxStall.
+	if now := time.Now(); now.Sub(w.begun) > w.call.server.MaxStall {
+		if err := http.NewResponseController(w).SetWriteDeadline(now.Add(w.call.method.maxStall)); err != nil {
+			return 0, err
+		}
+	}
+	w.call.sends.Add(1)
+	defer w.call.sends.Add(1)
 	return w.ResponseWriter.Write(b)
+}
+
+// FlushError is for http.ResponseController.
+func (w *response) FlushError() error {
+	w.status = cmp.Or(w.status, http.StatusOK)
+	w.call.sends.Add(1)
+	defer w.call.sends.Add(1)
+	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
 // Unwrap is for http.ResponseController.

@@ -2,7 +2,6 @@ package guard
 
 import (
 	"encoding/json"
-	"errors"
 	"net/http"
 
 	"google.golang.org/grpc/codes"
@@ -10,32 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// statuses gives domain errors and gRPC codes their HTTP statuses, as google.rpc.Code does.
-// The first row of a status is what metrics count it as.
-var statuses = []struct {
-	domain authz.Code
-	grpc   codes.Code
-	http   int
-}{
-	{authz.Invalid, codes.InvalidArgument, http.StatusBadRequest},
-	{authz.FailedPrecondition, codes.FailedPrecondition, http.StatusBadRequest},
-	{authz.OutOfRange, codes.OutOfRange, http.StatusBadRequest},
-	{authz.Unauthenticated, codes.Unauthenticated, http.StatusUnauthorized},
-	{authz.PermissionDenied, codes.PermissionDenied, http.StatusForbidden},
-	{authz.NotFound, codes.NotFound, http.StatusNotFound},
-	{authz.AlreadyExists, codes.AlreadyExists, http.StatusConflict},
-	{authz.Aborted, codes.Aborted, http.StatusConflict},
-	{authz.ResourceExhausted, codes.ResourceExhausted, http.StatusTooManyRequests},
-	{authz.Canceled, codes.Canceled, 499}, // nginx's "client closed request"
-	{authz.Internal, codes.Internal, http.StatusInternalServerError},
-	{authz.UnknownOutcome, codes.Unknown, http.StatusInternalServerError},
-	{authz.Unavailable, codes.Unavailable, http.StatusServiceUnavailable},
-	{authz.DeadlineExceeded, codes.DeadlineExceeded, http.StatusGatewayTimeout},
-}
-
 // HTTPStatus returns the HTTP status of a gRPC code.
 func HTTPStatus(code codes.Code) int {
-	for _, row := range statuses {
+	for _, row := range errorTable {
 		if row.grpc == code {
 			return row.http
 		}
@@ -48,7 +24,7 @@ func HTTPStatus(code codes.Code) int {
 
 // codeOf returns the gRPC code that a response counts as.
 func codeOf(status int) codes.Code {
-	for _, row := range statuses {
+	for _, row := range errorTable {
 		if row.http == status {
 			return row.grpc
 		}
@@ -60,14 +36,6 @@ func codeOf(status int) codes.Code {
 		return codes.InvalidArgument
 	}
 	return codes.Internal
-}
-
-// domainError returns the domain error in err; what is none is internal.
-func domainError(err error) *authz.Error {
-	if e := (*authz.Error)(nil); errors.As(err, &e) {
-		return e
-	}
-	return &authz.Error{Code: authz.Internal, Reason: "INTERNAL", Message: internalText, Err: err}
 }
 
 // Reasons of refusals for which HTTP has a status of its own.
@@ -84,12 +52,7 @@ func statusOf(e *authz.Error) int {
 	case wrongMethod:
 		return http.StatusMethodNotAllowed
 	}
-	for _, row := range statuses {
-		if row.domain == e.Code {
-			return row.http
-		}
-	}
-	return http.StatusInternalServerError
+	return rowOf(e.Code).http
 }
 
 // WriteHeader writes the status of an error, for a body with JSON.
@@ -115,7 +78,7 @@ func WriteError(w http.ResponseWriter, e *authz.Error) {
 }
 
 // unknownPath handles requests for paths that no front door has.
-var unknownPath = Handler{Pattern: "/", SelfAuthenticating: true, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+var unknownPath = Handler{Pattern: "/", Rule: PublicRoute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 	WriteError(w, nothingFor(r))
 })}
 

@@ -19,12 +19,12 @@ func CheckOrigin(origin string) error {
 
 // allowOrigins lets the guard and browsers accept requests of web pages with these origins.
 func (s *Server) allowOrigins(origins []string) {
-	s.guard.origins = new(http.CrossOriginProtection)
+	s.origins = new(http.CrossOriginProtection)
 	if len(origins) == 0 {
 		return // without CORS headers
 	}
 	for _, origin := range origins {
-		if err := s.guard.origins.AddTrustedOrigin(origin); err != nil {
+		if err := s.origins.AddTrustedOrigin(origin); err != nil {
 			panic(err) // see Config
 		}
 	}

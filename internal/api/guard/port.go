@@ -27,6 +27,7 @@ type port struct {
 	credentials.TransportCredentials // the rest of the interface, for clients
 
 	tls      *tls.Config // nil = plaintext
+	conns    *connTable
 	http     chan net.Conn
 	stopping context.Context
 
@@ -35,32 +36,34 @@ type port struct {
 	log         *slog.Logger
 }
 
-func newPort(c Config, stopping context.Context) *port {
+func newPort(c Config, conns *connTable, stopping context.Context) *port {
 	return &port{
-		TransportCredentials: insecure.NewCredentials(), tls: c.TLS, http: make(chan net.Conn), stopping: stopping,
+		TransportCredentials: insecure.NewCredentials(), tls: c.TLS, conns: conns, http: make(chan net.Conn), stopping: stopping,
 		authorities: c.ClientCAs, recheck: c.Recheck, log: c.Log,
 	}
 }
 
-// ServerHandshake returns the connection and the certificates of a gRPC client. For an
+// ServerHandshake returns the connection of a gRPC client. For an
 // HTTP client it returns when the HTTP server has finished with the connection: only
 // then may gRPC change the deadline of raw, and gRPC's shutdown waits for HTTP requests.
 func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	// Shutdown does not wait for clients that have asked nothing.
-	attended := context.AfterFunc(p.stopping, func() { raw.Close() })
-	c, isHTTP, err := p.accept(raw)
-	attended()
+	keepOpen := context.AfterFunc(p.stopping, func() { raw.Close() })
+	c := p.conns.add(raw)
+	isHTTP, err := p.handshake(c)
+	keepOpen()
+	if err == nil && isHTTP {
+		err = raw.SetDeadline(time.Time{}) // the HTTP server sets its own
+	}
 	if err != nil {
+		c.Close()
 		return nil, nil, err
 	}
 	if !isHTTP {
-		if c.head == nil && c.stop == nil {
-			return c.Conn, c.info, nil // gRPC reads from a *net.TCPConn faster and with less memory
+		if socket, ok := c.Conn.(*net.TCPConn); ok && c.head == nil {
+			return socket, c, nil // gRPC reads from it faster and with less memory
 		}
-		return c, c.info, nil
-	}
-	if err := raw.SetDeadline(time.Time{}); err != nil { // the HTTP server sets its own
-		return nil, nil, err
+		return c, c, nil
 	}
 	select {
 	case p.http <- c:
@@ -71,26 +74,23 @@ func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 	return nil, nil, credentials.ErrConnDispatched
 }
 
-// accept does the TLS handshake and finds out which protocol the client speaks.
-func (p *port) accept(raw net.Conn) (c *conn, isHTTP bool, err error) {
-	c = &conn{Conn: raw, served: make(chan struct{})}
-	protocol := ""
+// handshake does the TLS handshake and finds out which protocol the client speaks.
+func (p *port) handshake(c *conn) (isHTTP bool, err error) {
 	if p.tls != nil {
-		secure := tls.Server(raw, p.tls)
+		secure := tls.Server(c.raw, p.tls)
 		if err := secure.Handshake(); err != nil {
-			return nil, false, err
+			return false, err
 		}
 		state := secure.ConnectionState()
-		protocol = state.NegotiatedProtocol
-		c.Conn, c.info = secure, credentials.TLSInfo{State: state, CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity}}
-		if shown := state.PeerCertificates; len(shown) > 0 && p.authorities != nil {
+		c.Conn, c.certificate = secure, certificateClient(&state)
+		if chain := state.PeerCertificates; len(chain) > 0 && p.authorities != nil {
 			ctx, stop := context.WithCancel(context.Background())
 			c.stop = stop
-			go p.follow(ctx, secure, shown)
+			go p.follow(ctx, secure, chain)
 		}
-	}
-	if protocol != "" {
-		return c, protocol != "h2", nil
+		if state.NegotiatedProtocol != "" {
+			return state.NegotiatedProtocol != "h2", nil
+		}
 	}
 	first := make([]byte, len(http2Method))
 	peeked, err := peek(c.Conn, first)
@@ -98,11 +98,7 @@ func (p *port) accept(raw net.Conn) (c *conn, isHTTP bool, err error) {
 		_, err = io.ReadFull(c.Conn, first)
 		c.head = first
 	}
-	if err != nil {
-		c.Close()
-		return nil, false, err
-	}
-	return c, string(first) != http2Method, nil
+	return string(first) != http2Method, err
 }
 
 // Accept returns the next HTTP connection.
@@ -120,37 +116,3 @@ func (p *port) Close() error { return nil }
 
 // Addr returns no address: a port may have several.
 func (p *port) Addr() net.Addr { return &net.TCPAddr{} }
-
-// A conn is the connection of a client whose protocol is known.
-type conn struct {
-	net.Conn                      // plaintext or TLS
-	head     []byte               // already read from Conn; Read returns it first
-	info     credentials.AuthInfo // nil = plaintext
-	stop     func()               // ends the goroutine that follows the client's certificate; nil = there is none
-	served   chan struct{}        // closed when the HTTP server has finished with the connection
-}
-
-func (c *conn) Read(b []byte) (int, error) {
-	if len(c.head) == 0 {
-		return c.Conn.Read(b)
-	}
-	n := copy(b, c.head)
-	c.head = c.head[n:]
-	return n, nil
-}
-
-func (c *conn) Close() error {
-	if c.stop != nil {
-		c.stop()
-	}
-	return c.Conn.Close()
-}
-
-// CloseWrite lets the client read the last answer, for example that its headers are too
-// large, while it is still sending.
-func (c *conn) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
-	}
-	return nil
-}

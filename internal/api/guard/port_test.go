@@ -236,12 +236,12 @@ func TestShutdown_WaitsForRequests(t *testing.T) {
 		}
 		onBoth(t, Config{}, func(s *Server) {
 			begun, finish = make(chan struct{}), make(chan struct{})
-			s.Handle(Handler{Pattern: "/work", Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { work(r.Context()) })})
+			s.Handle(Handler{Pattern: "/work", Rule: writeRule, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { work(r.Context()) })})
 			s.Register(does("a.Service", func(ctx context.Context) error { work(ctx); return nil }))
 			s.Transcode(toService)
 		}, func(t *testing.T, s *site) {
 			silent, answers := s.connect(t), make(chan error, 3)
-			go func() { answers <- call(deadline(t), s.grpc, "a.Service") }()
+			go func() { answers <- invoke(deadline(t), s.grpc, "a.Service") }()
 			<-begun
 			for _, path := range []string{"/work", "/json/do"} {
 				go func() {

@@ -2,37 +2,53 @@ package guard
 
 import (
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 const (
-	refusalPause   = 10 * time.Second // between lines about refused requests
-	refusalSenders = 10               // addresses that one line names
+	refusalInterval  = 10 * time.Second // between two lines of a refusalLog
+	maxLoggedCallers = 10               // in one line
 )
 
-// refusals logs the senders of requests without a valid key, with at least refusalPause between two
-// lines. Each line covers all requests since the previous one.
-type refusals struct {
-	log *slog.Logger
+// A refusalLog counts refused requests, and logs them at a bounded rate. Each line covers all
+// requests since the previous one.
+type refusalLog struct {
+	log     *slog.Logger
+	message string
 
 	mu       sync.Mutex
-	last     time.Time // guarded by mu; of a line
-	requests int       // guarded by mu; refused since then
-	from     []string  // guarded by mu; the first senders of these
+	last     time.Time         // guarded by mu; of a line
+	requests int               // guarded by mu; refused since then
+	from     []string          // guarded by mu; the first callers of these
+	byReason map[string]uint64 // guarded by mu; since the start
 }
 
-// note notes that a request from addr was refused with err.
-func (r *refusals) note(addr string, err error) {
+func newRefusalLog(log *slog.Logger, message string) *refusalLog {
+	return &refusalLog{log: log, message: message, byReason: map[string]uint64{}}
+}
+
+func (r *refusalLog) add(caller, method string, err *authz.Error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.requests++
-	if len(r.from) < refusalSenders && !slices.Contains(r.from, addr) {
-		r.from = append(r.from, addr)
+	r.byReason[err.Reason]++
+	if len(r.from) < maxLoggedCallers && !slices.Contains(r.from, caller) {
+		r.from = append(r.from, caller)
 	}
-	if now := time.Now(); now.Sub(r.last) >= refusalPause {
-		r.log.Warn("refused requests without a valid key", "requests", r.requests, "from", r.from, "err", err)
+	if now := time.Now(); now.Sub(r.last) >= refusalInterval {
+		r.log.Warn(r.message, "requests", r.requests, "from", r.from, "method", method, "reason", err.Reason, "err", err)
 		r.last, r.requests, r.from = now, 0, nil
 	}
+}
+
+// Refusals returns how many requests and connections a limit has refused or ended, by reason.
+func (s *Server) Refusals() map[string]uint64 {
+	s.overLimit.mu.Lock()
+	defer s.overLimit.mu.Unlock()
+	return maps.Clone(s.overLimit.byReason)
 }

@@ -15,9 +15,9 @@ import (
 func TestRefusals_NameTheSenderAtABoundedRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
-		r := refusals{log: slog.New(slog.NewTextHandler(&out, nil))}
+		r := newRefusalLog(slog.New(slog.NewTextHandler(&out, nil)), "refused")
 		for i := range 1000 { // 100 s
-			r.note(fmt.Sprint("10.0.0.", i%3), ErrWrongKey)
+			r.add(fmt.Sprint("10.0.0.", i%3), "a/B", ErrWrongKey)
 			<-time.After(100 * time.Millisecond)
 		}
 		lines := strings.Split(strings.TrimSpace(out.String()), "\n")
@@ -25,10 +25,10 @@ func TestRefusals_NameTheSenderAtABoundedRate(t *testing.T) {
 			t.Errorf("%d lines: %s", len(lines), &out)
 		}
 		for i := range 1000 { // however many there are
-			r.note(fmt.Sprint("10.0.1.", i), ErrNoKey)
+			r.add(fmt.Sprint("10.0.1.", i), "a/B", ErrNoKey)
 		}
-		<-time.After(refusalPause)
-		r.note("10.0.0.1", ErrNoKey)
+		<-time.After(refusalInterval)
+		r.add("10.0.0.1", "a/B", ErrNoKey)
 		if out.Len() > 10_000 {
 			t.Errorf("%d bytes are logged", out.Len())
 		}

@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -13,25 +14,38 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// written is a front door's Status.
-func written(_ string, err error) error {
-	if _, own := err.(interface{ GRPCStatus() *status.Status }); own {
-		return err
+// reasonStatus is a front door's Status.
+func reasonStatus(e *authz.Error) error { return status.Error(GRPCCode(e.Code), e.Reason) }
+
+// withAuth returns s with other credentials for all methods.
+func withAuth(auth Auth, s Service) Service {
+	for name, rule := range s.Rules {
+		s.Rules[name] = Rule{Kind: rule.Kind, Auth: auth}
 	}
-	e := domainError(err)
-	for _, row := range statuses {
-		if row.domain == e.Code {
-			return status.Error(row.grpc, e.Reason)
+	return s
+}
+
+// eventually waits until ok reports true.
+func eventually(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for ctx := deadline(t); !ok(); {
+		select {
+		case <-time.After(time.Millisecond):
+		case <-ctx.Done():
+			t.Fatal("timed out: ", what)
 		}
 	}
-	return err
 }
 
 // echo is a service with a method that does nothing and a stream that answers each message.
 func echo(name string) Service {
 	s := does(name, func(context.Context) error { return nil })
+	s.Rules["Echo"] = Rule{Kind: KindLongStream}
 	s.Desc.Streams = []grpc.StreamDesc{{StreamName: "Echo", ClientStreams: true, ServerStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
 		for {
 			if err := stream.RecvMsg(&emptypb.Empty{}); err != nil {
@@ -45,25 +59,25 @@ func echo(name string) Service {
 	return s
 }
 
-func call(ctx context.Context, c *grpc.ClientConn, name string) error {
+func invoke(ctx context.Context, c *grpc.ClientConn, name string) error {
 	return c.Invoke(ctx, "/"+name+"/Do", &emptypb.Empty{}, &emptypb.Empty{})
 }
 
 func TestRegister_KeysAreAskedUnlessTheServiceDoes(t *testing.T) {
-	plain, bare, own := echo("a.Plain"), echo("a.Bare"), echo("a.Own")
-	bare.Bare, own.SelfAuthenticating = true, true
+	plain, bare, own := echo("a.Plain"), echo("a.Bare"), withAuth(AuthFrontDoor, echo("a.Own"))
+	bare.Bare = true
 	s := New(Config{Clients: Keys(right), Log: discard})
 	s.Register(plain, bare, own)
 	c := client(t, s)
 	for _, name := range []string{"a.Plain", "a.Bare"} {
-		if err := call(deadline(t), c, name); status.Code(err) != codes.Unauthenticated {
+		if err := invoke(deadline(t), c, name); status.Code(err) != codes.Unauthenticated {
 			t.Errorf("%s: got %v, want that a key is missing", name, err)
 		}
-		if err := call(withKey(deadline(t), "Bearer right"), c, name); err != nil {
+		if err := invoke(withKey(deadline(t), "Bearer right"), c, name); err != nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := call(deadline(t), c, "a.Own"); err != nil {
+	if err := invoke(deadline(t), c, "a.Own"); err != nil {
 		t.Error(err)
 	}
 }
@@ -85,17 +99,37 @@ func TestRegister_TakesNoMoreThanItSays(t *testing.T) {
 	}
 }
 
-// Nothing bounds how many messages of a bare service are in memory.
-func TestRegister_BareServicesTakeSmallMessagesOnly(t *testing.T) {
-	bare := echo("a.Bare")
-	bare.Bare = true
-	s := New(Config{Log: discard})
-	s.Register(bare)
-	c := client(t, s)
-	for n, want := range map[int]codes.Code{maxUnweighed - 100: codes.OK, maxUnweighed: codes.Internal} {
-		if err := c.Invoke(deadline(t), "/a.Bare/Do", wrapperspb.Bytes(make([]byte, n)), &emptypb.Empty{}); status.Code(err) != want {
-			t.Errorf("%d bytes: %v, want %v", n, err, want)
-		}
+func TestRegister_PanicsWithoutValidRules(t *testing.T) {
+	tenants := func(rule Rule) func(*Server) {
+		desc := pembav1.TenantService_ServiceDesc
+		desc.Methods, desc.Streams = []grpc.MethodDesc{{MethodName: "CreateTenant"}}, nil
+		return func(s *Server) { s.wrapService(Service{Desc: &desc, Rules: Rules{"CreateTenant": rule}}) }
+	}
+	for want, register := range map[string]func(*Server){
+		"a.Plain/Echo: it has no rule": func(s *Server) {
+			service := echo("a.Plain")
+			delete(service.Rules, "Echo")
+			s.Register(service)
+		},
+		"rule for Gone, but no such method": func(s *Server) {
+			service := echo("a.Plain")
+			service.Rules["Gone"] = Rule{Kind: KindCheck}
+			s.Register(service)
+		},
+		"GET /a: it has no rule": func(s *Server) { s.Handle(Handler{Pattern: "GET /a"}) },
+		"no wildcard {store}":    func(s *Server) { s.Handle(Handler{Pattern: "/{id}", Rule: Rule{Kind: KindCheck, Tenant: "store"}}) },
+		"no field tenant":        tenants(Rule{Kind: KindWrite, Tenant: "tenant"}),
+		"has scopes":             tenants(Rule{Kind: KindWrite, Auth: AuthNone, Scopes: authz.ScopeTenant}),
+		"not a stream":           tenants(Rule{Kind: KindLongStream}),
+	} {
+		func() {
+			defer func() {
+				if got := fmt.Sprint(recover()); !strings.Contains(got, want) {
+					t.Errorf("got %s, want %s", got, want)
+				}
+			}()
+			register(New(Config{Log: discard}))
+		}()
 	}
 }
 
@@ -115,8 +149,8 @@ func TestStream_WaitsForBytes(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := New(Config{Log: discard, MaxBytes: most, MaxStall: patience})
 			s.Register(echo("a.Plain"))
-			changes := s.guard.changes
-			changes.take(t.Context(), most)
+			changes := s.pools.clients.writeBytes
+			changes.force(other, most)
 			stream, err := client(t, s).NewStream(deadline(t), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/a.Plain/Echo")
 			if err != nil {
 				t.Fatal(err)
@@ -125,10 +159,8 @@ func TestStream_WaitsForBytes(t *testing.T) {
 				t.Fatal(err)
 			}
 			if name == "continues" {
-				for changes.waiting.Load() == 0 {
-					<-time.After(time.Millisecond)
-				}
-				changes.give(t.Context(), most)
+				awaitWaiters(t, changes, 1)
+				changes.release(other, most)
 			}
 			err = stream.RecvMsg(&emptypb.Empty{})
 			switch {

@@ -14,7 +14,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -28,9 +27,11 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
 )
 
+var writeRule = Rule{Kind: KindWrite, Scopes: authz.ScopeCheck}
+
 // does is a service that does something.
 func does(name string, do func(context.Context) error) Service {
-	return Service{Status: written, Desc: &grpc.ServiceDesc{
+	return Service{Status: reasonStatus, Rules: Rules{"Do": writeRule}, Desc: &grpc.ServiceDesc{
 		ServiceName: name, HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{{MethodName: "Do", Handler: func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 			if err := decode(&emptypb.Empty{}); err != nil {
@@ -99,7 +100,7 @@ func onAll(t *testing.T, c Config, do func(context.Context), test func(t *testin
 	t.Helper()
 	onBoth(t, c, func(s *Server) {
 		s.Register(does("a.Service", func(ctx context.Context) error { do(ctx); return nil }))
-		s.Handle(Handler{Pattern: "POST /do", Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { do(r.Context()) })})
+		s.Handle(Handler{Pattern: "POST /do", Rule: writeRule, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { do(r.Context()) })})
 		s.Transcode(toService)
 	}, func(t *testing.T, s *site) {
 		for name, ask := range ways {
@@ -144,16 +145,14 @@ func TestRules_Bytes(t *testing.T) {
 		if got := ask(request{bytes: 200 << 10}); got == "" {
 			t.Error("a request above the limit is served")
 		}
-		if !s.guard.changes.take(t.Context(), most) {
-			t.Fatal("no bytes")
-		}
+		s.pools.clients.writeBytes.force(other, most)
 		if got := ask(request{bytes: 10 << 10}); got != "TOO_MANY_BYTES" {
 			t.Errorf("beside other large requests: got %q", got)
 		}
 		if got := ask(request{bytes: 100}); got != "" {
 			t.Errorf("a small request: got %q", got)
 		}
-		s.guard.changes.give(t.Context(), most)
+		s.pools.clients.writeBytes.release(other, most)
 		if got := ask(request{bytes: 90 << 10}); got != "" {
 			t.Errorf("a large request, alone: got %q", got)
 		}
@@ -167,7 +166,7 @@ func TestHTTP_StrangersDoNotHoldUpOthers(t *testing.T) {
 	reading := make(chan bool)
 	onBoth(t, Config{Clients: Keys(right), MaxBytes: most}, func(s *Server) {
 		s.Register(does("a.Service", func(context.Context) error { return nil }))
-		s.Handle(Handler{Pattern: "POST /open", SelfAuthenticating: true, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		s.Handle(Handler{Pattern: "POST /open", Rule: PublicRoute, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			reading <- true
 			_, _ = io.Copy(io.Discard, r.Body)
 		})})
@@ -200,9 +199,8 @@ func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 			return c
 		}
 		announce()
-		for s.guard.changes.held.Load() == 0 {
-			<-time.After(time.Millisecond)
-		}
+		announce()
+		eventually(t, "its share is used", func() bool { return s.pools.clients.writeBytes.usage().Used == most*3/4 })
 		got, err := http.ReadResponse(bufio.NewReader(announce()), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -211,7 +209,7 @@ func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 		if got.StatusCode != http.StatusTooManyRequests {
 			t.Errorf("more than its share: status %d", got.StatusCode)
 		}
-		if got := ways["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer other"}, bytes: 300 << 10}); got != "" {
+		if got := ways["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer other"}, bytes: 150 << 10}); got != "" {
 			t.Errorf("another caller: got %q", got)
 		}
 	})
@@ -253,7 +251,7 @@ func TestHTTP_ForeignPages(t *testing.T) {
 		{Keys(right), "pemba.example", "https://evil.example", "FOREIGN_ORIGIN"},
 	} {
 		onBoth(t, Config{Clients: c.clients}, func(s *Server) {
-			s.Handle(Handler{Pattern: "/do", Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
+			s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
 		}, func(t *testing.T, s *site) {
 			r, err := http.NewRequest("POST", s.url+"/do", nil)
 			if err != nil {
@@ -281,7 +279,7 @@ func TestHTTP_ForeignPages(t *testing.T) {
 // Browsers ask before they send what a page of another origin wants to.
 func TestHTTP_AllowedOrigins(t *testing.T) {
 	onBoth(t, Config{Clients: Keys(right), AllowOrigins: []string{"https://app.example"}}, func(s *Server) {
-		s.Handle(Handler{Pattern: "/do", Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
+		s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
 	}, func(t *testing.T, s *site) {
 		for _, c := range []struct {
 			method, origin string
@@ -348,7 +346,7 @@ func TestHTTP_BadRequests(t *testing.T) {
 // A panic after the beginning of the answer must not pass for its end.
 func TestHTTP_PanicInTheMiddleBreaksTheAnswer(t *testing.T) {
 	onBoth(t, Config{}, func(s *Server) {
-		s.Handle(Handler{Pattern: "/do", Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, "begun")
 			panic("secret detail")
 		})})
@@ -366,7 +364,7 @@ func TestHTTP_PanicInTheMiddleBreaksTheAnswer(t *testing.T) {
 
 func TestHTTP_FrontDoorWritesRefusals(t *testing.T) {
 	onBoth(t, Config{Clients: Keys(right)}, func(s *Server) {
-		s.Handle(Handler{Pattern: "/own", Handler: http.NotFoundHandler(), Refuse: func(w http.ResponseWriter, e *authz.Error) {
+		s.Handle(Handler{Pattern: "/own", Rule: writeRule, Handler: http.NotFoundHandler(), Refuse: func(w http.ResponseWriter, e *authz.Error) {
 			http.Error(w, e.Reason, http.StatusTeapot)
 		}})
 	}, func(t *testing.T, s *site) {

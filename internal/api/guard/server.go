@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"slices"
 	"time"
 
 	"google.golang.org/grpc"
@@ -23,7 +22,12 @@ const (
 	keepaliveTime    = 2 * time.Minute  // an idle gRPC connection is probed after this; one of HTTP is closed
 	keepaliveTimeout = 20 * time.Second // a connection is closed when a probe is not answered
 	keepaliveMinimum = 10 * time.Second // connections of clients that probe more often are closed
-	maxStreams       = 1024             // requests in progress on one gRPC connection; more wait in the client
+	maxConnStreams   = 1024             // requests in progress on one gRPC connection; more wait in the client
+
+	// streamWindow is what a client may send on a stream before its handler reads, and about what gRPC
+	// queues for a client that does not read. By default, gRPC would raise the first to 16 MiB.
+	streamWindow = 64 << 10
+	connWindow   = 16 << 20 // holds no memory: gRPC renews it when data arrives
 
 	// streamWorkers is the number of permanent goroutines that handle requests. Their stacks are
 	// already large enough for a walk; growing those of new goroutines took 17 % of the process's
@@ -39,7 +43,12 @@ type Server struct {
 
 	SlowLog *SlowLog // for requests that the guard cannot see; nil = off
 
-	guard  guard
+	methods                    map[string]*method // the table of rules, by name
+	pools                      pools
+	conns                      *connTable
+	unauthenticated, overLimit *refusalLog
+	origins                    *http.CrossOriginProtection
+
 	port   *port
 	grpc   *grpc.Server
 	http   *http.Server
@@ -58,31 +67,27 @@ func New(c Config) *Server {
 	c = c.withDefaults()
 	s := &Server{Config: c, health: health.NewServer(), paths: http.NewServeMux(), unary: map[string]*unaryMethod{}}
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.guard = guard{
-		log: c.Log, clients: c.Clients, refusals: &refusals{log: c.Log}, refused: c.Refused, meter: c.Meter, tracer: c.Tracer, most: c.MaxRequestBytes,
-		questions: newRequestBytes(c.MaxBytes), changes: newRequestBytes(c.MaxBytes), strangers: newRequestBytes(c.MaxBytes),
-		patience: c.MaxStall, recheck: c.Recheck,
-	}
-	s.SlowLog = newSlowLog(c.Log, c.LogSlow, s.guard.whoAsks)
-	s.guard.slow = s.SlowLog
-	s.port = newPort(c, s.stopping)
+	s.methods, s.pools = map[string]*method{}, newPools(c)
+	s.unauthenticated = newRefusalLog(c.Log, "refused requests without a valid key")
+	s.overLimit = newRefusalLog(c.Log, "refused requests above a limit")
+	s.conns = newConnTable(c.MaxConnections, s.overLimit)
+	s.SlowLog = newSlowLog(c.Log, c.LogSlow)
+	s.port = newPort(c, s.conns, s.stopping)
 	options := []grpc.ServerOption{
-		grpc.MaxRecvMsgSize(c.MaxRequestBytes),
+		grpc.StaticStreamWindowSize(streamWindow),
+		grpc.StaticConnWindowSize(connWindow),
 		grpc.MaxHeaderListSize(uint32(maxHeaderBytes + c.MaxTokenBytes)),
-		grpc.MaxConcurrentStreams(maxStreams),
+		grpc.MaxConcurrentStreams(maxConnStreams),
 		grpc.ConnectionTimeout(connectTimeout),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveMinimum, PermitWithoutStream: true}),
 		grpc.WaitForHandlers(true),
 		grpc.NumStreamWorkers(streamWorkers),
-		// There is no interceptor for unary calls: it would cost each of them two
-		// allocations; see guard.
-		grpc.StreamInterceptor(s.endless),
-		grpc.ForceServerCodecV2(countingCodec{}),
+		grpc.ForceServerCodecV2(outgoingCodec{}),
 		grpc.Creds(s.port),
 	}
 	if c.MaxTokenBytes > 0 {
-		options = append(options, grpc.InTapHandle(limitAnonymousHeaders))
+		options = append(options, grpc.InTapHandle(s.limitAnonymousHeaders))
 	}
 	s.grpc = grpc.NewServer(options...)
 	s.http = &http.Server{
@@ -94,7 +99,7 @@ func New(c Config) *Server {
 		MaxHeaderBytes:    maxHeaderBytes + c.MaxTokenBytes - 4<<10, // net/http reads 4 to 8 KiB more
 		ErrorLog:          slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
-			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), LocalAddr: c.LocalAddr(), AuthInfo: c.(*conn).info})
+			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), LocalAddr: c.LocalAddr(), AuthInfo: c.(*conn)})
 		},
 		ConnState: func(c net.Conn, state http.ConnState) {
 			if state == http.StateClosed {
@@ -103,20 +108,16 @@ func New(c Config) *Server {
 		},
 	}
 	s.allowOrigins(c.AllowOrigins)
-	s.grpc.RegisterService(s.healthService(), s.health)
+	s.grpc.RegisterService(s.wrapService(Service{Desc: &healthpb.Health_ServiceDesc, Rules: healthRules, Bare: true, MaxRequestBytes: 1 << 10}), s.health)
 	s.know("")
 	s.Handle(unknownPath)
 	return s
 }
 
-// healthService describes gRPC health, which needs no key.
-func (s *Server) healthService() *grpc.ServiceDesc {
-	desc := healthpb.Health_ServiceDesc
-	desc.Methods = slices.Clone(desc.Methods)
-	for i := range desc.Methods {
-		desc.Methods[i].Handler = inTime(desc.Methods[i].Handler, s.MaxStall)
-	}
-	return &desc
+var healthRules = Rules{
+	"Check": {Kind: KindCheck, Auth: AuthProbe},
+	"List":  {Kind: KindCheck, Auth: AuthProbe},
+	"Watch": {Kind: KindLongStream, Auth: AuthProbe},
 }
 
 func (s *Server) know(name string) {
@@ -124,10 +125,10 @@ func (s *Server) know(name string) {
 	s.health.SetServingStatus(name, healthpb.HealthCheckResponse_NOT_SERVING)
 }
 
-// Register adds gRPC services.
+// Register adds gRPC services. It panics if a method has no valid rule.
 func (s *Server) Register(services ...Service) {
 	for _, service := range services {
-		guarded := s.guard.around(service)
+		guarded := s.wrapService(service)
 		s.grpc.RegisterService(guarded, service.Impl)
 		for _, m := range guarded.Methods {
 			path := "/" + guarded.ServiceName + "/" + m.MethodName
@@ -140,16 +141,12 @@ func (s *Server) Register(services ...Service) {
 // GetServiceInfo describes the gRPC services, for reflection.
 func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return s.grpc.GetServiceInfo() }
 
-// Handle adds paths for HTTP/1.1.
+// Handle adds routes for HTTP/1.1. It panics if one has no valid rule.
 func (s *Server) Handle(handlers ...Handler) {
 	for _, h := range handlers {
-		s.paths.Handle(h.Pattern, s.guard.handler(h))
+		s.paths.Handle(h.Pattern, s.wrapHandler(h))
 	}
 }
-
-// Stopping returns a context that ends when Shutdown begins. Streams that have no end
-// of their own must end with it.
-func (s *Server) Stopping() context.Context { return s.stopping }
 
 // Serve accepts connections until Shutdown, and then returns nil, or until lis
 // fails. It closes lis.
@@ -194,22 +191,3 @@ func (s *Server) Shutdown(ctx context.Context) error {
 		return ctx.Err()
 	}
 }
-
-// endless ends health watches when Shutdown begins: they do not end by themselves.
-func (s *Server) endless(srv any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handler grpc.StreamHandler) error {
-	if info.FullMethod != healthpb.Health_Watch_FullMethodName {
-		return handler(srv, stream)
-	}
-	ctx, cancel := context.WithCancel(stream.Context())
-	defer cancel()
-	defer context.AfterFunc(s.stopping, cancel)()
-	return handler(srv, timelyStream{boundedStream{stream, ctx}, s.MaxStall})
-}
-
-// A boundedStream is a stream whose context can end earlier.
-type boundedStream struct {
-	grpc.ServerStream
-	ctx context.Context
-}
-
-func (s boundedStream) Context() context.Context { return s.ctx }

@@ -1,9 +1,14 @@
 package guard
 
 import (
+	"bytes"
 	"context"
+	"errors"
+	"log/slog"
+	"runtime"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -14,47 +19,82 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry"
 )
 
-// failing returns a method and a stream that fail as fail does, with the guard around them.
-func failing(fail func() error) (*grpc.ServiceDesc, *telemetry.Meter) {
-	meter := &telemetry.Meter{}
-	return guard{meter: meter}.around(Service{Status: written, Desc: &grpc.ServiceDesc{
-		ServiceName: "a.Service",
-		Methods: []grpc.MethodDesc{{MethodName: "Do", Handler: func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
-			return &emptypb.Empty{}, fail()
-		}}},
-		Streams: []grpc.StreamDesc{{StreamName: "Watch", Handler: func(any, grpc.ServerStream) error { return fail() }}},
-	}}), meter
+// serveFailing serves a method and a stream that fail as fail does.
+func serveFailing(t *testing.T, c Config, fail func(context.Context) error) *grpc.ClientConn {
+	service := does("a.Service", fail)
+	service.Status, service.Rules["Watch"] = nil, Rule{Kind: KindLongStream}
+	service.Desc.Streams = []grpc.StreamDesc{{StreamName: "Watch", ServerStreams: true, Handler: func(_ any, s grpc.ServerStream) error { return fail(s.Context()) }}}
+	s := New(c)
+	s.Register(service)
+	return client(t, s)
 }
 
-// idleStream is a stream without a client.
-type idleStream struct{ grpc.ServerStream }
-
-func (idleStream) Context() context.Context { return context.Background() }
-
-func TestGuard_PanicIsInternalAndNeverAllowed(t *testing.T) {
-	service, meter := failing(func() error { panic("secret detail") })
-	reply, methodErr := service.Methods[0].Handler(nil, context.Background(), nil, nil)
-	if reply != nil {
-		t.Errorf("got reply %v after a panic", reply)
-	}
-	for _, err := range []error{methodErr, service.Streams[0].Handler(nil, idleStream{})} {
-		if status.Code(err) != codes.Internal || strings.Contains(err.Error(), "secret") {
-			t.Errorf("got %v, want INTERNAL without the panic's text", err)
+func TestService_HidesAndLogsInternalErrors(t *testing.T) {
+	for _, fail := range []func(context.Context) error{
+		func(context.Context) error { panic("secret detail") },
+		func(context.Context) error { return errors.New("secret detail") },
+		func(context.Context) error {
+			return &authz.Error{Code: authz.Internal, Message: "secret", Err: errors.New("secret detail")}
+		},
+	} {
+		var log bytes.Buffer
+		meter := &telemetry.Meter{}
+		conn := serveFailing(t, Config{Meter: meter, Log: slog.New(slog.NewTextHandler(&log, nil))}, fail)
+		for _, method := range []string{"/a.Service/Do", "/a.Service/Watch"} {
+			log.Reset()
+			err := conn.Invoke(deadline(t), method, &emptypb.Empty{}, &emptypb.Empty{})
+			if status.Code(err) != codes.Internal || strings.Contains(err.Error(), "secret") || !strings.Contains(log.String(), "secret detail") {
+				t.Errorf("%s: got %v and the log %q, want INTERNAL with its cause only in the log", method, err, &log)
+			}
+		}
+		for _, m := range meter.Stats() {
+			if m.Codes[codes.Internal] != 1 || m.InFlight != 0 {
+				t.Errorf("counted %+v", m)
+			}
 		}
 	}
-	for _, m := range meter.Stats() {
-		if m.Codes[codes.Internal] != 1 || m.InFlight != 0 {
-			t.Errorf("counted %+v", m)
-		}
-	}
-	if e := Panicked("secret detail"); !strings.Contains(e.Err.Error(), "secret detail") || !strings.Contains(e.Err.Error(), "service_test.go") {
-		t.Errorf("the cause lacks the panic or its stack: %v", e.Err)
+	if e := PanicError("p"); !strings.Contains(e.Err.Error(), "service_test.go") {
+		t.Errorf("the cause lacks the stack: %v", e.Err)
 	}
 }
 
-func TestGuard_NoReplyWithAnError(t *testing.T) {
-	service, _ := failing(func() error { return &authz.Error{Code: authz.NotFound, Reason: "WHY", Message: "m"} })
-	if reply, err := service.Methods[0].Handler(nil, context.Background(), nil, nil); reply != nil || status.Code(err) != codes.NotFound {
-		t.Errorf("got %v, %v", reply, err)
+func TestService_CallsWithoutDeadlineGetTheDefault(t *testing.T) {
+	for name, wait := range map[string]func(context.Context){
+		"waits": func(ctx context.Context) { <-ctx.Done() },
+		"computes": func(ctx context.Context) {
+			for ctx.Err() == nil {
+				runtime.Gosched()
+			}
+		},
+	} {
+		conn := serveFailing(t, Config{MaxWait: 20 * time.Millisecond}, func(ctx context.Context) error {
+			wait(ctx)
+			return context.Cause(ctx)
+		})
+		if err := invoke(t.Context(), conn, "a.Service"); status.Code(err) != codes.DeadlineExceeded {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
+func TestService_StartsNoTimerUnlessTheHandlerWaits(t *testing.T) {
+	conn := serveFailing(t, Config{}, func(ctx context.Context) error {
+		if _, ok := ctx.Deadline(); !ok || ctx.Err() != nil || callOf(ctx).timed.Load() != nil {
+			t.Error("want a deadline without a timer")
+		}
+		return nil
+	})
+	if err := invoke(t.Context(), conn, "a.Service"); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestErrorTable_CoversEveryCode(t *testing.T) {
+	seen := map[codes.Code]bool{codes.OK: true}
+	for code := authz.Invalid; code <= authz.Aborted; code++ {
+		if seen[GRPCCode(code)] {
+			t.Errorf("code %d has no gRPC code of its own", code)
+		}
+		seen[GRPCCode(code)] = true
 	}
 }

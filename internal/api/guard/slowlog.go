@@ -1,7 +1,6 @@
 package guard
 
 import (
-	"cmp"
 	"context"
 	"log/slog"
 	"sync"
@@ -12,7 +11,6 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
-	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // The log has at most slowLines lines about slow requests in slowPeriod.
@@ -25,7 +23,6 @@ const (
 type SlowLog struct {
 	log   *slog.Logger
 	limit time.Duration
-	who   func(context.Context) string // who has sent a request
 
 	mu      sync.Mutex
 	since   time.Time // guarded by mu; when the period began
@@ -34,20 +31,19 @@ type SlowLog struct {
 }
 
 // newSlowLog returns nil if limit is 0.
-func newSlowLog(log *slog.Logger, limit time.Duration, who func(context.Context) string) *SlowLog {
+func newSlowLog(log *slog.Logger, limit time.Duration) *SlowLog {
 	if limit <= 0 {
 		return nil
 	}
-	return &SlowLog{log: log, limit: limit, who: who}
+	return &SlowLog{log: log, limit: limit}
 }
 
-// A SlowCall is a request that is logged if it takes long. nil is none. Safe for concurrent use: the
-// handler of a stream may still run when the guard ends the stream.
+// A SlowCall is a request that is logged if it takes long. nil is none. Safe for concurrent use.
 type SlowCall struct {
 	log    *SlowLog
 	begun  time.Time
 	usage  authz.Usage
-	tenant atomic.Pointer[string] // nil = Received was not called, "" = the message names none
+	tenant atomic.Pointer[string] // nil = SetTenant was not called
 }
 
 // Begin returns a context in which the request must be answered. The caller must call End.
@@ -59,23 +55,11 @@ func (l *SlowLog) Begin(ctx context.Context) (context.Context, *SlowCall) {
 	return authz.WithUsage(ctx, &c.usage), c
 }
 
-// Received notes the tenant that the first message of a request names.
-func (c *SlowCall) Received(message any) {
-	if c == nil || c.tenant.Load() != nil {
-		return
+// SetTenant notes the tenant of the request, "" = none. Only the first call counts.
+func (c *SlowCall) SetTenant(tenant string) {
+	if c != nil && c.tenant.Load() == nil {
+		c.tenant.Store(new(tenant))
 	}
-	tenant := ""
-	switch m := message.(type) {
-	case *pembav1.CreateTenantRequest:
-		tenant = m.GetName()
-	case *pembav1.DeleteTenantRequest:
-		tenant = m.GetName()
-	case *pembav1.ReadAuditTrailRequest:
-		tenant = m.GetTenant() // "" = all
-	case interface{ GetTenant() string }:
-		tenant = cmp.Or(m.GetTenant(), authz.DefaultTenant)
-	}
-	c.tenant.Store(&tenant)
 }
 
 // End logs the request if it has taken long.
@@ -92,8 +76,11 @@ func (c *SlowCall) End(ctx context.Context, method string, code codes.Code) {
 		return
 	}
 	call := audit.CallOf(ctx)
+	if request := callOf(ctx); request != nil && call.Caller == "" {
+		call.Caller = request.callerName()
+	}
 	fields := []any{"method", method, "took", took.Round(time.Microsecond), "code", code.String(),
-		"caller", cmp.Or(call.Caller, c.log.who(ctx)), "tuples_read", c.usage.Reads()}
+		"caller", call.Caller, "tuples_read", c.usage.Reads()}
 	tenant := call.Tenant
 	if named := c.tenant.Load(); named != nil && *named != "" {
 		tenant = *named

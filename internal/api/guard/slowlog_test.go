@@ -2,7 +2,6 @@ package guard
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"log/slog"
 	"testing"
@@ -16,18 +15,20 @@ import (
 
 func slowTest(limit time.Duration) (*SlowLog, *bytes.Buffer) {
 	var out bytes.Buffer
-	return newSlowLog(slog.New(slog.NewJSONHandler(&out, nil)), limit, func(context.Context) string { return "key shop" }), &out
+	return newSlowLog(slog.New(slog.NewJSONHandler(&out, nil)), limit), &out
 }
 
 func TestSlowLog_SaysWhoAskedWhat(t *testing.T) {
 	l, out := slowTest(1)
 	_, c := l.Begin(t.Context())
-	c.Received(&pembav1.CheckRequest{Tenant: "shop"})
-	c.Received(&pembav1.CheckRequest{Tenant: "other"})
-	c.End(t.Context(), "a.Service/Do", codes.NotFound)
+	c.SetTenant("shop")
+	c.SetTenant("other")
+	c.begun = c.begun.Add(-time.Second)
+	c.End(&call{id: callerID{"key", "shop"}, lazyDeadline: lazyDeadline{Context: t.Context()}}, "a.Service/Do", codes.NotFound)
 	ctx, c := l.Begin(audit.WithCall(t.Context()))
 	audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam"})
-	c.Received("a message without a tenant")
+	c.SetTenant("")
+	c.begun = c.begun.Add(-time.Second)
 	c.End(ctx, "a.Service/Do", codes.OK)
 	if n := bytes.Count(out.Bytes(), []byte("\n")); n != 2 {
 		t.Errorf("%d lines", n)
@@ -47,23 +48,14 @@ func TestSlowLog_SaysWhoAskedWhat(t *testing.T) {
 	}
 }
 
-func TestSlowLog_NamesTheTenant(t *testing.T) {
-	for _, c := range []struct {
-		message any
-		want    string
-	}{
-		{&pembav1.CheckRequest{}, "default"},
-		{&pembav1.CreateTenantRequest{Name: "shop"}, "shop"},
-		{&pembav1.DeleteTenantRequest{Name: "shop"}, "shop"},
-		{&pembav1.ReadAuditTrailRequest{}, ""}, // of all tenants
-	} {
-		l, out := slowTest(1)
-		_, call := l.Begin(t.Context())
-		call.Received(c.message)
-		call.End(t.Context(), "a.Service/Do", codes.OK)
-		var got struct{ Tenant string }
-		if err := json.Unmarshal(out.Bytes(), &got); err != nil || got.Tenant != c.want {
-			t.Errorf("%T: tenant %q (%v), want %q", c.message, got.Tenant, err, c.want)
+func TestMethod_FindsTheTenant(t *testing.T) {
+	path, err := findField("pemba.v1.PermissionService.Explain", "check.tenant")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, request := range map[string]*pembav1.ExplainRequest{"default": {}, "shop": {Check: &pembav1.CheckRequest{Tenant: "shop"}}} {
+		if got := (&method{tenantPath: path}).tenantOf(request); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }

@@ -10,20 +10,14 @@ import (
 	"net/http"
 	"regexp"
 	"strings"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect"
 	"connectrpc.com/vanguard"
-	"google.golang.org/grpc/credentials"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/telemetry"
 )
 
 // A Transcoding also serves gRPC services to HTTP clients. A request with JSON becomes a call of the
@@ -32,8 +26,9 @@ type Transcoding struct {
 	// Services are the full names of registered services. Their definitions are linked.
 	Services []string
 
-	// Patterns are the services' paths, for http.ServeMux.
-	Patterns []string
+	// Patterns are the services' paths, for http.ServeMux, with the credentials that count while a
+	// request is read. After that, the rule of its method applies.
+	Patterns map[string]Auth
 
 	// Adapt wraps the handler that translates requests, to change them before and the
 	// responses after it. Required.
@@ -46,9 +41,9 @@ type Transcoding struct {
 	// NoQuery refuses POST requests with query parameters, which the services would ignore.
 	NoQuery bool
 
-	// SelfAuthenticating and MaxRequestBytes are those of Handler.
-	SelfAuthenticating bool
-	MaxRequestBytes    int
+	// Subject and MaxRequestBytes are those of the services.
+	Subject         SubjectFunc
+	MaxRequestBytes int
 }
 
 // Transcode adds paths for HTTP/1.1 that lead to gRPC services. Like http.ServeMux, it panics
@@ -77,7 +72,7 @@ func (s *Server) Transcode(t Transcoding) {
 		}
 		media := r.Header.Get("Content-Type") // as Adapt has left it
 		if strings.Contains(media, "json") {  // gRPC's codec counts the objects of others
-			r.Body = &jsonBody{ReadCloser: r.Body, most: objectsIn(cmp.Or(t.MaxRequestBytes, s.MaxRequestBytes))}
+			r.Body = &jsonBody{ReadCloser: r.Body, most: maxObjectsIn(cmp.Or(t.MaxRequestBytes, s.MaxRequestBytes))}
 		}
 		if strings.HasPrefix(media, "application/connect+") || strings.HasPrefix(media, "application/grpc") {
 			r.Body = &framedBody{ReadCloser: r.Body}
@@ -88,9 +83,8 @@ func (s *Server) Transcode(t Transcoding) {
 		}
 		translator.ServeHTTP(w, r)
 	})
-	for _, pattern := range t.Patterns {
-		h := Handler{Pattern: pattern, Handler: t.Adapt(answer), SelfAuthenticating: t.SelfAuthenticating, MaxRequestBytes: t.MaxRequestBytes}
-		s.paths.Handle(pattern, s.guard.transcoded(h, t.Refuse))
+	for pattern := range t.Patterns {
+		s.paths.Handle(pattern, s.wrapTranscoder(t, pattern, t.Adapt(answer)))
 	}
 }
 
@@ -122,62 +116,51 @@ func (uncompressed) Reset(io.Reader) error {
 func (uncompressed) Read([]byte) (int, error) { return 0, io.EOF }
 func (uncompressed) Close() error             { return nil }
 
-// transcoded returns a handler that translates requests. Only those that reach no service count
-// as HTTP requests in metrics.
-func (g guard) transcoded(h Handler, refuse func(http.ResponseWriter, *http.Request, *authz.Error)) http.Handler {
-	open := g.clients == nil
-	g = g.of(&h)
-	refused := g.meter.Method(httpService, h.Pattern, false)
-	return http.HandlerFunc(func(to http.ResponseWriter, r *http.Request) {
-		w := &response{ResponseWriter: to}
-		calling := func() context.Context { return audit.WithCall(metadata.NewIncomingContext(r.Context(), headersOf(r))) }
-		err := g.foreign(r, open)
-		var caller Client
-		if err == nil && g.clients != nil { // before the body is read
-			if caller, err = g.identify(calling()); err == nil {
-				err = caller.Rights.WithinLimits()
+// wrapTranscoder guards a request until it has become a call of gRPC, and holds its bytes. Only
+// requests that reach no service count as HTTP requests in metrics.
+func (s *Server) wrapTranscoder(t Transcoding, pattern string, translator http.Handler) http.Handler {
+	// The method that is called has the deadline and the slots.
+	route := s.completeMethod(&method{
+		Method:  Method{Rule: Rule{Kind: KindWrite, Auth: t.Patterns[pattern], MaxRequestBytes: t.MaxRequestBytes}, Name: pattern, IsRoute: true},
+		service: httpService, shortName: pattern, subject: t.Subject, isTranscoder: true,
+	})
+	// Where the path names the method, its name and its budget apply from the start.
+	byPath := map[string]*method{}
+	for name, m := range s.methods {
+		if strings.HasPrefix("/"+name, pattern) && !m.IsRoute {
+			named := *route
+			named.Name, named.maxStall = name, m.maxStall
+			if m.isQuestion() {
+				named.Kind = KindCheck
 			}
-			r = r.WithContext(authz.WithRights(r.Context(), caller.Rights))
+			byPath["/"+name] = &named
 		}
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		c := s.newHTTPCall(w, r, cmp.Or(byPath[r.URL.Path], route))
+		defer c.release()
+		ctx, err := c.admit()
 		if err == nil {
-			err = g.translate(h.Handler, w, r)
+			err = c.translate(ctx, translator, r)
 		}
 		if err != nil {
-			call := refused.Begin()
-			defer func() {
-				g.record(calling(), caller, methodOf(r, h.Pattern), w.code(), w.err)
-				call.End(uint32(codeOf(w.status)))
-			}()
-			asked := h
-			asked.Refuse = func(w http.ResponseWriter, e *authz.Error) { refuse(w, r, e) }
-			g.refuse(asked, w, telemetry.Span{}, domainError(err))
+			measured := route.meter.Begin()
+			defer func() { measured.End(uint32(c.http.code())) }()
+			c.record(ctx, DomainError(err))
+			c.refuseHTTP(err, func(w http.ResponseWriter, e *authz.Error) { t.Refuse(w, r, e) })
 		}
 	})
 }
 
-// methodOf returns the method that a request names in its path, and otherwise the pattern: only
-// a bounded number of names may get into the audit trail.
-func methodOf(r *http.Request, pattern string) string {
-	if name := strings.TrimPrefix(r.URL.Path, "/"); isMethod(name) {
-		return name
-	}
-	return pattern
-}
-
 // translate calls the service, or returns why it does not.
-func (g guard) translate(translator http.Handler, w *response, r *http.Request) (err error) {
-	defer recovered(&err)
-	t := &translation{response: w, began: time.Now(), patience: g.patience}
+func (c *call) translate(ctx context.Context, translator http.Handler, r *http.Request) error {
+	t := &translation{response: c.http}
 	// r must keep its body: net/http looks there whether the next request begins after this one.
-	changed := r.WithContext(context.WithValue(r.Context(), translationKey{}, t))
+	changed := r.WithContext(context.WithValue(ctx, translationKey{}, t))
 	changed.Header, changed.URL = r.Header.Clone(), new(*r.URL)
-	give, err := g.hold(w, changed)
-	if err != nil {
+	if err := c.serveHTTP(translator, t, changed); err != nil {
 		return err
 	}
-	t.give = sync.OnceFunc(give)
-	defer t.give()
-	translator.ServeHTTP(t, changed)
 	return t.refusal(r)
 }
 
@@ -185,9 +168,6 @@ func (g guard) translate(translator http.Handler, w *response, r *http.Request) 
 // called, it keeps what vanguard writes: that is why the request cannot be translated.
 type translation struct {
 	*response
-	give     func() // the bytes of the body back
-	began    time.Time
-	patience time.Duration // with a client that does not read
 
 	called bool // the service has the request
 	status int  // of vanguard's refusal, 0 = none
@@ -210,20 +190,18 @@ func (t *translation) Write(b []byte) (int, error) {
 	if !t.called {
 		return t.text.Write(b)
 	}
-	// Streams may take longer than net/http's limit for a response, twice the patience.
-	if now := time.Now(); now.Sub(t.began) > t.patience {
-		if err := http.NewResponseController(t.response).SetWriteDeadline(now.Add(t.patience)); err != nil {
-			return 0, err
-		}
-	}
 	return t.response.Write(b)
 }
 
 // Flush is for vanguard, which would otherwise unwrap the response.
-func (t *translation) Flush() {
-	if t.called {
-		_ = http.NewResponseController(t.response).Flush() // fails only if the client is gone
+func (t *translation) Flush() { _ = t.FlushError() } // fails only if the client is gone
+
+// FlushError is for http.ResponseController.
+func (t *translation) FlushError() error {
+	if !t.called {
+		return nil
 	}
+	return t.response.FlushError()
 }
 
 // refuse says why the request cannot be translated.
@@ -234,7 +212,6 @@ func (t *translation) refuse(err error) {
 
 // begin says that the service gets the request.
 func (t *translation) begin() {
-	t.give() // the service counts the message from now on
 	t.called = true
 	// The limit for the request's body would end the context of a longer call.
 	_ = http.NewResponseController(t.response).SetReadDeadline(time.Time{}) // fails only if the client is gone
@@ -256,11 +233,6 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request) {
 	t.begin()
 	r.Body = io.NopCloser(bytes.NewReader(message))
 	r.Header.Del("Grpc-Encoding") // the client's; gRPC would compress the response
-	if p, ok := peer.FromContext(r.Context()); ok {
-		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
-			r.TLS = &info.State
-		}
-	}
 	s.grpc.ServeHTTP(w, r)
 }
 
@@ -283,8 +255,9 @@ func (t *translation) refusal(r *http.Request) error {
 	case http.StatusMethodNotAllowed:
 		return &authz.Error{Code: authz.Invalid, Reason: wrongMethod, Message: "this path does not support the HTTP method " + r.Method, Fix: "use " + t.Header().Get("Allow")}
 	}
-	return &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: "the request cannot be read: " + t.complaint(),
-		Fix: "compare the request with the API reference", Err: t.err}
+	e := malformed(t.complaint())
+	e.Err = t.err
+	return e
 }
 
 // complaints finds what vanguard and protojson say about a request, without the values that

@@ -26,7 +26,7 @@ import (
 
 // toService leads to a.Service, whose method Do takes any request, and Wait a duration.
 var toService = Transcoding{
-	Services: []string{"a.Service"}, Patterns: []string{"/json/"},
+	Services: []string{"a.Service"}, Patterns: map[string]Auth{"/json/": AuthKey},
 	Adapt:  func(next http.Handler) http.Handler { return next },
 	Refuse: func(w http.ResponseWriter, _ *http.Request, e *authz.Error) { WriteError(w, e) },
 }
@@ -113,7 +113,7 @@ func TestTranscode_RefusesWhatIsNoRequest(t *testing.T) {
 				}
 			}
 		}
-		if s.guard.strangers.held.Load()+s.guard.changes.held.Load() != 0 {
+		if s.pools.clients.writeBytes.usage().Used != 0 {
 			t.Error("bytes were not given back")
 		}
 		// Each request counts once.
@@ -176,7 +176,7 @@ func TestTranscode_PassesHeaders(t *testing.T) {
 // Plain JSON takes a shorter way than other requests of the Connect protocol, with the same answer.
 func TestTranscode_AnswersPlainJSONLikeOthers(t *testing.T) {
 	toMethod := toService
-	toMethod.Patterns = []string{"/a.Service/"}
+	toMethod.Patterns = map[string]Auth{"/a.Service/": AuthKey}
 	toMethod.Adapt = func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			r.Header.Set("Connect-Protocol-Version", "1")

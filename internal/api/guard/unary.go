@@ -69,14 +69,8 @@ func (m *unaryMethod) serve(t *translation, r *http.Request) {
 		}
 	}
 	t.begin()
-	ctx := grpc.NewContextWithServerTransportStream(metadata.NewIncomingContext(r.Context(), headersOf(r)), replyHeaders{m.path, t.Header()})
+	ctx := grpc.NewContextWithServerTransportStream(r.Context(), replyHeaders{m.path, t.Header()})
 	reply, err := m.handler(m.impl, ctx, func(into any) error {
-		if in, ok := into.(*incoming); ok {
-			if !in.weigh(len(text)) {
-				return nil // see countingCodec
-			}
-			into = in.into
-		}
 		proto.Merge(into.(proto.Message), request)
 		return nil
 	}, nil)

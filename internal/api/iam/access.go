@@ -3,6 +3,7 @@ package iam
 import (
 	"context"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -23,8 +24,14 @@ type accessServer struct {
 	door *door
 }
 
+var accessRule = guard.Rule{Kind: guard.KindCheck, Scopes: authz.ScopeCheck}
+
 func (d *door) accessService() Mounted {
-	return Mounted{Desc: &pb.AccessService_ServiceDesc, Impl: &accessServer{door: d}, Status: d.status, Question: true}
+	return Mounted{Desc: &pb.AccessService_ServiceDesc, Impl: &accessServer{door: d}, Status: d.status, Rules: guard.Rules{
+		"Authenticate":  accessRule,
+		"Authorize":     accessRule,
+		"BulkAuthorize": accessRule,
+	}}
 }
 
 // Authenticate returns the owner of a token, an API key or a signature.
@@ -37,8 +44,6 @@ func (s *accessServer) Authenticate(ctx context.Context, r *pb.AuthenticateReque
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.patient(ctx, at)
-	defer cancel()
 	c, err := authenticate(ctx, at)
 	if err != nil {
 		return nil, accessError(err, at)
@@ -75,8 +80,6 @@ func (s *accessServer) Authorize(ctx context.Context, r *pb.AuthorizeRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.patient(ctx, ask.Consistency)
-	defer cancel()
 	answer, err := s.door.iam.Authorize(ctx, ask)
 	if err != nil {
 		return nil, accessError(err, ask.Consistency)
@@ -131,8 +134,6 @@ func (s *accessServer) BulkAuthorize(ctx context.Context, r *pb.BulkAuthorizeReq
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.patient(ctx, ask.Consistency)
-	defer cancel()
 	answer, err := s.door.iam.BulkAuthorize(ctx, ask)
 	if err != nil {
 		return nil, accessError(err, ask.Consistency)
@@ -153,14 +154,6 @@ func actionResult(r *core.ActionResult) *pb.ActionResult {
 		out.Grant = pbGrant(*r.Binding)
 	}
 	return out
-}
-
-// patient limits how long a request without a deadline may wait.
-func (s *accessServer) patient(ctx context.Context, at authz.Consistency) (context.Context, context.CancelFunc) {
-	if at.Level == authz.Any {
-		return ctx, func() {}
-	}
-	return s.door.bounded(ctx)
 }
 
 // bulkOf translates a BulkAuthorizeRequest.

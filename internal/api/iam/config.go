@@ -2,7 +2,6 @@ package iam
 
 import (
 	"log/slog"
-	"time"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	core "github.com/pemba-authz/pemba/internal/iam"
@@ -19,17 +18,11 @@ type Config struct {
 
 	// Log is for errors that clients must not see. nil = slog.Default().
 	Log *slog.Logger
-
-	// MaxWait is how long requests without a deadline may take. Default 30 s.
-	MaxWait time.Duration
 }
 
 func (c Config) withDefaults() Config {
 	if c.Log == nil {
 		c.Log = slog.Default()
-	}
-	if c.MaxWait <= 0 {
-		c.MaxWait = 30 * time.Second
 	}
 	return c
 }

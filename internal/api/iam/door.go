@@ -4,21 +4,22 @@ import (
 	"context"
 	"crypto/sha256"
 	"log/slog"
-	"time"
+	"slices"
+	"strings"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
 // A door surrounds every method of the vendor's API: it reads the metadata of the request, checks
 // the message against the rules of its .proto file, and sets the headers of the answer.
 type door struct {
-	iam     *core.Service
-	log     *slog.Logger
-	maxWait time.Duration
+	iam *core.Service
+	log *slog.Logger
 }
 
 // A method is one RPC of a hand-built service.
@@ -27,9 +28,9 @@ type method struct {
 	rules      *rules // of its request
 	make       func() proto.Message
 	do         func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error)
-	hasSecrets bool   // its request may have some; see parametersOf
-	open       bool   // callers need not authenticate: tokens in metadata are not read
-	lacks      string // why the method is not implemented, "" = it is
+	hasSecrets bool       // its request may have some; see parametersOf
+	auth       guard.Auth // tokens in metadata are read only with AuthFrontDoor
+	lacks      string     // why the method is not implemented, "" = it is
 }
 
 // rpc makes a method of a function.
@@ -39,7 +40,7 @@ func rpc[Q any, R interface {
 }, A proto.Message](name string, do func(context.Context, *core.Call, R) (A, error)) method {
 	request := R(new(Q)).ProtoReflect().Descriptor()
 	return method{
-		name: name, rules: rulesOf(request), hasSecrets: hasSecrets(request),
+		name: name, auth: guard.AuthFrontDoor, rules: rulesOf(request), hasSecrets: hasSecrets(request),
 		make: func() proto.Message { return R(new(Q)) },
 		do: func(ctx context.Context, call *core.Call, r proto.Message) (proto.Message, error) {
 			return do(ctx, call, r.(R))
@@ -49,15 +50,29 @@ func rpc[Q any, R interface {
 
 // opened returns m without authentication.
 func opened(m method) method {
-	m.open = true
+	m.auth = guard.AuthNone
 	return m
+}
+
+// login returns m as a method whose credentials are in its request.
+func login(m method) method {
+	m.auth = guard.AuthLogin
+	return m
+}
+
+// rule returns the guard's rule. The API's naming convention tells which methods only read.
+func (m *method) rule() guard.Rule {
+	if strings.HasPrefix(m.name, "Get") || strings.HasPrefix(m.name, "List") || slices.Contains([]string{"Why", "Who", "What"}, m.name) {
+		return guard.Rule{Kind: guard.KindCheck, Auth: m.auth}
+	}
+	return guard.Rule{Kind: guard.KindWrite, Auth: m.auth}
 }
 
 // lacking returns methods that are not implemented, with the reason.
 func lacking(why string, names ...string) []method {
 	var out []method
 	for _, name := range names {
-		out = append(out, method{name: name, lacks: why})
+		out = append(out, method{name: name, auth: guard.AuthFrontDoor, lacks: why})
 	}
 	return out
 }
@@ -65,7 +80,9 @@ func lacking(why string, names ...string) []method {
 // service returns a gRPC service with these methods. file is the path of its .proto file.
 func (d *door) service(name, file string, methods ...method) Mounted {
 	desc := &grpc.ServiceDesc{ServiceName: name, HandlerType: (*any)(nil), Metadata: file}
+	rules := guard.Rules{}
 	for _, m := range methods {
+		rules[m.name] = m.rule()
 		full := "/" + name + "/" + m.name
 		desc.Methods = append(desc.Methods, grpc.MethodDesc{
 			MethodName: m.name,
@@ -75,7 +92,16 @@ func (d *door) service(name, file string, methods ...method) Mounted {
 			},
 		})
 	}
-	return Mounted{Desc: desc, Impl: d, Status: d.status, SelfAuthenticating: true}
+	return Mounted{Desc: desc, Impl: d, Rules: rules, Status: d.status, Subject: d.subject}
+}
+
+// subject is the guard.SubjectFunc for IAM tokens.
+func (d *door) subject(ctx context.Context) string {
+	token, _ := bearer(metadata.ValueFromIncomingContext(ctx, "authorization")) // serve reports the error
+	if token == "" {
+		return ""
+	}
+	return d.iam.TokenSubject(ctx, token)
 }
 
 // serve answers one request.
@@ -103,10 +129,11 @@ func (d *door) answer(ctx context.Context, full string, m *method, in *incoming,
 	if m.lacks != "" {
 		return nil, unimplemented(m.lacks)
 	}
-	if in.err != nil && !(m.open && in.unauthenticated()) {
+	isOpen := m.auth != guard.AuthFrontDoor
+	if in.err != nil && !(isOpen && in.unauthenticated()) {
 		return nil, in.err
 	}
-	if m.open {
+	if isOpen {
 		in.call.Token = ""
 	}
 	r := m.make()
@@ -120,17 +147,7 @@ func (d *door) answer(ctx context.Context, full string, m *method, in *incoming,
 		in.call.Request = digest(full, r)
 	}
 	in.call.Method, in.call.Parameters = full, func() []byte { return parametersOf(r, m.hasSecrets) }
-	ctx, cancel := d.bounded(ctx)
-	defer cancel()
 	return m.do(ctx, &in.call, r)
-}
-
-// bounded limits ctx to maxWait if the caller has set no deadline.
-func (d *door) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, d.maxWait)
 }
 
 // digest returns a hash that identifies a request. It may differ between versions of pemba, because

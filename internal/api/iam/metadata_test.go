@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -56,7 +57,7 @@ func TestMetadata_Consistency(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "ANY", "any x", "at-least", "at-least ", "exactly x", "at-least a b"} {
-		if in := with("pemba-consistency", text); in.err == nil || domainError(in.err).Code != authz.Invalid {
+		if in := with("pemba-consistency", text); in.err == nil || guard.DomainError(in.err).Code != authz.Invalid {
 			t.Errorf("%q: got %+v, want an error", text, in)
 		}
 	}
@@ -67,7 +68,7 @@ func TestMetadata_IdempotencyKey(t *testing.T) {
 		t.Errorf("got %+v", in)
 	}
 	for _, key := range []string{"two words", strings.Repeat("x", 129)} {
-		if in := with("idempotency-key", key); domainError(in.err).Field != idempotencyHeader {
+		if in := with("idempotency-key", key); guard.DomainError(in.err).Field != idempotencyHeader {
 			t.Errorf("%q: got %+v, want an error", key, in)
 		}
 	}

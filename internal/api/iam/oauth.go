@@ -61,19 +61,18 @@ const (
 // tokens for IAM tokens. Callers need no other authentication.
 func TokenHandler(c Config) guard.Handler {
 	c = c.withDefaults()
-	d := &door{iam: c.Service, log: c.Log, maxWait: c.MaxWait}
+	d := &door{iam: c.Service, log: c.Log}
 	return guard.Handler{
 		Pattern: "POST /oauth/token", Handler: http.HandlerFunc(d.serveToken), Refuse: refuseToken,
-		SelfAuthenticating: true, MaxRequestBytes: maxTokenRequest,
+		Rule: guard.Rule{Kind: guard.KindWrite, Auth: guard.AuthLogin, MaxRequestBytes: maxTokenRequest},
 	}
 }
 
 func (d *door) serveToken(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := d.bounded(r.Context())
-	defer cancel()
+	ctx := r.Context()
 	call := readMetadata(ctx).call
 	call.Token, call.Stale = "", false
-	reply, err := d.token(r.WithContext(ctx), &call)
+	reply, err := d.token(r, &call)
 	w.Header().Set(requestIDHeader, call.RequestID)
 	if err != nil {
 		e := tokenError(err)
@@ -82,10 +81,10 @@ func (d *door) serveToken(w http.ResponseWriter, r *http.Request) {
 			guard.Failed(w, refused)
 		}
 		if e.status == http.StatusInternalServerError {
-			d.log.Error("request failed", "method", r.URL.Path, "request", call.RequestID, "error", err, "cause", causeOf(err))
+			d.log.Error("request failed", "method", r.URL.Path, "request", call.RequestID, "error", err, "cause", guard.RootCause(err))
 		} else {
 			d.log.Info("token request rejected", "request", call.RequestID, "address", call.Address,
-				"error", shortenTo(err.Error(), maxLogged), "cause", shortenTo(causeOf(err).Error(), maxLogged))
+				"error", guard.Truncate(err.Error(), maxLogged), "cause", guard.Truncate(guard.RootCause(err).Error(), maxLogged))
 		}
 		writeToken(w, e.status, e)
 		return
@@ -101,7 +100,7 @@ func (d *door) serveToken(w http.ResponseWriter, r *http.Request) {
 func refusedLogin(err error, said *oauthError) *authz.Error {
 	refused := &authz.Error{Code: authz.Unauthenticated, Message: said.Description}
 	if grant := (*grantError)(nil); errors.As(err, &grant) {
-		refused.Reason = domainError(grant).Reason
+		refused.Reason = guard.DomainError(grant).Reason
 	} else if token := (*core.IDTokenError)(nil); errors.As(err, &token) {
 		refused.Reason = "INVALID_ID_TOKEN"
 	} else {
@@ -224,13 +223,13 @@ func tokenError(err error) *oauthError {
 	case errors.As(err, &own):
 		return plain(own)
 	case errors.As(err, &grant):
-		return plain(badRequest(invalidGrant, domainError(grant).Message))
+		return plain(badRequest(invalidGrant, guard.DomainError(grant).Message))
 	case errors.As(err, &token) && token.IsSigned:
 		return plain(badRequest(invalidRequest, token.Error()))
 	case token != nil:
 		return badRequest(invalidRequest, unsignedText)
 	}
-	switch e := domainError(err); e.Code {
+	switch e := guard.DomainError(err); e.Code {
 	case authz.Internal:
 		return &oauthError{http.StatusInternalServerError, "server_error", "see the server's log for details"}
 	case authz.Unavailable, authz.ResourceExhausted, authz.Aborted, authz.DeadlineExceeded, authz.Canceled, authz.UnknownOutcome:

@@ -14,7 +14,7 @@ import (
 // SetupService.
 func Own(c Config) []Mounted {
 	c = c.withDefaults()
-	d := &door{iam: c.Service, log: c.Log, maxWait: c.MaxWait}
+	d := &door{iam: c.Service, log: c.Log}
 	admin := d.adminService()
 	admin.MaxRequestBytes = maxAdminRequest
 	return []Mounted{d.accessService(), d.setupService(), admin}
@@ -28,7 +28,7 @@ const maxAdminRequest = 4<<20 + 64<<10
 // the node lacks.
 func OwnWithout(c Config) []Mounted {
 	c = c.withDefaults()
-	d := &door{log: c.Log, maxWait: c.MaxWait}
+	d := &door{log: c.Log}
 	return []Mounted{d.setupService()}
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -23,7 +24,7 @@ func TestAdmin_ServesEveryMethodOfItsProto(t *testing.T) {
 	got, want := methods(*mounted.Desc), methods(pb.AdminService_ServiceDesc)
 	slices.Sort(got)
 	slices.Sort(want)
-	if diff := cmp.Diff(want, got); diff != "" || !mounted.SelfAuthenticating {
+	if diff := cmp.Diff(want, got); diff != "" || mounted.Rules["AddUser"].Auth != guard.AuthFrontDoor {
 		t.Error(diff)
 	}
 }

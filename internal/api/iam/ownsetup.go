@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -17,7 +18,9 @@ type setupServer struct {
 }
 
 func (d *door) setupService() Mounted {
-	return Mounted{Desc: &pb.SetupService_ServiceDesc, Impl: &setupServer{door: d}, Status: d.status}
+	return Mounted{Desc: &pb.SetupService_ServiceDesc, Impl: &setupServer{door: d}, Status: d.status, Rules: guard.Rules{
+		"Initialize": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster}, // creates the first owner of everything
+	}}
 }
 
 // Initialize creates the first organization with everything that it needs.
@@ -26,8 +29,6 @@ func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (
 		return nil, &authz.Error{Code: authz.FailedPrecondition, Reason: "NO_MASTER_KEY", Message: "this node does not serve the IAM because it has no master key",
 			Fix: `create one with "pemba iam master-key" and start every node with --iam-master-key-file`}
 	}
-	ctx, cancel := s.door.bounded(ctx)
-	defer cancel()
 	f, err := s.door.iam.Initialize(ctx, authz.Caller{Name: "setup", Address: addressOf(ctx)}, core.InitializeRequest{
 		OrganizationName: r.GetOrganizationName(), CloudName: r.GetCloudName(), FolderName: r.GetFolderName(),
 		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(),

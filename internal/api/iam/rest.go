@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"slices"
 
-	"google.golang.org/grpc/status"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
@@ -20,8 +20,14 @@ var restPaths = []string{
 // bindings are served.
 func REST(c Config, vendor []Mounted) guard.Transcoding {
 	c = c.withDefaults()
-	d := &door{log: c.Log}
-	t := guard.Transcoding{Patterns: restPaths, Adapt: adaptREST, Refuse: d.refuse, SelfAuthenticating: true, MaxRequestBytes: maxRequest}
+	d := &door{iam: c.Service, log: c.Log}
+	t := guard.Transcoding{
+		Patterns: map[string]guard.Auth{"/iam/v1/tokens": guard.AuthLogin, "/iam/v1/tokens:revoke": guard.AuthLogin},
+		Adapt:    adaptREST, Refuse: d.refuse, Subject: d.subject, MaxRequestBytes: maxRequest,
+	}
+	for _, path := range restPaths {
+		t.Patterns[path] = guard.AuthFrontDoor
+	}
 	for _, service := range vendor {
 		if !isGuarded(service.Desc.ServiceName) {
 			t.Services = append(t.Services, service.Desc.ServiceName)
@@ -50,7 +56,7 @@ func adaptREST(next http.Handler) http.Handler {
 // of methods.
 func (d *door) refuse(w http.ResponseWriter, _ *http.Request, e *authz.Error) {
 	id := newRequestID()
-	body, err := protojson.Marshal(status.Convert(d.failed("REST", id, e)).Proto())
+	body, err := protojson.Marshal(statusOf(e, &errdetails.RequestInfo{RequestId: id}).Proto())
 	if err != nil {
 		d.log.Error("cannot encode an error", "request", id, "error", err)
 	}

@@ -190,10 +190,10 @@ func TestREST_EveryMethodGetsItsRequest(t *testing.T) {
 	got := map[string]proto.Message{}
 	var services []Mounted
 	for desc, d := range wholly(t) {
-		service := Mounted{Desc: &grpc.ServiceDesc{ServiceName: desc.ServiceName, HandlerType: (*any)(nil)}, SelfAuthenticating: true,
-			Status: func(_ string, err error) error { return err }}
+		service := Mounted{Desc: &grpc.ServiceDesc{ServiceName: desc.ServiceName, HandlerType: (*any)(nil)}, Rules: guard.Rules{}}
 		for i := range d.Methods().Len() {
 			m := d.Methods().Get(i)
+			service.Rules[string(m.Name())] = guard.PublicRoute
 			request, reply := newMessage(t, m.Input()), newMessage(t, m.Output())
 			fill(reply.ProtoReflect(), text)
 			service.Desc.Methods = append(service.Desc.Methods, grpc.MethodDesc{MethodName: string(m.Name()),

@@ -14,7 +14,7 @@ const maxRequest = 1 << 20
 // whole or their access bindings only.
 func Vendor(c Config) []Mounted {
 	c = c.withDefaults()
-	d := &door{iam: c.Service, log: c.Log, maxWait: c.MaxWait}
+	d := &door{iam: c.Service, log: c.Log}
 	services := []Mounted{
 		d.endpoints(c.Address), d.operations(), d.analyzer(),
 		tokenService{d}.mounted(), accountService{d}.mounted(), keyService{d}.mounted(), roleService{d}.mounted(),

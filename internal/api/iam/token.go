@@ -15,7 +15,7 @@ type tokenService struct{ *door }
 
 func (s tokenService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.IamTokenService", "yandex/cloud/iam/v1/iam_token_service.proto",
-		opened(rpc("Create", s.create)), rpc("CreateForServiceAccount", s.createFor), opened(rpc("Revoke", s.revoke)))
+		login(rpc("Create", s.create)), rpc("CreateForServiceAccount", s.createFor), login(rpc("Revoke", s.revoke)))
 }
 
 func (s tokenService) create(ctx context.Context, call *core.Call, r *iamv1.CreateIamTokenRequest) (*iamv1.CreateIamTokenResponse, error) {

@@ -12,12 +12,14 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
 )
 
 // fieldOf returns the field that a request fails by, "" = it passes.
 func fieldOf(r proto.Message) string {
 	if err := rulesOf(r.ProtoReflect().Descriptor()).check(r.ProtoReflect()); err != nil {
-		return domainError(err).Field
+		return guard.DomainError(err).Field
 	}
 	return ""
 }

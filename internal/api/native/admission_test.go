@@ -185,11 +185,11 @@ func TestAdmission_StreamsUnderWayEndWithTheirKey(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for s.api.Stats().Reads == 0 && ctx.Err() == nil {
+	for used(s, guard.LimitReads) == 0 && ctx.Err() == nil {
 		runtime.Gosched()
 	}
 	keys.revoked.Store(true)
-	for s.api.Stats().Reads+s.api.Stats().Watches > 0 && ctx.Err() == nil {
+	for used(s, guard.LimitReads)+used(s, guard.LimitStreams) > 0 && ctx.Err() == nil {
 		runtime.Gosched()
 	}
 	for name, receive := range map[string]func() error{

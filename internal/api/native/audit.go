@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/audit"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -29,22 +30,17 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 	if err != nil {
 		return err
 	}
-	leave, err := s.streams.watches.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
-	ctx, cancel := s.streams.lasting(stream.Context())
-	defer cancel()
+	ctx := stream.Context()
 	var missing []string
 	for sent := (time.Time{}); ; {
+		guard.SetResumeToken(ctx, query.From)
 		page, err := s.service.Audit(ctx, query)
 		if err != nil {
-			return resumable(stopped(ctx, err), query.From)
+			return err
 		}
-		if len(page.Records) > 0 || time.Since(sent) >= s.streams.beat || !slices.Equal(missing, page.Missing) {
-			if err := sendWithin(stream, protoAudit(page), s.streams.stall); err != nil {
-				return resumable(err, query.From)
+		if len(page.Records) > 0 || time.Since(sent) >= s.heartbeat || !slices.Equal(missing, page.Missing) {
+			if err := stream.Send(protoAudit(page)); err != nil {
+				return err
 			}
 			sent, missing = time.Now(), page.Missing
 		}
@@ -58,7 +54,7 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 		select {
 		case <-time.After(auditPause):
 		case <-ctx.Done():
-			return stopped(ctx, ctx.Err())
+			return ctx.Err()
 		}
 	}
 }

@@ -1,7 +1,6 @@
 package native
 
 import (
-	"context"
 	"log/slog"
 	"time"
 
@@ -13,20 +12,11 @@ import (
 
 // base is what every service of the server needs.
 type base struct {
-	service *authz.Service
-	maxWait time.Duration
-	streams *streams
-	log     *slog.Logger      // for what clients must not see
-	tracer  *telemetry.Tracer // nil = nothing is traced
-	slow    *guard.SlowLog    // for questions of streams; nil = off
-}
-
-// bounded gives ctx the server's longest wait, unless its caller set a deadline.
-func (b base) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
-	}
-	return context.WithTimeout(ctx, b.maxWait)
+	service   *authz.Service
+	heartbeat time.Duration     // of watches
+	log       *slog.Logger      // for what clients must not see
+	tracer    *telemetry.Tracer // nil = nothing is traced
+	slow      *guard.SlowLog    // for questions of streams; nil = off
 }
 
 // consistencyOf translates a consistency; absent is any.

@@ -46,8 +46,6 @@ func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheck
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	ctx, span := s.tracer.Part(ctx, "check")
 	p, err := s.service.Viewpoint(ctx, r.GetTenant(), asked)
 	if err == nil {

@@ -13,8 +13,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A benchServer is the baseline for benchmarks. The guard only admits callers, so a call has the cost of
-// gRPC alone.
+// A benchServer is the baseline for benchmarks. The guard only admits and counts its calls, so they
+// cost little more than gRPC alone.
 type benchServer struct {
 	pembav1.UnimplementedBenchServiceServer
 	reply  *pembav1.CheckResponse    // shared by all calls, never changed

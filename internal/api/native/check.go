@@ -15,11 +15,6 @@ func (s *permissionServer) Check(ctx context.Context, r *pembav1.CheckRequest) (
 	if err != nil {
 		return nil, err
 	}
-	if request.Consistency.Level != authz.Any {
-		var cancel context.CancelFunc
-		ctx, cancel = s.bounded(ctx)
-		defer cancel()
-	}
 	ctx, span := s.tracer.Part(ctx, "check")
 	var answer authz.Answer
 	p, err := s.service.Viewpoint(ctx, request.Tenant, request.Consistency)

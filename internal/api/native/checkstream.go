@@ -1,6 +1,7 @@
 package native
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -34,96 +35,36 @@ type checkStream struct {
 
 	receiving sync.Mutex
 	sending   sync.Mutex
-	begun     time.Time
-	since     atomic.Int64  // when the current send began, in ns after begun; 0 = there is none
-	closed    atomic.Bool   // no further send begins; checked while holding sending
-	waiting   chan struct{} // one element for each question that waits or takes long
+	waiting   atomic.Int32 // questions that wait or take long
 	workers   sync.WaitGroup
 }
 
 // StreamCheck answers questions as they come.
 func (s *permissionServer) StreamCheck(stream grpc.BidiStreamingServer[pembav1.StreamCheckRequest, pembav1.StreamCheckResponse]) error {
-	leave, err := s.streams.watches.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
 	// After this, guard.TellAge fails, because one header cannot tell the age of each answer:
 	// answers from data older than usual are refused.
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
-	ctx, cancel := s.streams.lasting(stream.Context())
-	defer cancel()
+	ctx := stream.Context()
 	ctx = authz.WithRights(ctx, authz.RightsOf(ctx)) // each question looks for them, and now finds them at once
-	c := &checkStream{server: s, stream: stream, ctx: ctx, begun: time.Now(), waiting: make(chan struct{}, maxWaiting)}
+	c := &checkStream{server: s, stream: stream, ctx: ctx}
 	ended := make(chan error, 1)
 	n := max(2, runtime.GOMAXPROCS(0))
 	for range n {
 		c.startWorker(ended)
 	}
-	done := make(chan struct{})
 	go func() {
 		c.workers.Wait()
-		close(done)
+		close(ended)
 	}()
-	if err := c.await(done, ended); err != nil {
-		c.close()
-		return err
-	}
-	return nil
-}
-
-// await returns when all workers have ended, or with the first reason to end the stream earlier. gRPC
-// releases workers that are still receiving or sending when the handler returns.
-func (c *checkStream) await(done <-chan struct{}, ended <-chan error) error {
-	stall := c.server.streams.stall
-	look := time.NewTicker(max(stall/2, time.Millisecond))
-	defer look.Stop()
-	for {
-		select {
-		case <-done:
-			select {
-			case err := <-ended:
-				return err
-			default:
-				return nil
-			}
-		case err := <-ended:
-			return err
-		case <-c.ctx.Done():
-			return stopped(c.ctx, context.Cause(c.ctx))
-		case <-look.C:
-			if c.sendingFor() >= stall {
-				return slowReader(stall)
-			}
-		}
-	}
-}
-
-// close waits for the current send and prevents others, because none may begin after the handler has
-// returned. It does not wait longer than the limit for slow clients.
-func (c *checkStream) close() {
-	c.closed.Store(true)
-	over := make(chan struct{})
-	go func() {
-		defer close(over)
-		c.sending.Lock()
-		defer c.sending.Unlock()
-	}()
+	// gRPC releases workers that are still receiving or sending when the handler returns.
 	select {
-	case <-over:
-	case <-time.After(c.server.streams.stall - c.sendingFor()):
+	case err := <-ended:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
 	}
-}
-
-// sendingFor returns how long the current send has taken so far, 0 = there is none.
-func (c *checkStream) sendingFor() time.Duration {
-	since := c.since.Load()
-	if since == 0 {
-		return 0
-	}
-	return time.Since(c.begun) - time.Duration(since)
 }
 
 // startWorker starts a goroutine that works, and reports its error if that is the first.
@@ -141,15 +82,13 @@ func (c *checkStream) startWorker(ended chan<- error) {
 // work receives and answers until the client has sent everything. If an answer takes
 // long, it calls replace, so that the messages behind it do not wait, and ends after it.
 func (c *checkStream) work(replace func()) (err error) {
-	replaced := make(chan bool, 1)
+	replaced := make(chan func(), 1) // what reserve has returned
 	late := time.AfterFunc(time.Hour, func() {
-		select {
-		case c.waiting <- struct{}{}:
+		release := c.reserve()
+		if release != nil {
 			replace() // work waits for replaced, so this is before the end of all workers
-			replaced <- true
-		default:
-			replaced <- false
 		}
+		replaced <- release
 	})
 	late.Stop() // it runs during answers only
 	for c.ctx.Err() == nil {
@@ -163,23 +102,22 @@ func (c *checkStream) work(replace func()) (err error) {
 		if err != nil {
 			return err
 		}
-		if waits(asked) {
-			if err = c.answerLater(asked); err != nil {
-				return err
-			}
+		if waits(asked) && c.answerLater(asked) {
 			continue
 		}
 		late.Reset(answerTime)
 		err = c.send(c.server.streamAnswer(c.ctx, asked))
-		if !late.Stop() && <-replaced {
-			<-c.waiting
-			return err
+		if !late.Stop() {
+			if release := <-replaced; release != nil {
+				release()
+				return err
+			}
 		}
 		if err != nil {
 			return err
 		}
 	}
-	return nil
+	return c.ctx.Err()
 }
 
 // waits reports whether an answer may have to wait for more than this node.
@@ -198,29 +136,38 @@ func waits(r *pembav1.StreamCheckRequest) bool {
 	return false
 }
 
-// answerLater answers in a goroutine of its own.
-func (c *checkStream) answerLater(asked *pembav1.StreamCheckRequest) error {
-	select {
-	case c.waiting <- struct{}{}:
-	case <-c.ctx.Done():
-		return stopped(c.ctx, context.Cause(c.ctx))
+// reserve counts another goroutine for the stream and for its caller, until release is called. It
+// returns nil if either has too many.
+func (c *checkStream) reserve() (release func()) {
+	if c.waiting.Add(1) <= maxWaiting {
+		if releaseRequest := guard.AcquireRequest(c.ctx); releaseRequest != nil {
+			return func() {
+				releaseRequest()
+				c.waiting.Add(-1)
+			}
+		}
 	}
-	c.workers.Go(func() {
-		defer func() { <-c.waiting }()
-		_ = c.send(c.server.streamAnswer(c.ctx, asked)) // if the stream is broken, receiving fails, too
-	})
+	c.waiting.Add(-1)
 	return nil
 }
 
-// send sends one message, unless the handler is about to end.
+// answerLater answers in another goroutine. It reports false if there are too many.
+func (c *checkStream) answerLater(asked *pembav1.StreamCheckRequest) bool {
+	release := c.reserve()
+	if release == nil {
+		return false
+	}
+	c.workers.Go(func() {
+		defer release()
+		_ = c.send(c.server.streamAnswer(c.ctx, asked)) // if the stream is broken, receiving fails, too
+	})
+	return true
+}
+
+// send sends one message.
 func (c *checkStream) send(reply *pembav1.StreamCheckResponse) error {
 	c.sending.Lock()
 	defer c.sending.Unlock()
-	if c.closed.Load() {
-		return nil
-	}
-	c.since.Store(int64(time.Since(c.begun)) | 1) // never 0
-	defer c.since.Store(0)
 	return c.stream.SendMsg(reply)
 }
 
@@ -233,22 +180,20 @@ func (s *permissionServer) streamAnswer(ctx context.Context, asked *pembav1.Stre
 	begun := measured.Begin()
 	ctx, span := s.tracer.Sample(ctx, pembav1.PermissionService_ServiceDesc.ServiceName, name)
 	ctx, slow := s.slow.Begin(ctx)
-	if asked.GetBatch() != nil {
-		slow.Received(asked.GetBatch())
-	} else {
-		slow.Received(asked.GetCheck())
+	if slow != nil {
+		slow.SetTenant(cmp.Or(asked.GetBatch().GetTenant(), asked.GetCheck().GetTenant(), authz.DefaultTenant))
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			reply = s.streamError(asked.GetId(), guard.Panicked(p))
+			reply = s.streamError(asked.GetId(), guard.PanicError(p))
 		}
 		slow.End(ctx, name, codes.Code(reply.GetError().GetCode()))
 		endItem(begun, span, reply.GetError())
 	}()
 	reply, err := s.streamDecide(ctx, asked)
 	if err != nil {
-		reply = s.streamError(asked.GetId(), stopped(ctx, err))
-		guard.RecordItem(ctx, codes.Code(reply.GetError().GetCode()), err)
+		guard.RecordItem(ctx, err)
+		reply = s.streamError(asked.GetId(), cmp.Or(context.Cause(ctx), err))
 	}
 	return reply
 }

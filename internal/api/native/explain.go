@@ -27,13 +27,6 @@ func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest)
 	if err != nil {
 		return nil, err
 	}
-	leave, err := s.streams.reads.take(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer leave()
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	var reply *pembav1.ExpandResponse
 	err = s.service.Expand(ctx, request, func(e *authz.Expansion) error {
 		e.Tree.Cut(maxLevels)
@@ -105,13 +98,6 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	if err != nil {
 		return nil, belowField("check", err)
 	}
-	leave, err := s.streams.reads.take(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer leave()
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	e, err := s.service.Explain(ctx, authz.ExplainRequest{
 		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(),
 	})

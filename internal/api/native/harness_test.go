@@ -1,8 +1,10 @@
 package native
 
 import (
+	"cmp"
 	"io"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 
@@ -61,27 +63,28 @@ func open(t testing.TB) *fixture {
 	return openIn(t, t.TempDir())
 }
 
-// A guarded is the front door behind its guard.
-type guarded struct {
-	*guard.Server
-	api *Server
+func newServer(g guard.Config, c Config) *guard.Server {
+	s := guard.New(g)
+	Register(s, c)
+	return s
 }
 
-func newServer(g guard.Config, c Config) *guarded {
-	s := guard.New(g)
-	return &guarded{s, Register(s, c)}
+// used returns how much of a limit the clients of a server hold.
+func used(s *guard.Server, limit string) int64 {
+	all := s.Usage()
+	return all[slices.IndexFunc(all, func(u guard.Usage) bool { return u.Limit == limit && u.Pool == guard.ClientPool })].Used
 }
 
 // openServer is open for tests that stop the server themselves.
-func openServer(t testing.TB) (*fixture, *guarded) {
+func openServer(t testing.TB) (*fixture, *guard.Server) {
 	t.Helper()
 	return serverIn(t, t.TempDir())
 }
 
 // openImpatient is openServer with a server that soon cuts off clients that do not read.
-func openImpatient(t testing.TB) (*fixture, *guarded) {
+func openImpatient(t testing.TB) (*fixture, *guard.Server) {
 	t.Helper()
-	f, s := serverWith(t, t.TempDir(), guard.Config{}, func(c *Config) { c.MaxStall = 500 * time.Millisecond }, authz.Options{})
+	f, s := serverWith(t, t.TempDir(), guard.Config{MaxStall: 500 * time.Millisecond}, func(*Config) {}, authz.Options{})
 	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 		t.Fatal(err)
 	}
@@ -95,13 +98,13 @@ func openIn(t testing.TB, dir string) *fixture {
 	return f
 }
 
-func serverIn(t testing.TB, dir string) (*fixture, *guarded) {
+func serverIn(t testing.TB, dir string) (*fixture, *guard.Server) {
 	t.Helper()
 	return serverWith(t, dir, guard.Config{}, func(*Config) {}, authz.Options{})
 }
 
 // serverWith starts a node and a server whose configuration is amended.
-func serverWith(t testing.TB, dir string, g guard.Config, amend func(*Config), options authz.Options) (*fixture, *guarded) {
+func serverWith(t testing.TB, dir string, g guard.Config, amend func(*Config), options authz.Options) (*fixture, *guard.Server) {
 	t.Helper()
 	node, err := cluster.Open(deadline(t), cluster.Config{DataDir: dir, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -119,9 +122,9 @@ func serverWith(t testing.TB, dir string, g guard.Config, amend func(*Config), o
 	t.Cleanup(checker.Close)
 	config := Config{
 		Service: authz.New(node, checker, options), Version: "test",
-		MaxReads: 1, MaxStall: time.Minute,
 	}
 	amend(&config)
+	g.MaxReads, g.MaxStall = cmp.Or(g.MaxReads, 1), cmp.Or(g.MaxStall, time.Minute)
 	s := newServer(g, config)
 	conn := start(t, s)
 	s.SetReady(true)

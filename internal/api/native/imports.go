@@ -20,13 +20,7 @@ type importStream = grpc.BidiStreamingServer[pembav1.ImportRequest, pembav1.Impo
 // Import writes a stream of batches. One goroutine receives them; this one reports to the client
 // which are durable.
 func (s *tupleServer) Import(stream importStream) error {
-	leave, err := s.streams.watches.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
-	ctx, cancel := s.streams.lasting(stream.Context())
-	defer cancel()
+	ctx := stream.Context()
 	run, err := s.startImport(ctx, stream)
 	if err != nil {
 		return err
@@ -47,11 +41,11 @@ func (s *tupleServer) Import(stream importStream) error {
 		}
 	}
 	run.Abandon(ctx)
-	return stopped(ctx, err)
+	return err
 }
 
 func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*authz.Import, error) {
-	first, err := firstOf(ctx, stream)
+	first, err := stream.Recv()
 	if errors.Is(err, io.EOF) {
 		return nil, missing("start", "the first message of an import must be a start")
 	}
@@ -62,33 +56,11 @@ func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*au
 	if start == nil {
 		return nil, missing("start", "the first message of an import must be a start")
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	run, err := s.service.Import(ctx, guard.Caller(ctx), authz.ImportRequest{Tenant: start.GetTenant(), ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring()})
 	if err != nil {
 		return nil, belowField("start", err)
 	}
 	return run, nil
-}
-
-// firstOf receives the first message of a stream. It returns early if ctx ends, because a client that
-// sends nothing must not delay a shutdown. Receiving then ends when the handler returns.
-func firstOf[R any](ctx context.Context, stream interface{ Recv() (*R, error) }) (*R, error) {
-	type message struct {
-		request *R
-		err     error
-	}
-	came := make(chan message, 1)
-	go func() {
-		request, err := stream.Recv()
-		came <- message{request, err}
-	}()
-	select {
-	case first := <-came:
-		return first.request, first.err
-	case <-ctx.Done():
-		return nil, stopped(ctx, context.Cause(ctx))
-	}
 }
 
 // settleImport reports each batch to the client when it is durable, until there are no more.
@@ -107,7 +79,7 @@ func (s *tupleServer) settleImport(ctx context.Context, stream importStream, run
 func (s *tupleServer) sendProgress(stream importStream, run *authz.Import, complete bool) error {
 	sequence, token := run.Progress()
 	reply := &pembav1.ImportResponse{DurableSequence: sequence, Token: token, Complete: complete, Counts: protoCounts(run.Counts())}
-	return sendWithin(stream, reply, s.streams.stall)
+	return stream.Send(reply)
 }
 
 // receiveBatches adds what the client sends, and closes the import at the end

@@ -38,11 +38,11 @@ var streamPaths = func() map[string]bool {
 }()
 
 // transcoding serves jsonServices over HTTP/1.1.
-func (b base) transcoding() guard.Transcoding {
-	t := guard.Transcoding{Adapt: adaptJSON, NoQuery: true, Refuse: b.refuse}
+func transcoding() guard.Transcoding {
+	t := guard.Transcoding{Adapt: adaptJSON, NoQuery: true, Refuse: refuse, Patterns: map[string]guard.Auth{}}
 	for _, s := range jsonServices {
 		t.Services = append(t.Services, s.ServiceName)
-		t.Patterns = append(t.Patterns, "/"+s.ServiceName+"/")
+		t.Patterns["/"+s.ServiceName+"/"] = guard.AuthKey
 	}
 	return t
 }
@@ -170,7 +170,7 @@ func httpStatus(text []byte) int {
 func (l *lines) Flush() { _ = http.NewResponseController(l.ResponseWriter).Flush() } // fails only if the client is gone
 
 // refuse writes why a request reaches no method.
-func (b base) refuse(w http.ResponseWriter, r *http.Request, e *authz.Error) {
+func refuse(w http.ResponseWriter, r *http.Request, e *authz.Error) {
 	if isPlain(r) {
 		r.Header.Set("Content-Type", "application/json")
 		if streamPaths[r.URL.Path] {
@@ -178,7 +178,7 @@ func (b base) refuse(w http.ResponseWriter, r *http.Request, e *authz.Error) {
 			w = &lines{ResponseWriter: w}
 		}
 	}
-	guard.WriteConnectError(w, r, b.status(r.URL.Path, e))
+	guard.WriteConnectError(w, r, statusOf(e))
 }
 
 // description is the JSON API in OpenAPI 3.
@@ -186,7 +186,7 @@ func (b base) refuse(w http.ResponseWriter, r *http.Request, e *authz.Error) {
 //go:embed openapi.json
 var description []byte
 
-var descriptionHandler = guard.Handler{Pattern: "GET /openapi.json", SelfAuthenticating: true, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+var descriptionHandler = guard.Handler{Pattern: "GET /openapi.json", Rule: guard.PublicRoute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 	w.Header().Set("Content-Type", "application/json")
 	_, _ = w.Write(description) // fails only if the client is gone
 })}

@@ -261,7 +261,8 @@ func (m jsonMethod) isDescribed(t *testing.T, code int, body []byte) {
 // serveJSON returns a server with testSchema and two tuples, and its URL.
 func serveJSON(t *testing.T, g guard.Config) (f *fixture, url string) {
 	t.Helper()
-	f, _ = serverWith(t, t.TempDir(), g, func(c *Config) { c.MaxReads = 64 }, authz.Options{})
+	g.MaxReads = 64
+	f, _ = serverWith(t, t.TempDir(), g, func(*Config) {}, authz.Options{})
 	if g.Clients == nil {
 		if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 			t.Fatal(err)

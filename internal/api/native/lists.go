@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -16,23 +17,17 @@ func (s *permissionServer) ListObjects(r *pembav1.ListObjectsRequest, stream grp
 	if err != nil {
 		return err
 	}
-	leave, err := s.streams.reads.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
-	ctx, cancel := s.bounded(stream.Context())
+	ctx := stream.Context()
 	list, err := s.service.ListObjects(ctx, request)
-	cancel() // the view is chosen; sending it takes as long as the client takes
 	if err != nil {
 		return atConsistency(err, request.Consistency)
 	}
 	now := timestamppb.New(time.Unix(0, list.Time))
 	return sendList(stream.Context(), list, r.GetCountOnly(), s.listedObject, func(results []*pembav1.ListedObject, n authz.ListCount) error {
-		return sendResting(stream, &pembav1.ListObjectsResponse{
+		return guard.SendReleasingSlot(stream, &pembav1.ListObjectsResponse{
 			Objects: results, Cursor: list.Cursor(), Token: list.Token, DecisionTime: now,
 			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided,
-		}, s.streams.stall, list.ReleaseSlot)
+		}, list.ReleaseSlot)
 	})
 }
 
@@ -68,23 +63,17 @@ func (s *permissionServer) ListSubjects(r *pembav1.ListSubjectsRequest, stream g
 	if err != nil {
 		return err
 	}
-	leave, err := s.streams.reads.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
-	ctx, cancel := s.bounded(stream.Context())
+	ctx := stream.Context()
 	list, err := s.service.ListSubjects(ctx, request)
-	cancel()
 	if err != nil {
 		return atConsistency(err, request.Consistency)
 	}
 	now := timestamppb.New(time.Unix(0, list.Time))
 	return sendList(stream.Context(), list, r.GetCountOnly(), s.listedSubject, func(results []*pembav1.ListedSubject, n authz.ListCount) error {
-		return sendResting(stream, &pembav1.ListSubjectsResponse{
+		return guard.SendReleasingSlot(stream, &pembav1.ListSubjectsResponse{
 			Subjects: results, Cursor: list.Cursor(), Token: list.Token, DecisionTime: now,
 			Count: n.Results, ConditionalCount: n.Conditional, UndecidedCount: n.Undecided, ExceptedCount: n.Excepted,
-		}, s.streams.stall, list.ReleaseSlot)
+		}, list.ReleaseSlot)
 	})
 }
 

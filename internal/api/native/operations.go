@@ -39,8 +39,6 @@ func (s *clusterServer) AddNode(ctx context.Context, r *pembav1.AddNodeRequest) 
 	if r.GetClientAddress() == "" {
 		return nil, missing("client_address", "set it to the client address of the new node, for example 10.0.0.4:50051")
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	id, err := s.service.AddNode(ctx, r.GetClientAddress())
 	if err != nil {
 		return nil, err
@@ -53,8 +51,6 @@ func (s *clusterServer) RemoveNode(ctx context.Context, r *pembav1.RemoveNodeReq
 	if r.GetId() == "" {
 		return nil, missingID()
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	return &pembav1.RemoveNodeResponse{}, s.service.RemoveNode(ctx, guard.Caller(ctx), r.GetId(), r.GetForce())
 }
 
@@ -63,8 +59,6 @@ func (s *clusterServer) PromoteNode(ctx context.Context, r *pembav1.PromoteNodeR
 	if r.GetId() == "" {
 		return nil, missingID()
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	return &pembav1.PromoteNodeResponse{}, s.service.PromoteNode(ctx, guard.Caller(ctx), r.GetId())
 }
 
@@ -73,15 +67,11 @@ func (s *clusterServer) DemoteNode(ctx context.Context, r *pembav1.DemoteNodeReq
 	if r.GetId() == "" {
 		return nil, missingID()
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	return &pembav1.DemoteNodeResponse{}, s.service.DemoteNode(ctx, guard.Caller(ctx), r.GetId(), r.GetForce())
 }
 
 // TransferLeadership makes another voter lead.
 func (s *clusterServer) TransferLeadership(ctx context.Context, r *pembav1.TransferLeadershipRequest) (*pembav1.TransferLeadershipResponse, error) {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	leader, err := s.service.TransferLeadership(ctx, r.GetId())
 	if err != nil {
 		return nil, err
@@ -91,8 +81,6 @@ func (s *clusterServer) TransferLeadership(ctx context.Context, r *pembav1.Trans
 
 // HoldLevel keeps the feature level as it is, or releases it.
 func (s *clusterServer) HoldLevel(ctx context.Context, r *pembav1.HoldLevelRequest) (*pembav1.HoldLevelResponse, error) {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	level, err := s.service.HoldLevel(ctx, guard.Caller(ctx), !r.GetRelease())
 	if err != nil {
 		return nil, err

@@ -32,8 +32,6 @@ func (s *permissionServer) ListPermissions(ctx context.Context, r *pembav1.ListP
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	a, err := s.service.ListPermissions(ctx, request)
 	if err != nil {
 		return nil, atConsistency(err, request.Consistency)

@@ -31,19 +31,13 @@ func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingSe
 	if request.Consistency, err = consistencyOf(r.GetConsistency()); err != nil {
 		return err
 	}
-	leave, err := s.streams.reads.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
-	ctx, cancel := s.bounded(stream.Context())
+	ctx := stream.Context()
 	reading, err := s.service.Read(ctx, request)
-	cancel() // the view is chosen; sending it takes as long as the client takes
 	if err != nil {
 		return atConsistency(err, request.Consistency)
 	}
 	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
-		return sendResting(stream, &pembav1.ReadResponse{Tuples: tuples, Token: reading.Token, Cursor: cursor}, s.streams.stall, reading.ReleaseSlot)
+		return guard.SendReleasingSlot(stream, &pembav1.ReadResponse{Tuples: tuples, Token: reading.Token, Cursor: cursor}, reading.ReleaseSlot)
 	})
 }
 
@@ -61,14 +55,8 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 	if err != nil {
 		return err
 	}
-	leave, err := s.streams.reads.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
-	ctx, cancel := s.bounded(stream.Context())
+	ctx := stream.Context()
 	reading, err := s.service.Export(ctx, guard.Caller(ctx), authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor})
-	cancel()
 	if err != nil {
 		return atConsistency(err, consistency)
 	}
@@ -76,7 +64,7 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 	return sendTuples(stream.Context(), reading, func(tuples []*pembav1.Tuple, cursor string) error {
 		reply := &pembav1.ExportResponse{Schema: schema, Tuples: tuples, Token: reading.Token, Cursor: cursor}
 		schema = ""
-		return sendResting(stream, reply, s.streams.stall, reading.ReleaseSlot)
+		return guard.SendReleasingSlot(stream, reply, reading.ReleaseSlot)
 	})
 }
 
@@ -110,20 +98,13 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 	if err != nil {
 		return err
 	}
-	leave, err := s.streams.reads.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
 	request := authz.DeleteMatchingRequest{Tenant: r.GetTenant(), Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Expired: r.GetExpiredOnly()}
-	ctx, cancel := s.streams.lasting(stream.Context())
-	defer cancel()
-	err = s.service.DeleteMatching(ctx, guard.Caller(ctx), request, func(d authz.Deletion) error {
-		return sendWithin(stream, &pembav1.DeleteMatchingResponse{
+	ctx := stream.Context()
+	return s.service.DeleteMatching(ctx, guard.Caller(ctx), request, func(d authz.Deletion) error {
+		return stream.Send(&pembav1.DeleteMatchingResponse{
 			Deleted: d.Deleted, Complete: d.Complete, Atomic: d.Atomic, Token: d.Token, StartToken: d.Start, UnsafeRelations: d.Unsafe,
-		}, s.streams.stall)
+		})
 	})
-	return stopped(ctx, err)
 }
 
 // ReadChanges streams the changes between two tokens.
@@ -135,25 +116,18 @@ func (s *tupleServer) ReadChanges(r *pembav1.ReadChangesRequest, stream grpc.Ser
 	if _, err := tokenOf("from", r.GetFrom()); err != nil {
 		return err
 	}
-	leave, err := s.streams.reads.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
-	ctx, cancel := s.streams.lasting(stream.Context())
-	defer cancel()
+	ctx := stream.Context()
 	request := authz.ChangesRequest{Tenant: r.GetTenant(), From: r.GetFrom(), To: r.GetTo(), Filter: filter}
-	err = s.service.ReadChanges(ctx, request, func(part authz.Changes) error {
+	return s.service.ReadChanges(ctx, request, func(part authz.Changes) error {
 		for chunk := range slices.Chunk(part.Tuples, readBatch/2) { // each has up to two tuples
 			reply := &pembav1.ReadChangesResponse{}
 			for _, d := range chunk {
 				reply.Changes = append(reply.Changes, protoDifference(d))
 			}
-			if err := sendWithin(stream, reply, s.streams.stall); err != nil {
+			if err := stream.Send(reply); err != nil {
 				return err
 			}
 		}
-		return sendWithin(stream, &pembav1.ReadChangesResponse{SchemaChanged: part.Schema, Token: part.Token}, s.streams.stall)
+		return stream.Send(&pembav1.ReadChangesResponse{SchemaChanged: part.Schema, Token: part.Token})
 	})
-	return stopped(ctx, err)
 }

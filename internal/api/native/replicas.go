@@ -1,6 +1,7 @@
 package native
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"time"
@@ -26,14 +27,9 @@ const (
 
 // Copy streams a snapshot of a tenant and its changes.
 func (s *tupleServer) Copy(stream grpc.BidiStreamingServer[pembav1.CopyRequest, pembav1.CopyResponse]) error {
-	leave, err := s.streams.watches.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
-	ctx, cancel := s.streams.lasting(stream.Context())
+	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
-	first, err := firstOf(ctx, stream)
+	first, err := stream.Recv()
 	if err != nil {
 		return err
 	}
@@ -41,12 +37,11 @@ func (s *tupleServer) Copy(stream grpc.BidiStreamingServer[pembav1.CopyRequest, 
 	if err != nil {
 		return err
 	}
-	starting, done := s.bounded(ctx)
-	c, err := s.service.OpenReplica(starting, guard.Caller(ctx), request)
-	done()
+	c, err := s.service.OpenReplica(ctx, guard.Caller(ctx), request)
 	if err != nil {
 		return err
 	}
+	defer c.Close()
 	c.Ping(first.GetPing())
 	go func() { // until the stream ends
 		defer cancel()
@@ -58,18 +53,15 @@ func (s *tupleServer) Copy(stream grpc.BidiStreamingServer[pembav1.CopyRequest, 
 			c.Ping(r.GetPing())
 		}
 	}()
-	return sendSteadily(stream, s.streams.stall, func(send func(any) error) error {
-		defer c.Close()
-		for {
-			part, err := c.Next(ctx)
-			if err != nil {
-				return stopped(ctx, err)
-			}
-			if err := sendReplicaPart(send, &part); err != nil {
-				return err
-			}
+	for {
+		part, err := c.Next(ctx)
+		if err != nil {
+			return err
 		}
-	})
+		if err := sendReplicaPart(stream.SendMsg, &part); err != nil {
+			return err
+		}
+	}
 }
 
 func replicaRequestOf(r *pembav1.CopyStart) (authz.ReplicaRequest, error) {

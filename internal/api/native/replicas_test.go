@@ -2,12 +2,8 @@ package native
 
 import (
 	"bytes"
-	"errors"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -46,34 +42,4 @@ func TestEncodeChanges_SplitsLargeRevisions(t *testing.T) {
 	if len(got) != 3 || string(got[1]) != "a" || !bytes.Equal(got[2], large) || string(got[3]) != "b" {
 		t.Errorf("%d revisions in %d messages", len(got), len(messages))
 	}
-}
-
-// A stalledStream never sends its second message.
-type stalledStream struct {
-	grpc.ServerStream
-	sent int
-	end  chan struct{}
-}
-
-func (s *stalledStream) SendMsg(any) error {
-	if s.sent++; s.sent > 1 {
-		<-s.end
-	}
-	return nil
-}
-
-func TestSendSteadily_CutsSlowReadersOff(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		stream := &stalledStream{end: make(chan struct{})}
-		defer close(stream.end)
-		begun := time.Now()
-		err := sendSteadily(stream, time.Minute, func(send func(any) error) error {
-			<-time.After(time.Hour) // without a message, the client is not slow
-			return errors.Join(send(1), send(2))
-		})
-		var told *authz.Error
-		if took := time.Since(begun) - time.Hour; !errors.As(err, &told) || told.Reason != "SLOW_READER" || took < time.Minute || took > 2*time.Minute {
-			t.Errorf("%v after %v", err, took)
-		}
-	})
 }

@@ -43,8 +43,8 @@ type keeper struct{ kept, release chan struct{} }
 
 func newKeeper() *keeper { return &keeper{make(chan struct{}), make(chan struct{})} }
 
-func (k *keeper) service(name string, question bool) guard.Service {
-	return guard.Service{Question: question, Desc: &grpc.ServiceDesc{
+func (k *keeper) service(name string, kind guard.Kind) guard.Service {
+	return guard.Service{Rules: guard.Rules{"Keep": {Kind: kind}}, Desc: &grpc.ServiceDesc{
 		ServiceName: name, HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{{MethodName: "Keep", Handler: func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 			if err := decode(&emptypb.Empty{}); err != nil {
@@ -59,15 +59,20 @@ func (k *keeper) service(name string, question bool) guard.Service {
 
 // take sends n bytes, which are under way until the returned function has been called.
 func (k *keeper) take(t *testing.T, conn *grpc.ClientConn, name string, n int) (give func()) {
-	answered := make(chan error, 1)
-	go func() {
-		answered <- conn.Invoke(deadline(t), "/"+name+"/Keep", wrapperspb.Bytes(make([]byte, n)), &emptypb.Empty{})
-	}()
-	<-k.kept
+	const requests = 2 // each counts as at most half a share
+	answered := make(chan error, requests)
+	for range requests {
+		go func() {
+			answered <- conn.Invoke(deadline(t), "/"+name+"/Keep", wrapperspb.Bytes(make([]byte, n)), &emptypb.Empty{})
+		}()
+		<-k.kept
+	}
 	return func() {
 		close(k.release)
-		if err := <-answered; err != nil {
-			t.Error(err)
+		for range requests {
+			if err := <-answered; err != nil {
+				t.Error(err)
+			}
 		}
 	}
 }
@@ -83,7 +88,7 @@ func TestLargeRequests_AreRefusedWhileTooManyAreUnderWay(t *testing.T) {
 	}
 	s := newServer(guard.Config{MaxBytes: most}, Config{Service: service})
 	changes, questions := newKeeper(), newKeeper()
-	s.Register(changes.service("a.Changes", false), questions.service("a.Questions", true))
+	s.Register(changes.service("a.Changes", guard.KindWrite), questions.service("a.Questions", guard.KindCheck))
 	conn := start(t, s)
 	f.tuples, f.permissions = pembav1.NewTupleServiceClient(conn), pembav1.NewPermissionServiceClient(conn)
 	refused := func(what string, err error) {

@@ -13,8 +13,6 @@ import (
 
 // BeginRestore creates a tenant that only an import can reach.
 func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestoreRequest) (*pembav1.BeginRestoreResponse, error) {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema(), Tokens: r.GetTokens()}
 	if err := s.service.BeginRestore(ctx, guard.Caller(ctx), request); err != nil {
 		return nil, err
@@ -24,8 +22,6 @@ func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestore
 
 // FinishRestore opens a restored tenant.
 func (s *tenantServer) FinishRestore(ctx context.Context, r *pembav1.FinishRestoreRequest) (*pembav1.FinishRestoreResponse, error) {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	end := authz.RestoreEnd{Tenant: r.GetTenant(), Source: r.GetSource(), Tuples: int64(r.GetTuples())}
 	token, err := s.service.FinishRestore(ctx, guard.Caller(ctx), end)
 	if err != nil {
@@ -40,14 +36,8 @@ func (s *tenantServer) DiffTenants(r *pembav1.DiffTenantsRequest, stream grpc.Se
 	if err != nil {
 		return err
 	}
-	leave, err := s.streams.reads.take(stream.Context())
-	if err != nil {
-		return err
-	}
-	defer leave()
-	ctx, cancel := s.bounded(stream.Context())
+	ctx := stream.Context()
 	diff, err := s.service.DiffTenants(ctx, authz.DiffTenantsRequest{Old: r.GetTenant(), New: r.GetNewTenant(), Cursor: cursor})
-	cancel()
 	if err != nil {
 		return err
 	}
@@ -60,7 +50,7 @@ func (s *tenantServer) DiffTenants(r *pembav1.DiffTenantsRequest, stream grpc.Se
 		for _, d := range found {
 			reply.Differences = append(reply.Differences, protoDifference(d))
 		}
-		if err := sendWithin(stream, reply, s.streams.stall); err != nil {
+		if err := stream.Send(reply); err != nil {
 			return err
 		}
 		more = reply.Cursor != ""

@@ -134,7 +134,7 @@ func TestRights_OneCallerDoesNotGetAllPlaces(t *testing.T) {
 	find := func(_ context.Context, key, _ string) (guard.Client, error) {
 		return guard.Client{Name: key, Shown: guard.ShownKey, Rights: callers[key]}, nil
 	}
-	f, _ := serverWith(t, t.TempDir(), guard.Config{Clients: find}, func(c *Config) { c.MaxWatches = 4 }, authz.Options{})
+	f, _ := serverWith(t, t.TempDir(), guard.Config{Clients: find, MaxStreams: 4}, func(*Config) {}, authz.Options{})
 	watch := func(key string) error {
 		stream, err := f.tuples.Watch(metadata.AppendToOutgoingContext(deadline(t), "authorization", "Bearer "+key), &pembav1.WatchRequest{})
 		if err == nil {

@@ -26,8 +26,6 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *pembav1.WriteSchemaRe
 	if len(since) > maxTokenBytes {
 		return nil, tooLong("if_unchanged_since", len(since), maxTokenBytes)
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	token, warnings, err := s.service.WriteSchema(ctx, guard.Caller(ctx), authz.WriteSchemaRequest{
 		Tenant:           r.GetTenant(),
 		Source:           r.GetSchema(),
@@ -53,8 +51,6 @@ func (s *schemaServer) ReadSchema(ctx context.Context, r *pembav1.ReadSchemaRequ
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	source, token, err := s.service.ReadSchema(ctx, r.GetTenant(), consistency)
 	if err != nil {
 		return nil, atConsistency(err, consistency)
@@ -68,8 +64,6 @@ func (s *schemaServer) DescribeSchema(ctx context.Context, r *pembav1.DescribeSc
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	types, token, err := s.service.Definitions(ctx, r.GetTenant(), consistency)
 	if err != nil {
 		return nil, atConsistency(err, consistency)
@@ -102,17 +96,6 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 	if request.Impact, err = impactTimeOf(r); err != nil {
 		return nil, err
 	}
-	if r.GetImpact() {
-		leave, err := s.streams.reads.take(ctx) // it keeps a view in memory
-		if err != nil {
-			return nil, err
-		}
-		defer leave()
-	}
-	patient := s.base
-	patient.maxWait += request.Impact
-	ctx, cancel := patient.bounded(ctx)
-	defer cancel()
 	d, err := s.service.DiffSchema(ctx, request)
 	if err != nil {
 		return nil, atConsistency(err, consistency)
@@ -136,8 +119,6 @@ func (s *schemaServer) SchemaHistory(ctx context.Context, r *pembav1.SchemaHisto
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	versions, token, err := s.service.SchemaHistory(ctx, r.GetTenant(), consistency)
 	if err != nil {
 		return nil, atConsistency(err, consistency)

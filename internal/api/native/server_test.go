@@ -20,7 +20,7 @@ import (
 )
 
 // start serves s on loopback and returns a connection to it; both end with t.
-func start(t testing.TB, s *guarded) *grpc.ClientConn {
+func start(t testing.TB, s *guard.Server) *grpc.ClientConn {
 	t.Helper()
 	lis, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

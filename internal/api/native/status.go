@@ -45,8 +45,6 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 	if !r.GetNodes() && !r.GetHash() {
 		return reply, nil
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	nodes, err := s.service.Nodes(ctx, r.GetHash())
 	if err != nil {
 		return nil, err

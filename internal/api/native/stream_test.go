@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -422,7 +423,7 @@ func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
 		}
 		f.touch(t, texts...)
 	}
-	for s.api.Stats().Watches > 0 && ctx.Err() == nil { // until the server gives up
+	for used(s, guard.LimitStreams) > 0 && ctx.Err() == nil { // until the server gives up
 		runtime.Gosched()
 	}
 	seen, token, before := 0, first.GetToken(), ""

@@ -21,8 +21,6 @@ type tenantServer struct {
 
 // CreateTenant creates a tenant.
 func (s *tenantServer) CreateTenant(ctx context.Context, r *pembav1.CreateTenantRequest) (*pembav1.CreateTenantResponse, error) {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	token, err := s.service.CreateTenant(ctx, guard.Caller(ctx), r.GetName())
 	if err != nil {
 		return nil, renamed(err, "tenant", "name")
@@ -59,8 +57,6 @@ func (s *tenantServer) ListTenants(ctx context.Context, r *pembav1.ListTenantsRe
 
 // DeleteTenant deletes a tenant with all that it holds.
 func (s *tenantServer) DeleteTenant(ctx context.Context, r *pembav1.DeleteTenantRequest) (*pembav1.DeleteTenantResponse, error) {
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	if err := s.service.DeleteTenant(ctx, guard.Caller(ctx), r.GetName()); err != nil {
 		return nil, renamed(err, "tenant", "name")
 	}
@@ -72,8 +68,6 @@ func (s *tenantServer) GetTenantLimit(ctx context.Context, r *pembav1.GetTenantL
 	if err := checkLimitTarget(r.GetTenant(), r.GetDefault()); err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	limit, err := s.service.TenantLimit(ctx, r.GetTenant())
 	if err != nil {
 		return nil, err
@@ -95,8 +89,6 @@ func (s *tenantServer) SetTenantLimit(ctx context.Context, r *pembav1.SetTenantL
 	case !isSize:
 		return nil, missing("limit", "set max_size_bytes, unlimited or use_default")
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	limit, err := s.service.SetTenantLimit(ctx, guard.Caller(ctx), r.GetTenant(), maxSize)
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -11,7 +12,7 @@ import (
 func traceCheck(span telemetry.Span, a authz.Answer, p authz.Viewpoint, err error) {
 	defer span.End()
 	if err != nil {
-		span.Failed(domainError(err).Reason)
+		span.Failed(guard.DomainError(err).Reason)
 		return
 	}
 	span.Text("pemba.decision", decisionText(a.Decision))
@@ -23,7 +24,7 @@ func traceCheck(span telemetry.Span, a authz.Answer, p authz.Viewpoint, err erro
 func traceBatch(span telemetry.Span, results []authz.BatchResult, p authz.Viewpoint, err error) {
 	defer span.End()
 	if err != nil {
-		span.Failed(domainError(err).Reason)
+		span.Failed(guard.DomainError(err).Reason)
 		return
 	}
 	steps, reads, failed := 0, 0, 0

@@ -20,8 +20,6 @@ func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pemb
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	result, err := s.service.WriteWithCounts(ctx, guard.Caller(ctx), request)
 	if err != nil {
 		return nil, atPreconditions(err, r.GetPreconditions())
@@ -39,8 +37,6 @@ func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesR
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.bounded(ctx)
-	defer cancel()
 	order, err := s.service.OrderUpdates(ctx, authz.OrderRequest{Tenant: r.GetTenant(), Updates: write.Updates, Schema: r.GetSchema()})
 	if err != nil {
 		return nil, err

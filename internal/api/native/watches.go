@@ -1,10 +1,9 @@
 package native
 
 import (
-	"maps"
-
 	"google.golang.org/grpc"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -21,32 +20,20 @@ func (s *tupleServer) Watch(r *pembav1.WatchRequest, stream grpc.ServerStreaming
 	if err != nil {
 		return err
 	}
-	leave, err := s.streams.watches.take(stream.Context())
+	ctx := stream.Context()
+	watch, err := s.service.Watch(ctx, request)
 	if err != nil {
 		return err
 	}
-	defer leave()
-	ctx, cancel := s.streams.lasting(stream.Context())
-	defer cancel()
-	starting, done := s.bounded(ctx)
-	watch, err := s.service.Watch(starting, request)
-	done()
-	if err != nil {
-		return err
-	}
-	sent := watch.Token() // everything up to here has been taken by the client's side
-	if err := s.sendChanges(stream, authz.WatchedRevision{Token: sent}, sent); err != nil {
-		return err
-	}
-	for {
-		revision, err := watch.Next(ctx, s.streams.beat)
-		if err != nil {
-			return resumable(stopped(ctx, err), sent)
-		}
-		if err := s.sendChanges(stream, revision, sent); err != nil {
+	guard.SetResumeToken(ctx, watch.Token())
+	for revision := (authz.WatchedRevision{Token: watch.Token()}); ; {
+		if err := sendChanges(stream, revision); err != nil {
 			return err
 		}
-		sent = revision.Token
+		guard.SetResumeToken(ctx, revision.Token)
+		if revision, err = watch.Next(ctx, s.heartbeat); err != nil {
+			return err
+		}
 	}
 }
 
@@ -69,7 +56,7 @@ func watchRequestOf(r *pembav1.WatchRequest) (authz.WatchRequest, error) {
 }
 
 // sendChanges sends a revision in messages, the last of which has the token.
-func (s *tupleServer) sendChanges(stream grpc.ServerStreamingServer[pembav1.WatchResponse], r authz.WatchedRevision, sent string) error {
+func sendChanges(stream grpc.ServerStreamingServer[pembav1.WatchResponse], r authz.WatchedRevision) error {
 	for first := true; first || len(r.Tuples) > 0; first = false {
 		part := r.Tuples[:min(len(r.Tuples), watchBatch)]
 		r.Tuples = r.Tuples[len(part):]
@@ -80,8 +67,8 @@ func (s *tupleServer) sendChanges(stream grpc.ServerStreamingServer[pembav1.Watc
 		if len(r.Tuples) == 0 {
 			reply.Token = r.Token
 		}
-		if err := sendWithin(stream, reply, s.streams.stall); err != nil {
-			return resumable(err, sent)
+		if err := stream.Send(reply); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -93,20 +80,4 @@ func protoChange(c authz.TupleChange) *pembav1.TupleChange {
 		op = pembav1.TupleChange_OPERATION_DELETED
 	}
 	return &pembav1.TupleChange{Operation: op, Tuple: protoTuple(c.Tuple)}
-}
-
-// resumable adds the token with which a watch can resume to an error.
-func resumable(err error, token string) error {
-	e, ok := err.(*authz.Error)
-	if !ok || e.Code != authz.ResourceExhausted && e.Code != authz.Unavailable {
-		return err
-	}
-	told := *e
-	told.Metadata = maps.Clone(e.Metadata)
-	if told.Metadata == nil {
-		told.Metadata = map[string]string{}
-	}
-	told.Metadata["token"] = token
-	told.Fix = "watch again from the token in the metadata"
-	return &told
 }

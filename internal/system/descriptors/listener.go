@@ -4,6 +4,7 @@ package descriptors
 
 import (
 	"log/slog"
+	"math"
 	"net"
 	"sync"
 	"syscall"
@@ -30,6 +31,9 @@ func (u Use) allowed(limit uint64) uint64 {
 	}
 	return limit - reserve
 }
+
+// MaxClients returns how many connections of clients fit, beside the files of a node.
+func MaxClients() int { return int(min(Clients.allowed(openLimit())/8*7, math.MaxInt32)) }
 
 // Limit returns a listener that closes new connections immediately while too few
 // descriptors are free. It logs this at most once a minute.

@@ -41,7 +41,7 @@ func Open(t testing.TB) *Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(checker.Close)
-	return &Node{authz.New(node, checker, authz.Options{Caller: guard.CallerOf(nil)}), t}
+	return &Node{authz.New(node, checker, authz.Options{Caller: guard.CallerOf}), t}
 }
 
 // WriteSchema writes the schema of the default tenant.

@@ -97,7 +97,8 @@ type Error struct {
 	// The server cannot execute the request now:
 	//   - NOT_READY, STALE, NO_LEADER, DISK_FULL, SCHEMA_BUSY, SHUTTING_DOWN
 	//     (UNAVAILABLE), OVERLOADED, TOO_MANY_READS, TOO_MANY_STREAMS,
-	//     TOO_MANY_BYTES (RESOURCE_EXHAUSTED). OVERLOADED: too many
+	//     TOO_MANY_REQUESTS, TOO_MANY_CONNECTIONS, TOO_MANY_BYTES (RESOURCE_EXHAUSTED).
+	//     TOO_MANY_*: the caller holds its share of a limit. OVERLOADED: too many
 	//     writes are waiting, or too many requests that take more than about a
 	//     millisecond, and this caller has the most;
 	//   - RATE_LIMIT, READS_RATE_LIMIT (RESOURCE_EXHAUSTED): the caller is over its limit

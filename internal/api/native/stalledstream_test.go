@@ -2,13 +2,8 @@ package native
 
 import (
 	"context"
-	"errors"
-	"io"
 	"runtime"
 	"testing"
-	"time"
-
-	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -25,7 +20,7 @@ func TestStreamCheck_StalledClientGivesItsPlaceBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for s.api.Stats().Watches == 0 && ctx.Err() == nil {
+	for used(s, guard.LimitStreams) == 0 && ctx.Err() == nil {
 		runtime.Gosched()
 	}
 	question := streamed(t, 1, "doc:a#view@user:ann", nil)
@@ -33,10 +28,10 @@ func TestStreamCheck_StalledClientGivesItsPlaceBack(t *testing.T) {
 		for stalled.Send(question) == nil {
 		}
 	}()
-	for s.api.Stats().Watches > 0 && ctx.Err() == nil { // until the server gives up
+	for used(s, guard.LimitStreams) > 0 && ctx.Err() == nil { // until the server gives up
 		runtime.Gosched()
 	}
-	if n := s.api.Stats().Watches; n != 0 {
+	if n := used(s, guard.LimitStreams); n != 0 {
 		t.Errorf("%d places are taken", n)
 	}
 	for err = nil; err == nil; {
@@ -58,7 +53,7 @@ func TestShutdown_DoesNotWaitForSilentClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for s.api.Stats().Watches < 2 && silent.Context().Err() == nil {
+	for used(s, guard.LimitStreams) < 2 && silent.Context().Err() == nil {
 		runtime.Gosched()
 	}
 	if err := s.Shutdown(deadline(t)); err != nil {
@@ -72,52 +67,8 @@ func TestShutdown_DoesNotWaitForSilentClients(t *testing.T) {
 	}
 }
 
-// deafImport is an import whose client takes no answer.
-type deafImport struct {
-	grpc.ServerStream
-	ctx      context.Context
-	requests chan *pembav1.ImportRequest
-}
-
-func (s *deafImport) Context() context.Context { return s.ctx }
-
-func (s *deafImport) Recv() (*pembav1.ImportRequest, error) {
-	select {
-	case r, ok := <-s.requests:
-		if !ok {
-			return nil, io.EOF
-		}
-		return r, nil
-	case <-s.ctx.Done():
-		return nil, s.ctx.Err()
-	}
-}
-
-func (s *deafImport) Send(*pembav1.ImportResponse) error {
-	<-s.ctx.Done()
-	return s.ctx.Err()
-}
-
-// TestImport_StalledClientIsCutOff: an import is bounded by MaxStall as the
-// other streams are.
-func TestImport_StalledClientIsCutOff(t *testing.T) {
-	var service *authz.Service
-	f, s := serverWith(t, t.TempDir(), guard.Config{}, func(c *Config) { service, c.MaxStall = c.Service, 500*time.Millisecond }, authz.Options{})
-	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
-		t.Fatal(err)
-	}
-	stream := &deafImport{ctx: deadline(t), requests: make(chan *pembav1.ImportRequest, 1)}
-	stream.requests <- startOf("", false)
-	tuples := &tupleServer{base: base{service: service, maxWait: s.api.streams.stall * 100, streams: s.api.streams}}
-	err := tuples.Import(stream)
-	var e *authz.Error
-	if !errors.As(err, &e) || e.Reason != "SLOW_READER" {
-		t.Errorf("the import ended with %v", err)
-	}
-}
-
 // brokenImport panics where it receives.
-type brokenImport struct{ deafImport }
+type brokenImport struct{ importStream }
 
 func (s *brokenImport) Recv() (*pembav1.ImportRequest, error) { panic("hostile") }
 

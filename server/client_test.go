@@ -1,20 +1,18 @@
 package server
 
 import (
-	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/datadriven"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -29,8 +27,6 @@ import (
 	"google.golang.org/protobuf/types/dynamicpb"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/iam/credential"
 	iampb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
@@ -100,19 +96,31 @@ const everyField = `{
 	"updates": [{"operation": "OPERATION_TOUCH", "tuple": {"object": {"type": "doc", "id": "a"}, "relation": "viewer", "subject": {"type": "user", "id": "ann"}}}]
 }`
 
-// about calls a method for a tenant that the caller may not use. It returns the reason of the error.
+// plausibleRequest returns a request for a method, SERVICE/METHOD, with those of everyField that it has.
+func plausibleRequest(t *testing.T, method, tenant string) proto.Message {
+	t.Helper()
+	d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(method, "/", ".")))
+	if err != nil {
+		return &emptypb.Empty{}
+	}
+	var fields map[string]json.RawMessage
+	if err := json.Unmarshal([]byte(strings.ReplaceAll(everyField, "TENANT", tenant)), &fields); err != nil {
+		t.Fatal(err)
+	}
+	request := dynamicpb.NewMessage(d.(protoreflect.MethodDescriptor).Input())
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		part := request.New().Interface()
+		if (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(fmt.Appendf(nil, "{%q: %s}", name, fields[name]), part) == nil {
+			proto.Merge(request, part)
+		}
+	}
+	return request
+}
+
+// about calls a method for a tenant. It returns the reason of the error.
 func (c client) about(tenant, token, method string) (reason, answer string) {
 	c.t.Helper()
-	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
-	d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service))
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	request := dynamicpb.NewMessage(d.(protoreflect.ServiceDescriptor).Methods().ByName(protoreflect.Name(name)).Input())
-	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal([]byte(strings.ReplaceAll(everyField, "TENANT", tenant)), request); err != nil {
-		c.t.Fatal(method, err)
-	}
-	answer, err = c.send(token, method, request)
+	answer, err := c.send(token, method, plausibleRequest(c.t, method[1:], tenant))
 	switch {
 	case err != nil:
 		return infoOf(err).GetReason(), err.Error()
@@ -202,62 +210,4 @@ func (k *keys) write(t *testing.T, without string) {
 	if err := os.WriteFile(k.file, []byte(strings.Join(lines, "\n")+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-}
-
-// TestScopes_OfEveryMethod calls each method that is not the IAM's own API with a key for each
-// scope, with one that has expired, with one that was revoked while the server ran, and with one for
-// another tenant, which must not learn whether a tenant exists.
-// testdata/scopes.txt has the scopes that it needs, and the answers. A new method fails the test until it has a
-// row there; run it with -rewrite, and read the row.
-func TestScopes_OfEveryMethod(t *testing.T) {
-	k := &keys{file: filepath.Join(t.TempDir(), "keys"), of: map[string]string{}}
-	scopes := authz.AllScopes.Names()
-	for _, scope := range scopes {
-		k.add(t, scope, "may="+scope)
-	}
-	k.add(t, "all")
-	k.add(t, "expired", "may=all", "expires=2020-01-01")
-	k.add(t, "revoked", "may=all")
-	k.add(t, "limited", "tenants=mine")
-	k.write(t, "")
-	c := dial(t, open(t, Config{KeysFile: k.file, IAM: IAMConfig{MasterKey: credential.NewMasterKey().Text()}}))
-	const anything = "/pemba.v1.CallerService/WhoAmI"
-	if why := c.ask(k.of["revoked"], anything).GetReason(); why != "" {
-		t.Fatal("before it is revoked: ", why)
-	}
-	if reason, text := c.about("theirs", k.of["all"], "/pemba.v1.TenantService/CreateTenant"); reason != "answered" {
-		t.Fatal(text)
-	}
-	k.write(t, "revoked")
-	c.await("WRONG_KEY", k.of["revoked"], anything)
-	datadriven.RunTest(t, "testdata/scopes.txt", func(t *testing.T, d *datadriven.TestData) string {
-		var out strings.Builder
-		for _, method := range c.methods(k.of["all"]) {
-			if why := c.ask(k.of["all"], method).GetReason(); why == "NO_SCOPE" {
-				t.Errorf("%s has no row in internal/api/guard/scopes.go", method)
-			}
-			needed := map[string]bool{}
-			for _, scope := range scopes {
-				if why := c.ask(k.of[scope], method); why.GetReason() == "MISSING_SCOPE" {
-					for _, missing := range strings.Split(why.GetMetadata()["scope"], ", ") {
-						needed[missing] = true
-					}
-				}
-			}
-			text := cmp.Or(strings.Join(slices.Sorted(maps.Keys(needed)), ","), "none")
-			reason, theirs := c.about("theirs", k.of["limited"], method)
-			if _, absent := c.about("absent", k.of["limited"], method); strings.ReplaceAll(theirs, "theirs", "absent") != absent {
-				t.Errorf("%s says whether a tenant exists: %q, %q", method, theirs, absent)
-			}
-			fmt.Fprintf(&out, "%-65s %-19s %-12s %-10s %s\n", method, text, answered(c.ask(k.of["expired"], method)), answered(c.ask(k.of["revoked"], method)), reason)
-		}
-		return out.String()
-	})
-}
-
-func answered(why *errdetails.ErrorInfo) string {
-	if strings.HasSuffix(why.GetReason(), "_KEY") {
-		return why.GetReason()
-	}
-	return "admitted"
 }

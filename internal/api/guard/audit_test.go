@@ -7,6 +7,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/pemba-authz/pemba/internal/audit"
@@ -14,12 +16,13 @@ import (
 )
 
 // Refused calls are recorded once, by the guard and by front doors, over gRPC and HTTP.
-func TestTrail_RecordsRefusedCalls(t *testing.T) {
+func TestAudit_RecordsRefusedCalls(t *testing.T) {
 	var got []audit.Refusal
 	s := New(Config{Clients: Keys(right), Refused: func(r audit.Refusal) { got = append(got, r) }})
 	denied := &authz.Error{Code: authz.PermissionDenied, Reason: "NO_RIGHT", Message: "no"}
 	self := echo("a.Self")
-	self.SelfAuthenticating = true
+	self = withAuth(AuthFrontDoor, self)
+	self.Status = func(*authz.Error) error { return status.Error(codes.NotFound, "another protocol's code") }
 	self.Desc.Methods[0].Handler = func(_ any, ctx context.Context, _ func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 		audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam", Event: []byte("e")})
 		return nil, denied
@@ -27,12 +30,12 @@ func TestTrail_RecordsRefusedCalls(t *testing.T) {
 	s.Register(echo("a.Plain"), self, echo("a.Service"))
 	s.Transcode(toService)
 	s.Handle(
-		Handler{Pattern: "/keyed"},
-		Handler{Pattern: "/self", SelfAuthenticating: true, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		Handler{Pattern: "/keyed", Rule: writeRule},
+		Handler{Pattern: "/self", Rule: PublicRoute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			Failed(w, denied)
 			w.WriteHeader(http.StatusBadRequest)
 		})},
-		Handler{Pattern: "/fine", SelfAuthenticating: true, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})},
+		Handler{Pattern: "/fine", Rule: PublicRoute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})},
 	)
 	c := client(t, s)
 	for _, method := range []string{"/a.Plain/Do", "/a.Self/Do"} {

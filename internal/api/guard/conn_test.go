@@ -1,0 +1,73 @@
+package guard
+
+import (
+	"errors"
+	"io"
+	"net"
+	"net/netip"
+	"os"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+)
+
+func TestConnections_WithoutCredentialsMakeRoomForNewOnes(t *testing.T) {
+	onBoth(t, Config{Clients: Keys(right), MaxConnections: 16}, func(s *Server) { s.Register(echo("a.Service")) }, func(t *testing.T, s *site) {
+		key := request{headers: map[string]string{"authorization": "Bearer right"}}
+		if got := ways["gRPC"](t, s, key); got != "" {
+			t.Fatal(got)
+		}
+		var idle []net.Conn
+		for range 10 {
+			c := s.connect(t)
+			write(t, c, http2Start)
+			if _, err := c.Read(make([]byte, 1)); err != nil {
+				t.Fatal(err)
+			}
+			idle = append(idle, c)
+		}
+		for _, c := range idle[:8] {
+			if _, err := io.Copy(io.Discard, c); errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Fatal("an old connection stays open")
+			}
+		}
+		eventually(t, "they are counted", func() bool { return s.Refusals()["TOO_MANY_CONNECTIONS"] == 8 })
+		if used := s.conns.clients.usage().Used; used != 1 {
+			t.Errorf("the client has %d connections, want its old one", used)
+		}
+	})
+}
+
+func TestConnections_CountAgainstTheirCaller(t *testing.T) {
+	s := New(Config{Log: discard, MaxConnections: 16, Clients: Keys(func(key string) (string, bool) { return key, true })})
+	s.Register(echo("a.Service"))
+	addr := serve(t, s)
+	connect := func(key string) (*grpc.ClientConn, error) {
+		c := dial(t, addr, insecure.NewCredentials())
+		return c, invoke(withKey(deadline(t), "Bearer "+key), c, "a.Service")
+	}
+	var conns []*grpc.ClientConn
+	for i := range 10 {
+		c, err := connect("greedy")
+		if (err == nil) != (i < 9) { // three quarters of those for callers with credentials
+			t.Fatalf("connection %d: %v", i, err)
+		}
+		conns = append(conns, c)
+	}
+	if _, err := connect("other"); err != nil {
+		t.Errorf("another caller: %v", err)
+	}
+	for _, c := range conns {
+		c.Close()
+	}
+	eventually(t, "closed connections are released", func() bool { return s.conns.clients.usage().Used == 1 })
+}
+
+func TestConnections_OneIPv6NetworkIsOneCaller(t *testing.T) {
+	for from, want := range map[string]string{"[2001:db8::1:2]:1": "2001:db8::/64", "[::ffff:10.0.0.1]:1": "10.0.0.1"} {
+		if _, got := splitAddress(net.TCPAddrFromAddrPort(netip.MustParseAddrPort(from))); got != want {
+			t.Errorf("%s: got %s, want %s", from, got, want)
+		}
+	}
+}

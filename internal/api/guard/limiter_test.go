@@ -1,0 +1,103 @@
+package guard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"time"
+)
+
+// other is a caller that no test client is.
+var other = callerID{name: "other"}
+
+func newTestLimiter(limit int) *limiter {
+	return newLimiter(resource{"things", "TOO_MANY", "things"}, "tests", limit, clientShare)
+}
+
+func awaitWaiters(t *testing.T, l *limiter, want int) {
+	t.Helper()
+	eventually(t, "requests wait", func() bool {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		n := 0
+		for _, queue := range l.waiters {
+			n += len(queue)
+		}
+		return n == want
+	})
+}
+
+func TestLimiter_EachCallerLeavesSomeForTheNext(t *testing.T) {
+	l := newTestLimiter(64)
+	for i, want := range []int{48, 12, 3, 1, 0} {
+		id, got := callerID{name: fmt.Sprint(i)}, 0
+		for l.acquire(id, 1) == nil {
+			got++
+		}
+		if got != want {
+			t.Errorf("caller %d gets %d, want %d", i, got, want)
+		}
+	}
+}
+
+func TestLimiter_NeverExceedsItsLimit(t *testing.T) {
+	l := newTestLimiter(100 << 10)
+	seed := rand.Uint64()
+	t.Log("seed", seed)
+	var wg sync.WaitGroup
+	for i := range 8 {
+		r, id := rand.New(rand.NewPCG(seed, uint64(i))), callerID{name: fmt.Sprint(i / 2)}
+		wg.Go(func() {
+			for range 2000 {
+				n := l.weight(r.IntN(150 << 10))
+				if r.IntN(2) == 0 {
+					if err := l.await(t.Context(), id, n, math.MaxInt64, time.Minute); err != nil {
+						t.Error(err)
+						return
+					}
+				} else if l.acquire(id, n) != nil {
+					continue
+				}
+				if u := l.usage(); u.Used > u.Max {
+					t.Errorf("%+v", u)
+				}
+				l.release(id, n)
+			}
+		})
+	}
+	wg.Wait()
+	if l.used != 0 || len(l.usedBy)+len(l.waiters) != 0 {
+		t.Errorf("%d are used by %v; %v wait", l.used, l.usedBy, l.waiters)
+	}
+}
+
+func TestLimiter_Waiters(t *testing.T) {
+	l, id := newTestLimiter(100), callerID{name: "a"}
+	l.force(id, 50)
+	large, cancel := context.WithCancel(t.Context())
+	canceled, served := make(chan error), make(chan error)
+	go func() { canceled <- l.await(large, id, 35, 50, time.Minute) }()
+	awaitWaiters(t, l, 1)
+	go func() { served <- l.await(t.Context(), id, 10, 50, time.Minute) }()
+	awaitWaiters(t, l, 2)
+	if err := l.await(t.Context(), id, 10, 50, time.Hour); DomainError(err).Reason != "TOO_MANY" {
+		t.Errorf("with a full queue: %v", err)
+	}
+	if err := l.await(t.Context(), other, 5, 50, time.Minute); err != nil {
+		t.Errorf("another caller: %v", err)
+	}
+	cancel()
+	if err := <-canceled; !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
+	}
+	if err := <-served; err != nil || l.usage().Used != 65 {
+		t.Errorf("behind a canceled waiter: %v, %+v", err, l.usage())
+	}
+	if err := l.await(t.Context(), id, 35, 50, time.Millisecond); DomainError(err).Reason != "TOO_MANY" {
+		t.Errorf("after the timeout: %v", err)
+	}
+}

@@ -1,0 +1,88 @@
+package guard
+
+// A pool has the resources of one class of callers, who cannot use those of another.
+type pool struct {
+	name                      string
+	requests, reads, streams  *limiter
+	questionBytes, writeBytes *limiter // of requests
+	responseBytes             *limiter
+}
+
+// pools are all pools of a server.
+type pools struct {
+	clients   *pool // callers with verified credentials; without authentication, addresses
+	anonymous *pool // this and the following are divided by address
+	logins    *pool
+	probes    *pool
+}
+
+// The fraction that one caller may hold of what others leave, in eighths. Addresses are easier to
+// get than credentials.
+const clientShare, addressShare = 6, 1
+
+// Names of limits in a Usage.
+const (
+	LimitReads   = "reads"
+	LimitStreams = "streams"
+)
+
+// ClientPool is the name of the pool of callers with credentials.
+const ClientPool = "clients"
+
+func newPools(c Config) pools {
+	small := c
+	small.MaxRequests, small.MaxReads, small.MaxStreams, small.MaxBytes = c.MaxRequests/8, c.MaxReads/8, c.MaxStreams/8, c.MaxBytes/8
+	return pools{
+		clients:   newPool(ClientPool, c, clientShare),
+		anonymous: newPool("anonymous", small, addressShare),
+		logins:    newPool("logins", small, addressShare),
+		probes:    newPool("probes", small, addressShare),
+	}
+}
+
+func newPool(name string, c Config, share int64) *pool {
+	return &pool{
+		name:          name,
+		requests:      newLimiter(resource{"requests", "TOO_MANY_REQUESTS", "open requests"}, name, c.MaxRequests, share),
+		reads:         newLimiter(resource{LimitReads, "TOO_MANY_READS", "open reads and lists"}, name, c.MaxReads, share),
+		streams:       newLimiter(resource{LimitStreams, "TOO_MANY_STREAMS", "open watches, imports and other long streams"}, name, c.MaxStreams, share),
+		questionBytes: newLimiter(resource{"question_bytes", "TOO_MANY_BYTES", "bytes in open questions"}, name, c.MaxBytes, share),
+		writeBytes:    newLimiter(resource{"write_bytes", "TOO_MANY_BYTES", "bytes in open writes"}, name, c.MaxBytes, share),
+		responseBytes: newLimiter(resource{"response_bytes", "TOO_MANY_BYTES", "bytes in unread responses"}, name, c.MaxBytes, share),
+	}
+}
+
+// slots returns the limiter of a method's kind, nil = it has none.
+func (p *pool) slots(m *method) *limiter {
+	switch {
+	case m.Kind == KindRead:
+		return p.reads
+	case m.Kind == KindLongStream && m.Auth != AuthProbe: // every client may watch health
+		return p.streams
+	}
+	return nil
+}
+
+func (p *pool) requestBytes(m *method) *limiter {
+	if m.isQuestion() {
+		return p.questionBytes
+	}
+	return p.writeBytes
+}
+
+// A Usage says how much of a limit the callers of a pool hold.
+type Usage struct {
+	Pool, Limit string
+	Used, Max   int64
+}
+
+// Usage returns the state of all limits.
+func (s *Server) Usage() []Usage {
+	all := s.conns.usage()
+	for _, p := range []*pool{s.pools.clients, s.pools.anonymous, s.pools.logins, s.pools.probes} {
+		for _, l := range []*limiter{p.requests, p.reads, p.streams, p.questionBytes, p.writeBytes, p.responseBytes} {
+			all = append(all, l.usage())
+		}
+	}
+	return all
+}

@@ -1,0 +1,226 @@
+package guard
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"io"
+	"math"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/encoding/gzip"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/proto/codec"
+)
+
+// transportStream has methods that all streams of gRPC have, although grpc.ServerTransportStream
+// does not list them. The guard reads messages itself, because gRPC would buffer and decompress
+// each one completely before anybody could count it.
+type transportStream interface {
+	Context() context.Context
+	ReadMessageHeader(header []byte) error
+	Read(n int) (mem.BufferSlice, error)
+	RecvCompress() string
+	SetSendCompress(name string) error
+	WriteStatus(*status.Status) error
+}
+
+var errArrivalTimeout = &authz.Error{Code: authz.DeadlineExceeded, Reason: "DEADLINE_EXCEEDED", Message: "the request did not arrive in time",
+	Fix: "send the whole request without pauses"}
+
+// receiveOnly reads the request of a method that takes one. Its bytes count until the handler returns.
+func (c *call) receiveOnly(into any) error {
+	// Small requests of known callers get no timer. They hold nothing but an open request.
+	if c.slots != nil || c.pool != c.server.pools.clients {
+		defer c.abortUnlessStopped().Stop()
+	}
+	_, err := c.receive(into)
+	if errors.Is(err, io.EOF) {
+		return malformed("the call has no message")
+	}
+	return err
+}
+
+func (c *call) abortUnlessStopped() *time.Timer {
+	return time.AfterFunc(c.method.maxStall, func() { c.abort(errArrivalTimeout) })
+}
+
+// receive reads the next message, or returns io.EOF. It returns the bytes that the call holds for it.
+func (c *call) receive(into any) (held int64, err error) {
+	if err := c.transport.ReadMessageHeader(c.frameHeader[:]); err != nil {
+		return 0, transportError(err)
+	}
+	isCompressed, size := c.frameHeader[0] != 0, int(min(binary.BigEndian.Uint32(c.frameHeader[1:]), math.MaxInt32))
+	if held, err = c.holdRequest(size, c.method.IsStream); err != nil {
+		return 0, err
+	}
+	data, err := c.readMessage(size)
+	if err != nil {
+		return held, err
+	}
+	defer data.Free()
+	if !isCompressed {
+		return held, c.decode(data, into)
+	}
+	if c.transport.RecvCompress() != gzip.Name {
+		return held, malformed("the message is compressed, but the header grpc-encoding is not gzip")
+	}
+	if size, err = expandedSize(data); err != nil {
+		return held, err
+	}
+	if size > data.Len() {
+		c.releaseRequest(held)
+		// It may wait only if nothing large is in memory.
+		if held, err = c.holdRequest(size, c.method.IsStream && held == 0); err != nil {
+			return 0, err
+		}
+	}
+	expanded, err := gunzip(data, size)
+	if err != nil {
+		return held, err
+	}
+	return held, c.decode(mem.BufferSlice{mem.SliceBuffer(expanded)}, into)
+}
+
+// readMessage reads the bytes of a message, and the end of the request if no others may follow.
+func (c *call) readMessage(size int) (mem.BufferSlice, error) {
+	if size > smallMessage {
+		defer c.abortUnlessStopped().Stop()
+	}
+	data, err := c.transport.Read(size)
+	if errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
+	if err != nil || c.method.ClientStreams {
+		return data, transportError(err)
+	}
+	if err = c.transport.ReadMessageHeader(c.frameHeader[:]); errors.Is(err, io.EOF) {
+		return data, nil
+	}
+	data.Free()
+	if err == nil {
+		return nil, malformed("the method takes one message, but the call has more")
+	}
+	return nil, transportError(err)
+}
+
+func transportError(err error) error {
+	if _, isStatus := status.FromError(err); isStatus || errors.Is(err, io.EOF) {
+		return err
+	}
+	if errors.Is(err, io.ErrUnexpectedEOF) {
+		return malformed("the message is incomplete")
+	}
+	return status.Error(codes.Canceled, err.Error()) // the connection is closed
+}
+
+// holdRequest counts a message or body before it is read.
+func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
+	switch m := c.method; {
+	case size > c.server.MaxRequestBytes && !m.IsRoute: // what clients expect of any gRPC server
+		return 0, status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, c.server.MaxRequestBytes)
+	case size > m.MaxRequestBytes:
+		return 0, tooLarge(size, m.MaxRequestBytes)
+	}
+	bytes := c.pool.requestBytes(c.method)
+	if held = bytes.weight(size); held == 0 || c.outer != nil {
+		return 0, nil
+	}
+	if mayWait { // flow control stops the client
+		err = bytes.await(c, c.id, held, math.MaxInt64, c.method.maxStall)
+	} else {
+		err = bytes.acquire(c.id, held)
+	}
+	if err != nil {
+		return 0, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.hasEnded { // another goroutine of the handler was still receiving
+		bytes.release(c.id, held)
+		return 0, context.Canceled
+	}
+	c.requestBytes += held
+	return held, nil
+}
+
+// releaseRequest returns the bytes of a message before the handler returns.
+func (c *call) releaseRequest(held int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.hasEnded {
+		c.requestBytes -= held
+		c.pool.requestBytes(c.method).release(c.id, held)
+	}
+}
+
+func (c *call) decode(data mem.BufferSlice, into any) error {
+	limit := maxObjectsIn(c.method.MaxRequestBytes)
+	if m, ok := into.(proto.Message); ok && codec.HasMore(m, data, limit) {
+		return tooManyObjects(limit)
+	}
+	err := codec.Codec{RefuseUnknown: true}.Unmarshal(data, into)
+	if unknown, ok := err.(*codec.UnknownFieldError); ok {
+		return &authz.Error{Code: authz.Invalid, Reason: "UNKNOWN_FIELD", Message: unknown.Error(), Fix: "omit the field, or upgrade the server"}
+	}
+	if err != nil {
+		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err) // as gRPC specifies
+	}
+	c.noteTenant(into)
+	return nil
+}
+
+func (c *call) noteTenant(request any) {
+	if c.slow != nil {
+		c.slow.SetTenant(c.method.tenantOf(request))
+	}
+}
+
+// expandedSize returns the size that the last four bytes of a gzip stream declare (RFC 1952, 2.3.1).
+func expandedSize(data mem.BufferSlice) (int, error) {
+	const maxRatio = 1032 // of deflate
+	var last [4]byte
+	r := data.Reader()
+	defer r.Close()
+	_, _ = r.Discard(max(data.Len()-len(last), 0)) // they exist
+	_, err := io.ReadFull(r, last[:])
+	size := int64(binary.LittleEndian.Uint32(last[:]))
+	if err != nil || size > int64(data.Len())*maxRatio {
+		return 0, errBadGzip
+	}
+	return int(min(size, math.MaxInt32)), nil
+}
+
+var errBadGzip = malformed("the message is not one valid gzip stream")
+
+// gunzip expands data, which must become exactly size bytes.
+func gunzip(data mem.BufferSlice, size int) ([]byte, error) {
+	compressed := data.Reader()
+	defer compressed.Close()
+	r, err := encoding.GetCompressor(gzip.Name).Decompress(compressed)
+	if err != nil {
+		return nil, errBadGzip
+	}
+	if pooled, ok := r.(io.Closer); ok {
+		defer pooled.Close()
+	}
+	expanded := make([]byte, size+1)
+	if _, err := io.ReadFull(r, expanded[:size]); err != nil {
+		return nil, errBadGzip
+	}
+	if n, err := r.Read(expanded[size:]); n > 0 || !errors.Is(err, io.EOF) { // this verifies the checksum
+		return nil, errBadGzip
+	}
+	return expanded[:size], nil
+}
+
+func malformed(why string) *authz.Error {
+	return &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: "the request cannot be read: " + why,
+		Fix: "compare the request with the API reference"}
+}

@@ -1,0 +1,74 @@
+package native
+
+import (
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// The guard's rules for each service.
+var (
+	permissionRules = guard.Rules{
+		"Check":           {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant"},
+		"BatchCheck":      {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant"},
+		"StreamCheck":     {Kind: guard.KindLongStream, Scopes: authz.ScopeCheck, Tenant: "check.tenant"},
+		"ListPermissions": {Kind: guard.KindCheck, Scopes: authz.ScopeCheck, Tenant: "tenant"},
+		"ListObjects":     {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "tenant"},
+		"ListSubjects":    {Kind: guard.KindRead, Scopes: authz.ScopeCheck, Tenant: "tenant"},
+		"Expand":          {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"Explain":         {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "check.tenant"},
+	}
+
+	tupleRules = guard.Rules{
+		"Read":         {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"Export":       {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"ReadChanges":  {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", Interruptible: true},
+		"Watch":        {Kind: guard.KindLongStream, Scopes: authz.ScopeWatch, Tenant: "tenant"},
+		"Copy":         {Kind: guard.KindLongStream, Scopes: authz.ScopeRead | authz.ScopeWatch, Tenant: "start.tenant"},
+		"Write":        {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"},
+		"OrderUpdates": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"}, // as large as a write
+		"Import":       {Kind: guard.KindLongStream, Scopes: authz.ScopeWrite, Tenant: "start.tenant"},
+		// It keeps the view of what it deletes.
+		"DeleteMatching": {Kind: guard.KindRead, Scopes: authz.ScopeWrite, Tenant: "tenant", Interruptible: true},
+	}
+
+	schemaRules = guard.Rules{
+		"ReadSchema":     {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"DescribeSchema": {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"SchemaHistory":  {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"DiffSchema":     {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", TimeoutFactor: 2}, // with maxImpactTime
+		"WriteSchema":    {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
+	}
+
+	tenantRules = guard.Rules{
+		"ListTenants":    {Kind: guard.KindCheck, Scopes: authz.ScopeRead}, // readers must not need the right to delete
+		"DiffTenants":    {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"GetTenantLimit": {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"SetTenantLimit": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster, Tenant: "tenant"},
+		"CreateTenant":   {Kind: guard.KindWrite, Scopes: authz.ScopeTenant, Tenant: "name"},
+		"DeleteTenant":   {Kind: guard.KindWrite, Scopes: authz.ScopeTenant, Tenant: "name"},
+		"BeginRestore":   {Kind: guard.KindWrite, Scopes: restoreScopes, Tenant: "tenant"},
+		"FinishRestore":  {Kind: guard.KindWrite, Scopes: restoreScopes, Tenant: "tenant"},
+	}
+
+	clusterRules = guard.Rules{
+		"Discover":           {Kind: guard.KindCheck, Auth: guard.AuthProbe, MaxRequestBytes: 1 << 10}, // nodes that look for their cluster have no key
+		"Status":             {Kind: guard.KindCheck, Scopes: authz.ScopeCluster},
+		"AddNode":            {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"RemoveNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"PromoteNode":        {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"DemoteNode":         {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"TransferLeadership": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		"HoldLevel":          {Kind: guard.KindWrite, Scopes: authz.ScopeCluster},
+		// Its clients may wait for a remote store.
+		"Backup": {Kind: guard.KindRead, Scopes: authz.ScopeBackup, Interruptible: true, TimeoutFactor: 4},
+	}
+
+	auditRules  = guard.Rules{"ReadAuditTrail": {Kind: guard.KindLongStream, Scopes: authz.ScopeAudit, Tenant: "tenant"}}
+	callerRules = guard.Rules{"WhoAmI": {Kind: guard.KindCheck}}
+
+	// These return no data, so they need no scope.
+	benchRules      = guard.Rules{"Echo": {Kind: guard.KindCheck}, "BatchEcho": {Kind: guard.KindCheck}, "StreamEcho": {Kind: guard.KindLongStream}}
+	reflectionRules = guard.Rules{"ServerReflectionInfo": {Kind: guard.KindLongStream}}
+)
+
+const restoreScopes = authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite

@@ -1,0 +1,410 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"github.com/pemba-authz/pemba/internal/api/console"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/audit"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/iam/credential"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// The conformance tests call every method and route that is registered with the guard, and know only
+// their rules. A new API needs no new test. They observe refusals where the guard reports them to the
+// audit trail, so they do not depend on a protocol's format of errors.
+
+// A conformanceNode is a node with keys, the IAM, the playground and trialAPI.
+type conformanceNode struct {
+	client
+	*Server
+	guard *guard.Server
+	keys  *keys
+
+	mu      sync.Mutex
+	refused map[string]bool // guarded by mu; "METHOD REASON"
+}
+
+func openConformance(t *testing.T, setLimits func(*guard.Config)) *conformanceNode {
+	t.Helper()
+	n := &conformanceNode{keys: &keys{file: filepath.Join(t.TempDir(), "keys"), of: map[string]string{}}, refused: map[string]bool{}}
+	scopes := authz.AllScopes.Names()
+	for i, scope := range scopes {
+		n.keys.add(t, "without-"+scope, "may="+strings.Join(slices.Delete(slices.Clone(scopes), i, i+1), ","))
+	}
+	for _, name := range []string{"admin", "other", "revoked"} {
+		n.keys.add(t, name, "may=all")
+	}
+	n.keys.add(t, "expired", "may=all", "expires=2020-01-01")
+	n.keys.add(t, "tenant", "tenants=mine")
+	n.keys.add(t, "slow", "may=all", "rate=1")
+	n.keys.write(t, "")
+	playground, err := console.NewPlayground()
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.Server = open(t, Config{
+		KeysFile: n.keys.file, IAM: IAMConfig{MasterKey: credential.NewMasterKey().Text()}, Playground: playground,
+		ShutdownTimeout: time.Hour,
+		newGuard: func(c guard.Config) *guard.Server {
+			record := c.Refused
+			c.Recheck, c.Refused = 20*time.Millisecond, func(r audit.Refusal) {
+				record(r)
+				n.mu.Lock()
+				defer n.mu.Unlock()
+				n.refused[r.Method+" "+r.Reason] = true
+			}
+			setLimits(&c)
+			n.guard = guard.New(c)
+			registerTrialAPI(n.guard)
+			return n.guard
+		},
+	})
+	n.client = dial(t, n.Server)
+	return n
+}
+
+// registerTrialAPI adds a front door that has nothing but its rules, and its own codes for errors.
+func registerTrialAPI(to *guard.Server) {
+	echo := func(_ any, stream grpc.ServerStream) error {
+		if err := stream.RecvMsg(&emptypb.Empty{}); err != nil {
+			return err
+		}
+		return stream.SendMsg(&emptypb.Empty{})
+	}
+	to.Register(guard.Service{
+		Desc: &grpc.ServiceDesc{ServiceName: "trial.Service", Streams: []grpc.StreamDesc{
+			{StreamName: "List", ServerStreams: true, Handler: echo}, {StreamName: "Watch", ServerStreams: true, Handler: echo},
+		}},
+		Rules:  guard.Rules{"List": {Kind: guard.KindRead, Scopes: authz.ScopeRead}, "Watch": {Kind: guard.KindLongStream, Scopes: authz.ScopeWatch}},
+		Status: func(*authz.Error) error { return status.Error(codes.Code(2000), "trial") },
+	})
+	to.Handle(guard.Handler{
+		Pattern: "GET /trial/watch", Rule: guard.Rule{Kind: guard.KindLongStream, Scopes: authz.ScopeWatch},
+		Refuse: func(w http.ResponseWriter, _ *authz.Error) { w.WriteHeader(http.StatusTeapot) },
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_ = http.NewResponseController(w).Flush() // fails only if the client is gone
+			<-r.Context().Done()
+		}),
+	})
+}
+
+func defaultLimits(*guard.Config) {}
+
+// takeRefusal reports whether the audit trail has got a refusal since the last such call.
+func (n *conformanceNode) takeRefusal(m guard.Method, reason string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	defer delete(n.refused, m.Name+" "+reason)
+	return n.refused[m.Name+" "+reason]
+}
+
+// call sends a plausible request about a tenant. It returns the first response or the error.
+func (n *conformanceNode) call(m guard.Method, key, tenant string) (text string, failed bool) {
+	n.t.Helper()
+	if !m.IsRoute {
+		text, err := n.send(n.keys.of[key], "/"+m.Name, requestFor(n.t, m, tenant))
+		if err != nil {
+			return err.Error(), true
+		}
+		return text, false
+	}
+	response := n.callRoute(m, key, tenant)
+	defer response.Body.Close()
+	if response.StatusCode < http.StatusBadRequest {
+		return "", false
+	}
+	body, _ := io.ReadAll(response.Body) // as much as there is
+	return string(body), true
+}
+
+func (n *conformanceNode) callRoute(m guard.Method, key, tenant string) *http.Response {
+	n.t.Helper()
+	method, path := routeOf(m, tenant)
+	r, err := http.NewRequestWithContext(n.as(""), method, "http://"+n.Addr()+path, nil)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	if key != "" {
+		r.Header.Set("Authorization", "Bearer "+n.keys.of[key])
+	}
+	r.Close = true
+	response, err := http.DefaultClient.Do(r)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return response
+}
+
+var wildcards = regexp.MustCompile(`\{[^}$]*\}`)
+
+func routeOf(m guard.Method, tenant string) (method, path string) {
+	method, path, ok := strings.Cut(m.Name, " ")
+	if !ok {
+		method, path = http.MethodPost, m.Name
+	}
+	return method, strings.TrimSuffix(wildcards.ReplaceAllString(path, tenant), "{$}")
+}
+
+// requestFor returns a message with the tenant where the rule says that it is.
+func requestFor(t *testing.T, m guard.Method, tenant string) proto.Message {
+	request := plausibleRequest(t, m.Name, tenant)
+	if m.Tenant != "" {
+		message, path := request.ProtoReflect(), strings.Split(m.Tenant, ".")
+		for _, name := range path[:len(path)-1] {
+			message = message.Mutable(message.Descriptor().Fields().ByTextName(name)).Message()
+		}
+		message.Set(message.Descriptor().Fields().ByTextName(path[len(path)-1]), protoreflect.ValueOfString(tenant))
+	}
+	return request
+}
+
+// createTenant creates a tenant with a schema, unless it exists.
+func (n *conformanceNode) createTenant(name string) {
+	n.t.Helper()
+	ctx := n.as(n.keys.of["other"])
+	_, err := pb.NewTenantServiceClient(n.conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: name})
+	if err == nil || status.Code(err) == codes.AlreadyExists {
+		const schema = "definition user {}\ndefinition doc {\n relation viewer: user\n}"
+		_, err = pb.NewSchemaServiceClient(n.conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: name, Schema: schema})
+	}
+	if err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+func (n *conformanceNode) revoke(key string) {
+	n.keys.write(n.t, key)
+	n.Reload()
+	n.await("WRONG_KEY", n.keys.of[key], pb.CallerService_WhoAmI_FullMethodName)
+}
+
+// eventually waits until ok reports true.
+func (n *conformanceNode) eventually(what string, ok func() bool) {
+	n.t.Helper()
+	for timeout := time.After(time.Minute); !ok(); {
+		select {
+		case <-time.After(200 * time.Microsecond):
+		case <-timeout:
+			n.t.Fatalf("timed out: %s; usage: %v", what, n.guard.Usage())
+		}
+	}
+}
+
+// used returns what all pools hold of a limit.
+func (n *conformanceNode) used(limit string) (sum int) {
+	for _, u := range n.guard.Usage() {
+		if u.Limit == limit {
+			sum += int(u.Used)
+		}
+	}
+	return sum
+}
+
+func TestConformance_CredentialsScopesAndRates(t *testing.T) {
+	n := openConformance(t, defaultLimits)
+	n.revoke("revoked")
+	n.createTenant("mine")
+	items := slices.Repeat([]*pb.BatchCheckItem{{Object: &pb.Object{Type: "doc", Id: "a"}, Permission: "viewer", Subject: &pb.Subject{Type: "user", Id: "ann"}}}, 1000)
+	batch := &pb.BatchCheckRequest{Tenant: "mine", Items: items} // the requests of a quarter of an hour
+	if _, err := n.send(n.keys.of["slow"], pb.PermissionService_BatchCheck_FullMethodName, batch); err != nil {
+		t.Fatal(err)
+	}
+	for _, m := range n.guard.Methods() {
+		expect := func(key, reason string, want bool) {
+			if text, failed := n.call(m, key, "absent"); n.takeRefusal(m, reason) != want || want && !failed {
+				t.Errorf("%s with the key %q: got %q; want a recorded refusal %s: %v", m.Name, key, text, reason, want)
+			}
+		}
+		for key, reason := range map[string]string{"": "NO_KEY", "revoked": "WRONG_KEY", "expired": "EXPIRED_KEY", "slow": "RATE_LIMIT"} {
+			expect(key, reason, m.Auth == guard.AuthKey)
+		}
+		if m.Auth != guard.AuthKey {
+			continue
+		}
+		for _, scope := range authz.AllScopes.Names() {
+			expect("without-"+scope, "MISSING_SCOPE", m.Scopes&authz.ParseScope(scope) != 0)
+		}
+		if m.Scopes == 0 && (m.Tenant != "" || m.Kind == guard.KindWrite) {
+			t.Errorf("%s uses a tenant or changes something, but needs no scope", m.Name)
+		}
+	}
+}
+
+// The rules of released methods must not change by accident. New methods need no line in the file.
+func TestConformance_RulesStayAsReleased(t *testing.T) {
+	rules := map[string]string{}
+	for _, m := range openConformance(t, defaultLimits).guard.Methods() {
+		if rules[m.Name] = strings.Join(m.Scopes.Names(), ","); m.Auth != guard.AuthKey {
+			rules[m.Name] = "no-key"
+		}
+	}
+	released, err := os.ReadFile("testdata/scopes.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(released)) {
+		name, want, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if got, ok := rules[name]; !ok || got != strings.TrimSpace(want) {
+			t.Errorf("%s needs %q, want %q", name, got, strings.TrimSpace(want))
+		}
+	}
+}
+
+// A caller must not learn whether a tenant that it may not use exists, nor change it.
+func TestConformance_Tenants(t *testing.T) {
+	n := openConformance(t, defaultLimits)
+	n.createTenant("theirs")
+	for _, m := range n.guard.Methods() {
+		if m.Tenant == "" {
+			isEcho := strings.HasPrefix(m.Name, pb.BenchService_ServiceDesc.ServiceName) // ignores its requests
+			if !m.IsRoute && !isEcho && plausibleRequest(t, m.Name, "").ProtoReflect().Descriptor().Fields().ByName("tenant") != nil {
+				t.Errorf("%s has a field tenant, but its rule does not name it", m.Name)
+			}
+			continue
+		}
+		theirs, failed := n.call(m, "tenant", "theirs")
+		if absent, _ := n.call(m, "tenant", "absent"); strings.ReplaceAll(theirs, "theirs", "absent") != absent {
+			t.Errorf("%s says whether a tenant exists: %q, %q", m.Name, theirs, absent)
+		}
+		// The audit trail is filtered instead.
+		if !n.takeRefusal(m, "TENANT_OUT_OF_SCOPE") && !failed && m.Scopes != authz.ScopeAudit {
+			t.Errorf("%s answers about a foreign tenant: %q", m.Name, theirs)
+		}
+	}
+	for _, r := range n.changes() {
+		if r.GetCaller() == "tenant" {
+			t.Errorf("the caller has changed something: %v", r)
+		}
+	}
+}
+
+// changes returns the audit trail's records of changes.
+func (n *conformanceNode) changes() (records []*pb.AuditRecord) {
+	n.t.Helper()
+	stream, err := pb.NewAuditServiceClient(n.conn).ReadAuditTrail(n.as(n.keys.of["other"]), &pb.ReadAuditTrailRequest{})
+	for err == nil {
+		var response *pb.ReadAuditTrailResponse
+		response, err = stream.Recv()
+		records = append(records, response.GetRecords()...)
+	}
+	if !errors.Is(err, io.EOF) {
+		n.t.Fatal(err)
+	}
+	return slices.DeleteFunc(records, func(r *pb.AuditRecord) bool { return r.GetRefused() != nil || r.GetRevision() == 0 })
+}
+
+func TestConformance_ChangesNameTheirCaller(t *testing.T) {
+	n := openConformance(t, defaultLimits)
+	methods := map[string]guard.Method{} // by the tenant that only they get
+	for i, m := range n.guard.Methods() {
+		if tenant := fmt.Sprint("t", i); m.Tenant != "" {
+			methods[tenant] = m
+			n.createTenant(tenant)
+			n.call(m, "admin", tenant)
+		}
+	}
+	n.createTenant("last")
+	var records []*pb.AuditRecord
+	n.eventually("the trail is complete", func() bool {
+		records = n.changes()
+		return slices.ContainsFunc(records, func(r *pb.AuditRecord) bool { return r.GetTenant() == "last" })
+	})
+	changed := 0
+	for _, r := range records {
+		m, ok := methods[r.GetTenant()]
+		if !ok || r.GetCaller() == "other" {
+			continue
+		}
+		if changed++; r.GetCaller() != "admin" || r.GetAddress() != "127.0.0.1" {
+			t.Errorf("%s does not name its caller: %v", m.Name, r)
+		}
+		if m.Kind == guard.KindCheck || m.Scopes&(authz.ScopeWrite|authz.ScopeSchema|authz.ScopeTenant|authz.ScopeCluster) == 0 {
+			t.Errorf("%s has changed something, which its rule does not allow: %v", m.Name, r)
+		}
+	}
+	if changed == 0 {
+		t.Error("no method has changed anything")
+	}
+}
+
+// openSilent opens a stream and sends nothing. wait returns when the server has ended it with an error.
+func (n *conformanceNode) openSilent(m guard.Method, key string) (wait func()) {
+	n.t.Helper()
+	before := n.used("requests")
+	var receive func() error
+	if m.IsRoute {
+		body := n.callRoute(m, key, authz.DefaultTenant).Body
+		receive = func() error {
+			defer body.Close()
+			_, err := io.Copy(io.Discard, body)
+			return err
+		}
+	} else {
+		stream, err := n.conn.NewStream(n.as(n.keys.of[key]), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/"+m.Name)
+		if err != nil {
+			n.t.Fatal(err)
+		}
+		receive = func() (err error) {
+			for err == nil {
+				err = stream.RecvMsg(&emptypb.Empty{})
+			}
+			return err
+		}
+	}
+	n.eventually(m.Name+" is open", func() bool { return n.used("requests") > before })
+	return func() {
+		if err := receive(); err == nil || errors.Is(err, io.EOF) || errors.Is(err, context.DeadlineExceeded) || status.Code(err) == codes.DeadlineExceeded {
+			n.t.Errorf("%s ends with %v", m.Name, err)
+		}
+	}
+}
+
+func TestConformance_StreamsEndWithTheirKey(t *testing.T) {
+	n := openConformance(t, func(c *guard.Config) { c.MaxStall = time.Hour })
+	streams := map[guard.Method]func(){}
+	for _, m := range n.guard.Methods() {
+		if m.IsStream && m.Auth == guard.AuthKey {
+			streams[m] = n.openSilent(m, "revoked")
+		}
+	}
+	n.revoke("revoked")
+	for m, wait := range streams {
+		wait()
+		n.eventually(m.Name+" is in the audit trail", func() bool { return n.takeRefusal(m, "WRONG_KEY") })
+	}
+}
+
+func TestConformance_LongStreamsEndAtShutdown(t *testing.T) {
+	n := openConformance(t, func(c *guard.Config) { c.MaxStall = time.Hour })
+	var streams []func()
+	for _, m := range n.guard.Methods() {
+		if m.Kind == guard.KindLongStream || m.Interruptible {
+			streams = append(streams, n.openSilent(m, "admin"))
+		}
+	}
+	n.stop(nil)
+	for _, wait := range streams {
+		wait()
+	}
+}

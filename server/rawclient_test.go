@@ -1,0 +1,127 @@
+package server
+
+import (
+	"bufio"
+	"encoding/binary"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+)
+
+// A flood sends the same unary gRPC call again and again over one connection, and counts the
+// answers. Its frames are ready-made, so it costs far less than the server: clients usually run on
+// other machines.
+type flood struct {
+	conn     net.Conn
+	call     []byte // the frames of a call, without a stream ID
+	data     int    // where the second frame begins
+	next     uint32 // stream ID
+	answered atomic.Int64
+	reader   sync.WaitGroup
+}
+
+// Frames of HTTP/2 (RFC 9113, section 6).
+const (
+	frameData, frameHeaders, frameReset, frameSettings, framePing, frameWindowUpdate = 0, 1, 3, 4, 6, 8
+
+	flagAck, flagEndStream, flagEndHeaders = 1, 1, 4
+)
+
+func frame(kind, flags byte, payload []byte) []byte {
+	return append([]byte{byte(len(payload) >> 16), byte(len(payload) >> 8), byte(len(payload)), kind, flags, 0, 0, 0, 0}, payload...)
+}
+
+const http2Preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
+
+// headersFrame begins a gRPC call with a bearer token, "" = none.
+func headersFrame(path, token string, more ...[2]string) []byte {
+	if token != "" {
+		more = append(more, [2]string{"authorization", "Bearer " + token})
+	}
+	var block []byte
+	for _, h := range append([][2]string{{":method", "POST"}, {":scheme", "http"}, {":path", path}, {":authority", "pemba"},
+		{"content-type", "application/grpc"}, {"te", "trailers"}}, more...) {
+		block = append(block, 0) // a literal without indexing (RFC 7541, sections 6.2.2 and 5.1)
+		for _, text := range h {
+			if block = append(block, byte(min(len(text), 127))); len(text) >= 127 {
+				block = binary.AppendUvarint(block, uint64(len(text)-127))
+			}
+			block = append(block, text...)
+		}
+	}
+	return frame(frameHeaders, flagEndHeaders, block)
+}
+
+// newFlood connects to a server. ended is called after n calls have ended, and may send others.
+func newFlood(b *testing.B, addr, key, method string, message proto.Message, ended func(f *flood, n int)) *flood {
+	b.Helper()
+	conn, err := net.Dial("tcp", addr)
+	if err != nil {
+		b.Fatal(err)
+	}
+	text, err := proto.Marshal(message)
+	if err != nil {
+		b.Fatal(err)
+	}
+	call := headersFrame(method, key)
+	f := &flood{conn: conn, data: len(call), next: 1}
+	f.call = append(call, frame(frameData, flagEndStream, append([]byte{0, 0, 0, 0, byte(len(text))}, text...))...)
+	hello := append([]byte(http2Preface), frame(frameSettings, 0, nil)...)
+	hello = append(hello, frame(frameWindowUpdate, 0, binary.BigEndian.AppendUint32(nil, 1<<30))...)
+	if _, err := conn.Write(hello); err != nil {
+		b.Fatal(err)
+	}
+	f.reader.Go(func() { f.read(ended) })
+	return f
+}
+
+// send sends n calls. Only one goroutine at a time may use it.
+func (f *flood) send(n int) {
+	var frames []byte
+	for range n {
+		binary.BigEndian.PutUint32(f.call[5:], f.next)
+		binary.BigEndian.PutUint32(f.call[f.data+5:], f.next)
+		frames = append(frames, f.call...)
+		f.next += 2
+	}
+	_, _ = f.conn.Write(frames) // fails only at the end
+}
+
+// read reads until the connection is closed.
+func (f *flood) read(ended func(*flood, int)) {
+	from, head, n := bufio.NewReaderSize(f.conn, 64<<10), make([]byte, 9), 0
+	for {
+		if _, err := io.ReadFull(from, head); err != nil {
+			return
+		}
+		payload, err := from.Peek(int(head[0])<<16 | int(head[1])<<8 | int(head[2]))
+		if err != nil {
+			return
+		}
+		switch kind, flags := head[3], head[4]; {
+		case kind == frameData:
+			f.answered.Add(1)
+		case kind == frameHeaders && flags&flagEndStream != 0:
+			n++
+		case (kind == framePing || kind == frameSettings) && flags&flagAck == 0:
+			if kind == frameSettings {
+				payload = nil
+			}
+			_, _ = f.conn.Write(frame(kind, flagAck, payload))
+		}
+		_, _ = from.Discard(int(head[0])<<16 | int(head[1])<<8 | int(head[2]))
+		if from.Buffered() == 0 && n > 0 {
+			ended(f, n)
+			n = 0
+		}
+	}
+}
+
+func (f *flood) close() {
+	f.conn.Close()
+	f.reader.Wait()
+}
