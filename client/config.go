@@ -21,7 +21,7 @@ type Config struct {
 	// healthy. Required.
 	Addrs []string
 
-	// Key is the client's key, as "pemba key new" prints it. "" = no key.
+	// Key is the client's key, as "pemba key create" prints it. "" = no key.
 	Key string
 
 	// TLS secures the connections. nil = plaintext.

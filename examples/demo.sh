@@ -25,7 +25,7 @@ run() {
 # start NAME ADDRESS: starts the node and waits until it is ready.
 start() {
 	rm -f "$work/addr"
-	"$pemba" serve --data-dir "$work/data" --grpc-addr "$1" --addr-file "$work/addr" --log-level warn &
+	"$pemba" serve --data-dir "$work/data" --listen "$1" --addr-file "$work/addr" --log-level warn &
 	server=$!
 	while [ ! -f "$work/addr" ]; do
 		kill -0 "$server" || exit 1

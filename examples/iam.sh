@@ -27,7 +27,7 @@ refused() {
 
 step "Start a node with a master key"
 (umask 077 && "$pemba" iam master-key >"$work/master.key")
-"$pemba" serve --data-dir "$work/data" --grpc-addr 127.0.0.1:0 --addr-file "$work/addr" --admin-addr off \
+"$pemba" serve --data-dir "$work/data" --listen 127.0.0.1:0 --addr-file "$work/addr" --admin-addr off \
 	--iam-master-key-file "$work/master.key" --log-level warn &
 server=$!
 while [ ! -f "$work/addr" ]; do

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs a durable node with the cloud example loaded, until Ctrl-C.
 # Usage: examples/run.sh [path of the pemba binary]. PEMBA_DATA_DIR and
-# PEMBA_GRPC_ADDR set its directory and address.
+# PEMBA_LISTEN set its directory and address.
 set -eu
 
 pemba=${1:-bin/pemba}

@@ -146,7 +146,7 @@ func (b *backups) answers(ctx context.Context, id string) bool {
 	return i >= 0 && nodes[i].Problem == ""
 }
 
-// patience returns how long this node lets others begin first: replicas without a vote are
+// patience returns how long this node lets others begin first: nonvoters are
 // preferable to voters, and these to the leader. The node whose last backup failed comes last.
 func (b *backups) patience(s *backup.State) time.Duration {
 	status := b.node.Status()

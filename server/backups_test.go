@@ -19,7 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A backedUp cluster has the voters n1 and n2 and the replica n3, which make backups.
+// A backedUp cluster has the voters n1 and n2 and the nonvoter n3, which make backups.
 type backedUp struct {
 	t     *testing.T
 	lab   *testcluster.Lab
@@ -41,7 +41,7 @@ func inBackedUpCluster(t *testing.T, c BackupConfig, f func(t *testing.T, w *bac
 		w.start(c, cluster.Config{NodeID: "n2", Join: []string{"n1", "n2"}, BootstrapExpect: 2})
 		w.eventually("there is a cluster", func() bool { return w.nodes["n1"].Ready() && w.nodes["n2"].Ready() })
 		w.start(c, cluster.Config{NodeID: "n3", Join: []string{"n1", "n2"}, Nonvoter: true})
-		w.eventually("the replica is ready", w.nodes["n3"].Ready)
+		w.eventually("the nonvoter is ready", w.nodes["n3"].Ready)
 		f(t, w)
 	})
 }
@@ -133,7 +133,7 @@ func TestBackups_OneNodeMakesThem(t *testing.T) {
 			<-time.After(time.Until(due.Add(2 * time.Minute)))
 		}
 		if s := w.state("n2"); s.Node != "n3" {
-			t.Errorf("%s makes the backups, not the replica", s.Node)
+			t.Errorf("%s makes the backups, not the nonvoter", s.Node)
 		}
 	})
 	if _, err := os.Stat(foreign); err != nil {

@@ -66,7 +66,7 @@ var (
 	errBrokenKeysFile = &authz.Error{Code: authz.PermissionDenied, Reason: "UNLISTED_CALLER", Message: "the server's keys file is broken, and the line for this ID token has changed",
 		Fix: "fix the line that the server's log names"}
 	errIAMToken = &authz.Error{Code: authz.Unauthenticated, Reason: guard.ErrWrongKey.Reason, Message: "an IAM token is not a key of this server",
-		Fix: `IAM tokens are for the IAM's API; for all others, "pemba key new" creates a key`}
+		Fix: `IAM tokens are for the IAM's API; for all others, "pemba key create" creates a key`}
 )
 
 // find is the server's guard.Clients.

@@ -36,7 +36,7 @@ type ClusterConfig struct {
 	// with this node.
 	BootstrapExpect int
 
-	// Nonvoter makes the node a read replica without a vote.
+	// Nonvoter makes the node a member without a vote.
 	Nonvoter bool
 
 	// ElectionTimeout is how long a leader may be silent before the others replace it, from 200 ms
@@ -123,7 +123,7 @@ func (c *ClusterConfig) validateBootstrap() error {
 	case c.BootstrapExpect < 0:
 		return fmt.Errorf("--bootstrap-expect %d: expected the number of nodes that form the cluster, for example 3", c.BootstrapExpect)
 	case c.Nonvoter:
-		return errors.New("--nonvoter and --bootstrap-expect cannot be used together, because a read replica forms no cluster")
+		return errors.New("--nonvoter and --bootstrap-expect cannot be used together, because a nonvoter forms no cluster")
 	case c.BootstrapExpect > 1 && len(c.Join) == 0:
 		return fmt.Errorf("--bootstrap-expect %d requires --join with the client addresses of these nodes", c.BootstrapExpect)
 	case len(c.Join) > most:

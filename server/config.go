@@ -166,13 +166,13 @@ const leastMemory = 1 << 20
 func (c *Config) validate() error {
 	host, _, err := net.SplitHostPort(c.Addr)
 	if err != nil {
-		return fmt.Errorf("--grpc-addr %q: expected HOST:PORT, for example 127.0.0.1:50051", c.Addr)
+		return fmt.Errorf("--listen %q: expected HOST:PORT, for example 127.0.0.1:50051", c.Addr)
 	}
 	if _, _, err := net.SplitHostPort(c.Telemetry.AdminAddr); err != nil && c.Telemetry.AdminAddr != "" {
 		return fmt.Errorf("--admin-addr %q: expected HOST:PORT, for example 127.0.0.1:9464, or off", c.Telemetry.AdminAddr)
 	}
 	if c.Playground != nil && !system.IsLoopback(host) {
-		return fmt.Errorf("--grpc-addr %s: the playground is only for this machine; use a loopback address, for example 127.0.0.1:50051", c.Addr)
+		return fmt.Errorf("--listen %s: the playground is only for this machine; use a loopback address, for example 127.0.0.1:50051", c.Addr)
 	}
 	if err := c.validateAccess(host); err != nil {
 		return err
@@ -238,9 +238,9 @@ func (c *Config) validateAccess(host string) error {
 	case system.IsLoopback(host):
 		return nil
 	case c.TLSCert == "" && !c.Insecure:
-		return fmt.Errorf("--grpc-addr %s: TLS is required on non-loopback addresses; use --tls-cert and --tls-key, or --insecure to allow plaintext", c.Addr)
+		return fmt.Errorf("--listen %s: TLS is required on non-loopback addresses; use --tls-cert and --tls-key, or --insecure to allow plaintext", c.Addr)
 	case !c.authenticates() && !c.Open:
-		return fmt.Errorf("--grpc-addr %s: authentication is required on non-loopback addresses; use --keys-file or --tls-client-ca, or --open to let everybody read and write", c.Addr)
+		return fmt.Errorf("--listen %s: authentication is required on non-loopback addresses; use --keys-file or --tls-client-ca, or --open to let everybody read and write", c.Addr)
 	}
 	return nil
 }

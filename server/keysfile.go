@@ -86,7 +86,7 @@ func (f *keysFile) validLines(text string) (lines []callerLine, first error) {
 	switch {
 	case first != nil:
 	case len(lines) == 0:
-		first = fmt.Errorf("%s has no keys, so no client can connect; \"pemba key new NAME --keys-file %s\" adds one", f.name, f.name)
+		first = fmt.Errorf("%s has no keys, so no client can connect; \"pemba key create NAME --keys-file %s\" adds one", f.name, f.name)
 	case len(lines) > maxKeys:
 		first = fmt.Errorf("%s has %d keys; the limit is %d", f.name, len(lines), maxKeys)
 	}
@@ -110,7 +110,7 @@ func (f *keysFile) parseLine(fields []string) (callerLine, error) {
 	restrictions := fields[1:]
 	switch {
 	case isKey && len(fields) == 1:
-		return callerLine{}, errors.New(`1 word; expected NAME HASH, as "pemba key new NAME" prints it`)
+		return callerLine{}, errors.New(`1 word; expected NAME HASH, as "pemba key create NAME" prints it`)
 	case isKey:
 		restrictions = fields[2:]
 	case !slices.ContainsFunc(restrictions, func(word string) bool { return strings.HasPrefix(word, "may=") }):
@@ -146,7 +146,7 @@ func parseKey(name, hash string, r *authz.Rights) (callerLine, error) {
 	}
 	sum, err := hex.DecodeString(hash)
 	if err != nil || len(sum) != sha256.Size {
-		return callerLine{}, errors.New(`the second word is not a SHA-256 hash in hexadecimal; expected NAME HASH, as "pemba key new NAME" prints it`)
+		return callerLine{}, errors.New(`the second word is not a SHA-256 hash in hexadecimal; expected NAME HASH, as "pemba key create NAME" prints it`)
 	}
 	return callerLine{kind: guard.ShownKey, name: name, hash: [sha256.Size]byte(sum), rights: r}, nil
 }

@@ -45,7 +45,7 @@ func (c *Config) validateRestore() error {
 	case !joins && !c.restores():
 		return fmt.Errorf("--restore-node %s: this is node %s, which needs --join to find the restored cluster", r.Node, c.NodeID)
 	case c.Cluster.Nonvoter && c.restores():
-		return errors.New("--restore-node names this node, but a read replica (--nonvoter) forms no cluster")
+		return errors.New("--restore-node names this node, but a nonvoter (--nonvoter) forms no cluster")
 	}
 	if _, err := backup.OpenStorage(r.From, backup.Options{}); err != nil {
 		return fmt.Errorf("--restore-from: %w", err)

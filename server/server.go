@@ -183,7 +183,7 @@ func (s *Server) load() (err error) {
 func (s *Server) listen() (net.Listener, error) {
 	listener, err := net.Listen("tcp", s.config.Addr)
 	if err != nil {
-		return nil, fmt.Errorf("--grpc-addr: listen on %s: %w", s.config.Addr, system.RootCause(err))
+		return nil, fmt.Errorf("--listen: listen on %s: %w", s.config.Addr, system.RootCause(err))
 	}
 	return descriptors.Limit(listener, descriptors.Clients, s.log), nil
 }

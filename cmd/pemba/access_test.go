@@ -55,7 +55,7 @@ func startServe(t *testing.T, flags ...string) served {
 	ctx, cancel := context.WithCancel(context.Background())
 	root := newRoot(&cli.Env{IO: &cli.IO{In: strings.NewReader(""), Out: io.Discard, Err: s.log}})
 	root.SetArgs(append([]string{
-		"serve", "--data-dir", filepath.Join(dir, "data"), "--grpc-addr", "127.0.0.1:0", "--addr-file", file, "--admin-addr", "127.0.0.1:0",
+		"serve", "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--addr-file", file, "--admin-addr", "127.0.0.1:0",
 	}, flags...))
 	ended := make(chan error, 1)
 	go func() { ended <- root.ExecuteContext(ctx) }()
@@ -183,7 +183,7 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 	t.Parallel() // it waits until the server reads its files again
 	file := filepath.Join(t.TempDir(), "keys")
 	key := func(name string) string {
-		status, out, stderr := pemba("", "key", "new", name, "--keys-file", file)
+		status, out, stderr := pemba("", "key", "create", name, "--keys-file", file)
 		if status != cli.ExitOK {
 			t.Fatal(stderr)
 		}

@@ -101,7 +101,7 @@ func (c *crash) start() {
 	if c.addr == "" {
 		c.addr = freeport.Addr()
 	}
-	c.cmd = exec.Command("pemba", "serve", "--data-dir", filepath.Join(c.dir, "data"), "--grpc-addr", c.addr, "--addr-file", addrFile)
+	c.cmd = exec.Command("pemba", "serve", "--data-dir", filepath.Join(c.dir, "data"), "--listen", c.addr, "--addr-file", addrFile)
 	log, err := os.OpenFile(filepath.Join(c.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		c.t.Fatal(err)

@@ -28,7 +28,7 @@ func startLimited(t *testing.T, descriptors, dir string, flags ...string) (s ser
 	s.log = &lockedBuffer{}
 	addrFile := filepath.Join(t.TempDir(), "addr")
 	cmd := exec.Command("sh", append([]string{"-c", `ulimit -n ` + descriptors + ` && exec pemba serve "$@"`, "sh",
-		"--data-dir", dir, "--node-id", filepath.Base(dir), "--grpc-addr", "127.0.0.1:0", "--addr-file", addrFile}, flags...)...)
+		"--data-dir", dir, "--node-id", filepath.Base(dir), "--listen", "127.0.0.1:0", "--addr-file", addrFile}, flags...)...)
 	cmd.Stdout, cmd.Stderr = s.log, s.log
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -102,7 +102,7 @@ func serveForTest(t *testing.T) string {
 	addrFile := filepath.Join(dir, "addr")
 	var log bytes.Buffer
 	server := exec.Command("pemba", "serve", "--data-dir", filepath.Join(dir, "data"),
-		"--grpc-addr", "127.0.0.1:0", "--addr-file", addrFile)
+		"--listen", "127.0.0.1:0", "--addr-file", addrFile)
 	server.Stdout, server.Stderr = &log, &log
 	if err := server.Start(); err != nil {
 		t.Fatal(err)

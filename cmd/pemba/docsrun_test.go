@@ -70,7 +70,7 @@ func shell(t *testing.T, script, addr string) string {
 	sh := exec.CommandContext(ctx, "sh", "-c", script)
 	sh.Dir = besideExamples(t)
 	// The default timeout of 10 seconds is too short for three nodes that restart on a busy machine.
-	sh.Env = append(os.Environ(), "PEMBA_ADDR="+addr, "PEMBA_GRPC_ADDR="+addr, "PEMBA_TIMEOUT=1m", "CURL_HOME="+sh.Dir)
+	sh.Env = append(os.Environ(), "PEMBA_ADDR="+addr, "PEMBA_LISTEN="+addr, "PEMBA_TIMEOUT=1m", "CURL_HOME="+sh.Dir)
 	sh.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	sh.Cancel = func() error { return syscall.Kill(-sh.Process.Pid, syscall.SIGKILL) }
 	sh.WaitDelay = time.Second

@@ -29,12 +29,12 @@ func TestImport_RefusesAnExportThatIsTruncated(t *testing.T) {
 		if err := os.WriteFile(name, []byte(all[:n]), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		code, _, stderr := pemba("", "tuple", "import", name, "--addr", addr)
+		code, _, stderr := pemba("", "import", name, "--addr", addr)
 		if len(s.stored) > 0 || n > len(cli.ExportBegin) && code != cli.ExitError {
 			t.Fatalf("cut to %q: status %d, %s, %v", all[:n], code, stderr, s.stored)
 		}
 	}
-	code, _, stderr := pemba(all[:strings.Index(all, "// end")], "tuple", "import", "-", "--addr", addr)
+	code, _, stderr := pemba(all[:strings.Index(all, "// end")], "import", "-", "--addr", addr)
 	if want := "pemba: line 3: the export is truncated: its last line is missing; export again or, if you edited it, delete line 1\n"; code != cli.ExitError || stderr != want || len(s.stored) > 0 {
 		t.Errorf("standard input: status %d, %s, %v", code, stderr, s.stored)
 	}
@@ -43,7 +43,7 @@ func TestImport_RefusesAnExportThatIsTruncated(t *testing.T) {
 	}
 	for _, from := range []string{name, "-"} {
 		clear(s.stored)
-		if code, _, stderr := pemba(all, "tuple", "import", from, "--addr", addr); code != cli.ExitOK || len(s.stored) != 2 {
+		if code, _, stderr := pemba(all, "import", from, "--addr", addr); code != cli.ExitOK || len(s.stored) != 2 {
 			t.Errorf("%s: status %d, %s, %v", from, code, stderr, s.stored)
 		}
 	}
@@ -65,7 +65,7 @@ func TestImport_TakesAnEditedExportWithoutItsFirstLine(t *testing.T) {
 		{"the second of two is cut off", a + b[:strings.Index(b, "// end")], 0},
 	} {
 		clear(s.stored)
-		code, _, stderr := pemba(c.text, "tuple", "import", "-", "--addr", addr)
+		code, _, stderr := pemba(c.text, "import", "-", "--addr", addr)
 		if (code == cli.ExitOK) != (c.stored > 0) || len(s.stored) != c.stored || code != cli.ExitOK && !strings.Contains(stderr, "if you edited it, delete line ") {
 			t.Errorf("%s: status %d, %s, %v", c.name, code, stderr, s.stored)
 		}

@@ -59,7 +59,7 @@ func TestSim_FullCluster(t *testing.T) {
 	f.must(strings.NewReader(crashSchema), "schema", "write", "-")
 
 	stop := f.check()
-	output, err := f.run(tuplesFrom(0, 2_500_000), "tuple", "import", "-", "--id", "too-much")
+	output, err := f.run(tuplesFrom(0, 2_500_000), "import", "-", "--id", "too-much")
 	f.alive()
 	if err == nil || !strings.Contains(output, "memory is almost full") {
 		t.Fatalf("an import that does not fit ends with %v:\n%s", err, output)
@@ -83,7 +83,7 @@ func TestSim_FullCluster(t *testing.T) {
 	f.must(tuplesFrom(0, tuples*4/10), "tuple", "delete", "-")
 	startedAt := time.Now()
 	for {
-		if output, err = f.run(tuplesFrom(tuples, tuples/4), "tuple", "import", "-", "--id", "more"); err == nil {
+		if output, err = f.run(tuplesFrom(tuples, tuples/4), "import", "-", "--id", "more"); err == nil {
 			break
 		}
 		if time.Since(startedAt) > 5*time.Minute {
@@ -133,7 +133,7 @@ func (f *full) start() {
 		if err != nil {
 			f.t.Fatal(err)
 		}
-		serve := fmt.Sprintf("ulimit -s 1024 && ulimit -d %d && exec pemba serve --node-id n%d --data-dir %s --grpc-addr %s --raft-addr %s --join %s --bootstrap-expect 3 --memory-limit %dMB",
+		serve := fmt.Sprintf("ulimit -s 1024 && ulimit -d %d && exec pemba serve --node-id n%d --data-dir %s --listen %s --raft-addr %s --join %s --bootstrap-expect 3 --memory-limit %dMB",
 			(fullLimit+fullBeyond)*1000_000/1024, i+1, filepath.Join(f.dir, fmt.Sprint("data", i)), f.addrs[i], f.ports[i], strings.Join(f.addrs, ","), fullLimit)
 		c := exec.Command("sh", "-c", serve)
 		c.Stdout, c.Stderr = log, log

@@ -165,7 +165,7 @@ func startIAM(t *testing.T, flags ...string) (s iamServer, dir string) {
 	if err := os.WriteFile(master, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	_, key, _ := pemba("", "key", "new", "service", "--keys-file", keys)
+	_, key, _ := pemba("", "key", "create", "service", "--keys-file", keys)
 	return iamServer{startServe(t, append(flags, "--iam-master-key-file", master, "--keys-file", keys)...), strings.TrimSpace(key)}, dir
 }
 

@@ -175,7 +175,7 @@ func TestImport_ResumesAutomaticallyAfterAnyFailure(t *testing.T) {
 				s := newImporter()
 				s.breakAt, s.written = at, written
 				addr := serveImporter(t, s)
-				status, out, stderr := pemba("", "tuple", "import", name, "--batch", fmt.Sprint(batch), "--addr", addr)
+				status, out, stderr := pemba("", "import", name, "--batch", fmt.Sprint(batch), "--addr", addr)
 				if status != cli.ExitOK || out != fmt.Sprintf("t%d\n", tuples) || strings.Contains(stderr, "pemba: ") {
 					t.Errorf("broken at %d, written %v: status %d, %s%s", at, written, status, out, stderr)
 				}
@@ -190,7 +190,7 @@ func TestImport_ResumesAutomaticallyAfterAnyFailure(t *testing.T) {
 	})
 }
 
-var resumeLine = regexp.MustCompile(`(?m)^resume with: pemba tuple import '(.*)' (.*)$`)
+var resumeLine = regexp.MustCompile(`(?m)^resume with: pemba import '(.*)' (.*)$`)
 
 func TestImport_ResumesWhereverItEnded(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
@@ -200,7 +200,7 @@ func TestImport_ResumesWhereverItEnded(t *testing.T) {
 			s := newImporter()
 			s.breakAt, s.written, s.dead = at, at%2 == 0, true
 			addr := serveImporter(t, s)
-			status, out, stderr := pemba("", "tuple", "import", name, "--batch", fmt.Sprint(batch), "--addr", addr, "--timeout", "300ms")
+			status, out, stderr := pemba("", "import", name, "--batch", fmt.Sprint(batch), "--addr", addr, "--timeout", "300ms")
 			options := resumeLine.FindStringSubmatch(stderr)
 			if status != cli.ExitError || out != "" || options == nil || options[1] != name {
 				t.Fatalf("broken at %d: status %d, %s%s", at, status, out, stderr)
@@ -208,7 +208,7 @@ func TestImport_ResumesWhereverItEnded(t *testing.T) {
 			before := maps.Clone(s.progress)
 			s.dead, s.starts = false, nil
 			// Another size of batches, to go on in the midst of one.
-			status, out, stderr = pemba("", append([]string{"tuple", "import", name}, strings.Fields(strings.NewReplacer("--batch 2", "--batch 3", "300ms", "10s").Replace(options[2]))...)...)
+			status, out, stderr = pemba("", append([]string{"import", name}, strings.Fields(strings.NewReplacer("--batch 2", "--batch 3", "300ms", "10s").Replace(options[2]))...)...)
 			if status != cli.ExitOK || out != fmt.Sprintf("t%d\n", tuples) {
 				t.Errorf("broken at %d: resumed with status %d, %s%s", at, status, out, stderr)
 			}
@@ -226,7 +226,7 @@ func TestImport_IsDoneWhenOnlyItsEndIsLost(t *testing.T) {
 	name, want := importTestFile(t, 5)
 	s := newImporter()
 	s.losing = 1
-	status, out, stderr := pemba("", "tuple", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
+	status, out, stderr := pemba("", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
 	if status != cli.ExitOK || out != "t5\n" {
 		t.Errorf("status %d, %s%s", status, out, stderr)
 	}
@@ -241,7 +241,7 @@ func TestImport_AsksForItsTenantWhenItsEndIsForgotten(t *testing.T) {
 	for _, recreated := range []bool{false, true} {
 		s := newImporter()
 		s.breakAt, s.written, s.forgets, s.recreated = 4, true, true, recreated
-		status, out, stderr := pemba("", "tuple", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
+		status, out, stderr := pemba("", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
 		if recreated && (status != cli.ExitError || !strings.Contains(stderr, "another tenant")) || !recreated && (status != cli.ExitOK || out != "t7\n") {
 			t.Errorf("recreated %v: status %d, %s%s", recreated, status, out, stderr)
 		}
@@ -254,14 +254,14 @@ func TestImport_AsksForItsTenantWhenItsEndIsForgotten(t *testing.T) {
 func TestImport_StartsAgainWithoutResumeEvenWhenTheStartBreaks(t *testing.T) {
 	name, want := importTestFile(t, 6)
 	s := newImporter()
-	status, _, stderr := pemba("", "tuple", "import", name, "--id", "x", "--batch", "2", "--addr", serveImporter(t, s))
+	status, _, stderr := pemba("", "import", name, "--id", "x", "--batch", "2", "--addr", serveImporter(t, s))
 	if status != cli.ExitOK {
 		t.Fatalf("status %d, %s", status, stderr)
 	}
 	clear(s.stored)
 	s.progress["x"] = 4 // of a run that was cut off
 	s.breakAt, s.batches = 1, nil
-	status, _, stderr = pemba("", "tuple", "import", name, "--id", "x", "--batch", "2", "--addr", serveImporter(t, s))
+	status, _, stderr = pemba("", "import", name, "--id", "x", "--batch", "2", "--addr", serveImporter(t, s))
 	if status != cli.ExitOK {
 		t.Fatalf("status %d, %s", status, stderr)
 	}
@@ -274,7 +274,7 @@ func TestImport_DoesNotResumeInATenantThatHasForgottenIt(t *testing.T) {
 	name, _ := importTestFile(t, 9*datacmd.MaxBatchesInFlight)
 	s := newImporter()
 	s.breakAt, s.forgets = 3, true
-	status, out, stderr := pemba("", "tuple", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
+	status, out, stderr := pemba("", "import", name, "--batch", "2", "--addr", serveImporter(t, s))
 	if status != cli.ExitError || out != "" || !strings.Contains(stderr, "4 tuples were written before this error: the cluster does not know import") {
 		t.Errorf("status %d, %s%s", status, out, stderr)
 	}
@@ -283,7 +283,7 @@ func TestImport_DoesNotResumeInATenantThatHasForgottenIt(t *testing.T) {
 func TestImport_OfStandardInputResumes(t *testing.T) {
 	s := newImporter()
 	s.breakAt, s.written = 2, true
-	status, out, stderr := pemba("a:1#b@c:d\na:2#b@c:d\na:3#b@c:d\n", "tuple", "import", "-", "--batch", "1", "--addr", serveImporter(t, s))
+	status, out, stderr := pemba("a:1#b@c:d\na:2#b@c:d\na:3#b@c:d\n", "import", "-", "--batch", "1", "--addr", serveImporter(t, s))
 	if status != cli.ExitOK || out != "t3\n" || len(s.starts) != 2 || !strings.HasPrefix(stderr, "warning: the server is too old to order the writes") {
 		t.Errorf("status %d, %d starts, %s%s", status, len(s.starts), out, stderr)
 	}
@@ -292,7 +292,7 @@ func TestImport_OfStandardInputResumes(t *testing.T) {
 func TestImport_TheLaterOfTwoLinesWins(t *testing.T) {
 	s := newImporter()
 	in := "a:1#b@c:d\na:2#b@c:d\na:1#b@c:d[x]\n" + `{"object":"a:2","relation":"b","subject":"c:d","expires":"2030-01-02T03:04:05Z"}` + "\n"
-	status, _, stderr := pemba(in, "tuple", "import", "-", "--addr", serveImporter(t, s))
+	status, _, stderr := pemba(in, "import", "-", "--addr", serveImporter(t, s))
 	want := map[string]string{"a:1#b@c:d": "a:1#b@c:d[x]", "a:2#b@c:d": "a:2#b@c:d[expiration:2030-01-02T03:04:05Z]"}
 	if diff := cmp.Diff(want, s.stored); status != cli.ExitOK || diff != "" || len(s.batches) != 2 {
 		t.Errorf("status %d, %d batches, %s%s", status, len(s.batches), stderr, diff)
@@ -307,7 +307,7 @@ func TestImport_SendsAheadOfTheAnswers(t *testing.T) {
 	go server.Serve(l)
 	t.Cleanup(server.Stop)
 	name, _ := importTestFile(t, 3*datacmd.MaxBatchesInFlight)
-	status, out, stderr := pemba("", "tuple", "import", name, "--batch", "1", "--addr", l.Addr().String(), "--timeout", "1m")
+	status, out, stderr := pemba("", "import", name, "--batch", "1", "--addr", l.Addr().String(), "--timeout", "1m")
 	if status != cli.ExitOK {
 		t.Errorf("status %d, %s%s", status, out, stderr)
 	}

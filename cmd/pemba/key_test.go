@@ -12,7 +12,7 @@ import (
 func TestKeyCreate_OnlyTheOwnerReadsTheKey(t *testing.T) {
 	dir := t.TempDir()
 	key, keys, public := filepath.Join(dir, "app.key"), filepath.Join(dir, "keys"), filepath.Join(dir, "public")
-	if status, _, stderr := pemba("", "key", "new", "app", "--out", key, "--keys-file", keys); status != cli.ExitOK {
+	if status, _, stderr := pemba("", "key", "create", "app", "--out", key, "--keys-file", keys); status != cli.ExitOK {
 		t.Fatal(stderr)
 	}
 	if err := os.WriteFile(public, nil, 0o644); err != nil {
@@ -23,7 +23,7 @@ func TestKeyCreate_OnlyTheOwnerReadsTheKey(t *testing.T) {
 		t.Errorf("the key has mode %v, the keys file %v, want 0600 and %v", mode(key), mode(keys), mode(public))
 	}
 	unknown := filepath.Join(dir, "unknown.key")
-	if status, _, _ := pemba("", "key", "new", "app", "--out", unknown, "--keys-file", dir); status != cli.ExitError {
+	if status, _, _ := pemba("", "key", "create", "app", "--out", unknown, "--keys-file", dir); status != cli.ExitError {
 		t.Errorf("a directory as keys file: status %d", status)
 	}
 	if _, err := os.Stat(unknown); !errors.Is(err, os.ErrNotExist) {

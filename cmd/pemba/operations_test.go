@@ -86,7 +86,7 @@ func TestOperations_MetricsExist(t *testing.T) {
 	ca := testcerts.New(t)
 	cert, key := ca.Issue("server", 2)
 	keys := filepath.Join(t.TempDir(), "keys")
-	_, secret, _ := pemba("", "key", "new", "ops", "--expires", "2200-01-01", "--keys-file", keys)
+	_, secret, _ := pemba("", "key", "create", "ops", "--expires", "2200-01-01", "--keys-file", keys)
 	s := startServe(t, "--tls-cert", cert, "--tls-key", key, "--tls-client-ca", ca.File, "--keys-file", keys, "--backup-to", t.TempDir())
 	s.client("--tls-ca", ca.File, "--tls-cert", cert, "--tls-key", key, "--key", secret)
 	served := ""

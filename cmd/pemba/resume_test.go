@@ -31,7 +31,7 @@ func TestCrash_ImportAndWatchResume(t *testing.T) {
 	if !watched.Scan() || !strings.HasPrefix(watched.Text(), "token ") {
 		t.Fatalf("the watch began with %q, %s", watched.Text(), watch.said)
 	}
-	transfer := c.client("tuple", "import", file, "--batch", "20")
+	transfer := c.client("import", file, "--batch", "20")
 	imported := make(chan error, 1)
 	go func() {
 		err := transfer.cmd.Wait()

@@ -22,6 +22,7 @@ The exit status is 0 for success or "allowed", 1 for a negative result (denied,
 conditional, or a failed validation), and 2 or more for an error.`
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return cli.UsageError(cmd, cli.FlagErrorText(err)) })
+	root.SetUsageFunc(cli.PrintUsage)
 	root.Version = cli.VersionText()
 	root.SetVersionTemplate("pemba {{.Version}}\n")
 	addGroup(root, "Ask:",

@@ -59,7 +59,7 @@ func TestServe_WhileItStarts(t *testing.T) {
 		t.Run(sig.String(), func(t *testing.T) {
 			dir, reached := startsForever(t)
 			addr := freeport.Addr()
-			cmd := exec.Command("pemba", "serve", "--data-dir", dir, "--grpc-addr", addr)
+			cmd := exec.Command("pemba", "serve", "--data-dir", dir, "--listen", addr)
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
@@ -82,7 +82,7 @@ func TestServe_WhileItStarts(t *testing.T) {
 // A node that waits for others already serves, so it ends as one that is ready does.
 func TestServe_WhileItWaitsForOthers(t *testing.T) {
 	addr := freeport.Addr()
-	cmd := exec.Command("pemba", "serve", "--data-dir", t.TempDir(), "--grpc-addr", addr, "--admin-addr", "off",
+	cmd := exec.Command("pemba", "serve", "--data-dir", t.TempDir(), "--listen", addr, "--admin-addr", "off",
 		"--raft-addr", "127.0.0.1:0", "--join", "127.0.0.1:1,127.0.0.1:2", "--bootstrap-expect", "2")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -106,7 +106,7 @@ func TestServe_WhileItWaitsForOthers(t *testing.T) {
 }
 
 func TestServe_ReloadsOnSIGHUP(t *testing.T) {
-	cmd := exec.Command("pemba", "serve", "--data-dir", t.TempDir(), "--grpc-addr", "127.0.0.1:0", "--admin-addr", "off")
+	cmd := exec.Command("pemba", "serve", "--data-dir", t.TempDir(), "--listen", "127.0.0.1:0", "--admin-addr", "off")
 	out := must(cmd.StdoutPipe())
 	cmd.Stderr = cmd.Stdout
 	if err := cmd.Start(); err != nil {

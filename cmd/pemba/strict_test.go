@@ -88,7 +88,7 @@ func TestStrict_RefusesIgnoredInput(t *testing.T) {
 		"config check --join a:1,,b:1":                                   "the list has an empty item",
 		"config check --open --open=false":                               "the flag is repeated",
 		"config check --open --tls-client-ca a --tls-cert b --tls-key c": "use only one of them",
-		"key new a --out --may=check":                                    "the value is missing",
+		"key create a --out --may=check":                                 "the value is missing",
 		"iam folder update a --labels a=1 --labels b=2,a=3":              `the key "a" is repeated`,
 		"iam kinds --iam-token a --iam-login-file b":                     "--iam-login-file has no effect",
 		"iam catalogue read --shipped --addr a:1":                        "--addr has no effect with --shipped",

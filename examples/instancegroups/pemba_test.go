@@ -54,7 +54,7 @@ func startNode(t *testing.T) *node {
 	if err := os.WriteFile(master, []byte(n.command("master-key")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	server := exec.Command(pemba, "serve", "--data-dir", n.file("data"), "--grpc-addr", "127.0.0.1:0", "--admin-addr", "off",
+	server := exec.Command(pemba, "serve", "--data-dir", n.file("data"), "--listen", "127.0.0.1:0", "--admin-addr", "off",
 		"--addr-file", n.file("addr"), "--iam-master-key-file", master)
 	var log bytes.Buffer
 	server.Stdout, server.Stderr = &log, &log

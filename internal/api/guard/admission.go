@@ -96,7 +96,7 @@ var (
 		Fix: `send "authorization: Bearer KEY"; the pemba command reads the key from --key-file, --key or PEMBA_KEY`}
 	// ErrWrongKey is the error of Clients for an unknown key.
 	ErrWrongKey = &authz.Error{Code: authz.Unauthenticated, Reason: "WRONG_KEY", Message: "the key is not valid on this server",
-		Fix: `use a key from the server's keys file; "pemba key new" creates one`}
+		Fix: `use a key from the server's keys file; "pemba key create" creates one`}
 
 	errRightsChanged = &authz.Error{Code: authz.Unavailable, Reason: "RIGHTS_CHANGED", Message: "what the caller may do has changed",
 		Fix: "open the stream again"}

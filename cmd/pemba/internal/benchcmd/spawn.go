@@ -34,7 +34,7 @@ func spawnServer(ctx context.Context, args ...string) (*spawnedServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	args = append([]string{"serve", "--data-dir", dir, "--grpc-addr", "127.0.0.1:0", "--log-level", "warn"}, args...)
+	args = append([]string{"serve", "--data-dir", dir, "--listen", "127.0.0.1:0", "--log-level", "warn"}, args...)
 	s := &spawnedServer{cmd: exec.CommandContext(ctx, self, args...), dir: dir}
 	s.cmd.Stderr = os.Stderr
 	out, err := s.cmd.StdoutPipe()

@@ -28,7 +28,7 @@ func (o *CredentialFlags) addFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.Key, "key", "", "`KEY` for the server; other users of this machine can see it here, so prefer --key-file or the variable")
 	f.StringVar(&o.KeyFile, "key-file", "", "`FILE` with the key")
-	FromEnv(cmd, "key", "key-file")
+	MarkConnectionFlags(cmd, "key", "key-file")
 	o.AddTLSFlags(cmd)
 	before := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
@@ -51,7 +51,7 @@ func (o *CredentialFlags) AddTLSFlags(cmd *cobra.Command) {
 	f.StringVar(&o.TLS.Cert, "tls-cert", "", "`FILE` with the client certificate")
 	f.StringVar(&o.TLS.Key, "tls-key", "", "`FILE` with the private key of the client certificate")
 	f.BoolVar(&o.insecure, "insecure", false, "allow sending the key without TLS to a non-loopback address")
-	FromEnv(cmd, "tls", "tls-ca", "tls-cert", "tls-key", "insecure")
+	MarkConnectionFlags(cmd, "tls", "tls-ca", "tls-cert", "tls-key", "insecure")
 }
 
 // dialOptions returns what every connection to addrs needs.
@@ -113,7 +113,7 @@ func (o *CredentialFlags) readKey() (string, error) {
 func CheckKey(from, key string) (string, error) {
 	for _, c := range []byte(key) {
 		if c <= ' ' || c > '~' {
-			return "", fmt.Errorf("%s contains spaces or other characters that a key cannot have; \"pemba key new\" creates a valid key", from)
+			return "", fmt.Errorf("%s contains spaces or other characters that a key cannot have; \"pemba key create\" creates a valid key", from)
 		}
 	}
 	return key, nil

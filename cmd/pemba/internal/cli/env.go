@@ -40,5 +40,5 @@ func (env *Env) AddConnectionFlags(cmd *cobra.Command) {
 	f.StringVar(&env.Addrs, "addr", "127.0.0.1:50051", "addresses of servers, `HOST:PORT[,HOST:PORT...]`; the client fails over between them")
 	f.BoolVar(&env.JSON, "json", false, "print JSON")
 	f.DurationVar(&env.Timeout, "timeout", 10*time.Second, "timeout of a request, or of the next part of a streamed response")
-	FromEnv(cmd, "addr", "timeout")
+	MarkConnectionFlags(cmd, "addr", "timeout")
 }

@@ -134,7 +134,7 @@ func (r *read) handle(reply *pb.ReadResponse) error {
 	return r.visit(reply.GetTuples())
 }
 
-// printTuples prints tuples as "tuple write -" and "tuple import" read them.
+// printTuples prints tuples as "tuple write -" and "import" read them.
 func printTuples(stdio *cli.IO, out *bufio.Writer, messages []*pb.Tuple) error {
 	for _, m := range messages {
 		t := cli.TupleFrom(m)

@@ -14,10 +14,10 @@ import (
 )
 
 func NewSchemaCommand(env *cli.Env) *cobra.Command {
-	cmd := cli.Group("schema", "Write, read, compare and validate schemas")
+	cmd := cli.Group("schema", "Write, read, compare and format schemas")
 	cmd.AddCommand(
 		newSchemaWriteCommand(env), newSchemaReadCommand(env), newSchemaHistoryCommand(env),
-		newSchemaDiffCommand(env), newSchemaValidateCommand(env.IO),
+		newSchemaDiffCommand(env), newSchemaFormatCommand(env.IO), newSchemaValidateCommand(env.IO),
 	)
 	return cmd
 }
@@ -63,14 +63,14 @@ consistency token. "pemba schema read --at TOKEN" prints one.`,
 	return cmd
 }
 
+// newSchemaValidateCommand is the old spelling of "pemba validate" for schemas. It ignores tuples and assertions.
 func newSchemaValidateCommand(stdio *cli.IO) *cobra.Command {
 	return &cobra.Command{
-		Use:   "validate FILE...",
-		Short: "Check schema files without a server",
-		Long: `Check schema files without a server. Errors are printed one per line, and the exit status
-is then 1. Warnings are printed to standard error.`,
-		Args: cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
-		RunE: func(_ *cobra.Command, args []string) error { return validateSchemas(stdio, args) },
+		Use:    "validate FILE...",
+		Short:  "Check schemas without a server; use \"pemba validate\" instead",
+		Hidden: true,
+		Args:   cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
+		RunE:   func(_ *cobra.Command, args []string) error { return validateSchemas(stdio, args) },
 	}
 }
 
@@ -95,6 +95,10 @@ func writeSchemaFile(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 	if err != nil {
 		return err
 	}
+	return writeSchemaAndPrint(ctx, env, s, source)
+}
+
+func writeSchemaAndPrint(ctx context.Context, env *cli.Env, s *cli.Servers, source string) error {
 	token, err := writeSchema(ctx, env, s, s.Once, source)
 	if err != nil {
 		return err

@@ -10,7 +10,7 @@ import (
 )
 
 func NewTupleCommand(env *cli.Env) *cobra.Command {
-	cmd := cli.Group("tuple", "Write, delete, undo, read, import, export and watch tuples")
+	cmd := cli.Group("tuple", "Write, delete, undo, read, export and watch tuples")
 	cmd.AddCommand(
 		newTupleWriteCommand(env), newTupleDeleteCommand(env), newTupleUndoCommand(env), newTupleReadCommand(env),
 		newTupleImportCommand(env), newTupleExportCommand(env), newTupleWatchCommand(env),

@@ -29,37 +29,13 @@ type importOptions struct {
 	restoring bool // the tenant is being restored
 }
 
+// newTupleImportCommand is the old spelling of "pemba import" for tuples. It never writes a schema.
 func newTupleImportCommand(env *cli.Env) *cobra.Command {
-	o := &importOptions{}
-	var cmd *cobra.Command
-	cmd = env.TenantCommand(&cobra.Command{
-		Use:   "import FILE",
-		Short: "Import tuples from a file, resumable; print the consistency token",
-		Long: `Import the tuples of a file, or of standard input for "-". Each line is a tuple, as text
-or in the format of "pemba tuple read --json"; blank lines and lines that begin with "//"
-are skipped. Existing tuples are replaced. If the input contains a tuple twice, the later
-line counts. The schema must already exist.
-
-All input is read before the first tuple is written; large standard input is copied to a
-temporary file in $TMPDIR. Truncated input is refused: an export without its last line, or
-a last line without a newline.
-
-` + orderHelp + `
-
-The tuples are written in atomic batches, one after the other. The cluster stores the
-progress under the ID of the import, which is derived from the content and the name of
-the file. After a failure of the connection or a server, the import continues
-automatically as long as a server answers within --timeout. After that, --resume
-continues behind the last durable batch.`,
-		Example: `  pemba tuple import all.tuples
-  pemba tuple import all.tuples --resume
-  generate | pemba tuple import - --id night-2024-05-01`,
-		Args: cli.ExactArgs(1),
-	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		return importTuples(ctx, env, s, cmd, args[0], o)
-	})
-	o.add(cmd)
-	return cmd
+	return importCommand(env, &cobra.Command{
+		Use:    "import FILE",
+		Short:  "Import tuples from a file; use \"pemba import\" instead",
+		Hidden: true,
+	}, func(string, *io.SectionReader) fileKind { return tupleFile })
 }
 
 func (o *importOptions) add(cmd *cobra.Command) {
@@ -68,12 +44,7 @@ func (o *importOptions) add(cmd *cobra.Command) {
 	cmd.Flags().IntVar(&o.batch, "batch", defaultBatch, "tuples per atomic write, 1 to 10,000")
 }
 
-func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, name string, o *importOptions) error {
-	data, release, err := openInput(ctx, env.IO, name)
-	if err != nil {
-		return err
-	}
-	defer release()
+func importTuples(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, o *importOptions, name string, data *io.SectionReader) error {
 	sum := sha256.New()
 	if _, err := io.Copy(sum, io.NewSectionReader(data, 0, data.Size())); err != nil {
 		return fmt.Errorf("read %s: %w", name, system.RootCause(err))

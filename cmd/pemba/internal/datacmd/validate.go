@@ -4,27 +4,41 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/validationfile"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 func NewValidateCommand(stdio *cli.IO) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "validate FILE...",
-		Short: "Test schemas with validation files, without a server",
-		Long: `Run the tests in validation files, without a server. These are YAML files in SpiceDB's
-format: a schema, tuples (relationships), assertions (assertTrue, assertCaveated,
-assertFalse, each optionally 'object#permission@subject with {"context": "json"}') and the
-expected subjects of permissions (validation). The command prints every line that is
-wrong, and for a failed assertion the reason for the actual decision. The exit status is
-then 1. It also warns of IDs in assertions that appear in no tuple, because they may be
-misspelled.`,
-		Example: "  pemba validate examples/docs.yaml",
-		Args:    cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
+		Short: "Check validation files, schemas and tuples, without a server",
+		Long: `Check files without a server. The command prints every line that is wrong, and the exit
+status is then 1. Warnings are printed to standard error.
+
+  validation file  YAML in SpiceDB's format: a schema, tuples (relationships), assertions
+                   (assertTrue, assertCaveated, assertFalse, each optionally
+                   'object#permission@subject with {"context": "json"}') and the expected
+                   subjects of permissions (validation). A failed assertion is printed with
+                   the reason for the actual decision. There is a warning for IDs in assertions
+                   that appear in no tuple, because they may be misspelled.
+  a schema         Its syntax, names and types.
+  tuples           Their syntax, and that the schema of the last file before them that has one
+                   allows them. At most 100 errors are printed.
+
+` + fileKindHelp,
+		Example: `  pemba validate examples/docs.yaml
+  pemba validate schema.zed all.tuples`,
+		Args: cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return validateFiles(cmd.Context(), stdio, args)
 		},
@@ -41,20 +55,25 @@ type validationResult struct {
 	Assertions int      `json:"assertions"`
 	Expected   int      `json:"expected"`
 	Errors     []string `json:"mistakes,omitempty"` // "file:line: what", in the order of the file
-	Warnings   []string `json:"warnings,omitempty"` // like Mistakes, but the file is OK
-	Reasons    []string `json:"reasons,omitempty"`  // for each mistake why the answer is another one, "" = it is no failed assertion
+	Warnings   []string `json:"warnings,omitempty"` // like Errors, but the file is OK
+	Reasons    []string `json:"reasons,omitempty"`  // for each error why the answer is another one, "" = it is no failed assertion
+
+	summary string // of a file that is OK
+}
+
+// validator checks files, one after the other.
+type validator struct {
+	stdio      *cli.IO
+	schemaName string         // of the last file with a schema, "" = there was none
+	schema     *schema.Schema // its schema, nil = it is invalid
 }
 
 func validateFiles(ctx context.Context, stdio *cli.IO, names []string) error {
-	ok := true
+	ok, files := true, &validator{stdio: stdio}
 	for _, name := range names {
-		data, err := stdio.ReadFile(name)
+		v, err := files.validate(ctx, name)
 		if err != nil {
 			return err
-		}
-		v, err := validateFile(ctx, name, data)
-		if err != nil {
-			return fmt.Errorf("validate %s: %w", name, err)
 		}
 		ok = ok && v.OK
 		if err := printValidationResult(stdio, v); err != nil {
@@ -81,14 +100,93 @@ func printValidationResult(stdio *cli.IO, v validationResult) error {
 		}
 	}
 	if v.OK {
-		fmt.Fprintf(stdio.Out, "%s: ok (%d tuples, %d assertions, %d expected relations)\n",
-			v.File, v.Tuples, v.Assertions, v.Expected)
+		fmt.Fprintf(stdio.Out, "%s: ok (%s)\n", v.File, v.summary)
 	}
 	return nil
 }
 
-// validateFile validates one file. Mistakes in the file are no error.
-func validateFile(ctx context.Context, name string, data []byte) (validationResult, error) {
+// validate checks one file. What is wrong in the file is no error.
+func (c *validator) validate(ctx context.Context, name string) (validationResult, error) {
+	data, release, err := openInput(ctx, c.stdio, name)
+	if err != nil {
+		return validationResult{}, err
+	}
+	defer release()
+	kind := kindOf(name, data)
+	if kind == tupleFile {
+		return c.validateTuples(ctx, name, data)
+	}
+	text, err := readAll(name, data)
+	if err != nil {
+		return validationResult{}, err
+	}
+	c.schemaName, c.schema = name, nil
+	if kind == schemaFile {
+		return c.validateSchema(name, string(text)), nil
+	}
+	v, err := c.runTests(ctx, name, text)
+	if err != nil {
+		return v, fmt.Errorf("validate %s: %w", name, err)
+	}
+	return v, nil
+}
+
+func (c *validator) validateSchema(name, source string) validationResult {
+	parsed, warnings, errs := validationfile.CheckSchema(name, source, 1)
+	c.schema = parsed
+	v := validationResult{File: name, OK: len(errs) == 0, summary: "schema"}
+	for _, e := range errs {
+		v.Errors = append(v.Errors, cli.OneLine(e.Error()))
+	}
+	for _, w := range warnings {
+		v.Warnings = append(v.Warnings, cli.OneLine(w.Error()))
+	}
+	return v
+}
+
+// maxTupleErrors limits the output for a file of tuples, in which one mistake can be on every line.
+const maxTupleErrors = 100
+
+var errTooManyErrors = errors.New("too many errors; the rest of the file was not checked")
+
+func (c *validator) validateTuples(ctx context.Context, name string, data *io.SectionReader) (validationResult, error) {
+	v := validationResult{File: name}
+	check, scope := func(tuple.Tuple) error { return nil }, "only the syntax was checked"
+	if c.schema != nil {
+		g, err := graph.Compile(c.schema, store.New(store.Options{}).Symbols())
+		if err != nil {
+			return v, fmt.Errorf("%s: %w", c.schemaName, err)
+		}
+		check, scope = g.CheckTuple, "allowed by the schema in "+c.schemaName
+	}
+	err := updatesOf(ctx, data, name, pb.Update_OPERATION_TOUCH)(func(u update) error {
+		v.Tuples++
+		t, err := parseTupleLine(u.Text)
+		if err == nil {
+			err = check(t)
+		}
+		switch {
+		case err != nil && len(v.Errors) == maxTupleErrors:
+			return u.WrapError(errTooManyErrors)
+		case err != nil:
+			v.Errors = append(v.Errors, cli.OneLine(u.WrapError(err).Error()))
+		}
+		return nil
+	})
+	switch {
+	case ctx.Err() != nil:
+		return v, ctx.Err()
+	case err != nil:
+		v.Errors = append(v.Errors, cli.OneLine(err.Error()))
+	case v.Tuples == 0:
+		v.Errors = append(v.Errors, name+": the file has no schema and no tuples")
+	}
+	v.OK, v.summary = len(v.Errors) == 0, cli.TuplesText(v.Tuples)+", "+scope
+	return v, nil
+}
+
+// runTests checks a validation file.
+func (c *validator) runTests(ctx context.Context, name string, data []byte) (validationResult, error) {
 	v := validationResult{File: name}
 	f, err := validationfile.Parse(name, data)
 	var invalid *validationfile.Error
@@ -114,6 +212,8 @@ func validateFile(ctx context.Context, name string, data []byte) (validationResu
 	}
 	if r.IsSchemaValid {
 		v.Tuples, v.Assertions, v.Expected = len(f.Tuples), len(f.Assertions), len(f.Expected)
+		v.summary = fmt.Sprintf("%d tuples, %d assertions, %d expected relations", v.Tuples, v.Assertions, v.Expected)
+		c.schema, _, _ = validationfile.CheckSchema(name, f.Schema.Text, f.Schema.Line)
 	}
 	v.OK = len(r.Errors) == 0
 	return v, nil

@@ -9,7 +9,7 @@ import (
 
 func validationErrors(t *testing.T, file string) []string {
 	t.Helper()
-	v, err := validateFile(t.Context(), "f", []byte(file))
+	v, err := new(validator).runTests(t.Context(), "f", []byte(file))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +112,7 @@ func FuzzValidate(f *testing.F) {
 		if len(file) > 64<<10 || strings.Contains(file, "schemaFile") {
 			return // not the file system
 		}
-		v, err := validateFile(t.Context(), "f", []byte(file))
+		v, err := new(validator).runTests(t.Context(), "f", []byte(file))
 		if err == nil && v.OK != (len(v.Errors) == 0) {
 			t.Errorf("%+v", v)
 		}

@@ -25,14 +25,14 @@ type identityOptions struct {
 // addLogin adds the flag of the file of "pemba iam login".
 func (o *identityOptions) addLogin(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.loginFile, "iam-login-file", "", "`FILE` of \"pemba iam login\" (default: pemba/login.json in your configuration directory)")
-	cli.FromEnv(cmd, "iam-login-file")
+	cli.MarkConnectionFlags(cmd, "iam-login-file")
 }
 
 func (o *identityOptions) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.iamKeyFile, "iam-key-file", "", "key `FILE` of the service account to authenticate as, from \"pemba iam init\" or \"pemba iam key create\"")
 	f.StringVar(&o.iamTokenText, "iam-token", "", "IAM `TOKEN` to authenticate with; other users of this machine can see it here, so prefer the variable")
-	cli.FromEnv(cmd, "iam-key-file", "iam-token")
+	cli.MarkConnectionFlags(cmd, "iam-key-file", "iam-token")
 	o.addLogin(cmd)
 	// These commands need no key of the server, so --key-file can only mean this file.
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {

@@ -28,7 +28,7 @@ The command refuses if too few reachable voters would remain, unless --force is 
 	remove.Flags().BoolVar(&removeForce, "force", false, "even if too few reachable voters remain")
 	demote := env.ClusterCommand(&cobra.Command{
 		Use:   "demote ID",
-		Short: "Turn a voter into a nonvoting replica",
+		Short: "Turn a voter into a nonvoter",
 		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		_, err := changeMembers(ctx, s, pb.ClusterServiceClient.DemoteNode, &pb.DemoteNodeRequest{Id: args[0], Force: demoteForce})
@@ -49,7 +49,7 @@ You do not need this command if the node's --join lists addresses of the cluster
 		remove,
 		env.ClusterCommand(&cobra.Command{
 			Use:   "promote ID",
-			Short: "Turn a replica that has caught up into a voter",
+			Short: "Turn a nonvoter that has caught up into a voter",
 			Args:  cli.ExactArgs(1),
 		}, func(ctx context.Context, s *cli.Servers, args []string) error {
 			_, err := changeMembers(ctx, s, pb.ClusterServiceClient.PromoteNode, &pb.PromoteNodeRequest{Id: args[0]})

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"regexp"
 
 	"github.com/spf13/cobra"
@@ -45,8 +44,8 @@ func addConfig(cmd *cobra.Command, from flagSources) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			if f.Changed {
 				from[f.Name] = "--" + f.Name
-			} else if os.Getenv(cli.EnvName(f.Name)) != "" {
-				from[f.Name] = "$" + cli.EnvName(f.Name)
+			} else if name, _, _ := cli.Variable(f); name != "" { // before has returned its error
+				from[f.Name] = "$" + name
 			}
 		})
 		if file == "" {
@@ -73,13 +72,14 @@ func applyConfig(flags *pflag.FlagSet, from flagSources, file string) error {
 		if err := s.set(known.Flags()); err != nil {
 			return err
 		}
-		if flags.Lookup(s.name) == nil || from.has(s.name) {
+		f := flags.Lookup(s.name) // which can be an old name
+		if f == nil || from.has(f.Name) {
 			continue
 		}
 		if err := s.set(flags); err != nil {
 			return err
 		}
-		from[s.name] = s.location
+		from[f.Name] = s.location
 	}
 	return nil
 }

@@ -50,7 +50,7 @@ func TestServe_EachFlagHasAVariable(t *testing.T) {
 	addNodeFlags(cmd)
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		if !strings.Contains(f.Usage, "[$"+cli.EnvName(f.Name)+"]") {
-			t.Errorf("--%s has no variable: add it to cli.FromEnv", f.Name)
+			t.Errorf("--%s has no variable: add it with addFlagGroup", f.Name)
 		}
 	})
 }

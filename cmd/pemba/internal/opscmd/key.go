@@ -17,8 +17,9 @@ func NewKeyCommand(stdio *cli.IO) *cobra.Command {
 	cmd := cli.Group("key", "Create keys for clients")
 	var out, keysFile string
 	create := &cobra.Command{
-		Use:   "new NAME",
-		Short: "Create a key, and its line for the server's keys file",
+		Use:     "create NAME",
+		Aliases: []string{"new"},
+		Short:   "Create a key, and its line for the server's keys file",
 		Long: `Create a key for a client. NAME identifies the client in the audit trail. --out writes
 the key to a new file that only you can read; otherwise the key is printed. --keys-file
 appends a line with the hash of the key to the file for "pemba serve --keys-file";
@@ -33,9 +34,9 @@ Clients authenticate with --key-file, --key or PEMBA_KEY. To replace a key, run 
 again with the same name and --keys-file, and remove the old line when its key is no longer
 used. The new line has the restrictions of the old one, except those that you set. If the old
 key has an expiry, set a new one. Servers reload the file within seconds.`,
-		Example: `  pemba key new billing --out billing.key --keys-file keys.txt
-  pemba key new billing --may check --tenants shop --rate 5000
-  pemba key new deploy --may read,write,schema --tenants 'shop-*' --expires 2027-01-31`,
+		Example: `  pemba key create billing --out billing.key --keys-file keys.txt
+  pemba key create billing --may check --tenants shop --rate 5000
+  pemba key create deploy --may read,write,schema --tenants 'shop-*' --expires 2027-01-31`,
 		Args: cli.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return createKey(stdio, args[0], restrictionsOf(cmd), out, keysFile)

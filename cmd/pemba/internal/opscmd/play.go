@@ -59,7 +59,8 @@ Ctrl-C stops the node and deletes its data.`,
 			return runPlay(cmd.Context(), stdio, addr, playground, !noOpen)
 		},
 	}
-	cmd.Flags().StringVar(&addr, "grpc-addr", "127.0.0.1:0", "loopback address of the node, `HOST:PORT`; port 0 selects a free port")
+	cmd.Flags().StringVar(&addr, "listen", "127.0.0.1:0", "loopback address of the node, `HOST:PORT`; port 0 selects a free port")
+	cli.KeepOldName(cmd, "listen", "grpc-addr")
 	cmd.Flags().BoolVar(&noOpen, "no-open", false, "only print the link, do not open the browser")
 	return cmd
 }

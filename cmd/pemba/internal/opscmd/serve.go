@@ -44,13 +44,13 @@ func NewServeCommand(stdio *cli.IO) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run a node",
-		Long: `Run a node, which keeps all data in memory and on disk and serves gRPC. When it is
-ready, it prints its address and that of the web console. On SIGINT or SIGTERM, it
-finishes open requests and stops; a second signal stops it immediately. On SIGHUP, it
-reloads its keys file and certificates. It refuses to start with damaged data.`,
+		Long: `Run a node, which keeps all data in memory and on disk and serves gRPC and
+HTTP. When it is ready, it prints its address and that of the web console. On SIGINT or
+SIGTERM, it finishes open requests and stops; a second signal stops it immediately. On
+SIGHUP, it reloads its keys file and certificates. It refuses to start with damaged data.`,
 		Example: `  pemba serve
   pemba serve --load examples/docs.yaml
-  pemba serve --data-dir /var/lib/pemba --grpc-addr 127.0.0.1:50051
+  pemba serve --data-dir /var/lib/pemba --listen 127.0.0.1:50051
   pemba serve --config /etc/pemba/pemba.yaml`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -67,33 +67,16 @@ reloads its keys file and certificates. It refuses to start with damaged data.`,
 // addNodeFlags adds the flags of a node. The options are complete when the command runs.
 func addNodeFlags(cmd *cobra.Command) *serveOptions {
 	o := &serveOptions{cacheSize: 64 << 20, schemas: authz.DefaultSchemaCache, auditSize: 4 << 30, sources: flagSources{}}
-	f := cmd.Flags()
-	f.StringVar(&o.DataDir, "data-dir", "./pemba-data", "directory for the log and snapshots")
-	f.StringVar(&o.Addr, "grpc-addr", "127.0.0.1:50051", "client address, `HOST:PORT`, for gRPC; port 0 selects a free port")
-	f.StringVar(&o.addrFile, "addr-file", "", "write the client address to this `FILE` when the node is ready")
-	f.StringVar(&o.Load, "load", "", "write the schema and tuples of this validation `FILE` before the node is ready, if the default tenant has no schema yet")
-	f.StringVar(&o.NodeID, "node-id", "n1", "ID of the node; it cannot change for a data directory")
-	f.Var(&o.memory, "memory-limit", "maximum memory of the node; 0 = 90 % of the memory of the container or machine")
-	f.Var(&o.cacheSize, "cache-size", "memory for cached decisions, by default at most 1/16 of --memory-limit; 0 = no cache")
-	f.Var(&o.schemas, "schema-cache-size", "memory for compiled schemas, about 25 times the size of their text; tenants with the same text share one; by default at most an eighth of --memory-limit")
-	f.Var(&o.maxDepth, "max-depth", "maximum `NUMBER` of steps from object to object in a check or list, 1 to 500; use the same on all nodes")
-	f.StringVar(&o.MinReplicaVersion, "min-replica-version", "", "oldest `VERSION` of pemba with which programs may copy tenants to answer checks, such as v1.2.3 (default: any)")
-	f.DurationVar(&o.horizon, "horizon", time.Hour, "how long old revisions stay readable")
-	f.DurationVar(&o.MaxStaleness, "max-staleness", authz.DefaultMaxStaleness, "how long a node that has lost the leader answers requests with consistency any or at least, at most 24h; such answers miss recent writes, including revocations")
-	f.StringVar(&o.ForeignTokens, "foreign-tokens", "error", "`MODE` for requests with at least whose token is of a write that was lost in a restore, or of another cluster: error, or latest to answer from the newest data")
-	f.DurationVar(&o.AuditKeep, "audit-keep", 90*24*time.Hour, "how long to keep records of the audit trail")
-	f.Var(&o.auditSize, "audit-size", "maximum size of the audit trail on disk; the oldest records are deleted first")
-	f.DurationVar(&o.shutdownTimeout, "shutdown-timeout", 10*time.Second, "time for open requests to finish when the node stops")
-	f.Var(&o.logLevel, "log-level", "minimum `LEVEL` to log: debug, info, warn or error")
-	f.DurationVar(&o.LogSlow, "log-slow", 0, "log requests that take at least this long, for example 100ms; at most 10 in 10 seconds")
-	f.Var(&o.logFormat, "log-format", "`FORMAT` of the log: text or json")
-	addAccessFlags(cmd, &o.Config)
-	addTelemetryFlags(cmd, &o.Telemetry)
-	addClusterFlags(cmd, &o.Cluster)
-	addBackupFlags(cmd, &o.Backup)
-	addRestoreFlags(cmd, &o.Restore)
-	addIAMFlags(cmd, &o.IAM)
-	cli.FromEnv(cmd, "data-dir", "grpc-addr", "addr-file", "load", "node-id", "memory-limit", "cache-size", "schema-cache-size", "max-depth", "min-replica-version", "horizon", "max-staleness", "foreign-tokens", "audit-keep", "audit-size", "shutdown-timeout", "log-level", "log-format", "log-slow")
+	addFlagGroup(cmd, "Node flags", addBasicFlags, o)
+	addFlagGroup(cmd, "TLS and authentication flags", addAccessFlags, &o.Config)
+	addFlagGroup(cmd, "Cluster flags", addClusterFlags, &o.Cluster)
+	addFlagGroup(cmd, "Limit flags", addLimitFlags, o)
+	addFlagGroup(cmd, "Consistency flags", addConsistencyFlags, o)
+	addFlagGroup(cmd, "Backup flags", addBackupFlags, &o.Backup)
+	addFlagGroup(cmd, "Restore flags", addRestoreFlags, &o.Restore)
+	addFlagGroup(cmd, "Log and audit flags", addLogFlags, o)
+	addFlagGroup(cmd, "Metrics and tracing flags", addTelemetryFlags, &o.Telemetry)
+	addFlagGroup(cmd, "IAM flags", addIAMFlags, &o.IAM)
 	addConfig(cmd, o.sources)
 	return o
 }

@@ -4,8 +4,10 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/server"
 )
 
@@ -15,20 +17,74 @@ const defaultAdmin = "127.0.0.1:9464"
 // masterKeyVariable holds a master key itself.
 const masterKeyVariable = "PEMBA_IAM_MASTER_KEY"
 
+// addFlagGroup calls add, gives each of its flags a variable, and lists them under title in the help.
+func addFlagGroup[T any](cmd *cobra.Command, title string, add func(*cobra.Command, T), options T) {
+	existing := map[string]bool{}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) { existing[f.Name] = true })
+	add(cmd, options)
+	var names []string
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if !existing[f.Name] {
+			names = append(names, f.Name)
+		}
+	})
+	cli.FromEnv(cmd, names...)
+	cli.GroupFlags(cmd, title, names...)
+}
+
+// addBasicFlags adds the flags for data, address, start and stop.
+func addBasicFlags(cmd *cobra.Command, o *serveOptions) {
+	f := cmd.Flags()
+	f.StringVar(&o.DataDir, "data-dir", "./pemba-data", "directory for the log and snapshots")
+	f.StringVar(&o.Addr, "listen", "127.0.0.1:50051", "client address, `HOST:PORT`, for gRPC and HTTP; port 0 selects a free port")
+	f.StringVar(&o.addrFile, "addr-file", "", "write the client address to this `FILE` when the node is ready")
+	f.StringVar(&o.Load, "load", "", "write the schema and tuples of this validation `FILE` before the node is ready, if the default tenant has no schema yet")
+	f.StringVar(&o.NodeID, "node-id", "n1", "ID of the node; it cannot change for a data directory")
+	f.DurationVar(&o.shutdownTimeout, "shutdown-timeout", 10*time.Second, "time for open requests to finish when the node stops")
+	cli.KeepOldName(cmd, "listen", "grpc-addr")
+}
+
+// addLimitFlags adds the flags that limit memory and work.
+func addLimitFlags(cmd *cobra.Command, o *serveOptions) {
+	f := cmd.Flags()
+	f.Var(&o.memory, "memory-limit", "maximum memory of the node; 0 = 90 % of the memory of the container or machine")
+	f.Var(&o.cacheSize, "cache-size", "memory for cached decisions, by default at most 1/16 of --memory-limit; 0 = no cache")
+	f.Var(&o.schemas, "schema-cache-size", "memory for compiled schemas, about 25 times the size of their text; tenants with the same text share one; by default at most an eighth of --memory-limit")
+	f.Var(&o.maxDepth, "max-depth", "maximum `NUMBER` of steps from object to object in a check or list, 1 to 500; use the same on all nodes")
+}
+
+// addConsistencyFlags adds the flags that say which data can answer a request.
+func addConsistencyFlags(cmd *cobra.Command, o *serveOptions) {
+	f := cmd.Flags()
+	f.StringVar(&o.MinReplicaVersion, "min-replica-version", "", "oldest `VERSION` of pemba with which programs may copy tenants to answer checks, such as v1.2.3 (default: any)")
+	f.DurationVar(&o.horizon, "horizon", time.Hour, "how long old revisions stay readable")
+	f.DurationVar(&o.MaxStaleness, "max-staleness", authz.DefaultMaxStaleness, "how long a node that has lost the leader answers requests with consistency any or at least, at most 24h; such answers miss recent writes, including revocations")
+	f.StringVar(&o.ForeignTokens, "foreign-tokens", "error", "`MODE` for requests with at least whose token is of a write that was lost in a restore, or of another cluster: error, or latest to answer from the newest data")
+}
+
+// addLogFlags adds the flags of the log and the audit trail.
+func addLogFlags(cmd *cobra.Command, o *serveOptions) {
+	f := cmd.Flags()
+	f.DurationVar(&o.AuditKeep, "audit-keep", 90*24*time.Hour, "how long to keep records of the audit trail")
+	f.Var(&o.auditSize, "audit-size", "maximum size of the audit trail on disk; the oldest records are deleted first")
+	f.Var(&o.logLevel, "log-level", "minimum `LEVEL` to log: debug, info, warn or error")
+	f.DurationVar(&o.LogSlow, "log-slow", 0, "log requests that take at least this long, for example 100ms; at most 10 in 10 seconds")
+	f.Var(&o.logFormat, "log-format", "`FORMAT` of the log: text or json")
+}
+
 // addAccessFlags adds the flags for TLS and authentication on the client port.
 func addAccessFlags(cmd *cobra.Command, c *server.Config) {
 	f := cmd.Flags()
 	f.StringVar(&c.TLSCert, "tls-cert", "", "`FILE` with the TLS certificate chain, the server's certificate first; reloaded when it changes")
 	f.StringVar(&c.TLSKey, "tls-key", "", "`FILE` with the certificate's private key")
 	f.StringVar(&c.TLSClientCA, "tls-client-ca", "", "require client certificates from an authority in this `FILE`")
-	f.StringVar(&c.KeysFile, "keys-file", "", "require a key in this `FILE`, which \"pemba key new\" writes; reloaded when it changes")
+	f.StringVar(&c.KeysFile, "keys-file", "", "require a key in this `FILE`, which \"pemba key create\" writes; reloaded when it changes")
 	f.StringVar(&c.OIDC.Issuer, "oidc-issuer", "", "accept ID tokens of the OpenID Connect issuer at this `URL` in place of keys; lines \"oidc:CLAIM=VALUE may=...\" of --keys-file say what they allow")
 	f.StringVar(&c.OIDC.Audience, "oidc-audience", "", "with --oidc-issuer: `AUDIENCE` that ID tokens must be for")
 	f.StringSliceVar(&c.OIDC.Clients, "oidc-clients", nil, "with --oidc-issuer: also accept ID tokens that were issued to these `CLIENTS` (claim azp or client_id), besides the one named like the audience")
 	f.StringSliceVar(&c.AllowOrigins, "allow-origin", nil, "accept requests from browsers for web applications at these `URLS`, such as https://app.example.com")
 	f.BoolVar(&c.Insecure, "insecure", false, "allow plaintext on a non-loopback address")
 	f.BoolVar(&c.Open, "open", false, "allow clients without a key or certificate on a non-loopback address")
-	cli.FromEnv(cmd, "tls-cert", "tls-key", "tls-client-ca", "keys-file", "oidc-issuer", "oidc-audience", "oidc-clients", "allow-origin", "insecure", "open")
 }
 
 // addTelemetryFlags adds the flags for metrics, probes and traces.
@@ -37,7 +93,6 @@ func addTelemetryFlags(cmd *cobra.Command, c *server.TelemetryConfig) {
 	f.StringVar(&c.AdminAddr, "admin-addr", defaultAdmin, "admin address, `HOST:PORT`, for /metrics, /healthz, /readyz and, only from this machine, /debug/pprof/ over plain HTTP; \"off\" disables it")
 	f.StringVar(&c.OTLPEndpoint, "otlp-endpoint", "", "send OpenTelemetry traces to this OTLP/gRPC endpoint, `http://HOST:PORT` or https")
 	f.Float64Var(&c.TraceRatio, "trace-ratio", 0.001, "with --otlp-endpoint: share of requests to trace, in addition to those that callers trace")
-	cli.FromEnv(cmd, "admin-addr", "otlp-endpoint", "trace-ratio")
 }
 
 // addClusterFlags adds the flags of a member of a cluster.
@@ -48,14 +103,13 @@ func addClusterFlags(cmd *cobra.Command, c *server.ClusterConfig) {
 	f.StringSliceVar(&c.Join, "join", nil, "client addresses of the cluster to join, `HOST:PORT,...`; names are resolved again at each attempt")
 	f.StringVar(&c.JoinCA, "join-ca", "", "`FILE` with the authorities to trust at the --join addresses (default: those of the system and of --node-tls-ca)")
 	f.IntVar(&c.BootstrapExpect, "bootstrap-expect", 0, "number of new nodes that form a cluster, once all --join addresses answer and none belongs to a cluster; remove this flag when the cluster exists")
-	f.BoolVar(&c.Nonvoter, "nonvoter", false, "with --join: join as a read replica without a vote")
 	f.DurationVar(&c.ElectionTimeout, "election-timeout", time.Second, "with --raft-addr: replace a leader that is silent for this long; increase it on all nodes for slow networks or disks")
+	f.BoolVar(&c.Nonvoter, "nonvoter", false, "with --join: join as a nonvoter, which serves reads but does not vote")
 	f.StringVar(&c.TLSCert, "node-tls-cert", "", "`FILE` with the certificate for TLS between nodes; reloaded when it changes")
 	f.StringVar(&c.TLSKey, "node-tls-key", "", "`FILE` with the private key of --node-tls-cert")
 	f.StringVar(&c.TLSCA, "node-tls-ca", "", "`FILE` with the authorities that sign the nodes' certificates")
 	f.StringSliceVar(&c.Names, "node-names", nil, "`NAMES` in certificates to accept from other nodes")
 	f.BoolVar(&c.Insecure, "insecure-nodes", false, "with --raft-addr: allow plaintext between nodes; anybody who can reach --raft-addr can then read and write everything")
-	cli.FromEnv(cmd, "raft-addr", "advertise-addr", "join", "join-ca", "bootstrap-expect", "nonvoter", "election-timeout", "node-tls-cert", "node-tls-key", "node-tls-ca", "node-names", "insecure-nodes")
 }
 
 // addBackupFlags adds the flags of scheduled backups.
@@ -66,7 +120,6 @@ func addBackupFlags(cmd *cobra.Command, c *server.BackupConfig) {
 	f.IntVar(&c.Keep, "backup-keep", 7, "with --backup-to: `NUMBER` of this cluster's archives to keep; 0 = all")
 	f.StringSliceVar(&c.EncryptTo, "backup-encrypt-to", nil, "with --backup-to: encrypt the archives for these age `RECIPIENTS`, age1...")
 	f.BoolVar(&c.BootstrapEmpty, "bootstrap-empty", false, "let new nodes create an empty cluster although --backup-to holds archives of other clusters; remove this flag when the cluster exists")
-	cli.FromEnv(cmd, "backup-to", "backup-every", "backup-keep", "backup-encrypt-to", "bootstrap-empty")
 }
 
 // addRestoreFlags adds the flags with which new nodes restore a backup.
@@ -75,7 +128,6 @@ func addRestoreFlags(cmd *cobra.Command, c *server.RestoreConfig) {
 	f.StringVar(&c.From, "restore-from", "", "if the node has no data and no --join address belongs to a cluster, restore this archive or the newest one in this directory or bucket, `ARCHIVE|DIR|s3://BUCKET/PREFIX`")
 	f.StringVar(&c.Node, "restore-node", "", "with --restore-from and --join: `ID` of the one node that restores; the others join it")
 	f.StringVar(&c.Identity, "restore-identity", "", "with --restore-from: `FILE` with the age identity of an encrypted archive")
-	cli.FromEnv(cmd, "restore-from", "restore-node", "restore-identity")
 }
 
 // addIAMFlags adds the flags of a node's IAM layer.
@@ -88,5 +140,4 @@ func addIAMFlags(cmd *cobra.Command, c *server.IAMConfig) {
 	f.StringSliceVar(&c.AllowIssuers, "iam-allow-issuer", nil, "`HOSTS` of identity providers that may have a private address and use HTTP, such as one in the same network")
 	f.BoolVar(&c.MetricsByKey, "iam-metrics-by-key", false, "label the metrics of credentials with service_account and key_id, for up to 1,000 keys")
 	f.BoolVar(&c.Strict, "iam-strict", false, "require callers who grant a role or act as a service account to have all its permissions themselves; the same on all nodes")
-	cli.FromEnv(cmd, "iam-master-key-file", "iam-old-master-key-file", "iam-lost-master-key", "iam-audience", "iam-allow-issuer", "iam-metrics-by-key", "iam-strict")
 }

@@ -36,7 +36,7 @@ func serve(t *testing.T, flags ...string) string {
 	}
 	dir := t.TempDir()
 	addrFile := filepath.Join(dir, "addr")
-	server := exec.Command(pemba, append([]string{"serve", "--data-dir", filepath.Join(dir, "data"), "--grpc-addr", "127.0.0.1:0", "--admin-addr", "off",
+	server := exec.Command(pemba, append([]string{"serve", "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0", "--admin-addr", "off",
 		"--addr-file", addrFile}, flags...)...)
 	var log bytes.Buffer
 	server.Stdout, server.Stderr = &log, &log

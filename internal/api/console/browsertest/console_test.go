@@ -164,7 +164,7 @@ func TestSchema_ShowsErrorsAndChanges(t *testing.T) {
 // A rejected key keeps what was entered, and the key is in no link.
 func TestKey_IsEnteredOnce(t *testing.T) {
 	keys, out := filepath.Join(t.TempDir(), "keys"), filepath.Join(t.TempDir(), "key")
-	if text, err := exec.Command(pemba, "key", "new", "support", "--keys-file", keys, "--out", out).CombinedOutput(); err != nil {
+	if text, err := exec.Command(pemba, "key", "create", "support", "--keys-file", keys, "--out", out).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, text)
 	}
 	key, err := os.ReadFile(out)

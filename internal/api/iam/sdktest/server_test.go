@@ -63,7 +63,7 @@ func start(t *testing.T, flags ...string) *cloud {
 	master := filepath.Join(dir, "master.key")
 	must(t, os.WriteFile(master, output(t, "iam", "master-key"), 0o600))
 	addrFile := filepath.Join(dir, "addr")
-	server := exec.Command(pemba, append([]string{"serve", "--data-dir", filepath.Join(dir, "data"), "--grpc-addr", "127.0.0.1:0",
+	server := exec.Command(pemba, append([]string{"serve", "--data-dir", filepath.Join(dir, "data"), "--listen", "127.0.0.1:0",
 		"--addr-file", addrFile, "--iam-master-key-file", master}, flags...)...)
 	var log bytes.Buffer
 	server.Stdout, server.Stderr = &log, &log

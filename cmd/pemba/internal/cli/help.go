@@ -1,0 +1,127 @@
+package cli
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// groupAnnotation marks a flag with the title of its group in the help, and the group's position.
+const groupAnnotation = "pemba-group"
+
+// connectionGroup has the flags that the help of the root describes for all commands.
+const connectionGroup = "Connection flags"
+
+// GroupFlags lets the help list the named flags under a title. Groups appear in the order of the calls.
+func GroupFlags(cmd *cobra.Command, title string, names ...string) {
+	position := 0
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if f.Annotations[groupAnnotation] != nil {
+			position++
+		}
+	})
+	for _, name := range names {
+		annotate(cmd, name, groupAnnotation, title, strconv.Itoa(position))
+	}
+}
+
+func annotate(cmd *cobra.Command, flag, key string, values ...string) {
+	if err := cmd.Flags().SetAnnotation(flag, key, values); err != nil {
+		panic(err) // the command has no such flag
+	}
+}
+
+// groupOf returns the title and the position of the group of f.
+func groupOf(f *pflag.Flag) (title string, position int) {
+	group := f.Annotations[groupAnnotation]
+	if group == nil {
+		return "Flags", -1
+	}
+	position, _ = strconv.Atoi(group[1])
+	return group[0], position
+}
+
+// PrintUsage prints the part of a command's help that follows its description. Aliases are not listed.
+func PrintUsage(cmd *cobra.Command) error {
+	var b strings.Builder
+	if cmd.HasAvailableSubCommands() {
+		fmt.Fprintf(&b, "Usage:\n  %s\n  %s [command]\n", cmd.UseLine(), cmd.CommandPath())
+	} else {
+		fmt.Fprintf(&b, "Usage:\n  %s\n", cmd.UseLine())
+	}
+	if cmd.HasExample() {
+		fmt.Fprintf(&b, "\nExamples:\n%s\n", cmd.Example)
+	}
+	writeCommands(&b, cmd)
+	writeFlags(&b, cmd)
+	if !cmd.HasParent() {
+		flags := &pflag.FlagSet{SortFlags: true}
+		collectConnectionFlags(cmd, flags)
+		fmt.Fprintf(&b, "\n%s, for commands that connect to servers:\n%s", connectionGroup, flags.FlagUsages())
+	}
+	if cmd.HasAvailableSubCommands() {
+		fmt.Fprintf(&b, "\nUse \"%s [command] --help\" for more information about a command.\n", cmd.CommandPath())
+	}
+	return PrintText(cmd.OutOrStderr(), b.String())
+}
+
+func writeCommands(b *strings.Builder, cmd *cobra.Command) {
+	rest := &cobra.Group{Title: "Commands:"}
+	if len(cmd.Groups()) > 0 {
+		rest.Title = "Other commands:"
+	}
+	for _, group := range append(slices.Clone(cmd.Groups()), rest) {
+		title := "\n" + group.Title + "\n"
+		for _, sub := range cmd.Commands() {
+			if sub.GroupID == group.ID && (sub.IsAvailableCommand() || sub.Name() == "help") {
+				fmt.Fprintf(b, "%s  %-*s %s\n", title, sub.NamePadding(), sub.Name(), sub.Short)
+				title = ""
+			}
+		}
+	}
+}
+
+func writeFlags(b *strings.Builder, cmd *cobra.Command) {
+	var titles, connection []string
+	groups, positions := map[string]*pflag.FlagSet{}, map[string]int{}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		title, position := groupOf(f)
+		if title == connectionGroup {
+			connection = append(connection, "--"+f.Name)
+			return
+		}
+		if groups[title] == nil {
+			titles, groups[title], positions[title] = append(titles, title), &pflag.FlagSet{SortFlags: true}, position
+		}
+		groups[title].AddFlag(f)
+	})
+	slices.SortFunc(titles, func(a, b string) int { return positions[a] - positions[b] })
+	for _, title := range titles {
+		fmt.Fprintf(b, "\n%s:\n%s", title, groups[title].FlagUsages())
+	}
+	if len(connection) > 0 {
+		fmt.Fprintf(b, "\n%s (see %s --help):\n  %s\n", connectionGroup, cmd.Root().Name(), strings.Join(connection, " "))
+	}
+}
+
+// collectConnectionFlags adds the connection flags of cmd and the commands below it to flags.
+func collectConnectionFlags(cmd *cobra.Command, flags *pflag.FlagSet) {
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if title, _ := groupOf(f); title == connectionGroup && flags.Lookup(f.Name) == nil {
+			flags.AddFlag(f)
+		}
+	})
+	for _, sub := range cmd.Commands() {
+		collectConnectionFlags(sub, flags)
+	}
+}
+
+// MarkConnectionFlags lets variables set the named flags, and describes them only in the help of the root.
+func MarkConnectionFlags(cmd *cobra.Command, names ...string) {
+	FromEnv(cmd, names...)
+	GroupFlags(cmd, connectionGroup, names...)
+}
