@@ -171,6 +171,9 @@ func (n *Node) noteRival(rpc raft.RPC) {
 	case *raft.RequestVoteRequest:
 		n.failover.rival.Store(&rival{r.Term, time.Now()})
 	case *raft.RequestPreVoteRequest:
+		if id, _ := n.leader(); id != "" {
+			return // Raft refuses it, and a candidate of Raft's own timer does not ask again soon
+		}
 		own, err := n.lastEntry()
 		if err == nil && cmp.Or(cmp.Compare(r.LastLogTerm, own.term), cmp.Compare(r.LastLogIndex, own.index), cmp.Compare(n.cfg.NodeID, string(r.ID))) > 0 {
 			n.failover.rival.Store(&rival{r.Term, time.Now()})

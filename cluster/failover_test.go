@@ -136,6 +136,24 @@ func TestFailover_WaitsOneTimeoutForASilentLeader(t *testing.T) {
 	}
 }
 
+// Raft's own timer may fire on one follower while the other still has the leader.
+func TestFailover_DoesNotWaitForARefusedCandidate(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, nil)
+		old := l.leaderOf(t, ids...)
+		rest := followers(old, ids)
+		early, n := l.nodes[rest[0]], l.nodes[rest[1]] // early has the lower ID
+		<-time.After(time.Second)
+		l.blockRaft(old, rest[0])
+		for early.raft.State() != raft.Candidate {
+			<-time.After(10 * time.Millisecond)
+		}
+		l.crash(old)
+		wantFailover(t, n.Node, fastFailover)
+		l.heal()
+	})
+}
+
 func TestFailover_MinorityCannotReplaceTheLeader(t *testing.T) {
 	for _, size := range []int{3, 5} {
 		labTest(t, func(t *testing.T, l *lab) {
