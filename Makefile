@@ -37,7 +37,7 @@ test: lint ## Lint, then run the tests that need only Go
 
 # Tests of the main module that run other programs have the build tag "external".
 .PHONY: ci
-ci: vet-modules peerstest sdktest nodetest alerttest browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
+ci: vet-modules peerstest sdktest awstest nodetest alerttest browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
 
 .PHONY: vet-modules
 vet-modules: ## Run go vet on the other modules, and on files with build tags
@@ -64,6 +64,10 @@ WITH_PEMBA := PEMBA_BINARY=$(CURDIR)/bin/plain/pemba
 sdktest: bin/plain/pemba ## Drive pemba and examples/instancegroups with the Go SDKs of the cloud vendor and of AWS
 	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest $(GOTEST) -count=1 ./...
 	$(WITH_PEMBA) $(GO) -C examples/instancegroups $(GOTEST) -count=1 ./...
+
+.PHONY: awstest
+awstest: bin/plain/pemba ## Upload to a service that uses client/sigv4 with the AWS CLI and boto3 (Debian's packages awscli and python3-boto3)
+	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest $(GOTEST) -count=1 -tags external -run '^TestUploads' .
 
 .PHONY: sdktest-v1
 sdktest-v1: bin/plain/pemba ## Like sdktest, also with version 1 of the vendor's SDK, which takes minutes to compile

@@ -17,29 +17,33 @@ import (
 // unsigned. All others encode paths twice.
 const s3 = "s3"
 
-// canonicalRequest returns the text whose hash the client has signed. See "Create a signed
-// AWS API request" in the AWS documentation of IAM.
-func canonicalRequest(r *http.Request, query url.Values, s *claim, service string) (string, error) {
+// canonicalRequests returns the texts of which the client has signed the hash of one. See "Create
+// a signed AWS API request" in the AWS documentation of IAM. They differ if a signed header
+// contains a tab: most clients sign it as a space, but the AWS SDK for Go keeps it.
+func canonicalRequests(r *http.Request, query url.Values, s *claim, service string) (texts [2]string, err error) {
 	if err := s.checkSignedHeaders(r.Header); err != nil {
-		return "", err
+		return texts, err
 	}
 	path, err := canonicalPath(r.URL, service)
 	if err != nil {
-		return "", err
+		return texts, err
 	}
-	var headers strings.Builder
-	for _, name := range s.headers {
-		value, err := canonicalHeader(r, name)
-		if err != nil {
-			return "", err
-		}
-		headers.WriteString(name + ":" + value + "\n")
-	}
-	body, err := signedBody(r, s, service)
+	body, err := payloadHash(r, s, service)
 	if err != nil {
-		return "", err
+		return texts, err
 	}
-	return strings.Join([]string{r.Method, path, canonicalQuery(query), headers.String(), strings.Join(s.headers, ";"), body}, "\n"), nil
+	for i, spaces := range [...]string{" \t", " "} {
+		var headers strings.Builder
+		for _, name := range s.headers {
+			value, err := canonicalHeader(r, name, spaces)
+			if err != nil {
+				return texts, err
+			}
+			headers.WriteString(name + ":" + value + "\n")
+		}
+		texts[i] = strings.Join([]string{r.Method, path, canonicalQuery(query), headers.String(), strings.Join(s.headers, ";"), body}, "\n")
+	}
+	return texts, nil
 }
 
 func canonicalPath(u *url.URL, service string) (string, error) {
@@ -80,9 +84,9 @@ func canonicalQuery(query url.Values) string {
 	return out.String()
 }
 
-// canonicalHeader returns the value of a signed header. Go's server keeps some headers in
-// fields of the request.
-func canonicalHeader(r *http.Request, name string) (string, error) {
+// canonicalHeader returns the value of a signed header, with one space for each run of spaces. Go's
+// server keeps some headers in fields of the request.
+func canonicalHeader(r *http.Request, name, spaces string) (string, error) {
 	switch name {
 	case "host":
 		return r.Host, nil
@@ -93,12 +97,15 @@ func canonicalHeader(r *http.Request, name string) (string, error) {
 		return strconv.FormatInt(r.ContentLength, 10), nil
 	}
 	values := r.Header.Values(name)
+	if name == "transfer-encoding" {
+		values = r.TransferEncoding
+	}
 	if len(values) == 0 {
 		return "", fmt.Errorf("the signature covers the header %q, which the request lacks", name)
 	}
 	out := make([]string, len(values))
 	for i, value := range values {
-		out[i] = strings.Join(strings.FieldsFunc(value, func(c rune) bool { return c == ' ' }), " ")
+		out[i] = strings.Join(strings.FieldsFunc(value, func(c rune) bool { return strings.ContainsRune(spaces, c) }), " ")
 	}
 	return strings.Join(out, ","), nil
 }

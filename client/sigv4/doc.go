@@ -3,7 +3,7 @@
 // callers by their access keys. The package computes what a caller must have signed.
 // pemba has the secret keys and verifies the signature:
 //
-//	signature, err := sigv4.Read(r)
+//	signature, err := sigv4.ReadWith(r, access)
 //	if err != nil {
 //		http.Error(w, err.Error(), http.StatusForbidden)
 //		return
@@ -14,10 +14,16 @@
 //		ResourcePath: path,
 //	})
 //
+// Then read r.Body to its end, and keep the content only if that succeeds. The body is decoded
+// and checked against its signatures and its checksums: Content-MD5, and x-amz-checksum-crc32,
+// -crc32c, -crc64nvme, -md5, -sha1, -sha256 and -sha512 as a header or a trailer.
+//
 // If you refuse an upload without reading its body, set the response header "Connection: close".
 // Otherwise, net/http waits for the body before it answers, and AWS SDKs wait for the answer, for
-// about a second, before they send the body.
+// about a second, before they send the body. Set it also if r.ContentLength is 0 before you call
+// Read: net/http then sends no "100 Continue", and older versions of boto3 and the AWS CLI stall
+// on the next request of that connection.
 //
-// Signatures that cover each chunk of an upload, browser uploads with a signed form and
-// Signature Version 4A are not supported.
+// Other checksums and streaming encodings, browser uploads with a signed form and Signature
+// Version 4A are refused.
 package sigv4

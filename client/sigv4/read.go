@@ -32,11 +32,18 @@ var ErrNotSigned = errors.New("the request is not signed with AWS Signature Vers
 // Call it before anything changes the request, such as http.StripPrefix. A proxy before the
 // server must pass on the host and the path as it receives them.
 //
-// If the signature covers the body, Read replaces r.Body. Reading the new body fails with
-// ErrBody instead of returning the last bytes if the body is not the signed one. So use a
-// body only after you have read it to the end. If the client sent no hash of the body,
-// which S3 clients always do, Read reads the whole body first, up to MaxBody.
-func Read(r *http.Request) (*iamv1.Signature, error) {
+// Read replaces r.Body with the content of the upload. It decodes the encoding aws-chunked,
+// and then changes r.ContentLength and the headers to describe the content. Reading the new
+// body fails with ErrBody before its end if the content differs from its signature, length or
+// checksums. So use a body only after you have read it to the end. If the client sent no hash
+// of the body, which S3 clients always do, Read reads the whole body first, up to MaxBody.
+//
+// Read refuses uploads with signed chunks; ReadWith accepts them.
+func Read(r *http.Request) (*iamv1.Signature, error) { return ReadWith(r, nil) }
+
+// ReadWith is Read for all supported uploads. While a body with signed chunks is read, it calls
+// access.VerifyChunks with the context of r, after every 1,000 chunks and at the end.
+func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	query, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
 		return nil, fmt.Errorf("read the query of a signed request: %w", err)
@@ -63,18 +70,24 @@ func Read(r *http.Request) (*iamv1.Signature, error) {
 	if err := checkLengths(out); err != nil {
 		return nil, err
 	}
-	canonical, err := canonicalRequest(r, query, s, out.GetService())
+	texts, err := canonicalRequests(r, query, s, out.GetService())
 	if err != nil {
 		return nil, err
 	}
-	out.StringToSign = strings.Join([]string{algorithm, s.date, strings.Join(scope[1:], "/"), hashOf(canonical)}, "\n")
+	head := algorithm + "\n" + s.date + "\n" + strings.Join(scope[1:], "/") + "\n"
+	out.StringToSign = head + hashOf(texts[0])
+	if texts[1] != texts[0] {
+		out.AlternativeStringToSign = head + hashOf(texts[1])
+	}
+	if err := replaceBody(r, s.body, out, access); err != nil {
+		return nil, err
+	}
 	return out, nil
 }
 
 // checkLengths refuses what pemba does not accept as a signature, so that it does not reach pemba.
 func checkLengths(s *iamv1.Signature) error {
-	digits, err := hex.DecodeString(s.GetSignature())
-	if err != nil || len(digits) != sha256.Size {
+	if !isDigest(s.GetSignature()) {
 		return errors.New("the signature must have 64 hexadecimal digits")
 	}
 	for _, f := range []struct {
@@ -87,6 +100,12 @@ func checkLengths(s *iamv1.Signature) error {
 		}
 	}
 	return nil
+}
+
+// isDigest reports whether text has the 64 hexadecimal digits of a hash or signature.
+func isDigest(text string) bool {
+	sum, err := hex.DecodeString(text)
+	return err == nil && len(sum) == sha256.Size
 }
 
 // claim is what a request says about its signature.

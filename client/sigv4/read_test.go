@@ -159,6 +159,11 @@ func TestRead_Refuses(t *testing.T) {
 		{"sorted", getObject, "=host;range;", "=range;host;"},
 		{"lacks", getObject, "Range: ", "Other: "},
 		{"signed chunks", getObject, "sha256: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855", "sha256: STREAMING-AWS4-HMAC-SHA256-PAYLOAD"},
+		{"is not supported", getObject, "sha256: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855", "sha256: STREAMING-AWS4-ECDSA-P256-SHA256-PAYLOAD"},
+		{"is not supported", getObject, "sha256: e3b0", "sha256: "},
+		{"aws-chunked needs", putObject, "Date: ", "Content-Encoding: gzip, AWS-Chunked\nDate: "},
+		{"aws-chunked needs", presigned, "Host: ", "Content-Encoding: aws-chunked\nHost: "},
+		{"does not match content-md5", presigned, "Host: ", "Content-MD5: AAAAAAAAAAAAAAAAAAAAAA==\nHost: "},
 		{"the one that was signed", getObject, "sha256: e3b0", "sha256: e3b1"},
 		{"604800", presigned, "Expires=86400", "Expires=604801"},
 		{"604800", presigned, "Expires=86400", "Expires=0"},
@@ -252,8 +257,8 @@ func TestCanonicalPath(t *testing.T) {
 }
 
 func FuzzRead(f *testing.F) {
-	for _, text := range []string{getObject, putObject, listObjects, presigned, listUsers} {
-		f.Add(text)
+	for _, text := range []string{getObject, putObject, listObjects, presigned, listUsers, upload(trailerHeaders, digitChunks)} {
+		f.Add(strings.ReplaceAll(text, "\n", "\r\n"))
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))

@@ -17,6 +17,7 @@ type Signature struct {
 	AccessKeyID  string
 	SessionToken string // "" = a static key
 	StringToSign string // with the hash of the request
+	Alternative  string // another StringToSign that the client may have signed, "" = none
 	Signature    string // hexadecimal
 	SignedAt     int64  // Unix seconds
 	ExpiresIn    int64  // of a presigned URL, in seconds; 0 = the signature is in a header
@@ -46,11 +47,20 @@ func (g *Signature) mustBeCurrent(now int64) error {
 // isSignedWith reports whether a secret key made the signature, for the time, region and
 // service that it claims.
 func (g *Signature) isSignedWith(secret string) bool {
+	day, scope := g.scope()
+	signs := func(text string) bool {
+		want := credential.SignV4(secret, day, g.Region, g.Service, text)
+		return hmac.Equal([]byte(want), []byte(g.Signature)) && strings.HasPrefix(text, "AWS4-HMAC-SHA256"+scope)
+	}
+	return signs(g.StringToSign) || g.Alternative != "" && signs(g.Alternative)
+}
+
+// scope returns the day of the signature, and what follows the algorithm in each string to
+// sign: the lines with the time and the credential scope.
+func (g *Signature) scope() (day, lines string) {
 	at := time.Unix(g.SignedAt, 0).UTC().Format("20060102T150405Z")
-	day, _, _ := strings.Cut(at, "T")
-	scope := strings.Join([]string{day, g.Region, g.Service, "aws4_request"}, "/")
-	want := credential.SignV4(secret, day, g.Region, g.Service, g.StringToSign)
-	return hmac.Equal([]byte(want), []byte(g.Signature)) && strings.HasPrefix(g.StringToSign, "AWS4-HMAC-SHA256\n"+at+"\n"+scope+"\n")
+	day, _, _ = strings.Cut(at, "T")
+	return day, "\n" + at + "\n" + day + "/" + g.Region + "/" + g.Service + "/aws4_request\n"
 }
 
 // signer returns the caller that a signature authenticates at a view, and counts the

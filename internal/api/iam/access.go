@@ -31,6 +31,7 @@ func (d *door) accessService() Mounted {
 		"Authenticate":  accessRule,
 		"Authorize":     accessRule,
 		"BulkAuthorize": accessRule,
+		"VerifyChunks":  accessRule,
 	}}
 }
 

@@ -44,6 +44,7 @@ func signatureOf(g *pb.Signature) (*core.Signature, error) {
 	}{
 		{"access_key_id", g.GetAccessKeyId(), 1, 64}, {"session_token", g.GetSessionToken(), 0, 4096}, {"string_to_sign", g.GetStringToSign(), 1, 512},
 		{"signature", g.GetSignature(), 64, 64}, {"region", g.GetRegion(), 1, 64}, {"service", g.GetService(), 1, 64},
+		{"alternative_string_to_sign", g.GetAlternativeStringToSign(), 0, 512},
 	} {
 		switch {
 		case f.value == "" && f.min > 0:
@@ -61,6 +62,7 @@ func signatureOf(g *pb.Signature) (*core.Signature, error) {
 	return &core.Signature{
 		AccessKeyID: g.GetAccessKeyId(), SessionToken: g.GetSessionToken(), StringToSign: g.GetStringToSign(), Signature: g.GetSignature(),
 		SignedAt: g.GetSignedAt(), ExpiresIn: g.GetExpiresIn(), Region: g.GetRegion(), Service: g.GetService(),
+		Alternative: g.GetAlternativeStringToSign(),
 	}, nil
 }
 

@@ -102,10 +102,10 @@ var homes = []home{
 	{"go.opentelemetry.io/otel", []string{"internal/telemetry"}},
 	{"github.com/prometheus/client_golang", []string{"server"}},
 	{"github.com/google/uuid", []string{"cluster", "internal/authz", "internal/validationfile", "client", "cmd", "bench", "internal/testing"}},
-	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}}, // the memory of containers: cgroups differ by version and nesting
-	{"github.com/klauspost/compress", []string{"internal/audit"}},             // zstd, at a fraction of the time of the standard library's compressors
-	{"filippo.io/age", []string{"internal/backup"}},                           // encryption of archives, which other tools can decrypt
-	{"github.com/minio/minio-go", []string{"internal/backup"}},                // archives in S3 buckets: signatures, credentials, uploads in parts
+	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},      // the memory of containers: cgroups differ by version and nesting
+	{"github.com/klauspost/compress", []string{"internal/audit"}},                  // zstd, at a fraction of the time of the standard library's compressors
+	{"filippo.io/age", []string{"internal/backup"}},                                // encryption of archives, which other tools can decrypt
+	{"github.com/minio/minio-go", []string{"internal/backup", "internal/api/iam"}}, // archives in S3 buckets; in tests, a client that signs chunks
 	{"github.com/spf13/cobra", []string{"cmd"}},
 	{"github.com/spf13/pflag", []string{"cmd"}},
 	{"go.yaml.in/yaml", []string{"cmd", "bench", "internal/validationfile", "internal/iam/iamfile", "internal/testing"}},

@@ -3,6 +3,7 @@ package sdktest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -122,7 +123,7 @@ func TestAWS_SignsInTheHeader(t *testing.T) {
 		}
 		put := func(change changing) error {
 			_, err := s.client(key, change).PutObject(t.Context(), &s3.PutObjectInput{
-				Bucket: aws.String("b"), Key: aws.String("k"), Body: strings.NewReader("hello"), Metadata: map[string]string{"color": "red"},
+				Bucket: aws.String("b"), Key: aws.String("k"), Body: strings.NewReader("hello"), Metadata: map[string]string{"color": "dark \t red"},
 			})
 			return err
 		}
@@ -139,7 +140,7 @@ func TestAWS_SignsInTheHeader(t *testing.T) {
 				t.Errorf("%s: changed %s: %v, %q", name, what, err, reasonOf(s.refusal))
 			}
 		}
-		if err := put(func(r *http.Request) { r.Body = io.NopCloser(bytes.NewReader([]byte("jello"))) }); err == nil || reasonOf(s.refusal) != sigv4.ErrBody.Error() {
+		if err := put(func(r *http.Request) { r.Body = io.NopCloser(bytes.NewReader([]byte("jello"))) }); err == nil || !errors.Is(s.refusal, sigv4.ErrBody) {
 			t.Errorf("%s: changed body: %v, %q", name, err, reasonOf(s.refusal))
 		}
 		if err := put(func(r *http.Request) { changeTime(r, -16*time.Minute) }); err == nil || reasonOf(s.refusal) != "SIGNATURE_EXPIRED" {

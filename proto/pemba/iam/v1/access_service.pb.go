@@ -1128,11 +1128,12 @@ const file_pemba_iam_v1_access_service_proto_rawDesc = "" +
 	"permission\x12;\n" +
 	"\rresource_path\x18\x04 \x03(\v2\x16.pemba.iam.v1.ResourceR\fresourcePath\x12)\n" +
 	"\x05grant\x18\x05 \x01(\v2\x13.pemba.iam.v1.GrantR\x05grant\x12?\n" +
-	"\rmissing_scope\x18\x06 \x01(\v2\x1a.pemba.iam.v1.MissingScopeR\fmissingScope2\x8e\x02\n" +
+	"\rmissing_scope\x18\x06 \x01(\v2\x1a.pemba.iam.v1.MissingScopeR\fmissingScope2\xe5\x02\n" +
 	"\rAccessService\x12U\n" +
 	"\fAuthenticate\x12!.pemba.iam.v1.AuthenticateRequest\x1a\".pemba.iam.v1.AuthenticateResponse\x12L\n" +
 	"\tAuthorize\x12\x1e.pemba.iam.v1.AuthorizeRequest\x1a\x1f.pemba.iam.v1.AuthorizeResponse\x12X\n" +
-	"\rBulkAuthorize\x12\".pemba.iam.v1.BulkAuthorizeRequest\x1a#.pemba.iam.v1.BulkAuthorizeResponseB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
+	"\rBulkAuthorize\x12\".pemba.iam.v1.BulkAuthorizeRequest\x1a#.pemba.iam.v1.BulkAuthorizeResponse\x12U\n" +
+	"\fVerifyChunks\x12!.pemba.iam.v1.VerifyChunksRequest\x1a\".pemba.iam.v1.VerifyChunksResponseB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
 
 var (
 	file_pemba_iam_v1_access_service_proto_rawDescOnce sync.Once
@@ -1169,6 +1170,8 @@ var file_pemba_iam_v1_access_service_proto_goTypes = []any{
 	(*Resource)(nil),                       // 17: pemba.iam.v1.Resource
 	(v1.Decision)(0),                       // 18: pemba.v1.Decision
 	(*Grant)(nil),                          // 19: pemba.iam.v1.Grant
+	(*VerifyChunksRequest)(nil),            // 20: pemba.iam.v1.VerifyChunksRequest
+	(*VerifyChunksResponse)(nil),           // 21: pemba.iam.v1.VerifyChunksResponse
 }
 var file_pemba_iam_v1_access_service_proto_depIdxs = []int32{
 	13, // 0: pemba.iam.v1.AuthenticateRequest.consistency:type_name -> pemba.v1.Consistency
@@ -1203,11 +1206,13 @@ var file_pemba_iam_v1_access_service_proto_depIdxs = []int32{
 	1,  // 29: pemba.iam.v1.AccessService.Authenticate:input_type -> pemba.iam.v1.AuthenticateRequest
 	3,  // 30: pemba.iam.v1.AccessService.Authorize:input_type -> pemba.iam.v1.AuthorizeRequest
 	7,  // 31: pemba.iam.v1.AccessService.BulkAuthorize:input_type -> pemba.iam.v1.BulkAuthorizeRequest
-	2,  // 32: pemba.iam.v1.AccessService.Authenticate:output_type -> pemba.iam.v1.AuthenticateResponse
-	5,  // 33: pemba.iam.v1.AccessService.Authorize:output_type -> pemba.iam.v1.AuthorizeResponse
-	11, // 34: pemba.iam.v1.AccessService.BulkAuthorize:output_type -> pemba.iam.v1.BulkAuthorizeResponse
-	32, // [32:35] is the sub-list for method output_type
-	29, // [29:32] is the sub-list for method input_type
+	20, // 32: pemba.iam.v1.AccessService.VerifyChunks:input_type -> pemba.iam.v1.VerifyChunksRequest
+	2,  // 33: pemba.iam.v1.AccessService.Authenticate:output_type -> pemba.iam.v1.AuthenticateResponse
+	5,  // 34: pemba.iam.v1.AccessService.Authorize:output_type -> pemba.iam.v1.AuthorizeResponse
+	11, // 35: pemba.iam.v1.AccessService.BulkAuthorize:output_type -> pemba.iam.v1.BulkAuthorizeResponse
+	21, // 36: pemba.iam.v1.AccessService.VerifyChunks:output_type -> pemba.iam.v1.VerifyChunksResponse
+	33, // [33:37] is the sub-list for method output_type
+	29, // [29:33] is the sub-list for method input_type
 	29, // [29:29] is the sub-list for extension type_name
 	29, // [29:29] is the sub-list for extension extendee
 	0,  // [0:29] is the sub-list for field type_name

@@ -22,6 +22,7 @@ const (
 	AccessService_Authenticate_FullMethodName  = "/pemba.iam.v1.AccessService/Authenticate"
 	AccessService_Authorize_FullMethodName     = "/pemba.iam.v1.AccessService/Authorize"
 	AccessService_BulkAuthorize_FullMethodName = "/pemba.iam.v1.AccessService/BulkAuthorize"
+	AccessService_VerifyChunks_FullMethodName  = "/pemba.iam.v1.AccessService/VerifyChunks"
 )
 
 // AccessServiceClient is the client API for AccessService service.
@@ -50,6 +51,10 @@ type AccessServiceClient interface {
 	// BulkAuthorize does several checks for one caller at one revision. If one of them
 	// cannot be decided, the whole call fails.
 	BulkAuthorize(ctx context.Context, in *BulkAuthorizeRequest, opts ...grpc.CallOption) (*BulkAuthorizeResponse, error)
+	// VerifyChunks verifies the signatures in the body of an upload with the encoding
+	// aws-chunked. It fails with SIGNATURE_MISMATCH if one is wrong. It does not replace
+	// Authenticate or Authorize: it ignores the age of the request, because uploads can be slow.
+	VerifyChunks(ctx context.Context, in *VerifyChunksRequest, opts ...grpc.CallOption) (*VerifyChunksResponse, error)
 }
 
 type accessServiceClient struct {
@@ -90,6 +95,16 @@ func (c *accessServiceClient) BulkAuthorize(ctx context.Context, in *BulkAuthori
 	return out, nil
 }
 
+func (c *accessServiceClient) VerifyChunks(ctx context.Context, in *VerifyChunksRequest, opts ...grpc.CallOption) (*VerifyChunksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VerifyChunksResponse)
+	err := c.cc.Invoke(ctx, AccessService_VerifyChunks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // AccessServiceServer is the server API for AccessService service.
 // All implementations must embed UnimplementedAccessServiceServer
 // for forward compatibility.
@@ -116,6 +131,10 @@ type AccessServiceServer interface {
 	// BulkAuthorize does several checks for one caller at one revision. If one of them
 	// cannot be decided, the whole call fails.
 	BulkAuthorize(context.Context, *BulkAuthorizeRequest) (*BulkAuthorizeResponse, error)
+	// VerifyChunks verifies the signatures in the body of an upload with the encoding
+	// aws-chunked. It fails with SIGNATURE_MISMATCH if one is wrong. It does not replace
+	// Authenticate or Authorize: it ignores the age of the request, because uploads can be slow.
+	VerifyChunks(context.Context, *VerifyChunksRequest) (*VerifyChunksResponse, error)
 	mustEmbedUnimplementedAccessServiceServer()
 }
 
@@ -134,6 +153,9 @@ func (UnimplementedAccessServiceServer) Authorize(context.Context, *AuthorizeReq
 }
 func (UnimplementedAccessServiceServer) BulkAuthorize(context.Context, *BulkAuthorizeRequest) (*BulkAuthorizeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method BulkAuthorize not implemented")
+}
+func (UnimplementedAccessServiceServer) VerifyChunks(context.Context, *VerifyChunksRequest) (*VerifyChunksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method VerifyChunks not implemented")
 }
 func (UnimplementedAccessServiceServer) mustEmbedUnimplementedAccessServiceServer() {}
 func (UnimplementedAccessServiceServer) testEmbeddedByValue()                       {}
@@ -210,6 +232,24 @@ func _AccessService_BulkAuthorize_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AccessService_VerifyChunks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VerifyChunksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccessServiceServer).VerifyChunks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AccessService_VerifyChunks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccessServiceServer).VerifyChunks(ctx, req.(*VerifyChunksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // AccessService_ServiceDesc is the grpc.ServiceDesc for AccessService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -228,6 +268,10 @@ var AccessService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "BulkAuthorize",
 			Handler:    _AccessService_BulkAuthorize_Handler,
+		},
+		{
+			MethodName: "VerifyChunks",
+			Handler:    _AccessService_VerifyChunks_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

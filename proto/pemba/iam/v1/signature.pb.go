@@ -43,9 +43,13 @@ type Signature struct {
 	// Region of the credential scope. Required, up to 64 bytes.
 	Region string `protobuf:"bytes,7,opt,name=region,proto3" json:"region,omitempty"`
 	// Service of the credential scope, such as "s3". Required, up to 64 bytes.
-	Service       string `protobuf:"bytes,8,opt,name=service,proto3" json:"service,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Service string `protobuf:"bytes,8,opt,name=service,proto3" json:"service,omitempty"`
+	// Another string that the client may have signed; empty = none. If a signed header contains
+	// a tab, most clients sign it as a space, but the AWS SDK for Go signs it as it is. Up to
+	// 512 bytes.
+	AlternativeStringToSign string `protobuf:"bytes,9,opt,name=alternative_string_to_sign,json=alternativeStringToSign,proto3" json:"alternative_string_to_sign,omitempty"`
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *Signature) Reset() {
@@ -134,11 +138,185 @@ func (x *Signature) GetService() string {
 	return ""
 }
 
+func (x *Signature) GetAlternativeStringToSign() string {
+	if x != nil {
+		return x.AlternativeStringToSign
+	}
+	return ""
+}
+
+// VerifyChunksRequest contains consecutive chunks of an upload.
+type VerifyChunksRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Signature of the upload's request. Required.
+	Signature *Signature `protobuf:"bytes,1,opt,name=signature,proto3" json:"signature,omitempty"`
+	// Signature of the chunk before these, or that of the request. 64 hexadecimal digits.
+	// Required.
+	PreviousSignature string `protobuf:"bytes,2,opt,name=previous_signature,json=previousSignature,proto3" json:"previous_signature,omitempty"`
+	// 1 to 1,000.
+	Chunks        []*SignedChunk `protobuf:"bytes,3,rep,name=chunks,proto3" json:"chunks,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyChunksRequest) Reset() {
+	*x = VerifyChunksRequest{}
+	mi := &file_pemba_iam_v1_signature_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyChunksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyChunksRequest) ProtoMessage() {}
+
+func (x *VerifyChunksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_signature_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyChunksRequest.ProtoReflect.Descriptor instead.
+func (*VerifyChunksRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_signature_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *VerifyChunksRequest) GetSignature() *Signature {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+func (x *VerifyChunksRequest) GetPreviousSignature() string {
+	if x != nil {
+		return x.PreviousSignature
+	}
+	return ""
+}
+
+func (x *VerifyChunksRequest) GetChunks() []*SignedChunk {
+	if x != nil {
+		return x.Chunks
+	}
+	return nil
+}
+
+// SignedChunk is a chunk of an upload, or its trailer.
+type SignedChunk struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// SHA-256 hash of the chunk's data, or of the trailer's "name:value\n". 64 hexadecimal
+	// digits. Required.
+	Sha256 string `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	// Its chunk-signature or x-amz-trailer-signature. 64 hexadecimal digits. Required.
+	Signature string `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
+	// True for the trailer.
+	Trailer       bool `protobuf:"varint,3,opt,name=trailer,proto3" json:"trailer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignedChunk) Reset() {
+	*x = SignedChunk{}
+	mi := &file_pemba_iam_v1_signature_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignedChunk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignedChunk) ProtoMessage() {}
+
+func (x *SignedChunk) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_signature_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignedChunk.ProtoReflect.Descriptor instead.
+func (*SignedChunk) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_signature_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SignedChunk) GetSha256() string {
+	if x != nil {
+		return x.Sha256
+	}
+	return ""
+}
+
+func (x *SignedChunk) GetSignature() string {
+	if x != nil {
+		return x.Signature
+	}
+	return ""
+}
+
+func (x *SignedChunk) GetTrailer() bool {
+	if x != nil {
+		return x.Trailer
+	}
+	return false
+}
+
+// VerifyChunksResponse says that all chunks are the signed ones.
+type VerifyChunksResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerifyChunksResponse) Reset() {
+	*x = VerifyChunksResponse{}
+	mi := &file_pemba_iam_v1_signature_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerifyChunksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerifyChunksResponse) ProtoMessage() {}
+
+func (x *VerifyChunksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_signature_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerifyChunksResponse.ProtoReflect.Descriptor instead.
+func (*VerifyChunksResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_signature_proto_rawDescGZIP(), []int{3}
+}
+
 var File_pemba_iam_v1_signature_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_signature_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpemba/iam/v1/signature.proto\x12\fpemba.iam.v1\"\x86\x02\n" +
+	"\x1cpemba/iam/v1/signature.proto\x12\fpemba.iam.v1\"\xc3\x02\n" +
 	"\tSignature\x12\"\n" +
 	"\raccess_key_id\x18\x01 \x01(\tR\vaccessKeyId\x12#\n" +
 	"\rsession_token\x18\x02 \x01(\tR\fsessionToken\x12$\n" +
@@ -148,7 +326,17 @@ const file_pemba_iam_v1_signature_proto_rawDesc = "" +
 	"\n" +
 	"expires_in\x18\x06 \x01(\x03R\texpiresIn\x12\x16\n" +
 	"\x06region\x18\a \x01(\tR\x06region\x12\x18\n" +
-	"\aservice\x18\b \x01(\tR\aserviceB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
+	"\aservice\x18\b \x01(\tR\aservice\x12;\n" +
+	"\x1aalternative_string_to_sign\x18\t \x01(\tR\x17alternativeStringToSign\"\xae\x01\n" +
+	"\x13VerifyChunksRequest\x125\n" +
+	"\tsignature\x18\x01 \x01(\v2\x17.pemba.iam.v1.SignatureR\tsignature\x12-\n" +
+	"\x12previous_signature\x18\x02 \x01(\tR\x11previousSignature\x121\n" +
+	"\x06chunks\x18\x03 \x03(\v2\x19.pemba.iam.v1.SignedChunkR\x06chunks\"]\n" +
+	"\vSignedChunk\x12\x16\n" +
+	"\x06sha256\x18\x01 \x01(\tR\x06sha256\x12\x1c\n" +
+	"\tsignature\x18\x02 \x01(\tR\tsignature\x12\x18\n" +
+	"\atrailer\x18\x03 \x01(\bR\atrailer\"\x16\n" +
+	"\x14VerifyChunksResponseB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
 
 var (
 	file_pemba_iam_v1_signature_proto_rawDescOnce sync.Once
@@ -162,16 +350,21 @@ func file_pemba_iam_v1_signature_proto_rawDescGZIP() []byte {
 	return file_pemba_iam_v1_signature_proto_rawDescData
 }
 
-var file_pemba_iam_v1_signature_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
+var file_pemba_iam_v1_signature_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_pemba_iam_v1_signature_proto_goTypes = []any{
-	(*Signature)(nil), // 0: pemba.iam.v1.Signature
+	(*Signature)(nil),            // 0: pemba.iam.v1.Signature
+	(*VerifyChunksRequest)(nil),  // 1: pemba.iam.v1.VerifyChunksRequest
+	(*SignedChunk)(nil),          // 2: pemba.iam.v1.SignedChunk
+	(*VerifyChunksResponse)(nil), // 3: pemba.iam.v1.VerifyChunksResponse
 }
 var file_pemba_iam_v1_signature_proto_depIdxs = []int32{
-	0, // [0:0] is the sub-list for method output_type
-	0, // [0:0] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	0, // 0: pemba.iam.v1.VerifyChunksRequest.signature:type_name -> pemba.iam.v1.Signature
+	2, // 1: pemba.iam.v1.VerifyChunksRequest.chunks:type_name -> pemba.iam.v1.SignedChunk
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_signature_proto_init() }
@@ -185,7 +378,7 @@ func file_pemba_iam_v1_signature_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_iam_v1_signature_proto_rawDesc), len(file_pemba_iam_v1_signature_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   1,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,69 @@
+package sigv4
+
+import (
+	"crypto/md5"
+	"crypto/sha1"
+	"crypto/sha256"
+	"crypto/sha512"
+	"encoding/base64"
+	"fmt"
+	"hash"
+	"hash/crc32"
+	"hash/crc64"
+	"net/http"
+	"strings"
+	"sync"
+)
+
+const checksumPrefix = "x-amz-checksum-"
+
+var nvmeTable = sync.OnceValue(func() *crc64.Table { return crc64.MakeTable(0x9a6c9329ac4bc9b5) })
+
+// algorithms are the supported checksums, by the name of their header or trailer.
+var algorithms = map[string]func() hash.Hash{
+	"content-md5":                md5.New,
+	checksumPrefix + "md5":       md5.New,
+	checksumPrefix + "crc32":     func() hash.Hash { return crc32.NewIEEE() },
+	checksumPrefix + "crc32c":    func() hash.Hash { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) },
+	checksumPrefix + "crc64nvme": func() hash.Hash { return crc64.New(nvmeTable()) },
+	checksumPrefix + "sha1":      sha1.New,
+	checksumPrefix + "sha256":    sha256.New,
+	checksumPrefix + "sha512":    sha512.New,
+}
+
+// A checksum is computed while a body is read, and compared at its end.
+type checksum struct {
+	name   string // of the header or trailer
+	sum    hash.Hash
+	encode func([]byte) string
+	want   string
+}
+
+func newChecksum(name, want string) (*checksum, error) {
+	newHash, ok := algorithms[name]
+	if !ok {
+		return nil, fmt.Errorf("the checksum %.60q is not supported; use CRC32, CRC32C, CRC64NVME, SHA1 or SHA256", name)
+	}
+	return &checksum{name: name, sum: newHash(), encode: base64.StdEncoding.EncodeToString, want: want}, nil
+}
+
+// headerChecksums returns the checksums of the body that the headers contain.
+func headerChecksums(r *http.Request) ([]*checksum, error) {
+	// The checksum of CompleteMultipartUpload is that of the whole object.
+	isCompletion := r.Method == http.MethodPost && r.URL.Query().Has("uploadId")
+	var all []*checksum
+	for name, values := range r.Header {
+		name = strings.ToLower(name)
+		suffix, isChecksum := strings.CutPrefix(name, checksumPrefix)
+		isSetting := suffix == "algorithm" || suffix == "mode" || suffix == "type"
+		if name != "content-md5" && (!isChecksum || isSetting || isCompletion) {
+			continue
+		}
+		c, err := newChecksum(name, strings.Join(values, ","))
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, c)
+	}
+	return all, nil
+}

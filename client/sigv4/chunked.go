@@ -1,0 +1,234 @@
+package sigv4
+
+import (
+	"bufio"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+const (
+	decodedLength = "X-Amz-Decoded-Content-Length"
+
+	maxChunks  = 1000 // in one call of VerifyChunks
+	maxTrailer = 1024 // bytes after the last chunk
+)
+
+// A ChunkVerifier verifies the signatures of chunks. iamv1.AccessServiceClient is one.
+type ChunkVerifier interface {
+	VerifyChunks(context.Context, *iamv1.VerifyChunksRequest, ...grpc.CallOption) (*iamv1.VerifyChunksResponse, error)
+}
+
+// chunkReader decodes the encoding aws-chunked. See "Signature Calculations for the Authorization
+// Header: Transferring Payload in Multiple Chunks" in the documentation of S3.
+//
+//	SIZE[;chunk-signature=SIGNATURE] CRLF DATA CRLF, repeated
+//	0[;chunk-signature=SIGNATURE] CRLF
+//	[NAME:CHECKSUM CRLF [x-amz-trailer-signature:SIGNATURE CRLF]] CRLF
+//
+// It must not be read after an error.
+type chunkReader struct {
+	from    *bufio.Reader
+	left    int64     // bytes of the current chunk
+	trailer *checksum // gets the value that it wants from the trailer; nil = there is none
+
+	// These are nil if chunks are not signed.
+	sum        hash.Hash                  // of the current chunk
+	unverified *iamv1.VerifyChunksRequest // the current chunk is the last
+	verify     func(*iamv1.VerifyChunksRequest) error
+}
+
+// decodeChunks makes b read the content of the aws-chunked body of r.
+func (b *checkedBody) decodeChunks(r *http.Request, payload string, signature *iamv1.Signature, access ChunkVerifier) (err error) {
+	c := &chunkReader{from: bufio.NewReader(b.Reader)}
+	if payload != unsignedChunks {
+		if access == nil {
+			return errors.New("this service does not accept uploads with signed chunks; sign the whole body or use " + unsigned)
+		}
+		c.sum = sha256.New()
+		c.unverified = &iamv1.VerifyChunksRequest{Signature: signature, PreviousSignature: signature.GetSignature()}
+		c.verify = func(chunks *iamv1.VerifyChunksRequest) error {
+			_, err := access.VerifyChunks(r.Context(), chunks)
+			return err
+		}
+	}
+	if name := strings.Join(r.Header.Values("X-Amz-Trailer"), ","); name != "" {
+		if payload == signedChunks {
+			return errors.New("X-Amz-Trailer needs X-Amz-Content-Sha256 " + signedChunksTrailer)
+		}
+		if c.trailer, err = newChecksum(strings.ToLower(name), ""); err != nil {
+			return err
+		}
+		b.checksums = append(b.checksums, c.trailer)
+	}
+	b.Reader, b.left = c, -1
+	if values := r.Header.Values(decodedLength); len(values) > 0 { // boto3 omits it for streams
+		n, err := strconv.ParseUint(strings.Join(values, ","), 10, 63)
+		if err != nil {
+			return errors.New(decodedLength + " must be a number of bytes")
+		}
+		b.left = int64(n)
+	}
+	return nil
+}
+
+func (c *chunkReader) Read(p []byte) (int, error) {
+	if c.left == 0 {
+		if err := c.beginChunk(); err != nil {
+			return 0, err
+		}
+		if c.left == 0 {
+			return 0, c.finish()
+		}
+	}
+	n, err := c.from.Read(p[:min(int64(len(p)), c.left)])
+	if err != nil {
+		return 0, readError(err)
+	}
+	if c.sum != nil {
+		c.sum.Write(p[:n])
+	}
+	if c.left -= int64(n); c.left > 0 {
+		return n, nil
+	}
+	if rest, err := c.readLine(); err != nil {
+		return 0, err
+	} else if rest != "" {
+		return 0, malformed("a chunk is longer than its size")
+	}
+	return n, c.endChunk()
+}
+
+// beginChunk reads the line before the data of a chunk.
+func (c *chunkReader) beginChunk() error {
+	line, err := c.readLine()
+	if err != nil {
+		return err
+	}
+	size, signature, isSigned := strings.Cut(line, ";chunk-signature=")
+	n, err := strconv.ParseUint(size, 16, 63)
+	if err != nil || isSigned != (c.sum != nil) || isSigned && !isDigest(signature) {
+		return malformed("a chunk has an invalid size or signature")
+	}
+	if c.left = int64(n); isSigned {
+		c.unverified.Chunks = append(c.unverified.Chunks, &iamv1.SignedChunk{Signature: signature})
+	}
+	return nil
+}
+
+// endChunk completes a signed chunk. It leaves room for the last chunk and the trailer.
+func (c *chunkReader) endChunk() error {
+	if c.sum == nil {
+		return nil
+	}
+	chunks := c.unverified.GetChunks()
+	chunks[len(chunks)-1].Sha256 = hex.EncodeToString(c.sum.Sum(nil))
+	c.sum.Reset()
+	if len(chunks) != maxChunks-2 {
+		return nil
+	}
+	return c.verifyChunks()
+}
+
+func (c *chunkReader) verifyChunks() error {
+	done := c.unverified
+	if len(done.GetChunks()) == 0 {
+		return nil
+	}
+	c.unverified = &iamv1.VerifyChunksRequest{Signature: done.GetSignature(), PreviousSignature: done.Chunks[len(done.Chunks)-1].GetSignature()}
+	switch err := c.verify(done); {
+	case status.Code(err) == codes.Unauthenticated:
+		return fmt.Errorf("%w: %w", ErrBody, err)
+	case err != nil:
+		return fmt.Errorf("verify the signatures of chunks: %w", err)
+	}
+	return nil
+}
+
+// finish reads what follows the last chunk. It returns io.EOF if all signatures are valid.
+func (c *chunkReader) finish() error {
+	if err := c.endChunk(); err != nil {
+		return err
+	}
+	rest, err := io.ReadAll(io.LimitReader(c.from, maxTrailer+1))
+	if err != nil {
+		return readError(err)
+	}
+	// Clients differ in their line ends and empty lines.
+	lines := strings.FieldsFunc(string(rest), func(c rune) bool { return c == '\r' || c == '\n' })
+	if c.trailer != nil {
+		if lines, err = c.readTrailer(lines); err != nil {
+			return err
+		}
+	}
+	if len(lines) > 0 || len(rest) > maxTrailer {
+		return malformed("unexpected data follows the last chunk")
+	}
+	if err := c.verifyChunks(); err != nil {
+		return err
+	}
+	return io.EOF
+}
+
+// readTrailer takes the checksum and its signature from lines, and returns the others.
+func (c *chunkReader) readTrailer(lines []string) ([]string, error) {
+	take := func(want string) string {
+		if len(lines) == 0 {
+			return ""
+		}
+		name, value, _ := strings.Cut(lines[0], ":")
+		if lines = lines[1:]; !strings.EqualFold(name, want) {
+			return ""
+		}
+		return strings.TrimSpace(value)
+	}
+	if c.trailer.want = take(c.trailer.name); c.trailer.want == "" {
+		return nil, malformed("the trailer " + c.trailer.name + " is missing")
+	}
+	if c.sum != nil {
+		signature := take("x-amz-trailer-signature")
+		if !isDigest(signature) {
+			return nil, malformed("the trailer has no signature")
+		}
+		c.unverified.Chunks = append(c.unverified.Chunks, &iamv1.SignedChunk{Sha256: hashOf(c.trailer.name + ":" + c.trailer.want + "\n"), Signature: signature, Trailer: true})
+	}
+	return lines, nil
+}
+
+func (c *chunkReader) readLine() (string, error) {
+	line, err := c.from.ReadSlice('\n')
+	if err != nil && err != bufio.ErrBufferFull {
+		return "", readError(err)
+	}
+	text, ok := strings.CutSuffix(string(line), "\r\n")
+	if !ok {
+		return "", malformed("a line does not end with CRLF")
+	}
+	return text, nil
+}
+
+// readError never returns io.EOF or io.ErrUnexpectedEOF: callers of io.ReadFull take both for
+// the end of the content.
+func readError(err error) error {
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
+		return malformed("it ends before the last chunk")
+	}
+	return err
+}
+
+func malformed(why string) error {
+	return fmt.Errorf("%w: invalid aws-chunked encoding: %s", ErrBody, why)
+}
