@@ -153,7 +153,7 @@ func (s *Service) Operation(ctx context.Context, call *Call, id string) (*Operat
 	}
 	op.Token = v.Token
 	if op.CreatedBy != caller.Subject.ID {
-		if err := s.mustGet(ctx, v, caller, op.scope(v), "listOperations"); err != nil {
+		if err := s.mustListOperation(ctx, v, caller, &op); err != nil {
 			return nil, err
 		}
 	}
@@ -163,6 +163,22 @@ func (s *Service) Operation(ctx context.Context, call *Call, id string) (*Operat
 func noOperation(id string) *Error {
 	return &Error{Code: authz.NotFound, Reason: "OPERATION_NOT_FOUND", Field: "operation_id", Value: id,
 		Message: fmt.Sprintf("there is no operation %q", id), Fix: "finished operations are deleted after 14 days, or earlier if there are many"}
+}
+
+// mustListOperation refuses callers who may list the operations neither of an operation's scope,
+// nor of resources of its kind there.
+func (s *Service) mustListOperation(ctx context.Context, v *authz.ReservedView, caller *Caller, op *Operation) error {
+	c, err := s.catalogueAt(v)
+	if err != nil {
+		return err
+	}
+	scope := op.scope(v)
+	if kind, ok := c.Kind(op.Resource.Kind); ok && scope != op.Resource {
+		if ok, err := caller.allows(ctx, v, kind.Permissions+".listOperations", scope); err != nil || ok {
+			return err
+		}
+	}
+	return s.mustGet(ctx, v, caller, scope, "listOperations")
 }
 
 // Operations lists the changes of a resource and the deletions of its direct children, newest

@@ -62,3 +62,29 @@ func TestOperation_OfADeletedRoleIsVisibleOnTheOrganization(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestOperation_OfAnIAMResourceIsVisibleWithTheRolesOfTheIAM(t *testing.T) {
+	s := newTestIAM(t)
+	f, other := s.newFolder("f"), s.newFolder("other")
+	deletion := s.done(s.DeleteAccount(t.Context(), s.owner, s.newAccount("a", f).ID))
+	elsewhere := s.done(s.DeleteAccount(t.Context(), s.owner, s.newAccount("a", other).ID))
+	vm := Resource{"compute.instance", "vm"}
+	s.done(s.Register(t.Context(), s.owner, vm, f, RunsAs{}))
+	ofCompute := s.done(s.Unregister(t.Context(), s.owner, vm))
+	for _, tier := range []string{"auditor", "viewer", "editor", "admin"} {
+		who := s.newAccount(tier, s.folder())
+		s.give("iam."+tier, who, f)
+		if _, err := s.Operation(t.Context(), s.as(who), deletion.ID); err != nil {
+			t.Error(tier, err)
+		}
+		for _, op := range []*Operation{elsewhere, ofCompute} {
+			_, err := s.Operation(t.Context(), s.as(who), op.ID)
+			s.refuses("PERMISSION_DENIED", err)
+		}
+		for _, kind := range []string{"federatedCredentials", "workloadIdentityFederations"} {
+			if !s.can(who, "iam."+kind+".listOperations", f) {
+				t.Errorf("iam.%s cannot read the operations of %s", tier, kind)
+			}
+		}
+	}
+}

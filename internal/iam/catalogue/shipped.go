@@ -11,7 +11,7 @@ import (
 
 // Number is the number of the built-in catalogue. Increase it with every change of a file
 // in data: then clusters replace the stored catalogue once all members are upgraded.
-const Number = 3
+const Number = 4
 
 // digestOfFirst is the digest of the built-in catalogue 1, which had no mark.
 const digestOfFirst = "d9d82999f4928581cc4ea65f1680012590ab44b2baba7cff5df5e5dce7446ed4"

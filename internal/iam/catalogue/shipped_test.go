@@ -10,7 +10,7 @@ import (
 
 // digestOfData is the digest of the files in data. If you change them, increase
 // Number: otherwise existing clusters never get the change.
-const digestOfData = "ca77fdfacbb2afb0900a2f9d949ea80ffc7a4fe6a4384f11ec3267fba2498686"
+const digestOfData = "f46183349fe4071b15a064de56ad096bb34e0098f214b07ea4ce0d52110d0449"
 
 func TestNumber_IsIncreasedWithEveryChange(t *testing.T) {
 	if got := digestOf(shippedSections()); got != digestOfData {
@@ -23,8 +23,9 @@ func TestNumberOf_KnowsBuiltInCatalogues(t *testing.T) {
 	if n := numberOf(source); n != Number || Shipped().Number() != Number {
 		t.Errorf("number %d", n)
 	}
-	// Later catalogues have more sections, and this permission.
-	later := strings.NewReplacer("audit-trails\tevents\taudit\tlist\n", "", " -audit-trails.events.list", "", " audit-trails.events.list", "")
+	// Later catalogues have more sections, and these permissions.
+	later := strings.NewReplacer("audit-trails\tevents\taudit\tlist\n", "", " -audit-trails.events.list", "", " audit-trails.events.list", "",
+		" iam.*.listOperations", "")
 	first := []byte(later.Replace(fmt.Sprintf("%s\n%s", firstLine, sectionsOf("kinds", "verbs", "roles", "grants"))))
 	if n := numberOf(first); n != 1 {
 		t.Errorf("the first catalogue has number %d", n)

@@ -1,12 +1,14 @@
 package iamcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
 
 	"github.com/spf13/cobra"
 	quotapb "github.com/yandex-cloud/go-genproto/yandex/cloud/quotamanager/v1"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
@@ -31,6 +33,10 @@ func newQuotaListCommand(env *cli.Env) *cobra.Command {
 		}
 		return printRows(env.IO, "QUOTA USAGE LIMIT", func(string) ([]*quotapb.QuotaLimit, string, error) {
 			found, err := quotasOf(ctx, s, on)
+			if len(found) > 0 && cli.CodeOf(err) == codes.PermissionDenied {
+				fmt.Fprintf(env.Err, "pemba: the quotas of some services are omitted: %v\n", err)
+				err = nil
+			}
 			return found, "", err
 		}, func(q *quotapb.QuotaLimit) []string {
 			return []string{q.GetQuotaId(), numberText(q.GetUsage(), "unknown"), numberText(q.GetLimit(), "none")}
@@ -38,23 +44,27 @@ func newQuotaListCommand(env *cli.Env) *cobra.Command {
 	})
 }
 
-// quotasOf returns the quotas of all services.
+// quotasOf returns the quotas of all services. If the caller may read only some, it returns those
+// and the error of another.
 func quotasOf(ctx context.Context, s *cli.Servers, on *iamv1.Resource) ([]*quotapb.QuotaLimit, error) {
 	services, err := cli.Call(ctx, s.Once, newQuotas, quotapb.QuotaLimitServiceClient.ListServices, &quotapb.ListServicesRequest{ResourceType: on.GetKind(), PageSize: pageSize})
 	if err != nil {
 		return nil, err
 	}
 	var all []*quotapb.QuotaLimit
+	var denied error
 	for _, service := range services.GetServices() {
 		r, err := cli.Call(ctx, s.Once, newQuotas, quotapb.QuotaLimitServiceClient.List, &quotapb.ListQuotaLimitsRequest{
 			Resource: &quotapb.Resource{Type: on.GetKind(), Id: on.GetId()}, Service: service.GetId(), PageSize: pageSize,
 		})
-		if err != nil {
+		if cli.CodeOf(err) == codes.PermissionDenied {
+			denied = cmp.Or(denied, err)
+		} else if err != nil {
 			return nil, err
 		}
 		all = append(all, r.GetQuotaLimits()...)
 	}
-	return all, nil
+	return all, denied
 }
 
 func numberText(n *wrapperspb.DoubleValue, absent string) string {
