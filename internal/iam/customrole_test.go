@@ -103,7 +103,7 @@ func TestCreateRole_LimitPerOrganization(t *testing.T) {
 
 func TestCreateRole_LeavesPermissionsForOtherOrganizations(t *testing.T) {
 	for organization, want := range map[string]string{"org": "TOO_MANY_GRANTS", "other": ""} {
-		w := newTown(t, false)
+		w := newSampleOrg(t, false)
 		w.put(roleKey("large"), &Role{ID: "large", OrganizationID: organization, Permissions: slices.Repeat([]string{"p"}, maxOrganizationGrants)})
 		w.put(customRolesKey, []string{"large"})
 		w.put(grantCountKey, maxOrganizationGrants)
