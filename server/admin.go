@@ -43,7 +43,7 @@ func serveAdmin(listener net.Listener, metrics prometheus.Gatherer, ready func()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelError), MaxRequestsInFlight: 4, Timeout: time.Minute,
 	}))
-	mux.HandleFunc("GET /healthz", alive)
+	mux.HandleFunc("GET /healthz", serveLiveness)
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		if why := ready(); why != "" {
 			http.Error(w, why, http.StatusServiceUnavailable)
@@ -68,8 +68,8 @@ func serveAdmin(listener net.Listener, metrics prometheus.Gatherer, ready func()
 	return server
 }
 
-// alive answers as long as the process does.
-func alive(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
+// serveLiveness answers as long as the process does.
+func serveLiveness(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }
 
 // closeAdmin ends server; open requests have a second to finish.
 func closeAdmin(server *http.Server) {

@@ -93,7 +93,7 @@ func (s *Server) ask(t *testing.T) {
 	}
 }
 
-func TestMetrics_SayWhatTheyPromiseAndCountRight(t *testing.T) {
+func TestMetrics_HaveDocumentedNamesAndValues(t *testing.T) {
 	ca := testcerts.New(t)
 	cert, key := ca.Issue("server", 2)
 	s := open(t, Config{})
@@ -294,7 +294,7 @@ func TestAdmin_ProfilesAreForThisMachine(t *testing.T) {
 	}
 }
 
-func TestAdmin_OnlyAnAddressThatWasAskedForMustBeFree(t *testing.T) {
+func TestAdmin_OnlyAnExplicitAddressMustBeFree(t *testing.T) {
 	other, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -311,7 +311,7 @@ func TestAdmin_OnlyAnAddressThatWasAskedForMustBeFree(t *testing.T) {
 	}
 }
 
-func TestTelemetryConfig_RefusesWhatCannotBe(t *testing.T) {
+func TestTelemetryConfig_RefusesInvalidValues(t *testing.T) {
 	for _, c := range []struct {
 		c    TelemetryConfig
 		fine bool

@@ -37,8 +37,8 @@ type BackupConfig struct {
 	BootstrapEmpty bool
 }
 
-// shortestBackupPeriod is the shortest time between two backups.
-const shortestBackupPeriod = time.Minute
+// minBackupPeriod is the shortest time between two backups.
+const minBackupPeriod = time.Minute
 
 // validate refuses what cannot work.
 func (c *BackupConfig) validate() error {
@@ -51,8 +51,8 @@ func (c *BackupConfig) validate() error {
 		}
 		return nil
 	}
-	if c.Every < shortestBackupPeriod {
-		return fmt.Errorf("--backup-every %s: use at least %s", c.Every, shortestBackupPeriod)
+	if c.Every < minBackupPeriod {
+		return fmt.Errorf("--backup-every %s: use at least %s", c.Every, minBackupPeriod)
 	}
 	if _, err := backup.ParseRecipients(c.EncryptTo); err != nil {
 		return fmt.Errorf("--backup-encrypt-to: %w", err)
@@ -77,9 +77,9 @@ func (c *BackupConfig) probe() error {
 }
 
 const (
-	backupPace     = 5 * time.Second // how often a node checks whether a backup is due
-	backupPatience = 2               // times the pace: the head start of each preferable node
-	backupGrace    = 6               // times the pace: how long the node that makes a backup may be silent
+	backupPace    = 5 * time.Second // how often a node checks whether a backup is due
+	backupStagger = 2               // times the pace: the head start of each preferable node
+	backupGrace   = 6               // times the pace: how long the node that makes a backup may be silent
 )
 
 // backups makes scheduled backups when it is this node's turn.
@@ -113,7 +113,7 @@ func (b *backups) run(ctx context.Context) {
 		} else if since.IsZero() {
 			since = time.Now()
 		}
-		if isDue && time.Since(since) >= b.patience(&state) {
+		if isDue && time.Since(since) >= b.startDelay(&state) {
 			since = time.Time{}
 			b.make(ctx, old, state)
 		}
@@ -146,9 +146,9 @@ func (b *backups) answers(ctx context.Context, id string) bool {
 	return i >= 0 && nodes[i].Problem == ""
 }
 
-// patience returns how long this node lets others begin first: nonvoters are
+// startDelay returns how long this node lets others begin first: nonvoters are
 // preferable to voters, and these to the leader. The node whose last backup failed comes last.
-func (b *backups) patience(s *backup.State) time.Duration {
+func (b *backups) startDelay(s *backup.State) time.Duration {
 	status := b.node.Status()
 	rank := func(m cluster.Member) int {
 		switch {
@@ -162,8 +162,8 @@ func (b *backups) patience(s *backup.State) time.Duration {
 		return 0
 	}
 	slices.SortFunc(status.Members, func(x, y cluster.Member) int { return cmp.Or(rank(x)-rank(y), cmp.Compare(x.ID, y.ID)) })
-	place := slices.IndexFunc(status.Members, func(m cluster.Member) bool { return m.ID == status.NodeID })
-	wait := time.Duration(max(place, 0)) * backupPatience * b.pace
+	position := slices.IndexFunc(status.Members, func(m cluster.Member) bool { return m.ID == status.NodeID })
+	wait := time.Duration(max(position, 0)) * backupStagger * b.pace
 	if s.Outcome == backup.Running && s.Node != status.NodeID {
 		wait += backupGrace * b.pace
 	}
@@ -174,7 +174,7 @@ func (b *backups) patience(s *backup.State) time.Duration {
 func (b *backups) make(ctx context.Context, old []byte, s backup.State) {
 	s.Begin(b.node.Now().UTC().Truncate(b.config.Every), b.node.Status().NodeID)
 	claim := s.Append()
-	if mine, err := b.node.SwapBackupRecord(ctx, old, claim); !mine || err != nil {
+	if isClaimed, err := b.node.SwapBackupRecord(ctx, old, claim); !isClaimed || err != nil {
 		if err != nil && ctx.Err() == nil {
 			b.log.Warn("begin a scheduled backup", "err", err)
 		}
@@ -201,7 +201,7 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	if err != nil {
 		return err
 	}
-	place, err := backup.OpenStorage(b.config.To, backup.Options{})
+	storage, err := backup.OpenStorage(b.config.To, backup.Options{})
 	if err != nil {
 		return err
 	}
@@ -211,15 +211,15 @@ func (b *backups) save(ctx context.Context, s *backup.State) error {
 	}
 	source := backup.NewSource(data.Data, backup.Manifest{Time: data.Time, Level: data.Level, Version: b.version})
 	m := &source.Manifest
-	size, err := backup.Save(ctx, place, m.Name(), func(w io.Writer) error { return source.Write(w, recipients...) })
+	size, err := backup.Save(ctx, storage, m.Name(), func(w io.Writer) error { return source.Write(w, recipients...) })
 	if err != nil {
 		return err
 	}
-	s.Archive, s.Time, s.Size = place.Path(m.Name()), m.Time, size
+	s.Archive, s.Time, s.Size = storage.Path(m.Name()), m.Time, size
 	if b.config.Keep < 0 {
 		return nil
 	}
-	deleted, err := backup.Prune(ctx, place, m, b.config.Keep)
+	deleted, err := backup.Prune(ctx, storage, m, b.config.Keep)
 	if len(deleted) > 0 {
 		b.log.Info("deleted old backups", "names", deleted)
 	}

@@ -107,7 +107,7 @@ func archives(t *testing.T, dir string) []string {
 	return names
 }
 
-func TestBackups_OneNodeMakesThem(t *testing.T) {
+func TestBackups_RunOnOneNode(t *testing.T) {
 	dir := t.TempDir()
 	foreign := filepath.Join(dir, "pemba-another-19700101T000000Z-00000000000000000001.backup")
 	if err := os.WriteFile(foreign, nil, 0o600); err != nil {

@@ -84,9 +84,9 @@ func (c *callers) find(ctx context.Context, token, certificate string) (guard.Cl
 	case certificate == "" || len(table.certificates) == 0:
 		return client, guard.ErrNoKey
 	default:
-		client = guard.Client{Name: certificate, Shown: guard.ShownCertificate}
+		client = guard.Client{Name: certificate, Credential: guard.CredentialCertificate}
 		if client.Rights, ok = table.certificates[certificate]; !ok {
-			return client, unlisted("the certificate", certificate, "cert:"+escapeName(certificate))
+			return client, unlistedCallerError("the certificate", certificate, "cert:"+escapeName(certificate))
 		}
 	}
 	if r := client.Rights; r != nil && !r.Expires.IsZero() && !time.Now().Before(r.Expires) {
@@ -111,7 +111,7 @@ func (c *callers) ofToken(ctx context.Context, table *callerTable, token string)
 	if len(claims.Subject) > maxSubject || strings.ContainsFunc(claims.Subject, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return guard.Client{}, invalidIDToken(errors.New("its subject is not a name of up to 255 printable characters"))
 	}
-	client := guard.Client{Name: "oidc:" + claims.Subject, Shown: guard.ShownIDToken, Expires: claims.Expiry}
+	client := guard.Client{Name: "oidc:" + claims.Subject, Credential: guard.CredentialIDToken, Expires: claims.Expiry}
 	// The first line that matches decides, also if it refuses the token: a later one may allow more.
 	var line callerLine
 	var unverified error
@@ -133,7 +133,7 @@ func (c *callers) ofToken(ctx context.Context, table *callerTable, token string)
 	case unverified != nil:
 		return client, invalidIDToken(errors.Unwrap(unverified))
 	case line.rights == nil:
-		return client, unlisted("the ID token of", claims.Subject, "oidc:CLAIM=VALUE")
+		return client, unlistedCallerError("the ID token of", claims.Subject, "oidc:CLAIM=VALUE")
 	}
 	client.Rights = line.rights
 	return client, nil
@@ -150,7 +150,7 @@ func hasClaim(claim any, value string) bool {
 	return claim == any(value)
 }
 
-func unlisted(what, name, line string) *authz.Error {
+func unlistedCallerError(what, name, line string) *authz.Error {
 	return &authz.Error{Code: authz.PermissionDenied, Reason: "UNLISTED_CALLER", Message: fmt.Sprintf("no line of the server's keys file is for %s %q", what, name),
 		Fix: fmt.Sprintf("add a line %q to the file, or send a key", line+" may=...")}
 }

@@ -218,8 +218,8 @@ func TestCallers_RefusedCallsAreRecorded(t *testing.T) {
 	}
 }
 
-// Strangers must not fill the log while the issuer is down.
-func TestCallers_WarnSeldomAboutAnIssuerThatIsDown(t *testing.T) {
+// Anonymous callers must not fill the log while the issuer is down.
+func TestCallers_RateLimitWarningsAboutAnIssuerThatIsDown(t *testing.T) {
 	var log bytes.Buffer
 	c, err := openCallers(slog.New(slog.NewTextHandler(&log, nil)), &Config{
 		KeysFile: writeFile(t, "oidc:sub=ann may=check"), OIDC: OIDCConfig{Issuer: "http://127.0.0.1:1", Audience: "pemba"},

@@ -14,7 +14,7 @@ import (
 
 // A callerLine is a valid line of a keys file.
 type callerLine struct {
-	kind   string            // guard.ShownKey, ShownCertificate or ShownIDToken
+	kind   string            // guard.CredentialKey, CredentialCertificate or CredentialIDToken
 	name   string            // of the key, the certificate or the claim
 	value  string            // of the claim
 	hash   [sha256.Size]byte // of the key
@@ -33,7 +33,7 @@ type callerID struct {
 }
 
 func (l *callerLine) id() callerID {
-	if l.kind == guard.ShownKey {
+	if l.kind == guard.CredentialKey {
 		return callerID{hash: l.hash}
 	}
 	return callerID{kind: l.kind, name: l.name, value: l.value}
@@ -43,9 +43,9 @@ func (l *callerLine) id() callerID {
 // first digits of the hash.
 func (l *callerLine) label() string {
 	switch l.kind {
-	case guard.ShownKey:
+	case guard.CredentialKey:
 		return fmt.Sprintf("%s %x", l.name, l.hash[:4])
-	case guard.ShownCertificate:
+	case guard.CredentialCertificate:
 		return "cert:" + escapeName(l.name)
 	}
 	return "oidc:" + escapeName(l.name+"="+l.value)
@@ -75,10 +75,10 @@ func newCallerTable(lines []callerLine, previous *callerTable) *callerTable {
 			}
 		}
 		switch l.kind {
-		case guard.ShownKey:
+		case guard.CredentialKey:
 			t.hashes, t.lastUse = append(t.hashes, words(l.hash)), append(t.lastUse, l.lastUse)
-			t.clients = append(t.clients, guard.Client{Name: l.name, Shown: l.kind, Rights: l.rights})
-		case guard.ShownCertificate:
+			t.clients = append(t.clients, guard.Client{Name: l.name, Credential: l.kind, Rights: l.rights})
+		case guard.CredentialCertificate:
 			t.certificates[l.name] = l.rights
 		default:
 			t.claims = append(t.claims, *l)
@@ -115,7 +115,7 @@ func (t *callerTable) restrictedBy(valid []callerLine) []callerLine {
 	var lines []callerLine
 	added := map[callerID]bool{}
 	add := func(l callerLine) {
-		if !added[l.id()] && (!l.isRefused || l.kind == guard.ShownIDToken) {
+		if !added[l.id()] && (!l.isRefused || l.kind == guard.CredentialIDToken) {
 			lines, added[l.id()] = append(lines, l), true
 		}
 	}
@@ -127,7 +127,7 @@ func (t *callerTable) restrictedBy(valid []callerLine) []callerLine {
 			l.rights, ok = intersectRights(l.rights, valid[i].rights)
 			l.isRefused = l.isRefused || !ok
 		}
-		if l.kind == guard.ShownIDToken && !l.isRefused {
+		if l.kind == guard.CredentialIDToken && !l.isRefused {
 			for _, earlier := range valid[:at[0]] {
 				if earlier.kind == l.kind && !added[earlier.id()] && !includesRights(earlier.rights, l.rights) {
 					earlier.isRefused = true

@@ -63,15 +63,15 @@ const (
 
 // validate refuses contradictions, and a node port without TLS that Insecure does not allow. guarded
 // means that clients must authenticate: then the node port needs TLS on loopback, too.
-func (c *ClusterConfig) validate(guarded bool) error {
-	given := 0
+func (c *ClusterConfig) validate(requiresAuth bool) error {
+	tlsFlags := 0
 	for _, s := range []string{c.TLSCert, c.TLSKey, c.TLSCA, strings.Join(c.Names, "")} {
 		if s != "" {
-			given++
+			tlsFlags++
 		}
 	}
 	if c.RaftAddr == "" {
-		if c.AdvertiseAddr != "" || len(c.Join) > 0 || c.JoinCA != "" || c.BootstrapExpect > 0 || c.Nonvoter || given > 0 {
+		if c.AdvertiseAddr != "" || len(c.Join) > 0 || c.JoinCA != "" || c.BootstrapExpect > 0 || c.Nonvoter || tlsFlags > 0 {
 			return errors.New("the flags for clusters require --raft-addr, for example 127.0.0.1:7070")
 		}
 		return nil
@@ -86,9 +86,9 @@ func (c *ClusterConfig) validate(guarded bool) error {
 	switch {
 	case c.ElectionTimeout != 0 && (c.ElectionTimeout < minElectionTimeout || c.ElectionTimeout > maxElectionTimeout):
 		return fmt.Errorf("--election-timeout %v: it must be between %v and %v", c.ElectionTimeout, minElectionTimeout, maxElectionTimeout)
-	case given != 0 && given != 4:
+	case tlsFlags != 0 && tlsFlags != 4:
 		return errors.New("--node-tls-cert, --node-tls-key, --node-tls-ca and --node-names must be used together")
-	case given == 0 && !c.Insecure && (guarded || !system.IsLoopback(host)):
+	case tlsFlags == 0 && !c.Insecure && (requiresAuth || !system.IsLoopback(host)):
 		return fmt.Errorf("--raft-addr %s: TLS between nodes is required, because anybody who can reach this address can read and write everything; "+
 			"use --node-tls-cert, --node-tls-key, --node-tls-ca and --node-names, or --insecure-nodes to allow plaintext", c.RaftAddr)
 	}
@@ -116,7 +116,7 @@ func (c *ClusterConfig) validateAddresses() (host string, err error) {
 
 // validateBootstrap refuses what cannot form one cluster.
 func (c *ClusterConfig) validateBootstrap() error {
-	most := 2*c.BootstrapExpect - 1
+	maxJoin := 2*c.BootstrapExpect - 1
 	switch {
 	case c.BootstrapExpect == 0:
 		return nil
@@ -126,8 +126,8 @@ func (c *ClusterConfig) validateBootstrap() error {
 		return errors.New("--nonvoter and --bootstrap-expect cannot be used together, because a nonvoter forms no cluster")
 	case c.BootstrapExpect > 1 && len(c.Join) == 0:
 		return fmt.Errorf("--bootstrap-expect %d requires --join with the client addresses of these nodes", c.BootstrapExpect)
-	case len(c.Join) > most:
-		return fmt.Errorf("--join has %d addresses; with --bootstrap-expect %d, the limit is %d, because otherwise two clusters could form", len(c.Join), c.BootstrapExpect, most)
+	case len(c.Join) > maxJoin:
+		return fmt.Errorf("--join has %d addresses; with --bootstrap-expect %d, the limit is %d, because otherwise two clusters could form", len(c.Join), c.BootstrapExpect, maxJoin)
 	}
 	return nil
 }
@@ -164,8 +164,8 @@ func (c *ClusterConfig) reachable(clientAddr string) string {
 	if ip := net.ParseIP(host); err != nil || host != "" && (ip == nil || !ip.IsUnspecified()) {
 		return clientAddr
 	}
-	if known, _, err := net.SplitHostPort(c.AdvertiseAddr); err == nil {
-		return net.JoinHostPort(known, port)
+	if advertised, _, err := net.SplitHostPort(c.AdvertiseAddr); err == nil {
+		return net.JoinHostPort(advertised, port)
 	}
 	return clientAddr
 }

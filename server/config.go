@@ -157,10 +157,10 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-const nodeIDLetters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
+const nodeIDChars = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
 
-// leastMemory is the smallest MemoryLimit, in bytes. One node with a lower limit by mistake would stop the writes of all.
-const leastMemory = 1 << 20
+// minMemoryLimit is the smallest MemoryLimit, in bytes. One node with a lower limit by mistake would stop the writes of all.
+const minMemoryLimit = 1 << 20
 
 // validate refuses an invalid configuration before anything is opened.
 func (c *Config) validate() error {
@@ -203,7 +203,7 @@ func (c *Config) validate() error {
 	if err := c.validateRestore(); err != nil {
 		return err
 	}
-	if c.MemoryLimit < leastMemory {
+	if c.MemoryLimit < minMemoryLimit {
 		return fmt.Errorf("--memory-limit %d: this is in bytes and too little; add a unit, for example 4GiB", c.MemoryLimit)
 	}
 	if c.MaxStaleness < 2*time.Second || c.MaxStaleness > 24*time.Hour {
@@ -250,7 +250,7 @@ func (c *Config) authenticates() bool { return c.KeysFile != "" || c.TLSClientCA
 
 // CheckNodeID returns an error if no node can have this ID.
 func CheckNodeID(id string) error {
-	if id == "" || len(id) > 64 || strings.Trim(id, nodeIDLetters) != "" {
+	if id == "" || len(id) > 64 || strings.Trim(id, nodeIDChars) != "" {
 		return fmt.Errorf("--node-id %q: use 1 to 64 letters, digits, '-', '_' and '.'", id)
 	}
 	return nil

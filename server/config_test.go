@@ -39,7 +39,7 @@ func TestConfig_OriginsAreNamed(t *testing.T) {
 	}
 }
 
-func TestConfig_IsNotOpenToStrangersUnlessAskedByName(t *testing.T) {
+func TestConfig_RequiresAuthenticationUnlessDisabled(t *testing.T) {
 	for _, c := range []struct {
 		host string
 		c    Config

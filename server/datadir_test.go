@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestCheckDataDir_RefusesWhatIsNotANodes(t *testing.T) {
+func TestCheckDataDir_RefusesForeignFiles(t *testing.T) {
 	for _, c := range []struct {
 		files string
 		want  string // in the error, "" = none

@@ -102,8 +102,8 @@ func readMasterKey(flag, file string) (*credential.MasterKey, error) {
 	return key, nil
 }
 
-// A layer is the IAM layer of a node that serves.
-type layer struct {
+// A iamLayer is the IAM layer of a node that serves.
+type iamLayer struct {
 	*iam.Service // nil = the node has none
 	old          *credential.MasterKey
 	lost         string // fingerprint of a master key to give up, "" = none
@@ -112,10 +112,10 @@ type layer struct {
 	jobs         *jobs
 }
 
-// openLayer opens the IAM layer, if there is a master key. The caller stops its jobs.
-func (s *Server) openLayer(node *cluster.Node, service *authz.Service) *layer {
+// openIAM opens the IAM layer, if there is a master key. The caller stops its jobs.
+func (s *Server) openIAM(node *cluster.Node, service *authz.Service) *iamLayer {
 	c := &s.config.IAM
-	l := &layer{old: s.oldMaster, lost: c.LostMasterKey, countsKeys: c.MetricsByKey, log: s.log, jobs: newJobs()}
+	l := &iamLayer{old: s.oldMaster, lost: c.LostMasterKey, countsKeys: c.MetricsByKey, log: s.log, jobs: newJobs()}
 	if s.master != nil {
 		l.Service = iam.New(iam.Config{
 			Service: service, Master: s.master, Old: s.oldMaster, Audiences: c.Audiences, Strict: c.Strict, CountKeys: c.MetricsByKey, Log: s.log,
@@ -144,7 +144,7 @@ func oldestCatalogue(ctx context.Context, node *cluster.Node) int {
 }
 
 // register adds the services of the layer to a server; clients reach this node at address.
-func (l *layer) register(to *guard.Server, address string) {
+func (l *iamLayer) register(to *guard.Server, address string) {
 	c := apiiam.Config{Service: l.Service, Address: address, Log: l.log}
 	if l.Service == nil {
 		to.Register(apiiam.OwnWithout(c)...)
@@ -158,37 +158,37 @@ func (l *layer) register(to *guard.Server, address string) {
 }
 
 // start verifies that this node has the right master key, and starts the layer's background jobs.
-func (l *layer) start(ctx context.Context) error {
+func (l *iamLayer) start(ctx context.Context) error {
 	if l.Service == nil {
 		return nil
 	}
-	if err := insist(ctx, func() error { return l.CheckMigrations(ctx) }); err != nil {
+	if err := retryTransient(ctx, func() error { return l.CheckMigrations(ctx) }); err != nil {
 		return err
 	}
 	if l.old != nil {
-		if err := insist(ctx, func() error { return l.Reseal(ctx, l.old) }); err != nil {
+		if err := retryTransient(ctx, func() error { return l.Reseal(ctx, l.old) }); err != nil {
 			return fmt.Errorf("encrypt the IAM secrets with the new master key: %w", err)
 		}
 	}
 	if l.lost != "" {
-		if err := insist(ctx, func() error { return l.AbandonMaster(ctx, l.lost) }); err != nil {
+		if err := retryTransient(ctx, func() error { return l.AbandonMaster(ctx, l.lost) }); err != nil {
 			return fmt.Errorf("abandon master key %s: %w", l.lost, err)
 		}
 	}
-	if err := insist(ctx, func() error { return l.CompleteRestore(ctx) }); err != nil {
+	if err := retryTransient(ctx, func() error { return l.CompleteRestore(ctx) }); err != nil {
 		return err
 	}
-	if err := insist(ctx, func() error { return l.CheckMaster(ctx) }); err != nil {
+	if err := retryTransient(ctx, func() error { return l.CheckMaster(ctx) }); err != nil {
 		return err
 	}
 	l.jobs.start(l.RunMaintenance)
-	l.jobs.every(masterEvery, l.watchMaster)
+	l.jobs.every(masterCheckInterval, l.watchMaster)
 	return nil
 }
 
-// insist repeats an idempotent function until it succeeds or is refused, for at most a minute: other nodes
+// retryTransient repeats an idempotent function until it succeeds or is refused, for at most a minute: other nodes
 // may be restarting, too.
-func insist(ctx context.Context, do func() error) error {
+func retryTransient(ctx context.Context, do func() error) error {
 	pause := time.NewTicker(time.Second)
 	defer pause.Stop()
 	for tries := 1; ; tries++ {
@@ -205,13 +205,13 @@ func insist(ctx context.Context, do func() error) error {
 	}
 }
 
-// masterEvery is how often a node checks whether it still has the right master key.
-const masterEvery = 30 * time.Second
+// masterCheckInterval is how often a node checks whether it still has the right master key.
+const masterCheckInterval = 30 * time.Second
 
 // watchMaster logs when the layer's secrets have been encrypted with another master key. The node
 // continues: it can still verify tokens, and during a rotation, this is the state of all nodes that have not
 // been restarted yet.
-func (l *layer) watchMaster() {
+func (l *iamLayer) watchMaster() {
 	err := l.CheckMaster(l.jobs.running)
 	if e := (*authz.Error)(nil); errors.As(err, &e) && e.Code != authz.Unavailable {
 		l.log.Error("this node cannot decrypt the IAM secrets and could not restart with its current master key", "err", err)

@@ -75,10 +75,10 @@ type idTokens struct {
 }
 
 const (
-	verifyAfter  = time.Minute
-	maxValid     = 4096        // tokens
-	maxValidSize = 16 << 20    // bytes of these
-	warnPause    = time.Minute // between log lines about tokens that cannot be verified: anybody can send some
+	verifyAfter         = time.Minute
+	maxCachedTokens     = 4096        // tokens
+	maxCachedTokenBytes = 16 << 20    // bytes of these
+	warnInterval        = time.Minute // between log lines about tokens that cannot be verified: anybody can send some
 )
 
 // newIDTokens returns nil if there is no issuer.
@@ -112,13 +112,13 @@ func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, erro
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if err != nil {
-		if now.Sub(t.warned) >= warnPause {
+		if now.Sub(t.warned) >= warnInterval {
 			t.warned = now
 			t.log.Warn("ID tokens cannot be verified", "issuer", t.config.Issuer, "err", err)
 		}
 		return nil, &authz.Error{Code: authz.Unavailable, Reason: "ISSUER_UNAVAILABLE", Message: "the keys of the OpenID issuer are not available", Fix: "try again later", Err: err}
 	}
-	if now.Sub(t.since) >= verifyAfter || len(t.valid) >= maxValid || t.size >= maxValidSize {
+	if now.Sub(t.since) >= verifyAfter || len(t.valid) >= maxCachedTokens || t.size >= maxCachedTokenBytes {
 		t.valid, t.size, t.since = map[string]*oidc.Claims{}, 0, now
 	}
 	t.valid[token] = claims

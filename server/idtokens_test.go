@@ -58,7 +58,7 @@ func TestIDTokens_FollowTheRulesOfTheIAM(t *testing.T) {
 		"oidc:https://example.com/roles=clerk may=audit",
 	)}))
 	type claims = map[string]any
-	const invalid, unlisted = "INVALID_ID_TOKEN", "UNLISTED_CALLER"
+	const invalid, unlistedCallerError = "INVALID_ID_TOKEN", "UNLISTED_CALLER"
 	for _, test := range []struct {
 		claims claims
 		want   string // scope or reason
@@ -86,7 +86,7 @@ func TestIDTokens_FollowTheRulesOfTheIAM(t *testing.T) {
 		{claims{"azp": "ci", "email": "ann@example.com", "email_verified": true}, invalid},
 
 		{claims{"realm_access": claims{"roles": []string{"x", "clerk"}}}, "check"},
-		{claims{"realm_access": "clerk", "roles": "clerk"}, unlisted},
+		{claims{"realm_access": "clerk", "roles": "clerk"}, unlistedCallerError},
 		{claims{"kubernetes.io": claims{"pod": claims{"name": "web"}}}, "watch"},
 		{claims{"https://example.com/roles": []string{"clerk"}}, "audit"},
 	} {

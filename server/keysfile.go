@@ -95,9 +95,9 @@ func (f *keysFile) validLines(text string) (lines []callerLine, first error) {
 
 func duplicateError(l *callerLine) error {
 	switch l.kind {
-	case guard.ShownKey:
+	case guard.CredentialKey:
 		return errors.New("duplicate key")
-	case guard.ShownCertificate:
+	case guard.CredentialCertificate:
 		return fmt.Errorf("duplicate certificate %q", l.name)
 	}
 	return fmt.Errorf("duplicate %s", l.label())
@@ -148,7 +148,7 @@ func parseKey(name, hash string, r *authz.Rights) (callerLine, error) {
 	if err != nil || len(sum) != sha256.Size {
 		return callerLine{}, errors.New(`the second word is not a SHA-256 hash in hexadecimal; expected NAME HASH, as "pemba key create NAME" prints it`)
 	}
-	return callerLine{kind: guard.ShownKey, name: name, hash: [sha256.Size]byte(sum), rights: r}, nil
+	return callerLine{kind: guard.CredentialKey, name: name, hash: [sha256.Size]byte(sum), rights: r}, nil
 }
 
 func (f *keysFile) parseCertificate(name string, r *authz.Rights) (callerLine, error) {
@@ -158,7 +158,7 @@ func (f *keysFile) parseCertificate(name string, r *authz.Rights) (callerLine, e
 	case name == "":
 		return callerLine{}, errors.New("expected cert:NAME, with the first URI or DNS name of the certificate, or else its common name")
 	}
-	return callerLine{kind: guard.ShownCertificate, name: name, rights: r}, nil
+	return callerLine{kind: guard.CredentialCertificate, name: name, rights: r}, nil
 }
 
 func (f *keysFile) parseClaim(text string, r *authz.Rights) (callerLine, error) {
@@ -169,7 +169,7 @@ func (f *keysFile) parseClaim(text string, r *authz.Rights) (callerLine, error) 
 	case claim == "" || value == "":
 		return callerLine{}, errors.New("expected oidc:CLAIM=VALUE, for example oidc:groups=platform")
 	}
-	return callerLine{kind: guard.ShownIDToken, name: claim, value: value, rights: r}, nil
+	return callerLine{kind: guard.CredentialIDToken, name: claim, value: value, rights: r}, nil
 }
 
 // parseRights reads restrictions, each as NAME=VALUE. Without any, it returns nil: everything is

@@ -51,7 +51,7 @@ func (s *Server) loadPolicy(ctx context.Context, service *authz.Service) error {
 	}
 	s.policy = nil
 	var loaded bool
-	err := insist(ctx, func() (err error) {
+	err := retryTransient(ctx, func() (err error) {
 		loaded, err = service.LoadTenant(ctx, authz.Caller{Name: "pemba serve --load"}, authz.DefaultTenant, p.schema, p.tuples)
 		return err
 	})

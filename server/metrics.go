@@ -18,23 +18,23 @@ import (
 
 // measured is what the metrics describe. It is read for each scrape; nothing is stored here.
 type measured struct {
-	version string // the program's
-	meter   *telemetry.Meter
-	guard   *guard.Server
-	service *authz.Service
-	checker *check.Checker
-	store   *store.Store
-	layer   *layer
-	tls     *reloader[tlsServer] // of the client port, nil = plaintext
-	nodeTLS *reloader[nodeTLS]   // of the node port, nil = plaintext
-	callers *callers             // nil = no keys file
-	backups func() []byte        // see cluster.Node.BackupRecord
-	joining func() error         // see cluster.Node.JoinError
+	version  string // the program's
+	meter    *telemetry.Meter
+	guard    *guard.Server
+	service  *authz.Service
+	checker  *check.Checker
+	store    *store.Store
+	iamLayer *iamLayer
+	tls      *reloader[tlsServer] // of the client port, nil = plaintext
+	nodeTLS  *reloader[nodeTLS]   // of the node port, nil = plaintext
+	callers  *callers             // nil = no keys file
+	backups  func() []byte        // see cluster.Node.BackupRecord
+	joining  func() error         // see cluster.Node.JoinError
 }
 
 // collect reads all counters.
 func (m *measured) collect(out chan<- prometheus.Metric) {
-	e := metricsTo{out}
+	e := metricWriter{out}
 	e.requests(m.meter.Stats())
 	e.limits(m.guard)
 	e.load(m.service.Load())
@@ -46,8 +46,8 @@ func (m *measured) collect(out chan<- prometheus.Metric) {
 	if text := m.backups(); text != nil {
 		e.backups(backup.ParseState(text))
 	}
-	if m.layer.Service != nil {
-		e.credentials(m.layer.CredentialCounts(), m.layer.countsKeys)
+	if m.iamLayer.Service != nil {
+		e.credentials(m.iamLayer.CredentialCounts(), m.iamLayer.countsKeys)
 	}
 	if m.tls != nil {
 		t := m.tls.current()
@@ -65,20 +65,20 @@ func (m *measured) collect(out chan<- prometheus.Metric) {
 	}
 }
 
-// metricsTo writes metrics.
-type metricsTo struct{ out chan<- prometheus.Metric }
+// metricWriter writes metrics.
+type metricWriter struct{ out chan<- prometheus.Metric }
 
 // labels are the names and values of labels, in turn.
-func (e metricsTo) send(kind prometheus.ValueType, name, help string, value float64, labels ...string) {
+func (e metricWriter) send(kind prometheus.ValueType, name, help string, value float64, labels ...string) {
 	names, values := unzip(labels)
 	e.out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, value, values...)
 }
 
-func (e metricsTo) gauge(name, help string, value float64, labels ...string) {
+func (e metricWriter) gauge(name, help string, value float64, labels ...string) {
 	e.send(prometheus.GaugeValue, name, help, value, labels...)
 }
 
-func (e metricsTo) counter(name, help string, value uint64, labels ...string) {
+func (e metricWriter) counter(name, help string, value uint64, labels ...string) {
 	e.send(prometheus.CounterValue, name, help, float64(value), labels...)
 }
 
@@ -89,7 +89,7 @@ func unzip(labels []string) (names, values []string) {
 	return names, values
 }
 
-func (e metricsTo) requests(methods []telemetry.MethodStats) {
+func (e metricWriter) requests(methods []telemetry.MethodStats) {
 	bounds := telemetry.Bounds()
 	for _, m := range methods {
 		service, method := m.Service, m.Method
@@ -115,7 +115,7 @@ func (e metricsTo) requests(methods []telemetry.MethodStats) {
 // streamKinds are the labels of pemba_streams, by limit.
 var streamKinds = map[string]string{guard.LimitReads: "read", guard.LimitStreams: "lasting"}
 
-func (e metricsTo) limits(g *guard.Server) {
+func (e metricWriter) limits(g *guard.Server) {
 	for _, u := range g.Usage() {
 		e.gauge("pemba_limit_used", "How much of a limit the callers of a pool hold.", float64(u.Used), "limit", u.Limit, "pool", u.Pool)
 		e.gauge("pemba_limit_max", "The limit for all callers of a pool; each gets a share of it.", float64(u.Max), "limit", u.Limit, "pool", u.Pool)
@@ -129,17 +129,17 @@ func (e metricsTo) limits(g *guard.Server) {
 	}
 }
 
-func (e metricsTo) load(l authz.Load) {
+func (e metricWriter) load(l authz.Load) {
 	e.gauge("pemba_expensive_questions_waiting", "Expensive requests that are waiting for a slot.", float64(l.Waiting))
 	e.counter("pemba_expensive_questions_refused_total", "Expensive requests that were refused with OVERLOADED.", l.Refused)
 }
 
-func (e metricsTo) replicas(n int, lag time.Duration) {
+func (e metricWriter) replicas(n int, lag time.Duration) {
 	e.gauge("pemba_copies", "Connected replicas: programs that answer checks themselves.", float64(n))
 	e.gauge("pemba_copies_lag_seconds", "How long ago the slowest replica had received everything; about a second without load.", lag.Seconds())
 }
 
-func (e metricsTo) foreignTokens(refused, latest uint64) {
+func (e metricWriter) foreignTokens(refused, latest uint64) {
 	const name, help = "pemba_foreign_tokens_total", "Requests with at least whose token is of a lost write or another cluster, by result."
 	e.counter(name, help, refused, "result", "error")
 	e.counter(name, help, latest, "result", "latest")
@@ -147,12 +147,12 @@ func (e metricsTo) foreignTokens(refused, latest uint64) {
 
 var raftStates = []string{"leader", "follower", "candidate", "shutdown"}
 
-func (e metricsTo) node(service *authz.Service, version string) {
+func (e metricWriter) node(service *authz.Service, version string) {
 	s := service.Status()
 	e.gauge("pemba_info", "Information about the node; always 1.", 1, "node_id", s.NodeID, "cluster_id", s.ClusterID, "version", version)
-	e.gauge("pemba_ready", "1 if the node can answer requests.", truth(service.Serving()))
+	e.gauge("pemba_ready", "1 if the node can answer requests.", boolValue(service.Serving()))
 	for _, state := range raftStates {
-		e.gauge("pemba_raft_state", "1 for the node's current Raft state.", truth(strings.EqualFold(s.State, state)), "state", state)
+		e.gauge("pemba_raft_state", "1 for the node's current Raft state.", boolValue(strings.EqualFold(s.State, state)), "state", state)
 	}
 	voters := 0
 	for _, m := range s.Members {
@@ -179,14 +179,14 @@ func (e metricsTo) node(service *authz.Service, version string) {
 	e.gauge("pemba_memory_limit_bytes", "Maximum memory of the node; from 65 % on, the cluster accepts no new data.", float64(s.Memory.Limit))
 }
 
-func truth(b bool) float64 {
+func boolValue(b bool) float64 {
 	if b {
 		return 1
 	}
 	return 0
 }
 
-func (e metricsTo) store(s store.Stats) {
+func (e metricWriter) store(s store.Stats) {
 	e.gauge("pemba_store_applied_revision", "Newest readable revision.", float64(s.Revision))
 	e.gauge("pemba_store_horizon_revision", "Oldest readable revision.", float64(s.Horizon))
 	e.gauge("pemba_store_tenants", "Tenants.", float64(s.Tenants))
@@ -200,7 +200,7 @@ func (e metricsTo) store(s store.Stats) {
 	e.gauge("pemba_store_changes", "Changes stored for watches.", float64(s.Changes))
 }
 
-func (e metricsTo) cache(s check.Stats) {
+func (e metricWriter) cache(s check.Stats) {
 	const asked = "Cache lookups, by result."
 	e.counter("pemba_cache_lookups_total", asked, s.Hits, "result", "hit")
 	e.counter("pemba_cache_lookups_total", asked, s.Misses, "result", "miss")
@@ -212,11 +212,11 @@ func (e metricsTo) cache(s check.Stats) {
 	e.counter("pemba_walk_reads_total", "Tuple reads of these evaluations.", s.Reads)
 }
 
-func (e metricsTo) reloadFailed(files string, failed bool) {
-	e.gauge("pemba_reload_failed", "1 while the keys file or the TLS files of a port cannot be loaded completely.", truth(failed), "files", files)
+func (e metricWriter) reloadFailed(files string, failed bool) {
+	e.gauge("pemba_reload_failed", "1 while the keys file or the TLS files of a port cannot be loaded completely.", boolValue(failed), "files", files)
 }
 
-func (e metricsTo) certificates(port string, expires, authorityExpires time.Time) {
+func (e metricWriter) certificates(port string, expires, authorityExpires time.Time) {
 	e.gauge("pemba_tls_certificate_expiry_timestamp_seconds", "Expiry of a port's certificate, as Unix time.", float64(expires.Unix()), "port", port)
 	if !authorityExpires.IsZero() {
 		e.gauge("pemba_tls_authority_expiry_timestamp_seconds", "Earliest expiry of the authorities that a port trusts or sends in its chain, as Unix time.",
@@ -224,7 +224,7 @@ func (e metricsTo) certificates(port string, expires, authorityExpires time.Time
 	}
 }
 
-func (e metricsTo) keys(t *callerTable) {
+func (e metricWriter) keys(t *callerTable) {
 	seen := map[string]bool{} // an equal series would fail the scrape
 	for _, l := range t.lines {
 		key := strings.ToValidUTF8(l.label(), "?")
@@ -235,7 +235,7 @@ func (e metricsTo) keys(t *callerTable) {
 		if l.rights != nil && !l.rights.Expires.IsZero() {
 			e.gauge("pemba_key_expiry_timestamp_seconds", "Expiry of a line of the keys file, as Unix time.", float64(l.rights.Expires.Unix()), "key", key)
 		}
-		if l.kind == guard.ShownKey {
+		if l.kind == guard.CredentialKey {
 			e.gauge("pemba_key_last_use_timestamp_seconds", "When a client last sent a key to this node, as Unix time; 0 = not since the node started.",
 				float64(l.lastUse.Load()), "key", key)
 		}
@@ -243,15 +243,15 @@ func (e metricsTo) keys(t *callerTable) {
 }
 
 // backups are about those that any node has made on schedule.
-func (e metricsTo) backups(s backup.State) {
-	e.gauge("pemba_backup_failed", "1 if the last scheduled backup of the cluster failed, also while it is repeated.", truth(s.IsFailing()))
+func (e metricWriter) backups(s backup.State) {
+	e.gauge("pemba_backup_failed", "1 if the last scheduled backup of the cluster failed, also while it is repeated.", boolValue(s.IsFailing()))
 	if s.Archive != "" {
 		e.gauge("pemba_backup_last_success_timestamp_seconds", "Time of the data in the newest verified backup, as Unix time.", float64(s.Time.Unix()))
 		e.gauge("pemba_backup_size_bytes", "Size of that backup.", float64(s.Size))
 	}
 }
 
-func (e metricsTo) credentials(all []iam.CredentialCount, byKey bool) {
+func (e metricWriter) credentials(all []iam.CredentialCount, byKey bool) {
 	const created, createdHelp = "pemba_iam_tokens_created_total", "Requests for IAM tokens, by credential and gRPC code."
 	const used, usedHelp = "pemba_iam_authentications_total", "Authenticated requests and refused ones, by credential and gRPC code; an IAM token counts as the credential that it was created with."
 	for _, c := range all {

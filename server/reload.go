@@ -12,8 +12,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// reloadEvery is how often such files are looked at.
-const reloadEvery = 2 * time.Second
+// reloadInterval is how often such files are looked at.
+const reloadInterval = 2 * time.Second
 
 // Reload makes the server read its keys file and certificates now, instead of within seconds. It
 // does not wait for that.
@@ -24,8 +24,8 @@ func (s *Server) Reload() {
 	}
 }
 
-// followFiles reloads files until stop is called, and passes each change of the keys file to record.
-func (s *Server) followFiles(record func(change string)) (stop func()) {
+// watchFiles reloads files until stop is called, and passes each change of the keys file to record.
+func (s *Server) watchFiles(record func(change string)) (stop func()) {
 	reload := func(isPeriodic bool) {
 		s.tls.check(isPeriodic)
 		s.nodeTLS.check(isPeriodic)
@@ -37,7 +37,7 @@ func (s *Server) followFiles(record func(change string)) (stop func()) {
 	reload(false) // opening the data may have taken long
 	j := newJobs()
 	j.start(func(ctx context.Context) {
-		timer := time.NewTimer(reloadEvery) // a late tick of a ticker would shorten the wait for half-written files
+		timer := time.NewTimer(reloadInterval) // a late tick of a ticker would shorten the wait for half-written files
 		defer timer.Stop()
 		for {
 			select {
@@ -45,7 +45,7 @@ func (s *Server) followFiles(record func(change string)) (stop func()) {
 				return
 			case <-timer.C:
 				reload(true)
-				timer.Reset(reloadEvery)
+				timer.Reset(reloadInterval)
 			case <-s.reloads:
 				s.log.Info("reloading the keys file and certificates")
 				reload(false)

@@ -69,10 +69,10 @@ func (c *Config) checkBootstrap() func(context.Context) error {
 		if c.Backup.To == "" || c.Backup.BootstrapEmpty {
 			return nil
 		}
-		place, err := open()
+		storage, err := open()
 		archive := ""
 		if err == nil {
-			archive, err = backup.Any(ctx, place)
+			archive, err = backup.Any(ctx, storage)
 		}
 		switch {
 		case archive != "":

@@ -251,8 +251,8 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 			err = fmt.Errorf("close %s: %w", c.DataDir, closeErr)
 		}
 	}()
-	stopFollowing := s.followFiles(node.KeysChanged)
-	defer stopFollowing()
+	stopWatching := s.watchFiles(node.KeysChanged)
+	defer stopWatching()
 	checker, err := check.New(check.Options{MaxCost: c.CacheSize})
 	if err != nil {
 		return fmt.Errorf("create the cache: %w", err)
@@ -260,7 +260,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	defer checker.Close()
 	service := authz.New(node, checker, authz.Options{
 		StartSpan: m.part(node), SchemaCache: c.SchemaCacheSize, Limits: graph.Limits{Depth: c.MaxDepth},
-		Caller: guard.CallerOf, MaxStaleness: c.MaxStaleness, TellAge: guard.TellAge,
+		Caller: guard.CallerOf, MaxStaleness: c.MaxStaleness, ReportAge: guard.ReportAge,
 		MinReplicaVersion: c.MinReplicaVersion, ForeignTokensLatest: c.ForeignTokens == "latest",
 	})
 	if listener == nil { // the node is alone and ready; its first client finds the policy
@@ -273,25 +273,25 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	}
 	defer listener.Close()
 	s.addr = listener.Addr().String()
-	layer := s.openLayer(node, service)
+	iamLayer := s.openIAM(node, service)
 	guardConfig := guard.Config{
 		Log: s.log, TLS: tlsConfig(s.tls), ClientCAs: clientCAs(s.tls), Clients: s.callers.clients(), Meter: m.meter, Tracer: m.tracer,
 		Refused: node.Refused, AllowOrigins: c.AllowOrigins, LogSlow: c.LogSlow, MaxTokenBytes: c.OIDC.maxTokenBytes(),
 	}.WithMemory(c.MemoryLimit)
 	guardConfig.MaxConnections = min(guardConfig.MaxConnections, descriptors.MaxClients())
-	front := c.newGuard(guardConfig)
-	front.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(alive), Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
-	native.Register(front, native.Config{Service: service, Version: c.Version})
-	console.Register(front)
+	guardServer := c.newGuard(guardConfig)
+	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(serveLiveness), Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
+	native.Register(guardServer, native.Config{Service: service, Version: c.Version})
+	console.Register(guardServer)
 	if c.Playground != nil {
-		c.Playground.Register(front, service)
+		c.Playground.Register(guardServer, service)
 	}
-	layer.register(front, c.Cluster.reachable(s.addr))
+	iamLayer.register(guardServer, c.Cluster.reachable(s.addr))
 	m.measured.Store(&measured{
-		version: c.Version, meter: m.meter, guard: front, service: service, checker: checker, store: node.Store(), layer: layer, tls: s.tls, nodeTLS: s.nodeTLS, callers: s.callers,
+		version: c.Version, meter: m.meter, guard: guardServer, service: service, checker: checker, store: node.Store(), iamLayer: iamLayer, tls: s.tls, nodeTLS: s.nodeTLS, callers: s.callers,
 		backups: node.BackupRecord, joining: node.JoinError,
 	})
-	s.jobs.every(healthEvery, updateHealth(service, front))
+	s.jobs.every(healthInterval, updateHealth(service, guardServer))
 	scheduled := newJobs() // backups, which need the node
 	defer func() {
 		if errors.Is(err, ErrFailed) {
@@ -300,27 +300,27 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		if err != nil {
 			ended, cancel := context.WithCancel(ctx)
 			cancel()
-			_ = front.Shutdown(ended) // cuts the connections
+			_ = guardServer.Shutdown(ended) // cuts the connections
 		}
-		layer.jobs.stop()
+		iamLayer.jobs.stop()
 		scheduled.stop()
 	}()
-	return s.answer(ctx, front, node, listener, func() error {
+	return s.acceptRequests(ctx, guardServer, node, listener, func() error {
 		if err := s.loadPolicy(ctx, service); err != nil {
 			return err
 		}
 		b := &backups{config: c.Backup, version: c.Version, node: node, service: service, log: s.log, pace: backupPace}
 		scheduled.start(b.run)
-		return layer.start(ctx)
+		return iamLayer.start(ctx)
 	})
 }
 
-// answer accepts requests until ctx ends (nil), the node fails or the listener breaks. It calls start
+// acceptRequests accepts requests until ctx ends (nil), the node fails or the listener breaks. It calls start
 // when the node has caught up, before the server is ready. At the end, requests may finish, except on
 // a node that has failed: a late write may still land.
-func (s *Server) answer(ctx context.Context, front *guard.Server, node *cluster.Node, listener net.Listener, start func() error) error {
+func (s *Server) acceptRequests(ctx context.Context, guardServer *guard.Server, node *cluster.Node, listener net.Listener, start func() error) error {
 	served := make(chan error, 1)
-	go func() { served <- front.Serve(listener) }()
+	go func() { served <- guardServer.Serve(listener) }()
 	if err := node.AwaitReady(ctx); err != nil && node.Err() == nil && ctx.Err() == nil {
 		return err
 	}
@@ -341,7 +341,7 @@ func (s *Server) answer(ctx context.Context, front *guard.Server, node *cluster.
 	drain, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.config.ShutdownTimeout)
 	defer cancel()
 	drained := make(chan error, 1)
-	go func() { drained <- front.Shutdown(drain) }()
+	go func() { drained <- guardServer.Shutdown(drain) }()
 	select {
 	case <-node.Failed():
 		return fmt.Errorf("%w: %w", ErrFailed, node.Err())

@@ -40,7 +40,7 @@ func open(t *testing.T, c Config) *Server {
 	return s
 }
 
-func TestServer_TakenAddressIsToldBeforeTheDataIsOpened(t *testing.T) {
+func TestServer_ReportsAnAddressInUseBeforeOpeningData(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func TestServer_EndsAtOnceWhenTheNodeFails(t *testing.T) {
 }
 
 // A program may open a node again after each end of one.
-func TestServer_LeavesTheDataDirFree(t *testing.T) {
+func TestServer_UnlocksTheDataDir(t *testing.T) {
 	c := Config{DataDir: t.TempDir(), Log: discard}
 	for range 2 {
 		s, err := Open(t.Context(), c)

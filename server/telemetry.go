@@ -145,17 +145,17 @@ func (m *monitor) part(node *cluster.Node) authz.StartSpan {
 	}
 }
 
-// healthEvery is how often a server's health is updated.
-const healthEvery = 100 * time.Millisecond
+// healthInterval is how often a server's health is updated.
+const healthInterval = 100 * time.Millisecond
 
 // updateHealth returns a function that updates the gRPC health of a server. During a shutdown, the server
 // does that itself.
-func updateHealth(service *authz.Service, front *guard.Server) func() {
+func updateHealth(service *authz.Service, guardServer *guard.Server) func() {
 	was := service.Serving()
-	front.SetReady(was)
+	guardServer.SetReady(was)
 	return func() {
 		if is := service.Serving(); is != was {
-			front.SetReady(is)
+			guardServer.SetReady(is)
 			was = is
 		}
 	}

@@ -55,7 +55,7 @@ func newDataset(tenant string, from *store.Store, checker *check.Checker, maxSta
 	d := &dataset{tenant: tenant, store: from, marks: []revisionTime{{time.Now(), from.Revision()}}}
 	d.reader = authz.NewReader(d, checker, authz.Options{
 		MaxStaleness: maxStaleness, Now: d.now, SchemaCache: 1, // byte; the two newest schemas are kept regardless
-		TellAge: func(context.Context, time.Duration) bool { return true }, // the program has set the limit
+		ReportAge: func(context.Context, time.Duration) bool { return true }, // the program has set the limit
 	})
 	d.applied.Store(new(make(chan struct{})))
 	d.token.Store(new(""))

@@ -85,7 +85,7 @@ func (s *Service) checkAge(ctx context.Context) error {
 	if age > s.opts.MaxStaleness {
 		return stale(s.opts.MaxStaleness)
 	}
-	if s.opts.TellAge == nil || !s.opts.TellAge(ctx, age) {
+	if s.opts.ReportAge == nil || !s.opts.ReportAge(ctx, age) {
 		return err
 	}
 	return nil

@@ -25,10 +25,10 @@ type Options struct {
 	// with consistency Any or AtLeast. Default DefaultMaxStaleness. Reserved tenants and watches
 	// never use more than the default.
 	MaxStaleness time.Duration
-	// TellAge tells the caller of a question that the answer comes from data of this
+	// ReportAge tells the caller of a question that the answer comes from data of this
 	// age, and reports whether it could. It is called only for data older than
 	// DefaultMaxStaleness. nil = such questions are refused.
-	TellAge func(ctx context.Context, age time.Duration) bool
+	ReportAge func(ctx context.Context, age time.Duration) bool
 	// ForeignTokensLatest makes AtLeast read with Latest, instead of failing, if its token is of a
 	// lost write or of another cluster.
 	ForeignTokensLatest bool

@@ -16,8 +16,8 @@ const Path = "/console/"
 //go:embed static
 var embedded embed.FS
 
-// policy lets pages use only what this server serves, and no inline code. No page may frame them.
-const policy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
+// contentSecurityPolicy lets pages use only what this server serves, and no inline code. No page may frame them.
+const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 // Register adds the console to a server. The pages need no key, what they ask does.
@@ -27,14 +27,14 @@ func Register(to *guard.Server) {
 		panic(err) // the directory is embedded
 	}
 	serve := http.StripPrefix(Path, http.FileServerFS(files))
-	to.Handle(guard.Handler{Pattern: "GET " + Path, Rule: guard.PublicRoute, Handler: protected(serve.ServeHTTP)})
+	to.Handle(guard.Handler{Pattern: "GET " + Path, Rule: guard.PublicRoute, Handler: withSecurityHeaders(serve.ServeHTTP)})
 }
 
-// protected adds the headers that protect the pages.
-func protected(serve http.HandlerFunc) http.Handler {
+// withSecurityHeaders adds the headers that protect the pages.
+func withSecurityHeaders(serve http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		h := w.Header()
-		h.Set("Content-Security-Policy", policy)
+		h.Set("Content-Security-Policy", contentSecurityPolicy)
 		h.Set("X-Content-Type-Options", "nosniff")
 		h.Set("Referrer-Policy", "no-referrer")
 		h.Set("Cross-Origin-Opener-Policy", "same-origin")

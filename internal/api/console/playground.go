@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	maxText      = 1 << 20          // bytes of a validation file
+	maxFileBytes = 1 << 20          // bytes of a validation file
 	maxTuples    = 10_000           // what one write can hold
 	maxPlayTime  = 10 * time.Second // to check a file
 	playPath     = Path + "play"
@@ -24,7 +24,7 @@ const (
 )
 
 // playRule is that of a request that replaces a tenant.
-var playRule = guard.Rule{Kind: guard.KindWrite, Scopes: authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite, MaxRequestBytes: maxText}
+var playRule = guard.Rule{Kind: guard.KindWrite, Scopes: authz.ScopeTenant | authz.ScopeSchema | authz.ScopeWrite, MaxRequestBytes: maxFileBytes}
 
 // A File is a validation file with the name that people see.
 type File struct {
@@ -63,22 +63,22 @@ func NewPlayground(files ...File) (*Playground, error) {
 func (p *Playground) Register(to *guard.Server, service *authz.Service) {
 	p.service = service
 	to.Handle(
-		guard.Handler{Pattern: "GET " + playFilesURL, Rule: guard.PublicRoute, Handler: protected(func(w http.ResponseWriter, _ *http.Request) {
+		guard.Handler{Pattern: "GET " + playFilesURL, Rule: guard.PublicRoute, Handler: withSecurityHeaders(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
 			_, _ = w.Write(p.module) // fails only if the client is gone
 		})},
-		guard.Handler{Pattern: "POST " + playPath, Rule: playRule, Handler: protected(p.serve)},
+		guard.Handler{Pattern: "POST " + playPath, Rule: playRule, Handler: withSecurityHeaders(p.serve)},
 	)
 }
 
-// An outcome is the response to a validation file. Lines count from 1.
-type outcome struct {
-	IsSchemaValid bool      `json:"isSchemaValid"` // otherwise nothing else was checked, and nothing was loaded
-	Errors        []mistake `json:"mistakes"`
-	Passed        []int     `json:"held"` // lines of assertions and expected subjects
+// An result is the response to a validation file. Lines count from 1.
+type result struct {
+	IsSchemaValid bool        `json:"isSchemaValid"` // otherwise nothing else was checked, and nothing was loaded
+	Errors        []lineError `json:"mistakes"`
+	Passed        []int       `json:"held"` // lines of assertions and expected subjects
 }
 
-type mistake struct {
+type lineError struct {
 	Line   int    `json:"line"`
 	Column int    `json:"column"` // 0 = unknown
 	Text   string `json:"text"`
@@ -87,7 +87,7 @@ type mistake struct {
 
 func (p *Playground) serve(w http.ResponseWriter, r *http.Request) {
 	text, err := io.ReadAll(r.Body)
-	var o *outcome
+	var o *result
 	if err == nil {
 		o, err = p.load(r.Context(), text)
 	}
@@ -103,8 +103,8 @@ func asDomainError(err error) *authz.Error {
 	if e := (*authz.Error)(nil); errors.As(err, &e) {
 		return e
 	}
-	if long := (*http.MaxBytesError)(nil); errors.As(err, &long) {
-		return &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Message: "the text is too long", Fix: fmt.Sprintf("the limit is %d bytes", long.Limit)}
+	if tooLong := (*http.MaxBytesError)(nil); errors.As(err, &tooLong) {
+		return &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Message: "the text is too long", Fix: fmt.Sprintf("the limit is %d bytes", tooLong.Limit)}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return &authz.Error{Code: authz.DeadlineExceeded, Reason: "DEADLINE_EXCEEDED", Message: fmt.Sprintf("the assertions take more than %s", maxPlayTime), Fix: "remove some of them"}
@@ -113,21 +113,21 @@ func asDomainError(err error) *authz.Error {
 }
 
 // load checks a validation file and, if its schema is valid, replaces the default tenant.
-func (p *Playground) load(ctx context.Context, text []byte) (*outcome, error) {
+func (p *Playground) load(ctx context.Context, text []byte) (*result, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, maxPlayTime)
 	defer cancel()
 	f, err := validationfile.ParseText(text)
-	if wrong := (*validationfile.Error)(nil); errors.As(err, &wrong) {
-		return outcomeOf(&validationfile.Result{Errors: validationfile.Errors{wrong}}), nil
+	if invalid := (*validationfile.Error)(nil); errors.As(err, &invalid) {
+		return resultOf(&validationfile.Result{Errors: validationfile.Errors{invalid}}), nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	if len(f.Tuples) > maxTuples {
-		wrong := &validationfile.Error{Line: f.Tuples[maxTuples].Line, Text: fmt.Sprintf("the playground takes at most %d tuples", maxTuples)}
-		return outcomeOf(&validationfile.Result{Errors: validationfile.Errors{wrong}}), nil
+		invalid := &validationfile.Error{Line: f.Tuples[maxTuples].Line, Text: fmt.Sprintf("the playground takes at most %d tuples", maxTuples)}
+		return resultOf(&validationfile.Result{Errors: validationfile.Errors{invalid}}), nil
 	}
 	r, err := f.Validate(ctx)
 	if err != nil {
@@ -138,7 +138,7 @@ func (p *Playground) load(ctx context.Context, text []byte) (*outcome, error) {
 			return nil, fmt.Errorf("load the file: %w", err)
 		}
 	}
-	return outcomeOf(r), nil
+	return resultOf(r), nil
 }
 
 // replace deletes the default tenant and creates it again, because a tenant keeps the history of
@@ -157,10 +157,10 @@ func (p *Playground) replace(ctx context.Context, schema string, r *validationfi
 	return err
 }
 
-func outcomeOf(r *validationfile.Result) *outcome {
-	o := &outcome{IsSchemaValid: r.IsSchemaValid, Passed: append([]int{}, r.Passed...), Errors: []mistake{}}
+func resultOf(r *validationfile.Result) *result {
+	o := &result{IsSchemaValid: r.IsSchemaValid, Passed: append([]int{}, r.Passed...), Errors: []lineError{}}
 	for _, m := range r.Errors {
-		o.Errors = append(o.Errors, mistake{m.Line, m.Column, m.Text, m.Reason})
+		o.Errors = append(o.Errors, lineError{m.Line, m.Column, m.Text, m.Reason})
 	}
 	return o
 }

@@ -26,7 +26,7 @@ func Keys(find func(key string) (name string, ok bool)) Clients {
 		if !ok {
 			return Client{}, ErrWrongKey
 		}
-		return Client{Name: name, Shown: ShownKey}, nil
+		return Client{Name: name, Credential: CredentialKey}, nil
 	}
 }
 

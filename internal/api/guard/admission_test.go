@@ -19,8 +19,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
 )
 
-// right admits one key, whose name is "app".
-func right(key string) (string, bool) { return "app", key == "right" }
+// findKey admits one key, whose name is "app".
+func findKey(key string) (string, bool) { return "app", key == "right" }
 
 func withKey(ctx context.Context, value string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", value)
@@ -44,7 +44,7 @@ func TestAdmission_AllocatesLittleForChecks(t *testing.T) {
 		limit  float64
 	}{
 		"measured":  {Config{Meter: &telemetry.Meter{}, Tracer: tracer}, 3},
-		"with keys": {Config{Clients: Keys(right)}, 4}, // gRPC copies the header's values
+		"with keys": {Config{Clients: Keys(findKey)}, 4}, // gRPC copies the header's values
 	} {
 		if n := allocations.PerRun(1000, c.limit, directCheck(c.config)); n > c.limit {
 			t.Errorf("%s: a call allocates %v times, want %v", name, n, c.limit)
@@ -62,15 +62,15 @@ func TestAdmission_FindsTheShare(t *testing.T) {
 		header, value string
 		want          string
 	}{
-		{Keys(right), AuthKey, "authorization", "Bearer right", "clients: key app: key app"},
+		{Keys(findKey), AuthKey, "authorization", "Bearer right", "clients: key app: key app"},
 		{nil, AuthKey, "a", "b", "clients: 127.0.0.1: 127.0.0.1"},
-		{Keys(right), AuthFrontDoor, "subject", "ann", "clients: subject ann: subject ann"},
-		{Keys(right), AuthFrontDoor, "a", "b", "anonymous: 127.0.0.1: anonymous"},
-		{Keys(right), AuthNone, "subject", "ann", "anonymous: 127.0.0.1: anonymous"},
-		{Keys(right), AuthLogin, "a", "b", "logins: 127.0.0.1: logins"},
-		{Keys(right), AuthProbe, "a", "b", "probes: 127.0.0.1: probes"},
+		{Keys(findKey), AuthFrontDoor, "subject", "ann", "clients: subject ann: subject ann"},
+		{Keys(findKey), AuthFrontDoor, "a", "b", "anonymous: 127.0.0.1: anonymous"},
+		{Keys(findKey), AuthNone, "subject", "ann", "anonymous: 127.0.0.1: anonymous"},
+		{Keys(findKey), AuthLogin, "a", "b", "logins: 127.0.0.1: logins"},
+		{Keys(findKey), AuthProbe, "a", "b", "probes: 127.0.0.1: probes"},
 	} {
-		service := withAuth(c.auth, does("a.Service", func(ctx context.Context) error {
+		service := withAuth(c.auth, serviceWith("a.Service", func(ctx context.Context) error {
 			name, _ := CallerOf(ctx)
 			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).id, name); got != c.want {
 				t.Errorf("pool, caller and queue for processors are %q, want %q", got, c.want)
@@ -86,7 +86,7 @@ func TestAdmission_FindsTheShare(t *testing.T) {
 	}
 }
 
-func TestCertificateName_IsThatOfAVerifiedCertificate(t *testing.T) {
+func TestCertificateClient_RequiresAVerifiedCertificate(t *testing.T) {
 	spiffe, err := url.Parse("spiffe://example/billing")
 	if err != nil {
 		t.Fatal(err)
@@ -96,12 +96,12 @@ func TestCertificateName_IsThatOfAVerifiedCertificate(t *testing.T) {
 		"dns":                      {Subject: pkix.Name{CommonName: "cn"}, DNSNames: []string{"dns", "second"}},
 		"spiffe://example/billing": {DNSNames: []string{"dns"}, URIs: []*url.URL{spiffe}},
 	} {
-		shown := tls.ConnectionState{PeerCertificates: []*x509.Certificate{c}}
-		if got := certificateClient(&shown).Name; got != "" {
+		chain := tls.ConnectionState{PeerCertificates: []*x509.Certificate{c}}
+		if got := certificateClient(&chain).Name; got != "" {
 			t.Errorf("%s: %q is the name of one that is not verified", want, got)
 		}
-		shown.VerifiedChains = [][]*x509.Certificate{{c}}
-		if got := certificateClient(&shown).Name; got != want {
+		chain.VerifiedChains = [][]*x509.Certificate{{c}}
+		if got := certificateClient(&chain).Name; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

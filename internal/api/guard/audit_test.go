@@ -18,7 +18,7 @@ import (
 // Refused calls are recorded once, by the guard and by front doors, over gRPC and HTTP.
 func TestAudit_RecordsRefusedCalls(t *testing.T) {
 	var got []audit.Refusal
-	s := New(Config{Clients: Keys(right), Refused: func(r audit.Refusal) { got = append(got, r) }})
+	s := New(Config{Clients: Keys(findKey), Refused: func(r audit.Refusal) { got = append(got, r) }})
 	denied := &authz.Error{Code: authz.PermissionDenied, Reason: "NO_RIGHT", Message: "no"}
 	self := echo("a.Self")
 	self = withAuth(AuthFrontDoor, self)
@@ -28,11 +28,11 @@ func TestAudit_RecordsRefusedCalls(t *testing.T) {
 		return nil, denied
 	}
 	s.Register(echo("a.Plain"), self, echo("a.Service"))
-	s.Transcode(toService)
+	s.Transcode(testTranscoding)
 	s.Handle(
 		Handler{Pattern: "/keyed", Rule: writeRule},
 		Handler{Pattern: "/self", Rule: PublicRoute, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			Failed(w, denied)
+			SetError(w, denied)
 			w.WriteHeader(http.StatusBadRequest)
 		})},
 		Handler{Pattern: "/fine", Rule: PublicRoute, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})},

@@ -10,9 +10,9 @@ import (
 )
 
 // tooLarge is the error for a request of n bytes to a service or handler that takes at most most.
-func tooLarge(n, most int) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: tooLong,
-		Message: fmt.Sprintf("the request has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", most)}
+func tooLarge(n, limit int) *authz.Error {
+	return &authz.Error{Code: authz.Invalid, Reason: reasonTooLong,
+		Message: fmt.Sprintf("the request has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", limit)}
 }
 
 // maxObjects bounds the objects in one request: 20 for each of 10,000 tuples. Otherwise, a request of
@@ -26,21 +26,21 @@ func maxObjectsIn(maxBytes int) int {
 	return min(maxObjects, maxBytes/size)
 }
 
-func tooManyObjects(most int) *authz.Error {
+func tooManyObjects(limit int) *authz.Error {
 	return &authz.Error{Code: authz.Invalid, Reason: "TOO_MANY",
-		Message: fmt.Sprintf("the request has more than %d objects", most), Fix: "split it"}
+		Message: fmt.Sprintf("the request has more than %d objects", limit), Fix: "split it"}
 }
 
 // jsonBody is a body with JSON that has a limited number of objects.
 type jsonBody struct {
 	io.ReadCloser
-	most, found int
+	limit, found int
 }
 
 func (j *jsonBody) Read(p []byte) (int, error) {
 	n, err := j.ReadCloser.Read(p)
-	if j.found += bytes.Count(p[:n], []byte("{")); j.found > j.most {
-		return 0, tooManyObjects(j.most)
+	if j.found += bytes.Count(p[:n], []byte("{")); j.found > j.limit {
+		return 0, tooManyObjects(j.limit)
 	}
 	return n, err
 }

@@ -14,22 +14,22 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// cheapOnly is the header of requests that must end instead of becoming expensive.
-const cheapOnly = "pemba-cheap-only"
+// cheapOnlyHeader is the header of requests that must end instead of becoming expensive.
+const cheapOnlyHeader = "pemba-cheap-only"
 
-// A Client is who has sent a request, as far as it has shown that.
+// A Client is who has sent a request, as far as its credentials prove that.
 type Client struct {
-	Name    string        // for the audit trail; "" = it has shown nothing
-	Shown   string        // ShownKey, ShownCertificate or ShownIDToken
-	Expires time.Time     // of the certificate or ID token; zero = it is a key
-	Rights  *authz.Rights // nil = everything
+	Name       string        // for the audit trail; "" = it has no credentials
+	Credential string        // CredentialKey, CredentialCertificate or CredentialIDToken
+	Expires    time.Time     // of the certificate or ID token; zero = it is a key
+	Rights     *authz.Rights // nil = everything
 }
 
-// What clients show.
+// Kinds of credentials.
 const (
-	ShownKey         = "key"
-	ShownCertificate = "certificate"
-	ShownIDToken     = "ID token"
+	CredentialKey         = "key"
+	CredentialCertificate = "certificate"
+	CredentialIDToken     = "ID token"
 )
 
 // A callerID names who holds a share.
@@ -45,7 +45,7 @@ func (c Client) idOr(address callerID) callerID {
 	if c.Name == "" {
 		return address
 	}
-	return callerID{c.Shown, c.Name}
+	return callerID{c.Credential, c.Name}
 }
 
 // ClientOf returns the client that has sent the request of a context.
@@ -87,7 +87,7 @@ func CallerOf(ctx context.Context) (name string, isCheapOnly bool) {
 	default:
 		name = c.pool.name
 	}
-	return name, len(metadata.ValueFromIncomingContext(ctx, cheapOnly)) > 0
+	return name, len(metadata.ValueFromIncomingContext(ctx, cheapOnlyHeader)) > 0
 }
 
 // certificateClient returns the client by the first name of the certificate that it has proven to
@@ -97,7 +97,7 @@ func certificateClient(state *tls.ConnectionState) Client {
 		return Client{}
 	}
 	c := state.VerifiedChains[0][0]
-	return Client{Name: nameOf(c), Shown: ShownCertificate, Expires: c.NotAfter}
+	return Client{Name: nameOf(c), Credential: CredentialCertificate, Expires: c.NotAfter}
 }
 
 func nameOf(c *x509.Certificate) string {

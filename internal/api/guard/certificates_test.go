@@ -37,7 +37,7 @@ func selfSigned(t *testing.T) *x509.Certificate {
 
 // A connection ends when its client's certificate expires, and when the certificate's
 // authority is removed, but not when the authorities are only read again.
-func TestFollow_ClosesWhenTheCertificateEnds(t *testing.T) {
+func TestWatchCertificate_ClosesWhenItExpires(t *testing.T) {
 	for name, c := range map[string]struct {
 		removed time.Duration // when the authority is; 0 = never
 		want    time.Duration
@@ -57,7 +57,7 @@ func TestFollow_ClosesWhenTheCertificateEnds(t *testing.T) {
 				}
 				server, client := net.Pipe()
 				follower := &port{authorities: authorities, recheck: time.Second, log: discard}
-				go follower.follow(context.Background(), server, []*x509.Certificate{certificate})
+				go follower.watchCertificate(context.Background(), server, []*x509.Certificate{certificate})
 				if _, err := client.Read(make([]byte, 1)); err == nil || time.Since(began) != c.want {
 					t.Errorf("it ended after %v: %v", time.Since(began), err)
 				}

@@ -13,9 +13,9 @@ import (
 )
 
 func TestConnections_WithoutCredentialsMakeRoomForNewOnes(t *testing.T) {
-	onBoth(t, Config{Clients: Keys(right), MaxConnections: 16}, func(s *Server) { s.Register(echo("a.Service")) }, func(t *testing.T, s *site) {
+	withAndWithoutTLS(t, Config{Clients: Keys(findKey), MaxConnections: 16}, func(s *Server) { s.Register(echo("a.Service")) }, func(t *testing.T, s *fixture) {
 		key := request{headers: map[string]string{"authorization": "Bearer right"}}
-		if got := ways["gRPC"](t, s, key); got != "" {
+		if got := protocols["gRPC"](t, s, key); got != "" {
 			t.Fatal(got)
 		}
 		var idle []net.Conn

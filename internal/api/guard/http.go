@@ -78,7 +78,7 @@ func (s *Server) newHTTPCall(w http.ResponseWriter, r *http.Request, m *method) 
 // serveHTTP calls a handler with the bytes of the request's body counted. It returns why it
 // does not, or the handler's panic.
 func (c *call) serveHTTP(h http.Handler, w http.ResponseWriter, r *http.Request) (err error) {
-	defer recovered(&err)
+	defer recoverPanic(&err)
 	size := int(r.ContentLength)
 	if size < 0 { // unknown; small ones must not count as the largest
 		head := make([]byte, smallMessage)
@@ -107,8 +107,8 @@ func (c *call) serveHTTP(h http.Handler, w http.ResponseWriter, r *http.Request)
 	return nil
 }
 
-// recovered sets err to a handler's panic. Functions defer it.
-func recovered(err *error) {
+// recoverPanic sets err to a handler's panic. Functions defer it.
+func recoverPanic(err *error) {
 	if p := recover(); p == http.ErrAbortHandler {
 		panic(p)
 	} else if p != nil {
@@ -146,8 +146,8 @@ func (s *Server) checkOrigin(r *http.Request) error {
 	if s.Clients != nil {
 		return nil
 	}
-	asked := (&url.URL{Host: r.Host}).Hostname() // without port and brackets
-	if p, ok := peer.FromContext(r.Context()); !ok || asked == "" || system.IsLoopback(asked) || !isLoopback(p.LocalAddr) {
+	host := (&url.URL{Host: r.Host}).Hostname() // without port and brackets
+	if p, ok := peer.FromContext(r.Context()); !ok || host == "" || system.IsLoopback(host) || !isLoopback(p.LocalAddr) {
 		return nil
 	}
 	return &authz.Error{Code: authz.PermissionDenied, Reason: "FOREIGN_HOST", Message: "the Host header does not name this machine",
@@ -170,9 +170,9 @@ type response struct {
 	retry   atomic.Int64 // Error.Retry of a transcoded call
 }
 
-// Failed tells the audit trail and the metrics why a handler refuses a request. WriteError calls it; handlers that
+// SetError tells the audit trail and the metrics why a handler refuses a request. WriteError calls it; handlers that
 // write errors in another way call it themselves.
-func Failed(w http.ResponseWriter, err *authz.Error) {
+func SetError(w http.ResponseWriter, err *authz.Error) {
 	if r, ok := w.(*response); ok {
 		r.err = err
 	}
@@ -187,7 +187,7 @@ func (w *response) code() codes.Code {
 }
 
 func (w *response) WriteHeader(status int) {
-	if w.err != nil && w.err.Reason == wrongMethod { // the Connect protocol has no code for it
+	if w.err != nil && w.err.Reason == reasonWrongMethod { // the Connect protocol has no code for it
 		status = http.StatusMethodNotAllowed
 	}
 	if status == http.StatusTooManyRequests && w.Header().Get("Retry-After") == "" {

@@ -40,16 +40,16 @@ func codeOf(status int) codes.Code {
 
 // Reasons of refusals for which HTTP has a status of its own.
 const (
-	tooLong     = "TOO_LONG"
-	wrongMethod = "WRONG_METHOD"
+	reasonTooLong     = "TOO_LONG"
+	reasonWrongMethod = "WRONG_METHOD"
 )
 
 // statusOf returns the HTTP status of an error.
 func statusOf(e *authz.Error) int {
 	switch e.Reason {
-	case tooLong:
+	case reasonTooLong:
 		return http.StatusRequestEntityTooLarge
-	case wrongMethod:
+	case reasonWrongMethod:
 		return http.StatusMethodNotAllowed
 	}
 	return rowOf(e.Code).http
@@ -67,7 +67,7 @@ func WriteHeader(w http.ResponseWriter, e *authz.Error) {
 
 // WriteError writes an error as JSON, with the names of pemba.v1.Error.
 func WriteError(w http.ResponseWriter, e *authz.Error) {
-	Failed(w, e)
+	SetError(w, e)
 	WriteHeader(w, e)
 	_ = json.NewEncoder(w).Encode(struct { // fails only if the client is gone
 		Reason  string `json:"reason"`
@@ -79,10 +79,10 @@ func WriteError(w http.ResponseWriter, e *authz.Error) {
 
 // unknownPath handles requests for paths that no front door has.
 var unknownPath = Handler{Pattern: "/", Rule: PublicRoute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-	WriteError(w, nothingFor(r))
+	WriteError(w, unknownPathError(r))
 })}
 
-func nothingFor(r *http.Request) *authz.Error {
+func unknownPathError(r *http.Request) *authz.Error {
 	return &authz.Error{Code: authz.NotFound, Reason: "UNKNOWN_PATH", Message: "this server has nothing at this path for " + r.Method,
 		Fix: "check path and method; some methods are available only over gRPC"}
 }

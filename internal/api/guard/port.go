@@ -86,7 +86,7 @@ func (p *port) handshake(c *conn) (isHTTP bool, err error) {
 		if chain := state.PeerCertificates; len(chain) > 0 && p.authorities != nil {
 			ctx, stop := context.WithCancel(context.Background())
 			c.stop = stop
-			go p.follow(ctx, secure, chain)
+			go p.watchCertificate(ctx, secure, chain)
 		}
 		if state.NegotiatedProtocol != "" {
 			return state.NegotiatedProtocol != "h2", nil

@@ -24,8 +24,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
 
-// A site is a port with a client of each protocol.
-type site struct {
+// A fixture is a port with a client of each protocol.
+type fixture struct {
 	*Server
 	addr string
 	url  string
@@ -34,14 +34,14 @@ type site struct {
 	http *http.Client
 }
 
-// onBoth runs a test on a port in plaintext and on one with TLS. prepare, if not nil,
+// withAndWithoutTLS runs a test on a port in plaintext and on one with TLS. prepare, if not nil,
 // registers what the test needs.
-func onBoth(t *testing.T, c Config, prepare func(*Server), test func(t *testing.T, s *site)) {
+func withAndWithoutTLS(t *testing.T, c Config, prepare func(*Server), test func(t *testing.T, s *fixture)) {
 	t.Helper()
 	c.Log = discard
 	run := func(name, scheme string, c Config, client *tls.Config) {
 		t.Run(name, func(t *testing.T) {
-			s := &site{Server: New(c), tls: client}
+			s := &fixture{Server: New(c), tls: client}
 			if prepare != nil {
 				prepare(s.Server)
 			}
@@ -78,7 +78,7 @@ func onBoth(t *testing.T, c Config, prepare func(*Server), test func(t *testing.
 }
 
 // connect opens a connection that offers these protocols in ALPN.
-func (s *site) connect(t *testing.T, protocols ...string) net.Conn {
+func (s *fixture) connect(t *testing.T, protocols ...string) net.Conn {
 	t.Helper()
 	c, err := net.Dial("tcp", s.addr)
 	if err != nil {
@@ -108,8 +108,8 @@ func write(t *testing.T, c net.Conn, text string) {
 	}
 }
 
-func TestPort_TellsProtocolsApart(t *testing.T) {
-	onBoth(t, Config{}, nil, func(t *testing.T, s *site) {
+func TestPort_DetectsTheProtocol(t *testing.T) {
+	withAndWithoutTLS(t, Config{}, nil, func(t *testing.T, s *fixture) {
 		if _, err := healthpb.NewHealthClient(s.grpc).Check(deadline(t), &healthpb.HealthCheckRequest{}); err != nil {
 			t.Errorf("gRPC: %v", err)
 		}
@@ -131,14 +131,14 @@ func TestPort_TellsProtocolsApart(t *testing.T) {
 	})
 }
 
-// pipes is a listener whose connections are in memory, for tests with a fake clock.
-type pipes struct {
+// pipeListener is a listener whose connections are in memory, for tests with a fake clock.
+type pipeListener struct {
 	conns chan net.Conn
 	done  chan struct{}
 	close sync.Once
 }
 
-func (p *pipes) Accept() (net.Conn, error) {
+func (p *pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -146,10 +146,10 @@ func (p *pipes) Accept() (net.Conn, error) {
 		return nil, net.ErrClosed
 	}
 }
-func (p *pipes) Close() error   { p.close.Do(func() { close(p.done) }); return nil }
-func (p *pipes) Addr() net.Addr { return &net.TCPAddr{} }
+func (p *pipeListener) Close() error   { p.close.Do(func() { close(p.done) }); return nil }
+func (p *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
 
-func (p *pipes) connect() net.Conn {
+func (p *pipeListener) connect() net.Conn {
 	client, server := net.Pipe()
 	p.conns <- server
 	return client
@@ -158,7 +158,7 @@ func (p *pipes) connect() net.Conn {
 // Clients that send nothing, or headers slowly, are cut off and hold up no other.
 func TestPort_SlowClientsAreCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, lis := New(Config{Log: discard}), &pipes{conns: make(chan net.Conn), done: make(chan struct{})}
+		s, lis := New(Config{Log: discard}), &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
 		served := make(chan error, 1)
 		go func() { served <- s.Serve(lis) }()
 		began := time.Now()
@@ -194,11 +194,11 @@ func TestPort_SlowClientsAreCutOff(t *testing.T) {
 func TestPort_ConnectionsEndWithTheirCertificate(t *testing.T) {
 	var authorities atomic.Pointer[x509.CertPool]
 	c := Config{ClientCAs: authorities.Load, Recheck: 10 * time.Millisecond}
-	onBoth(t, c, func(s *Server) {
+	withAndWithoutTLS(t, c, func(s *Server) {
 		if s.TLS != nil {
 			authorities.Store(s.TLS.ClientCAs)
 		}
-	}, func(t *testing.T, s *site) {
+	}, func(t *testing.T, s *fixture) {
 		if s.tls == nil {
 			t.Skip("there are no certificates")
 		}
@@ -234,12 +234,12 @@ func TestShutdown_WaitsForRequests(t *testing.T) {
 				<-finish
 			}
 		}
-		onBoth(t, Config{}, func(s *Server) {
+		withAndWithoutTLS(t, Config{}, func(s *Server) {
 			begun, finish = make(chan struct{}), make(chan struct{})
 			s.Handle(Handler{Pattern: "/work", Rule: writeRule, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { work(r.Context()) })})
-			s.Register(does("a.Service", func(ctx context.Context) error { work(ctx); return nil }))
-			s.Transcode(toService)
-		}, func(t *testing.T, s *site) {
+			s.Register(serviceWith("a.Service", func(ctx context.Context) error { work(ctx); return nil }))
+			s.Transcode(testTranscoding)
+		}, func(t *testing.T, s *fixture) {
 			silent, answers := s.connect(t), make(chan error, 3)
 			go func() { answers <- invoke(deadline(t), s.grpc, "a.Service") }()
 			<-begun

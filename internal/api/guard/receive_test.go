@@ -19,11 +19,11 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
-// A request that never ends must not hold memory. Strangers can send as many as they like.
-func TestArrival_UnfinishedRequestsOfStrangersEnd(t *testing.T) {
-	own := does("a.Own", func(context.Context) error { return nil })
+// A request that never ends must not hold memory. Anonymous callers can send as many as they like.
+func TestReceive_UnfinishedAnonymousRequestsTimeOut(t *testing.T) {
+	own := serviceWith("a.Own", func(context.Context) error { return nil })
 	own = withAuth(AuthFrontDoor, own)
-	s := New(Config{Clients: Keys(right), Log: discard, MaxStall: 50 * time.Millisecond})
+	s := New(Config{Clients: Keys(findKey), Log: discard, MaxStall: 50 * time.Millisecond})
 	s.Register(own)
 	addr := serve(t, s)
 	transport := &http.Transport{Protocols: new(http.Protocols)}

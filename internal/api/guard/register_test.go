@@ -44,7 +44,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 
 // echo is a service with a method that does nothing and a stream that answers each message.
 func echo(name string) Service {
-	s := does(name, func(context.Context) error { return nil })
+	s := serviceWith(name, func(context.Context) error { return nil })
 	s.Rules["Echo"] = Rule{Kind: KindLongStream}
 	s.Desc.Streams = []grpc.StreamDesc{{StreamName: "Echo", ClientStreams: true, ServerStreams: true, Handler: func(_ any, stream grpc.ServerStream) error {
 		for {
@@ -63,10 +63,10 @@ func invoke(ctx context.Context, c *grpc.ClientConn, name string) error {
 	return c.Invoke(ctx, "/"+name+"/Do", &emptypb.Empty{}, &emptypb.Empty{})
 }
 
-func TestRegister_KeysAreAskedUnlessTheServiceDoes(t *testing.T) {
+func TestRegister_RequiresKeysUnlessTheServiceAuthenticates(t *testing.T) {
 	plain, bare, own := echo("a.Plain"), echo("a.Bare"), withAuth(AuthFrontDoor, echo("a.Own"))
 	bare.Bare = true
-	s := New(Config{Clients: Keys(right), Log: discard})
+	s := New(Config{Clients: Keys(findKey), Log: discard})
 	s.Register(plain, bare, own)
 	c := client(t, s)
 	for _, name := range []string{"a.Plain", "a.Bare"} {
@@ -82,7 +82,7 @@ func TestRegister_KeysAreAskedUnlessTheServiceDoes(t *testing.T) {
 	}
 }
 
-func TestRegister_TakesNoMoreThanItSays(t *testing.T) {
+func TestRegister_EnforcesMaxRequestBytes(t *testing.T) {
 	small := echo("a.Small")
 	small.MaxRequestBytes = 100
 	s := New(Config{Log: discard})
@@ -133,7 +133,7 @@ func TestRegister_PanicsWithoutValidRules(t *testing.T) {
 	}
 }
 
-func TestRegister_HealthKnowsThem(t *testing.T) {
+func TestRegister_AddsServicesToHealth(t *testing.T) {
 	s := New(Config{Log: discard})
 	s.Register(echo("a.Plain"))
 	got, err := healthpb.NewHealthClient(client(t, s)).Check(deadline(t), &healthpb.HealthCheckRequest{Service: "a.Plain"})
@@ -144,13 +144,13 @@ func TestRegister_HealthKnowsThem(t *testing.T) {
 
 // A stream continues when memory is available again, and ends with an error if that takes too long.
 func TestStream_WaitsForBytes(t *testing.T) {
-	const most = 64 << 10
-	for name, patience := range map[string]time.Duration{"continues": time.Minute, "ends": 50 * time.Millisecond} {
+	const limit = 64 << 10
+	for name, maxStall := range map[string]time.Duration{"continues": time.Minute, "ends": 50 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
-			s := New(Config{Log: discard, MaxBytes: most, MaxStall: patience})
+			s := New(Config{Log: discard, MaxBytes: limit, MaxStall: maxStall})
 			s.Register(echo("a.Plain"))
 			changes := s.pools.clients.writeBytes
-			changes.force(other, most)
+			changes.force(other, limit)
 			stream, err := client(t, s).NewStream(deadline(t), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/a.Plain/Echo")
 			if err != nil {
 				t.Fatal(err)
@@ -160,7 +160,7 @@ func TestStream_WaitsForBytes(t *testing.T) {
 			}
 			if name == "continues" {
 				awaitWaiters(t, changes, 1)
-				changes.release(other, most)
+				changes.release(other, limit)
 			}
 			err = stream.RecvMsg(&emptypb.Empty{})
 			switch {

@@ -29,8 +29,8 @@ import (
 
 var writeRule = Rule{Kind: KindWrite, Scopes: authz.ScopeCheck}
 
-// does is a service that does something.
-func does(name string, do func(context.Context) error) Service {
+// serviceWith is a service that does something.
+func serviceWith(name string, do func(context.Context) error) Service {
 	return Service{Status: reasonStatus, Rules: Rules{"Do": writeRule}, Desc: &grpc.ServiceDesc{
 		ServiceName: name, HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{{MethodName: "Do", Handler: func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
@@ -48,9 +48,9 @@ type request struct {
 	bytes   int // of the body
 }
 
-// ways are the protocols. They return the reason of a refusal, "" = there is none.
-var ways = map[string]func(*testing.T, *site, request) string{
-	"gRPC": func(t *testing.T, s *site, r request) string {
+// protocols are the protocols. They return the reason of a refusal, "" = there is none.
+var protocols = map[string]func(*testing.T, *fixture, request) string{
+	"gRPC": func(t *testing.T, s *fixture, r request) string {
 		ctx := deadline(t)
 		for name, value := range r.headers {
 			ctx = metadata.AppendToOutgoingContext(ctx, name, value)
@@ -61,16 +61,16 @@ var ways = map[string]func(*testing.T, *site, request) string{
 		}
 		return ""
 	},
-	"HTTP": func(t *testing.T, s *site, r request) string {
+	"HTTP": func(t *testing.T, s *fixture, r request) string {
 		return post(t, s, "/do", make([]byte, r.bytes), r.headers)
 	},
-	"HTTP to gRPC": func(t *testing.T, s *site, r request) string {
+	"HTTP to gRPC": func(t *testing.T, s *fixture, r request) string {
 		return post(t, s, "/json/do", append(bytes.Repeat([]byte(" "), r.bytes), "{}"...), r.headers)
 	},
 }
 
 // post sends a request and returns the reason of a refusal, by the guard or by a gRPC service.
-func post(t *testing.T, s *site, path string, body []byte, headers map[string]string) string {
+func post(t *testing.T, s *fixture, path string, body []byte, headers map[string]string) string {
 	t.Helper()
 	sent, err := http.NewRequest("POST", s.url+path, bytes.NewReader(body))
 	if err != nil {
@@ -95,25 +95,25 @@ func post(t *testing.T, s *site, path string, body []byte, headers map[string]st
 	return reason
 }
 
-// onAll runs a test with all protocols, in plaintext and with TLS. do is what the handlers do.
-func onAll(t *testing.T, c Config, do func(context.Context), test func(t *testing.T, s *site, ask func(request) string)) {
+// withAllProtocols runs a test with all protocols, in plaintext and with TLS. do is what the handlers do.
+func withAllProtocols(t *testing.T, c Config, do func(context.Context), test func(t *testing.T, s *fixture, ask func(request) string)) {
 	t.Helper()
-	onBoth(t, c, func(s *Server) {
-		s.Register(does("a.Service", func(ctx context.Context) error { do(ctx); return nil }))
+	withAndWithoutTLS(t, c, func(s *Server) {
+		s.Register(serviceWith("a.Service", func(ctx context.Context) error { do(ctx); return nil }))
 		s.Handle(Handler{Pattern: "POST /do", Rule: writeRule, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { do(r.Context()) })})
-		s.Transcode(toService)
-	}, func(t *testing.T, s *site) {
-		for name, ask := range ways {
+		s.Transcode(testTranscoding)
+	}, func(t *testing.T, s *fixture) {
+		for name, ask := range protocols {
 			t.Run(name, func(t *testing.T) { test(t, s, func(r request) string { return ask(t, s, r) }) })
 		}
 	})
 }
 
-func nothing(context.Context) {}
+func noop(context.Context) {}
 
 func TestRules_Keys(t *testing.T) {
 	var caller authz.Caller
-	onAll(t, Config{Clients: Keys(right)}, func(ctx context.Context) { caller = Caller(ctx) }, func(t *testing.T, _ *site, ask func(request) string) {
+	withAllProtocols(t, Config{Clients: Keys(findKey)}, func(ctx context.Context) { caller = Caller(ctx) }, func(t *testing.T, _ *fixture, ask func(request) string) {
 		for key, want := range map[string]string{"": "NO_KEY", "Basic right": "NO_KEY", "Bearer wrong": "WRONG_KEY", "Bearer right": ""} {
 			r := request{headers: map[string]string{"authorization": key}}
 			if got := ask(r); got != want {
@@ -128,7 +128,7 @@ func TestRules_Keys(t *testing.T) {
 
 func TestRules_CertificatesNameTheCaller(t *testing.T) {
 	var caller authz.Caller
-	onAll(t, Config{}, func(ctx context.Context) { caller = Caller(ctx) }, func(t *testing.T, s *site, ask func(request) string) {
+	withAllProtocols(t, Config{}, func(ctx context.Context) { caller = Caller(ctx) }, func(t *testing.T, s *fixture, ask func(request) string) {
 		want := "anonymous"
 		if s.tls != nil {
 			want = "billing"
@@ -140,40 +140,40 @@ func TestRules_CertificatesNameTheCaller(t *testing.T) {
 }
 
 func TestRules_Bytes(t *testing.T) {
-	const most = 64 << 10
-	onAll(t, Config{MaxBytes: most, MaxRequestBytes: 100 << 10}, nothing, func(t *testing.T, s *site, ask func(request) string) {
+	const limit = 64 << 10
+	withAllProtocols(t, Config{MaxBytes: limit, MaxRequestBytes: 100 << 10}, noop, func(t *testing.T, s *fixture, ask func(request) string) {
 		if got := ask(request{bytes: 200 << 10}); got == "" {
 			t.Error("a request above the limit is served")
 		}
-		s.pools.clients.writeBytes.force(other, most)
+		s.pools.clients.writeBytes.force(other, limit)
 		if got := ask(request{bytes: 10 << 10}); got != "TOO_MANY_BYTES" {
 			t.Errorf("beside other large requests: got %q", got)
 		}
 		if got := ask(request{bytes: 100}); got != "" {
 			t.Errorf("a small request: got %q", got)
 		}
-		s.pools.clients.writeBytes.release(other, most)
+		s.pools.clients.writeBytes.release(other, limit)
 		if got := ask(request{bytes: 90 << 10}); got != "" {
 			t.Errorf("a large request, alone: got %q", got)
 		}
 	})
 }
 
-// A body counts before it arrives. Strangers who announce large ones and send nothing must not
+// A body counts before it arrives. Anonymous callers who announce large ones and send nothing must not
 // use up the bytes of those who have a key.
-func TestHTTP_StrangersDoNotHoldUpOthers(t *testing.T) {
-	const most = 64 << 10
+func TestHTTP_AnonymousCallersDoNotBlockOthers(t *testing.T) {
+	const limit = 64 << 10
 	reading := make(chan bool)
-	onBoth(t, Config{Clients: Keys(right), MaxBytes: most}, func(s *Server) {
-		s.Register(does("a.Service", func(context.Context) error { return nil }))
+	withAndWithoutTLS(t, Config{Clients: Keys(findKey), MaxBytes: limit}, func(s *Server) {
+		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
 		s.Handle(Handler{Pattern: "POST /open", Rule: PublicRoute, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 			reading <- true
 			_, _ = io.Copy(io.Discard, r.Body)
 		})})
-	}, func(t *testing.T, s *site) {
-		write(t, s.connect(t, "http/1.1"), fmt.Sprintf("POST /open HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", most))
+	}, func(t *testing.T, s *fixture) {
+		write(t, s.connect(t, "http/1.1"), fmt.Sprintf("POST /open HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", limit))
 		<-reading
-		if got := ways["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer right"}, bytes: 10 << 10}); got != "" {
+		if got := protocols["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer right"}, bytes: 10 << 10}); got != "" {
 			t.Errorf("a call with a key: got %q", got)
 		}
 	})
@@ -181,7 +181,7 @@ func TestHTTP_StrangersDoNotHoldUpOthers(t *testing.T) {
 
 // The same goes for a caller with restrictions: its announcements leave bytes for others.
 func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
-	const most = 1 << 20 // net/http reads up to 256 KiB of a body before it writes a refusal
+	const limit = 1 << 20 // net/http reads up to 256 KiB of a body before it writes a refusal
 	greedy := &authz.Rights{Scopes: authz.AllScopes}
 	find := func(_ context.Context, key, _ string) (Client, error) {
 		if key == "greedy" {
@@ -189,18 +189,18 @@ func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 		}
 		return Client{Name: key}, nil
 	}
-	onBoth(t, Config{Clients: find, MaxBytes: most}, func(s *Server) {
-		s.Register(does("a.Service", func(context.Context) error { return nil }))
-		s.Transcode(toService)
-	}, func(t *testing.T, s *site) {
+	withAndWithoutTLS(t, Config{Clients: find, MaxBytes: limit}, func(s *Server) {
+		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
+		s.Transcode(testTranscoding)
+	}, func(t *testing.T, s *fixture) {
 		announce := func() net.Conn {
 			c := s.connect(t, "http/1.1")
-			write(t, c, fmt.Sprintf("POST /json/do HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer greedy\r\nContent-Length: %d\r\n\r\n", most/2))
+			write(t, c, fmt.Sprintf("POST /json/do HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer greedy\r\nContent-Length: %d\r\n\r\n", limit/2))
 			return c
 		}
 		announce()
 		announce()
-		eventually(t, "its share is used", func() bool { return s.pools.clients.writeBytes.usage().Used == most*3/4 })
+		eventually(t, "its share is used", func() bool { return s.pools.clients.writeBytes.usage().Used == limit*3/4 })
 		got, err := http.ReadResponse(bufio.NewReader(announce()), nil)
 		if err != nil {
 			t.Fatal(err)
@@ -209,7 +209,7 @@ func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 		if got.StatusCode != http.StatusTooManyRequests {
 			t.Errorf("more than its share: status %d", got.StatusCode)
 		}
-		if got := ways["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer other"}, bytes: 150 << 10}); got != "" {
+		if got := protocols["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer other"}, bytes: 150 << 10}); got != "" {
 			t.Errorf("another caller: got %q", got)
 		}
 	})
@@ -217,7 +217,7 @@ func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 
 func TestRules_PanicsMetricsAndTraces(t *testing.T) {
 	tracer, spans := recorded.New(0)
-	onAll(t, Config{Meter: &telemetry.Meter{}, Tracer: tracer}, func(context.Context) { panic("secret detail") }, func(t *testing.T, s *site, ask func(request) string) {
+	withAllProtocols(t, Config{Meter: &telemetry.Meter{}, Tracer: tracer}, func(context.Context) { panic("secret detail") }, func(t *testing.T, s *fixture, ask func(request) string) {
 		const parent = "00f067aa0ba902b7"
 		if got := ask(request{headers: map[string]string{"traceparent": "00-4bf92f3577b34da6a3ce929d0e0e4736-" + parent + "-01"}}); got != "INTERNAL" {
 			t.Errorf("got %q", got)
@@ -247,12 +247,12 @@ func TestHTTP_ForeignPages(t *testing.T) {
 		{nil, "localhost:1", "http://localhost:1", ""},
 		{nil, "", "https://evil.example", "FOREIGN_ORIGIN"},
 		{nil, "evil.example", "http://evil.example", "FOREIGN_HOST"},
-		{Keys(right), "pemba.example", "https://pemba.example", ""},
-		{Keys(right), "pemba.example", "https://evil.example", "FOREIGN_ORIGIN"},
+		{Keys(findKey), "pemba.example", "https://pemba.example", ""},
+		{Keys(findKey), "pemba.example", "https://evil.example", "FOREIGN_ORIGIN"},
 	} {
-		onBoth(t, Config{Clients: c.clients}, func(s *Server) {
+		withAndWithoutTLS(t, Config{Clients: c.clients}, func(s *Server) {
 			s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
-		}, func(t *testing.T, s *site) {
+		}, func(t *testing.T, s *fixture) {
 			r, err := http.NewRequest("POST", s.url+"/do", nil)
 			if err != nil {
 				t.Fatal(err)
@@ -278,9 +278,9 @@ func TestHTTP_ForeignPages(t *testing.T) {
 
 // Browsers ask before they send what a page of another origin wants to.
 func TestHTTP_AllowedOrigins(t *testing.T) {
-	onBoth(t, Config{Clients: Keys(right), AllowOrigins: []string{"https://app.example"}}, func(s *Server) {
+	withAndWithoutTLS(t, Config{Clients: Keys(findKey), AllowOrigins: []string{"https://app.example"}}, func(s *Server) {
 		s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
-	}, func(t *testing.T, s *site) {
+	}, func(t *testing.T, s *fixture) {
 		for _, c := range []struct {
 			method, origin string
 			status         int
@@ -316,7 +316,7 @@ func TestHTTP_AllowedOrigins(t *testing.T) {
 }
 
 func TestHTTP_BadRequests(t *testing.T) {
-	onBoth(t, Config{Clients: Keys(right)}, nil, func(t *testing.T, s *site) {
+	withAndWithoutTLS(t, Config{Clients: Keys(findKey)}, nil, func(t *testing.T, s *fixture) {
 		get := func(header int) *http.Response {
 			t.Helper()
 			r, err := http.NewRequest("GET", s.url+"/none", nil)
@@ -345,12 +345,12 @@ func TestHTTP_BadRequests(t *testing.T) {
 
 // A panic after the beginning of the answer must not pass for its end.
 func TestHTTP_PanicInTheMiddleBreaksTheAnswer(t *testing.T) {
-	onBoth(t, Config{}, func(s *Server) {
+	withAndWithoutTLS(t, Config{}, func(s *Server) {
 		s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = io.WriteString(w, "begun")
 			panic("secret detail")
 		})})
-	}, func(t *testing.T, s *site) {
+	}, func(t *testing.T, s *fixture) {
 		r, err := s.http.Get(s.url + "/do")
 		if err == nil {
 			defer r.Body.Close()
@@ -363,11 +363,11 @@ func TestHTTP_PanicInTheMiddleBreaksTheAnswer(t *testing.T) {
 }
 
 func TestHTTP_FrontDoorWritesRefusals(t *testing.T) {
-	onBoth(t, Config{Clients: Keys(right)}, func(s *Server) {
+	withAndWithoutTLS(t, Config{Clients: Keys(findKey)}, func(s *Server) {
 		s.Handle(Handler{Pattern: "/own", Rule: writeRule, Handler: http.NotFoundHandler(), Refuse: func(w http.ResponseWriter, e *authz.Error) {
 			http.Error(w, e.Reason, http.StatusTeapot)
 		}})
-	}, func(t *testing.T, s *site) {
+	}, func(t *testing.T, s *fixture) {
 		r, err := s.http.Get(s.url + "/own")
 		if err != nil {
 			t.Fatal(err)

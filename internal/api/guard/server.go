@@ -49,13 +49,13 @@ type Server struct {
 	unauthenticated, overLimit *refusalLog
 	origins                    *http.CrossOriginProtection
 
-	port   *port
-	grpc   *grpc.Server
-	http   *http.Server
-	paths  *http.ServeMux
-	unary  map[string]*unaryMethod // by path
-	health *health.Server
-	names  []string // of the services that health knows, "" included
+	port           *port
+	grpc           *grpc.Server
+	http           *http.Server
+	paths          *http.ServeMux
+	unary          map[string]*unaryMethod // by path
+	health         *health.Server
+	healthServices []string // of the services that health knows, "" included
 
 	// stopping is cancelled when Shutdown begins; it ends what has no end of its own.
 	stopping context.Context
@@ -109,7 +109,7 @@ func New(c Config) *Server {
 	}
 	s.allowOrigins(c.AllowOrigins)
 	s.grpc.RegisterService(s.wrapService(Service{Desc: &healthpb.Health_ServiceDesc, Rules: healthRules, Bare: true, MaxRequestBytes: 1 << 10}), s.health)
-	s.know("")
+	s.addHealthService("")
 	s.Handle(unknownPath)
 	return s
 }
@@ -120,8 +120,8 @@ var healthRules = Rules{
 	"Watch": {Kind: KindLongStream, Auth: AuthProbe},
 }
 
-func (s *Server) know(name string) {
-	s.names = append(s.names, name)
+func (s *Server) addHealthService(name string) {
+	s.healthServices = append(s.healthServices, name)
 	s.health.SetServingStatus(name, healthpb.HealthCheckResponse_NOT_SERVING)
 }
 
@@ -134,7 +134,7 @@ func (s *Server) Register(services ...Service) {
 			path := "/" + guarded.ServiceName + "/" + m.MethodName
 			s.unary[path] = &unaryMethod{path: path, handler: m.Handler, impl: service.Impl}
 		}
-		s.know(service.Desc.ServiceName)
+		s.addHealthService(service.Desc.ServiceName)
 	}
 }
 
@@ -165,7 +165,7 @@ func (s *Server) SetReady(ready bool) {
 	if ready {
 		state = healthpb.HealthCheckResponse_SERVING
 	}
-	for _, name := range s.names {
+	for _, name := range s.healthServices {
 		s.health.SetServingStatus(name, state)
 	}
 }

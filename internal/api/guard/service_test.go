@@ -21,7 +21,7 @@ import (
 
 // serveFailing serves a method and a stream that fail as fail does.
 func serveFailing(t *testing.T, c Config, fail func(context.Context) error) *grpc.ClientConn {
-	service := does("a.Service", fail)
+	service := serviceWith("a.Service", fail)
 	service.Status, service.Rules["Watch"] = nil, Rule{Kind: KindLongStream}
 	service.Desc.Streams = []grpc.StreamDesc{{StreamName: "Watch", ServerStreams: true, Handler: func(_ any, s grpc.ServerStream) error { return fail(s.Context()) }}}
 	s := New(c)

@@ -13,13 +13,13 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-func slowTest(limit time.Duration) (*SlowLog, *bytes.Buffer) {
+func newTestSlowLog(limit time.Duration) (*SlowLog, *bytes.Buffer) {
 	var out bytes.Buffer
 	return newSlowLog(slog.New(slog.NewJSONHandler(&out, nil)), limit), &out
 }
 
-func TestSlowLog_SaysWhoAskedWhat(t *testing.T) {
-	l, out := slowTest(1)
+func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
+	l, out := newTestSlowLog(1)
 	_, c := l.Begin(t.Context())
 	c.SetTenant("shop")
 	c.SetTenant("other")
@@ -60,20 +60,20 @@ func TestMethod_FindsTheTenant(t *testing.T) {
 	}
 }
 
-func TestSlowLog_LeavesOutQuickRequests(t *testing.T) {
-	l, out := slowTest(time.Hour)
+func TestSlowLog_OmitsFastRequests(t *testing.T) {
+	l, out := newTestSlowLog(time.Hour)
 	_, c := l.Begin(t.Context())
 	c.End(t.Context(), "a.Service/Do", codes.OK)
 	if out.Len() > 0 {
 		t.Error(out)
 	}
-	if off, _ := slowTest(0); off != nil {
+	if off, _ := newTestSlowLog(0); off != nil {
 		t.Error("0 logs")
 	}
 }
 
 func TestSlowLog_IsBounded(t *testing.T) {
-	l, _ := slowTest(1)
+	l, _ := newTestSlowLog(1)
 	now := time.Now()
 	for i := range 3 * slowLines {
 		if omitted, ok := l.mayWrite(now); ok != (i < slowLines) || omitted != 0 {

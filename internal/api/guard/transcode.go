@@ -72,7 +72,7 @@ func (s *Server) Transcode(t Transcoding) {
 		}
 		media := r.Header.Get("Content-Type") // as Adapt has left it
 		if strings.Contains(media, "json") {  // gRPC's codec counts the objects of others
-			r.Body = &jsonBody{ReadCloser: r.Body, most: maxObjectsIn(cmp.Or(t.MaxRequestBytes, s.MaxRequestBytes))}
+			r.Body = &jsonBody{ReadCloser: r.Body, limit: maxObjectsIn(cmp.Or(t.MaxRequestBytes, s.MaxRequestBytes))}
 		}
 		if strings.HasPrefix(media, "application/connect+") || strings.HasPrefix(media, "application/grpc") {
 			r.Body = &framedBody{ReadCloser: r.Body}
@@ -241,32 +241,32 @@ func (t *translation) refusal(r *http.Request) error {
 	if t.called {
 		return nil
 	}
-	if long := (*http.MaxBytesError)(nil); errors.As(t.err, &long) {
-		return &authz.Error{Code: authz.Invalid, Reason: tooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", long.Limit)}
+	if tooLong := (*http.MaxBytesError)(nil); errors.As(t.err, &tooLong) {
+		return &authz.Error{Code: authz.Invalid, Reason: reasonTooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", tooLong.Limit)}
 	}
 	if e := (*authz.Error)(nil); errors.As(t.err, &e) {
 		return e
 	}
 	switch t.status {
 	case http.StatusNotFound:
-		return nothingFor(r)
+		return unknownPathError(r)
 	case http.StatusHTTPVersionNotSupported:
 		return &authz.Error{Code: authz.Invalid, Reason: "GRPC_ONLY", Message: "clients of this method send a stream, which is possible only over gRPC", Fix: "use a gRPC client"}
 	case http.StatusMethodNotAllowed:
-		return &authz.Error{Code: authz.Invalid, Reason: wrongMethod, Message: "this path does not support the HTTP method " + r.Method, Fix: "use " + t.Header().Get("Allow")}
+		return &authz.Error{Code: authz.Invalid, Reason: reasonWrongMethod, Message: "this path does not support the HTTP method " + r.Method, Fix: "use " + t.Header().Get("Allow")}
 	}
-	e := malformed(t.complaint())
+	e := malformed(t.errorText())
 	e.Err = t.err
 	return e
 }
 
-// complaints finds what vanguard and protojson say about a request, without the values that
+// safeErrorText finds what vanguard and protojson say about a request, without the values that
 // they quote, which may be secrets. The quotes are escaped in JSON.
-var complaints = regexp.MustCompile(`(?:\(line \d+:\d+\): )?(?:unknown field in field path|unknown field|duplicate field|empty field|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
+var safeErrorText = regexp.MustCompile(`(?:\(line \d+:\d+\): )?(?:unknown field in field path|unknown field|duplicate field|empty field|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
 	`|(?:\(line \d+:\d+\): )?invalid value for \w+ field \w+|\(line \d+:\d+\)|compressed requests are not supported|request should have no body`)
 
-func (t *translation) complaint() string {
-	found := strings.ReplaceAll(complaints.FindString(t.text.String()), `\`, "")
+func (t *translation) errorText() string {
+	found := strings.ReplaceAll(safeErrorText.FindString(t.text.String()), `\`, "")
 	if strings.HasSuffix(found, ")") { // only a position: protojson quotes what it did not expect there
 		found += ": not valid JSON, or not what the API expects here"
 	}

@@ -24,8 +24,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry"
 )
 
-// toService leads to a.Service, whose method Do takes any request, and Wait a duration.
-var toService = Transcoding{
+// testTranscoding leads to a.Service, whose method Do takes any request, and Wait a duration.
+var testTranscoding = Transcoding{
 	Services: []string{"a.Service"}, Patterns: map[string]Auth{"/json/": AuthKey},
 	Adapt:  func(next http.Handler) http.Handler { return next },
 	Refuse: func(w http.ResponseWriter, _ *http.Request, e *authz.Error) { WriteError(w, e) },
@@ -54,12 +54,12 @@ func init() {
 	}
 }
 
-func TestTranscode_RefusesWhatIsNoRequest(t *testing.T) {
+func TestTranscode_RefusesMalformedRequests(t *testing.T) {
 	called, refused := 0, 0
-	onBoth(t, Config{Meter: &telemetry.Meter{}, MaxRequestBytes: 1000}, func(s *Server) {
-		s.Register(does("a.Service", func(context.Context) error { called++; return nil }))
-		s.Transcode(toService)
-	}, func(t *testing.T, s *site) {
+	withAndWithoutTLS(t, Config{Meter: &telemetry.Meter{}, MaxRequestBytes: 1000}, func(s *Server) {
+		s.Register(serviceWith("a.Service", func(context.Context) error { called++; return nil }))
+		s.Transcode(testTranscoding)
+	}, func(t *testing.T, s *fixture) {
 		var zipped bytes.Buffer
 		z := gzip.NewWriter(&zipped)
 		_, _ = io.WriteString(z, "{}") // into memory
@@ -131,10 +131,10 @@ func TestTranscode_RefusesWhatIsNoRequest(t *testing.T) {
 func TestTranscode_RefusesAboveTheLimitUnread(t *testing.T) {
 	busy := &authz.Rights{Scopes: authz.AllScopes, Rate: authz.NewLimit(1)}
 	authz.CountChecks(authz.WithRights(t.Context(), busy), 3600) // refused for an hour
-	onBoth(t, Config{Clients: func(context.Context, string, string) (Client, error) { return Client{Rights: busy}, nil }}, func(s *Server) {
-		s.Register(does("a.Service", func(context.Context) error { return nil }))
-		s.Transcode(toService)
-	}, func(t *testing.T, s *site) {
+	withAndWithoutTLS(t, Config{Clients: func(context.Context, string, string) (Client, error) { return Client{Rights: busy}, nil }}, func(s *Server) {
+		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
+		s.Transcode(testTranscoding)
+	}, func(t *testing.T, s *fixture) {
 		c := s.connect(t, "http/1.1")
 		write(t, c, "POST /json/do HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000000\r\n\r\n") // net/http reads up to 256 KiB before it writes a refusal
 		got, err := http.ReadResponse(bufio.NewReader(c), nil)
@@ -150,12 +150,12 @@ func TestTranscode_RefusesAboveTheLimitUnread(t *testing.T) {
 
 // The method gets the headers, and the client gets those of the method.
 func TestTranscode_PassesHeaders(t *testing.T) {
-	onBoth(t, Config{}, func(s *Server) {
-		s.Register(does("a.Service", func(ctx context.Context) error {
+	withAndWithoutTLS(t, Config{}, func(s *Server) {
+		s.Register(serviceWith("a.Service", func(ctx context.Context) error {
 			return grpc.SetHeader(ctx, metadata.Pairs("x-answer", metadata.ValueFromIncomingContext(ctx, "x-question")[0]+"!"))
 		}))
-		s.Transcode(toService)
-	}, func(t *testing.T, s *site) {
+		s.Transcode(testTranscoding)
+	}, func(t *testing.T, s *fixture) {
 		r, err := http.NewRequest("POST", s.url+"/json/do", strings.NewReader("{}"))
 		if err != nil {
 			t.Fatal(err)
@@ -175,7 +175,7 @@ func TestTranscode_PassesHeaders(t *testing.T) {
 
 // Plain JSON takes a shorter way than other requests of the Connect protocol, with the same answer.
 func TestTranscode_AnswersPlainJSONLikeOthers(t *testing.T) {
-	toMethod := toService
+	toMethod := testTranscoding
 	toMethod.Patterns = map[string]Auth{"/a.Service/": AuthKey}
 	toMethod.Adapt = func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -183,16 +183,16 @@ func TestTranscode_AnswersPlainJSONLikeOthers(t *testing.T) {
 			next.ServeHTTP(w, r)
 		})
 	}
-	onBoth(t, Config{}, func(s *Server) {
-		s.Register(does("a.Service", func(ctx context.Context) error {
-			asked := metadata.ValueFromIncomingContext(ctx, "x-question")[0]
-			if err := grpc.SetHeader(ctx, metadata.Pairs("x-answer", asked+"!")); err != nil || asked == "why" {
+	withAndWithoutTLS(t, Config{}, func(s *Server) {
+		s.Register(serviceWith("a.Service", func(ctx context.Context) error {
+			host := metadata.ValueFromIncomingContext(ctx, "x-question")[0]
+			if err := grpc.SetHeader(ctx, metadata.Pairs("x-answer", host+"!")); err != nil || host == "why" {
 				return err
 			}
 			return &authz.Error{Code: authz.NotFound, Reason: "NONE", Message: "there is none"}
 		}))
 		s.Transcode(toMethod)
-	}, func(t *testing.T, s *site) {
+	}, func(t *testing.T, s *fixture) {
 		for question, status := range map[string]int{"why": http.StatusOK, "who": http.StatusNotFound} {
 			var texts []string
 			for _, timeout := range []string{"", "20000"} { // with one, vanguard translates

@@ -69,7 +69,7 @@ func (m *unaryMethod) serve(t *translation, r *http.Request) {
 		}
 	}
 	t.begin()
-	ctx := grpc.NewContextWithServerTransportStream(r.Context(), replyHeaders{m.path, t.Header()})
+	ctx := grpc.NewContextWithServerTransportStream(r.Context(), responseHeaders{m.path, t.Header()})
 	reply, err := m.handler(m.impl, ctx, func(into any) error {
 		proto.Merge(into.(proto.Message), request)
 		return nil
@@ -86,15 +86,15 @@ func (m *unaryMethod) serve(t *translation, r *http.Request) {
 	_, _ = t.Write(text) // fails only if the client is gone
 }
 
-// replyHeaders takes the headers that a method sets with gRPC's functions.
-type replyHeaders struct {
+// responseHeaders takes the headers that a method sets with gRPC's functions.
+type responseHeaders struct {
 	path   string
 	header http.Header
 }
 
-func (h replyHeaders) Method() string { return h.path }
+func (h responseHeaders) Method() string { return h.path }
 
-func (h replyHeaders) SetHeader(md metadata.MD) error {
+func (h responseHeaders) SetHeader(md metadata.MD) error {
 	for name, values := range md {
 		for _, v := range values {
 			h.header.Add(name, v)
@@ -103,9 +103,9 @@ func (h replyHeaders) SetHeader(md metadata.MD) error {
 	return nil
 }
 
-func (h replyHeaders) SendHeader(md metadata.MD) error { return h.SetHeader(md) }
+func (h responseHeaders) SendHeader(md metadata.MD) error { return h.SetHeader(md) }
 
-func (h replyHeaders) SetTrailer(metadata.MD) error {
+func (h responseHeaders) SetTrailer(metadata.MD) error {
 	return errors.New("methods that HTTP clients call have no trailers")
 }
 

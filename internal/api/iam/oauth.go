@@ -78,7 +78,7 @@ func (d *door) serveToken(w http.ResponseWriter, r *http.Request) {
 		e := tokenError(err)
 		if refused := refusedLogin(err, e); refused != nil {
 			d.iam.DescribeRefusal(ctx, &call, refused)
-			guard.Failed(w, refused)
+			guard.SetError(w, refused)
 		}
 		if e.status == http.StatusInternalServerError {
 			d.log.Error("request failed", "method", r.URL.Path, "request", call.RequestID, "error", err, "cause", guard.RootCause(err))

@@ -29,7 +29,7 @@ var limited = &authz.Rights{Scopes: authz.AllScopes, Tenants: []string{"other"}}
 
 func ownClients(ctx context.Context, key, certificate string) (guard.Client, error) {
 	if key == limitedKey {
-		return guard.Client{Name: "limited", Shown: guard.ShownKey, Rights: limited}, nil
+		return guard.Client{Name: "limited", Credential: guard.CredentialKey, Rights: limited}, nil
 	}
 	return guard.Keys(func(key string) (string, bool) { return "shop", key == serviceKey })(ctx, key, certificate)
 }

@@ -21,15 +21,15 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// right admits one key, whose name is "app".
-func right(key string) (string, bool) { return "app", key == "right" }
+// findKey admits one key, whose name is "app".
+func findKey(key string) (string, bool) { return "app", key == "right" }
 
 func withKey(ctx context.Context, value string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", value)
 }
 
-func TestAdmission_WantsARightKey(t *testing.T) {
-	conn := start(t, newServer(guard.Config{Clients: guard.Keys(right)}, Config{}))
+func TestAdmission_RequiresAValidKey(t *testing.T) {
+	conn := start(t, newServer(guard.Config{Clients: guard.Keys(findKey)}, Config{}))
 	for value, want := range map[string]failure{
 		"":             {codes.Unauthenticated, "NO_KEY", "", true},
 		"right":        {codes.Unauthenticated, "NO_KEY", "", true},
@@ -54,10 +54,10 @@ func TestAdmission_WantsARightKey(t *testing.T) {
 	}
 }
 
-// Every method refuses strangers, but for health and those that are listed here:
+// Every method refuses anonymous callers, except health and those that are listed here:
 // a new one cannot be forgotten.
-func TestAdmission_StandsAroundEveryMethod(t *testing.T) {
-	s := newServer(guard.Config{Clients: guard.Keys(right)}, Config{})
+func TestAdmission_AppliesToEveryMethod(t *testing.T) {
+	s := newServer(guard.Config{Clients: guard.Keys(findKey)}, Config{})
 	conn := start(t, s)
 	for service, info := range s.GetServiceInfo() {
 		if service == healthpb.Health_ServiceDesc.ServiceName {
@@ -82,8 +82,8 @@ func TestAdmission_StandsAroundEveryMethod(t *testing.T) {
 	}
 }
 
-func TestAdmission_LetsThoseWithAKeyReflectAndEcho(t *testing.T) {
-	conn := start(t, newServer(guard.Config{Clients: guard.Keys(right)}, Config{}))
+func TestAdmission_AllowsReflectionAndEchoWithAKey(t *testing.T) {
+	conn := start(t, newServer(guard.Config{Clients: guard.Keys(findKey)}, Config{}))
 	ctx := withKey(deadline(t), "Bearer right")
 	if _, err := pembav1.NewBenchServiceClient(conn).Echo(ctx, &pembav1.CheckRequest{}); err != nil {
 		t.Errorf("echo: %v", err)
@@ -149,7 +149,7 @@ func TestAdmission_EveryStreamEndsWithItsKey(t *testing.T) {
 
 // The same where a handler waits for changes, for a question, and in Send for a
 // client that reads nothing.
-func TestAdmission_StreamsUnderWayEndWithTheirKey(t *testing.T) {
+func TestAdmission_ActiveStreamsEndWithTheirKey(t *testing.T) {
 	var keys keyring
 	f, s := serverWith(t, t.TempDir(), guard.Config{Clients: guard.Keys(keys.admit), Recheck: 10 * time.Millisecond},
 		func(*Config) {}, authz.Options{})
@@ -173,7 +173,7 @@ func TestAdmission_StreamsUnderWayEndWithTheirKey(t *testing.T) {
 	}
 	checks, err := f.permissions.StreamCheck(ctx)
 	if err == nil {
-		err = checks.Send(streamed(t, 1, "doc:1#view@user:ann", nil))
+		err = checks.Send(streamRequest(t, 1, "doc:1#view@user:ann", nil))
 	}
 	if err == nil {
 		_, err = checks.Recv()

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	maxAuditToken = 4 << 10     // bytes; a token has a part for each node that was ever a member
-	auditPause    = time.Second // between two looks for new records
+	maxAuditToken     = 4 << 10     // bytes; a token has a part for each node that was ever a member
+	auditPollInterval = time.Second // between two looks for new records
 )
 
 // An auditServer is pemba.v1.AuditService.
@@ -52,7 +52,7 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 			return nil
 		}
 		select {
-		case <-time.After(auditPause):
+		case <-time.After(auditPollInterval):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -67,7 +67,7 @@ func auditQueryOf(r *pembav1.ReadAuditTrailRequest) (audit.Query, error) {
 	if r.GetObject() != nil {
 		o := objectOf(r.GetObject())
 		if err := o.Validate("object"); err != nil {
-			return q, below("object", err)
+			return q, tupleFieldError("object", err)
 		}
 		q.Object = o.String()
 	}

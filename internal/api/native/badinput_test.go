@@ -42,7 +42,7 @@ func TestBadInput_Check(t *testing.T) {
 	f := openWith(t, `doc:readme#viewer@user:ann[adult:{"minimum":18}]`)
 	check := func(spoil func(*pembav1.CheckRequest)) func(*testing.T) error {
 		return func(t *testing.T) error {
-			request := asks(t, "doc:readme#view@user:ann")
+			request := checkRequest(t, "doc:readme#view@user:ann")
 			spoil(request)
 			_, err := f.permissions.Check(deadline(t), request)
 			return err
@@ -97,7 +97,7 @@ func TestBadInput_Tokens(t *testing.T) {
 	own := f.touch(t, "doc:readme#viewer@user:ann")
 	check := func(at *pembav1.Consistency) func(*testing.T) error {
 		return func(t *testing.T) error {
-			request := asks(t, "doc:readme#view@user:ann")
+			request := checkRequest(t, "doc:readme#view@user:ann")
 			request.Consistency = at
 			_, err := f.permissions.Check(deadline(t), request)
 			return err
@@ -137,7 +137,7 @@ func TestBadInput_TokenOutsideTheReadableRevisions(t *testing.T) {
 	}
 	check := func(f *fixture, at *pembav1.Consistency) func(*testing.T) error {
 		return func(t *testing.T) error {
-			request := asks(t, "doc:readme#view@user:ann")
+			request := checkRequest(t, "doc:readme#view@user:ann")
 			request.Consistency = at
 			_, err := f.permissions.Check(deadline(t), request)
 			return err

@@ -11,31 +11,31 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// batchRoom is memory for the questions of a batch and their results.
-type batchRoom struct {
+// batchBuffer is memory for the questions of a batch and their results.
+type batchBuffer struct {
 	questions []authz.Question
 	results   []authz.BatchResult
 }
 
-var batchRooms = sync.Pool{New: func() any { return new(batchRoom) }}
+var batchBuffers = sync.Pool{New: func() any { return new(batchBuffer) }}
 
-// mostKept bounds the questions that a room keeps memory for.
-const mostKept = 256
+// maxPooledQuestions bounds the questions that a buffer keeps memory for.
+const maxPooledQuestions = 256
 
-func (b *batchRoom) release() {
-	if cap(b.questions) <= mostKept {
+func (b *batchBuffer) release() {
+	if cap(b.questions) <= maxPooledQuestions {
 		clear(b.questions)
 		clear(b.results)
-		batchRooms.Put(b)
+		batchBuffers.Put(b)
 	}
 }
 
 // BatchCheck answers several questions at one view. It takes r, whose memory is reused.
 func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheckRequest) (*pembav1.BatchCheckResponse, error) {
 	defer r.ReturnToVTPool()
-	room := batchRooms.Get().(*batchRoom)
-	defer room.release()
-	if err := room.translate(r.GetItems()); err != nil {
+	buffer := batchBuffers.Get().(*batchBuffer)
+	defer buffer.release()
+	if err := buffer.translate(r.GetItems()); err != nil {
 		return nil, err
 	}
 	contextual, err := contextualTuplesOf(r.GetContextualTuples())
@@ -49,21 +49,21 @@ func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheck
 	ctx, span := s.tracer.Part(ctx, "check")
 	p, err := s.service.Viewpoint(ctx, r.GetTenant(), asked)
 	if err == nil {
-		p.CheckAll(ctx, room.questions, contextual, room.results)
+		p.CheckAll(ctx, buffer.questions, contextual, buffer.results)
 	}
 	if span.Traced() {
-		traceBatch(span, room.results, p, err)
+		traceBatch(span, buffer.results, p, err)
 	}
 	if err != nil {
 		return nil, atConsistency(err, asked)
 	}
-	reply := &pembav1.BatchCheckResponse{Results: s.batchResults(room.results), Token: p.Token, DecisionTime: &timestamppb.Timestamp{}}
-	reply.DecisionTime.Seconds, reply.DecisionTime.Nanos = seconds(p.Time)
+	reply := &pembav1.BatchCheckResponse{Results: s.batchResults(buffer.results), Token: p.Token, DecisionTime: &timestamppb.Timestamp{}}
+	reply.DecisionTime.Seconds, reply.DecisionTime.Nanos = splitNanos(p.Time)
 	return reply, nil
 }
 
-// translate makes questions of items, and room for as many results.
-func (b *batchRoom) translate(items []*pembav1.BatchCheckItem) error {
+// translate makes questions of items, and a buffer for as many results.
+func (b *batchBuffer) translate(items []*pembav1.BatchCheckItem) error {
 	n := len(items)
 	if n == 0 {
 		return missing("items", "send at least one check")
@@ -89,19 +89,19 @@ func (b *batchRoom) translate(items []*pembav1.BatchCheckItem) error {
 
 // batchResults makes all results in one allocation.
 func (s *permissionServer) batchResults(from []authz.BatchResult) []*pembav1.BatchCheckResult {
-	room := make([]struct {
+	buffer := make([]struct {
 		result pembav1.BatchCheckResult
 		work   pembav1.Work
 	}, len(from))
 	results := make([]*pembav1.BatchCheckResult, len(from))
 	for i := range from {
-		f, r := &from[i], &room[i].result
+		f, r := &from[i], &buffer[i].result
 		if results[i] = r; f.Err != nil {
 			r.Error = s.itemError(at("items", i), f.Err)
 			continue
 		}
-		r.Decision, r.MissingContext, r.Work = decisionOf(f.Decision), f.Missing, &room[i].work
-		r.Work.Steps, r.Work.Reads = count(f.Steps), count(f.Reads)
+		r.Decision, r.MissingContext, r.Work = decisionOf(f.Decision), f.Missing, &buffer[i].work
+		r.Work.Steps, r.Work.Reads = clampInt32(f.Steps), clampInt32(f.Reads)
 	}
 	return results
 }

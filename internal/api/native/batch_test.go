@@ -14,9 +14,9 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// handled returns what a method does between the bytes of a request and those of
+// batchHandler returns what a method does between the bytes of a request and those of
 // its answer, gRPC left out.
-func (f *fixture) handled(t testing.TB, method string, request proto.Message) func() {
+func (f *fixture) batchHandler(t testing.TB, method string, request proto.Message) func() {
 	t.Helper()
 	checker, err := check.New(check.Options{MaxCost: -1})
 	if err != nil {
@@ -61,21 +61,21 @@ func testBatch(n int) *pembav1.BatchCheckRequest {
 }
 
 func TestBatchCheck_AllocatesNothingForAQuestion(t *testing.T) {
-	if racing {
+	if isRaceBuild {
 		t.Skip("pools lose items under the race detector")
 	}
 	f := openWith(t)
 	populate(t, f)
-	few := allocations.PerRun(100, 0, f.handled(t, "BatchCheck", testBatch(8)))
-	many := allocations.PerRun(100, few+8, f.handled(t, "BatchCheck", testBatch(128)))
+	few := allocations.PerRun(100, 0, f.batchHandler(t, "BatchCheck", testBatch(8)))
+	many := allocations.PerRun(100, few+8, f.batchHandler(t, "BatchCheck", testBatch(128)))
 	if many > few+8 {
 		t.Errorf("%v allocations for 8 questions, %v for 128", few, many)
 	}
 }
 
-// BenchmarkHandled is what a request costs, and a question of it, between bytes
+// BenchmarkBatchHandler is what a request costs, and a question of it, between bytes
 // and bytes.
-func BenchmarkHandled(b *testing.B) {
+func BenchmarkBatchHandler(b *testing.B) {
 	f := openWith(b)
 	populate(b, f)
 	item := testBatch(1).GetItems()[0]
@@ -88,7 +88,7 @@ func BenchmarkHandled(b *testing.B) {
 		{"check", "Check", one, 1}, {"batch/1", "BatchCheck", testBatch(1), 1}, {"batch/32", "BatchCheck", testBatch(32), 32}, {"batch/128", "BatchCheck", testBatch(128), 128},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			ask := f.handled(b, c.method, c.request)
+			ask := f.batchHandler(b, c.method, c.request)
 			b.ReportAllocs()
 			for b.Loop() {
 				ask()

@@ -18,7 +18,7 @@ type callerServer struct {
 // WhoAmI describes the caller.
 func (callerServer) WhoAmI(ctx context.Context, _ *pembav1.WhoAmIRequest) (*pembav1.WhoAmIResponse, error) {
 	c := guard.ClientOf(ctx)
-	out := &pembav1.WhoAmIResponse{Name: c.Name, Credential: c.Shown, Scopes: authz.AllScopes.Names()}
+	out := &pembav1.WhoAmIResponse{Name: c.Name, Credential: c.Credential, Scopes: authz.AllScopes.Names()}
 	expires := c.Expires
 	if r := c.Rights; r != nil {
 		out.Scopes, out.Tenants = r.Scopes.Names(), r.Tenants

@@ -80,7 +80,7 @@ func newCheckResponse(a *authz.Answer, token string, time int64) *pembav1.CheckR
 	r := &reply.response
 	r.Decision, r.MissingContext, r.Token = decisionOf(a.Decision), a.Missing, token
 	r.Work, r.DecisionTime = &reply.work, &reply.time
-	r.Work.Steps, r.Work.Reads = count(a.Steps), count(a.Reads)
-	r.DecisionTime.Seconds, r.DecisionTime.Nanos = seconds(time)
+	r.Work.Steps, r.Work.Reads = clampInt32(a.Steps), clampInt32(a.Reads)
+	r.DecisionTime.Seconds, r.DecisionTime.Nanos = splitNanos(time)
 	return r
 }

@@ -22,8 +22,8 @@ import (
 // revision, or take long, at a time. More are not taken from the stream.
 const maxWaiting = 1024
 
-// answerTime is how long an answer may take before another goroutine receives.
-const answerTime = 2 * time.Millisecond
+// maxInlineTime is how long an answer may take before another goroutine receives.
+const maxInlineTime = 2 * time.Millisecond
 
 // checkStream is one stream of checks. A few goroutines take turns at receiving: each answers
 // the question that it has received, while the next one receives. So a question is read only
@@ -41,7 +41,7 @@ type checkStream struct {
 
 // StreamCheck answers questions as they come.
 func (s *permissionServer) StreamCheck(stream grpc.BidiStreamingServer[pembav1.StreamCheckRequest, pembav1.StreamCheckResponse]) error {
-	// After this, guard.TellAge fails, because one header cannot tell the age of each answer:
+	// After this, guard.ReportAge fails, because one header cannot tell the age of each answer:
 	// answers from data older than usual are refused.
 	if err := stream.SendHeader(nil); err != nil {
 		return err
@@ -83,14 +83,14 @@ func (c *checkStream) startWorker(ended chan<- error) {
 // long, it calls replace, so that the messages behind it do not wait, and ends after it.
 func (c *checkStream) work(replace func()) (err error) {
 	replaced := make(chan func(), 1) // what reserve has returned
-	late := time.AfterFunc(time.Hour, func() {
+	timer := time.AfterFunc(time.Hour, func() {
 		release := c.reserve()
 		if release != nil {
 			replace() // work waits for replaced, so this is before the end of all workers
 		}
 		replaced <- release
 	})
-	late.Stop() // it runs during answers only
+	timer.Stop() // it runs during answers only
 	for c.ctx.Err() == nil {
 		asked := new(pembav1.StreamCheckRequest)
 		c.receiving.Lock()
@@ -102,12 +102,12 @@ func (c *checkStream) work(replace func()) (err error) {
 		if err != nil {
 			return err
 		}
-		if waits(asked) && c.answerLater(asked) {
+		if mayWait(asked) && c.answerAsync(asked) {
 			continue
 		}
-		late.Reset(answerTime)
+		timer.Reset(maxInlineTime)
 		err = c.send(c.server.streamAnswer(c.ctx, asked))
-		if !late.Stop() {
+		if !timer.Stop() {
 			if release := <-replaced; release != nil {
 				release()
 				return err
@@ -120,8 +120,8 @@ func (c *checkStream) work(replace func()) (err error) {
 	return c.ctx.Err()
 }
 
-// waits reports whether an answer may have to wait for more than this node.
-func waits(r *pembav1.StreamCheckRequest) bool {
+// mayWait reports whether an answer may have to wait for more than this node.
+func mayWait(r *pembav1.StreamCheckRequest) bool {
 	var consistency *pembav1.Consistency
 	switch q := r.GetQuestion().(type) {
 	case *pembav1.StreamCheckRequest_Check:
@@ -151,8 +151,8 @@ func (c *checkStream) reserve() (release func()) {
 	return nil
 }
 
-// answerLater answers in another goroutine. It reports false if there are too many.
-func (c *checkStream) answerLater(asked *pembav1.StreamCheckRequest) bool {
+// answerAsync answers in another goroutine. It reports false if there are too many.
+func (c *checkStream) answerAsync(asked *pembav1.StreamCheckRequest) bool {
 	release := c.reserve()
 	if release == nil {
 		return false

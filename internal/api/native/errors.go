@@ -36,7 +36,7 @@ func (b base) itemError(field string, err error) *pembav1.Error {
 		Reason:  e.Reason,
 		Message: e.Error(),
 		Field:   field,
-		Value:   shorten(e.Value),
+		Value:   truncate(e.Value),
 		Fix:     e.Fix,
 	}
 	if retry := guard.RetryDelay(e); retry > 0 {
@@ -45,13 +45,13 @@ func (b base) itemError(field string, err error) *pembav1.Error {
 	return item
 }
 
-func shorten(s string) string { return guard.Truncate(s, guard.MaxQuoted) }
+func truncate(s string) string { return guard.Truncate(s, guard.MaxQuoted) }
 
 // invalid says that a field's value cannot be used.
 func invalid(field, value, fix string) error {
 	return &authz.Error{
 		Code: authz.Invalid, Reason: "INVALID_FIELD", Field: field, Value: value,
-		Message: fmt.Sprintf("%s %q is not valid", field, shorten(value)), Fix: fix,
+		Message: fmt.Sprintf("%s %q is not valid", field, truncate(value)), Fix: fix,
 	}
 }
 
@@ -60,24 +60,24 @@ func missing(field, fix string) error {
 	return &authz.Error{Code: authz.Invalid, Reason: "MISSING_FIELD", Field: field, Message: field + " is missing", Fix: fix}
 }
 
-// tooMany says that a repeated field holds more than most elements.
-func tooMany(field string, n, most int) error {
+// tooMany says that a repeated field holds more than limit elements.
+func tooMany(field string, n, limit int) error {
 	return &authz.Error{
 		Code: authz.Invalid, Reason: "TOO_MANY", Field: field, Value: fmt.Sprint(n),
-		Message: fmt.Sprintf("%s has %d elements", field, n), Fix: fmt.Sprintf("send at most %d at a time", most),
+		Message: fmt.Sprintf("%s has %d elements", field, n), Fix: fmt.Sprintf("send at most %d at a time", limit),
 	}
 }
 
-// tooLong says that a text holds more than most bytes.
-func tooLong(field string, n, most int) error {
+// tooLong says that a text holds more than limit bytes.
+func tooLong(field string, n, limit int) error {
 	return &authz.Error{
 		Code: authz.Invalid, Reason: "TOO_LONG", Field: field, Value: fmt.Sprint(n),
-		Message: fmt.Sprintf("%s has %d bytes", field, n), Fix: fmt.Sprintf("at most %d bytes fit", most),
+		Message: fmt.Sprintf("%s has %d bytes", field, n), Fix: fmt.Sprintf("the limit is %d bytes", limit),
 	}
 }
 
-// below turns an error of package tuple into one about a field below field.
-func below(field string, err error) error {
+// tupleFieldError turns an error of package tuple into one about a field below field.
+func tupleFieldError(field string, err error) error {
 	var fe *tuple.FieldError
 	if !errors.As(err, &fe) {
 		return err

@@ -40,15 +40,15 @@ func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
 		t.Fatalf("without the header: %v", got)
 	}
 	ctx := metadata.AppendToOutgoingContext(deadline(t), "pemba-cheap-only", "1")
-	if got, err := f.permissions.Check(ctx, asks(t, cheap)); err != nil || got.GetDecision() != allowed {
+	if got, err := f.permissions.Check(ctx, checkRequest(t, cheap)); err != nil || got.GetDecision() != allowed {
 		t.Errorf("a cheap one: %v, %v", got, err)
 	}
-	if _, err := f.permissions.Check(ctx, asks(t, expensive)); failureOf(err) != (failure{codes.FailedPrecondition, "EXPENSIVE", "", true}) {
+	if _, err := f.permissions.Check(ctx, checkRequest(t, expensive)); failureOf(err) != (failure{codes.FailedPrecondition, "EXPENSIVE", "", true}) {
 		t.Errorf("an expensive one: %v", err)
 	}
 	var items []*pembav1.BatchCheckItem
 	for _, q := range []string{cheap, expensive, cheap} {
-		r := asks(t, q)
+		r := checkRequest(t, q)
 		items = append(items, &pembav1.BatchCheckItem{Object: r.GetObject(), Permission: r.GetPermission(), Subject: r.GetSubject()})
 	}
 	batch, err := f.permissions.BatchCheck(ctx, &pembav1.BatchCheckRequest{Items: items})
@@ -62,7 +62,7 @@ func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
 	}
 	stream, err := f.permissions.StreamCheck(ctx)
 	if err == nil {
-		err = stream.Send(streamed(t, 1, expensive, nil))
+		err = stream.Send(streamRequest(t, 1, expensive, nil))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -92,11 +92,11 @@ func TestStreamCheck_AnswersBehindExpensiveQuestions(t *testing.T) {
 	}
 	last := uint64(3 * runtime.GOMAXPROCS(0))
 	for id := range last {
-		if err := stream.Send(streamed(t, id, expensive, nil)); err != nil {
+		if err := stream.Send(streamRequest(t, id, expensive, nil)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := stream.Send(streamed(t, last, cheap, nil)); err != nil {
+	if err := stream.Send(streamRequest(t, last, cheap, nil)); err != nil {
 		t.Fatal(err)
 	}
 	if got, err := stream.Recv(); err != nil || got.GetId() != last {

@@ -36,7 +36,7 @@ func (s *permissionServer) Expand(ctx context.Context, r *pembav1.ExpandRequest)
 		}
 		reply = &pembav1.ExpandResponse{
 			Tree: protoTree(e.Tree), Text: text.String(),
-			Work:  &pembav1.Work{Steps: count(e.Cost.Steps), Reads: count(e.Cost.Reads)},
+			Work:  &pembav1.Work{Steps: clampInt32(e.Cost.Steps), Reads: clampInt32(e.Cost.Reads)},
 			Token: e.Token, DecisionTime: timestamppb.New(time.Unix(0, e.Time)),
 		}
 		return nil
@@ -96,13 +96,13 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	}
 	request, err := checkRequestOf(r.GetCheck())
 	if err != nil {
-		return nil, belowField("check", err)
+		return nil, withFieldPrefix("check", err)
 	}
 	e, err := s.service.Explain(ctx, authz.ExplainRequest{
 		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(),
 	})
 	if err != nil {
-		return nil, belowField("check", atConsistency(err, request.Consistency))
+		return nil, withFieldPrefix("check", atConsistency(err, request.Consistency))
 	}
 	e.Why.Root.Cut(maxLevels)
 	var text strings.Builder

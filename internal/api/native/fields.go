@@ -11,8 +11,8 @@ import (
 // The service names fields in domain words. What follows turns them into paths
 // of the .proto messages, on the way out of a failed request only.
 
-// fieldEnds gives the ends of domain paths their names in the .proto files.
-var fieldEnds = []struct{ domain, proto string }{
+// fieldSuffixes gives the ends of domain paths their names in the .proto files.
+var fieldSuffixes = []struct{ domain, proto string }{
 	{"caveat.context", "caveat.context_json"},
 	{"context", "context_json"},
 	{"caveat", "caveat.name"},
@@ -22,7 +22,7 @@ var fieldEnds = []struct{ domain, proto string }{
 
 // protoPath returns the path of a field in the .proto messages.
 func protoPath(field string) string {
-	for _, end := range fieldEnds {
+	for _, end := range fieldSuffixes {
 		before, ok := strings.CutSuffix(field, end.domain)
 		switch {
 		case !ok:
@@ -52,8 +52,8 @@ func renamed(err error, from, to string) error {
 	return &moved
 }
 
-// belowField moves an error's field below another.
-func belowField(field string, err error) error {
+// withFieldPrefix moves an error's field below another.
+func withFieldPrefix(field string, err error) error {
 	var e *authz.Error
 	if !errors.As(err, &e) || e.Field == "" {
 		return err

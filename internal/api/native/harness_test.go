@@ -81,8 +81,8 @@ func openServer(t testing.TB) (*fixture, *guard.Server) {
 	return serverIn(t, t.TempDir())
 }
 
-// openImpatient is openServer with a server that soon cuts off clients that do not read.
-func openImpatient(t testing.TB) (*fixture, *guard.Server) {
+// openWithShortStall is openServer with a server that soon cuts off clients that do not read.
+func openWithShortStall(t testing.TB) (*fixture, *guard.Server) {
 	t.Helper()
 	f, s := serverWith(t, t.TempDir(), guard.Config{MaxStall: 500 * time.Millisecond}, func(*Config) {}, authz.Options{})
 	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
@@ -176,7 +176,7 @@ func (f *fixture) remove(t testing.TB, tuples ...string) string {
 // ask asks one question, written as a tuple, at a consistency.
 func (f *fixture) ask(t testing.TB, question string, at *pembav1.Consistency) *pembav1.CheckResponse {
 	t.Helper()
-	request := asks(t, question)
+	request := checkRequest(t, question)
 	request.Consistency = at
 	reply, err := f.permissions.Check(deadline(t), request)
 	if err != nil {
@@ -209,8 +209,8 @@ func (f *fixture) read(t testing.TB, filter string, at *pembav1.Consistency) (tu
 	return tuples, token, err
 }
 
-// asks makes a request of a question written as a tuple.
-func asks(t testing.TB, question string) *pembav1.CheckRequest {
+// checkRequest makes a request of a question written as a tuple.
+func checkRequest(t testing.TB, question string) *pembav1.CheckRequest {
 	p := parse(t, question)
 	return &pembav1.CheckRequest{Object: p.GetObject(), Permission: p.GetRelation(), Subject: p.GetSubject()}
 }

@@ -31,7 +31,7 @@ func (s *tupleServer) Import(stream importStream) error {
 	}
 	received := make(chan error, 1)
 	go func() { received <- receiveBatches(ctx, stream, run) }()
-	err = s.settleImport(ctx, stream, run)
+	err = s.reportImport(ctx, stream, run)
 	if err == nil {
 		err = <-received
 	}
@@ -58,13 +58,13 @@ func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*au
 	}
 	run, err := s.service.Import(ctx, guard.Caller(ctx), authz.ImportRequest{Tenant: start.GetTenant(), ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring()})
 	if err != nil {
-		return nil, belowField("start", err)
+		return nil, withFieldPrefix("start", err)
 	}
 	return run, nil
 }
 
-// settleImport reports each batch to the client when it is durable, until there are no more.
-func (s *tupleServer) settleImport(ctx context.Context, stream importStream, run *authz.Import) error {
+// reportImport reports each batch to the client when it is durable, until there are no more.
+func (s *tupleServer) reportImport(ctx context.Context, stream importStream, run *authz.Import) error {
 	for {
 		more, err := run.Next(ctx)
 		if err != nil || !more {

@@ -66,7 +66,7 @@ func adaptJSON(next http.Handler) http.Handler {
 		case plain && streamPaths[r.URL.Path]:
 			r.Header.Set("Content-Type", connectJSON)
 			r.Body = frame(r.Body)
-			w = &lines{ResponseWriter: w}
+			w = &jsonLines{ResponseWriter: w}
 		case plain:
 			r.Header.Set("Content-Type", "application/json")
 		}
@@ -98,9 +98,9 @@ type failedBody struct {
 
 func (b failedBody) Read([]byte) (int, error) { return 0, b.err }
 
-// lines writes the messages of a Connect stream as lines of JSON: {"result": MESSAGE}, and at
+// jsonLines writes the messages of a Connect stream as lines of JSON: {"result": MESSAGE}, and at
 // the end {"error": ERROR} if the stream has failed.
-type lines struct {
+type jsonLines struct {
 	http.ResponseWriter
 	rest  bytes.Buffer // an incomplete frame
 	begun bool
@@ -108,14 +108,14 @@ type lines struct {
 }
 
 // WriteHeader leaves the status of a stream to its first frame.
-func (l *lines) WriteHeader(status int) {
+func (l *jsonLines) WriteHeader(status int) {
 	if status != http.StatusOK {
 		l.raw = true
 		l.ResponseWriter.WriteHeader(status)
 	}
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *jsonLines) Write(b []byte) (int, error) {
 	if l.raw {
 		return l.ResponseWriter.Write(b)
 	}
@@ -134,7 +134,7 @@ func (l *lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func (l *lines) writeMessage(message []byte, isEnd bool) error {
+func (l *jsonLines) writeMessage(message []byte, isEnd bool) error {
 	line, code := map[string]json.RawMessage{"result": message}, http.StatusOK
 	if isEnd {
 		var end struct{ Error json.RawMessage }
@@ -167,7 +167,7 @@ func httpStatus(text []byte) int {
 }
 
 // Flush is for vanguard, which flushes after each message.
-func (l *lines) Flush() { _ = http.NewResponseController(l.ResponseWriter).Flush() } // fails only if the client is gone
+func (l *jsonLines) Flush() { _ = http.NewResponseController(l.ResponseWriter).Flush() } // fails only if the client is gone
 
 // refuse writes why a request reaches no method.
 func refuse(w http.ResponseWriter, r *http.Request, e *authz.Error) {
@@ -175,7 +175,7 @@ func refuse(w http.ResponseWriter, r *http.Request, e *authz.Error) {
 		r.Header.Set("Content-Type", "application/json")
 		if streamPaths[r.URL.Path] {
 			r.Header.Set("Content-Type", connectJSON)
-			w = &lines{ResponseWriter: w}
+			w = &jsonLines{ResponseWriter: w}
 		}
 	}
 	guard.WriteConnectError(w, r, statusOf(e))

@@ -101,23 +101,23 @@ func (o *outcome) addText(t *testing.T, text []byte) {
 	if err := json.Unmarshal(text, &message); err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
-	o.Messages = append(o.Messages, steady(message))
+	o.Messages = append(o.Messages, withoutVolatile(message))
 }
 
-// steady removes what is volatile.
-func steady(value any) any {
+// withoutVolatile removes what is volatile.
+func withoutVolatile(value any) any {
 	switch value := value.(type) {
 	case map[string]any:
 		for name, field := range value {
 			if volatile[name] {
 				delete(value, name)
 			} else {
-				steady(field)
+				withoutVolatile(field)
 			}
 		}
 	case []any:
 		for _, element := range value {
-			steady(element)
+			withoutVolatile(element)
 		}
 	}
 	return value
@@ -329,16 +329,16 @@ func TestJSON_WatchIsAStreamOfLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer reply.Body.Close()
-	lines := bufio.NewScanner(reply.Body)
-	for sent := false; lines.Scan(); sent = true {
-		if strings.Contains(lines.Text(), "eve") {
+	jsonLines := bufio.NewScanner(reply.Body)
+	for sent := false; jsonLines.Scan(); sent = true {
+		if strings.Contains(jsonLines.Text(), "eve") {
 			return
 		}
 		if !sent {
 			f.touch(t, "doc:c#owner@user:eve")
 		}
 	}
-	t.Errorf("the watch ended: %v", lines.Err())
+	t.Errorf("the watch ended: %v", jsonLines.Err())
 }
 
 func TestJSON_RefusesBadInput(t *testing.T) {

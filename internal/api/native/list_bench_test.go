@@ -30,7 +30,7 @@ func BenchmarkList(b *testing.B) {
 				if err != nil {
 					b.Fatal(err)
 				}
-				var count int64
+				var clampInt32 int64
 				for {
 					reply, err := stream.Recv()
 					if errors.Is(err, io.EOF) {
@@ -39,10 +39,10 @@ func BenchmarkList(b *testing.B) {
 					if err != nil {
 						b.Fatal(err)
 					}
-					count = reply.GetCount()
+					clampInt32 = reply.GetCount()
 				}
-				if count != n {
-					b.Fatal(count)
+				if clampInt32 != n {
+					b.Fatal(clampInt32)
 				}
 			}
 			b.ReportMetric(float64(n*b.N)/b.Elapsed().Seconds(), "results/s")

@@ -10,9 +10,9 @@ import (
 // Sizes of the messages of a list, in results: a small one first, so that it arrives early,
 // then larger ones, which cost less per result.
 const (
-	firstListPart = 16
-	listPartGrows = 4
-	mostListPart  = 512
+	firstListPart  = 16
+	listPartGrowth = 4
+	maxListPart    = 512
 )
 
 // sendList sends the results, at least one message; or only how many there are.
@@ -49,27 +49,27 @@ func sendList[R any](ctx context.Context, list *authz.List, countOnly bool,
 // results are one piece of memory, and not used again: gRPC may hold them.
 type listPart[R any] struct {
 	results []*R
-	room    []R
-	size    int // of the last message's room
+	buffer  []R
+	size    int // of the last message's buffer
 }
 
 // add returns where a further result belongs.
 func (p *listPart[R]) add() *R {
-	if len(p.room) == 0 {
-		p.size = max(firstListPart, min(listPartGrows*p.size, mostListPart))
-		p.results, p.room = make([]*R, 0, p.size), make([]R, p.size)
+	if len(p.buffer) == 0 {
+		p.size = max(firstListPart, min(listPartGrowth*p.size, maxListPart))
+		p.results, p.buffer = make([]*R, 0, p.size), make([]R, p.size)
 	}
-	r := &p.room[0]
-	p.results, p.room = append(p.results, r), p.room[1:]
+	r := &p.buffer[0]
+	p.results, p.buffer = append(p.results, r), p.buffer[1:]
 	return r
 }
 
-func (p *listPart[R]) isFull() bool { return len(p.room) == 0 }
+func (p *listPart[R]) isFull() bool { return len(p.buffer) == 0 }
 
 // take returns what has been collected.
 func (p *listPart[R]) take() []*R {
 	results := p.results
-	p.results, p.room = nil, nil
+	p.results, p.buffer = nil, nil
 	return results
 }
 

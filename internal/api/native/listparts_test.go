@@ -63,7 +63,7 @@ func TestListObjects_CountIsOneMessage(t *testing.T) {
 	}
 }
 
-func TestListSubjects_CountTellsExceptions(t *testing.T) {
+func TestListSubjects_CountReportsExceptions(t *testing.T) {
 	f := openWith(t, "doc:a#viewer@user:*", "doc:a#banned@user:bob", "doc:a#viewer@user:ann")
 	stream, err := f.permissions.ListSubjects(deadline(t), &pembav1.ListSubjectsRequest{
 		Object: &pembav1.Object{Type: "doc", Id: "a"}, Permission: "view", SubjectType: "user", CountOnly: true})

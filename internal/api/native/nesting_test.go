@@ -13,25 +13,25 @@ import (
 
 // nesting returns how many messages of m lie within each other.
 func nesting(m protoreflect.Message) int {
-	most := 0
+	limit := 0
 	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
 		case f.Message() == nil || f.IsMap():
 		case f.IsList():
 			for i := range v.List().Len() {
-				most = max(most, nesting(v.List().Get(i).Message()))
+				limit = max(limit, nesting(v.List().Get(i).Message()))
 			}
 		default:
-			most = max(most, nesting(v.Message()))
+			limit = max(limit, nesting(v.Message()))
 		}
 		return true
 	})
-	return 1 + most
+	return 1 + limit
 }
 
-// TestTrees_NestNoDeeperThanClientsTake: outside Go, a hundred levels are the
+// TestTrees_StayWithinTheNestingLimit: outside Go, a hundred levels are the
 // most that the protobuf libraries decode.
-func TestTrees_NestNoDeeperThanClientsTake(t *testing.T) {
+func TestTrees_StayWithinTheNestingLimit(t *testing.T) {
 	const groups = 450
 	tuples := []string{"doc:a#viewer@group:0#member", fmt.Sprintf("group:%d#member@user:ann", groups)}
 	for i := range groups {
@@ -42,7 +42,7 @@ func TestTrees_NestNoDeeperThanClientsTake(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	why, err := f.permissions.Explain(deadline(t), &pembav1.ExplainRequest{Check: asks(t, fmt.Sprintf("group:%d#member@user:ann", groups-49))})
+	why, err := f.permissions.Explain(deadline(t), &pembav1.ExplainRequest{Check: checkRequest(t, fmt.Sprintf("group:%d#member@user:ann", groups-49))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,11 +72,11 @@ func TestTrees_NestNoDeeperThanClientsTake(t *testing.T) {
 	}
 }
 
-func TestExplain_SaysWhatACaveatLacksAndWhyItFails(t *testing.T) {
+func TestExplain_ReportsMissingContextAndCaveatErrors(t *testing.T) {
 	f := openWith(t, `doc:b#viewer@user:eve[adult:{"minimum":18}]`)
 	use := func(context string) *pembav1.ExplainStep_CaveatUse {
 		t.Helper()
-		check := asks(t, "doc:b#view@user:eve")
+		check := checkRequest(t, "doc:b#view@user:eve")
 		check.ContextJson = context
 		reply, err := f.permissions.Explain(deadline(t), &pembav1.ExplainRequest{Check: check})
 		if err != nil {

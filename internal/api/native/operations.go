@@ -15,7 +15,7 @@ func (s *clusterServer) Discover(context.Context, *pembav1.DiscoverRequest) (*pe
 	info := s.service.NodeInfo()
 	return &pembav1.DiscoverResponse{
 		NodeId: info.NodeID, DiskId: info.DiskID, Address: info.Addr, Stage: string(info.Stage), ClusterId: info.ClusterID,
-		Expect: count(info.Expect), Level: count(info.Level), LeaderAddress: info.Leader, ProposerId: info.Proposer,
+		Expect: clampInt32(info.Expect), Level: clampInt32(info.Level), LeaderAddress: info.Leader, ProposerId: info.Proposer,
 		Generation: info.Generation, Starting: info.Starting, ProcessId: info.Process,
 	}, nil
 }
@@ -23,9 +23,9 @@ func (s *clusterServer) Discover(context.Context, *pembav1.DiscoverRequest) (*pe
 func protoNode(n authz.NodeStatus) *pembav1.NodeStatus {
 	out := &pembav1.NodeStatus{
 		Id: n.ID, Address: n.Addr, ClientAddress: n.ClientAddr, Voter: n.Voter, Problem: n.Problem, State: stateOf(n.State),
-		Version: n.Version, Level: count(n.Level), Ready: n.Ready, Term: n.Term, AppliedRevision: n.Applied,
+		Version: n.Version, Level: clampInt32(n.Level), Ready: n.Ready, Term: n.Term, AppliedRevision: n.Applied,
 		CommitIndex: n.CommitIndex, LastLogIndex: n.LastLogIndex, Lag: n.Lag, LastContact: durationpb.New(n.LastContact),
-		MaxDepth:        count(n.MaxDepth),
+		MaxDepth:        clampInt32(n.MaxDepth),
 		MemoryUsedBytes: n.Memory.Used, MemoryLimitBytes: n.Memory.Limit,
 	}
 	if n.Hash != nil {
@@ -85,7 +85,7 @@ func (s *clusterServer) HoldLevel(ctx context.Context, r *pembav1.HoldLevelReque
 	if err != nil {
 		return nil, err
 	}
-	return &pembav1.HoldLevelResponse{Level: count(level)}, nil
+	return &pembav1.HoldLevelResponse{Level: clampInt32(level)}, nil
 }
 
 func missingID() error {

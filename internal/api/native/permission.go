@@ -38,10 +38,10 @@ func decisionOf(d authz.Decision) pembav1.Decision {
 	return pembav1.Decision_DECISION_UNSPECIFIED
 }
 
-func count(n int) int32 { return int32(min(n, math.MaxInt32)) }
+func clampInt32(n int) int32 { return int32(min(n, math.MaxInt32)) }
 
-// seconds splits Unix nanoseconds as google.protobuf.Timestamp has them.
-func seconds(ns int64) (s int64, rest int32) {
+// splitNanos splits Unix nanoseconds as google.protobuf.Timestamp has them.
+func splitNanos(ns int64) (s int64, rest int32) {
 	s, rest = ns/1e9, int32(ns%1e9)
 	if rest < 0 {
 		s, rest = s-1, rest+1e9

@@ -38,7 +38,7 @@ func TestCheck_AnswersWithDecisionTokenTimeAndWork(t *testing.T) {
 
 func TestCheck_MissingContextIsConditionalAndNamed(t *testing.T) {
 	f := openWith(t, `doc:readme#viewer@user:ann[adult:{"minimum":18}]`)
-	request := asks(t, "doc:readme#view@user:ann")
+	request := checkRequest(t, "doc:readme#view@user:ann")
 	for context, want := range map[string]*pembav1.CheckResponse{
 		"":             {Decision: conditional, MissingContext: []string{"age"}},
 		`{"other": 1}`: {Decision: conditional, MissingContext: []string{"age"}},
@@ -60,7 +60,7 @@ func TestCheck_MissingContextIsConditionalAndNamed(t *testing.T) {
 func TestCheck_ContextKeepsLargeIntegersExact(t *testing.T) {
 	// As floating-point numbers both would be 2^53.
 	f := openWith(t, `doc:readme#viewer@user:ann[adult:{"minimum":9007199254740993}]`)
-	request := asks(t, "doc:readme#view@user:ann")
+	request := checkRequest(t, "doc:readme#view@user:ann")
 	request.ContextJson = `{"age": 9007199254740992}`
 	if got, err := f.permissions.Check(deadline(t), request); err != nil || got.GetDecision() != denied {
 		t.Errorf("got %v, %v, want denied", got, err)
@@ -69,7 +69,7 @@ func TestCheck_ContextKeepsLargeIntegersExact(t *testing.T) {
 
 func TestCheck_ContextualTuplesCountForOneQuestion(t *testing.T) {
 	f := openWith(t)
-	request := asks(t, "doc:readme#view@user:ann")
+	request := checkRequest(t, "doc:readme#view@user:ann")
 	request.ContextualTuples = []*pembav1.Tuple{parse(t, "doc:readme#owner@user:ann")}
 	if got, err := f.permissions.Check(deadline(t), request); err != nil || got.GetDecision() != allowed {
 		t.Errorf("with the tuple: got %v, %v", got, err)
@@ -88,7 +88,7 @@ func TestBatchCheck_AnswersInOrderAtOneView(t *testing.T) {
 		"doc:readme#nothing@user:ann",
 		"doc:readme#edit@user:bob",
 	} {
-		c := asks(t, q)
+		c := checkRequest(t, q)
 		request.Items = append(request.Items, &pembav1.BatchCheckItem{Object: c.Object, Permission: c.Permission, Subject: c.Subject})
 	}
 	reply, err := f.permissions.BatchCheck(deadline(t), request)
@@ -115,7 +115,7 @@ func TestBatchCheck_AnswersInOrderAtOneView(t *testing.T) {
 func TestEcho_RepliesAsManyBytesAsCheck(t *testing.T) {
 	f := openWith(t, "doc:readme#owner@user:ann")
 	check := f.ask(t, "doc:readme#view@user:ann", nil)
-	echo, err := f.bench.Echo(deadline(t), asks(t, "doc:readme#view@user:ann"))
+	echo, err := f.bench.Echo(deadline(t), checkRequest(t, "doc:readme#view@user:ann"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,4 +2,4 @@
 
 package native
 
-const racing = false
+const isRaceBuild = false

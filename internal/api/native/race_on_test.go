@@ -2,5 +2,5 @@
 
 package native
 
-// racing says that the race detector is on, under which pools lose items at random.
-const racing = true
+// isRaceBuild says that the race detector is on, under which pools lose items at random.
+const isRaceBuild = true

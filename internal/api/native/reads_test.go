@@ -27,7 +27,7 @@ func reason(err error) string {
 // read.
 func wide(t *testing.T) *fixture {
 	t.Helper()
-	f, _ := openImpatient(t)
+	f, _ := openWithShortStall(t)
 	for i := range 20 {
 		var texts []string
 		for j := range 1000 {
@@ -60,27 +60,27 @@ func drain(stream grpc.ServerStreamingClient[pembav1.ReadResponse]) error {
 	}
 }
 
-func TestRead_StalledClientIsCutOffAndGivesItsPlaceBack(t *testing.T) {
+func TestRead_StalledClientReleasesItsSlot(t *testing.T) {
 	f := wide(t)
 	stalled := f.startRead(t)
 	refused, err := f.tuples.Read(deadline(t), &pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc"}})
 	if err == nil {
 		err = drain(refused)
 	}
-	// The place may be free again by now, if this test is slow.
+	// The slot may be free again by now, if this test is slow.
 	if got := reason(err); err != nil && got != "TOO_MANY_READS" {
 		t.Fatal(err)
 	}
 	// The stalled one fills its window and is cut off, which ends its stream
 	// once the client reads what is under way.
-	<-waitUntilCut(f)
+	<-awaitFreeSlot(f)
 	if err := drain(stalled); reason(err) != "SLOW_READER" {
 		t.Errorf("got %v", err)
 	}
 }
 
-// waitUntilCut closes its channel once another Read finds the one place free.
-func waitUntilCut(f *fixture) <-chan struct{} {
+// awaitFreeSlot closes its channel once another Read finds the one slot free.
+func awaitFreeSlot(f *fixture) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

@@ -30,7 +30,7 @@ func largeWrite(t *testing.T, n int) *pembav1.WriteRequest {
 
 func largeBatch(t *testing.T, n int) *pembav1.BatchCheckRequest {
 	t.Helper()
-	q := asks(t, "doc:a#view@user:ann")
+	q := checkRequest(t, "doc:a#view@user:ann")
 	r := &pembav1.BatchCheckRequest{}
 	for range n / 25 {
 		r.Items = append(r.Items, &pembav1.BatchCheckItem{Object: q.GetObject(), Permission: q.GetPermission(), Subject: q.GetSubject()})
@@ -38,19 +38,19 @@ func largeBatch(t *testing.T, n int) *pembav1.BatchCheckRequest {
 	return r
 }
 
-// A keeper keeps requests until it is told to release them.
-type keeper struct{ kept, release chan struct{} }
+// A blocker keeps requests until it is told to release them.
+type blocker struct{ blocked, release chan struct{} }
 
-func newKeeper() *keeper { return &keeper{make(chan struct{}), make(chan struct{})} }
+func newBlocker() *blocker { return &blocker{make(chan struct{}), make(chan struct{})} }
 
-func (k *keeper) service(name string, kind guard.Kind) guard.Service {
+func (k *blocker) service(name string, kind guard.Kind) guard.Service {
 	return guard.Service{Rules: guard.Rules{"Keep": {Kind: kind}}, Desc: &grpc.ServiceDesc{
 		ServiceName: name, HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{{MethodName: "Keep", Handler: func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
 			if err := decode(&emptypb.Empty{}); err != nil {
 				return nil, err
 			}
-			k.kept <- struct{}{}
+			k.blocked <- struct{}{}
 			<-k.release
 			return &emptypb.Empty{}, nil
 		}}},
@@ -58,14 +58,14 @@ func (k *keeper) service(name string, kind guard.Kind) guard.Service {
 }
 
 // take sends n bytes, which are under way until the returned function has been called.
-func (k *keeper) take(t *testing.T, conn *grpc.ClientConn, name string, n int) (give func()) {
+func (k *blocker) take(t *testing.T, conn *grpc.ClientConn, name string, n int) (give func()) {
 	const requests = 2 // each counts as at most half a share
 	answered := make(chan error, requests)
 	for range requests {
 		go func() {
 			answered <- conn.Invoke(deadline(t), "/"+name+"/Keep", wrapperspb.Bytes(make([]byte, n)), &emptypb.Empty{})
 		}()
-		<-k.kept
+		<-k.blocked
 	}
 	return func() {
 		close(k.release)
@@ -77,17 +77,17 @@ func (k *keeper) take(t *testing.T, conn *grpc.ClientConn, name string, n int) (
 	}
 }
 
-// TestLargeRequests_AreRefusedWhileTooManyAreUnderWay, to be tried again; small
+// TestLargeRequests_AreRefusedAboveTheByteLimit, to be tried again; small
 // ones are not, nor are questions for the sake of writes.
-func TestLargeRequests_AreRefusedWhileTooManyAreUnderWay(t *testing.T) {
-	const most = 64 << 10
+func TestLargeRequests_AreRefusedAboveTheByteLimit(t *testing.T) {
+	const limit = 64 << 10
 	var service *authz.Service
 	f, _ := serverWith(t, t.TempDir(), guard.Config{}, func(c *Config) { service = c.Service }, authz.Options{})
 	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 		t.Fatal(err)
 	}
-	s := newServer(guard.Config{MaxBytes: most}, Config{Service: service})
-	changes, questions := newKeeper(), newKeeper()
+	s := newServer(guard.Config{MaxBytes: limit}, Config{Service: service})
+	changes, questions := newBlocker(), newBlocker()
 	s.Register(changes.service("a.Changes", guard.KindWrite), questions.service("a.Questions", guard.KindCheck))
 	conn := start(t, s)
 	f.tuples, f.permissions = pembav1.NewTupleServiceClient(conn), pembav1.NewPermissionServiceClient(conn)
@@ -97,14 +97,14 @@ func TestLargeRequests_AreRefusedWhileTooManyAreUnderWay(t *testing.T) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	giveChanges := changes.take(t, conn, "a.Changes", most)
+	giveChanges := changes.take(t, conn, "a.Changes", limit)
 	_, err := f.tuples.Write(deadline(t), largeWrite(t, 10<<10))
 	refused("a large write", err)
 	f.touch(t, "doc:a#viewer@user:ann")
 	if _, err := f.permissions.BatchCheck(deadline(t), largeBatch(t, 10<<10)); err != nil {
 		t.Errorf("a batch beside large writes: %v", err)
 	}
-	giveQuestions := questions.take(t, conn, "a.Questions", most)
+	giveQuestions := questions.take(t, conn, "a.Questions", limit)
 	_, err = f.permissions.BatchCheck(deadline(t), largeBatch(t, 10<<10))
 	refused("a large batch", err)
 	if got := f.ask(t, "doc:a#view@user:ann", nil); got.GetDecision() != pembav1.Decision_DECISION_ALLOWED {

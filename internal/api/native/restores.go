@@ -59,11 +59,11 @@ func (s *tenantServer) DiffTenants(r *pembav1.DiffTenantsRequest, stream grpc.Se
 }
 
 func protoDifference(d authz.Difference) *pembav1.TupleDifference {
-	return &pembav1.TupleDifference{Old: maybeTuple(d.Old), New: maybeTuple(d.New)}
+	return &pembav1.TupleDifference{Old: protoTupleOrNil(d.Old), New: protoTupleOrNil(d.New)}
 }
 
-// maybeTuple is protoTuple for a tuple that may be nil.
-func maybeTuple(t *tuple.Tuple) *pembav1.Tuple {
+// protoTupleOrNil is protoTuple for a tuple that may be nil.
+func protoTupleOrNil(t *tuple.Tuple) *pembav1.Tuple {
 	if t == nil {
 		return nil
 	}

@@ -16,17 +16,17 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A changing client has other rights from one moment to the next.
-type changing struct{ rights atomic.Pointer[authz.Rights] }
+// A mutableClient client has other rights from one moment to the next.
+type mutableClient struct{ rights atomic.Pointer[authz.Rights] }
 
-func (c *changing) find(context.Context, string, string) (guard.Client, error) {
-	return guard.Client{Name: "app", Shown: guard.ShownKey, Rights: c.rights.Load()}, nil
+func (c *mutableClient) find(context.Context, string, string) (guard.Client, error) {
+	return guard.Client{Name: "app", Credential: guard.CredentialKey, Rights: c.rights.Load()}, nil
 }
 
 // serveLimited returns a server whose client has these rights once there is a schema with a tuple.
-func serveLimited(t *testing.T, r *authz.Rights) (*fixture, *changing) {
+func serveLimited(t *testing.T, r *authz.Rights) (*fixture, *mutableClient) {
 	t.Helper()
-	c := &changing{}
+	c := &mutableClient{}
 	f, _ := serverWith(t, t.TempDir(), guard.Config{Clients: c.find, Recheck: 10 * time.Millisecond}, func(*Config) {}, authz.Options{})
 	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 		t.Fatal(err)
@@ -47,7 +47,7 @@ func TestRights_ChangesReachOpenStreams(t *testing.T) {
 			t.Fatal(err)
 		}
 		checks := f.checkStream(t)
-		if err := checks.Send(streamed(t, 1, "doc:a#view@user:anna", nil)); err != nil {
+		if err := checks.Send(streamRequest(t, 1, "doc:a#view@user:anna", nil)); err != nil {
 			t.Fatal(err)
 		}
 		for name, receive := range map[string]func() error{
@@ -78,7 +78,7 @@ func TestRights_RequestsAboveTheLimit(t *testing.T) {
 	checks := f.checkStream(t)
 	ask := func() *pembav1.StreamCheckResponse {
 		t.Helper()
-		err := checks.Send(streamed(t, 1, "doc:a#view@user:anna", nil))
+		err := checks.Send(streamRequest(t, 1, "doc:a#view@user:anna", nil))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -98,7 +98,7 @@ func TestRights_RequestsAboveTheLimit(t *testing.T) {
 	if _, err := f.permissions.BatchCheck(deadline(t), batch); err != nil {
 		t.Fatal(err)
 	}
-	_, err := f.permissions.Check(deadline(t), asks(t, "doc:a#view@user:anna"))
+	_, err := f.permissions.Check(deadline(t), checkRequest(t, "doc:a#view@user:anna"))
 	if got := failureOf(err); got != (failure{codes.ResourceExhausted, "RATE_LIMIT", "", true}) || retryOf(err) < time.Minute || retryOf(err) > 5*time.Minute {
 		t.Errorf("after a batch: %+v, retry after %v", got, retryOf(err))
 	}
@@ -110,8 +110,8 @@ func TestRights_RequestsAboveTheLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer reply.Body.Close()
-	if seconds := reply.Header.Get("Retry-After"); reply.StatusCode != http.StatusTooManyRequests || len(seconds) < 2 {
-		t.Errorf("over HTTP: status %d, Retry-After %q", reply.StatusCode, seconds)
+	if splitNanos := reply.Header.Get("Retry-After"); reply.StatusCode != http.StatusTooManyRequests || len(splitNanos) < 2 {
+		t.Errorf("over HTTP: status %d, Retry-After %q", reply.StatusCode, splitNanos)
 	}
 }
 
@@ -128,11 +128,11 @@ func TestRights_MessagesOfBareStreamsCount(t *testing.T) {
 	}
 }
 
-// A caller that keeps its streams open leaves places for others.
-func TestRights_OneCallerDoesNotGetAllPlaces(t *testing.T) {
+// A caller that keeps its streams open leaves slots for others.
+func TestRights_OneCallerDoesNotGetAllSlots(t *testing.T) {
 	callers := map[string]*authz.Rights{"greedy": {Scopes: authz.AllScopes}, "other": {Scopes: authz.AllScopes}}
 	find := func(_ context.Context, key, _ string) (guard.Client, error) {
-		return guard.Client{Name: key, Shown: guard.ShownKey, Rights: callers[key]}, nil
+		return guard.Client{Name: key, Credential: guard.CredentialKey, Rights: callers[key]}, nil
 	}
 	f, _ := serverWith(t, t.TempDir(), guard.Config{Clients: find, MaxStreams: 4}, func(*Config) {}, authz.Options{})
 	watch := func(key string) error {

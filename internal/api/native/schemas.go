@@ -40,7 +40,7 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *pembav1.WriteSchemaRe
 func protoWarnings(warnings []authz.Warning) []*pembav1.SchemaWarning {
 	var out []*pembav1.SchemaWarning
 	for _, w := range warnings {
-		out = append(out, &pembav1.SchemaWarning{Name: w.Name, Message: w.Message, Line: count(w.Line), Column: count(w.Column)})
+		out = append(out, &pembav1.SchemaWarning{Name: w.Name, Message: w.Message, Line: clampInt32(w.Line), Column: clampInt32(w.Column)})
 	}
 	return out
 }

@@ -76,7 +76,7 @@ func TestServer_HealthFollowsReadiness(t *testing.T) {
 	}
 }
 
-func TestServer_ShutdownTellsWatchersAndEndsThem(t *testing.T) {
+func TestServer_ShutdownNotifiesAndEndsHealthWatches(t *testing.T) {
 	s := newServer(guard.Config{}, Config{})
 	conn := start(t, s)
 	s.SetReady(true)
@@ -101,7 +101,7 @@ func TestServer_ShutdownTellsWatchersAndEndsThem(t *testing.T) {
 	}
 }
 
-func TestServer_ShutdownCutsWhatOutlivesItsDeadline(t *testing.T) {
+func TestServer_ShutdownCancelsRequestsAtItsDeadline(t *testing.T) {
 	s := newServer(guard.Config{}, Config{})
 	conn := start(t, s)
 	// A reflection stream stays open for as long as its client likes.
@@ -163,7 +163,7 @@ func TestServer_OversizeMessageNamesBothSizes(t *testing.T) {
 func TestServer_HandlerPanicReachesTheClientAsInternal(t *testing.T) {
 	// Without a service every question panics.
 	conn := start(t, newServer(guard.Config{Log: discard}, Config{}))
-	reply, err := pembav1.NewPermissionServiceClient(conn).Check(deadline(t), asks(t, "doc:readme#view@user:ann"))
+	reply, err := pembav1.NewPermissionServiceClient(conn).Check(deadline(t), checkRequest(t, "doc:readme#view@user:ann"))
 	if status.Code(err) != codes.Internal || reply.GetDecision() != pembav1.Decision_DECISION_UNSPECIFIED {
 		t.Errorf("got %v, %v", reply, err)
 	}

@@ -10,10 +10,10 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// TestStreamCheck_StalledClientGivesItsPlaceBack: a client that takes no answer
+// TestStreamCheck_StalledClientReleasesItsSlot: a client that takes no answer
 // for MaxStall is cut off.
-func TestStreamCheck_StalledClientGivesItsPlaceBack(t *testing.T) {
-	f, s := openImpatient(t)
+func TestStreamCheck_StalledClientReleasesItsSlot(t *testing.T) {
+	f, s := openWithShortStall(t)
 	ctx, cancel := context.WithCancel(deadline(t))
 	defer cancel()
 	stalled, err := f.permissions.StreamCheck(ctx)
@@ -23,7 +23,7 @@ func TestStreamCheck_StalledClientGivesItsPlaceBack(t *testing.T) {
 	for used(s, guard.LimitStreams) == 0 && ctx.Err() == nil {
 		runtime.Gosched()
 	}
-	question := streamed(t, 1, "doc:a#view@user:ann", nil)
+	question := streamRequest(t, 1, "doc:a#view@user:ann", nil)
 	go func() {
 		for stalled.Send(question) == nil {
 		}
@@ -32,7 +32,7 @@ func TestStreamCheck_StalledClientGivesItsPlaceBack(t *testing.T) {
 		runtime.Gosched()
 	}
 	if n := used(s, guard.LimitStreams); n != 0 {
-		t.Errorf("%d places are taken", n)
+		t.Errorf("%d slots are taken", n)
 	}
 	for err = nil; err == nil; {
 		_, err = stalled.Recv()
@@ -43,7 +43,7 @@ func TestStreamCheck_StalledClientGivesItsPlaceBack(t *testing.T) {
 }
 
 // A client has opened an import and a copy, and sends nothing.
-func TestShutdown_DoesNotWaitForSilentClients(t *testing.T) {
+func TestShutdown_DoesNotWaitForIdleClients(t *testing.T) {
 	f, s := openServer(t)
 	silent, err := f.tuples.Import(deadline(t))
 	if err != nil {

@@ -37,7 +37,7 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 		DiskFreeBytes:   st.DiskFree,
 		Version:         s.version,
 		MemoryUsedBytes: st.Memory.Used, MemoryLimitBytes: st.Memory.Limit,
-		Level: count(st.Level), LevelHeld: st.LevelHeld,
+		Level: clampInt32(st.Level), LevelHeld: st.LevelHeld,
 	}
 	for _, m := range st.Members {
 		reply.Members = append(reply.Members, &pembav1.Member{Id: m.ID, Address: m.Addr, Voter: m.Voter})

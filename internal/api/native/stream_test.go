@@ -19,8 +19,8 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-func streamed(t testing.TB, id uint64, question string, at *pembav1.Consistency) *pembav1.StreamCheckRequest {
-	check := asks(t, question)
+func streamRequest(t testing.TB, id uint64, question string, at *pembav1.Consistency) *pembav1.StreamCheckRequest {
+	check := checkRequest(t, question)
 	check.Consistency = at
 	return &pembav1.StreamCheckRequest{Id: id, Question: &pembav1.StreamCheckRequest_Check{Check: check}}
 }
@@ -48,7 +48,7 @@ func TestStreamCheck_AnswersEachQuestionByItsID(t *testing.T) {
 	go func() {
 		levels := []*pembav1.Consistency{nil, latest(), atLeast(token), exactly(token)}
 		for i := range uint64(n) {
-			request := streamed(t, i, fmt.Sprintf("doc:%d#view@user:ann", i%200), levels[i%4])
+			request := streamRequest(t, i, fmt.Sprintf("doc:%d#view@user:ann", i%200), levels[i%4])
 			if i%10 == 5 {
 				check := request.GetCheck()
 				item := &pembav1.BatchCheckItem{Object: check.GetObject(), Permission: check.GetPermission(), Subject: check.GetSubject()}
@@ -95,7 +95,7 @@ func TestStreamCheck_BadQuestionFailsAlone(t *testing.T) {
 	f := openWith(t, "doc:a#viewer@user:ann")
 	stream := f.checkStream(t)
 	for i, request := range []*pembav1.StreamCheckRequest{
-		{}, streamed(t, 0, "dok:a#view@user:ann", nil), streamed(t, 0, "doc:a#view@user:ann", atLeast("junk")), streamed(t, 0, "doc:a#view@user:ann", nil),
+		{}, streamRequest(t, 0, "dok:a#view@user:ann", nil), streamRequest(t, 0, "doc:a#view@user:ann", atLeast("junk")), streamRequest(t, 0, "doc:a#view@user:ann", nil),
 	} {
 		request.Id = uint64(i)
 		if err := stream.Send(request); err != nil {
@@ -120,9 +120,9 @@ func TestStreamCheck_BadQuestionFailsAlone(t *testing.T) {
 	}
 }
 
-// TestStreamCheck_SlowReaderHoldsItsOwnStreamUp: flow control stops a client that does not
+// TestStreamCheck_SlowReaderBlocksOnlyItsOwnStream: flow control stops a client that does not
 // read; other streams continue, and no queue grows.
-func TestStreamCheck_SlowReaderHoldsItsOwnStreamUp(t *testing.T) {
+func TestStreamCheck_SlowReaderBlocksOnlyItsOwnStream(t *testing.T) {
 	f := openWith(t, "doc:a#viewer@user:ann")
 	ctx, cancel := context.WithCancel(deadline(t))
 	stalled, err := f.permissions.StreamCheck(ctx)
@@ -132,13 +132,13 @@ func TestStreamCheck_SlowReaderHoldsItsOwnStreamUp(t *testing.T) {
 	sent := make(chan int, 1)
 	go func() {
 		n := 0
-		for ; n < 1_000_000 && stalled.Send(streamed(t, 1, "doc:a#view@user:ann", nil)) == nil; n++ {
+		for ; n < 1_000_000 && stalled.Send(streamRequest(t, 1, "doc:a#view@user:ann", nil)) == nil; n++ {
 		}
 		sent <- n
 	}()
 	other := f.checkStream(t)
 	for range 2000 {
-		if err := other.Send(streamed(t, 2, "doc:a#view@user:ann", nil)); err != nil {
+		if err := other.Send(streamRequest(t, 2, "doc:a#view@user:ann", nil)); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := other.Recv(); err != nil {
@@ -151,13 +151,13 @@ func TestStreamCheck_SlowReaderHoldsItsOwnStreamUp(t *testing.T) {
 	}
 }
 
-func TestShutdown_EndsStreamsThatHaveNoEnd(t *testing.T) {
+func TestShutdown_EndsLongStreams(t *testing.T) {
 	f, s := openServer(t)
 	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 		t.Fatal(err)
 	}
 	checks := f.checkStream(t)
-	if err := checks.Send(streamed(t, 1, "doc:a#view@user:ann", nil)); err != nil {
+	if err := checks.Send(streamRequest(t, 1, "doc:a#view@user:ann", nil)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := checks.Recv(); err != nil {
@@ -211,9 +211,9 @@ func batchOfTexts(t testing.TB, sequence uint64, texts ...string) *pembav1.Impor
 	return &pembav1.ImportRequest{Part: &pembav1.ImportRequest_Batch{Batch: batch}}
 }
 
-// TestImport_TellsEachDurableBatchAtOnce: a client that waits for each answer gets it
+// TestImport_ReportsEachDurableBatchImmediately: a client that waits for each answer gets it
 // immediately.
-func TestImport_TellsEachDurableBatchAtOnce(t *testing.T) {
+func TestImport_ReportsEachDurableBatchImmediately(t *testing.T) {
 	f := openWith(t)
 	stream, err := f.tuples.Import(deadline(t))
 	if err != nil {
@@ -345,7 +345,7 @@ func TestExplain_OverGRPC(t *testing.T) {
 	f := openWith(t, "doc:a#viewer@group:g#member", "group:g#member@user:ann", `doc:b#viewer@user:eve[adult:{"minimum":18}]`)
 	explain := func(question, context string) *pembav1.ExplainResponse {
 		t.Helper()
-		check := asks(t, question)
+		check := checkRequest(t, question)
 		check.ContextJson = context
 		reply, err := f.permissions.Explain(deadline(t), &pembav1.ExplainRequest{Check: check})
 		if err != nil {
@@ -404,7 +404,7 @@ func TestKinds_HaveTheSameNumbersOnTheWire(t *testing.T) {
 }
 
 func TestWatch_StalledClientIsCutOffWhereItCanResume(t *testing.T) {
-	f, s := openImpatient(t)
+	f, s := openWithShortStall(t)
 	ctx, cancel := context.WithCancel(deadline(t))
 	defer cancel()
 	watch, err := f.tuples.Watch(ctx, &pembav1.WatchRequest{})
@@ -540,7 +540,7 @@ definition doc {
 	}{
 		{"doc:a#view@user:ann", 2}, {"doc:a#view@user:bob", 3}, {"doc:a#view@user:eve", 0}, {"doc:d#view_all@user:ann", 3}, {"doc:c#view_all@user:ann", -1},
 	} {
-		check := asks(t, c.question)
+		check := checkRequest(t, c.question)
 		why, err := f.permissions.Explain(deadline(t), &pembav1.ExplainRequest{Check: check, Sufficient: true})
 		if err != nil {
 			t.Fatal(err)

@@ -33,8 +33,8 @@ func TestMeter_CountsByMethodAndCode(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, r := range []*pembav1.StreamCheckRequest{
-		{Id: 1, Question: &pembav1.StreamCheckRequest_Check{Check: asks(t, "doc:readme#view@user:ann")}},
-		{Id: 2, Question: &pembav1.StreamCheckRequest_Check{Check: asks(t, "dok:readme#view@user:ann")}},
+		{Id: 1, Question: &pembav1.StreamCheckRequest_Check{Check: checkRequest(t, "doc:readme#view@user:ann")}},
+		{Id: 2, Question: &pembav1.StreamCheckRequest_Check{Check: checkRequest(t, "dok:readme#view@user:ann")}},
 	} {
 		if err := stream.Send(r); err != nil {
 			t.Fatal(err)
@@ -56,12 +56,12 @@ func TestMeter_CountsByMethodAndCode(t *testing.T) {
 	}
 }
 
-func TestMeter_CountsStrangersAndPanics(t *testing.T) {
+func TestMeter_CountsUnauthenticatedCallsAndPanics(t *testing.T) {
 	meter := newMeter()
-	conn := start(t, newServer(guard.Config{Clients: guard.Keys(right), Meter: meter, Log: discard}, Config{}))
+	conn := start(t, newServer(guard.Config{Clients: guard.Keys(findKey), Meter: meter, Log: discard}, Config{}))
 	client := pembav1.NewPermissionServiceClient(conn)
 	_, _ = client.Check(deadline(t), &pembav1.CheckRequest{})
-	_, _ = client.Check(withKey(deadline(t), "Bearer right"), asks(t, "doc:a#view@user:b")) // panics without a service
+	_, _ = client.Check(withKey(deadline(t), "Bearer right"), checkRequest(t, "doc:a#view@user:b")) // panics without a service
 	m := meter.Stats()[0]
 	if m.Codes[codes.Unauthenticated] != 1 || m.Codes[codes.Internal] != 1 || m.InFlight != 0 {
 		t.Errorf("got %+v", m)
@@ -89,7 +89,7 @@ func TestTracer_SpansOfAWriteAndOfChecks(t *testing.T) {
 	if _, err := f.tuples.Write(inTrace(deadline(t)), write); err != nil {
 		t.Fatal(err)
 	}
-	question := asks(t, "doc:readme#view@user:ann")
+	question := checkRequest(t, "doc:readme#view@user:ann")
 	question.Consistency = latest()
 	if _, err := f.permissions.Check(inTrace(deadline(t)), question); err != nil {
 		t.Fatal(err)
@@ -109,10 +109,10 @@ func TestTracer_SpansOfAWriteAndOfChecks(t *testing.T) {
 	}
 }
 
-func TestTracer_SaysHowARequestFailedWithoutItsWords(t *testing.T) {
+func TestTracer_RecordsTheReasonWithoutTheMessage(t *testing.T) {
 	tracer, spans := recorded.New(1)
 	f, _ := serverWith(t, t.TempDir(), guard.Config{Tracer: tracer}, func(*Config) {}, authz.Options{})
-	_, _ = f.permissions.Check(deadline(t), asks(t, "secret:a#view@user:ann"))
+	_, _ = f.permissions.Check(deadline(t), checkRequest(t, "secret:a#view@user:ann"))
 	const name = "pemba.v1.PermissionService/Check"
 	if diff := cmp.Diff(recorded.Tree{name: {"check": {}}}, spans.Below(recorded.Root)); diff != "" {
 		t.Error(diff)

@@ -49,12 +49,12 @@ func tupleOf(field string, p *pembav1.Tuple) (tuple.Tuple, error) {
 		Subject:  subjectOf(p.GetSubject()),
 	}
 	if err := t.Key().Validate(); err != nil {
-		return tuple.Tuple{}, below(field, err)
+		return tuple.Tuple{}, tupleFieldError(field, err)
 	}
 	if c := p.GetCaveat(); c != nil {
 		context, err := tuple.CanonicalContext([]byte(c.GetContextJson()))
 		if err != nil {
-			return tuple.Tuple{}, below(field, err)
+			return tuple.Tuple{}, tupleFieldError(field, err)
 		}
 		if t.Caveat = c.GetName(); !tuple.ValidType(t.Caveat) {
 			return tuple.Tuple{}, invalid(field+".caveat.name", t.Caveat, "a caveat that the schema declares, or no caveat at all")
@@ -130,7 +130,7 @@ func filterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
 		return f, missing(field+".subject.type", "a subject filter needs the type of the subject")
 	}
 	if err := f.Validate(); err != nil {
-		return f, below(field, err)
+		return f, tupleFieldError(field, err)
 	}
 	return f, nil
 }
@@ -165,7 +165,7 @@ func at(field string, i int) string { return field + "[" + strconv.Itoa(i) + "]"
 // validRow checks the names of a row (object, relation).
 func validRow(field string, o tuple.Object, relation string) error {
 	if err := o.Validate("object"); err != nil {
-		return below(field, err)
+		return tupleFieldError(field, err)
 	}
 	if !tuple.ValidName(relation) {
 		return invalid(field+".relation", relation, "the name of a relation of the schema")

@@ -40,7 +40,7 @@ func TestTuple_TranslatesBothWays(t *testing.T) {
 	}
 }
 
-func TestTuple_NamesTheFieldToBlame(t *testing.T) {
+func TestTuple_NamesTheInvalidField(t *testing.T) {
 	good := func() *pembav1.Tuple {
 		parsed, err := tuple.ParseTuple(`doc:readme#viewer@user:ann[office:{"ip":"10.0.0.1"}]`)
 		if err != nil {
@@ -90,7 +90,7 @@ func TestExpiry_RefusesWhatNanosecondsCannotHold(t *testing.T) {
 func TestSeconds_AgreesWithTimestamppb(t *testing.T) {
 	for _, ns := range []int64{0, 1, -1, 1e9, -1e9, 1_700_000_000_123_456_789, math.MinInt64, math.MaxInt64} {
 		want := timestamppb.New(time.Unix(0, ns))
-		if s, rest := seconds(ns); s != want.Seconds || rest != want.Nanos {
+		if s, rest := splitNanos(ns); s != want.Seconds || rest != want.Nanos {
 			t.Errorf("%d: got %d s %d ns, want %v", ns, s, rest, want)
 		}
 	}
@@ -147,7 +147,7 @@ func FuzzTranslate(f *testing.F) {
 		}
 		var batch pembav1.BatchCheckRequest
 		if proto.Unmarshal(data, &batch) == nil {
-			if err := new(batchRoom).translate(batch.GetItems()); err != nil {
+			if err := new(batchBuffer).translate(batch.GetItems()); err != nil {
 				requireTranslation(t, err, nil)
 			}
 		}

@@ -52,7 +52,7 @@ func TestWrite_RepeatedRequestIDHappensOnce(t *testing.T) {
 	}
 }
 
-func TestWrite_PreconditionsThatHoldLetItThrough(t *testing.T) {
+func TestWrite_SucceedsIfPreconditionsHold(t *testing.T) {
 	f := openWith(t)
 	since := f.touch(t, "doc:a#viewer@user:ann")
 	f.touch(t, "doc:other#viewer@user:ann")
@@ -121,7 +121,7 @@ func TestRead_NothingSelectedStillGivesTheToken(t *testing.T) {
 	}
 }
 
-func TestRead_LeavesOutWhatHasExpired(t *testing.T) {
+func TestRead_OmitsExpiredTuples(t *testing.T) {
 	f := openWith(t)
 	past, future := parse(t, "doc:a#viewer@user:past"), parse(t, "doc:a#viewer@user:future")
 	past.Expires = timestamppb.New(time.Now().Add(-time.Hour))

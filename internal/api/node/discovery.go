@@ -37,7 +37,7 @@ type DiscoveryTLS struct {
 func NewDiscovery(secure *DiscoveryTLS) *Discovery { return &Discovery{secure} }
 
 // credentials returns the transport credentials. gRPC verifies certificates for
-// the host of the connection's authority; see askAt.
+// the host of the connection's authority; see discoverAt.
 func (d *Discovery) credentials() (credentials.TransportCredentials, error) {
 	if d.tls == nil {
 		return insecure.NewCredentials(), nil
@@ -66,42 +66,42 @@ func (d *Discovery) Discover(ctx context.Context, addr string) ([]cluster.NodeIn
 	if err != nil {
 		return nil, fmt.Errorf("identify %s: %w", addr, err)
 	}
-	found, err := askAll(ctx, ips, port, addr, secure)
+	found, err := discoverAll(ctx, ips, port, addr, secure)
 	if err != nil {
 		return found, fmt.Errorf("ask client port %s: %w", addr, err) // --join may name node ports by mistake
 	}
 	return found, nil
 }
 
-// askAll asks the nodes at all IP addresses of a name. If the name has both
+// discoverAll asks the nodes at all IP addresses of a name. If the name has both
 // IPv4 and IPv6 addresses, its nodes may listen on only one family, so it
 // returns no error if all addresses of one family answer.
-func askAll(ctx context.Context, ips []string, port, name string, secure credentials.TransportCredentials) ([]cluster.NodeInfo, error) {
+func discoverAll(ctx context.Context, ips []string, port, name string, secure credentials.TransportCredentials) ([]cluster.NodeInfo, error) {
 	infos, errs := make([]cluster.NodeInfo, len(ips)), make([]error, len(ips))
 	var wg sync.WaitGroup
 	for i, ip := range ips {
-		wg.Go(func() { infos[i], errs[i] = askAt(ctx, net.JoinHostPort(ip, port), name, secure) })
+		wg.Go(func() { infos[i], errs[i] = discoverAt(ctx, net.JoinHostPort(ip, port), name, secure) })
 	}
 	wg.Wait()
 	var found []cluster.NodeInfo
-	answers, silent := map[bool]bool{}, map[bool]bool{} // key: whether the address is IPv6
+	isReachable, isUnreachable := map[bool]bool{}, map[bool]bool{} // key: whether the address is IPv6
 	for i, ip := range ips {
-		six := strings.Contains(ip, ":")
+		isIPv6 := strings.Contains(ip, ":")
 		if errs[i] != nil {
-			silent[six] = true
+			isUnreachable[isIPv6] = true
 		} else {
-			answers[six] = true
+			isReachable[isIPv6] = true
 			found = append(found, infos[i])
 		}
 	}
-	if answers[false] && !silent[false] || answers[true] && !silent[true] {
+	if isReachable[false] && !isUnreachable[false] || isReachable[true] && !isUnreachable[true] {
 		return found, nil
 	}
 	return found, errors.Join(errs...)
 }
 
-// askAt asks the node at one address. It verifies the certificate for name.
-func askAt(ctx context.Context, at, name string, secure credentials.TransportCredentials) (cluster.NodeInfo, error) {
+// discoverAt asks the node at one address. It verifies the certificate for name.
+func discoverAt(ctx context.Context, at, name string, secure credentials.TransportCredentials) (cluster.NodeInfo, error) {
 	c, err := grpc.NewClient("passthrough:///"+at, grpc.WithAuthority(name), grpc.WithTransportCredentials(secure.Clone()))
 	if err != nil {
 		return cluster.NodeInfo{}, err

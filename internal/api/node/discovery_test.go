@@ -71,7 +71,7 @@ func TestDiscovery_VerifiesCertificates(t *testing.T) {
 	}
 }
 
-func TestDiscovery_WithoutAuthoritiesAsksNobody(t *testing.T) {
+func TestDiscovery_FailsWithoutAuthorities(t *testing.T) {
 	broken := errors.New("the file is gone")
 	d := NewDiscovery(&DiscoveryTLS{Roots: func() (*x509.CertPool, error) { return nil, broken }})
 	if _, err := d.Discover(deadline(t), "127.0.0.1:1"); !errors.Is(err, broken) {
@@ -81,7 +81,7 @@ func TestDiscovery_WithoutAuthoritiesAsksNobody(t *testing.T) {
 
 // Before a node creates a cluster, it must know about every address that did
 // not answer.
-func TestDiscovery_TellsWhetherAllAddressesAnswer(t *testing.T) {
+func TestDiscovery_ReportsUnreachableAddresses(t *testing.T) {
 	lis := listenClients(t)
 	s := grpc.NewServer()
 	pembav1.RegisterClusterServiceServer(s, impostor{})
@@ -99,7 +99,7 @@ func TestDiscovery_TellsWhetherAllAddressesAnswer(t *testing.T) {
 		{[]string{"127.0.0.1", "::1"}, 1, true}, // the same node, which listens on IPv4 only
 		{[]string{"127.0.0.1", "127.0.0.2", "::1"}, 1, false},
 	} {
-		found, err := askAll(deadline(t), c.ips, port, "nodes:"+port, insecure.NewCredentials())
+		found, err := discoverAll(deadline(t), c.ips, port, "nodes:"+port, insecure.NewCredentials())
 		if len(found) != c.found || (err == nil) != c.all {
 			t.Errorf("%v: found %v: %v", c.ips, found, err)
 		}

@@ -81,8 +81,8 @@ func start(t *testing.T, cfg cluster.Config, l net.Listener) *member {
 	return &member{n, cfg}
 }
 
-// founded starts three nodes that create a cluster.
-func founded(t *testing.T, change func(*cluster.Config)) []*member {
+// bootstrapped starts three nodes that create a cluster.
+func bootstrapped(t *testing.T, change func(*cluster.Config)) []*member {
 	t.Helper()
 	ports := make([]net.Listener, 3)
 	var join []string

@@ -24,13 +24,13 @@ import (
 )
 
 const (
-	maxMessage    = 4 << 20                // bytes; a group of commands has slightly more than 1 MiB at most
-	window        = 4 << 20                // bytes in flight, per stream and per connection
-	closeGrace    = 500 * time.Millisecond // time for pending answers when the node stops
-	probeAfter    = 10 * time.Second       // idle connections are probed; gRPC allows no shorter time
-	probeTimeout  = 5 * time.Second        // connections that do not answer a probe are closed
-	probeMinimum  = 5 * time.Second        // connections of peers that probe more often are closed
-	connectWithin = 2 * time.Second        // minimum timeout for connecting
+	maxMessageBytes  = 4 << 20                // bytes; a group of commands has slightly more than 1 MiB at most
+	window           = 4 << 20                // bytes in flight, per stream and per connection
+	closeGrace       = 500 * time.Millisecond // time for pending answers when the node stops
+	keepaliveTime    = 10 * time.Second       // idle connections are probed; gRPC allows no shorter time
+	keepaliveTimeout = 5 * time.Second        // connections that do not answer a probe are closed
+	keepaliveMinimum = 5 * time.Second        // connections of peers that probe more often are closed
+	connectTimeout   = 2 * time.Second        // minimum timeout for connecting
 )
 
 // Peers implements cluster.Peers over gRPC. It keeps one connection to each
@@ -51,10 +51,10 @@ func New(log *slog.Logger) *Peers {
 		log = slog.Default()
 	}
 	return &Peers{log: log, conns: map[string]*grpc.ClientConn{}, server: grpc.NewServer(
-		grpc.MaxRecvMsgSize(maxMessage),
+		grpc.MaxRecvMsgSize(maxMessageBytes),
 		grpc.InitialWindowSize(window), grpc.InitialConnWindowSize(window),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: probeAfter, Timeout: probeTimeout}),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: probeMinimum, PermitWithoutStream: true}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: keepaliveTime, Timeout: keepaliveTimeout}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: keepaliveMinimum, PermitWithoutStream: true}),
 	)}
 }
 
@@ -104,11 +104,11 @@ func (p *Peers) conn(addr string) (*grpc.ClientConn, error) {
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return dial(ctx, addr) }),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-			MinConnectTimeout: connectWithin,
+			MinConnectTimeout: connectTimeout,
 		}),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)),
 		grpc.WithInitialWindowSize(window), grpc.WithInitialConnWindowSize(window),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: probeAfter, Timeout: probeTimeout, PermitWithoutStream: true}),
+		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: keepaliveTimeout, PermitWithoutStream: true}),
 		grpc.WithDisableServiceConfig(),
 	)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 func TestPeers_AnyNodeTakesWritesAndReadIndexes(t *testing.T) {
-	members := founded(t, nil)
+	members := bootstrapped(t, nil)
 	var wg sync.WaitGroup
 	for i, m := range members {
 		for w := range 8 {
@@ -34,8 +34,8 @@ func TestPeers_AnyNodeTakesWritesAndReadIndexes(t *testing.T) {
 	sameState(t, members)
 	for ctx := deadline(t); ; <-time.After(10 * time.Millisecond) {
 		nodes, err := members[1].Nodes(ctx, true)
-		silent := func(n cluster.NodeStatus) bool { return n.Hash == nil } // for a second, on a busy machine
-		if (err != nil || slices.ContainsFunc(nodes, silent)) && ctx.Err() == nil {
+		isUnreachable := func(n cluster.NodeStatus) bool { return n.Hash == nil } // for a second, on a busy machine
+		if (err != nil || slices.ContainsFunc(nodes, isUnreachable)) && ctx.Err() == nil {
 			continue
 		}
 		if err != nil || len(nodes) != 3 {
@@ -52,7 +52,7 @@ func TestPeers_AnyNodeTakesWritesAndReadIndexes(t *testing.T) {
 
 // The address of a node that was started alone is its name.
 func TestPeers_CarriesTermReports(t *testing.T) {
-	members := founded(t, nil)
+	members := bootstrapped(t, nil)
 	asked := members[1]
 	before := asked.Status()
 	got, err := members[0].cfg.Peers.Peer(asked.Info().Addr).Term(deadline(t))
@@ -65,7 +65,7 @@ func TestPeers_CarriesTermReports(t *testing.T) {
 	}
 }
 
-func TestPeers_SaysWhatANodeWithoutAPortNeeds(t *testing.T) {
+func TestPeers_ExplainsAMissingNodePort(t *testing.T) {
 	p := New(nil)
 	defer p.Close()
 	p.Serve(nil, nil, func(context.Context, string) (net.Conn, error) { return nil, errors.New("dialled") })
@@ -74,8 +74,8 @@ func TestPeers_SaysWhatANodeWithoutAPortNeeds(t *testing.T) {
 	}
 }
 
-func TestPeers_WritesGoOnWhenTheLeaderStops(t *testing.T) {
-	members := founded(t, nil)
+func TestPeers_WritesResumeWhenTheLeaderStops(t *testing.T) {
+	members := bootstrapped(t, nil)
 	old, rest := leader(t, members)
 	if _, err := rest[0].propose(t, write(1)); err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func TestPeers_WritesGoOnWhenTheLeaderStops(t *testing.T) {
 
 func TestPort_MutualTLSWithAllowList(t *testing.T) {
 	ca := newAuthority(t)
-	members := founded(t, func(c *cluster.Config) { c.NodeTLS = ca.tls(c.NodeID, "n1", "n2", "n3", "n4") })
+	members := bootstrapped(t, func(c *cluster.Config) { c.NodeTLS = ca.tls(c.NodeID, "n1", "n2", "n3", "n4") })
 	_, rest := leader(t, members)
 	if _, err := rest[0].propose(t, write(1)); err != nil {
 		t.Fatal(err)
@@ -127,7 +127,7 @@ func TestPort_CarriesSnapshots(t *testing.T) {
 		c.NodeTLS = ca.tls(c.NodeID, "n1", "n2", "n3", "n4")
 		c.SnapshotBytes, c.TrailingBytes = 50_000, 1
 	}
-	members := founded(t, change)
+	members := bootstrapped(t, change)
 	first, _ := leader(t, members)
 	var wg sync.WaitGroup
 	for w := range 2 { // few, so that there are many entries

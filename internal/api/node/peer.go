@@ -18,14 +18,14 @@ type peer struct {
 	addr  string
 }
 
-// ask calls the node and converts the answer or the Failure in its error.
-func ask[Q, R, T any](ctx context.Context, p *peer, call func(nodev1.NodeServiceClient, context.Context, Q, ...grpc.CallOption) (R, error), question Q, in func(R) T) (T, error) {
+// invoke calls the node and converts the answer or the Failure in its error.
+func invoke[Q, R, T any](ctx context.Context, p *peer, call func(nodev1.NodeServiceClient, context.Context, Q, ...grpc.CallOption) (R, error), request Q, in func(R) T) (T, error) {
 	var none T
 	c, err := p.peers.conn(p.addr)
 	if err != nil {
 		return none, err
 	}
-	reply, err := call(nodev1.NewNodeServiceClient(c), ctx, question)
+	reply, err := call(nodev1.NewNodeServiceClient(c), ctx, request)
 	if err != nil {
 		return none, errorIn(err)
 	}
@@ -42,37 +42,37 @@ func errorIn(err error) error {
 	return err
 }
 
-func nothing[R any](R) struct{} { return struct{}{} }
+func discardResponse[R any](R) struct{} { return struct{}{} }
 
 func (p *peer) ReadIndex(ctx context.Context, caller cluster.TermReport) (uint64, error) {
-	return ask(ctx, p, nodev1.NodeServiceClient.ReadIndex, &nodev1.ReadIndexRequest{Caller: termReportOut(caller)}, (*nodev1.ReadIndexResponse).GetRevision)
+	return invoke(ctx, p, nodev1.NodeServiceClient.ReadIndex, &nodev1.ReadIndexRequest{Caller: termReportOut(caller)}, (*nodev1.ReadIndexResponse).GetRevision)
 }
 
 func (p *peer) Term(ctx context.Context) (cluster.TermReport, error) {
-	return ask(ctx, p, nodev1.NodeServiceClient.Term, &nodev1.TermRequest{}, func(r *nodev1.TermResponse) cluster.TermReport { return termReportIn(r.GetReport()) })
+	return invoke(ctx, p, nodev1.NodeServiceClient.Term, &nodev1.TermRequest{}, func(r *nodev1.TermResponse) cluster.TermReport { return termReportIn(r.GetReport()) })
 }
 
 func (p *peer) Info(ctx context.Context) (cluster.NodeInfo, error) {
-	return ask(ctx, p, nodev1.NodeServiceClient.Discover, &nodev1.DiscoverRequest{}, func(r *nodev1.DiscoverResponse) cluster.NodeInfo { return nodeInfoIn(r) })
+	return invoke(ctx, p, nodev1.NodeServiceClient.Discover, &nodev1.DiscoverRequest{}, func(r *nodev1.DiscoverResponse) cluster.NodeInfo { return nodeInfoIn(r) })
 }
 
 func (p *peer) Promise(ctx context.Context, promise cluster.BootstrapPlan) error {
-	_, err := ask(ctx, p, nodev1.NodeServiceClient.Promise, planOut(promise), nothing[*nodev1.PromiseResponse])
+	_, err := invoke(ctx, p, nodev1.NodeServiceClient.Promise, planOut(promise), discardResponse[*nodev1.PromiseResponse])
 	return err
 }
 
 func (p *peer) Join(ctx context.Context, r cluster.JoinRequest) (cluster.Joined, error) {
-	return ask(ctx, p, nodev1.NodeServiceClient.Join, joinOut(r), joinedIn)
+	return invoke(ctx, p, nodev1.NodeServiceClient.Join, joinOut(r), joinedIn)
 }
 
 func (p *peer) Invite(ctx context.Context, addr string) error {
-	_, err := ask(ctx, p, nodev1.NodeServiceClient.Invite, &nodev1.InviteRequest{Address: addr}, nothing[*nodev1.InviteResponse])
+	_, err := invoke(ctx, p, nodev1.NodeServiceClient.Invite, &nodev1.InviteRequest{Address: addr}, discardResponse[*nodev1.InviteResponse])
 	return err
 }
 
 func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error) {
 	r := &nodev1.OperateRequest{Kind: string(o.Kind), Id: o.ID, Force: o.Force, Caller: o.Caller, Address: o.Address}
-	leader, err := ask(ctx, p, nodev1.NodeServiceClient.Operate, r, (*nodev1.OperateResponse).GetLeaderId)
+	leader, err := invoke(ctx, p, nodev1.NodeServiceClient.Operate, r, (*nodev1.OperateResponse).GetLeaderId)
 	if _, isStatus := status.FromError(err); isStatus && err != nil { // a connection error: the request may have arrived
 		err = fmt.Errorf("%w: %w", cluster.ErrUnknownOutcome, err)
 	}
@@ -80,30 +80,30 @@ func (p *peer) Operate(ctx context.Context, o cluster.Operation) (string, error)
 }
 
 func (p *peer) Status(ctx context.Context) (cluster.NodeStatus, error) {
-	return ask(ctx, p, nodev1.NodeServiceClient.Status, &nodev1.StatusRequest{}, statusIn)
+	return invoke(ctx, p, nodev1.NodeServiceClient.Status, &nodev1.StatusRequest{}, statusIn)
 }
 
 func (p *peer) Mark(ctx context.Context, marker string) error {
-	_, err := ask(ctx, p, nodev1.NodeServiceClient.Mark, &nodev1.MarkRequest{Marker: marker}, nothing[*nodev1.MarkResponse])
+	_, err := invoke(ctx, p, nodev1.NodeServiceClient.Mark, &nodev1.MarkRequest{Marker: marker}, discardResponse[*nodev1.MarkResponse])
 	return err
 }
 
 func (p *peer) Hash(ctx context.Context, marker string) (cluster.StateHash, error) {
-	return ask(ctx, p, nodev1.NodeServiceClient.Hash, &nodev1.HashRequest{Marker: marker}, func(r *nodev1.HashResponse) cluster.StateHash {
+	return invoke(ctx, p, nodev1.NodeServiceClient.Hash, &nodev1.HashRequest{Marker: marker}, func(r *nodev1.HashResponse) cluster.StateHash {
 		h := cluster.StateHash{Revision: r.GetRevision()}
 		copy(h.Sum[:], r.GetSum())
 		return h
 	})
 }
 
-// maxAudit bounds the compressed records of the audit trail in one message, in bytes.
-const maxAudit = 256 << 20
+// maxAuditBytes bounds the compressed records of the audit trail in one message, in bytes.
+const maxAuditBytes = 256 << 20
 
 func (p *peer) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, error) {
 	read := func(c nodev1.NodeServiceClient, ctx context.Context, r *nodev1.ReadAuditRequest, _ ...grpc.CallOption) (*nodev1.ReadAuditResponse, error) {
-		return c.ReadAudit(ctx, r, grpc.MaxCallRecvMsgSize(maxAudit))
+		return c.ReadAudit(ctx, r, grpc.MaxCallRecvMsgSize(maxAuditBytes))
 	}
-	reply, err := ask(ctx, p, read, &nodev1.ReadAuditRequest{Refused: refused, Position: at}, func(r *nodev1.ReadAuditResponse) *nodev1.ReadAuditResponse { return r })
+	reply, err := invoke(ctx, p, read, &nodev1.ReadAuditRequest{Refused: refused, Position: at}, func(r *nodev1.ReadAuditResponse) *nodev1.ReadAuditResponse { return r })
 	if err != nil {
 		return audit.Part{}, err
 	}
@@ -112,7 +112,7 @@ func (p *peer) Audit(ctx context.Context, refused bool, at uint64) (audit.Part, 
 }
 
 // Propose opens a stream. gRPC connects first and fails fast if it cannot, so
-// nothing but headers has been sent after an error.
+// discardResponse but headers has been sent after an error.
 func (p *peer) Propose(ctx context.Context) (cluster.Proposals, error) {
 	c, err := p.peers.conn(p.addr)
 	if err != nil {

@@ -29,7 +29,7 @@ const maxGroups = 16
 func (s *server) Propose(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.ProposeResponse]) error {
 	groups := make(chan func() []cluster.Result, maxGroups)
 	sent := make(chan error, 1)
-	go func() { sent <- answer(stream, groups) }()
+	go func() { sent <- sendResults(stream, groups) }()
 	err := submit(stream, s.service, groups)
 	close(groups)
 	return errors.Join(err, <-sent)
@@ -52,7 +52,7 @@ func submit(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.Propos
 	}
 }
 
-func answer(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.ProposeResponse], groups <-chan func() []cluster.Result) error {
+func sendResults(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.ProposeResponse], groups <-chan func() []cluster.Result) error {
 	var err error
 	for results := range groups {
 		reply := &nodev1.ProposeResponse{}
@@ -66,8 +66,8 @@ func answer(stream grpc.BidiStreamingServer[nodev1.ProposeRequest, nodev1.Propos
 	return err
 }
 
-// answered converts v with f, or err to a status with a Failure.
-func answered[T, R any](v T, err error, f func(T) R) (R, error) {
+// responseOrStatus converts v with f, or err to a status with a Failure.
+func responseOrStatus[T, R any](v T, err error, f func(T) R) (R, error) {
 	if err != nil {
 		var none R
 		return none, statusOf(err)
@@ -87,7 +87,7 @@ func statusOf(err error) error {
 
 func (s *server) ReadIndex(ctx context.Context, r *nodev1.ReadIndexRequest) (*nodev1.ReadIndexResponse, error) {
 	rev, err := s.service.ReadIndex(ctx, termReportIn(r.GetCaller()))
-	return answered(rev, err, func(rev uint64) *nodev1.ReadIndexResponse { return &nodev1.ReadIndexResponse{Revision: rev} })
+	return responseOrStatus(rev, err, func(rev uint64) *nodev1.ReadIndexResponse { return &nodev1.ReadIndexResponse{Revision: rev} })
 }
 
 func (s *server) Term(context.Context, *nodev1.TermRequest) (*nodev1.TermResponse, error) {
@@ -100,46 +100,46 @@ func (s *server) Discover(context.Context, *nodev1.DiscoverRequest) (*nodev1.Dis
 
 func (s *server) Promise(ctx context.Context, r *nodev1.PromiseRequest) (*nodev1.PromiseResponse, error) {
 	err := s.service.Promise(ctx, planIn(r))
-	return answered(0, err, func(int) *nodev1.PromiseResponse { return &nodev1.PromiseResponse{} })
+	return responseOrStatus(0, err, func(int) *nodev1.PromiseResponse { return &nodev1.PromiseResponse{} })
 }
 
 func (s *server) Join(ctx context.Context, r *nodev1.JoinRequest) (*nodev1.JoinResponse, error) {
 	reply, err := s.service.Join(ctx, joinIn(r))
-	return answered(reply, err, joinedOut)
+	return responseOrStatus(reply, err, joinedOut)
 }
 
 func (s *server) Invite(ctx context.Context, r *nodev1.InviteRequest) (*nodev1.InviteResponse, error) {
 	err := s.service.Invite(ctx, r.GetAddress())
-	return answered(0, err, func(int) *nodev1.InviteResponse { return &nodev1.InviteResponse{} })
+	return responseOrStatus(0, err, func(int) *nodev1.InviteResponse { return &nodev1.InviteResponse{} })
 }
 
 func (s *server) Operate(ctx context.Context, r *nodev1.OperateRequest) (*nodev1.OperateResponse, error) {
 	leader, err := s.service.Operate(ctx, cluster.Operation{
 		Kind: cluster.OperationKind(r.GetKind()), ID: r.GetId(), Force: r.GetForce(), Caller: r.GetCaller(), Address: r.GetAddress(),
 	})
-	return answered(leader, err, func(id string) *nodev1.OperateResponse { return &nodev1.OperateResponse{LeaderId: id} })
+	return responseOrStatus(leader, err, func(id string) *nodev1.OperateResponse { return &nodev1.OperateResponse{LeaderId: id} })
 }
 
 func (s *server) Status(ctx context.Context, _ *nodev1.StatusRequest) (*nodev1.StatusResponse, error) {
 	st, err := s.service.Status(ctx)
-	return answered(st, err, statusOut)
+	return responseOrStatus(st, err, statusOut)
 }
 
 func (s *server) Mark(ctx context.Context, r *nodev1.MarkRequest) (*nodev1.MarkResponse, error) {
 	err := s.service.Mark(ctx, r.GetMarker())
-	return answered(0, err, func(int) *nodev1.MarkResponse { return &nodev1.MarkResponse{} })
+	return responseOrStatus(0, err, func(int) *nodev1.MarkResponse { return &nodev1.MarkResponse{} })
 }
 
 func (s *server) Hash(ctx context.Context, r *nodev1.HashRequest) (*nodev1.HashResponse, error) {
 	hash, err := s.service.Hash(ctx, r.GetMarker())
-	return answered(hash, err, func(h cluster.StateHash) *nodev1.HashResponse {
+	return responseOrStatus(hash, err, func(h cluster.StateHash) *nodev1.HashResponse {
 		return &nodev1.HashResponse{Revision: h.Revision, Sum: h.Sum[:]}
 	})
 }
 
 func (s *server) ReadAudit(ctx context.Context, r *nodev1.ReadAuditRequest) (*nodev1.ReadAuditResponse, error) {
 	part, err := s.service.Audit(ctx, r.GetRefused(), r.GetPosition())
-	return answered(part, err, func(p audit.Part) *nodev1.ReadAuditResponse {
+	return responseOrStatus(part, err, func(p audit.Part) *nodev1.ReadAuditResponse {
 		return &nodev1.ReadAuditResponse{After: p.After, Until: p.Until, Lines: audit.Compress(p.Lines)}
 	})
 }

@@ -107,7 +107,7 @@ func (w *fixture) start(id string, c iam.Config) *member {
 	if m.check, err = check.New(check.Options{MaxCost: -1}); err != nil {
 		w.t.Fatal(err)
 	}
-	m.engine = authz.New(m.node, m.check, authz.Options{MaxStaleness: maxStaleness, TellAge: func(_ context.Context, age time.Duration) bool {
+	m.engine = authz.New(m.node, m.check, authz.Options{MaxStaleness: maxStaleness, ReportAge: func(_ context.Context, age time.Duration) bool {
 		m.age = age
 		return true
 	}})

@@ -13,10 +13,10 @@ import (
 // The rest of a refused request's body must not be served as the next request. Behind a proxy, its
 // answer would go to another client.
 func TestTranscode_DoesNotServeTheBodyOfARefusedRequest(t *testing.T) {
-	onBoth(t, Config{}, func(s *Server) {
-		s.Register(does("a.Service", func(context.Context) error { return nil }))
-		s.Transcode(toService)
-	}, func(t *testing.T, s *site) {
+	withAndWithoutTLS(t, Config{}, func(s *Server) {
+		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
+		s.Transcode(testTranscoding)
+	}, func(t *testing.T, s *fixture) {
 		c := s.connect(t, "http/1.1")
 		write(t, c, fmt.Sprintf("POST /json/do HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n[%s",
 			2<<20, strings.Repeat("{},", maxObjects+1)))

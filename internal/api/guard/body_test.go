@@ -11,13 +11,13 @@ import (
 
 // A request of a few bytes can announce a message of up to 4 GiB, which never comes. It must not
 // take that memory.
-func TestTranscode_TakesNoMemoryForWhatIsOnlyAnnounced(t *testing.T) {
-	toMethod := toService
+func TestTranscode_DoesNotAllocateAnnouncedSizes(t *testing.T) {
+	toMethod := testTranscoding
 	toMethod.Patterns = map[string]Auth{"/a.Service/": AuthKey}
-	onBoth(t, Config{}, func(s *Server) {
-		s.Register(does("a.Service", func(context.Context) error { return nil }))
+	withAndWithoutTLS(t, Config{}, func(s *Server) {
+		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
 		s.Transcode(toMethod)
-	}, func(t *testing.T, s *site) {
+	}, func(t *testing.T, s *fixture) {
 		const announced = "\x00\x10\x00\x00\x00" // 256 MiB
 		for _, c := range []struct{ media, encoding, body, want string }{
 			{"application/grpc-web+json", "", "\x00\x00\x00\x00\x02{}", ""},
