@@ -11,7 +11,7 @@ import (
 // record logs and counts a call that a limit has refused, and adds a call that the caller may not
 // make to the audit trail. It ignores other errors. A denied Check is an answer, not an error.
 func (c *call) record(ctx context.Context, e *authz.Error) {
-	if e.Code == authz.ResourceExhausted {
+	if e.Code == authz.ResourceExhausted || e.Reason == reasonTooLong || e.Reason == reasonTooMany || e == errArrivalTimeout {
 		c.server.overLimit.add(c.callerName(), c.method.Name, e)
 	}
 	r := audit.Refusal{Call: audit.CallOf(ctx), Method: c.method.Name, Reason: e.Reason, Message: e.Message}

@@ -26,8 +26,10 @@ func maxObjectsIn(maxBytes int) int {
 	return min(maxObjects, maxBytes/size)
 }
 
+const reasonTooMany = "TOO_MANY"
+
 func tooManyObjects(limit int) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: "TOO_MANY",
+	return &authz.Error{Code: authz.Invalid, Reason: reasonTooMany,
 		Message: fmt.Sprintf("the request has more than %d objects", limit), Fix: "split it"}
 }
 

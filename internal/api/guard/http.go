@@ -170,8 +170,8 @@ type response struct {
 	retry   atomic.Int64 // Error.Retry of a transcoded call
 }
 
-// SetError tells the audit trail and the metrics why a handler refuses a request. WriteError calls it; handlers that
-// write errors in another way call it themselves.
+// SetError tells the audit trail and the metrics why a handler refuses a request. WriteError calls it;
+// handlers that write errors in another way call it themselves.
 func SetError(w http.ResponseWriter, err *authz.Error) {
 	if r, ok := w.(*response); ok {
 		r.err = err

@@ -123,8 +123,10 @@ func transportError(err error) error {
 // holdRequest counts a message or body before it is read.
 func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 	switch m := c.method; {
-	case size > c.server.MaxRequestBytes && !m.IsRoute: // what clients expect of any gRPC server
-		return 0, status.Errorf(codes.ResourceExhausted, "grpc: received message larger than max (%d vs. %d)", size, c.server.MaxRequestBytes)
+	case size > c.server.MaxRequestBytes && !m.IsRoute:
+		e := tooLarge(size, m.MaxRequestBytes)
+		e.Code, e.Retry = authz.ResourceExhausted, -1 // the code that clients expect of any gRPC server
+		return 0, e
 	case size > m.MaxRequestBytes:
 		return 0, tooLarge(size, m.MaxRequestBytes)
 	}

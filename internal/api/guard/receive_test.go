@@ -61,6 +61,9 @@ func TestReceive_Gzip(t *testing.T) {
 			t.Errorf("%d bytes: got %v, want %v", size, err, want)
 		}
 	}
+	if got := s.Refusals()[reasonTooLong]; got != 1 {
+		t.Errorf("%d refusals are counted, want 1", got)
+	}
 }
 
 // The size that a gzip stream declares is what is counted, so it must be true.
