@@ -69,7 +69,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-func (c *singleCaller) tallies() []*stats { return c.tally }
+func (c *singleCaller) allStats() []*stats { return c.tally }
 
 func (c *singleCaller) cleanUp(ctx context.Context) error {
 	for _, r := range c.requests {

@@ -274,7 +274,7 @@ func (s *docs) tuples(yield func(tuple.Tuple) bool) {
 	}
 }
 
-func (s *docs) facts(int) func(tuple.Object) []tuple.Tuple {
+func (s *docs) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return func(o tuple.Object) []tuple.Tuple {
 		c, letter, n, ok := number(o.ID)
 		if !ok || c >= len(s.companies) {

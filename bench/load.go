@@ -94,17 +94,17 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 	if err := context.Cause(ctx); err != nil {
 		return Result{}, fmt.Errorf("run %s load: %w", l.Op, err)
 	}
-	tallies := make([][]*stats, len(callers))
+	allStats := make([][]*stats, len(callers))
 	for i, c := range callers {
-		tallies[i] = c.tallies()
+		allStats[i] = c.allStats()
 	}
-	return l.summarize(p, tallies), nil
+	return l.summarize(p, allStats), nil
 }
 
 // runner is one caller. run returns the error of the request that failed.
 type runner interface {
 	run(ctx context.Context, p *schedule) error
-	tallies() []*stats // only valid after run
+	allStats() []*stats // only valid after run
 	cleanUp(ctx context.Context) error
 }
 

@@ -164,7 +164,7 @@ func (s *nested) listed(q *Question, op Op) (int, func(int) string) {
 	return s.users, func(i int) string { return s.user(tree, i).ID }
 }
 
-func (s *nested) facts(int) func(tuple.Object) []tuple.Tuple {
+func (s *nested) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return cachedPages(func(o tuple.Object) []tuple.Tuple {
 		tree, letter, n, ok := number(o.ID)
 		switch {

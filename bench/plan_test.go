@@ -83,14 +83,14 @@ func TestPlan_IsDeterministic(t *testing.T) {
 	}
 }
 
-// The facts about an object equal its generated tuples.
+// What tupleSource returns for an object equals its generated tuples.
 func TestPlan_FactsAreTheTuples(t *testing.T) {
 	for _, c := range plans {
 		if c.plan.Workload == IAM {
-			continue // its facts are taken from its tuples
+			continue // its tupleSource reads the generated tuples
 		}
 		p := planned(t, c.plan)
-		facts := p.shape.facts(0)
+		tupleSource := p.shape.tupleSource(0)
 		written := make(map[tuple.Object][]tuple.Tuple)
 		for tup := range p.Tuples() {
 			written[tup.Object] = append(written[tup.Object], tup)
@@ -99,8 +99,8 @@ func TestPlan_FactsAreTheTuples(t *testing.T) {
 			}
 		}
 		for object, want := range written {
-			if got := facts(object); !slices.Equal(want, got) {
-				t.Fatalf("%s: %s (-written +facts):\n%s", c.name, object, cmp.Diff(want, got))
+			if got := tupleSource(object); !slices.Equal(want, got) {
+				t.Fatalf("%s: %s (-written +tupleSource):\n%s", c.name, object, cmp.Diff(want, got))
 			}
 		}
 	}
@@ -137,7 +137,7 @@ func TestPlan_AllowsTheShareThatItStates(t *testing.T) {
 	}
 }
 
-// The walk agrees with the reference, and the reference, which sees only facts,
+// The walk agrees with the reference, and the reference, which sees only tupleSource,
 // agrees with one that sees all tuples.
 func TestPlan_TheReferenceAgreesWithTheWalk(t *testing.T) {
 	for _, c := range plans {

@@ -39,9 +39,9 @@ type shape interface {
 	// listed returns the number of possible results of a list for q, and their IDs.
 	listed(q *Question, op Op) (n int, id func(i int) string)
 
-	// facts returns a function that returns the tuples of an object in a part, in
+	// tupleSource returns a function that returns the tuples of an object in a part, in
 	// any order. Callers must not modify them.
-	facts(part int) func(tuple.Object) []tuple.Tuple
+	tupleSource(part int) func(tuple.Object) []tuple.Tuple
 
 	// scratch returns a tuple that affects no question. The names of object and
 	// subject must not occur elsewhere.

@@ -77,7 +77,7 @@ func (t *stats) result(callers int, took time.Duration) Result {
 	return r
 }
 
-// summarize merges the tallies of all callers into the result of a run. Each caller
+// summarize merges the stats of all callers into the result of a run. Each caller
 // has one tally per part.
 func (l *Load) summarize(p *schedule, callers [][]*stats) Result {
 	took := time.Since(p.start)

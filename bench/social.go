@@ -205,7 +205,7 @@ func (s *social) tuples(yield func(tuple.Tuple) bool) {
 	_ = yieldPages(s.circles, s.circle, yield) && yieldPages(s.users, s.profile, yield) && yieldPages(s.posts, s.post, yield)
 }
 
-func (s *social) facts(int) func(tuple.Object) []tuple.Tuple {
+func (s *social) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return cachedPages(func(o tuple.Object) []tuple.Tuple {
 		_, letter, n, ok := number(o.ID)
 		switch {

@@ -173,6 +173,6 @@ func (c *streamCaller) count(answer *pb.StreamCheckResponse, due time.Time) erro
 	return nil
 }
 
-func (c *streamCaller) tallies() []*stats { return []*stats{c.tally} }
+func (c *streamCaller) allStats() []*stats { return []*stats{c.tally} }
 
 func (c *streamCaller) cleanUp(context.Context) error { return nil }

@@ -76,7 +76,7 @@ func (p *Population) reference(part int) (*reference, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &reference{tuples: p.shape.facts(part), leaf: make(map[string]bool)}
+	r := &reference{tuples: p.shape.tupleSource(part), leaf: make(map[string]bool)}
 	for _, d := range schema.Definitions {
 		r.leaf[d.Name] = len(d.Relations) == 0
 	}

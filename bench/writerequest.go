@@ -86,11 +86,11 @@ const cleanUpBatch = 1000
 
 // cleanUp deletes all remaining tuples.
 func (r *writeRequest) cleanUp(ctx context.Context) error {
-	var left []*pb.Update
+	var remaining []*pb.Update
 	for n := max(0, r.deleted-1); n < r.touched; n++ {
-		left = append(left, r.write(pb.Update_OPERATION_DELETE, n).Updates...)
+		remaining = append(remaining, r.write(pb.Update_OPERATION_DELETE, n).Updates...)
 	}
-	for part := range slices.Chunk(left, cleanUpBatch) {
+	for part := range slices.Chunk(remaining, cleanUpBatch) {
 		if _, err := r.client.Write(ctx, &pb.WriteRequest{Tenant: r.tenant, Updates: part}); err != nil {
 			return err
 		}

@@ -117,7 +117,7 @@ func (l *list) canContinue() bool { return !l.stopped && l.rows.err == nil }
 
 // candidate counts a candidate and reports whether it is wanted. Which candidates there are,
 // and their order, must not depend on Skip.
-func (l *list) candidate(n store.Node) (id string, asked bool) {
+func (l *list) candidate(n store.Node) (id string, isRequested bool) {
 	if l.only != 0 {
 		return "", n == l.only
 	}

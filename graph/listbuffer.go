@@ -10,9 +10,9 @@ import (
 // are spread over memory; reading them together takes a third of the time.
 const maxBuffered = 16
 
-// resultBuffer are allowed results that have not been yielded yet, in order.
+// resultBuffer holds allowed results that have not been yielded yet, in order.
 type resultBuffer struct {
-	n, capacity int // room grows from 1, so that the first results come immediately
+	n, capacity int // capacity grows from 1, so that the first results come immediately
 	nodes       [maxBuffered]store.Node
 	positions   [maxBuffered]uint64
 	ids         [maxBuffered]string
@@ -33,7 +33,7 @@ func (l *list) emitAllowed(n store.Node) {
 
 func (l *list) emitAllowedNamed(n store.Node) {
 	if isLocal(n) {
-		if id, asked := l.candidate(n); asked {
+		if id, isRequested := l.candidate(n); isRequested {
 			l.emit(id, Allowed, nil, nil)
 		}
 		return

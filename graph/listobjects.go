@@ -333,8 +333,8 @@ func (l *objectList) processOpen(at int32) {
 }
 
 func (l *objectList) decideObject(n store.Node) {
-	id, asked := l.candidate(n)
-	if !asked {
+	id, isRequested := l.candidate(n)
+	if !isRequested {
 		return
 	}
 	a, err := l.decide(&l.target, l.r.Program, n, 0)

@@ -342,8 +342,8 @@ func (l *subjectList) hasUnnamed(i int32, n store.Node, s steps) bool {
 // decideNamed evaluates the question for subject n and lists it if its decision differs from
 // that of "*", or if a path that can grant access leads to it.
 func (l *subjectList) decideNamed(n store.Node, c certainty) {
-	id, asked := l.candidate(n)
-	if !asked {
+	id, isRequested := l.candidate(n)
+	if !isRequested {
 		return
 	}
 	l.r.inline[0].Node = n

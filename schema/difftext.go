@@ -239,13 +239,13 @@ func (d *Definition) describeSubjects(e Expr) string {
 		var all []string
 		for _, c := range e.Children {
 			if operator(c) != "" {
-				return "matches " + clipped(PrintExpr(e))
+				return "matches " + truncated(PrintExpr(e))
 			}
 			all = append(all, d.describeSubjects(c))
 		}
-		return clipped(strings.Join(all, " or "))
+		return truncated(strings.Join(all, " or "))
 	}
-	return "matches " + clipped(PrintExpr(e))
+	return "matches " + truncated(PrintExpr(e))
 }
 
 func (d *Definition) has(name string) string {
@@ -257,8 +257,8 @@ func (d *Definition) has(name string) string {
 	return "has " + name
 }
 
-// clipped shortens long text. Before and After hold the full text.
-func clipped(text string) string {
+// truncated shortens long text. Before and After hold the full text.
+func truncated(text string) string {
 	const maxLen = 200
 	if r := []rune(text); len(r) > maxLen {
 		return string(r[:maxLen]) + "..."

@@ -104,15 +104,15 @@ func (s *Schema) CheckFilter(f tuple.Filter) error {
 
 // checkNames checks a type and a relation, "" = any.
 func (s *Schema) checkNames(field, typ, relation string) error {
-	among := s.Definitions
+	definitions := s.Definitions
 	if typ != "" {
 		d := s.Definition(typ)
 		if d == nil {
 			return &UnknownError{Field: field + ".type", Value: typ, Hint: s.SuggestType(typ)}
 		}
-		among = []*Definition{d}
+		definitions = []*Definition{d}
 	}
-	if names := relationNames(among...); relation != "" && !slices.Contains(names, relation) {
+	if names := relationNames(definitions...); relation != "" && !slices.Contains(names, relation) {
 		return &UnknownError{Field: field + ".relation", Value: relation, Type: typ, Hint: DidYouMean(relation, names)}
 	}
 	return nil

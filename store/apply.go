@@ -147,8 +147,8 @@ func (a *applier) write(c *Command) Outcome {
 	}
 	out := a.change(g, c)
 	if out.Code != CodeSchemaChanged { // the server retries with the new schema under the same ID
-		made, _ := requestTime(c.RequestID)
-		a.store.requests.add(request{key: key, created: made, body: body, outcome: out})
+		created, _ := requestTime(c.RequestID)
+		a.store.requests.add(request{key: key, created: created, body: body, outcome: out})
 	}
 	return out
 }

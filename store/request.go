@@ -115,14 +115,14 @@ func (r *requests) check(k requestKey, body [16]byte, now int64) (Outcome, bool)
 		out.Replayed = true
 		return out, true
 	}
-	made, err := requestTime(k.id)
+	created, err := requestTime(k.id)
 	switch {
 	case err != nil:
 		return Outcome{Code: CodeInvalid, Detail: err.Error()}, true
-	case made <= r.floor:
-		return Outcome{Code: CodeRequestTooOld, Detail: fmt.Sprintf("created at %s; IDs are kept for %s", tuple.FormatTime(made), RequestWindow)}, true
-	case made > now+int64(requestSkew):
-		return Outcome{Code: CodeInvalid, Detail: fmt.Sprintf("the time of the request ID, %s, is in the future", tuple.FormatTime(made))}, true
+	case created <= r.floor:
+		return Outcome{Code: CodeRequestTooOld, Detail: fmt.Sprintf("created at %s; IDs are kept for %s", tuple.FormatTime(created), RequestWindow)}, true
+	case created > now+int64(requestSkew):
+		return Outcome{Code: CodeInvalid, Detail: fmt.Sprintf("the time of the request ID, %s, is in the future", tuple.FormatTime(created))}, true
 	}
 	return Outcome{}, false
 }

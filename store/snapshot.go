@@ -248,11 +248,11 @@ func (r *reader) request() request {
 		q.body[i] = r.byte()
 	}
 	q.outcome = Outcome{Code: Code(r.byte()), Revision: r.uvarint(), Index: int(r.uvarint()), Detail: r.string()}
-	made, err := requestTime(q.key.id)
+	created, err := requestTime(q.key.id)
 	if err != nil {
 		r.fail(err)
 	}
-	q.created = made
+	q.created = created
 	return q
 }
 

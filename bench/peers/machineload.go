@@ -13,10 +13,10 @@ type machineLoad struct {
 	Others     float64 `json:"others_share"`          // share of processor time that neither this program nor a measured server has used; -1 = unknown
 }
 
-// machineUse holds the accumulated processor times.
-type machineUse struct {
-	all, busy, ours time.Duration
-	known           bool
+// cpuTimes holds the accumulated processor times.
+type cpuTimes struct {
+	all, busy, measured time.Duration
+	known               bool
 }
 
 // loadAverages returns the averages over 1, 5 and 15 minutes, "" = unknown.
@@ -29,40 +29,40 @@ func loadAverages() string {
 	return strings.Join(fields[:min(3, len(fields))], " ")
 }
 
-// usedNow returns the processor times of the machine and of some processes.
-func usedNow(pids []int) machineUse {
+// readCPUTimes returns the processor times of the machine and of some processes.
+func readCPUTimes(pids []int) cpuTimes {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
-		return machineUse{}
+		return cpuTimes{}
 	}
 	line, _, _ := strings.Cut(string(text), "\n")
 	fields := strings.Fields(line)
 	if len(fields) < 9 || fields[0] != "cpu" {
-		return machineUse{}
+		return cpuTimes{}
 	}
-	u := machineUse{known: true}
+	u := cpuTimes{known: true}
 	for i, f := range fields[1:9] { // user nice system idle iowait irq softirq steal
 		ticks, err := strconv.ParseInt(f, 10, 64)
 		if err != nil {
-			return machineUse{}
+			return cpuTimes{}
 		}
 		u.all += time.Duration(ticks) * clockTick
 		if i != 3 && i != 4 {
 			u.busy += time.Duration(ticks) * clockTick
 		}
 	}
-	if u.ours, err = processorTime(pids...); err != nil {
-		return machineUse{}
+	if u.measured, err = processorTime(pids...); err != nil {
+		return cpuTimes{}
 	}
 	return u
 }
 
-// othersSince returns the share of processor time that other programs have used
+// otherShareSince returns the share of processor time that other programs have used
 // since before, -1 = unknown.
-func (u machineUse) othersSince(before machineUse) float64 {
+func (u cpuTimes) otherShareSince(before cpuTimes) float64 {
 	all := u.all - before.all
 	if !u.known || !before.known || all <= 0 {
 		return -1
 	}
-	return max(0, float64(u.busy-before.busy-(u.ours-before.ours))/float64(all))
+	return max(0, float64(u.busy-before.busy-(u.measured-before.measured))/float64(all))
 }

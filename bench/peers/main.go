@@ -152,10 +152,10 @@ func (c *comparison) watchMachine() (stop func()) {
 		pids, known = append(pids, s.pids...), known && len(s.pids) > 0
 	}
 	c.report.LoadBefore, c.report.Others = loadAverages(), -1
-	before := usedNow(pids)
+	before := readCPUTimes(pids)
 	return func() {
 		if known {
-			c.report.Others = usedNow(pids).othersSince(before)
+			c.report.Others = readCPUTimes(pids).otherShareSince(before)
 		}
 	}
 }

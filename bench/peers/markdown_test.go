@@ -60,16 +60,16 @@ func TestPublished_ShowsNoSecretAndNoPath(t *testing.T) {
 }
 
 func TestOthersSince_IsAShareOrUnknown(t *testing.T) {
-	before := usedNow([]int{os.Getpid()})
+	before := readCPUTimes([]int{os.Getpid()})
 	if !before.known {
 		t.Skip("no /proc")
 	}
-	for usedNow(nil).all == before.all { // until the clock has advanced
+	for readCPUTimes(nil).all == before.all { // until the clock has advanced
 	}
-	if got := usedNow([]int{os.Getpid()}).othersSince(before); got < 0 || got > 1 {
+	if got := readCPUTimes([]int{os.Getpid()}).otherShareSince(before); got < 0 || got > 1 {
 		t.Errorf("a share of %g", got)
 	}
-	if got := usedNow([]int{0}).othersSince(before); got != -1 {
+	if got := readCPUTimes([]int{0}).otherShareSince(before); got != -1 {
 		t.Errorf("an unknown process: %g", got)
 	}
 }

@@ -116,7 +116,7 @@ func (r *runner) figures(verified int) *figures {
 	if known(0.5) {
 		f.FirstP50 = s.FirstP50
 	}
-	for _, share := range shares {
+	for _, share := range chartQuantiles {
 		if known(share) {
 			f.Distribution = append(f.Distribution, quantile{share, s.Quantile(share)})
 		}

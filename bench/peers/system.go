@@ -48,7 +48,7 @@ type quantile struct {
 	Time  float64 `json:"time_us"`
 }
 
-var shares = []float64{0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9995, 0.9999}
+var chartQuantiles = []float64{0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9995, 0.9999}
 
 // point is a set of conditions to measure.
 type point struct {

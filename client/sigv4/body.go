@@ -31,7 +31,7 @@ const (
 )
 
 // payloadHash returns what the canonical request says about the body.
-func payloadHash(r *http.Request, s *claim, service string) (string, error) {
+func payloadHash(r *http.Request, s *signatureFields, service string) (string, error) {
 	switch {
 	case s.body != "":
 		return s.body, nil

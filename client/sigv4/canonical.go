@@ -20,7 +20,7 @@ const s3 = "s3"
 // canonicalRequests returns the texts of which the client has signed the hash of one. See "Create
 // a signed AWS API request" in the AWS documentation of IAM. They differ if a signed header
 // contains a tab: most clients sign it as a space, but the AWS SDK for Go keeps it.
-func canonicalRequests(r *http.Request, query url.Values, s *claim, service string) (texts [2]string, err error) {
+func canonicalRequests(r *http.Request, query url.Values, s *signatureFields, service string) (texts [2]string, err error) {
 	if err := s.checkSignedHeaders(r.Header); err != nil {
 		return texts, err
 	}

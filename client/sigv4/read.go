@@ -48,7 +48,7 @@ func ReadWith(r *http.Request, access ChunkVerifier) (*iamv1.Signature, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the query of a signed request: %w", err)
 	}
-	s, err := claimOf(r, query)
+	s, err := parseSignature(r, query)
 	if err != nil {
 		return nil, err
 	}
@@ -108,8 +108,8 @@ func isDigest(text string) bool {
 	return err == nil && len(sum) == sha256.Size
 }
 
-// claim is what a request says about its signature.
-type claim struct {
+// signatureFields is what a request says about its signature.
+type signatureFields struct {
 	credential string
 	headers    []string // names of the signed headers
 	signature  string
@@ -119,7 +119,7 @@ type claim struct {
 	expiresIn  int64  // of a presigned URL, in seconds; 0 = the signature is in the header
 }
 
-func claimOf(r *http.Request, query url.Values) (*claim, error) {
+func parseSignature(r *http.Request, query url.Values) (*signatureFields, error) {
 	authorization, err := singleValue(r.Header.Values("Authorization"), "Authorization")
 	if err != nil {
 		return nil, err
@@ -130,21 +130,21 @@ func claimOf(r *http.Request, query url.Values) (*claim, error) {
 	case inHeader && inURL:
 		return nil, errors.New("the request has a signature in its header and another in its URL")
 	case inHeader:
-		return claimInHeader(r.Header, fields)
+		return parseHeaderSignature(r.Header, fields)
 	case inURL:
-		return claimInURL(r.Header, query)
+		return parseURLSignature(r.Header, query)
 	}
 	return nil, ErrNotSigned
 }
 
-func claimInHeader(h http.Header, fields string) (*claim, error) {
+func parseHeaderSignature(h http.Header, fields string) (*signatureFields, error) {
 	given := url.Values{}
 	for field := range strings.SplitSeq(fields, ",") {
 		name, value, _ := strings.Cut(strings.TrimSpace(field), "=")
 		given.Add(name, value)
 	}
 	var r reader
-	s := &claim{
+	s := &signatureFields{
 		credential: r.required(given, "Credential"), signature: r.required(given, "Signature"),
 		headers: strings.Split(r.required(given, "SignedHeaders"), ";"),
 		date:    r.required(url.Values(h), "X-Amz-Date"),
@@ -154,9 +154,9 @@ func claimInHeader(h http.Header, fields string) (*claim, error) {
 	return s, r.err
 }
 
-func claimInURL(h http.Header, query url.Values) (*claim, error) {
+func parseURLSignature(h http.Header, query url.Values) (*signatureFields, error) {
 	var r reader
-	s := &claim{
+	s := &signatureFields{
 		credential: r.required(query, "X-Amz-Credential"), signature: r.required(query, "X-Amz-Signature"),
 		headers: strings.Split(r.required(query, "X-Amz-SignedHeaders"), ";"),
 		date:    r.required(query, "X-Amz-Date"),
@@ -206,7 +206,7 @@ func singleValue(values []string, name string) (string, error) {
 
 // checkSignedHeaders refuses signatures that leave out a header which changes what AWS-compatible
 // services do.
-func (s *claim) checkSignedHeaders(h http.Header) error {
+func (s *signatureFields) checkSignedHeaders(h http.Header) error {
 	if !slices.IsSorted(s.headers) || len(slices.Compact(slices.Clone(s.headers))) != len(s.headers) {
 		return errors.New("the names of the signed headers must be sorted and different")
 	}

@@ -83,8 +83,8 @@ func auditError(ctx context.Context, err error) *Error {
 const maxSearchTime = 30 * time.Second
 
 // addWritten adds to e when and by whom the stored tuples of its reason were written. t is the
-// question's turn.
-func (s *Service) addWritten(ctx context.Context, v store.View, t *turn, e *Explained) error {
+// question's task.
+func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Explained) error {
 	tuples := e.Why.Stored()
 	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, maxSearchTime))
 	defer cancel()

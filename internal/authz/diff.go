@@ -68,13 +68,13 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	}
 	d := &SchemaDiff{Warnings: warningsOf(found), Token: s.token(v)}
 	old := &schema.Schema{}
-	var inForce *graph.Graph
+	var current *graph.Graph
 	change := &schemaChange{}
 	if _, _, written := v.Record(store.SchemaRecord); written {
-		if inForce, _, err = s.graphOf(ctx, v); err != nil {
+		if current, _, err = s.graphOf(ctx, v); err != nil {
 			return nil, err
 		}
-		old, change = inForce.Schema(), s.schemaChangeOf(inForce, next)
+		old, change = current.Schema(), s.schemaChangeOf(current, next)
 	}
 	t, err := s.acquireSlot(ctx)
 	if err != nil {
@@ -92,9 +92,9 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 		return nil, internal(err)
 	}
 	d.Text = text.String()
-	if r.Impact > 0 && inForce != nil { // without a schema there are no tuples
+	if r.Impact > 0 && current != nil { // without a schema there are no tuples
 		d.Impact, err = impact.Compare(ctx, v, &impact.Question{
-			Old: inForce, New: next, Changes: d.Changes, Now: s.timeOf(v), Limits: s.opts.Limits, Scheduler: t,
+			Old: current, New: next, Changes: d.Changes, Now: s.timeOf(v), Limits: s.opts.Limits, Scheduler: t,
 			Time: beforeDeadline(ctx, r.Impact), Examples: maxImpactExamples,
 		})
 		if err != nil {

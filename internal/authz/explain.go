@@ -43,7 +43,7 @@ func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansi
 	if err != nil {
 		return err
 	}
-	now, t := s.timeOf(v), &turn{scheduler: s.scheduler}
+	now, t := s.timeOf(v), &task{scheduler: s.scheduler}
 	defer t.release()
 	tree, cost, err := g.Expand(ctx, v, &graph.ExpandQuestion{
 		Object: r.Object, Permission: r.Permission, Context: r.Context, Contextual: r.Contextual,
@@ -116,7 +116,7 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	if err != nil {
 		return nil, err
 	}
-	now, t := s.timeOf(v), &turn{scheduler: s.scheduler}
+	now, t := s.timeOf(v), &task{scheduler: s.scheduler}
 	defer t.release()
 	q := graph.Question{
 		Object: r.Object, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),

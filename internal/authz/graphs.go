@@ -85,7 +85,7 @@ func (s *Service) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint
 	} else {
 		key.digest = sha256.Sum256(source)
 	}
-	if !s.isInForce(v, source) {
+	if !s.isCurrentSchema(v, source) {
 		// The schema in force is compiled without a slot, because cheap questions
 		// wait for it. Older schemas need a slot, because one caller can request
 		// many of them.
@@ -106,8 +106,8 @@ func (s *Service) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint
 	return nil, 0, internal(fmt.Errorf("compile the schema of revision %d: %w", rev, err))
 }
 
-// isInForce reports whether source is the current schema record of v's tenant.
-func (s *Service) isInForce(v store.View, source []byte) bool {
+// isCurrentSchema reports whether source is the current schema record of v's tenant.
+func (s *Service) isCurrentSchema(v store.View, source []byte) bool {
 	now, err := s.latestView(v.Tenant())
 	if err != nil {
 		return false

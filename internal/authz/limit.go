@@ -67,8 +67,8 @@ func (l *Limit) wait(now int64, n int) time.Duration {
 // maxDebt is the longest time until a bucket is full again.
 const maxDebt = 24 * time.Hour
 
-// spend takes n from the bucket, even if it contains less.
-func (l *Limit) spend(now int64, n int) {
+// forceTake takes n from the bucket, even if it contains less.
+func (l *Limit) forceTake(now int64, n int) {
 	if l == nil || n <= 0 {
 		return
 	}
@@ -145,6 +145,6 @@ func overLimit(reason, what string, l *Limit, wait time.Duration) *Error {
 // CountChecks counts the checks of a request behind the first, which Admit has counted.
 func CountChecks(ctx context.Context, n int) {
 	if r := RightsOf(ctx); r != nil && r.Rate != nil {
-		r.Rate.spend(sinceStart(), n-1)
+		r.Rate.forceTake(sinceStart(), n-1)
 	}
 }

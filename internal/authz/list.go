@@ -50,7 +50,7 @@ type List struct {
 	Time     int64
 
 	page  *page
-	turn  turn
+	task  task
 	limit int
 	walk  func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error)
 	noIDs bool   // only count results
@@ -75,7 +75,7 @@ func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	l.limit = r.Limit
 	q := graph.ObjectsQuestion{
 		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: s.opts.Limits, Scheduler: &l.turn, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: s.opts.Limits, Scheduler: &l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip, q.NoIDs = skip, l.noIDs
@@ -98,7 +98,7 @@ func (s *Service) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	l.limit = r.Limit
 	q := graph.SubjectsQuestion{
 		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation,
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: s.opts.Limits, Scheduler: &l.turn, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: s.opts.Limits, Scheduler: &l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip, q.NoIDs = skip, l.noIDs
@@ -112,7 +112,7 @@ func (s *Service) list(ctx context.Context, tenant string, c Consistency, from s
 	if err != nil {
 		return nil, err
 	}
-	l := &List{Token: s.token(p.view), Revision: p.view.Revision(), Time: p.now, page: p, turn: turn{scheduler: s.scheduler}}
+	l := &List{Token: s.token(p.view), Revision: p.view.Revision(), Time: p.now, page: p, task: task{scheduler: s.scheduler}}
 	if p.position == nil {
 		return l, nil
 	}
@@ -127,7 +127,7 @@ func (s *Service) list(ctx context.Context, tenant string, c Consistency, from s
 // Each yields every result once, until the limit is reached or yield returns false.
 // Errors have type *Error. yield must call ReleaseSlot before it blocks.
 func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
-	defer l.turn.release()
+	defer l.task.release()
 	remaining, stopped := l.limit, false
 	cost, err := l.walk(ctx, l.at, func(r Listed) bool {
 		if l.limit > 0 && remaining == 0 { // there are more results
@@ -152,7 +152,7 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 
 // ReleaseSlot returns the list's slot so that other expensive questions can run. The list
 // gets another slot when it needs one.
-func (l *List) ReleaseSlot() { l.turn.release() }
+func (l *List) ReleaseSlot() { l.task.release() }
 
 // Cursor returns a cursor that continues after the last result, or "" at the end.
 func (l *List) Cursor() string {

@@ -70,7 +70,7 @@ func (c *schemaChange) require(cmd *store.Command, since uint64) {
 
 // each yields the orphans of v, including expired ones, with the index of their shape and, if
 // there is one, the problem of their context.
-func (c *schemaChange) each(ctx context.Context, t *turn, v store.View, yield func(int, store.Fact, *graph.StoredContextError) bool) error {
+func (c *schemaChange) each(ctx context.Context, t *task, v store.View, yield func(int, store.Fact, *graph.StoredContextError) bool) error {
 	checked := map[store.CaveatRef]*graph.StoredContextError{}
 	var ended error
 	shouldContinue := func() bool {
@@ -99,7 +99,7 @@ func (c *schemaChange) each(ctx context.Context, t *turn, v store.View, yield fu
 }
 
 // orphans returns the orphans of v at a time, and whether there are expired ones as well.
-func (c *schemaChange) orphans(ctx context.Context, t *turn, v store.View, now int64) (found []Orphans, hasExpired bool, err error) {
+func (c *schemaChange) orphans(ctx context.Context, t *task, v store.View, now int64) (found []Orphans, hasExpired bool, err error) {
 	all := make([][2]Orphans, len(c.shapes)) // those with a problem, and the others
 	err = c.each(ctx, t, v, func(i int, f store.Fact, problem *graph.StoredContextError) bool {
 		if f.Expires != 0 && f.Expires <= now {
@@ -146,7 +146,7 @@ func (c *schemaChange) describe(i int, problem *graph.StoredContextError) Orphan
 // expired ones, so that the schema in force allows all stored tuples, and reports whether there
 // were any: then v is outdated.
 func (s *Service) clearOrphans(ctx context.Context, by Caller, v store.View, c *schemaChange) (hadExpired bool, err error) {
-	t, now := &turn{scheduler: s.scheduler}, s.timeOf(v)
+	t, now := &task{scheduler: s.scheduler}, s.timeOf(v)
 	defer t.release()
 	found, hadExpired, err := c.orphans(ctx, t, v, now)
 	switch {

@@ -17,7 +17,7 @@ type questionBuffer struct {
 	questions [checkBatchSize]graph.Question
 	subjects  []tuple.Subject // of all questions, concatenated
 	results   [checkBatchSize]check.Result
-	turn      turn // shared by all questions
+	task      task // shared by all questions
 }
 
 var questionBuffers = sync.Pool{New: func() any { return new(questionBuffer) }}
@@ -25,7 +25,7 @@ var questionBuffers = sync.Pool{New: func() any { return new(questionBuffer) }}
 // newQuestionBuffer returns an empty buffer for questions at p. The caller must release it.
 func newQuestionBuffer(p *Viewpoint) *questionBuffer {
 	a := questionBuffers.Get().(*questionBuffer)
-	a.turn.scheduler = p.service.scheduler
+	a.task.scheduler = p.service.scheduler
 	return a
 }
 
@@ -36,16 +36,16 @@ func (a *questionBuffer) put(i int, p *Viewpoint, q *Question, contextual []tupl
 	subjects := a.subjects[first:]
 	a.questions[i] = graph.Question{
 		Object: q.Object, Permission: q.Permission, Subjects: subjects,
-		Context: q.Context, Contextual: contextual, Now: p.Time, Limits: p.service.opts.Limits, Scheduler: p.turnOr(&a.turn),
+		Context: q.Context, Contextual: contextual, Now: p.Time, Limits: p.service.opts.Limits, Scheduler: p.taskOr(&a.task),
 	}
 	return &a.questions[i]
 }
 
 // release clears the first n questions and returns the buffer to the pool.
 func (a *questionBuffer) release(n int) {
-	if a.turn.firstPause != 0 {
-		a.turn.release()
-		a.turn = turn{}
+	if a.task.firstPause != 0 {
+		a.task.release()
+		a.task = task{}
 	}
 	clear(a.questions[:n])
 	clear(a.subjects[:cap(a.subjects)])

@@ -26,7 +26,7 @@ type Reading struct {
 	Schema string // set by Export
 
 	page    *page
-	turn    turn
+	task    task
 	filter  tuple.Filter
 	limit   int
 	expired bool      // also yield expired tuples
@@ -79,7 +79,7 @@ func (s *Service) reading(ctx context.Context, request *ReadRequest, query [16]b
 	if err != nil {
 		return nil, err
 	}
-	r := &Reading{Token: s.token(p.view), page: p, turn: turn{scheduler: s.scheduler}, filter: request.Filter, limit: request.Limit}
+	r := &Reading{Token: s.token(p.view), page: p, task: task{scheduler: s.scheduler}, filter: request.Filter, limit: request.Limit}
 	if len(p.position) > 0 {
 		t, err := tuple.ParseTuple(string(p.position))
 		if err != nil {
@@ -95,7 +95,7 @@ func (s *Service) reading(ctx context.Context, request *ReadRequest, query [16]b
 // after an error, Cursor continues after the last yielded tuple. yield must call
 // ReleaseSlot before it blocks.
 func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error {
-	defer r.turn.release()
+	defer r.task.release()
 	var after *tuple.Key
 	if r.hasLast {
 		from := r.last
@@ -105,7 +105,7 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 	defer func() { spendReads(ctx, reads) }()
 	var ended error
 	canContinue := func() bool {
-		ended = r.turn.Pause(ctx)
+		ended = r.task.Pause(ctx)
 		return ended == nil
 	}
 	found := r.page.view.Scan(r.filter, after, canContinue, func(t tuple.Tuple) bool {
@@ -137,7 +137,7 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 }
 
 // ReleaseSlot is like List.ReleaseSlot.
-func (r *Reading) ReleaseSlot() { r.turn.release() }
+func (r *Reading) ReleaseSlot() { r.task.release() }
 
 // Cursor returns a cursor that continues after the last tuple, or "" at the end.
 func (r *Reading) Cursor() string {

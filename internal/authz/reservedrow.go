@@ -109,10 +109,10 @@ func (v *ReservedView) CheckSet(ctx context.Context, object tuple.Object, permis
 // SubjectsOf returns the IDs of the subjects of a type with a permission on an
 // object, like Service.ListSubjects.
 func (v *ReservedView) SubjectsOf(ctx context.Context, object tuple.Object, permission, typ, relation string) ([]string, error) {
-	t := &turn{scheduler: v.service.scheduler}
+	t := &task{scheduler: v.service.scheduler}
 	defer t.release()
 	q := graph.SubjectsQuestion{
-		Object: object, Permission: permission, Type: typ, Relation: relation, Now: v.Time, Limits: v.service.opts.Limits, Scheduler: v.turnOr(t),
+		Object: object, Permission: permission, Type: typ, Relation: relation, Now: v.Time, Limits: v.service.opts.Limits, Scheduler: v.taskOr(t),
 	}
 	var ids []string
 	var failed error

@@ -154,18 +154,18 @@ func (v *ReservedView) Has(k tuple.Key) bool {
 // called. Before that, only one goroutine may use v, and it must not ask questions
 // at other views.
 func (v *ReservedView) ShareTurn() (end func()) {
-	t := &turn{scheduler: v.service.scheduler}
-	v.turn = t
+	t := &task{scheduler: v.service.scheduler}
+	v.task = t
 	return func() {
 		t.release()
-		v.turn = nil
+		v.task = nil
 	}
 }
 
 // Pause gives other questions a turn. Long reads must call it between ShareTurn and
 // its end. Errors have type *Error.
 func (v *ReservedView) Pause(ctx context.Context) error {
-	if err := v.turn.Pause(ctx); err != nil {
+	if err := v.task.Pause(ctx); err != nil {
 		return contextError(err)
 	}
 	return nil

@@ -35,7 +35,7 @@ type scheduler struct {
 // A queue holds the waiting questions of one caller, at least one.
 type queue struct {
 	caller    string
-	questions []*turn
+	questions []*task
 }
 
 // newScheduler returns the scheduler for a number of processors. A nil caller means that
@@ -47,18 +47,18 @@ func newScheduler(processors int, caller func(context.Context) (name string, che
 	return &scheduler{caller: caller, start: time.Now().Add(-1), free: max(processors/2, 1)}
 }
 
-// A turn is the state of one question, and its graph.Scheduler. One goroutine uses it at a
-// time and calls release at the end. All fields but turns start as zero.
-type turn struct {
+// A task is the state of one question, and its graph.Scheduler. One goroutine uses it at a
+// time and calls release at the end. All fields but scheduler start as zero.
+type task struct {
 	scheduler  *scheduler
-	firstPause time.Duration // the first pause, by the turns' clock; 0 = there was none
+	firstPause time.Duration // the first pause, by the scheduler's clock; 0 = there was none
 	until      time.Duration // when its turn ends; 0 = it has had none
-	hasSlot    bool          // it has a slot; while it waits, guarded by turns.mu
-	err        error         // why it was refused; while it waits, guarded by turns.mu
+	hasSlot    bool          // it has a slot; while it waits, guarded by scheduler.mu
+	err        error         // why it was refused; while it waits, guarded by scheduler.mu
 
 	hasCaller bool          // caller is set
 	caller    string        // found when the first slot is needed, so that cheap questions do not pay for it
-	ready     chan struct{} // closed when the wait is over: holds or err is set
+	ready     chan struct{} // closed when the wait is over: hasSlot or err is set
 }
 
 var (
@@ -69,13 +69,13 @@ var (
 )
 
 // Pause waits for a slot if the question needs one, or if its turn is over.
-func (t *turn) Pause(ctx context.Context) error { return t.pause(ctx, maxWorkWithoutSlot) }
+func (t *task) Pause(ctx context.Context) error { return t.pause(ctx, maxWorkWithoutSlot) }
 
 // Acquire waits until the question has a slot.
-func (t *turn) Acquire(ctx context.Context) error { return t.pause(ctx, 0) }
+func (t *task) Acquire(ctx context.Context) error { return t.pause(ctx, 0) }
 
 // pause is Pause with free instead of maxWorkWithoutSlot.
-func (t *turn) pause(ctx context.Context, free time.Duration) error {
+func (t *task) pause(ctx context.Context, free time.Duration) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -93,7 +93,7 @@ func (t *turn) pause(ctx context.Context, free time.Duration) error {
 }
 
 // await gets a slot for the next timeSlice.
-func (t *turn) await(ctx context.Context) error {
+func (t *task) await(ctx context.Context) error {
 	s := t.scheduler
 	if !t.hasCaller {
 		var cheapOnly bool
@@ -116,8 +116,8 @@ func (t *turn) await(ctx context.Context) error {
 }
 
 // acquireSlot waits for a slot, for work that cannot pause. The caller releases it.
-func (s *Service) acquireSlot(ctx context.Context) (*turn, error) {
-	t := &turn{scheduler: s.scheduler}
+func (s *Service) acquireSlot(ctx context.Context) (*task, error) {
+	t := &task{scheduler: s.scheduler}
 	if err := t.Acquire(ctx); err != nil {
 		return nil, contextError(err)
 	}
@@ -126,7 +126,7 @@ func (s *Service) acquireSlot(ctx context.Context) (*turn, error) {
 
 // release returns the slot, if there is one. The question can continue: it gets
 // another slot at its next pause.
-func (t *turn) release() {
+func (t *task) release() {
 	if !t.hasSlot {
 		return
 	}
@@ -137,7 +137,7 @@ func (t *turn) release() {
 }
 
 // acquire gives t a slot or refuses it, or reports that it must wait for t.ready.
-func (s *scheduler) acquire(t *turn) (waits bool) {
+func (s *scheduler) acquire(t *task) (waits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -174,14 +174,14 @@ func (s *scheduler) queueLocked(caller string) *queue {
 }
 
 // handOverLocked gives the slot of t to the question whose turn is next.
-func (s *scheduler) handOverLocked(t *turn) {
+func (s *scheduler) handOverLocked(t *task) {
 	t.hasSlot = false
 	if s.waiting == 0 {
 		s.free++
 		return
 	}
 	q := s.queue[0]
-	next := slices.MinFunc(q.questions, compareTurns)
+	next := slices.MinFunc(q.questions, compareTasks)
 	s.removeLocked(next)
 	if len(q.questions) > 0 { // the next turn is another caller's
 		s.queue = append(s.queue[1:], q)
@@ -190,9 +190,9 @@ func (s *scheduler) handOverLocked(t *turn) {
 	close(next.ready)
 }
 
-// compareTurns orders a caller's questions: new ones before those that have had a
+// compareTasks orders a caller's questions: new ones before those that have had a
 // turn, each by age.
-func compareTurns(a, b *turn) int {
+func compareTasks(a, b *task) int {
 	switch isNew := a.until == 0; {
 	case isNew == (b.until == 0):
 		return cmp.Compare(a.firstPause, b.firstPause)
@@ -203,7 +203,7 @@ func compareTurns(a, b *turn) int {
 }
 
 // removeLocked takes t out of its queue if it is there.
-func (s *scheduler) removeLocked(t *turn) {
+func (s *scheduler) removeLocked(t *task) {
 	q := s.queueLocked(t.caller)
 	if q == nil {
 		return
@@ -220,7 +220,7 @@ func (s *scheduler) removeLocked(t *turn) {
 
 // cancelWait ends the wait of t because its context has ended. t may have received a slot
 // just before; release returns it.
-func (s *scheduler) cancelWait(t *turn) {
+func (s *scheduler) cancelWait(t *task) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removeLocked(t)
@@ -228,7 +228,7 @@ func (s *scheduler) cancelWait(t *turn) {
 
 // shedLocked refuses one question of the caller with the most waiting questions,
 // counting t: the newest one. It reports false if that is t.
-func (s *scheduler) shedLocked(t *turn) bool {
+func (s *scheduler) shedLocked(t *task) bool {
 	s.refused++
 	busiest := slices.MaxFunc(s.queue, func(a, b *queue) int { return cmp.Compare(len(a.questions), len(b.questions)) })
 	own := 1
@@ -239,7 +239,7 @@ func (s *scheduler) shedLocked(t *turn) bool {
 		t.err = errOverloaded
 		return false
 	}
-	last := slices.MaxFunc(busiest.questions, func(a, b *turn) int { return cmp.Compare(a.firstPause, b.firstPause) })
+	last := slices.MaxFunc(busiest.questions, func(a, b *task) int { return cmp.Compare(a.firstPause, b.firstPause) })
 	s.removeLocked(last)
 	last.err = errOverloaded
 	close(last.ready)

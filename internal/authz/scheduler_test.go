@@ -30,7 +30,7 @@ func newTestScheduler(processors int) *scheduler {
 // work simulates a question that runs for length and pauses every 100 µs of a
 // virtual clock.
 func (s *scheduler) work(ctx context.Context, length time.Duration) error {
-	t := &turn{scheduler: s}
+	t := &task{scheduler: s}
 	defer t.release()
 	for range length / (100 * time.Microsecond) {
 		<-time.After(100 * time.Microsecond)
@@ -185,7 +185,7 @@ func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 		func() {
 			defer func() { _ = recover() }()
 			err = l.Each(t.Context(), func(Listed) bool {
-				if err := l.turn.Acquire(t.Context()); err != nil || w.scheduler.free != slots-1 {
+				if err := l.task.Acquire(t.Context()); err != nil || w.scheduler.free != slots-1 {
 					t.Errorf("%s: %d slots are free, %v", name, w.scheduler.free, err)
 				}
 				if at(l); name == "rest" && w.scheduler.free != slots {
@@ -248,7 +248,7 @@ func TestScheduler_CompilingOtherSchemasNeedsASlot(t *testing.T) {
 	forget()
 
 	w.scheduler.free, w.scheduler.waiting = 0, maxWaiting
-	w.scheduler.queue = []*queue{{questions: make([]*turn, maxWaiting)}}
+	w.scheduler.queue = []*queue{{questions: make([]*task, maxWaiting)}}
 	old := ask("doc:a", "view", "user:ann")
 	old.Consistency = Consistency{Exactly, before}
 	if got := w.decide(old); got != "OVERLOADED" {

@@ -55,7 +55,7 @@ func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*Tenan
 	}
 	d := &TenantDiff{page: p}
 	for i, p := range []*page{p, &other} {
-		d.sides[i] = Reading{page: p, turn: turn{scheduler: s.scheduler}}
+		d.sides[i] = Reading{page: p, task: task{scheduler: s.scheduler}}
 	}
 	return d, d.resume(p.position)
 }

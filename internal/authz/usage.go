@@ -22,7 +22,7 @@ func WithUsage(ctx context.Context, u *Usage) context.Context {
 // its caller. Every question ends with it.
 func spendReads(ctx context.Context, n int) {
 	if r := RightsOf(ctx); r != nil && r.Reads != nil {
-		r.Reads.spend(sinceStart(), n)
+		r.Reads.forceTake(sinceStart(), n)
 	}
 	if u, ok := ctx.Value(usageKey{}).(*Usage); ok {
 		u.reads.Add(int64(n))

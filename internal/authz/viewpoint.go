@@ -15,7 +15,7 @@ type Viewpoint struct {
 	service *Service
 	view    store.View
 	graph   *graph.Graph
-	turn    *turn // shared by all questions; nil = one turn per question
+	task    *task // shared by all questions; nil = one task per question
 	Token   string
 	Time    int64 // the time at which expiries are evaluated, Unix nanoseconds
 }
@@ -41,10 +41,10 @@ func (s *Service) Viewpoint(ctx context.Context, tenant string, c Consistency) (
 	return Viewpoint{service: s, view: v, graph: g, Token: s.token(v), Time: s.timeOf(v)}, nil
 }
 
-// turnOr returns the shared turn, or own if there is none.
-func (p *Viewpoint) turnOr(own *turn) *turn {
-	if p.turn != nil {
-		return p.turn
+// taskOr returns the shared task, or own if there is none.
+func (p *Viewpoint) taskOr(own *task) *task {
+	if p.task != nil {
+		return p.task
 	}
 	return own
 }
@@ -88,7 +88,7 @@ func (p *Viewpoint) CheckAll(ctx context.Context, qs []Question, contextual []tu
 			reads += out[i].Reads
 		}
 		if qs, out = qs[n:], out[n:]; len(qs) > 0 {
-			_ = buffer.turn.Pause(ctx) // questions that pause later return the error
+			_ = buffer.task.Pause(ctx) // questions that pause later return the error
 		}
 	}
 	spendReads(ctx, reads)

@@ -103,7 +103,7 @@ func (a *Archive) Snapshot(ctx context.Context) (io.ReadCloser, error) {
 		return nil, err
 	}
 	switch {
-	case !r.Manifest.describes(&a.Manifest):
+	case !r.Manifest.isSameArchive(&a.Manifest):
 		err = a.wrapError(errors.New("it was replaced while it was being read"))
 	case r.body == nil:
 		err = a.wrapError(ErrEncrypted)
@@ -127,7 +127,7 @@ func (a *Archive) Restore(ctx context.Context, s *store.Store) error {
 	}
 	id, incarnation := s.Cluster()
 	if m := &a.Manifest; id != m.Cluster || incarnation != m.Incarnation || s.Revision() != m.Revision {
-		return a.wrapError(damaged("its manifest does not describe its data"))
+		return a.wrapError(corruptionError("its manifest does not describe its data"))
 	}
 	return nil
 }

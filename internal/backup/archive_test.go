@@ -85,7 +85,7 @@ func TestArchive_RestoresTheStore(t *testing.T) {
 				t.Fatal(err)
 			}
 			want, m := example(t)
-			if !a.Manifest.describes(&Manifest{
+			if !a.Manifest.isSameArchive(&Manifest{
 				Cluster: "c1", Incarnation: 1, Revision: 2, Time: m.Time, Level: 4, Version: "v1", Encrypted: to != nil, Tuples: m.Tuples,
 			}) || !maps.Equal(a.Manifest.Tuples, m.Tuples) {
 				t.Errorf("manifest %+v", a.Manifest)

@@ -19,7 +19,7 @@ import (
 type directory string
 
 const (
-	temporary      = ".unfinished"  // contained in the names of files that are being written
+	tempMarker     = ".unfinished"  // contained in the names of files that are being written
 	abandonedAfter = 24 * time.Hour // since the last change of an unfinished archive: its process has crashed
 )
 
@@ -27,7 +27,7 @@ func (d directory) Path(name string) string { return filepath.Join(string(d), na
 
 func (d directory) Create(ctx context.Context, name string, write func(io.Writer) error) (err error) {
 	d.removeAbandoned()
-	f, err := os.CreateTemp(string(d), "."+name+temporary+"*")
+	f, err := os.CreateTemp(string(d), "."+name+tempMarker+"*")
 	if err != nil {
 		return fmt.Errorf("write %s: %w", d.Path(name), err)
 	}
@@ -58,7 +58,7 @@ func (d directory) Create(ctx context.Context, name string, write func(io.Writer
 func (d directory) removeAbandoned() {
 	entries, _ := os.ReadDir(string(d)) // Create returns the error
 	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), "."+namePrefix) || !strings.Contains(e.Name(), temporary) {
+		if !strings.HasPrefix(e.Name(), "."+namePrefix) || !strings.Contains(e.Name(), tempMarker) {
 			continue
 		}
 		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > abandonedAfter {
@@ -98,7 +98,7 @@ func (d directory) List(context.Context) ([]File, error) {
 	}
 	var out []File
 	for _, e := range entries {
-		if !e.Type().IsRegular() || strings.Contains(e.Name(), temporary) {
+		if !e.Type().IsRegular() || strings.Contains(e.Name(), tempMarker) {
 			continue
 		}
 		info, err := e.Info()

@@ -28,9 +28,9 @@ type Manifest struct {
 	Tuples map[string]int64 `json:"tuples,omitempty"`
 }
 
-// describes reports whether m and other describe the same archive. Only one of them may know
+// isSameArchive reports whether m and other describe the same archive. Only one of them may know
 // the tenants.
-func (m *Manifest) describes(other *Manifest) bool {
+func (m *Manifest) isSameArchive(other *Manifest) bool {
 	a, b := *m, *other
 	tenants := a.Tuples == nil || b.Tuples == nil || maps.Equal(a.Tuples, b.Tuples)
 	a.Tuples, b.Tuples = nil, nil

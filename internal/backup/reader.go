@@ -25,7 +25,7 @@ var (
 	errNotArchive = errors.New("this is not an archive of pemba")
 )
 
-func damaged(format string, args ...any) error {
+func corruptionError(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", ErrDamaged, fmt.Errorf(format, args...))
 }
 
@@ -34,13 +34,13 @@ func damaged(format string, args ...any) error {
 // right. Until then, do not use anything that it has returned.
 type Reader struct {
 	Manifest Manifest
-	sealed   *sealedReader
+	sealed   *checksumReader
 	body     *bufio.Reader // nil = encrypted, and there is no identity
 }
 
 // NewReader reads the manifest. Without an identity, an encrypted archive can only be verified.
 func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
-	a := &Reader{sealed: &sealedReader{in: bufio.NewReaderSize(r, 128<<10), sum: sha256.New()}}
+	a := &Reader{sealed: &checksumReader{in: bufio.NewReaderSize(r, 128<<10), sum: sha256.New()}}
 	if err := checkMagic(a.sealed.in); err != nil {
 		return nil, err
 	}
@@ -64,8 +64,8 @@ func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
 	if err != nil {
 		return nil, a.explain(err)
 	}
-	if !a.Manifest.describes(&full) {
-		return nil, damaged("its parts belong to different archives")
+	if !a.Manifest.isSameArchive(&full) {
+		return nil, corruptionError("its parts belong to different archives")
 	}
 	a.Manifest = full
 	return a, nil
@@ -101,7 +101,7 @@ func (a *Reader) readHead(in *bufio.Reader) error {
 		return err
 	}
 	if string(sum) != hex.EncodeToString(want[:])+"\n" {
-		return damaged("the checksum of its manifest does not match")
+		return corruptionError("the checksum of its manifest does not match")
 	}
 	return nil
 }
@@ -115,11 +115,11 @@ func readManifest(in *bufio.Reader) (m Manifest, line []byte, err error) {
 			return m, nil, err
 		}
 		if len(line) > maxManifest {
-			return m, nil, damaged("its manifest is too long")
+			return m, nil, corruptionError("its manifest is too long")
 		}
 	}
 	if err := json.Unmarshal(line, &m); err != nil {
-		return m, nil, damaged("its manifest: %w", err)
+		return m, nil, corruptionError("its manifest: %w", err)
 	}
 	return m, line, nil
 }
@@ -130,7 +130,7 @@ func (a *Reader) explain(err error) error {
 		return sealErr
 	}
 	if err == io.EOF {
-		return damaged("it is truncated")
+		return corruptionError("it is truncated")
 	}
 	return err
 }
@@ -162,15 +162,15 @@ func (a *Reader) Verify() error {
 	return err
 }
 
-// sealedReader reads an archive without its last line. Instead of io.EOF, it returns an error if
+// checksumReader reads an archive without its last line. Instead of io.EOF, it returns an error if
 // that line is missing or its checksum is wrong.
-type sealedReader struct {
+type checksumReader struct {
 	in  *bufio.Reader
 	sum hash.Hash
 	err error // of the last Read, once it has failed
 }
 
-func (s *sealedReader) Read(p []byte) (int, error) {
+func (s *checksumReader) Read(p []byte) (int, error) {
 	if s.err != nil || len(p) == 0 {
 		return 0, s.err
 	}
@@ -185,9 +185,9 @@ func (s *sealedReader) Read(p []byte) (int, error) {
 	switch s.err = err; {
 	case err != io.EOF:
 	case !bytes.HasPrefix(seen, []byte(trailer)) || len(seen) < trailerSize:
-		s.err = damaged("it is incomplete")
+		s.err = corruptionError("it is incomplete")
 	case string(seen) != trailer+hex.EncodeToString(s.sum.Sum(nil))+"\n":
-		s.err = damaged("its checksum does not match")
+		s.err = corruptionError("its checksum does not match")
 	}
 	return 0, s.err
 }

@@ -32,14 +32,14 @@ const (
 
 // A Writer writes an archive. What is written to it is the snapshot.
 type Writer struct {
-	out  *summedWriter
+	out  *checksumWriter
 	body io.WriteCloser
 }
 
 // NewWriter begins an archive in w and writes the manifest, of which it sets Encrypted. With
 // recipients, only their identities can read the body. The caller closes the writer, not w.
 func NewWriter(w io.Writer, m Manifest, to ...age.Recipient) (*Writer, error) {
-	out := &summedWriter{w, sha256.New()}
+	out := &checksumWriter{w, sha256.New()}
 	m.Encrypted = len(to) > 0
 	full, err := json.Marshal(m)
 	if err != nil {
@@ -80,18 +80,18 @@ func (a *Writer) Close() error {
 	return err
 }
 
-// summedWriter computes the checksum of what passes through it.
-type summedWriter struct {
+// checksumWriter computes the checksum of what passes through it.
+type checksumWriter struct {
 	w   io.Writer
 	sum hash.Hash
 }
 
-func (s *summedWriter) Write(p []byte) (int, error) {
+func (s *checksumWriter) Write(p []byte) (int, error) {
 	s.sum.Write(p)
 	return s.w.Write(p)
 }
 
-func (s *summedWriter) text() string { return hex.EncodeToString(s.sum.Sum(nil)) }
+func (s *checksumWriter) text() string { return hex.EncodeToString(s.sum.Sum(nil)) }
 
 // plainBody is a body that is not encrypted.
 type plainBody struct{ io.Writer }

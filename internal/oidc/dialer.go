@@ -69,9 +69,9 @@ func isAllowed(allowed []string, host string) bool {
 	return slices.ContainsFunc(allowed, func(a string) bool { return strings.EqualFold(a, host) })
 }
 
-// special are the address ranges that are not public although Go's predicates do not
+// specialPurposeRanges are the address ranges that are not public although Go's predicates do not
 // cover them (IANA IPv4 and IPv6 special-purpose address registries).
-var special = []netip.Prefix{
+var specialPurposeRanges = []netip.Prefix{
 	netip.MustParsePrefix("0.0.0.0/8"), netip.MustParsePrefix("100.64.0.0/10"), netip.MustParsePrefix("192.0.0.0/24"),
 	netip.MustParsePrefix("192.0.2.0/24"), netip.MustParsePrefix("192.88.99.0/24"), netip.MustParsePrefix("198.18.0.0/15"),
 	netip.MustParsePrefix("198.51.100.0/24"), netip.MustParsePrefix("203.0.113.0/24"), netip.MustParsePrefix("240.0.0.0/4"),
@@ -87,7 +87,7 @@ func mustBePublic(address string) error {
 		return err
 	}
 	ip := at.Addr().Unmap()
-	if !ip.IsGlobalUnicast() || ip.IsPrivate() || slices.ContainsFunc(special, func(p netip.Prefix) bool { return p.Contains(ip) }) {
+	if !ip.IsGlobalUnicast() || ip.IsPrivate() || slices.ContainsFunc(specialPurposeRanges, func(p netip.Prefix) bool { return p.Contains(ip) }) {
 		return fmt.Errorf("%s is not a public address; allow the issuer's host if this is intended", ip)
 	}
 	return nil

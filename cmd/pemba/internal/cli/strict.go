@@ -34,8 +34,8 @@ func Strict(cmd *cobra.Command) {
 			return run(cmd, args)
 		}
 	}
-	for _, below := range cmd.Commands() {
-		Strict(below)
+	for _, subcommand := range cmd.Commands() {
+		Strict(subcommand)
 	}
 }
 

@@ -214,17 +214,17 @@ const maxConflicts = 100
 // write writes the tuples of b that have not changed since TO.
 func (u *undo) write(ctx context.Context, w *writer, b *updateBatch) error {
 	for attempt := 0; ; attempt++ {
-		left := &updateBatch{}
+		remaining := &updateBatch{}
 		for i, m := range b.updates {
 			if !u.byKey[cli.TupleFrom(m.GetTuple()).Key().String()].isSuperseded {
-				left.add(m, b.from[i])
+				remaining.add(m, b.from[i])
 			}
 		}
-		if len(left.updates) == 0 {
+		if len(remaining.updates) == 0 {
 			return nil
 		}
 		w.options.since = u.token
-		err := w.send(ctx, left)
+		err := w.send(ctx, remaining)
 		if reason := failover.Reason(err); reason != "PRECONDITION_FAILED" && reason != "TOKEN_TOO_OLD" || attempt == maxConflicts {
 			return err
 		}
