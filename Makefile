@@ -130,7 +130,8 @@ proto: $(TOOLS)/buf $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-go-grpc $(TOOLS)/
 	$(TOOLS)/buf generate
 	$(TOOLS)/buf generate --template buf.gen.codec.yaml
 	$(TOOLS)/buf generate --template buf.gen.openapi.yaml
-	$(GO) run ./internal/openapi bin/openapi.swagger.json internal/api/native/openapi.json
+	$(TOOLS)/buf generate --template buf.gen.openapi-iam.yaml
+	$(GO) run ./internal/openapi bin/openapi.swagger.json bin/openapi-iam.swagger.json internal/api/native/openapi.json
 
 .PHONY: bench
 bench: build ## Run the hot-path benchmarks (BENCH= narrows), then check beside echo, cache off and on; results in bench-*

@@ -146,11 +146,17 @@ func oldestCatalogue(ctx context.Context, node *cluster.Node) int {
 // register adds the services of the layer to a server; clients reach this node at address.
 func (l *iamLayer) register(to *guard.Server, address string) {
 	c := apiiam.Config{Service: l.Service, Address: address, Log: l.log}
+	own := apiiam.Own
 	if l.Service == nil {
-		to.Register(apiiam.OwnWithout(c)...)
+		own = apiiam.OwnWithout
+	}
+	for _, service := range own(c) {
+		to.Register(service)
+		to.Transcode(apiiam.JSON(service))
+	}
+	if l.Service == nil {
 		return
 	}
-	to.Register(apiiam.Own(c)...)
 	vendor := apiiam.Vendor(c)
 	to.Register(vendor...)
 	to.Transcode(apiiam.REST(c, vendor))

@@ -20,6 +20,7 @@ import (
 type Query struct {
 	Since, Until time.Time // records at or after Since and before Until; zero = no limit
 	From         string    // Page.Next of an earlier page, from any node; "" = from the beginning
+	NewestFirst  bool
 
 	Tenant string
 	Caller string
@@ -80,6 +81,12 @@ func (t *Trail) Read(ctx context.Context, q Query, others map[string]Reader) (*P
 	from, err := parseBookmark(q.From)
 	if err != nil {
 		return nil, err
+	}
+	if q.From != "" && from.NewestFirst != q.NewestFirst {
+		return nil, fmt.Errorf("%w: it belongs to the other order", ErrPosition)
+	}
+	if q.NewestFirst {
+		return t.readNewest(ctx, q, from, others)
 	}
 	if from.Since.IsZero() {
 		from.Since = q.Since
@@ -168,6 +175,8 @@ type bookmark struct {
 	Index    int               `json:"i"`
 	Refused  map[string]uint64 `json:"r"`          // by node
 	Since    time.Time         `json:"s,omitzero"` // for nodes that are not in Refused
+
+	NewestFirst bool `json:"n,omitempty"`
 }
 
 func (b bookmark) String() string {

@@ -20,10 +20,12 @@ const maxEventPage = 1 << 20
 type EventQuery struct {
 	On           Resource  // and everything below it, zero = all
 	Since, Until time.Time // at or after Since, and before Until; zero = no limit
+	SubjectID    string    // of the caller or its impersonator, "" = all
+	NewestFirst  bool
 	Page         Page
 }
 
-// EventPage is a page of events, oldest first.
+// EventPage is a page of events.
 type EventPage struct {
 	Events  []*RecordedEvent // may be empty although more follow
 	Next    string           // token of the next page, "" = there are no more
@@ -71,13 +73,13 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 	if err != nil {
 		return nil, err
 	}
-	r := eventReader{ctx: ctx, view: v, caller: caller, on: q.On, may: map[Resource]bool{}}
+	r := eventReader{ctx: ctx, view: v, caller: caller, on: q.On, subjectID: q.SubjectID, may: map[Resource]bool{}}
 	if err := s.prepare(&r); err != nil {
 		return nil, err
 	}
 	for limit := cmp.Or(int(q.Page.Size), DefaultPage); ; limit /= 2 {
 		r.size, r.err = 0, nil
-		page, err := s.readTrail(ctx, audit.Query{Since: q.Since, Until: q.Until, From: q.Page.Token, Match: r.selects, Limit: limit})
+		page, err := s.readTrail(ctx, audit.Query{Since: q.Since, Until: q.Until, From: q.Page.Token, NewestFirst: q.NewestFirst, Match: r.selects, Limit: limit})
 		if err = cmp.Or(r.err, err); err != nil {
 			return nil, err
 		}
@@ -127,6 +129,8 @@ type eventReader struct {
 	on     Resource
 	first  Resource // organization
 
+	subjectID string
+
 	may  map[Resource]bool // results of maySee
 	size int               // of the selected records
 	err  error
@@ -137,6 +141,9 @@ func (r *eventReader) selects(record *audit.Record) bool {
 	e, err := r.eventIn(record)
 	if err != nil || e == nil || r.on != (Resource{}) && !slices.Contains(e.Path, r.on) && !isDeletion(record, r.on) {
 		r.err = cmp.Or(r.err, err)
+		return false
+	}
+	if r.subjectID != "" && r.subjectID != e.Subject.ID && r.subjectID != e.Impersonator.ID {
 		return false
 	}
 	on, ok, err := scopeOf(r.view, e.Path)

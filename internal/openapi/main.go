@@ -1,12 +1,14 @@
-// Command openapi reads what protoc-gen-openapiv2 has written about pemba.v1, and writes the
-// description in OpenAPI 3 that nodes serve at /openapi.json.
+// Command openapi reads what protoc-gen-openapiv2 has written about pemba.v1 and pemba.iam.v1, and
+// writes the description in OpenAPI 3 that nodes serve at /openapi.json.
 package main
 
 import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
+	"strings"
 
 	"github.com/getkin/kin-openapi/openapi2"
 	"github.com/getkin/kin-openapi/openapi2conv"
@@ -16,38 +18,62 @@ import (
 )
 
 func main() {
-	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: openapi FROM TO")
+	if len(os.Args) != 4 {
+		fmt.Fprintln(os.Stderr, "usage: openapi NATIVE IAM TO")
 		os.Exit(2)
 	}
-	if err := convert(os.Args[1], os.Args[2]); err != nil {
+	if err := convert(os.Args[1], os.Args[2], os.Args[3]); err != nil {
 		fmt.Fprintln(os.Stderr, "openapi:", err)
 		os.Exit(1)
 	}
 }
 
-func convert(from, to string) error {
-	text, err := os.ReadFile(from)
+func read(file string) (*openapi3.T, error) {
+	text, err := os.ReadFile(file)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	text = bytes.ReplaceAll(text, []byte("googleRpcStatus"), []byte(errorName))
+	for _, name := range []string{"googleRpcStatus", "google.rpc.Status"} {
+		text = bytes.ReplaceAll(text, []byte(name), []byte(errorName))
+	}
 	var old openapi2.T
 	if err := json.Unmarshal(text, &old); err != nil {
-		return fmt.Errorf("read %s: %w", from, err)
+		return nil, fmt.Errorf("read %s: %w", file, err)
 	}
 	doc, err := openapi2conv.ToV3(&old)
 	if err != nil {
-		return fmt.Errorf("convert %s: %w", from, err)
+		return nil, fmt.Errorf("convert %s: %w", file, err)
+	}
+	return doc, nil
+}
+
+func convert(nativeFile, iamFile, to string) error {
+	doc, err := read(nativeFile)
+	if err != nil {
+		return err
+	}
+	iam, err := read(iamFile)
+	if err != nil {
+		return err
+	}
+	doc.Tags = append(doc.Tags, iam.Tags...)
+	maps.Copy(doc.Components.Schemas, iam.Components.Schemas)
+	for path, item := range iam.Paths.Map() {
+		if strings.HasPrefix(path, "/pemba.iam.v1.AdminService/") {
+			item.Post.Security = &openapi3.SecurityRequirements{{"iamToken": {}}}
+		}
+		doc.Paths.Set(path, item)
 	}
 	doc.Info = &openapi3.Info{Title: "pemba.v1", Version: "v1", Description: "The API of pemba as JSON over HTTP/1.1. Methods that return streams write one result per line."}
-	doc.Components.SecuritySchemes = openapi3.SecuritySchemes{"key": &openapi3.SecuritySchemeRef{Value: openapi3.NewSecurityScheme().WithType("http").WithScheme("bearer")}}
+	bearer := &openapi3.SecuritySchemeRef{Value: openapi3.NewSecurityScheme().WithType("http").WithScheme("bearer")}
+	doc.Components.SecuritySchemes = openapi3.SecuritySchemes{"key": bearer, "iamToken": bearer}
 	doc.Security = openapi3.SecurityRequirements{{"key": {}}, {}}
 	doc.Components.Schemas[errorName] = openapi3.NewSchemaRef("", errorSchema())
 	for _, path := range []string{pembav1.PermissionService_StreamCheck_FullMethodName, pembav1.TupleService_Import_FullMethodName, pembav1.TupleService_Copy_FullMethodName} {
 		doc.Paths.Delete(path) // their clients send streams, which is possible only over gRPC
 	}
-	if text, err = json.MarshalIndent(doc, "", " "); err != nil {
+	text, err := json.MarshalIndent(doc, "", " ")
+	if err != nil {
 		return err
 	}
 	return os.WriteFile(to, append(text, '\n'), 0o666)

@@ -62,7 +62,7 @@ func login(m method) method {
 
 // rule returns the guard's rule. The API's naming convention tells which methods only read.
 func (m *method) rule() guard.Rule {
-	if strings.HasPrefix(m.name, "Get") || strings.HasPrefix(m.name, "List") || slices.Contains([]string{"Why", "Who", "What"}, m.name) {
+	if strings.HasPrefix(m.name, "Get") || strings.HasPrefix(m.name, "List") || slices.Contains([]string{"Why", "Who", "What", "SearchSubjects"}, m.name) {
 		return guard.Rule{Kind: guard.KindCheck, Auth: m.auth}
 	}
 	return guard.Rule{Kind: guard.KindWrite, Auth: m.auth}

@@ -51,6 +51,8 @@ func (d *door) adminService() Mounted {
 		rpc("GetCatalogue", o.getCatalogue), rpc("SetCatalogue", o.setCatalogue),
 		rpc("ListAuditEvents", o.listAuditEvents),
 		rpc("Why", o.why), rpc("Who", o.who), rpc("What", o.what),
+		rpc("GetCaller", o.getCaller), rpc("ListCallerGrants", o.listCallerGrants), rpc("ListCallerPermissions", o.listCallerPermissions),
+		rpc("ListGrants", o.listGrants), rpc("SearchSubjects", o.searchSubjects),
 	)
 }
 

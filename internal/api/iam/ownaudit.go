@@ -18,6 +18,7 @@ import (
 
 func (o own) listAuditEvents(ctx context.Context, call *core.Call, r *pb.ListAuditEventsRequest) (*pb.ListAuditEventsResponse, error) {
 	q := core.EventQuery{Page: pageOf(r.GetPageSize(), r.GetPageToken()), Since: instant(r.GetSince()), Until: instant(r.GetUntil())}
+	q.NewestFirst, q.SubjectID = r.GetNewestFirst(), r.GetSubjectId()
 	if r.GetResource() != nil {
 		var err error
 		if q.On, err = givenResource("resource", r.GetResource()); err != nil {

@@ -3,6 +3,7 @@ package iam
 import (
 	"context"
 	"net"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -93,6 +94,11 @@ func serveOwn(t testing.TB, engine *authz.Service, mounted []Mounted, recorded .
 	server := guard.New(c)
 	native.Register(server, native.Config{Service: engine})
 	server.Register(mounted...)
+	for _, service := range mounted {
+		if strings.HasPrefix(service.Desc.ServiceName, "pemba.iam.v1.") {
+			server.Transcode(JSON(service))
+		}
+	}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -307,8 +308,12 @@ func TestJSON_EveryMethodAnswersLikeGRPC(t *testing.T) {
 			}
 		}
 	}
-	if doc, err := described(); err != nil || doc.Paths.Len() != served {
-		t.Errorf("%d methods are served, but others are described: %v", served, err)
+	doc, err := described()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if paths := slices.DeleteFunc(doc.Paths.InMatchingOrder(), func(p string) bool { return strings.HasPrefix(p, "/pemba.iam.v1.") }); len(paths) != served {
+		t.Errorf("%d methods are served, but others are described: %v", served, paths)
 	}
 	if served != len(jsonRequests) || succeeded < 15 {
 		t.Errorf("%d methods are served, and %d calls succeeded", served, succeeded)

@@ -12,7 +12,8 @@ import (
 )
 
 func newAuditCommand(env *cli.Env) *cobra.Command {
-	var on string
+	var on, by string
+	var newestFirst bool
 	var since cli.TimeFlag
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "audit", Short: "Print who has changed what, and which calls were refused",
@@ -22,7 +23,14 @@ have the permission audit-trails.events.list, for example with the role auditor.
 		Example: "  pemba iam audit --on folder/b1g0123456789abcdefg --since 168h",
 		Args:    cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		request := &iamv1.ListAuditEventsRequest{PageSize: pageSize, Since: since.Proto()}
+		request := &iamv1.ListAuditEventsRequest{PageSize: pageSize, Since: since.Proto(), NewestFirst: newestFirst}
+		if by != "" {
+			who, err := parseSubjectID(by)
+			if err != nil {
+				return err
+			}
+			request.SubjectId = who.GetId()
+		}
 		if on != "" {
 			var err error
 			if request.Resource, err = parseResource(on); err != nil {
@@ -44,6 +52,8 @@ have the permission audit-trails.events.list, for example with the role auditor.
 		return err
 	})
 	cmd.Flags().StringVar(&on, "on", "", "only events of this `RESOURCE` and everything below it")
+	cmd.Flags().StringVar(&by, "subject", "", "only calls of this `SUBJECT`, also as another account")
+	cmd.Flags().BoolVar(&newestFirst, "newest-first", false, "begin with the newest event")
 	cmd.Flags().Var(&since, "since", "only events at or after this `TIME`: 2h ago, or for example 2026-05-04T12:00:00Z")
 	return cmd
 }

@@ -26,7 +26,7 @@ func newBindingListCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
 		Use: "list RESOURCE", Short: "List the access bindings of a resource",
 		Long: `List the access bindings of a resource, one "ROLE SUBJECT" per line, in the format of
-"pemba iam binding set". Inherited access bindings are not included; "pemba iam what"
+"pemba iam binding set". Inherited access bindings are not included; "pemba iam grants"
 shows them.`,
 		Example: "  pemba iam binding list folder/b1g0123456789abcdefg",
 		Args:    cli.ExactArgs(1),

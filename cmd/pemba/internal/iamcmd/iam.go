@@ -45,6 +45,7 @@ federatedUser:ID, group:ID, system:allUsers.`
 		newResourceCommand(env), newRegistrarCommand(env), newKindsCommand(env), newCatalogueCommand(env),
 		newQuotaCommand(env),
 		newWhyCommand(env), newWhoCommand(env), newWhatCommand(env),
+		newWhoamiCommand(env), newGrantsCommand(env), newPermissionsCommand(env), newSearchCommand(env),
 		newAuthorizeCommand(env), newAuthenticateCommand(env),
 		newOperationCommand(env), newRotateCommand(env),
 		newApplyCommand(env), newExportCommand(env),

@@ -24,7 +24,7 @@ var File_pemba_iam_v1_admin_service_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\n" +
-	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xae\x17\n" +
+	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xff\x1a\n" +
 	"\fAdminService\x12g\n" +
 	"\x12CreateOrganization\x12'.pemba.iam.v1.CreateOrganizationRequest\x1a(.pemba.iam.v1.CreateOrganizationResponse\x12g\n" +
 	"\x12DeleteOrganization\x12'.pemba.iam.v1.DeleteOrganizationRequest\x1a(.pemba.iam.v1.DeleteOrganizationResponse\x12F\n" +
@@ -62,78 +62,94 @@ const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\fSetCatalogue\x12!.pemba.iam.v1.SetCatalogueRequest\x1a\".pemba.iam.v1.SetCatalogueResponse\x12:\n" +
 	"\x03Why\x12\x18.pemba.iam.v1.WhyRequest\x1a\x19.pemba.iam.v1.WhyResponse\x12:\n" +
 	"\x03Who\x12\x18.pemba.iam.v1.WhoRequest\x1a\x19.pemba.iam.v1.WhoResponse\x12=\n" +
-	"\x04What\x12\x19.pemba.iam.v1.WhatRequest\x1a\x1a.pemba.iam.v1.WhatResponse\x12^\n" +
+	"\x04What\x12\x19.pemba.iam.v1.WhatRequest\x1a\x1a.pemba.iam.v1.WhatResponse\x12L\n" +
+	"\tGetCaller\x12\x1e.pemba.iam.v1.GetCallerRequest\x1a\x1f.pemba.iam.v1.GetCallerResponse\x12a\n" +
+	"\x10ListCallerGrants\x12%.pemba.iam.v1.ListCallerGrantsRequest\x1a&.pemba.iam.v1.ListCallerGrantsResponse\x12p\n" +
+	"\x15ListCallerPermissions\x12*.pemba.iam.v1.ListCallerPermissionsRequest\x1a+.pemba.iam.v1.ListCallerPermissionsResponse\x12O\n" +
+	"\n" +
+	"ListGrants\x12\x1f.pemba.iam.v1.ListGrantsRequest\x1a .pemba.iam.v1.ListGrantsResponse\x12[\n" +
+	"\x0eSearchSubjects\x12#.pemba.iam.v1.SearchSubjectsRequest\x1a$.pemba.iam.v1.SearchSubjectsResponse\x12^\n" +
 	"\x0fListAuditEvents\x12$.pemba.iam.v1.ListAuditEventsRequest\x1a%.pemba.iam.v1.ListAuditEventsResponseB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
 
 var file_pemba_iam_v1_admin_service_proto_goTypes = []any{
-	(*CreateOrganizationRequest)(nil),    // 0: pemba.iam.v1.CreateOrganizationRequest
-	(*DeleteOrganizationRequest)(nil),    // 1: pemba.iam.v1.DeleteOrganizationRequest
-	(*AddUserRequest)(nil),               // 2: pemba.iam.v1.AddUserRequest
-	(*GetUserRequest)(nil),               // 3: pemba.iam.v1.GetUserRequest
-	(*ListUsersRequest)(nil),             // 4: pemba.iam.v1.ListUsersRequest
-	(*RemoveUserRequest)(nil),            // 5: pemba.iam.v1.RemoveUserRequest
-	(*GetIdentityProviderRequest)(nil),   // 6: pemba.iam.v1.GetIdentityProviderRequest
-	(*SetIdentityProviderRequest)(nil),   // 7: pemba.iam.v1.SetIdentityProviderRequest
-	(*CreateRoleRequest)(nil),            // 8: pemba.iam.v1.CreateRoleRequest
-	(*UpdateRoleRequest)(nil),            // 9: pemba.iam.v1.UpdateRoleRequest
-	(*DeleteRoleRequest)(nil),            // 10: pemba.iam.v1.DeleteRoleRequest
-	(*GetRoleRequest)(nil),               // 11: pemba.iam.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),             // 12: pemba.iam.v1.ListRolesRequest
-	(*ListKindsRequest)(nil),             // 13: pemba.iam.v1.ListKindsRequest
-	(*RegisterResourceRequest)(nil),      // 14: pemba.iam.v1.RegisterResourceRequest
-	(*UpdateResourceRequest)(nil),        // 15: pemba.iam.v1.UpdateResourceRequest
-	(*UnregisterResourceRequest)(nil),    // 16: pemba.iam.v1.UnregisterResourceRequest
-	(*GetResourceRequest)(nil),           // 17: pemba.iam.v1.GetResourceRequest
-	(*ListResourcesRequest)(nil),         // 18: pemba.iam.v1.ListResourcesRequest
-	(*AddRegistrarRequest)(nil),          // 19: pemba.iam.v1.AddRegistrarRequest
-	(*RemoveRegistrarRequest)(nil),       // 20: pemba.iam.v1.RemoveRegistrarRequest
-	(*ListRegistrarsRequest)(nil),        // 21: pemba.iam.v1.ListRegistrarsRequest
-	(*SetQuotaLimitRequest)(nil),         // 22: pemba.iam.v1.SetQuotaLimitRequest
-	(*ListAccessBindingsRequest)(nil),    // 23: pemba.iam.v1.ListAccessBindingsRequest
-	(*SetAccessBindingsRequest)(nil),     // 24: pemba.iam.v1.SetAccessBindingsRequest
-	(*UpdateAccessBindingsRequest)(nil),  // 25: pemba.iam.v1.UpdateAccessBindingsRequest
-	(*AddKeyRequest)(nil),                // 26: pemba.iam.v1.AddKeyRequest
-	(*RotateSigningKeyRequest)(nil),      // 27: pemba.iam.v1.RotateSigningKeyRequest
-	(*GetCatalogueRequest)(nil),          // 28: pemba.iam.v1.GetCatalogueRequest
-	(*SetCatalogueRequest)(nil),          // 29: pemba.iam.v1.SetCatalogueRequest
-	(*WhyRequest)(nil),                   // 30: pemba.iam.v1.WhyRequest
-	(*WhoRequest)(nil),                   // 31: pemba.iam.v1.WhoRequest
-	(*WhatRequest)(nil),                  // 32: pemba.iam.v1.WhatRequest
-	(*ListAuditEventsRequest)(nil),       // 33: pemba.iam.v1.ListAuditEventsRequest
-	(*CreateOrganizationResponse)(nil),   // 34: pemba.iam.v1.CreateOrganizationResponse
-	(*DeleteOrganizationResponse)(nil),   // 35: pemba.iam.v1.DeleteOrganizationResponse
-	(*AddUserResponse)(nil),              // 36: pemba.iam.v1.AddUserResponse
-	(*GetUserResponse)(nil),              // 37: pemba.iam.v1.GetUserResponse
-	(*ListUsersResponse)(nil),            // 38: pemba.iam.v1.ListUsersResponse
-	(*RemoveUserResponse)(nil),           // 39: pemba.iam.v1.RemoveUserResponse
-	(*GetIdentityProviderResponse)(nil),  // 40: pemba.iam.v1.GetIdentityProviderResponse
-	(*SetIdentityProviderResponse)(nil),  // 41: pemba.iam.v1.SetIdentityProviderResponse
-	(*CreateRoleResponse)(nil),           // 42: pemba.iam.v1.CreateRoleResponse
-	(*UpdateRoleResponse)(nil),           // 43: pemba.iam.v1.UpdateRoleResponse
-	(*DeleteRoleResponse)(nil),           // 44: pemba.iam.v1.DeleteRoleResponse
-	(*GetRoleResponse)(nil),              // 45: pemba.iam.v1.GetRoleResponse
-	(*ListRolesResponse)(nil),            // 46: pemba.iam.v1.ListRolesResponse
-	(*ListKindsResponse)(nil),            // 47: pemba.iam.v1.ListKindsResponse
-	(*RegisterResourceResponse)(nil),     // 48: pemba.iam.v1.RegisterResourceResponse
-	(*UpdateResourceResponse)(nil),       // 49: pemba.iam.v1.UpdateResourceResponse
-	(*UnregisterResourceResponse)(nil),   // 50: pemba.iam.v1.UnregisterResourceResponse
-	(*GetResourceResponse)(nil),          // 51: pemba.iam.v1.GetResourceResponse
-	(*ListResourcesResponse)(nil),        // 52: pemba.iam.v1.ListResourcesResponse
-	(*AddRegistrarResponse)(nil),         // 53: pemba.iam.v1.AddRegistrarResponse
-	(*RemoveRegistrarResponse)(nil),      // 54: pemba.iam.v1.RemoveRegistrarResponse
-	(*ListRegistrarsResponse)(nil),       // 55: pemba.iam.v1.ListRegistrarsResponse
-	(*SetQuotaLimitResponse)(nil),        // 56: pemba.iam.v1.SetQuotaLimitResponse
-	(*ListAccessBindingsResponse)(nil),   // 57: pemba.iam.v1.ListAccessBindingsResponse
-	(*SetAccessBindingsResponse)(nil),    // 58: pemba.iam.v1.SetAccessBindingsResponse
-	(*UpdateAccessBindingsResponse)(nil), // 59: pemba.iam.v1.UpdateAccessBindingsResponse
-	(*AddKeyResponse)(nil),               // 60: pemba.iam.v1.AddKeyResponse
-	(*RotateSigningKeyResponse)(nil),     // 61: pemba.iam.v1.RotateSigningKeyResponse
-	(*GetCatalogueResponse)(nil),         // 62: pemba.iam.v1.GetCatalogueResponse
-	(*SetCatalogueResponse)(nil),         // 63: pemba.iam.v1.SetCatalogueResponse
-	(*WhyResponse)(nil),                  // 64: pemba.iam.v1.WhyResponse
-	(*WhoResponse)(nil),                  // 65: pemba.iam.v1.WhoResponse
-	(*WhatResponse)(nil),                 // 66: pemba.iam.v1.WhatResponse
-	(*ListAuditEventsResponse)(nil),      // 67: pemba.iam.v1.ListAuditEventsResponse
+	(*CreateOrganizationRequest)(nil),     // 0: pemba.iam.v1.CreateOrganizationRequest
+	(*DeleteOrganizationRequest)(nil),     // 1: pemba.iam.v1.DeleteOrganizationRequest
+	(*AddUserRequest)(nil),                // 2: pemba.iam.v1.AddUserRequest
+	(*GetUserRequest)(nil),                // 3: pemba.iam.v1.GetUserRequest
+	(*ListUsersRequest)(nil),              // 4: pemba.iam.v1.ListUsersRequest
+	(*RemoveUserRequest)(nil),             // 5: pemba.iam.v1.RemoveUserRequest
+	(*GetIdentityProviderRequest)(nil),    // 6: pemba.iam.v1.GetIdentityProviderRequest
+	(*SetIdentityProviderRequest)(nil),    // 7: pemba.iam.v1.SetIdentityProviderRequest
+	(*CreateRoleRequest)(nil),             // 8: pemba.iam.v1.CreateRoleRequest
+	(*UpdateRoleRequest)(nil),             // 9: pemba.iam.v1.UpdateRoleRequest
+	(*DeleteRoleRequest)(nil),             // 10: pemba.iam.v1.DeleteRoleRequest
+	(*GetRoleRequest)(nil),                // 11: pemba.iam.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),              // 12: pemba.iam.v1.ListRolesRequest
+	(*ListKindsRequest)(nil),              // 13: pemba.iam.v1.ListKindsRequest
+	(*RegisterResourceRequest)(nil),       // 14: pemba.iam.v1.RegisterResourceRequest
+	(*UpdateResourceRequest)(nil),         // 15: pemba.iam.v1.UpdateResourceRequest
+	(*UnregisterResourceRequest)(nil),     // 16: pemba.iam.v1.UnregisterResourceRequest
+	(*GetResourceRequest)(nil),            // 17: pemba.iam.v1.GetResourceRequest
+	(*ListResourcesRequest)(nil),          // 18: pemba.iam.v1.ListResourcesRequest
+	(*AddRegistrarRequest)(nil),           // 19: pemba.iam.v1.AddRegistrarRequest
+	(*RemoveRegistrarRequest)(nil),        // 20: pemba.iam.v1.RemoveRegistrarRequest
+	(*ListRegistrarsRequest)(nil),         // 21: pemba.iam.v1.ListRegistrarsRequest
+	(*SetQuotaLimitRequest)(nil),          // 22: pemba.iam.v1.SetQuotaLimitRequest
+	(*ListAccessBindingsRequest)(nil),     // 23: pemba.iam.v1.ListAccessBindingsRequest
+	(*SetAccessBindingsRequest)(nil),      // 24: pemba.iam.v1.SetAccessBindingsRequest
+	(*UpdateAccessBindingsRequest)(nil),   // 25: pemba.iam.v1.UpdateAccessBindingsRequest
+	(*AddKeyRequest)(nil),                 // 26: pemba.iam.v1.AddKeyRequest
+	(*RotateSigningKeyRequest)(nil),       // 27: pemba.iam.v1.RotateSigningKeyRequest
+	(*GetCatalogueRequest)(nil),           // 28: pemba.iam.v1.GetCatalogueRequest
+	(*SetCatalogueRequest)(nil),           // 29: pemba.iam.v1.SetCatalogueRequest
+	(*WhyRequest)(nil),                    // 30: pemba.iam.v1.WhyRequest
+	(*WhoRequest)(nil),                    // 31: pemba.iam.v1.WhoRequest
+	(*WhatRequest)(nil),                   // 32: pemba.iam.v1.WhatRequest
+	(*GetCallerRequest)(nil),              // 33: pemba.iam.v1.GetCallerRequest
+	(*ListCallerGrantsRequest)(nil),       // 34: pemba.iam.v1.ListCallerGrantsRequest
+	(*ListCallerPermissionsRequest)(nil),  // 35: pemba.iam.v1.ListCallerPermissionsRequest
+	(*ListGrantsRequest)(nil),             // 36: pemba.iam.v1.ListGrantsRequest
+	(*SearchSubjectsRequest)(nil),         // 37: pemba.iam.v1.SearchSubjectsRequest
+	(*ListAuditEventsRequest)(nil),        // 38: pemba.iam.v1.ListAuditEventsRequest
+	(*CreateOrganizationResponse)(nil),    // 39: pemba.iam.v1.CreateOrganizationResponse
+	(*DeleteOrganizationResponse)(nil),    // 40: pemba.iam.v1.DeleteOrganizationResponse
+	(*AddUserResponse)(nil),               // 41: pemba.iam.v1.AddUserResponse
+	(*GetUserResponse)(nil),               // 42: pemba.iam.v1.GetUserResponse
+	(*ListUsersResponse)(nil),             // 43: pemba.iam.v1.ListUsersResponse
+	(*RemoveUserResponse)(nil),            // 44: pemba.iam.v1.RemoveUserResponse
+	(*GetIdentityProviderResponse)(nil),   // 45: pemba.iam.v1.GetIdentityProviderResponse
+	(*SetIdentityProviderResponse)(nil),   // 46: pemba.iam.v1.SetIdentityProviderResponse
+	(*CreateRoleResponse)(nil),            // 47: pemba.iam.v1.CreateRoleResponse
+	(*UpdateRoleResponse)(nil),            // 48: pemba.iam.v1.UpdateRoleResponse
+	(*DeleteRoleResponse)(nil),            // 49: pemba.iam.v1.DeleteRoleResponse
+	(*GetRoleResponse)(nil),               // 50: pemba.iam.v1.GetRoleResponse
+	(*ListRolesResponse)(nil),             // 51: pemba.iam.v1.ListRolesResponse
+	(*ListKindsResponse)(nil),             // 52: pemba.iam.v1.ListKindsResponse
+	(*RegisterResourceResponse)(nil),      // 53: pemba.iam.v1.RegisterResourceResponse
+	(*UpdateResourceResponse)(nil),        // 54: pemba.iam.v1.UpdateResourceResponse
+	(*UnregisterResourceResponse)(nil),    // 55: pemba.iam.v1.UnregisterResourceResponse
+	(*GetResourceResponse)(nil),           // 56: pemba.iam.v1.GetResourceResponse
+	(*ListResourcesResponse)(nil),         // 57: pemba.iam.v1.ListResourcesResponse
+	(*AddRegistrarResponse)(nil),          // 58: pemba.iam.v1.AddRegistrarResponse
+	(*RemoveRegistrarResponse)(nil),       // 59: pemba.iam.v1.RemoveRegistrarResponse
+	(*ListRegistrarsResponse)(nil),        // 60: pemba.iam.v1.ListRegistrarsResponse
+	(*SetQuotaLimitResponse)(nil),         // 61: pemba.iam.v1.SetQuotaLimitResponse
+	(*ListAccessBindingsResponse)(nil),    // 62: pemba.iam.v1.ListAccessBindingsResponse
+	(*SetAccessBindingsResponse)(nil),     // 63: pemba.iam.v1.SetAccessBindingsResponse
+	(*UpdateAccessBindingsResponse)(nil),  // 64: pemba.iam.v1.UpdateAccessBindingsResponse
+	(*AddKeyResponse)(nil),                // 65: pemba.iam.v1.AddKeyResponse
+	(*RotateSigningKeyResponse)(nil),      // 66: pemba.iam.v1.RotateSigningKeyResponse
+	(*GetCatalogueResponse)(nil),          // 67: pemba.iam.v1.GetCatalogueResponse
+	(*SetCatalogueResponse)(nil),          // 68: pemba.iam.v1.SetCatalogueResponse
+	(*WhyResponse)(nil),                   // 69: pemba.iam.v1.WhyResponse
+	(*WhoResponse)(nil),                   // 70: pemba.iam.v1.WhoResponse
+	(*WhatResponse)(nil),                  // 71: pemba.iam.v1.WhatResponse
+	(*GetCallerResponse)(nil),             // 72: pemba.iam.v1.GetCallerResponse
+	(*ListCallerGrantsResponse)(nil),      // 73: pemba.iam.v1.ListCallerGrantsResponse
+	(*ListCallerPermissionsResponse)(nil), // 74: pemba.iam.v1.ListCallerPermissionsResponse
+	(*ListGrantsResponse)(nil),            // 75: pemba.iam.v1.ListGrantsResponse
+	(*SearchSubjectsResponse)(nil),        // 76: pemba.iam.v1.SearchSubjectsResponse
+	(*ListAuditEventsResponse)(nil),       // 77: pemba.iam.v1.ListAuditEventsResponse
 }
 var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.iam.v1.AdminService.CreateOrganization:input_type -> pemba.iam.v1.CreateOrganizationRequest
@@ -169,43 +185,53 @@ var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	30, // 30: pemba.iam.v1.AdminService.Why:input_type -> pemba.iam.v1.WhyRequest
 	31, // 31: pemba.iam.v1.AdminService.Who:input_type -> pemba.iam.v1.WhoRequest
 	32, // 32: pemba.iam.v1.AdminService.What:input_type -> pemba.iam.v1.WhatRequest
-	33, // 33: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
-	34, // 34: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
-	35, // 35: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
-	36, // 36: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
-	37, // 37: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
-	38, // 38: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
-	39, // 39: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
-	40, // 40: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
-	41, // 41: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
-	42, // 42: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
-	43, // 43: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
-	44, // 44: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
-	45, // 45: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
-	46, // 46: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
-	47, // 47: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
-	48, // 48: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
-	49, // 49: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
-	50, // 50: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
-	51, // 51: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
-	52, // 52: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
-	53, // 53: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
-	54, // 54: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
-	55, // 55: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
-	56, // 56: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
-	57, // 57: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
-	58, // 58: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
-	59, // 59: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
-	60, // 60: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
-	61, // 61: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
-	62, // 62: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
-	63, // 63: pemba.iam.v1.AdminService.SetCatalogue:output_type -> pemba.iam.v1.SetCatalogueResponse
-	64, // 64: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
-	65, // 65: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
-	66, // 66: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
-	67, // 67: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
-	34, // [34:68] is the sub-list for method output_type
-	0,  // [0:34] is the sub-list for method input_type
+	33, // 33: pemba.iam.v1.AdminService.GetCaller:input_type -> pemba.iam.v1.GetCallerRequest
+	34, // 34: pemba.iam.v1.AdminService.ListCallerGrants:input_type -> pemba.iam.v1.ListCallerGrantsRequest
+	35, // 35: pemba.iam.v1.AdminService.ListCallerPermissions:input_type -> pemba.iam.v1.ListCallerPermissionsRequest
+	36, // 36: pemba.iam.v1.AdminService.ListGrants:input_type -> pemba.iam.v1.ListGrantsRequest
+	37, // 37: pemba.iam.v1.AdminService.SearchSubjects:input_type -> pemba.iam.v1.SearchSubjectsRequest
+	38, // 38: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
+	39, // 39: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
+	40, // 40: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
+	41, // 41: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
+	42, // 42: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
+	43, // 43: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
+	44, // 44: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
+	45, // 45: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
+	46, // 46: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
+	47, // 47: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
+	48, // 48: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
+	49, // 49: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
+	50, // 50: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
+	51, // 51: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
+	52, // 52: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
+	53, // 53: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
+	54, // 54: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
+	55, // 55: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
+	56, // 56: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
+	57, // 57: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
+	58, // 58: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
+	59, // 59: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
+	60, // 60: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
+	61, // 61: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
+	62, // 62: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
+	63, // 63: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
+	64, // 64: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
+	65, // 65: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
+	66, // 66: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
+	67, // 67: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
+	68, // 68: pemba.iam.v1.AdminService.SetCatalogue:output_type -> pemba.iam.v1.SetCatalogueResponse
+	69, // 69: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
+	70, // 70: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
+	71, // 71: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
+	72, // 72: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
+	73, // 73: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
+	74, // 74: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
+	75, // 75: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
+	76, // 76: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
+	77, // 77: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
+	39, // [39:78] is the sub-list for method output_type
+	0,  // [0:39] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name
@@ -219,6 +245,7 @@ func file_pemba_iam_v1_admin_service_proto_init() {
 	file_pemba_iam_v1_audit_proto_init()
 	file_pemba_iam_v1_binding_proto_init()
 	file_pemba_iam_v1_catalogue_proto_init()
+	file_pemba_iam_v1_directory_proto_init()
 	file_pemba_iam_v1_key_proto_init()
 	file_pemba_iam_v1_organization_proto_init()
 	file_pemba_iam_v1_provider_proto_init()

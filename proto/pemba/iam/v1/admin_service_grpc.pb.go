@@ -19,40 +19,45 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	AdminService_CreateOrganization_FullMethodName   = "/pemba.iam.v1.AdminService/CreateOrganization"
-	AdminService_DeleteOrganization_FullMethodName   = "/pemba.iam.v1.AdminService/DeleteOrganization"
-	AdminService_AddUser_FullMethodName              = "/pemba.iam.v1.AdminService/AddUser"
-	AdminService_GetUser_FullMethodName              = "/pemba.iam.v1.AdminService/GetUser"
-	AdminService_ListUsers_FullMethodName            = "/pemba.iam.v1.AdminService/ListUsers"
-	AdminService_RemoveUser_FullMethodName           = "/pemba.iam.v1.AdminService/RemoveUser"
-	AdminService_GetIdentityProvider_FullMethodName  = "/pemba.iam.v1.AdminService/GetIdentityProvider"
-	AdminService_SetIdentityProvider_FullMethodName  = "/pemba.iam.v1.AdminService/SetIdentityProvider"
-	AdminService_CreateRole_FullMethodName           = "/pemba.iam.v1.AdminService/CreateRole"
-	AdminService_UpdateRole_FullMethodName           = "/pemba.iam.v1.AdminService/UpdateRole"
-	AdminService_DeleteRole_FullMethodName           = "/pemba.iam.v1.AdminService/DeleteRole"
-	AdminService_GetRole_FullMethodName              = "/pemba.iam.v1.AdminService/GetRole"
-	AdminService_ListRoles_FullMethodName            = "/pemba.iam.v1.AdminService/ListRoles"
-	AdminService_ListKinds_FullMethodName            = "/pemba.iam.v1.AdminService/ListKinds"
-	AdminService_RegisterResource_FullMethodName     = "/pemba.iam.v1.AdminService/RegisterResource"
-	AdminService_UpdateResource_FullMethodName       = "/pemba.iam.v1.AdminService/UpdateResource"
-	AdminService_UnregisterResource_FullMethodName   = "/pemba.iam.v1.AdminService/UnregisterResource"
-	AdminService_GetResource_FullMethodName          = "/pemba.iam.v1.AdminService/GetResource"
-	AdminService_ListResources_FullMethodName        = "/pemba.iam.v1.AdminService/ListResources"
-	AdminService_AddRegistrar_FullMethodName         = "/pemba.iam.v1.AdminService/AddRegistrar"
-	AdminService_RemoveRegistrar_FullMethodName      = "/pemba.iam.v1.AdminService/RemoveRegistrar"
-	AdminService_ListRegistrars_FullMethodName       = "/pemba.iam.v1.AdminService/ListRegistrars"
-	AdminService_SetQuotaLimit_FullMethodName        = "/pemba.iam.v1.AdminService/SetQuotaLimit"
-	AdminService_ListAccessBindings_FullMethodName   = "/pemba.iam.v1.AdminService/ListAccessBindings"
-	AdminService_SetAccessBindings_FullMethodName    = "/pemba.iam.v1.AdminService/SetAccessBindings"
-	AdminService_UpdateAccessBindings_FullMethodName = "/pemba.iam.v1.AdminService/UpdateAccessBindings"
-	AdminService_AddKey_FullMethodName               = "/pemba.iam.v1.AdminService/AddKey"
-	AdminService_RotateSigningKey_FullMethodName     = "/pemba.iam.v1.AdminService/RotateSigningKey"
-	AdminService_GetCatalogue_FullMethodName         = "/pemba.iam.v1.AdminService/GetCatalogue"
-	AdminService_SetCatalogue_FullMethodName         = "/pemba.iam.v1.AdminService/SetCatalogue"
-	AdminService_Why_FullMethodName                  = "/pemba.iam.v1.AdminService/Why"
-	AdminService_Who_FullMethodName                  = "/pemba.iam.v1.AdminService/Who"
-	AdminService_What_FullMethodName                 = "/pemba.iam.v1.AdminService/What"
-	AdminService_ListAuditEvents_FullMethodName      = "/pemba.iam.v1.AdminService/ListAuditEvents"
+	AdminService_CreateOrganization_FullMethodName    = "/pemba.iam.v1.AdminService/CreateOrganization"
+	AdminService_DeleteOrganization_FullMethodName    = "/pemba.iam.v1.AdminService/DeleteOrganization"
+	AdminService_AddUser_FullMethodName               = "/pemba.iam.v1.AdminService/AddUser"
+	AdminService_GetUser_FullMethodName               = "/pemba.iam.v1.AdminService/GetUser"
+	AdminService_ListUsers_FullMethodName             = "/pemba.iam.v1.AdminService/ListUsers"
+	AdminService_RemoveUser_FullMethodName            = "/pemba.iam.v1.AdminService/RemoveUser"
+	AdminService_GetIdentityProvider_FullMethodName   = "/pemba.iam.v1.AdminService/GetIdentityProvider"
+	AdminService_SetIdentityProvider_FullMethodName   = "/pemba.iam.v1.AdminService/SetIdentityProvider"
+	AdminService_CreateRole_FullMethodName            = "/pemba.iam.v1.AdminService/CreateRole"
+	AdminService_UpdateRole_FullMethodName            = "/pemba.iam.v1.AdminService/UpdateRole"
+	AdminService_DeleteRole_FullMethodName            = "/pemba.iam.v1.AdminService/DeleteRole"
+	AdminService_GetRole_FullMethodName               = "/pemba.iam.v1.AdminService/GetRole"
+	AdminService_ListRoles_FullMethodName             = "/pemba.iam.v1.AdminService/ListRoles"
+	AdminService_ListKinds_FullMethodName             = "/pemba.iam.v1.AdminService/ListKinds"
+	AdminService_RegisterResource_FullMethodName      = "/pemba.iam.v1.AdminService/RegisterResource"
+	AdminService_UpdateResource_FullMethodName        = "/pemba.iam.v1.AdminService/UpdateResource"
+	AdminService_UnregisterResource_FullMethodName    = "/pemba.iam.v1.AdminService/UnregisterResource"
+	AdminService_GetResource_FullMethodName           = "/pemba.iam.v1.AdminService/GetResource"
+	AdminService_ListResources_FullMethodName         = "/pemba.iam.v1.AdminService/ListResources"
+	AdminService_AddRegistrar_FullMethodName          = "/pemba.iam.v1.AdminService/AddRegistrar"
+	AdminService_RemoveRegistrar_FullMethodName       = "/pemba.iam.v1.AdminService/RemoveRegistrar"
+	AdminService_ListRegistrars_FullMethodName        = "/pemba.iam.v1.AdminService/ListRegistrars"
+	AdminService_SetQuotaLimit_FullMethodName         = "/pemba.iam.v1.AdminService/SetQuotaLimit"
+	AdminService_ListAccessBindings_FullMethodName    = "/pemba.iam.v1.AdminService/ListAccessBindings"
+	AdminService_SetAccessBindings_FullMethodName     = "/pemba.iam.v1.AdminService/SetAccessBindings"
+	AdminService_UpdateAccessBindings_FullMethodName  = "/pemba.iam.v1.AdminService/UpdateAccessBindings"
+	AdminService_AddKey_FullMethodName                = "/pemba.iam.v1.AdminService/AddKey"
+	AdminService_RotateSigningKey_FullMethodName      = "/pemba.iam.v1.AdminService/RotateSigningKey"
+	AdminService_GetCatalogue_FullMethodName          = "/pemba.iam.v1.AdminService/GetCatalogue"
+	AdminService_SetCatalogue_FullMethodName          = "/pemba.iam.v1.AdminService/SetCatalogue"
+	AdminService_Why_FullMethodName                   = "/pemba.iam.v1.AdminService/Why"
+	AdminService_Who_FullMethodName                   = "/pemba.iam.v1.AdminService/Who"
+	AdminService_What_FullMethodName                  = "/pemba.iam.v1.AdminService/What"
+	AdminService_GetCaller_FullMethodName             = "/pemba.iam.v1.AdminService/GetCaller"
+	AdminService_ListCallerGrants_FullMethodName      = "/pemba.iam.v1.AdminService/ListCallerGrants"
+	AdminService_ListCallerPermissions_FullMethodName = "/pemba.iam.v1.AdminService/ListCallerPermissions"
+	AdminService_ListGrants_FullMethodName            = "/pemba.iam.v1.AdminService/ListGrants"
+	AdminService_SearchSubjects_FullMethodName        = "/pemba.iam.v1.AdminService/SearchSubjects"
+	AdminService_ListAuditEvents_FullMethodName       = "/pemba.iam.v1.AdminService/ListAuditEvents"
 )
 
 // AdminServiceClient is the client API for AdminService service.
@@ -169,6 +174,20 @@ type AdminServiceClient interface {
 	// What lists the access bindings that apply to a subject on a resource. For other
 	// subjects than the caller: permission listAccessBindings on the resource.
 	What(ctx context.Context, in *WhatRequest, opts ...grpc.CallOption) (*WhatResponse, error)
+	// GetCaller returns who the caller is. For all authenticated callers.
+	GetCaller(ctx context.Context, in *GetCallerRequest, opts ...grpc.CallOption) (*GetCallerResponse, error)
+	// ListCallerGrants lists where the caller has roles: their access bindings and those of
+	// their groups, except allUsers and allAuthenticatedUsers. For all authenticated callers.
+	ListCallerGrants(ctx context.Context, in *ListCallerGrantsRequest, opts ...grpc.CallOption) (*ListCallerGrantsResponse, error)
+	// ListCallerPermissions lists the permissions that the caller has on a resource. There are
+	// none if it does not exist. For all authenticated callers.
+	ListCallerPermissions(ctx context.Context, in *ListCallerPermissionsRequest, opts ...grpc.CallOption) (*ListCallerPermissionsResponse, error)
+	// ListGrants lists the own and inherited access bindings of a resource, with names.
+	// Permission listAccessBindings on the resource.
+	ListGrants(ctx context.Context, in *ListGrantsRequest, opts ...grpc.CallOption) (*ListGrantsResponse, error)
+	// SearchSubjects finds users, groups and service accounts of an organization. For callers
+	// who have a permission updateAccessBindings on it or on something in it.
+	SearchSubjects(ctx context.Context, in *SearchSubjectsRequest, opts ...grpc.CallOption) (*SearchSubjectsResponse, error)
 	// ListAuditEvents lists changes and refused calls. It returns events of resources on which
 	// the caller has the permission audit-trails.events.list. For a deleted resource, its
 	// nearest parent that still exists counts. Events that concern all organizations, such as
@@ -514,6 +533,56 @@ func (c *adminServiceClient) What(ctx context.Context, in *WhatRequest, opts ...
 	return out, nil
 }
 
+func (c *adminServiceClient) GetCaller(ctx context.Context, in *GetCallerRequest, opts ...grpc.CallOption) (*GetCallerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(GetCallerResponse)
+	err := c.cc.Invoke(ctx, AdminService_GetCaller_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ListCallerGrants(ctx context.Context, in *ListCallerGrantsRequest, opts ...grpc.CallOption) (*ListCallerGrantsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListCallerGrantsResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListCallerGrants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ListCallerPermissions(ctx context.Context, in *ListCallerPermissionsRequest, opts ...grpc.CallOption) (*ListCallerPermissionsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListCallerPermissionsResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListCallerPermissions_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ListGrants(ctx context.Context, in *ListGrantsRequest, opts ...grpc.CallOption) (*ListGrantsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListGrantsResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListGrants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) SearchSubjects(ctx context.Context, in *SearchSubjectsRequest, opts ...grpc.CallOption) (*SearchSubjectsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SearchSubjectsResponse)
+	err := c.cc.Invoke(ctx, AdminService_SearchSubjects_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListAuditEvents(ctx context.Context, in *ListAuditEventsRequest, opts ...grpc.CallOption) (*ListAuditEventsResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListAuditEventsResponse)
@@ -638,6 +707,20 @@ type AdminServiceServer interface {
 	// What lists the access bindings that apply to a subject on a resource. For other
 	// subjects than the caller: permission listAccessBindings on the resource.
 	What(context.Context, *WhatRequest) (*WhatResponse, error)
+	// GetCaller returns who the caller is. For all authenticated callers.
+	GetCaller(context.Context, *GetCallerRequest) (*GetCallerResponse, error)
+	// ListCallerGrants lists where the caller has roles: their access bindings and those of
+	// their groups, except allUsers and allAuthenticatedUsers. For all authenticated callers.
+	ListCallerGrants(context.Context, *ListCallerGrantsRequest) (*ListCallerGrantsResponse, error)
+	// ListCallerPermissions lists the permissions that the caller has on a resource. There are
+	// none if it does not exist. For all authenticated callers.
+	ListCallerPermissions(context.Context, *ListCallerPermissionsRequest) (*ListCallerPermissionsResponse, error)
+	// ListGrants lists the own and inherited access bindings of a resource, with names.
+	// Permission listAccessBindings on the resource.
+	ListGrants(context.Context, *ListGrantsRequest) (*ListGrantsResponse, error)
+	// SearchSubjects finds users, groups and service accounts of an organization. For callers
+	// who have a permission updateAccessBindings on it or on something in it.
+	SearchSubjects(context.Context, *SearchSubjectsRequest) (*SearchSubjectsResponse, error)
 	// ListAuditEvents lists changes and refused calls. It returns events of resources on which
 	// the caller has the permission audit-trails.events.list. For a deleted resource, its
 	// nearest parent that still exists counts. Events that concern all organizations, such as
@@ -751,6 +834,21 @@ func (UnimplementedAdminServiceServer) Who(context.Context, *WhoRequest) (*WhoRe
 }
 func (UnimplementedAdminServiceServer) What(context.Context, *WhatRequest) (*WhatResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method What not implemented")
+}
+func (UnimplementedAdminServiceServer) GetCaller(context.Context, *GetCallerRequest) (*GetCallerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetCaller not implemented")
+}
+func (UnimplementedAdminServiceServer) ListCallerGrants(context.Context, *ListCallerGrantsRequest) (*ListCallerGrantsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListCallerGrants not implemented")
+}
+func (UnimplementedAdminServiceServer) ListCallerPermissions(context.Context, *ListCallerPermissionsRequest) (*ListCallerPermissionsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListCallerPermissions not implemented")
+}
+func (UnimplementedAdminServiceServer) ListGrants(context.Context, *ListGrantsRequest) (*ListGrantsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListGrants not implemented")
+}
+func (UnimplementedAdminServiceServer) SearchSubjects(context.Context, *SearchSubjectsRequest) (*SearchSubjectsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SearchSubjects not implemented")
 }
 func (UnimplementedAdminServiceServer) ListAuditEvents(context.Context, *ListAuditEventsRequest) (*ListAuditEventsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListAuditEvents not implemented")
@@ -1370,6 +1468,96 @@ func _AdminService_What_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_GetCaller_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetCallerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).GetCaller(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_GetCaller_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).GetCaller(ctx, req.(*GetCallerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ListCallerGrants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListCallerGrantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListCallerGrants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListCallerGrants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListCallerGrants(ctx, req.(*ListCallerGrantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ListCallerPermissions_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListCallerPermissionsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListCallerPermissions(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListCallerPermissions_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListCallerPermissions(ctx, req.(*ListCallerPermissionsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ListGrants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListGrantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListGrants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListGrants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListGrants(ctx, req.(*ListGrantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_SearchSubjects_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SearchSubjectsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SearchSubjects(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SearchSubjects_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SearchSubjects(ctx, req.(*SearchSubjectsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListAuditEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListAuditEventsRequest)
 	if err := dec(in); err != nil {
@@ -1526,6 +1714,26 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "What",
 			Handler:    _AdminService_What_Handler,
+		},
+		{
+			MethodName: "GetCaller",
+			Handler:    _AdminService_GetCaller_Handler,
+		},
+		{
+			MethodName: "ListCallerGrants",
+			Handler:    _AdminService_ListCallerGrants_Handler,
+		},
+		{
+			MethodName: "ListCallerPermissions",
+			Handler:    _AdminService_ListCallerPermissions_Handler,
+		},
+		{
+			MethodName: "ListGrants",
+			Handler:    _AdminService_ListGrants_Handler,
+		},
+		{
+			MethodName: "SearchSubjects",
+			Handler:    _AdminService_SearchSubjects_Handler,
 		},
 		{
 			MethodName: "ListAuditEvents",

@@ -1,0 +1,127 @@
+package iamcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func newWhoamiCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "whoami", Short: "Print who you are, and the organizations in which you have roles",
+		Args: cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetCaller, &iamv1.GetCallerRequest{})
+		if err != nil {
+			return err
+		}
+		pairs := []string{"subject", subjectText(r.GetCaller().GetSubject()), "name", r.GetName()}
+		if by := r.GetCaller().GetImpersonator(); by != nil {
+			pairs = append(pairs, "impersonator", subjectText(by))
+		}
+		for _, o := range r.GetOrganizations() {
+			pairs = append(pairs, "organization", o.GetResource().GetId()+" "+o.GetName())
+		}
+		return printFields(env.IO, r, pairs...)
+	})
+}
+
+func newGrantsCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "grants [RESOURCE]", Short: "Print where you have roles, or who has roles on a resource",
+		Long: `Print access bindings with the names of their subjects and resources. Without RESOURCE, these
+are yours and those of your groups, in all organizations. With RESOURCE, they are its own
+and those that it inherits, nearest first.`,
+		Example: "  pemba iam grants\n  pemba iam grants folder/b1g0123456789abcdefg",
+		Args:    betweenArgs(0, 1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		const columns = "ROLE TO NAME ON PATH"
+		if len(args) == 0 {
+			return printRows(env.IO, columns, func(token string) ([]*iamv1.NamedGrant, string, error) {
+				r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListCallerGrants, &iamv1.ListCallerGrantsRequest{PageSize: pageSize, PageToken: token})
+				return r.GetGrants(), r.GetNextPageToken(), err
+			}, namedGrantCells)
+		}
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		return printRows(env.IO, columns, func(token string) ([]*iamv1.NamedGrant, string, error) {
+			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListGrants, &iamv1.ListGrantsRequest{Resource: on, PageSize: pageSize, PageToken: token})
+			return r.GetGrants(), r.GetNextPageToken(), err
+		}, namedGrantCells)
+	})
+}
+
+func namedGrantCells(g *iamv1.NamedGrant) []string {
+	var on *iamv1.Resource
+	var names []string
+	for _, r := range slices.Backward(g.GetResourcePath()) {
+		on, names = r.GetResource(), append(names, cmp.Or(r.GetName(), r.GetResource().GetId()))
+	}
+	role := g.GetRoleId()
+	if g.GetRoleName() != "" {
+		role += "(" + g.GetRoleName() + ")"
+	}
+	return []string{role, subjectText(g.GetSubject().GetSubject()), cmp.Or(g.GetSubject().GetName(), "-"), resourceText(on), strings.Join(names, "/")}
+}
+
+func newPermissionsCommand(env *cli.Env) *cobra.Command {
+	var prefix string
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use: "permissions RESOURCE", Short: "Print what you may do on a resource",
+		Long:    "Print the permissions that you have on a resource and on everything below it.",
+		Example: "  pemba iam permissions folder/b1g0123456789abcdefg --prefix compute.instances.",
+		Args:    cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		request, all := &iamv1.ListCallerPermissionsRequest{Resource: on, Prefix: prefix, PageSize: pageSize}, &iamv1.ListCallerPermissionsResponse{}
+		for more := true; more; more = request.GetPageToken() != "" {
+			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListCallerPermissions, request)
+			if err != nil {
+				return err
+			}
+			all.Permissions, request.PageToken = append(all.Permissions, r.GetPermissions()...), r.GetNextPageToken()
+		}
+		switch {
+		case env.IO.JSON:
+			return cli.PrintMessage(env.IO.Out, all)
+		case len(all.GetPermissions()) == 0:
+			fmt.Fprintf(env.Err, "pemba: you have no such permissions on %s, or it does not exist\n", resourceText(on))
+			return nil
+		}
+		_, err = fmt.Fprintln(env.IO.Out, strings.Join(all.GetPermissions(), "\n"))
+		return err
+	})
+	cmd.Flags().StringVar(&prefix, "prefix", "", "only permissions that begin with this `TEXT`")
+	return cmd
+}
+
+func newSearchCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: "search ORGANIZATION [TEXT]", Short: "Find users, groups and service accounts to grant roles to",
+		Long: `Print the users, groups and service accounts of an organization whose name or email address
+contains TEXT, or all of them. You must be allowed to grant roles on the organization or on
+something in it. "pemba iam whoami" prints the IDs of your organizations.`,
+		Example: "  pemba iam search bpf0123456789abcdefg ann",
+		Args:    betweenArgs(1, 2),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		return printRows(env.IO, "SUBJECT NAME IN EMAIL", func(token string) ([]*iamv1.NamedSubject, string, error) {
+			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.SearchSubjects,
+				&iamv1.SearchSubjectsRequest{OrganizationId: args[0], Query: strings.Join(args[1:], ""), PageSize: pageSize, PageToken: token})
+			return r.GetSubjects(), r.GetNextPageToken(), err
+		}, func(n *iamv1.NamedSubject) []string {
+			return []string{subjectText(n.GetSubject()), n.GetName(), cmp.Or(n.GetParent().GetName(), "-"), cmp.Or(n.GetEmail(), "-")}
+		})
+	})
+}

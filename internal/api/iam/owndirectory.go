@@ -1,0 +1,59 @@
+package iam
+
+import (
+	"context"
+
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func (o own) getCaller(ctx context.Context, call *core.Call, _ *pb.GetCallerRequest) (*pb.GetCallerResponse, error) {
+	self, err := o.iam.Self(ctx, call)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.GetCallerResponse{Caller: pbCaller(self.Caller), Name: self.Name, Organizations: list(self.Organizations, pbNamedResource)}, nil
+}
+
+func (o own) listCallerGrants(ctx context.Context, call *core.Call, r *pb.ListCallerGrantsRequest) (*pb.ListCallerGrantsResponse, error) {
+	grants, next, err := o.iam.CallerGrants(ctx, call, pageIn(r))
+	return &pb.ListCallerGrantsResponse{Grants: list(grants, pbNamedGrant), NextPageToken: next}, err
+}
+
+func (o own) listCallerPermissions(ctx context.Context, call *core.Call, r *pb.ListCallerPermissionsRequest) (*pb.ListCallerPermissionsResponse, error) {
+	on, err := givenResource("resource", r.GetResource())
+	if err != nil {
+		return nil, err
+	}
+	permissions, next, err := o.iam.CallerPermissions(ctx, call, on, r.GetPrefix(), pageIn(r))
+	return &pb.ListCallerPermissionsResponse{Permissions: permissions, NextPageToken: next}, err
+}
+
+func (o own) listGrants(ctx context.Context, call *core.Call, r *pb.ListGrantsRequest) (*pb.ListGrantsResponse, error) {
+	on, err := givenResource("resource", r.GetResource())
+	if err != nil {
+		return nil, err
+	}
+	grants, next, err := o.iam.Grants(ctx, call, on, pageIn(r))
+	return &pb.ListGrantsResponse{Grants: list(grants, pbNamedGrant), NextPageToken: next}, err
+}
+
+func (o own) searchSubjects(ctx context.Context, call *core.Call, r *pb.SearchSubjectsRequest) (*pb.SearchSubjectsResponse, error) {
+	subjects, next, err := o.iam.SearchSubjects(ctx, call, r.GetOrganizationId(), r.GetQuery(), pageIn(r))
+	return &pb.SearchSubjectsResponse{Subjects: list(subjects, pbNamedSubject), NextPageToken: next}, err
+}
+
+func pbNamedResource(r core.NamedResource) *pb.NamedResource {
+	if r == (core.NamedResource{}) {
+		return nil
+	}
+	return &pb.NamedResource{Resource: pbResource(r.Resource), Name: r.Name}
+}
+
+func pbNamedSubject(s core.NamedSubject) *pb.NamedSubject {
+	return &pb.NamedSubject{Subject: pbSubject(s.Subject), Name: s.Name, Email: s.Email, Parent: pbNamedResource(s.Parent)}
+}
+
+func pbNamedGrant(g core.NamedGrant) *pb.NamedGrant {
+	return &pb.NamedGrant{RoleId: g.RoleID, RoleName: g.RoleName, Subject: pbNamedSubject(g.Subject), ResourcePath: list(g.Path, pbNamedResource)}
+}

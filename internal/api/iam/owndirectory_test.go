@@ -1,0 +1,132 @@
+package iam
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"google.golang.org/protobuf/proto"
+
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+func grantTexts(grants []*pb.NamedGrant) []string {
+	return list(grants, func(g *pb.NamedGrant) string {
+		return fmt.Sprint(g.GetRoleId(), " ", g.GetSubject().GetName(), " ", g.GetResourcePath()[0].GetResource().GetKind(), " ", len(g.GetResourcePath()))
+	})
+}
+
+func TestDirectory_ServesTheAdminOfOneFolder(t *testing.T) {
+	w := openStage(t, false)
+	id, ctx := w.someone(t, "ann-bot")
+	group, user := w.group(t, "planners"), w.user(t, "Joanna")
+	if err := w.join(w.ctx, group, id); err != nil {
+		t.Fatal(err)
+	}
+	must(w.bind(w.ctx, w.folder(), plusBinding("admin", "group", group)))(t)
+	must(w.bind(w.ctx, w.cloud(), plusBinding("auditor", "userAccount", user)))(t)
+
+	self := must(w.admin.GetCaller(ctx, &pb.GetCallerRequest{}))(t)
+	if self.GetName() != "ann-bot" || self.GetCaller().GetSubject().GetId() != id || len(self.GetOrganizations()) != 1 || self.GetOrganizations()[0].GetName() == "" {
+		t.Errorf("the caller is %v", self)
+	}
+	own := grantTexts(must(w.admin.ListCallerGrants(ctx, &pb.ListCallerGrantsRequest{}))(t).GetGrants())
+	if diff := cmp.Diff([]string{"admin planners resource-manager.folder 3"}, own); diff != "" {
+		t.Error(diff)
+	}
+	first := must(w.admin.ListGrants(ctx, &pb.ListGrantsRequest{Resource: w.folder(), PageSize: 1}))(t)
+	rest := must(w.admin.ListGrants(ctx, &pb.ListGrantsRequest{Resource: w.folder(), PageToken: first.GetNextPageToken()}))(t)
+	if got := grantTexts(append(first.GetGrants(), rest.GetGrants()...)); len(got) != 4 || got[0] != own[0] || got[1] != "auditor Joanna resource-manager.cloud 2" {
+		t.Errorf("the folder has %q", got)
+	}
+	for query, want := range map[string][]string{"ANN": {"Joanna", "ann-bot", "planners"}, group: {"planners"}, "nobody": {}} {
+		found := must(w.admin.SearchSubjects(ctx, &pb.SearchSubjectsRequest{OrganizationId: w.OrganizationID, Query: query}))(t)
+		if diff := cmp.Diff(want, list(found.GetSubjects(), (*pb.NamedSubject).GetName)); diff != "" {
+			t.Error(query, diff)
+		}
+	}
+	_, editor := w.someone(t, "editor", given{"editor", w.organization()})
+	failed(t, only(w.admin.SearchSubjects(editor, &pb.SearchSubjectsRequest{OrganizationId: w.OrganizationID})), "PermissionDenied PERMISSION_DENIED")
+}
+
+func TestListCallerPermissions_AgreesWithAuthorize(t *testing.T) {
+	w := openStage(t, false)
+	custom := must(w.admin.CreateRole(w.ctx, &pb.CreateRoleRequest{OrganizationId: w.OrganizationID, Name: "minter", Permissions: []string{"iam.serviceAccounts.createToken"}}))(t)
+	id, ctx := w.someone(t, "ann", given{"iam.viewer", w.cloud()}, given{"iam.editor", w.folder()}, given{custom.GetRole().GetId(), w.folder()})
+	must(w.bind(w.ctx, w.cloud(), plusBinding("iam.workloadIdentityFederations.viewer", "system", core.AllAuthenticatedUsers)))(t)
+	permissions := func(ctx context.Context, on *pb.Resource) []string {
+		return must(w.admin.ListCallerPermissions(ctx, &pb.ListCallerPermissionsRequest{Resource: on, Prefix: "iam.", PageSize: 1000}))(t).GetPermissions()
+	}
+	all := permissions(w.ctx, w.folder()) // of the owner
+	for _, on := range []*pb.Resource{w.organization(), w.cloud(), w.folder(), accountResource(w.robot)} {
+		got := permissions(ctx, on)
+		for _, p := range all {
+			answer := must(w.access.Authorize(w.service, &pb.AuthorizeRequest{
+				Identity: &pb.AuthorizeRequest_Subject{Subject: &pb.Subject{Type: "serviceAccount", Id: id}}, Permission: p, ResourcePath: []*pb.Resource{on}, Consistency: latestView(),
+			}))(t)
+			if slices.Contains(got, p) != (answer.GetDecision() == allowed) {
+				t.Errorf("%s on %s is %v", p, on.GetKind(), answer.GetDecision())
+			}
+		}
+	}
+	if len(all) < 50 {
+		t.Errorf("the owner has only %v", all)
+	}
+}
+
+func TestDirectory_ShowsNothingOfOtherOrganizations(t *testing.T) {
+	w := openStage(t, false)
+	b := w.neighbour(t)
+	folder, organization := resource(core.FolderKind, b.folder), resource(core.OrganizationKind, b.organization)
+	must(w.admin.AddUser(w.ctx, &pb.AddUserRequest{OrganizationId: w.OrganizationID, Login: "shared"}))(t)
+	must(w.admin.AddUser(b.ctx, &pb.AddUserRequest{OrganizationId: b.organization, Login: "shared", Email: "shared@two"}))(t)
+	must(w.bind(b.ctx, folder, plusBinding(b.role, "group", b.group), plusBinding("viewer", "userAccount", b.user)))(t)
+	must(w.bind(b.ctx, resource(core.ServiceAccountKind, b.account), plusBinding("iam.serviceAccounts.user", "system", core.AllAuthenticatedUsers)))(t)
+
+	_, admin := w.someone(t, "admin", given{"admin", w.organization()})
+	for _, answer := range []proto.Message{
+		must(w.admin.GetCaller(admin, &pb.GetCallerRequest{}))(t),
+		must(w.admin.ListCallerGrants(admin, &pb.ListCallerGrantsRequest{}))(t),
+		must(w.admin.ListGrants(admin, &pb.ListGrantsRequest{Resource: w.folder()}))(t),
+		must(w.admin.SearchSubjects(admin, &pb.SearchSubjectsRequest{OrganizationId: w.OrganizationID}))(t),
+		must(w.admin.SearchSubjects(admin, &pb.SearchSubjectsRequest{OrganizationId: w.OrganizationID, Query: b.user}))(t),
+		must(w.admin.ListAuditEvents(admin, &pb.ListAuditEventsRequest{NewestFirst: true, SubjectId: b.account}))(t),
+	} {
+		for _, foreign := range []string{b.organization, b.cloud, b.folder, b.account, b.group, b.user, b.role, `two"`} {
+			if strings.Contains(fmt.Sprint(answer), foreign) {
+				t.Errorf("%T shows %s: %v", answer, foreign, answer)
+			}
+		}
+	}
+	for _, on := range []*pb.Resource{folder, organization, resource(core.FolderKind, "missing")} {
+		if got := must(w.admin.ListCallerPermissions(admin, &pb.ListCallerPermissionsRequest{Resource: on}))(t); proto.Size(got) > 0 {
+			t.Errorf("%v: %v", on, got)
+		}
+	}
+	lacks(t, only(w.admin.ListGrants(admin, &pb.ListGrantsRequest{Resource: folder})), "resource-manager.folders.listAccessBindings", folder)
+	for _, id := range []string{b.organization, "missing"} {
+		failed(t, only(w.admin.SearchSubjects(admin, &pb.SearchSubjectsRequest{OrganizationId: id})), "PermissionDenied PERMISSION_DENIED")
+	}
+}
+
+func TestListAuditEvents_NewestFirstAndBySubject(t *testing.T) {
+	w := openStage(t, false)
+	id, ctx := w.someone(t, "ann", given{"admin", w.folder()})
+	must(w.bind(ctx, w.folder(), plusBinding("viewer", "serviceAccount", w.robot)))(t)
+	lacks(t, only(w.bind(ctx, w.cloud(), plusBinding("viewer", "serviceAccount", id))), "resource-manager.clouds.updateAccessBindings", w.cloud())
+	var statuses []string
+	for r := (&pb.ListAuditEventsRequest{NewestFirst: true, SubjectId: id, PageSize: 1}); ; {
+		page := must(w.admin.ListAuditEvents(w.ctx, r))(t)
+		statuses = append(statuses, list(page.GetEvents(), (*pb.AuditEvent).GetEventStatus)...)
+		if r.PageToken = page.GetNextPageToken(); r.GetPageToken() == "" {
+			break
+		}
+	}
+	if diff := cmp.Diff([]string{"ERROR", "DONE"}, statuses); diff != "" {
+		t.Error(diff)
+	}
+}

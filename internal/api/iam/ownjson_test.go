@@ -1,0 +1,82 @@
+package iam
+
+import (
+	"encoding/json"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/getkin/kin-openapi/openapi3"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+// Each method admits the same callers as over gRPC, and answers as /openapi.json says.
+func TestJSON_ServesEveryMethodOfTheOwnAPI(t *testing.T) {
+	w := openAccessWorld(t)
+	send := func(r *http.Request) (int, []byte) {
+		reply := must(http.DefaultClient.Do(r))(t)
+		defer reply.Body.Close()
+		return reply.StatusCode, must(io.ReadAll(reply.Body))(t)
+	}
+	post := func(path, body string, md metadata.MD) (int, []byte) {
+		r := must(http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+w.conn.Target()+path, strings.NewReader(body)))(t)
+		r.Header["Authorization"] = md["authorization"]
+		r.Header.Set("Content-Type", "application/x-www-form-urlencoded") // as curl does
+		return send(r)
+	}
+	_, text := send(must(http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+w.conn.Target()+"/openapi.json", nil))(t))
+	doc := must(openapi3.NewLoader().LoadFromData(text))(t)
+	protoregistry.GlobalFiles.RangeFilesByPackage("pemba.iam.v1", func(f protoreflect.FileDescriptor) bool {
+		for i := range f.Services().Len() {
+			for j := range f.Services().Get(i).Methods().Len() {
+				m := f.Services().Get(i).Methods().Get(j)
+				path := "/" + string(m.Parent().FullName()) + "/" + string(m.Name())
+				described := doc.Paths.Find(path)
+				if described == nil {
+					t.Fatalf("%s is not described", path)
+				}
+				callers := w.callers
+				if name := string(m.Name()); !strings.HasPrefix(name, "Get") && !strings.HasPrefix(name, "List") {
+					callers = callers[:3] // the last one would change something
+				}
+				for _, ctx := range callers {
+					md, _ := metadata.FromOutgoingContext(ctx)
+					code, body := post(path, string(must(protojson.Marshal(w.request(t, path, m.Input())))(t)), md)
+					got := struct{ Code string }{"ok"}
+					var value any
+					if json.Unmarshal(body, &got) != nil || json.Unmarshal(body, &value) != nil {
+						t.Fatalf("%s: %s", path, body)
+					}
+					if want := status.Code(w.call(t, ctx, path, m)); !strings.EqualFold(strings.ReplaceAll(got.Code, "_", ""), want.String()) {
+						t.Errorf("%s: %s, but gRPC answers %v", path, body, want)
+					}
+					response := described.Post.Responses.Status(code)
+					if response == nil {
+						response = described.Post.Responses.Default()
+					}
+					if err := response.Value.Content.Get("application/json").Schema.Value.VisitJSON(value); err != nil {
+						t.Errorf("%s is not as described: %.300v", path, err)
+					}
+				}
+			}
+		}
+		return true
+	})
+
+	md, _ := metadata.FromOutgoingContext(w.service)
+	question := `{"subject": {"type": "serviceAccount", "id": "` + w.AccountID + `"}, "permission": "compute.instances.get",
+		"resourcePath": [{"kind": "resource-manager.folder", "id": "` + w.FolderID + `"}]}`
+	if code, body := post(pb.AccessService_Authorize_FullMethodName, question, md); code != http.StatusOK || !strings.Contains(string(body), "DECISION_ALLOWED") {
+		t.Errorf("%d %s", code, body)
+	}
+	if code, body := post(pb.AccessService_Authorize_FullMethodName, `{"permision": "x"}`, md); code != http.StatusBadRequest || !strings.Contains(string(body), "permision") {
+		t.Errorf("%d %s", code, body)
+	}
+}

@@ -1,0 +1,197 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// NamedResource is a resource with its current name, "" = it has none.
+type NamedResource struct {
+	Resource
+	Name string
+}
+
+// NamedSubject is a subject with what one organization knows about it.
+type NamedSubject struct {
+	Subject
+	Name, Email string
+	Parent      NamedResource // folder of an account, federation of a user; zero = none
+}
+
+// NamedGrant is a binding with the names of its parts.
+type NamedGrant struct {
+	RoleID, RoleName string
+	Subject          NamedSubject
+	Path             []NamedResource // the resource of the binding and its ancestors
+}
+
+func nameResource(v *authz.ReservedView, r Resource) (NamedResource, error) {
+	record, _ := v.Record(namedRecord(r))
+	name, err := nameIn(record)
+	return NamedResource{r, name}, err
+}
+
+// nameSubject returns no names if the subject is deleted or does not belong to the organization.
+func nameSubject(v *authz.ReservedView, who Subject, organization string) (out NamedSubject, err error) {
+	out.Subject = who
+	switch who.Type {
+	case UserAccount, FederatedUser:
+		var u User
+		if _, err := load(v, userKey(who.ID), &u); err != nil || !slices.Contains(u.Organizations, organization) {
+			return out, err
+		}
+		out.Name, out.Email = u.Login, u.seenFrom(organization).Email
+		if u.FederationID != "" {
+			out.Parent, err = nameResource(v, Resource{FederationKind, u.FederationID})
+		}
+	case GroupSubject:
+		var g Group
+		if _, err = load(v, groupKey(who.ID), &g); g.OrganizationID == organization {
+			out.Name = g.Name
+		}
+	case ServiceAccount:
+		var a Account
+		if _, err := load(v, accountKey(who.ID), &a); err != nil {
+			return out, err
+		}
+		folder := Resource{FolderKind, a.FolderID}
+		if top, _, err := organizationAbove(v, folder); err != nil || top.ID != organization {
+			return out, err
+		}
+		out.Name = a.Name
+		out.Parent, err = nameResource(v, folder)
+	}
+	return out, err
+}
+
+// namedGrants returns one page of bindings with their names.
+func (l *listing) namedGrants(all []BindingAt) ([]NamedGrant, string, error) {
+	from, to, next := l.cut(len(all))
+	out := make([]NamedGrant, to-from)
+	for i, b := range all[from:to] {
+		path, err := pathOf(l.view, b.Resource)
+		if err != nil {
+			return nil, "", err
+		}
+		g := &out[i]
+		g.Path = make([]NamedResource, len(path))
+		for j, r := range path {
+			if g.Path[j], err = nameResource(l.view, r); err != nil {
+				return nil, "", err
+			}
+		}
+		if g.Subject, err = nameSubject(l.view, b.Subject, path[len(path)-1].ID); err != nil {
+			return nil, "", err
+		}
+		role, err := nameResource(l.view, Resource{RoleKind, b.RoleID})
+		if err != nil {
+			return nil, "", err
+		}
+		g.RoleID, g.RoleName = b.RoleID, role.Name
+	}
+	return out, next, nil
+}
+
+// Grants lists the bindings of a resource and those that it inherits, nearest first.
+func (s *Service) Grants(ctx context.Context, call *Call, on Resource, p Page) ([]NamedGrant, string, error) {
+	l, err := s.list(ctx, call, p, "grants "+on.String())
+	if err != nil {
+		return nil, "", err
+	}
+	if err := l.must(ctx, on, "listAccessBindings"); err != nil {
+		return nil, "", err
+	}
+	path, err := pathOf(l.view, on)
+	if err != nil {
+		return nil, "", err
+	}
+	var all []BindingAt
+	for _, r := range path {
+		for _, b := range bindingsOn(l.view, r) {
+			all = append(all, BindingAt{r, b})
+		}
+	}
+	return l.namedGrants(all)
+}
+
+// SearchSubjects lists the users, groups and service accounts of an organization whose name or email
+// address contains query, or whose ID it is. The caller must be allowed to grant roles somewhere in
+// the organization.
+func (s *Service) SearchSubjects(ctx context.Context, call *Call, organization, query string, p Page) ([]NamedSubject, string, error) {
+	if err := checkID("organization_id", organization); err != nil {
+		return nil, "", err
+	}
+	if !isText(query, maxEmail) {
+		return nil, "", invalid("query", "", "invalid query", "use up to 320 bytes of printable text")
+	}
+	l, err := s.list(ctx, call, p, "subjects "+organization+" "+query)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := s.mustGrantIn(ctx, l.now, l.caller, organization); err != nil {
+		return nil, "", err
+	}
+	defer l.view.ShareTurn()()
+	part := strings.ToLower(query)
+	var all []NamedSubject
+	for _, who := range subjectsIn(l.view, Resource{OrganizationKind, organization}) {
+		if err := l.view.Pause(ctx); err != nil {
+			return nil, "", err
+		}
+		n, err := nameSubject(l.view, who, organization)
+		if err != nil {
+			return nil, "", err
+		}
+		if n.Name != "" && (n.ID == query || strings.Contains(strings.ToLower(n.Name+"\n"+n.Email), part)) {
+			all = append(all, n)
+		}
+	}
+	slices.SortFunc(all, func(a, b NamedSubject) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+// mustGrantIn refuses callers who may grant roles nowhere in an organization. The error is the same
+// if it does not exist.
+func (s *Service) mustGrantIn(ctx context.Context, v *authz.ReservedView, caller *Caller, organization string) error {
+	grants, err := membershipOf(v, caller.identities()).grants(ctx, v)
+	if err != nil {
+		return err
+	}
+	for _, g := range grants {
+		if g.organization != organization {
+			continue
+		}
+		permissions, err := s.permissionsFrom(ctx, v, caller, g.BindingAt)
+		if err != nil || slices.ContainsFunc(permissions, func(p string) bool { return strings.HasSuffix(p, ".updateAccessBindings") }) {
+			return err
+		}
+	}
+	e := denied(caller.Subject, "organization-manager.organizations.updateAccessBindings", Resource{OrganizationKind, organization})
+	e.Fix = "only those who may grant roles on the organization or on something in it can search its subjects"
+	return e
+}
+
+// subjectsIn returns the users, groups and service accounts of an organization.
+func subjectsIn(v *authz.ReservedView, organization Resource) []Subject {
+	var all []Subject
+	for t := range v.Tuples(tuple.Filter{Type: resourceType, ID: organization.String(), Relation: userRelation}) {
+		all = append(all, subjectOf(t.Subject))
+	}
+	for _, id := range children(v, organization, GroupKind) {
+		all = append(all, Subject{GroupSubject, id})
+	}
+	for _, cloud := range children(v, organization, CloudKind) {
+		for _, folder := range children(v, Resource{CloudKind, cloud}, FolderKind) {
+			for _, id := range children(v, Resource{FolderKind, folder}, ServiceAccountKind) {
+				all = append(all, Subject{ServiceAccount, id})
+			}
+		}
+	}
+	return all
+}

@@ -1,0 +1,140 @@
+package iam
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// Self is what callers may know about themselves.
+type Self struct {
+	Caller        *Caller
+	Name          string
+	Organizations []NamedResource // in which the caller has a role, sorted by ID
+}
+
+// Self describes the caller.
+func (s *Service) Self(ctx context.Context, call *Call) (*Self, error) {
+	l, err := s.list(ctx, call, Page{}, "self")
+	if err != nil {
+		return nil, err
+	}
+	out := &Self{Caller: l.caller}
+	if out.Name, err = ownName(l.view, l.caller.Subject); err != nil {
+		return nil, err
+	}
+	grants, err := l.callerGrants(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var ids []string
+	for _, g := range grants {
+		if top, ok, err := organizationAbove(l.view, g.Resource); err != nil {
+			return nil, err
+		} else if ok {
+			ids = append(ids, top.ID)
+		}
+	}
+	slices.Sort(ids)
+	for _, id := range slices.Compact(ids) {
+		organization, err := nameResource(l.view, Resource{OrganizationKind, id})
+		if err != nil {
+			return nil, err
+		}
+		out.Organizations = append(out.Organizations, organization)
+	}
+	return out, nil
+}
+
+// ownName returns the name of a service account or the login of a user.
+func ownName(v *authz.ReservedView, who Subject) (string, error) {
+	if who.Type == ServiceAccount {
+		account, err := nameResource(v, Resource{ServiceAccountKind, who.ID})
+		return account.Name, err
+	}
+	u, err := userAt(v, who.ID)
+	if err != nil {
+		return "", err
+	}
+	return u.Login, nil
+}
+
+// CallerGrants lists the bindings of the caller and their groups. It omits those of public groups,
+// which any organization can make.
+func (s *Service) CallerGrants(ctx context.Context, call *Call, p Page) ([]NamedGrant, string, error) {
+	l, err := s.list(ctx, call, p, "caller grants")
+	if err != nil {
+		return nil, "", err
+	}
+	all, err := l.callerGrants(ctx)
+	if err != nil {
+		return nil, "", err
+	}
+	return l.namedGrants(all)
+}
+
+func (l *listing) callerGrants(ctx context.Context) ([]BindingAt, error) {
+	l.view = l.now // no permission is checked, so an old page token must not show revoked roles
+	return l.visibleGrants(ctx, membershipOf(l.view, l.caller.identities()), l.caller.Subject)
+}
+
+// CallerPermissions lists the permissions with a prefix that the caller has on a resource, sorted.
+// There are none on a resource that does not exist.
+func (s *Service) CallerPermissions(ctx context.Context, call *Call, on Resource, prefix string, p Page) ([]string, string, error) {
+	l, err := s.list(ctx, call, p, "caller permissions "+on.String()+" "+prefix)
+	if err != nil {
+		return nil, "", err
+	}
+	c, err := s.catalogueAt(l.now)
+	if err != nil {
+		return nil, "", err
+	}
+	if _, ok := c.Kind(on.Kind); !ok {
+		return nil, "", invalid("resource", on.Kind, "unknown resource kind", "\"pemba iam kinds\" lists all kinds")
+	}
+	path, err := pathOf(l.now, on)
+	if err != nil {
+		return nil, "", err
+	}
+	roles, has := map[string]bool{}, map[string]bool{}
+	for b := range membershipOf(l.now, l.caller.identities()).effectiveBindings(l.now, path) {
+		if roles[b.RoleID] {
+			continue
+		}
+		roles[b.RoleID] = true
+		permissions, err := s.permissionsFrom(ctx, l.now, l.caller, b.BindingAt)
+		if err != nil {
+			return nil, "", err
+		}
+		for _, permission := range permissions {
+			has[permission] = strings.HasPrefix(permission, prefix)
+		}
+	}
+	all := slices.DeleteFunc(slices.Clone(c.Permissions()), func(permission string) bool { return !has[permission] })
+	slices.Sort(all)
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+// permissionsFrom returns the permissions that a binding of the caller gives them. One of them is
+// checked, so that restrictions of the caller's credentials apply here, too.
+func (s *Service) permissionsFrom(ctx context.Context, v *authz.ReservedView, caller *Caller, b BindingAt) ([]string, error) {
+	c, err := s.catalogueAt(v)
+	if err != nil {
+		return nil, err
+	}
+	role, err := s.roleAt(v, b.RoleID)
+	if err != nil || role == nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(role.Permissions, c.HasPermission) // a custom role may have removed ones
+	if i < 0 {
+		return nil, nil
+	}
+	if ok, err := caller.allows(ctx, v, role.Permissions[i], b.Resource); err != nil || !ok {
+		return nil, err
+	}
+	return role.Permissions, nil
+}
