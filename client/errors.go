@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -71,7 +72,7 @@ func errorOf(addr string, err error) *Error {
 	if !ok {
 		st = status.FromContextError(err)
 	}
-	e := &Error{Code: st.Code(), Message: st.Message(), Addr: addr}
+	e := &Error{Code: st.Code(), Message: st.Message(), Fix: failover.ProxyFix(err), Addr: addr}
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:

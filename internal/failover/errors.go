@@ -32,6 +32,9 @@ func Reason(err error) string {
 
 // IsTemporary reports whether another attempt may succeed after err, on some server.
 func IsTemporary(err error) bool {
+	if IsReset(err) {
+		return true
+	}
 	switch Status(err).Code() {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled: // of the attempt, not of the call
 		return true
@@ -69,6 +72,9 @@ func IsRateLimit(err error) bool {
 // MayHaveApplied reports whether a request that was sent and failed with err may have taken effect.
 // A server that gives a reason for UNAVAILABLE has not started it.
 func MayHaveApplied(err error) bool {
+	if isRefusedByProxy(err) {
+		return false
+	}
 	switch Status(err).Code() {
 	case codes.DeadlineExceeded, codes.Canceled, codes.Internal:
 		return true
@@ -76,7 +82,7 @@ func MayHaveApplied(err error) bool {
 		reason := Reason(err)
 		return reason == "" || reason == UnknownOutcome
 	}
-	return false
+	return IsReset(err)
 }
 
 // IsConclusive reports whether err is the result of a write even if an earlier attempt may have taken

@@ -36,6 +36,9 @@ func FormatError(err error) string {
 func transportText(e *RemoteError) string {
 	text := e.Status.Message()
 	switch code := e.Status.Code(); {
+	case failover.ProxyFix(e) != "":
+		text, _, _ = strings.Cut(strings.ReplaceAll(text, ". ", "; "), "; ") // the rest is gRPC's advice, or about an error page
+		return fmt.Sprintf("the request to %s failed (%s); %s", e.Addr, LastClause(text), failover.ProxyFix(e))
 	case code == codes.Unavailable && e.usesTLS && strings.Contains(text, "certificate has expired or is not yet valid"):
 		return fmt.Sprintf("no TLS connection to %s (%s); renew the server's certificate or correct the clock", e.Addr, LastClause(text))
 	case code == codes.Unavailable && e.usesTLS && (strings.Contains(text, "certificate is valid for ") || strings.Contains(text, "cannot validate certificate for ")):

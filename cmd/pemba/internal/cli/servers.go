@@ -161,5 +161,5 @@ func CodeOf(err error) codes.Code { return failover.Status(err).Code() }
 // IsUnreachable reports whether another server may answer although this one did not.
 func IsUnreachable(err error) bool {
 	code := CodeOf(err)
-	return code == codes.Unavailable || code == codes.DeadlineExceeded
+	return code == codes.Unavailable || code == codes.DeadlineExceeded || failover.IsReset(err)
 }

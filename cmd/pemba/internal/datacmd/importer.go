@@ -29,6 +29,8 @@ type importer struct {
 
 	source        *batchSource   // nil until a server says where to begin
 	window        []*updateBatch // read and not durable, oldest first
+	sent          int            // how many of window were sent on the current stream
+	resets        int            // streams that were reset without progress
 	acked         bool           // a batch of this run is durable
 	durable       uint64
 	token         string      // of the first view with everything durable
@@ -54,8 +56,11 @@ func (t *importer) run(ctx context.Context) error {
 		if failover.IsTemporary(err) && t.isDurable() {
 			return s, nil
 		}
-		if t.durable > before {
+		switch {
+		case t.durable > before:
 			call.Progressed(s)
+		case failover.IsReset(err):
+			t.resets++
 		}
 		return s, err
 	}))
@@ -79,6 +84,7 @@ func (t *importer) attempt(ctx context.Context, conn *grpc.ClientConn, timeout t
 	if err := t.resumeAt(w.Context(), conn, first.GetDurableSequence()); err != nil {
 		return err
 	}
+	t.sent = 0
 	return t.exchange(stream, w)
 }
 
@@ -141,7 +147,7 @@ func (t *importer) acknowledge(durable uint64) {
 		n++
 	}
 	t.acked = t.acked || n > 0
-	t.window = slices.Delete(t.window, 0, n)
+	t.window, t.sent = slices.Delete(t.window, 0, n), max(t.sent-n, 0)
 	t.durable = max(t.durable, durable)
 	t.progress.Show(int64(t.durable))
 }

@@ -15,16 +15,16 @@ var errEndedEarly = errors.New("the server ended the import before all tuples we
 // when the stream ends.
 func (t *importer) exchange(stream importStream, w *failover.Watchdog) error {
 	in := receive(stream)
-	w.Start(t.servers.Timeout)
-	for _, b := range t.window {
-		sendBatch(stream, b)
-	}
 	closed := false
 	for {
+		for ; t.sent < min(len(t.window), t.maxInFlight()); t.sent++ {
+			w.Start(t.servers.Timeout)
+			sendBatch(stream, t.window[t.sent])
+		}
 		switch {
 		case t.source.failure() != nil && len(t.window) == 0:
 			return t.source.failure()
-		case t.source.ended && t.source.failure() == nil && !closed:
+		case t.source.ended && t.source.failure() == nil && t.sent == len(t.window) && !closed:
 			closed, t.closed = true, true
 			_ = stream.CloseSend() // receive returns the error of a broken stream
 		}
@@ -37,8 +37,6 @@ func (t *importer) exchange(stream importStream, w *failover.Watchdog) error {
 		case b, ok := <-t.nextBatch():
 			if t.source.ended = !ok; ok {
 				t.window = append(t.window, b)
-				w.Start(t.servers.Timeout)
-				sendBatch(stream, b)
 			}
 		case reply, ok := <-in.replies:
 			if ok {
@@ -52,9 +50,13 @@ func (t *importer) exchange(stream importStream, w *failover.Watchdog) error {
 	}
 }
 
+// maxInFlight returns how many batches may be unanswered. A proxy resets a stream that exceeds its limit on request
+// bodies, and the batches in flight may be lost. So after a reset without progress, there are half as many.
+func (t *importer) maxInFlight() int { return max(MaxBatchesInFlight>>t.resets, 1) }
+
 // nextBatch returns the channel of the next batch, nil = there is none, or too many are in flight.
 func (t *importer) nextBatch() <-chan *updateBatch {
-	if t.source.ended || len(t.window) >= MaxBatchesInFlight {
+	if t.source.ended || len(t.window) >= t.maxInFlight() {
 		return nil
 	}
 	return t.source.batches

@@ -1,0 +1,52 @@
+package failover
+
+import (
+	"strings"
+
+	"google.golang.org/grpc/codes"
+)
+
+// gRPC reports what a proxy does only in the text of an error.
+const httpStatusText = "unexpected HTTP status code received from server: "
+
+// IsReset reports whether a stream ended without a status, although its connection may be intact. Proxies
+// do this when they lose the node behind them, or at one of their limits. The request may have taken effect.
+func IsReset(err error) bool {
+	switch Status(err).Code() {
+	case codes.Internal, codes.Unknown, codes.ResourceExhausted:
+		return hasTransportText(err, "stream terminated by RST_STREAM", "server closed the stream without sending trailers",
+			"unexpected EOF", httpStatusText+"408", httpStatusText+"5")
+	}
+	return false
+}
+
+// isRefusedByProxy reports whether a request was refused with an HTTP status before a node could handle it.
+func isRefusedByProxy(err error) bool {
+	return hasTransportText(err, httpStatusText+"400", httpStatusText+"413")
+}
+
+// ProxyFix returns what to change if err looks like the work of a proxy, otherwise "".
+func ProxyFix(err error) string {
+	const backend = `that it uses HTTP/2 to the nodes for gRPC (nginx: grpc_pass; HAProxy: "alpn h2" or "proto h2" on the server line)`
+	switch {
+	case hasTransportText(err, httpStatusText+"413"):
+		return "raise the proxy's limit on request bodies (nginx: client_max_body_size 0)"
+	case hasTransportText(err, httpStatusText+"400", httpStatusText+"5"):
+		return "a proxy has answered; check that it reaches a node, and " + backend
+	case IsReset(err):
+		return "if there is a proxy, check its timeouts, its limit on request bodies, and " + backend
+	case hasTransportText(err, "looked like an HTTP/1.1 header", "missing selected ALPN property", "no application protocol"):
+		return `this address does not accept HTTP/2; if it is a proxy, enable that (nginx: http2; HAProxy: "alpn h2,http/1.1" on the bind line)`
+	}
+	return ""
+}
+
+// hasTransportText reports whether err is not from a node and contains one of texts.
+func hasTransportText(err error, texts ...string) bool {
+	for _, text := range texts {
+		if strings.Contains(Status(err).Message(), text) {
+			return Reason(err) == ""
+		}
+	}
+	return false
+}
