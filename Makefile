@@ -37,7 +37,7 @@ test: lint ## Lint, then run the tests that need only Go
 
 # Tests of the main module that run other programs have the build tag "external".
 .PHONY: ci
-ci: vet-modules peerstest sdktest awstest nodetest alerttest browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
+ci: vet-modules peerstest sdktest awstest nodetest alerttest proxytest browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
 
 .PHONY: vet-modules
 vet-modules: ## Run go vet on the other modules, and on files with build tags
@@ -80,6 +80,10 @@ nodetest: $(TOOLS)/nodetest/node_modules ## Call the JSON API with the npm packa
 .PHONY: browsertest
 browsertest: bin/plain/pemba $(TOOLS)/browsertest/node_modules ## Drive the web console with headless Chromium (CHROMIUM= names another browser; needs npm)
 	$(WITH_PEMBA) AXE=$(CURDIR)/$(TOOLS)/browsertest/node_modules/axe-core/axe.min.js $(GO) -C internal/api/console/browsertest $(GOTEST) -count=1 ./...
+
+.PHONY: proxytest
+proxytest: bin/plain/pemba ## Run pemba behind nginx and HAProxy, configured as in docs/proxies.md
+	PATH=$$PATH:/usr/sbin $(WITH_PEMBA) $(GO) $(GOTEST) -count=1 -tags external ./internal/testing/proxytest
 
 .PHONY: alerttest
 alerttest: ## Test the alert rules (needs promtool, from Debian's package prometheus)

@@ -47,6 +47,10 @@ type Config struct {
 	// OIDC lets clients send ID tokens in place of keys.
 	OIDC OIDCConfig
 
+	// PublicURL is the address under which clients reach the cluster, such as https://pemba.example.com
+	// for a proxy. "" = each node's own address.
+	PublicURL string
+
 	// AllowOrigins are the origins of web applications that may send requests from browsers,
 	// such as https://app.example.com. nil = none.
 	AllowOrigins []string
@@ -175,6 +179,9 @@ func (c *Config) validate() error {
 		return fmt.Errorf("--listen %s: the playground is only for this machine; use a loopback address, for example 127.0.0.1:50051", c.Addr)
 	}
 	if err := c.validateAccess(host); err != nil {
+		return err
+	}
+	if _, err := parsePublicURL(c.PublicURL); err != nil {
 		return err
 	}
 	for _, origin := range c.AllowOrigins {

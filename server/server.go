@@ -91,6 +91,9 @@ func (s *Server) Addr() string { return s.addr }
 
 // ConsoleURL is the address of the web console.
 func (s *Server) ConsoleURL() string {
+	if u := s.config.publicURL(); u != nil {
+		return u.String() + console.Path
+	}
 	scheme := "http://"
 	if s.config.TLSCert != "" {
 		scheme = "https://"
@@ -276,7 +279,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	iamLayer := s.openIAM(node, service)
 	guardConfig := guard.Config{
 		Log: s.log, TLS: tlsConfig(s.tls), ClientCAs: clientCAs(s.tls), Clients: s.callers.clients(), Meter: m.meter, Tracer: m.tracer,
-		Refused: node.Refused, AllowOrigins: c.AllowOrigins, LogSlow: c.LogSlow, MaxTokenBytes: c.OIDC.maxTokenBytes(),
+		Refused: node.Refused, AllowOrigins: c.AllowOrigins, PublicURL: c.publicURL(), LogSlow: c.LogSlow, MaxTokenBytes: c.OIDC.maxTokenBytes(),
 	}.WithMemory(c.MemoryLimit)
 	guardConfig.MaxConnections = min(guardConfig.MaxConnections, descriptors.MaxClients())
 	guardServer := c.newGuard(guardConfig)
@@ -286,7 +289,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	if c.Playground != nil {
 		c.Playground.Register(guardServer, service)
 	}
-	iamLayer.register(guardServer, c.Cluster.reachable(s.addr))
+	iamLayer.register(guardServer, s.publicAddr())
 	m.measured.Store(&measured{
 		version: c.Version, meter: m.meter, guard: guardServer, service: service, checker: checker, store: node.Store(), iamLayer: iamLayer, tls: s.tls, nodeTLS: s.nodeTLS, callers: s.callers,
 		backups: node.BackupRecord, joining: node.JoinError,

@@ -28,6 +28,16 @@ func Register(to *guard.Server) {
 	}
 	serve := http.StripPrefix(Path, http.FileServerFS(files))
 	to.Handle(guard.Handler{Pattern: "GET " + Path, Rule: guard.PublicRoute, Handler: withSecurityHeaders(serve.ServeHTTP)})
+	for _, pattern := range []string{"GET /{$}", "GET /console"} {
+		to.Handle(guard.Handler{Pattern: pattern, Rule: guard.PublicRoute, Handler: http.HandlerFunc(redirect)})
+	}
+}
+
+// redirect leads to the console. The URL is relative, because a proxy may serve the node under a path;
+// http.Redirect would make it absolute.
+func redirect(w http.ResponseWriter, _ *http.Request) {
+	w.Header().Set("Location", "."+Path)
+	w.WriteHeader(http.StatusFound)
 }
 
 // withSecurityHeaders adds the headers that protect the pages.

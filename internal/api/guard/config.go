@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"log/slog"
+	"net/url"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/audit"
@@ -39,6 +40,10 @@ type Config struct {
 	// AllowOrigins are the origins of web pages that may send requests from browsers, besides
 	// those of this server: see CheckOrigin. nil = none.
 	AllowOrigins []string
+
+	// PublicURL is where clients reach the server through a proxy. Its origin and its host count as the
+	// server's own. nil = none.
+	PublicURL *url.URL
 
 	// Recheck is how often the key of each open stream is checked again, and the
 	// certificate of each connection. A stream whose key was revoked ends with

@@ -101,11 +101,15 @@ func (c *call) serveHTTP(h http.Handler, w http.ResponseWriter, r *http.Request)
 			return malformed("the body is incomplete or too long")
 		}
 		r.Body = io.NopCloser(bytes.NewReader(body))
+		disableBuffering(w)
 		defer c.startWatchdog()()
 	}
 	h.ServeHTTP(w, r)
 	return nil
 }
+
+// disableBuffering tells proxies to pass on each message of a stream at once.
+func disableBuffering(w http.ResponseWriter) { w.Header().Set("X-Accel-Buffering", "no") }
 
 // recoverPanic sets err to a handler's panic. Functions defer it.
 func recoverPanic(err *error) {
@@ -141,17 +145,20 @@ func headersOf(r *http.Request) metadata.MD {
 func (s *Server) checkOrigin(r *http.Request) error {
 	if err := s.origins.Check(r); err != nil {
 		return &authz.Error{Code: authz.PermissionDenied, Reason: "FOREIGN_ORIGIN", Message: "the request comes from a web page of another origin",
-			Fix: "send it from a program or from a page of this server, or start the server with --allow-origin", Err: err}
+			Fix: "send it from a program or from a page of this server, or start the server with --allow-origin; behind a proxy, set --public-url", Err: err}
 	}
 	if s.Clients != nil {
 		return nil
 	}
 	host := (&url.URL{Host: r.Host}).Hostname() // without port and brackets
+	if s.PublicURL != nil && strings.EqualFold(host, s.PublicURL.Hostname()) {
+		return nil
+	}
 	if p, ok := peer.FromContext(r.Context()); !ok || host == "" || system.IsLoopback(host) || !isLoopback(p.LocalAddr) {
 		return nil
 	}
 	return &authz.Error{Code: authz.PermissionDenied, Reason: "FOREIGN_HOST", Message: "the Host header does not name this machine",
-		Fix: "without keys, a loopback address answers only as localhost or by its IP address; start the server with --keys-file to use other names"}
+		Fix: "without keys, a loopback address answers only as localhost or by its IP address; start the server with --public-url or --keys-file to use other names"}
 }
 
 func isLoopback(a net.Addr) bool {

@@ -20,6 +20,11 @@ func CheckOrigin(origin string) error {
 // allowOrigins lets the guard and browsers accept requests of web pages with these origins.
 func (s *Server) allowOrigins(origins []string) {
 	s.origins = new(http.CrossOriginProtection)
+	if u := s.PublicURL; u != nil { // a proxy may change the Host header
+		if err := s.origins.AddTrustedOrigin(u.Scheme + "://" + u.Host); err != nil {
+			panic(err) // see Config
+		}
+	}
 	if len(origins) == 0 {
 		return // without CORS headers
 	}

@@ -31,6 +31,8 @@ type port struct {
 	http     chan net.Conn
 	stopping context.Context
 
+	wrongProtocol *refusalLog
+
 	authorities func() *x509.CertPool // of clients, now; nil = certificates are not checked again
 	recheck     time.Duration
 	log         *slog.Logger
@@ -40,6 +42,7 @@ func newPort(c Config, conns *connTable, stopping context.Context) *port {
 	return &port{
 		TransportCredentials: insecure.NewCredentials(), tls: c.TLS, conns: conns, http: make(chan net.Conn), stopping: stopping,
 		authorities: c.ClientCAs, recheck: c.Recheck, log: c.Log,
+		wrongProtocol: newRefusalLog(c.Log, "refused requests on the wrong protocol"),
 	}
 }
 
@@ -51,6 +54,7 @@ func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 	keepOpen := context.AfterFunc(p.stopping, func() { raw.Close() })
 	c := p.conns.add(raw)
 	isHTTP, err := p.handshake(c)
+	isDirect := err == nil && !isHTTP && hasNoSettings(c.Conn)
 	keepOpen()
 	if err == nil && isHTTP {
 		err = raw.SetDeadline(time.Time{}) // the HTTP server sets its own
@@ -59,11 +63,11 @@ func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 		c.Close()
 		return nil, nil, err
 	}
+	if isDirect {
+		return raw, c, nil // gRPC reads from a socket faster and with less memory
+	}
 	if !isHTTP {
-		if socket, ok := c.Conn.(*net.TCPConn); ok && c.head == nil {
-			return socket, c, nil // gRPC reads from it faster and with less memory
-		}
-		return c, c, nil
+		return p.checkFirstRequest(c), c, nil
 	}
 	select {
 	case p.http <- c:

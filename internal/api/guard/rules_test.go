@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"testing"
@@ -247,10 +248,13 @@ func TestHTTP_ForeignPages(t *testing.T) {
 		{nil, "localhost:1", "http://localhost:1", ""},
 		{nil, "", "https://evil.example", "FOREIGN_ORIGIN"},
 		{nil, "evil.example", "http://evil.example", "FOREIGN_HOST"},
+		{nil, "public.example", "https://public.example", ""},
+		{nil, "", "https://public.example", ""},
+		{nil, "", "http://public.example", "FOREIGN_ORIGIN"},
 		{Keys(findKey), "pemba.example", "https://pemba.example", ""},
 		{Keys(findKey), "pemba.example", "https://evil.example", "FOREIGN_ORIGIN"},
 	} {
-		withAndWithoutTLS(t, Config{Clients: c.clients}, func(s *Server) {
+		withAndWithoutTLS(t, Config{Clients: c.clients, PublicURL: &url.URL{Scheme: "https", Host: "public.example"}}, func(s *Server) {
 			s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
 		}, func(t *testing.T, s *fixture) {
 			r, err := http.NewRequest("POST", s.url+"/do", nil)

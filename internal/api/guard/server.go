@@ -91,7 +91,7 @@ func New(c Config) *Server {
 	}
 	s.grpc = grpc.NewServer(options...)
 	s.http = &http.Server{
-		Handler:           s.paths,
+		Handler:           s.port.refuseGRPC(s.paths),
 		ReadHeaderTimeout: connectTimeout,
 		ReadTimeout:       c.MaxStall,
 		WriteTimeout:      2 * c.MaxStall, // from the end of the headers, so with the time for the answer

@@ -230,6 +230,9 @@ func (s *Server) call(w http.ResponseWriter, r *http.Request) {
 	if len(message) == 0 {
 		message = make([]byte, 5) // the frame of an empty message
 	}
+	if m := s.methods[strings.TrimPrefix(r.URL.Path, "/")]; m != nil && m.IsStream {
+		disableBuffering(t)
+	}
 	t.begin()
 	r.Body = io.NopCloser(bytes.NewReader(message))
 	r.Header.Del("Grpc-Encoding") // the client's; gRPC would compress the response

@@ -12,7 +12,7 @@ type Config struct {
 	// Service is the IAM layer. Required.
 	Service *core.Service
 
-	// Address is the client address of this node, HOST:PORT. ApiEndpointService returns it as the
+	// Address is the address at which clients reach this node, HOST:PORT. ApiEndpointService returns it as the
 	// address of all services. Required for that service.
 	Address string
 

@@ -82,6 +82,7 @@ func addAccessFlags(cmd *cobra.Command, c *server.Config) {
 	f.StringVar(&c.OIDC.Issuer, "oidc-issuer", "", "accept ID tokens of the OpenID Connect issuer at this `URL` in place of keys; lines \"oidc:CLAIM=VALUE may=...\" of --keys-file say what they allow")
 	f.StringVar(&c.OIDC.Audience, "oidc-audience", "", "with --oidc-issuer: `AUDIENCE` that ID tokens must be for")
 	f.StringSliceVar(&c.OIDC.Clients, "oidc-clients", nil, "with --oidc-issuer: also accept ID tokens that were issued to these `CLIENTS` (claim azp or client_id), besides the one named like the audience")
+	f.StringVar(&c.PublicURL, "public-url", "", "`URL` under which clients reach the cluster, such as https://pemba.example.com for a proxy")
 	f.StringSliceVar(&c.AllowOrigins, "allow-origin", nil, "accept requests from browsers for web applications at these `URLS`, such as https://app.example.com")
 	f.BoolVar(&c.Insecure, "insecure", false, "allow plaintext on a non-loopback address")
 	f.BoolVar(&c.Open, "open", false, "allow clients without a key or certificate on a non-loopback address")

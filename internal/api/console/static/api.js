@@ -53,7 +53,8 @@ const inTenant = (request) => (request.check ? { ...request, check: inTenant(req
 
 async function send(method, request) {
   await tenant.loading;
-  return post("/pemba.v1." + method, JSON.stringify(method === "TenantService/ListTenants" ? request : inTenant(request), omitEmpty));
+  // The URL is relative, because a proxy may serve the node under a path.
+  return post("../pemba.v1." + method, JSON.stringify(method === "TenantService/ListTenants" ? request : inTenant(request), omitEmpty));
 }
 
 // post returns the response to a request, with the key of this tab.

@@ -1,0 +1,156 @@
+//go:build external
+
+package proxytest
+
+import (
+	"bufio"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/client/replica"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Every node is killed once, so every stream loses its node at least once.
+func TestStreams_ResumeWhenNodesAreKilled(t *testing.T) {
+	forEachProxy(t, func(t *testing.T, program string) {
+		s := newSite(t, 3)
+		addr := s.proxy(program)
+		c, err := client.Dial(client.Config{Addrs: []string{addr}, TLS: s.tls})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		from := regexp.MustCompile(`pt1_\S+`).FindString(s.mustRun(addr, "tuple", "write", "doc:d#viewer@user:first"))
+
+		commandWatch := start(t, s.command(addr, "tuple", "watch", "--from", from))
+		var clientWatch output
+		go func() {
+			for revision, err := range c.Watch(t.Context(), client.WatchRequest{From: from}) {
+				fmt.Fprintln(&clientWatch, revision.Changes, err)
+			}
+		}()
+		r, err := replica.Open(t.Context(), c, replica.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { r.Close() })
+
+		for i := range len(s.nodes) + 1 {
+			if i > 0 {
+				s.restart(i - 1)
+			}
+			user := tuple.Subject{Type: "user", ID: fmt.Sprint("u", i)}
+			s.mustRun(addr, "tuple", "write", "doc:d#viewer@"+user.String())
+			commandWatch.await(t, user.String())
+			clientWatch.await(t, user.String())
+			eventually(t, "the replica has "+user.String(), func() bool {
+				before := r.Status().Local
+				allowed, _ := r.Allowed(t.Context(), tuple.Object{Type: "doc", ID: "d"}, "viewer", user)
+				return allowed && r.Status().Local > before
+			})
+		}
+		for _, watch := range []string{commandWatch.text(), clientWatch.text()} {
+			if n := strings.Count(watch, "user:u"); n != len(s.nodes)+1 {
+				t.Errorf("a watch has %d changes, want %d:\n%s", n, len(s.nodes)+1, watch)
+			}
+		}
+	})
+}
+
+// With buffering, the first line would wait until heartbeats have filled 4 KiB, which takes longer than the timeout.
+func TestJSONWatch_IsNotBuffered(t *testing.T) {
+	s := newSite(t, 1)
+	forEachProxy(t, func(t *testing.T, program string) {
+		s := s.with(t)
+		addr := s.proxy(program)
+		from := regexp.MustCompile(`pt1_\S+`).FindString(s.mustRun(addr, "tuple", "write", "doc:d#viewer@user:ann"))
+		lines := bufio.NewScanner(s.request("https://"+addr+"/pemba.v1.TupleService/Watch", `{"from":"`+from+`"}`).Body)
+		s.mustRun(addr, "tuple", "delete", "doc:d#viewer@user:ann")
+		for !strings.Contains(lines.Text(), "OPERATION_DELETED") {
+			if !lines.Scan() {
+				t.Fatalf("the revocation did not arrive: %v", lines.Err())
+			}
+		}
+	})
+}
+
+func TestImport_ContinuesAtTheBodyLimit(t *testing.T) {
+	s := newSite(t, 1)
+	addr := s.proxy("nginx", "client_max_body_size 0;", "") // 1 MiB
+	for _, idBytes := range []int{100, 1000} {              // the limit has room for several batches, or for one
+		var lines strings.Builder
+		n := 4 << 20 / idBytes
+		for i := range n {
+			fmt.Fprintf(&lines, "doc:%0*d#viewer@user:u%d\n", idBytes, i, idBytes)
+		}
+		s.mustRun(addr, "tuple", "import", s.writeFile("tuples", lines.String()))
+		if got := strings.Count(s.mustRun(addr, "tuple", "read", fmt.Sprint("doc#viewer@user:u", idBytes)), "#viewer@"); got != n {
+			t.Errorf("%d of %d tuples were imported", got, n)
+		}
+	}
+}
+
+func TestMistakes_NameTheSetting(t *testing.T) {
+	s := newSite(t, 1)
+	large := s.writeFile("large.zed", strings.Repeat("// a comment\n", 1000))
+	for _, c := range []struct {
+		name, program, old, new string
+		args                    []string // of a command that fails; nil = a request with JSON fails
+		want                    string
+	}{
+		{"gRPC over HTTP 1", "nginx", "grpc_pass grpcs://pemba_grpc;", "", []string{"schema", "read"}, "grpc_pass"},
+		{"gRPC over HTTP 1", "haproxy", "alpn h2 track", "alpn h2,http/1.1 track", []string{"schema", "read"}, `"alpn h2"`},
+		{"stream over HTTP 1", "haproxy", "alpn h2 track", "alpn h2,http/1.1 track", []string{"tuple", "import", s.writeFile("tuples", "doc:d#viewer@user:ann\n")}, `"alpn h2"`},
+		{"JSON over HTTP 2", "nginx", `"^application/grpc($|[+;])"`, `"."`, nil, "proxy_pass"},
+		{"JSON over HTTP 2", "haproxy", "default_backend pemba_http", "default_backend pemba_grpc", nil, "alpn http/1.1"},
+		{"no HTTP 2 for clients", "nginx", "ssl http2", "ssl", []string{"schema", "read"}, "nginx: http2"},
+		{"no HTTP 2 for clients", "haproxy", "alpn h2,http/1.1", "alpn http/1.1", []string{"schema", "read"}, "bind line"},
+		{"body limit", "nginx", "client_max_body_size 0", "client_max_body_size 1k", []string{"schema", "write", large}, "client_max_body_size"},
+	} {
+		t.Run(c.program+", "+c.name, func(t *testing.T) {
+			s := s.with(t)
+			addr := s.proxy(c.program, c.old, c.new)
+			if c.args == nil {
+				s.expect(s.request("https://"+addr+"/pemba.v1.SchemaService/ReadSchema", "{}"), http.StatusBadRequest, c.want)
+				return
+			}
+			out, err := s.command(addr, c.args...).CombinedOutput()
+			if t.Logf("%s", out); err == nil || !strings.Contains(string(out), c.want) {
+				t.Errorf("%v, want an error with %q", err, c.want)
+			}
+		})
+	}
+}
+
+func TestConsole_WorksUnderAPath(t *testing.T) {
+	s := newSite(t, 1, "--public-url", "https://example.com/authz")
+	forEachProxy(t, func(t *testing.T, program string) {
+		s := s.with(t)
+		root := "https://" + s.proxy(program)
+		for _, prefix := range []string{"", "/authz"} {
+			for _, path := range []string{"/", "/console", "/console/"} {
+				page := s.request(root+prefix+path, "")
+				s.expect(page, http.StatusOK, "<title>pemba</title>")
+				if got := page.Request.URL.Path; got != prefix+"/console/" {
+					t.Errorf("%s leads to %s", prefix+path, got)
+				}
+			}
+			script := s.expect(s.request(root+prefix+"/console/api.js", ""), http.StatusOK, "")
+			base := regexp.MustCompile(`post\("([^"]*)" \+ method`).FindStringSubmatch(script)[1]
+			call, err := s.request(root+prefix+"/", "").Request.URL.Parse(base + "SchemaService/ReadSchema")
+			if err != nil || !strings.HasPrefix(call.Path, prefix+"/pemba.v1.") {
+				t.Fatalf("the console at %s/ calls %v (%v)", prefix, call, err)
+			}
+			s.expect(s.request(call.String(), "{}", "Origin", "https://example.com"), http.StatusOK, "viewer")
+			s.expect(s.request(call.String(), "{}", "Origin", "https://example.org"), http.StatusForbidden, "--public-url")
+		}
+		// As the warning about auth_request says.
+		s.expect(s.request(root+"/pemba.v1.PermissionService/Check",
+			`{"object":{"type":"doc","id":"d"},"permission":"viewer","subject":{"type":"user","id":"eve"}}`), http.StatusOK, "DECISION_DENIED")
+	})
+}

@@ -1,0 +1,276 @@
+//go:build external
+
+package proxytest
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/testing/freeport"
+	"github.com/pemba-authz/pemba/internal/testing/testcerts"
+)
+
+// timeout bounds each wait. Only a test that fails reaches it.
+const timeout = 2 * time.Minute
+
+// A site is a cluster with TLS, and the certificates for proxies in front of it.
+type site struct {
+	t     *testing.T
+	dir   string // in place of /etc/pemba
+	ca    *testcerts.Authority
+	tls   *tls.Config // for clients
+	addrs []string    // of the nodes
+	flags [][]string
+	nodes []*process
+}
+
+// newSite starts nodes and writes the schema.
+func newSite(t *testing.T, nodes int, flags ...string) *site {
+	t.Helper()
+	s := &site{t: t, ca: testcerts.New(t), tls: &tls.Config{RootCAs: x509.NewCertPool()}}
+	s.tls.RootCAs.AppendCertsFromPEM([]byte(readFile(t, s.ca.File)))
+	cert, key := s.ca.Issue("pemba.internal", 2)
+	s.dir = t.TempDir()
+	for name, from := range map[string]string{"ca.pem": s.ca.File, "proxy.pem": cert, "proxy.pem.key": key} {
+		s.writeFile(name, readFile(t, from))
+	}
+	for range nodes {
+		s.addrs = append(s.addrs, freeport.Addr())
+	}
+	for i, addr := range s.addrs {
+		own := []string{"serve", "--listen", addr, "--admin-addr", "off", "--data-dir", t.TempDir(), "--tls-cert", cert, "--tls-key", key}
+		if nodes > 1 {
+			own = append(own, "--node-id", fmt.Sprint("n", i+1), "--raft-addr", freeport.Addr(),
+				"--join", strings.Join(s.addrs, ","), "--join-ca", s.ca.File, "--bootstrap-expect", fmt.Sprint(nodes))
+		}
+		s.flags = append(s.flags, append(own, flags...))
+		s.nodes = append(s.nodes, start(t, s.pemba(s.flags[i]...)))
+	}
+	s.awaitCluster()
+	s.mustRun(s.addrs[0], "schema", "write", s.writeFile("schema.zed", "definition user {}\ndefinition doc {\n relation viewer: user\n}\n"))
+	return s
+}
+
+func (s *site) awaitCluster() {
+	s.t.Helper()
+	for _, addr := range s.addrs {
+		s.mustRun(addr, "cluster", "status", "--wait", "--voters", fmt.Sprint(len(s.addrs)))
+	}
+}
+
+// restart kills a node and starts it again.
+func (s *site) restart(i int) {
+	s.t.Helper()
+	s.nodes[i].kill()
+	s.nodes[i] = start(s.t, s.pemba(s.flags[i]...))
+	s.awaitCluster()
+}
+
+func (s *site) pemba(args ...string) *exec.Cmd {
+	binary := os.Getenv("PEMBA_BINARY")
+	if binary == "" {
+		s.t.Fatal(`PEMBA_BINARY is not set; run "make proxytest"`)
+	}
+	return exec.Command(binary, args...)
+}
+
+// command returns a command of pemba that asks addr.
+func (s *site) command(addr string, args ...string) *exec.Cmd {
+	return s.pemba(append([]string{"--addr", addr, "--tls-ca", s.ca.File, "--timeout", timeout.String()}, args...)...)
+}
+
+func (s *site) mustRun(addr string, args ...string) string {
+	s.t.Helper()
+	out, err := s.command(addr, args...).CombinedOutput()
+	if err != nil {
+		s.t.Fatalf("pemba %s: %v: %s", strings.Join(args, " "), err, out)
+	}
+	return string(out)
+}
+
+// proxy starts "nginx" or "haproxy" with its configuration from the documentation, and returns its
+// address. edits are pairs of an old and a new text.
+func (s *site) proxy(program string, edits ...string) string {
+	s.t.Helper()
+	addr := freeport.Addr()
+	block := regexp.MustCompile("(?s)```" + program + "\n(.*?)```").FindStringSubmatch(readFile(s.t, "../../../docs/proxies.md"))
+	if block == nil {
+		s.t.Fatalf("docs/proxies.md has no configuration for %s", program)
+	}
+	config := block[1]
+	for i := 0; i < len(edits); i += 2 {
+		if !strings.Contains(config, edits[i]) {
+			s.t.Fatalf("the configuration for %s does not contain %q", program, edits[i])
+		}
+		config = strings.ReplaceAll(config, edits[i], edits[i+1])
+	}
+	config = strings.NewReplacer("/etc/pemba", s.dir, "listen 443", "listen "+addr, "bind :443", "bind "+addr,
+		"10.0.0.1:50051", s.addrs[0], "10.0.0.2:50051", s.addrs[1%len(s.addrs)], "10.0.0.3:50051", s.addrs[2%len(s.addrs)]).Replace(config)
+
+	var cmd *exec.Cmd
+	if program == "nginx" {
+		config = `daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
+			http { access_log off; client_body_temp_path t; proxy_temp_path t; fastcgi_temp_path t; uwsgi_temp_path t; scgi_temp_path t;
+			` + config + "}"
+		cmd = exec.Command(program, "-p", s.t.TempDir(), "-e", "stderr", "-c", s.writeFile("nginx.conf", config))
+	} else {
+		cmd = exec.Command(program, "-db", "-f", s.writeFile("haproxy.cfg", "global\n maxconn 100\n"+config))
+	}
+	p := start(s.t, cmd)
+	eventually(s.t, program+" listens", func() bool {
+		select {
+		case <-p.done:
+			s.t.Fatalf("%s has ended", program)
+		default:
+		}
+		conn, err := net.Dial("tcp", addr)
+		return err == nil && conn.Close() == nil
+	})
+	return addr
+}
+
+// forEachProxy runs a test for each proxy.
+func forEachProxy(t *testing.T, test func(t *testing.T, program string)) {
+	for _, program := range []string{"nginx", "haproxy"} {
+		t.Run(program, func(t *testing.T) { test(t, program) })
+	}
+}
+
+// request sends a request as a browser would, over HTTP/2 if possible. A body makes it a POST.
+func (s *site) request(url, body string, headers ...string) *http.Response {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), timeout)
+	s.t.Cleanup(cancel)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, strings.NewReader(body))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	if body != "" {
+		r.Method = http.MethodPost
+		r.Header.Set("Content-Type", "application/json")
+	}
+	for i := 0; i < len(headers); i += 2 {
+		r.Header.Set(headers[i], headers[i+1])
+	}
+	response, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: s.tls.Clone(), ForceAttemptHTTP2: true}}).Do(r)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(func() { response.Body.Close() })
+	return response
+}
+
+// expect fails the test unless a response has a status and contains text.
+func (s *site) expect(r *http.Response, status int, text string) string {
+	s.t.Helper()
+	body, err := io.ReadAll(r.Body)
+	if err != nil || r.StatusCode != status || !bytes.Contains(body, []byte(text)) {
+		s.t.Errorf("%s: %s, %v: %.500s\nwant %d with %q", r.Request.URL, r.Status, err, body, status, text)
+	}
+	return string(body)
+}
+
+func (s *site) writeFile(name, text string) string {
+	path := filepath.Join(s.dir, name)
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+	return path
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
+}
+
+// A process runs until its test ends.
+type process struct {
+	cmd  *exec.Cmd
+	done chan struct{} // closed when it has ended
+	output
+}
+
+func start(t *testing.T, cmd *exec.Cmd) *process {
+	t.Helper()
+	p := &process{cmd: cmd, done: make(chan struct{})}
+	cmd.Stdout, cmd.Stderr = p, p
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		_ = cmd.Wait() // it is killed
+		close(p.done)
+	}()
+	t.Cleanup(func() {
+		p.kill()
+		if t.Failed() {
+			t.Logf("%s:\n%.5000s", cmd, p.text())
+		}
+	})
+	return p
+}
+
+func (p *process) kill() {
+	_ = p.cmd.Process.Kill() // fails if it has ended
+	<-p.done
+}
+
+// output collects text. It is safe for concurrent use.
+type output struct {
+	mu  sync.Mutex
+	buf bytes.Buffer
+}
+
+func (o *output) Write(b []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.buf.Write(b)
+}
+
+func (o *output) text() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.buf.String()
+}
+
+// await waits until the output contains text.
+func (o *output) await(t *testing.T, text string) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("the output contains %q", text), func() bool { return strings.Contains(o.text(), text) })
+}
+
+func eventually(t *testing.T, what string, isTrue func() bool) {
+	t.Helper()
+	tick, deadline := time.Tick(20*time.Millisecond), time.After(timeout)
+	for !isTrue() {
+		select {
+		case <-tick:
+		case <-deadline:
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+// with returns s for a subtest.
+func (s site) with(t *testing.T) *site {
+	s.t = t
+	return &s
+}

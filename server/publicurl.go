@@ -1,0 +1,44 @@
+package server
+
+import (
+	"cmp"
+	"errors"
+	"net"
+	"net/url"
+	"strconv"
+	"strings"
+)
+
+var defaultPorts = map[string]string{"http": "80", "https": "443"}
+
+// parsePublicURL returns Config.PublicURL as browsers write it: the host in lower case and without
+// a default port. The path has no final slash. "" = nil.
+func parsePublicURL(text string) (*url.URL, error) {
+	if text == "" {
+		return nil, nil
+	}
+	u, err := url.Parse(text)
+	if err == nil {
+		_, err = strconv.ParseUint(cmp.Or(u.Port(), defaultPorts[u.Scheme]), 10, 16)
+	}
+	if err != nil || defaultPorts[u.Scheme] == "" || u.Hostname() == "" || u.Port() == "0" || u.User != nil || strings.ContainsAny(text, "?#*") {
+		// The text is not quoted, because it may contain a password.
+		return nil, errors.New("--public-url: expected http[s]://HOST[:PORT][/PATH], for example https://pemba.example.com")
+	}
+	host := strings.TrimSuffix(strings.TrimSuffix(u.Host, ":"), ":"+defaultPorts[u.Scheme])
+	return &url.URL{Scheme: u.Scheme, Host: strings.ToLower(host), Path: strings.TrimRight(u.Path, "/")}, nil
+}
+
+// publicURL returns the parsed PublicURL of a valid configuration, nil = none.
+func (c *Config) publicURL() *url.URL {
+	u, _ := parsePublicURL(c.PublicURL)
+	return u
+}
+
+// publicAddr returns the HOST:PORT at which clients reach the cluster: that of PublicURL, or else this node's.
+func (s *Server) publicAddr() string {
+	if u := s.config.publicURL(); u != nil {
+		return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme]))
+	}
+	return s.config.Cluster.reachable(s.addr)
+}
