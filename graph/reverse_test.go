@@ -33,7 +33,7 @@ func TestReverse_AnswersWhatAWalkWouldReadFor(t *testing.T) {
 	for _, test := range []struct {
 		question string
 		want     Decision
-		most     int
+		maxReads int
 	}{
 		{"folder:f0#waymark@user:ann", Allowed, 3 * expensiveWalk},
 		{"folder:f1#waymark@user:ann", Allowed, 3 * expensiveWalk},
@@ -44,7 +44,7 @@ func TestReverse_AnswersWhatAWalkWouldReadFor(t *testing.T) {
 		{"folder:f0#waymark@user:cid", Conditional, 10 * folders}, // only the walk names what is missing
 	} {
 		a, err := w.ask(w.question(test.question))
-		if err != nil || a.Decision != test.want || a.Reads > test.most {
+		if err != nil || a.Decision != test.want || a.Reads > test.maxReads {
 			t.Errorf("%s: %+v, %v, want %v", test.question, a, err, test.want)
 		}
 	}

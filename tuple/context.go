@@ -60,20 +60,20 @@ func DecodeContext(data []byte) (map[string]any, error) {
 }
 
 func depth(v any) int {
-	most := 0
+	deepest := 0
 	switch v := v.(type) {
 	case map[string]any:
 		for _, e := range v {
-			most = max(most, depth(e))
+			deepest = max(deepest, depth(e))
 		}
 	case []any:
 		for _, e := range v {
-			most = max(most, depth(e))
+			deepest = max(deepest, depth(e))
 		}
 	default:
 		return 0
 	}
-	return most + 1
+	return deepest + 1
 }
 
 // FormatTime writes Unix nanoseconds as RFC 3339 in UTC.

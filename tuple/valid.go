@@ -21,9 +21,9 @@ func (e *FieldError) Error() string {
 
 // quote shortens long values to keep errors readable.
 func quote(s string) string {
-	const most = 80
-	if len(s) > most {
-		return strconv.QuoteToGraphic(s[:most]) + fmt.Sprintf("... (%d bytes)", len(s))
+	const maxLen = 80
+	if len(s) > maxLen {
+		return strconv.QuoteToGraphic(s[:maxLen]) + fmt.Sprintf("... (%d bytes)", len(s))
 	}
 	return strconv.QuoteToGraphic(s)
 }

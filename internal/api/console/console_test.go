@@ -80,7 +80,7 @@ func TestConsole_RefusesForeignHosts(t *testing.T) {
 }
 
 func TestConsole_IsSmallAndLoadsNothingFromElsewhere(t *testing.T) {
-	const most = 150 << 10
+	const maxBytes = 150 << 10
 	elsewhere := regexp.MustCompile(`(?i)(?:src|href)="(?:https?:)?//|\bimport\b.*"(?:https?:)?//|@import|\burl\(|<style|style="|\son\w+="|innerHTML|insertAdjacentHTML`)
 	size := 0
 	err := fs.WalkDir(embedded, ".", func(path string, d fs.DirEntry, err error) error {
@@ -94,7 +94,7 @@ func TestConsole_IsSmallAndLoadsNothingFromElsewhere(t *testing.T) {
 		}
 		return err
 	})
-	if err != nil || size == 0 || size > most {
+	if err != nil || size == 0 || size > maxBytes {
 		t.Errorf("the files have %d bytes: %v", size, err)
 	}
 }
