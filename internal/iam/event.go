@@ -78,8 +78,8 @@ const (
 	replaceMasterKeyEvent  = "ReplaceMasterKey"
 	abandonMasterKeyEvent  = "AbandonMasterKey"
 	updateCatalogueEvent   = "UpdateCatalogue"
-	loginEvent             = "CreateRefreshToken" // also if it replaces another one
-	leakedLoginEvent       = "RevokeLeakedRefreshToken"
+	loginEvent             = "CreateRefreshToken"
+	leakedLoginEvent       = "RevokeLeakedRefreshToken" // only in events of earlier versions
 	revokeTokenEvent       = "RevokeToken"
 	impersonationEvent     = "CreateTokenForAccount"
 	ephemeralKeyEvent      = "CreateEphemeralKey"
@@ -232,9 +232,9 @@ func (c *change) setJobEvent(d *deletion, status EventStatus) error {
 	return nil
 }
 
-// setLoginEvent adds an event about a login.
-func (c *change) setLoginEvent(kind string, call *Call, l *Login) error {
-	e := call.event(kind)
+// setLoginEvent adds the event that a login begins.
+func (c *change) setLoginEvent(call *Call, l *Login) error {
+	e := call.event(loginEvent)
 	e.Subject, e.Users, e.Logins = l.subject(), []string{l.UserID}, []string{l.ID}
 	return c.setCallerEvent(e, l.FederationID)
 }

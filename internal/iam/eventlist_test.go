@@ -154,16 +154,7 @@ func TestFacts_1_7_AuditEvents(t *testing.T) {
 func TestEvents_WithoutOperations(t *testing.T) {
 	w := newStaff(t, Federation{CreateUsers: true}, "")
 	s := w.testIAM
-	session := w.signIn("ann")
-	w.clock.Add(int64(25 * 24 * time.Hour)) // the refresh token ends soon, so it is replaced
-	s.renew()
-	if _, err := w.refresh(session.RefreshToken); err != nil {
-		t.Fatal(err)
-	}
-	w.clock.Add(int64(2 * time.Minute))
-	if _, err := w.refresh(session.RefreshToken); err == nil {
-		t.Fatal("a replaced refresh token is still valid")
-	}
+	w.signIn("ann")
 	s.done(s.RotateSigningKey(t.Context(), s.owner))
 	s.pass(13 * time.Hour)
 	next := Config{Master: credential.NewMasterKey(), Old: s.config.Master}
@@ -178,7 +169,7 @@ func TestEvents_WithoutOperations(t *testing.T) {
 	s.renew()
 	want := []string{
 		"iam.CreateSigningKey", "iam.Initialize", "iam.CreateFederation", "iam.SetIdentityProvider",
-		"iam.credential.CreateRefreshTokenForSubject", "iam.credential.CreateRefreshTokenForSubject", "iam.RevokeLeakedCredential",
+		"iam.credential.CreateRefreshTokenForSubject",
 		"iam.RotateSigningKey", "iam.DeleteSigningKeys", "iam.ReplaceMasterKey", "iam.AbandonMasterKey",
 	}
 	if got := typesOf(s.events(s.owner, Resource{})); !slices.Equal(got, want) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -26,13 +27,13 @@ type Federation struct {
 	Deleting    bool         `json:"deleting,omitempty"` // its users cannot authenticate
 }
 
-// SAMLSettings are stored for clients of the vendor's API, which require them. They have no
-// effect.
+// SAMLSettings are stored for clients of the vendor's API, which require them. Only
+// CookieMaxAge has an effect.
 type SAMLSettings struct {
 	Issuer              string `json:"issuer,omitempty"`
 	URL                 string `json:"url,omitempty"`
 	Binding             int32  `json:"binding,omitempty"`      // number in the vendor's API
-	CookieMaxAge        int64  `json:"cookieMaxAge,omitempty"` // nanoseconds
+	CookieMaxAge        int64  `json:"cookieMaxAge,omitempty"` // of logins, nanoseconds, 0 = DefaultLoginAge
 	EncryptedAssertions bool   `json:"encryptedAssertions,omitempty"`
 	ForceAuthentication bool   `json:"forceAuthentication,omitempty"`
 }
@@ -209,7 +210,9 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 		if slices.Contains(u.Fields, FieldCreateUsers) {
 			f.CreateUsers = u.CreateUsers
 		}
+		maxAge := f.SAML.CookieMaxAge
 		f.SAML.update(&u.SAML, u.Fields)
+		f.Provider.endOldLogins(time.Duration(maxAge), time.Duration(f.SAML.CookieMaxAge), c.view.Time)
 		if err := c.rename(Resource{OrganizationKind, f.OrganizationID}, FederationKind, name, f.Name, f.ID); err != nil {
 			return err
 		}

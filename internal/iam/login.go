@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
@@ -16,8 +15,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Login is what a user gets for an ID token: a refresh token, and IAM tokens for it. It ends
-// when the refresh token does.
+// Login is what a user gets for an ID token: a refresh token, and IAM tokens for it. It is never
+// extended: only a new sign-in shows that the identity provider still accepts the user.
 type Login struct {
 	ID           string `json:"id"`
 	UserID       string `json:"userId"`
@@ -28,22 +27,14 @@ type Login struct {
 	Restored     string `json:"restored,omitempty"`     // restoredAs at the beginning
 	UserAgent    string `json:"userAgent,omitempty"`
 	CreatedAt    int64  `json:"createdAt"` // Unix nanoseconds
-	ExpiresAt    int64  `json:"expiresAt"` // of the refresh token, Unix nanoseconds
-
-	Hash          []byte `json:"hash"`                    // of the refresh token
-	Replaced      []byte `json:"replaced,omitempty"`      // hash of the one before
-	ReplacedUntil int64  `json:"replacedUntil,omitempty"` // end of its use, Unix nanoseconds
+	ExpiresAt    int64  `json:"expiresAt"` // Unix nanoseconds; the stored value is an upper bound, see end
+	Hash         []byte `json:"hash"`      // of the refresh token
 
 	LastUsedAt int64 `json:"-"` // Unix nanoseconds, 0 = never; see lastuse.go
 }
 
 const (
-	maxLogins = 20 // of a user
-
-	refreshTokenTTL = 31 * 24 * time.Hour
-	renewBefore     = 7 * 24 * time.Hour // the end of a refresh token
-	replacedTTL     = time.Minute        // of a refresh token that was replaced
-
+	maxLogins    = 20  // of a user
 	maxUserAgent = 256 // bytes
 )
 
@@ -69,7 +60,7 @@ func (l *Login) subject() Subject {
 	return Subject{FederatedUser, l.UserID}
 }
 
-// loginsAt returns the logins of a user that have not expired, oldest first.
+// loginsAt returns the logins of a user that have not ended, oldest first.
 func loginsAt(v *authz.ReservedView, userID string) ([]*Login, error) {
 	var out []*Login
 	o := loginsOf(userID)
@@ -77,10 +68,15 @@ func loginsAt(v *authz.ReservedView, userID string) ([]*Login, error) {
 		var l Login
 		if found, err := load(v, t.Subject.ID, &l); err != nil {
 			return nil, err
-		} else if !found || l.ExpiresAt <= v.Time || l.Restored != restoredAs(v) {
+		} else if !found {
 			continue
 		}
 		var err error
+		if l.ExpiresAt, err = l.end(v); err != nil {
+			return nil, err
+		} else if l.ExpiresAt <= v.Time {
+			continue
+		}
 		if l.LastUsedAt, err = lastUse(v, l.ID); err != nil {
 			return nil, err
 		}
@@ -88,6 +84,19 @@ func loginsAt(v *authz.ReservedView, userID string) ([]*Login, error) {
 	}
 	slices.SortFunc(out, func(a, b *Login) int { return cmp.Or(cmp.Compare(a.CreatedAt, b.CreatedAt), cmp.Compare(a.ID, b.ID)) })
 	return out, nil
+}
+
+// dropEndedLogins deletes the logins of a user that are not among current. Otherwise they would
+// stay until their stored expiry, without counting toward maxLogins.
+func (c *change) dropEndedLogins(userID string, current []*Login) {
+	o, n := loginsOf(userID), 0
+	for t := range c.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: holdsRelation}) {
+		id := strings.TrimPrefix(t.Subject.ID, loginRecords)
+		if n < maxLogins && !slices.ContainsFunc(current, func(l *Login) bool { return l.ID == id }) {
+			c.dropLogin(&Login{ID: id})
+			n++
+		}
+	}
 }
 
 // dropLogin deletes a login and removes it from the lists of its user and of expiring records.
@@ -103,7 +112,7 @@ func (c *change) dropLogin(l *Login) {
 type Session struct {
 	Token        string // IAM token
 	ExpiresAt    int64  // of Token, Unix seconds
-	RefreshToken string // "" = the client keeps the one that it has
+	RefreshToken string // of a new login, else ""
 }
 
 // login exchanges an ID token for a session of the user whom it names. federationID is ""
@@ -181,10 +190,13 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	if err != nil {
 		return nil, "", err
 	}
+	if err := c.useIDToken(p.Issuer, claims); err != nil {
+		return nil, "", err
+	}
 	now := c.view.Time
 	l := &Login{
 		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID, Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, Restored: restoredAs(c.view),
-		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, ExpiresAt: now + int64(refreshTokenTTL),
+		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, ExpiresAt: now + int64(p.maxLoginAge()),
 	}
 	token := credential.NewRefreshToken(l.ID)
 	l.Hash = credential.HashRefreshToken(token)
@@ -192,6 +204,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	if err != nil {
 		return nil, "", err
 	}
+	c.dropEndedLogins(u.ID, all)
 	for len(all) >= maxLogins {
 		c.dropLogin(all[0])
 		all = all[1:]
@@ -199,8 +212,8 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	c.write.Require = append(c.write.Require, c.rowUnmodified(loginsOf(u.ID), holdsRelation))
 	c.put(loginKey(l.ID), l)
 	c.add(l.listed())
-	c.expire(loginKey(l.ID), refreshTokenTTL)
-	return l, token, c.setLoginEvent(loginEvent, call, l)
+	c.expire(loginKey(l.ID), p.maxLoginAge())
+	return l, token, c.setLoginEvent(call, l)
 }
 
 // userOf returns the user whom verified claims name. Where the federation says so, it creates
@@ -286,94 +299,46 @@ func loginEnded() *Error {
 func (c *Caller) mustHaveLogin(v *authz.ReservedView, id string) error {
 	var l Login
 	found, err := load(v, loginKey(id), &l)
-	if err != nil || !found || l.ExpiresAt <= v.Time {
+	if err != nil || !found {
 		return orElse(err, loginEnded())
 	}
-	if err := l.mustBeCurrent(v); err != nil {
-		return err
+	end, err := l.end(v)
+	if err != nil || end <= v.Time {
+		return orElse(err, loginEnded())
 	}
-	if c.until == 0 || l.ExpiresAt < c.until {
-		c.until = l.ExpiresAt
+	if c.until == 0 || end < c.until {
+		c.until = end
 	}
+	c.ExpiresAt = min(c.ExpiresAt, end/1e9)
 	c.dependsOn = append(c.dependsOn,
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: loginKey(id)},
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(l.FederationID)})
 	return nil
 }
 
-// mustBeCurrent refuses a login whose ID token might not be accepted since.
-func (l *Login) mustBeCurrent(v *authz.ReservedView) error {
-	p, err := providerAt(v, l.FederationID)
-	if err != nil || p.Issuer != l.Issuer || p.Restricted != l.Restricted || l.Restored != restoredAs(v) {
-		return orElse(err, loginEnded())
-	}
-	return nil
-}
-
-// Refresh exchanges a refresh token for an IAM token. With renew, the reply has a new refresh
-// token if the old one ends soon; the old one works for one more minute. Later use means
-// that the token was copied, and ends the login.
-func (s *Service) Refresh(ctx context.Context, call *Call, token string, renew bool) (session *Session, err error) {
+// Refresh exchanges a refresh token for an IAM token, which ends with the login.
+func (s *Service) Refresh(ctx context.Context, call *Call, token string) (session *Session, err error) {
 	defer func() { s.credentials.count(TokenCreated, ofRefreshToken, "", "", err) }()
 	call.kind = loginEvent
 	id, ok := credential.LoginOf(token)
 	if !ok {
 		return nil, invalidRefreshToken()
 	}
-	for range maxAttempts {
-		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
-		if err != nil {
-			return nil, err
-		}
-		c := s.systemChange(ctx, v)
-		var l Login
-		if found, err := c.load(loginKey(id), &l); err != nil || !found {
-			return nil, orElse(err, invalidRefreshToken())
-		}
-		session, refused := c.refresh(call, &l, token, renew)
-		if len(c.write.Records) > 0 {
-			_, err = s.tenant.Commit(ctx, authz.Caller{Name: l.subject().String(), Address: call.Address}, c.write)
-		}
-		switch {
-		case isConflict(err):
-			continue
-		case err != nil:
-			return nil, err
-		}
-		return session, refused
+	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	if err != nil {
+		return nil, err
 	}
-	return nil, &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the login keeps changing", Fix: "try again later"}
+	var l Login
+	found, err := load(v, loginKey(id), &l)
+	if err != nil || !found || subtle.ConstantTimeCompare(credential.HashRefreshToken(token), l.Hash) == 0 || l.ExpiresAt <= v.Time {
+		return nil, orElse(err, invalidRefreshToken())
+	}
+	if l.ExpiresAt, err = l.end(v); err != nil || l.ExpiresAt/1e9 <= v.Time/1e9 { // tokens last whole seconds
+		return nil, orElse(err, loginEnded())
+	}
+	return s.session(v, call, &l)
 }
 
 func invalidRefreshToken() *Error {
 	return unauthenticated("INVALID_REFRESH_TOKEN", "the refresh token is invalid, has expired or was revoked", "sign in again")
-}
-
-// refresh is Refresh at a view. What it returns is valid after the commit.
-func (c *change) refresh(call *Call, l *Login, token string, renew bool) (*Session, error) {
-	now, hash := c.view.Time, credential.HashRefreshToken(token)
-	replaced := subtle.ConstantTimeCompare(hash, l.Replaced) == 1
-	switch {
-	case replaced && now >= l.ReplacedUntil:
-		c.s.config.Log.Warn("a replaced refresh token was used again, so its login was revoked", "login", l.ID, "user", l.UserID, "address", call.Address)
-		c.dropLogin(l)
-		return nil, orElse(c.setLoginEvent(leakedLoginEvent, call, l), invalidRefreshToken())
-	case !replaced && subtle.ConstantTimeCompare(hash, l.Hash) == 0, l.ExpiresAt <= now:
-		return nil, invalidRefreshToken()
-	}
-	if err := l.mustBeCurrent(c.view); err != nil {
-		return nil, err
-	}
-	session, err := c.s.session(c.view, call, l)
-	if err != nil || !renew || !replaced && l.ExpiresAt-now >= int64(renewBefore) {
-		return session, err
-	}
-	session.RefreshToken = credential.NextRefreshToken(token, c.s.tenant.Secret())
-	if !replaced {
-		l.Replaced, l.ReplacedUntil = l.Hash, now+int64(replacedTTL)
-		l.Hash, l.ExpiresAt = credential.HashRefreshToken(session.RefreshToken), now+int64(refreshTokenTTL)
-		c.put(loginKey(l.ID), l)
-		err = c.setLoginEvent(loginEvent, call, l)
-	}
-	return session, err
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -62,7 +61,7 @@ func (w *staff) whoIs(token string) (Subject, error) {
 }
 
 func (w *staff) refresh(token string) (*Session, error) {
-	return w.Refresh(w.t.Context(), &Call{}, token, true)
+	return w.Refresh(w.t.Context(), &Call{}, token)
 }
 
 func TestExchange_SignsUsersIn(t *testing.T) {
@@ -96,9 +95,9 @@ func TestExchange_SignsUsersIn(t *testing.T) {
 
 func TestExchange_CreatesUsersWhereTheFederationSaysSo(t *testing.T) {
 	w := newStaff(t, Federation{CreateUsers: true, IgnoreCase: true}, "email")
-	token := w.idToken(map[string]any{"email": "Ann@Example.com", "email_verified": true})
 	var first Subject
 	for range 2 {
+		token := w.idToken(map[string]any{"email": "Ann@Example.com", "email_verified": true})
 		session, err := w.Exchange(t.Context(), &Call{}, w.ID, token)
 		if err != nil {
 			t.Fatal(err)
@@ -266,58 +265,7 @@ func TestLogin_DoesNotReturnWithTheOldProvider(t *testing.T) {
 	}
 }
 
-func TestRefresh_ReplacesTokensThatEndSoon(t *testing.T) {
-	w := newStaff(t, Federation{}, "")
-	w.newFederatedUser(w.Federation, "ann")
-	first := w.signIn("ann").RefreshToken
-	w.pass(refreshTokenTTL - renewBefore - time.Second)
-	if session, err := w.refresh(first); err != nil || session.RefreshToken != "" {
-		t.Fatal("too early:", session, err)
-	}
-	w.pass(2 * time.Second)
-	if session, err := w.Refresh(t.Context(), &Call{}, first, false); err != nil || session.RefreshToken != "" {
-		t.Fatal("the client cannot take it:", session, err)
-	}
-
-	// Concurrent requests get the same new token.
-	var all sync.WaitGroup
-	next := make([]string, 8)
-	for i := range next {
-		all.Go(func() {
-			session, err := w.refresh(first)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			next[i] = session.RefreshToken
-		})
-	}
-	all.Wait()
-	for _, token := range next {
-		if token == "" || token != next[0] || token == first {
-			t.Fatalf("new tokens %q", next)
-		}
-	}
-	w.pass(replacedTTL - time.Second)
-	if session, err := w.refresh(first); err != nil || session.RefreshToken != next[0] {
-		t.Error("within a minute:", session, err)
-	}
-	session, err := w.refresh(next[0])
-	if err != nil || session.RefreshToken != "" {
-		t.Fatal(session, err)
-	}
-
-	// Now a thief uses a copy of the first one.
-	w.pass(time.Second)
-	_, err = w.refresh(first)
-	w.refuses("INVALID_REFRESH_TOKEN", err)
-	_, err = w.refresh(next[0])
-	w.refuses("INVALID_REFRESH_TOKEN", err)
-	_, err = w.whoIs(session.Token)
-	w.refuses("LOGIN_ENDED", err)
-}
-
-func TestRefresh_EndsAfter31Days(t *testing.T) {
+func TestRefresh_EndsAfter12Hours(t *testing.T) {
 	w := newStaff(t, Federation{}, "")
 	ann := w.newFederatedUser(w.Federation, "ann")
 	token := w.signIn("ann").RefreshToken
@@ -325,8 +273,8 @@ func TestRefresh_EndsAfter31Days(t *testing.T) {
 	if all, _, err := w.Logins(t.Context(), w.owner, ann.ID, Page{}); err != nil || all[0].LastUsedAt != w.clock.Load() {
 		t.Error(all[0].LastUsedAt, err)
 	}
-	w.pass(refreshTokenTTL - time.Hour)
-	session, err := w.Refresh(t.Context(), &Call{}, token, false)
+	w.pass(DefaultLoginAge - time.Hour)
+	session, err := w.refresh(token)
 	if err != nil || session.ExpiresAt != w.clock.Load()/1e9+3600 {
 		t.Fatal("the IAM token lives longer than the login:", session, err)
 	}

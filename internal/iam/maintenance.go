@@ -186,12 +186,14 @@ func (w *cascade) deleteExpired(key string) (done bool, err error) {
 		if err != nil || !found {
 			return err == nil, err
 		}
-		if l.ExpiresAt > c.view.Time { // it was extended
+		if l.ExpiresAt > c.view.Time { // an earlier version has extended it
 			c.expire(key, time.Duration(l.ExpiresAt-c.view.Time))
 			return true, nil
 		}
 		c.drop(lastUseKey(l.ID))
 		c.remove(l.listed())
+	case strings.HasPrefix(key, usedIDTokenRecords): // a concurrent sign-in reschedules it
+		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})
 	case strings.HasPrefix(key, recheckPrefix):
 		var remaining lateReferences
 		found, err := c.load(key, &remaining)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"time"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc"
@@ -17,6 +18,13 @@ type Provider struct {
 	Issuer    string   `json:"issuer"`
 	ClientIDs []string `json:"clientIds"`           // audiences of accepted ID tokens; the first is for "pemba iam login"
 	NameClaim string   `json:"nameClaim,omitempty"` // claim that contains the user's name, "" = DefaultNameClaim
+
+	// MaxLoginAge is how long a login lasts, 0 = DefaultLoginAge. It is stored only for user
+	// accounts; providerAt sets that of a federation from SAMLSettings.CookieMaxAge.
+	MaxLoginAge time.Duration `json:"maxLoginAge,omitempty"`
+
+	// Logins that began at or before LoginsSince have ended, Unix nanoseconds. See endOldLogins.
+	LoginsSince int64 `json:"loginsSince,omitempty"`
 
 	// Restricted counts the changes after which some accepted ID tokens were no longer
 	// accepted, or named another user. Logins from before have ended, even if the old
@@ -40,7 +48,7 @@ func (p *Provider) isSet() bool { return p.Issuer != "" }
 
 // replacing returns p with Restricted counted.
 func (p Provider) replacing(old Provider) Provider {
-	p.Restricted = old.Restricted
+	p.Restricted, p.LoginsSince = old.Restricted, old.LoginsSince
 	if old.isSet() && (p.Issuer != old.Issuer || p.nameClaim() != old.nameClaim() ||
 		slices.ContainsFunc(old.ClientIDs, func(id string) bool { return !slices.Contains(p.ClientIDs, id) })) {
 		p.Restricted++
@@ -52,7 +60,7 @@ func (p *Provider) nameClaim() string { return cmp.Or(p.NameClaim, DefaultNameCl
 
 func (p *Provider) check() error {
 	if !p.isSet() {
-		if len(p.ClientIDs) > 0 || p.NameClaim != "" {
+		if len(p.ClientIDs) > 0 || p.NameClaim != "" || p.MaxLoginAge != 0 {
 			return invalid("provider.issuer", "", "the issuer is missing", "set it, or omit everything to remove the identity provider")
 		}
 		return nil
@@ -68,6 +76,9 @@ func (p *Provider) check() error {
 		if id == "" || !isText(id, maxClientID) {
 			return invalid("provider.client_ids", id, "invalid client ID", fmt.Sprintf("use 1 to %d bytes of printable text", maxClientID))
 		}
+	}
+	if age := p.maxLoginAge(); age < shortestLoginAge || age > longestLoginAge {
+		return invalid("provider.max_login_age", age.String(), "the maximum age of a login is out of range", "use 10 minutes to 31 days (744h)")
 	}
 	if !isText(p.NameClaim, maxClaimName) {
 		return invalid("provider.name_claim", p.NameClaim, "invalid name of a claim", "use for example sub or email")
@@ -89,6 +100,7 @@ func providerAt(v *authz.ReservedView, federationID string) (p Provider, err err
 	if err != nil || f == nil || f.Deleting {
 		return Provider{}, err
 	}
+	f.Provider.MaxLoginAge = time.Duration(f.SAML.CookieMaxAge)
 	return f.Provider, nil
 }
 
@@ -101,6 +113,9 @@ func (s *Service) Provider(ctx context.Context, call *Call, federationID string)
 	}
 	call.Seen = v.Token
 	p, err := providerAt(v, federationID)
+	if federationID != "" {
+		p.MaxLoginAge = 0 // so that SetProvider accepts the result
+	}
 	if err != nil || p.isSet() {
 		return &p, err
 	}
@@ -120,6 +135,10 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 	if err := p.check(); err != nil {
 		return nil, err
 	}
+	if federationID != "" && p.MaxLoginAge != 0 {
+		return nil, invalid("provider.max_login_age", p.MaxLoginAge.String(), "the maximum age of a federation's logins is its cookie_max_age",
+			"omit it, and run: pemba iam federation update ID --max-login-age DURATION")
+	}
 	if p.isSet() {
 		if err := s.config.Issuers.CheckURL(p.Issuer); err != nil {
 			return nil, invalid("provider.issuer", p.Issuer, err.Error(), "use HTTPS, or allow the host with --iam-allow-issuer on every node")
@@ -134,6 +153,7 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 			if _, err := c.load(userProviderKey, &old); err != nil {
 				return err
 			}
+			old.endOldLogins(old.MaxLoginAge, p.MaxLoginAge, c.view.Time)
 			c.put(userProviderKey, p.replacing(old))
 			return c.mustActDirectly("user accounts")
 		}

@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +14,10 @@ type Claims struct {
 	Subject  string
 	Audience []string
 	Expiry   time.Time
+
+	// Digest identifies the token by its claims. Its text would not do: anybody can derive other
+	// texts with a valid signature from it.
+	Digest [sha256.Size]byte
 
 	all map[string]any // as JSON
 }

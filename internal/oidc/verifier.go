@@ -6,6 +6,8 @@ package oidc
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -88,14 +90,16 @@ func (v *Verifier) verify(ctx context.Context, from source, issuer string, audie
 		return nil, err
 	}
 	var standard jwt.Claims
+	var payload json.RawMessage
 	c := &Claims{}
-	if err := t.Claims(key, &standard, &c.all); err != nil {
+	if err := t.Claims(key, &standard, &c.all, &payload); err != nil {
 		return nil, &Error{Err: err}
 	}
 	if err := v.check(&standard, issuer, audiences); err != nil {
 		return nil, &Error{IsSigned: true, Err: err}
 	}
 	c.Subject, c.Audience, c.Expiry = standard.Subject, standard.Audience, standard.Expiry.Time()
+	c.Digest = sha256.Sum256(payload)
 	return c, nil
 }
 

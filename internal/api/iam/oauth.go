@@ -140,7 +140,7 @@ func (d *door) token(r *http.Request, call *core.Call) (*tokenReply, error) {
 		if !form.Has("refresh_token") {
 			return nil, badRequest(invalidRequest, "refresh_token is missing")
 		}
-		if session, err = d.iam.Refresh(r.Context(), call, form.Get("refresh_token"), true); isUnauthenticated(err) {
+		if session, err = d.iam.Refresh(r.Context(), call, form.Get("refresh_token")); isUnauthenticated(err) {
 			return nil, &grantError{err}
 		}
 	case "":

@@ -90,7 +90,7 @@ func (w *tokenSite) postBody(t *testing.T, body io.Reader) (status int, reply ma
 func TestToken_ExchangesAndRefreshes(t *testing.T) {
 	w := openTokens(t)
 	status, reply := w.post(t, w.exchange(nil).Encode())
-	if status != http.StatusOK || reply["token_type"] != "Bearer" || reply["issued_token_type"] != typeAccess || reply["expires_in"].(float64) < 12*3600-60 {
+	if status != http.StatusOK || reply["token_type"] != "Bearer" || reply["issued_token_type"] != typeAccess || reply["expires_in"].(float64) > 3600 || reply["expires_in"].(float64) < 1800 { // cookie_max_age is an hour
 		t.Fatal(status, reply)
 	}
 	ctx := w.as(t, reply["access_token"].(string))

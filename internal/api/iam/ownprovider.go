@@ -3,6 +3,8 @@ package iam
 import (
 	"context"
 
+	"google.golang.org/protobuf/types/known/durationpb"
+
 	core "github.com/pemba-authz/pemba/internal/iam"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
@@ -12,12 +14,18 @@ func (o own) getIdentityProvider(ctx context.Context, call *core.Call, r *pb.Get
 	if err != nil {
 		return nil, err
 	}
-	return &pb.GetIdentityProviderResponse{IdentityProvider: &pb.IdentityProvider{Issuer: p.Issuer, ClientIds: p.ClientIDs, NameClaim: p.NameClaim}}, nil
+	out := &pb.IdentityProvider{Issuer: p.Issuer, ClientIds: p.ClientIDs, NameClaim: p.NameClaim}
+	if p.MaxLoginAge != 0 {
+		out.MaxLoginAge = durationpb.New(p.MaxLoginAge)
+	}
+	return &pb.GetIdentityProviderResponse{IdentityProvider: out}, nil
 }
 
 func (o own) setIdentityProvider(ctx context.Context, call *core.Call, r *pb.SetIdentityProviderRequest) (*pb.SetIdentityProviderResponse, error) {
 	p := r.GetIdentityProvider()
-	op, err := o.iam.SetProvider(ctx, call, r.GetFederationId(), core.Provider{Issuer: p.GetIssuer(), ClientIDs: p.GetClientIds(), NameClaim: p.GetNameClaim()})
+	op, err := o.iam.SetProvider(ctx, call, r.GetFederationId(), core.Provider{
+		Issuer: p.GetIssuer(), ClientIDs: p.GetClientIds(), NameClaim: p.GetNameClaim(), MaxLoginAge: p.GetMaxLoginAge().AsDuration(),
+	})
 	return responseOf(op, err, func(op *core.Operation) *pb.SetIdentityProviderResponse {
 		return &pb.SetIdentityProviderResponse{OperationId: op.ID}
 	})

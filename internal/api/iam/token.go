@@ -20,8 +20,7 @@ func (s tokenService) mounted() Mounted {
 
 func (s tokenService) create(ctx context.Context, call *core.Call, r *iamv1.CreateIamTokenRequest) (*iamv1.CreateIamTokenResponse, error) {
 	if refreshToken := r.GetYandexPassportOauthToken(); refreshToken != "" {
-		// The reply has no place for a new refresh token.
-		session, err := s.iam.Refresh(ctx, call, refreshToken, false)
+		session, err := s.iam.Refresh(ctx, call, refreshToken)
 		if err != nil {
 			return nil, err
 		}

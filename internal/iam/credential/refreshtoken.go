@@ -1,7 +1,6 @@
 package credential
 
 import (
-	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/base64"
@@ -15,11 +14,7 @@ const refreshPrefix = "rt1."
 func NewRefreshToken(loginID string) string {
 	var secret [sha256.Size]byte
 	rand.Read(secret[:])
-	return refreshToken(loginID, secret[:])
-}
-
-func refreshToken(loginID string, secret []byte) string {
-	return refreshPrefix + loginID + "." + base64.RawURLEncoding.EncodeToString(secret)
+	return refreshPrefix + loginID + "." + base64.RawURLEncoding.EncodeToString(secret[:])
 }
 
 // LoginOf returns the login of a refresh token. It does not verify the token.
@@ -30,16 +25,6 @@ func LoginOf(token string) (loginID string, ok bool) {
 	}
 	loginID, _, ok = strings.Cut(rest, ".")
 	return loginID, ok
-}
-
-// NextRefreshToken returns the successor of a valid refresh token. It is always the same, so
-// that concurrent requests, and one whose response was lost, get the same token, although
-// only hashes are stored. It cannot be computed without the key.
-func NextRefreshToken(token string, key []byte) string {
-	loginID, _ := LoginOf(token)
-	h := hmac.New(sha256.New, key)
-	h.Write([]byte("next refresh token\x00" + token))
-	return refreshToken(loginID, h.Sum(nil))
 }
 
 // HashRefreshToken returns what is stored of a refresh token. A fast hash is sufficient,

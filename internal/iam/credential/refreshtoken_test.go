@@ -24,14 +24,3 @@ func TestRefreshToken(t *testing.T) {
 		t.Error("equal hashes")
 	}
 }
-
-func TestNextRefreshToken_IsTheSameForTheSameKey(t *testing.T) {
-	token, key := NewRefreshToken("ajl1"), []byte("key")
-	next := NextRefreshToken(token, key)
-	if id, ok := LoginOf(next); id != "ajl1" || !ok || next == token || len(next) != len(token) {
-		t.Error(next)
-	}
-	if NextRefreshToken(token, key) != next || NextRefreshToken(token, []byte("other")) == next || NextRefreshToken(next, key) == next {
-		t.Error("not a function of token and key")
-	}
-}

@@ -287,6 +287,13 @@ func (p *parser) about(d *Declaration) {
 			p.errorAt(d.Line, "%s %s: quota %s: %v", d.Kind.Noun, d.Name(), id, err)
 		}
 	}
+	if text, _ := d.Fields["max_login_age"].(string); text != "" {
+		age, err := time.ParseDuration(text)
+		if err != nil || age < 10*time.Minute || age > 12*time.Hour {
+			p.errorAt(d.Line, "%s %s: max_login_age %q: expected a duration from 10m to 12h", d.Kind.Noun, d.Name(), text)
+		}
+		d.Fields["max_login_age"] = age.String()
+	}
 	if at, given := d.Fields["expires_at"].(string); at == "never" {
 		d.Fields["expires_at"] = ""
 	} else if given {

@@ -104,10 +104,10 @@ func (p *Provider) SignIn(claims map[string]any) {
 	p.person = claims
 }
 
-// Token returns an ID token with these claims. Without "iss", it is from this provider.
+// Token returns a unique ID token with these claims. Without "iss", it is from this provider.
 func (p *Provider) Token(claims map[string]any) string {
 	p.t.Helper()
-	all := map[string]any{"iss": p.URL}
+	all := map[string]any{"iss": p.URL, "jti": rand.Text()}
 	maps.Copy(all, claims)
 	p.mu.Lock()
 	defer p.mu.Unlock()

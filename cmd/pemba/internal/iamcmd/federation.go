@@ -1,8 +1,10 @@
 package iamcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 	operationpb "github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
@@ -50,7 +52,7 @@ func newFederationGetCommand(env *cli.Env) *cobra.Command {
 			}
 			return printFields(env.IO, f, "id", f.GetId(), "name", f.GetName(), "organization", f.GetOrganizationId(), "description", f.GetDescription(),
 				"labels", labelsText(f.GetLabels()), "create_users", yesNo(f.GetAutoCreateAccountOnLogin()), "ignore_case", yesNo(f.GetCaseInsensitiveNameIds()),
-				"created", timeText(f.GetCreatedAt()))
+				"max_login_age", loginAgeText(f.GetCookieMaxAge()), "created", timeText(f.GetCreatedAt()))
 		})
 }
 
@@ -65,6 +67,7 @@ func yesNo(on bool) string {
 func newFederationCreateCommand(env *cli.Env) *cobra.Command {
 	var about metadataFlags
 	var provider providerFlags
+	var maxAge time.Duration
 	r := &samlpb.CreateFederationRequest{}
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "create NAME --organization ORGANIZATION --issuer URL --client-id ID", Short: "Create a federation; print its ID",
@@ -73,6 +76,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 		Example: "  pemba iam federation create staff --organization bpf0123456789abcdefg --issuer https://sso.example.com/realms/acme --client-id pemba --name-claim email",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		r.CookieMaxAge = loginAge(maxAge)
 		// The vendor's API requires SAML settings. They have no effect.
 		r.Name, r.Description, r.Labels = args[0], about.description, about.labels
 		r.Issuer, r.SsoUrl, r.SsoBinding = provider.issuer, provider.issuer, samlpb.BindingType_REDIRECT
@@ -89,6 +93,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 	})
 	about.add(cmd)
 	provider.add(cmd)
+	addMaxLoginAge(cmd, &maxAge, "10m to 12h")
 	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "`ID` of its organization")
 	cmd.Flags().BoolVar(&r.AutoCreateAccountOnLogin, "create-users", false, "add everybody whom the issuer authenticates at their first login")
 	cmd.Flags().BoolVar(&r.CaseInsensitiveNameIds, "ignore-case", false, "ignore the case of users' names; fixed once there are users")
@@ -97,23 +102,24 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 
 func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
 	var about metadataFlags
+	var maxAge time.Duration
 	r := &samlpb.UpdateFederationRequest{}
 	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a federation; \"pemba iam provider set\" changes how its users sign in", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			mask, err := about.mask("create-users")
+			mask, err := about.mask("create-users", "max-login-age")
 			if err != nil {
 				return err
 			}
 			for i, path := range mask.Paths {
-				if path == "create_users" {
-					mask.Paths[i] = "auto_create_account_on_login"
-				}
+				mask.Paths[i] = cmp.Or(federationFields[path], path)
 			}
+			r.CookieMaxAge = loginAge(maxAge)
 			r.FederationId, r.UpdateMask, r.Name, r.Description, r.Labels = args[0], mask, about.name, about.description, about.labels
 			op, err := callOperation(ctx, s, "updating the federation", newFederations, samlpb.FederationServiceClient.Update, r)
 			return printOperation(env.IO, op, err)
 		})
 	about.addUpdate(cmd)
+	addMaxLoginAge(cmd, &maxAge, "10m to 12h")
 	cmd.Flags().BoolVar(&r.AutoCreateAccountOnLogin, "create-users", false, "add everybody whom the issuer authenticates at their first login")
 	return cmd
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	iampb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
 	workloadpb "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1/workload"
@@ -15,6 +16,7 @@ import (
 	ompb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
 	samlpb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1/saml"
 	rmpb "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/fieldmaskpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -105,7 +107,7 @@ func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, w
 	case iamfile.Federation:
 		op, err := callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.Create, &samlpb.CreateFederationRequest{
 			OrganizationId: in, Name: n.Name, Description: description, Labels: labels,
-			AutoCreateAccountOnLogin: n.Is("create_users"), CaseInsensitiveNameIds: n.Is("ignore_case"),
+			AutoCreateAccountOnLogin: n.Is("create_users"), CaseInsensitiveNameIds: n.Is("ignore_case"), CookieMaxAge: loginAgeOf(n),
 			// The vendor's API requires SAML settings. They have no effect.
 			Issuer: cmp.Or(n.Text("issuer"), "none"), SsoUrl: cmp.Or(n.Text("issuer"), "none"), SsoBinding: samlpb.BindingType_REDIRECT,
 		})
@@ -134,6 +136,12 @@ func expiryOf(n *iamfile.Node) (*timestamppb.Timestamp, error) {
 		return nil, nil
 	}
 	return parseTime("expires_at", n.Text("expires_at"))
+}
+
+// loginAgeOf returns the maximum age of a federation's logins, nil = the default.
+func loginAgeOf(n *iamfile.Node) *durationpb.Duration {
+	age, _ := time.ParseDuration(n.Text("max_login_age")) // the parser has checked it; "" is 0
+	return loginAge(age)
 }
 
 // setProvider changes how the users of a federation sign in, if one of the fields says how.
@@ -206,6 +214,7 @@ func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string
 // its identity provider.
 var federationFields = map[string]string{
 	"description": "description", "labels": "labels", "create_users": "auto_create_account_on_login", "ignore_case": "case_insensitive_name_ids",
+	"max_login_age": "cookie_max_age",
 }
 
 func (f fileServer) updateFederation(ctx context.Context, n *iamfile.Node, fields []string) error {
@@ -218,7 +227,7 @@ func (f fileServer) updateFederation(ctx context.Context, n *iamfile.Node, field
 	if len(mask.Paths) > 0 {
 		if _, err := callOperation(ctx, f.Servers, "updating "+n.String(), newFederations, samlpb.FederationServiceClient.Update, &samlpb.UpdateFederationRequest{
 			FederationId: n.ID, UpdateMask: mask, Description: n.Text("description"), Labels: n.Map("labels"),
-			AutoCreateAccountOnLogin: n.Is("create_users"), CaseInsensitiveNameIds: n.Is("ignore_case"),
+			AutoCreateAccountOnLogin: n.Is("create_users"), CaseInsensitiveNameIds: n.Is("ignore_case"), CookieMaxAge: loginAgeOf(n),
 		}); err != nil {
 			return err
 		}

@@ -153,6 +153,7 @@ func (f fileServer) belowOrganization(ctx context.Context, id string, k *iamfile
 		}, func(m *samlpb.Federation) *iamfile.Node {
 			out := nodeOf(m)
 			out.Now["create_users"], out.Now["ignore_case"] = m.GetAutoCreateAccountOnLogin(), m.GetCaseInsensitiveNameIds()
+			out.Now["max_login_age"] = loginAgeText(m.GetCookieMaxAge())
 			return out
 		})
 	case iamfile.FederatedUser:

@@ -43,7 +43,7 @@ func newLoginCommand(env *cli.Env) *cobra.Command {
 		Long: `Sign in with the identity provider of a federation or of user accounts. The command prints
 the address of a page to open in a browser on this machine. On a machine without a
 browser, use --device. The login is stored in a file that only you can read. It ends with
-"pemba iam logout", or after 31 days; commands in its last week renew it.`,
+"pemba iam logout", or at its maximum age, by default after 12 hours.`,
 		Example: "  pemba iam login --federation bpf0123456789abcdefg",
 		Args:    cli.ExactArgs(0),
 	}
@@ -166,7 +166,8 @@ func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config
 		defer cancel()
 		_ = server.Shutdown(end) // after the last page was sent
 	}()
-	fmt.Fprintf(stdio.Err, "Open this page to sign in:\n%s\n", config.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier)))
+	nonce := oauth2.SetAuthURLParam("nonce", rand.Text()) // makes the ID token unique: each starts only one login
+	fmt.Fprintf(stdio.Err, "Open this page to sign in:\n%s\n", config.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier), nonce))
 	select {
 	case answer := <-answers:
 		if code := answer.Get("code"); code != "" {

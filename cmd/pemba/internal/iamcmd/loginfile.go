@@ -100,7 +100,8 @@ func (l *login) remove() error {
 	return nil
 }
 
-// refreshLogin gets an IAM token for the login, and stores a new refresh token if there is one.
+// refreshLogin gets an IAM token for the login, and stores a new refresh token if there is one:
+// servers of earlier versions replace it.
 func refreshLogin(ctx context.Context, env *cli.Env, s *cli.Servers, l *login) (*iampb.CreateIamTokenResponse, error) {
 	reply, err := requestToken(ctx, env, s, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {l.RefreshToken}})
 	if err != nil {

@@ -9,6 +9,7 @@ package pembaiamv1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -30,7 +31,10 @@ type IdentityProvider struct {
 	ClientIds []string `protobuf:"bytes,2,rep,name=client_ids,json=clientIds,proto3" json:"client_ids,omitempty"`
 	// Claim that contains the user's name: name ID in the federation, or login of the user
 	// account. Empty = sub. The claim email counts only if email_verified is true.
-	NameClaim     string `protobuf:"bytes,3,opt,name=name_claim,json=nameClaim,proto3" json:"name_claim,omitempty"`
+	NameClaim string `protobuf:"bytes,3,opt,name=name_claim,json=nameClaim,proto3" json:"name_claim,omitempty"`
+	// How long a login of a user account and its tokens last, 10 minutes to 31 days. Not set =
+	// 12 hours. Federations have cookie_max_age instead.
+	MaxLoginAge   *durationpb.Duration `protobuf:"bytes,4,opt,name=max_login_age,json=maxLoginAge,proto3" json:"max_login_age,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -84,6 +88,13 @@ func (x *IdentityProvider) GetNameClaim() string {
 		return x.NameClaim
 	}
 	return ""
+}
+
+func (x *IdentityProvider) GetMaxLoginAge() *durationpb.Duration {
+	if x != nil {
+		return x.MaxLoginAge
+	}
+	return nil
 }
 
 // GetIdentityProviderRequest names a federation.
@@ -283,13 +294,14 @@ var File_pemba_iam_v1_provider_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_provider_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpemba/iam/v1/provider.proto\x12\fpemba.iam.v1\"h\n" +
+	"\x1bpemba/iam/v1/provider.proto\x12\fpemba.iam.v1\x1a\x1egoogle/protobuf/duration.proto\"\xa7\x01\n" +
 	"\x10IdentityProvider\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1d\n" +
 	"\n" +
 	"client_ids\x18\x02 \x03(\tR\tclientIds\x12\x1d\n" +
 	"\n" +
-	"name_claim\x18\x03 \x01(\tR\tnameClaim\"A\n" +
+	"name_claim\x18\x03 \x01(\tR\tnameClaim\x12=\n" +
+	"\rmax_login_age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vmaxLoginAge\"A\n" +
 	"\x1aGetIdentityProviderRequest\x12#\n" +
 	"\rfederation_id\x18\x01 \x01(\tR\ffederationId\"j\n" +
 	"\x1bGetIdentityProviderResponse\x12K\n" +
@@ -319,15 +331,17 @@ var file_pemba_iam_v1_provider_proto_goTypes = []any{
 	(*GetIdentityProviderResponse)(nil), // 2: pemba.iam.v1.GetIdentityProviderResponse
 	(*SetIdentityProviderRequest)(nil),  // 3: pemba.iam.v1.SetIdentityProviderRequest
 	(*SetIdentityProviderResponse)(nil), // 4: pemba.iam.v1.SetIdentityProviderResponse
+	(*durationpb.Duration)(nil),         // 5: google.protobuf.Duration
 }
 var file_pemba_iam_v1_provider_proto_depIdxs = []int32{
-	0, // 0: pemba.iam.v1.GetIdentityProviderResponse.identity_provider:type_name -> pemba.iam.v1.IdentityProvider
-	0, // 1: pemba.iam.v1.SetIdentityProviderRequest.identity_provider:type_name -> pemba.iam.v1.IdentityProvider
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	5, // 0: pemba.iam.v1.IdentityProvider.max_login_age:type_name -> google.protobuf.Duration
+	0, // 1: pemba.iam.v1.GetIdentityProviderResponse.identity_provider:type_name -> pemba.iam.v1.IdentityProvider
+	0, // 2: pemba.iam.v1.SetIdentityProviderRequest.identity_provider:type_name -> pemba.iam.v1.IdentityProvider
+	3, // [3:3] is the sub-list for method output_type
+	3, // [3:3] is the sub-list for method input_type
+	3, // [3:3] is the sub-list for extension type_name
+	3, // [3:3] is the sub-list for extension extendee
+	0, // [0:3] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_provider_proto_init() }

@@ -1,0 +1,73 @@
+package iam
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/oidc"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// usedIDTokens lists the ID tokens of one person that have started a login and have not expired.
+// The person is identified by issuer and subject, because several federations may accept a token.
+type usedIDTokens struct {
+	Tokens []usedIDToken `json:"tokens"` // by expiry
+
+	// Tokens that expire at or before Floor count as used, Unix seconds. It is the expiry of the
+	// last token that was removed from a full list.
+	Floor int64 `json:"floor,omitempty"`
+}
+
+type usedIDToken struct {
+	Digest    []byte `json:"d"`
+	ExpiresAt int64  `json:"e"` // Unix seconds
+}
+
+const (
+	usedIDTokenRecords = "id-tokens/"
+	maxUsedIDTokens    = 200
+
+	// usedIDTokenLag is how long a token stays listed after its expiry. It covers the tolerance
+	// of the verifier and clock differences between nodes.
+	usedIDTokenLag = time.Hour
+)
+
+// useIDToken refuses an ID token that has started a login, and otherwise records that it does now.
+func (c *change) useIDToken(issuer string, claims *oidc.Claims) error {
+	person := sha256.Sum256([]byte(issuer + "\x00" + claims.Subject))
+	key := usedIDTokenRecords + hex.EncodeToString(person[:])
+	var used usedIDTokens
+	if _, err := c.load(key, &used); err != nil {
+		return err
+	}
+	token := usedIDToken{claims.Digest[:16], claims.Expiry.Unix()}
+	if token.ExpiresAt <= used.Floor || slices.ContainsFunc(used.Tokens, func(t usedIDToken) bool { return bytes.Equal(t.Digest, token.Digest) }) {
+		return &IDTokenError{IsSigned: true, Err: errors.New("it has already started a login; sign in again")}
+	}
+	now := time.Unix(0, c.view.Time)
+	used.Tokens = append(slices.DeleteFunc(used.Tokens, func(t usedIDToken) bool { return t.ExpiresAt < now.Add(-usedIDTokenLag).Unix() }), token)
+	slices.SortStableFunc(used.Tokens, func(a, b usedIDToken) int { return cmp.Compare(a.ExpiresAt, b.ExpiresAt) })
+	if len(used.Tokens) > maxUsedIDTokens {
+		used.Floor, used.Tokens = used.Tokens[0].ExpiresAt, used.Tokens[1:]
+	}
+	c.put(key, &used)
+	const century = 100 * 365 * 24 * 3600 // later times would overflow
+	seconds := min(used.Tokens[len(used.Tokens)-1].ExpiresAt-now.Unix(), century)
+	c.reschedule(key, time.Duration(seconds)*time.Second+usedIDTokenLag)
+	return nil
+}
+
+// reschedule is like expire, but cancels earlier schedules of the record.
+func (c *change) reschedule(key string, life time.Duration) {
+	for t := range c.view.Tuples(tuple.Filter{Type: expiryType, SubjectType: recordType, SubjectID: key, SubjectRelation: tuple.Plain}) {
+		if t.Object != expiryBucket(c.view.Time+int64(life)) {
+			c.remove(t)
+		}
+	}
+	c.expire(key, life)
+}

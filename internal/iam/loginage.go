@@ -1,0 +1,39 @@
+package iam
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// DefaultLoginAge is how long a login lasts unless its federation or identity provider says
+// otherwise.
+const DefaultLoginAge = 12 * time.Hour
+
+// Bounds of Provider.MaxLoginAge.
+const (
+	shortestLoginAge = 10 * time.Minute
+	longestLoginAge  = 31 * 24 * time.Hour
+)
+
+func (p *Provider) maxLoginAge() time.Duration { return cmp.Or(p.MaxLoginAge, DefaultLoginAge) }
+
+// endOldLogins must accompany a change of the maximum age at the time now. Logins that have ended
+// by then must not return if the age is raised.
+func (p *Provider) endOldLogins(from, to time.Duration, now int64) {
+	if from != to {
+		p.LoginsSince = max(p.LoginsSince, now-int64(cmp.Or(from, DefaultLoginAge)))
+	}
+}
+
+// end returns when the login ends, in Unix nanoseconds. The current maximum age applies also to
+// logins that began with a higher one, and to those that earlier versions have extended. It is 0
+// if the ID token of the login might no longer be accepted.
+func (l *Login) end(v *authz.ReservedView) (int64, error) {
+	p, err := providerAt(v, l.FederationID)
+	if err != nil || p.Issuer != l.Issuer || p.Restricted != l.Restricted || l.CreatedAt <= p.LoginsSince || l.Restored != restoredAs(v) {
+		return 0, err
+	}
+	return min(l.ExpiresAt, l.CreatedAt+int64(p.maxLoginAge())), nil
+}

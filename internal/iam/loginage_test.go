@@ -1,0 +1,156 @@
+package iam
+
+import (
+	"crypto/elliptic"
+	"encoding/base64"
+	"errors"
+	"math/big"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// hasEnded reports whether both tokens of a session are refused, and fails if only one is.
+func (w *staff) hasEnded(s *Session) bool {
+	w.t.Helper()
+	_, token := w.whoIs(s.Token)
+	_, refresh := w.refresh(s.RefreshToken)
+	if (token == nil) != (refresh == nil) {
+		w.t.Fatalf("the IAM token: %v; the refresh token: %v", token, refresh)
+	}
+	return token != nil
+}
+
+func TestLogin_EndsAtTheMaximumAge(t *testing.T) {
+	w := newStaff(t, Federation{CreateUsers: true}, "")
+	w.newUser("ann")
+	for federation, set := range map[string]func(time.Duration){
+		w.ID: func(age time.Duration) {
+			u := FederationUpdate{Federation{ID: w.ID, SAML: SAMLSettings{CookieMaxAge: int64(age)}}, []string{FieldCookieMaxAge}}
+			w.done(w.UpdateFederation(t.Context(), w.owner, u))
+		},
+		"": func(age time.Duration) {
+			p := w.provider("")
+			p.MaxLoginAge = age
+			w.done(w.SetProvider(t.Context(), w.owner, "", p))
+		},
+	} {
+		signIn := func() *Session {
+			session, err := w.Exchange(t.Context(), &Call{}, federation, w.idToken(nil))
+			if err != nil {
+				t.Fatal(err)
+			}
+			return session
+		}
+		set(0)
+		long := signIn()
+		set(time.Hour)
+		short := signIn()
+		if short.ExpiresAt != w.clock.Load()/1e9+3600 {
+			t.Errorf("%q: the token expires at %d", federation, short.ExpiresAt)
+		}
+		w.pass(time.Hour - time.Second)
+		if w.hasEnded(long) || w.hasEnded(short) {
+			t.Errorf("%q: a login ends early", federation)
+		}
+		w.pass(time.Second)
+		if !w.hasEnded(long) || !w.hasEnded(short) {
+			t.Errorf("%q: a login outlives the maximum age", federation)
+		}
+		set(0)
+		if !w.hasEnded(long) {
+			t.Errorf("%q: a login returns with a higher maximum age", federation)
+		}
+	}
+	for federation, age := range map[string]time.Duration{w.ID: time.Hour, "": -time.Hour} {
+		p := w.provider("")
+		p.MaxLoginAge = age
+		_, err := w.SetProvider(t.Context(), w.owner, federation, p)
+		w.refuses("INVALID_FIELD", err)
+	}
+}
+
+// Earlier versions store 31 days, and extend them.
+func TestLogin_OfAnEarlierVersionEndsAtTheMaximumAge(t *testing.T) {
+	w := newStaff(t, Federation{CreateUsers: true}, "")
+	token := w.signIn("ann").RefreshToken
+	c := w.systemChange(t.Context(), w.now())
+	var l Login
+	if _, err := c.load(loginKey(loginOf(token)), &l); err != nil {
+		t.Fatal(err)
+	}
+	l.ExpiresAt = l.CreatedAt + int64(31*24*time.Hour)
+	c.put(loginKey(l.ID), l)
+	if _, err := w.tenant.Commit(t.Context(), authz.Caller{Name: "test"}, c.write); err != nil {
+		t.Fatal(err)
+	}
+	w.pass(DefaultLoginAge)
+	_, err := w.refresh(token)
+	w.refuses("LOGIN_ENDED", err)
+}
+
+func isUsedIDToken(err error) bool {
+	var e *IDTokenError
+	return errors.As(err, &e) && e.IsSigned && strings.Contains(err.Error(), "already started a login")
+}
+
+func TestExchange_AnIDTokenStartsOneLogin(t *testing.T) {
+	w := newStaff(t, Federation{CreateUsers: true}, "")
+	w.newUser("ann")
+	w.done(w.SetProvider(t.Context(), w.owner, "", w.provider("")))
+	token := w.idToken(map[string]any{"exp": w.clock.Load()/1e9 + 24*3600})
+	var all sync.WaitGroup
+	var logins atomic.Int32
+	for range 4 {
+		all.Go(func() {
+			if _, err := w.Exchange(t.Context(), &Call{}, w.ID, token); err == nil {
+				logins.Add(1)
+			} else if !isUsedIDToken(err) {
+				t.Error(err)
+			}
+		})
+	}
+	if all.Wait(); logins.Load() != 1 {
+		t.Errorf("%d logins", logins.Load())
+	}
+	w.signIn("ann") // with a token that expires earlier
+	w.pass(23 * time.Hour)
+
+	// With (r, s), (r, -s) is a valid ECDSA signature, too.
+	at := strings.LastIndex(token, ".") + 1
+	signature, _ := base64.RawURLEncoding.DecodeString(token[at:])
+	new(big.Int).Sub(elliptic.P256().Params().N, new(big.Int).SetBytes(signature[32:])).FillBytes(signature[32:])
+	for _, again := range []string{token, token[:at] + base64.RawURLEncoding.EncodeToString(signature)} {
+		for _, audience := range []string{w.ID, ""} {
+			if _, err := w.Exchange(t.Context(), &Call{}, audience, again); !isUsedIDToken(err) {
+				t.Errorf("%q: %v", audience, err)
+			}
+		}
+	}
+	w.pass(5 * time.Hour)
+	for left := range w.now().Tuples(tuple.Filter{Type: expiryType}) {
+		if strings.HasPrefix(left.Subject.ID, usedIDTokenRecords) {
+			t.Errorf("left: %v", left)
+		}
+	}
+}
+
+func TestExchange_RefusesUsedIDTokensThatAreNoLongerListed(t *testing.T) {
+	w := newStaff(t, Federation{CreateUsers: true}, "")
+	first := w.idToken(nil)
+	if _, err := w.Exchange(t.Context(), &Call{}, w.ID, first); err != nil {
+		t.Fatal(err)
+	}
+	w.clock.Add(int64(time.Second))
+	for range maxUsedIDTokens {
+		w.signIn("ann")
+	}
+	if _, err := w.Exchange(t.Context(), &Call{}, w.ID, first); !isUsedIDToken(err) {
+		t.Error(err)
+	}
+}
