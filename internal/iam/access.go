@@ -23,8 +23,11 @@ type Reasons struct {
 // permission to list the resource's bindings.
 func (s *Service) mayAsk(ctx context.Context, v *authz.ReservedView, caller *Caller, who Subject, on Resource) error {
 	permission, err := s.permissionOn(v, on, "listAccessBindings")
-	if err != nil || who == caller.Subject {
+	if err != nil {
 		return err
+	}
+	if who == caller.Subject {
+		return caller.mustNotBeRevokedOn(v, on)
 	}
 	return caller.must(ctx, v, permission, on)
 }
@@ -200,6 +203,7 @@ func (l *listing) visibleGrants(ctx context.Context, m membership, who Subject) 
 		}
 	}
 	all, err := m.grants(ctx, l.view)
+	all = slices.DeleteFunc(all, func(g grant) bool { return slices.Contains(l.caller.revokedIn, g.organization) })
 	if err != nil || who == l.caller.Subject {
 		return withoutOrganization(all), err
 	}

@@ -142,6 +142,12 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, 
 				return -1, err
 			}
 		}
+		if len(c.revokedIn) > 0 {
+			escaping := *v // a copy, so that v does not escape to the heap for other callers
+			if revoked, err := c.isRevokedOn(&escaping, path[i:]...); err != nil || revoked {
+				return -1, err
+			}
+		}
 		a, err := v.CheckSet(ctx, o, name, c.identities())
 		if err != nil {
 			return -1, err

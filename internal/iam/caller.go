@@ -23,6 +23,8 @@ type Caller struct {
 	scoped bool     // an API key: it can be used only for permissions in its scopes
 	scopes []string // none = the default ones
 
+	revokedIn []string // Login.RevokedIn of the token's login
+
 	subjects  []tuple.Subject     // Subject and the system groups that contain it
 	dependsOn []authz.Requirement // the records that this Caller was derived from
 	until     int64               // when the derivation expires, Unix nanoseconds, 0 = never

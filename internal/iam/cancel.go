@@ -34,6 +34,9 @@ func (c *change) cancel(id string) (*Operation, error) {
 	if err != nil || !found {
 		return nil, orElse(err, noOperation(id))
 	}
+	if err := c.caller.mustNotBeRevokedOn(c.view, op.scope(c.view)); err != nil {
+		return nil, err
+	}
 	// Other callers must not learn about the operation's state.
 	if op.CreatedBy != c.caller.Subject.ID {
 		if err := c.mayDelete(op.Resource); err != nil {

@@ -119,7 +119,7 @@ func (c *change) require(permission string, on Resource) error {
 		return err
 	}
 	if !ok {
-		return denied(c.caller.Subject, permission, on)
+		return orElse(c.caller.mustNotBeRevokedOn(c.view, on), denied(c.caller.Subject, permission, on))
 	}
 	return nil
 }

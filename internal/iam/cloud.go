@@ -78,7 +78,7 @@ func (c *change) mayCreateCloud(in Resource) error {
 		return denied(c.caller.Subject, permission, in)
 	}
 	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.TupleExists, Key: user})
-	return nil
+	return c.caller.mustNotBeRevokedOn(c.view, in)
 }
 
 // cloudsKey holds the number of clouds in an organization. It is also the usage of a quota.

@@ -10,6 +10,9 @@ import (
 // minFeatureLevel is the feature level of the oldest version whose IAM data this one reads.
 const minFeatureLevel = 4
 
+// signInLevel is the feature level from which all nodes know Login.RevokedIn.
+const signInLevel = 5
+
 // migrations are those that the oldest supported version runs in the background. This version
 // requires that they are finished. It marks new data as finished, too, because a member of that
 // version would otherwise run them.

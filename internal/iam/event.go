@@ -22,6 +22,10 @@ type Event struct {
 	Path EventPath `json:"path,omitempty"`
 	Name string    `json:"name,omitempty"` // of the resource
 
+	// Organizations replace Path if the event is about a user of several. Each sees it as its own,
+	// and does not see the others.
+	Organizations []string `json:"organizations,omitempty"`
+
 	Subject      Subject `json:"subject,omitzero"` // zero = the server itself
 	Impersonator Subject `json:"impersonator,omitzero"`
 	For          Subject `json:"for,omitzero"`    // user of Call.UserToken
@@ -105,7 +109,7 @@ func (c *change) event() (*Event, error) {
 		e.Users = append(e.Users, op.User.ID)
 	}
 	e.Users = append(e.Users, op.SubjectIDs...)[c.reportedUsers:]
-	e.Logins = op.LoginIDs
+	e.Logins, e.Organizations = op.LoginIDs, op.Organizations
 	path, err := op.path(c.view)
 	if err != nil {
 		return nil, err
@@ -250,36 +254,36 @@ func (c *change) setRevokedEvent(call *Call, t *credential.Claims) error {
 
 // setCallerEvent adds an event about its subject. federationID is that of a user who may be new.
 func (c *change) setCallerEvent(e *Event, federationID string) error {
-	path, err := homeOf(c.view, e.Subject, federationID)
+	path, shared, err := homeOf(c.view, e.Subject, federationID)
 	if err != nil {
 		return err
 	}
 	if err := c.locate(e, path); err != nil {
 		return err
 	}
+	e.Organizations = shared
 	c.setEvent(e)
 	return nil
 }
 
 // homeOf returns the path under which events about a subject are found: that of a service
 // account or of a user's federation, or the organization of a user. For users of several
-// organizations it is empty, because none may learn about the others.
-func homeOf(v *authz.ReservedView, who Subject, federationID string) ([]Resource, error) {
+// organizations it is empty, and shared has their IDs.
+func homeOf(v *authz.ReservedView, who Subject, federationID string) (path []Resource, shared []string, err error) {
+	if who.Type == ServiceAccount {
+		path, err = pathOf(v, Resource{ServiceAccountKind, who.ID})
+		return path, nil, err
+	}
+	u := User{FederationID: federationID}
+	if _, err := load(v, userKey(who.ID), &u); err != nil {
+		return nil, nil, err
+	}
 	switch {
-	case federationID != "":
-		return pathOf(v, Resource{FederationKind, federationID})
-	case who.Type == ServiceAccount:
-		return pathOf(v, Resource{ServiceAccountKind, who.ID})
+	case u.FederationID != "":
+		path, err = pathOf(v, Resource{FederationKind, u.FederationID})
+		return path, nil, err
+	case len(u.Organizations) == 1:
+		return []Resource{{OrganizationKind, u.Organizations[0]}}, nil, nil
 	}
-	var u User
-	if found, err := load(v, userKey(who.ID), &u); err != nil || !found {
-		return nil, err
-	}
-	if u.FederationID != "" {
-		return pathOf(v, Resource{FederationKind, u.FederationID})
-	}
-	if len(u.Organizations) == 1 {
-		return []Resource{{OrganizationKind, u.Organizations[0]}}, nil
-	}
-	return nil, nil
+	return nil, u.Organizations, nil
 }

@@ -160,7 +160,8 @@ func (r *eventReader) selects(record *audit.Record) bool {
 	return ok
 }
 
-// eventIn returns the event of a record, nil = it has none. Events without a path belong to
+// eventIn returns the event of a record, nil = it has none. An event of several organizations
+// gets the path of one that the caller wants and may see. Other events without a path belong to
 // the first organization.
 func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
 	if len(record.Event) == 0 {
@@ -170,10 +171,35 @@ func (r *eventReader) eventIn(record *audit.Record) (*Event, error) {
 	if err := json.Unmarshal(record.Event, &e); err != nil {
 		return nil, internalError("read the event "+record.ID, err)
 	}
+	if len(e.Organizations) > 0 {
+		return r.inOwnOrganization(&e)
+	}
 	if len(e.Path) == 0 {
 		e.Path = []Resource{r.first}
 	}
 	return &e, nil
+}
+
+// inOwnOrganization returns an event of several organizations as that of one, nil = the caller
+// wants or may see none of them.
+func (r *eventReader) inOwnOrganization(e *Event) (*Event, error) {
+	for _, id := range e.Organizations {
+		in := Resource{OrganizationKind, id}
+		if r.on != (Resource{}) && r.on != in {
+			continue
+		}
+		ok, err := r.maySee(in)
+		if err != nil {
+			return nil, err
+		}
+		if ok {
+			record, _ := r.view.Record(organizationKey(id))
+			e.Path, e.Organizations = []Resource{in}, nil
+			e.Name, err = nameIn(record)
+			return e, err
+		}
+	}
+	return nil, nil
 }
 
 // isDeletion reports whether a change has deleted a resource.

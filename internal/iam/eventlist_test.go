@@ -273,7 +273,7 @@ func TestEvents_OfAnotherOrganizationAreHidden(t *testing.T) {
 	if _, _, err := s.RevokeToken(t.Context(), &Call{}, s.as(ann).Token); err != nil {
 		t.Fatal(err)
 	}
-	if got := typesOf(s.events(there, Resource{})); !slices.Equal(got, []string{"resourcemanager.CreateFolder", "organizationmanager.CreateMembership"}) {
+	if got := typesOf(s.events(there, Resource{})); !slices.Equal(got, []string{"resourcemanager.CreateFolder", "organizationmanager.CreateMembership", "iam.RevokeIamToken"}) {
 		t.Errorf("the other organization sees %q", got)
 	}
 	check := func(when string) {

@@ -30,6 +30,10 @@ type Login struct {
 	ExpiresAt    int64  `json:"expiresAt"` // Unix nanoseconds; the stored value is an upper bound, see end
 	Hash         []byte `json:"hash"`      // of the refresh token
 
+	// RevokedIn has the IDs of the organizations in which the login is no longer valid. It stays
+	// valid in the user's others. See revokeLogin.
+	RevokedIn []string `json:"revokedIn,omitempty"`
+
 	LastUsedAt int64 `json:"-"` // Unix nanoseconds, 0 = never; see lastuse.go
 }
 
@@ -309,7 +313,12 @@ func (c *Caller) mustHaveLogin(v *authz.ReservedView, id string) error {
 	if c.until == 0 || end < c.until {
 		c.until = end
 	}
-	c.ExpiresAt = min(c.ExpiresAt, end/1e9)
+	c.ExpiresAt, c.revokedIn = min(c.ExpiresAt, end/1e9), l.RevokedIn
+	if c.Subject.Type == ServiceAccount { // impersonated, and so of no use outside the account's organization
+		if revoked, err := c.isRevokedOn(v, Resource{ServiceAccountKind, c.Subject.ID}); err != nil || revoked {
+			return orElse(err, loginEnded())
+		}
+	}
 	c.dependsOn = append(c.dependsOn,
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: loginKey(id)},
 		authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(l.FederationID)})

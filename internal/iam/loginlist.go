@@ -10,7 +10,8 @@ import (
 )
 
 // Logins lists the logins of a user ("" = the caller), oldest first. For other users, the
-// caller needs the permission iam.refreshTokens.list on each of the user's organizations.
+// caller needs the permission iam.refreshTokens.list on one of the user's organizations, and sees
+// the logins that are valid there. Operators see all.
 func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page) ([]*Login, string, error) {
 	l, err := s.list(ctx, call, p, "logins "+userID)
 	if err != nil {
@@ -19,37 +20,23 @@ func (s *Service) Logins(ctx context.Context, call *Call, userID string, p Page)
 	if userID == "" {
 		userID = l.caller.Subject.ID
 	}
+	scope := loginScope{everywhere: true}
 	if userID != l.caller.Subject.ID {
 		u, err := userAt(l.now, userID)
 		if err != nil {
 			return nil, "", err
 		}
-		for _, in := range u.organizations() {
-			if err := l.mustHave(ctx, "iam.refreshTokens.list", in); err != nil {
-				return nil, "", err
-			}
+		if scope, err = s.systemChange(ctx, l.now).as(l.caller).loginScope("iam.refreshTokens.list", u); err != nil {
+			return nil, "", err
 		}
 	}
 	all, err := loginsAt(l.view, userID)
 	if err != nil {
 		return nil, "", err
 	}
+	all = slices.DeleteFunc(all, scope.excludes)
 	from, to, next := l.cut(len(all))
 	return all[from:to], next, nil
-}
-
-// organizations returns the organizations of the user. To manage their logins, others need the
-// permission on each of them: otherwise an organization could add foreign users and then end
-// their logins.
-func (u *User) organizations() []Resource {
-	if len(u.Organizations) == 0 {
-		return []Resource{{OrganizationKind, ""}}
-	}
-	var all []Resource
-	for _, id := range u.Organizations {
-		all = append(all, Resource{OrganizationKind, id})
-	}
-	return all
 }
 
 // LoginFilter selects logins of one user: one by its ID or its refresh token, or all with
@@ -63,35 +50,44 @@ type LoginFilter struct {
 }
 
 // RevokeLogins ends logins with their refresh tokens and IAM tokens. The operation names them.
-// For other users, the caller needs the permission iam.refreshTokens.revoke on each of the
-// user's organizations, or the refresh token.
+// The user, operators and callers with the refresh token end them everywhere. Others end them in
+// those of the user's organizations on which they have the permission iam.refreshTokens.revoke.
 func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (*Operation, error) {
 	return s.change(ctx, call, "RevokeRefreshToken", "Revoke refresh tokens", func(c *change) error {
 		userID, selected, err := c.selectLogins(&f)
 		if err != nil {
 			return err
 		}
-		var u User
-		if found, err := load(c.view, userKey(userID), &u); err != nil {
+		u := User{ID: userID}
+		if _, err := c.load(userKey(userID), &u); err != nil {
 			return err
-		} else if found {
-			c.op.Resource = u.organizations()[0]
 		}
-		if userID != c.caller.Subject.ID && f.RefreshToken == "" {
-			for _, in := range u.organizations() {
-				if err := c.require("iam.refreshTokens.revoke", in); err != nil {
-					return err
-				}
+		scope := loginScope{everywhere: true, organizations: u.Organizations}
+		if hasToken := f.ID == "" && f.RefreshToken != ""; userID != c.caller.Subject.ID && !hasToken {
+			if scope, err = c.loginScope("iam.refreshTokens.revoke", &u); err != nil {
+				return err
 			}
+		}
+		if selected = slices.DeleteFunc(selected, scope.excludes); len(selected) == 0 && f.ID != "" {
+			return noLogin()
+		}
+		if len(scope.organizations) == 1 {
+			c.op.Resource = Resource{OrganizationKind, scope.organizations[0]}
+		} else {
+			c.op.Organizations = scope.organizations
 		}
 		c.write.Reserved = true
 		c.op.SubjectIDs = []string{userID}
 		for _, l := range selected {
-			c.dropLogin(l)
+			c.revokeLogin(l, &u, scope)
 			c.op.LoginIDs = append(c.op.LoginIDs, l.ID)
 		}
 		return nil
 	})
+}
+
+func noLogin() *Error {
+	return &Error{Code: authz.NotFound, Reason: "LOGIN_NOT_FOUND", Message: "there is no such refresh token", Fix: "it may have been revoked already"}
 }
 
 // selectLogins returns the selected logins and their user.
@@ -115,7 +111,7 @@ func (c *change) selectLogins(f *LoginFilter) (userID string, selected []*Login,
 		found = subtle.ConstantTimeCompare(credential.HashRefreshToken(f.RefreshToken), l.Hash) == 1
 	}
 	if err != nil || !found {
-		return "", nil, orElse(err, &Error{Code: authz.NotFound, Reason: "LOGIN_NOT_FOUND", Message: "there is no such refresh token", Fix: "it may have been revoked already"})
+		return "", nil, orElse(err, noLogin())
 	}
 	return l.UserID, []*Login{&l}, nil
 }

@@ -15,7 +15,7 @@ func TestAddUser_JoinsTheUserAccountOfAnotherOrganization(t *testing.T) {
 	in := Resource{OrganizationKind, made.OrganizationID}
 	u := User{Type: UserAccount, Login: "ann", Email: "eve@example.com"}
 	joined := s.done(s.AddUser(t.Context(), owner, in.ID, u)).User
-	if joined.ID != ann.ID || joined.Email != ann.Email || !slices.Equal(joined.Organizations, []string{in.ID}) {
+	if joined.ID != ann.ID || joined.Email != u.Email || !slices.Equal(joined.Organizations, []string{in.ID}) {
 		t.Errorf("joined %+v", joined)
 	}
 	_, err := s.AddUser(t.Context(), owner, in.ID, u)
@@ -163,25 +163,4 @@ func TestRemoveUser_FindsGrantsThatItHasNotSeen(t *testing.T) {
 		t.Error("ann still owns the organization")
 	}
 	s.newUser("ann")
-}
-
-// Otherwise an organization could add the users of another one and then end their logins.
-func TestLogins_OfASharedUserTakeAPermissionInEachOrganization(t *testing.T) {
-	s := newTestIAM(t)
-	made, owner := s.newOrganization("globex")
-	ann := s.newUser("ann")
-	manage := func(call *Call) (list, revoke error) {
-		_, _, list = s.Logins(t.Context(), call, ann.ID, Page{})
-		_, revoke = s.RevokeLogins(t.Context(), call, LoginFilter{UserID: ann.ID})
-		return list, revoke
-	}
-	if list, revoke := manage(s.owner); list != nil || revoke != nil {
-		t.Error(list, revoke)
-	}
-	s.within(made, owner, func() { s.newUser("ann") })
-	for _, call := range []*Call{owner, s.owner} {
-		list, revoke := manage(call)
-		s.refuses("PERMISSION_DENIED", list)
-		s.refuses("PERMISSION_DENIED", revoke)
-	}
 }

@@ -32,6 +32,10 @@ type Operation struct {
 	Resource Resource `json:"resource"`
 	Parent   Resource `json:"parent,omitzero"`
 
+	// Organizations replace Resource if the change concerns several that must not learn about
+	// each other.
+	Organizations []string `json:"organizations,omitempty"`
+
 	// Above are the ancestors of a resource that the operation deletes, the nearest first.
 	Above []Resource `json:"above,omitempty"`
 
@@ -91,6 +95,9 @@ func (c *change) record() {
 	c.expire(operationKey(op.ID), operationTTL)
 	if op.Resource != (Resource{}) {
 		c.add(tuple.Tuple{Object: tuple.Object{Type: operationType, ID: op.ID}, Relation: onRelation, Subject: op.Resource.subject()})
+	}
+	for _, id := range op.Organizations {
+		c.add(tuple.Tuple{Object: tuple.Object{Type: operationType, ID: op.ID}, Relation: onRelation, Subject: Resource{OrganizationKind, id}.subject()})
 	}
 	if len(op.Above) > 0 { // the deletion is listed for the parent, too
 		c.add(tuple.Tuple{Object: tuple.Object{Type: operationType, ID: op.ID}, Relation: onRelation, Subject: op.Above[0].subject()})
@@ -152,12 +159,25 @@ func (s *Service) Operation(ctx context.Context, call *Call, id string) (*Operat
 		return nil, noOperation(id)
 	}
 	op.Token = v.Token
-	if op.CreatedBy != caller.Subject.ID {
-		if err := s.mustListOperation(ctx, v, caller, &op); err != nil {
-			return nil, err
-		}
+	if err := s.maySeeOperation(ctx, v, caller, &op); err != nil {
+		return nil, err
 	}
 	return &op, nil
+}
+
+func (s *Service) maySeeOperation(ctx context.Context, v *authz.ReservedView, caller *Caller, op *Operation) error {
+	switch {
+	case op.CreatedBy == caller.Subject.ID:
+		return caller.mustNotBeRevokedOn(v, op.scope(v))
+	case len(op.Organizations) == 0:
+		return s.mustListOperation(ctx, v, caller, op)
+	}
+	for _, id := range op.Organizations {
+		if ok, err := caller.allows(ctx, v, "organization-manager.organizations.listOperations", Resource{OrganizationKind, id}); err != nil || ok {
+			return err
+		}
+	}
+	return noOperation(op.ID)
 }
 
 func noOperation(id string) *Error {

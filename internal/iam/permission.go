@@ -10,6 +10,9 @@ import (
 
 // allows reports whether the caller has a permission, or a role, on a resource.
 func (c *Caller) allows(ctx context.Context, v *authz.ReservedView, name string, on Resource) (bool, error) {
+	if revoked, err := c.isRevokedOn(v, on); err != nil || revoked {
+		return false, err
+	}
 	a, err := v.CheckSet(ctx, on.object(), catalogue.NameOf(name), c.identities())
 	if err != nil {
 		return false, err
@@ -24,7 +27,7 @@ func (c *Caller) must(ctx context.Context, v *authz.ReservedView, permission str
 		return err
 	}
 	if !ok {
-		return denied(c.Subject, permission, on)
+		return orElse(c.mustNotBeRevokedOn(v, on), denied(c.Subject, permission, on))
 	}
 	return nil
 }

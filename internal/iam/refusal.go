@@ -28,7 +28,7 @@ func (s *Service) DescribeRefusal(ctx context.Context, call *Call, err error) {
 	if t := s.claimsOf(v, call.UserToken); t != nil {
 		e.For = Subject{SubjectType(t.SubjectType), t.SubjectID}
 	}
-	if e.Path, err = refusedPath(v, call, refused, e.Subject); err != nil {
+	if err := e.locateRefusal(v, call, refused); err != nil {
 		s.config.Log.Warn("a refused call is recorded without its resource", "error", err)
 	}
 	c := audit.Call{Tenant: Tenant, Event: encode(e)}
@@ -52,19 +52,21 @@ func (s *Service) claimsOf(v *authz.ReservedView, token string) *credential.Clai
 	return t
 }
 
-// refusedPath returns the path of the resource on which a permission is missing, of what
+// locateRefusal sets the path of the resource on which a permission is missing, of what
 // a caller wanted to sign in to, or of the caller itself.
-func refusedPath(v *authz.ReservedView, call *Call, refused *Error, caller Subject) ([]Resource, error) {
-	if on, err := ParseResource(refused.Metadata["resource"]); err == nil {
-		return pathOf(v, on)
+func (e *Event) locateRefusal(v *authz.ReservedView, call *Call, refused *Error) (err error) {
+	if on, invalid := ParseResource(refused.Metadata["resource"]); invalid == nil {
+		e.Path, err = pathOf(v, on)
+		return err
 	}
 	for _, kind := range []string{FederationKind, ServiceAccountKind} {
 		if _, there := parentOf(v, Resource{kind, call.audience}); there {
-			return pathOf(v, Resource{kind, call.audience})
+			e.Path, err = pathOf(v, Resource{kind, call.audience})
+			return err
 		}
 	}
-	if caller == (Subject{}) {
-		return nil, nil
+	if e.Subject != (Subject{}) {
+		e.Path, e.Organizations, err = homeOf(v, e.Subject, "")
 	}
-	return homeOf(v, caller, "")
+	return err
 }

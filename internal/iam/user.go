@@ -21,7 +21,11 @@ type User struct {
 	Organizations []string    `json:"organizations,omitempty"`
 	FederationID  string      `json:"federationId,omitempty"`
 	Login         string      `json:"login,omitempty"` // unique among user accounts; for a federated user, the federation's name for them, unique there
-	Email         string      `json:"email,omitempty"`
+
+	// Each organization has its own email address of the user, so that none chooses what the others
+	// see. Email is that of Organizations[0]; OtherEmails has those of the others, by their IDs.
+	Email       string            `json:"email,omitempty"`
+	OtherEmails map[string]string `json:"otherEmails,omitempty"`
 }
 
 // Subject returns the user as a subject.
@@ -81,7 +85,7 @@ func userTuple(in Resource, who Subject) tuple.Tuple {
 }
 
 // AddUser adds a user to an organization. A user account that exists already, because the user
-// belongs to another organization, stays as it is.
+// belongs to another organization, stays as it is for that one.
 func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string, u User) (*Operation, error) {
 	if err := checkID("organization_id", organizationID); err != nil {
 		return nil, err
@@ -130,6 +134,12 @@ func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error)
 		return false, orElse(err, precondition("BEING_DELETED", fmt.Sprintf("the earlier access of %s is still being removed", old.Subject()), "try again later"))
 	}
 	old.Organizations = append(old.Organizations, in.ID)
+	if delete(old.OtherEmails, in.ID); u.Email != "" {
+		if old.OtherEmails == nil {
+			old.OtherEmails = map[string]string{}
+		}
+		old.OtherEmails[in.ID] = u.Email
+	}
 	c.put(userKey(old.ID), &old)
 	c.add(userTuple(in, old.Subject()))
 	c.op.Resource, c.op.User = in, old.seenFrom(in.ID)
@@ -140,16 +150,30 @@ func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error)
 // about them.
 func (u *User) seenFrom(organizationID string) *User {
 	seen := *u
-	seen.Organizations = nil
+	seen.Organizations, seen.Email, seen.OtherEmails = nil, u.emailIn(organizationID), nil
 	if slices.Contains(u.Organizations, organizationID) {
 		seen.Organizations = []string{organizationID}
 	}
 	return &seen
 }
 
+// emailIn returns the email address that an organization has given the user.
+func (u *User) emailIn(organizationID string) string {
+	if slices.Index(u.Organizations, organizationID) == 0 {
+		return u.Email
+	}
+	return u.OtherEmails[organizationID]
+}
+
 // leave removes an organization from those of the user.
 func (u *User) leave(organizationID string) {
-	u.Organizations = slices.DeleteFunc(u.Organizations, func(id string) bool { return id == organizationID })
+	rest := slices.DeleteFunc(slices.Clone(u.Organizations), func(id string) bool { return id == organizationID })
+	if len(rest) > 0 {
+		u.Email = u.emailIn(rest[0])
+		delete(u.OtherEmails, rest[0])
+	}
+	delete(u.OtherEmails, organizationID)
+	u.Organizations = rest
 }
 
 // User returns a user. The caller must be authenticated, and sees only organizations that they
@@ -168,8 +192,14 @@ func (s *Service) User(ctx context.Context, call *Call, id string) (*User, error
 // user returns a user as the caller may see them.
 func (c *Caller) user(ctx context.Context, v *authz.ReservedView, id string) (*User, error) {
 	u, err := userAt(v, id)
-	if err != nil || u.Subject() == c.Subject {
-		return u, err
+	if err != nil {
+		return nil, err
+	}
+	if u.Email, err = c.emailOf(v, u); err != nil {
+		return nil, err
+	}
+	if u.OtherEmails = nil; u.Subject() == c.Subject {
+		return u, nil
 	}
 	var seen []string
 	for _, id := range u.Organizations {
@@ -181,6 +211,28 @@ func (c *Caller) user(ctx context.Context, v *authz.ReservedView, id string) (*U
 	}
 	u.Organizations = seen
 	return u, nil
+}
+
+// emailOf returns the email address of a user that the caller's organizations have given them,
+// "" if they disagree.
+func (c *Caller) emailOf(v *authz.ReservedView, u *User) (string, error) {
+	if u.Type == FederatedUser {
+		return u.Email, nil
+	}
+	path, own, err := homeOf(v, c.Subject, "")
+	if len(path) > 0 {
+		own = []string{path[len(path)-1].ID}
+	}
+	var emails []string
+	for _, id := range own {
+		if slices.Contains(u.Organizations, id) {
+			emails = append(emails, u.emailIn(id))
+		}
+	}
+	if emails = slices.Compact(emails); err != nil || len(emails) != 1 {
+		return "", err
+	}
+	return emails[0], nil
 }
 
 func userAt(v *authz.ReservedView, id string) (*User, error) {
@@ -271,8 +323,9 @@ func (s *Service) RemoveUser(ctx context.Context, call *Call, organizationID, id
 		if err := c.require("organization-manager.users.delete", in); err != nil {
 			return err
 		}
-		u.leave(organizationID)
 		c.op.Resource, c.op.User = in, u.seenFrom(organizationID)
+		c.op.User.Organizations = nil
+		u.leave(organizationID)
 		job.Subject = u.Subject()
 		if len(u.Organizations) > 0 {
 			job.Resource = in
@@ -309,6 +362,13 @@ func (c *change) leaveOrganization(u *User, in Resource) error {
 	}
 	if err := c.keepOwners(owned); err != nil {
 		return err
+	}
+	logins, err := loginsAt(c.view, u.ID)
+	if err != nil {
+		return err
+	}
+	for _, l := range logins { // they must not work again if the user is added again
+		c.revokeLogin(l, u, loginScope{organizations: []string{in.ID}})
 	}
 	c.write.Reserved = true
 	c.put(userKey(u.ID), u)

@@ -1,0 +1,83 @@
+package iam
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	iamv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/iam/v1"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/prototext"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/dynamicpb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	core "github.com/pemba-authz/pemba/internal/iam"
+	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+// The owner of another organization calls every RPC: about the things of the first organization,
+// and about its own and a user of both. What tokens can do in two organizations is tested in
+// package iam.
+func TestIsolation_NoCallOfAnotherOwnerChangesWhatAnOwnerSees(t *testing.T) {
+	w := openAccessWorld(t)
+	there, ann := w.neighbour(t), w.fields["user_id"].(string)
+	must(w.admin.AddUser(there.ctx, &pb.AddUserRequest{OrganizationId: there.organization, Login: "boris"}))(t)
+	w.fields["subject"] = []proto.Message{&pb.Subject{Type: "userAccount", Id: ann}}
+	ours, theirs := w.fields, maps.Clone(w.fields)
+	maps.Copy(theirs, map[string]any{
+		"organization_id": there.organization, "cloud_id": there.cloud, "folder_id": there.folder, "group_id": there.group, "role_id": there.role,
+		"email": "ann@evil.test", "resource": []proto.Message{resource(core.FolderKind, there.folder)}, "revoke_filter": []proto.Message{&iamv1.RevokeFilter{SubjectId: ann}},
+	})
+	calls := w.calls(t)
+	names := slices.Sorted(maps.Keys(calls))
+	reads := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		service, rpc, _ := strings.Cut(name[1:], "/")
+		isIAM := strings.HasPrefix(service, "yandex.") && !isGuarded(service) || service == "pemba.iam.v1.AdminService"
+		return !isIAM || (&method{name: rpc}).rule().Kind != guard.KindCheck || rpc == "ListAuditEvents" // it shows the refused calls
+	})
+	answers := func() map[string]string {
+		w.fields = ours
+		all := map[string]string{}
+		for _, name := range reads {
+			d := must(protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.Replace(name[1:], "/", ".", 1))))(t).(protoreflect.MethodDescriptor)
+			reply := dynamicpb.NewMessage(d.Output())
+			err := w.conn.Invoke(w.ctx, name, w.request(t, name, d.Input()), reply)
+			for _, field := range []protoreflect.Name{"token", "consistency_token", "next_page_token"} { // they contain the revision
+				if f := d.Output().Fields().ByName(field); f != nil {
+					reply.Clear(f)
+				}
+			}
+			all[name] = status.Convert(err).Message() + prototext.Format(reply)
+		}
+		return all
+	}
+	before := answers()
+	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(destruction(a), destruction(b)) })
+	slices.SortStableFunc(names, func(a, b string) int { // the user must be there for the other calls
+		return cmp.Compare(strings.Count(b, "/AddUser"), strings.Count(a, "/AddUser"))
+	})
+	for _, fields := range []map[string]any{ours, theirs} {
+		changes := 0
+		for i, name := range names {
+			if w.fields = fields; calls[name](there.ctx) == nil && !slices.Contains(reads, name) {
+				changes++
+			}
+			if i+1 < len(names) && destruction(names[i+1]) == destruction(name) {
+				continue // compare before things are removed again, and at the end
+			}
+			for read, answer := range answers() {
+				if answer != before[read] {
+					t.Fatalf("after %s, %s answers\n%s\ninstead of\n%s", name, read, answer, before[read])
+				}
+			}
+		}
+		if fields["email"] != nil && changes < 10 {
+			t.Errorf("only %d calls have succeeded in the other organization", changes)
+		}
+	}
+}

@@ -1,0 +1,204 @@
+package iam
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+)
+
+// company is an organization that is not the operators'.
+type company struct {
+	*Initialized
+	owner *Call
+}
+
+func (c company) folder() Resource { return Resource{FolderKind, c.FolderID} }
+
+// twoCompanies can both add the user account ann.
+type twoCompanies struct {
+	*staff
+	a, b company
+}
+
+func newTwoCompanies(t *testing.T, c cluster.Config) *twoCompanies {
+	t.Helper()
+	s := newEmptyIAMWith(t, c)
+	s.found()
+	w := &twoCompanies{staff: &staff{testIAM: s, issuer: oidctest.NewProvider(t)}}
+	w.Federation = &Federation{} // signIn is for user accounts
+	s.done(s.SetProvider(t.Context(), s.owner, "", w.provider("")))
+	w.a.Initialized, w.a.owner = s.newOrganization("employer")
+	w.b.Initialized, w.b.owner = s.newOrganization("other")
+	return w
+}
+
+// hire adds ann to a company as an administrator of its folder.
+func (w *twoCompanies) hire(c company, email string) Subject {
+	w.t.Helper()
+	ann := w.done(w.AddUser(w.t.Context(), c.owner, c.OrganizationID, User{Type: UserAccount, Login: "ann", Email: email})).User.Subject()
+	w.done(w.UpdateBindings(w.t.Context(), c.owner, c.folder(), []BindingDelta{{Binding: Binding{"admin", ann}}}))
+	return ann
+}
+
+// works reports whether a token is of use in a company, and fails if the ways to use it disagree.
+func (w *twoCompanies) works(token string, c company) bool {
+	w.t.Helper()
+	ctx, call := w.t.Context(), &Call{Token: token}
+	answer, _ := w.Authorize(ctx, &AuthorizeRequest{
+		Token: token, Permission: "viewer", Path: []Resource{{"compute.instance", "unregistered"}, c.folder()}, Consistency: authz.Consistency{Level: authz.Latest},
+	})
+	_, read := w.Folder(ctx, call, c.FolderID)
+	_, changed := w.CreateAccount(ctx, call, c.FolderID, About{Name: fmt.Sprint("a", w.now().Revision())}, 0)
+	who, _ := w.whoIs(token)
+	_, asked := w.Why(ctx, call, who, "viewer", c.folder())
+	for _, err := range []error{read, changed, asked} {
+		if (err == nil) != answer.Allowed {
+			w.t.Fatalf("allowed: %v, but: %v", answer.Allowed, err)
+		}
+	}
+	return answer.Allowed
+}
+
+// seenByA returns what the employer sees of ann, and fails if that names the other company.
+func (w *twoCompanies) seenByA(ann Subject) string {
+	w.t.Helper()
+	ctx, owner := w.t.Context(), w.a.owner
+	u := must(w.User(ctx, owner, ann.ID))(w.t)
+	users, _, err := w.Users(ctx, owner, w.a.OrganizationID, Page{})
+	logins, _, err2 := w.Logins(ctx, owner, ann.ID, Page{})
+	bindings, _, err3 := w.What(ctx, owner, ann, Resource{}, Page{})
+	if err != nil || err2 != nil || err3 != nil {
+		w.t.Fatal(err, err2, err3)
+	}
+	seen := []any{u, must(w.UserByLogin(ctx, owner, "ann"))(w.t), users, bindings}
+	for _, l := range logins {
+		seen = append(seen, l.ID, l.ExpiresAt)
+	}
+	for _, e := range w.events(owner, Resource{}) {
+		seen = append(seen, e.Event)
+	}
+	text := string(must(json.MarshalIndent(seen, "", " "))(w.t))
+	if strings.Contains(text, w.b.OrganizationID) || strings.Contains(text, "evil") {
+		w.t.Fatalf("the employer sees the other company: %s", text)
+	}
+	return text
+}
+
+func TestTwoOrganizations_OneChangesNothingInTheOther(t *testing.T) {
+	for _, bIsFirst := range []bool{false, true} {
+		w := newTwoCompanies(t, cluster.Config{})
+		ctx, b := t.Context(), w.b
+		if bIsFirst {
+			w.hire(b, "ann@evil.test")
+		}
+		ann := w.hire(w.a, "ann@employer.test")
+		leave := func() { w.done(w.RemoveUser(ctx, b.owner, b.OrganizationID, ann.ID)) }
+		add := func() {
+			_, _ = w.AddUser(ctx, b.owner, b.OrganizationID, User{Type: UserAccount, Login: "ann", Email: "ann@evil.test"}) // she may be there
+		}
+		for i, attack := range []func(login string){
+			func(string) { add() },
+			func(string) { w.done(w.RevokeLogins(ctx, b.owner, LoginFilter{UserID: ann.ID})) },
+			func(id string) { w.done(w.RevokeLogins(ctx, b.owner, LoginFilter{ID: id})) },
+			func(id string) { w.done(w.RevokeLogins(ctx, b.owner, LoginFilter{ID: id, RefreshToken: "forged"})) },
+			func(string) { leave() },
+			func(string) { add(); leave(); add() },
+			func(string) { w.done(w.DeleteOrganization(ctx, w.owner, b.OrganizationID, w.clock.Load())) },
+		} {
+			events := len(w.events(w.a.owner, Resource{OrganizationKind, w.a.OrganizationID}))
+			session := w.signIn("ann")
+			if after := w.events(w.a.owner, Resource{OrganizationKind, w.a.OrganizationID}); len(after) != events+1 || after[events].Kind != loginEvent {
+				t.Fatalf("%d: the employer does not see the sign-in", i)
+			}
+			before, login := w.seenByA(ann), loginOf(session.RefreshToken)
+			attack(login)
+			if diff := cmp.Diff(before, w.seenByA(ann)); diff != "" || !strings.Contains(before, "ann@employer.test") {
+				t.Errorf("%d: %s", i, diff)
+			}
+			if !w.works(session.Token, w.a) {
+				t.Errorf("%d: ann is signed out", i)
+			}
+			op := w.done(w.RevokeLogins(ctx, w.a.owner, LoginFilter{ID: login}))
+			if w.works(session.Token, w.a) || op.Resource.ID != w.a.OrganizationID {
+				t.Errorf("%d: the employer cannot revoke: %+v", i, op)
+			}
+		}
+	}
+}
+
+func TestRevokeLogins_InOneOrganization(t *testing.T) {
+	w := newTwoCompanies(t, cluster.Config{})
+	ctx := t.Context()
+	w.hire(w.b, "")
+	ann := w.hire(w.a, "")
+	robot := w.done(w.CreateAccount(ctx, w.a.owner, w.a.FolderID, About{Name: "robot"}, 0)).Resource
+	for how, end := range map[string]func(){
+		"revoked": func() { w.done(w.RevokeLogins(ctx, w.a.owner, LoginFilter{UserID: ann.ID})) },
+		"removed": func() { w.done(w.RemoveUser(ctx, w.a.owner, w.a.OrganizationID, ann.ID)); w.hire(w.a, "") },
+	} {
+		session := w.signIn("ann")
+		call := &Call{Token: session.Token}
+		impersonated, _, _, err := w.CreateTokenFor(ctx, call, robot.ID)
+		if err != nil {
+			t.Fatal(err)
+		}
+		spare := w.done(w.CreateFolder(ctx, w.a.owner, w.a.CloudID, About{Name: how})).Resource
+		w.done(w.UpdateBindings(ctx, w.a.owner, spare, []BindingDelta{{Binding: Binding{"admin", ann}}}))
+		deletion := must(w.DeleteFolder(ctx, call, spare.ID, 0))(t)
+		end()
+		for _, token := range []string{session.Token, must(w.refresh(session.RefreshToken))(t).Token} {
+			if w.works(token, w.a) || !w.works(token, w.b) {
+				t.Errorf("%s: the login must work only in the other company", how)
+			}
+		}
+		_, err = w.whoIs(impersonated)
+		w.refuses("LOGIN_ENDED", err)
+		_, err = w.Operation(ctx, call, deletion.ID)
+		w.refuses("LOGIN_ENDED", err)
+		_, err = w.CancelOperation(ctx, call, deletion.ID)
+		w.refuses("LOGIN_ENDED", err)
+		if logins, _, err := w.Logins(ctx, w.a.owner, ann.ID, Page{}); err != nil || len(logins) != 0 {
+			t.Error(how, logins, err)
+		}
+		if !w.works(w.signIn("ann").Token, w.a) {
+			t.Errorf("%s: a new login does not work", how)
+		}
+	}
+
+	// Errors name no other organization than the caller's own.
+	for _, caller := range []Subject{{ServiceAccount, robot.ID}, w.newAccount("stranger", w.folder())} {
+		_, revoke := w.RevokeLogins(ctx, w.as(caller), LoginFilter{UserID: ann.ID})
+		_, _, list := w.Logins(ctx, w.as(caller), ann.ID, Page{})
+		for _, err := range []error{revoke, list} {
+			if e := w.refuses("PERMISSION_DENIED", err); strings.Contains(fmt.Sprint(e, e.Metadata), w.b.OrganizationID) {
+				t.Error(e)
+			}
+		}
+	}
+
+	session := w.signIn("ann")
+	op := w.done(w.RevokeLogins(ctx, w.owner, LoginFilter{UserID: ann.ID}))
+	if !w.hasEnded(session) {
+		t.Error("an operator cannot revoke")
+	}
+	must(w.Operation(ctx, w.a.owner, op.ID))(t)
+	w.seenByA(ann)
+}
+
+func TestRevokeLogins_EverywhereWhileNodesAreOlder(t *testing.T) {
+	w := newTwoCompanies(t, cluster.Config{Level: signInLevel - 1})
+	w.hire(w.b, "")
+	ann := w.hire(w.a, "")
+	session := w.signIn("ann")
+	w.done(w.RevokeLogins(t.Context(), w.a.owner, LoginFilter{UserID: ann.ID}))
+	if !w.hasEnded(session) {
+		t.Error("older nodes would accept the login")
+	}
+}
