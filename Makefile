@@ -37,7 +37,7 @@ test: lint ## Lint, then run the tests that need only Go
 
 # Tests of the main module that run other programs have the build tag "external".
 .PHONY: ci
-ci: vet-modules peerstest sdktest awstest nodetest alerttest proxytest browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
+ci: vet-modules peerstest sdktest awstest nodetest signintest alerttest proxytest browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
 
 .PHONY: vet-modules
 vet-modules: ## Run go vet on the other modules, and on files with build tags
@@ -76,6 +76,10 @@ sdktest-v1: bin/plain/pemba ## Like sdktest, also with version 1 of the vendor's
 .PHONY: nodetest
 nodetest: $(TOOLS)/nodetest/node_modules ## Call the JSON API with the npm package @connectrpc/connect-node (needs node and npm)
 	NODE_MODULES=$(CURDIR)/$< $(GO) $(GOTEST) -count=1 -tags external ./internal/testing/nodetest
+
+.PHONY: signintest
+signintest: $(TOOLS)/signintest/node_modules ## Sign in to the IAM with the npm package oidc-provider (needs node and npm)
+	NODE_MODULES=$(CURDIR)/$< $(GO) $(GOTEST) -count=1 -tags external -run OIDCProvider ./cmd/pemba
 
 .PHONY: browsertest
 browsertest: bin/plain/pemba $(TOOLS)/browsertest/node_modules ## Drive the web console with headless Chromium (CHROMIUM= names another browser; needs npm)
@@ -210,7 +214,8 @@ $(TOOLS)/protoc-gen-go: go.mod go.sum
 # The lock files have the versions and hashes of the npm packages.
 $(TOOLS)/browsertest/node_modules: internal/api/console/browsertest/package.json internal/api/console/browsertest/package-lock.json
 $(TOOLS)/nodetest/node_modules: internal/testing/nodetest/package.json internal/testing/nodetest/package-lock.json
-$(TOOLS)/browsertest/node_modules $(TOOLS)/nodetest/node_modules:
+$(TOOLS)/signintest/node_modules: cmd/pemba/testdata/oidcprovider/package.json cmd/pemba/testdata/oidcprovider/package-lock.json
+$(TOOLS)/browsertest/node_modules $(TOOLS)/nodetest/node_modules $(TOOLS)/signintest/node_modules:
 	mkdir -p $(@D) && cp $^ $(@D)
 	npm ci --prefix $(@D) --ignore-scripts --no-audit --no-fund
 	touch $@

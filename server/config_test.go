@@ -8,8 +8,8 @@ import (
 
 func TestConfig_IssuersAreHosts(t *testing.T) {
 	for host, isValid := range map[string]bool{
-		"localhost": true, "10.0.0.1": true, "::1": true,
-		"http://localhost": false, "localhost:8080": false, "localhost/realms": false,
+		"localhost": true, "10.0.0.1": true, "::1": true, "localhost:8080": true, "[::1]:8080": true,
+		"http://localhost": false, "localhost:": false, ":8080": false, "localhost:80/realms": false, "localhost/realms": false,
 	} {
 		config := Config{IAM: IAMConfig{MasterKeyFile: "m", AllowIssuers: []string{host}}}.withDefaults()
 		if err := config.validate(); (err == nil) != isValid {

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/netip"
+	"strconv"
 	"strings"
 	"time"
 
@@ -42,8 +44,8 @@ type IAMConfig struct {
 	// cloud's SDKs.
 	Audiences []string
 
-	// AllowIssuers are hosts of identity providers that may have any address and may use HTTP,
-	// such as one in the same network.
+	// AllowIssuers are identity providers that may have any address and may use HTTP, such as
+	// one in the same network: HOST:PORT, or HOST for all ports.
 	AllowIssuers []string
 
 	// MetricsByKey labels the metrics of credentials with their service accounts and keys.
@@ -59,9 +61,14 @@ func (c *IAMConfig) enabled() bool { return c.MasterKeyFile != "" || c.MasterKey
 
 // validate refuses invalid hosts.
 func (c *IAMConfig) validate() error {
-	for _, host := range c.AllowIssuers {
-		if _, err := netip.ParseAddr(host); err != nil && strings.ContainsAny(host, ":/") {
-			return fmt.Errorf("--iam-allow-issuer %q: expected a host without scheme and port, for example localhost", host)
+	for _, issuer := range c.AllowIssuers {
+		host, port, err := net.SplitHostPort(issuer)
+		if err != nil {
+			host, port = issuer, "1"
+		}
+		_, notIP := netip.ParseAddr(host)
+		if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || host == "" || notIP != nil && strings.ContainsAny(host, ":/") {
+			return fmt.Errorf("--iam-allow-issuer %q: expected HOST or HOST:PORT without a scheme, for example localhost:8080", issuer)
 		}
 	}
 	return nil

@@ -10,8 +10,16 @@ import (
 // minFeatureLevel is the feature level of the oldest version whose IAM data this one reads.
 const minFeatureLevel = 4
 
-// signInLevel is the feature level from which all nodes know Login.RevokedIn.
+// signInLevel is the feature level from which all nodes know Login.RevokedIn and Provider.TrustEmail.
 const signInLevel = 5
+
+// mustHaveSignInLevel refuses a setting that older nodes would ignore or lose.
+func (s *Service) mustHaveSignInLevel(what string) error {
+	if level := s.tenant.FeatureLevel(); level < signInLevel {
+		return precondition("LEVEL", fmt.Sprintf("%s needs feature level %d, but the cluster has %d", what, signInLevel, level), "upgrade all members")
+	}
+	return nil
+}
 
 // migrations are those that the oldest supported version runs in the background. This version
 // requires that they are finished. It marks new data as finished, too, because a member of that

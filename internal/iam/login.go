@@ -144,6 +144,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		}
 		c := s.systemChange(ctx, v) // may use the memory reserve: people must sign in to delete data
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: providerKey(federationID)})
+		claims.TrustEmail = p.TrustEmail
 		l, refreshToken, err := c.login(call, federationID, &p, claims)
 		if err != nil {
 			return nil, rejected(err)
@@ -190,11 +191,14 @@ func rejected(err error) error {
 
 // login adds a login of the user whom verified claims name.
 func (c *change) login(call *Call, federationID string, p *Provider, claims *oidc.Claims) (*Login, string, error) {
-	u, err := c.userOf(federationID, p, claims)
-	if err != nil {
+	if err := c.useIDToken(p.Issuer, claims); err != nil {
 		return nil, "", err
 	}
-	if err := c.useIDToken(p.Issuer, claims); err != nil {
+	if err := c.completeClaims(call.AccessToken, federationID, p, claims); err != nil {
+		return nil, "", err
+	}
+	u, err := c.userOf(federationID, p, claims)
+	if err != nil {
 		return nil, "", err
 	}
 	now := c.view.Time
@@ -218,6 +222,26 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	c.add(l.listed())
 	c.expire(loginKey(l.ID), p.maxLoginAge())
 	return l, token, c.setLoginEvent(call, l)
+}
+
+// completeClaims reads UserInfo if the ID token lacks a claim that the sign-in uses. If that fails,
+// the sign-in continues only if it can do without the claim.
+func (c *change) completeClaims(accessToken, federationID string, p *Provider, claims *oidc.Claims) error {
+	f, err := federationAt(c.view, federationID)
+	if err != nil || accessToken == "" {
+		return err
+	}
+	_, nameless := p.nameIn(claims)
+	required := nameless != nil
+	wanted := claims.Lacks(p.nameClaim()) || f != nil && f.CreateUsers && claims.Lacks("email")
+	if !wanted {
+		return nil
+	}
+	err = c.s.config.Issuers.AddUserInfo(c.ctx, p.Issuer, claims, accessToken)
+	if refused := (*IDTokenError)(nil); err == nil || !required && !errors.As(err, &refused) {
+		return nil
+	}
+	return unverified(err)
 }
 
 // userOf returns the user whom verified claims name. Where the federation says so, it creates

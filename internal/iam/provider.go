@@ -19,6 +19,9 @@ type Provider struct {
 	ClientIDs []string `json:"clientIds"`           // audiences of accepted ID tokens; the first is for "pemba iam login"
 	NameClaim string   `json:"nameClaim,omitempty"` // claim that contains the user's name, "" = DefaultNameClaim
 
+	// TrustEmail accepts email addresses without the claim email_verified, but not with false.
+	TrustEmail bool `json:"trustEmail,omitempty"`
+
 	// MaxLoginAge is how long a login lasts, 0 = DefaultLoginAge. It is stored only for user
 	// accounts; providerAt sets that of a federation from SAMLSettings.CookieMaxAge.
 	MaxLoginAge time.Duration `json:"maxLoginAge,omitempty"`
@@ -49,7 +52,7 @@ func (p *Provider) isSet() bool { return p.Issuer != "" }
 // replacing returns p with Restricted counted.
 func (p Provider) replacing(old Provider) Provider {
 	p.Restricted, p.LoginsSince = old.Restricted, old.LoginsSince
-	if old.isSet() && (p.Issuer != old.Issuer || p.nameClaim() != old.nameClaim() ||
+	if old.isSet() && (p.Issuer != old.Issuer || p.nameClaim() != old.nameClaim() || old.TrustEmail && !p.TrustEmail ||
 		slices.ContainsFunc(old.ClientIDs, func(id string) bool { return !slices.Contains(p.ClientIDs, id) })) {
 		p.Restricted++
 	}
@@ -60,7 +63,7 @@ func (p *Provider) nameClaim() string { return cmp.Or(p.NameClaim, DefaultNameCl
 
 func (p *Provider) check() error {
 	if !p.isSet() {
-		if len(p.ClientIDs) > 0 || p.NameClaim != "" || p.MaxLoginAge != 0 {
+		if len(p.ClientIDs) > 0 || p.NameClaim != "" || p.TrustEmail || p.MaxLoginAge != 0 {
 			return invalid("provider.issuer", "", "the issuer is missing", "set it, or omit everything to remove the identity provider")
 		}
 		return nil
@@ -130,7 +133,7 @@ func (s *Service) Provider(ctx context.Context, call *Call, federationID string)
 // SetProvider changes how users of a federation sign in, or those with user accounts for "".
 // The caller controls the provider and so can become each of these users. Therefore they
 // must be allowed to act as all of them, and for user accounts must be an operator. All
-// logins end if the issuer or the claim changes or a client is removed.
+// logins end if the issuer or the claim changes, or a client or TrustEmail is removed.
 func (s *Service) SetProvider(ctx context.Context, call *Call, federationID string, p Provider) (*Operation, error) {
 	if err := p.check(); err != nil {
 		return nil, err
@@ -138,6 +141,11 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 	if federationID != "" && p.MaxLoginAge != 0 {
 		return nil, invalid("provider.max_login_age", p.MaxLoginAge.String(), "the maximum age of a federation's logins is its cookie_max_age",
 			"omit it, and run: pemba iam federation update ID --max-login-age DURATION")
+	}
+	if p.TrustEmail {
+		if err := s.mustHaveSignInLevel("trust_email"); err != nil {
+			return nil, err
+		}
 	}
 	if p.isSet() {
 		if err := s.config.Issuers.CheckURL(p.Issuer); err != nil {

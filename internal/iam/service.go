@@ -94,6 +94,7 @@ func New(c Config) *Service {
 type Call struct {
 	Token       string // IAM token, "" = anonymous
 	UserToken   string // IAM token of the user for whom a service registers a resource, "" = none
+	AccessToken string // of the identity provider, for Exchange to read UserInfo with; "" = none
 	Address     string
 	UserAgent   string
 	RequestID   string

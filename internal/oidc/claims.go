@@ -19,6 +19,9 @@ type Claims struct {
 	// texts with a valid signature from it.
 	Digest [sha256.Size]byte
 
+	// TrustEmail makes Lookup accept an email address without the claim email_verified.
+	TrustEmail bool
+
 	all map[string]any // as JSON
 }
 
@@ -30,7 +33,8 @@ type Claims struct {
 func (c *Claims) Lookup(name string) (any, error) {
 	parent, key := locate(c.all, name)
 	value := parent[key]
-	if (key == "email" || key == "phone_number") && parent[key+"_verified"] != true {
+	verified := parent[key+"_verified"]
+	if unverified[key] != "" && verified != true && !(key == "email" && verified == nil && c.TrustEmail) {
 		return value, &Error{IsSigned: true, Err: errors.New(unverified[key])}
 	}
 	return value, nil

@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,11 +34,11 @@ func newClient(allowed []string, anyAddress bool) *http.Client {
 		Transport: &http.Transport{
 			Proxy: nil,
 			DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
-				host, _, err := net.SplitHostPort(address)
+				host, port, err := net.SplitHostPort(address)
 				if err != nil {
 					return nil, err
 				}
-				if anyAddress || isAllowed(allowed, host) {
+				if anyAddress || isAllowed(allowed, host, port) {
 					return any.DialContext(ctx, network, address)
 				}
 				return public.DialContext(ctx, network, address)
@@ -59,14 +60,17 @@ func checkURL(r *http.Request, allowed []string) error {
 	if r.URL.Hostname() == "" {
 		return fmt.Errorf("%q has no host", r.URL.Redacted())
 	}
-	if r.URL.Scheme == "https" || r.URL.Scheme == "http" && isAllowed(allowed, r.URL.Hostname()) {
+	if r.URL.Scheme == "https" || r.URL.Scheme == "http" && isAllowed(allowed, r.URL.Hostname(), cmp.Or(r.URL.Port(), "80")) {
 		return nil
 	}
 	return fmt.Errorf("%s: only HTTPS is allowed", r.URL.Redacted())
 }
 
-func isAllowed(allowed []string, host string) bool {
-	return slices.ContainsFunc(allowed, func(a string) bool { return strings.EqualFold(a, host) })
+// isAllowed reports whether allowed has the host, alone or with this port.
+func isAllowed(allowed []string, host, port string) bool {
+	return slices.ContainsFunc(allowed, func(a string) bool {
+		return strings.EqualFold(a, host) || strings.EqualFold(a, net.JoinHostPort(host, port))
+	})
 }
 
 // specialPurposeRanges are the address ranges that are not public although Go's predicates do not

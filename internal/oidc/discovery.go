@@ -16,6 +16,9 @@ type Metadata struct {
 	AuthURL       string `json:"authorization_endpoint"`
 	TokenURL      string `json:"token_endpoint"`
 	DeviceAuthURL string `json:"device_authorization_endpoint"`
+	UserInfoURL   string `json:"userinfo_endpoint"`
+
+	Scopes []string `json:"scopes_supported"`
 }
 
 // Discover reads the configuration of an issuer (OpenID Connect Discovery 1.0, section 4). It is
@@ -26,7 +29,7 @@ func Discover(ctx context.Context, client *http.Client, issuer string) (Metadata
 
 func discover(ctx context.Context, client *http.Client, check func(*http.Request) error, issuer string) (Metadata, error) {
 	var m Metadata
-	if err := getJSON(ctx, client, check, strings.TrimSuffix(issuer, "/")+"/.well-known/openid-configuration", &m); err != nil {
+	if err := getJSON(ctx, client, check, strings.TrimSuffix(issuer, "/")+"/.well-known/openid-configuration", "", &m); err != nil {
 		return Metadata{}, err
 	}
 	if m.Issuer != issuer {
@@ -36,7 +39,8 @@ func discover(ctx context.Context, client *http.Client, check func(*http.Request
 }
 
 // getJSON reads a JSON document of limited size, unless check refuses the request.
-func getJSON(ctx context.Context, client *http.Client, check func(*http.Request) error, url string, into any) error {
+// accessToken authenticates it, "" = none.
+func getJSON(ctx context.Context, client *http.Client, check func(*http.Request) error, url, accessToken string, into any) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err
@@ -45,6 +49,9 @@ func getJSON(ctx context.Context, client *http.Client, check func(*http.Request)
 		return err
 	}
 	r.Header.Set("Accept", "application/json")
+	if accessToken != "" {
+		r.Header.Set("Authorization", "Bearer "+accessToken)
+	}
 	reply, err := client.Do(r)
 	if err != nil {
 		return err

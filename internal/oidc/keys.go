@@ -40,13 +40,14 @@ type source struct {
 type issuer struct {
 	source
 
-	mu       sync.Mutex // guards the rest
-	used     time.Time
-	keys     []jose.JSONWebKey // nil = none yet
-	fetched  time.Time         // when keys were fetched
-	tried    time.Time         // when the last fetch began
-	err      error             // of the last fetch
-	fetching chan struct{}     // closed at the end of the fetch under way; nil = there is none
+	mu          sync.Mutex // guards the rest
+	used        time.Time
+	keys        []jose.JSONWebKey // nil = none yet
+	userInfoURL string            // fetched with keys, "" = none
+	fetched     time.Time         // when keys were fetched
+	tried       time.Time         // when the last fetch began
+	err         error             // of the last fetch
+	fetching    chan struct{}     // closed at the end of the fetch under way; nil = there is none
 }
 
 func newKeyCache(client *http.Client, allowed []string, now func() time.Time) *keyCache {
@@ -137,11 +138,11 @@ func (c *keyCache) issuer(from source) *issuer {
 func (c *keyCache) fetch(i *issuer) {
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
-	keys, err := c.download(ctx, i.source)
+	keys, userInfoURL, err := c.download(ctx, i.source)
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.err = err; err == nil {
-		i.keys, i.fetched = keys, c.now()
+		i.keys, i.userInfoURL, i.fetched = keys, userInfoURL, c.now()
 	}
 	close(i.fetching)
 	i.fetching = nil
@@ -149,19 +150,22 @@ func (c *keyCache) fetch(i *issuer) {
 
 // download reads a key set, and before that the configuration of the issuer unless the
 // address of its key set is known (OpenID Connect Discovery 1.0, section 4).
-func (c *keyCache) download(ctx context.Context, from source) ([]jose.JSONWebKey, error) {
-	keySet := from.url
+func (c *keyCache) download(ctx context.Context, from source) (keys []jose.JSONWebKey, userInfoURL string, err error) {
+	config := Metadata{KeySetURL: from.url}
 	if !from.isKeySet {
-		config, err := discover(ctx, c.client, c.checkURL, from.url)
-		if err != nil {
-			return nil, err
+		if config, err = discover(ctx, c.client, c.checkURL, from.url); err != nil {
+			return nil, "", err
 		}
-		keySet = config.KeySetURL
 	}
+	keys, err = c.downloadKeySet(ctx, config.KeySetURL)
+	return keys, config.UserInfoURL, err
+}
+
+func (c *keyCache) downloadKeySet(ctx context.Context, keySet string) ([]jose.JSONWebKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if err := getJSON(ctx, c.client, c.checkURL, keySet, &set); err != nil {
+	if err := getJSON(ctx, c.client, c.checkURL, keySet, "", &set); err != nil {
 		return nil, err
 	}
 	if len(set.Keys) > maxKeys {

@@ -45,8 +45,8 @@ type Verifier struct {
 
 // Config configures a Verifier. The zero value is the default.
 type Config struct {
-	// AllowHosts are host names of issuers that may have any address and may use HTTP, as
-	// for an issuer in the same network.
+	// AllowHosts are issuers that may have any address and may use HTTP, as for one in the same
+	// network: HOST:PORT, or HOST for all ports.
 	AllowHosts []string
 
 	// AnyAddress lets all issuers have private addresses, because users cannot name them.

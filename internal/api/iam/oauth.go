@@ -20,11 +20,13 @@ const (
 	grantExchange = "urn:ietf:params:oauth:grant-type:token-exchange"
 	grantRefresh  = "refresh_token"
 	typeIDToken   = "urn:ietf:params:oauth:token-type:id_token"
+	typeJWT       = "urn:ietf:params:oauth:token-type:jwt"
 	typeAccess    = "urn:ietf:params:oauth:token-type:access_token"
 )
 
-// maxTokenRequest is the maximum size of the body of a token request, in bytes. An ID token has up to 128 KiB.
-const maxTokenRequest = 144 << 10
+// maxTokenRequest is the maximum size of the body of a token request, in bytes. An ID token has up to 128 KiB,
+// and an access token may have the same claims.
+const maxTokenRequest = 272 << 10
 
 // maxLogged bounds why a request was rejected, in bytes: anybody can write it to the log.
 const maxLogged = 1 << 10
@@ -134,7 +136,7 @@ func (d *door) token(r *http.Request, call *core.Call) (*tokenReply, error) {
 		if err := checkExchange(form); err != nil {
 			return nil, err
 		}
-		reply.IssuedTokenType = typeAccess
+		reply.IssuedTokenType, call.AccessToken = typeAccess, form.Get("access_token")
 		session, err = d.iam.Exchange(r.Context(), call, form.Get("audience"), form.Get("subject_token"))
 	case grantRefresh:
 		if !form.Has("refresh_token") {
@@ -185,12 +187,12 @@ func checkExchange(form url.Values) error {
 	switch {
 	case !form.Has("subject_token"):
 		return badRequest(invalidRequest, "subject_token is missing")
-	case form.Get("subject_token_type") != typeIDToken:
-		return badRequest(invalidRequest, "subject_token_type must be "+typeIDToken)
+	case form.Get("subject_token_type") != typeIDToken && form.Get("subject_token_type") != typeJWT:
+		return badRequest(invalidRequest, "subject_token_type must be "+typeIDToken+" or "+typeJWT)
 	case form.Has("requested_token_type") && form.Get("requested_token_type") != typeAccess:
 		return badRequest(invalidRequest, "requested_token_type must be "+typeAccess)
 	case form.Has("actor_token"):
-		return badRequest(invalidRequest, "actor_token is not supported")
+		return badRequest(invalidRequest, "actor_token is not supported; send the issuer's access token as access_token")
 	case form.Has("resource"):
 		return badRequest(invalidTarget, "resource is not supported; use audience")
 	}

@@ -119,6 +119,13 @@ func TestToken_ExchangesAndRefreshes(t *testing.T) {
 	refused(t, err, "InvalidArgument INVALID_FIELD")
 }
 
+func TestToken_AcceptsTheTypeJWT(t *testing.T) {
+	w := openTokens(t)
+	if status, reply := w.post(t, w.exchange(url.Values{"subject_token_type": {typeJWT}}).Encode()); status != http.StatusOK {
+		t.Error(status, reply)
+	}
+}
+
 func TestToken_RefusesBadInput(t *testing.T) {
 	w := openTokens(t)
 	stranger := oidctest.NewProvider(t)
@@ -134,7 +141,7 @@ func TestToken_RefusesBadInput(t *testing.T) {
 		"no token":                 {w.exchange(url.Values{"subject_token": {""}}).Encode(), invalidRequest, "subject_token is missing"},
 		"another type":             {w.exchange(url.Values{"subject_token_type": {typeAccess}}).Encode(), invalidRequest, "subject_token_type"},
 		"a request for an ID":      {w.exchange(url.Values{"requested_token_type": {typeIDToken}}).Encode(), invalidRequest, "requested_token_type"},
-		"a body above 144 KiB":     {w.exchange(url.Values{"x": {strings.Repeat("x", maxTokenRequest)}}).Encode(), invalidRequest, "the limit is 147456"},
+		"a body above 272 KiB":     {w.exchange(url.Values{"x": {strings.Repeat("x", maxTokenRequest)}}).Encode(), invalidRequest, "the limit is 278528"},
 		"an unknown audience":      {w.exchange(url.Values{"audience": {"none"}}).Encode(), invalidTarget, "federation"},
 		"user accounts, no issuer": {w.exchange(url.Values{"audience": {""}}).Encode(), invalidTarget, "federation"},
 		"another issuer":           {w.exchange(url.Values{"subject_token": {stranger.Token(map[string]any{"aud": "pemba", "sub": "ann", "exp": exp})}}).Encode(), invalidRequest, unsignedText},
@@ -152,7 +159,7 @@ func TestToken_RefusesBadInput(t *testing.T) {
 	}
 	// The length of this one is not known in advance.
 	status, reply := w.postBody(t, io.MultiReader(strings.NewReader("x="), strings.NewReader(strings.Repeat("x", maxTokenRequest))))
-	if status != http.StatusBadRequest || reply["error"] != invalidRequest || !strings.Contains(reply["error_description"].(string), "more than 147456 bytes") {
+	if status != http.StatusBadRequest || reply["error"] != invalidRequest || !strings.Contains(reply["error_description"].(string), "more than 278528 bytes") {
 		t.Error(status, reply)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -33,23 +32,25 @@ type Provider struct {
 	keys   http.HandlerFunc // replaces the key set; nil = it is served
 	person map[string]any   // claims of everybody who signs in
 	grants map[string]url.Values
-	polls  int // for the device flow
+	info   map[string]map[string]any // claims of UserInfo, by access token
+	polls  int                       // for the device flow
 }
 
 // NewProvider starts a provider that ends with the test.
 func NewProvider(t testing.TB) *Provider {
 	t.Helper()
-	p := &Provider{t: t, grants: map[string]url.Values{}}
+	p := &Provider{t: t, grants: map[string]url.Values{}, info: map[string]map[string]any{}}
 	p.Rotate()
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
 		p.reply(w, http.StatusOK, map[string]any{"issuer": p.URL, "jwks_uri": p.URL + "/keys", "authorization_endpoint": p.URL + "/authorize",
-			"token_endpoint": p.URL + "/token", "device_authorization_endpoint": p.URL + "/device"})
+			"token_endpoint": p.URL + "/token", "device_authorization_endpoint": p.URL + "/device", "userinfo_endpoint": p.URL + "/userinfo"})
 	})
 	mux.HandleFunc("GET /keys", p.serveKeys)
 	mux.HandleFunc("GET /authorize", p.authorize)
 	mux.HandleFunc("POST /device", p.authorizeDevice)
 	mux.HandleFunc("POST /token", p.token)
+	mux.HandleFunc("GET /userinfo", p.serveUserInfo)
 	p.Server = httptest.NewServer(mux)
 	p.URL = strings.Replace(p.URL, "127.0.0.1", "localhost", 1)
 	t.Cleanup(func() {
@@ -123,6 +124,26 @@ func (p *Provider) Token(claims map[string]any) string {
 	return token
 }
 
+// AccessToken returns an access token for which the UserInfo endpoint has these claims.
+func (p *Provider) AccessToken(claims map[string]any) string {
+	token := rand.Text()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.info[token] = claims
+	return token
+}
+
+func (p *Provider) serveUserInfo(w http.ResponseWriter, r *http.Request) {
+	p.mu.Lock()
+	claims := p.info[strings.TrimPrefix(r.Header.Get("Authorization"), "Bearer ")]
+	p.mu.Unlock()
+	if claims == nil {
+		p.reply(w, http.StatusUnauthorized, map[string]string{"error": "invalid_token"})
+		return
+	}
+	p.reply(w, http.StatusOK, claims)
+}
+
 // challenge returns the code challenge of a verifier (RFC 7636, 4.2).
 func challenge(verifier string) string {
 	sum := sha256.Sum256([]byte(verifier))
@@ -182,5 +203,5 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 	}
 	claims := map[string]any{"aud": form.Get("client_id")}
 	maps.Copy(claims, person)
-	p.reply(w, http.StatusOK, map[string]any{"access_token": fmt.Sprint("at-", code), "token_type": "Bearer", "id_token": p.Token(claims)})
+	p.reply(w, http.StatusOK, map[string]any{"access_token": p.AccessToken(person), "token_type": "Bearer", "id_token": p.Token(claims)})
 }

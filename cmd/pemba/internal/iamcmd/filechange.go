@@ -146,8 +146,10 @@ func loginAgeOf(n *iamfile.Node) *durationpb.Duration {
 
 // setProvider changes how the users of a federation sign in, if one of the fields says how.
 func (f fileServer) setProvider(ctx context.Context, n *iamfile.Node, fields []string) error {
-	isProvider := func(field string) bool { return slices.Contains([]string{"issuer", "client_ids", "name_claim"}, field) }
-	p := &iamv1.IdentityProvider{Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim")}
+	isProvider := func(field string) bool {
+		return slices.Contains([]string{"issuer", "client_ids", "name_claim", "trust_email"}, field)
+	}
+	p := &iamv1.IdentityProvider{Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim"), TrustEmail: n.Is("trust_email")}
 	if !slices.ContainsFunc(fields, isProvider) || n.Now == nil && p.GetIssuer() == "" {
 		return nil
 	}

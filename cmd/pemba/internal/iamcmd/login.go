@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,6 +34,8 @@ type loginOptions struct {
 	federation   string
 	device       bool
 	clientSecret string
+	callbackPort uint16
+	scopes       []string
 	identity     identityOptions
 }
 
@@ -56,7 +59,9 @@ browser, use --device. The login is stored in a file that only you can read. It 
 	cmd.Flags().StringVar(&o.federation, "federation", "", "`ID` of your federation (default: user accounts)")
 	cmd.Flags().BoolVar(&o.device, "device", false, "sign in with a browser on another device")
 	cmd.Flags().StringVar(&o.clientSecret, "client-secret", "", "`SECRET` of the client, for issuers that require one of installed programs, such as Google; prefer the variable")
-	cli.FromEnv(cmd, "client-secret")
+	cmd.Flags().Uint16Var(&o.callbackPort, "callback-port", 0, "`PORT` of the redirect URI http://127.0.0.1:PORT/callback, for issuers that require a fixed one (default: a free port)")
+	cmd.Flags().StringSliceVar(&o.scopes, "scope", nil, "`SCOPES` to request besides openid (default: email, profile, and groups if the issuer offers it)")
+	cli.FromEnv(cmd, "client-secret", "callback-port")
 	return cmd
 }
 
@@ -103,19 +108,21 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 		return fmt.Errorf("issuer %s: %w", p.GetIssuer(), err)
 	}
 	endpoint := oauth2.Endpoint{AuthURL: issuer.AuthURL, TokenURL: issuer.TokenURL, DeviceAuthURL: issuer.DeviceAuthURL, AuthStyle: oauth2.AuthStyleInParams}
-	config := &oauth2.Config{ClientID: p.GetClientIds()[0], ClientSecret: o.clientSecret, Endpoint: endpoint, Scopes: []string{"openid", "email", "profile"}}
+	config := &oauth2.Config{ClientID: p.GetClientIds()[0], ClientSecret: o.clientSecret, Endpoint: endpoint, Scopes: o.scopesAt(issuer)}
 	wait, cancel := context.WithTimeoutCause(context.WithValue(ctx, oauth2.HTTPClient, client), signInTimeout, errSignInTimeout)
 	defer cancel()
-	signIn := signInWithBrowser
+	var token *oauth2.Token
 	if o.device {
-		signIn = signInWithDevice
+		token, err = signInWithDevice(wait, env.IO, config)
+	} else {
+		token, err = signInWithBrowser(wait, env.IO, config, o.callbackPort)
 	}
-	token, err := signIn(wait, env.IO, config)
 	if err != nil {
 		return fmt.Errorf("sign in at %s: %w", p.GetIssuer(), err)
 	}
 	idToken, _ := token.Extra("id_token").(string)
 	form := url.Values{"grant_type": {"urn:ietf:params:oauth:grant-type:token-exchange"}, "subject_token": {idToken}, "subject_token_type": {"urn:ietf:params:oauth:token-type:id_token"}}
+	form.Set("access_token", token.AccessToken) // for claims that only UserInfo has
 	if o.federation != "" {
 		form.Set("audience", o.federation)
 	}
@@ -138,12 +145,23 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 	return nil
 }
 
+// scopesAt returns the scopes to request. Some issuers refuse those that they do not know.
+func (o *loginOptions) scopesAt(issuer oidc.Metadata) []string {
+	switch {
+	case o.scopes != nil:
+		return append([]string{"openid"}, o.scopes...)
+	case slices.Contains(issuer.Scopes, "groups"):
+		return []string{"openid", "email", "profile", "groups"}
+	}
+	return []string{"openid", "email", "profile"}
+}
+
 // signInWithBrowser uses the authorization code flow with PKCE (RFC 7636) and a redirect to this
 // process (RFC 8252, 7.3).
-func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config) (*oauth2.Token, error) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config, port uint16) (*oauth2.Token, error) {
+	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w; use another --callback-port, or --device", err)
 	}
 	config.RedirectURL = "http://" + listener.Addr().String() + "/callback"
 	verifier, state, answers := oauth2.GenerateVerifier(), rand.Text(), make(chan url.Values, 1)
@@ -184,7 +202,11 @@ func signInWithDevice(ctx context.Context, stdio *cli.IO, config *oauth2.Config)
 	if config.Endpoint.DeviceAuthURL == "" {
 		return nil, errors.New("it does not support the device flow; sign in without --device")
 	}
-	device, err := config.DeviceAuth(ctx)
+	var secret []oauth2.AuthCodeOption // DeviceAuth does not send it, but RFC 8628, 3.1 requires it
+	if config.ClientSecret != "" {
+		secret = append(secret, oauth2.SetAuthURLParam("client_secret", config.ClientSecret))
+	}
+	device, err := config.DeviceAuth(ctx, secret...)
 	if err != nil {
 		return nil, err
 	}

@@ -138,7 +138,7 @@ func addIAMFlags(cmd *cobra.Command, c *server.IAMConfig) {
 	f.StringVar(&c.OldMasterKeyFile, "iam-old-master-key-file", "", "`FILE` with the previous master key; when the node starts, secrets are encrypted with the new one")
 	f.StringVar(&c.LostMasterKey, "iam-lost-master-key", "", "`FINGERPRINT` of a master key that is lost or has leaked; when the node starts, all IAM tokens become invalid")
 	f.StringSliceVar(&c.Audiences, "iam-audience", nil, "additional `AUDIENCES` to accept in assertions of service accounts, besides the vendor's")
-	f.StringSliceVar(&c.AllowIssuers, "iam-allow-issuer", nil, "`HOSTS` of identity providers that may have a private address and use HTTP, such as one in the same network")
+	f.StringSliceVar(&c.AllowIssuers, "iam-allow-issuer", nil, "`HOSTS` of identity providers that may have a private address and use HTTP, such as one in the same network; HOST:PORT, or HOST for all ports")
 	f.BoolVar(&c.MetricsByKey, "iam-metrics-by-key", false, "label the metrics of credentials with service_account and key_id, for up to 1,000 keys")
 	f.BoolVar(&c.Strict, "iam-strict", false, "require callers who grant a role or act as a service account to have all its permissions themselves; the same on all nodes")
 }

@@ -30,11 +30,15 @@ type IdentityProvider struct {
 	// Audiences of the ID tokens to accept, up to 100. "pemba iam login" uses the first.
 	ClientIds []string `protobuf:"bytes,2,rep,name=client_ids,json=clientIds,proto3" json:"client_ids,omitempty"`
 	// Claim that contains the user's name: name ID in the federation, or login of the user
-	// account. Empty = sub. The claim email counts only if email_verified is true.
+	// account. Empty = sub. The claim email counts only if email_verified is true, or
+	// missing with trust_email.
 	NameClaim string `protobuf:"bytes,3,opt,name=name_claim,json=nameClaim,proto3" json:"name_claim,omitempty"`
 	// How long a login of a user account and its tokens last, 10 minutes to 31 days. Not set =
 	// 12 hours. Federations have cookie_max_age instead.
-	MaxLoginAge   *durationpb.Duration `protobuf:"bytes,4,opt,name=max_login_age,json=maxLoginAge,proto3" json:"max_login_age,omitempty"`
+	MaxLoginAge *durationpb.Duration `protobuf:"bytes,4,opt,name=max_login_age,json=maxLoginAge,proto3" json:"max_login_age,omitempty"`
+	// Accept email addresses without the claim email_verified, which Entra ID omits. false is
+	// always refused.
+	TrustEmail    bool `protobuf:"varint,5,opt,name=trust_email,json=trustEmail,proto3" json:"trust_email,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -95,6 +99,13 @@ func (x *IdentityProvider) GetMaxLoginAge() *durationpb.Duration {
 		return x.MaxLoginAge
 	}
 	return nil
+}
+
+func (x *IdentityProvider) GetTrustEmail() bool {
+	if x != nil {
+		return x.TrustEmail
+	}
+	return false
 }
 
 // GetIdentityProviderRequest names a federation.
@@ -294,14 +305,16 @@ var File_pemba_iam_v1_provider_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_provider_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpemba/iam/v1/provider.proto\x12\fpemba.iam.v1\x1a\x1egoogle/protobuf/duration.proto\"\xa7\x01\n" +
+	"\x1bpemba/iam/v1/provider.proto\x12\fpemba.iam.v1\x1a\x1egoogle/protobuf/duration.proto\"\xc8\x01\n" +
 	"\x10IdentityProvider\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1d\n" +
 	"\n" +
 	"client_ids\x18\x02 \x03(\tR\tclientIds\x12\x1d\n" +
 	"\n" +
 	"name_claim\x18\x03 \x01(\tR\tnameClaim\x12=\n" +
-	"\rmax_login_age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vmaxLoginAge\"A\n" +
+	"\rmax_login_age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vmaxLoginAge\x12\x1f\n" +
+	"\vtrust_email\x18\x05 \x01(\bR\n" +
+	"trustEmail\"A\n" +
 	"\x1aGetIdentityProviderRequest\x12#\n" +
 	"\rfederation_id\x18\x01 \x01(\tR\ffederationId\"j\n" +
 	"\x1bGetIdentityProviderResponse\x12K\n" +

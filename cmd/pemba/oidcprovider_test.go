@@ -1,0 +1,209 @@
+//go:build unix && external
+
+package main
+
+import (
+	"bufio"
+	"encoding/json"
+	"html"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// oidcProvider is a server of the IAM beside the npm package oidc-provider.
+type oidcProvider struct {
+	t                                  *testing.T
+	server                             iamServer
+	issuer, organization, owner, login string // owner and login are files
+}
+
+func startOIDCProvider(t *testing.T) *oidcProvider {
+	t.Helper()
+	modules := os.Getenv("NODE_MODULES")
+	if modules == "" {
+		t.Fatal(`NODE_MODULES is not set; run "make signintest"`)
+	}
+	script, err := os.ReadFile("testdata/oidcprovider/provider.mjs")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "--eval", string(script))
+	log := &lockedBuffer{}
+	cmd.Dir, cmd.Stderr = filepath.Dir(modules), log // it imports the packages of its working directory
+	if _, err := cmd.StdinPipe(); err != nil {
+		t.Fatal(err)
+	}
+	stdout, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Wait() // it has been killed
+		if t.Failed() {
+			t.Logf("oidc-provider:\n%s", log)
+		}
+	})
+	p := &oidcProvider{t: t}
+	for lines := bufio.NewScanner(stdout); !strings.HasPrefix(p.issuer, "http://"); p.issuer = lines.Text() {
+		if !lines.Scan() {
+			t.Fatal("oidc-provider has not started")
+		}
+	}
+	var dir string
+	p.server, dir = startIAM(t, "--iam-allow-issuer", strings.TrimPrefix(p.issuer, "http://"))
+	p.owner, p.login = filepath.Join(dir, "owner.json"), filepath.Join(dir, "login.json")
+	p.organization = strings.Fields(iamOutput(t, p.server, "init", "--key-file", p.owner, "--key", p.server.key))[1]
+	return p
+}
+
+func (p *oidcProvider) asOwner(args ...string) string {
+	p.t.Helper()
+	return iamOutput(p.t, p.server, append(args, "--iam-key-file", p.owner)...)
+}
+
+func (p *oidcProvider) federation(client string, flags ...string) string {
+	p.t.Helper()
+	return p.asOwner(append([]string{"federation", "create", client, "--organization", p.organization,
+		"--issuer", p.issuer, "--client-id", client, "--name-claim", "email", "--create-users"}, flags...)...)
+}
+
+// setAnn sets the claims of ann, as JSON; null disables her.
+func (p *oidcProvider) setAnn(claims string) {
+	p.t.Helper()
+	reply, err := http.Post(p.issuer+"/people/ann", "application/json", strings.NewReader(claims))
+	if err != nil {
+		p.t.Fatal(err)
+	}
+	reply.Body.Close()
+}
+
+var (
+	pagePattern  = regexp.MustCompile(`^(http\S+)$|^Open (http\S+) on any device and enter the code (\S+)$`)
+	formPattern  = regexp.MustCompile(`<form[^>]* action="([^"]+)"`)
+	inputPattern = regexp.MustCompile(`<input[^>]*\sname="([^"]+)"(?:[^>]*\svalue="([^"]*)")?`)
+)
+
+// signIn runs "pemba iam login" and answers the provider's pages as ann. It returns what the
+// command has printed.
+func (p *oidcProvider) signIn(flags ...string) string {
+	p.t.Helper()
+	r, w := io.Pipe()
+	defer r.Close()
+	go func() {
+		defer w.Close()
+		run(append([]string{"iam", "login", "--addr", p.server.addr, "--iam-login-file", p.login}, flags...), strings.NewReader(""), io.Discard, w)
+	}()
+	output := ""
+	for lines := bufio.NewScanner(r); lines.Scan(); {
+		output += lines.Text() + "\n"
+		if m := pagePattern.FindStringSubmatch(lines.Text()); m != nil {
+			if last := p.browse(m[1]+m[2], m[3]); !strings.Contains(last, "return to the terminal") && !strings.Contains(last, "Sign-in Success") {
+				p.t.Fatalf("the last page is %s", last)
+			}
+		}
+	}
+	return output
+}
+
+func (p *oidcProvider) mustSignIn(flags ...string) {
+	p.t.Helper()
+	if output := p.signIn(flags...); !strings.Contains(output, "You are signed in") {
+		p.t.Fatalf("%v: %s", flags, output)
+	}
+}
+
+// browse opens a page in a new browser and submits forms. It returns the first page without one.
+func (p *oidcProvider) browse(address, userCode string) string {
+	p.t.Helper()
+	jar, _ := cookiejar.New(nil)
+	browser := &http.Client{Jar: jar, Transport: &http.Transport{DisableKeepAlives: true}}
+	typed := map[string]string{"login": "ann", "password": "any", "user_code": userCode}
+	reply, err := browser.Get(address)
+	for n := 0; ; n++ {
+		if err != nil {
+			p.t.Fatal(err)
+		}
+		var page []byte
+		if page, err = io.ReadAll(reply.Body); err != nil {
+			p.t.Fatal(err)
+		}
+		reply.Body.Close()
+		action := formPattern.FindSubmatch(page)
+		if action == nil || n == 10 {
+			return string(page)
+		}
+		form := url.Values{}
+		for _, input := range inputPattern.FindAllStringSubmatch(string(page), -1) {
+			if form.Set(input[1], html.UnescapeString(input[2])); input[2] == "" {
+				form.Set(input[1], typed[input[1]])
+			}
+		}
+		reply, err = browser.PostForm(html.UnescapeString(string(action[1])), form)
+	}
+}
+
+// With its default settings, the provider has only sub in ID tokens, and the rest in UserInfo.
+func TestOIDCProvider_SignsIn(t *testing.T) {
+	p := startOIDCProvider(t)
+	p.setAnn(`{"email": "ann@example.com", "email_verified": true}`)
+	public, confidential := p.federation("public"), p.federation("confidential")
+	p.mustSignIn("--federation", public)
+	p.mustSignIn("--federation", public) // perhaps in the same second
+	p.mustSignIn("--federation", confidential, "--client-secret", "secret")
+	p.mustSignIn("--federation", confidential, "--client-secret", "secret", "--device")
+	iamOutput(t, p.server, "kinds", "--iam-login-file", p.login)
+	if users := p.asOwner("federation", "users", public); !strings.Contains(users, "ann@example.com") {
+		t.Error(users)
+	}
+
+	taken := p.issuer[strings.LastIndex(p.issuer, ":")+1:]
+	if output := p.signIn("--federation", public, "--callback-port", taken); !strings.Contains(output, "use another --callback-port") {
+		t.Errorf("with a port that is taken: %s", output)
+	}
+
+	p.setAnn(`{"email": "ann@example.com"}`)
+	if output := p.signIn("--federation", public); !strings.Contains(output, "no verified email address") {
+		t.Errorf("without email_verified: %s", output)
+	}
+	p.asOwner("provider", "set", "--federation", public, "--issuer", p.issuer, "--client-id", "public", "--name-claim", "email", "--trust-email")
+	p.mustSignIn("--federation", public)
+}
+
+func TestOIDCProvider_ADisabledPersonKeepsOnlyTheRestOfALogin(t *testing.T) {
+	p := startOIDCProvider(t)
+	p.setAnn(`{"email": "ann@example.com", "email_verified": true}`)
+	staff := p.federation("public", "--max-login-age", "30m")
+	p.mustSignIn("--federation", staff)
+	p.setAnn(`null`)
+	if output := p.signIn("--federation", staff); !strings.Contains(output, "access_denied") {
+		t.Errorf("a new sign-in: %s", output)
+	}
+
+	var login, refreshed struct {
+		RefreshToken string `json:"refresh_token"`
+		ExpiresIn    int    `json:"expires_in"`
+	}
+	data, _ := os.ReadFile(p.login)
+	if err := json.Unmarshal(data, &login); err != nil {
+		t.Fatal(err)
+	}
+	reply, err := http.PostForm("http://"+p.server.addr+"/oauth/token", url.Values{"grant_type": {"refresh_token"}, "refresh_token": {login.RefreshToken}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reply.Body.Close()
+	if err := json.NewDecoder(reply.Body).Decode(&refreshed); err != nil || refreshed.RefreshToken != "" || refreshed.ExpiresIn == 0 || refreshed.ExpiresIn > 1800 {
+		t.Errorf("the login must end within 30 minutes: %+v, %v", refreshed, err)
+	}
+}
