@@ -207,3 +207,22 @@ func TestOIDCProvider_ADisabledPersonKeepsOnlyTheRestOfALogin(t *testing.T) {
 		t.Errorf("the login must end within 30 minutes: %+v, %v", refreshed, err)
 	}
 }
+
+func TestOIDCProvider_GivesGroups(t *testing.T) {
+	p := startOIDCProvider(t)
+	staff, group := p.federation("public"), p.asOwner("group", "create", "developers", "--organization", p.organization)
+	p.asOwner("group-mapping", "add", staff, group, "engineering")
+	isMember := func(groups string) bool {
+		p.setAnn(`{"email": "ann@example.com", "email_verified": true` + groups + `}`)
+		p.mustSignIn("--federation", staff)
+		return p.asOwner("group", "members", group) != ""
+	}
+	const engineer = `, "groups": ["engineering", "chess"]`
+	if !isMember(engineer) || isMember(`, "groups": ["chess"]`) || !isMember(engineer) || isMember("") || !isMember(engineer) {
+		t.Error("the group does not follow the claim")
+	}
+	p.asOwner("group-mapping", "disable", staff)
+	if members := p.asOwner("group", "members", group); members != "" {
+		t.Error(members)
+	}
+}

@@ -56,7 +56,8 @@ func (w *cascade) removeSubject(who Subject) bool {
 		return w.removeTuples(tuple.Filter{Type: groupType, ID: who.ID}, "")
 	}
 	f.Type = groupType
-	return w.removeTuples(f, "")
+	markers := markersOf(who.ID)
+	return w.removeTuples(f, "") && w.removeTuples(tuple.Filter{Type: markers.Type, ID: markers.ID}, "")
 }
 
 // grantedTo selects the tuples of resources that name a subject: its bindings and

@@ -12,6 +12,8 @@ func (w *cascade) runJob(d *deletion) (gone bool, err error) {
 	switch d.Resource.Kind {
 	case FederationKind:
 		return w.deleteFederation(d)
+	case groupMappingJob:
+		return w.removeMappedMembers(d)
 	case FolderKind, CloudKind:
 	case OrganizationKind:
 		if d.Subject != (Subject{}) {

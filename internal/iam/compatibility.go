@@ -10,7 +10,8 @@ import (
 // minFeatureLevel is the feature level of the oldest version whose IAM data this one reads.
 const minFeatureLevel = 4
 
-// signInLevel is the feature level from which all nodes know Login.RevokedIn and Provider.TrustEmail.
+// signInLevel is the feature level from which all nodes know Login.RevokedIn, Provider.TrustEmail
+// and group mappings.
 const signInLevel = 5
 
 // mustHaveSignInLevel refuses a setting that older nodes would ignore or lose.

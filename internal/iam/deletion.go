@@ -25,6 +25,7 @@ type deletion struct {
 	Subject     Subject  `json:"subject,omitzero"`
 	Operations  []string `json:"operations"` // operations that end with the job
 	DeleteAfter int64    `json:"deleteAfter,omitempty"`
+	Markers     []marker `json:"markers,omitempty"` // of a groupMappingJob
 }
 
 func (d *deletion) key() string { return "deletion/" + d.Resource.String() + "/" + d.Subject.String() }

@@ -377,7 +377,11 @@ func (r *eventReader) addChange(e *RecordedEvent, k tuple.Key, removed bool) err
 		}
 	}
 	if k.Object.Type == groupType {
-		e.Members = append(e.Members, MemberDelta{Remove: removed, Member: subjectOf(k.Subject)})
+		d := MemberDelta{Remove: removed, Member: subjectOf(k.Subject)}
+		if on != e.Path[0] {
+			d.GroupID = on.ID
+		}
+		e.Members = append(e.Members, d)
 		return nil
 	}
 	e.Bindings = append(e.Bindings, BindingAtDelta{removed, BindingAt{on, Binding{roleOf(k.Relation), subjectOf(k.Subject)}}})

@@ -65,6 +65,11 @@ var eventTypes = map[string]string{
 	"DeleteGroup":        "organizationmanager.DeleteGroup",
 	"UpdateGroupMembers": "organizationmanager.UpdateGroupMembers",
 
+	"CreateGroupMapping":      "organizationmanager.CreateGroupMapping",
+	"UpdateGroupMapping":      "organizationmanager.UpdateGroupMapping",
+	"DeleteGroupMapping":      "organizationmanager.DeleteGroupMapping",
+	"UpdateGroupMappingItems": "organizationmanager.UpdateGroupMappingItems",
+
 	"CreateRole":         "iam.CreateRole",
 	"UpdateRole":         "iam.UpdateRole",
 	"DeleteRole":         "iam.DeleteRole",

@@ -291,6 +291,7 @@ func (w *cascade) deleteFederation(d *deletion) (gone bool, err error) {
 	}
 	c.release(Resource{OrganizationKind, f.OrganizationID}, FederationKind, f.Name)
 	c.drop(federationKey(f.ID))
+	c.drop(groupMappingKey(f.ID))
 	return true, nil
 }
 

@@ -194,11 +194,18 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	if err := c.useIDToken(p.Issuer, claims); err != nil {
 		return nil, "", err
 	}
-	if err := c.completeClaims(call.AccessToken, federationID, p, claims); err != nil {
+	mapping, err := c.groupMapping(federationID)
+	if err != nil {
+		return nil, "", err
+	}
+	if err := c.completeClaims(call.AccessToken, federationID, p, mapping, claims); err != nil {
 		return nil, "", err
 	}
 	u, err := c.userOf(federationID, p, claims)
 	if err != nil {
+		return nil, "", err
+	}
+	if err := c.setMappedGroups(u, mapping, p, claims); err != nil {
 		return nil, "", err
 	}
 	now := c.view.Time
@@ -226,14 +233,15 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 
 // completeClaims reads UserInfo if the ID token lacks a claim that the sign-in uses. If that fails,
 // the sign-in continues only if it can do without the claim.
-func (c *change) completeClaims(accessToken, federationID string, p *Provider, claims *oidc.Claims) error {
+func (c *change) completeClaims(accessToken, federationID string, p *Provider, m *GroupMapping, claims *oidc.Claims) error {
 	f, err := federationAt(c.view, federationID)
 	if err != nil || accessToken == "" {
 		return err
 	}
 	_, nameless := p.nameIn(claims)
-	required := nameless != nil
-	wanted := claims.Lacks(p.nameClaim()) || f != nil && f.CreateUsers && claims.Lacks("email")
+	needsGroups := len(m.activeItems()) > 0 && claims.Lacks(p.groupsClaim())
+	required := nameless != nil || needsGroups
+	wanted := needsGroups || claims.Lacks(p.nameClaim()) || f != nil && f.CreateUsers && claims.Lacks("email")
 	if !wanted {
 		return nil
 	}

@@ -12,6 +12,8 @@ import (
 type MemberDelta struct {
 	Remove bool    `json:"remove,omitempty"`
 	Member Subject `json:"member"`
+
+	GroupID string `json:"-"` // only in events whose resource is not the group
 }
 
 // MaxMemberDeltas is the maximum number of deltas in one call.
@@ -26,11 +28,16 @@ func (g *Group) member(who Subject) tuple.Tuple {
 // GroupMembers lists the members of a group. The order is unspecified, but stable
 // across the pages of one list.
 func (s *Service) GroupMembers(ctx context.Context, call *Call, id string, p Page) ([]Subject, string, error) {
+	return s.members(ctx, call, id, p, "members ", func(*authz.ReservedView, Subject) bool { return true })
+}
+
+// members lists the members of a group that selects accepts. list names the selection.
+func (s *Service) members(ctx context.Context, call *Call, id string, p Page, list string, selects func(*authz.ReservedView, Subject) bool) ([]Subject, string, error) {
 	if err := checkID("group_id", id); err != nil {
 		return nil, "", err
 	}
 	g := Group{ID: id}
-	l, err := s.list(ctx, call, p, "members "+id)
+	l, err := s.list(ctx, call, p, list+id)
 	if err != nil {
 		return nil, "", err
 	}
@@ -40,7 +47,9 @@ func (s *Service) GroupMembers(ctx context.Context, call *Call, id string, p Pag
 	var all []Subject
 	o := g.members()
 	for t := range l.view.Tuples(tuple.Filter{Type: o.Type, ID: o.ID, Relation: memberRelation}) {
-		all = append(all, subjectOf(t.Subject))
+		if who := subjectOf(t.Subject); selects(l.view, who) {
+			all = append(all, who)
+		}
 	}
 	from, to, next := l.cut(len(all))
 	return all[from:to], next, nil
@@ -120,6 +129,7 @@ func (c *change) updateMember(g *Group, d MemberDelta) error {
 		c.write.Require = c.write.Require[:n]
 		c.add(t)
 	}
+	c.unmark(g, d.Member)
 	if is == d.Remove {
 		c.op.Members = append(c.op.Members, d)
 	}

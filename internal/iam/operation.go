@@ -63,6 +63,9 @@ type Operation struct {
 	WorkloadFederation  *WorkloadFederation  `json:"workloadFederation,omitempty"`
 	FederatedCredential *FederatedCredential `json:"federatedCredential,omitempty"`
 
+	GroupMapping  *GroupMapping       `json:"groupMapping,omitempty"`  // without items
+	MappingDeltas []GroupMappingDelta `json:"mappingDeltas,omitempty"` // only those that had an effect
+
 	DeleteAfter int64 `json:"deleteAfter,omitempty"` // of a pending deletion, Unix nanoseconds
 
 	// Token is a consistency token of a view that includes the change. It is not

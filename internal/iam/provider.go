@@ -19,6 +19,9 @@ type Provider struct {
 	ClientIDs []string `json:"clientIds"`           // audiences of accepted ID tokens; the first is for "pemba iam login"
 	NameClaim string   `json:"nameClaim,omitempty"` // claim that contains the user's name, "" = DefaultNameClaim
 
+	// GroupsClaim is the claim that a GroupMapping reads, "" = groups. User accounts have none.
+	GroupsClaim string `json:"groupsClaim,omitempty"`
+
 	// TrustEmail accepts email addresses without the claim email_verified, but not with false.
 	TrustEmail bool `json:"trustEmail,omitempty"`
 
@@ -61,9 +64,11 @@ func (p Provider) replacing(old Provider) Provider {
 
 func (p *Provider) nameClaim() string { return cmp.Or(p.NameClaim, DefaultNameClaim) }
 
+func (p *Provider) groupsClaim() string { return cmp.Or(p.GroupsClaim, "groups") }
+
 func (p *Provider) check() error {
 	if !p.isSet() {
-		if len(p.ClientIDs) > 0 || p.NameClaim != "" || p.TrustEmail || p.MaxLoginAge != 0 {
+		if len(p.ClientIDs) > 0 || p.NameClaim != "" || p.GroupsClaim != "" || p.TrustEmail || p.MaxLoginAge != 0 {
 			return invalid("provider.issuer", "", "the issuer is missing", "set it, or omit everything to remove the identity provider")
 		}
 		return nil
@@ -82,6 +87,9 @@ func (p *Provider) check() error {
 	}
 	if age := p.maxLoginAge(); age < shortestLoginAge || age > longestLoginAge {
 		return invalid("provider.max_login_age", age.String(), "the maximum age of a login is out of range", "use 10 minutes to 31 days (744h)")
+	}
+	if !isText(p.GroupsClaim, maxClaimName) {
+		return invalid("provider.groups_claim", p.GroupsClaim, "invalid name of a claim", "use for example groups or realm_access.roles")
 	}
 	if !isText(p.NameClaim, maxClaimName) {
 		return invalid("provider.name_claim", p.NameClaim, "invalid name of a claim", "use for example sub or email")
@@ -142,8 +150,11 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 		return nil, invalid("provider.max_login_age", p.MaxLoginAge.String(), "the maximum age of a federation's logins is its cookie_max_age",
 			"omit it, and run: pemba iam federation update ID --max-login-age DURATION")
 	}
-	if p.TrustEmail {
-		if err := s.mustHaveSignInLevel("trust_email"); err != nil {
+	if federationID == "" && p.GroupsClaim != "" {
+		return nil, invalid("provider.groups_claim", p.GroupsClaim, "only federations have group mappings", "omit it, or name a federation")
+	}
+	if p.TrustEmail || p.GroupsClaim != "" {
+		if err := s.mustHaveSignInLevel("a provider with trust_email or groups_claim"); err != nil {
 			return nil, err
 		}
 	}
@@ -186,6 +197,13 @@ func (c *change) mayActAsUsers(f *Federation) error {
 	}
 	for _, group := range []Subject{f.users(), {System, "group:organization:" + f.OrganizationID + ":users"}} {
 		if err := c.mayGrantAllRolesOf(group); err != nil {
+			return err
+		}
+	}
+	if m, err := c.groupMapping(f.ID); err != nil {
+		return err
+	} else if m != nil { // the provider chooses the members of these groups
+		if err := c.mayChangeMembers(f, m.Items, nil); err != nil {
 			return err
 		}
 	}

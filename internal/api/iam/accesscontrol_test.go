@@ -84,8 +84,11 @@ func openAccessWorld(t *testing.T) *accessWorld {
 		"name": "new", "login": "ann", "permission": "compute.instances.get", "permissions": []string{"compute.instances.get"}, "public_key": public,
 		"kind": "compute.instance", "resource": []proto.Message{vm, &quotav1.Resource{Type: core.CloudKind, Id: w.CloudID}}, "parent": []proto.Message{w.folder()},
 		"quota_id": "iam.serviceAccounts.count", "resource_type": core.CloudKind,
-		"registrar":             []proto.Message{&pb.Registrar{Service: "kms", ServiceAccountId: target}},
-		"revoke_filter":         []proto.Message{&iamv1.RevokeFilter{SubjectId: fred}},
+		"registrar":     []proto.Message{&pb.Registrar{Service: "kms", ServiceAccountId: target}},
+		"revoke_filter": []proto.Message{&iamv1.RevokeFilter{SubjectId: fred}},
+		"group_mapping_item_deltas": []proto.Message{&orgv1.GroupMappingItemDelta{
+			Action: orgv1.GroupMappingItemDelta_ADD, Item: &orgv1.GroupMappingItem{ExternalGroupId: "staff", InternalGroupId: w.group(t, "mapped")},
+		}},
 		"member_deltas":         []proto.Message{&orgv1.MemberDelta{Action: orgv1.MemberDelta_ADD, SubjectId: user}},
 		"access_binding_deltas": []proto.Message{added("viewer", "userAccount", user), plusBinding("viewer", "userAccount", user)},
 	}

@@ -103,6 +103,19 @@ var outcomes = map[string]described{
 	"UpdateGroupMembers": func(op *core.Operation) (proto.Message, proto.Message) {
 		return &orgv1.UpdateGroupMembersMetadata{GroupId: op.Resource.ID}, &emptypb.Empty{}
 	},
+	"CreateGroupMapping": func(op *core.Operation) (proto.Message, proto.Message) {
+		return &orgv1.CreateGroupMappingMetadata{FederationId: op.Resource.ID}, protoGroupMapping(op.GroupMapping)
+	},
+	"UpdateGroupMapping": func(op *core.Operation) (proto.Message, proto.Message) {
+		return &orgv1.UpdateGroupMappingMetadata{FederationId: op.Resource.ID}, protoGroupMapping(op.GroupMapping)
+	},
+	"DeleteGroupMapping": func(op *core.Operation) (proto.Message, proto.Message) {
+		return &orgv1.DeleteGroupMappingMetadata{FederationId: op.Resource.ID}, &emptypb.Empty{}
+	},
+	"UpdateGroupMappingItems": func(op *core.Operation) (proto.Message, proto.Message) {
+		return &orgv1.UpdateGroupMappingItemsMetadata{FederationId: op.Resource.ID},
+			&orgv1.UpdateGroupMappingItemsResponse{GroupMappingItemDeltas: all(op.MappingDeltas, protoMappingDelta)}
+	},
 	"DeleteMembership": func(op *core.Operation) (proto.Message, proto.Message) {
 		return &orgv1.DeleteMembershipMetadata{OrganizationId: op.Resource.ID, SubjectId: op.User.ID},
 			&orgv1.DeleteMembershipResponse{OrganizationId: op.Resource.ID, SubjectId: op.User.ID}

@@ -37,6 +37,7 @@ func (d *door) adminService() Mounted {
 	return d.service(pb.AdminService_ServiceDesc.ServiceName, "pemba/iam/v1/admin_service.proto",
 		rpc("CreateOrganization", o.createOrganization), rpc("DeleteOrganization", o.deleteOrganization),
 		rpc("AddUser", o.addUser), rpc("GetUser", o.getUser), rpc("ListUsers", o.listUsers), rpc("RemoveUser", o.removeUser),
+		rpc("ListMappedMembers", o.listMappedMembers),
 		opened(rpc("GetIdentityProvider", o.getIdentityProvider)), rpc("SetIdentityProvider", o.setIdentityProvider),
 		rpc("CreateRole", o.createRole), rpc("UpdateRole", o.updateRole), rpc("DeleteRole", o.deleteRole),
 		rpc("GetRole", o.getRole), rpc("ListRoles", o.listRoles),

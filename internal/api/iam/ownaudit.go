@@ -170,7 +170,11 @@ func addChanges(out map[string]any, e *core.RecordedEvent) {
 		add("access_binding_deltas", row)
 	}
 	for _, d := range e.Members {
-		add("member_deltas", map[string]any{"action": action(d.Remove), "subject_id": d.Member.ID, "subject_type": auditType(d.Member.Type)})
+		row := map[string]any{"action": action(d.Remove), "subject_id": d.Member.ID, "subject_type": auditType(d.Member.Type)}
+		if d.GroupID != "" {
+			row["group_id"] = d.GroupID
+		}
+		add("member_deltas", row)
 	}
 	for _, r := range e.Deleted {
 		add("deleted_resources", map[string]any{"resource_type": r.Kind, "resource_id": r.ID})

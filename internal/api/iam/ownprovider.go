@@ -14,7 +14,7 @@ func (o own) getIdentityProvider(ctx context.Context, call *core.Call, r *pb.Get
 	if err != nil {
 		return nil, err
 	}
-	out := &pb.IdentityProvider{Issuer: p.Issuer, ClientIds: p.ClientIDs, NameClaim: p.NameClaim, TrustEmail: p.TrustEmail}
+	out := &pb.IdentityProvider{Issuer: p.Issuer, ClientIds: p.ClientIDs, NameClaim: p.NameClaim, GroupsClaim: p.GroupsClaim, TrustEmail: p.TrustEmail}
 	if p.MaxLoginAge != 0 {
 		out.MaxLoginAge = durationpb.New(p.MaxLoginAge)
 	}
@@ -24,8 +24,8 @@ func (o own) getIdentityProvider(ctx context.Context, call *core.Call, r *pb.Get
 func (o own) setIdentityProvider(ctx context.Context, call *core.Call, r *pb.SetIdentityProviderRequest) (*pb.SetIdentityProviderResponse, error) {
 	p := r.GetIdentityProvider()
 	op, err := o.iam.SetProvider(ctx, call, r.GetFederationId(), core.Provider{
-		Issuer: p.GetIssuer(), ClientIDs: p.GetClientIds(), NameClaim: p.GetNameClaim(), TrustEmail: p.GetTrustEmail(),
-		MaxLoginAge: p.GetMaxLoginAge().AsDuration(),
+		Issuer: p.GetIssuer(), ClientIDs: p.GetClientIds(), NameClaim: p.GetNameClaim(), GroupsClaim: p.GetGroupsClaim(),
+		TrustEmail: p.GetTrustEmail(), MaxLoginAge: p.GetMaxLoginAge().AsDuration(),
 	})
 	return responseOf(op, err, func(op *core.Operation) *pb.SetIdentityProviderResponse {
 		return &pb.SetIdentityProviderResponse{OperationId: op.ID}

@@ -24,7 +24,7 @@ func Vendor(c Config) []Mounted {
 	}
 	services = append(services, userService{d}.mounted()...)
 	services = append(services, workloadFederationService{d}.mounted(), federatedCredentialService{d}.mounted())
-	services = append(services, federationService{d}.mounted(), refreshTokenService{d}.mounted())
+	services = append(services, federationService{d}.mounted(), groupMappingService{d}.mounted(), refreshTokenService{d}.mounted())
 	services = append(services, quotaService{d}.mounted())
 	for _, k := range guardedKinds {
 		services = append(services, d.guarded(k))

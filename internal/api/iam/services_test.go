@@ -40,8 +40,8 @@ func wholly(t *testing.T) map[*grpc.ServiceDesc]protoreflect.ServiceDescriptor {
 
 func TestVendor_ServesEveryMethodOfItsServices(t *testing.T) {
 	services := wholly(t)
-	if len(services) != 22 {
-		t.Errorf("%d services are served whole, want 22", len(services))
+	if len(services) != 23 {
+		t.Errorf("%d services are served whole, want 23", len(services))
 	}
 	for desc, d := range services {
 		var want, got []string
@@ -78,7 +78,8 @@ func TestVendor_MethodsTakeTheRequestsOfTheirDefinitions(t *testing.T) {
 
 // kindsOfOperations names the operations of methods whose names do not.
 var kindsOfOperations = map[string]string{
-	"UserService.DeleteMembership": "DeleteMembership", "GroupService.UpdateMembers": "UpdateGroupMembers",
+	"GroupMappingService.UpdateItems": "UpdateGroupMappingItems",
+	"UserService.DeleteMembership":    "DeleteMembership", "GroupService.UpdateMembers": "UpdateGroupMembers",
 	"FederationService.AddUserAccounts": "AddFederatedUserAccounts", "FederationService.DeleteUserAccounts": "DeleteFederatedUserAccounts",
 	"FederationService.SuspendUserAccounts": "SuspendFederatedUserAccounts", "FederationService.ReactivateUserAccounts": "ReactivateFederatedUserAccounts",
 }
@@ -143,7 +144,7 @@ func fullOperation(kind string) *core.Operation {
 	return &core.Operation{
 		ID: "op", Kind: kind, Done: true, Resource: core.Resource{ID: "an-id"}, Account: &core.Account{}, Folder: &core.Folder{},
 		Cloud: &core.Cloud{}, Organization: &core.Organization{}, Group: &core.Group{}, User: &core.User{}, Federation: &core.Federation{}, Key: &core.Key{}, APIKey: &core.APIKey{}, AccessKey: &core.AccessKey{}, DeleteAfter: 1,
-		WorkloadFederation: &core.WorkloadFederation{}, FederatedCredential: &core.FederatedCredential{},
+		WorkloadFederation: &core.WorkloadFederation{}, FederatedCredential: &core.FederatedCredential{}, GroupMapping: &core.GroupMapping{},
 	}
 }
 

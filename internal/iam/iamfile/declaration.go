@@ -37,6 +37,10 @@ type Declaration struct {
 	// Credentials of a service account, "FEDERATION SUBJECT"; nil = the file does not list them.
 	Credentials []Reference
 
+	// GroupMapping of a federation; nil = the file does not list it.
+	GroupMapping    []MappingItem
+	MappingDisabled *bool // nil = the file does not say
+
 	Bindings []Binding
 
 	// Other access bindings of these roles are revoked, or those of all roles.

@@ -101,9 +101,12 @@ func (w *writer) node(ctx context.Context, n *Node) *yaml.Node {
 		}
 		add(out, "federated_credentials", list(slices.Sorted(slices.Values(texts))))
 	}
+	if n.Kind == Federation {
+		w.addGroupMapping(ctx, out, n)
+	}
 	if n.Kind == Group {
 		var names []string
-		for _, who := range w.members(ctx, n) {
+		for _, who := range w.unmappedMembers(ctx, n) {
 			if w.isKnown(who) {
 				names = append(names, who.textIn(n))
 			} else {

@@ -58,7 +58,7 @@ var (
 		Section: "federations", Noun: "federation", Resource: iam.FederationKind,
 		Fields: []Field{
 			description, labels, {Name: "issuer", Empty: ""}, {Name: "client_ids", Empty: []string(nil)}, {Name: "name_claim", Empty: ""},
-			{Name: "trust_email", Empty: false},
+			{Name: "groups_claim", Empty: ""}, {Name: "trust_email", Empty: false},
 			{Name: "create_users", Empty: false}, {Name: "ignore_case", Empty: false}, {Name: "max_login_age", Empty: ""},
 		},
 		Below:  []*Kind{FederatedUser},

@@ -167,6 +167,11 @@ func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 	switch {
 	case key.Value == "members" && d.Kind == Group:
 		d.Members = p.list(value)
+	case key.Value == "group_mapping" && d.Kind == Federation:
+		d.GroupMapping = p.groupMapping(value)
+	case key.Value == "group_mapping_disabled" && d.Kind == Federation:
+		disabled := p.boolean(key.Value, value)
+		d.MappingDisabled = &disabled
 	case key.Value == "federated_credentials" && d.Kind == Account:
 		d.Credentials = p.list(value)
 	case key.Value == "bindings" && d.Kind.Binds:
@@ -195,6 +200,8 @@ func (k *Kind) fieldNames() []string {
 	switch k {
 	case Group:
 		names = append(names, "members")
+	case Federation:
+		names = append(names, "group_mapping", "group_mapping_disabled")
 	case Account:
 		names = append(names, "federated_credentials")
 	}
@@ -212,11 +219,7 @@ func (p *parser) value(d *Declaration, f Field, n *yaml.Node) {
 			d.Fields[f.Name] = text
 		}
 	case bool:
-		on, err := strconv.ParseBool(n.Value)
-		if err != nil {
-			p.errorAt(n.Line, "%s: expected true or false", f.Name)
-		}
-		d.Fields[f.Name] = on
+		d.Fields[f.Name] = p.boolean(f.Name, n)
 	case []string:
 		list := []string{}
 		for _, m := range p.list(n) {
@@ -228,6 +231,14 @@ func (p *parser) value(d *Declaration, f Field, n *yaml.Node) {
 		p.keys(n, func(key, value *yaml.Node) { values[key.Value], _ = p.text(value) })
 		d.Fields[f.Name] = values
 	}
+}
+
+func (p *parser) boolean(field string, n *yaml.Node) bool {
+	on, err := strconv.ParseBool(n.Value)
+	if err != nil {
+		p.errorAt(n.Line, "%s: expected true or false", field)
+	}
+	return on
 }
 
 func (p *parser) text(n *yaml.Node) (text string, ok bool) {

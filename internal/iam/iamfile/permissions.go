@@ -105,6 +105,8 @@ func (s *Step) needs(c *catalogue.Catalogue) []need {
 		return []need{{"iam.federatedCredentials.create", n}, {"iam.workloadIdentityFederations.use", s.Credential.Federation}}
 	case Unlink:
 		return []need{{"iam.federatedCredentials.delete", n}}
+	case MapGroups:
+		return s.Mapping.needs(n)
 	case Members:
 		return []need{{"organization-manager.groups.updateMembers", n}}
 	}

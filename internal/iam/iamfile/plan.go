@@ -69,6 +69,7 @@ func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options
 		p.change(ctx, n)
 		last = append(last, p.changeMembers(ctx, n)...)
 		last = append(last, p.changeCredentials(ctx, n)...)
+		last = append(last, p.changeGroupMapping(ctx, n)...)
 	}
 	for _, n := range p.declared {
 		last = append(last, p.changeBindings(ctx, n)...)
@@ -215,7 +216,7 @@ func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
 		return nil
 	}
 	is, want := map[string]bool{}, map[string]bool{}
-	now := p.members(ctx, n)
+	now := p.unmappedMembers(ctx, n)
 	for _, who := range now {
 		is[who.key()] = true
 	}

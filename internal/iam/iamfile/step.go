@@ -14,13 +14,14 @@ type Action string
 
 // The actions, in the order in which a plan has them.
 const (
-	Create  Action = "create"
-	Update  Action = "update"
-	Members Action = "members" // of a group
-	Link    Action = "link"    // a workload to a service account
-	Unlink  Action = "unlink"
-	Bind    Action = "bindings"
-	Delete  Action = "delete"
+	Create    Action = "create"
+	Update    Action = "update"
+	Members   Action = "members" // of a group
+	Link      Action = "link"    // a workload to a service account
+	Unlink    Action = "unlink"
+	MapGroups Action = "group_mapping" // of a federation
+	Bind      Action = "bindings"
+	Delete    Action = "delete"
 )
 
 // Step is one request that changes a node.
@@ -33,6 +34,7 @@ type Step struct {
 	Grant, Revoke             []Grant
 
 	Credential *Credential // to link or unlink
+	Mapping    *MappingChange
 }
 
 // maxDeltas is how many members or access bindings one request may change.
@@ -60,6 +62,8 @@ func (s *Step) Lines() []string {
 		for _, who := range s.RemoveMembers {
 			line("remove %s from %s", who.textIn(s.Node), s.Node)
 		}
+	case MapGroups:
+		return s.Mapping.lines(s.Node)
 	case Link:
 		line("create federated credential %s of %s", s.Credential.textIn(s.Node), s.Node)
 	case Unlink:

@@ -22,6 +22,13 @@ type Server interface {
 	Members(ctx context.Context, group *Node) ([]iam.Subject, error)
 	Bindings(ctx context.Context, on *Node) ([]iam.Binding, error)
 
+	// GroupMapping returns the mapping of a federation, nil = it has none. Of its groups, only the
+	// ID is set.
+	GroupMapping(ctx context.Context, federation *Node) (*GroupMapping, error)
+
+	// MappedMembers returns the IDs of the members of a group that come from a mapping.
+	MappedMembers(ctx context.Context, group *Node) ([]string, error)
+
 	// Credentials returns the federated credentials of a service account. Of their federations, only
 	// the ID is set.
 	Credentials(ctx context.Context, account *Node) ([]*Credential, error)

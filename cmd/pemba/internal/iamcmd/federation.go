@@ -185,21 +185,23 @@ func newFederationUserCommand(env *cli.Env, verb, short string, do func(ctx cont
 
 // providerFlags describe an identity provider.
 type providerFlags struct {
-	issuer     string
-	clients    []string
-	nameClaim  string
-	trustEmail bool
+	issuer      string
+	clients     []string
+	nameClaim   string
+	groupsClaim string
+	trustEmail  bool
 }
 
 func (o *providerFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.issuer, "issuer", "", "address of the OpenID Connect issuer, exactly as it names itself")
 	cmd.Flags().StringSliceVar(&o.clients, "client-id", nil, "`IDS` of clients at the issuer whose ID tokens are accepted; \"pemba iam login\" uses the first")
 	cmd.Flags().StringVar(&o.nameClaim, "name-claim", "", "`CLAIM` of ID tokens with the user's name (default: sub); email counts only if the issuer has verified it")
+	cmd.Flags().StringVar(&o.groupsClaim, "groups-claim", "", "`CLAIM` with the user's groups, for \"pemba iam group-mapping\" (default: groups)")
 	cmd.Flags().BoolVar(&o.trustEmail, "trust-email", false, "accept email addresses without the claim email_verified; only if users cannot choose theirs")
 }
 
 func (o *providerFlags) message() *iamv1.IdentityProvider {
-	return &iamv1.IdentityProvider{Issuer: o.issuer, ClientIds: o.clients, NameClaim: o.nameClaim, TrustEmail: o.trustEmail}
+	return &iamv1.IdentityProvider{Issuer: o.issuer, ClientIds: o.clients, NameClaim: o.nameClaim, GroupsClaim: o.groupsClaim, TrustEmail: o.trustEmail}
 }
 
 func setProvider(ctx context.Context, s *cli.Servers, federation string, p *iamv1.IdentityProvider) (*iamv1.SetIdentityProviderResponse, error) {

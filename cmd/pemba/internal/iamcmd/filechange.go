@@ -47,6 +47,8 @@ func (f fileServer) do(ctx context.Context, step *iamfile.Step) error {
 		err = f.delete(ctx, n)
 	case iamfile.Members:
 		err = f.changeMembers(ctx, step)
+	case iamfile.MapGroups:
+		err = f.changeGroupMapping(ctx, n.ID, step.Mapping)
 	case iamfile.Link:
 		_, err = callOperation(ctx, f.Servers, step.Lines()[0], newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Create, &workloadpb.CreateFederatedCredentialRequest{
 			ServiceAccountId: n.ID, FederationId: step.Credential.Federation.ID, ExternalSubjectId: step.Credential.Workload,
@@ -147,9 +149,9 @@ func loginAgeOf(n *iamfile.Node) *durationpb.Duration {
 // setProvider changes how the users of a federation sign in, if one of the fields says how.
 func (f fileServer) setProvider(ctx context.Context, n *iamfile.Node, fields []string) error {
 	isProvider := func(field string) bool {
-		return slices.Contains([]string{"issuer", "client_ids", "name_claim", "trust_email"}, field)
+		return slices.Contains([]string{"issuer", "client_ids", "name_claim", "groups_claim", "trust_email"}, field)
 	}
-	p := &iamv1.IdentityProvider{Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim"), TrustEmail: n.Is("trust_email")}
+	p := &iamv1.IdentityProvider{Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim"), GroupsClaim: n.Text("groups_claim"), TrustEmail: n.Is("trust_email")}
 	if !slices.ContainsFunc(fields, isProvider) || n.Now == nil && p.GetIssuer() == "" {
 		return nil
 	}

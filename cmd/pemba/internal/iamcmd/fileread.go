@@ -214,7 +214,7 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.GetIdentityProvider, &iamv1.GetIdentityProviderRequest{FederationId: n.ID})
 		p := r.GetIdentityProvider()
 		n.Now["issuer"], n.Now["client_ids"], n.Now["name_claim"] = p.GetIssuer(), p.GetClientIds(), p.GetNameClaim()
-		n.Now["trust_email"] = p.GetTrustEmail()
+		n.Now["groups_claim"], n.Now["trust_email"] = p.GetGroupsClaim(), p.GetTrustEmail()
 		if failover.Reason(err) == "NO_IDENTITY_PROVIDER" {
 			return nil
 		}

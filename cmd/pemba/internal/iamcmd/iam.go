@@ -39,7 +39,7 @@ federatedUser:ID, group:ID, system:allUsers.`
 		newOrganizationCommand(env), newCloudCommand(env), newFolderCommand(env),
 		newAccountCommand(env), newKeyCommand(env), newAPIKeyCommand(env), newGroupCommand(env), newUserCommand(env),
 		newAccessKeyCommand(env),
-		newFederationCommand(env), newProviderCommand(env),
+		newFederationCommand(env), newProviderCommand(env), newGroupMappingCommand(env),
 		newRoleCommand(env), newBindingCommand(env),
 		newWorkloadFederationCommand(env), newFederatedCredentialCommand(env),
 		newResourceCommand(env), newRegistrarCommand(env), newKindsCommand(env), newCatalogueCommand(env),

@@ -33,7 +33,7 @@ func newProviderGetCommand(env *cli.Env) *cobra.Command {
 			return err
 		}
 		return printFields(env.IO, p, "issuer", p.GetIssuer(), "client_ids", strings.Join(p.GetClientIds(), " "), "name_claim", p.GetNameClaim(),
-			"trust_email", yesNo(p.GetTrustEmail()), "max_login_age", loginAgeText(p.GetMaxLoginAge()))
+			"groups_claim", p.GetGroupsClaim(), "trust_email", yesNo(p.GetTrustEmail()), "max_login_age", loginAgeText(p.GetMaxLoginAge()))
 	})
 	return addFederation(cmd, &r.FederationId)
 }

@@ -24,7 +24,7 @@ var File_pemba_iam_v1_admin_service_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\n" +
-	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xff\x1a\n" +
+	" pemba/iam/v1/admin_service.proto\x12\fpemba.iam.v1\x1a\x18pemba/iam/v1/audit.proto\x1a\x1apemba/iam/v1/binding.proto\x1a\x1cpemba/iam/v1/catalogue.proto\x1a\x1cpemba/iam/v1/directory.proto\x1a\x16pemba/iam/v1/key.proto\x1a\x1fpemba/iam/v1/organization.proto\x1a\x1bpemba/iam/v1/provider.proto\x1a\x18pemba/iam/v1/quota.proto\x1a\x1cpemba/iam/v1/registrar.proto\x1a\x1bpemba/iam/v1/resource.proto\x1a\x17pemba/iam/v1/role.proto\x1a\x17pemba/iam/v1/user.proto\x1a\x16pemba/iam/v1/why.proto2\xe5\x1b\n" +
 	"\fAdminService\x12g\n" +
 	"\x12CreateOrganization\x12'.pemba.iam.v1.CreateOrganizationRequest\x1a(.pemba.iam.v1.CreateOrganizationResponse\x12g\n" +
 	"\x12DeleteOrganization\x12'.pemba.iam.v1.DeleteOrganizationRequest\x1a(.pemba.iam.v1.DeleteOrganizationResponse\x12F\n" +
@@ -32,7 +32,8 @@ const file_pemba_iam_v1_admin_service_proto_rawDesc = "" +
 	"\aGetUser\x12\x1c.pemba.iam.v1.GetUserRequest\x1a\x1d.pemba.iam.v1.GetUserResponse\x12L\n" +
 	"\tListUsers\x12\x1e.pemba.iam.v1.ListUsersRequest\x1a\x1f.pemba.iam.v1.ListUsersResponse\x12O\n" +
 	"\n" +
-	"RemoveUser\x12\x1f.pemba.iam.v1.RemoveUserRequest\x1a .pemba.iam.v1.RemoveUserResponse\x12j\n" +
+	"RemoveUser\x12\x1f.pemba.iam.v1.RemoveUserRequest\x1a .pemba.iam.v1.RemoveUserResponse\x12d\n" +
+	"\x11ListMappedMembers\x12&.pemba.iam.v1.ListMappedMembersRequest\x1a'.pemba.iam.v1.ListMappedMembersResponse\x12j\n" +
 	"\x13GetIdentityProvider\x12(.pemba.iam.v1.GetIdentityProviderRequest\x1a).pemba.iam.v1.GetIdentityProviderResponse\x12j\n" +
 	"\x13SetIdentityProvider\x12(.pemba.iam.v1.SetIdentityProviderRequest\x1a).pemba.iam.v1.SetIdentityProviderResponse\x12O\n" +
 	"\n" +
@@ -78,78 +79,80 @@ var file_pemba_iam_v1_admin_service_proto_goTypes = []any{
 	(*GetUserRequest)(nil),                // 3: pemba.iam.v1.GetUserRequest
 	(*ListUsersRequest)(nil),              // 4: pemba.iam.v1.ListUsersRequest
 	(*RemoveUserRequest)(nil),             // 5: pemba.iam.v1.RemoveUserRequest
-	(*GetIdentityProviderRequest)(nil),    // 6: pemba.iam.v1.GetIdentityProviderRequest
-	(*SetIdentityProviderRequest)(nil),    // 7: pemba.iam.v1.SetIdentityProviderRequest
-	(*CreateRoleRequest)(nil),             // 8: pemba.iam.v1.CreateRoleRequest
-	(*UpdateRoleRequest)(nil),             // 9: pemba.iam.v1.UpdateRoleRequest
-	(*DeleteRoleRequest)(nil),             // 10: pemba.iam.v1.DeleteRoleRequest
-	(*GetRoleRequest)(nil),                // 11: pemba.iam.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),              // 12: pemba.iam.v1.ListRolesRequest
-	(*ListKindsRequest)(nil),              // 13: pemba.iam.v1.ListKindsRequest
-	(*RegisterResourceRequest)(nil),       // 14: pemba.iam.v1.RegisterResourceRequest
-	(*UpdateResourceRequest)(nil),         // 15: pemba.iam.v1.UpdateResourceRequest
-	(*UnregisterResourceRequest)(nil),     // 16: pemba.iam.v1.UnregisterResourceRequest
-	(*GetResourceRequest)(nil),            // 17: pemba.iam.v1.GetResourceRequest
-	(*ListResourcesRequest)(nil),          // 18: pemba.iam.v1.ListResourcesRequest
-	(*AddRegistrarRequest)(nil),           // 19: pemba.iam.v1.AddRegistrarRequest
-	(*RemoveRegistrarRequest)(nil),        // 20: pemba.iam.v1.RemoveRegistrarRequest
-	(*ListRegistrarsRequest)(nil),         // 21: pemba.iam.v1.ListRegistrarsRequest
-	(*SetQuotaLimitRequest)(nil),          // 22: pemba.iam.v1.SetQuotaLimitRequest
-	(*ListAccessBindingsRequest)(nil),     // 23: pemba.iam.v1.ListAccessBindingsRequest
-	(*SetAccessBindingsRequest)(nil),      // 24: pemba.iam.v1.SetAccessBindingsRequest
-	(*UpdateAccessBindingsRequest)(nil),   // 25: pemba.iam.v1.UpdateAccessBindingsRequest
-	(*AddKeyRequest)(nil),                 // 26: pemba.iam.v1.AddKeyRequest
-	(*RotateSigningKeyRequest)(nil),       // 27: pemba.iam.v1.RotateSigningKeyRequest
-	(*GetCatalogueRequest)(nil),           // 28: pemba.iam.v1.GetCatalogueRequest
-	(*SetCatalogueRequest)(nil),           // 29: pemba.iam.v1.SetCatalogueRequest
-	(*WhyRequest)(nil),                    // 30: pemba.iam.v1.WhyRequest
-	(*WhoRequest)(nil),                    // 31: pemba.iam.v1.WhoRequest
-	(*WhatRequest)(nil),                   // 32: pemba.iam.v1.WhatRequest
-	(*GetCallerRequest)(nil),              // 33: pemba.iam.v1.GetCallerRequest
-	(*ListCallerGrantsRequest)(nil),       // 34: pemba.iam.v1.ListCallerGrantsRequest
-	(*ListCallerPermissionsRequest)(nil),  // 35: pemba.iam.v1.ListCallerPermissionsRequest
-	(*ListGrantsRequest)(nil),             // 36: pemba.iam.v1.ListGrantsRequest
-	(*SearchSubjectsRequest)(nil),         // 37: pemba.iam.v1.SearchSubjectsRequest
-	(*ListAuditEventsRequest)(nil),        // 38: pemba.iam.v1.ListAuditEventsRequest
-	(*CreateOrganizationResponse)(nil),    // 39: pemba.iam.v1.CreateOrganizationResponse
-	(*DeleteOrganizationResponse)(nil),    // 40: pemba.iam.v1.DeleteOrganizationResponse
-	(*AddUserResponse)(nil),               // 41: pemba.iam.v1.AddUserResponse
-	(*GetUserResponse)(nil),               // 42: pemba.iam.v1.GetUserResponse
-	(*ListUsersResponse)(nil),             // 43: pemba.iam.v1.ListUsersResponse
-	(*RemoveUserResponse)(nil),            // 44: pemba.iam.v1.RemoveUserResponse
-	(*GetIdentityProviderResponse)(nil),   // 45: pemba.iam.v1.GetIdentityProviderResponse
-	(*SetIdentityProviderResponse)(nil),   // 46: pemba.iam.v1.SetIdentityProviderResponse
-	(*CreateRoleResponse)(nil),            // 47: pemba.iam.v1.CreateRoleResponse
-	(*UpdateRoleResponse)(nil),            // 48: pemba.iam.v1.UpdateRoleResponse
-	(*DeleteRoleResponse)(nil),            // 49: pemba.iam.v1.DeleteRoleResponse
-	(*GetRoleResponse)(nil),               // 50: pemba.iam.v1.GetRoleResponse
-	(*ListRolesResponse)(nil),             // 51: pemba.iam.v1.ListRolesResponse
-	(*ListKindsResponse)(nil),             // 52: pemba.iam.v1.ListKindsResponse
-	(*RegisterResourceResponse)(nil),      // 53: pemba.iam.v1.RegisterResourceResponse
-	(*UpdateResourceResponse)(nil),        // 54: pemba.iam.v1.UpdateResourceResponse
-	(*UnregisterResourceResponse)(nil),    // 55: pemba.iam.v1.UnregisterResourceResponse
-	(*GetResourceResponse)(nil),           // 56: pemba.iam.v1.GetResourceResponse
-	(*ListResourcesResponse)(nil),         // 57: pemba.iam.v1.ListResourcesResponse
-	(*AddRegistrarResponse)(nil),          // 58: pemba.iam.v1.AddRegistrarResponse
-	(*RemoveRegistrarResponse)(nil),       // 59: pemba.iam.v1.RemoveRegistrarResponse
-	(*ListRegistrarsResponse)(nil),        // 60: pemba.iam.v1.ListRegistrarsResponse
-	(*SetQuotaLimitResponse)(nil),         // 61: pemba.iam.v1.SetQuotaLimitResponse
-	(*ListAccessBindingsResponse)(nil),    // 62: pemba.iam.v1.ListAccessBindingsResponse
-	(*SetAccessBindingsResponse)(nil),     // 63: pemba.iam.v1.SetAccessBindingsResponse
-	(*UpdateAccessBindingsResponse)(nil),  // 64: pemba.iam.v1.UpdateAccessBindingsResponse
-	(*AddKeyResponse)(nil),                // 65: pemba.iam.v1.AddKeyResponse
-	(*RotateSigningKeyResponse)(nil),      // 66: pemba.iam.v1.RotateSigningKeyResponse
-	(*GetCatalogueResponse)(nil),          // 67: pemba.iam.v1.GetCatalogueResponse
-	(*SetCatalogueResponse)(nil),          // 68: pemba.iam.v1.SetCatalogueResponse
-	(*WhyResponse)(nil),                   // 69: pemba.iam.v1.WhyResponse
-	(*WhoResponse)(nil),                   // 70: pemba.iam.v1.WhoResponse
-	(*WhatResponse)(nil),                  // 71: pemba.iam.v1.WhatResponse
-	(*GetCallerResponse)(nil),             // 72: pemba.iam.v1.GetCallerResponse
-	(*ListCallerGrantsResponse)(nil),      // 73: pemba.iam.v1.ListCallerGrantsResponse
-	(*ListCallerPermissionsResponse)(nil), // 74: pemba.iam.v1.ListCallerPermissionsResponse
-	(*ListGrantsResponse)(nil),            // 75: pemba.iam.v1.ListGrantsResponse
-	(*SearchSubjectsResponse)(nil),        // 76: pemba.iam.v1.SearchSubjectsResponse
-	(*ListAuditEventsResponse)(nil),       // 77: pemba.iam.v1.ListAuditEventsResponse
+	(*ListMappedMembersRequest)(nil),      // 6: pemba.iam.v1.ListMappedMembersRequest
+	(*GetIdentityProviderRequest)(nil),    // 7: pemba.iam.v1.GetIdentityProviderRequest
+	(*SetIdentityProviderRequest)(nil),    // 8: pemba.iam.v1.SetIdentityProviderRequest
+	(*CreateRoleRequest)(nil),             // 9: pemba.iam.v1.CreateRoleRequest
+	(*UpdateRoleRequest)(nil),             // 10: pemba.iam.v1.UpdateRoleRequest
+	(*DeleteRoleRequest)(nil),             // 11: pemba.iam.v1.DeleteRoleRequest
+	(*GetRoleRequest)(nil),                // 12: pemba.iam.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),              // 13: pemba.iam.v1.ListRolesRequest
+	(*ListKindsRequest)(nil),              // 14: pemba.iam.v1.ListKindsRequest
+	(*RegisterResourceRequest)(nil),       // 15: pemba.iam.v1.RegisterResourceRequest
+	(*UpdateResourceRequest)(nil),         // 16: pemba.iam.v1.UpdateResourceRequest
+	(*UnregisterResourceRequest)(nil),     // 17: pemba.iam.v1.UnregisterResourceRequest
+	(*GetResourceRequest)(nil),            // 18: pemba.iam.v1.GetResourceRequest
+	(*ListResourcesRequest)(nil),          // 19: pemba.iam.v1.ListResourcesRequest
+	(*AddRegistrarRequest)(nil),           // 20: pemba.iam.v1.AddRegistrarRequest
+	(*RemoveRegistrarRequest)(nil),        // 21: pemba.iam.v1.RemoveRegistrarRequest
+	(*ListRegistrarsRequest)(nil),         // 22: pemba.iam.v1.ListRegistrarsRequest
+	(*SetQuotaLimitRequest)(nil),          // 23: pemba.iam.v1.SetQuotaLimitRequest
+	(*ListAccessBindingsRequest)(nil),     // 24: pemba.iam.v1.ListAccessBindingsRequest
+	(*SetAccessBindingsRequest)(nil),      // 25: pemba.iam.v1.SetAccessBindingsRequest
+	(*UpdateAccessBindingsRequest)(nil),   // 26: pemba.iam.v1.UpdateAccessBindingsRequest
+	(*AddKeyRequest)(nil),                 // 27: pemba.iam.v1.AddKeyRequest
+	(*RotateSigningKeyRequest)(nil),       // 28: pemba.iam.v1.RotateSigningKeyRequest
+	(*GetCatalogueRequest)(nil),           // 29: pemba.iam.v1.GetCatalogueRequest
+	(*SetCatalogueRequest)(nil),           // 30: pemba.iam.v1.SetCatalogueRequest
+	(*WhyRequest)(nil),                    // 31: pemba.iam.v1.WhyRequest
+	(*WhoRequest)(nil),                    // 32: pemba.iam.v1.WhoRequest
+	(*WhatRequest)(nil),                   // 33: pemba.iam.v1.WhatRequest
+	(*GetCallerRequest)(nil),              // 34: pemba.iam.v1.GetCallerRequest
+	(*ListCallerGrantsRequest)(nil),       // 35: pemba.iam.v1.ListCallerGrantsRequest
+	(*ListCallerPermissionsRequest)(nil),  // 36: pemba.iam.v1.ListCallerPermissionsRequest
+	(*ListGrantsRequest)(nil),             // 37: pemba.iam.v1.ListGrantsRequest
+	(*SearchSubjectsRequest)(nil),         // 38: pemba.iam.v1.SearchSubjectsRequest
+	(*ListAuditEventsRequest)(nil),        // 39: pemba.iam.v1.ListAuditEventsRequest
+	(*CreateOrganizationResponse)(nil),    // 40: pemba.iam.v1.CreateOrganizationResponse
+	(*DeleteOrganizationResponse)(nil),    // 41: pemba.iam.v1.DeleteOrganizationResponse
+	(*AddUserResponse)(nil),               // 42: pemba.iam.v1.AddUserResponse
+	(*GetUserResponse)(nil),               // 43: pemba.iam.v1.GetUserResponse
+	(*ListUsersResponse)(nil),             // 44: pemba.iam.v1.ListUsersResponse
+	(*RemoveUserResponse)(nil),            // 45: pemba.iam.v1.RemoveUserResponse
+	(*ListMappedMembersResponse)(nil),     // 46: pemba.iam.v1.ListMappedMembersResponse
+	(*GetIdentityProviderResponse)(nil),   // 47: pemba.iam.v1.GetIdentityProviderResponse
+	(*SetIdentityProviderResponse)(nil),   // 48: pemba.iam.v1.SetIdentityProviderResponse
+	(*CreateRoleResponse)(nil),            // 49: pemba.iam.v1.CreateRoleResponse
+	(*UpdateRoleResponse)(nil),            // 50: pemba.iam.v1.UpdateRoleResponse
+	(*DeleteRoleResponse)(nil),            // 51: pemba.iam.v1.DeleteRoleResponse
+	(*GetRoleResponse)(nil),               // 52: pemba.iam.v1.GetRoleResponse
+	(*ListRolesResponse)(nil),             // 53: pemba.iam.v1.ListRolesResponse
+	(*ListKindsResponse)(nil),             // 54: pemba.iam.v1.ListKindsResponse
+	(*RegisterResourceResponse)(nil),      // 55: pemba.iam.v1.RegisterResourceResponse
+	(*UpdateResourceResponse)(nil),        // 56: pemba.iam.v1.UpdateResourceResponse
+	(*UnregisterResourceResponse)(nil),    // 57: pemba.iam.v1.UnregisterResourceResponse
+	(*GetResourceResponse)(nil),           // 58: pemba.iam.v1.GetResourceResponse
+	(*ListResourcesResponse)(nil),         // 59: pemba.iam.v1.ListResourcesResponse
+	(*AddRegistrarResponse)(nil),          // 60: pemba.iam.v1.AddRegistrarResponse
+	(*RemoveRegistrarResponse)(nil),       // 61: pemba.iam.v1.RemoveRegistrarResponse
+	(*ListRegistrarsResponse)(nil),        // 62: pemba.iam.v1.ListRegistrarsResponse
+	(*SetQuotaLimitResponse)(nil),         // 63: pemba.iam.v1.SetQuotaLimitResponse
+	(*ListAccessBindingsResponse)(nil),    // 64: pemba.iam.v1.ListAccessBindingsResponse
+	(*SetAccessBindingsResponse)(nil),     // 65: pemba.iam.v1.SetAccessBindingsResponse
+	(*UpdateAccessBindingsResponse)(nil),  // 66: pemba.iam.v1.UpdateAccessBindingsResponse
+	(*AddKeyResponse)(nil),                // 67: pemba.iam.v1.AddKeyResponse
+	(*RotateSigningKeyResponse)(nil),      // 68: pemba.iam.v1.RotateSigningKeyResponse
+	(*GetCatalogueResponse)(nil),          // 69: pemba.iam.v1.GetCatalogueResponse
+	(*SetCatalogueResponse)(nil),          // 70: pemba.iam.v1.SetCatalogueResponse
+	(*WhyResponse)(nil),                   // 71: pemba.iam.v1.WhyResponse
+	(*WhoResponse)(nil),                   // 72: pemba.iam.v1.WhoResponse
+	(*WhatResponse)(nil),                  // 73: pemba.iam.v1.WhatResponse
+	(*GetCallerResponse)(nil),             // 74: pemba.iam.v1.GetCallerResponse
+	(*ListCallerGrantsResponse)(nil),      // 75: pemba.iam.v1.ListCallerGrantsResponse
+	(*ListCallerPermissionsResponse)(nil), // 76: pemba.iam.v1.ListCallerPermissionsResponse
+	(*ListGrantsResponse)(nil),            // 77: pemba.iam.v1.ListGrantsResponse
+	(*SearchSubjectsResponse)(nil),        // 78: pemba.iam.v1.SearchSubjectsResponse
+	(*ListAuditEventsResponse)(nil),       // 79: pemba.iam.v1.ListAuditEventsResponse
 }
 var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.iam.v1.AdminService.CreateOrganization:input_type -> pemba.iam.v1.CreateOrganizationRequest
@@ -158,80 +161,82 @@ var file_pemba_iam_v1_admin_service_proto_depIdxs = []int32{
 	3,  // 3: pemba.iam.v1.AdminService.GetUser:input_type -> pemba.iam.v1.GetUserRequest
 	4,  // 4: pemba.iam.v1.AdminService.ListUsers:input_type -> pemba.iam.v1.ListUsersRequest
 	5,  // 5: pemba.iam.v1.AdminService.RemoveUser:input_type -> pemba.iam.v1.RemoveUserRequest
-	6,  // 6: pemba.iam.v1.AdminService.GetIdentityProvider:input_type -> pemba.iam.v1.GetIdentityProviderRequest
-	7,  // 7: pemba.iam.v1.AdminService.SetIdentityProvider:input_type -> pemba.iam.v1.SetIdentityProviderRequest
-	8,  // 8: pemba.iam.v1.AdminService.CreateRole:input_type -> pemba.iam.v1.CreateRoleRequest
-	9,  // 9: pemba.iam.v1.AdminService.UpdateRole:input_type -> pemba.iam.v1.UpdateRoleRequest
-	10, // 10: pemba.iam.v1.AdminService.DeleteRole:input_type -> pemba.iam.v1.DeleteRoleRequest
-	11, // 11: pemba.iam.v1.AdminService.GetRole:input_type -> pemba.iam.v1.GetRoleRequest
-	12, // 12: pemba.iam.v1.AdminService.ListRoles:input_type -> pemba.iam.v1.ListRolesRequest
-	13, // 13: pemba.iam.v1.AdminService.ListKinds:input_type -> pemba.iam.v1.ListKindsRequest
-	14, // 14: pemba.iam.v1.AdminService.RegisterResource:input_type -> pemba.iam.v1.RegisterResourceRequest
-	15, // 15: pemba.iam.v1.AdminService.UpdateResource:input_type -> pemba.iam.v1.UpdateResourceRequest
-	16, // 16: pemba.iam.v1.AdminService.UnregisterResource:input_type -> pemba.iam.v1.UnregisterResourceRequest
-	17, // 17: pemba.iam.v1.AdminService.GetResource:input_type -> pemba.iam.v1.GetResourceRequest
-	18, // 18: pemba.iam.v1.AdminService.ListResources:input_type -> pemba.iam.v1.ListResourcesRequest
-	19, // 19: pemba.iam.v1.AdminService.AddRegistrar:input_type -> pemba.iam.v1.AddRegistrarRequest
-	20, // 20: pemba.iam.v1.AdminService.RemoveRegistrar:input_type -> pemba.iam.v1.RemoveRegistrarRequest
-	21, // 21: pemba.iam.v1.AdminService.ListRegistrars:input_type -> pemba.iam.v1.ListRegistrarsRequest
-	22, // 22: pemba.iam.v1.AdminService.SetQuotaLimit:input_type -> pemba.iam.v1.SetQuotaLimitRequest
-	23, // 23: pemba.iam.v1.AdminService.ListAccessBindings:input_type -> pemba.iam.v1.ListAccessBindingsRequest
-	24, // 24: pemba.iam.v1.AdminService.SetAccessBindings:input_type -> pemba.iam.v1.SetAccessBindingsRequest
-	25, // 25: pemba.iam.v1.AdminService.UpdateAccessBindings:input_type -> pemba.iam.v1.UpdateAccessBindingsRequest
-	26, // 26: pemba.iam.v1.AdminService.AddKey:input_type -> pemba.iam.v1.AddKeyRequest
-	27, // 27: pemba.iam.v1.AdminService.RotateSigningKey:input_type -> pemba.iam.v1.RotateSigningKeyRequest
-	28, // 28: pemba.iam.v1.AdminService.GetCatalogue:input_type -> pemba.iam.v1.GetCatalogueRequest
-	29, // 29: pemba.iam.v1.AdminService.SetCatalogue:input_type -> pemba.iam.v1.SetCatalogueRequest
-	30, // 30: pemba.iam.v1.AdminService.Why:input_type -> pemba.iam.v1.WhyRequest
-	31, // 31: pemba.iam.v1.AdminService.Who:input_type -> pemba.iam.v1.WhoRequest
-	32, // 32: pemba.iam.v1.AdminService.What:input_type -> pemba.iam.v1.WhatRequest
-	33, // 33: pemba.iam.v1.AdminService.GetCaller:input_type -> pemba.iam.v1.GetCallerRequest
-	34, // 34: pemba.iam.v1.AdminService.ListCallerGrants:input_type -> pemba.iam.v1.ListCallerGrantsRequest
-	35, // 35: pemba.iam.v1.AdminService.ListCallerPermissions:input_type -> pemba.iam.v1.ListCallerPermissionsRequest
-	36, // 36: pemba.iam.v1.AdminService.ListGrants:input_type -> pemba.iam.v1.ListGrantsRequest
-	37, // 37: pemba.iam.v1.AdminService.SearchSubjects:input_type -> pemba.iam.v1.SearchSubjectsRequest
-	38, // 38: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
-	39, // 39: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
-	40, // 40: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
-	41, // 41: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
-	42, // 42: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
-	43, // 43: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
-	44, // 44: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
-	45, // 45: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
-	46, // 46: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
-	47, // 47: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
-	48, // 48: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
-	49, // 49: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
-	50, // 50: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
-	51, // 51: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
-	52, // 52: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
-	53, // 53: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
-	54, // 54: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
-	55, // 55: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
-	56, // 56: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
-	57, // 57: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
-	58, // 58: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
-	59, // 59: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
-	60, // 60: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
-	61, // 61: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
-	62, // 62: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
-	63, // 63: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
-	64, // 64: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
-	65, // 65: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
-	66, // 66: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
-	67, // 67: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
-	68, // 68: pemba.iam.v1.AdminService.SetCatalogue:output_type -> pemba.iam.v1.SetCatalogueResponse
-	69, // 69: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
-	70, // 70: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
-	71, // 71: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
-	72, // 72: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
-	73, // 73: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
-	74, // 74: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
-	75, // 75: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
-	76, // 76: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
-	77, // 77: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
-	39, // [39:78] is the sub-list for method output_type
-	0,  // [0:39] is the sub-list for method input_type
+	6,  // 6: pemba.iam.v1.AdminService.ListMappedMembers:input_type -> pemba.iam.v1.ListMappedMembersRequest
+	7,  // 7: pemba.iam.v1.AdminService.GetIdentityProvider:input_type -> pemba.iam.v1.GetIdentityProviderRequest
+	8,  // 8: pemba.iam.v1.AdminService.SetIdentityProvider:input_type -> pemba.iam.v1.SetIdentityProviderRequest
+	9,  // 9: pemba.iam.v1.AdminService.CreateRole:input_type -> pemba.iam.v1.CreateRoleRequest
+	10, // 10: pemba.iam.v1.AdminService.UpdateRole:input_type -> pemba.iam.v1.UpdateRoleRequest
+	11, // 11: pemba.iam.v1.AdminService.DeleteRole:input_type -> pemba.iam.v1.DeleteRoleRequest
+	12, // 12: pemba.iam.v1.AdminService.GetRole:input_type -> pemba.iam.v1.GetRoleRequest
+	13, // 13: pemba.iam.v1.AdminService.ListRoles:input_type -> pemba.iam.v1.ListRolesRequest
+	14, // 14: pemba.iam.v1.AdminService.ListKinds:input_type -> pemba.iam.v1.ListKindsRequest
+	15, // 15: pemba.iam.v1.AdminService.RegisterResource:input_type -> pemba.iam.v1.RegisterResourceRequest
+	16, // 16: pemba.iam.v1.AdminService.UpdateResource:input_type -> pemba.iam.v1.UpdateResourceRequest
+	17, // 17: pemba.iam.v1.AdminService.UnregisterResource:input_type -> pemba.iam.v1.UnregisterResourceRequest
+	18, // 18: pemba.iam.v1.AdminService.GetResource:input_type -> pemba.iam.v1.GetResourceRequest
+	19, // 19: pemba.iam.v1.AdminService.ListResources:input_type -> pemba.iam.v1.ListResourcesRequest
+	20, // 20: pemba.iam.v1.AdminService.AddRegistrar:input_type -> pemba.iam.v1.AddRegistrarRequest
+	21, // 21: pemba.iam.v1.AdminService.RemoveRegistrar:input_type -> pemba.iam.v1.RemoveRegistrarRequest
+	22, // 22: pemba.iam.v1.AdminService.ListRegistrars:input_type -> pemba.iam.v1.ListRegistrarsRequest
+	23, // 23: pemba.iam.v1.AdminService.SetQuotaLimit:input_type -> pemba.iam.v1.SetQuotaLimitRequest
+	24, // 24: pemba.iam.v1.AdminService.ListAccessBindings:input_type -> pemba.iam.v1.ListAccessBindingsRequest
+	25, // 25: pemba.iam.v1.AdminService.SetAccessBindings:input_type -> pemba.iam.v1.SetAccessBindingsRequest
+	26, // 26: pemba.iam.v1.AdminService.UpdateAccessBindings:input_type -> pemba.iam.v1.UpdateAccessBindingsRequest
+	27, // 27: pemba.iam.v1.AdminService.AddKey:input_type -> pemba.iam.v1.AddKeyRequest
+	28, // 28: pemba.iam.v1.AdminService.RotateSigningKey:input_type -> pemba.iam.v1.RotateSigningKeyRequest
+	29, // 29: pemba.iam.v1.AdminService.GetCatalogue:input_type -> pemba.iam.v1.GetCatalogueRequest
+	30, // 30: pemba.iam.v1.AdminService.SetCatalogue:input_type -> pemba.iam.v1.SetCatalogueRequest
+	31, // 31: pemba.iam.v1.AdminService.Why:input_type -> pemba.iam.v1.WhyRequest
+	32, // 32: pemba.iam.v1.AdminService.Who:input_type -> pemba.iam.v1.WhoRequest
+	33, // 33: pemba.iam.v1.AdminService.What:input_type -> pemba.iam.v1.WhatRequest
+	34, // 34: pemba.iam.v1.AdminService.GetCaller:input_type -> pemba.iam.v1.GetCallerRequest
+	35, // 35: pemba.iam.v1.AdminService.ListCallerGrants:input_type -> pemba.iam.v1.ListCallerGrantsRequest
+	36, // 36: pemba.iam.v1.AdminService.ListCallerPermissions:input_type -> pemba.iam.v1.ListCallerPermissionsRequest
+	37, // 37: pemba.iam.v1.AdminService.ListGrants:input_type -> pemba.iam.v1.ListGrantsRequest
+	38, // 38: pemba.iam.v1.AdminService.SearchSubjects:input_type -> pemba.iam.v1.SearchSubjectsRequest
+	39, // 39: pemba.iam.v1.AdminService.ListAuditEvents:input_type -> pemba.iam.v1.ListAuditEventsRequest
+	40, // 40: pemba.iam.v1.AdminService.CreateOrganization:output_type -> pemba.iam.v1.CreateOrganizationResponse
+	41, // 41: pemba.iam.v1.AdminService.DeleteOrganization:output_type -> pemba.iam.v1.DeleteOrganizationResponse
+	42, // 42: pemba.iam.v1.AdminService.AddUser:output_type -> pemba.iam.v1.AddUserResponse
+	43, // 43: pemba.iam.v1.AdminService.GetUser:output_type -> pemba.iam.v1.GetUserResponse
+	44, // 44: pemba.iam.v1.AdminService.ListUsers:output_type -> pemba.iam.v1.ListUsersResponse
+	45, // 45: pemba.iam.v1.AdminService.RemoveUser:output_type -> pemba.iam.v1.RemoveUserResponse
+	46, // 46: pemba.iam.v1.AdminService.ListMappedMembers:output_type -> pemba.iam.v1.ListMappedMembersResponse
+	47, // 47: pemba.iam.v1.AdminService.GetIdentityProvider:output_type -> pemba.iam.v1.GetIdentityProviderResponse
+	48, // 48: pemba.iam.v1.AdminService.SetIdentityProvider:output_type -> pemba.iam.v1.SetIdentityProviderResponse
+	49, // 49: pemba.iam.v1.AdminService.CreateRole:output_type -> pemba.iam.v1.CreateRoleResponse
+	50, // 50: pemba.iam.v1.AdminService.UpdateRole:output_type -> pemba.iam.v1.UpdateRoleResponse
+	51, // 51: pemba.iam.v1.AdminService.DeleteRole:output_type -> pemba.iam.v1.DeleteRoleResponse
+	52, // 52: pemba.iam.v1.AdminService.GetRole:output_type -> pemba.iam.v1.GetRoleResponse
+	53, // 53: pemba.iam.v1.AdminService.ListRoles:output_type -> pemba.iam.v1.ListRolesResponse
+	54, // 54: pemba.iam.v1.AdminService.ListKinds:output_type -> pemba.iam.v1.ListKindsResponse
+	55, // 55: pemba.iam.v1.AdminService.RegisterResource:output_type -> pemba.iam.v1.RegisterResourceResponse
+	56, // 56: pemba.iam.v1.AdminService.UpdateResource:output_type -> pemba.iam.v1.UpdateResourceResponse
+	57, // 57: pemba.iam.v1.AdminService.UnregisterResource:output_type -> pemba.iam.v1.UnregisterResourceResponse
+	58, // 58: pemba.iam.v1.AdminService.GetResource:output_type -> pemba.iam.v1.GetResourceResponse
+	59, // 59: pemba.iam.v1.AdminService.ListResources:output_type -> pemba.iam.v1.ListResourcesResponse
+	60, // 60: pemba.iam.v1.AdminService.AddRegistrar:output_type -> pemba.iam.v1.AddRegistrarResponse
+	61, // 61: pemba.iam.v1.AdminService.RemoveRegistrar:output_type -> pemba.iam.v1.RemoveRegistrarResponse
+	62, // 62: pemba.iam.v1.AdminService.ListRegistrars:output_type -> pemba.iam.v1.ListRegistrarsResponse
+	63, // 63: pemba.iam.v1.AdminService.SetQuotaLimit:output_type -> pemba.iam.v1.SetQuotaLimitResponse
+	64, // 64: pemba.iam.v1.AdminService.ListAccessBindings:output_type -> pemba.iam.v1.ListAccessBindingsResponse
+	65, // 65: pemba.iam.v1.AdminService.SetAccessBindings:output_type -> pemba.iam.v1.SetAccessBindingsResponse
+	66, // 66: pemba.iam.v1.AdminService.UpdateAccessBindings:output_type -> pemba.iam.v1.UpdateAccessBindingsResponse
+	67, // 67: pemba.iam.v1.AdminService.AddKey:output_type -> pemba.iam.v1.AddKeyResponse
+	68, // 68: pemba.iam.v1.AdminService.RotateSigningKey:output_type -> pemba.iam.v1.RotateSigningKeyResponse
+	69, // 69: pemba.iam.v1.AdminService.GetCatalogue:output_type -> pemba.iam.v1.GetCatalogueResponse
+	70, // 70: pemba.iam.v1.AdminService.SetCatalogue:output_type -> pemba.iam.v1.SetCatalogueResponse
+	71, // 71: pemba.iam.v1.AdminService.Why:output_type -> pemba.iam.v1.WhyResponse
+	72, // 72: pemba.iam.v1.AdminService.Who:output_type -> pemba.iam.v1.WhoResponse
+	73, // 73: pemba.iam.v1.AdminService.What:output_type -> pemba.iam.v1.WhatResponse
+	74, // 74: pemba.iam.v1.AdminService.GetCaller:output_type -> pemba.iam.v1.GetCallerResponse
+	75, // 75: pemba.iam.v1.AdminService.ListCallerGrants:output_type -> pemba.iam.v1.ListCallerGrantsResponse
+	76, // 76: pemba.iam.v1.AdminService.ListCallerPermissions:output_type -> pemba.iam.v1.ListCallerPermissionsResponse
+	77, // 77: pemba.iam.v1.AdminService.ListGrants:output_type -> pemba.iam.v1.ListGrantsResponse
+	78, // 78: pemba.iam.v1.AdminService.SearchSubjects:output_type -> pemba.iam.v1.SearchSubjectsResponse
+	79, // 79: pemba.iam.v1.AdminService.ListAuditEvents:output_type -> pemba.iam.v1.ListAuditEventsResponse
+	40, // [40:80] is the sub-list for method output_type
+	0,  // [0:40] is the sub-list for method input_type
 	0,  // [0:0] is the sub-list for extension type_name
 	0,  // [0:0] is the sub-list for extension extendee
 	0,  // [0:0] is the sub-list for field type_name

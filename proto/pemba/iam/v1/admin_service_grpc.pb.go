@@ -25,6 +25,7 @@ const (
 	AdminService_GetUser_FullMethodName               = "/pemba.iam.v1.AdminService/GetUser"
 	AdminService_ListUsers_FullMethodName             = "/pemba.iam.v1.AdminService/ListUsers"
 	AdminService_RemoveUser_FullMethodName            = "/pemba.iam.v1.AdminService/RemoveUser"
+	AdminService_ListMappedMembers_FullMethodName     = "/pemba.iam.v1.AdminService/ListMappedMembers"
 	AdminService_GetIdentityProvider_FullMethodName   = "/pemba.iam.v1.AdminService/GetIdentityProvider"
 	AdminService_SetIdentityProvider_FullMethodName   = "/pemba.iam.v1.AdminService/SetIdentityProvider"
 	AdminService_CreateRole_FullMethodName            = "/pemba.iam.v1.AdminService/CreateRole"
@@ -92,6 +93,9 @@ type AdminServiceClient interface {
 	// RemoveUser removes a user and their access bindings from an organization.
 	// Permission organization-manager.users.delete.
 	RemoveUser(ctx context.Context, in *RemoveUserRequest, opts ...grpc.CallOption) (*RemoveUserResponse, error)
+	// ListMappedMembers lists the members of a group that come from a group mapping and were
+	// not added by hand. Permission organization-manager.groups.listMembers.
+	ListMappedMembers(ctx context.Context, in *ListMappedMembersRequest, opts ...grpc.CallOption) (*ListMappedMembersResponse, error)
 	// GetIdentityProvider returns the OpenID Connect issuer with which the users of a
 	// federation sign in, or those with user accounts. No authentication.
 	GetIdentityProvider(ctx context.Context, in *GetIdentityProviderRequest, opts ...grpc.CallOption) (*GetIdentityProviderResponse, error)
@@ -257,6 +261,16 @@ func (c *adminServiceClient) RemoveUser(ctx context.Context, in *RemoveUserReque
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RemoveUserResponse)
 	err := c.cc.Invoke(ctx, AdminService_RemoveUser_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminServiceClient) ListMappedMembers(ctx context.Context, in *ListMappedMembersRequest, opts ...grpc.CallOption) (*ListMappedMembersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListMappedMembersResponse)
+	err := c.cc.Invoke(ctx, AdminService_ListMappedMembers_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -625,6 +639,9 @@ type AdminServiceServer interface {
 	// RemoveUser removes a user and their access bindings from an organization.
 	// Permission organization-manager.users.delete.
 	RemoveUser(context.Context, *RemoveUserRequest) (*RemoveUserResponse, error)
+	// ListMappedMembers lists the members of a group that come from a group mapping and were
+	// not added by hand. Permission organization-manager.groups.listMembers.
+	ListMappedMembers(context.Context, *ListMappedMembersRequest) (*ListMappedMembersResponse, error)
 	// GetIdentityProvider returns the OpenID Connect issuer with which the users of a
 	// federation sign in, or those with user accounts. No authentication.
 	GetIdentityProvider(context.Context, *GetIdentityProviderRequest) (*GetIdentityProviderResponse, error)
@@ -753,6 +770,9 @@ func (UnimplementedAdminServiceServer) ListUsers(context.Context, *ListUsersRequ
 }
 func (UnimplementedAdminServiceServer) RemoveUser(context.Context, *RemoveUserRequest) (*RemoveUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveUser not implemented")
+}
+func (UnimplementedAdminServiceServer) ListMappedMembers(context.Context, *ListMappedMembersRequest) (*ListMappedMembersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListMappedMembers not implemented")
 }
 func (UnimplementedAdminServiceServer) GetIdentityProvider(context.Context, *GetIdentityProviderRequest) (*GetIdentityProviderResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetIdentityProvider not implemented")
@@ -978,6 +998,24 @@ func _AdminService_RemoveUser_Handler(srv interface{}, ctx context.Context, dec 
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).RemoveUser(ctx, req.(*RemoveUserRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_ListMappedMembers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListMappedMembersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ListMappedMembers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ListMappedMembers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ListMappedMembers(ctx, req.(*ListMappedMembersRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1606,6 +1644,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveUser",
 			Handler:    _AdminService_RemoveUser_Handler,
+		},
+		{
+			MethodName: "ListMappedMembers",
+			Handler:    _AdminService_ListMappedMembers_Handler,
 		},
 		{
 			MethodName: "GetIdentityProvider",

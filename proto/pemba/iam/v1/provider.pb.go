@@ -38,7 +38,9 @@ type IdentityProvider struct {
 	MaxLoginAge *durationpb.Duration `protobuf:"bytes,4,opt,name=max_login_age,json=maxLoginAge,proto3" json:"max_login_age,omitempty"`
 	// Accept email addresses without the claim email_verified, which Entra ID omits. false is
 	// always refused.
-	TrustEmail    bool `protobuf:"varint,5,opt,name=trust_email,json=trustEmail,proto3" json:"trust_email,omitempty"`
+	TrustEmail bool `protobuf:"varint,5,opt,name=trust_email,json=trustEmail,proto3" json:"trust_email,omitempty"`
+	// Claim with the user's groups, for the federation's group mapping. Empty = groups.
+	GroupsClaim   string `protobuf:"bytes,6,opt,name=groups_claim,json=groupsClaim,proto3" json:"groups_claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -106,6 +108,13 @@ func (x *IdentityProvider) GetTrustEmail() bool {
 		return x.TrustEmail
 	}
 	return false
+}
+
+func (x *IdentityProvider) GetGroupsClaim() string {
+	if x != nil {
+		return x.GroupsClaim
+	}
+	return ""
 }
 
 // GetIdentityProviderRequest names a federation.
@@ -305,7 +314,7 @@ var File_pemba_iam_v1_provider_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_provider_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpemba/iam/v1/provider.proto\x12\fpemba.iam.v1\x1a\x1egoogle/protobuf/duration.proto\"\xc8\x01\n" +
+	"\x1bpemba/iam/v1/provider.proto\x12\fpemba.iam.v1\x1a\x1egoogle/protobuf/duration.proto\"\xeb\x01\n" +
 	"\x10IdentityProvider\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1d\n" +
 	"\n" +
@@ -314,7 +323,8 @@ const file_pemba_iam_v1_provider_proto_rawDesc = "" +
 	"name_claim\x18\x03 \x01(\tR\tnameClaim\x12=\n" +
 	"\rmax_login_age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vmaxLoginAge\x12\x1f\n" +
 	"\vtrust_email\x18\x05 \x01(\bR\n" +
-	"trustEmail\"A\n" +
+	"trustEmail\x12!\n" +
+	"\fgroups_claim\x18\x06 \x01(\tR\vgroupsClaim\"A\n" +
 	"\x1aGetIdentityProviderRequest\x12#\n" +
 	"\rfederation_id\x18\x01 \x01(\tR\ffederationId\"j\n" +
 	"\x1bGetIdentityProviderResponse\x12K\n" +

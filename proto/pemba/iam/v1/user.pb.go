@@ -571,6 +571,125 @@ func (x *RemoveUserResponse) GetOperationId() string {
 	return ""
 }
 
+// ListMappedMembersRequest names a group.
+type ListMappedMembersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Required.
+	GroupId string `protobuf:"bytes,1,opt,name=group_id,json=groupId,proto3" json:"group_id,omitempty"`
+	// Maximum number of members, up to 1,000; 0 = 100.
+	PageSize int64 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	// next_page_token of the previous page; empty = first page.
+	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListMappedMembersRequest) Reset() {
+	*x = ListMappedMembersRequest{}
+	mi := &file_pemba_iam_v1_user_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListMappedMembersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListMappedMembersRequest) ProtoMessage() {}
+
+func (x *ListMappedMembersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_user_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListMappedMembersRequest.ProtoReflect.Descriptor instead.
+func (*ListMappedMembersRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_user_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *ListMappedMembersRequest) GetGroupId() string {
+	if x != nil {
+		return x.GroupId
+	}
+	return ""
+}
+
+func (x *ListMappedMembersRequest) GetPageSize() int64 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListMappedMembersRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+// ListMappedMembersResponse is a page of members.
+type ListMappedMembersResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// IDs of federated users.
+	UserIds []string `protobuf:"bytes,1,rep,name=user_ids,json=userIds,proto3" json:"user_ids,omitempty"`
+	// Empty = there are no more.
+	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListMappedMembersResponse) Reset() {
+	*x = ListMappedMembersResponse{}
+	mi := &file_pemba_iam_v1_user_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListMappedMembersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListMappedMembersResponse) ProtoMessage() {}
+
+func (x *ListMappedMembersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_user_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListMappedMembersResponse.ProtoReflect.Descriptor instead.
+func (*ListMappedMembersResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_user_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *ListMappedMembersResponse) GetUserIds() []string {
+	if x != nil {
+		return x.UserIds
+	}
+	return nil
+}
+
+func (x *ListMappedMembersResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
 var File_pemba_iam_v1_user_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_user_proto_rawDesc = "" +
@@ -610,7 +729,15 @@ const file_pemba_iam_v1_user_proto_rawDesc = "" +
 	"\x0forganization_id\x18\x01 \x01(\tR\x0eorganizationId\x12\x17\n" +
 	"\auser_id\x18\x02 \x01(\tR\x06userId\"7\n" +
 	"\x12RemoveUserResponse\x12!\n" +
-	"\foperation_id\x18\x01 \x01(\tR\voperationIdB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
+	"\foperation_id\x18\x01 \x01(\tR\voperationId\"q\n" +
+	"\x18ListMappedMembersRequest\x12\x19\n" +
+	"\bgroup_id\x18\x01 \x01(\tR\agroupId\x12\x1b\n" +
+	"\tpage_size\x18\x02 \x01(\x03R\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x03 \x01(\tR\tpageToken\"^\n" +
+	"\x19ListMappedMembersResponse\x12\x19\n" +
+	"\buser_ids\x18\x01 \x03(\tR\auserIds\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageTokenB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
 
 var (
 	file_pemba_iam_v1_user_proto_rawDescOnce sync.Once
@@ -624,29 +751,31 @@ func file_pemba_iam_v1_user_proto_rawDescGZIP() []byte {
 	return file_pemba_iam_v1_user_proto_rawDescData
 }
 
-var file_pemba_iam_v1_user_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_pemba_iam_v1_user_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_pemba_iam_v1_user_proto_goTypes = []any{
-	(*User)(nil),                  // 0: pemba.iam.v1.User
-	(*AddUserRequest)(nil),        // 1: pemba.iam.v1.AddUserRequest
-	(*AddUserResponse)(nil),       // 2: pemba.iam.v1.AddUserResponse
-	(*GetUserRequest)(nil),        // 3: pemba.iam.v1.GetUserRequest
-	(*GetUserResponse)(nil),       // 4: pemba.iam.v1.GetUserResponse
-	(*ListUsersRequest)(nil),      // 5: pemba.iam.v1.ListUsersRequest
-	(*ListUsersResponse)(nil),     // 6: pemba.iam.v1.ListUsersResponse
-	(*RemoveUserRequest)(nil),     // 7: pemba.iam.v1.RemoveUserRequest
-	(*RemoveUserResponse)(nil),    // 8: pemba.iam.v1.RemoveUserResponse
-	(*timestamppb.Timestamp)(nil), // 9: google.protobuf.Timestamp
+	(*User)(nil),                      // 0: pemba.iam.v1.User
+	(*AddUserRequest)(nil),            // 1: pemba.iam.v1.AddUserRequest
+	(*AddUserResponse)(nil),           // 2: pemba.iam.v1.AddUserResponse
+	(*GetUserRequest)(nil),            // 3: pemba.iam.v1.GetUserRequest
+	(*GetUserResponse)(nil),           // 4: pemba.iam.v1.GetUserResponse
+	(*ListUsersRequest)(nil),          // 5: pemba.iam.v1.ListUsersRequest
+	(*ListUsersResponse)(nil),         // 6: pemba.iam.v1.ListUsersResponse
+	(*RemoveUserRequest)(nil),         // 7: pemba.iam.v1.RemoveUserRequest
+	(*RemoveUserResponse)(nil),        // 8: pemba.iam.v1.RemoveUserResponse
+	(*ListMappedMembersRequest)(nil),  // 9: pemba.iam.v1.ListMappedMembersRequest
+	(*ListMappedMembersResponse)(nil), // 10: pemba.iam.v1.ListMappedMembersResponse
+	(*timestamppb.Timestamp)(nil),     // 11: google.protobuf.Timestamp
 }
 var file_pemba_iam_v1_user_proto_depIdxs = []int32{
-	9, // 0: pemba.iam.v1.User.created_at:type_name -> google.protobuf.Timestamp
-	0, // 1: pemba.iam.v1.AddUserResponse.user:type_name -> pemba.iam.v1.User
-	0, // 2: pemba.iam.v1.GetUserResponse.user:type_name -> pemba.iam.v1.User
-	0, // 3: pemba.iam.v1.ListUsersResponse.users:type_name -> pemba.iam.v1.User
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	11, // 0: pemba.iam.v1.User.created_at:type_name -> google.protobuf.Timestamp
+	0,  // 1: pemba.iam.v1.AddUserResponse.user:type_name -> pemba.iam.v1.User
+	0,  // 2: pemba.iam.v1.GetUserResponse.user:type_name -> pemba.iam.v1.User
+	0,  // 3: pemba.iam.v1.ListUsersResponse.users:type_name -> pemba.iam.v1.User
+	4,  // [4:4] is the sub-list for method output_type
+	4,  // [4:4] is the sub-list for method input_type
+	4,  // [4:4] is the sub-list for extension type_name
+	4,  // [4:4] is the sub-list for extension extendee
+	0,  // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_user_proto_init() }
@@ -660,7 +789,7 @@ func file_pemba_iam_v1_user_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_iam_v1_user_proto_rawDesc), len(file_pemba_iam_v1_user_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

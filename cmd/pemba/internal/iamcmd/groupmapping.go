@@ -1,0 +1,121 @@
+package iamcmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	operationpb "github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
+	ompb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
+)
+
+var newGroupMappings = ompb.NewGroupMappingServiceClient
+
+func newGroupMappingCommand(env *cli.Env) *cobra.Command {
+	return resourceGroup("group-mapping", "Manage the groups that users of a federation get from its identity provider",
+		newGroupMappingListCommand(env),
+		newGroupMappingItemCommand(env, "add", "Map groups of the identity provider to a group, from each user's next sign-in", ompb.GroupMappingItemDelta_ADD),
+		newGroupMappingItemCommand(env, "remove", "Stop mapping groups of the identity provider to a group, and remove their members", ompb.GroupMappingItemDelta_REMOVE),
+		newGroupMappingEnableCommand(env, "disable", "Disable the mapping of a federation, and remove the members that it has added", false),
+		newGroupMappingEnableCommand(env, "enable", "Reverse \"disable\", from each user's next sign-in", true),
+		newGroupMappingDeleteCommand(env))
+}
+
+// groupMappingOf returns the mapping of a federation, nil = it has none.
+func groupMappingOf(ctx context.Context, s *cli.Servers, federation string) (*ompb.GroupMapping, error) {
+	r, err := cli.Call(ctx, s.Once, newGroupMappings, ompb.GroupMappingServiceClient.Get, &ompb.GetGroupMappingRequest{FederationId: federation})
+	if failover.Reason(err) == "NO_GROUP_MAPPING" {
+		return nil, nil
+	}
+	return r.GetGroupMapping(), err
+}
+
+func groupMappingItems(ctx context.Context, s *cli.Servers, federation string) func(token string) ([]*ompb.GroupMappingItem, string, error) {
+	return func(token string) ([]*ompb.GroupMappingItem, string, error) {
+		r, err := cli.Call(ctx, s.Once, newGroupMappings, ompb.GroupMappingServiceClient.ListItems,
+			&ompb.ListGroupMappingItemsRequest{FederationId: federation, PageSize: pageSize, PageToken: token})
+		if failover.Reason(err) == "NO_GROUP_MAPPING" {
+			return nil, "", nil
+		}
+		return r.GetGroupMappingItems(), r.GetNextPageToken(), err
+	}
+}
+
+func createGroupMapping(ctx context.Context, s *cli.Servers, federation string, enabled bool) error {
+	_, err := callOperation(ctx, s, "creating the group mapping", newGroupMappings, ompb.GroupMappingServiceClient.Create,
+		&ompb.CreateGroupMappingRequest{FederationId: federation, Enabled: enabled})
+	return err
+}
+
+func enableGroupMapping(ctx context.Context, s *cli.Servers, federation string, enabled bool) (*operationpb.Operation, error) {
+	return callOperation(ctx, s, "updating the group mapping", newGroupMappings, ompb.GroupMappingServiceClient.Update,
+		&ompb.UpdateGroupMappingRequest{FederationId: federation, Enabled: enabled})
+}
+
+func updateGroupMappingItems(ctx context.Context, s *cli.Servers, federation string, deltas []*ompb.GroupMappingItemDelta) (*operationpb.Operation, error) {
+	return callOperation(ctx, s, "changing the group mapping", newGroupMappings, ompb.GroupMappingServiceClient.UpdateItems,
+		&ompb.UpdateGroupMappingItemsRequest{FederationId: federation, GroupMappingItemDeltas: deltas})
+}
+
+func warnIfDisabled(stdio *cli.IO, m *ompb.GroupMapping) {
+	if m != nil && !m.GetEnabled() {
+		fmt.Fprintf(stdio.Err, "The mapping is disabled; to enable it, run: pemba iam group-mapping enable %s\n", m.GetFederationId())
+	}
+}
+
+func newGroupMappingListCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "list FEDERATION", Short: "List the mapped groups of a federation", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			m, err := groupMappingOf(ctx, s, args[0])
+			if err != nil {
+				return err
+			}
+			warnIfDisabled(env.IO, m)
+			return printRows(env.IO, "GROUP EXTERNAL", groupMappingItems(ctx, s, args[0]), func(item *ompb.GroupMappingItem) []string {
+				return []string{item.GetInternalGroupId(), item.GetExternalGroupId()}
+			})
+		})
+}
+
+func newGroupMappingItemCommand(env *cli.Env, verb, short string, action ompb.GroupMappingItemDelta_Action) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{
+		Use: verb + " FEDERATION GROUP EXTERNAL...", Short: short,
+		Long:    short + ".\nGROUP is an ID, and EXTERNAL a value of the groups claim. Members who were added by hand stay.",
+		Example: "  pemba iam group-mapping " + verb + " bpf0123456789abcdefg aje0123456789abcdefg engineering",
+		Args:    cli.MinArgs(3),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		m, err := groupMappingOf(ctx, s, args[0])
+		if err == nil && m == nil && action == ompb.GroupMappingItemDelta_ADD {
+			err = createGroupMapping(ctx, s, args[0], true)
+		}
+		if err != nil {
+			return err
+		}
+		warnIfDisabled(env.IO, m)
+		var deltas []*ompb.GroupMappingItemDelta
+		for _, external := range args[2:] {
+			deltas = append(deltas, &ompb.GroupMappingItemDelta{Action: action, Item: &ompb.GroupMappingItem{InternalGroupId: args[1], ExternalGroupId: external}})
+		}
+		op, err := updateGroupMappingItems(ctx, s, args[0], deltas)
+		return printOperation(env.IO, op, err)
+	})
+}
+
+func newGroupMappingEnableCommand(env *cli.Env, verb, short string, enabled bool) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: verb + " FEDERATION", Short: short, Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			op, err := enableGroupMapping(ctx, s, args[0], enabled)
+			return printOperation(env.IO, op, err)
+		})
+}
+
+func newGroupMappingDeleteCommand(env *cli.Env) *cobra.Command {
+	return authenticatedCommand(env, &cobra.Command{Use: "delete FEDERATION", Short: "Delete the mapping of a federation, and remove the members that it has added", Args: cli.ExactArgs(1)},
+		func(ctx context.Context, s *cli.Servers, args []string) error {
+			op, err := callOperation(ctx, s, "deleting the group mapping", newGroupMappings, ompb.GroupMappingServiceClient.Delete, &ompb.DeleteGroupMappingRequest{FederationId: args[0]})
+			return printOperation(env.IO, op, err)
+		})
+}

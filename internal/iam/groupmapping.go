@@ -1,0 +1,286 @@
+package iam
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// GroupMapping makes the users of a federation members of groups, according to the groups that
+// their identity provider names at each sign-in. See mappedmember.go.
+type GroupMapping struct {
+	FederationID string             `json:"federationId"`
+	Enabled      bool               `json:"enabled,omitempty"`
+	Items        []GroupMappingItem `json:"items,omitempty"` // sorted; they may name deleted groups
+}
+
+// GroupMappingItem maps a group of the identity provider to one of the federation's organization.
+type GroupMappingItem struct {
+	External string `json:"external"` // as in the groups claim
+	GroupID  string `json:"groupId"`
+}
+
+// GroupMappingDelta adds an item to a mapping or removes one.
+type GroupMappingDelta struct {
+	Remove bool             `json:"remove,omitempty"`
+	Item   GroupMappingItem `json:"item"`
+}
+
+// Limits of a mapping.
+const (
+	maxMappingItems  = 1000
+	maxMappingBytes  = 256 << 10 // as JSON
+	maxExternalGroup = 256       // bytes
+)
+
+const mappingPermissions = "organization-manager.groupMappings."
+
+func groupMappingKey(federationID string) string { return "group-mapping/" + federationID }
+
+func compareItems(a, b GroupMappingItem) int {
+	return cmp.Or(cmp.Compare(a.External, b.External), cmp.Compare(a.GroupID, b.GroupID))
+}
+
+func noGroupMapping(federationID string) *Error {
+	return precondition("NO_GROUP_MAPPING", "federation "+federationID+" has no group mapping", "create it first: pemba iam group-mapping add")
+}
+
+// groupMappingAt returns the mapping of a federation without the items of deleted groups, nil if
+// there is none.
+func groupMappingAt(v *authz.ReservedView, federationID string) (*GroupMapping, error) {
+	var m GroupMapping
+	if found, err := load(v, groupMappingKey(federationID), &m); err != nil || !found {
+		return nil, err
+	}
+	m.Items = slices.DeleteFunc(m.Items, func(item GroupMappingItem) bool {
+		_, exists := v.Record(groupKey(item.GroupID))
+		return !exists
+	})
+	return &m, nil
+}
+
+// groupMapping is groupMappingAt for a change, which fails if the mapping has changed when it commits.
+func (c *change) groupMapping(federationID string) (*GroupMapping, error) {
+	c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordUnchanged, Record: groupMappingKey(federationID)})
+	return groupMappingAt(c.view, federationID)
+}
+
+// activeItems returns the items that give memberships. m may be nil.
+func (m *GroupMapping) activeItems() []GroupMappingItem {
+	if m == nil || !m.Enabled {
+		return nil
+	}
+	return m.Items
+}
+
+// readGroupMapping returns the mapping of a federation for an action, such as "get".
+func (l *listing) readGroupMapping(ctx context.Context, federationID, action string) (*GroupMapping, error) {
+	if err := checkID("federation_id", federationID); err != nil {
+		return nil, err
+	}
+	if err := l.mustHave(ctx, mappingPermissions+action, Resource{FederationKind, federationID}); err != nil {
+		return nil, err
+	}
+	m, err := groupMappingAt(l.view, federationID)
+	if err != nil || m == nil {
+		return nil, orElse(err, noGroupMapping(federationID))
+	}
+	return m, nil
+}
+
+// GroupMapping returns the mapping of a federation without its items.
+func (s *Service) GroupMapping(ctx context.Context, call *Call, federationID string) (*GroupMapping, error) {
+	l, err := s.list(ctx, call, Page{}, "")
+	if err != nil {
+		return nil, err
+	}
+	m, err := l.readGroupMapping(ctx, federationID, "get")
+	if err != nil {
+		return nil, err
+	}
+	m.Items = nil
+	return m, nil
+}
+
+// GroupMappingItems lists the items of a federation's mapping that have the fields that are set
+// in filter.
+func (s *Service) GroupMappingItems(ctx context.Context, call *Call, federationID string, filter GroupMappingItem, p Page) ([]GroupMappingItem, string, error) {
+	l, err := s.list(ctx, call, p, fmt.Sprintf("group mapping %s %q", federationID, filter))
+	if err != nil {
+		return nil, "", err
+	}
+	m, err := l.readGroupMapping(ctx, federationID, "listItems")
+	if err != nil {
+		return nil, "", err
+	}
+	all := slices.DeleteFunc(m.Items, func(item GroupMappingItem) bool {
+		return filter.External != "" && item.External != filter.External || filter.GroupID != "" && item.GroupID != filter.GroupID
+	})
+	from, to, next := l.cut(len(all))
+	return all[from:to], next, nil
+}
+
+// CreateGroupMapping gives a federation a mapping without items.
+func (s *Service) CreateGroupMapping(ctx context.Context, call *Call, federationID string, enabled bool) (*Operation, error) {
+	return s.change(ctx, call, "CreateGroupMapping", "Create group mapping", func(c *change) error {
+		f, err := c.federation(federationID, mappingPermissions+"create")
+		if err != nil {
+			return err
+		}
+		if err := s.mustHaveSignInLevel("a group mapping"); err != nil {
+			return err
+		}
+		if old, err := c.groupMapping(f.ID); err != nil || old != nil {
+			return orElse(err, &Error{Code: authz.AlreadyExists, Reason: "RESOURCE_EXISTS", Field: "federation_id", Value: f.ID,
+				Message: fmt.Sprintf("%s already has a group mapping", f.resource()), Fix: "update that one"})
+		}
+		c.op.Resource, c.op.GroupMapping = f.resource(), &GroupMapping{FederationID: f.ID, Enabled: enabled}
+		c.put(groupMappingKey(f.ID), c.op.GroupMapping)
+		return nil
+	})
+}
+
+// EnableGroupMapping enables or disables a mapping. See changeGroupMapping.
+func (s *Service) EnableGroupMapping(ctx context.Context, call *Call, federationID string, enabled bool) (*Operation, error) {
+	return s.changeGroupMapping(ctx, call, "UpdateGroupMapping", "Update group mapping", "update", federationID,
+		func(c *change, _ *Federation, m GroupMapping) (*GroupMapping, error) {
+			m.Enabled = enabled
+			c.op.GroupMapping = &GroupMapping{FederationID: m.FederationID, Enabled: enabled}
+			return &m, nil
+		})
+}
+
+// DeleteGroupMapping deletes a mapping with its items. See changeGroupMapping.
+func (s *Service) DeleteGroupMapping(ctx context.Context, call *Call, federationID string) (*Operation, error) {
+	return s.changeGroupMapping(ctx, call, "DeleteGroupMapping", "Delete group mapping", "delete", federationID,
+		func(*change, *Federation, GroupMapping) (*GroupMapping, error) { return nil, nil })
+}
+
+// UpdateGroupMappingItems adds and removes items. If several deltas name the same item, the last
+// one counts. See changeGroupMapping.
+func (s *Service) UpdateGroupMappingItems(ctx context.Context, call *Call, federationID string, deltas []GroupMappingDelta) (*Operation, error) {
+	const field = "group_mapping_item_deltas"
+	if len(deltas) == 0 || len(deltas) > maxMappingItems {
+		return nil, invalid(field, "", fmt.Sprintf("a call can change 1 to %d items", maxMappingItems), "use several calls")
+	}
+	last := map[GroupMappingItem]int{}
+	for i, d := range deltas {
+		if err := d.Item.check(); err != nil {
+			return nil, at(fmt.Sprintf("%s[%d].item", field, i), err)
+		}
+		last[d.Item] = i
+	}
+	return s.changeGroupMapping(ctx, call, "UpdateGroupMappingItems", "Update items of group mapping", "updateItems", federationID,
+		func(c *change, f *Federation, m GroupMapping) (*GroupMapping, error) {
+			m.Items = slices.Clone(m.Items)
+			for i, d := range deltas {
+				n, has := slices.BinarySearchFunc(m.Items, d.Item, compareItems)
+				if last[d.Item] != i || has != d.Remove {
+					continue
+				}
+				c.op.MappingDeltas = append(c.op.MappingDeltas, d)
+				if d.Remove {
+					m.Items = slices.Delete(m.Items, n, n+1)
+					continue
+				}
+				var g Group // without a requirement: the items of deleted groups are ignored
+				if _, err := load(c.view, groupKey(d.Item.GroupID), &g); err != nil || g.OrganizationID != f.OrganizationID {
+					return nil, at(fmt.Sprintf("%s[%d].item.internal_group_id", field, i), orNotFound(err, Resource{GroupKind, d.Item.GroupID}))
+				}
+				m.Items = slices.Insert(m.Items, n, d.Item)
+			}
+			if len(m.Items) > maxMappingItems || len(encode(m)) > maxMappingBytes {
+				return nil, precondition("TOO_MANY_ITEMS", fmt.Sprintf("a group mapping can have %d items, with %d KiB together", maxMappingItems, maxMappingBytes>>10), "remove some")
+			}
+			return &m, nil
+		})
+}
+
+func (item GroupMappingItem) check() error {
+	if item.External == "" || !isText(item.External, maxExternalGroup) {
+		return invalid("external_group_id", item.External, "invalid external group", fmt.Sprintf("use 1 to %d bytes of printable text", maxExternalGroup))
+	}
+	return checkID("internal_group_id", item.GroupID)
+}
+
+// changeGroupMapping replaces a mapping with the result of edit, nil = none. Besides the permission
+// for the action, the caller needs the right to change the members of each affected group. The
+// operation is done when the memberships of removed or disabled items are gone; new items take
+// effect at each user's next sign-in.
+func (s *Service) changeGroupMapping(ctx context.Context, call *Call, kind, description, action, federationID string,
+	edit func(c *change, f *Federation, m GroupMapping) (*GroupMapping, error)) (*Operation, error) {
+	job := deletion{Resource: Resource{groupMappingJob, federationID}}
+	op, err := s.change(ctx, call, kind, description, func(c *change) error {
+		f, err := c.federation(federationID, mappingPermissions+action)
+		if err != nil {
+			return err
+		}
+		old, err := c.groupMapping(f.ID)
+		if err != nil || old == nil {
+			return orElse(err, noGroupMapping(f.ID))
+		}
+		next, err := edit(c, f, *old)
+		if err != nil {
+			return err
+		}
+		if next == nil {
+			next = &GroupMapping{}
+			c.drop(groupMappingKey(f.ID))
+		} else {
+			c.put(groupMappingKey(f.ID), next)
+		}
+		stopped := itemsNotIn(old.activeItems(), next.activeItems())
+		added := append(itemsNotIn(next.Items, old.Items), itemsNotIn(next.activeItems(), old.activeItems())...)
+		if err := c.mayChangeMembers(f, added, append(itemsNotIn(old.Items, next.Items), stopped...)); err != nil {
+			return err
+		}
+		c.op.Resource, c.write.Reserved = f.resource(), len(added) == 0
+		return c.removeMappedMembersLater(job, stopped)
+	})
+	return s.finish(ctx, op, err, job)
+}
+
+// itemsNotIn returns the items that are not in the sorted list others.
+func itemsNotIn(items, others []GroupMappingItem) []GroupMappingItem {
+	return slices.DeleteFunc(slices.Clone(items), func(item GroupMappingItem) bool {
+		_, found := slices.BinarySearchFunc(others, item, compareItems)
+		return found
+	})
+}
+
+// mayChangeMembers refuses callers that could not add members to the groups of added, or remove
+// them from those of removed, with UpdateGroupMembers.
+func (c *change) mayChangeMembers(f *Federation, added, removed []GroupMappingItem) error {
+	const permission = "organization-manager.groups.updateMembers"
+	adds := map[string]bool{} // by group
+	for i, item := range slices.Concat(removed, added) {
+		adds[item.GroupID] = i >= len(removed)
+	}
+	ofAll, err := c.has(permission, Resource{OrganizationKind, f.OrganizationID}) // saves a requirement for each group
+	if err != nil {
+		return err
+	}
+	for _, id := range slices.Sorted(maps.Keys(adds)) {
+		g := Group{ID: id}
+		if !ofAll {
+			if err := c.require(permission, g.resource()); err != nil {
+				return err
+			}
+		}
+		for b := range ownerBindings(c.view, g.subject()) {
+			if err := c.require(b.RoleID, b.Resource); err != nil {
+				return err
+			}
+		}
+		if adds[id] {
+			if err := c.mayGrantAllRolesOf(g.subject()); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
