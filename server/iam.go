@@ -150,7 +150,7 @@ func oldestCatalogue(ctx context.Context, node *cluster.Node) int {
 	return oldest
 }
 
-// register adds the services of the layer to a server; clients reach this node at address.
+// register adds the services of the layer to a server; address is apiiam.Config.Address.
 func (l *iamLayer) register(to *guard.Server, address string) {
 	c := apiiam.Config{Service: l.Service, Address: address, Log: l.log}
 	own := apiiam.Own

@@ -35,10 +35,10 @@ func (c *Config) publicURL() *url.URL {
 	return u
 }
 
-// publicAddr returns the HOST:PORT at which clients reach the cluster: that of PublicURL, or else this node's.
+// publicAddr returns the HOST:PORT of PublicURL, "" = there is none.
 func (s *Server) publicAddr() string {
 	if u := s.config.publicURL(); u != nil {
 		return net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), defaultPorts[u.Scheme]))
 	}
-	return s.config.Cluster.reachable(s.addr)
+	return ""
 }

@@ -4,7 +4,7 @@ import "testing"
 
 func TestPublicURL_NamesTheConsoleAndTheEndpoints(t *testing.T) {
 	for _, c := range []struct{ url, console, addr string }{
-		{"", "http://127.0.0.1:1/console/", "127.0.0.1:1"},
+		{"", "http://127.0.0.1:1/console/", ""},
 		{"https://Pemba.example.com", "https://pemba.example.com/console/", "pemba.example.com:443"},
 		{"https://example.com:443/authz/", "https://example.com/authz/console/", "example.com:443"},
 		{"http://[2001:db8::1]:8080/", "http://[2001:db8::1]:8080/console/", "[2001:db8::1]:8080"},

@@ -45,7 +45,7 @@ func nameSubject(v *authz.ReservedView, who Subject, organization string) (out N
 		if _, err := load(v, userKey(who.ID), &u); err != nil || !slices.Contains(u.Organizations, organization) {
 			return out, err
 		}
-		out.Name, out.Email = u.Login, u.seenFrom(organization).Email
+		out.Name, out.Email = u.Name(), u.seenFrom(organization).Email
 		if u.FederationID != "" {
 			out.Parent, err = nameResource(v, Resource{FederationKind, u.FederationID})
 		}

@@ -317,7 +317,7 @@ func subjectNames(v *authz.ReservedView, who Subject, in Resource) (out Names, e
 	if _, err := load(v, userKey(who.ID), &u); err != nil || !slices.Contains(u.Organizations, in.ID) {
 		return out, err
 	}
-	out.Name, out.FederationID = u.Login, u.FederationID
+	out.Name, out.FederationID = u.Name(), u.FederationID
 	if u.FederationID == "" {
 		return out, nil
 	}

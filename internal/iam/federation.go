@@ -21,7 +21,7 @@ type Federation struct {
 	CreatedAt      int64  `json:"createdAt"` // Unix nanoseconds
 	About
 	CreateUsers bool         `json:"createUsers,omitempty"` // at their first login
-	IgnoreCase  bool         `json:"ignoreCase,omitempty"`  // names are stored in lower case; fixed while there are users
+	IgnoreCase  bool         `json:"ignoreCase,omitempty"`  // names are compared in lower case; fixed while there are users
 	Provider    Provider     `json:"provider,omitzero"`
 	SAML        SAMLSettings `json:"saml,omitzero"`
 	Deleting    bool         `json:"deleting,omitempty"` // its users cannot authenticate

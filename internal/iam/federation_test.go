@@ -144,11 +144,11 @@ func TestFederationUsers_ManyAtOnceAndAgain(t *testing.T) {
 	s.refuses("INVALID_FIELD", err)
 }
 
-func TestFederation_NamesInLowerCase(t *testing.T) {
+func TestFederation_IgnoresCaseButKeepsIt(t *testing.T) {
 	s := newTestIAM(t)
 	f, exact := s.newFederation(Federation{IgnoreCase: true}), s.newFederation(Federation{About: About{Name: "exact"}})
 	ann := s.newFederatedUser(f, "Ann.Ë@Example.com")
-	if u, err := s.User(t.Context(), s.owner, ann.ID); err != nil || u.Login != "ann.ë@example.com" {
+	if u, err := s.User(t.Context(), s.owner, ann.ID); err != nil || u.Login != "ann.ë@example.com" || u.Name() != "Ann.Ë@Example.com" {
 		t.Error(u, err)
 	}
 	if same := s.newFederatedUser(f, "ANN.ë@example.COM"); same != ann {

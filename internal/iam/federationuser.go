@@ -67,11 +67,10 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 			}
 			seen := map[string]bool{}
 			for _, name := range batch {
-				name = f.nameID(name)
-				if seen[name] {
+				if seen[f.nameID(name)] {
 					continue
 				}
-				seen[name] = true
+				seen[f.nameID(name)] = true
 				u, err := c.federatedUser(f, name)
 				if err != nil {
 					return err
@@ -90,17 +89,18 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 // federatedUser returns the user of a federation with a name, nil if there is none.
 func (c *change) federatedUser(f *Federation, name string) (*User, error) {
 	u := User{Type: FederatedUser, FederationID: f.ID}
-	id, found := c.view.Record(nameKey(u.loginScope(), userKind, name))
+	id, found := c.view.Record(nameKey(u.loginScope(), userKind, f.nameID(name)))
 	if !found {
 		return nil, nil
 	}
 	return userAt(c.view, string(id))
 }
 
-// createFederatedUser creates a user of a federation. name is a result of f.nameID.
+// createFederatedUser creates a user of a federation.
 func (c *change) createFederatedUser(f *Federation, name, email string) (*User, error) {
 	u := &User{ID: credential.NewID("aje"), Type: FederatedUser, CreatedAt: c.view.Time, Organizations: []string{f.OrganizationID},
-		FederationID: f.ID, Login: name, Email: email}
+		FederationID: f.ID, Email: email}
+	u.setLogin(f, name)
 	return u, c.createUser(u)
 }
 
@@ -290,6 +290,6 @@ func (c *change) joinFederation(u *User, organizationID string) error {
 	case f.Deleting:
 		return beingDeleted(f.resource())
 	}
-	u.Login = f.nameID(u.Login)
+	u.setLogin(f, u.Login)
 	return nil
 }

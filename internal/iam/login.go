@@ -271,7 +271,6 @@ func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (
 	if err != nil {
 		return nil, err
 	}
-	name = f.nameID(name)
 	u, err := c.federatedUser(f, name)
 	switch {
 	case err != nil:

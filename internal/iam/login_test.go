@@ -109,7 +109,7 @@ func TestExchange_CreatesUsersWhereTheFederationSaysSo(t *testing.T) {
 		first = who
 	}
 	u, err := w.User(t.Context(), w.owner, first.ID)
-	if err != nil || u.Login != "ann@example.com" || u.Email != "Ann@Example.com" || u.FederationID != w.ID {
+	if err != nil || u.Name() != "Ann@Example.com" || u.Email != "Ann@Example.com" || u.FederationID != w.ID {
 		t.Error(u, err)
 	}
 }

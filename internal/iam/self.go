@@ -58,7 +58,7 @@ func ownName(v *authz.ReservedView, who Subject) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return u.Login, nil
+	return u.Name(), nil
 }
 
 // CallerGrants lists the bindings of the caller and their groups. It omits those of public groups,

@@ -1,6 +1,7 @@
 package iam
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -20,7 +21,8 @@ type User struct {
 	CreatedAt     int64       `json:"createdAt"` // Unix nanoseconds
 	Organizations []string    `json:"organizations,omitempty"`
 	FederationID  string      `json:"federationId,omitempty"`
-	Login         string      `json:"login,omitempty"` // unique among user accounts; for a federated user, the federation's name for them, unique there
+	Login         string      `json:"login,omitempty"`      // unique among user accounts; for a federated user, the federation's name for them, unique there
+	GivenLogin    string      `json:"givenLogin,omitempty"` // as it was given, if the federation stores Login in lower case; "" = Login
 
 	// Each organization has its own email address of the user, so that none chooses what the others
 	// see. Email is that of Organizations[0]; OtherEmails has those of the others, by their IDs.
@@ -30,6 +32,16 @@ type User struct {
 
 // Subject returns the user as a subject.
 func (u *User) Subject() Subject { return Subject{u.Type, u.ID} }
+
+// Name returns the user's login as it was given.
+func (u *User) Name() string { return cmp.Or(u.GivenLogin, u.Login) }
+
+// setLogin sets the login of a user of a federation.
+func (u *User) setLogin(f *Federation, name string) {
+	if u.Login = f.nameID(name); u.Login != name {
+		u.GivenLogin = name
+	}
+}
 
 // Limits of a user's texts, in bytes.
 const (

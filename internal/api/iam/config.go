@@ -12,8 +12,8 @@ type Config struct {
 	// Service is the IAM layer. Required.
 	Service *core.Service
 
-	// Address is the address at which clients reach this node, HOST:PORT. ApiEndpointService returns it as the
-	// address of all services. Required for that service.
+	// Address is the HOST:PORT that ApiEndpointService returns for all services. "" = the one that
+	// each request has used.
 	Address string
 
 	// Log is for errors that clients must not see. nil = slog.Default().

@@ -11,10 +11,12 @@ import (
 	resv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -155,7 +157,21 @@ func TestOperations_AreFoundAndDone(t *testing.T) {
 	refused(t, err, "PermissionDenied PERMISSION_DENIED")
 }
 
-func TestEndpoints_AreThisNode(t *testing.T) {
+func TestEndpoints_AreTheHostOfTheRequest(t *testing.T) {
+	server := guard.New(guard.Config{Log: discard})
+	server.Register((&door{log: discard}).endpoints(""))
+	addr := listen(t, server)
+	for host, want := range map[string]string{"pemba.test:8443": "pemba.test:8443", "pemba.test": "pemba.test:443", "[::1]:80": "[::1]:80", "unix:@socket": ""} {
+		conn := must(grpc.NewClient(addr, grpc.WithAuthority(host), grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
+		defer conn.Close()
+		got, err := endpoint.NewApiEndpointServiceClient(conn).Get(deadline(t), &endpoint.GetApiEndpointRequest{ApiEndpointId: "iam"})
+		if got.GetAddress() != want || (err != nil) != (want == "") {
+			t.Errorf("%s: %v, %v", host, got, err)
+		}
+	}
+}
+
+func TestEndpoints_AreThePublicAddress(t *testing.T) {
 	s := open(t)
 	ctx := deadline(t) // without authentication
 	got := must(s.endpoints.List(ctx, &endpoint.ListApiEndpointsRequest{}))(t)

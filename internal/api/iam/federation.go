@@ -146,5 +146,5 @@ func protoFederation(f *core.Federation) *samlv1.Federation {
 
 // orgUser translates a federated user for organizationmanager.v1.
 func orgUser(u *core.User) *orgv1.UserAccount {
-	return &orgv1.UserAccount{Id: u.ID, UserAccount: &orgv1.UserAccount_SamlUserAccount{SamlUserAccount: &orgv1.SamlUserAccount{FederationId: u.FederationID, NameId: u.Login}}}
+	return &orgv1.UserAccount{Id: u.ID, UserAccount: &orgv1.UserAccount_SamlUserAccount{SamlUserAccount: &orgv1.SamlUserAccount{FederationId: u.FederationID, NameId: u.Name()}}}
 }

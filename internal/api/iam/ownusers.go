@@ -11,7 +11,7 @@ import (
 func pbUser(u *core.User) *pb.User {
 	return &pb.User{
 		Id: u.ID, Type: string(u.Type), CreatedAt: timestampOrNil(u.CreatedAt), OrganizationIds: u.Organizations,
-		FederationId: u.FederationID, Login: u.Login, Email: u.Email,
+		FederationId: u.FederationID, Login: u.Name(), Email: u.Email,
 	}
 }
 

@@ -60,17 +60,17 @@ func protoUser(u *core.User, err error) (*iamv1.UserAccount, error) {
 	}
 	out := &iamv1.UserAccount{Id: u.ID}
 	if u.Type == core.FederatedUser {
-		out.UserAccount = &iamv1.UserAccount_SamlUserAccount{SamlUserAccount: &iamv1.SamlUserAccount{FederationId: u.FederationID, NameId: u.Login}}
+		out.UserAccount = &iamv1.UserAccount_SamlUserAccount{SamlUserAccount: &iamv1.SamlUserAccount{FederationId: u.FederationID, NameId: u.Name()}}
 	} else {
 		out.UserAccount = &iamv1.UserAccount_YandexPassportUserAccount{
-			YandexPassportUserAccount: &iamv1.YandexPassportUserAccount{Login: u.Login, DefaultEmail: u.Email},
+			YandexPassportUserAccount: &iamv1.YandexPassportUserAccount{Login: u.Name(), DefaultEmail: u.Email},
 		}
 	}
 	return out, nil
 }
 
 func protoMember(u *core.User) *orgv1.ListMembersResponse_OrganizationUser {
-	claims := &oauth.SubjectClaims{Sub: u.ID, PreferredUsername: u.Login, Email: u.Email, SubType: oauth.SubjectType_USER_ACCOUNT}
+	claims := &oauth.SubjectClaims{Sub: u.ID, PreferredUsername: u.Name(), Email: u.Email, SubType: oauth.SubjectType_USER_ACCOUNT}
 	if u.FederationID != "" {
 		claims.Federation = &oauth.Federation{Id: u.FederationID}
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -40,6 +41,10 @@ func run(m *testing.M) int {
 			fmt.Fprintln(os.Stderr, "build pemba:", err)
 			return 1
 		}
+	}
+	if err := trustCertificate(dir); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
 	}
 	return m.Run()
 }
@@ -78,7 +83,11 @@ func start(t *testing.T, flags ...string) *cloud {
 		}
 	})
 	c.addr = await(t, addrFile, ended)
-	must(t, json.Unmarshal(output(t, "iam", "init", "--addr", c.addr, "--key-file", c.keyFile, "--json"), c))
+	args := []string{"iam", "init", "--key-file", c.keyFile, "--json"}
+	if slices.Contains(flags, "--tls-cert") {
+		c.addr, args = strings.Replace(c.addr, "127.0.0.1", "localhost", 1), append(args, "--tls-ca", certFile)
+	}
+	must(t, json.Unmarshal(output(t, append(args, "--addr", c.addr)...), c))
 	return c
 }
 

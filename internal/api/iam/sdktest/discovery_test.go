@@ -1,0 +1,107 @@
+package sdktest
+
+import (
+	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1/saml"
+	"github.com/yandex-cloud/go-genproto/yandex/cloud/resourcemanager/v1"
+	"github.com/yandex-cloud/go-sdk/v2"
+	"github.com/yandex-cloud/go-sdk/v2/credentials"
+	"github.com/yandex-cloud/go-sdk/v2/pkg/options"
+)
+
+// certFile and keyFile have a certificate for the name localhost only, which this process trusts.
+var certFile, keyFile string
+
+// trustCertificate creates them. The SDK's discovery uses only the system's authorities, which a
+// process reads once.
+func trustCertificate(dir string) error {
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return err
+	}
+	template := &x509.Certificate{DNSNames: []string{"localhost"}, NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour)}
+	cert, certErr := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	private, keyErr := x509.MarshalPKCS8PrivateKey(key)
+	certFile, keyFile = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+	return errors.Join(certErr, keyErr,
+		os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert}), 0o600),
+		os.WriteFile(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private}), 0o600),
+		os.Setenv("SSL_CERT_FILE", certFile))
+}
+
+func startTLS(t *testing.T, flags ...string) *cloud {
+	t.Helper()
+	if runtime.GOOS == "darwin" || runtime.GOOS == "windows" {
+		t.Skip("this system ignores SSL_CERT_FILE")
+	}
+	return start(t, append(flags, "--tls-cert", certFile, "--tls-key", keyFile)...)
+}
+
+// discovered returns the address of the IAM, as the REST API tells it.
+func (c *cloud) discovered(t *testing.T) string {
+	t.Helper()
+	reply, err := http.Get("https://" + c.addr + "/endpoints/iam")
+	must(t, err)
+	defer reply.Body.Close()
+	var got struct{ Address string }
+	must(t, json.NewDecoder(reply.Body).Decode(&got))
+	if cache := reply.Header.Get("Cache-Control"); cache != "no-store" {
+		t.Errorf("Cache-Control is %q", cache)
+	}
+	return got.Address
+}
+
+// The vendor's Terraform provider connects in this way.
+func TestDiscovery_LeadsToTheNameInTheCertificate(t *testing.T) {
+	c := startTLS(t)
+	if got := c.discovered(t); got != c.addr {
+		t.Errorf("asked at %s, sent to %s", c.addr, got)
+	}
+	creds, err := credentials.ServiceAccountKeyFile(c.keyFile)
+	must(t, err)
+	sdk, err := ycsdk.Build(t.Context(), options.WithCredentials(creds), options.WithDiscoveryEndpoint(c.addr))
+	must(t, err)
+	defer sdk.Shutdown(context.Background())
+	account(t, sdk, c.FolderID, "ci")
+	_, err = folders(t, sdk).Get(t.Context(), &resourcemanager.GetFolderRequest{FolderId: c.FolderID})
+	must(t, err)
+
+	federations := saml.NewFederationServiceClient(conn(t, sdk, "yandex.cloud.organizationmanager.v1.saml.FederationService.Create"))
+	op, err := federations.Create(t.Context(), &saml.CreateFederationRequest{
+		OrganizationId: c.OrganizationID, Name: "staff", Issuer: "urn:idp", SsoUrl: "https://example.com", SsoBinding: saml.BindingType_POST, CaseInsensitiveNameIds: true,
+	})
+	must(t, err)
+	var staff saml.Federation
+	must(t, op.GetResponse().UnmarshalTo(&staff))
+	const name = "Ann@Example.com"
+	op, err = federations.AddUserAccounts(t.Context(), &saml.AddFederatedUserAccountsRequest{FederationId: staff.Id, NameIds: []string{name}})
+	must(t, err)
+	var added saml.AddFederatedUserAccountsResponse
+	must(t, op.GetResponse().UnmarshalTo(&added))
+	listed, err := federations.ListUserAccounts(t.Context(), &saml.ListFederatedUserAccountsRequest{FederationId: staff.Id, Filter: `name_id="ANN@example.com"`})
+	must(t, err)
+	users := append(added.UserAccounts, listed.UserAccounts...)
+	if len(users) != 2 || users[0].GetSamlUserAccount().GetNameId() != name || users[1].GetSamlUserAccount().GetNameId() != name {
+		t.Errorf("added and listed: %v", users)
+	}
+}
+
+func TestDiscovery_PrefersThePublicURL(t *testing.T) {
+	if got := startTLS(t, "--public-url", "https://pemba.example.com").discovered(t); got != "pemba.example.com:443" {
+		t.Errorf("sent to %s", got)
+	}
+}
