@@ -44,10 +44,10 @@ func newIssuer(t *testing.T) *issuer {
 
 func encoded(data []byte) string { return base64.RawURLEncoding.EncodeToString(data) }
 
-// token returns an ID token for a person.
+// token returns a unique ID token for a person.
 func (i *issuer) token(t *testing.T, name string) string {
 	t.Helper()
-	claims, err := json.Marshal(map[string]any{"iss": i.URL, "aud": "pemba", "sub": name, "exp": time.Now().Add(time.Minute).Unix()})
+	claims, err := json.Marshal(map[string]any{"iss": i.URL, "aud": "pemba", "sub": name, "jti": rand.Text(), "exp": time.Now().Add(time.Minute).Unix()})
 	must(t, err)
 	text := encoded([]byte(`{"alg":"RS256","kid":"k"}`)) + "." + encoded(claims)
 	sum := sha256.Sum256([]byte(text))
