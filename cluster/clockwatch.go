@@ -23,7 +23,7 @@ const (
 func (n *Node) watchClock() {
 	tick := time.NewTicker(clockCheckInterval)
 	defer tick.Stop()
-	var since, told time.Time // since when the clock is wrong, and when that was last logged; zero = it is right
+	var since, reported time.Time // since when the clock is wrong, and when that was last logged; zero = it is right
 	for {
 		select {
 		case <-tick.C:
@@ -34,15 +34,15 @@ func (n *Node) watchClock() {
 		switch {
 		case off == 0 && !since.IsZero():
 			n.log.Info("this node's clock agrees with the cluster's time again")
-			since, told = time.Time{}, time.Time{}
+			since, reported = time.Time{}, time.Time{}
 			continue
 		case off == 0:
 			continue
 		case since.IsZero():
 			since = time.Now()
 		}
-		if time.Since(told) >= clockWarnInterval {
-			told = time.Now()
+		if time.Since(reported) >= clockWarnInterval {
+			reported = time.Now()
 			n.log.Error("this node's clock differs from the cluster's time; correct the clock or, if it is right, restart the node",
 				"clock_is_ahead_by", off, "leads", n.IsLeader())
 		}

@@ -164,9 +164,9 @@ func (s *slowNetwork) RequestVote(id raft.ServerID, target raft.ServerAddress, a
 	delayMessage(target)
 	err := s.NetworkTransport.RequestVote(id, target, args, resp)
 	text, _ := faulty.Control("slow-votes")
-	least, most, _ := strings.Cut(text, " ")
-	lo, loErr := time.ParseDuration(least)
-	hi, hiErr := time.ParseDuration(most)
+	low, high, _ := strings.Cut(text, " ")
+	lo, loErr := time.ParseDuration(low)
+	hi, hiErr := time.ParseDuration(high)
 	if loErr == nil && hiErr == nil && lo < hi {
 		time.Sleep(lo + rand.N(hi-lo))
 	}

@@ -7,15 +7,15 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// HasMore reports whether data, the encoding of a message like m, contains more than most messages.
+// HasMore reports whether data, the encoding of a message like m, contains more than limit messages.
 // Each has at least 2 bytes there, and some 100 in memory.
-func HasMore(m proto.Message, data mem.BufferSlice, most int) bool {
-	if data.Len() <= 2*most {
+func HasMore(m proto.Message, data mem.BufferSlice, limit int) bool {
+	if data.Len() <= 2*limit {
 		return false
 	}
 	b := data.MaterializeToBuffer(mem.DefaultBufferPool())
 	defer b.Free()
-	return uncounted(m.ProtoReflect().Descriptor(), b.ReadOnlyData(), most, 0) < 0
+	return uncounted(m.ProtoReflect().Descriptor(), b.ReadOnlyData(), limit, 0) < 0
 }
 
 // maxDepth is how deep messages are counted. Below that, all bytes count as messages.

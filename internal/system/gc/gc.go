@@ -76,8 +76,8 @@ func (c *collector) adjust(now time.Time, m memory) {
 // raisedLimit is the memory limit, or as much more as it takes to leave some room for
 // garbage: Go would collect without end to keep a limit that it cannot keep.
 func raisedLimit(limit, live uint64) uint64 {
-	least := live + limit/limitHeadroom
-	return max(limit, least+least/32) // which Go itself needs
+	minLimit := live + limit/limitHeadroom
+	return max(limit, minLimit+minLimit/32) // which Go itself needs
 }
 
 // MemoryLimit is what a process may use by default: most of the memory of the container and

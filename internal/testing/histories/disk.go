@@ -53,8 +53,8 @@ func (n *node) breakDisk() error {
 		return err
 	}
 	defer f.Close()
-	how := shutdownNoJournal
-	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, f.Fd(), fsShutdown, uintptr(unsafe.Pointer(&how))); errno != 0 {
+	mode := shutdownNoJournal
+	if _, _, errno := syscall.Syscall(syscall.SYS_IOCTL, f.Fd(), fsShutdown, uintptr(unsafe.Pointer(&mode))); errno != 0 {
 		return fmt.Errorf("shut %s down: %w", n.disk(), errno)
 	}
 	return nil

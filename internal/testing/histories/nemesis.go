@@ -55,7 +55,7 @@ var faults = []fault{
 	{name: "cut outgoing", inject: (*nemesis).cutOutgoing, possible: canCut, net: true},
 	{name: "cut outgoing of the leader", inject: (*nemesis).cutOutgoing, leader: true, possible: canCut, net: true},
 	{name: "reject all at the leader", inject: (*nemesis).rejectAll, leader: true, possible: canCut, net: true},
-	{name: "reject most at the leader", inject: (*nemesis).rejectMost, leader: true, possible: canSplit, net: true},
+	{name: "reject most at the leader", inject: (*nemesis).rejectMajority, leader: true, possible: canSplit, net: true},
 	{name: "reject one at the leader", inject: (*nemesis).rejectOne, leader: true, possible: canCut, net: true},
 	{name: "cut one pair", inject: (*nemesis).cutPair, possible: canCut, net: true},
 	{name: "cut one from the leader", inject: (*nemesis).cutPairLong, leader: true, possible: canCut, net: true, byNameOnly: true},
@@ -261,8 +261,8 @@ func (m *nemesis) rejectAll(ctx context.Context, n *node) error {
 	return m.rejectFor(ctx, n, m.otherIndexes(n))
 }
 
-// rejectMost leaves n one follower, which is cut off from the others, too.
-func (m *nemesis) rejectMost(ctx context.Context, n *node) error {
+// rejectMajority leaves n one follower, which is cut off from the others, too.
+func (m *nemesis) rejectMajority(ctx context.Context, n *node) error {
 	rest := m.otherIndexes(n)
 	m.rand.Shuffle(len(rest), func(i, j int) { rest[i], rest[j] = rest[j], rest[i] })
 	if err := m.cluster.net.cut(rest[1:], rest[:1]); err != nil {

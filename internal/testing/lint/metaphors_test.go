@@ -3,7 +3,6 @@ package lint
 import (
 	"go/ast"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 )
@@ -39,13 +38,10 @@ var idioms = regexp.MustCompile(`[aA]t_?(Least|Most)|[iI]nPlace|leastFixpoint`)
 
 var identifierWord = regexp.MustCompile(`[A-Z]?[a-z]+`)
 
-// notRenamed are packages that still use such words. Do not add to them.
-var notRenamed = []string{"cluster", "cmd/pemba/internal/opscmd", "internal/system/gc", "internal/testing/histories", "proto/codec"}
-
 // Tests are left out: their names are sentences, and their variables are often people.
 func TestWords_IdentifiersAreNotMetaphors(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if f.test || slices.Contains(notRenamed, f.dir) {
+		if f.test {
 			continue
 		}
 		seen := map[string]bool{}

@@ -168,8 +168,8 @@ func revisionText(r *pb.StatusResponse) string {
 
 // depthsDiffer reports whether the nodes have different depth limits.
 func depthsDiffer(nodes []*pb.NodeStatus) bool {
-	told := slices.DeleteFunc(slices.Clone(nodes), func(n *pb.NodeStatus) bool { return n.GetProblem() != "" })
-	return slices.ContainsFunc(told, func(n *pb.NodeStatus) bool { return depthOf(n) != depthOf(told[0]) })
+	reported := slices.DeleteFunc(slices.Clone(nodes), func(n *pb.NodeStatus) bool { return n.GetProblem() != "" })
+	return slices.ContainsFunc(reported, func(n *pb.NodeStatus) bool { return depthOf(n) != depthOf(reported[0]) })
 }
 
 // depthOf returns a node's depth limit. Versions that do not report it have the default.
