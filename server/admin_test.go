@@ -121,7 +121,7 @@ func TestMetrics_HaveDocumentedNamesAndValues(t *testing.T) {
 		`pemba_walks_total`:                                                                     2,
 		`pemba_cache_lookups_total{result="hit"}`:                                               0,
 		`pemba_streams{kind="lasting"}`:                                                         0,
-		`pemba_streams_limit{kind="read"}`:                                                      64,
+		`pemba_streams_limit{kind="read"}`:                                                      96,
 	} {
 		if value, ok := got[series]; !ok || value != want {
 			t.Errorf("%s is %v (%v), want %v", series, value, ok, want)

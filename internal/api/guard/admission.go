@@ -66,28 +66,27 @@ func (c *call) reauthorize() error {
 // findShare returns the pool and the caller that a call counts against.
 func (c *call) findShare() (*pool, callerID) {
 	s, m := c.server, c.method
-	address := callerID{name: c.conn.network}
 	switch {
 	case m.Auth == AuthKey:
-		return s.pools.clients, c.client.idOr(address)
+		return s.pools.clients, c.conn.idOf(c.client.Credential, c.client.Name)
 	case m.Auth == AuthFrontDoor && m.subject != nil:
 		if subject := m.subject(c); subject != "" {
-			return s.pools.clients, callerID{"subject", subject}
+			return s.pools.clients, c.conn.idOf("subject", subject)
 		}
 	case m.Auth == AuthLogin:
-		return s.pools.logins, address
+		return s.pools.logins, c.conn.idOf("", "")
 	case m.Auth == AuthProbe:
 		// Many clients behind one proxy may watch health.
 		if m.IsStream && s.Clients == nil {
-			return s.pools.clients, c.client.idOr(address)
+			return s.pools.clients, c.conn.idOf(c.client.Credential, c.client.Name)
 		} else if m.IsStream {
 			if client, err := c.authenticate(); err == nil {
-				return s.pools.clients, client.idOr(address)
+				return s.pools.clients, c.conn.idOf(client.Credential, client.Name)
 			}
 		}
-		return s.pools.probes, address
+		return s.pools.probes, c.conn.idOf("", "")
 	}
-	return s.pools.anonymous, address
+	return s.pools.anonymous, c.conn.idOf("", "")
 }
 
 var (

@@ -72,7 +72,7 @@ func TestAdmission_FindsTheShare(t *testing.T) {
 	} {
 		service := withAuth(c.auth, serviceWith("a.Service", func(ctx context.Context) error {
 			name, _ := CallerOf(ctx)
-			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).id, name); got != c.want {
+			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).id.Value(), name); got != c.want {
 				t.Errorf("pool, caller and queue for processors are %q, want %q", got, c.want)
 			}
 			return nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -39,6 +38,9 @@ type call struct {
 	resumeToken atomic.Pointer[string]
 	sends       atomic.Uint64 // odd during a send
 	frameHeader [5]byte
+	response    outgoing // of a unary call
+
+	previous, next *call // in conn.lingering; guarded by conn.mu
 
 	mu            sync.Mutex
 	hasEnded      bool  // guarded by mu; the handler has returned
@@ -66,23 +68,21 @@ func callOf(ctx context.Context) *call {
 
 // newCall returns a call that has not been admitted yet. The caller must call end.
 func (s *Server) newCall(ctx context.Context, m *method) *call {
-	c := &call{server: s, method: m, outer: callOf(ctx)}
-	if c.outer != nil {
+	c := &call{server: s, method: m, conn: connOf(ctx)}
+	if c.conn == nil || c.conn.isHTTP && !m.IsRoute {
+		c.outer = callOf(ctx)
 		c.conn, c.http = c.outer.conn, c.outer.http
-	} else {
-		c.conn = connOf(ctx)
 	}
 	c.transport, _ = grpc.ServerTransportStreamFromContext(ctx).(transportStream)
-	_, hasDeadline := ctx.Deadline()
 	switch {
 	case m.isTranscoder:
 	case m.IsStream: // it takes as long as its client does; only its waits for the cluster are limited
-		if !hasDeadline {
+		if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 			ctx = authz.WithMaxWait(ctx, m.maxWait)
 		}
 		ctx, c.cancel = context.WithCancelCause(ctx)
-	case !hasDeadline:
-		c.deadline = time.Now().Add(m.maxWait)
+	default:
+		c.timeout = m.maxWait
 	}
 	c.Context = ctx
 	return c

@@ -5,8 +5,8 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
-	"strings"
 	"time"
+	"unique"
 
 	"google.golang.org/grpc/metadata"
 
@@ -32,20 +32,27 @@ const (
 	CredentialIDToken     = "ID token"
 )
 
-// A callerID names who holds a share.
-type callerID struct {
-	kind string // of credential; "" = name is an address
-	name string
+// A callerID names who holds a share: "KIND NAME" by its credential, or an address. It is
+// interned, because each call looks it up in maps.
+type callerID = unique.Handle[string]
+
+type cachedID struct {
+	kind, name string
+	id         callerID
 }
 
-func (id callerID) String() string { return strings.TrimPrefix(id.kind+" "+id.name, " ") }
-
-// idOr returns the ID of the client, or address if it has no credentials.
-func (c Client) idOr(address callerID) callerID {
-	if c.Name == "" {
-		return address
+// idOf returns the ID of a caller on this connection. Without a name, the caller is its address.
+func (c *conn) idOf(kind, name string) callerID {
+	if last := c.lastCaller.Load(); last != nil && last.kind == kind && last.name == name {
+		return last.id
 	}
-	return callerID{c.Credential, c.Name}
+	text := c.network
+	if name != "" {
+		text = kind + " " + name
+	}
+	id := unique.Make(text)
+	c.lastCaller.Store(&cachedID{kind, name, id})
+	return id
 }
 
 // ClientOf returns the client that has sent the request of a context.
@@ -71,10 +78,10 @@ func (c *call) caller() authz.Caller {
 
 // callerName names the caller in the log.
 func (c *call) callerName() string {
-	if c.id.kind != "" {
-		return c.id.String()
+	if c.pool != nil {
+		return c.id.Value()
 	}
-	return c.client.idOr(callerID{name: c.conn.address}).String()
+	return c.conn.idOf(c.client.Credential, c.client.Name).Value()
 }
 
 // CallerOf is the function for authz.Options.Caller, which divides processor time. Callers without
@@ -83,7 +90,7 @@ func CallerOf(ctx context.Context) (name string, isCheapOnly bool) {
 	switch c := callOf(ctx); {
 	case c == nil || c.pool == nil:
 	case c.pool == c.server.pools.clients:
-		name = c.id.String()
+		name = c.id.Value()
 	default:
 		name = c.pool.name
 	}

@@ -71,7 +71,7 @@ type Config struct {
 	// MaxRequests limits open requests, from their headers until their responses are sent. Default 65,536.
 	MaxRequests int
 
-	// MaxReads limits open calls of KindRead. Default 64.
+	// MaxReads limits open calls of KindRead. Default 96.
 	MaxReads int
 
 	// MaxStreams limits open calls of KindLongStream. Default 4,096.
@@ -112,7 +112,7 @@ func (c Config) withDefaults() Config {
 	c.Recheck = cmp.Or(c.Recheck, time.Second)
 	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, 16<<20)
 	c.MaxRequests = cmp.Or(c.MaxRequests, defaultRequests)
-	c.MaxReads = cmp.Or(c.MaxReads, 64)
+	c.MaxReads = cmp.Or(c.MaxReads, 96)
 	c.MaxStreams = cmp.Or(c.MaxStreams, defaultStreams)
 	c.MaxBytes = cmp.Or(c.MaxBytes, defaultBytes)
 	c.MaxConnections = cmp.Or(c.MaxConnections, defaultConnections)

@@ -22,6 +22,7 @@ type conn struct {
 	net.Conn          // plaintext or TLS
 	raw      net.Conn // below TLS
 	table    *connTable
+	isHTTP   bool
 	head     []byte        // already read from Conn; Read returns it first
 	served   chan struct{} // closed when the HTTP server has finished with the connection
 
@@ -30,19 +31,22 @@ type conn struct {
 	certificate Client // that the client has proven to have; zero = none
 	stop        func() // ends the goroutine that verifies the certificate again; nil = there is none
 
-	owner atomic.Pointer[callerID] // the first verified caller; nil = none yet
+	lastCaller atomic.Pointer[cachedID] // most connections have one caller
+	owner      atomic.Pointer[callerID] // the first verified caller; nil = none yet
 
 	mu        sync.Mutex
-	isClosed  bool               // guarded by mu
-	lingering map[*call]struct{} // guarded by mu; calls that have ended, with responses in gRPC's queue
+	isClosed  bool  // guarded by mu
+	lingering *call // guarded by mu; a list of the calls that have ended, with responses in gRPC's queue
 }
 
 // AuthType implements credentials.AuthInfo.
 func (c *conn) AuthType() string { return "pemba" }
 
+// connOf returns nil for a call that gRPC serves through ServeHTTP.
 func connOf(ctx context.Context) *conn {
 	p, _ := peer.FromContext(ctx)
-	return p.AuthInfo.(*conn)
+	c, _ := p.AuthInfo.(*conn)
+	return c
 }
 
 func (c *conn) Read(b []byte) (int, error) {
@@ -76,7 +80,10 @@ func (c *conn) addLingering(call *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.isClosed {
-		c.lingering[call] = struct{}{}
+		if call.next = c.lingering; call.next != nil {
+			call.next.previous = call
+		}
+		c.lingering = call
 	}
 	return !c.isClosed
 }
@@ -84,16 +91,27 @@ func (c *conn) addLingering(call *call) bool {
 func (c *conn) removeLingering(call *call) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	delete(c.lingering, call)
+	if call.previous != nil {
+		call.previous.next = call.next
+	} else {
+		c.lingering = call.next
+	}
+	if call.next != nil {
+		call.next.previous = call.previous
+	}
+	call.previous, call.next = nil, nil
 }
 
 // releaseLingering is for a closed connection, whose responses gRPC drops without freeing them.
 func (c *conn) releaseLingering() {
 	c.mu.Lock()
-	calls := c.lingering
-	c.isClosed, c.lingering = true, nil
+	c.isClosed = true
+	var calls []*call
+	for call := c.lingering; call != nil; call = call.next {
+		calls = append(calls, call)
+	}
 	c.mu.Unlock()
-	for call := range calls {
+	for _, call := range calls {
 		call.mu.Lock()
 		call.releaseResponsesLocked()
 		call.mu.Unlock()
@@ -130,7 +148,7 @@ func newConnTable(limit int, refusals *refusalLog) *connTable {
 
 // add counts a new connection.
 func (t *connTable) add(raw net.Conn) *conn {
-	c := &conn{Conn: raw, raw: raw, table: t, served: make(chan struct{}), lingering: map[*call]struct{}{}}
+	c := &conn{Conn: raw, raw: raw, table: t, served: make(chan struct{})}
 	c.address, c.network = splitAddress(raw.RemoteAddr())
 	if victim := t.insert(c); victim != nil {
 		victim.raw.Close()

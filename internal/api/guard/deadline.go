@@ -6,34 +6,28 @@ import (
 	"time"
 )
 
-// A lazyDeadline is a context with a deadline whose timer starts only when the handler waits. So a
-// check that is answered from local data needs none. The parent must end with the request, which
-// stops the timer.
+// A lazyDeadline is a context with a timeout that starts when the handler first waits, or has asked
+// several times whether it should stop. So a check that is answered from local data needs neither
+// timer nor clock. The parent must end with the request, which stops the timer.
 type lazyDeadline struct {
 	context.Context
-	deadline time.Time // zero = only that of the parent
-	timed    atomic.Pointer[context.Context]
+	timeout time.Duration // 0 = none; it does not apply if the parent has a deadline
+	timed   atomic.Pointer[context.Context]
+	polls   atomic.Int32 // calls of Err before the timer has started
 }
 
-func (c *lazyDeadline) Deadline() (time.Time, bool) {
-	if c.deadline.IsZero() {
-		return c.Context.Deadline()
-	}
-	return c.deadline, true
-}
+// freePolls is more than the number of times that a cheap check calls Err.
+const freePolls = 8
 
-func (c *lazyDeadline) Done() <-chan struct{} {
-	if c.deadline.IsZero() {
-		return c.Context.Done()
-	}
-	return c.startTimer().Done()
-}
+func (c *lazyDeadline) Deadline() (time.Time, bool) { return c.startTimer().Deadline() }
+
+func (c *lazyDeadline) Done() <-chan struct{} { return c.startTimer().Done() }
 
 func (c *lazyDeadline) Err() error {
-	if !c.deadline.IsZero() && time.Until(c.deadline) <= 0 {
-		<-c.Done() // immediately, or as soon as the timer has fired
+	if c.timed.Load() == nil && c.polls.Add(1) <= freePolls {
+		return c.Context.Err()
 	}
-	return c.current().Err()
+	return c.startTimer().Err()
 }
 
 // Value also serves context.Cause.
@@ -47,14 +41,18 @@ func (c *lazyDeadline) current() context.Context {
 }
 
 func (c *lazyDeadline) startTimer() context.Context {
-	if c.timed.Load() == nil {
-		timed, cancel := context.WithDeadline(c.Context, c.deadline)
-		defer func() {
-			if c.timed.Load() != &timed {
-				cancel()
-			}
-		}()
-		c.timed.CompareAndSwap(nil, &timed)
+	if timed := c.timed.Load(); timed != nil {
+		return *timed
 	}
+	timed, cancel := c.Context, func() {}
+	if _, hasDeadline := timed.Deadline(); !hasDeadline && c.timeout > 0 {
+		timed, cancel = context.WithTimeout(timed, c.timeout)
+	}
+	defer func() {
+		if c.timed.Load() != &timed { // another goroutine was first
+			cancel()
+		}
+	}()
+	c.timed.CompareAndSwap(nil, &timed)
 	return c.current()
 }

@@ -9,10 +9,11 @@ import (
 	"sync"
 	"testing"
 	"time"
+	"unique"
 )
 
 // other is a caller that no test client is.
-var other = callerID{name: "other"}
+var other = unique.Make("other")
 
 func newTestLimiter(limit int) *limiter {
 	return newLimiter(resource{"things", "TOO_MANY", "things"}, "tests", limit, clientShare)
@@ -34,7 +35,7 @@ func awaitWaiters(t *testing.T, l *limiter, want int) {
 func TestLimiter_EachCallerLeavesSomeForTheNext(t *testing.T) {
 	l := newTestLimiter(64)
 	for i, want := range []int{48, 12, 3, 1, 0} {
-		id, got := callerID{name: fmt.Sprint(i)}, 0
+		id, got := unique.Make(fmt.Sprint(i)), 0
 		for l.acquire(id, 1) == nil {
 			got++
 		}
@@ -50,7 +51,7 @@ func TestLimiter_NeverExceedsItsLimit(t *testing.T) {
 	t.Log("seed", seed)
 	var wg sync.WaitGroup
 	for i := range 8 {
-		r, id := rand.New(rand.NewPCG(seed, uint64(i))), callerID{name: fmt.Sprint(i / 2)}
+		r, id := rand.New(rand.NewPCG(seed, uint64(i))), unique.Make(fmt.Sprint(i/2))
 		wg.Go(func() {
 			for range 2000 {
 				n := l.weight(r.IntN(150 << 10))
@@ -76,7 +77,7 @@ func TestLimiter_NeverExceedsItsLimit(t *testing.T) {
 }
 
 func TestLimiter_Waiters(t *testing.T) {
-	l, id := newTestLimiter(100), callerID{name: "a"}
+	l, id := newTestLimiter(100), unique.Make("a")
 	l.force(id, 50)
 	large, cancel := context.WithCancel(t.Context())
 	canceled, served := make(chan error), make(chan error)

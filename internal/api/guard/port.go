@@ -63,6 +63,7 @@ func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 		c.Close()
 		return nil, nil, err
 	}
+	c.isHTTP = isHTTP
 	if isDirect {
 		return raw, c, nil // gRPC reads from a socket faster and with less memory
 	}

@@ -56,7 +56,11 @@ func (c *call) encode(response any) (*outgoing, error) {
 	}
 	c.responseBytes += held
 	c.unsent++
-	o := &outgoing{Buffer: data[0], call: c, data: data, held: held}
+	o := &c.response
+	if c.method.IsStream {
+		o = new(outgoing)
+	}
+	o.Buffer, o.call, o.data, o.held = data[0], c, data, held
 	o.refs.Store(1)
 	data[0] = o
 	return o, nil

@@ -79,8 +79,8 @@ func TestService_CallsWithoutDeadlineGetTheDefault(t *testing.T) {
 
 func TestService_StartsNoTimerUnlessTheHandlerWaits(t *testing.T) {
 	conn := serveFailing(t, Config{}, func(ctx context.Context) error {
-		if _, ok := ctx.Deadline(); !ok || ctx.Err() != nil || callOf(ctx).timed.Load() != nil {
-			t.Error("want a deadline without a timer")
+		if ctx.Err() != nil || callOf(ctx).timed.Load() != nil {
+			t.Error("a timer has started")
 		}
 		return nil
 	})

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"testing"
 	"time"
+	"unique"
 
 	"google.golang.org/grpc/codes"
 
@@ -24,7 +25,7 @@ func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
 	c.SetTenant("shop")
 	c.SetTenant("other")
 	c.begun = c.begun.Add(-time.Second)
-	c.End(&call{id: callerID{"key", "shop"}, lazyDeadline: lazyDeadline{Context: t.Context()}}, "a.Service/Do", codes.NotFound)
+	c.End(&call{pool: &pool{}, id: unique.Make("key shop"), lazyDeadline: lazyDeadline{Context: t.Context()}}, "a.Service/Do", codes.NotFound)
 	ctx, c := l.Begin(audit.WithCall(t.Context()))
 	audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam"})
 	c.SetTenant("")
