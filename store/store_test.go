@@ -520,13 +520,13 @@ func TestCommand_ValidateNamesTheField(t *testing.T) {
 		"needs a secret of 16 to 64 bytes":          {Kind: KindInit, ClusterID: "c", Tenant: "t", ClusterSecret: secret[:15]},
 		"of 16 to 64 bytes":                         {Kind: KindInit, ClusterID: "c", Tenant: "t", ClusterSecret: make([]byte, 65)},
 		"precondition 0: unknown kind 99":           {Kind: KindWrite, Tenant: "t", Preconditions: []Precondition{{Kind: 99}}},
-		"precondition 0: a record key":            {Kind: KindWrite, Tenant: "t", Preconditions: []Precondition{{Kind: PreRecordEquals}}},
+		"precondition 0: a record key":              {Kind: KindWrite, Tenant: "t", Preconditions: []Precondition{{Kind: PreRecordEquals}}},
 		`tenant "":`:                                {Kind: KindWrite},
 		`tenant "a/b":`:                             {Kind: KindCreateTenant, Tenant: "a/b"},
 		"update 0: unknown operation 0":             {Kind: KindWrite, Tenant: "t", Updates: make([]Update, 1)},
 		"10001 updates in one write; at most 10000": {Kind: KindWrite, Tenant: "t", Updates: make([]Update, 10001)},
 		"precondition 0: filter.type":               {Kind: KindWrite, Tenant: "t", Preconditions: []Precondition{{Kind: PreTuplesMatch}}},
-		"record 0: a record key":                  {Kind: KindWrite, Tenant: "t", Records: make([]RecordUpdate, 1)},
+		"record 0: a record key":                    {Kind: KindWrite, Tenant: "t", Records: make([]RecordUpdate, 1)},
 	} {
 		if err := c.Validate(); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
