@@ -108,7 +108,9 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 	}
 	write(0)
 
-	fill(t, s.addr, clientHello)
+	for range 200 { // the client port closes the oldest ones
+		connect(t, s.addr, clientHello)
+	}
 	if status, text := s.get(t, "/readyz"); status != 200 {
 		t.Errorf("/readyz: status %d, %s", status, text)
 	}
@@ -127,6 +129,6 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 		return reply.GetSnapshotIndex() > 0
 	})
 	if n := strings.Count(s.log.String(), "running out of file descriptors"); n == 0 || n >= refusals {
-		t.Errorf("%d lines in the log for %d connections, want one a minute for each port:\n%s", n, 2*refusals, s.log)
+		t.Errorf("%d lines in the log for %d connections, want one a minute for each port:\n%s", n, refusals, s.log)
 	}
 }

@@ -14,7 +14,7 @@ import (
 // every binding that grants it.
 type Reasons struct {
 	Allowed  bool
-	Path     []Resource  // the resource and its ancestors, the resource first
+	Path     []Resource  // the resource and its ancestors, the resource first; no ancestors for a caller without a role there
 	Bindings []BindingAt // nearest first; Subject is the subject itself or one of its groups
 	Token    string      // consistency token of the view
 }
@@ -63,12 +63,17 @@ func (s *Service) Why(ctx context.Context, call *Call, who Subject, name string,
 	if out.Path, err = pathOf(v, on); err != nil {
 		return nil, err
 	}
+	hasRole := false
 	for w := range m.effectiveBindings(v, out.Path) {
+		hasRole = true
 		if ok, err := s.roleGrants(v, w.RoleID, name); err != nil {
 			return nil, err
 		} else if ok {
 			out.Bindings = append(out.Bindings, w.BindingAt)
 		}
+	}
+	if !hasRole && who == caller.Subject { // it may be the resource of another organization
+		out.Path = out.Path[:min(len(out.Path), 1)]
 	}
 	if out.Allowed != (len(out.Bindings) > 0) {
 		return nil, internalError("explain a decision", fmt.Errorf("%s has %s on %s: %v, by %d bindings", who, name, on, out.Allowed, len(out.Bindings)))

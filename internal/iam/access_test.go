@@ -40,8 +40,9 @@ func TestWhy_OthersRightsTakeAPermission(t *testing.T) {
 	w.refused(err, "PERMISSION_DENIED")
 	_, _, err = w.SubjectBindings(t.Context(), w.as(w.lord), "editor", "org", Page{})
 	w.refused(err, "PERMISSION_DENIED")
-	_, err = w.Why(t.Context(), w.as(w.nobody), w.nobody, "viewer", w.folder)
-	w.refused(err, "")
+	if why, err := w.Why(t.Context(), w.as(w.nobody), w.nobody, "viewer", w.folder); err != nil || len(why.Path) != 1 {
+		t.Errorf("a caller without a role sees %v, %v", why, err)
+	}
 	all, _, err := w.What(t.Context(), w.as(w.nobody), w.editor, Resource{}, Page{})
 	if err != nil || len(all) != 0 {
 		t.Error(all, err)

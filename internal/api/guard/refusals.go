@@ -50,5 +50,9 @@ func (r *refusalLog) add(caller, method string, err *authz.Error) {
 func (s *Server) Refusals() map[string]uint64 {
 	s.overLimit.mu.Lock()
 	defer s.overLimit.mu.Unlock()
-	return maps.Clone(s.overLimit.byReason)
+	counts := map[string]uint64{ // a rate misses the first refusals of a counter that does not start at 0
+		"TOO_MANY_CONNECTIONS": 0, "TOO_MANY_REQUESTS": 0, "TOO_MANY_READS": 0, "TOO_MANY_STREAMS": 0, "TOO_MANY_BYTES": 0,
+	}
+	maps.Copy(counts, s.overLimit.byReason)
+	return counts
 }

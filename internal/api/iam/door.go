@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
@@ -20,6 +21,8 @@ import (
 type door struct {
 	iam *core.Service
 	log *slog.Logger
+
+	rejections *authz.Rights // limits the log of rejected token requests; nil = no limit
 }
 
 // A method is one RPC of a hand-built service.

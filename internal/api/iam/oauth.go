@@ -63,7 +63,7 @@ const (
 // tokens for IAM tokens. Callers need no other authentication.
 func TokenHandler(c Config) guard.Handler {
 	c = c.withDefaults()
-	d := &door{iam: c.Service, log: c.Log}
+	d := &door{iam: c.Service, log: c.Log, rejections: &authz.Rights{Rate: authz.NewLimit(maxLoggedRejections)}}
 	return guard.Handler{
 		Pattern: "POST /oauth/token", Handler: http.HandlerFunc(d.serveToken), Refuse: refuseToken,
 		Rule: guard.Rule{Kind: guard.KindWrite, Auth: guard.AuthLogin, MaxRequestBytes: maxTokenRequest},
@@ -84,7 +84,7 @@ func (d *door) serveToken(w http.ResponseWriter, r *http.Request) {
 		}
 		if e.status == http.StatusInternalServerError {
 			d.log.Error("request failed", "method", r.URL.Path, "request", call.RequestID, "error", err, "cause", guard.RootCause(err))
-		} else {
+		} else if d.rejections.Admit() == nil {
 			d.log.Info("token request rejected", "request", call.RequestID, "address", call.Address,
 				"error", guard.Truncate(err.Error(), maxLogged), "cause", guard.Truncate(guard.RootCause(err).Error(), maxLogged))
 		}
@@ -258,3 +258,6 @@ func plain(e *oauthError) *oauthError {
 	}, e.Description)
 	return e
 }
+
+// maxLoggedRejections is how many rejected token requests are logged per second. Anybody can send them.
+const maxLoggedRejections = 20
