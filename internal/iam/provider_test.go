@@ -5,21 +5,9 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 var sso = Provider{Issuer: "https://sso.example.com", ClientIDs: []string{"pemba"}, NameClaim: "email"}
-
-// now returns the newest view.
-func (p *fixture) now() *authz.ReservedView {
-	p.t.Helper()
-	v, err := p.view(p.t.Context(), authz.Consistency{Level: authz.Latest})
-	if err != nil {
-		p.t.Fatal(err)
-	}
-	return v
-}
 
 func TestProvider_IsPublic(t *testing.T) {
 	s := newTestIAM(t)
