@@ -76,7 +76,7 @@ func (c *Claims) ClientClaim() string {
 }
 
 // CheckClient returns an *Error if the token was issued to another client than these (OpenID
-// Connect Core 1.0, 3.1.3.7). The audience is not enough, because with some issuers strangers can
+// Connect Core 1.0, 3.1.3.7). The audience is not enough, because with some issuers third parties can
 // choose it: every Google service account gets ID tokens for any.
 func (c *Claims) CheckClient(clients []string) error {
 	name := c.ClientClaim()
