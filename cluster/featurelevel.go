@@ -13,7 +13,7 @@ import (
 // authorized keys; the log has not changed. Level 4 added store.Count, events and
 // store.KindOpenTenant. Level 5 added store.PreParamsUnwritten, store.PreUpdatesUnchanged and
 // store.Command.Revokes, and store.OpReplace leaves expired tuples alone.
-// Members of level 5 answer Peer.Term.
+// Members of level 5 answer Peer.Term. Level 6 added what the APIs of SpiceDB and OpenFGA need.
 const featureLevel = store.FeatureLevel
 
 // levelOf returns the feature level that every member must have before c may be

@@ -30,7 +30,7 @@ const (
 // FeatureLevel is the highest feature level that this program supports. It
 // increases with each release that changes what the log may contain or how
 // Apply decides.
-const FeatureLevel = 5
+const FeatureLevel = 6
 
 // SchemaRecord is the key of the record that holds a tenant's schema source.
 const SchemaRecord = "schema"
