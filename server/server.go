@@ -283,7 +283,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	}.WithMemory(c.MemoryLimit)
 	guardConfig.MaxConnections = min(guardConfig.MaxConnections, descriptors.MaxClients())
 	guardServer := c.newGuard(guardConfig)
-	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(serveLiveness), Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
+	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(guardServer.ServeHealth), Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
 	native.Register(guardServer, native.Config{Service: service, Version: c.Version})
 	console.Register(guardServer)
 	if c.Playground != nil {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"net/http"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 )
@@ -13,6 +14,10 @@ import (
 func tooLarge(n, limit int) *authz.Error {
 	return &authz.Error{Code: authz.Invalid, Reason: reasonTooLong,
 		Message: fmt.Sprintf("the request has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", limit)}
+}
+
+func bodyTooLong(e *http.MaxBytesError) *authz.Error {
+	return &authz.Error{Code: authz.Invalid, Reason: reasonTooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", e.Limit)}
 }
 
 // maxObjects bounds the objects in one request: 20 for each of 10,000 tuples. Otherwise, a request of

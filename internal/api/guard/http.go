@@ -108,8 +108,10 @@ func (c *call) serveHTTP(h http.Handler, w http.ResponseWriter, r *http.Request)
 	return nil
 }
 
-// disableBuffering tells proxies to pass on each message of a stream at once.
-func disableBuffering(w http.ResponseWriter) { w.Header().Set("X-Accel-Buffering", "no") }
+// noBufferingHeader, with the value "no", tells proxies to pass on each message of a stream at once.
+const noBufferingHeader = "X-Accel-Buffering"
+
+func disableBuffering(w http.ResponseWriter) { w.Header().Set(noBufferingHeader, "no") }
 
 // recoverPanic sets err to a handler's panic. Functions defer it.
 func recoverPanic(err *error) {

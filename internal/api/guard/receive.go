@@ -179,7 +179,11 @@ func (c *call) decode(data mem.BufferSlice, into any) error {
 }
 
 func (c *call) noteTenant(request any) {
-	if c.slow != nil {
+	switch {
+	case c.slow == nil:
+	case c.method.Tenant == CallerTenant:
+		c.slow.SetTenant(Tenant(c))
+	default:
 		c.slow.SetTenant(c.method.tenantOf(request))
 	}
 }

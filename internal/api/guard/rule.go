@@ -27,7 +27,7 @@ type Rule struct {
 	Scopes authz.Scopes
 
 	// Tenant says where a request names its tenant: the path of a field of the first message, such
-	// as "start.tenant", or a wildcard of the route's pattern. "" = it names none.
+	// as "start.tenant", or a wildcard of the route's pattern, or CallerTenant. "" = it has none.
 	Tenant string
 
 	// MaxRequestBytes limits a message or body. 0 = the limit of the Service, else of the Config.
@@ -82,6 +82,7 @@ type SubjectFunc func(context.Context) string
 type Method struct {
 	Rule
 	Name          string // SERVICE/METHOD, or the pattern of a route
+	Route         string // the pattern at which a Gateway serves a gRPC method, "" = none
 	IsRoute       bool
 	IsStream      bool // in at least one direction
 	ClientStreams bool
@@ -136,7 +137,7 @@ func (m *method) validate() (err error) {
 		return errors.New("its rule has scopes, but only callers with AuthKey have any")
 	case m.Kind == KindLongStream && !m.IsStream:
 		return errors.New("its rule has KindLongStream, but it is not a stream")
-	case m.Tenant == "":
+	case m.Tenant == "", m.Tenant == CallerTenant && !m.IsRoute:
 	case !m.IsRoute:
 		m.tenantPath, err = findField(m.service+"."+m.shortName, m.Tenant)
 	case !strings.Contains(m.Name, "{"+m.Tenant+"}"):

@@ -83,11 +83,11 @@ func (c *call) acquireResponse(size int) (held int64, err error) {
 	return held, err
 }
 
-// holdTranscoded counts the response of a unary call until it has been written to the HTTP client.
-func (c *call) holdTranscoded(response any) error {
+// holdTranscoded counts a response for an HTTP client until the request ends, or until releaseTranscoded.
+func (c *call) holdTranscoded(response any) (held int64, err error) {
 	const copies = 3 // the message, and its longer JSON
 	m, _ := response.(proto.Message)
-	held, err := c.acquireResponse(copies * proto.Size(m))
+	held, err = c.acquireResponse(copies * proto.Size(m))
 	if err == nil && held > 0 {
 		c.outer.mu.Lock()
 		defer c.outer.mu.Unlock()
@@ -95,7 +95,15 @@ func (c *call) holdTranscoded(response any) error {
 			c.outer.releaseResponsesLocked()
 		}
 	}
-	return err
+	return held, err
+}
+
+// releaseTranscoded returns the bytes of a response while the HTTP request is open.
+func (c *call) releaseTranscoded(held int64) {
+	c.outer.mu.Lock()
+	defer c.outer.mu.Unlock()
+	c.outer.responseBytes -= held
+	c.pool.responseBytes.release(c.id, held)
 }
 
 func (o *outgoing) Ref() {

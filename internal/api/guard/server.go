@@ -5,6 +5,7 @@ package guard
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -54,6 +55,7 @@ type Server struct {
 	http           *http.Server
 	paths          *http.ServeMux
 	unary          map[string]*unaryMethod // by path
+	streams        map[string]streamMethod // by path
 	health         *health.Server
 	healthServices []string // of the services that health knows, "" included
 
@@ -65,7 +67,7 @@ type Server struct {
 // New makes a Server. Its health is NOT_SERVING until SetReady(true).
 func New(c Config) *Server {
 	c = c.withDefaults()
-	s := &Server{Config: c, health: health.NewServer(), paths: http.NewServeMux(), unary: map[string]*unaryMethod{}}
+	s := &Server{Config: c, health: health.NewServer(), paths: http.NewServeMux(), unary: map[string]*unaryMethod{}, streams: map[string]streamMethod{}}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.methods, s.pools = map[string]*method{}, newPools(c)
 	s.unauthenticated = newRefusalLog(c.Log, "refused requests without a valid key")
@@ -125,6 +127,16 @@ func (s *Server) addHealthService(name string) {
 	s.health.SetServingStatus(name, healthpb.HealthCheckResponse_NOT_SERVING)
 }
 
+// ServeHealth answers an HTTP request with the state of gRPC health: status 200 or 503.
+func (s *Server) ServeHealth(w http.ResponseWriter, r *http.Request) {
+	state, _ := s.health.Check(r.Context(), &healthpb.HealthCheckRequest{}) // "" is a known service
+	w.Header().Set("Content-Type", "application/json")
+	if state.GetStatus() != healthpb.HealthCheckResponse_SERVING {
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
+	fmt.Fprintf(w, `{"status":%q}`, state.GetStatus())
+}
+
 // Register adds gRPC services. It panics if a method has no valid rule.
 func (s *Server) Register(services ...Service) {
 	for _, service := range services {
@@ -133,6 +145,9 @@ func (s *Server) Register(services ...Service) {
 		for _, m := range guarded.Methods {
 			path := "/" + guarded.ServiceName + "/" + m.MethodName
 			s.unary[path] = &unaryMethod{path: path, handler: m.Handler, impl: service.Impl}
+		}
+		for _, m := range guarded.Streams {
+			s.streams["/"+guarded.ServiceName+"/"+m.StreamName] = streamMethod{m.Handler, service.Impl}
 		}
 		s.addHealthService(service.Desc.ServiceName)
 	}

@@ -93,7 +93,7 @@ func (s *Server) wrapUnary(m *method, handler grpc.MethodHandler) grpc.MethodHan
 			return nil, err
 		}
 		if c.outer != nil {
-			err = c.holdTranscoded(response)
+			_, err = c.holdTranscoded(response)
 		}
 		if err != nil || c.transport == nil {
 			return response, err
@@ -120,6 +120,10 @@ func (s *Server) wrapStream(m *method, handler grpc.StreamHandler) grpc.StreamHa
 			return err
 		}
 		defer c.startWatchdog()()
+		if p, ok := stream.(*pipeServer); ok {
+			p.ctx, p.call = ctx, c
+			return handler(srv, p)
+		}
 		return handler(srv, &serverStream{ServerStream: stream, ctx: ctx, call: c})
 	}
 }

@@ -245,7 +245,7 @@ func (t *translation) refusal(r *http.Request) error {
 		return nil
 	}
 	if tooLong := (*http.MaxBytesError)(nil); errors.As(t.err, &tooLong) {
-		return &authz.Error{Code: authz.Invalid, Reason: reasonTooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", tooLong.Limit)}
+		return bodyTooLong(tooLong)
 	}
 	if e := (*authz.Error)(nil); errors.As(t.err, &e) {
 		return e

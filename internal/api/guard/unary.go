@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/http"
@@ -69,13 +70,9 @@ func (m *unaryMethod) serve(t *translation, r *http.Request) {
 		}
 	}
 	t.begin()
-	ctx := grpc.NewContextWithServerTransportStream(r.Context(), responseHeaders{m.path, t.Header()})
-	reply, err := m.handler(m.impl, ctx, func(into any) error {
-		proto.Merge(into.(proto.Message), request)
-		return nil
-	}, nil)
+	reply, err := m.call(r.Context(), t.Header(), request)
 	if err == nil {
-		text, err = unaryJSON.MarshalAppend(text[:0], reply.(proto.Message))
+		text, err = unaryJSON.MarshalAppend(text[:0], reply)
 	}
 	if err != nil {
 		WriteConnectError(t, r, err)
@@ -84,6 +81,18 @@ func (m *unaryMethod) serve(t *translation, r *http.Request) {
 	t.Header().Set("Content-Type", "application/json")
 	t.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	_, _ = t.Write(text) // fails only if the client is gone
+}
+
+// call calls the method for an HTTP request whose response has the given header.
+func (m *unaryMethod) call(ctx context.Context, header http.Header, request proto.Message) (proto.Message, error) {
+	reply, err := m.handler(m.impl, grpc.NewContextWithServerTransportStream(ctx, responseHeaders{m.path, header}), func(into any) error {
+		proto.Merge(into.(proto.Message), request)
+		return nil
+	}, nil)
+	if err != nil {
+		return nil, err
+	}
+	return reply.(proto.Message), nil
 }
 
 // responseHeaders takes the headers that a method sets with gRPC's functions.
