@@ -14,10 +14,16 @@ const minFeatureLevel = 4
 // and group mappings.
 const signInLevel = 5
 
-// mustHaveSignInLevel refuses a setting that older nodes would ignore or lose.
-func (s *Service) mustHaveSignInLevel(what string) error {
-	if level := s.tenant.FeatureLevel(); level < signInLevel {
-		return precondition("LEVEL", fmt.Sprintf("%s needs feature level %d, but the cluster has %d", what, signInLevel, level), "upgrade all members")
+// consoleLevel is the feature level from which all nodes know the console's client and its logins.
+const consoleLevel = 6
+
+func (s *Service) mustHaveSignInLevel(what string) error  { return s.mustHaveLevel(signInLevel, what) }
+func (s *Service) mustHaveConsoleLevel(what string) error { return s.mustHaveLevel(consoleLevel, what) }
+
+// mustHaveLevel refuses what older nodes would ignore or lose.
+func (s *Service) mustHaveLevel(needed int, what string) error {
+	if level := s.tenant.FeatureLevel(); int(level) < needed {
+		return precondition("LEVEL", fmt.Sprintf("%s needs feature level %d, but the cluster has %d", what, needed, level), "upgrade all members")
 	}
 	return nil
 }

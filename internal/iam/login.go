@@ -28,7 +28,7 @@ type Login struct {
 	UserAgent    string `json:"userAgent,omitempty"`
 	CreatedAt    int64  `json:"createdAt"` // Unix nanoseconds
 	ExpiresAt    int64  `json:"expiresAt"` // Unix nanoseconds; the stored value is an upper bound, see end
-	Hash         []byte `json:"hash"`      // of the refresh token
+	Hash         []byte `json:"hash"`      // of the refresh token; nil = a login of the console
 
 	// RevokedIn has the IDs of the organizations in which the login is no longer valid. It stays
 	// valid in the user's others. See revokeLogin.
@@ -38,7 +38,7 @@ type Login struct {
 }
 
 const (
-	maxLogins    = 20  // of a user
+	maxLogins    = 20  // of a user, and as many in the console
 	maxUserAgent = 256 // bytes
 )
 
@@ -55,6 +55,9 @@ func loginsOf(userID string) tuple.Object {
 func (l *Login) listed() tuple.Tuple {
 	return tuple.Tuple{Object: loginsOf(l.UserID), Relation: holdsRelation, Subject: tuple.Subject{Type: recordType, ID: loginKey(l.ID)}}
 }
+
+// isConsole reports whether the login is of the web console, and so has no refresh token.
+func (l *Login) isConsole() bool { return l.Hash == nil }
 
 // subject returns the user.
 func (l *Login) subject() Subject {
@@ -135,11 +138,11 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		if !p.isSet() {
 			return nil, unknownAudience(federationID)
 		}
-		claims, err := s.config.Issuers.Verify(ctx, p.Issuer, p.ClientIDs, idToken)
-		if err != nil {
-			return nil, unverified(err)
+		if call.codeVerifier != "" {
+			p.ClientIDs = []string{p.consoleClient()}
 		}
-		if err := claims.CheckClient(p.ClientIDs); err != nil {
+		claims, err := s.verifyIDToken(ctx, call, &p, idToken)
+		if err != nil {
 			return nil, err
 		}
 		c := s.systemChange(ctx, v) // may use the memory reserve: people must sign in to delete data
@@ -168,6 +171,18 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		return session, nil
 	}
 	return nil, &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the logins of this user keep changing", Fix: "try again later"}
+}
+
+// verifyIDToken returns the claims of an ID token that may start a login.
+func (s *Service) verifyIDToken(ctx context.Context, call *Call, p *Provider, idToken string) (*oidc.Claims, error) {
+	claims, err := s.config.Issuers.Verify(ctx, p.Issuer, p.ClientIDs, idToken)
+	if err != nil {
+		return nil, unverified(err)
+	}
+	if call.codeVerifier != "" {
+		err = claims.CheckNonce(call.codeVerifier)
+	}
+	return claims, cmp.Or(claims.CheckClient(p.ClientIDs), err)
 }
 
 // unverified makes an error of an issuer one of the ID token: its sender must not learn why
@@ -208,18 +223,25 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	if err := c.setMappedGroups(u, mapping, p, claims); err != nil {
 		return nil, "", err
 	}
-	now := c.view.Time
+	now, age := c.view.Time, p.maxLoginAge()
 	l := &Login{
 		ID: credential.NewID(loginPrefix), UserID: u.ID, FederationID: federationID, Issuer: p.Issuer, ClientID: p.clientOf(claims), Restricted: p.Restricted, Restored: restoredAs(c.view),
-		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now, ExpiresAt: now + int64(p.maxLoginAge()),
+		UserAgent: shortText(call.UserAgent, maxUserAgent), CreatedAt: now,
 	}
-	token := credential.NewRefreshToken(l.ID)
-	l.Hash = credential.HashRefreshToken(token)
+	var token string
+	if call.codeVerifier == "" {
+		token = credential.NewRefreshToken(l.ID)
+		l.Hash = credential.HashRefreshToken(token)
+	} else {
+		age = min(age, consoleLoginAge)
+	}
+	l.ExpiresAt = now + int64(age)
 	all, err := loginsAt(c.view, u.ID)
 	if err != nil {
 		return nil, "", err
 	}
 	c.dropEndedLogins(u.ID, all)
+	all = slices.DeleteFunc(all, func(other *Login) bool { return other.isConsole() != l.isConsole() })
 	for len(all) >= maxLogins {
 		c.dropLogin(all[0])
 		all = all[1:]
@@ -227,7 +249,7 @@ func (c *change) login(call *Call, federationID string, p *Provider, claims *oid
 	c.write.Require = append(c.write.Require, c.rowUnmodified(loginsOf(u.ID), holdsRelation))
 	c.put(loginKey(l.ID), l)
 	c.add(l.listed())
-	c.expire(loginKey(l.ID), p.maxLoginAge())
+	c.expire(loginKey(l.ID), age)
 	return l, token, c.setLoginEvent(call, l)
 }
 

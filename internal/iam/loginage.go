@@ -35,5 +35,8 @@ func (l *Login) end(v *authz.ReservedView) (int64, error) {
 	if err != nil || p.Issuer != l.Issuer || p.Restricted != l.Restricted || l.CreatedAt <= p.LoginsSince || l.Restored != restoredAs(v) {
 		return 0, err
 	}
+	if l.isConsole() && l.ClientID != p.consoleClient() {
+		return 0, nil
+	}
 	return min(l.ExpiresAt, l.CreatedAt+int64(p.maxLoginAge())), nil
 }

@@ -25,6 +25,14 @@ type Provider struct {
 	// TrustEmail accepts email addresses without the claim email_verified, but not with false.
 	TrustEmail bool `json:"trustEmail,omitempty"`
 
+	// ConsoleClientID is the client of the web console, "" = the first of ClientIDs.
+	ConsoleClientID string `json:"consoleClientId,omitempty"`
+
+	// ConsoleSecret is the secret of that client, only for SetProvider; "" = none. nil keeps the
+	// present one if issuer and client stay the same. It is stored as SealedSecret.
+	ConsoleSecret *string `json:"-"`
+	SealedSecret  []byte  `json:"sealedSecret,omitempty"` // by the data key; nil = none
+
 	// MaxLoginAge is how long a login lasts, 0 = DefaultLoginAge. It is stored only for user
 	// accounts; providerAt sets that of a federation from SAMLSettings.CookieMaxAge.
 	MaxLoginAge time.Duration `json:"maxLoginAge,omitempty"`
@@ -43,10 +51,11 @@ const DefaultNameClaim = "sub"
 
 // Limits of a provider.
 const (
-	maxIssuer    = 1000 // bytes
-	maxClientID  = 255  // bytes
-	maxClientIDs = 100
-	maxClaimName = 64 // bytes
+	maxIssuer       = 1000 // bytes
+	maxClientID     = 255  // bytes
+	maxClientIDs    = 100
+	maxClientSecret = 2048 // bytes
+	maxClaimName    = 64   // bytes
 )
 
 // isSet reports whether users can sign in.
@@ -66,9 +75,13 @@ func (p *Provider) nameClaim() string { return cmp.Or(p.NameClaim, DefaultNameCl
 
 func (p *Provider) groupsClaim() string { return cmp.Or(p.GroupsClaim, "groups") }
 
+func (p *Provider) hasConsoleSettings() bool {
+	return p.ConsoleClientID != "" || p.ConsoleSecret != nil && *p.ConsoleSecret != ""
+}
+
 func (p *Provider) check() error {
 	if !p.isSet() {
-		if len(p.ClientIDs) > 0 || p.NameClaim != "" || p.GroupsClaim != "" || p.TrustEmail || p.MaxLoginAge != 0 {
+		if len(p.ClientIDs) > 0 || p.NameClaim != "" || p.GroupsClaim != "" || p.TrustEmail || p.MaxLoginAge != 0 || p.hasConsoleSettings() {
 			return invalid("provider.issuer", "", "the issuer is missing", "set it, or omit everything to remove the identity provider")
 		}
 		return nil
@@ -84,6 +97,12 @@ func (p *Provider) check() error {
 		if id == "" || !isText(id, maxClientID) {
 			return invalid("provider.client_ids", id, "invalid client ID", fmt.Sprintf("use 1 to %d bytes of printable text", maxClientID))
 		}
+	}
+	if !isText(p.ConsoleClientID, maxClientID) {
+		return invalid("provider.console_client_id", p.ConsoleClientID, "invalid client ID", fmt.Sprintf("use up to %d bytes of printable text", maxClientID))
+	}
+	if p.ConsoleSecret != nil && !isText(*p.ConsoleSecret, maxClientSecret) {
+		return invalid("console_client_secret", "", "invalid client secret", fmt.Sprintf("use up to %d bytes of printable text", maxClientSecret))
 	}
 	if age := p.maxLoginAge(); age < shortestLoginAge || age > longestLoginAge {
 		return invalid("provider.max_login_age", age.String(), "the maximum age of a login is out of range", "use 10 minutes to 31 days (744h)")
@@ -158,6 +177,11 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 			return nil, err
 		}
 	}
+	if p.hasConsoleSettings() {
+		if err := s.mustHaveConsoleLevel("a provider with a client or a secret for the console"); err != nil {
+			return nil, err
+		}
+	}
 	if p.isSet() {
 		if err := s.config.Issuers.CheckURL(p.Issuer); err != nil {
 			return nil, invalid("provider.issuer", p.Issuer, err.Error(), "use HTTPS, or allow the host with --iam-allow-issuer on every node")
@@ -173,6 +197,9 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 				return err
 			}
 			old.endOldLogins(old.MaxLoginAge, p.MaxLoginAge, c.view.Time)
+			if err := c.setConsoleSecret("", &p, &old); err != nil {
+				return err
+			}
 			c.put(userProviderKey, p.replacing(old))
 			return c.mustActDirectly("user accounts")
 		}
@@ -181,6 +208,9 @@ func (s *Service) SetProvider(ctx context.Context, call *Call, federationID stri
 			return err
 		}
 		if err := c.mayActAsUsers(f); err != nil {
+			return err
+		}
+		if err := c.setConsoleSecret(f.ID, &p, &f.Provider); err != nil {
 			return err
 		}
 		f.Provider = p.replacing(f.Provider)

@@ -65,6 +65,9 @@ type Service struct {
 	names      atomic.Pointer[schemaNames]
 	operations operationLimit
 
+	redemptions redemptionLimits
+	signInLog   authz.Rights // limits how often strangers make ConsoleSignIn log
+
 	credentials credentialCounts
 	keyGenSlot  chan struct{} // semaphore: one RSA key at a time, because it takes seconds of CPU
 	trailSlot   chan struct{} // semaphore; see readTrail
@@ -83,6 +86,7 @@ func New(c Config) *Service {
 	}
 	s := &Service{config: c, tokens: credential.NewTokens(maxCachedTokens), keyGenSlot: make(chan struct{}, 1), trailSlot: make(chan struct{}, 1)}
 	s.operations.set(maxOperationBytes)
+	s.signInLog.Rate = authz.NewLimit(1)
 	s.callers.seed = maphash.MakeSeed()
 	s.credentials.byKey, s.credentials.keys = c.CountKeys, map[string]*keyCounts{}
 	s.credentials.other.account, s.credentials.other.key = furtherKeys, furtherKeys
@@ -114,6 +118,8 @@ type Call struct {
 	isCounted bool   // its authentication; see callerOfCall
 	kind      string // of the change that is being made, "" = none
 	audience  string // of Exchange
+
+	codeVerifier string // of Redeem; "" = not a sign-in to the console
 
 	// Seen is set by the Service: a consistency token of the view that was read, or
 	// of the first view with the change.

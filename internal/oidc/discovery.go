@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strings"
 )
 
@@ -18,7 +19,18 @@ type Metadata struct {
 	DeviceAuthURL string `json:"device_authorization_endpoint"`
 	UserInfoURL   string `json:"userinfo_endpoint"`
 
-	Scopes []string `json:"scopes_supported"`
+	Scopes      []string `json:"scopes_supported"`
+	AuthMethods []string `json:"token_endpoint_auth_methods_supported"`
+	SendsIssuer bool     `json:"authorization_response_iss_parameter_supported"`
+}
+
+// DefaultScopes returns the scopes that a sign-in requests. Some issuers refuse those that they do
+// not know.
+func (m *Metadata) DefaultScopes() []string {
+	if slices.Contains(m.Scopes, "groups") {
+		return []string{"openid", "email", "profile", "groups"}
+	}
+	return []string{"openid", "email", "profile"}
 }
 
 // Discover reads the configuration of an issuer (OpenID Connect Discovery 1.0, section 4). It is

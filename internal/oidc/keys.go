@@ -1,6 +1,7 @@
 package oidc
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -40,14 +41,14 @@ type source struct {
 type issuer struct {
 	source
 
-	mu          sync.Mutex // guards the rest
-	used        time.Time
-	keys        []jose.JSONWebKey // nil = none yet
-	userInfoURL string            // fetched with keys, "" = none
-	fetched     time.Time         // when keys were fetched
-	tried       time.Time         // when the last fetch began
-	err         error             // of the last fetch
-	fetching    chan struct{}     // closed at the end of the fetch under way; nil = there is none
+	mu       sync.Mutex // guards the rest
+	used     time.Time
+	keys     []jose.JSONWebKey // nil = none yet
+	config   Metadata          // fetched with keys
+	fetched  time.Time         // when keys were fetched
+	tried    time.Time         // when the last fetch began
+	err      error             // of the last fetch
+	fetching chan struct{}     // closed at the end of the fetch under way; nil = there is none
 }
 
 func newKeyCache(client *http.Client, allowed []string, now func() time.Time) *keyCache {
@@ -58,16 +59,46 @@ func newKeyCache(client *http.Client, allowed []string, now func() time.Time) *k
 // issuer with a single key.
 func (c *keyCache) find(ctx context.Context, from source, id, algorithm string) (any, error) {
 	i := c.issuer(from)
+	if err := c.refresh(ctx, i, func() bool { return i.key(id, algorithm) != nil }); err != nil {
+		return nil, err
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if key := i.key(id, algorithm); key != nil {
+		return key, nil
+	}
+	if i.keys == nil {
+		return nil, fmt.Errorf("keys of issuer %s: %w", i.url, i.err)
+	}
+	return nil, &Error{Err: fmt.Errorf("issuer %s has no key %q for %s", i.url, id, algorithm)}
+}
+
+// metadata returns the configuration of an issuer.
+func (c *keyCache) metadata(ctx context.Context, url string) (Metadata, error) {
+	i := c.issuer(source{url: url})
+	if err := c.refresh(ctx, i, func() bool { return i.keys != nil }); err != nil {
+		return Metadata{}, err
+	}
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.keys == nil {
+		return Metadata{}, cmp.Or(i.err, errors.New("it is too old"))
+	}
+	return i.config, nil
+}
+
+// refresh waits for a fetch, unless the issuer has what the caller needs and it is recent, or the
+// last attempt is. It calls has with i.mu held.
+func (c *keyCache) refresh(ctx context.Context, i *issuer, has func() bool) error {
 	i.mu.Lock()
 	now := c.now()
 	i.used = now
-	key := i.key(id, algorithm)
 	switch {
 	case i.keys != nil && now.Sub(i.fetched) >= maxAge:
-		i.keys, key = nil, nil
-	case key != nil && now.Sub(i.fetched) < refreshAfter:
+		i.keys = nil
+	case has() && now.Sub(i.fetched) < refreshAfter:
 		i.mu.Unlock()
-		return key, nil
+		return nil
 	}
 	if i.fetching == nil && (i.tried.IsZero() || now.Sub(i.tried) >= retryAfter) {
 		i.tried, i.fetching = now, make(chan struct{})
@@ -79,18 +110,10 @@ func (c *keyCache) find(ctx context.Context, from source, id, algorithm string) 
 		select {
 		case <-fetching:
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return context.Cause(ctx)
 		}
 	}
-	i.mu.Lock()
-	defer i.mu.Unlock()
-	if key := i.key(id, algorithm); key != nil {
-		return key, nil
-	}
-	if i.keys == nil {
-		return nil, fmt.Errorf("keys of issuer %s: %w", i.url, i.err)
-	}
-	return nil, &Error{Err: fmt.Errorf("issuer %s has no key %q for %s", i.url, id, algorithm)}
+	return nil
 }
 
 // key returns a key, nil if there is none. i.mu is held.
@@ -138,11 +161,11 @@ func (c *keyCache) issuer(from source) *issuer {
 func (c *keyCache) fetch(i *issuer) {
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
-	keys, userInfoURL, err := c.download(ctx, i.source)
+	keys, config, err := c.download(ctx, i.source)
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if i.err = err; err == nil {
-		i.keys, i.userInfoURL, i.fetched = keys, userInfoURL, c.now()
+		i.keys, i.config, i.fetched = keys, config, c.now()
 	}
 	close(i.fetching)
 	i.fetching = nil
@@ -150,15 +173,15 @@ func (c *keyCache) fetch(i *issuer) {
 
 // download reads a key set, and before that the configuration of the issuer unless the
 // address of its key set is known (OpenID Connect Discovery 1.0, section 4).
-func (c *keyCache) download(ctx context.Context, from source) (keys []jose.JSONWebKey, userInfoURL string, err error) {
-	config := Metadata{KeySetURL: from.url}
+func (c *keyCache) download(ctx context.Context, from source) (keys []jose.JSONWebKey, config Metadata, err error) {
+	config = Metadata{KeySetURL: from.url}
 	if !from.isKeySet {
 		if config, err = discover(ctx, c.client, c.checkURL, from.url); err != nil {
-			return nil, "", err
+			return nil, config, err
 		}
 	}
 	keys, err = c.downloadKeySet(ctx, config.KeySetURL)
-	return keys, config.UserInfoURL, err
+	return keys, config, err
 }
 
 func (c *keyCache) downloadKeySet(ctx context.Context, keySet string) ([]jose.JSONWebKey, error) {

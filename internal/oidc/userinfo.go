@@ -18,7 +18,7 @@ func (c *Claims) Lacks(name string) bool {
 func (v *Verifier) AddUserInfo(ctx context.Context, issuer string, c *Claims, accessToken string) error {
 	i := v.keys.issuer(source{url: issuer})
 	i.mu.Lock()
-	url := i.userInfoURL
+	url := i.config.UserInfoURL
 	i.mu.Unlock()
 	if url == "" {
 		return nil

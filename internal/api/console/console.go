@@ -28,6 +28,7 @@ func Register(to *guard.Server) {
 	}
 	serve := http.StripPrefix(Path, http.FileServerFS(files))
 	to.Handle(guard.Handler{Pattern: "GET " + Path, Rule: guard.PublicRoute, Handler: withSecurityHeaders(serve.ServeHTTP)})
+	to.Handle(callback)
 	for _, pattern := range []string{"GET /{$}", "GET /console"} {
 		to.Handle(guard.Handler{Pattern: pattern, Rule: guard.PublicRoute, Handler: http.HandlerFunc(redirect)})
 	}

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"regexp"
 	"strings"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 const (
 	grantExchange = "urn:ietf:params:oauth:grant-type:token-exchange"
 	grantRefresh  = "refresh_token"
+	grantCode     = "authorization_code"
 	typeIDToken   = "urn:ietf:params:oauth:token-type:id_token"
 	typeJWT       = "urn:ietf:params:oauth:token-type:jwt"
 	typeAccess    = "urn:ietf:params:oauth:token-type:access_token"
@@ -59,8 +61,8 @@ const (
 	invalidTarget  = "invalid_target" // RFC 8693
 )
 
-// TokenHandler returns the handler of POST /oauth/token: it exchanges ID tokens and refresh
-// tokens for IAM tokens. Callers need no other authentication.
+// TokenHandler returns the handler of POST /oauth/token: it exchanges ID tokens, refresh
+// tokens and authorization codes for IAM tokens. Callers need no other authentication.
 func TokenHandler(c Config) guard.Handler {
 	c = c.withDefaults()
 	d := &door{iam: c.Service, log: c.Log, rejections: &authz.Rights{Rate: authz.NewLimit(maxLoggedRejections)}}
@@ -105,6 +107,8 @@ func refusedLogin(err error, said *oauthError) *authz.Error {
 		refused.Reason = guard.DomainError(grant).Reason
 	} else if token := (*core.IDTokenError)(nil); errors.As(err, &token) {
 		refused.Reason = "INVALID_ID_TOKEN"
+	} else if code := (*core.CodeError)(nil); errors.As(err, &code) {
+		refused.Reason = "INVALID_CODE"
 	} else {
 		return nil
 	}
@@ -145,10 +149,16 @@ func (d *door) token(r *http.Request, call *core.Call) (*tokenReply, error) {
 		if session, err = d.iam.Refresh(r.Context(), call, form.Get("refresh_token")); isUnauthenticated(err) {
 			return nil, &grantError{err}
 		}
+	case grantCode:
+		code := core.Code{Value: form.Get("code"), Verifier: form.Get("code_verifier"), RedirectURI: form.Get("redirect_uri"), Issuer: form.Get("iss")}
+		if err := checkCode(code); err != nil {
+			return nil, err
+		}
+		session, err = d.iam.Redeem(r.Context(), call, form.Get("audience"), code)
 	case "":
 		return nil, badRequest(invalidRequest, "grant_type is missing")
 	default:
-		return nil, badRequest("unsupported_grant_type", "use "+grantExchange+" or "+grantRefresh)
+		return nil, badRequest("unsupported_grant_type", "use "+grantExchange+", "+grantRefresh+" or "+grantCode)
 	}
 	if err != nil {
 		return nil, err
@@ -199,6 +209,25 @@ func checkExchange(form url.Values) error {
 	return nil
 }
 
+// verifierPattern matches code verifiers (RFC 7636, 4.1).
+var verifierPattern = regexp.MustCompile(`^[A-Za-z0-9._~-]{43,128}$`)
+
+// maxCode bounds what a request makes the server send to an issuer, in bytes.
+const maxCode = 8 << 10
+
+// checkCode refuses codes without PKCE.
+func checkCode(code core.Code) error {
+	switch {
+	case code.Value == "":
+		return badRequest(invalidRequest, "code is missing")
+	case len(code.Value)+len(code.RedirectURI)+len(code.Issuer) > maxCode:
+		return badRequest(invalidRequest, fmt.Sprintf("code, redirect_uri and iss have more than %d bytes", maxCode))
+	case !verifierPattern.MatchString(code.Verifier):
+		return badRequest(invalidRequest, "code_verifier must have 43 to 128 letters, digits or characters of -._~")
+	}
+	return nil
+}
+
 // grantError is the rejection of a refresh token.
 type grantError struct{ error }
 
@@ -212,7 +241,9 @@ func isUnauthenticated(err error) bool {
 // unsignedText describes every error that is found before the signature of an ID token is
 // verified. Its sender may be anybody, and must not learn anything about the issuer or the
 // network.
-const unsignedText = "the ID token is not valid here; the server's log has the reason under the ID in the response header x-request-id"
+const unsignedText = "the ID token is not valid here" + seeLog
+
+const seeLog = "; the server's log has the reason under the ID in the response header x-request-id"
 
 // tokenError translates an error.
 func tokenError(err error) *oauthError {
@@ -220,12 +251,15 @@ func tokenError(err error) *oauthError {
 		own   *oauthError
 		grant *grantError
 		token *core.IDTokenError
+		code  *core.CodeError
 	)
 	switch {
 	case errors.As(err, &own):
 		return plain(own)
 	case errors.As(err, &grant):
 		return plain(badRequest(invalidGrant, guard.DomainError(grant).Message))
+	case errors.As(err, &code):
+		return badRequest(invalidGrant, "the identity provider has not accepted the code"+seeLog)
 	case errors.As(err, &token) && token.IsSigned:
 		return plain(badRequest(invalidRequest, token.Error()))
 	case token != nil:

@@ -14,11 +14,20 @@ func (o own) getIdentityProvider(ctx context.Context, call *core.Call, r *pb.Get
 	if err != nil {
 		return nil, err
 	}
-	out := &pb.IdentityProvider{Issuer: p.Issuer, ClientIds: p.ClientIDs, NameClaim: p.NameClaim, GroupsClaim: p.GroupsClaim, TrustEmail: p.TrustEmail}
+	out := &pb.IdentityProvider{Issuer: p.Issuer, ClientIds: p.ClientIDs, NameClaim: p.NameClaim, GroupsClaim: p.GroupsClaim, TrustEmail: p.TrustEmail,
+		ConsoleClientId: p.ConsoleClientID}
 	if p.MaxLoginAge != 0 {
 		out.MaxLoginAge = durationpb.New(p.MaxLoginAge)
 	}
-	return &pb.GetIdentityProviderResponse{IdentityProvider: out}, nil
+	reply := &pb.GetIdentityProviderResponse{IdentityProvider: out, HasConsoleClientSecret: p.SealedSecret != nil}
+	if r.GetConsoleSignIn() {
+		in, err := o.iam.ConsoleSignIn(ctx, p)
+		if err != nil {
+			return nil, err
+		}
+		reply.ConsoleSignIn = &pb.ConsoleSignIn{AuthorizationEndpoint: in.AuthURL, ClientId: in.ClientID, Scopes: in.Scopes}
+	}
+	return reply, nil
 }
 
 func (o own) setIdentityProvider(ctx context.Context, call *core.Call, r *pb.SetIdentityProviderRequest) (*pb.SetIdentityProviderResponse, error) {
@@ -26,6 +35,7 @@ func (o own) setIdentityProvider(ctx context.Context, call *core.Call, r *pb.Set
 	op, err := o.iam.SetProvider(ctx, call, r.GetFederationId(), core.Provider{
 		Issuer: p.GetIssuer(), ClientIDs: p.GetClientIds(), NameClaim: p.GetNameClaim(), GroupsClaim: p.GetGroupsClaim(),
 		TrustEmail: p.GetTrustEmail(), MaxLoginAge: p.GetMaxLoginAge().AsDuration(),
+		ConsoleClientID: p.GetConsoleClientId(), ConsoleSecret: r.ConsoleClientSecret,
 	})
 	return responseOf(op, err, func(op *core.Operation) *pb.SetIdentityProviderResponse {
 		return &pb.SetIdentityProviderResponse{OperationId: op.ID}

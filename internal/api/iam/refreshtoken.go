@@ -20,7 +20,7 @@ func (s refreshTokenService) mounted() Mounted {
 
 func (s refreshTokenService) list(ctx context.Context, call *core.Call, r *iamv1.ListRefreshTokensRequest) (*iamv1.ListRefreshTokensResponse, error) {
 	if r.GetFilter() != "" {
-		return nil, invalid("filter", "this list does not support filters", "omit it; a user has at most 20 refresh tokens")
+		return nil, invalid("filter", "this list does not support filters", "omit it; a user has at most 40 refresh tokens")
 	}
 	found, next, err := s.iam.Logins(ctx, call, r.GetSubjectId(), pageIn(r))
 	return &iamv1.ListRefreshTokensResponse{RefreshTokens: all(found, protoRefreshToken), NextPageToken: next}, err

@@ -59,6 +59,7 @@ var (
 		Fields: []Field{
 			description, labels, {Name: "issuer", Empty: ""}, {Name: "client_ids", Empty: []string(nil)}, {Name: "name_claim", Empty: ""},
 			{Name: "groups_claim", Empty: ""}, {Name: "trust_email", Empty: false},
+			{Name: "console_client_id", Empty: ""}, {Name: "console_client_secret", Empty: false}, // whether there is one
 			{Name: "create_users", Empty: false}, {Name: "ignore_case", Empty: false}, {Name: "max_login_age", Empty: ""},
 		},
 		Below:  []*Kind{FederatedUser},

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -26,14 +27,15 @@ type Provider struct {
 	*httptest.Server
 	t testing.TB
 
-	mu     sync.Mutex // guards the rest
-	id     string     // of the current key
-	key    *ecdsa.PrivateKey
-	keys   http.HandlerFunc // replaces the key set; nil = it is served
-	person map[string]any   // claims of everybody who signs in
-	grants map[string]url.Values
-	info   map[string]map[string]any // claims of UserInfo, by access token
-	polls  int                       // for the device flow
+	mu      sync.Mutex // guards the rest
+	id      string     // of the current key
+	key     *ecdsa.PrivateKey
+	keys    http.HandlerFunc // replaces the key set; nil = it is served
+	person  map[string]any   // claims of everybody who signs in
+	grants  map[string]url.Values
+	info    map[string]map[string]any // claims of UserInfo, by access token
+	secrets []string                  // of token requests
+	polls   int                       // for the device flow
 }
 
 // NewProvider starts a provider that ends with the test.
@@ -159,6 +161,18 @@ func (p *Provider) grant(r url.Values) string {
 	return code
 }
 
+// Code returns a code of a client for the person of SignIn. Its nonce is the code challenge.
+func (p *Provider) Code(client, verifier string) string {
+	return p.grant(url.Values{"client_id": {client}, "code_challenge": {challenge(verifier)}, "nonce": {challenge(verifier)}})
+}
+
+// Secrets returns the client secret of each token request so far, "" = it had none.
+func (p *Provider) Secrets() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.secrets)
+}
+
 // authorize is the page on which a person signs in, who does so at once.
 func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
@@ -182,8 +196,13 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 		p.t.Error(err)
 	}
 	form := r.PostForm
+	if id, secret, ok := r.BasicAuth(); ok {
+		form.Set("client_id", id)
+		form.Set("client_secret", secret)
+	}
 	code := form.Get("code") + form.Get("device_code")
 	p.mu.Lock()
+	p.secrets = append(p.secrets, form.Get("client_secret"))
 	grant, person := p.grants[code], p.person
 	early := form.Has("device_code") && p.polls == 0
 	if early {
@@ -202,6 +221,9 @@ func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	claims := map[string]any{"aud": form.Get("client_id")}
+	if grant.Has("nonce") {
+		claims["nonce"] = grant.Get("nonce")
+	}
 	maps.Copy(claims, person)
 	p.reply(w, http.StatusOK, map[string]any{"access_token": p.AccessToken(person), "token_type": "Bearer", "id_token": p.Token(claims)})
 }

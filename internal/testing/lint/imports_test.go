@@ -86,7 +86,7 @@ var homes = []home{
 	{"github.com/hashicorp/go-hclog", []string{"cluster", "bench"}},
 	{"go.etcd.io/bbolt", []string{"cluster", "bench"}},
 	{"github.com/go-jose/go-jose", []string{"internal/oidc"}},                                        // key sets and ID tokens of OpenID issuers
-	{"golang.org/x/oauth2", []string{"cmd"}},                                                         // how people sign in at an issuer
+	{"golang.org/x/oauth2", []string{"cmd", "internal/oidc"}},                                        // how people sign in at an issuer
 	{"github.com/golang-jwt/jwt", []string{"internal/iam"}},                                          // assertions of authorized keys: signatures are no place for own code
 	{"github.com/yandex-cloud/go-genproto", []string{"internal/api/iam", "cmd", "internal/testing"}}, // the vendor's API definitions
 	{"cel.dev/cel-go", []string{"schema"}},

@@ -129,7 +129,13 @@ func runApply(ctx context.Context, stdio *cli.IO, f fileServer, files []*iamfile
 		return err
 	case o.dryRun:
 		return cli.ExitStatus(cli.ExitNo)
-	case !o.yes:
+	}
+	for _, step := range plan.Steps { // a secret may be missing
+		if _, err := providerRequest(step); err != nil {
+			return fmt.Errorf("nothing was done: %w", err)
+		}
+	}
+	if !o.yes {
 		if err := stdio.Confirm(ctx, fmt.Sprintf("Changes: %d. Continue? [y/N] ", changes)); err != nil {
 			return err
 		}

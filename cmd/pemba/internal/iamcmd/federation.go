@@ -12,7 +12,6 @@ import (
 	samlpb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1/saml"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
 func newFederationCommand(env *cli.Env) *cobra.Command {
@@ -76,6 +75,10 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 		Example: "  pemba iam federation create staff --organization bpf0123456789abcdefg --issuer https://sso.example.com/realms/acme --client-id pemba --name-claim email",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		set, err := provider.request(env.IO)
+		if err != nil {
+			return err
+		}
 		r.CookieMaxAge = loginAge(maxAge)
 		// The vendor's API requires SAML settings. They have no effect.
 		r.Name, r.Description, r.Labels = args[0], about.description, about.labels
@@ -86,7 +89,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 		if err != nil {
 			return err
 		}
-		if _, err := setProvider(ctx, s, id, provider.message()); err != nil {
+		if _, err := setProvider(ctx, s, id, set); err != nil {
 			return fmt.Errorf("federation %s was created, but its users cannot sign in yet; continue with \"pemba iam provider set\": %w", id, err)
 		}
 		return printCreatedID(env.IO, created, id)
@@ -181,30 +184,4 @@ func newFederationUserCommand(env *cli.Env, verb, short string, do func(ctx cont
 			op, err := do(ctx, s, args[0], users)
 			return printOperation(env.IO, op, err)
 		})
-}
-
-// providerFlags describe an identity provider.
-type providerFlags struct {
-	issuer      string
-	clients     []string
-	nameClaim   string
-	groupsClaim string
-	trustEmail  bool
-}
-
-func (o *providerFlags) add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&o.issuer, "issuer", "", "address of the OpenID Connect issuer, exactly as it names itself")
-	cmd.Flags().StringSliceVar(&o.clients, "client-id", nil, "`IDS` of clients at the issuer whose ID tokens are accepted; \"pemba iam login\" uses the first")
-	cmd.Flags().StringVar(&o.nameClaim, "name-claim", "", "`CLAIM` of ID tokens with the user's name (default: sub); email counts only if the issuer has verified it")
-	cmd.Flags().StringVar(&o.groupsClaim, "groups-claim", "", "`CLAIM` with the user's groups, for \"pemba iam group-mapping\" (default: groups)")
-	cmd.Flags().BoolVar(&o.trustEmail, "trust-email", false, "accept email addresses without the claim email_verified; only if users cannot choose theirs")
-}
-
-func (o *providerFlags) message() *iamv1.IdentityProvider {
-	return &iamv1.IdentityProvider{Issuer: o.issuer, ClientIds: o.clients, NameClaim: o.nameClaim, GroupsClaim: o.groupsClaim, TrustEmail: o.trustEmail}
-}
-
-func setProvider(ctx context.Context, s *cli.Servers, federation string, p *iamv1.IdentityProvider) (*iamv1.SetIdentityProviderResponse, error) {
-	return callMutation(ctx, s, "changing how users sign in", newAdmin, iamv1.AdminServiceClient.SetIdentityProvider,
-		&iamv1.SetIdentityProviderRequest{FederationId: federation, IdentityProvider: p})
 }

@@ -32,8 +32,8 @@ func (f fileServer) do(ctx context.Context, step *iamfile.Step) error {
 	switch step.Action {
 	case iamfile.Create:
 		n.ID, err = f.create(ctx, n)
-		if err == nil && n.Kind == iamfile.Federation {
-			err = f.setProvider(ctx, n, []string{"issuer"})
+		if err == nil {
+			err = f.setProvider(ctx, step)
 		}
 		if err == nil {
 			err = f.setQuotas(ctx, n)
@@ -42,6 +42,9 @@ func (f fileServer) do(ctx context.Context, step *iamfile.Step) error {
 		fields := slices.DeleteFunc(slices.Clone(step.Fields), func(field string) bool { return field == "quotas" })
 		if err = f.setQuotas(ctx, n); err == nil && len(fields) > 0 {
 			err = f.update(ctx, n, fields)
+		}
+		if err == nil {
+			err = f.setProvider(ctx, step)
 		}
 	case iamfile.Delete:
 		err = f.delete(ctx, n)
@@ -146,19 +149,6 @@ func loginAgeOf(n *iamfile.Node) *durationpb.Duration {
 	return loginAge(age)
 }
 
-// setProvider changes how the users of a federation sign in, if one of the fields says how.
-func (f fileServer) setProvider(ctx context.Context, n *iamfile.Node, fields []string) error {
-	isProvider := func(field string) bool {
-		return slices.Contains([]string{"issuer", "client_ids", "name_claim", "groups_claim", "trust_email"}, field)
-	}
-	p := &iamv1.IdentityProvider{Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim"), GroupsClaim: n.Text("groups_claim"), TrustEmail: n.Is("trust_email")}
-	if !slices.ContainsFunc(fields, isProvider) || n.Now == nil && p.GetIssuer() == "" {
-		return nil
-	}
-	_, err := setProvider(ctx, f.Servers, n.ID, p)
-	return err
-}
-
 // setQuotas sets the limits that differ from those of the file.
 func (f fileServer) setQuotas(ctx context.Context, n *iamfile.Node) error {
 	want, _ := n.Want.Fields["quotas"].(map[string]string)
@@ -236,7 +226,7 @@ func (f fileServer) updateFederation(ctx context.Context, n *iamfile.Node, field
 			return err
 		}
 	}
-	return f.setProvider(ctx, n, fields)
+	return nil
 }
 
 func (f fileServer) delete(ctx context.Context, n *iamfile.Node) error {

@@ -215,6 +215,7 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 		p := r.GetIdentityProvider()
 		n.Now["issuer"], n.Now["client_ids"], n.Now["name_claim"] = p.GetIssuer(), p.GetClientIds(), p.GetNameClaim()
 		n.Now["groups_claim"], n.Now["trust_email"] = p.GetGroupsClaim(), p.GetTrustEmail()
+		n.Now["console_client_id"], n.Now["console_client_secret"] = p.GetConsoleClientId(), r.GetHasConsoleClientSecret()
 		if failover.Reason(err) == "NO_IDENTITY_PROVIDER" {
 			return nil
 		}

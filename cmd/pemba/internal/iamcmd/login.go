@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -98,10 +97,11 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 	if err != nil {
 		return err
 	}
-	p, err := providerOf(ctx, s, &iamv1.GetIdentityProviderRequest{FederationId: o.federation})
+	found, err := providerOf(ctx, s, &iamv1.GetIdentityProviderRequest{FederationId: o.federation})
 	if err != nil {
 		return err
 	}
+	p := found.GetIdentityProvider()
 	client := &http.Client{Timeout: issuerTimeout}
 	issuer, err := oidc.Discover(ctx, client, p.GetIssuer())
 	if err != nil {
@@ -145,15 +145,12 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 	return nil
 }
 
-// scopesAt returns the scopes to request. Some issuers refuse those that they do not know.
+// scopesAt returns the scopes to request.
 func (o *loginOptions) scopesAt(issuer oidc.Metadata) []string {
-	switch {
-	case o.scopes != nil:
+	if o.scopes != nil {
 		return append([]string{"openid"}, o.scopes...)
-	case slices.Contains(issuer.Scopes, "groups"):
-		return []string{"openid", "email", "profile", "groups"}
 	}
-	return []string{"openid", "email", "profile"}
+	return issuer.DefaultScopes()
 }
 
 // signInWithBrowser uses the authorization code flow with PKCE (RFC 7636) and a redirect to this

@@ -2,6 +2,7 @@ package iamcmd
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -28,19 +29,21 @@ func newProviderGetCommand(env *cli.Env) *cobra.Command {
 	env.AddConnectionFlags(cmd)
 	env.CredentialFlags.AddTLSFlags(cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, _ []string) error {
-		p, err := providerOf(ctx, s, r)
+		reply, err := providerOf(ctx, s, r)
 		if err != nil {
 			return err
 		}
+		p := reply.GetIdentityProvider()
 		return printFields(env.IO, p, "issuer", p.GetIssuer(), "client_ids", strings.Join(p.GetClientIds(), " "), "name_claim", p.GetNameClaim(),
-			"groups_claim", p.GetGroupsClaim(), "trust_email", yesNo(p.GetTrustEmail()), "max_login_age", loginAgeText(p.GetMaxLoginAge()))
+			"groups_claim", p.GetGroupsClaim(), "trust_email", yesNo(p.GetTrustEmail()), "max_login_age", loginAgeText(p.GetMaxLoginAge()),
+			"console_client_id", p.GetConsoleClientId(), "console_client_secret", yesNo(reply.GetHasConsoleClientSecret()))
 	})
 	return addFederation(cmd, &r.FederationId)
 }
 
-func providerOf(ctx context.Context, s *cli.Servers, r *iamv1.GetIdentityProviderRequest) (*iamv1.IdentityProvider, error) {
+func providerOf(ctx context.Context, s *cli.Servers, r *iamv1.GetIdentityProviderRequest) (*iamv1.GetIdentityProviderResponse, error) {
 	reply, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetIdentityProvider, r)
-	return reply.GetIdentityProvider(), explainMissingIAM(err)
+	return reply, explainMissingIAM(err)
 }
 
 func newProviderSetCommand(env *cli.Env) *cobra.Command {
@@ -52,15 +55,20 @@ func newProviderSetCommand(env *cli.Env) *cobra.Command {
 		Long: `Set the OpenID Connect issuer with which users sign in. The issuer can sign in as each of
 them, so the caller needs the right to act as all users of the federation. For user
 accounts, the caller must be an owner of the first organization. Logins with another
-issuer end.`,
+issuer end. The console's client secret stays unless the issuer or that client changes.`,
 		Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		p := provider.message()
-		p.MaxLoginAge = loginAge(maxAge)
-		reply, err := setProvider(ctx, s, federation, p)
+		r, err := provider.request(env.IO)
+		if err != nil {
+			return err
+		}
+		r.IdentityProvider.MaxLoginAge = loginAge(maxAge)
+		reply, err := setProvider(ctx, s, federation, r)
 		return printChange(env.IO, reply, err)
 	})
 	provider.add(cmd)
+	cmd.Flags().BoolVar(&provider.noSecret, "no-console-client-secret", false, "remove the secret of the console's client")
+	cmd.MarkFlagsMutuallyExclusive("console-client-secret-file", "no-console-client-secret")
 	addMaxLoginAge(cmd, &maxAge, "10m to 744h; only for user accounts")
 	return requireFlags(addFederation(cmd, &federation), "issuer", "client-id")
 }
@@ -70,7 +78,7 @@ func newProviderRemoveCommand(env *cli.Env) *cobra.Command {
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "remove", Short: "Remove the identity provider of a federation or of user accounts, and end their logins", Args: cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
-		reply, err := setProvider(ctx, s, federation, nil)
+		reply, err := setProvider(ctx, s, federation, &iamv1.SetIdentityProviderRequest{})
 		return printChange(env.IO, reply, err)
 	})
 	return addFederation(cmd, &federation)
@@ -94,4 +102,55 @@ func loginAgeText(age *durationpb.Duration) string {
 		return ""
 	}
 	return age.AsDuration().String()
+}
+
+// providerFlags describe an identity provider.
+type providerFlags struct {
+	issuer      string
+	clients     []string
+	nameClaim   string
+	groupsClaim string
+	trustEmail  bool
+
+	consoleClient string
+	secretFile    string
+	noSecret      bool
+}
+
+func (o *providerFlags) add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&o.issuer, "issuer", "", "address of the OpenID Connect issuer, exactly as it names itself")
+	cmd.Flags().StringSliceVar(&o.clients, "client-id", nil, "`IDS` of clients at the issuer whose ID tokens are accepted; \"pemba iam login\" uses the first")
+	cmd.Flags().StringVar(&o.nameClaim, "name-claim", "", "`CLAIM` of ID tokens with the user's name (default: sub); email counts only if the issuer has verified it")
+	cmd.Flags().StringVar(&o.groupsClaim, "groups-claim", "", "`CLAIM` with the user's groups, for \"pemba iam group-mapping\" (default: groups)")
+	cmd.Flags().BoolVar(&o.trustEmail, "trust-email", false, "accept email addresses without the claim email_verified; only if users cannot choose theirs")
+	cmd.Flags().StringVar(&o.consoleClient, "console-client-id", "", "`ID` of the client as which the web console signs people in (default: the first --client-id)")
+	cmd.Flags().StringVar(&o.secretFile, "console-client-secret-file", "", "`FILE` with the secret of that client, - for standard input; the server stores it encrypted")
+}
+
+// request returns the request that sets the provider, without its federation.
+func (o *providerFlags) request(stdio *cli.IO) (*iamv1.SetIdentityProviderRequest, error) {
+	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: &iamv1.IdentityProvider{
+		Issuer: o.issuer, ClientIds: o.clients, NameClaim: o.nameClaim, GroupsClaim: o.groupsClaim, TrustEmail: o.trustEmail, ConsoleClientId: o.consoleClient,
+	}}
+	if o.noSecret {
+		r.ConsoleClientSecret = new(string)
+	}
+	if o.secretFile == "" {
+		return r, nil
+	}
+	data, err := stdio.ReadFile(o.secretFile)
+	if err != nil {
+		return nil, fmt.Errorf("--console-client-secret-file: %w", err)
+	}
+	secret := strings.TrimSpace(string(data))
+	if secret == "" {
+		return nil, fmt.Errorf("--console-client-secret-file: %s is empty; omit the flag for a client without a secret", o.secretFile)
+	}
+	r.ConsoleClientSecret = &secret
+	return r, nil
+}
+
+func setProvider(ctx context.Context, s *cli.Servers, federation string, r *iamv1.SetIdentityProviderRequest) (*iamv1.SetIdentityProviderResponse, error) {
+	r.FederationId = federation
+	return callMutation(ctx, s, "changing how users sign in", newAdmin, iamv1.AdminServiceClient.SetIdentityProvider, r)
 }

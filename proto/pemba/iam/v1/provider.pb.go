@@ -40,9 +40,11 @@ type IdentityProvider struct {
 	// always refused.
 	TrustEmail bool `protobuf:"varint,5,opt,name=trust_email,json=trustEmail,proto3" json:"trust_email,omitempty"`
 	// Claim with the user's groups, for the federation's group mapping. Empty = groups.
-	GroupsClaim   string `protobuf:"bytes,6,opt,name=groups_claim,json=groupsClaim,proto3" json:"groups_claim,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	GroupsClaim string `protobuf:"bytes,6,opt,name=groups_claim,json=groupsClaim,proto3" json:"groups_claim,omitempty"`
+	// Client as which the web console signs people in. Empty = the first of client_ids.
+	ConsoleClientId string `protobuf:"bytes,7,opt,name=console_client_id,json=consoleClientId,proto3" json:"console_client_id,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *IdentityProvider) Reset() {
@@ -117,11 +119,20 @@ func (x *IdentityProvider) GetGroupsClaim() string {
 	return ""
 }
 
+func (x *IdentityProvider) GetConsoleClientId() string {
+	if x != nil {
+		return x.ConsoleClientId
+	}
+	return ""
+}
+
 // GetIdentityProviderRequest names a federation.
 type GetIdentityProviderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ID of the federation; empty = user accounts.
-	FederationId  string `protobuf:"bytes,1,opt,name=federation_id,json=federationId,proto3" json:"federation_id,omitempty"`
+	FederationId string `protobuf:"bytes,1,opt,name=federation_id,json=federationId,proto3" json:"federation_id,omitempty"`
+	// Also return console_sign_in, for which the server reads the issuer's configuration.
+	ConsoleSignIn bool `protobuf:"varint,2,opt,name=console_sign_in,json=consoleSignIn,proto3" json:"console_sign_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -163,13 +174,24 @@ func (x *GetIdentityProviderRequest) GetFederationId() string {
 	return ""
 }
 
+func (x *GetIdentityProviderRequest) GetConsoleSignIn() bool {
+	if x != nil {
+		return x.ConsoleSignIn
+	}
+	return false
+}
+
 // GetIdentityProviderResponse says how users can sign in.
 type GetIdentityProviderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Never empty.
 	IdentityProvider *IdentityProvider `protobuf:"bytes,1,opt,name=identity_provider,json=identityProvider,proto3" json:"identity_provider,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Whether the server has a secret of the console's client. It never returns it.
+	HasConsoleClientSecret bool `protobuf:"varint,2,opt,name=has_console_client_secret,json=hasConsoleClientSecret,proto3" json:"has_console_client_secret,omitempty"`
+	// Only if it was requested.
+	ConsoleSignIn *ConsoleSignIn `protobuf:"bytes,3,opt,name=console_sign_in,json=consoleSignIn,proto3" json:"console_sign_in,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetIdentityProviderResponse) Reset() {
@@ -209,6 +231,84 @@ func (x *GetIdentityProviderResponse) GetIdentityProvider() *IdentityProvider {
 	return nil
 }
 
+func (x *GetIdentityProviderResponse) GetHasConsoleClientSecret() bool {
+	if x != nil {
+		return x.HasConsoleClientSecret
+	}
+	return false
+}
+
+func (x *GetIdentityProviderResponse) GetConsoleSignIn() *ConsoleSignIn {
+	if x != nil {
+		return x.ConsoleSignIn
+	}
+	return nil
+}
+
+// ConsoleSignIn has the parameters of an authorization request of the web console.
+type ConsoleSignIn struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Where the browser goes.
+	AuthorizationEndpoint string `protobuf:"bytes,1,opt,name=authorization_endpoint,json=authorizationEndpoint,proto3" json:"authorization_endpoint,omitempty"`
+	// ID of the console's client.
+	ClientId string `protobuf:"bytes,2,opt,name=client_id,json=clientId,proto3" json:"client_id,omitempty"`
+	// Scopes to request.
+	Scopes        []string `protobuf:"bytes,3,rep,name=scopes,proto3" json:"scopes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsoleSignIn) Reset() {
+	*x = ConsoleSignIn{}
+	mi := &file_pemba_iam_v1_provider_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsoleSignIn) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsoleSignIn) ProtoMessage() {}
+
+func (x *ConsoleSignIn) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_iam_v1_provider_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsoleSignIn.ProtoReflect.Descriptor instead.
+func (*ConsoleSignIn) Descriptor() ([]byte, []int) {
+	return file_pemba_iam_v1_provider_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ConsoleSignIn) GetAuthorizationEndpoint() string {
+	if x != nil {
+		return x.AuthorizationEndpoint
+	}
+	return ""
+}
+
+func (x *ConsoleSignIn) GetClientId() string {
+	if x != nil {
+		return x.ClientId
+	}
+	return ""
+}
+
+func (x *ConsoleSignIn) GetScopes() []string {
+	if x != nil {
+		return x.Scopes
+	}
+	return nil
+}
+
 // SetIdentityProviderRequest says how users sign in from now on.
 type SetIdentityProviderRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -216,13 +316,16 @@ type SetIdentityProviderRequest struct {
 	FederationId string `protobuf:"bytes,1,opt,name=federation_id,json=federationId,proto3" json:"federation_id,omitempty"`
 	// Empty = nobody can sign in.
 	IdentityProvider *IdentityProvider `protobuf:"bytes,2,opt,name=identity_provider,json=identityProvider,proto3" json:"identity_provider,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Secret of the console's client, which the server stores encrypted; empty = none. If it is
+	// not set, the present one stays, unless the issuer or the console's client changes.
+	ConsoleClientSecret *string `protobuf:"bytes,3,opt,name=console_client_secret,json=consoleClientSecret,proto3,oneof" json:"console_client_secret,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *SetIdentityProviderRequest) Reset() {
 	*x = SetIdentityProviderRequest{}
-	mi := &file_pemba_iam_v1_provider_proto_msgTypes[3]
+	mi := &file_pemba_iam_v1_provider_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -234,7 +337,7 @@ func (x *SetIdentityProviderRequest) String() string {
 func (*SetIdentityProviderRequest) ProtoMessage() {}
 
 func (x *SetIdentityProviderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_provider_proto_msgTypes[3]
+	mi := &file_pemba_iam_v1_provider_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -247,7 +350,7 @@ func (x *SetIdentityProviderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIdentityProviderRequest.ProtoReflect.Descriptor instead.
 func (*SetIdentityProviderRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_provider_proto_rawDescGZIP(), []int{3}
+	return file_pemba_iam_v1_provider_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SetIdentityProviderRequest) GetFederationId() string {
@@ -264,6 +367,13 @@ func (x *SetIdentityProviderRequest) GetIdentityProvider() *IdentityProvider {
 	return nil
 }
 
+func (x *SetIdentityProviderRequest) GetConsoleClientSecret() string {
+	if x != nil && x.ConsoleClientSecret != nil {
+		return *x.ConsoleClientSecret
+	}
+	return ""
+}
+
 // SetIdentityProviderResponse confirms the change.
 type SetIdentityProviderResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -275,7 +385,7 @@ type SetIdentityProviderResponse struct {
 
 func (x *SetIdentityProviderResponse) Reset() {
 	*x = SetIdentityProviderResponse{}
-	mi := &file_pemba_iam_v1_provider_proto_msgTypes[4]
+	mi := &file_pemba_iam_v1_provider_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -287,7 +397,7 @@ func (x *SetIdentityProviderResponse) String() string {
 func (*SetIdentityProviderResponse) ProtoMessage() {}
 
 func (x *SetIdentityProviderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_iam_v1_provider_proto_msgTypes[4]
+	mi := &file_pemba_iam_v1_provider_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -300,7 +410,7 @@ func (x *SetIdentityProviderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetIdentityProviderResponse.ProtoReflect.Descriptor instead.
 func (*SetIdentityProviderResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_iam_v1_provider_proto_rawDescGZIP(), []int{4}
+	return file_pemba_iam_v1_provider_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SetIdentityProviderResponse) GetOperationId() string {
@@ -314,7 +424,7 @@ var File_pemba_iam_v1_provider_proto protoreflect.FileDescriptor
 
 const file_pemba_iam_v1_provider_proto_rawDesc = "" +
 	"\n" +
-	"\x1bpemba/iam/v1/provider.proto\x12\fpemba.iam.v1\x1a\x1egoogle/protobuf/duration.proto\"\xeb\x01\n" +
+	"\x1bpemba/iam/v1/provider.proto\x12\fpemba.iam.v1\x1a\x1egoogle/protobuf/duration.proto\"\x97\x02\n" +
 	"\x10IdentityProvider\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x1d\n" +
 	"\n" +
@@ -324,14 +434,24 @@ const file_pemba_iam_v1_provider_proto_rawDesc = "" +
 	"\rmax_login_age\x18\x04 \x01(\v2\x19.google.protobuf.DurationR\vmaxLoginAge\x12\x1f\n" +
 	"\vtrust_email\x18\x05 \x01(\bR\n" +
 	"trustEmail\x12!\n" +
-	"\fgroups_claim\x18\x06 \x01(\tR\vgroupsClaim\"A\n" +
+	"\fgroups_claim\x18\x06 \x01(\tR\vgroupsClaim\x12*\n" +
+	"\x11console_client_id\x18\a \x01(\tR\x0fconsoleClientId\"i\n" +
 	"\x1aGetIdentityProviderRequest\x12#\n" +
-	"\rfederation_id\x18\x01 \x01(\tR\ffederationId\"j\n" +
+	"\rfederation_id\x18\x01 \x01(\tR\ffederationId\x12&\n" +
+	"\x0fconsole_sign_in\x18\x02 \x01(\bR\rconsoleSignIn\"\xea\x01\n" +
 	"\x1bGetIdentityProviderResponse\x12K\n" +
-	"\x11identity_provider\x18\x01 \x01(\v2\x1e.pemba.iam.v1.IdentityProviderR\x10identityProvider\"\x8e\x01\n" +
+	"\x11identity_provider\x18\x01 \x01(\v2\x1e.pemba.iam.v1.IdentityProviderR\x10identityProvider\x129\n" +
+	"\x19has_console_client_secret\x18\x02 \x01(\bR\x16hasConsoleClientSecret\x12C\n" +
+	"\x0fconsole_sign_in\x18\x03 \x01(\v2\x1b.pemba.iam.v1.ConsoleSignInR\rconsoleSignIn\"{\n" +
+	"\rConsoleSignIn\x125\n" +
+	"\x16authorization_endpoint\x18\x01 \x01(\tR\x15authorizationEndpoint\x12\x1b\n" +
+	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x16\n" +
+	"\x06scopes\x18\x03 \x03(\tR\x06scopes\"\xe1\x01\n" +
 	"\x1aSetIdentityProviderRequest\x12#\n" +
 	"\rfederation_id\x18\x01 \x01(\tR\ffederationId\x12K\n" +
-	"\x11identity_provider\x18\x02 \x01(\v2\x1e.pemba.iam.v1.IdentityProviderR\x10identityProvider\"@\n" +
+	"\x11identity_provider\x18\x02 \x01(\v2\x1e.pemba.iam.v1.IdentityProviderR\x10identityProvider\x127\n" +
+	"\x15console_client_secret\x18\x03 \x01(\tH\x00R\x13consoleClientSecret\x88\x01\x01B\x18\n" +
+	"\x16_console_client_secret\"@\n" +
 	"\x1bSetIdentityProviderResponse\x12!\n" +
 	"\foperation_id\x18\x01 \x01(\tR\voperationIdB<Z:github.com/pemba-authz/pemba/proto/pemba/iam/v1;pembaiamv1b\x06proto3"
 
@@ -347,24 +467,26 @@ func file_pemba_iam_v1_provider_proto_rawDescGZIP() []byte {
 	return file_pemba_iam_v1_provider_proto_rawDescData
 }
 
-var file_pemba_iam_v1_provider_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_pemba_iam_v1_provider_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_pemba_iam_v1_provider_proto_goTypes = []any{
 	(*IdentityProvider)(nil),            // 0: pemba.iam.v1.IdentityProvider
 	(*GetIdentityProviderRequest)(nil),  // 1: pemba.iam.v1.GetIdentityProviderRequest
 	(*GetIdentityProviderResponse)(nil), // 2: pemba.iam.v1.GetIdentityProviderResponse
-	(*SetIdentityProviderRequest)(nil),  // 3: pemba.iam.v1.SetIdentityProviderRequest
-	(*SetIdentityProviderResponse)(nil), // 4: pemba.iam.v1.SetIdentityProviderResponse
-	(*durationpb.Duration)(nil),         // 5: google.protobuf.Duration
+	(*ConsoleSignIn)(nil),               // 3: pemba.iam.v1.ConsoleSignIn
+	(*SetIdentityProviderRequest)(nil),  // 4: pemba.iam.v1.SetIdentityProviderRequest
+	(*SetIdentityProviderResponse)(nil), // 5: pemba.iam.v1.SetIdentityProviderResponse
+	(*durationpb.Duration)(nil),         // 6: google.protobuf.Duration
 }
 var file_pemba_iam_v1_provider_proto_depIdxs = []int32{
-	5, // 0: pemba.iam.v1.IdentityProvider.max_login_age:type_name -> google.protobuf.Duration
+	6, // 0: pemba.iam.v1.IdentityProvider.max_login_age:type_name -> google.protobuf.Duration
 	0, // 1: pemba.iam.v1.GetIdentityProviderResponse.identity_provider:type_name -> pemba.iam.v1.IdentityProvider
-	0, // 2: pemba.iam.v1.SetIdentityProviderRequest.identity_provider:type_name -> pemba.iam.v1.IdentityProvider
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	3, // 2: pemba.iam.v1.GetIdentityProviderResponse.console_sign_in:type_name -> pemba.iam.v1.ConsoleSignIn
+	0, // 3: pemba.iam.v1.SetIdentityProviderRequest.identity_provider:type_name -> pemba.iam.v1.IdentityProvider
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_pemba_iam_v1_provider_proto_init() }
@@ -372,13 +494,14 @@ func file_pemba_iam_v1_provider_proto_init() {
 	if File_pemba_iam_v1_provider_proto != nil {
 		return
 	}
+	file_pemba_iam_v1_provider_proto_msgTypes[4].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_iam_v1_provider_proto_rawDesc), len(file_pemba_iam_v1_provider_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

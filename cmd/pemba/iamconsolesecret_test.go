@@ -1,0 +1,69 @@
+//go:build unix
+
+package main
+
+import (
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
+)
+
+func TestIAM_ConsoleClientSecret(t *testing.T) {
+	issuer := oidctest.NewProvider(t)
+	issuer.SignIn(map[string]any{"sub": "ann", "exp": time.Now().Add(time.Hour).Unix()})
+	s, dir := startIAM(t, "--iam-allow-issuer", "localhost")
+	owner := filepath.Join(dir, "owner.json")
+	organization := strings.Fields(iamOutput(t, s, "init", "--key-file", owner, "--key", s.key))[1]
+	t.Setenv("PEMBA_IAM_KEY_FILE", owner)
+	write := func(name, text string) string {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return filepath.Join(dir, name)
+	}
+	file := write("iam.yaml", `organizations: {default: {federations: {all-staff: {issuer: "`+issuer.URL+
+		`", client_ids: [pemba], create_users: true, console_client_id: web, console_client_secret: true}}}}`)
+	const variable = "PEMBA_CONSOLE_CLIENT_SECRET_DEFAULT_ALL_STAFF"
+	var stderr strings.Builder
+	if run([]string{"iam", "apply", file, "--yes", "--addr", s.addr}, strings.NewReader(""), io.Discard, &stderr); !strings.Contains(stderr.String(), "nothing was done") || !strings.Contains(stderr.String(), variable) {
+		t.Fatal(stderr.String())
+	}
+	t.Setenv(variable, "first-sesame")
+	iamOutput(t, s, "apply", file, "--yes")
+	staff := strings.Fields(strings.Split(iamOutput(t, s, "federation", "list", organization), "\n")[1])[0]
+	sends := func(want string) {
+		t.Helper()
+		verifier := strings.Repeat("v", 43)
+		reply, err := http.PostForm("http://"+s.addr+"/oauth/token", url.Values{"grant_type": {"authorization_code"}, "audience": {staff},
+			"code": {issuer.Code("web", verifier)}, "code_verifier": {verifier}, "redirect_uri": {"http://" + s.addr + "/console/callback/" + staff}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer reply.Body.Close()
+		body, _ := io.ReadAll(reply.Body)
+		if sent := issuer.Secrets(); reply.StatusCode != http.StatusOK || strings.Contains(string(body), "refresh_token") || sent[len(sent)-1] != want {
+			t.Fatalf("%s; sent %q, want %q last", body, sent, want)
+		}
+	}
+	sends("first-sesame")
+	if again := iamOutput(t, s, "apply", file, "--yes"); strings.Contains(again, "default/") {
+		t.Error("the second run:", again)
+	}
+	set := []string{"provider", "set", "--federation", staff, "--issuer", issuer.URL, "--client-id", "pemba", "--console-client-id", "web"}
+	iamOutput(t, s, append(set, "--console-client-secret-file", write("secret", "second-sesame\n"))...)
+	sends("second-sesame")
+	shown := iamOutput(t, s, "export") + iamOutput(t, s, "audit", "--json") + iamOutput(t, s, "provider", "get", "--federation", staff)
+	if strings.Contains(shown, "sesame") || !strings.Contains(shown, "console_client_secret: true") || !strings.Contains(shown, "SetIdentityProvider") {
+		t.Error(shown)
+	}
+	iamOutput(t, s, append(set, "--no-console-client-secret")...)
+	sends("")
+}

@@ -1,0 +1,54 @@
+package iamcmd
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/internal/iam/iamfile"
+	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
+)
+
+// setProvider changes how the users of a federation sign in, if a step does.
+func (f fileServer) setProvider(ctx context.Context, step *iamfile.Step) error {
+	r, err := providerRequest(step)
+	if r != nil {
+		_, err = setProvider(ctx, f.Servers, step.Node.ID, r)
+	}
+	return err
+}
+
+// providerRequest returns the request for the identity provider that a step needs, nil = none.
+func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, error) {
+	n := step.Node
+	if n.Kind != iamfile.Federation {
+		return nil, nil
+	}
+	changes := func(fields ...string) bool {
+		return step.Action == iamfile.Create && n.Text("issuer") != "" ||
+			slices.ContainsFunc(step.Fields, func(field string) bool { return slices.Contains(fields, field) })
+	}
+	if !changes("issuer", "client_ids", "name_claim", "groups_claim", "trust_email", "console_client_id", "console_client_secret") {
+		return nil, nil
+	}
+	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: &iamv1.IdentityProvider{
+		Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim"), GroupsClaim: n.Text("groups_claim"),
+		TrustEmail: n.Is("trust_email"), ConsoleClientId: n.Text("console_client_id"),
+	}}
+	hasSecret, isListed := n.Want.Fields["console_client_secret"].(bool)
+	switch {
+	case isListed && !hasSecret:
+		r.ConsoleClientSecret = new(string)
+	case isListed && (changes("issuer", "console_client_id", "console_client_secret") || changes("client_ids") && n.Text("console_client_id") == ""):
+		// The file cannot name the variable: it could have any secret of the CI job sent to its issuer.
+		name := "PEMBA_CONSOLE_CLIENT_SECRET_" + strings.ToUpper(strings.NewReplacer("/", "_", "-", "_").Replace(n.Path()))
+		secret := strings.TrimSpace(os.Getenv(name))
+		if secret == "" {
+			return nil, fmt.Errorf("%s: %s needs the secret of the console's client; set the variable %s", n.Want.Position, n, name)
+		}
+		r.ConsoleClientSecret = &secret
+	}
+	return r, nil
+}
