@@ -2,7 +2,10 @@
 // compares schemas, and evaluates their caveats. Package graph compiles valid schemas.
 package schema
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Pos is a position in a schema's text. Lines and columns count from 1, columns in
 // runes. The zero Pos means that there is no text.
@@ -18,6 +21,15 @@ type Schema struct {
 	Caveats     []*Caveat
 	Order       []Decl   // Definitions, Partials and Caveats in source order, for the printer
 	Trailing    []string // comments after the last declaration
+
+	// Joined is the position of a statement that follows a use directive on its line without ";".
+	Joined Pos
+}
+
+// IsOpenFGA reports whether s has "use openfga", which enables This, all names that tuples can
+// have, and OpenFGA's rules for caveats.
+func (s *Schema) IsOpenFGA() bool {
+	return slices.ContainsFunc(s.Uses, func(u Use) bool { return u.Flag == "openfga" })
 }
 
 // Decl is a *Definition, a *Partial or a *Caveat.
@@ -65,7 +77,7 @@ type Spread struct {
 }
 
 // Relation is a relation (Types set) or a permission (Rewrite set) of a
-// definition. A model translated from another dialect may set both: then the
+// definition. Under "use openfga", a relation may have both: then the
 // Rewrite contains a This where the direct subjects count.
 type Relation struct {
 	Name     string
@@ -84,6 +96,14 @@ type TypeName struct {
 
 // IsPermission reports whether r is computed, not stored.
 func (r *Relation) IsPermission() bool { return r.Rewrite != nil && len(r.Types) == 0 }
+
+// Expr returns the rewrite of r, or This if it has none.
+func (r *Relation) Expr() Expr {
+	if r.Rewrite == nil {
+		return &This{}
+	}
+	return r.Rewrite
+}
 
 // TypeRestriction is one kind of subject that a relation accepts:
 // type, type#relation or type:*, with an optional caveat and expiry.
@@ -125,8 +145,7 @@ type Nil struct{ Pos Pos }
 // Self grants the object itself as a subject.
 type Self struct{ Pos Pos }
 
-// This is the set of direct subjects of the enclosing relation. The schema language
-// has no syntax for it; schemas translated from other dialects use it.
+// This is the set of direct subjects of the enclosing relation. It is written "_this".
 type This struct{ Pos Pos }
 
 // Union grants the subjects that any child grants. It has at least two children.
@@ -162,6 +181,10 @@ type Caveat struct {
 	Doc     []string
 	Pos     Pos // of the name
 	BodyPos Pos
+
+	// OpenFGA is set under "use openfga": the expression has OpenFGA's functions and types, and
+	// needs an argument for every parameter.
+	OpenFGA bool
 }
 
 // Param is a parameter of a caveat.

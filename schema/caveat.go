@@ -41,6 +41,7 @@ const (
 // for concurrent use.
 type CompiledCaveat struct {
 	caveat       *Caveat
+	dialect      *dialect
 	params       map[string]ParamType
 	unused       []Param // by the expression
 	matches      bool    // the expression matches patterns, whose cost CEL underestimates
@@ -58,7 +59,7 @@ type programs struct {
 // CompileCaveat type-checks and plans c. It keeps c but does not modify it. Errors
 // have type Errors, with positions in the schema.
 func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
-	env, ast, errs := checkCaveat(c, nil)
+	d, env, ast, errs := checkCaveat(c, nil)
 	if len(errs) > 0 {
 		return nil, errs
 	}
@@ -67,9 +68,9 @@ func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
 		return nil, Errors{ErrorAt(c.BodyPos, "", "%v", err)}
 	}
 	out := &CompiledCaveat{
-		caveat: c, unused: unusedParams(c, ast), matches: usesPatterns(ast), quick: quick,
+		caveat: c, dialect: d, unused: unusedParams(c, ast), matches: usesPatterns(ast), quick: quick,
 		unrestricted: sync.OnceValues(func() (programs, error) {
-			env, ast, errs := checkCaveat(c, nil) // check again instead of keeping both, because most caveats never need them
+			env, ast, errs := d.check(c, nil) // check again instead of keeping both, because most caveats never need them
 			if len(errs) > 0 {
 				return programs{}, errs
 			}
@@ -136,7 +137,8 @@ func (c *CompiledCaveat) Uses(name string) bool {
 // Eval evaluates the caveat. args holds JSON values as returned by
 // tuple.DecodeContext. It ignores keys that are not parameters; parameters without
 // an argument are unknown. If the result depends on unknown parameters, missing
-// holds their names, sorted, and value is meaningless. An argument of the wrong type
+// holds their names, sorted, and value is meaningless. Under "use openfga", it depends on all
+// parameters. An argument of the wrong type
 // is a *tuple.FieldError. Other errors come from CEL, such as a division by zero, a
 // missing key or an exceeded limit. An error means neither true nor false.
 func (c *CompiledCaveat) Eval(args map[string]any) (value bool, missing []string, err error) {
@@ -177,12 +179,15 @@ func (c *CompiledCaveat) eval(args map[string]any, p programs, maxSize int) (val
 			unknown = append(unknown, c.unknown[param.Name])
 			continue
 		}
-		v, err := convertArg(&param.Type, arg)
+		v, err := c.dialect.scalars.convertArg(&param.Type, arg)
 		if err != nil {
 			return false, nil, c.fieldError(param.Name, err)
 		}
 		vars[param.Name] = v
 		size += int(sizeOf(v))
+	}
+	if c.caveat.OpenFGA && len(unknown) > 0 {
+		return false, slices.DeleteFunc(c.Params(), func(name string) bool { return vars[name] != nil }), nil
 	}
 	if size > maxSize {
 		return false, nil, ErrQuickLimit
@@ -237,7 +242,7 @@ func (c *CompiledCaveat) Check(name string, v any) error {
 		}
 		return &tuple.FieldError{Field: "context." + name, Value: showValue(v), Hint: fix}
 	}
-	if _, err := convertArg(&t, v); err != nil {
+	if _, err := c.dialect.scalars.convertArg(&t, v); err != nil {
 		return c.fieldError(name, err)
 	}
 	return nil
@@ -265,72 +270,10 @@ func (c *CompiledCaveat) fieldError(param string, err error) error {
 	}
 }
 
-// checkCaveat type-checks c. It subtracts the work from budget, and fails before it would exceed it; nil = no limit.
-func checkCaveat(c *Caveat, budget *float64) (*cel.Env, *cel.Ast, Errors) {
-	errs := checkParams(c)
-	if len(errs) > 0 {
-		return nil, nil, errs
-	}
-	if celDepth(c.Body) > maxBrackets {
-		return nil, nil, Errors{ErrorAt(c.BodyPos, "", "in caveat %s: brackets have more than %d levels of nesting", c.Name, maxBrackets)}
-	}
-	env, err := caveatEnv(c.Params)
-	if err != nil {
-		return nil, nil, Errors{ErrorAt(c.Pos, c.Name, "%v", err)}
-	}
-	spend := func(work float64) bool {
-		*budget -= work
-		return *budget >= 0
-	}
-	if budget != nil && !spend(parseWork(c.Body)) {
-		return nil, nil, tooComplex(c)
-	}
-	ast, issues := env.Parse(c.Body)
-	if issues.Err() == nil {
-		if budget != nil && !spend(checkWork(c, ast)) {
-			return nil, nil, tooComplex(c)
-		}
-		ast, issues = env.Check(ast)
-	}
-	if issues.Err() != nil {
-		return nil, nil, bodyErrors(c, issues.Errors())
-	}
-	if ast.OutputType() != cel.BoolType {
-		return nil, nil, Errors{ErrorAt(c.BodyPos, "", "the expression of caveat %s must have the type bool, not %s", c.Name, ast.OutputType())}
-	}
-	return env, ast, nil
-}
-
 func tooComplex(c *Caveat) Errors {
 	err := ErrorAt(c.Pos, c.Name, "the caveats up to this one are too complex to compile")
 	err.Hint = "use fewer macros, nested lists and maps, maps whose keys are not constants, and large regular expressions"
 	return Errors{err}
-}
-
-// baseEnv is the CEL environment that all caveats share.
-var baseEnv = sync.OnceValues(func() (*cel.Env, error) {
-	return cel.NewEnv(
-		cel.ParserExpressionSizeLimit(maxCaveatLen),
-		cel.ParserRecursionLimit(maxCaveatDepth),
-		cel.ExpressionNodeLimit(maxCaveatNodes),
-		cel.ParserErrorRecoveryLimit(1),
-		cel.RegexProgramSizeLimit(maxRegexSize),
-		cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals(), cel.ValidateRegexLiterals()),
-		inCIDRFunction(),
-		isSubtreeOfFunction(),
-	)
-})
-
-func caveatEnv(params []Param) (*cel.Env, error) {
-	base, err := baseEnv()
-	if err != nil {
-		return nil, err
-	}
-	vars := make([]cel.EnvOption, len(params))
-	for i := range params {
-		vars[i] = cel.Variable(params[i].Name, celType(&params[i].Type))
-	}
-	return base.Extend(vars...)
 }
 
 // bodyErrors converts CEL's positions, which are relative to the body, to positions
@@ -346,8 +289,9 @@ func bodyErrors(c *Caveat, found []*cel.Error) Errors {
 		default:
 			pos = Pos{pos.Line + line - 1, e.Location.Column() + 1}
 		}
-		errs = append(errs, bodyError(c, pos, e.Message))
-		if strings.HasPrefix(e.Message, "Syntax error") {
+		err := bodyError(c, pos, e.Message)
+		errs = append(errs, err)
+		if err.Syntax = strings.HasPrefix(e.Message, "Syntax error"); err.Syntax {
 			break
 		}
 	}
@@ -375,7 +319,7 @@ func (v *validator) caveat(c *Caveat) {
 	if v.budget != nil && *v.budget < 0 { // reported already
 		return
 	}
-	_, ast, errs := checkCaveat(c, v.budget)
+	_, _, ast, errs := checkCaveat(c, v.budget)
 	for _, err := range errs {
 		v.report(err, nil)
 	}

@@ -65,6 +65,18 @@ func inCIDRFunction() cel.EnvOption {
 			})))
 }
 
+// ipAddressFunction declares ipaddress(string), as in OpenFGA: openfga.dev/docs/modeling/conditions.
+func ipAddressFunction() cel.EnvOption {
+	return cel.Function("ipaddress",
+		cel.Overload("string_to_ipaddress", []*cel.Type{cel.StringType}, ipType,
+			cel.UnaryBinding(func(text ref.Val) ref.Val {
+				if ip, ok := toIP(text.Value()); ok {
+					return ip
+				}
+				return types.NewErr("ipaddress: %q is not an IP address such as \"10.0.0.1\"", text.Value())
+			})))
+}
+
 // isSubtreeOfFunction declares map.isSubtreeOf(map), as in SpiceDB (same page):
 // every entry of the first map is in the second, recursively for nested maps.
 func isSubtreeOfFunction() cel.EnvOption {
@@ -176,7 +188,7 @@ func (callCost) CallCost(function, overload string, args []ref.Val, result ref.V
 	}
 	for _, arg := range args {
 		switch arg.(type) {
-		case types.String, types.Bytes, traits.Lister, traits.Mapper:
+		case types.String, types.Bytes, traits.Lister, traits.Mapper, *types.Optional:
 			cost += uint64(sizeCalculator.AggregateSize(arg))
 		}
 	}
@@ -192,7 +204,7 @@ func checkParams(c *Caveat) Errors {
 		switch {
 		case seen[p.Name]:
 			errs = append(errs, ErrorAt(p.Pos, p.Name, "caveat %s has a parameter of this name already", c.Name))
-		case !isParamName(p.Name):
+		case !c.OpenFGA && !isParamName(p.Name):
 			errs = append(errs, ErrorAt(p.Pos, p.Name, "CEL does not allow this name"))
 		}
 		seen[p.Name] = true

@@ -4,8 +4,10 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"net/netip"
+	"regexp"
 	"strconv"
 	"time"
 
@@ -21,7 +23,10 @@ type scalar struct {
 	convert func(v any) (ref.Val, bool)
 }
 
-var scalars = map[string]scalar{
+// scalarTypes are the scalars of a dialect, by name.
+type scalarTypes map[string]scalar
+
+var scalars = scalarTypes{
 	"any":       {cel.DynType, "any JSON value", toAny},
 	"bool":      {cel.BoolType, "a bool, for example true", toBool},
 	"string":    {cel.StringType, "a string", toString},
@@ -34,15 +39,25 @@ var scalars = map[string]scalar{
 	"ipaddress": {ipType, "an IP address without a zone, for example \"10.0.0.1\" or \"2001:db8::1\"", toIP},
 }
 
+// signedScalars have uint parameters as non-negative values of CEL's int.
+var signedScalars = func() scalarTypes {
+	out := maps.Clone(scalars)
+	out["uint"] = scalar{cel.IntType, "a uint below 2^63, for example 42 or \"42\"", func(v any) (ref.Val, bool) {
+		i, ok := toInt(v)
+		return i, ok && i.(types.Int) >= 0
+	}}
+	return out
+}()
+
 // celType returns the CEL type of t. checkParams has validated t.
-func celType(t *ParamType) *cel.Type {
+func (s scalarTypes) celType(t *ParamType) *cel.Type {
 	switch t.Name {
 	case "list":
-		return cel.ListType(celType(t.Elem))
+		return cel.ListType(s.celType(t.Elem))
 	case "map":
-		return cel.MapType(cel.StringType, celType(t.Elem))
+		return cel.MapType(cel.StringType, s.celType(t.Elem))
 	}
-	return scalars[t.Name].cel
+	return s[t.Name].cel
 }
 
 // conversionError describes the part of an argument that has the wrong type.
@@ -57,8 +72,8 @@ func (e *conversionError) Error() string {
 }
 
 // convertArg converts a JSON value to a CEL value of type t and checks its size.
-func convertArg(t *ParamType, v any) (ref.Val, error) {
-	out, err := convert(t, v)
+func (s scalarTypes) convertArg(t *ParamType, v any) (ref.Val, error) {
+	out, err := s.convert(t, v)
 	if err == nil && sizeOf(out) > maxCaveatMemory {
 		return nil, &conversionError{value: "...", want: fmt.Sprintf("a value with at most %d elements, where 10 bytes of text count as one", maxCaveatMemory)}
 	}
@@ -66,21 +81,20 @@ func convertArg(t *ParamType, v any) (ref.Val, error) {
 }
 
 // convert converts a JSON value to a CEL value of type t.
-func convert(t *ParamType, v any) (ref.Val, error) {
+func (s scalarTypes) convert(t *ParamType, v any) (ref.Val, error) {
 	switch t.Name {
 	case "list":
-		return convertList(t, v)
+		return s.convertList(t, v)
 	case "map":
-		return convertMap(t, v)
+		return s.convertMap(t, v)
 	}
-	s := scalars[t.Name]
-	if out, ok := s.convert(v); ok {
+	if out, ok := s[t.Name].convert(v); ok {
 		return out, nil
 	}
-	return nil, &conversionError{value: v, want: s.want}
+	return nil, &conversionError{value: v, want: s[t.Name].want}
 }
 
-func convertList(t *ParamType, v any) (ref.Val, error) {
+func (s scalarTypes) convertList(t *ParamType, v any) (ref.Val, error) {
 	list, ok := v.([]any)
 	if !ok {
 		return nil, &conversionError{value: v, want: "a " + t.String()}
@@ -88,21 +102,21 @@ func convertList(t *ParamType, v any) (ref.Val, error) {
 	out := make([]ref.Val, len(list))
 	for i, e := range list {
 		var err error
-		if out[i], err = convert(t.Elem, e); err != nil {
+		if out[i], err = s.convert(t.Elem, e); err != nil {
 			return nil, inPath(fmt.Sprintf("[%d]", i), err)
 		}
 	}
 	return newSizedList(out), nil
 }
 
-func convertMap(t *ParamType, v any) (ref.Val, error) {
+func (s scalarTypes) convertMap(t *ParamType, v any) (ref.Val, error) {
 	m, ok := v.(map[string]any)
 	if !ok {
 		return nil, &conversionError{value: v, want: "a " + t.String()}
 	}
 	out := make(map[string]ref.Val, len(m))
 	for k, e := range m {
-		val, err := convert(t.Elem, e)
+		val, err := s.convert(t.Elem, e)
 		if err != nil {
 			return nil, inPath("."+k, err)
 		}
@@ -143,19 +157,31 @@ func toString(v any) (ref.Val, bool) {
 // maxExact is the largest integer that no other one is rounded to when it becomes a double.
 const maxExact = 1<<53 - 1
 
+// decimal matches the text of a number. Unlike strconv, it excludes "NaN", "Inf" and other bases.
+var decimal = regexp.MustCompile(`^[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?$`)
+
+// number returns a text that holds a number as a JSON number, and other values unchanged.
+func number(v any) any {
+	if text, ok := v.(string); ok && (isInteger(text) || decimal.MatchString(text)) {
+		return json.Number(text)
+	}
+	return v
+}
+
+func isInteger(text string) bool {
+	if _, err := strconv.ParseInt(text, 10, 64); err == nil {
+		return true
+	}
+	_, err := strconv.ParseUint(text, 10, 64)
+	return err == nil
+}
+
 // integerText returns the decimal text of an integer. JSON represents 64-bit
 // integers as strings, so it accepts numbers and strings.
 func integerText(v any) (string, bool) {
-	text, isString := v.(string)
-	if isString {
-		return text, true
-	}
 	f, isFloat := v.(float64)
-	if n, ok := v.(json.Number); ok {
-		if _, err := strconv.ParseInt(n.String(), 10, 64); err == nil {
-			return n.String(), true
-		}
-		if _, err := strconv.ParseUint(n.String(), 10, 64); err == nil {
+	if n, ok := number(v).(json.Number); ok {
+		if isInteger(n.String()) {
 			return n.String(), true
 		}
 		var err error // for example 1e3 or 5.0
@@ -187,7 +213,7 @@ func toUint(v any) (ref.Val, bool) {
 }
 
 func toDouble(v any) (ref.Val, bool) {
-	switch v := v.(type) {
+	switch v := number(v).(type) {
 	case float64:
 		return types.Double(v), true
 	case json.Number:

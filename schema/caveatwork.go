@@ -2,6 +2,7 @@ package schema
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,7 +21,7 @@ import (
 // maxCompileWork is the limit for all caveats of a schema.
 const maxCompileWork = float64(2 * time.Second)
 
-var macroCall = regexp.MustCompile(`\b(?:has|all|exists|exists_one|map|filter)\b`)
+var macroCall = regexp.MustCompile(`\b(?:has|all|exists|exists_one|map|filter|optMap)\b`)
 
 // parseWork estimates the work of parsing an expression. The parser counts all nodes after each macro.
 func parseWork(body string) float64 {
@@ -29,7 +30,7 @@ func parseWork(body string) float64 {
 }
 
 // checkWork estimates the work of type-checking and planning a parsed expression. That depends on the
-// size of its types. Each literal that is not flat, and each call of type, may add a level to them. Each map
+// size of its types. Each literal that is not flat, and each call of typeWrappers, may add a level to them. Each map
 // whose keys are not constants may double them, as in list.map(x, {x: x}).
 func checkWork(c *Caveat, parsed *cel.Ast) float64 {
 	nodes, depth, width, patterns := float64(len(c.Params)), 1.0, 1.0, 0.0
@@ -60,7 +61,7 @@ func checkWork(c *Caveat, parsed *cel.Ast) float64 {
 			}
 		case ast.CallKind:
 			switch call := e.AsCall(); {
-			case call.FunctionName() == overloads.TypeConvertType:
+			case slices.Contains(typeWrappers, call.FunctionName()):
 				depth++
 			case call.FunctionName() == overloads.Matches && len(call.Args()) > 0:
 				patterns += literalPatternWork(call.Args()[len(call.Args())-1])
@@ -69,6 +70,9 @@ func checkWork(c *Caveat, parsed *cel.Ast) float64 {
 	}))
 	return nodes*(12_000+width*depth*(150+depth*depth)) + patterns
 }
+
+// typeWrappers are the functions whose result has a type that contains the type of their argument.
+var typeWrappers = []string{overloads.TypeConvertType, "of", "ofNonZeroValue"}
 
 // areLiterals reports whether there are expressions, and all are constants of simple types.
 func areLiterals(all []ast.Expr) bool {

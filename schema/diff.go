@@ -183,7 +183,7 @@ func (d *differ) compareMember(m member, was, is *Relation) {
 	now := &formBuilder{forms: newForms(), own: d.new.rels[m.typ], other: d.old.rels[m.typ]}
 	kinds := d.kindsOf(was, is)
 	own, same := direction(0), true
-	if !sameExpr(was.Rewrite, is.Rewrite) {
+	if !sameExpr(was, is) {
 		now.isAcyclic = func(arrow string) bool { return d.isAcyclic(m, arrow) }
 		before := &formBuilder{forms: now.forms, own: d.old.rels[m.typ], other: d.new.rels[m.typ]}
 		own, same = now.compare(before.body(was), now.body(is))
@@ -268,7 +268,7 @@ func (d *differ) allCaveats() {
 // order of parameters, white space and comments.
 func (d *differ) sameCaveat(name string) bool {
 	a, b := d.old.caveats[name], d.new.caveats[name]
-	return maps.Equal(paramTypes(a), paramTypes(b)) && slices.Equal(celTokens(a.Body), celTokens(b.Body))
+	return a.OpenFGA == b.OpenFGA && maps.Equal(paramTypes(a), paramTypes(b)) && slices.Equal(celTokens(a.Body), celTokens(b.Body))
 }
 
 func paramTypes(c *Caveat) map[string]string {

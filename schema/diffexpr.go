@@ -216,10 +216,7 @@ type formBuilder struct {
 
 func (f *formBuilder) body(r *Relation) int {
 	f.parts = 0
-	if r.Rewrite == nil {
-		return f.expr(&This{})
-	}
-	return f.expr(r.Rewrite)
+	return f.expr(r.Expr())
 }
 
 func (f *formBuilder) expr(e Expr) int {
@@ -298,9 +295,5 @@ func (f *formBuilder) leaves(r *Relation, visit func(e Expr, negative bool)) {
 		}
 	}
 	f.parts = 0 // reset, so that this stops inlining at the same point as body
-	if r.Rewrite == nil {
-		visit(&This{}, false)
-		return
-	}
-	walk(r.Rewrite, false)
+	walk(r.Expr(), false)
 }

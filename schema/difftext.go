@@ -18,7 +18,7 @@ func (c Change) String() string { return c.Kind.String() + ": " + c.Text }
 func (r *Relation) line() string {
 	bare := *r
 	bare.Expected = nil
-	return declKindOf(r).String() + " " + r.Name + bare.body()
+	return declKindOf(r).String() + " " + quoteName(r.Name) + bare.body()
 }
 
 // printDefinition returns d without comments and with partials expanded.
@@ -83,6 +83,8 @@ func caveatSentence(was, is *Caveat) string {
 	what := "has another expression"
 	if fmt.Sprint(paramTypes(was)) != fmt.Sprint(paramTypes(is)) {
 		what = "has other parameters"
+	} else if was.OpenFGA != is.OpenFGA {
+		what = `follows other rules because of "use openfga"`
 	}
 	return fmt.Sprintf("caveat %s %s, which affects all tuples that have this caveat", is.Name, what)
 }
@@ -94,8 +96,8 @@ func (d *differ) sentence(m member, was, is *Relation, kinds kindChange, own dir
 		parts = append(parts, fmt.Sprintf("was a %v and is now a %v", declKindOf(was), declKindOf(is)))
 	} else {
 		parts = append(parts, kindSentences(m, kinds)...)
-		if !sameExpr(was.Rewrite, is.Rewrite) {
-			parts = append(parts, d.exprSentences(m, was.Rewrite, is.Rewrite, own, same)...)
+		if !sameExpr(was, is) {
+			parts = append(parts, d.exprSentences(m, was.Expr(), is.Expr(), own, same)...)
 		}
 	}
 	return fmt.Sprintf("%s#%s: %s", m.typ, m.name, strings.Join(parts, "; "))
@@ -266,12 +268,7 @@ func truncated(text string) string {
 	return text
 }
 
-func sameExpr(a, b Expr) bool {
-	if a == nil || b == nil {
-		return a == nil && b == nil
-	}
-	return PrintExpr(a) == PrintExpr(b)
-}
+func sameExpr(a, b *Relation) bool { return PrintExpr(a.Expr()) == PrintExpr(b.Expr()) }
 
 // WriteChanges prints changes for people, grouped by definition, with old and new
 // text and effects. If there are no changes, it says so.

@@ -16,6 +16,7 @@ type Error struct {
 	Word      string // "" = no word, for example at the end of the text
 	Message   string
 	Hint      string // "" = none
+	Syntax    bool   // the text cannot be parsed; false = its names or types are wrong
 }
 
 // Error returns one line: position, word, message and hint.

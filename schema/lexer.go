@@ -3,14 +3,17 @@ package schema
 import (
 	"strings"
 	"unicode/utf8"
+
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 type tokenKind uint8
 
 const (
-	tokenEOF   tokenKind = iota
-	tokenWord            // a name, a keyword, or names joined by "/"; names may have dots
-	tokenPunct           // text holds the character or operator
+	tokenEOF    tokenKind = iota
+	tokenWord             // a name, a keyword, or names joined by "/"; names may have dots
+	tokenPunct            // text holds the character or operator
+	tokenQuoted           // a name in backquotes; text holds the name
 )
 
 // A token is a word or punctuation of a schema.
@@ -74,6 +77,12 @@ func (l *lexer) next() (token, *Error) {
 		return t, nil
 	case isWordByte(c):
 		t.kind, n = tokenWord, l.wordLen()
+	case c == '`':
+		name, _, closed := strings.Cut(l.src[l.at+1:], "`")
+		if !closed || !tuple.ValidType(name) {
+			return t, ErrorAt(t.pos, "`", "expected a name of letters, digits, '_', '-', '.' and '/', and another backquote")
+		}
+		t.kind, n = tokenQuoted, len(name)+2
 	case strings.HasPrefix(l.src[l.at:], "->"):
 		t.kind, n = tokenPunct, 2
 	case strings.HasPrefix(l.src[l.at:], "..."):
@@ -86,7 +95,7 @@ func (l *lexer) next() (token, *Error) {
 		_, n = utf8.DecodeRuneInString(l.src[l.at:])
 		return t, ErrorAt(t.pos, l.src[l.at:l.at+n], "unexpected character")
 	}
-	t.text = l.src[l.at : l.at+n]
+	t.text = strings.Trim(l.src[l.at:l.at+n], "`")
 	l.skip(n)
 	l.end = l.at
 	return t, nil
@@ -101,6 +110,9 @@ func (l *lexer) wordLen() int {
 	}
 	return n
 }
+
+// isWord reports whether s is exactly one word.
+func isWord(s string) bool { return s != "" && isWordByte(s[0]) && newLexer(s).wordLen() == len(s) }
 
 // isArrow reports whether a dot, a word and "(" follow after n bytes, as in
 // "parent.any(view)". White space before the parenthesis is allowed.

@@ -2,7 +2,7 @@ package schema
 
 func (p *parser) caveat() {
 	p.advance()
-	c := &Caveat{}
+	c := &Caveat{OpenFGA: p.flags["openfga"]}
 	c.Name, c.Pos = p.name("a caveat")
 	p.expect("(")
 	for !p.is(")") && p.tok.kind != tokenEOF {
@@ -22,7 +22,7 @@ func (p *parser) caveat() {
 }
 
 func (p *parser) param() Param {
-	if p.tok.kind != tokenWord {
+	if !p.isName() {
 		p.unexpected("a parameter, for example \"limit int\"")
 		return Param{}
 	}

@@ -113,8 +113,13 @@ func (p *parser) relationTypes(r *Relation) {
 	for {
 		r.Types = append(r.Types, p.typeRestriction())
 		if !p.accept("|") {
-			return
+			break
 		}
+	}
+	if p.is("=") && p.usesOpenFGA("a relation with an expression") {
+		p.advance()
+		r.Rewrite = p.exclusion()
+		setGrouped(r.Rewrite, false)
 	}
 }
 
@@ -150,6 +155,9 @@ func (p *parser) traits(t *TypeRestriction) {
 		return
 	}
 	t.Caveat, t.CaveatPos = p.name("a caveat")
+	if t.Caveat == "expiration" && p.flags["expiration"] { // in backquotes
+		p.fail(ErrorAt(t.CaveatPos, t.Caveat, `a keyword under "use expiration"`))
+	}
 	if p.accept("and") {
 		p.expect("expiration")
 		t.Expiration = true

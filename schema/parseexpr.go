@@ -108,6 +108,9 @@ func (p *parser) operand() Expr {
 		return e
 	case p.accept("nil"):
 		return &Nil{Pos: pos}
+	case p.is("_this") && p.usesOpenFGA("this keyword"):
+		p.advance()
+		return &This{Pos: pos}
 	case p.flags["self"] && p.accept("self"):
 		return &Self{Pos: pos}
 	}

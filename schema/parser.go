@@ -17,7 +17,7 @@ const (
 
 // Flags of the schema language; false = not supported yet.
 var useFlags = map[string]bool{
-	"expiration": true, "partial": true, "self": true, "typechecking": true,
+	"expiration": true, "openfga": true, "partial": true, "self": true, "typechecking": true,
 	"deprecation": false,
 }
 
@@ -25,9 +25,9 @@ var useFlags = map[string]bool{
 const importRefused = "a schema cannot import other files; " +
 	"combine the files before you write the schema"
 
-// keywords cannot be used as names. Words with a meaning in one place only ("use",
+// keywords can be used as names only in backquotes. Words with a meaning in one place only ("use",
 // "and", "any", "all") can.
-var keywords = []string{"caveat", "definition", "nil", "permission", "relation", "with"}
+var keywords = []string{"_this", "caveat", "definition", "nil", "permission", "relation", "with"}
 
 // Parse parses a schema in the SpiceDB schema language. It checks only the syntax;
 // Validate checks the meaning. Relations of existing partials are added to the
@@ -40,7 +40,7 @@ func Parse(source string) (*Schema, error) { return ParseLimit(source, MaxSource
 func ParseLimit(source string, maxBytes int) (*Schema, error) {
 	p := &parser{lex: newLexer(source), schema: &Schema{}, flags: map[string]bool{}}
 	if err := checkSource(source, maxBytes); err != nil {
-		return nil, Errors{err}
+		p.fail(err)
 	}
 	p.advance()
 	p.file()
@@ -48,6 +48,7 @@ func ParseLimit(source string, maxBytes int) (*Schema, error) {
 		p.err = expand(p.schema)
 	}
 	if p.err != nil {
+		p.err.Syntax = true
 		return nil, Errors{p.err}
 	}
 	return p.schema, nil
@@ -118,7 +119,7 @@ func (p *parser) unexpected(format string, args ...any) {
 }
 
 func (p *parser) is(text string) bool {
-	return p.tok.kind != tokenEOF && p.tok.text == text
+	return p.tok.kind != tokenEOF && p.tok.kind != tokenQuoted && p.tok.text == text
 }
 
 // accept consumes the current token if it is text.
@@ -139,16 +140,29 @@ func (p *parser) expect(text string) {
 // name consumes a name that is not a keyword; what describes it in errors.
 func (p *parser) name(what string) (string, Pos) {
 	t := p.tok
-	if t.kind != tokenWord {
+	if !p.isName() {
 		p.unexpected("the name of %s", what)
 		return "", t.pos
 	}
-	if slices.Contains(keywords, t.text) || p.flags[t.text] && t.text != "expiration" {
+	if t.kind == tokenWord && slices.Contains(keywords, t.text) || p.flags[t.text] && t.text != "expiration" && t.text != "openfga" {
 		p.fail(ErrorAt(t.pos, t.text, "a keyword cannot be the name of %s", what))
 		return "", t.pos
 	}
 	p.advance()
 	return t.text, t.pos
+}
+
+// isName reports whether the current token is a word or a name in backquotes.
+func (p *parser) isName() bool {
+	return p.tok.kind == tokenWord || p.tok.kind == tokenQuoted && p.usesOpenFGA("a name in backquotes")
+}
+
+// usesOpenFGA fails unless the schema has "use openfga", which the current token needs.
+func (p *parser) usesOpenFGA(what string) bool {
+	if !p.flags["openfga"] {
+		p.fail(ErrorAt(p.tok.pos, p.tok.text, `%s needs "use openfga" at the top of the schema`, what))
+	}
+	return p.flags["openfga"]
 }
 
 // takeDoc returns the comments of the declaration that ends before the current
@@ -214,7 +228,11 @@ func (p *parser) use() {
 		return
 	}
 	p.advance()
-	p.endStatement()
+	if p.tok.kind == tokenWord && !p.tok.newline {
+		p.schema.Joined = p.tok.pos
+	} else {
+		p.endStatement()
+	}
 	p.flags[flag] = true
 	p.schema.Uses = append(p.schema.Uses, Use{Flag: flag, Pos: pos, Doc: p.takeDoc()})
 }

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"slices"
 	"strings"
 )
 
@@ -12,9 +13,8 @@ import (
 // the first line.
 //
 // For a schema from Parse, Parse(Print(s)) equals s except for positions, and
-// printing again returns the same text. A schema translated from another dialect can
-// contain elements without syntax (This, a relation with types and a rewrite,
-// unusual names); Print then returns readable but invalid text.
+// printing again returns the same text. Names and caveats of other schemas are not checked, so
+// their text can be invalid or mean something else.
 func Print(s *Schema) string {
 	p := &printer{}
 	for _, u := range s.Uses {
@@ -103,17 +103,17 @@ func (p *printer) members(keyword string, d *Definition) {
 	p.comments("", d.Doc)
 	all := d.sourceMembers()
 	if len(all) == 0 && len(d.Trailing) == 0 {
-		p.line(keyword, " ", d.Name, " {}")
+		p.line(keyword, " ", quoteName(d.Name), " {}")
 		return
 	}
-	p.line(keyword, " ", d.Name, " {")
+	p.line(keyword, " ", quoteName(d.Name), " {")
 	for i, m := range all {
 		if i > 0 && len(m.doc()) > 0 {
 			p.line()
 		}
 		p.comments("\t", m.doc())
 		if m.Spread != nil {
-			p.line("\t...", m.Spread.Partial)
+			p.line("\t...", quoteName(m.Spread.Partial))
 		} else {
 			p.relation(m.Relation)
 		}
@@ -149,7 +149,7 @@ func (p *printer) relation(r *Relation) {
 	if r.IsPermission() {
 		word = "permission "
 	}
-	p.line("\t", word, r.Name, r.body())
+	p.line("\t", word, quoteName(r.Name), r.body())
 }
 
 // body returns the part after the name: types and expression.
@@ -159,7 +159,7 @@ func (r *Relation) body() string {
 		types = append(types, t.String())
 	}
 	for _, t := range r.Expected {
-		types = append(types, t.Name)
+		types = append(types, quoteName(t.Name))
 	}
 	text := ""
 	if len(types) > 0 || !r.IsPermission() {
@@ -173,16 +173,16 @@ func (r *Relation) body() string {
 
 // String returns t in schema syntax.
 func (t TypeRestriction) String() string {
-	s := t.Type
+	s := quoteName(t.Type)
 	switch {
 	case t.Wildcard:
 		s += ":*"
 	case t.Relation != "":
-		s += "#" + t.Relation
+		s += "#" + quoteName(t.Relation)
 	}
 	var traits []string
 	if t.Caveat != "" {
-		traits = append(traits, t.Caveat)
+		traits = append(traits, quoteName(t.Caveat))
 	}
 	if t.Expiration {
 		traits = append(traits, "expiration")
@@ -197,9 +197,13 @@ func (p *printer) caveat(c *Caveat) {
 	p.comments("", c.Doc)
 	params := make([]string, len(c.Params))
 	for i, param := range c.Params {
-		params[i] = param.Name + " " + param.Type.String()
+		params[i] = quoteParam(param.Name) + " " + param.Type.String()
 	}
-	p.line("caveat ", c.Name, "(", strings.Join(params, ", "), ") {")
+	name := quoteName(c.Name)
+	if c.OpenFGA && strings.Contains(c.Name, ".") { // "a.b(" would be an arrow
+		name = "`" + c.Name + "`"
+	}
+	p.line("caveat ", name, "(", strings.Join(params, ", "), ") {")
 	p.line("\t", c.Body)
 	p.line("}")
 }
@@ -253,7 +257,7 @@ func isGrouped(e Expr) bool {
 func writeExpr(b *strings.Builder, e Expr) {
 	switch e := e.(type) {
 	case *Ref:
-		b.WriteString(e.Name)
+		b.WriteString(quoteName(e.Name))
 	case *Arrow:
 		b.WriteString(e.String())
 	case *Nil:
@@ -298,11 +302,28 @@ func binding(e Expr) int {
 
 // String returns a in schema syntax.
 func (a *Arrow) String() string {
+	tupleset, target := quoteName(a.Tupleset), quoteName(a.Target)
 	switch {
 	case a.All:
-		return a.Tupleset + ".all(" + a.Target + ")"
+		return tupleset + ".all(" + target + ")"
 	case a.Any:
-		return a.Tupleset + ".any(" + a.Target + ")"
+		return tupleset + ".any(" + target + ")"
 	}
-	return a.Tupleset + "->" + a.Target
+	return tupleset + "->" + target
+}
+
+// quoteName puts a name in backquotes if it is a keyword or not a word.
+func quoteName(name string) string {
+	if slices.Contains(keywords, name) {
+		return "`" + name + "`"
+	}
+	return quoteParam(name)
+}
+
+// quoteParam is like quoteName for parameters, which can be keywords.
+func quoteParam(name string) string {
+	if !isWord(name) {
+		return "`" + name + "`"
+	}
+	return name
 }

@@ -13,8 +13,8 @@ import (
 // The error, if any, has type Errors, in source order. Warnings point at possible
 // mistakes in a valid schema, in source order; there are none if there are errors.
 //
-// Names with a position must follow the rules of the schema language. Names without
-// one come from another dialect and need only be valid for package tuple.
+// Names must follow the rules of the schema language. Under "use openfga", or without a position,
+// they need only be valid for package tuple.
 //
 // It refuses caveats that could take more than a few seconds to compile, so it is safe for untrusted text.
 func Validate(s *Schema) ([]Warning, error) {
@@ -148,9 +148,13 @@ func (v *validator) declare() {
 		}
 	}
 	v.declarePartials()
-	taken := map[string]Pos{}
+	type key struct {
+		name     string
+		isCaveat bool // under "use openfga", caveats have their own namespace
+	}
+	taken := map[key]Pos{}
 	for _, d := range declarations(v.schema) {
-		pos := Pos{}
+		pos, k := Pos{}, key{name: d.declName()}
 		switch d := d.(type) {
 		case *Partial:
 			continue // partials have their own namespace
@@ -161,17 +165,17 @@ func (v *validator) declare() {
 				v.defs[d.Name] = v.declareRelations(d)
 			}
 		case *Caveat:
-			pos = d.Pos
+			pos, k.isCaveat = d.Pos, d.OpenFGA
 			v.checkName(d.Name, pos, "caveat")
 			if d.Name == "expiration" && v.flags["expiration"] {
 				v.report(ErrorAt(pos, d.Name, `a keyword under "use expiration"`), nil)
 			}
 			v.caveats[d.Name] = d
 		}
-		if first, twice := taken[d.declName()]; twice {
+		if first, twice := taken[k]; twice {
 			v.report(ErrorAt(pos, d.declName(), "there is already a definition or caveat with this name on line %d", first.Line), nil)
 		} else {
-			taken[d.declName()] = pos
+			taken[k] = pos
 		}
 	}
 }
@@ -194,29 +198,43 @@ func (v *validator) declareRelations(d *Definition) *definitionInfo {
 }
 
 // checkName validates the name of a declaration. SpiceDB specifies
-// ^[a-z][a-z0-9_]{1,62}[a-z0-9]$ for each part of a name. pemba also accepts shorter
-// names and several words separated by dots, which may contain capitals:
-// iam.serviceAccounts.list.
+// ^[a-z][a-z0-9_]{1,62}[a-z0-9]$ for each part of a name, except for caveats, which may have
+// capitals. pemba also accepts shorter names and several words separated by dots, which may
+// contain capitals: iam.serviceAccounts.list.
 func (v *validator) checkName(name string, pos Pos, kind string) {
-	prefixes := kind != "relation"
+	maxLen, checked := tuple.MaxNameLen, name
+	if kind == "caveat" {
+		checked = strings.ToLower(name)
+	}
+	if kind == "type" || kind == "caveat" {
+		maxLen = tuple.MaxNameLen
+	}
 	switch {
-	case pos == (Pos{}):
-		if prefixes && tuple.ValidType(name) || tuple.ValidName(name) {
-			return
+	case len(name) > maxLen:
+		v.report(ErrorAt(pos, name, "the name of a %s can have at most %d bytes", kind, maxLen), nil)
+	case v.isTranslated(pos):
+		if !tuple.ValidType(name) {
+			v.report(ErrorAt(pos, name, "invalid name of a %s", kind), nil)
 		}
-		v.report(ErrorAt(pos, name, "invalid name of a %s", kind), nil)
-	case len(name) > tuple.MaxNameLen:
-		v.report(ErrorAt(pos, name, "the name of a %s can have at most %d bytes", kind, tuple.MaxNameLen), nil)
-	case !prefixes && strings.Contains(name, "/"):
+	case kind == "relation" && strings.Contains(name, "/"):
 		v.report(ErrorAt(pos, name, "only types and caveats can have a prefix"), nil)
-	default:
-		for part := range strings.SplitSeq(name, "/") {
-			if !isLanguageName(part) {
-				v.report(ErrorAt(pos, name, "use lowercase letters, digits and '_', beginning with a letter and not ending with '_'"), nil)
-				return
-			}
+	case !isLanguagePath(checked):
+		v.report(ErrorAt(pos, name, "use lowercase letters, digits and '_', beginning with a letter and not ending with '_'"), nil)
+	}
+}
+
+// isTranslated reports whether the declaration at pos comes from another language, whose
+// conventions differ.
+func (v *validator) isTranslated(pos Pos) bool { return pos == Pos{} || v.flags["openfga"] }
+
+// isLanguagePath reports whether s consists of valid names joined by "/".
+func isLanguagePath(s string) bool {
+	for part := range strings.SplitSeq(s, "/") {
+		if !isLanguageName(part) {
+			return false
 		}
 	}
+	return true
 }
 
 func isLanguageName(s string) bool {
@@ -253,10 +271,18 @@ func (v *validator) definition(d *Definition) {
 		switch {
 		case r.Rewrite != nil:
 			v.expr(rel, r.Rewrite)
+			if !r.IsPermission() && !slices.ContainsFunc(operands(r.Rewrite), isThis) {
+				v.report(ErrorAt(r.Pos, r.Name, `the expression of a relation must contain "_this"; otherwise use a permission`), nil)
+			}
 		case len(r.Types) == 0:
 			v.report(ErrorAt(r.Pos, r.Name, "a relation needs a subject type"), nil)
 		}
 	}
+}
+
+func isThis(e Expr) bool {
+	_, ok := e.(*This)
+	return ok
 }
 
 // restrictions validates the subject types of a relation.
@@ -345,6 +371,10 @@ func (v *validator) arrow(rel *relationInfo, a *Arrow) {
 	}
 	if ts.IsPermission() {
 		v.report(ErrorAt(a.Pos, a.Tupleset, "the left side of an arrow must be a relation, not a permission"), nil)
+		return
+	}
+	if ts.Rewrite != nil {
+		v.report(ErrorAt(a.Pos, a.Tupleset, "the left side of an arrow must be a relation without an expression"), nil)
 		return
 	}
 	if ts.wildcard != "" {

@@ -94,12 +94,12 @@ func (v *validator) allWarnings() []Warning {
 				v.arrowWarnings(rel, a)
 			}
 		}
-		if rel.Pos != (Pos{}) {
+		if !v.isTranslated(rel.Pos) {
 			v.nameWarning(rel)
 			v.selfReference(rel)
 			v.mixedOperators(rel)
-			v.typesWarnings(rel)
 		}
+		v.typesWarnings(rel)
 	}
 	v.partialWarnings()
 	v.caveatWarnings()
@@ -218,7 +218,7 @@ func (v *validator) arrowWarnings(rel *relationInfo, a *Arrow) {
 		v.unreachableArrow(rel, a, ts)
 		return
 	}
-	if rel.Pos == (Pos{}) {
+	if v.isTranslated(rel.Pos) {
 		return
 	}
 	if r := found.relation; r != nil {

@@ -58,7 +58,7 @@ func cutFilterSubject(s string) (object, subject string, found bool) {
 		}
 		typ, _, hasID := strings.Cut(head[i+1:], ":")
 		isInID := strings.Contains(head[:i], ":")
-		if !isInID || ValidType(typ) && (hasID || !strings.Contains(typ, ".")) {
+		if !isInID || ValidType(typ) && (hasID || isLetter(typ[0]) && !strings.ContainsAny(typ, ".-")) {
 			return s[:i], s[i+1:], true
 		}
 	}

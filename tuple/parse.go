@@ -111,7 +111,7 @@ func (t *Tuple) parseTraits(s string) error {
 		return bad
 	}
 	name, ctx, hasCtx := strings.Cut(body[1:len(body)-1], ":")
-	if !ValidType(name) || name == "expiration" {
+	if !ValidType(name) || name == "expiration" && hasCtx && !strings.HasPrefix(ctx, "{") { // an invalid time
 		return bad
 	}
 	t.Caveat = name

@@ -4,6 +4,8 @@ package tuple
 
 import (
 	"strings"
+	"unicode"
+	"unicode/utf8"
 )
 
 // Limits on names and values. Lengths are in bytes.
@@ -63,7 +65,8 @@ func (t Tuple) Key() Key { return Key{t.Object, t.Relation, t.Subject} }
 func (o Object) String() string { return o.Type + ":" + o.ID }
 
 // String returns "type:id" or "type:id#relation". If the ID of a plain subject
-// contains "[", it appends "#..." so that the text can be parsed.
+// contains "[" or ends with a Unicode space, it appends "#...", so that the text can be parsed
+// and trimmed.
 func (s Subject) String() string { return string(s.appendTo(nil)) }
 
 func (s Subject) appendTo(dst []byte) []byte {
@@ -71,10 +74,15 @@ func (s Subject) appendTo(dst []byte) []byte {
 	switch {
 	case s.Relation != "":
 		dst = append(append(dst, '#'), s.Relation...)
-	case strings.Contains(s.ID, "["):
+	case strings.Contains(s.ID, "[") || endsWithSpace(s.ID):
 		dst = append(dst, "#"+Plain...)
 	}
 	return dst
+}
+
+func endsWithSpace(id string) bool {
+	last, _ := utf8.DecodeLastRuneInString(id)
+	return unicode.IsSpace(last)
 }
 
 // String returns "object#relation@subject".

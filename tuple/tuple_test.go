@@ -52,13 +52,13 @@ func TestParseTuple_NamesWhatIsWrong(t *testing.T) {
 		"doc:a#viewer@user:x[ip:]":                 "after the subject, only a caveat",
 		"doc:a#viewer@user:x[ip:[]]":               "one JSON object",
 		"doc:a#viewer@user:x[ip:{} {}]":            "nothing after it",
-		"doc:a#viewer@user:x[expiration]":          "after the subject, only a caveat",
+		"doc:a#viewer@user:x[expiration:soon]":     "after the subject, only a caveat",
 		"doc:a#viewer@user:x[expiration:tomorrow]": "after the subject, only a caveat",
 		"doc:a#viewer@user:x[expiration:1960-01-01T00:00:00Z]": "between 1970 and 2261",
 		"doc:" + strings.Repeat("a", 1025) + "#viewer@user:x":  "(1025 bytes)",
 		"doc:a\x00#viewer@user:x":                              `object.id "a\x00":`,
 		"doc:a\xff#viewer@user:x":                              `object.id "a\xff":`,
-		"doc:a\u00a0b#viewer@user:x":                           "use 1 to 1,024 bytes",
+		"doc:a\u0085b#viewer@user:x":                           "use 1 to 1,024 bytes",
 	} {
 		_, err := ParseTuple(text)
 		var field *FieldError
@@ -201,4 +201,33 @@ func FuzzParseFilter(f *testing.F) {
 			t.Fatalf("%q parses to an invalid filter %+v", text, fl)
 		}
 	})
+}
+
+func TestParseTuple_ReadsNamesAndIDsOfOpenFGA(t *testing.T) {
+	for _, text := range []string{
+		"asset-category:a#can-view@2fa/_user.:ann",
+		"doc:a#in/out@group:x#-[is-open]",
+		"doc:a\u00a0b#viewer@user:\u3000ann",
+		"doc:a#viewer@user:ann\u00a0#...",
+		"doc:a#viewer@user:ann[expiration]",
+		`doc:a#viewer@user:ann[expiration:{"a":1}][expiration:2030-01-02T15:04:05Z]`,
+	} {
+		if got, err := ParseTuple(text); err != nil || got.String() != text {
+			t.Errorf("ParseTuple(%q) = %q, %v", text, got, err)
+		}
+	}
+	for _, text := range []string{"doc:a#...@user:ann", "d+c:a#viewer@user:ann", "dóc:a#viewer@user:ann", "doc:a b#viewer@user:ann"} {
+		if _, err := ParseTuple(text); err == nil {
+			t.Errorf("ParseTuple(%q) succeeds", text)
+		}
+	}
+	for text, want := range map[string]Filter{
+		"doc:a@my-user:ann": {Type: "doc", ID: "a", SubjectType: "my-user", SubjectID: "ann"},
+		"user:ann@my-host":  {Type: "user", ID: "ann@my-host"},
+		"package:left@2":    {Type: "package", ID: "left@2"},
+	} {
+		if got, err := ParseFilter(text); err != nil || got != want {
+			t.Errorf("ParseFilter(%q) = %+v, %v", text, got, err)
+		}
+	}
 }

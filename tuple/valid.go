@@ -29,36 +29,22 @@ func quote(s string) string {
 }
 
 const (
-	nameHint = "use 1 to 64 letters, digits, '_' and '.', beginning with a letter and ending with a letter or digit; a type can have a prefix, for example \"acme/doc\""
-	idHint   = "use 1 to 1,024 bytes of UTF-8 without '#', spaces and control characters"
+	nameHint = "use letters, digits, '_', '-', '.' and '/', at most 64 for a relation and 254 for a type or caveat"
+	idHint   = "use 1 to 1,024 bytes of UTF-8 without '#', ' ' and control characters"
 )
 
-// ValidName reports whether s is a valid name of a relation, permission or caveat.
-func ValidName(s string) bool {
-	if len(s) == 0 || len(s) > MaxNameLen || !isLetter(s[0]) {
-		return false
-	}
-	for i := 1; i < len(s); i++ {
-		if !isLetter(s[i]) && !isDigit(s[i]) && s[i] != '_' && s[i] != '.' {
-			return false
-		}
-	}
-	last := s[len(s)-1]
-	return isLetter(last) || isDigit(last)
-}
+// ValidName reports whether s is a valid name of a relation or permission. Only schemas with
+// "use openfga" can declare all such names.
+func ValidName(s string) bool { return len(s) <= MaxNameLen && ValidType(s) }
 
-// ValidType reports whether s is a valid type: a name, or several names joined by
-// "/".
+// ValidType reports whether s is a valid name of a type or caveat.
 func ValidType(s string) bool {
-	if len(s) > MaxNameLen {
+	if len(s) == 0 || len(s) > MaxNameLen || s == Plain {
 		return false
 	}
-	for start, i := 0, 0; i <= len(s); i++ {
-		if i == len(s) || s[i] == '/' {
-			if !ValidName(s[start:i]) {
-				return false
-			}
-			start = i + 1
+	for i := range len(s) {
+		if c := s[i]; !isLetter(c) && !isDigit(c) && c != '_' && c != '-' && c != '.' && c != '/' {
+			return false
 		}
 	}
 	return true
@@ -86,7 +72,7 @@ func validRunes(s string) bool {
 		return false
 	}
 	for _, r := range s {
-		if r == '#' || unicode.IsSpace(r) || unicode.IsControl(r) {
+		if r == '#' || r == ' ' || unicode.IsControl(r) {
 			return false
 		}
 	}
@@ -142,8 +128,8 @@ func (t Tuple) Validate() error {
 	if err := t.Key().Validate(); err != nil {
 		return err
 	}
-	if t.Caveat != "" && (!ValidType(t.Caveat) || t.Caveat == "expiration") {
-		return &FieldError{"caveat", t.Caveat, nameHint + "; \"expiration\" is reserved"}
+	if t.Caveat != "" && !ValidType(t.Caveat) {
+		return &FieldError{"caveat", t.Caveat, nameHint}
 	}
 	if t.Context != "" {
 		if t.Caveat == "" {

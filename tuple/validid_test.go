@@ -11,7 +11,7 @@ import (
 func TestValidID_AgreesWithValidRunes(t *testing.T) {
 	allowed := func(s string) bool {
 		for _, r := range s {
-			if r == '#' || unicode.IsSpace(r) || unicode.IsControl(r) {
+			if r == '#' || r == ' ' || unicode.IsControl(r) {
 				return false
 			}
 		}

@@ -201,6 +201,9 @@ func (s *Service) writeCommand(ctx context.Context, tenant string, by Caller, r 
 	if err := s.checkTenantLimit(&c, c.Revokes); err != nil {
 		return c, err
 	}
+	if err := s.checkContextLevel(g, r.Updates); err != nil {
+		return c, err
+	}
 	if strings.HasPrefix(tenant, store.RestoringPrefix) {
 		return c, checkEach(g, r.Updates, checkRestored)
 	}

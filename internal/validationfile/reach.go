@@ -52,16 +52,7 @@ func (r *reach) follow(o tuple.Object, rel *schema.Relation) {
 		return
 	}
 	r.seen[at] = true
-	if rel.IsPermission() {
-		r.expr(o, rel, rel.Rewrite)
-		return
-	}
-	for t := range r.evaluator.tuples(o, rel.Name) {
-		r.add(t.Subject, at)
-		if t.Subject.Relation != "" {
-			r.visitIfDefined(t.Subject.Object(), t.Subject.Relation)
-		}
-	}
+	r.expr(o, rel, rel.Expr())
 }
 
 // visitIfDefined follows a relation that the object's type need not have.
@@ -80,6 +71,13 @@ func (r *reach) add(s tuple.Subject, at row) {
 
 func (r *reach) expr(o tuple.Object, in *schema.Relation, e schema.Expr) {
 	switch e := e.(type) {
+	case *schema.This:
+		for t := range r.evaluator.tuples(o, in.Name) {
+			r.add(t.Subject, row{o, in.Name})
+			if t.Subject.Relation != "" {
+				r.visitIfDefined(t.Subject.Object(), t.Subject.Relation)
+			}
+		}
 	case *schema.Ref:
 		r.visitIfDefined(o, e.Name)
 	case *schema.Arrow:

@@ -99,6 +99,7 @@ var homes = []home{
 	{"github.com/authzed/authzed-go", []string{"internal/api/spicedb", "cmd", "bench", "internal/testing"}}, // the definitions of SpiceDB's API, and its client
 	{"github.com/getkin/kin-openapi", nil},                                                                  // makes and tests the description of the JSON API
 	{"google.golang.org/grpc", wire},
+	{"github.com/openfga/api/proto", wire}, // OpenFGA's API definitions
 	{"google.golang.org/protobuf", wire},
 	{"google.golang.org/genproto", wire},
 	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // generated code for checks, which are too many for the protobuf library

@@ -75,8 +75,12 @@ func Schema(r *rand.Rand, kinds Kinds) *schema.Schema {
 
 func (m *generator) make() *schema.Schema {
 	m.schema = &schema.Schema{Uses: []schema.Use{{Flag: "expiration"}, {Flag: "self"}}}
+	header := ""
+	if m.chance(30) {
+		m.schema.Uses, header = append(m.schema.Uses, schema.Use{Flag: "openfga"}), "use openfga"
+	}
 	if m.kinds.Traits {
-		parsed, err := schema.Parse(caveats)
+		parsed, err := schema.Parse(header + caveats)
 		if err != nil {
 			panic(err)
 		}
@@ -93,6 +97,9 @@ func (m *generator) make() *schema.Schema {
 		for _, rel := range d.Relations {
 			if rel.Rewrite == nil {
 				m.restrict(rel)
+				if m.schema.IsOpenFGA() && rel.Name != "parent" && m.chance(50) {
+					rel.Rewrite = &schema.Nil{}
+				}
 			}
 		}
 	}
@@ -100,6 +107,9 @@ func (m *generator) make() *schema.Schema {
 		for _, rel := range d.Relations {
 			if rel.Rewrite != nil {
 				rel.Rewrite = m.expr(d, 0)
+				if !rel.IsPermission() {
+					rel.Rewrite = m.withThis(rel.Rewrite)
+				}
 			}
 		}
 	}
@@ -180,6 +190,29 @@ func (m *generator) expr(d *schema.Definition, depth int) schema.Expr {
 		return &schema.Union{Children: []schema.Expr{first, second, m.expr(d, depth+1)}}
 	}
 	return &schema.Union{Children: []schema.Expr{first, second}}
+}
+
+// withThis adds "_this" to e, or replaces one of its parts by it.
+func (m *generator) withThis(e schema.Expr) schema.Expr {
+	switch e := e.(type) {
+	case *schema.Union:
+		i := m.IntN(len(e.Children))
+		e.Children[i] = m.withThis(e.Children[i])
+	case *schema.Intersection:
+		e.Children[0] = m.withThis(e.Children[0])
+	case *schema.Exclusion:
+		if m.chance(25) {
+			e.Minus = m.withThis(e.Minus)
+		} else {
+			e.Base = m.withThis(e.Base)
+		}
+	default:
+		if m.chance(35) {
+			return &schema.This{}
+		}
+		return &schema.Union{Children: []schema.Expr{&schema.This{}, e}}
+	}
+	return e
 }
 
 func (m *generator) leaf(d *schema.Definition) schema.Expr {

@@ -100,7 +100,7 @@ func ReadLines(r io.Reader, file string, visit func(Input) bool) error {
 	n := 0
 	for scanner.Scan() {
 		n++
-		at := Input{Text: strings.TrimSpace(scanner.Text()), File: file, Line: n}
+		at := Input{Text: strings.Trim(scanner.Text(), " \t\r\v\f"), File: file, Line: n}
 		switch {
 		case at.Text == "":
 			continue

@@ -47,7 +47,7 @@ func parseCheck(object, permission, subject string) (tuple.Key, error) {
 
 // parseCheckLine reads "object permission subject" or "object#permission@subject".
 func parseCheckLine(line string) (tuple.Key, error) {
-	if fields := strings.Fields(line); len(fields) == 3 {
+	if fields := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' }); len(fields) == 3 {
 		return parseCheck(fields[0], fields[1], fields[2])
 	}
 	t, err := tuple.ParseTuple(line)

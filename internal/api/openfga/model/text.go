@@ -1,0 +1,179 @@
+// Package model translates OpenFGA's authorization models to the schema language, and refuses the
+// models that OpenFGA refuses.
+package model
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	openfgav1 "github.com/openfga/api/proto/openfga/v1"
+
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Text returns the schema text of m. Equal models have equal texts; the ID and the metadata of
+// modules do not count. An error says why m is invalid.
+//
+// Text does not compile the expressions of conditions, which can take seconds: m is valid only if
+// schema.Validate accepts the text.
+func Text(m *openfgav1.AuthorizationModel) (string, error) {
+	s, err := translate(m)
+	if err != nil {
+		return "", err
+	}
+	text := schema.Print(s)
+	parsed, err := schema.Parse(text)
+	if err != nil {
+		return "", fmt.Errorf("the model cannot be written as a schema: %w", err)
+	}
+	if !slices.EqualFunc(s.Definitions, parsed.Definitions, sameDefinition) || !slices.EqualFunc(s.Caveats, parsed.Caveats, sameCaveat) {
+		return "", errors.New("the model cannot be written as a schema: its text would declare something else")
+	}
+	return text, nil
+}
+
+func sameDefinition(a, b *schema.Definition) bool {
+	return a.Name == b.Name && slices.EqualFunc(a.Relations, b.Relations, func(a, b *schema.Relation) bool {
+		return a.Name == b.Name && fmt.Sprint(a.Types) == fmt.Sprint(b.Types) &&
+			(a.Rewrite == nil) == (b.Rewrite == nil) && (a.Rewrite == nil || schema.PrintExpr(a.Rewrite) == schema.PrintExpr(b.Rewrite))
+	})
+}
+
+func sameCaveat(a, b *schema.Caveat) bool {
+	return a.Name == b.Name && a.Body == b.Body && slices.EqualFunc(a.Params, b.Params, func(a, b schema.Param) bool {
+		return a.Name == b.Name && a.Type.String() == b.Type.String()
+	})
+}
+
+// translate validates m and returns its syntax tree.
+func translate(m *openfgav1.AuthorizationModel) (*schema.Schema, error) {
+	if v := m.GetSchemaVersion(); v != "1.1" && v != "1.2" {
+		return nil, fmt.Errorf("invalid schema version %s; use 1.1 or 1.2", schema.QuoteWord(v))
+	}
+	types, err := validate(m)
+	if err != nil {
+		return nil, err
+	}
+	s := &schema.Schema{Uses: []schema.Use{{Flag: "openfga"}}}
+	for _, t := range types {
+		d := &schema.Definition{Name: t.name}
+		for _, r := range t.sorted {
+			out := &schema.Relation{Name: r.name, Types: r.restrictions}
+			if !r.isDirect() {
+				out.Rewrite = expr(r.rewrite)
+			}
+			d.Relations = append(d.Relations, out)
+		}
+		s.Definitions, s.Order = append(s.Definitions, d), append(s.Order, d)
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.GetConditions())) {
+		c, err := caveat(name, m.GetConditions()[name])
+		if err != nil {
+			return nil, fmt.Errorf("condition %s: %w", schema.QuoteWord(name), err)
+		}
+		s.Caveats, s.Order = append(s.Caveats, c), append(s.Order, c)
+	}
+	return s, nil
+}
+
+// expr translates a valid rewrite to the form that the parser returns: unions and intersections are
+// flat and have two operands or more. Operators as operands are in parentheses.
+func expr(u *openfgav1.Userset) schema.Expr {
+	var children []schema.Expr
+	for _, child := range operands(u) {
+		e := expr(child)
+		switch e := e.(type) {
+		case *schema.Union:
+			if e.Grouped = true; u.GetUnion() != nil {
+				children = append(children, e.Children...)
+				continue
+			}
+		case *schema.Intersection:
+			if e.Grouped = true; u.GetIntersection() != nil {
+				children = append(children, e.Children...)
+				continue
+			}
+		case *schema.Exclusion:
+			e.Grouped = u.GetDifference() == nil
+		}
+		children = append(children, e)
+	}
+	if len(children) == 1 {
+		return children[0]
+	}
+	switch u.GetUserset().(type) {
+	case *openfgav1.Userset_This:
+		return &schema.This{}
+	case *openfgav1.Userset_ComputedUserset:
+		return &schema.Ref{Name: u.GetComputedUserset().GetRelation()}
+	case *openfgav1.Userset_TupleToUserset:
+		tupleset, target := arrow(u)
+		return &schema.Arrow{Tupleset: tupleset, Target: target}
+	case *openfgav1.Userset_Union:
+		return &schema.Union{Children: children}
+	case *openfgav1.Userset_Intersection:
+		return &schema.Intersection{Children: children}
+	}
+	return &schema.Exclusion{Base: children[0], Minus: children[1]}
+}
+
+// operands returns the operands of an operator, nil for other rewrites.
+func operands(u *openfgav1.Userset) []*openfgav1.Userset {
+	if d := u.GetDifference(); d != nil {
+		return []*openfgav1.Userset{d.GetBase(), d.GetSubtract()}
+	}
+	if union := u.GetUnion(); union != nil {
+		return union.GetChild()
+	}
+	return u.GetIntersection().GetChild()
+}
+
+// arrow returns the names in "target from tupleset".
+func arrow(u *openfgav1.Userset) (tupleset, target string) {
+	return u.GetTupleToUserset().GetTupleset().GetRelation(), u.GetTupleToUserset().GetComputedUserset().GetRelation()
+}
+
+func caveat(name string, c *openfgav1.Condition) (*schema.Caveat, error) {
+	if name != c.GetName() {
+		return nil, fmt.Errorf("its key differs from its name %s", schema.QuoteWord(c.GetName()))
+	}
+	if !tuple.ValidType(name) {
+		return nil, errName
+	}
+	out := &schema.Caveat{Name: name, Body: strings.Trim(c.GetExpression(), " \t\r\n"), OpenFGA: true}
+	for _, param := range slices.Sorted(maps.Keys(c.GetParameters())) {
+		t, err := paramType(c.GetParameters()[param])
+		if !tuple.ValidName(param) {
+			err = errName
+		}
+		if err != nil {
+			return nil, fmt.Errorf("parameter %s: %w", schema.QuoteWord(param), err)
+		}
+		out.Params = append(out.Params, schema.Param{Name: param, Type: *t})
+	}
+	return out, nil
+}
+
+// paramType translates a type. Both languages have the same names for types.
+func paramType(t *openfgav1.ConditionParamTypeRef) (*schema.ParamType, error) {
+	name, isKnown := strings.CutPrefix(strings.ToLower(t.GetTypeName().String()), "type_name_")
+	if !isKnown || t.GetTypeName() == openfgav1.ConditionParamTypeRef_TYPE_NAME_UNSPECIFIED {
+		return nil, fmt.Errorf("unknown type %s", t.GetTypeName())
+	}
+	want := 0
+	if name == "list" || name == "map" {
+		want = 1
+	}
+	if len(t.GetGenericTypes()) != want {
+		return nil, fmt.Errorf("type %s requires %d generic types, not %d", name, want, len(t.GetGenericTypes()))
+	}
+	if want == 0 {
+		return &schema.ParamType{Name: name}, nil
+	}
+	elem, err := paramType(t.GetGenericTypes()[0])
+	return &schema.ParamType{Name: name, Elem: elem}, err
+}

@@ -1,0 +1,116 @@
+package schema
+
+import (
+	"slices"
+	"sync"
+
+	"cel.dev/cel-go/cel"
+)
+
+// A dialect is a variant of CEL: its syntax, its functions, and the types of parameters.
+type dialect struct {
+	env     func() (*cel.Env, error) // shared by all caveats
+	scalars scalarTypes
+}
+
+// A caveat has the first of these dialects in which it compiles, so that an addition never changes
+// the meaning of a stored schema.
+var (
+	plainCEL    = &dialect{newEnv(isSubtreeOfFunction()), scalars}
+	optionalCEL = &dialect{newEnv(isSubtreeOfFunction(), cel.OptionalTypes(cel.OptionalTypesVersion(0))), scalars}
+	signedCEL   = &dialect{optionalCEL.env, signedScalars} // SpiceDB's
+)
+
+// openfgaCEL is the only dialect under "use openfga".
+var openfgaCEL = &dialect{newEnv(ipAddressFunction()), scalars}
+
+func newEnv(extensions ...cel.EnvOption) func() (*cel.Env, error) {
+	return sync.OnceValues(func() (*cel.Env, error) {
+		return cel.NewEnv(append(extensions,
+			cel.ParserExpressionSizeLimit(maxCaveatLen),
+			cel.ParserRecursionLimit(maxCaveatDepth),
+			cel.ExpressionNodeLimit(maxCaveatNodes),
+			cel.ParserErrorRecoveryLimit(1),
+			cel.RegexProgramSizeLimit(maxRegexSize),
+			cel.ASTValidators(cel.ValidateDurationLiterals(), cel.ValidateTimestampLiterals(), cel.ValidateRegexLiterals()),
+			inCIDRFunction(),
+		)...)
+	})
+}
+
+// checkCaveat type-checks c and returns its dialect. It subtracts the work from budget, and fails
+// before it would exceed it; nil = no limit.
+func checkCaveat(c *Caveat, budget *float64) (*dialect, *cel.Env, *cel.Ast, Errors) {
+	errs := checkParams(c)
+	if len(errs) > 0 {
+		return nil, nil, nil, errs
+	}
+	if celDepth(c.Body) > maxBrackets {
+		return nil, nil, nil, Errors{ErrorAt(c.BodyPos, "", "in caveat %s: brackets have more than %d levels of nesting", c.Name, maxBrackets)}
+	}
+	dialects := []*dialect{plainCEL, optionalCEL}
+	if c.OpenFGA {
+		dialects = []*dialect{openfgaCEL}
+	} else if slices.ContainsFunc(c.Params, func(p Param) bool { return p.Type.scalar() == "uint" }) {
+		dialects = append(dialects, signedCEL)
+	}
+	for _, d := range dialects {
+		env, ast, found := d.check(c, budget)
+		if len(found) == 0 || budget != nil && *budget < 0 {
+			return d, env, ast, found
+		}
+		if d != signedCEL || len(found) < len(errs) { // report the mistakes of the closest dialect
+			errs = found
+		}
+	}
+	return nil, nil, nil, errs
+}
+
+// check is checkCaveat for one dialect and valid parameters.
+func (d *dialect) check(c *Caveat, budget *float64) (*cel.Env, *cel.Ast, Errors) {
+	env, err := d.envWith(c.Params)
+	if err != nil {
+		return nil, nil, Errors{ErrorAt(c.Pos, c.Name, "%v", err)}
+	}
+	spend := func(work float64) bool {
+		*budget -= work
+		return *budget >= 0
+	}
+	if budget != nil && !spend(parseWork(c.Body)) {
+		return nil, nil, tooComplex(c)
+	}
+	ast, issues := env.Parse(c.Body)
+	if issues.Err() == nil {
+		if budget != nil && !spend(checkWork(c, ast)) {
+			return nil, nil, tooComplex(c)
+		}
+		ast, issues = env.Check(ast)
+	}
+	if issues.Err() != nil {
+		return nil, nil, bodyErrors(c, issues.Errors())
+	}
+	if ast.OutputType() != cel.BoolType {
+		return nil, nil, Errors{ErrorAt(c.BodyPos, "", "the expression of caveat %s must have the type bool, not %s", c.Name, ast.OutputType())}
+	}
+	return env, ast, nil
+}
+
+func (d *dialect) envWith(params []Param) (*cel.Env, error) {
+	base, err := d.env()
+	if err != nil {
+		return nil, err
+	}
+	vars := make([]cel.EnvOption, len(params))
+	for i := range params {
+		vars[i] = cel.Variable(params[i].Name, d.scalars.celType(&params[i].Type))
+	}
+	return base.Extend(vars...)
+}
+
+// scalar returns the name of the innermost type of t.
+func (t ParamType) scalar() string {
+	for t.Elem != nil {
+		t = *t.Elem
+	}
+	return t.Name
+}
