@@ -23,6 +23,7 @@ type ExpandQuestion struct {
 	Scheduler  Scheduler      // as in Question
 	Depth      int            // how many tuples deep usersets and arrows are followed; 0 = only the object itself, negative = no limit
 	MaxNodes   int            // default 10,000; more is a *LimitError
+	Shallow    bool           // other relations and permissions of the object are leaves, too
 }
 
 // defaultNodes is the default of ExpandQuestion.MaxNodes.
@@ -40,7 +41,7 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuestion) (*T
 	}
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, &r)
-	x := &expander{w: w, depth: q.Depth, maxNodes: cmp.Or(q.MaxNodes, defaultNodes), seen: map[atom]bool{}}
+	x := &expander{w: w, depth: q.Depth, isShallow: q.Shallow, maxNodes: cmp.Or(q.MaxNodes, defaultNodes), seen: map[atom]bool{}}
 	tree := x.run(atom{r.Program, r.Object})
 	cost, err := Cost{x.steps, w.reads}, x.err
 	w.end()
@@ -56,6 +57,7 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuestion) (*T
 type expander struct {
 	w             *walk
 	depth         int
+	isShallow     bool
 	maxNodes      int
 	nodes         int
 	steps         int
@@ -101,7 +103,7 @@ func (x *expander) fill(p pending, follow bool) {
 	t, a := p.tree, p.atom
 	pr := &x.w.g.programs[a.program]
 	t.Object, t.Relation = x.w.object(a.node), pr.name
-	if x.seen[a] {
+	if x.seen[a] || x.isShallow && x.steps > 0 {
 		t.Kind = TreeSeen
 		return
 	}

@@ -20,7 +20,7 @@ const (
 	TreeAll                              // subjects of every child, of which there is at least one; children as of TreeArrow
 	TreeNil                              // no subjects
 	TreeSelf                             // the object itself
-	TreeSeen                             // Object, Relation; expanded elsewhere in the tree, perhaps above: a cycle
+	TreeSeen                             // Object, Relation; expanded elsewhere in the tree, perhaps above: a cycle; or left out of a shallow one
 	TreeSubject                          // the subject of Tuple, which is not followed further
 	TreeCut                              // Text says what was left out here by Cut
 )

@@ -2,6 +2,7 @@ package authz
 
 import (
 	"context"
+	"crypto/rand"
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/store"
@@ -29,6 +30,10 @@ type Question struct {
 	Implied    []tuple.Subject // other subjects that the caller also is, such as system groups
 	Context    map[string]any  // as returned by tuple.DecodeContext
 }
+
+// UnnamedID is the ID of a subject that no tuple names, because it is random and never leaves the
+// process. A question about it asks what the wildcard of its type grants.
+var UnnamedID = rand.Text()
 
 // CheckRequest is a question with a consistency level.
 type CheckRequest struct {

@@ -18,8 +18,9 @@ type ExpandRequest struct {
 	Context     map[string]any
 	Contextual  []tuple.Tuple
 	Consistency Consistency
-	Depth       int // maximum depth in tuples; negative = unlimited
-	MaxNodes    int // 0 = default of package graph
+	Depth       int  // maximum depth in tuples; negative = unlimited
+	MaxNodes    int  // 0 = default of package graph
+	Shallow     bool // other relations and permissions of the object are not expanded
 }
 
 // Expansion is a tree with the view that it was read from.
@@ -35,19 +36,20 @@ type Expansion struct {
 // error. The question keeps its turn during use, because converting a large tree
 // takes as long as computing it.
 func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
-	v, err := s.view(ctx, r.Tenant, r.Consistency)
+	p, err := s.Viewpoint(ctx, r.Tenant, r.Consistency)
 	if err != nil {
 		return err
 	}
-	g, _, err := s.graphOf(ctx, v)
-	if err != nil {
-		return err
-	}
-	now, t := s.timeOf(v), &task{scheduler: s.scheduler}
+	return p.Expand(ctx, r, use)
+}
+
+// Expand is Service.Expand at p. It ignores the request's tenant and consistency.
+func (p *Viewpoint) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
+	t := &task{scheduler: p.service.scheduler}
 	defer t.release()
-	tree, cost, err := g.Expand(ctx, v, &graph.ExpandQuestion{
+	tree, cost, err := p.graph.Expand(ctx, p.view, &graph.ExpandQuestion{
 		Object: r.Object, Permission: r.Permission, Context: r.Context, Contextual: r.Contextual,
-		Now: now, Limits: s.opts.Limits, Scheduler: t, Depth: r.Depth, MaxNodes: r.MaxNodes,
+		Now: p.Time, Limits: p.service.opts.Limits, Scheduler: t, Depth: r.Depth, MaxNodes: r.MaxNodes, Shallow: r.Shallow,
 	})
 	spendReads(ctx, cost.Reads)
 	if err == nil {
@@ -56,7 +58,7 @@ func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansi
 	if err != nil {
 		return questionError(err)
 	}
-	return use(&Expansion{Tree: tree, Cost: cost, Token: s.token(v), Revision: v.Revision(), Time: now})
+	return use(&Expansion{Tree: tree, Cost: cost, Token: p.Token, Revision: p.Revision(), Time: p.Time})
 }
 
 // Types of expansions and explanations.

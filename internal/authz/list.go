@@ -72,16 +72,23 @@ func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	if err != nil {
 		return nil, err
 	}
+	return l.ofObjects(r), nil
+}
+
+// ListObjects is Service.ListObjects at p. It ignores tenant, consistency and cursor.
+func (p *Viewpoint) ListObjects(r ListObjectsRequest) *List { return p.list().ofObjects(r) }
+
+func (l *List) ofObjects(r ListObjectsRequest) *List {
 	l.limit = r.Limit
 	q := graph.ObjectsQuestion{
 		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: s.opts.Limits, Scheduler: &l.task, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: &l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip, q.NoIDs = skip, l.noIDs
 		return l.page.graph.ListObjects(ctx, l.page.view, &q, yield)
 	}
-	return l, nil
+	return l
 }
 
 // ListSubjects returns the subjects for which Check would not answer "denied".
@@ -95,16 +102,28 @@ func (s *Service) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	if err != nil {
 		return nil, err
 	}
+	return l.ofSubjects(r), nil
+}
+
+// ListSubjects is Service.ListSubjects at p. It ignores tenant, consistency and cursor.
+func (p *Viewpoint) ListSubjects(r ListSubjectsRequest) *List { return p.list().ofSubjects(r) }
+
+func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 	l.limit = r.Limit
 	q := graph.SubjectsQuestion{
 		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation,
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: s.opts.Limits, Scheduler: &l.task, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: &l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
 		q.Skip, q.NoIDs = skip, l.noIDs
 		return l.page.graph.ListSubjects(ctx, l.page.view, &q, yield)
 	}
-	return l, nil
+	return l
+}
+
+func (p *Viewpoint) list() *List {
+	first := &page{service: p.service, view: p.view, graph: p.graph, now: p.Time}
+	return &List{Token: p.Token, Revision: p.Revision(), Time: p.Time, page: first, task: task{scheduler: p.service.scheduler}}
 }
 
 func (s *Service) list(ctx context.Context, tenant string, c Consistency, from string, query [16]byte) (*List, error) {

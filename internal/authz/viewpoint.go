@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -52,6 +53,19 @@ func (p *Viewpoint) taskOr(own *task) *task {
 // Revision returns the revision of the view.
 func (p *Viewpoint) Revision() uint64 { return p.view.Revision() }
 
+// Schema returns the schema in force, which callers must not change.
+func (p *Viewpoint) Schema() *schema.Schema { return p.graph.Schema() }
+
+// Validate returns the error of CheckWith if the schema does not allow the question or a contextual tuple.
+func (p *Viewpoint) Validate(q *Question, contextual []tuple.Tuple) error {
+	buffer := newQuestionBuffer(p)
+	defer buffer.release(1)
+	if _, err := p.graph.Resolve(p.view, buffer.put(0, p, q, contextual)); err != nil {
+		return questionError(err)
+	}
+	return nil
+}
+
 // CheckWith answers a question like Service.Check. Contextual tuples apply to this
 // question only.
 func (p *Viewpoint) CheckWith(ctx context.Context, q *Question, contextual []tuple.Tuple) (Answer, error) {
@@ -70,15 +84,23 @@ func (p *Viewpoint) CheckWith(ctx context.Context, q *Question, contextual []tup
 // questions are scheduled as one; if that gets no slot, cheap ones are still
 // answered.
 func (p *Viewpoint) CheckAll(ctx context.Context, qs []Question, contextual []tuple.Tuple, out []BatchResult) {
+	p.CheckEach(ctx, qs, func(int) []tuple.Tuple { return contextual }, out)
+}
+
+// CheckEach is CheckAll with other contextual tuples for each question, by its index.
+func (p *Viewpoint) CheckEach(ctx context.Context, qs []Question, contextual func(int) []tuple.Tuple, out []BatchResult) {
+	if len(qs) == 0 {
+		return
+	}
 	buffer := newQuestionBuffer(p)
 	defer buffer.release(min(len(qs), checkBatchSize))
 	CountChecks(ctx, len(qs))
 	reads := 0
-	for len(qs) > 0 {
+	for first := 0; len(qs) > 0; first += checkBatchSize {
 		n := min(len(qs), checkBatchSize)
 		buffer.subjects = buffer.subjects[:0]
 		for i := range n {
-			buffer.put(i, p, &qs[i], contextual)
+			buffer.put(i, p, &qs[i], contextual(first+i))
 		}
 		p.service.checker.Batch(ctx, p.graph, p.view, buffer.questions[:n], buffer.results[:n])
 		for i := range n {
