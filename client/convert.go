@@ -3,7 +3,6 @@ package client
 import (
 	"encoding/json"
 	"fmt"
-	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -23,7 +22,7 @@ func tupleMessage(t tuple.Tuple) *pb.Tuple {
 		p.Caveat = &pb.Caveat{Name: t.Caveat, ContextJson: t.Context}
 	}
 	if t.Expires != 0 {
-		p.Expires = timestamppb.New(time.Unix(0, t.Expires))
+		p.Expires = timestamppb.New(tuple.ExpiryTime(t.Expires))
 	}
 	return p
 }
@@ -48,13 +47,13 @@ func tupleFrom(p *pb.Tuple) tuple.Tuple {
 		Context:  p.GetCaveat().GetContextJson(),
 	}
 	if e := p.GetExpires(); e != nil {
-		t.Expires = e.AsTime().UnixNano()
+		t.Expires, _ = tuple.ExpiryOf(e.AsTime()) // the server has checked it
 	}
 	return t
 }
 
 func filterMessage(f tuple.Filter) *pb.TupleFilter {
-	p := &pb.TupleFilter{Type: f.Type, Id: f.ID, Relation: f.Relation}
+	p := &pb.TupleFilter{Type: f.Type, Id: f.ID, IdPrefix: f.IDPrefix, Relation: f.Relation}
 	if f.SubjectType != "" || f.SubjectID != "" || f.SubjectRelation != "" {
 		p.Subject = &pb.SubjectFilter{Type: f.SubjectType, Id: f.SubjectID, Relation: f.SubjectRelation}
 	}

@@ -28,7 +28,8 @@ type WatchRequest struct {
 type Revision struct {
 	Token         string // WatchRequest.From to resume after this revision
 	Changes       []Change
-	SchemaChanged bool // the schema changed at this revision
+	SchemaChanged bool   // the schema changed at this revision
+	Metadata      string // see WriteRequest
 }
 
 // A Change is a created, updated or deleted tuple.
@@ -87,5 +88,5 @@ func (r *Revision) add(m *pb.WatchResponse) {
 		})
 	}
 	r.SchemaChanged = r.SchemaChanged || m.GetSchemaChanged()
-	r.Token = m.GetToken()
+	r.Token, r.Metadata = m.GetToken(), m.GetMetadataJson()
 }

@@ -68,6 +68,7 @@ type WriteRequest struct {
 	Tenant        string
 	Updates       []Update // up to 10,000, at most one for each object, relation and subject
 	Preconditions []Precondition
+	Metadata      string // a JSON object of up to 65,000 bytes that watches return with the changes; "" = none
 
 	// RequestID is a UUIDv7 that makes repeating the write safe: it takes effect once. "" =
 	// Write generates one. Set and store it yourself if another process may have to repeat
@@ -114,7 +115,7 @@ func (c *Client) WriteWithCounts(ctx context.Context, r WriteRequest) (WriteResu
 }
 
 func (c *Client) writeMessage(r *WriteRequest) (*pb.WriteRequest, error) {
-	m := &pb.WriteRequest{Tenant: c.tenant(r.Tenant), RequestId: r.RequestID, Updates: make([]*pb.Update, len(r.Updates))}
+	m := &pb.WriteRequest{Tenant: c.tenant(r.Tenant), RequestId: r.RequestID, MetadataJson: r.Metadata, Updates: make([]*pb.Update, len(r.Updates))}
 	for i, u := range r.Updates {
 		m.Updates[i] = &pb.Update{Operation: operations[u.Op], Tuple: tupleMessage(u.Tuple)}
 	}

@@ -1,10 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
 	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // featureLevel is the highest level that this program supports. Level 2 added
@@ -27,6 +29,9 @@ func levelOf(c *store.Command) int {
 	case store.KindOpenTenant:
 		return 4
 	case store.KindWrite:
+		if needsLevel6(c) != "" {
+			return 6
+		}
 		if slices.ContainsFunc(c.Preconditions, func(p store.Precondition) bool { return p.Kind >= store.PreParamsUnwritten }) {
 			return 5
 		}
@@ -42,13 +47,56 @@ func levelOf(c *store.Command) int {
 	return featureLevel + 1
 }
 
+// Limits below level 6, in bytes.
+const (
+	oldMaxType    = 64
+	oldMaxContext = 8 << 10
+	oldMaxSchema  = 512 << 10
+)
+
+// needsLevel6 names the part of a write that needs level 6, "" if there is none.
+func needsLevel6(c *store.Command) string {
+	const longName = "a type or caveat name of more than 64 bytes"
+	for i := range c.Updates {
+		switch t := &c.Updates[i].Tuple; {
+		case max(len(t.Object.Type), len(t.Subject.Type), len(t.Caveat)) > oldMaxType:
+			return longName
+		case len(t.Context) > oldMaxContext:
+			return "a stored context of more than 8 KiB"
+		case t.Expires == tuple.Forever:
+			return "an expiry after 2261"
+		}
+	}
+	for _, r := range c.Records {
+		switch {
+		case r.Key == store.MetadataRecord:
+			return "metadata"
+		case r.Key == store.SchemaRecord && len(r.Value) > oldMaxSchema:
+			return "a schema of more than 512 KiB"
+		}
+	}
+	for i := range c.Preconditions {
+		switch p := &c.Preconditions[i]; {
+		case p.Kind == store.PreNoneWritten:
+			return "this precondition"
+		case max(len(p.Filter.Type), len(p.Filter.SubjectType), len(p.Object.Type)) > oldMaxType:
+			return longName
+		}
+	}
+	return ""
+}
+
 // setLevel sets the feature level at which c is applied, or returns why c must
 // not be proposed yet.
 func (n *Node) setLevel(c *store.Command) error {
 	// The member that forwarded c may have applied a higher level already.
 	c.Level = max(c.Level, n.FeatureLevel())
 	if need := levelOf(c); need > c.Level {
-		return fmt.Errorf("%w: this command needs feature level %d, the cluster has %d", ErrLevel, need, c.Level)
+		return levelError(cmp.Or(needsLevel6(c), "this command"), need, c.Level)
 	}
 	return nil
+}
+
+func levelError(what string, need, level int) error {
+	return fmt.Errorf("%w: %s needs feature level %d, the cluster has %d", ErrLevel, what, need, level)
 }

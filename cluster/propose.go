@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -39,9 +40,11 @@ type proposer struct {
 
 // proposal is one caller's command.
 type proposal struct {
-	data      []byte // encoded
-	localOnly bool   // it came from another member, so it must not be forwarded again
-	hasTime   bool   // its time was set by a leader, as the log requires
+	data        []byte // encoded
+	tenant      string
+	hasMetadata bool // no other command of the tenant may share its revision
+	localOnly   bool // it came from another member, so it must not be forwarded again
+	hasTime     bool // its time was set by a leader, as the log requires
 	// Accepted even if the store is full: it adds no data, or the caller asked
 	// for it.
 	reserved  bool
@@ -144,7 +147,11 @@ func (n *Node) submit(ctx context.Context, c store.Command, p *proposal) (pendin
 	if err := c.Validate(); err != nil {
 		return pending{}, notProposed(fmt.Errorf("validate command: %w", err))
 	}
-	p.data = c.Append(nil)
+	p.data, p.tenant = c.Append(nil), c.Tenant
+	p.hasMetadata = slices.ContainsFunc(c.Records, func(r store.RecordUpdate) bool { return r.Key == store.MetadataRecord })
+	if size := len(p.data); size > store.CommandBytes(c.Level) && size <= store.MaxCommandBytes {
+		return pending{}, notProposed(levelError("a write of more than 1 MiB", 6, c.Level))
+	}
 	if err := n.enqueue(ctx, p); err != nil {
 		return pending{}, notProposed(err)
 	}
@@ -222,21 +229,26 @@ func (q *proposer) add(p *proposal) error {
 	return nil
 }
 
+// excludes reports whether p and other must have different revisions.
+func (p *proposal) excludes(other *proposal) bool {
+	return p.tenant == other.tenant && (p.hasMetadata || other.hasMetadata)
+}
+
 // take removes the next group from the queue.
 func (q *proposer) take() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var group []*proposal
-	i, size := 0, 0
+	i, size, hasMetadata := 0, 0, false
 	for ; i < len(q.queue) && len(group) < maxGroup; i++ {
 		p := q.queue[i]
-		if len(group) > 0 && size+len(p.data) > maxGroupBytes {
+		if len(group) > 0 && size+len(p.data) > maxGroupBytes || (hasMetadata || p.hasMetadata) && slices.ContainsFunc(group, p.excludes) {
 			break
 		}
 		q.bytes -= len(p.data)
 		q.queue[i] = nil
 		if p.state.CompareAndSwap(queued, taken) {
-			group, size = append(group, p), size+len(p.data)
+			group, size, hasMetadata = append(group, p), size+len(p.data), hasMetadata || p.hasMetadata
 		}
 	}
 	q.queue = q.queue[i:]

@@ -92,7 +92,7 @@ func relationNames(definitions ...*Definition) []string {
 // CheckFilter reports whether the schema has all types and relations in f: nil or an
 // *UnknownError with a field below "filter".
 func (s *Schema) CheckFilter(f tuple.Filter) error {
-	if err := s.checkNames("filter", f.Type, f.Relation); err != nil || f.SubjectType == "" {
+	if err := s.checkNames("filter", f.Type, f.Relation); err != nil {
 		return err
 	}
 	relation := f.SubjectRelation

@@ -207,7 +207,7 @@ func (v *validator) checkName(name string, pos Pos, kind string) {
 		checked = strings.ToLower(name)
 	}
 	if kind == "type" || kind == "caveat" {
-		maxLen = tuple.MaxNameLen
+		maxLen = tuple.MaxTypeLen
 	}
 	switch {
 	case len(name) > maxLen:

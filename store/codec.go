@@ -153,6 +153,9 @@ func (p *Precondition) append(dst []byte) []byte {
 			dst = appendString(appendString(dst, param.Caveat), param.Name)
 		}
 	}
+	if p.Kind == PreNoneWritten {
+		dst = appendString(dst, f.IDPrefix)
+	}
 	return dst
 }
 
@@ -161,6 +164,12 @@ func (e *EmptyShape) append(dst []byte) []byte {
 		dst = appendString(dst, s)
 	}
 	return append(dst, boolByte(e.Wildcard)|boolByte(e.AnyCaveat)<<1|boolByte(e.Expiring)<<2|boolByte(e.AnyExpiring)<<3)
+}
+
+// Size returns the number of bytes that u adds to an encoded command.
+func (u Update) Size() int {
+	var buffer [256]byte
+	return 1 + len(appendTuple(buffer[:0], u.Tuple))
 }
 
 func appendTuple(dst []byte, t tuple.Tuple) []byte {
@@ -346,6 +355,9 @@ func (r *reader) precondition() Precondition {
 	}
 	if p.Kind == PreParamsUnwritten {
 		p.Params = list(r, MaxParams, 2, func() Param { return Param{r.string(), r.string()} })
+	}
+	if p.Kind == PreNoneWritten {
+		f.IDPrefix = r.string()
 	}
 	return p
 }

@@ -16,8 +16,8 @@ const (
 	MaxWideFilters   = 8 // distinct precondition filters without an object ID
 	MaxRecords       = 1_000
 	MaxEmptyShapes   = 10_000
-	MaxParams        = 10_000 // of one precondition
-	MaxCommandBytes  = 1 << 20
+	MaxParams        = 10_000  // of one precondition
+	MaxCommandBytes  = 2 << 20 // see CommandBytes
 	MaxCounts        = 100
 	MaxEvent         = 64 << 10 // bytes
 	MaxRecordKey     = 1_024    // bytes
@@ -34,6 +34,18 @@ const FeatureLevel = 6
 
 // SchemaRecord is the key of the record that holds a tenant's schema source.
 const SchemaRecord = "schema"
+
+// MetadataRecord is the key of the record that describes a write to watches; see Revision.Metadata.
+// A command that writes it must be its tenant's only one in the entry. Needs level 6.
+const MetadataRecord = "metadata"
+
+// CommandBytes returns the maximum size of an encoded command at a feature level.
+func CommandBytes(level int) int {
+	if level < 6 {
+		return 1 << 20
+	}
+	return MaxCommandBytes
+}
 
 // Kind is what a command does.
 type Kind uint8
@@ -164,6 +176,9 @@ const (
 	// PreUpdatesUnchanged requires that no tuple with the key of one of the command's
 	// updates was written or deleted after Since. Needs level 5.
 	PreUpdatesUnchanged
+	// PreNoneWritten requires that Filter, which may have any form, matches no live tuple that was
+	// written after Since. Its cost grows with the writes after Since. Needs level 6.
+	PreNoneWritten
 )
 
 // Param is a parameter of a caveat.
@@ -309,7 +324,7 @@ func (c *Command) writeBounds() error {
 		return fmt.Errorf("%d shapes to be empty in one write; at most %d", len(c.Empty), MaxEmptyShapes)
 	}
 	for i, p := range c.Preconditions {
-		if p.Kind < PreTuplesMatch || p.Kind > PreUpdatesUnchanged {
+		if p.Kind < PreTuplesMatch || p.Kind > PreNoneWritten {
 			return fmt.Errorf("precondition %d: unknown kind %d", i, p.Kind)
 		}
 		if len(p.Params) > MaxParams {
@@ -365,7 +380,8 @@ func (u *Update) bounds() error {
 	case t.Subject.Relation == tuple.Wildcard:
 		return fmt.Errorf("tuple %s has a wildcard for a relation", t.Key())
 	case max(len(t.Object.ID), len(t.Subject.ID)) > tuple.MaxIDLen || len(t.Context) > tuple.MaxContextLen ||
-		max(len(t.Object.Type), len(t.Relation), len(t.Subject.Type), len(t.Subject.Relation), len(t.Caveat)) > tuple.MaxNameLen:
+		max(len(t.Object.Type), len(t.Subject.Type), len(t.Caveat)) > tuple.MaxTypeLen ||
+		max(len(t.Relation), len(t.Subject.Relation)) > tuple.MaxNameLen:
 		return fmt.Errorf("tuple of %.40s has a part that is too long", t.Key())
 	}
 	return nil
@@ -374,6 +390,8 @@ func (u *Update) bounds() error {
 func (p Precondition) validate() error {
 	switch p.Kind {
 	case PreTuplesMatch, PreTuplesAbsent:
+		return p.Filter.ValidatePrecondition()
+	case PreNoneWritten:
 		return p.Filter.Validate()
 	case PreRecordUnchanged, PreRecordEquals:
 		return validRecordKey(p.Record)

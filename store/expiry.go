@@ -76,7 +76,7 @@ func DeleteExpired(c Command, keys []tuple.Key) []Command {
 	var out []Command
 	size := 0
 	for _, k := range keys {
-		if len(out) == 0 || size > MaxCommandBytes/2 || len(out[len(out)-1].Updates) == MaxPreconditions {
+		if len(out) == 0 || size > CommandBytes(1)/2 || len(out[len(out)-1].Updates) == MaxPreconditions {
 			out, size = append(out, c), 0
 		}
 		last := &out[len(out)-1]

@@ -24,6 +24,7 @@ type factBlock struct {
 	created uint64   // of the last fact created above the horizon
 
 	n      int
+	size   int    // bytes of the contexts in cavs
 	first  uint32 // nodes numbered in earlier sections
 	nodes  []Node // new in this section
 	names  index[Sym]
@@ -82,9 +83,12 @@ func (b *factBlock) step(i int) {
 	}
 }
 
+// isFull reports whether the section must end. Without contexts, it stays below maxSectionBytes.
+func (b *factBlock) isFull() bool { return b.n == factsPerSection || b.size >= bytesPerSection }
+
 // reset starts the next section.
 func (b *factBlock) reset() {
-	b.n, b.first, b.nodes, b.facts = 0, b.known, b.nodes[:0], b.facts[:0]
+	b.n, b.size, b.first, b.nodes, b.facts = 0, 0, b.known, b.nodes[:0], b.facts[:0]
 	b.names, b.shapes, b.cavs = index[Sym]{}, index[ShapeID]{}, index[CaveatRef]{}
 }
 
@@ -104,7 +108,11 @@ func (b *factBlock) add(f *fact, created, deleted uint64) {
 	x := b.g.extra(f)
 	p := pendingFact{object: b.node(f.object), subject: b.node(f.subject), shape: uint32(b.shapes.of(f.shape)), expires: x.expires, deleted: deleted}
 	if x.caveat != 0 {
-		p.caveat = uint32(b.cavs.of(x.caveat))
+		known := len(b.cavs.keys)
+		if p.caveat = uint32(b.cavs.of(x.caveat)); int(p.caveat) == known {
+			_, context := b.g.caveat(x.caveat)
+			b.size += len(context)
+		}
 		p.flags |= factHasCaveat
 	}
 	if x.expires != 0 {

@@ -26,7 +26,7 @@ func (a *applier) preconditions(g *generation, c *Command) Outcome {
 			} else if !matches && p.Kind == PreTuplesMatch {
 				broken = "no tuple matches the filter"
 			}
-		case PreRecordUnchanged, PreRowUnchanged, PreParamsUnwritten, PreUpdatesUnchanged:
+		case PreRecordUnchanged, PreRowUnchanged, PreParamsUnwritten, PreUpdatesUnchanged, PreNoneWritten:
 			if p.Since < a.state.horizon {
 				return a.fail(CodeHorizon, i, fmt.Sprintf("revision %d lies below the horizon %d", p.Since, a.state.horizon))
 			}
@@ -73,14 +73,16 @@ func (g *generation) changedUpdate(updates []Update, since uint64) string {
 	return ""
 }
 
-// lastChange returns the revision at which p's record, row or parameters last changed, 0 if
+// lastChange returns the revision at which p's record, row, parameters or filter last changed, 0 if
 // it is not above the horizon.
 func (g *generation) lastChange(p *Precondition) uint64 {
 	switch p.Kind {
 	case PreRecordUnchanged:
 		return g.records.lastChange(p.Record)
 	case PreParamsUnwritten:
-		return g.lastWritten(p.Params, p.Since)
+		return g.lastWritten(p.Since, g.storesOneOf(p.Params))
+	case PreNoneWritten:
+		return g.lastWritten(p.Since, func(f *fact) bool { return p.Filter.Matches(View{g: g}.Tuple(g.value(f))) })
 	}
 	last := uint64(0)
 	if obj := g.node(g.syms.Lookup(p.Object.Type), p.Object.ID); obj != 0 {
@@ -92,24 +94,30 @@ func (g *generation) lastChange(p *Precondition) uint64 {
 	return last
 }
 
-// lastWritten returns the revision that created the newest live tuple with a value
-// for one of params, 0 if it is not after since. Contexts are canonical JSON, so it
-// finds keys without a decoder, which might differ between nodes.
-func (g *generation) lastWritten(params []Param, since uint64) uint64 {
+// lastWritten returns the revision that created the newest live tuple that is wanted, 0 if it is
+// not after since.
+func (g *generation) lastWritten(since uint64, isWanted func(*fact) bool) uint64 {
+	old, _ := g.limit(since) // since is not below the horizon
+	for ref := g.facts.len(); ref > old; ref-- {
+		if f := g.facts.at(ref); g.deleted(f) == 0 && isWanted(f) {
+			return g.log.createdAt(ref)
+		}
+	}
+	return 0
+}
+
+// storesOneOf returns a test for tuples with a value for one of params. Contexts are canonical
+// JSON, so it finds keys without a decoder, which might differ between nodes.
+func (g *generation) storesOneOf(params []Param) func(*fact) bool {
 	keys := map[Sym][]string{}
 	for _, p := range params {
 		caveat := g.syms.Lookup(p.Caveat)
 		keys[caveat] = append(keys[caveat], `"`+p.Name+`":`)
 	}
-	old, _ := g.limit(since) // since is not below the horizon
-	for ref := g.facts.len(); ref > old; ref-- {
-		x := g.extra(g.facts.at(ref))
-		caveat, context := g.caveat(x.caveat)
-		if context != "" && x.deleted.Load() == 0 && slices.ContainsFunc(keys[caveat], func(key string) bool { return strings.Contains(context, key) }) {
-			return g.log.createdAt(ref)
-		}
+	return func(f *fact) bool {
+		caveat, context := g.caveat(g.extra(f).caveat)
+		return context != "" && slices.ContainsFunc(keys[caveat], func(key string) bool { return strings.Contains(context, key) })
 	}
-	return 0
 }
 
 // shapeFilter holds a filter's type and relation fields as symbols, 0 = any.

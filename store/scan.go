@@ -12,7 +12,7 @@ import (
 // Filter matches all; any other must be valid.
 //
 // The order is the same on every node and does not depend on restarts or
-// compactions. If f has an object ID or, failing that, a subject ID, Tuples
+// compactions. If f names an object or, failing that, a subject, Tuples
 // reads only the tuples of that object or subject. It yields them by relation
 // and subject type (names in byte order; plain subjects, then wildcards, then
 // usersets) and newest first within each. Otherwise it reads all tuples of the
@@ -76,9 +76,9 @@ func (v View) Stored(k tuple.Key) (t tuple.Tuple, ok bool) {
 // from the start.
 func (v View) scan(f tuple.Filter, after uint32, to *scanSink) {
 	switch y := v.g.syms; {
-	case f.ID != "":
+	case f.Type != "" && f.ID != "":
 		v.scanRows(v.Node(y.Lookup(f.Type), f.ID), forward, f, after, to)
-	case f.SubjectID != "":
+	case f.SubjectType != "" && f.SubjectID != "":
 		v.scanRows(v.Node(y.Lookup(f.SubjectType), f.SubjectID), reverse, f, after, to)
 	default:
 		v.scanAll(f, after, to)
@@ -159,6 +159,7 @@ func (v View) scanAll(f tuple.Filter, after uint32, to *scanSink) {
 			wanted[id] = true
 		}
 	}
+	hasIDs := f.ID != "" || f.IDPrefix != "" || f.SubjectID != ""
 	for ref := after + 1; ref <= v.limit; ref++ {
 		if ref%ScanStep == 0 && !to.shouldContinue() {
 			return
@@ -167,7 +168,10 @@ func (v View) scanAll(f tuple.Filter, after uint32, to *scanSink) {
 		if wanted != nil && (int(e.shape) >= len(wanted) || !wanted[e.shape]) {
 			continue
 		}
-		if !v.g.hasEndedBy(e, v.rev) && !to.yield(v.Tuple(v.g.value(e))) {
+		if v.g.hasEndedBy(e, v.rev) {
+			continue
+		}
+		if t := v.Tuple(v.g.value(e)); (!hasIDs || f.Matches(t)) && !to.yield(t) {
 			return
 		}
 	}

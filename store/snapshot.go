@@ -25,7 +25,7 @@ const (
 	frameBytes      = 13
 	maxSectionBytes = 64 << 20
 	factsPerSection = 16 << 10
-	bytesPerSection = 4 << 20 // target size of sections with records or requests
+	bytesPerSection = 4 << 20 // target size of sections with records, requests or large contexts
 	factsPerYield   = 1 << 10 // see Capture.Yield
 	bytesPerYield   = 16 << 10
 	writeBuffer     = 64 << 10
@@ -171,7 +171,7 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 			continue
 		}
 		block.add(f, created, deleted)
-		if block.n == factsPerSection {
+		if block.isFull() {
 			sw.section(sectionFacts, block.encode())
 			block.reset()
 		}

@@ -25,6 +25,8 @@ type Revision struct {
 	Tuples []TupleChange
 	// Schema says that the schema record was changed, created or deleted.
 	Schema bool
+	// Metadata is what the revision wrote to MetadataRecord, nil = nothing. It must not be changed.
+	Metadata []byte
 }
 
 // Changes returns the changes of a tenant at the revisions in (after, until],
@@ -104,7 +106,7 @@ func (w *watch) run() ([]Revision, uint64, error) {
 func (w *watch) revision(at *revChanges) {
 	w.removed, w.added = w.removed[:0], w.added[:0]
 	clear(w.replaced)
-	schema := false
+	schema, metadata := false, []byte(nil)
 	for ref := at.first; ref <= at.last; ref++ {
 		w.created(ref, at)
 	}
@@ -115,11 +117,16 @@ func (w *watch) revision(at *revChanges) {
 				w.removed = append(w.removed, c.ref)
 			}
 		case changeRecord:
-			schema = schema || w.g.records.versions.at(c.ref).key == SchemaRecord
+			switch v := w.g.records.versions.at(c.ref); v.key {
+			case SchemaRecord:
+				schema = true
+			case MetadataRecord:
+				metadata = v.value
+			}
 		}
 	}
 	w.removed = slices.DeleteFunc(w.removed, func(ref uint32) bool { return w.replaced[ref] })
-	r := Revision{Revision: at.rev, Tuples: w.tuples(), Schema: schema && w.g.records.differs(SchemaRecord, at.rev)}
+	r := Revision{Revision: at.rev, Tuples: w.tuples(), Schema: schema && w.g.records.differs(SchemaRecord, at.rev), Metadata: metadata}
 	if r.Schema || len(r.Tuples) > 0 {
 		w.out = append(w.out, r)
 		w.limit -= len(r.Tuples)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"time"
 )
 
 // maxContextDepth is the maximum nesting depth of a caveat context.
@@ -21,7 +20,7 @@ func CanonicalContext(data []byte) (string, error) {
 		return "", &FieldError{"caveat.context", string(data), fix}
 	}
 	if len(data) > 2*MaxContextLen {
-		return bad("a stored context can have at most 8,192 bytes")
+		return bad("a stored context can have at most 65,536 bytes")
 	}
 	m, err := DecodeContext(data)
 	if err != nil {
@@ -37,7 +36,7 @@ func CanonicalContext(data []byte) (string, error) {
 		return bad(err.Error())
 	}
 	if b.Len()-1 > MaxContextLen {
-		return bad("a stored context can have at most 8,192 bytes")
+		return bad("a stored context can have at most 65,536 bytes")
 	}
 	return string(bytes.TrimSuffix(b.Bytes(), []byte("\n"))), nil
 }
@@ -74,9 +73,4 @@ func depth(v any) int {
 		return 0
 	}
 	return deepest + 1
-}
-
-// FormatTime writes Unix nanoseconds as RFC 3339 in UTC.
-func FormatTime(ns int64) string {
-	return time.Unix(0, ns).UTC().Format(time.RFC3339Nano)
 }

@@ -2,19 +2,19 @@ package tuple
 
 import "strings"
 
-// Filter selects tuples. Empty fields match everything. A valid filter has an object
-// type or a subject (type and ID), so it never selects a whole tenant by accident.
-// SubjectRelation Plain selects subjects that are not usersets.
+// Filter selects tuples. Empty fields match everything. A valid filter has at least one
+// field, so it never selects a whole tenant by accident. SubjectRelation Plain selects
+// subjects that are not usersets.
 type Filter struct {
 	Type, ID, Relation string
+	IDPrefix           string // the object's ID begins with it; excludes ID
 
 	SubjectType, SubjectID, SubjectRelation string
 }
 
-// ParseFilter parses type[:id][#relation][@type[:id][#relation]]. The object may be
-// omitted if the subject has an ID: "doc#viewer" selects all viewers of docs,
-// "@user:eve" all tuples with the subject user:eve. A part that is announced but empty, as in
-// "doc:", is an error.
+// ParseFilter parses [type[:id]][#relation][@type[:id][#relation]]: "doc#viewer" selects all
+// viewers of docs, "@user:eve" all tuples with the subject user:eve. A part that is announced
+// but empty, as in "doc:", is an error.
 //
 // An object's ID may contain "@". It is read as part of the ID if a mail domain or no type name
 // follows it, as in "crew:night@shop.example". Every ID can be written if relation and subject
@@ -36,6 +36,8 @@ func ParseFilter(s string) (Filter, error) {
 	switch {
 	case hasID && f.ID == "" || hasSubjectID && f.SubjectID == "":
 		return Filter{}, &FieldError{"filter", s, "':' must be followed by an ID; to match every ID, omit the ':'"}
+	case hasID && f.Type == "":
+		return Filter{}, &FieldError{"filter", s, "':' must follow a type; " + filterHint}
 	case hasRelation && relation == "" || hasSubjectRelation && f.SubjectRelation == "":
 		return Filter{}, &FieldError{"filter", s, "'#' must be followed by a relation; " + filterHint}
 	case hasSubject && f.SubjectType == "":
@@ -44,7 +46,7 @@ func ParseFilter(s string) (Filter, error) {
 	return f, f.Validate()
 }
 
-const filterHint = "expected type[:id][#relation][@type[:id][#relation]], for example doc#viewer, doc:readme@user:ann or @user:ann"
+const filterHint = "expected [type[:id]][#relation][@type[:id][#relation]], for example doc#viewer, doc:readme@user:ann or @user:ann"
 
 // cutFilterSubject splits a filter at the "@" that begins its subject.
 func cutFilterSubject(s string) (object, subject string, found bool) {
@@ -65,27 +67,27 @@ func cutFilterSubject(s string) (object, subject string, found bool) {
 	return s, "", false
 }
 
-// IsBroad reports whether f has a type without an ID, for the object or the subject. A program that
-// forgets to set an ID produces such a filter, so deletions must confirm it.
+// IsBroad reports whether f has no ID, or only one of type and ID for the object or the subject. A
+// program that forgets to set a field produces such a filter, so deletions must confirm it.
 func (f Filter) IsBroad() bool {
-	return f.Type != "" && f.ID == "" || f.SubjectType != "" && f.SubjectID == "" || f.ID == "" && f.SubjectID == ""
+	return (f.Type == "") != (f.ID == "") || (f.SubjectType == "") != (f.SubjectID == "") || f.ID == "" && f.SubjectID == ""
 }
 
-// Validate checks names and IDs, and that f has an object type or a subject.
+// Validate checks names and IDs, and that f has at least one field.
 func (f Filter) Validate() error {
 	switch {
-	case f.Type == "" && (f.SubjectType == "" || f.SubjectID == ""):
-		return &FieldError{"filter.type", "", "set the type of the objects; it can be omitted only if the filter has a subject with an ID, for example @user:ann"}
-	case f.Type == "" && f.ID != "":
-		return &FieldError{"filter.type", "", "an object ID requires the type"}
+	case f == Filter{}:
+		return &FieldError{"filter.type", "", "set the type of the objects, or another field of the filter"}
 	case f.Type != "" && !ValidType(f.Type):
 		return &FieldError{"filter.type", f.Type, nameHint}
 	case f.ID != "" && !ValidID(f.ID):
 		return &FieldError{"filter.id", f.ID, idHint}
+	case f.IDPrefix != "" && f.ID != "":
+		return &FieldError{"filter.id_prefix", f.IDPrefix, "set an ID or a prefix, not both"}
+	case f.IDPrefix != "" && f.IDPrefix != Wildcard && !ValidID(f.IDPrefix):
+		return &FieldError{"filter.id_prefix", f.IDPrefix, idHint}
 	case f.Relation != "" && !ValidName(f.Relation):
 		return &FieldError{"filter.relation", f.Relation, nameHint}
-	case f.SubjectType == "" && (f.SubjectID != "" || f.SubjectRelation != ""):
-		return &FieldError{"filter.subject.type", "", "a subject ID or relation requires the type"}
 	case f.SubjectType != "" && !ValidType(f.SubjectType):
 		return &FieldError{"filter.subject.type", f.SubjectType, nameHint}
 	case f.SubjectID != "" && f.SubjectID != Wildcard && !ValidID(f.SubjectID):
@@ -94,6 +96,22 @@ func (f Filter) Validate() error {
 		return &FieldError{"filter.subject.relation", f.SubjectRelation, nameHint}
 	}
 	return nil
+}
+
+// ValidatePrecondition is like Validate for the filter of a precondition. Writes wait while it is
+// evaluated, so it must have a form that needs no scan.
+func (f Filter) ValidatePrecondition() error {
+	switch {
+	case f.Type == "" && (f.SubjectType == "" || f.SubjectID == ""):
+		return &FieldError{"filter.type", "", "set the type of the objects; a precondition can omit it only if it has a subject with an ID, for example @user:ann"}
+	case f.Type == "" && f.ID != "":
+		return &FieldError{"filter.type", "", "in a precondition, an object ID requires the type"}
+	case f.SubjectType == "" && (f.SubjectID != "" || f.SubjectRelation != ""):
+		return &FieldError{"filter.subject.type", "", "in a precondition, a subject ID or relation requires the type"}
+	case f.IDPrefix != "":
+		return &FieldError{"filter.id_prefix", f.IDPrefix, "a precondition cannot have a prefix; use an ID or only the type"}
+	}
+	return f.Validate()
 }
 
 // Filter returns the filter that selects only the tuple with this key.
@@ -118,7 +136,7 @@ func (f Filter) Matches(t Tuple) bool {
 		rel = ""
 	}
 	return (f.Type == "" || f.Type == t.Object.Type) &&
-		(f.ID == "" || f.ID == t.Object.ID) &&
+		(f.ID == "" || f.ID == t.Object.ID) && strings.HasPrefix(t.Object.ID, f.IDPrefix) &&
 		(f.Relation == "" || f.Relation == t.Relation) &&
 		(f.SubjectType == "" || f.SubjectType == t.Subject.Type) &&
 		(f.SubjectID == "" || f.SubjectID == t.Subject.ID) &&

@@ -98,10 +98,11 @@ func (t *Tuple) parseTraits(s string) error {
 	if i := strings.LastIndex(s, "[expiration:"); i >= 0 && strings.HasSuffix(s, "]") {
 		at, err := time.Parse(time.RFC3339Nano, s[i+len("[expiration:"):len(s)-1])
 		if err == nil {
-			if !ValidExpiry(at) {
-				return &FieldError{"expiration", s, "an expiry must be between 1970 and 2261"}
+			expires, ok := ExpiryOf(at)
+			if !ok {
+				return &FieldError{"expiration", s, "an expiry must be after 1970"}
 			}
-			t.Expires, body = at.UnixNano(), s[:i]
+			t.Expires, body = expires, s[:i]
 		}
 	}
 	if body == "" {

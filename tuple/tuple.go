@@ -10,9 +10,10 @@ import (
 
 // Limits on names and values. Lengths are in bytes.
 const (
-	MaxIDLen      = 1024 // object and subject IDs
-	MaxNameLen    = 64   // type, relation and caveat names
-	MaxContextLen = 8192 // canonical JSON of a caveat context stored with a tuple
+	MaxIDLen      = 1024     // object and subject IDs
+	MaxNameLen    = 64       // names of relations and permissions
+	MaxTypeLen    = 254      // names of types and caveats, with their prefixes
+	MaxContextLen = 64 << 10 // canonical JSON of a caveat context stored with a tuple
 )
 
 // Wildcard is the subject ID that matches every subject of its type.
@@ -56,7 +57,7 @@ type Tuple struct {
 	Subject  Subject
 	Caveat   string // name of the caveat, "" = unconditional
 	Context  string // canonical JSON object (see CanonicalContext), "" = none
-	Expires  int64  // Unix nanoseconds at which the tuple expires, 0 = never
+	Expires  int64  // Unix nanoseconds at which the tuple expires, 0 = never; see ExpiryOf
 }
 
 func (t Tuple) Key() Key { return Key{t.Object, t.Relation, t.Subject} }
@@ -116,3 +117,10 @@ func (t Tuple) Append(dst []byte) []byte {
 
 // IsConditional reports whether t has a caveat or an expiry.
 func (t Tuple) IsConditional() bool { return t.Caveat != "" || t.Expires != 0 }
+
+// Size returns an upper bound for the bytes that t takes in a binary message.
+func (t Tuple) Size() int {
+	const overhead = 64 // tags, lengths and the expiry
+	return len(t.Object.Type) + len(t.Object.ID) + len(t.Relation) + len(t.Subject.Type) + len(t.Subject.ID) +
+		len(t.Subject.Relation) + len(t.Caveat) + len(t.Context) + overhead
+}

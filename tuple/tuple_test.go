@@ -54,7 +54,7 @@ func TestParseTuple_NamesWhatIsWrong(t *testing.T) {
 		"doc:a#viewer@user:x[ip:{} {}]":            "nothing after it",
 		"doc:a#viewer@user:x[expiration:soon]":     "after the subject, only a caveat",
 		"doc:a#viewer@user:x[expiration:tomorrow]": "after the subject, only a caveat",
-		"doc:a#viewer@user:x[expiration:1960-01-01T00:00:00Z]": "between 1970 and 2261",
+		"doc:a#viewer@user:x[expiration:1960-01-01T00:00:00Z]": "after 1970",
 		"doc:" + strings.Repeat("a", 1025) + "#viewer@user:x":  "(1025 bytes)",
 		"doc:a\x00#viewer@user:x":                              `object.id "a\x00":`,
 		"doc:a\xff#viewer@user:x":                              `object.id "a\xff":`,
@@ -82,6 +82,8 @@ func TestParseFilter_ReadsEveryForm(t *testing.T) {
 		"doc:a#viewer@group#member":         {Type: "doc", ID: "a", Relation: "viewer", SubjectType: "group", SubjectRelation: "member"},
 		"doc@group:g#member":                {Type: "doc", SubjectType: "group", SubjectID: "g", SubjectRelation: "member"},
 		"doc#viewer@group#...":              {Type: "doc", Relation: "viewer", SubjectType: "group", SubjectRelation: Plain},
+		"#viewer":                           {Relation: "viewer"},
+		"@group#member":                     {SubjectType: "group", SubjectRelation: "member"},
 		"@user:eve":                         {SubjectType: "user", SubjectID: "eve"},
 		"@group:eng#member":                 {SubjectType: "group", SubjectID: "eng", SubjectRelation: "member"},
 		"#viewer@user:*":                    {Relation: "viewer", SubjectType: "user", SubjectID: "*"},
@@ -99,7 +101,7 @@ func TestParseFilter_ReadsEveryForm(t *testing.T) {
 			t.Errorf("%s: %+v, %v; want %+v", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", ":a", "doc#", "#viewer", "doc#viewer@", "doc#viewer@:x", "do c", "@user", "@group#member", ":a@user:eve",
+	for _, text := range []string{"", ":a", "doc#", "doc#viewer@", "doc#viewer@:x", "do c", ":a@user:eve",
 		"doc:", "doc:#viewer", "doc:#viewer@user:ann", "doc:@user:ann", "doc#viewer@user:", "doc:a@user:", "doc:a@group:#member", "@group:eng#", "doc@", "@*", "#*@*",
 	} {
 		if f, err := ParseFilter(text); err == nil {
@@ -132,7 +134,7 @@ func FuzzParseFilter_NamesEveryID(f *testing.F) {
 
 func TestFilter_IsBroadWithoutAnID(t *testing.T) {
 	for text, want := range map[string]bool{
-		"doc": true, "doc#viewer": true, "doc#viewer@user:ann": true, "doc:a#viewer@user": true, "doc:a@group#member": true,
+		"doc": true, "#viewer": true, "@user": true, "doc#viewer": true, "doc#viewer@user:ann": true, "doc:a#viewer@user": true, "doc:a@group#member": true,
 		"doc:a": false, "doc:a#viewer": false, "@user:ann": false, "doc:a@user:*": false,
 	} {
 		if f, err := ParseFilter(text); err != nil || f.IsBroad() != want {

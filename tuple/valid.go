@@ -3,7 +3,6 @@ package tuple
 import (
 	"fmt"
 	"strconv"
-	"time"
 	"unicode"
 	"unicode/utf8"
 )
@@ -39,7 +38,7 @@ func ValidName(s string) bool { return len(s) <= MaxNameLen && ValidType(s) }
 
 // ValidType reports whether s is a valid name of a type or caveat.
 func ValidType(s string) bool {
-	if len(s) == 0 || len(s) > MaxNameLen || s == Plain {
+	if len(s) == 0 || len(s) > MaxTypeLen || s == Plain {
 		return false
 	}
 	for i := range len(s) {
@@ -151,9 +150,3 @@ func (t Tuple) Validate() error {
 
 func isLetter(c byte) bool { return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' }
 func isDigit(c byte) bool  { return '0' <= c && c <= '9' }
-
-// ValidExpiry reports whether a tuple can expire at a time. Unix nanoseconds end in 2262.
-func ValidExpiry(at time.Time) bool {
-	at = at.UTC()
-	return at.Year() >= 1970 && at.Year() <= 2261 && at.UnixNano() > 0
-}

@@ -188,7 +188,7 @@ func contextualOf(tuples []tuple.Tuple) ([]tuple.Tuple, bool) {
 			}
 			t.Context = context
 		}
-		if t.Validate() != nil || t.Expires != 0 && !tuple.ValidExpiry(time.Unix(0, t.Expires)) {
+		if t.Validate() != nil {
 			return nil, false
 		}
 		out[i] = t

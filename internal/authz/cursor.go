@@ -37,22 +37,26 @@ type cursor struct {
 	position    []byte
 }
 
-func (c *cursor) text(secret []byte) string {
+func (c *cursor) text(mac hash.Hash) string {
 	raw := append(make([]byte, 0, 128), c.query[:]...)
 	raw = binary.AppendUvarint(raw, c.incarnation)
 	raw = binary.AppendUvarint(raw, c.tenant)
 	raw = binary.AppendUvarint(raw, c.revision)
 	raw = binary.AppendVarint(raw, c.now)
 	raw = append(raw, c.position...)
-	raw = append(raw, cursorMAC(secret, raw)...)
-	return cursorPrefix + base64.RawURLEncoding.EncodeToString(raw)
+	raw = appendMAC(raw, mac, raw)
+	return string(base64.RawURLEncoding.AppendEncode(append(make([]byte, 0, 256), cursorPrefix...), raw))
 }
 
-func cursorMAC(secret, raw []byte) []byte {
-	h := hmac.New(sha256.New, secret)
-	h.Write([]byte(cursorPrefix))
-	h.Write(raw)
-	return h.Sum(nil)[:macBytes]
+func newMAC(secret []byte) hash.Hash { return hmac.New(sha256.New, secret) }
+
+var macPrefix = []byte(cursorPrefix)
+
+func appendMAC(dst []byte, mac hash.Hash, raw []byte) []byte {
+	mac.Reset()
+	mac.Write(macPrefix)
+	mac.Write(raw)
+	return mac.Sum(dst)[:len(dst)+macBytes]
 }
 
 // parseCursor is the inverse of text for the same secret. It refuses every other
@@ -66,7 +70,7 @@ func parseCursor(text string, secret []byte) (c cursor, ok bool) {
 		return c, false
 	}
 	body, mac := raw[:len(raw)-macBytes], raw[len(raw)-macBytes:]
-	if !hmac.Equal(mac, cursorMAC(secret, body)) {
+	if !hmac.Equal(mac, appendMAC(nil, newMAC(secret), body)) {
 		return c, false
 	}
 	body = body[copy(c.query[:], body):]
@@ -108,6 +112,9 @@ func (d digest) add(texts ...string) {
 
 func (d digest) addFilter(f tuple.Filter) {
 	d.add(f.Type, f.ID, f.Relation, f.SubjectType, f.SubjectID, f.SubjectRelation)
+	if f.IDPrefix != "" { // other cursors stay valid on older nodes
+		d.add(f.IDPrefix)
+	}
 }
 
 func (d digest) addContext(context map[string]any, contextual []tuple.Tuple) error {
@@ -134,7 +141,8 @@ type page struct {
 	graph    *graph.Graph
 	now      int64
 	query    [16]byte
-	position []byte // nil = first page
+	position []byte    // nil = first page
+	mac      hash.Hash // signs its cursors; nil = there was none yet
 }
 
 // page returns the page that the cursor from starts, or the first page, at a view
@@ -147,7 +155,7 @@ func (s *Service) page(ctx context.Context, tenant string, c Consistency, from s
 			return nil, err
 		}
 		p.now = s.timeOf(p.view)
-	} else if err := s.resume(ctx, tenant, c, from, p); err != nil {
+	} else if err := s.resume(ctx, tenant, from, p); err != nil {
 		return nil, err
 	}
 	p.graph, _, err = s.graphOf(ctx, p.view)
@@ -155,14 +163,10 @@ func (s *Service) page(ctx context.Context, tenant string, c Consistency, from s
 }
 
 // resume sets p to the position of the cursor from.
-func (s *Service) resume(ctx context.Context, tenant string, c Consistency, from string, p *page) error {
+func (s *Service) resume(ctx context.Context, tenant, from string, p *page) error {
 	name, err := s.tenantName(ctx, tenant)
 	if err != nil {
 		return err
-	}
-	if c.Level != Any {
-		return &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "consistency",
-			Message: "a cursor already selects a revision", Fix: "omit consistency when you continue"}
 	}
 	if !s.node.Ready() { // the cluster's secret may not be known yet
 		return notReady()
@@ -210,5 +214,8 @@ func (p *page) cursor(position []byte) string {
 		query: p.query, incarnation: incarnation, tenant: p.view.Incarnation(), revision: p.view.Revision(),
 		now: p.now, position: position,
 	}
-	return c.text(p.service.node.Store().Secret())
+	if p.mac == nil {
+		p.mac = newMAC(p.service.node.Store().Secret())
+	}
+	return c.text(p.mac)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/pemba-authz/pemba/schema"
@@ -13,9 +14,8 @@ import (
 
 const (
 	defaultDeletions = 1_000_000
-	deleteBatch      = 2_000                         // in later writes, small so that other writes are not delayed
-	expiredBatch     = 500                           // each tuple also needs a precondition
-	deleteBytes      = store.MaxCommandBytes * 3 / 4 // total size of the keys in one write
+	deleteBatch      = 2_000 // in later writes, small so that other writes are not delayed
+	expiredBatch     = 500   // each tuple also needs a precondition
 )
 
 // maxAtomicDeletes is the maximum number of tuples in the first write.
@@ -28,6 +28,13 @@ type DeleteMatchingRequest struct {
 	Limit   uint64 // tuples; 0 = 1,000,000
 	All     bool   // confirms a broad filter; see tuple.Filter.IsBroad
 	Expired bool   // only tuples whose expiry has passed
+
+	SkipExpired bool   // expired tuples neither count nor are deleted
+	Strict      bool   // more tuples than Limit are an error, and none is deleted
+	Metadata    string // of each write; see WriteRequest
+	// Preconditions must hold. A deletion that has some and needs several writes is an error. Not
+	// with Expired.
+	Preconditions []Precondition
 }
 
 // Deletion is the progress of DeleteMatching.
@@ -50,42 +57,77 @@ type Deletion struct {
 // after an error the tuples that progress has reported are deleted. A tuple that is written
 // again during the call may also be deleted, unless Expired is set. Tuples of a new tenant
 // with the same name are never deleted.
+//
+// From feature level 6, an atomic deletion starts again if a matching tuple was written after its
+// view, so that none is left at its revision. If that happens again and again, it fails if it has
+// preconditions, and otherwise leaves the newest tuples alone.
 func (s *Service) DeleteMatching(ctx context.Context, by Caller, r DeleteMatchingRequest, progress func(Deletion) error) error {
-	reading, err := s.Read(ctx, ReadRequest{Tenant: r.Tenant, Filter: r.Filter, Consistency: Consistency{Level: Latest}})
-	if err != nil {
+	if err := checkMetadata(r.Metadata); err != nil {
 		return err
 	}
-	if r.Filter.IsBroad() && !r.All {
-		return &Error{Code: Invalid, Reason: "BROAD_FILTER", Field: "all",
-			Message: "the filter has a type without an ID, so it matches every ID of that type", Fix: "set the ID, or confirm the deletion with all"}
+	var incarnation uint64
+	for attempt := 1; attempt <= maxRevalidations; attempt++ {
+		reading, err := s.Read(ctx, ReadRequest{Tenant: r.Tenant, Filter: r.Filter, Consistency: Consistency{Level: Latest}})
+		if err != nil {
+			return err
+		}
+		if r.Filter.IsBroad() && !r.All {
+			return &Error{Code: Invalid, Reason: "BROAD_FILTER", Field: "all",
+				Message: "the filter has a type without an ID, so it matches every ID of that type", Fix: "set the ID, or confirm the deletion with all"}
+		}
+		if incarnation = cmp.Or(incarnation, reading.page.view.Incarnation()); incarnation != reading.page.view.Incarnation() {
+			return unknownTenant(reading.page.view.Tenant())
+		}
+		reading.expired = !r.SkipExpired // expired tuples are stored and can block a schema change
+		d := &deleter{
+			service: s, reading: reading, by: by, request: &r, progress: progress, maxBytes: s.updateBytes(r.Preconditions) - len(r.Metadata),
+			done: Deletion{Token: reading.Token, Start: reading.Token}, remaining: cmp.Or(r.Limit, defaultDeletions),
+			leavesNone: s.node.FeatureLevel() >= 6 && !r.Expired && len(r.Preconditions) < store.MaxPreconditions &&
+				(attempt < maxRevalidations || len(r.Preconditions) > 0),
+		}
+		if err := d.run(ctx); err != errNewMatch {
+			return err
+		}
 	}
-	reading.expired = true // expired tuples are stored and can block a schema change
-	d := &deleter{
-		service: s, reading: reading, by: by, tenant: r.Tenant, incarnation: reading.page.view.Incarnation(), expired: r.Expired,
-		progress: progress, done: Deletion{Token: reading.Token, Start: reading.Token}, remaining: cmp.Or(r.Limit, defaultDeletions),
+	return &Error{Code: Aborted, Reason: "CONFLICT", Field: "filter", Message: "tuples that match the filter keep being written; nothing was deleted", Fix: "try again later"}
+}
+
+// errNewMatch says that a deletion must start again.
+var errNewMatch = errors.New("a matching tuple was written")
+
+// updateBytes returns how many bytes of updates fit into a command with these preconditions.
+func (s *Service) updateBytes(preconditions []Precondition) int {
+	room := store.CommandBytes(s.node.FeatureLevel()) - 8<<10 // for names and one more precondition
+	for _, p := range preconditions {
+		f := p.Filter
+		room -= len(f.Type) + len(f.ID) + len(f.Relation) + len(f.SubjectType) + len(f.SubjectID) + len(f.SubjectRelation) + 16
 	}
+	return room
+}
+
+func (d *deleter) run(ctx context.Context) error {
 	steps, err := d.plan(ctx)
 	if err == nil && len(d.done.Unsafe) > 0 {
-		err = progress(d.done)
+		err = d.progress(d.done)
 	}
 	for i := 0; err == nil && i < len(steps) && !d.atLimit; i++ {
 		err = d.deleteStep(ctx, steps[i])
 	}
 	if err == nil {
-		err = d.flush(ctx)
+		err = d.flush(ctx, d.leavesNone && d.writes == 0 && !d.atLimit)
 	}
 	if err != nil {
 		return err
 	}
 	d.done.Complete, d.done.Atomic = !d.atLimit, d.writes <= 1
-	return progress(d.done)
+	return d.progress(d.done)
 }
 
 // each yields the tuples to delete.
 func (d *deleter) each(ctx context.Context, yield func(tuple.Tuple) bool) error {
 	d.reading.hasLast = false
 	return d.reading.Each(ctx, func(t tuple.Tuple) bool {
-		return d.expired && (t.Expires == 0 || t.Expires > d.reading.page.now) || yield(t)
+		return d.request.Expired && (t.Expires == 0 || t.Expires > d.reading.page.now) || yield(t)
 	})
 }
 
@@ -96,18 +138,22 @@ func (d *deleter) plan(ctx context.Context) ([]schema.Step, error) {
 	n, size := 0, 0
 	err := d.each(ctx, func(t tuple.Tuple) bool {
 		if n++; n <= maxAtomicDeletes {
-			size += keySize(t)
+			size += deletionOf(t).Size()
 		}
 		if c := changeOf(Update{Op: Delete, Tuple: t}); !seen[c] {
 			seen[c], changes = true, append(changes, c)
 		}
-		return true
+		return !d.request.Strict || uint64(n) <= d.remaining
 	})
 	if err != nil {
 		return nil, err
 	}
+	if d.request.Strict && uint64(n) > d.remaining {
+		return nil, &Error{Code: Invalid, Reason: "TOO_MANY_MATCHES", Field: "limit", Metadata: map[string]string{"limit": fmt.Sprint(d.remaining)},
+			Message: fmt.Sprintf("the filter matches more than %d tuples; nothing was deleted", d.remaining), Fix: "raise the limit, or allow a partial deletion"}
+	}
 	order := d.reading.page.graph.Dependencies()
-	if isAtomic := n <= maxAtomicDeletes && size < deleteBytes && uint64(n) <= d.remaining; !isAtomic && !d.expired {
+	if isAtomic := n <= maxAtomicDeletes && size <= d.maxBytes && uint64(n) <= d.remaining; !isAtomic && !d.request.Expired {
 		d.done.Unsafe = order.Unsafe(changes, false)
 	}
 	var steps []schema.Step
@@ -133,65 +179,82 @@ func (d *deleter) deleteStep(ctx context.Context, step schema.Step) error {
 		failed = d.add(ctx, t)
 		return failed == nil
 	})
-	return errors.Join(err, failed)
+	return cmp.Or(failed, err)
 }
 
-// keySize returns the encoded size of a tuple's key, including length prefixes.
-func keySize(t tuple.Tuple) int { return len(t.Key().String()) + 16 }
+func deletionOf(t tuple.Tuple) Update {
+	return Update{Op: Delete, Tuple: tuple.Tuple{Object: t.Object, Relation: t.Relation, Subject: t.Subject}}
+}
 
-// deleter is the state of one DeleteMatching call.
+// deleter deletes the tuples of one view.
 type deleter struct {
-	service     *Service
-	reading     *Reading
-	by          Caller
-	tenant      string
-	incarnation uint64
-	expired     bool // delete only tuples that are still expired
-	progress    func(Deletion) error
+	service    *Service
+	reading    *Reading
+	by         Caller
+	request    *DeleteMatchingRequest
+	progress   func(Deletion) error
+	maxBytes   int  // of the updates of one write
+	leavesNone bool // if it is atomic, it must fail when a matching tuple is newer than the view
 
 	done      Deletion
 	remaining uint64 // tuples until the limit
 	atLimit   bool   // there are more tuples than the limit
 	writes    int
 	batch     []Update
-	size      int // total size of the keys in batch, bytes
+	size      int // of batch, bytes
 }
 
+// add adds a tuple to the batch, which it writes first if it is full.
 func (d *deleter) add(ctx context.Context, t tuple.Tuple) error {
-	d.batch = append(d.batch, Update{Op: Delete, Tuple: tuple.Tuple{Object: t.Object, Relation: t.Relation, Subject: t.Subject}})
-	size := keySize(t)
-	batchSize := deleteBatch
+	u := deletionOf(t)
+	size, batchSize := u.Size(), deleteBatch
 	switch {
-	case d.expired:
-		batchSize, size = expiredBatch, 2*size // the precondition contains the key again
+	case d.request.Expired:
+		batchSize, size = expiredBatch, 2*size+8 // the precondition contains the key again
 	case d.writes == 0:
 		batchSize = maxAtomicDeletes
 	}
-	if d.size += size; len(d.batch) < batchSize && d.size < deleteBytes {
-		return nil
+	if n := len(d.batch); n == batchSize || n > 0 && d.size+size > d.maxBytes {
+		if len(d.request.Preconditions) > 0 {
+			return &Error{Code: Invalid, Reason: "NOT_ATOMIC", Field: "preconditions", Metadata: map[string]string{"limit": fmt.Sprint(n)},
+				Message: fmt.Sprintf("a deletion with preconditions must be one write, and only %d of the matching tuples fit; nothing was deleted", n),
+				Fix:     "use a narrower filter, a limit, or no preconditions"}
+		}
+		if err := d.flush(ctx, false); err != nil {
+			return err
+		}
 	}
-	return d.flush(ctx)
+	d.batch, d.size = append(d.batch, u), d.size+size
+	return nil
 }
 
 // flush writes the current batch. If only expired tuples are deleted, preconditions
-// protect tuples that were renewed.
-func (d *deleter) flush(ctx context.Context) error {
+// protect tuples that were renewed. With leavesNone, the error may be errNewMatch.
+func (d *deleter) flush(ctx context.Context, leavesNone bool) error {
 	d.reading.ReleaseSlot() // do not hold a slot while waiting for the writes
-	for len(d.batch) > 0 {
-		r := WriteRequest{Tenant: d.tenant, Updates: d.batch}
-		if d.expired {
+	view := d.reading.page.view
+	for len(d.batch)+len(d.request.Preconditions) > 0 {
+		r := WriteRequest{Tenant: d.request.Tenant, Updates: d.batch, Preconditions: d.request.Preconditions, Metadata: d.request.Metadata}
+		if d.request.Expired {
 			r.Preconditions = absentOrExpired(d.batch)
 		}
-		result, err := d.service.write(ctx, d.by, r, d.incarnation)
-		if err == nil {
+		if leavesNone {
+			r.own = []store.Precondition{{Kind: store.PreNoneWritten, Filter: d.request.Filter, Since: view.Revision()}}
+		}
+		result, err := d.service.write(ctx, d.by, r, view.Incarnation())
+		var refused *store.OutcomeError
+		switch {
+		case err == nil:
 			d.writes++
 			d.done.Deleted += uint64(len(d.batch) - result.Counts.Unchanged)
 			d.done.Token = result.Token
 			d.batch, d.size = d.batch[:0], 0
 			return d.progress(d.done)
-		}
-		var refused *store.OutcomeError
-		if !d.expired || !errors.As(err, &refused) || refused.Outcome.Code != store.CodePrecondition {
+		case !errors.As(err, &refused) || refused.Outcome.Code != store.CodePrecondition && refused.Outcome.Code != store.CodeHorizon:
+			return err
+		case refused.Outcome.Index == len(r.Preconditions):
+			return errNewMatch
+		case !d.request.Expired:
 			return err
 		}
 		d.batch = slices.Delete(d.batch, refused.Outcome.Index, refused.Outcome.Index+1)

@@ -18,7 +18,7 @@ type ListObjectsRequest struct {
 	Implied          []tuple.Subject // see Question
 	Context          map[string]any
 	Contextual       []tuple.Tuple
-	Consistency      Consistency // must be Any if Cursor is set
+	Consistency      Consistency // ignored if Cursor is set
 	Prefix           string      // only IDs with this prefix
 	Limit            int         // maximum number of results; 0 = unlimited
 	Cursor           string      // of an earlier answer to the same request
@@ -178,7 +178,13 @@ func (l *List) Cursor() string {
 	if l.done {
 		return ""
 	}
-	return l.page.cursor(binary.AppendUvarint(nil, l.at))
+	return l.CursorAfter()
+}
+
+// CursorAfter is like Cursor, but never "": at the end, its page is empty. yield may call it.
+func (l *List) CursorAfter() string {
+	var position [binary.MaxVarintLen64]byte
+	return l.page.cursor(binary.AppendUvarint(position[:0], l.at))
 }
 
 // listError converts an error that ended a list.

@@ -96,7 +96,6 @@ func TestCursor_IsBoundToItsRequestAndTenant(t *testing.T) {
 		"OTHER_REQUEST    ": func(r *ListObjectsRequest) { r.Prefix = "a" },
 		"MALFORMED_CURSOR":  func(r *ListObjectsRequest) { r.Cursor = string(forged) },
 		"MALFORMED_CURSOR ": func(r *ListObjectsRequest) { r.Cursor = "pc1_junk" },
-		"INVALID_FIELD":     func(r *ListObjectsRequest) { r.Consistency.Level = Latest },
 	} {
 		bad := r
 		change(&bad)
@@ -186,7 +185,7 @@ func deleteAtOnce(t *testing.T, n int) {
 func TestDeleteMatching_OfASubject(t *testing.T) {
 	w := newWorld(t)
 	long := strings.Repeat("x", 1000)
-	for i := range 4 {
+	for i := range 5 {
 		var texts []string
 		for k := range 250 {
 			texts = append(texts, fmt.Sprintf("doc:%s%d-%d#viewer@user:%s", long, i, k, long))
@@ -199,7 +198,7 @@ func TestDeleteMatching_OfASubject(t *testing.T) {
 		want    Deletion
 	}{
 		{"eve", Deletion{Deleted: 3, Complete: true, Atomic: true}},
-		{long, Deletion{Deleted: 1000, Complete: true}},
+		{long, Deletion{Deleted: 1250, Complete: true}},
 	} {
 		from := w.node.Store().Revision()
 		var done Deletion

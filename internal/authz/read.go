@@ -14,7 +14,7 @@ import (
 type ReadRequest struct {
 	Tenant      string
 	Filter      tuple.Filter
-	Consistency Consistency // must be Any if Cursor is set
+	Consistency Consistency // ignored if Cursor is set
 	Limit       int         // maximum number of tuples; 0 = unlimited
 	Cursor      string      // of an earlier answer to the same request
 }
@@ -141,10 +141,15 @@ func (r *Reading) ReleaseSlot() { r.task.release() }
 
 // Cursor returns a cursor that continues after the last tuple, or "" at the end.
 func (r *Reading) Cursor() string {
-	switch {
-	case r.done:
+	if r.done {
 		return ""
-	case r.hasLast:
+	}
+	return r.CursorAfter()
+}
+
+// CursorAfter is like Cursor, but never "": at the end, its page is empty. yield may call it.
+func (r *Reading) CursorAfter() string {
+	if r.hasLast {
 		return r.page.cursor([]byte(r.last.String()))
 	}
 	return r.page.cursor(nil)

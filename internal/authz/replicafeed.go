@@ -206,8 +206,12 @@ func (f *replicaFeed) read(from *store.Store, after, until uint64) (*ReplicaChan
 	if err != nil {
 		return nil, f.service.watchError(err)
 	}
-	changes := &ReplicaChanges{Token: f.service.replicaToken(f.key, next), after: after, until: next}
+	changes := &ReplicaChanges{after: after}
 	for _, r := range revisions {
+		if changes.size >= maxFeedBytes {
+			next = r.Revision - 1
+			break
+		}
 		entry, err := f.entry(from, r)
 		if err != nil {
 			return nil, f.service.watchError(err)
@@ -217,6 +221,7 @@ func (f *replicaFeed) read(from *store.Store, after, until uint64) (*ReplicaChan
 			changes.size += len(entry)
 		}
 	}
+	changes.Token, changes.until = f.service.replicaToken(f.key, next), next
 	if n := len(changes.Revisions); n == 0 || changes.Revisions[n-1].Revision < next {
 		changes.Revisions = append(changes.Revisions, ReplicaRevision{Revision: next, Entry: noChanges})
 	}
@@ -239,7 +244,7 @@ func (f *replicaFeed) entry(from *store.Store, r store.Revision) ([]byte, error)
 		}
 		op := store.OpTouch
 		if change.Deleted {
-			op = store.OpDelete
+			op, change.Tuple.Caveat, change.Tuple.Context = store.OpDelete, "", ""
 		}
 		last.Updates = append(last.Updates, store.Update{Op: op, Tuple: change.Tuple})
 	}

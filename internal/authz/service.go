@@ -60,7 +60,8 @@ const DefaultSchemaCache = 256 << 20
 // Service answers questions and takes writes. It is safe for concurrent use.
 type Service struct {
 	*core
-	own string // the reserved tenant that it serves, "" = none
+	own     string // the reserved tenant that it serves, "" = none
+	retries bool   // see Retrying
 }
 
 // core is the part of a Service that it shares with its reserved tenants.

@@ -9,6 +9,7 @@ import (
 
 const (
 	diffBatch = 256     // differences that Next returns at most
+	diffBytes = 1 << 20 // their size, which the last one may exceed
 	diffStep  = 200_000 // tuples that Next reads at most: a fraction of a second
 )
 
@@ -41,11 +42,7 @@ func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*Tenan
 	}
 	query := newDigest("diff tenants")
 	query.add(r.Old, r.New)
-	c := Consistency{Level: Latest}
-	if r.Cursor != "" {
-		c = Consistency{} // the cursor names the view
-	}
-	p, err := s.page(ctx, r.Old, c, r.Cursor, query.sum())
+	p, err := s.page(ctx, r.Old, Consistency{Level: Latest}, r.Cursor, query.sum())
 	if err != nil {
 		return nil, err
 	}
@@ -99,13 +96,14 @@ func (d *TenantDiff) resume(position []byte) error {
 // the end.
 func (d *TenantDiff) Next(ctx context.Context) ([]Difference, error) {
 	var out []Difference
-	for read := 0; d.at < len(d.sides); d.at++ {
+	for read, size := 0, 0; d.at < len(d.sides); d.at++ {
 		side, other := &d.sides[d.at], &d.sides[1-d.at]
 		err := side.Each(ctx, func(t tuple.Tuple) bool {
 			read++
 			same, ok := other.stored(t.Key())
 			switch {
 			case ok && (same == t || d.at == 1): // equal, or among the differences of the old side
+				return read < diffStep
 			case d.at == 1:
 				out = append(out, Difference{New: &t})
 			case ok:
@@ -113,7 +111,8 @@ func (d *TenantDiff) Next(ctx context.Context) ([]Difference, error) {
 			default:
 				out = append(out, Difference{Old: &t})
 			}
-			return len(out) < diffBatch && read < diffStep
+			size += t.Size() + same.Size()
+			return len(out) < diffBatch && size < diffBytes && read < diffStep
 		})
 		if err != nil || !side.done {
 			return out, err

@@ -35,8 +35,8 @@ func limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() {}
 }
 
-// replicate calls the node's Propose.
-func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome, error) {
+// replicateOnce calls the node's Propose.
+func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Outcome, error) {
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
 	ctx, done := s.startSpan(ctx, "propose")

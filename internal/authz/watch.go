@@ -24,9 +24,10 @@ type TupleChange = store.TupleChange
 // WatchedRevision holds the changes of one revision. Without changes, it reports
 // progress: all changes up to the token have been delivered.
 type WatchedRevision struct {
-	Token  string
-	Tuples []TupleChange
-	Schema bool // the schema changed
+	Token    string
+	Tuples   []TupleChange
+	Schema   bool   // the schema changed
+	Metadata string // see WriteRequest
 }
 
 // Watch is a stream of revisions. Not safe for concurrent use.
@@ -146,7 +147,7 @@ func (w *Watch) wait(ctx context.Context) bool {
 
 // requested removes the changes that were not requested.
 func (w *Watch) requested(r store.Revision) WatchedRevision {
-	return WatchedRevision{Schema: r.Schema, Tuples: slices.DeleteFunc(r.Tuples, func(c TupleChange) bool {
+	return WatchedRevision{Schema: r.Schema, Metadata: string(r.Metadata), Tuples: slices.DeleteFunc(r.Tuples, func(c TupleChange) bool {
 		return len(w.types) > 0 && !slices.Contains(w.types, c.Tuple.Object.Type) || !w.filter.Matches(c.Tuple)
 	})}
 }

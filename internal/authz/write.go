@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/schema"
@@ -57,6 +58,9 @@ type WriteRequest struct {
 	Updates       []Update
 	Preconditions []Precondition
 	RequestID     string // a UUIDv7; writes with the same ID take effect once; "" = none
+	Metadata      string // a JSON object that watches return with the changes; "" = none
+
+	own []store.Precondition // of this package; they follow Preconditions
 }
 
 // Write changes tuples if the schema allows them and all preconditions hold. It
@@ -93,6 +97,9 @@ func (s *Service) write(ctx context.Context, by Caller, r WriteRequest, incarnat
 		if _, err := store.RequestTime(r.RequestID); err != nil {
 			return WriteResult{}, tupleError(err)
 		}
+	}
+	if err := checkMetadata(r.Metadata); err != nil {
+		return WriteResult{}, err
 	}
 	var caughtUp bool
 	for range maxRevalidations {
@@ -189,6 +196,10 @@ func (s *Service) writeCommand(ctx context.Context, tenant string, by Caller, r 
 	// Complete the command before validation, because earlierOutcome compares all of it.
 	if c.Preconditions, err = preconditions(r.Preconditions); err != nil {
 		return c, err
+	}
+	c.Preconditions = append(c.Preconditions, r.own...)
+	if r.Metadata != "" {
+		c.Records = []store.RecordUpdate{{Key: store.MetadataRecord, Value: []byte(r.Metadata)}}
 	}
 	g, rev, err := s.graphOf(ctx, v)
 	if err != nil {
@@ -303,6 +314,8 @@ func (s *Service) validatePreconditions(ctx context.Context, g *graph.Graph, ten
 			if _, err := s.since(ctx, tenant, p.Since, field+".since"); err != nil {
 				return err
 			}
+		} else if err := p.Filter.ValidatePrecondition(); err != nil {
+			return tupleError(err).at(field)
 		} else if err := checkFilter(g, p.Filter); err != nil {
 			return err.at(field)
 		}
@@ -329,7 +342,11 @@ func proposeError(err error) *Error {
 		}
 		return &Error{Code: Invalid, Reason: "INVALID_WRITE", Message: why, Fix: "change or split the write", Err: err}
 	}
-	return nodeError(err)
+	e := nodeError(err)
+	if _, what, ok := strings.Cut(err.Error(), member.ErrLevel.Error()+": "); ok && e.Reason == "LEVEL" {
+		e.Message += ": " + what
+	}
+	return e
 }
 
 // outcomeError converts an unsuccessful outcome of a command.

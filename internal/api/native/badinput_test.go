@@ -229,8 +229,9 @@ func TestBadInput_Read(t *testing.T) {
 	}
 	requireRefusals(t, []refusal{
 		{"no filter", read(&pembav1.ReadRequest{}), refused("MISSING_FIELD", "filter")},
-		{"no type", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Id: "a"}}), refused("MISSING_FIELD", "filter.type")},
-		{"no subject type", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc", Subject: &pembav1.SubjectFilter{Id: "a"}}}), refused("MISSING_FIELD", "filter.subject.type")},
+		{"ID and prefix", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Id: "a", IdPrefix: "a"}}), refused("INVALID_FIELD", "filter.id_prefix")},
+		{"no field", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{}}), refused("MISSING_FIELD", "filter.type")},
+		{"empty subject", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc", Subject: &pembav1.SubjectFilter{}}}), refused("MISSING_FIELD", "filter.subject.type")},
 		{"bad id", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc", Id: "a#b"}}), refused("INVALID_FIELD", "filter.id")},
 		{"unknown type", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "dok"}}), refused("UNKNOWN_TYPE", "filter.type")},
 		{"unknown relation", read(&pembav1.ReadRequest{Filter: &pembav1.TupleFilter{Type: "doc", Relation: "reader"}}), refused("UNKNOWN_RELATION", "filter.relation")},

@@ -15,6 +15,7 @@ import (
 var fieldSuffixes = []struct{ domain, proto string }{
 	{"caveat.context", "caveat.context_json"},
 	{"context", "context_json"},
+	{"metadata", "metadata_json"},
 	{"caveat", "caveat.name"},
 	{"expiration", "expires"},
 	{"].tuple", "]"}, // of contextual_tuples[i]: an element is a tuple

@@ -2,7 +2,6 @@ package native
 
 import (
 	"context"
-	"slices"
 
 	"google.golang.org/grpc"
 
@@ -12,8 +11,20 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// readBatch is how many tuples one message of a stream carries at most.
-const readBatch = 256
+// Limits of one message of a stream of tuples. Its last tuple may exceed batchBytes.
+const (
+	readBatch  = 256
+	batchBytes = 1 << 20
+)
+
+// batchLen returns how many of items go into the next message, which has at most limit.
+func batchLen[T any](items []T, limit int, sizeOf func(T) int) int {
+	n := 0
+	for size := 0; n < min(len(items), limit) && size < batchBytes; n++ {
+		size += sizeOf(items[n])
+	}
+	return n
+}
 
 // Read streams tuples at one view.
 func (s *tupleServer) Read(r *pembav1.ReadRequest, stream grpc.ServerStreamingServer[pembav1.ReadResponse]) error {
@@ -72,11 +83,12 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 func sendTuples(ctx context.Context, reading *authz.Reading, send func(tuples []*pembav1.Tuple, cursor string) error) error {
 	var batch []*pembav1.Tuple
 	var failed error
+	size := 0
 	err := reading.Each(ctx, func(t tuple.Tuple) bool {
 		batch = append(batch, protoTuple(t))
-		if len(batch) == readBatch {
+		if size += t.Size(); len(batch) == readBatch || size >= batchBytes {
 			failed = send(batch, reading.Cursor())
-			batch = nil
+			batch, size = nil, 0
 		}
 		return failed == nil
 	})
@@ -98,7 +110,9 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 	if err != nil {
 		return err
 	}
-	request := authz.DeleteMatchingRequest{Tenant: r.GetTenant(), Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Expired: r.GetExpiredOnly()}
+	request := authz.DeleteMatchingRequest{
+		Tenant: r.GetTenant(), Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Expired: r.GetExpiredOnly(), Metadata: r.GetMetadataJson(),
+	}
 	ctx := stream.Context()
 	return s.service.DeleteMatching(ctx, guard.Caller(ctx), request, func(d authz.Deletion) error {
 		return stream.Send(&pembav1.DeleteMatchingResponse{
@@ -119,9 +133,10 @@ func (s *tupleServer) ReadChanges(r *pembav1.ReadChangesRequest, stream grpc.Ser
 	ctx := stream.Context()
 	request := authz.ChangesRequest{Tenant: r.GetTenant(), From: r.GetFrom(), To: r.GetTo(), Filter: filter}
 	return s.service.ReadChanges(ctx, request, func(part authz.Changes) error {
-		for chunk := range slices.Chunk(part.Tuples, readBatch/2) { // each has up to two tuples
+		for n, rest := 0, part.Tuples; len(rest) > 0; rest = rest[n:] {
+			n = batchLen(rest, readBatch/2, differenceSize) // each has up to two tuples
 			reply := &pembav1.ReadChangesResponse{}
-			for _, d := range chunk {
+			for _, d := range rest[:n] {
 				reply.Changes = append(reply.Changes, protoDifference(d))
 			}
 			if err := stream.Send(reply); err != nil {
@@ -130,4 +145,13 @@ func (s *tupleServer) ReadChanges(r *pembav1.ReadChangesRequest, stream grpc.Ser
 		}
 		return stream.Send(&pembav1.ReadChangesResponse{SchemaChanged: part.Schema, Token: part.Token})
 	})
+}
+
+func differenceSize(d authz.Difference) (size int) {
+	for _, t := range []*tuple.Tuple{d.Old, d.New} {
+		if t != nil {
+			size += t.Size()
+		}
+	}
+	return size
 }

@@ -12,13 +12,13 @@ import (
 
 // Limits that the .proto files promise.
 const (
-	maxContextBytes  = 64 << 10  // caveat context of a question
-	maxItems         = 1000      // questions of a batch
-	maxContextual    = 100       // contextual tuples of a request
-	maxUpdates       = 10_000    // updates of a write
-	maxPreconditions = 100       // preconditions of a write
-	maxSchemaBytes   = 512 << 10 // text of a schema
-	maxTokenBytes    = 256       // a consistency token
+	maxContextBytes  = 64 << 10 // caveat context of a question
+	maxItems         = 1000     // questions of a batch
+	maxContextual    = 100      // contextual tuples of a request
+	maxUpdates       = 10_000   // updates of a write
+	maxPreconditions = 100      // preconditions of a write
+	maxSchemaBytes   = 1 << 20  // text of a schema
+	maxTokenBytes    = 256      // a consistency token
 )
 
 // Absent messages translate to zero values, whose names are not valid, so the
@@ -74,11 +74,11 @@ func expiryOf(field string, p *timestamppb.Timestamp) (int64, error) {
 	if p == nil {
 		return 0, nil
 	}
-	at := p.AsTime()
-	if p.CheckValid() != nil || !tuple.ValidExpiry(at) {
-		return 0, invalid(field+".expires", at.Format(time.RFC3339Nano), "an expiry must be between 1970 and 2261")
+	expires, ok := tuple.ExpiryOf(p.AsTime())
+	if p.CheckValid() != nil || !ok {
+		return 0, invalid(field+".expires", p.AsTime().Format(time.RFC3339Nano), "an expiry must be between 1970 and 9999")
 	}
-	return at.UnixNano(), nil
+	return expires, nil
 }
 
 // contextualTuplesOf translates contextual tuples.
@@ -121,13 +121,14 @@ func filterOf(field string, p *pembav1.TupleFilter) (tuple.Filter, error) {
 	f := tuple.Filter{
 		Type:            p.GetType(),
 		ID:              p.GetId(),
+		IDPrefix:        p.GetIdPrefix(),
 		Relation:        p.GetRelation(),
 		SubjectType:     p.GetSubject().GetType(),
 		SubjectID:       p.GetSubject().GetId(),
 		SubjectRelation: p.GetSubject().GetRelation(),
 	}
-	if p.GetSubject() != nil && f.SubjectType == "" {
-		return f, missing(field+".subject.type", "a subject filter needs the type of the subject")
+	if p.GetSubject() != nil && f.SubjectType+f.SubjectID+f.SubjectRelation == "" {
+		return f, missing(field+".subject.type", "a subject filter needs the type of the subject, or another field")
 	}
 	if err := f.Validate(); err != nil {
 		return f, tupleFieldError(field, err)
@@ -154,7 +155,7 @@ func protoTuple(t tuple.Tuple) *pembav1.Tuple {
 		p.Caveat = &pembav1.Caveat{Name: t.Caveat, ContextJson: t.Context}
 	}
 	if t.Expires != 0 {
-		p.Expires = timestamppb.New(time.Unix(0, t.Expires))
+		p.Expires = timestamppb.New(tuple.ExpiryTime(t.Expires))
 	}
 	return p
 }

@@ -73,13 +73,13 @@ func TestTuple_NamesTheInvalidField(t *testing.T) {
 	}
 }
 
-func TestExpiry_RefusesWhatNanosecondsCannotHold(t *testing.T) {
+func TestExpiry_RefusesInvalidTimes(t *testing.T) {
 	for _, p := range []*timestamppb.Timestamp{
 		{Seconds: math.MaxInt64},
 		{Seconds: math.MinInt64},
 		{Seconds: 1, Nanos: -1},
 		{Seconds: 0, Nanos: 0},
-		timestamppb.New(time.Date(2262, 1, 1, 0, 0, 0, 0, time.UTC)),
+		timestamppb.New(time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC)),
 	} {
 		if ns, err := expiryOf("t", p); err == nil {
 			t.Errorf("%v: got %d, want an error", p, ns)

@@ -49,7 +49,7 @@ func (s *tupleServer) OrderUpdates(ctx context.Context, r *pembav1.OrderUpdatesR
 }
 
 func writeRequestOf(r *pembav1.WriteRequest) (authz.WriteRequest, error) {
-	request := authz.WriteRequest{Tenant: r.GetTenant(), RequestID: r.GetRequestId()}
+	request := authz.WriteRequest{Tenant: r.GetTenant(), RequestID: r.GetRequestId(), Metadata: r.GetMetadataJson()}
 	switch updates, preconditions := len(r.GetUpdates()), len(r.GetPreconditions()); {
 	case updates == 0:
 		return request, missing("updates", "send at least one update")

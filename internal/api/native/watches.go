@@ -58,14 +58,14 @@ func watchRequestOf(r *pembav1.WatchRequest) (authz.WatchRequest, error) {
 // sendChanges sends a revision in messages, the last of which has the token.
 func sendChanges(stream grpc.ServerStreamingServer[pembav1.WatchResponse], r authz.WatchedRevision) error {
 	for first := true; first || len(r.Tuples) > 0; first = false {
-		part := r.Tuples[:min(len(r.Tuples), watchBatch)]
+		part := r.Tuples[:batchLen(r.Tuples, watchBatch, func(c authz.TupleChange) int { return c.Tuple.Size() })]
 		r.Tuples = r.Tuples[len(part):]
 		reply := &pembav1.WatchResponse{SchemaChanged: r.Schema && first}
 		for _, c := range part {
 			reply.Changes = append(reply.Changes, protoChange(c))
 		}
 		if len(r.Tuples) == 0 {
-			reply.Token = r.Token
+			reply.Token, reply.MetadataJson = r.Token, r.Metadata
 		}
 		if err := stream.Send(reply); err != nil {
 			return err

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	maxMessageBytes  = 4 << 20                // bytes; a group of commands has slightly more than 1 MiB at most
+	maxMessageBytes  = 4 << 20                // bytes; a group of commands has slightly more than 2 MiB at most
 	window           = 4 << 20                // bytes in flight, per stream and per connection
 	closeGrace       = 500 * time.Millisecond // time for pending answers when the node stops
 	keepaliveTime    = 10 * time.Second       // idle connections are probed; gRPC allows no shorter time

@@ -2,7 +2,6 @@ package scenario
 
 import (
 	"regexp"
-	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -26,7 +25,7 @@ func protoTuple(t tuple.Tuple) *pembav1.Tuple {
 		p.Caveat = &pembav1.Caveat{Name: t.Caveat, ContextJson: t.Context}
 	}
 	if t.Expires != 0 {
-		p.Expires = timestamppb.New(time.Unix(0, t.Expires))
+		p.Expires = timestamppb.New(tuple.ExpiryTime(t.Expires))
 	}
 	return p
 }
@@ -40,13 +39,13 @@ func tupleOf(p *pembav1.Tuple) tuple.Tuple {
 		Context:  p.GetCaveat().GetContextJson(),
 	}
 	if p.GetExpires() != nil {
-		t.Expires = p.GetExpires().AsTime().UnixNano()
+		t.Expires, _ = tuple.ExpiryOf(p.GetExpires().AsTime()) // the server has checked it
 	}
 	return t
 }
 
 func protoFilter(f tuple.Filter) *pembav1.TupleFilter {
-	p := &pembav1.TupleFilter{Type: f.Type, Id: f.ID, Relation: f.Relation}
+	p := &pembav1.TupleFilter{Type: f.Type, Id: f.ID, IdPrefix: f.IDPrefix, Relation: f.Relation}
 	if f.SubjectType != "" {
 		p.Subject = &pembav1.SubjectFilter{Type: f.SubjectType, Id: f.SubjectID, Relation: f.SubjectRelation}
 	}

@@ -42,6 +42,7 @@ type Error struct {
 	//   - INVALID_SCHEMA: the metadata has line, column and hint;
 	//   - DUPLICATE_UPDATE, INVALID_WRITE, TOO_LARGE: of a write;
 	//   - BROAD_FILTER: a deletion's filter has a type without an ID, and "all" is not set;
+	//   - TOO_MANY_MATCHES, NOT_ATOMIC, CONFLICT: of deletions through the SpiceDB API;
 	//   - MALFORMED_TOKEN, FOREIGN_TOKEN, OLD_INCARNATION, OTHER_TENANT: the token is
 	//     malformed, or belongs to another cluster, to this one before it was
 	//     restored, or to another tenant;

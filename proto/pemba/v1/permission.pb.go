@@ -623,7 +623,7 @@ type ListObjectsRequest struct {
 	ContextJson string `protobuf:"bytes,5,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
 	// See CheckRequest.contextual_tuples.
 	ContextualTuples []*Tuple `protobuf:"bytes,6,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
-	// Absent = any. Must be absent with a cursor, which already selects a revision.
+	// Absent = any. Ignored with a cursor, which already selects a revision.
 	Consistency *Consistency `protobuf:"bytes,7,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Only objects whose ID begins with this prefix; empty = all.
 	IdPrefix string `protobuf:"bytes,8,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`

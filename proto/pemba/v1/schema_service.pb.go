@@ -92,7 +92,7 @@ type WriteSchemaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the tenant; empty = "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Text in the SpiceDB schema language, up to 512 KiB. Required. Errors have
+	// Text in the SpiceDB schema language, up to 1 MiB. Required. Errors have
 	// the line and column.
 	Schema string `protobuf:"bytes,2,opt,name=schema,proto3" json:"schema,omitempty"`
 	// Token: replace the schema only if it has not changed since; empty = always.
@@ -560,7 +560,7 @@ type DiffSchemaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the tenant; empty = "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// The new schema, up to 512 KiB. Required.
+	// The new schema, up to 1 MiB. Required.
 	Schema string `protobuf:"bytes,2,opt,name=schema,proto3" json:"schema,omitempty"`
 	// Revision of the old schema; absent = any. Without a schema, the old one is empty.
 	Consistency *Consistency `protobuf:"bytes,3,opt,name=consistency,proto3" json:"consistency,omitempty"`

@@ -25,7 +25,7 @@ const (
 // Object is what access is about. Its text form is "type:id".
 type Object struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of an object type of the tenant's schema: up to 64 bytes.
+	// Name of an object type of the tenant's schema: up to 254 bytes.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
 	// 1 to 1,024 bytes of UTF-8 without "#", spaces and control characters, and not "*".
 	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
@@ -85,7 +85,7 @@ func (x *Object) GetId() string {
 //     type: type and the id "*" ("user:*").
 type Subject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of an object type of the tenant's schema: up to 64 bytes.
+	// Name of an object type of the tenant's schema: up to 254 bytes.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
 	// As Object.id, or "*" for the wildcard.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
@@ -151,9 +151,9 @@ func (x *Subject) GetRelation() string {
 // true for the stored context and the context of the request.
 type Caveat struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Name of a caveat of the tenant's schema: up to 64 bytes.
+	// Name of a caveat of the tenant's schema: up to 254 bytes.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Stored context: a JSON object as text, up to 8,192 bytes in canonical form; empty =
+	// Stored context: a JSON object as text, up to 65,536 bytes in canonical form; empty =
 	// none. It takes precedence over the context of the request. It is not a
 	// google.protobuf.Struct, so 64-bit integers stay exact.
 	ContextJson   string `protobuf:"bytes,2,opt,name=context_json,json=contextJson,proto3" json:"context_json,omitempty"`
@@ -219,8 +219,8 @@ type Tuple struct {
 	Subject *Subject `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
 	// Absent = the tuple is unconditional.
 	Caveat *Caveat `protobuf:"bytes,4,opt,name=caveat,proto3" json:"caveat,omitempty"`
-	// The tuple has no effect from this time on; after 1970 and before 2262. Absent = it
-	// never expires.
+	// The tuple has no effect from this time on; after 1970. Every time after 2261 is stored
+	// as 9999-12-31T23:59:59Z. Absent = it never expires.
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -291,19 +291,24 @@ func (x *Tuple) GetExpires() *timestamppb.Timestamp {
 	return nil
 }
 
-// TupleFilter selects tuples. Every field that is set must match.
+// TupleFilter selects tuples. It needs at least one field, and every field that is set must
+// match.
+//
+// The filter of a precondition needs a type or a subject with an ID, has no ID or subject
+// relation without its type, and has no id_prefix.
 type TupleFilter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Type of the object. It can be empty, for any type, if subject has a type and an ID.
-	// A precondition without it returns FAILED_PRECONDITION with reason LEVEL while a node
-	// of the cluster runs a version that does not support this.
+	// Type of the object; empty = any. A precondition without it returns FAILED_PRECONDITION
+	// with reason LEVEL while a node of the cluster runs a version that does not support this.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// ID of the object; empty = any. Requires a type.
+	// ID of the object; empty = any.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Relation; empty = any.
 	Relation string `protobuf:"bytes,3,opt,name=relation,proto3" json:"relation,omitempty"`
 	// Absent = any subject.
-	Subject       *SubjectFilter `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"`
+	Subject *SubjectFilter `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The ID of the object begins with this; empty = any. Not together with id.
+	IdPrefix      string `protobuf:"bytes,5,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -366,10 +371,17 @@ func (x *TupleFilter) GetSubject() *SubjectFilter {
 	return nil
 }
 
+func (x *TupleFilter) GetIdPrefix() string {
+	if x != nil {
+		return x.IdPrefix
+	}
+	return ""
+}
+
 // SubjectFilter selects subjects. Every field that is set must match.
 type SubjectFilter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Type of the subject. Required.
+	// Type of the subject; empty = any, if another field is set.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
 	// Id of the subject, "*" for the wildcard; empty = any.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
@@ -507,12 +519,13 @@ const file_pemba_v1_tuple_proto_rawDesc = "" +
 	"\brelation\x18\x02 \x01(\tR\brelation\x12+\n" +
 	"\asubject\x18\x03 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12(\n" +
 	"\x06caveat\x18\x04 \x01(\v2\x10.pemba.v1.CaveatR\x06caveat\x124\n" +
-	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x80\x01\n" +
+	"\aexpires\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\"\x9d\x01\n" +
 	"\vTupleFilter\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +
 	"\brelation\x18\x03 \x01(\tR\brelation\x121\n" +
-	"\asubject\x18\x04 \x01(\v2\x17.pemba.v1.SubjectFilterR\asubject\"O\n" +
+	"\asubject\x18\x04 \x01(\v2\x17.pemba.v1.SubjectFilterR\asubject\x12\x1b\n" +
+	"\tid_prefix\x18\x05 \x01(\tR\bidPrefix\"O\n" +
 	"\rSubjectFilter\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x1a\n" +

@@ -145,7 +145,7 @@ type WriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the tenant; empty = "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// 1 to 10,000 changes, up to 1 MiB in total. Each tuple can occur only once.
+	// 1 to 10,000 changes, up to 2 MiB in total. Each tuple can occur only once.
 	Updates []*Update `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
 	// Up to 100 conditions. If one of them is false, nothing is written and the error is
 	// FAILED_PRECONDITION.
@@ -154,7 +154,10 @@ type WriteRequest struct {
 	// executes each request_id once. If you repeat the request, it returns the first result,
 	// also if that was an error. Another request with the same ID is an error. IDs are
 	// valid for ten minutes from the time that they contain.
-	RequestId     string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	RequestId string `protobuf:"bytes,4,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// A JSON object of up to 65,000 bytes that watches return with the changes; empty = none.
+	// Such a write has a revision of its own in its tenant, so it is not batched with others.
+	MetadataJson  string `protobuf:"bytes,5,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -213,6 +216,13 @@ func (x *WriteRequest) GetPreconditions() []*Precondition {
 func (x *WriteRequest) GetRequestId() string {
 	if x != nil {
 		return x.RequestId
+	}
+	return ""
+}
+
+func (x *WriteRequest) GetMetadataJson() string {
+	if x != nil {
+		return x.MetadataJson
 	}
 	return ""
 }
@@ -886,7 +896,7 @@ type ReadRequest struct {
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	// Required.
 	Filter *TupleFilter `protobuf:"bytes,2,opt,name=filter,proto3" json:"filter,omitempty"`
-	// Absent = any. Must be absent with a cursor, which already selects a revision.
+	// Absent = any. Ignored with a cursor, which already selects a revision.
 	Consistency *Consistency `protobuf:"bytes,3,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Maximum number of tuples; 0 = no limit.
 	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
@@ -1042,7 +1052,9 @@ type DeleteMatchingRequest struct {
 	// Confirms a filter that has a type without an ID, for the object or the subject.
 	// Otherwise such a filter is refused with the reason BROAD_FILTER, because an ID that is
 	// empty by mistake would select every ID.
-	All           bool `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
+	All bool `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
+	// As in WriteRequest, for each write of the deletion.
+	MetadataJson  string `protobuf:"bytes,6,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1110,6 +1122,13 @@ func (x *DeleteMatchingRequest) GetAll() bool {
 		return x.All
 	}
 	return false
+}
+
+func (x *DeleteMatchingRequest) GetMetadataJson() string {
+	if x != nil {
+		return x.MetadataJson
+	}
+	return ""
 }
 
 // DeleteMatchingResponse is the progress of the deletion.
@@ -1374,7 +1393,7 @@ type ImportBatch struct {
 	// Position in the source after this batch, such as the number of tuples so far. It must
 	// increase with each batch.
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// 1 to 10,000 tuples, up to 1 MiB in total. Each tuple can occur only once.
+	// 1 to 10,000 tuples, up to 2 MiB in total. Each tuple can occur only once.
 	Tuples        []*Tuple `protobuf:"bytes,2,rep,name=tuples,proto3" json:"tuples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1504,7 +1523,7 @@ type ExportRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the tenant; empty = "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	// Absent = any. Must be absent with a cursor.
+	// Absent = any. Ignored with a cursor.
 	Consistency *Consistency `protobuf:"bytes,2,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Cursor of an earlier response to the same request, to continue at the same
 	// revision and time.
@@ -1731,7 +1750,9 @@ type WatchResponse struct {
 	SchemaChanged bool `protobuf:"varint,2,opt,name=schema_changed,json=schemaChanged,proto3" json:"schema_changed,omitempty"`
 	// Everything up to this token has been sent, so you can resume from here. Empty if the
 	// revision has more changes.
-	Token         string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	Token string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	// The metadata_json of the write, in the last message of its revision; empty = none.
+	MetadataJson  string `protobuf:"bytes,4,opt,name=metadata_json,json=metadataJson,proto3" json:"metadata_json,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1783,6 +1804,13 @@ func (x *WatchResponse) GetSchemaChanged() bool {
 func (x *WatchResponse) GetToken() string {
 	if x != nil {
 		return x.Token
+	}
+	return ""
+}
+
+func (x *WatchResponse) GetMetadataJson() string {
+	if x != nil {
+		return x.MetadataJson
 	}
 	return ""
 }
@@ -1912,13 +1940,14 @@ var File_pemba_v1_tuple_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x13pemba/v1/copy.proto\x1a\x14pemba/v1/tuple.proto\"\xaf\x01\n" +
+	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x13pemba/v1/copy.proto\x1a\x14pemba/v1/tuple.proto\"\xd4\x01\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
 	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12<\n" +
 	"\rpreconditions\x18\x03 \x03(\v2\x16.pemba.v1.PreconditionR\rpreconditions\x12\x1d\n" +
 	"\n" +
-	"request_id\x18\x04 \x01(\tR\trequestId\"\xe9\x01\n" +
+	"request_id\x18\x04 \x01(\tR\trequestId\x12#\n" +
+	"\rmetadata_json\x18\x05 \x01(\tR\fmetadataJson\"\xe9\x01\n" +
 	"\x06Update\x128\n" +
 	"\toperation\x18\x01 \x01(\x0e2\x1a.pemba.v1.Update.OperationR\toperation\x12%\n" +
 	"\x05tuple\x18\x02 \x01(\v2\x0f.pemba.v1.TupleR\x05tuple\"~\n" +
@@ -1977,13 +2006,14 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\fReadResponse\x12'\n" +
 	"\x06tuples\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x16\n" +
-	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"\xa9\x01\n" +
+	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"\xce\x01\n" +
 	"\x15DeleteMatchingRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12-\n" +
 	"\x06filter\x18\x02 \x01(\v2\x15.pemba.v1.TupleFilterR\x06filter\x12\x14\n" +
 	"\x05limit\x18\x03 \x01(\x04R\x05limit\x12!\n" +
 	"\fexpired_only\x18\x04 \x01(\bR\vexpiredOnly\x12\x10\n" +
-	"\x03all\x18\x05 \x01(\bR\x03all\"\xc8\x01\n" +
+	"\x03all\x18\x05 \x01(\bR\x03all\x12#\n" +
+	"\rmetadata_json\x18\x06 \x01(\tR\fmetadataJson\"\xc8\x01\n" +
 	"\x16DeleteMatchingResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12\x1a\n" +
 	"\bcomplete\x18\x02 \x01(\bR\bcomplete\x12\x14\n" +
@@ -2023,11 +2053,12 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x12!\n" +
 	"\fobject_types\x18\x03 \x03(\tR\vobjectTypes\x12-\n" +
-	"\x06filter\x18\x04 \x01(\v2\x15.pemba.v1.TupleFilterR\x06filter\"}\n" +
+	"\x06filter\x18\x04 \x01(\v2\x15.pemba.v1.TupleFilterR\x06filter\"\xa2\x01\n" +
 	"\rWatchResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.pemba.v1.TupleChangeR\achanges\x12%\n" +
 	"\x0eschema_changed\x18\x02 \x01(\bR\rschemaChanged\x12\x14\n" +
-	"\x05token\x18\x03 \x01(\tR\x05token\"\xc9\x01\n" +
+	"\x05token\x18\x03 \x01(\tR\x05token\x12#\n" +
+	"\rmetadata_json\x18\x04 \x01(\tR\fmetadataJson\"\xc9\x01\n" +
 	"\vTupleChange\x12=\n" +
 	"\toperation\x18\x01 \x01(\x0e2\x1f.pemba.v1.TupleChange.OperationR\toperation\x12%\n" +
 	"\x05tuple\x18\x02 \x01(\v2\x0f.pemba.v1.TupleR\x05tuple\"T\n" +

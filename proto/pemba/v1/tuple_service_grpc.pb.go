@@ -45,7 +45,7 @@ type TupleServiceClient interface {
 	// even if nothing matches.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error)
 	// DeleteMatching deletes the tuples that match a filter, including expired ones. Up to
-	// 10,000 tuples whose keys take less than 768 KiB (500 with expired_only) are deleted
+	// 10,000 tuples whose keys take less than 2 MiB (500 with expired_only) are deleted
 	// atomically. Larger deletions take several writes, and the last message says so. They
 	// delete grants before bans; see OrderUpdates. There is a message for each durable
 	// write. After a failure, repeat the call to continue.
@@ -248,7 +248,7 @@ type TupleServiceServer interface {
 	// even if nothing matches.
 	Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error
 	// DeleteMatching deletes the tuples that match a filter, including expired ones. Up to
-	// 10,000 tuples whose keys take less than 768 KiB (500 with expired_only) are deleted
+	// 10,000 tuples whose keys take less than 2 MiB (500 with expired_only) are deleted
 	// atomically. Larger deletions take several writes, and the last message says so. They
 	// delete grants before bans; see OrderUpdates. There is a message for each durable
 	// write. After a failure, repeat the call to continue.

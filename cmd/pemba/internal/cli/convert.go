@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"io"
 	"strings"
-	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -27,7 +26,7 @@ func TupleMessage(t tuple.Tuple) *pb.Tuple {
 		m.Caveat = &pb.Caveat{Name: t.Caveat, ContextJson: t.Context}
 	}
 	if t.Expires != 0 {
-		m.Expires = timestamppb.New(time.Unix(0, t.Expires))
+		m.Expires = timestamppb.New(tuple.ExpiryTime(t.Expires))
 	}
 	return m
 }
@@ -43,14 +42,14 @@ func TupleFrom(m *pb.Tuple) tuple.Tuple {
 		Context: m.GetCaveat().GetContextJson(),
 	}
 	if m.GetExpires() != nil {
-		t.Expires = m.GetExpires().AsTime().UnixNano()
+		t.Expires, _ = tuple.ExpiryOf(m.GetExpires().AsTime()) // the server has checked it
 	}
 	return t
 }
 
 func FilterMessage(f tuple.Filter) *pb.TupleFilter {
-	m := &pb.TupleFilter{Type: f.Type, Id: f.ID, Relation: f.Relation}
-	if f.SubjectType != "" {
+	m := &pb.TupleFilter{Type: f.Type, Id: f.ID, IdPrefix: f.IDPrefix, Relation: f.Relation}
+	if f.SubjectType != "" || f.SubjectID != "" || f.SubjectRelation != "" {
 		m.Subject = &pb.SubjectFilter{Type: f.SubjectType, Id: f.SubjectID, Relation: f.SubjectRelation}
 	}
 	return m

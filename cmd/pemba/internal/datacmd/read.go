@@ -20,8 +20,8 @@ func newTupleReadCommand(env *cli.Env) *cobra.Command {
 		Use:   "read [FILTER]",
 		Short: "Print tuples, one per line",
 		Long: `Print the tuples that match a filter, one per line. Without a filter, print all tuples. A
-filter is type[:id][#relation][@type[:id][#relation]]. The part before "@" can be omitted
-if the subject has an ID: "@user:eve" matches all tuples with the subject user:eve.
+filter is [type[:id]][#relation][@type[:id][#relation]]: "#viewer" matches all tuples with
+that relation, "@user:eve" all with the subject user:eve.
 "@type#..." matches subjects that are not usersets. "-" reads one filter per line from
 standard input. All tuples are read at the same revision.
 

@@ -81,7 +81,7 @@ func spool(ctx context.Context, r io.Reader) (data *io.SectionReader, release fu
 	}
 }
 
-// Limits of one atomic write, below the server's 10,000 updates and 1 MiB.
+// Limits of one atomic write, below the 10,000 updates and 1 MiB that every feature level allows.
 const (
 	defaultBatch  = 1000
 	maxBatch      = 10_000
@@ -213,10 +213,10 @@ func tupleFromJSON(j cli.TupleJSON) (t tuple.Tuple, err error) {
 	}
 	if j.Expires != "" {
 		at, err := time.Parse(time.RFC3339Nano, j.Expires)
-		if err != nil || !tuple.ValidExpiry(at) {
-			return t, &tuple.FieldError{Field: "expires", Value: j.Expires, Hint: "an expiry looks like 2030-01-02T15:04:05Z and must be between 1970 and 2261"}
+		var ok bool
+		if t.Expires, ok = tuple.ExpiryOf(at); err != nil || !ok {
+			return t, &tuple.FieldError{Field: "expires", Value: j.Expires, Hint: "an expiry looks like 2030-01-02T15:04:05Z and must be after 1970"}
 		}
-		t.Expires = at.UnixNano()
 	}
 	return t, t.Validate()
 }

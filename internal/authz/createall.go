@@ -1,0 +1,70 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"maps"
+
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// CreateAll creates tuples that must not exist yet, and returns how many are durable. It is atomic
+// if they fit into one write. Otherwise it writes them in their order, and an *Error says how many
+// are durable; after the code UnknownOutcome there may be more. An error of tuples is returned as
+// it is.
+func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuples iter.Seq2[tuple.Tuple, error]) (created uint64, err error) {
+	v, err := s.view(ctx, tenant, Consistency{Level: Latest})
+	if err != nil {
+		return 0, err
+	}
+	incarnation := v.Incarnation()
+	var batch []Update
+	size, maxBytes := 0, s.updateBytes(nil)
+	flush := func() error {
+		if _, err := s.write(ctx, by, WriteRequest{Tenant: tenant, Updates: batch}, incarnation); err != nil {
+			return creationError(err, created)
+		}
+		created, batch, size = created+uint64(len(batch)), batch[:0], 0
+		return nil
+	}
+	for t, err := range tuples {
+		if err != nil {
+			return created, err
+		}
+		u := Update{Op: Create, Tuple: t}
+		if len(batch) == store.MaxUpdates || len(batch) > 0 && size+u.Size() > maxBytes {
+			if err := flush(); err != nil {
+				return created, err
+			}
+			if err := RightsOf(ctx).await(ctx); err != nil {
+				return created, creationError(contextError(err), created)
+			}
+		}
+		batch, size = append(batch, u), size+u.Size()
+	}
+	if len(batch) > 0 {
+		err = flush()
+	}
+	return created, err
+}
+
+// creationError converts the error of a write of CreateAll.
+func creationError(err error, durable uint64) error {
+	var cause *Error
+	if !errors.As(err, &cause) {
+		return err
+	}
+	e := *cause
+	if e.Reason == "DUPLICATE_UPDATE" { // the same error as across writes
+		e.Code, e.Reason, e.Message, e.Fix = AlreadyExists, "TUPLE_EXISTS", "tuple "+truncate(e.Value)+" occurs twice", "send each tuple once"
+	}
+	if durable > 0 {
+		e.Message = fmt.Sprintf("the first %d tuples are durable, then: %s", durable, e.Message)
+		e.Metadata = map[string]string{"durable": fmt.Sprint(durable)}
+		maps.Copy(e.Metadata, cause.Metadata)
+	}
+	return &e
+}

@@ -1,0 +1,113 @@
+package authz
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// deleteBy returns the last progress of a deletion, and the reason of its error.
+func deleteBy(t *testing.T, s *Service, r DeleteMatchingRequest) (last Deletion, reason string) {
+	t.Helper()
+	r.All = true
+	if err := s.DeleteMatching(t.Context(), ann, r, func(d Deletion) error { last = d; return nil }); err != nil {
+		reason = reasonOf(t, err)
+	}
+	return last, reason
+}
+
+func TestDeleteMatching_WithLimitAndPreconditions(t *testing.T) {
+	w := newWorld(t)
+	deleteAtOnce(t, 3)
+	ban := tuple.Filter{Type: "doc", ID: "b", Relation: "banned"}
+	holds, fails := []Precondition{{Kind: TuplesMatch, Filter: ban}}, []Precondition{{Kind: TuplesAbsent, Filter: ban}}
+	four := tuple.Filter{IDPrefix: "a"}
+	for i, c := range []struct {
+		request  DeleteMatchingRequest
+		deleted  int
+		complete bool
+		reason   string
+	}{
+		{DeleteMatchingRequest{Filter: four, Limit: 3, Strict: true}, 0, false, "TOO_MANY_MATCHES"},
+		{DeleteMatchingRequest{Filter: four, Limit: 4, Strict: true}, 4, true, ""},
+		{DeleteMatchingRequest{Filter: four, Limit: 3, Preconditions: holds}, 3, false, ""},
+		{DeleteMatchingRequest{Filter: four, Limit: 3, Preconditions: fails}, 0, false, "PRECONDITION_FAILED"},
+		{DeleteMatchingRequest{Filter: four, Preconditions: holds}, 0, false, "NOT_ATOMIC"},
+		{DeleteMatchingRequest{Filter: tuple.Filter{ID: "a1"}, Preconditions: holds}, 3, true, ""},
+		{DeleteMatchingRequest{Filter: tuple.Filter{ID: "none"}, Preconditions: fails}, 0, false, "PRECONDITION_FAILED"},
+		{DeleteMatchingRequest{Filter: four, Limit: 1, Preconditions: []Precondition{{Kind: TuplesMatch, Filter: four}}}, 0, false, "INVALID_FIELD"},
+	} {
+		w.touch("doc:a1#viewer@user:1", "doc:a1#viewer@user:2", "doc:a1#viewer@user:3", "doc:a2#viewer@user:1", "doc:b#banned@user:1",
+			"doc:a1#viewer@user:old[expiration:2001-01-01T00:00:00Z]")
+		c.request.SkipExpired = true
+		got, reason := deleteBy(t, w.Service, c.request)
+		if reason != c.reason || int(got.Deleted) != c.deleted || got.Complete != c.complete || len(w.all()) != 5-c.deleted {
+			t.Errorf("%d: %+v, %q; left are %v", i, got, reason, w.all())
+		}
+	}
+}
+
+func TestDeleteMatching_LeavesNoMatchAtItsRevision(t *testing.T) {
+	for _, c := range []struct {
+		races         int // writes between the deletion's view and its command
+		preconditions []Precondition
+		reason        string
+		left          int
+	}{
+		{2, nil, "", 0},
+		{100, nil, "", 1},
+		{100, []Precondition{{Kind: TuplesAbsent, Filter: tuple.Filter{Type: "group"}}}, "CONFLICT", 1 + maxRevalidations},
+	} {
+		w := newWorld(t)
+		w.touch("doc:a#viewer@user:first")
+		s := w.hooked(func(attempt int, propose func() (store.Outcome, error)) (store.Outcome, error) {
+			if attempt <= c.races {
+				w.touch(fmt.Sprintf("doc:a#viewer@user:%d", attempt))
+			}
+			w.touch(fmt.Sprintf("doc:other#viewer@user:%d", attempt))
+			return propose()
+		})
+		_, reason := deleteBy(t, s, DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc", IDPrefix: "a"}, Preconditions: c.preconditions})
+		if left := strings.Count(strings.Join(w.all(), " "), "doc:a#"); reason != c.reason || left != c.left {
+			t.Errorf("%d races: %q; left are %v", c.races, reason, w.all())
+		}
+	}
+}
+
+func TestWatch_ReturnsMetadata(t *testing.T) {
+	w := newWorld(t)
+	watch, err := w.Watch(t.Context(), WatchRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	longest := `{"a":"` + strings.Repeat("x", MaxMetadataBytes-8) + `"}`
+	for i, metadata := range []string{longest, longest, ""} {
+		if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, fmt.Sprintf("doc:a#viewer@user:%d", i)), Metadata: metadata}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	deleteBy(t, w.Service, DeleteMatchingRequest{Filter: tuple.Filter{Relation: "viewer"}, Metadata: `{"why":"cleanup"}`})
+	var got []string
+	for range 4 {
+		r, err := watch.Next(t.Context(), time.Minute)
+		if err != nil {
+			t.Fatal(err)
+		}
+		got = append(got, r.Metadata)
+	}
+	if !cmp.Equal(got, []string{longest, longest, "", `{"why":"cleanup"}`}) {
+		t.Errorf("%.30q", got)
+	}
+	for metadata, want := range map[string]string{longest + " ": "TOO_LONG", "[]": "INVALID_FIELD", `{"a":1e999}`: "INVALID_FIELD", "{\"a\":\"\xff\"}": "INVALID_FIELD"} {
+		_, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:ann"), Metadata: metadata})
+		if err == nil || reasonOf(t, err) != want {
+			t.Errorf("%.30q: %v", metadata, err)
+		}
+	}
+}

@@ -1,0 +1,75 @@
+package authz
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
+)
+
+const (
+	maxRetryTime = 30 * time.Second // for all attempts of one write; far below store.RequestWindow
+	retryPause   = 50 * time.Millisecond
+)
+
+// Retrying returns a service for protocols without request IDs. While the outcome of a write is
+// unknown, it repeats the write under a request ID of its own, until the context ends and for at
+// most 30 seconds. Only then is the error's code UnknownOutcome; after any other error, the write
+// has not taken effect and never will. This does not apply to creating and deleting tenants.
+func (s *Service) Retrying() *Service { return &Service{core: s.core, own: s.own, retries: true} }
+
+// replicate proposes c and returns its outcome.
+func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome, error) {
+	if !s.retries || c.Kind != store.KindWrite || c.RequestID != "" {
+		return s.replicateOnce(ctx, c)
+	}
+	ctx, cancel := context.WithTimeout(ctx, maxRetryTime)
+	defer cancel()
+	c.RequestID = s.newRequestID()
+	out, err := s.replicateOnce(ctx, c)
+	if err == nil && out.Code == store.CodeRequestTooOld { // this node has just started and did not know the time
+		if err := s.readIndex(ctx); err != nil {
+			return store.Outcome{}, err
+		}
+		c.RequestID = s.newRequestID()
+		out, err = s.replicateOnce(ctx, c)
+	}
+	if errors.Is(err, member.ErrUnknownOutcome) {
+		return s.retry(ctx, c, err)
+	}
+	return out, err
+}
+
+// retry repeats a command whose outcome is unknown. An error of a later attempt says nothing about
+// the first one, but an outcome does: the store keeps it under the request ID, or the schema or
+// tenant that the command requires is gone.
+func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (store.Outcome, error) {
+	for sleep(ctx, retryPause) == nil {
+		if out, ok := s.earlierOutcome(&c); ok {
+			return out, nil
+		}
+		out, err := s.replicateOnce(ctx, c)
+		if err == nil && out.Code != store.CodeRequestTooOld {
+			return out, nil
+		}
+		if err == nil || errors.Is(err, member.ErrClosed) || errors.Is(err, member.ErrFailed) {
+			break
+		}
+	}
+	return store.Outcome{}, &Error{Code: UnknownOutcome, Reason: "UNKNOWN_OUTCOME", Message: "the outcome of the write is unknown",
+		Fix: "read the data to find out whether it took effect", Err: fmt.Errorf("repeat request %s: %s", c.RequestID, unknown)}
+}
+
+// newRequestID returns a UUIDv7 with the cluster's time, because this node's clock may be wrong.
+func (s *Service) newRequestID() string {
+	id := uuid.New()
+	now := max(s.node.Now().UnixNano(), s.node.Store().Time())
+	binary.BigEndian.PutUint64(id[:], uint64(now/int64(time.Millisecond))<<16|0x7000)
+	return id.String()
+}

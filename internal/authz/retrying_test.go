@@ -1,0 +1,77 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// hookedNode passes proposals to a function, which may call the real node.
+type hookedNode struct {
+	Node
+	hook func(ctx context.Context, c store.Command) (store.Outcome, error)
+}
+
+func (n *hookedNode) Propose(ctx context.Context, c store.Command) (store.Outcome, error) {
+	return n.hook(ctx, c)
+}
+
+// hooked returns a second service on w's node. hook gets the number of each proposal, from 1.
+func (w *world) hooked(hook func(attempt int, propose func() (store.Outcome, error)) (store.Outcome, error)) *Service {
+	attempt := 0
+	return New(&hookedNode{w.node, func(ctx context.Context, c store.Command) (store.Outcome, error) {
+		attempt++
+		return hook(attempt, func() (store.Outcome, error) { return w.node.Propose(ctx, c) })
+	}}, w.checker, Options{})
+}
+
+var errNoLeader = fmt.Errorf("%w: %w", member.ErrNotProposed, member.ErrNotLeader)
+
+func TestRetrying_WritesOnce(t *testing.T) {
+	for _, when := range []string{"before the error", "late", "never"} {
+		w := newWorld(t)
+		var delayed func() (store.Outcome, error)
+		s := w.hooked(func(attempt int, propose func() (store.Outcome, error)) (store.Outcome, error) {
+			switch attempt {
+			case 1:
+				if delayed = propose; when == "before the error" {
+					_, _ = propose()
+				}
+				return store.Outcome{}, member.ErrUnknownOutcome
+			case 2:
+				return store.Outcome{}, errNoLeader
+			}
+			if when == "late" {
+				_, _ = delayed()
+			}
+			return propose()
+		}).Retrying()
+		result, err := s.WriteWithCounts(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@user:ann")})
+		if err != nil || result.Counts.Created != 1 {
+			t.Errorf("the first attempt takes effect %s: %+v, %v", when, result, err)
+		}
+	}
+}
+
+func TestRetrying_SaysWhetherTheOutcomeIsKnown(t *testing.T) {
+	w := newWorld(t)
+	for first, want := range map[error]Code{errNoLeader: Unavailable, member.ErrUnknownOutcome: UnknownOutcome} {
+		ctx, cancel := context.WithCancel(t.Context())
+		s := w.hooked(func(attempt int, _ func() (store.Outcome, error)) (store.Outcome, error) {
+			if attempt == 1 {
+				return store.Outcome{}, first
+			}
+			cancel()
+			return store.Outcome{}, errNoLeader
+		}).Retrying()
+		_, _, err := s.WriteSchema(ctx, ann, WriteSchemaRequest{Source: docs + "\n"})
+		if e := new(Error); !errors.As(err, &e) || e.Code != want {
+			t.Errorf("after %v: %v", first, err)
+		}
+		cancel()
+	}
+}

@@ -1,0 +1,34 @@
+package store
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func TestSnapshot_SplitsSectionsWithLargeContexts(t *testing.T) {
+	s := ready(t)
+	const n = maxSectionBytes/tuple.MaxContextLen + 16
+	c := write(t, OpTouch)
+	for i := range n {
+		tp := parse(t, fmt.Sprintf("doc:%d#viewer@user:ann[c]", i))
+		tp.Context = fmt.Sprintf(`{"a":"%04d%s"}`, i, strings.Repeat("x", tuple.MaxContextLen-12))
+		c.Updates = append(c.Updates, Update{OpTouch, tp})
+	}
+	if out := s.Apply(s.Revision()+1, (&Entry{[]Command{c}}).Append(nil)); out[0].Code != OK {
+		t.Fatal(out)
+	}
+	var file bytes.Buffer
+	must[int64](t)(s.Capture().WriteTo(&file))
+	restored := New(Options{})
+	if err := restored.Restore(&file); err != nil {
+		t.Fatal(err)
+	}
+	last := c.Updates[n-1].Tuple
+	if got, _ := must[View](t)(restored.View(c.Tenant, 0)).Stored(last.Key()); got != last {
+		t.Errorf("the last tuple is %.80s", got)
+	}
+}
