@@ -156,6 +156,10 @@ bench-peers: build ## Measure beside other servers that run already (ARGS="--spi
 	$(GO) -C bench/peers build -o ../../bin/peers .
 	bin/peers --spawn bin/pemba $(ARGS)
 
+.PHONY: bench-search
+bench-search: ## Measure client.Search with 1,000,000 rows in PostgreSQL, which must be installed (minutes)
+	$(GO) -C bench/search run .
+
 .PHONY: bench-results
 bench-results: build ## Measure everything on a quiet machine and write bench/results/latest.md (hours; TUPLES, LARGE, COUNT, ROUNDS)
 	bench/results/measure.sh

@@ -21,6 +21,7 @@ type ObjectsQuestion struct {
 	Prefix           string    // only IDs that begin with it
 	Skip             uint64    // Position of the last Listed of an earlier call with the same question at the same view and time; 0 = from the start
 	NoIDs            bool      // leave Listed.ID empty, to count without reading names
+	Progress         *Progress // is updated before each result; may be nil
 }
 
 // SubjectsQuestion asks which subjects of a kind have a permission on an object.
@@ -37,6 +38,7 @@ type SubjectsQuestion struct {
 	Prefix         string // as in ObjectsQuestion; the wildcard is listed in any case
 	Skip           uint64
 	NoIDs          bool
+	Progress       *Progress
 }
 
 // Listed is one result of a list. Its decision, missing names and error are those of Check.
@@ -52,6 +54,12 @@ type Listed struct {
 type Cost struct {
 	Steps int // relations and permissions of objects that were visited; in lists also those of all decisions
 	Reads int // lookups and tuples read
+}
+
+// Progress is the cost of a list so far.
+type Progress struct {
+	Reads int
+	Bytes int // an estimate of the memory that it holds
 }
 
 // list is common to both lists. It is reused and keeps only the memory of its tables.
@@ -74,10 +82,12 @@ type list struct {
 
 // selection says which results are wanted.
 type selection struct {
-	prefix string
-	skip   uint64
-	noIDs  bool
-	only   store.Node // the only object to look for, 0 = all; see reverseSearch
+	prefix   string
+	skip     uint64
+	noIDs    bool
+	progress *Progress
+	only     store.Node    // the only object to look for, 0 = all; see reverseSearch
+	index    *reverseIndex // the edges that a list of objects follows; nil = all that lead to its program
 }
 
 func (l *list) begin(ctx context.Context, g *Graph, v store.View, yield func(Listed) bool, wanted selection) {
@@ -107,6 +117,7 @@ func (l *list) end(deciders ...*decider) (Answer, error) {
 		*d = decider{}
 	}
 	l.ctx, l.g, l.view, l.yield, l.r, l.rows = nil, nil, store.View{}, nil, Resolved{}, nil
+	l.selection = selection{}
 	l.states.shrink()
 	l.listed.shrink()
 	return out, err
@@ -140,6 +151,9 @@ func (l *list) candidate(n store.Node) (id string, isRequested bool) {
 func (l *list) emit(id string, d Decision, missing []string, err error) {
 	if l.noIDs {
 		id = ""
+	}
+	if l.progress != nil { // a read can add 4 bytes to a queue
+		*l.progress = Progress{l.rows.reads, 40*len(l.states.all) + 32*len(l.listed.words) + 4*l.rows.reads}
 	}
 	l.stopped = !l.yield(Listed{ID: id, Decision: d, Missing: missing, Err: err, Position: l.position})
 }

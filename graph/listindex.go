@@ -31,13 +31,9 @@ func (g *Graph) reverseIndexOf(p int32) *reverseIndex {
 	if b := known[p]; b != nil {
 		return b
 	}
-	f := &reverseIndexBuilder{g: g, seen: map[reverseEdgeKey]int{}, b: &reverseIndex{
-		numbers: map[int32]int32{}, subjects: map[int32][]reverseEdge{}, usersets: map[int32][]reverseEdge{},
-	}}
+	f := newReverseIndexBuilder(g)
 	f.number(p)
-	for i := 0; i < len(f.b.programs); i++ {
-		f.rewrite(g.programs[f.b.programs[i]].body, int32(i), false)
-	}
+	f.complete(0)
 	size := f.b.size
 	for _, b := range known {
 		size += b.size
@@ -54,6 +50,19 @@ type reverseIndexBuilder struct {
 	g    *Graph
 	b    *reverseIndex
 	seen map[reverseEdgeKey]int // position among its source's edges
+}
+
+func newReverseIndexBuilder(g *Graph) reverseIndexBuilder {
+	return reverseIndexBuilder{g: g, seen: map[reverseEdgeKey]int{}, b: &reverseIndex{
+		numbers: map[int32]int32{}, subjects: map[int32][]reverseEdge{}, usersets: map[int32][]reverseEdge{},
+	}}
+}
+
+// complete adds the edges into the programs from number first on, and into all that lead to them.
+func (f *reverseIndexBuilder) complete(first int) {
+	for i := first; i < len(f.b.programs); i++ {
+		f.rewrite(f.g.programs[f.b.programs[i]].body, int32(i), false)
+	}
 }
 
 // source is the start of an edge: a program, or subjects of a type or program.

@@ -21,7 +21,7 @@ func (g *Graph) ListObjects(ctx context.Context, v store.View, q *ObjectsQuestio
 	if err != nil {
 		return Cost{}, err
 	}
-	a, err := g.listObjects(ctx, v, r, selection{prefix: q.Prefix, skip: q.Skip, noIDs: q.NoIDs}, yield)
+	a, err := g.listObjects(ctx, v, r, selection{prefix: q.Prefix, skip: q.Skip, noIDs: q.NoIDs, progress: q.Progress}, yield)
 	if err != nil {
 		err = fmt.Errorf("list objects: %w", err)
 	}
@@ -34,11 +34,13 @@ func (g *Graph) listObjects(ctx context.Context, v store.View, r Resolved, s sel
 	l := objectLists.Get().(*objectList)
 	l.r = r
 	l.begin(ctx, g, v, yield, s)
-	l.index = g.reverseIndexOf(r.Program)
+	if l.index == nil {
+		l.index = g.reverseIndexOf(r.Program)
+	}
 	l.halfDepth = min(r.limits.Depth/2, maxNested/2)
 	l.runObjects()
 	a, err := l.end(&l.inner, &l.target)
-	l.index, l.contextual = nil, nil
+	l.contextual = nil
 	l.certain.reset()
 	l.open.reset()
 	l.undecided.reset()
@@ -68,7 +70,6 @@ var objectLists = sync.Pool{New: func() any { return new(objectList) }}
 // when it is listed. Certain states are processed first.
 type objectList struct {
 	list
-	index      *reverseIndex
 	contextual map[contextualRow][]*contextualTuple // contextual tuples by subject and shape
 	certain    queue[int32]                         // states to continue from
 	open       queue[int32]

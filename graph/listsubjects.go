@@ -23,7 +23,7 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 		subjectLists.Put(l)
 		return Cost{}, err
 	}
-	l.begin(ctx, g, v, yield, selection{prefix: q.Prefix, skip: q.Skip, noIDs: q.NoIDs})
+	l.begin(ctx, g, v, yield, selection{prefix: q.Prefix, skip: q.Skip, noIDs: q.NoIDs, progress: q.Progress})
 	l.current, l.wildcard, l.wildcardListed = certain, false, false
 	l.runSubjects()
 	a, err := l.end(&l.unnamed, &l.named)

@@ -131,7 +131,7 @@ func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 		}
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			t.Parallel()
-			for _, program := range []string{"curl", "openssl"} {
+			for _, program := range []string{"curl", "openssl", "python3"} {
 				if use(commands, program) && missing(program) {
 					t.Skip("it needs " + program)
 				}

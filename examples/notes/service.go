@@ -1,10 +1,14 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"crypto/rand"
 	"fmt"
 	"io"
 	"log"
+	"maps"
+	"math"
 	"net/http"
 	"slices"
 	"sync"
@@ -18,13 +22,15 @@ type service struct {
 	pemba *client.Client
 
 	mu    sync.Mutex
-	notes map[string]string // text by ID; guarded by mu
+	notes map[string]note // by ID; guarded by mu
 }
 
+type note struct{ id, notebook, text string }
+
 func newService(pemba *client.Client) http.Handler {
-	s := &service{pemba: pemba, notes: map[string]string{
-		"packing": "tent, stove, map\n",
-		"gift":    "a new headlamp for Ben\n",
+	s := &service{pemba: pemba, notes: map[string]note{
+		"packing": {"packing", "trip", "tent, stove, map\n"},
+		"gift":    {"gift", "trip", "a new headlamp for Ben\n"},
 	}}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /notes", s.list)
@@ -56,15 +62,15 @@ func caller(r *http.Request) tuple.Subject {
 func (s *service) show(w http.ResponseWriter, r *http.Request) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	io.WriteString(w, s.notes[r.PathValue("id")])
+	io.WriteString(w, s.notes[r.PathValue("id")].text)
 }
 
 func (s *service) edit(w http.ResponseWriter, r *http.Request) {
-	s.save(w, r, r.PathValue("id"))
+	s.save(w, r, r.PathValue("id"), "")
 }
 
-// save replaces the text of a note with the body of a request.
-func (s *service) save(w http.ResponseWriter, r *http.Request, id string) {
+// save replaces the text of a note with the body of a request. A new note needs a notebook.
+func (s *service) save(w http.ResponseWriter, r *http.Request, id, notebook string) {
 	text, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 64<<10))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -72,7 +78,7 @@ func (s *service) save(w http.ResponseWriter, r *http.Request, id string) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.notes[id] = string(text)
+	s.notes[id] = note{id, cmp.Or(notebook, s.notes[id].notebook), string(text)}
 	fmt.Fprintf(w, "saved /notes/%s\n", id)
 }
 
@@ -80,7 +86,7 @@ func (s *service) create(w http.ResponseWriter, r *http.Request) {
 	note := tuple.Object{Type: "note", ID: rand.Text()}
 	notebook := tuple.Subject{Type: "notebook", ID: r.PathValue("id")}
 	if s.write(w, r, client.Create, tuple.Tuple{Object: note, Relation: "notebook", Subject: notebook}) {
-		s.save(w, r, note.ID)
+		s.save(w, r, note.ID, notebook.ID)
 	}
 }
 
@@ -116,19 +122,35 @@ func (s *service) list(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "log in first", http.StatusUnauthorized)
 		return
 	}
-	var ids []string
-	for note, err := range s.pemba.ListObjects(r.Context(), client.ListObjectsRequest{Type: "note", Permission: "view", Subject: user}) {
-		if err != nil {
-			log.Printf("list notes: %v", err)
-			http.Error(w, "try again later", http.StatusServiceUnavailable)
-			return
-		}
-		if note.Decision == client.Allowed {
-			ids = append(ids, note.ID)
+	page, err := client.Search(r.Context(), s.pemba, client.SearchRequest[note]{
+		Type: "note", Permission: "view", Subject: user, Through: []string{"notebook"},
+		Rows: s.find, ID: func(n note) string { return n.id },
+		PageSize: 50, After: &note{id: r.FormValue("after")},
+		MaxChecks: math.MaxInt, // so that the link to the next page never names a hidden note
+	})
+	if err != nil {
+		log.Printf("list notes: %v", err)
+		http.Error(w, "try again later", http.StatusServiceUnavailable)
+		return
+	}
+	for _, n := range page.Rows {
+		fmt.Fprintf(w, "/notes/%s\n", n.id)
+	}
+	if page.Next != nil {
+		fmt.Fprintf(w, "more: /notes?after=%s\n", page.Next.id)
+	}
+}
+
+// find does what a database would: WHERE id > after AND (notebook IN ... OR id IN ...) ORDER BY id LIMIT n.
+func (s *service) find(_ context.Context, q client.RowQuery[note]) (found []note, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(s.notes)) {
+		n, c := s.notes[id], q.Candidates
+		isCandidate := c == nil || slices.Contains(c.SubjectIDs("notebook"), n.notebook) || slices.Contains(c.IDs, id)
+		if id > q.After.id && isCandidate && len(found) < q.Limit {
+			found = append(found, n)
 		}
 	}
-	slices.Sort(ids)
-	for _, id := range ids {
-		fmt.Fprintf(w, "/notes/%s\n", id)
-	}
+	return found, nil
 }

@@ -25,6 +25,7 @@ func TestService_SharedNotebook(t *testing.T) {
 		{"ben", "GET", "/notes/gift", http.StatusForbidden, ""}, // private
 		{"ben", "GET", "/notes", http.StatusOK, "/notes/packing\n"},
 		{"ann", "GET", "/notes", http.StatusOK, "/notes/gift\n/notes/packing\n"},
+		{"ann", "GET", "/notes?after=gift", http.StatusOK, "/notes/packing\n"},
 		{"ann", "DELETE", "/notebooks/trip/readers/ben", http.StatusOK, ""},
 		{"ben", "GET", "/notes/packing", http.StatusForbidden, ""},
 	} {

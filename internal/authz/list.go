@@ -50,12 +50,14 @@ type List struct {
 	Time     int64
 
 	page  *page
-	task  task
+	task  *task
 	limit int
 	walk  func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error)
 	noIDs bool   // only count results
 	at    uint64 // position after the last result
 	done  bool   // there are no more results
+
+	progress graph.Progress // of walk
 }
 
 // ListObjects returns the objects for which Check would not answer "denied".
@@ -82,10 +84,10 @@ func (l *List) ofObjects(r ListObjectsRequest) *List {
 	l.limit = r.Limit
 	q := graph.ObjectsQuestion{
 		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: &l.task, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
-		q.Skip, q.NoIDs = skip, l.noIDs
+		q.Skip, q.NoIDs, q.Progress = skip, l.noIDs, &l.progress
 		return l.page.graph.ListObjects(ctx, l.page.view, &q, yield)
 	}
 	return l
@@ -112,10 +114,10 @@ func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 	l.limit = r.Limit
 	q := graph.SubjectsQuestion{
 		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation,
-		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: &l.task, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {
-		q.Skip, q.NoIDs = skip, l.noIDs
+		q.Skip, q.NoIDs, q.Progress = skip, l.noIDs, &l.progress
 		return l.page.graph.ListSubjects(ctx, l.page.view, &q, yield)
 	}
 	return l
@@ -123,7 +125,7 @@ func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 
 func (p *Viewpoint) list() *List {
 	first := &page{service: p.service, view: p.view, graph: p.graph, now: p.Time}
-	return &List{Token: p.Token, Revision: p.Revision(), Time: p.Time, page: first, task: task{scheduler: p.service.scheduler}}
+	return &List{Token: p.Token, Revision: p.Revision(), Time: p.Time, page: first, task: &task{scheduler: p.service.scheduler}}
 }
 
 func (s *Service) list(ctx context.Context, tenant string, c Consistency, from string, query [16]byte) (*List, error) {
@@ -131,7 +133,7 @@ func (s *Service) list(ctx context.Context, tenant string, c Consistency, from s
 	if err != nil {
 		return nil, err
 	}
-	l := &List{Token: s.token(p.view), Revision: p.view.Revision(), Time: p.now, page: p, task: task{scheduler: s.scheduler}}
+	l := &List{Token: s.token(p.view), Revision: p.view.Revision(), Time: p.now, page: p, task: &task{scheduler: s.scheduler}}
 	if p.position == nil {
 		return l, nil
 	}
@@ -146,9 +148,9 @@ func (s *Service) list(ctx context.Context, tenant string, c Consistency, from s
 // Each yields every result once, until the limit is reached or yield returns false.
 // Errors have type *Error. yield must call ReleaseSlot before it blocks.
 func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
-	defer l.task.release()
+	defer l.ReleaseSlot()
 	remaining, stopped := l.limit, false
-	cost, err := l.walk(ctx, l.at, func(r Listed) bool {
+	err := l.walkPage(ctx, func(r Listed) bool {
 		if l.limit > 0 && remaining == 0 { // there are more results
 			stopped = true
 			return false
@@ -161,7 +163,6 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 		stopped = !yield(r)
 		return !stopped
 	})
-	spendReads(ctx, cost.Reads)
 	if err != nil {
 		return listError(err)
 	}

@@ -66,16 +66,17 @@ type Service struct {
 
 // core is the part of a Service that it shares with its reserved tenants.
 type core struct {
-	node      Node
-	checker   *check.Checker
-	opts      Options
-	scheduler *scheduler
-	graphs    graphs
-	reserves  reserveStarts
-	replicas  replicas
-	foreign   foreignTokens
-	cluster   atomic.Pointer[clusterName]
-	issued    [64]atomic.Pointer[issuedToken] // by tenant incarnation
+	node        Node
+	checker     *check.Checker
+	opts        Options
+	scheduler   *scheduler
+	graphs      graphs
+	reserves    reserveStarts
+	replicas    replicas
+	foreign     foreignTokens
+	cluster     atomic.Pointer[clusterName]
+	pausedWalks pausedWalks
+	issued      [64]atomic.Pointer[issuedToken] // by tenant incarnation
 
 	newest     atomic.Pointer[Viewpoint] // without Time; see Reader.Refresh; nil = none is prepared
 	watchSlots chan struct{}             // holds one element for each watch that reads changes

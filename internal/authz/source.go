@@ -109,6 +109,11 @@ func (r *Reader) ListObjects(ctx context.Context, q ListObjectsRequest) (*List, 
 	return r.service.ListObjects(ctx, q)
 }
 
+// ListCandidates is Service.ListCandidates.
+func (r *Reader) ListCandidates(ctx context.Context, q ListObjectsRequest, through []string) (*Candidates, error) {
+	return r.service.ListCandidates(ctx, q, through)
+}
+
 // ListSubjects is Service.ListSubjects, without cursors.
 func (r *Reader) ListSubjects(ctx context.Context, q ListSubjectsRequest) (*List, error) {
 	return r.service.ListSubjects(ctx, q)

@@ -17,6 +17,9 @@ func (s *permissionServer) ListObjects(r *pembav1.ListObjectsRequest, stream grp
 	if err != nil {
 		return err
 	}
+	if len(r.GetThrough()) > 0 {
+		return s.listCandidates(r, request, stream)
+	}
 	ctx := stream.Context()
 	list, err := s.service.ListObjects(ctx, request)
 	if err != nil {

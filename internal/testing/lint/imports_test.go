@@ -114,6 +114,7 @@ var homes = []home{
 	{"github.com/spf13/pflag", []string{"cmd"}},
 	{"go.yaml.in/yaml", []string{"cmd", "bench", "internal/validationfile", "internal/iam/iamfile", "internal/testing"}},
 	{"github.com/HdrHistogram/hdrhistogram-go", []string{"bench", "cmd"}},
+	{"github.com/lib/pq", []string{"bench/search"}}, // a module of its own, which measures with a real database
 	{"golang.org/x/mod/semver", []string{"internal/authz"}},
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench"}},
 

@@ -176,7 +176,7 @@ func (x ExpandNode_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExpandNode_Kind.Descriptor instead.
 func (ExpandNode_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{13, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{14, 0}
 }
 
 // Result of a tuple's caveat.
@@ -237,7 +237,7 @@ func (x ExpandNode_CaveatState) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExpandNode_CaveatState.Descriptor instead.
 func (ExpandNode_CaveatState) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{13, 1}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{14, 1}
 }
 
 // Kind of the step.
@@ -335,7 +335,7 @@ func (x ExplainStep_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExplainStep_Kind.Descriptor instead.
 func (ExplainStep_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 0}
 }
 
 // Result of a step.
@@ -396,7 +396,7 @@ func (x ExplainStep_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExplainStep_Outcome.Descriptor instead.
 func (ExplainStep_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 1}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 1}
 }
 
 // StreamCheckRequest is one check of a stream, or several.
@@ -633,7 +633,11 @@ type ListObjectsRequest struct {
 	// revision and time. Only limit and consistency may differ.
 	Cursor string `protobuf:"bytes,10,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	// Return only the number of objects, in one message. This is cheaper than the list.
-	CountOnly     bool `protobuf:"varint,11,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`
+	CountOnly bool `protobuf:"varint,11,opt,name=count_only,json=countOnly,proto3" json:"count_only,omitempty"`
+	// Relations of the type that the application stores as columns; at most 32. If set, the
+	// response has candidates instead of objects. limit is then the number above which there
+	// are too many (0 = 10,000; at most 100,000), and cursor and count_only must be absent.
+	Through       []string `protobuf:"bytes,12,rep,name=through,proto3" json:"through,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -745,6 +749,13 @@ func (x *ListObjectsRequest) GetCountOnly() bool {
 	return false
 }
 
+func (x *ListObjectsRequest) GetThrough() []string {
+	if x != nil {
+		return x.Through
+	}
+	return nil
+}
+
 // ListObjectsResponse is one part of a list.
 type ListObjectsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -764,8 +775,13 @@ type ListObjectsResponse struct {
 	ConditionalCount int64 `protobuf:"varint,6,opt,name=conditional_count,json=conditionalCount,proto3" json:"conditional_count,omitempty"`
 	// Number of these that could not be decided.
 	UndecidedCount int64 `protobuf:"varint,7,opt,name=undecided_count,json=undecidedCount,proto3" json:"undecided_count,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// With through: some of the candidates, without duplicates. Every object for which Check
+	// is not denied matches a candidate. Other objects may match too, so check each one.
+	Candidates []*Candidate `protobuf:"bytes,8,rep,name=candidates,proto3" json:"candidates,omitempty"`
+	// With through: there are more candidates than the limit, and none is returned.
+	TooManyCandidates bool `protobuf:"varint,9,opt,name=too_many_candidates,json=tooManyCandidates,proto3" json:"too_many_candidates,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ListObjectsResponse) Reset() {
@@ -847,6 +863,75 @@ func (x *ListObjectsResponse) GetUndecidedCount() int64 {
 	return 0
 }
 
+func (x *ListObjectsResponse) GetCandidates() []*Candidate {
+	if x != nil {
+		return x.Candidates
+	}
+	return nil
+}
+
+func (x *ListObjectsResponse) GetTooManyCandidates() bool {
+	if x != nil {
+		return x.TooManyCandidates
+	}
+	return false
+}
+
+// Candidate matches the objects that have a subject in a relation, or one object.
+type Candidate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// One of the relations in through. Empty = subject is the object itself.
+	Relation string `protobuf:"bytes,1,opt,name=relation,proto3" json:"relation,omitempty"`
+	// The subject of the relation, or the object.
+	Subject       *Subject `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Candidate) Reset() {
+	*x = Candidate{}
+	mi := &file_pemba_v1_permission_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Candidate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Candidate) ProtoMessage() {}
+
+func (x *Candidate) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_permission_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Candidate.ProtoReflect.Descriptor instead.
+func (*Candidate) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Candidate) GetRelation() string {
+	if x != nil {
+		return x.Relation
+	}
+	return ""
+}
+
+func (x *Candidate) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
 // ListedObject is one result of ListObjects.
 type ListedObject struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -864,7 +949,7 @@ type ListedObject struct {
 
 func (x *ListedObject) Reset() {
 	*x = ListedObject{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[4]
+	mi := &file_pemba_v1_permission_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -876,7 +961,7 @@ func (x *ListedObject) String() string {
 func (*ListedObject) ProtoMessage() {}
 
 func (x *ListedObject) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[4]
+	mi := &file_pemba_v1_permission_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -889,7 +974,7 @@ func (x *ListedObject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedObject.ProtoReflect.Descriptor instead.
 func (*ListedObject) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{4}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListedObject) GetId() string {
@@ -954,7 +1039,7 @@ type ListSubjectsRequest struct {
 
 func (x *ListSubjectsRequest) Reset() {
 	*x = ListSubjectsRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[5]
+	mi := &file_pemba_v1_permission_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -966,7 +1051,7 @@ func (x *ListSubjectsRequest) String() string {
 func (*ListSubjectsRequest) ProtoMessage() {}
 
 func (x *ListSubjectsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[5]
+	mi := &file_pemba_v1_permission_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -979,7 +1064,7 @@ func (x *ListSubjectsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSubjectsRequest.ProtoReflect.Descriptor instead.
 func (*ListSubjectsRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{5}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ListSubjectsRequest) GetTenant() string {
@@ -1092,7 +1177,7 @@ type ListSubjectsResponse struct {
 
 func (x *ListSubjectsResponse) Reset() {
 	*x = ListSubjectsResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[6]
+	mi := &file_pemba_v1_permission_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1189,7 @@ func (x *ListSubjectsResponse) String() string {
 func (*ListSubjectsResponse) ProtoMessage() {}
 
 func (x *ListSubjectsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[6]
+	mi := &file_pemba_v1_permission_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1202,7 @@ func (x *ListSubjectsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSubjectsResponse.ProtoReflect.Descriptor instead.
 func (*ListSubjectsResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{6}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListSubjectsResponse) GetSubjects() []*ListedSubject {
@@ -1195,7 +1280,7 @@ type ListedSubject struct {
 
 func (x *ListedSubject) Reset() {
 	*x = ListedSubject{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[7]
+	mi := &file_pemba_v1_permission_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1207,7 +1292,7 @@ func (x *ListedSubject) String() string {
 func (*ListedSubject) ProtoMessage() {}
 
 func (x *ListedSubject) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[7]
+	mi := &file_pemba_v1_permission_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1220,7 +1305,7 @@ func (x *ListedSubject) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedSubject.ProtoReflect.Descriptor instead.
 func (*ListedSubject) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListedSubject) GetId() string {
@@ -1272,7 +1357,7 @@ type ListPermissionsRequest struct {
 
 func (x *ListPermissionsRequest) Reset() {
 	*x = ListPermissionsRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[8]
+	mi := &file_pemba_v1_permission_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1284,7 +1369,7 @@ func (x *ListPermissionsRequest) String() string {
 func (*ListPermissionsRequest) ProtoMessage() {}
 
 func (x *ListPermissionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[8]
+	mi := &file_pemba_v1_permission_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1297,7 +1382,7 @@ func (x *ListPermissionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPermissionsRequest.ProtoReflect.Descriptor instead.
 func (*ListPermissionsRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ListPermissionsRequest) GetTenant() string {
@@ -1358,7 +1443,7 @@ type ListPermissionsResponse struct {
 
 func (x *ListPermissionsResponse) Reset() {
 	*x = ListPermissionsResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[9]
+	mi := &file_pemba_v1_permission_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1370,7 +1455,7 @@ func (x *ListPermissionsResponse) String() string {
 func (*ListPermissionsResponse) ProtoMessage() {}
 
 func (x *ListPermissionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[9]
+	mi := &file_pemba_v1_permission_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1383,7 +1468,7 @@ func (x *ListPermissionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPermissionsResponse.ProtoReflect.Descriptor instead.
 func (*ListPermissionsResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListPermissionsResponse) GetPermissions() []*ListedPermission {
@@ -1424,7 +1509,7 @@ type ListedPermission struct {
 
 func (x *ListedPermission) Reset() {
 	*x = ListedPermission{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[10]
+	mi := &file_pemba_v1_permission_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1436,7 +1521,7 @@ func (x *ListedPermission) String() string {
 func (*ListedPermission) ProtoMessage() {}
 
 func (x *ListedPermission) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[10]
+	mi := &file_pemba_v1_permission_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1449,7 +1534,7 @@ func (x *ListedPermission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedPermission.ProtoReflect.Descriptor instead.
 func (*ListedPermission) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListedPermission) GetName() string {
@@ -1506,7 +1591,7 @@ type ExpandRequest struct {
 
 func (x *ExpandRequest) Reset() {
 	*x = ExpandRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[11]
+	mi := &file_pemba_v1_permission_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1518,7 +1603,7 @@ func (x *ExpandRequest) String() string {
 func (*ExpandRequest) ProtoMessage() {}
 
 func (x *ExpandRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[11]
+	mi := &file_pemba_v1_permission_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1531,7 +1616,7 @@ func (x *ExpandRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpandRequest.ProtoReflect.Descriptor instead.
 func (*ExpandRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExpandRequest) GetTenant() string {
@@ -1609,7 +1694,7 @@ type ExpandResponse struct {
 
 func (x *ExpandResponse) Reset() {
 	*x = ExpandResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[12]
+	mi := &file_pemba_v1_permission_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1621,7 +1706,7 @@ func (x *ExpandResponse) String() string {
 func (*ExpandResponse) ProtoMessage() {}
 
 func (x *ExpandResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[12]
+	mi := &file_pemba_v1_permission_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1634,7 +1719,7 @@ func (x *ExpandResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpandResponse.ProtoReflect.Descriptor instead.
 func (*ExpandResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExpandResponse) GetTree() *ExpandNode {
@@ -1700,7 +1785,7 @@ type ExpandNode struct {
 
 func (x *ExpandNode) Reset() {
 	*x = ExpandNode{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[13]
+	mi := &file_pemba_v1_permission_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1712,7 +1797,7 @@ func (x *ExpandNode) String() string {
 func (*ExpandNode) ProtoMessage() {}
 
 func (x *ExpandNode) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[13]
+	mi := &file_pemba_v1_permission_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1725,7 +1810,7 @@ func (x *ExpandNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpandNode.ProtoReflect.Descriptor instead.
 func (*ExpandNode) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ExpandNode) GetKind() ExpandNode_Kind {
@@ -1810,7 +1895,7 @@ type ExplainRequest struct {
 
 func (x *ExplainRequest) Reset() {
 	*x = ExplainRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[14]
+	mi := &file_pemba_v1_permission_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +1907,7 @@ func (x *ExplainRequest) String() string {
 func (*ExplainRequest) ProtoMessage() {}
 
 func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[14]
+	mi := &file_pemba_v1_permission_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +1920,7 @@ func (x *ExplainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainRequest.ProtoReflect.Descriptor instead.
 func (*ExplainRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExplainRequest) GetCheck() *CheckRequest {
@@ -1903,7 +1988,7 @@ type ExplainResponse struct {
 
 func (x *ExplainResponse) Reset() {
 	*x = ExplainResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[15]
+	mi := &file_pemba_v1_permission_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1915,7 +2000,7 @@ func (x *ExplainResponse) String() string {
 func (*ExplainResponse) ProtoMessage() {}
 
 func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[15]
+	mi := &file_pemba_v1_permission_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1928,7 +2013,7 @@ func (x *ExplainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainResponse.ProtoReflect.Descriptor instead.
 func (*ExplainResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ExplainResponse) GetAnswer() *CheckResponse {
@@ -2019,7 +2104,7 @@ type SufficientTuples struct {
 
 func (x *SufficientTuples) Reset() {
 	*x = SufficientTuples{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[16]
+	mi := &file_pemba_v1_permission_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2031,7 +2116,7 @@ func (x *SufficientTuples) String() string {
 func (*SufficientTuples) ProtoMessage() {}
 
 func (x *SufficientTuples) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[16]
+	mi := &file_pemba_v1_permission_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2044,7 +2129,7 @@ func (x *SufficientTuples) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SufficientTuples.ProtoReflect.Descriptor instead.
 func (*SufficientTuples) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SufficientTuples) GetTuples() []*Tuple {
@@ -2077,7 +2162,7 @@ type Remedy struct {
 
 func (x *Remedy) Reset() {
 	*x = Remedy{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[17]
+	mi := &file_pemba_v1_permission_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2174,7 @@ func (x *Remedy) String() string {
 func (*Remedy) ProtoMessage() {}
 
 func (x *Remedy) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[17]
+	mi := &file_pemba_v1_permission_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2187,7 @@ func (x *Remedy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remedy.ProtoReflect.Descriptor instead.
 func (*Remedy) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Remedy) GetAdd() []*Tuple {
@@ -2164,7 +2249,7 @@ type Reason struct {
 
 func (x *Reason) Reset() {
 	*x = Reason{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[18]
+	mi := &file_pemba_v1_permission_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2176,7 +2261,7 @@ func (x *Reason) String() string {
 func (*Reason) ProtoMessage() {}
 
 func (x *Reason) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[18]
+	mi := &file_pemba_v1_permission_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2189,7 +2274,7 @@ func (x *Reason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason.ProtoReflect.Descriptor instead.
 func (*Reason) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{18}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Reason) GetText() string {
@@ -2241,7 +2326,7 @@ type ExplainStep struct {
 
 func (x *ExplainStep) Reset() {
 	*x = ExplainStep{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[19]
+	mi := &file_pemba_v1_permission_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2253,7 +2338,7 @@ func (x *ExplainStep) String() string {
 func (*ExplainStep) ProtoMessage() {}
 
 func (x *ExplainStep) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[19]
+	mi := &file_pemba_v1_permission_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2266,7 +2351,7 @@ func (x *ExplainStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainStep.ProtoReflect.Descriptor instead.
 func (*ExplainStep) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ExplainStep) GetKind() ExplainStep_Kind {
@@ -2374,7 +2459,7 @@ type Work struct {
 
 func (x *Work) Reset() {
 	*x = Work{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[20]
+	mi := &file_pemba_v1_permission_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2386,7 +2471,7 @@ func (x *Work) String() string {
 func (*Work) ProtoMessage() {}
 
 func (x *Work) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[20]
+	mi := &file_pemba_v1_permission_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2399,7 +2484,7 @@ func (x *Work) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Work.ProtoReflect.Descriptor instead.
 func (*Work) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Work) GetSteps() int32 {
@@ -2442,7 +2527,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[21]
+	mi := &file_pemba_v1_permission_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2454,7 +2539,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[21]
+	mi := &file_pemba_v1_permission_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2467,7 +2552,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CheckRequest) GetTenant() string {
@@ -2539,7 +2624,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[22]
+	mi := &file_pemba_v1_permission_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2636,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[22]
+	mi := &file_pemba_v1_permission_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2649,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CheckResponse) GetDecision() Decision {
@@ -2619,7 +2704,7 @@ type BatchCheckRequest struct {
 
 func (x *BatchCheckRequest) Reset() {
 	*x = BatchCheckRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[23]
+	mi := &file_pemba_v1_permission_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2631,7 +2716,7 @@ func (x *BatchCheckRequest) String() string {
 func (*BatchCheckRequest) ProtoMessage() {}
 
 func (x *BatchCheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[23]
+	mi := &file_pemba_v1_permission_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2644,7 +2729,7 @@ func (x *BatchCheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckRequest.ProtoReflect.Descriptor instead.
 func (*BatchCheckRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{23}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *BatchCheckRequest) GetTenant() string {
@@ -2692,7 +2777,7 @@ type BatchCheckItem struct {
 
 func (x *BatchCheckItem) Reset() {
 	*x = BatchCheckItem{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[24]
+	mi := &file_pemba_v1_permission_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2704,7 +2789,7 @@ func (x *BatchCheckItem) String() string {
 func (*BatchCheckItem) ProtoMessage() {}
 
 func (x *BatchCheckItem) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[24]
+	mi := &file_pemba_v1_permission_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2717,7 +2802,7 @@ func (x *BatchCheckItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckItem.ProtoReflect.Descriptor instead.
 func (*BatchCheckItem) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{24}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *BatchCheckItem) GetObject() *Object {
@@ -2763,7 +2848,7 @@ type BatchCheckResponse struct {
 
 func (x *BatchCheckResponse) Reset() {
 	*x = BatchCheckResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[25]
+	mi := &file_pemba_v1_permission_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2775,7 +2860,7 @@ func (x *BatchCheckResponse) String() string {
 func (*BatchCheckResponse) ProtoMessage() {}
 
 func (x *BatchCheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[25]
+	mi := &file_pemba_v1_permission_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2788,7 +2873,7 @@ func (x *BatchCheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckResponse.ProtoReflect.Descriptor instead.
 func (*BatchCheckResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{25}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BatchCheckResponse) GetResults() []*BatchCheckResult {
@@ -2829,7 +2914,7 @@ type BatchCheckResult struct {
 
 func (x *BatchCheckResult) Reset() {
 	*x = BatchCheckResult{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[26]
+	mi := &file_pemba_v1_permission_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2841,7 +2926,7 @@ func (x *BatchCheckResult) String() string {
 func (*BatchCheckResult) ProtoMessage() {}
 
 func (x *BatchCheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[26]
+	mi := &file_pemba_v1_permission_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2854,7 +2939,7 @@ func (x *BatchCheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckResult.ProtoReflect.Descriptor instead.
 func (*BatchCheckResult) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{26}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BatchCheckResult) GetDecision() Decision {
@@ -2904,7 +2989,7 @@ type Remedy_Effect struct {
 
 func (x *Remedy_Effect) Reset() {
 	*x = Remedy_Effect{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[27]
+	mi := &file_pemba_v1_permission_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2916,7 +3001,7 @@ func (x *Remedy_Effect) String() string {
 func (*Remedy_Effect) ProtoMessage() {}
 
 func (x *Remedy_Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[27]
+	mi := &file_pemba_v1_permission_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2929,7 +3014,7 @@ func (x *Remedy_Effect) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Remedy_Effect.ProtoReflect.Descriptor instead.
 func (*Remedy_Effect) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{17, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{18, 0}
 }
 
 func (x *Remedy_Effect) GetGainedCount() int64 {
@@ -2984,7 +3069,7 @@ type Reason_Access struct {
 
 func (x *Reason_Access) Reset() {
 	*x = Reason_Access{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[28]
+	mi := &file_pemba_v1_permission_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2996,7 +3081,7 @@ func (x *Reason_Access) String() string {
 func (*Reason_Access) ProtoMessage() {}
 
 func (x *Reason_Access) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[28]
+	mi := &file_pemba_v1_permission_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3009,7 +3094,7 @@ func (x *Reason_Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Access.ProtoReflect.Descriptor instead.
 func (*Reason_Access) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{18, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 0}
 }
 
 func (x *Reason_Access) GetGrantedBy() []*Reason_Path {
@@ -3052,7 +3137,7 @@ type Reason_Path struct {
 
 func (x *Reason_Path) Reset() {
 	*x = Reason_Path{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[29]
+	mi := &file_pemba_v1_permission_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3064,7 +3149,7 @@ func (x *Reason_Path) String() string {
 func (*Reason_Path) ProtoMessage() {}
 
 func (x *Reason_Path) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[29]
+	mi := &file_pemba_v1_permission_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3077,7 +3162,7 @@ func (x *Reason_Path) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Path.ProtoReflect.Descriptor instead.
 func (*Reason_Path) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{18, 1}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 1}
 }
 
 func (x *Reason_Path) GetTuples() []*Reason_PathTuple {
@@ -3106,7 +3191,7 @@ type Reason_PathTuple struct {
 
 func (x *Reason_PathTuple) Reset() {
 	*x = Reason_PathTuple{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[30]
+	mi := &file_pemba_v1_permission_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3118,7 +3203,7 @@ func (x *Reason_PathTuple) String() string {
 func (*Reason_PathTuple) ProtoMessage() {}
 
 func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[30]
+	mi := &file_pemba_v1_permission_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3131,7 +3216,7 @@ func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_PathTuple.ProtoReflect.Descriptor instead.
 func (*Reason_PathTuple) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{18, 2}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 2}
 }
 
 func (x *Reason_PathTuple) GetTuple() *Tuple {
@@ -3184,7 +3269,7 @@ type Reason_Written struct {
 
 func (x *Reason_Written) Reset() {
 	*x = Reason_Written{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3196,7 +3281,7 @@ func (x *Reason_Written) String() string {
 func (*Reason_Written) ProtoMessage() {}
 
 func (x *Reason_Written) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3209,7 +3294,7 @@ func (x *Reason_Written) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Written.ProtoReflect.Descriptor instead.
 func (*Reason_Written) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{18, 3}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 3}
 }
 
 func (x *Reason_Written) GetTime() *timestamppb.Timestamp {
@@ -3254,7 +3339,7 @@ type ExplainStep_CaveatUse struct {
 
 func (x *ExplainStep_CaveatUse) Reset() {
 	*x = ExplainStep_CaveatUse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3266,7 +3351,7 @@ func (x *ExplainStep_CaveatUse) String() string {
 func (*ExplainStep_CaveatUse) ProtoMessage() {}
 
 func (x *ExplainStep_CaveatUse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3279,7 +3364,7 @@ func (x *ExplainStep_CaveatUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainStep_CaveatUse.ProtoReflect.Descriptor instead.
 func (*ExplainStep_CaveatUse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 0}
 }
 
 func (x *ExplainStep_CaveatUse) GetName() string {
@@ -3340,7 +3425,7 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x05check\x18\x02 \x01(\v2\x17.pemba.v1.CheckResponseH\x00R\x05check\x124\n" +
 	"\x05batch\x18\x03 \x01(\v2\x1c.pemba.v1.BatchCheckResponseH\x00R\x05batch\x12'\n" +
 	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorH\x00R\x05errorB\b\n" +
-	"\x06answerJ\x04\b\x05\x10\x06R\x05frame\"\x91\x03\n" +
+	"\x06answerJ\x04\b\x05\x10\x06R\x05frame\"\xab\x03\n" +
 	"\x12ListObjectsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1e\n" +
@@ -3356,7 +3441,8 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x06cursor\x18\n" +
 	" \x01(\tR\x06cursor\x12\x1d\n" +
 	"\n" +
-	"count_only\x18\v \x01(\bR\tcountOnly\"\xa2\x02\n" +
+	"count_only\x18\v \x01(\bR\tcountOnly\x12\x18\n" +
+	"\athrough\x18\f \x03(\tR\athrough\"\x87\x03\n" +
 	"\x13ListObjectsResponse\x120\n" +
 	"\aobjects\x18\x01 \x03(\v2\x16.pemba.v1.ListedObjectR\aobjects\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x14\n" +
@@ -3364,7 +3450,14 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x05token\x18\x04 \x01(\tR\x05token\x12?\n" +
 	"\rdecision_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\fdecisionTime\x12+\n" +
 	"\x11conditional_count\x18\x06 \x01(\x03R\x10conditionalCount\x12'\n" +
-	"\x0fundecided_count\x18\a \x01(\x03R\x0eundecidedCount\"\x9e\x01\n" +
+	"\x0fundecided_count\x18\a \x01(\x03R\x0eundecidedCount\x123\n" +
+	"\n" +
+	"candidates\x18\b \x03(\v2\x13.pemba.v1.CandidateR\n" +
+	"candidates\x12.\n" +
+	"\x13too_many_candidates\x18\t \x01(\bR\x11tooManyCandidates\"T\n" +
+	"\tCandidate\x12\x1a\n" +
+	"\brelation\x18\x01 \x01(\tR\brelation\x12+\n" +
+	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\"\x9e\x01\n" +
 	"\fListedObject\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\bdecision\x18\x02 \x01(\x0e2\x12.pemba.v1.DecisionR\bdecision\x12'\n" +
@@ -3652,7 +3745,7 @@ func file_pemba_v1_permission_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_permission_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_pemba_v1_permission_proto_goTypes = []any{
 	(Decision)(0),                   // 0: pemba.v1.Decision
 	(ExpandNode_Kind)(0),            // 1: pemba.v1.ExpandNode.Kind
@@ -3663,150 +3756,153 @@ var file_pemba_v1_permission_proto_goTypes = []any{
 	(*StreamCheckResponse)(nil),     // 6: pemba.v1.StreamCheckResponse
 	(*ListObjectsRequest)(nil),      // 7: pemba.v1.ListObjectsRequest
 	(*ListObjectsResponse)(nil),     // 8: pemba.v1.ListObjectsResponse
-	(*ListedObject)(nil),            // 9: pemba.v1.ListedObject
-	(*ListSubjectsRequest)(nil),     // 10: pemba.v1.ListSubjectsRequest
-	(*ListSubjectsResponse)(nil),    // 11: pemba.v1.ListSubjectsResponse
-	(*ListedSubject)(nil),           // 12: pemba.v1.ListedSubject
-	(*ListPermissionsRequest)(nil),  // 13: pemba.v1.ListPermissionsRequest
-	(*ListPermissionsResponse)(nil), // 14: pemba.v1.ListPermissionsResponse
-	(*ListedPermission)(nil),        // 15: pemba.v1.ListedPermission
-	(*ExpandRequest)(nil),           // 16: pemba.v1.ExpandRequest
-	(*ExpandResponse)(nil),          // 17: pemba.v1.ExpandResponse
-	(*ExpandNode)(nil),              // 18: pemba.v1.ExpandNode
-	(*ExplainRequest)(nil),          // 19: pemba.v1.ExplainRequest
-	(*ExplainResponse)(nil),         // 20: pemba.v1.ExplainResponse
-	(*SufficientTuples)(nil),        // 21: pemba.v1.SufficientTuples
-	(*Remedy)(nil),                  // 22: pemba.v1.Remedy
-	(*Reason)(nil),                  // 23: pemba.v1.Reason
-	(*ExplainStep)(nil),             // 24: pemba.v1.ExplainStep
-	(*Work)(nil),                    // 25: pemba.v1.Work
-	(*CheckRequest)(nil),            // 26: pemba.v1.CheckRequest
-	(*CheckResponse)(nil),           // 27: pemba.v1.CheckResponse
-	(*BatchCheckRequest)(nil),       // 28: pemba.v1.BatchCheckRequest
-	(*BatchCheckItem)(nil),          // 29: pemba.v1.BatchCheckItem
-	(*BatchCheckResponse)(nil),      // 30: pemba.v1.BatchCheckResponse
-	(*BatchCheckResult)(nil),        // 31: pemba.v1.BatchCheckResult
-	(*Remedy_Effect)(nil),           // 32: pemba.v1.Remedy.Effect
-	(*Reason_Access)(nil),           // 33: pemba.v1.Reason.Access
-	(*Reason_Path)(nil),             // 34: pemba.v1.Reason.Path
-	(*Reason_PathTuple)(nil),        // 35: pemba.v1.Reason.PathTuple
-	(*Reason_Written)(nil),          // 36: pemba.v1.Reason.Written
-	(*ExplainStep_CaveatUse)(nil),   // 37: pemba.v1.ExplainStep.CaveatUse
-	(*Error)(nil),                   // 38: pemba.v1.Error
-	(*Subject)(nil),                 // 39: pemba.v1.Subject
-	(*Tuple)(nil),                   // 40: pemba.v1.Tuple
-	(*Consistency)(nil),             // 41: pemba.v1.Consistency
-	(*timestamppb.Timestamp)(nil),   // 42: google.protobuf.Timestamp
-	(*Object)(nil),                  // 43: pemba.v1.Object
+	(*Candidate)(nil),               // 9: pemba.v1.Candidate
+	(*ListedObject)(nil),            // 10: pemba.v1.ListedObject
+	(*ListSubjectsRequest)(nil),     // 11: pemba.v1.ListSubjectsRequest
+	(*ListSubjectsResponse)(nil),    // 12: pemba.v1.ListSubjectsResponse
+	(*ListedSubject)(nil),           // 13: pemba.v1.ListedSubject
+	(*ListPermissionsRequest)(nil),  // 14: pemba.v1.ListPermissionsRequest
+	(*ListPermissionsResponse)(nil), // 15: pemba.v1.ListPermissionsResponse
+	(*ListedPermission)(nil),        // 16: pemba.v1.ListedPermission
+	(*ExpandRequest)(nil),           // 17: pemba.v1.ExpandRequest
+	(*ExpandResponse)(nil),          // 18: pemba.v1.ExpandResponse
+	(*ExpandNode)(nil),              // 19: pemba.v1.ExpandNode
+	(*ExplainRequest)(nil),          // 20: pemba.v1.ExplainRequest
+	(*ExplainResponse)(nil),         // 21: pemba.v1.ExplainResponse
+	(*SufficientTuples)(nil),        // 22: pemba.v1.SufficientTuples
+	(*Remedy)(nil),                  // 23: pemba.v1.Remedy
+	(*Reason)(nil),                  // 24: pemba.v1.Reason
+	(*ExplainStep)(nil),             // 25: pemba.v1.ExplainStep
+	(*Work)(nil),                    // 26: pemba.v1.Work
+	(*CheckRequest)(nil),            // 27: pemba.v1.CheckRequest
+	(*CheckResponse)(nil),           // 28: pemba.v1.CheckResponse
+	(*BatchCheckRequest)(nil),       // 29: pemba.v1.BatchCheckRequest
+	(*BatchCheckItem)(nil),          // 30: pemba.v1.BatchCheckItem
+	(*BatchCheckResponse)(nil),      // 31: pemba.v1.BatchCheckResponse
+	(*BatchCheckResult)(nil),        // 32: pemba.v1.BatchCheckResult
+	(*Remedy_Effect)(nil),           // 33: pemba.v1.Remedy.Effect
+	(*Reason_Access)(nil),           // 34: pemba.v1.Reason.Access
+	(*Reason_Path)(nil),             // 35: pemba.v1.Reason.Path
+	(*Reason_PathTuple)(nil),        // 36: pemba.v1.Reason.PathTuple
+	(*Reason_Written)(nil),          // 37: pemba.v1.Reason.Written
+	(*ExplainStep_CaveatUse)(nil),   // 38: pemba.v1.ExplainStep.CaveatUse
+	(*Error)(nil),                   // 39: pemba.v1.Error
+	(*Subject)(nil),                 // 40: pemba.v1.Subject
+	(*Tuple)(nil),                   // 41: pemba.v1.Tuple
+	(*Consistency)(nil),             // 42: pemba.v1.Consistency
+	(*timestamppb.Timestamp)(nil),   // 43: google.protobuf.Timestamp
+	(*Object)(nil),                  // 44: pemba.v1.Object
 }
 var file_pemba_v1_permission_proto_depIdxs = []int32{
-	26, // 0: pemba.v1.StreamCheckRequest.check:type_name -> pemba.v1.CheckRequest
-	28, // 1: pemba.v1.StreamCheckRequest.batch:type_name -> pemba.v1.BatchCheckRequest
-	27, // 2: pemba.v1.StreamCheckResponse.check:type_name -> pemba.v1.CheckResponse
-	30, // 3: pemba.v1.StreamCheckResponse.batch:type_name -> pemba.v1.BatchCheckResponse
-	38, // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
-	39, // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
-	40, // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	41, // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
-	9,  // 8: pemba.v1.ListObjectsResponse.objects:type_name -> pemba.v1.ListedObject
-	42, // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,  // 10: pemba.v1.ListedObject.decision:type_name -> pemba.v1.Decision
-	38, // 11: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
-	43, // 12: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
-	40, // 13: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	41, // 14: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
-	12, // 15: pemba.v1.ListSubjectsResponse.subjects:type_name -> pemba.v1.ListedSubject
-	42, // 16: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,  // 17: pemba.v1.ListedSubject.decision:type_name -> pemba.v1.Decision
-	38, // 18: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
-	43, // 19: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
-	39, // 20: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
-	40, // 21: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	41, // 22: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
-	15, // 23: pemba.v1.ListPermissionsResponse.permissions:type_name -> pemba.v1.ListedPermission
-	42, // 24: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,  // 25: pemba.v1.ListedPermission.decision:type_name -> pemba.v1.Decision
-	38, // 26: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
-	43, // 27: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
-	40, // 28: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	41, // 29: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
-	18, // 30: pemba.v1.ExpandResponse.tree:type_name -> pemba.v1.ExpandNode
-	25, // 31: pemba.v1.ExpandResponse.work:type_name -> pemba.v1.Work
-	42, // 32: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
-	1,  // 33: pemba.v1.ExpandNode.kind:type_name -> pemba.v1.ExpandNode.Kind
-	43, // 34: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
-	40, // 35: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
-	2,  // 36: pemba.v1.ExpandNode.caveat:type_name -> pemba.v1.ExpandNode.CaveatState
-	18, // 37: pemba.v1.ExpandNode.children:type_name -> pemba.v1.ExpandNode
-	26, // 38: pemba.v1.ExplainRequest.check:type_name -> pemba.v1.CheckRequest
-	27, // 39: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
-	24, // 40: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
-	42, // 41: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
-	42, // 42: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
-	38, // 43: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
-	23, // 44: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
-	22, // 45: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
-	21, // 46: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
-	42, // 47: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
-	40, // 48: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
-	40, // 49: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
-	40, // 50: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
-	32, // 51: pemba.v1.Remedy.permissions:type_name -> pemba.v1.Remedy.Effect
-	32, // 52: pemba.v1.Remedy.objects:type_name -> pemba.v1.Remedy.Effect
-	32, // 53: pemba.v1.Remedy.subjects:type_name -> pemba.v1.Remedy.Effect
-	33, // 54: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
-	3,  // 55: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
-	4,  // 56: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	43, // 57: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
-	40, // 58: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
-	37, // 59: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	24, // 60: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
-	43, // 61: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
-	39, // 62: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
-	40, // 63: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	41, // 64: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
-	0,  // 65: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
-	25, // 66: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
-	42, // 67: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	29, // 68: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
-	40, // 69: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	41, // 70: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
-	43, // 71: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
-	39, // 72: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
-	31, // 73: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
-	42, // 74: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,  // 75: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
-	25, // 76: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
-	38, // 77: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
-	34, // 78: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
-	34, // 79: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
-	35, // 80: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
-	40, // 81: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
-	37, // 82: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	36, // 83: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
-	42, // 84: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
-	4,  // 85: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	26, // 86: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
-	28, // 87: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
-	5,  // 88: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
-	7,  // 89: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
-	10, // 90: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
-	13, // 91: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
-	16, // 92: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
-	19, // 93: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
-	27, // 94: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
-	30, // 95: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
-	6,  // 96: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
-	8,  // 97: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
-	11, // 98: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
-	14, // 99: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
-	17, // 100: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
-	20, // 101: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
-	94, // [94:102] is the sub-list for method output_type
-	86, // [86:94] is the sub-list for method input_type
-	86, // [86:86] is the sub-list for extension type_name
-	86, // [86:86] is the sub-list for extension extendee
-	0,  // [0:86] is the sub-list for field type_name
+	27, // 0: pemba.v1.StreamCheckRequest.check:type_name -> pemba.v1.CheckRequest
+	29, // 1: pemba.v1.StreamCheckRequest.batch:type_name -> pemba.v1.BatchCheckRequest
+	28, // 2: pemba.v1.StreamCheckResponse.check:type_name -> pemba.v1.CheckResponse
+	31, // 3: pemba.v1.StreamCheckResponse.batch:type_name -> pemba.v1.BatchCheckResponse
+	39, // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
+	40, // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
+	41, // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	42, // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	10, // 8: pemba.v1.ListObjectsResponse.objects:type_name -> pemba.v1.ListedObject
+	43, // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	9,  // 10: pemba.v1.ListObjectsResponse.candidates:type_name -> pemba.v1.Candidate
+	40, // 11: pemba.v1.Candidate.subject:type_name -> pemba.v1.Subject
+	0,  // 12: pemba.v1.ListedObject.decision:type_name -> pemba.v1.Decision
+	39, // 13: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
+	44, // 14: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
+	41, // 15: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	42, // 16: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	13, // 17: pemba.v1.ListSubjectsResponse.subjects:type_name -> pemba.v1.ListedSubject
+	43, // 18: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,  // 19: pemba.v1.ListedSubject.decision:type_name -> pemba.v1.Decision
+	39, // 20: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
+	44, // 21: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
+	40, // 22: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
+	41, // 23: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	42, // 24: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
+	16, // 25: pemba.v1.ListPermissionsResponse.permissions:type_name -> pemba.v1.ListedPermission
+	43, // 26: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,  // 27: pemba.v1.ListedPermission.decision:type_name -> pemba.v1.Decision
+	39, // 28: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
+	44, // 29: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
+	41, // 30: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	42, // 31: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
+	19, // 32: pemba.v1.ExpandResponse.tree:type_name -> pemba.v1.ExpandNode
+	26, // 33: pemba.v1.ExpandResponse.work:type_name -> pemba.v1.Work
+	43, // 34: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
+	1,  // 35: pemba.v1.ExpandNode.kind:type_name -> pemba.v1.ExpandNode.Kind
+	44, // 36: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
+	41, // 37: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
+	2,  // 38: pemba.v1.ExpandNode.caveat:type_name -> pemba.v1.ExpandNode.CaveatState
+	19, // 39: pemba.v1.ExpandNode.children:type_name -> pemba.v1.ExpandNode
+	27, // 40: pemba.v1.ExplainRequest.check:type_name -> pemba.v1.CheckRequest
+	28, // 41: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
+	25, // 42: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
+	43, // 43: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
+	43, // 44: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
+	39, // 45: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
+	24, // 46: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
+	23, // 47: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
+	22, // 48: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
+	43, // 49: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
+	41, // 50: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
+	41, // 51: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
+	41, // 52: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
+	33, // 53: pemba.v1.Remedy.permissions:type_name -> pemba.v1.Remedy.Effect
+	33, // 54: pemba.v1.Remedy.objects:type_name -> pemba.v1.Remedy.Effect
+	33, // 55: pemba.v1.Remedy.subjects:type_name -> pemba.v1.Remedy.Effect
+	34, // 56: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
+	3,  // 57: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
+	4,  // 58: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	44, // 59: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
+	41, // 60: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
+	38, // 61: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	25, // 62: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
+	44, // 63: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
+	40, // 64: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
+	41, // 65: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	42, // 66: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
+	0,  // 67: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
+	26, // 68: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
+	43, // 69: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	30, // 70: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
+	41, // 71: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	42, // 72: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
+	44, // 73: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
+	40, // 74: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
+	32, // 75: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
+	43, // 76: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,  // 77: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
+	26, // 78: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
+	39, // 79: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
+	35, // 80: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
+	35, // 81: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
+	36, // 82: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
+	41, // 83: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
+	38, // 84: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	37, // 85: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
+	43, // 86: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
+	4,  // 87: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	27, // 88: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
+	29, // 89: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
+	5,  // 90: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
+	7,  // 91: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
+	11, // 92: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
+	14, // 93: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
+	17, // 94: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
+	20, // 95: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
+	28, // 96: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
+	31, // 97: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
+	6,  // 98: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
+	8,  // 99: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
+	12, // 100: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
+	15, // 101: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
+	18, // 102: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
+	21, // 103: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
+	96, // [96:104] is the sub-list for method output_type
+	88, // [88:96] is the sub-list for method input_type
+	88, // [88:88] is the sub-list for extension type_name
+	88, // [88:88] is the sub-list for extension extendee
+	0,  // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_permission_proto_init() }
@@ -3832,7 +3928,7 @@ func file_pemba_v1_permission_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_permission_proto_rawDesc), len(file_pemba_v1_permission_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   33,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

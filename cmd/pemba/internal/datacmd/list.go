@@ -18,6 +18,8 @@ type listOptions struct {
 	cli.PageFlags
 	prefix string
 	count  bool
+
+	through []string // only for objects
 }
 
 func (o *listOptions) add(cmd *cobra.Command) {
@@ -46,9 +48,16 @@ printed to standard error, and the exit status is then 2.
 With --count, only the number of objects is printed. Standard error shows how many of
 them are conditional or undecided.
 
+With --through, the command prints candidates: a filter for a database that has these
+relations as columns. "folder  folder:plans" matches the objects in that folder, and
+"id  doc:memo" one object. Every permitted object matches, and others may match too,
+so each row must still be checked. More candidates than --limit (default 10,000) are
+an error.
+
 With --json, each result is one line. The last line has the count, the consistency token
 and, if there are more results, the cursor.`,
 		Example: `  pemba list objects doc view user:ann
+  pemba list objects doc view user:ann --through folder
   pemba list objects doc edit 'group:eng#member' --prefix 2024- --limit 100
   pemba list objects doc view user:ann --count`,
 		Args: cli.ExactArgs(3),
@@ -56,6 +65,7 @@ and, if there are more results, the cursor.`,
 		return listObjects(ctx, env, s, args, o)
 	})
 	o.add(cmd)
+	cmd.Flags().StringSliceVar(&o.through, "through", nil, "print candidates for a database that has these `relations` as columns")
 	return cmd
 }
 
@@ -69,18 +79,21 @@ func listObjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 		return err
 	}
 	l.name = func(id string) string { return args[0] + ":" + id }
+	request := func() *pb.ListObjectsRequest {
+		if l.complete() {
+			return nil
+		}
+		return &pb.ListObjectsRequest{
+			Tenant: env.Tenant, Type: args[0], Permission: args[1], Subject: cli.SubjectMessage(subject),
+			ContextJson: o.context, ContextualTuples: l.contextual, Consistency: l.consistency,
+			IdPrefix: o.prefix, Limit: l.remaining(), Cursor: l.cursor, CountOnly: o.count, Through: o.through,
+		}
+	}
+	if len(o.through) > 0 {
+		return listCandidates(ctx, env, s, request())
+	}
 	f := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
-		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects,
-		NextRequest: func() *pb.ListObjectsRequest {
-			if l.complete() {
-				return nil
-			}
-			return &pb.ListObjectsRequest{
-				Tenant: env.Tenant, Type: args[0], Permission: args[1], Subject: cli.SubjectMessage(subject),
-				ContextJson: o.context, ContextualTuples: l.contextual, Consistency: l.consistency,
-				IdPrefix: o.prefix, Limit: l.remaining(), Cursor: l.cursor, CountOnly: o.count,
-			}
-		},
+		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects, NextRequest: request,
 		Handle: func(r *pb.ListObjectsResponse) error { return handlePart(l, r, r.GetObjects()) },
 	}
 	return l.end(f.Run(ctx, s))

@@ -1,0 +1,63 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// ListCandidates returns the candidates for a question, as Client.ListCandidates does.
+func (r *Replica) ListCandidates(ctx context.Context, q client.CandidatesRequest) (client.Candidates, error) {
+	q.Tenant = cmp.Or(q.Tenant, r.config.Tenant)
+	d, at, why := r.routeList(q.Tenant, q.Consistency, q.Type, q.Permission, "", nil)
+	if why == local {
+		if found, ok := d.candidates(ctx, &q, at); ok {
+			r.counts.local.add()
+			return found, nil
+		}
+		why = undecided
+	}
+	if err := r.acquireRemote(why); err != nil {
+		return client.Candidates{}, err
+	}
+	defer func() { <-r.remote }()
+	var err error
+	q.Consistency, err = r.remoteConsistency(ctx, q.Tenant, q.Consistency, func() error {
+		_, err := r.client.ListCandidates(ctx, q)
+		return err
+	})
+	if err != nil {
+		return client.Candidates{}, err
+	}
+	return r.client.ListCandidates(ctx, q)
+}
+
+// candidates answers from the copy. Errors are left to the cluster.
+func (d *dataset) candidates(ctx context.Context, q *client.CandidatesRequest, at authz.Consistency) (found client.Candidates, ok bool) {
+	question, contextual, ok := questionOf(tuple.Object{}, q.Permission, q.Subject, q.Context, q.Contextual)
+	if !ok {
+		return found, false
+	}
+	a, err := d.reader.ListCandidates(ctx, authz.ListObjectsRequest{
+		Tenant: d.tenant, Type: q.Type, Permission: q.Permission, Subject: question.Subject, Context: question.Context, Contextual: contextual,
+		Consistency: at, Limit: max(q.Limit, 0),
+	}, q.Through)
+	switch {
+	case err != nil:
+		return found, false
+	case a.TooMany:
+		return client.Candidates{TooMany: true, Token: a.Token}, true
+	}
+	found = client.Candidates{IDs: []string{}, Subjects: map[string][]tuple.Subject{}, Token: a.Token}
+	for _, c := range a.All {
+		if c.Relation == "" {
+			found.IDs = append(found.IDs, c.Subject.ID)
+		} else {
+			found.Subjects[c.Relation] = append(found.Subjects[c.Relation], c.Subject)
+		}
+	}
+	return found, true
+}

@@ -1,0 +1,78 @@
+package datacmd
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"text/tabwriter"
+	"time"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const defaultCandidates = 10_000
+
+// candidateJSON is a candidate as --json prints it.
+type candidateJSON struct {
+	Object   string `json:"object,omitempty"`
+	Relation string `json:"relation,omitempty"`
+	Subject  string `json:"subject,omitempty"`
+}
+
+// listCandidates prints the answer to a request with through, but only if it is complete.
+func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *pb.ListObjectsRequest) error {
+	if request.Cursor != "" || request.CountOnly {
+		return errors.New("--through excludes --cursor and --count: candidates have no pages, and their number is not the number of objects")
+	}
+	request.Limit = cmp.Or(request.Limit, defaultCandidates) // an older server would list all objects
+	var found []candidateJSON
+	var last *pb.ListObjectsResponse
+	f := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
+		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects,
+		NextRequest: func() *pb.ListObjectsRequest {
+			found = nil
+			return request
+		},
+		Handle: func(r *pb.ListObjectsResponse) error {
+			last = r
+			for _, o := range r.GetObjects() {
+				found = append(found, candidateJSON{Object: request.Type + ":" + o.GetId()})
+			}
+			for _, c := range r.GetCandidates() {
+				name := tuple.Subject{Type: c.GetSubject().GetType(), ID: c.GetSubject().GetId(), Relation: c.GetSubject().GetRelation()}.String()
+				if c.GetRelation() == "" {
+					found = append(found, candidateJSON{Object: name})
+				} else {
+					found = append(found, candidateJSON{Relation: c.GetRelation(), Subject: name})
+				}
+			}
+			return nil
+		},
+	}
+	if err := f.Run(ctx, s); err != nil {
+		return err
+	}
+	if last.GetTooManyCandidates() || last.GetCursor() != "" {
+		return fmt.Errorf("too many candidates: there are more than %d; raise --limit, name more relations with --through, or check the rows without a filter", request.Limit)
+	}
+	if !env.JSON {
+		table := tabwriter.NewWriter(env.Out, 0, 0, 2, ' ', 0)
+		for _, c := range found {
+			fmt.Fprintf(table, "%s\t%s\n", cmp.Or(c.Relation, "id"), cmp.Or(c.Subject, c.Object))
+		}
+		return table.Flush()
+	}
+	out := bufio.NewWriter(env.Out)
+	for _, c := range found {
+		if err := cli.PrintJSON(out, c); err != nil {
+			return err
+		}
+	}
+	summary := listSummary{Token: last.GetToken(), Time: last.GetDecisionTime().AsTime().Format(time.RFC3339Nano)}
+	summary.Results = int64(len(found))
+	return errors.Join(cli.PrintJSON(out, summary), out.Flush())
+}

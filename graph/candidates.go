@@ -1,0 +1,182 @@
+package graph
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A Candidate describes objects on which a check may not be denied: those that have Subject in
+// Relation or, if Relation is empty, the object that Subject names.
+type Candidate struct {
+	Relation string
+	Subject  tuple.Subject
+}
+
+// ListCandidates describes the result of ListObjects in few words, for callers that store the
+// relations through themselves. It calls yield once for each candidate, until yield returns
+// false. Every object that ListObjects would list matches a candidate; other objects may match,
+// too. q.Prefix applies to the objects that are candidates themselves, and q.Skip and q.NoIDs
+// are ignored. Errors are those of ListObjects, whose limit of reads applies to the whole call.
+func (g *Graph) ListCandidates(ctx context.Context, v store.View, q *ObjectsQuestion, through []string, yield func(Candidate) bool) (Cost, error) {
+	r, err := g.resolveObjects(v, q)
+	if err != nil {
+		return Cost{}, err
+	}
+	plan, err := g.planCandidates(r.Program, through)
+	if err != nil {
+		return Cost{}, err
+	}
+	var cost Cost
+	seen, stopped := map[Candidate]bool{}, false
+	add := func(relation string, s tuple.Subject) bool {
+		if c := (Candidate{relation, s}); !stopped && !seen[c] {
+			seen[c], stopped = true, !yield(c)
+		}
+		return !stopped
+	}
+	list := func(program int32, s selection, found func(id string) bool) {
+		if stopped || err != nil {
+			return
+		}
+		part := r
+		part.Program, part.limits.List = program, max(r.limits.List-cost.Reads, 1)
+		var a Answer
+		a, err = g.listObjects(ctx, v, part, s, func(l Listed) bool { return found(l.ID) })
+		cost.Steps, cost.Reads = cost.Steps+a.Steps, cost.Reads+a.Reads
+	}
+	for _, a := range plan.arrows {
+		list(a.target, selection{}, func(id string) bool {
+			return add(a.relation, tuple.Subject{Type: a.subject.Type, ID: id, Relation: a.subject.Relation})
+		})
+	}
+	addObject := func(id string) bool { return add("", tuple.Subject{Type: q.Type, ID: id}) }
+	list(r.Program, selection{prefix: q.Prefix, index: plan.rest.b}, addObject)
+	if err != nil {
+		return cost, fmt.Errorf("list candidates: %w", err)
+	}
+	for _, t := range q.Contextual { // the caller has not stored these
+		if t.Object.Type == q.Type && slices.Contains(through, t.Relation) && strings.HasPrefix(t.Object.ID, q.Prefix) {
+			addObject(t.Object.ID)
+		}
+	}
+	return cost, nil
+}
+
+// candidatePlan splits a permission into the arrows over some relations, and the rest. Together
+// they allow at least what the permission allows.
+type candidatePlan struct {
+	g       *Graph
+	through map[int32]string // names of the relations, by their shapes
+	arrows  []candidateArrow
+	rest    reverseIndexBuilder // its program 0 is the rest; objects that it leaves open are decided by the whole permission
+
+	added    map[int32]bool // rewrites
+	hasArrow map[int32]bool // by rewrite: see leadsToArrow
+}
+
+// candidateArrow is an arrow over the tuples of one shape.
+type candidateArrow struct {
+	relation string
+	subject  tuple.Subject // without an ID
+	target   int32
+}
+
+func (g *Graph) planCandidates(program int32, through []string) (*candidatePlan, error) {
+	p := &candidatePlan{g: g, through: map[int32]string{}, rest: newReverseIndexBuilder(g), added: map[int32]bool{}, hasArrow: map[int32]bool{}}
+	typ := g.programs[program].typ
+	for _, name := range through {
+		relation, ok := g.types[typ].relations[name]
+		if !ok {
+			return nil, &schema.UnknownError{Field: "through", Value: name, Type: g.types[typ].name, Hint: g.schema.Definitions[typ].SuggestRelation(name)}
+		}
+		if g.programs[relation].source.IsPermission() {
+			return nil, &tuple.FieldError{Field: "through", Value: name, Hint: "this is a permission; name a relation that the application stores as a column"}
+		}
+		for s := g.programs[relation].shapes.from; s < g.programs[relation].shapes.to; s++ {
+			p.through[s] = name
+		}
+	}
+	p.rest.number(program)
+	delete(p.rest.b.numbers, program) // where the permission recurs, it is the whole one
+	p.addProgram(program)
+	p.rest.complete(1)
+	return p, nil
+}
+
+// addProgram adds a permission of the listed object.
+func (p *candidatePlan) addProgram(program int32) {
+	if own := p.g.programs[program].rewrites; own.from < own.to && p.g.cyclic[own.from] {
+		// Only a list of the whole program finds the objects that depend on their own negation.
+		p.rest.add(source{opCall, p.rest.number(program)}, reverseEdge{shape: -1})
+		return
+	}
+	p.rest.add(source{opMember, program}, reverseEdge{shape: -1}) // a userset is a member of itself
+	p.add(p.g.programs[program].body)
+}
+
+// add adds rewrite i, once.
+func (p *candidatePlan) add(i int32) {
+	if p.added[i] {
+		return
+	}
+	p.added[i] = true
+	switch g, r := p.g, p.g.rewrites[i]; {
+	case r.op == opCall:
+		p.addProgram(r.from)
+	case r.op == opUnion:
+		for _, k := range g.children[r.from:r.to] {
+			p.add(k)
+		}
+	case r.op == opIntersection:
+		children := g.children[r.from:r.to]
+		p.add(children[max(slices.IndexFunc(children, p.leadsToArrow), 0)])
+	case r.op == opExclusion:
+		p.add(r.from)
+	case p.isArrow(r):
+		for _, h := range g.hops[r.from:r.to] {
+			sh := &g.shapes[h.shape]
+			a := candidateArrow{p.through[h.shape], tuple.Subject{Type: g.types[sh.typ].name}, h.target}
+			if sh.form == userset {
+				a.subject.Relation = g.programs[sh.program].name
+			}
+			if h.target >= 0 {
+				p.arrows = append(p.arrows, a)
+			}
+		}
+	default:
+		p.rest.rewrite(i, 0, false)
+	}
+}
+
+// isArrow reports whether r is an arrow over one of the relations.
+func (p *candidatePlan) isArrow(r rewrite) bool {
+	return (r.op == opArrow || r.op == opAll) && r.from < r.to && p.through[p.g.hops[r.from].shape] != ""
+}
+
+// leadsToArrow reports whether adding rewrite i would add an arrow. In cycles it may miss one,
+// which makes the candidates more numerous, but not wrong.
+func (p *candidatePlan) leadsToArrow(i int32) bool {
+	found, done := p.hasArrow[i]
+	if done {
+		return found
+	}
+	p.hasArrow[i] = false
+	switch r := p.g.rewrites[i]; r.op {
+	case opCall:
+		found = p.leadsToArrow(p.g.programs[r.from].body)
+	case opUnion, opIntersection:
+		found = slices.ContainsFunc(p.g.children[r.from:r.to], p.leadsToArrow)
+	case opExclusion:
+		found = p.leadsToArrow(r.from)
+	default:
+		found = p.isArrow(r)
+	}
+	p.hasArrow[i] = found
+	return found
+}

@@ -1,0 +1,67 @@
+package authz
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+)
+
+func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
+	w := newWorld(t)
+	slots := w.scheduler.free
+	var texts []string
+	for i := range 3 * minPausePosition {
+		texts = append(texts, fmt.Sprintf("doc:%d#viewer@user:ann", i))
+		if i%3 == 0 {
+			texts = append(texts, fmt.Sprintf("doc:%d#banned@user:ann", i))
+		}
+	}
+	r := objectsOf("user:ann")
+	for part := range slices.Chunk(texts, 5000) {
+		r.Consistency = Consistency{AtLeast, w.touch(part...)}
+	}
+	whole, _ := w.objects(r)
+	r.Consistency = Consistency{}
+	page := func(cursor string, from, limit int) (next string, reads int64) {
+		t.Helper()
+		var usage Usage
+		ctx, cancel := context.WithCancel(WithUsage(t.Context(), &usage))
+		defer cancel()
+		r.Cursor, r.Limit = cursor, limit
+		l, err := w.ListObjects(ctx, r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var ids []string
+		if err := l.Each(ctx, func(x Listed) bool { ids = append(ids, x.ID); return true }); err != nil {
+			t.Fatal(err)
+		}
+		if !slices.Equal(ids, whole[from:min(from+limit, len(whole))]) {
+			t.Fatalf("the page after %d results differs from the list", from)
+		}
+		return l.Cursor(), usage.Reads()
+	}
+	_, early := page("", 0, 100)
+	first, _ := page("", 0, 7000)
+	w.touch("doc:new#viewer@user:ann", "doc:1#banned@user:ann") // not in the list's view
+	second, resumed := page(first, 7000, 100)
+	_, repeated := page(first, 7000, 100) // no walk is before this page
+	third, _ := page(second, 7100, 100)
+	page(third, 7200, 100)
+	last, skipped := page(third, 7200, 100) // the walk of the repeated page is 100 results behind
+	if resumed > 2*early || skipped > 3*early || repeated < 10*early {
+		t.Errorf("reads: %d early, %d resumed, %d after skipping a page, %d repeated", early, resumed, skipped, repeated)
+	}
+	if end, _ := page(last, 7300, 5000); end != "" {
+		t.Error("the list has not ended")
+	}
+
+	whole, _ = w.objects(objectsOf("user:ann"))
+	for range maxPausedWalks + 2 {
+		page("", 0, minPausePosition)
+	}
+	if n := len(w.pausedWalks.all); n != maxPausedWalks || w.scheduler.free != slots {
+		t.Errorf("%d walks are paused, and %d slots are free", n, w.scheduler.free)
+	}
+}

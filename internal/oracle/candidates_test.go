@@ -1,0 +1,109 @@
+package oracle
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/testing/random"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// coverage counts how the objects that are not denied have matched.
+type coverage struct{ listed, through int }
+
+// compare verifies the candidates for each permission and each set of its type's tuplesets.
+func (n *coverage) compare(w *world) {
+	rev := uint64(2 + w.rand.IntN(len(w.entries)-1))
+	v, base := viewOf(w.t, w.store, rev), random.Question(w.rand, w.schema)
+	table := w.solve(rev, &base)
+	for _, d := range w.schema.Definitions {
+		for _, through := range columnSets(d) {
+			for _, rel := range d.Relations {
+				q := base
+				q.Object.Type, q.Permission = d.Name, rel.Name
+				c := testCase{w.schema, w.tuples[rev], q}
+				found := map[graph.Candidate]bool{}
+				_, err := w.graph.ListCandidates(w.t.Context(), v, &graph.ObjectsQuestion{
+					Type: d.Name, Permission: rel.Name, Subjects: q.Subjects, Context: q.Context, Contextual: q.Contextual, Now: q.Now,
+				}, through, func(c graph.Candidate) bool {
+					if found[c] || c.Relation != "" && !slices.Contains(through, c.Relation) {
+						w.t.Fatalf("seed %d: %v is listed twice, or is not through %v", w.seed, c, through)
+					}
+					found[c] = true
+					return true
+				})
+				if err != nil {
+					w.t.Fatalf("seed %d: %v", w.seed, err)
+				}
+				for _, o := range c.names(d.Name) {
+					q.Object = o
+					switch value := table[Atom{o, rel.Name}].Value(); {
+					case value == Denied:
+					case found[graph.Candidate{Subject: tuple.Subject{Type: o.Type, ID: o.ID}}]:
+						n.listed++
+					case slices.ContainsFunc(c.tuples, func(t tuple.Tuple) bool {
+						return t.Object == o && found[graph.Candidate{Relation: t.Relation, Subject: t.Subject}]
+					}):
+						n.through++
+					case value != Failed || !c.isUndecided(w.graph, v, q):
+						c.question = q
+						w.t.Fatalf("seed %d, through %v: %s is %v, but matches none of %v\n%s", w.seed, through, o, value, found, c.scenario("?"))
+					}
+				}
+			}
+		}
+	}
+}
+
+// columnSets returns every set of the relations of d that arrows use, and all relations.
+func columnSets(d *schema.Definition) [][]string {
+	tuplesets := map[string]bool{}
+	var visit func(e schema.Expr)
+	visit = func(e schema.Expr) {
+		if arrow, ok := e.(*schema.Arrow); ok {
+			tuplesets[arrow.Tupleset] = true
+		}
+		for _, child := range schema.Children(e) {
+			visit(child)
+		}
+	}
+	for _, r := range d.Relations {
+		visit(r.Rewrite)
+	}
+	sets, all := [][]string{nil}, []string{}
+	for _, r := range d.Relations {
+		if !r.IsPermission() {
+			all = append(all, r.Name)
+		}
+		if tuplesets[r.Name] {
+			for _, set := range sets {
+				sets = append(sets, append(slices.Clone(set), r.Name))
+			}
+		}
+	}
+	return append(sets, all)
+}
+
+func TestOracle_CandidatesCoverWhatIsNotDenied(t *testing.T) {
+	var n coverage
+	worlds(t, 100, func(seed uint64) {
+		var w *world
+		if seed%4 == 0 {
+			w = newWorldOf(t, seed, parse(t, wildcards(rand.New(rand.NewPCG(seed, 1)))))
+		} else {
+			kinds := random.Everything
+			kinds.Dense = seed%2 == 0
+			w = newWorld(t, seed, kinds)
+		}
+		for range 3 {
+			w.write(20 + w.rand.IntN(60))
+			n.compare(w)
+		}
+	})
+	if t.Logf("%+v", n); n.listed < 1000 || n.through < 200 {
+		t.Error("that is too little to prove anything")
+	}
+}
