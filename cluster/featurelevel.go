@@ -23,6 +23,10 @@ const featureLevel = store.FeatureLevel
 // listed is not proposed. If only the result of Apply differs, use
 // Command.Level instead.
 func levelOf(c *store.Command) int {
+	if c.AcceptEqual || c.RefuseAbsent || c.Kind == store.KindCreateTenant && len(c.Records) > 0 ||
+		slices.ContainsFunc(c.Records, func(r store.RecordUpdate) bool { return r.Key == store.StoreRecord }) {
+		return 6
+	}
 	switch c.Kind {
 	case store.KindInit, store.KindCreateTenant, store.KindDeleteTenant, store.KindHorizon, store.KindIncarnation:
 		return 1

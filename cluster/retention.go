@@ -57,6 +57,15 @@ func (h *retention) tick(now int64, rev, current uint64) uint64 {
 	return goal
 }
 
+// Retention returns how far back views are readable at the moment; negative = for ever. It is
+// shorter than configured while memory is short.
+func (n *Node) Retention() time.Duration {
+	if n.cfg.HorizonWindow < 0 {
+		return n.cfg.HorizonWindow
+	}
+	return n.memory.retention(n.cfg.HorizonWindow)
+}
+
 // retainHistory runs until the node stops and advances the horizon. Followers
 // also record revisions, so that they can take over, but only leaders propose.
 func (n *Node) retainHistory() {
@@ -79,7 +88,7 @@ func (n *Node) retainHistory() {
 
 func (n *Node) advanceHorizon(h *retention) {
 	now := int64(time.Since(n.started))
-	h.window = n.memory.retention(n.cfg.HorizonWindow)
+	h.window = n.Retention()
 	goal := h.tick(now, n.store.Revision(), n.store.Horizon())
 	if faulty.LocalHorizon {
 		n.moveHorizonLocally(goal)

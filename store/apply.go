@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -31,7 +32,7 @@ func (a *applier) command(c *Command) Outcome {
 	case KindInit:
 		return a.init(c)
 	case KindCreateTenant:
-		return a.createTenant(c.Tenant)
+		return a.createTenant(c)
 	case KindDeleteTenant:
 		return a.deleteTenant(c)
 	case KindOpenTenant:
@@ -49,7 +50,7 @@ func (a *applier) init(c *Command) Outcome {
 		return a.fail(CodeInvalid, 0, "the cluster "+a.state.clusterID+" exists")
 	}
 	a.state.clusterID, a.state.secret, a.state.incarnation = c.ClusterID, c.ClusterSecret, 1
-	return a.createTenant(c.Tenant)
+	return a.createTenant(c)
 }
 
 func (a *applier) incarnation(n uint64) Outcome {
@@ -60,8 +61,14 @@ func (a *applier) incarnation(n uint64) Outcome {
 	return Outcome{Revision: a.rev}
 }
 
-func (a *applier) createTenant(name string) Outcome {
-	return a.addTenant(name, func() *generation { return newGeneration(a.store.syms, a.state.horizon) })
+func (a *applier) createTenant(c *Command) Outcome {
+	return a.addTenant(c.Tenant, func() *generation {
+		g := newGeneration(a.store.syms, a.state.horizon)
+		for _, r := range c.Records {
+			a.record(g, r)
+		}
+		return g
+	})
 }
 
 // addTenant adds a tenant with the data that data returns.
@@ -196,9 +203,9 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 			return a.fail(CodeShapeInUse, i, fmt.Sprintf("%d tuples %s", n, e))
 		}
 	}
-	for i, u := range c.Updates {
-		if u.Op == OpCreate && a.live(g, u.Tuple) {
-			return a.fail(CodeAlreadyExists, i, u.Tuple.Key().String())
+	for i := range c.Updates {
+		if code := a.conflict(g, c, &c.Updates[i]); code != OK {
+			return a.fail(code, i, c.Updates[i].Tuple.Key().String())
 		}
 	}
 	replaced, out := a.replaced(g, c)
@@ -212,9 +219,15 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 		a.noteDeleted(g, ref)
 		g.delete(ref, a.rev)
 	}
-	n := WriteCounts{Deleted: len(replaced)}
+	n, first := WriteCounts{Deleted: len(replaced)}, g.facts.len()+1
 	for _, u := range c.Updates {
 		a.update(g, u, &n)
+	}
+	if n.Created+n.Changed+n.Deleted > 0 && g.records.at(StoreRecord, a.rev) != nil {
+		g.timeline.noteChange(a.rev, a.state.time)
+		if first <= g.facts.len() {
+			g.timeline.noteFact(first, uint32(a.state.time/int64(time.Hour)))
+		}
 	}
 	for _, r := range c.Records {
 		a.record(g, r)
@@ -223,6 +236,23 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 		a.record(g, r)
 	}
 	return Outcome{Revision: a.rev, Detail: n.detail()}
+}
+
+// conflict returns why the stored tuple with u's key, or its absence, does not allow u.
+func (a *applier) conflict(g *generation, c *Command, u *Update) Code {
+	switch {
+	case u.Op == OpDelete && c.RefuseAbsent && !a.live(g, u.Tuple):
+		return CodeAbsent
+	case u.Op != OpCreate || !a.live(g, u.Tuple):
+		return OK
+	case !c.AcceptEqual:
+		return CodeAlreadyExists
+	}
+	x := g.extra(g.facts.at(g.newestOf(u.Tuple)))
+	if name, context := g.caveat(x.caveat); g.syms.Name(name) != u.Tuple.Caveat || context != u.Tuple.Context || x.expires != u.Tuple.Expires {
+		return CodeDiffers
+	}
+	return OK
 }
 
 // live reports whether a tuple with t's key exists and has not expired.

@@ -109,7 +109,10 @@ func (c *Command) Append(dst []byte) []byte {
 		}
 	}
 	if c.Level >= 5 {
-		dst = append(dst, boolByte(c.Revokes))
+		dst = append(dst, boolByte(c.Revokes)|boolByte(c.AcceptEqual)<<1|boolByte(c.RefuseAbsent)<<2)
+	}
+	if c.Level >= 6 && c.Kind == KindCreateTenant {
+		dst = appendRecords(dst, c.Records)
 	}
 	return dst
 }
@@ -126,8 +129,12 @@ func (c *Command) appendBody(dst []byte) []byte {
 		dst = append(dst, byte(u.Op))
 		dst = appendTuple(dst, u.Tuple)
 	}
-	dst = binary.AppendUvarint(dst, uint64(len(c.Records)))
-	for _, r := range c.Records {
+	return appendRecords(dst, c.Records)
+}
+
+func appendRecords(dst []byte, records []RecordUpdate) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(records)))
+	for _, r := range records {
 		dst = appendString(dst, r.Key)
 		dst = append(dst, boolByte(r.Delete))
 		dst = appendString(dst, string(r.Value))
@@ -312,7 +319,11 @@ func (r *reader) command() Command {
 		c.Counts = list(r, MaxCounts, 3, r.countUpdate)
 	}
 	if c.Level >= 5 {
-		c.Revokes = r.byte() != 0
+		flags := r.byte()
+		c.Revokes, c.AcceptEqual, c.RefuseAbsent = flags&1 != 0, flags&2 != 0, flags&4 != 0
+	}
+	if c.Level >= 6 && c.Kind == KindCreateTenant {
+		c.Records = list(r, MaxRecords, 3, r.recordUpdate)
 	}
 	return c
 }

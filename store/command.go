@@ -57,7 +57,7 @@ const (
 	// KindWrite changes tuples and records of one tenant atomically.
 	KindWrite
 	// KindCreateTenant creates Tenant. Its incarnation is the command's
-	// revision.
+	// revision. From level 6 on, it also writes Records.
 	KindCreateTenant
 	// KindDeleteTenant deletes Tenant and its data.
 	KindDeleteTenant
@@ -106,6 +106,11 @@ type Command struct {
 	// Revokes says that the updates can only take access away, so they may use the reserve of a
 	// full store. It is lost below level 5.
 	Revokes bool
+	// AcceptEqual makes OpCreate succeed for a tuple that exists with the same caveat, context and
+	// expiry, and fail with CodeDiffers for one with others. Needs level 6.
+	AcceptEqual bool
+	// RefuseAbsent makes OpDelete fail with CodeAbsent for a tuple that does not exist. Needs level 6.
+	RefuseAbsent bool
 
 	// Event describes the command for the audit trail, in the format of the package
 	// that proposes it. Apply ignores it, and it is lost below level 4.
@@ -296,7 +301,9 @@ func (c *Command) bounds() error {
 			return err
 		}
 		return c.writeBounds()
-	case KindCreateTenant, KindDeleteTenant:
+	case KindCreateTenant:
+		return errors.Join(validTenant(c.Tenant), validRecords(c.Records, nil))
+	case KindDeleteTenant:
 		return validTenant(c.Tenant)
 	case KindOpenTenant:
 		return validTenant(RestoringPrefix + c.Tenant)

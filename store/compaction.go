@@ -37,7 +37,7 @@ func (h *compaction) step(n int, horizon uint64) (done bool) {
 // finish completes the copy, which may then replace the original.
 func (h *compaction) finish(horizon uint64) *generation {
 	to := h.to
-	to.floor = horizon
+	to.floor, to.timeline.seconds = horizon, h.from.timeline.seconds.clone()
 	for i := uint32(1); i <= h.from.shapes.len(); i++ {
 		s := h.from.shapes.at(i)
 		storeMax(&to.internStat(s.shape).changed, s.changed.Load())
@@ -61,6 +61,7 @@ func (h *compaction) copyFact(horizon uint64) {
 		v.created = created
 	}
 	*as = h.to.load(v, h.copiedOlder(x), x.deleted.Load())
+	h.to.timeline.noteFact(*as, h.from.timeline.hourOf(ref))
 }
 
 // copiedOlder returns the newest copied version before x. Versions between the

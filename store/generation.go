@@ -63,9 +63,10 @@ type generation struct {
 	traits     slab[traitCount]
 	traitIndex table
 
-	records records
-	log     changeLog
-	changed atomic.Uint64 // revision of the newest tuple change
+	records  records
+	log      changeLog
+	timeline timeline      // empty unless the tenant is a store
+	changed  atomic.Uint64 // revision of the newest tuple change
 	// Writer only: the number of versions that ended at or below the horizon,
 	// and the running compaction, nil if there is none.
 	deadFacts, deadRecords int

@@ -40,7 +40,14 @@ func (c *Capture) hashTenant(h *hashSum, ts captured) {
 		b := append(h.scratch(), tenant...)
 		b = appendTuple(b, view.Tuple(ts.gen.value(ts.gen.facts.at(ref))))
 		b = binary.AppendUvarint(b, created)
+		if hour := ts.timeline.hourOf(ref); hour != 0 {
+			b = binary.AppendUvarint(b, uint64(hour))
+		}
 		h.add('f', binary.AppendUvarint(b, deleted))
+	}
+	for i := range ts.timeline.seconds.n {
+		m := ts.timeline.seconds.at(i)
+		h.add('s', binary.AppendVarint(binary.AppendUvarint(append(h.scratch(), tenant...), m.rev), m.second))
 	}
 	for _, v := range ts.gen.records.retained(c.state.horizon, c.state.revision) {
 		b := append(h.scratch(), tenant...)

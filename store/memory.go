@@ -30,7 +30,7 @@ func (m *Memory) add(g *generation) {
 	m.Spare += 8 * int64(g.nodes.unused)
 	m.Names += g.strings.bytes()
 	m.Index += g.nodeIndex.bytes() + g.pairs.bytes() + 8*int64(cap(g.expiries))
-	m.Changes += g.log.creations.bytes() + g.log.changes.bytes()
+	m.Changes += g.log.creations.bytes() + g.log.changes.bytes() + g.timeline.seconds.bytes() + 8*int64(cap(g.timeline.hours))
 	if h := g.compaction; h != nil {
 		m.Copies += h.bytes()
 	}

@@ -21,6 +21,8 @@ const (
 	CodeExhausted         // the tenant has too many tuple versions
 	CodeTooManyReplaced   // OpReplace would delete more than MaxReplaced tuples, up to update Index
 	CodeCount             // Counts[Index] would exceed its limit; Detail: see CountDetail
+	CodeAbsent            // update Index deletes a tuple that does not exist; see Command.RefuseAbsent
+	CodeDiffers           // update Index creates a tuple that exists in another form; see Command.AcceptEqual
 )
 
 var codeText = [...]string{
@@ -39,6 +41,8 @@ var codeText = [...]string{
 	CodeExhausted:         "too many tuple versions",
 	CodeTooManyReplaced:   "too many tuples to replace in one write",
 	CodeCount:             "a counter would exceed its limit",
+	CodeAbsent:            "tuple does not exist",
+	CodeDiffers:           "tuple exists with another caveat",
 }
 
 func (c Code) String() string {

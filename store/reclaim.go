@@ -92,6 +92,7 @@ func (g *generation) trim(horizon uint64) {
 			g.compaction.noteTrimmed(number, c)
 		}
 	})
+	g.timeline.trim(horizon) // second: a reader that misses a time must also fail to read its changes
 }
 
 // countDead counts the version that c, now at or below the horizon, has made

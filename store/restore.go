@@ -254,7 +254,7 @@ func (l *loader) loadSection(s *section) error {
 	if l.ended || l.meta == (s.kind == sectionMeta) {
 		return errors.New("section out of order")
 	}
-	if l.skipsTenant && (s.kind == sectionFacts || s.kind == sectionRecords) {
+	if l.skipsTenant && (s.kind == sectionFacts || s.kind == sectionRecords || s.kind == sectionTimeline) {
 		return nil
 	}
 	switch s.kind {
@@ -266,6 +266,8 @@ func (l *loader) loadSection(s *section) error {
 		return l.loadFacts(&s.facts)
 	case sectionRecords:
 		return l.loadRecords(&s.body)
+	case sectionTimeline:
+		return l.loadTimeline(&s.body)
 	case sectionRequests:
 		return l.loadRequests(&s.body)
 	case sectionEnd:

@@ -40,10 +40,11 @@ const (
 	sectionRecords
 	sectionRequests
 	sectionEnd
+	sectionTimeline // needs level 6
 )
 
 func (k sectionKind) String() string {
-	names := [...]string{"", "meta", "tenant", "tuples", "records", "requests", "end"}
+	names := [...]string{"", "meta", "tenant", "tuples", "records", "requests", "end", "timeline"}
 	if int(k) < len(names) {
 		return names[k]
 	}
@@ -75,6 +76,7 @@ type captured struct {
 	facts, nodes  uint32
 	tuples        int64
 	creationTimes creationTimes
+	timeline      *timeline
 }
 
 // Capture captures the newest revision. Its cost depends on the number of
@@ -97,7 +99,7 @@ func (s *Store) captureLocked() *Capture {
 // capture captures what exists now. The caller must hold writeMu.
 func (ts *tenantState) capture() captured {
 	g := ts.gen.Load()
-	return captured{ts.info, g, g.facts.len(), g.nodes.len(), g.tuples(), g.log.creationTimes()}
+	return captured{ts.info, g, g.facts.len(), g.nodes.len(), g.tuples(), g.log.creationTimes(), g.timeline.clone()}
 }
 
 // Revision returns the captured revision.
@@ -164,6 +166,7 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 	b := appendString(nil, ts.info.Name)
 	sw.section(sectionTenant, binary.AppendUvarint(b, ts.info.Incarnation))
 	block := newFactBlock(ts.gen, ts.nodes, sw.yield)
+	times, written := &timeline{seconds: ts.timeline.seconds}, uint32(0) // with the references of the loaded facts
 	for ref := uint32(1); ref <= ts.facts && sw.err == nil; ref++ {
 		created, deleted, keep := c.lifetime(&ts, ref)
 		f := ts.gen.facts.at(ref)
@@ -171,6 +174,8 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 			continue
 		}
 		block.add(f, created, deleted)
+		written++
+		times.noteFact(written, ts.timeline.hourOf(ref))
 		if block.isFull() {
 			sw.section(sectionFacts, block.encode())
 			block.reset()
@@ -180,6 +185,9 @@ func (c *Capture) writeTenant(sw *sectionWriter, ts captured) {
 		sw.section(sectionFacts, block.encode())
 	}
 	c.writeRecords(sw, ts.gen)
+	if c.selection == nil {
+		writeTimeline(sw, times)
+	}
 }
 
 // lifetime returns the revisions at which a fact was created and deleted, as of the

@@ -62,7 +62,7 @@ func (s *Service) changesRange(ctx context.Context, v store.View, r ChangesReque
 		if err != nil {
 			return 0, 0, err
 		}
-		if err := checkFilter(g, r.Filter); err != nil {
+		if err := checkReadFilter(v, g, r.Filter); err != nil {
 			return 0, 0, err
 		}
 	}

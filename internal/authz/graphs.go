@@ -75,8 +75,14 @@ func (s *Service) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint
 		return nil, 0, &Error{Code: FailedPrecondition, Reason: "NO_SCHEMA",
 			Message: fmt.Sprintf("tenant %q has no schema", v.Tenant()), Fix: `write one with "pemba schema write" or "pemba import"`}
 	}
+	g, err := s.graphOfText(ctx, v, source)
+	return g, rev, err
+}
+
+// graphOfText returns the compiled form of a record of v: its schema, or the text of a model.
+func (s *Service) graphOfText(ctx context.Context, v store.View, source []byte) (*graph.Graph, error) {
 	if g := s.graphs.find(source); g != nil {
-		return g, rev, nil
+		return g, nil
 	}
 	var key textKey
 	reserved := s.reservedTenant(v.Tenant())
@@ -91,7 +97,7 @@ func (s *Service) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint
 		// many of them.
 		t, err := s.acquireSlot(ctx)
 		if err != nil {
-			return nil, 0, err
+			return nil, err
 		}
 		defer t.release()
 		ctx = context.WithoutCancel(ctx)
@@ -99,11 +105,11 @@ func (s *Service) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint
 	g, err := s.graphs.get(ctx, source, key, func() (*graph.Graph, int, error) { return compileAt(v, reserved, source) })
 	switch {
 	case err == nil:
-		return g, rev, nil
+		return g, nil
 	case ctx.Err() != nil:
-		return nil, 0, contextError(context.Cause(ctx))
+		return nil, contextError(context.Cause(ctx))
 	}
-	return nil, 0, internal(fmt.Errorf("compile the schema of revision %d: %w", rev, err))
+	return nil, internal(fmt.Errorf("compile a schema at revision %d: %w", v.Revision(), err))
 }
 
 // isCurrentSchema reports whether source is the current schema record of v's tenant.

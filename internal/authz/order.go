@@ -51,13 +51,13 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	if err != nil {
 		return nil, err
 	}
-	changes, now := make([]schema.TupleChange, len(r.Updates)), s.timeOf(v)
+	changes, now, check := make([]schema.TupleChange, len(r.Updates)), s.timeOf(v), updateCheck(v)
 	for i, u := range r.Updates {
 		if u.Op == Replace {
 			return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: fmt.Sprintf("updates[%d].operation", i),
 				Message: "a replacement cannot be split into several writes", Fix: "send it as one write"}
 		}
-		if err := checkUpdate(g, &u); err != nil {
+		if err := check(g, &u); err != nil {
 			return nil, tupleError(err).at(fmt.Sprintf("updates[%d].tuple", i))
 		}
 		changes[i] = changeOf(u)

@@ -44,7 +44,7 @@ func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := checkFilter(reading.page.graph, r.Filter); err != nil {
+	if err := checkReadFilter(reading.page.view, reading.page.graph, r.Filter); err != nil {
 		return nil, err
 	}
 	return reading, nil
@@ -64,7 +64,7 @@ func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 		return nil, err
 	}
 	if !all {
-		if err := checkFilter(reading.page.graph, r.Filter); err != nil {
+		if err := checkReadFilter(reading.page.view, reading.page.graph, r.Filter); err != nil {
 			return nil, err
 		}
 	}
@@ -79,7 +79,11 @@ func (s *Service) reading(ctx context.Context, request *ReadRequest, query [16]b
 	if err != nil {
 		return nil, err
 	}
-	r := &Reading{Token: s.token(p.view), page: p, task: task{scheduler: s.scheduler}, filter: request.Filter, limit: request.Limit}
+	return s.readingOf(p, request.Filter, request.Limit)
+}
+
+func (s *Service) readingOf(p *page, f tuple.Filter, limit int) (*Reading, error) {
+	r := &Reading{Token: s.token(p.view), page: p, task: task{scheduler: s.scheduler}, filter: f, limit: limit}
 	if len(p.position) > 0 {
 		t, err := tuple.ParseTuple(string(p.position))
 		if err != nil {
@@ -153,6 +157,14 @@ func (r *Reading) CursorAfter() string {
 		return r.page.cursor([]byte(r.last.String()))
 	}
 	return r.page.cursor(nil)
+}
+
+// checkReadFilter is checkFilter, except for stores, which may have tuples that only an older model allows.
+func checkReadFilter(v store.View, g *graph.Graph, f tuple.Filter) *Error {
+	if isStore(v) && f.Validate() == nil {
+		return nil
+	}
+	return checkFilter(g, f)
 }
 
 // checkFilter refuses filters with names that the schema does not have.

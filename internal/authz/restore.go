@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -29,9 +30,10 @@ type RestoreRequest struct {
 	Source string   // identifies the data; has the form of an import ID
 	Schema string   // "" = the tenant has none
 	Tokens []string // the newest ones that the data contains; see NewestTokens
+	Store  *Store   // nil = the tenant is no store. It gets its schema from ImportStore.
 }
 
-// BeginRestore creates a tenant that is closed to all calls but Import with Restoring,
+// BeginRestore creates a tenant that is closed to all calls but Import and ImportStore with Restoring,
 // FinishRestore and DeleteTenant. After an interruption, it can be repeated for the same data.
 func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest) error {
 	name, err := s.newTenantName(ctx, r.Tenant)
@@ -49,6 +51,18 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 			return err
 		}
 		records = append(records, store.RecordUpdate{Key: store.PredecessorsRecord, Value: record})
+	}
+	if r.Store != nil {
+		record, err := r.Store.record()
+		switch {
+		case err != nil:
+			return err
+		case r.Schema != "":
+			return tenantHasModels(name)
+		case s.node.FeatureLevel() < storeLevel: // before the name is taken
+			return nodeError(member.ErrLevel)
+		}
+		records = append(records, record)
 	}
 	if r.Schema != "" {
 		if _, _, err := s.compileStandalone(ctx, r.Schema, schema.MaxSource); err != nil {

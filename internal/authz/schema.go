@@ -117,6 +117,9 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 	if err != nil {
 		return c, err
 	}
+	if isStore(v) {
+		return c, tenantHasModels(tenant)
+	}
 	if err := s.checkTenantLimit(&c, true); err != nil {
 		return c, err
 	}

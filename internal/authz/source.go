@@ -38,7 +38,8 @@ type Node interface {
 type operator interface {
 	IsLeader() bool
 	FeatureLevel() int
-	Now() time.Time // the cluster's time
+	Now() time.Time           // the cluster's time
+	Retention() time.Duration // of the history; negative = for ever
 	Propose(ctx context.Context, c store.Command) (store.Outcome, error)
 	ProposeReserved(ctx context.Context, c store.Command) (store.Outcome, error)
 	Submit(ctx context.Context, c store.Command) (member.Pending, error)

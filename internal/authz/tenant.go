@@ -12,7 +12,10 @@ import (
 
 // Tenant describes a tenant. The incarnation distinguishes it from deleted tenants
 // with the same name.
-type Tenant = store.TenantInfo
+type Tenant struct {
+	store.TenantInfo
+	StoreName string // "" = it is no store
+}
 
 // CreateTenant creates an empty tenant and returns the token of its first view. It fails while a
 // tenant with that name is being restored, so that an application cannot take the name by mistake.
@@ -60,7 +63,7 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 const noTenant = "_none"
 
 // LoadTenant writes the first schema of a tenant together with its tuples, in one
-// revision. If the tenant already has a schema, it changes nothing and returns false.
+// revision. If the tenant already has a schema or is a store, it changes nothing and returns false.
 func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string, tuples []tuple.Tuple) (loaded bool, err error) {
 	if name, err = s.tenantName(ctx, name); err != nil {
 		return false, err
@@ -80,7 +83,7 @@ func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string
 	if err != nil {
 		return false, err
 	}
-	if _, _, written := v.Record(store.SchemaRecord); written {
+	if _, _, written := v.Record(store.SchemaRecord); written || isStore(v) {
 		return false, nil
 	}
 	c := store.Command{
@@ -148,7 +151,11 @@ func (s *Service) Tenants(ctx context.Context, after string, limit int) (tenants
 		}
 		for _, t := range part {
 			if !strings.HasPrefix(t.Name, "_") && rights.Reaches(t.Name) {
-				tenants = append(tenants, t)
+				st, _, err := s.localStore(t.Name)
+				if err != nil {
+					return nil, false, err
+				}
+				tenants = append(tenants, Tenant{t, st.Name})
 			}
 		}
 		after = part[len(part)-1].Name

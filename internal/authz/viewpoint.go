@@ -16,7 +16,8 @@ type Viewpoint struct {
 	service *Service
 	view    store.View
 	graph   *graph.Graph
-	task    *task // shared by all questions; nil = one task per question
+	task    *task  // shared by all questions; nil = one task per question
+	Model   string // ID of the model in use; set by StoreViewpoint
 	Token   string
 	Time    int64 // the time at which expiries are evaluated, Unix nanoseconds
 }

@@ -101,12 +101,18 @@ func (s *Service) write(ctx context.Context, by Caller, r WriteRequest, incarnat
 	if err := checkMetadata(r.Metadata); err != nil {
 		return WriteResult{}, err
 	}
+	return s.writeValidated(ctx, func() (store.Command, error) { return s.writeCommand(ctx, name, by, r) }, incarnation)
+}
+
+// writeValidated proposes the command that validate makes from this node's data. It calls validate
+// again if that data turns out to be outdated.
+func (s *Service) writeValidated(ctx context.Context, validate func() (store.Command, error), incarnation uint64) (WriteResult, error) {
 	var caughtUp bool
 	for range maxRevalidations {
 		seen := s.node.Store().Revision()
-		c, err := s.writeCommand(ctx, name, by, r)
+		c, err := validate()
 		if incarnation != 0 && c.Incarnation > incarnation {
-			return WriteResult{}, unknownTenant(name)
+			return WriteResult{}, unknownTenant(c.Tenant)
 		}
 		if err != nil {
 			if earlier, ok := s.earlierOutcome(&c); ok {
@@ -215,10 +221,20 @@ func (s *Service) writeCommand(ctx context.Context, tenant string, by Caller, r 
 	if err := s.checkContextLevel(g, r.Updates); err != nil {
 		return c, err
 	}
-	if strings.HasPrefix(tenant, store.RestoringPrefix) {
-		return c, checkEach(g, r.Updates, checkRestored)
+	return c, checkEach(g, r.Updates, updateCheck(v))
+}
+
+// updateCheck returns the function that checks the updates of v's tenant.
+func updateCheck(v store.View) func(*graph.Graph, *Update) error {
+	switch isRestoring := strings.HasPrefix(v.Tenant(), store.RestoringPrefix); {
+	case isStore(v) && isRestoring:
+		return checkImported
+	case isStore(v):
+		return checkStoreUpdate
+	case isRestoring:
+		return checkRestored
 	}
-	return c, checkUpdates(g, r.Updates)
+	return checkUpdate
 }
 
 func checkUpdates(g *graph.Graph, updates []Update) error {
@@ -356,6 +372,12 @@ func outcomeError(o store.Outcome, c *store.Command) *Error {
 	case store.CodeAlreadyExists:
 		e.Code, e.Reason, e.Field, e.Value = AlreadyExists, "TUPLE_EXISTS", fmt.Sprintf("updates[%d].tuple", o.Index), o.Detail
 		e.Message, e.Fix = "tuple "+truncate(o.Detail)+" exists", "to replace it, use touch instead of create"
+	case store.CodeDiffers:
+		e.Code, e.Reason, e.Field, e.Value = Aborted, "TUPLE_DIFFERS", fmt.Sprintf("updates[%d].tuple", o.Index), o.Detail
+		e.Message, e.Fix = "tuple "+truncate(o.Detail)+" exists with another condition", "delete it first"
+	case store.CodeAbsent:
+		e.Code, e.Reason, e.Field, e.Value = FailedPrecondition, "TUPLE_MISSING", fmt.Sprintf("updates[%d].tuple", o.Index), o.Detail
+		e.Message, e.Fix = "tuple "+truncate(o.Detail)+" does not exist", `to accept that, set on_missing to "ignore"`
 	case store.CodePrecondition:
 		e.Code, e.Reason, e.Field = FailedPrecondition, "PRECONDITION_FAILED", fmt.Sprintf("preconditions[%d]", o.Index)
 		e.Message, e.Fix = fmt.Sprintf("precondition %d failed: %s", o.Index, o.Detail), "read again and repeat the decision"

@@ -54,6 +54,7 @@ var tenantCalls = map[string]string{
 	"TupleService/ReadChanges":          `tenant: "TENANT" from: "pt1_"`,
 	"TenantService/BeginRestore":        `tenant: "TENANT" source: "s"`,
 	"TenantService/FinishRestore":       `tenant: "TENANT" source: "s"`,
+	"TenantService/ImportStore":         `tenant: "TENANT"`,
 	"TenantService/DiffTenants":         `tenant: "TENANT" new_tenant: "default"`,
 	"TenantService/DiffTenants new":     `tenant: "default" new_tenant: "TENANT"`,
 	"TupleService/Write":                `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
@@ -170,7 +171,7 @@ func TestEscalation_IntoAForeignTenant(t *testing.T) {
 			continue // the request's other tenant is foreign, too
 		}
 		want := "PermissionDenied TENANT_OUT_OF_SCOPE" // whether it exists or not
-		if !slices.Contains([]string{"TenantService/CreateTenant", "TenantService/BeginRestore", "TenantService/FinishRestore"}, method) {
+		if !slices.Contains([]string{"TenantService/CreateTenant", "TenantService/BeginRestore", "TenantService/FinishRestore", "TenantService/ImportStore"}, method) {
 			want = w.askTenant(t, w.service, methods[method], text, "nowhere")
 		}
 		for _, tenant := range []string{"default", "nowhere"} {

@@ -64,6 +64,7 @@ var jsonRequests = map[string]string{
 	"TenantService/DeleteTenant":        `{"name": "none"}`,
 	"TenantService/BeginRestore":        `{"tenant": "default", "source": "a"}`,
 	"TenantService/FinishRestore":       `{"tenant": "none", "source": "a"}`,
+	"TenantService/ImportStore":         `{"tenant": "default", "model": {"id": "a"}}`,
 	"TenantService/DiffTenants":         `{}`,
 	"AuditService/ReadAuditTrail":       `{"from": "no token"}`,
 	"ClusterService/Status":             `{}`,

@@ -14,6 +14,9 @@ import (
 // BeginRestore creates a tenant that only an import can reach.
 func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestoreRequest) (*pembav1.BeginRestoreResponse, error) {
 	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema(), Tokens: r.GetTokens()}
+	if st := r.GetStore(); st != nil {
+		request.Store = &authz.Store{Name: st.GetName(), Created: st.GetCreateTime().AsTime()}
+	}
 	if err := s.service.BeginRestore(ctx, guard.Caller(ctx), request); err != nil {
 		return nil, err
 	}
@@ -28,6 +31,35 @@ func (s *tenantServer) FinishRestore(ctx context.Context, r *pembav1.FinishResto
 		return nil, err
 	}
 	return &pembav1.FinishRestoreResponse{Token: token}, nil
+}
+
+// ImportStore adds a model and tuples to a store.
+func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRequest) (*pembav1.ImportStoreResponse, error) {
+	if n := len(r.GetWrites()) + len(r.GetDeletes()); n > maxUpdates {
+		return nil, tooMany("writes", n, maxUpdates)
+	}
+	request := authz.StoreImport{Tenant: r.GetTenant(), Restoring: r.GetRestoring(), Assertions: r.GetModel().GetAssertions()}
+	if m := r.GetModel(); m != nil {
+		request.Model = &authz.Model{ID: m.GetId(), Original: m.GetOriginal(), Schema: m.GetSchema()}
+	}
+	for i, p := range r.GetWrites() {
+		t, err := tupleOf(at("writes", i), p)
+		if err != nil {
+			return nil, err
+		}
+		request.Writes = append(request.Writes, t)
+	}
+	for i, p := range r.GetDeletes() {
+		t, err := tupleOf(at("deletes", i), p)
+		if err != nil {
+			return nil, err
+		}
+		request.Deletes = append(request.Deletes, t.Key())
+	}
+	if err := s.service.ImportStore(ctx, guard.Caller(ctx), request); err != nil {
+		return nil, err
+	}
+	return &pembav1.ImportStoreResponse{}, nil
 }
 
 // DiffTenants streams what differs between two tenants.

@@ -47,6 +47,7 @@ var (
 		"CreateTenant":   {Kind: guard.KindWrite, Scopes: authz.ScopeTenant, Tenant: "name"},
 		"DeleteTenant":   {Kind: guard.KindWrite, Scopes: authz.ScopeTenant, Tenant: "name"},
 		"BeginRestore":   {Kind: guard.KindWrite, Scopes: restoreScopes, Tenant: "tenant"},
+		"ImportStore":    {Kind: guard.KindWrite, Scopes: restoreScopes, Tenant: "tenant"},
 		"FinishRestore":  {Kind: guard.KindWrite, Scopes: restoreScopes, Tenant: "tenant"},
 	}
 

@@ -106,6 +106,7 @@ var homes = []home{
 	{"go.opentelemetry.io/otel", []string{"internal/telemetry"}},
 	{"github.com/prometheus/client_golang", []string{"server"}},
 	{"github.com/google/uuid", []string{"cluster", "internal/authz", "internal/validationfile", "client", "cmd", "bench", "internal/testing"}},
+	{"github.com/oklog/ulid", []string{"internal/authz"}},                          // IDs of stores and models
 	{"github.com/KimMachineGun/automemlimit", []string{"internal/system/gc"}},      // the memory of containers: cgroups differ by version and nesting
 	{"github.com/klauspost/compress", []string{"internal/audit"}},                  // zstd, at a fraction of the time of the standard library's compressors
 	{"filippo.io/age", []string{"internal/backup"}},                                // encryption of archives, which other tools can decrypt

@@ -41,6 +41,7 @@ type Error struct {
 	//   - INVALID_CONTEXT: a caveat cannot use a value of the context;
 	//   - INVALID_SCHEMA: the metadata has line, column and hint;
 	//   - DUPLICATE_UPDATE, INVALID_WRITE, TOO_LARGE: of a write;
+	//   - MODEL_TOO_LARGE: the model of a store is empty or has more than 256 KiB;
 	//   - BROAD_FILTER: a deletion's filter has a type without an ID, and "all" is not set;
 	//   - TOO_MANY_MATCHES, NOT_ATOMIC, CONFLICT: of deletions through the SpiceDB API;
 	//   - MALFORMED_TOKEN, FOREIGN_TOKEN, OLD_INCARNATION, OTHER_TENANT: the token is
@@ -70,6 +71,12 @@ type Error struct {
 	//   - TUPLE_EXISTS, TENANT_EXISTS (ALREADY_EXISTS), PRECONDITION_FAILED,
 	//     SCHEMA_CHANGED, SCHEMA_ORPHANS_TUPLES, REQUEST_ID_REUSED,
 	//     REQUEST_ID_TOO_OLD, TOO_MANY_REPLACED (FAILED_PRECONDITION): of a write;
+	//   - TENANT_HAS_MODELS (FAILED_PRECONDITION): the tenant is an OpenFGA store, whose
+	//     schema changes only with a new model;
+	//   - MODEL_CONFLICT, MODELS_FULL (FAILED_PRECONDITION): a store has another model with
+	//     this ID or a later one, or 128 MiB of models;
+	//   - NO_MODEL, UNKNOWN_MODEL, TUPLE_DIFFERS, TUPLE_MISSING, OTHER_TYPE, START_TOO_OLD,
+	//     HISTORY_MOVED: only of the OpenFGA API, which has its own codes for them;
 	//   - NO_AUDIT_TRAIL (FAILED_PRECONDITION): the node keeps none;
 	//   - LEVEL (FAILED_PRECONDITION): a node of the cluster runs a version that
 	//     does not support this write, or is too old to join;

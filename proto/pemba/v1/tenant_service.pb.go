@@ -9,6 +9,7 @@ package pembav1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -240,7 +241,9 @@ type Tenant struct {
 	// Its name.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Distinguishes it from earlier tenants with this name.
-	Incarnation   uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	Incarnation uint64 `protobuf:"varint,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
+	// Its name as an OpenFGA store, whose schema is its newest model; empty = it is no store.
+	StoreName     string `protobuf:"bytes,3,opt,name=store_name,json=storeName,proto3" json:"store_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -287,6 +290,13 @@ func (x *Tenant) GetIncarnation() uint64 {
 		return x.Incarnation
 	}
 	return 0
+}
+
+func (x *Tenant) GetStoreName() string {
+	if x != nil {
+		return x.StoreName
+	}
+	return ""
 }
 
 // DeleteTenantRequest names a tenant.
@@ -718,7 +728,9 @@ type BeginRestoreRequest struct {
 	Schema string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
 	// Consistency tokens of the data that is being restored, at most 1,000: the newest one of each
 	// cluster and tenant that it descends from. The new tenant accepts them, and older ones, in at_least.
-	Tokens        []string `protobuf:"bytes,4,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	Tokens []string `protobuf:"bytes,4,rep,name=tokens,proto3" json:"tokens,omitempty"`
+	// Makes the tenant an OpenFGA store. It gets its schema from ImportStore.
+	Store         *Store `protobuf:"bytes,5,opt,name=store,proto3" json:"store,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -781,6 +793,68 @@ func (x *BeginRestoreRequest) GetTokens() []string {
 	return nil
 }
 
+func (x *BeginRestoreRequest) GetStore() *Store {
+	if x != nil {
+		return x.Store
+	}
+	return nil
+}
+
+// Store describes a tenant of the OpenFGA API, whose ID is the tenant's name.
+type Store struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// 1 to 256 bytes. Required.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// When it was first created.
+	CreateTime    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=create_time,json=createTime,proto3" json:"create_time,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Store) Reset() {
+	*x = Store{}
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Store) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Store) ProtoMessage() {}
+
+func (x *Store) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Store.ProtoReflect.Descriptor instead.
+func (*Store) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Store) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Store) GetCreateTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreateTime
+	}
+	return nil
+}
+
 // BeginRestoreResponse means that tuples can be imported.
 type BeginRestoreResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -790,7 +864,7 @@ type BeginRestoreResponse struct {
 
 func (x *BeginRestoreResponse) Reset() {
 	*x = BeginRestoreResponse{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +876,7 @@ func (x *BeginRestoreResponse) String() string {
 func (*BeginRestoreResponse) ProtoMessage() {}
 
 func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +889,7 @@ func (x *BeginRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginRestoreResponse.ProtoReflect.Descriptor instead.
 func (*BeginRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{14}
 }
 
 // FinishRestoreRequest says what must be there.
@@ -834,7 +908,7 @@ type FinishRestoreRequest struct {
 
 func (x *FinishRestoreRequest) Reset() {
 	*x = FinishRestoreRequest{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -846,7 +920,7 @@ func (x *FinishRestoreRequest) String() string {
 func (*FinishRestoreRequest) ProtoMessage() {}
 
 func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -859,7 +933,7 @@ func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreRequest.ProtoReflect.Descriptor instead.
 func (*FinishRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *FinishRestoreRequest) GetTenant() string {
@@ -894,7 +968,7 @@ type FinishRestoreResponse struct {
 
 func (x *FinishRestoreResponse) Reset() {
 	*x = FinishRestoreResponse{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +980,7 @@ func (x *FinishRestoreResponse) String() string {
 func (*FinishRestoreResponse) ProtoMessage() {}
 
 func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +993,7 @@ func (x *FinishRestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreResponse.ProtoReflect.Descriptor instead.
 func (*FinishRestoreResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FinishRestoreResponse) GetToken() string {
@@ -927,6 +1001,199 @@ func (x *FinishRestoreResponse) GetToken() string {
 		return x.Token
 	}
 	return ""
+}
+
+// ImportStoreRequest holds a part of a store. The model is written first.
+type ImportStoreRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the store's tenant. Required.
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// The tenant is being restored; see BeginRestore.
+	Restoring bool `protobuf:"varint,2,opt,name=restoring,proto3" json:"restoring,omitempty"`
+	// Models must come in the order of their IDs, or the reason is MODEL_CONFLICT. If the store
+	// has the model, only its assertions change.
+	Model *StoreModel `protobuf:"bytes,3,opt,name=model,proto3" json:"model,omitempty"`
+	// Tuples to touch, at most 10,000 together with deletes. All are written atomically.
+	Writes []*Tuple `protobuf:"bytes,4,rep,name=writes,proto3" json:"writes,omitempty"`
+	// Tuples to delete, if they exist.
+	Deletes       []*Tuple `protobuf:"bytes,5,rep,name=deletes,proto3" json:"deletes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportStoreRequest) Reset() {
+	*x = ImportStoreRequest{}
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportStoreRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportStoreRequest) ProtoMessage() {}
+
+func (x *ImportStoreRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportStoreRequest.ProtoReflect.Descriptor instead.
+func (*ImportStoreRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ImportStoreRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *ImportStoreRequest) GetRestoring() bool {
+	if x != nil {
+		return x.Restoring
+	}
+	return false
+}
+
+func (x *ImportStoreRequest) GetModel() *StoreModel {
+	if x != nil {
+		return x.Model
+	}
+	return nil
+}
+
+func (x *ImportStoreRequest) GetWrites() []*Tuple {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+func (x *ImportStoreRequest) GetDeletes() []*Tuple {
+	if x != nil {
+		return x.Deletes
+	}
+	return nil
+}
+
+// StoreModel is a model of an OpenFGA store.
+type StoreModel struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A ULID. Required.
+	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	// An openfga.v1.AuthorizationModel without its ID, at most 256 KiB. Required.
+	Original []byte `protobuf:"bytes,2,opt,name=original,proto3" json:"original,omitempty"`
+	// The same in the schema language, as "pemba schema convert" prints it. Required.
+	Schema string `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
+	// An openfga.v1.Assertions, at most 256 KiB; empty = none.
+	Assertions    []byte `protobuf:"bytes,4,opt,name=assertions,proto3" json:"assertions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoreModel) Reset() {
+	*x = StoreModel{}
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoreModel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoreModel) ProtoMessage() {}
+
+func (x *StoreModel) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoreModel.ProtoReflect.Descriptor instead.
+func (*StoreModel) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *StoreModel) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *StoreModel) GetOriginal() []byte {
+	if x != nil {
+		return x.Original
+	}
+	return nil
+}
+
+func (x *StoreModel) GetSchema() string {
+	if x != nil {
+		return x.Schema
+	}
+	return ""
+}
+
+func (x *StoreModel) GetAssertions() []byte {
+	if x != nil {
+		return x.Assertions
+	}
+	return nil
+}
+
+// ImportStoreResponse means that the part is durable.
+type ImportStoreResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportStoreResponse) Reset() {
+	*x = ImportStoreResponse{}
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportStoreResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportStoreResponse) ProtoMessage() {}
+
+func (x *ImportStoreResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportStoreResponse.ProtoReflect.Descriptor instead.
+func (*ImportStoreResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{19}
 }
 
 // DiffTenantsRequest names two tenants.
@@ -945,7 +1212,7 @@ type DiffTenantsRequest struct {
 
 func (x *DiffTenantsRequest) Reset() {
 	*x = DiffTenantsRequest{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -957,7 +1224,7 @@ func (x *DiffTenantsRequest) String() string {
 func (*DiffTenantsRequest) ProtoMessage() {}
 
 func (x *DiffTenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -970,7 +1237,7 @@ func (x *DiffTenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffTenantsRequest.ProtoReflect.Descriptor instead.
 func (*DiffTenantsRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DiffTenantsRequest) GetTenant() string {
@@ -1007,7 +1274,7 @@ type DiffTenantsResponse struct {
 
 func (x *DiffTenantsResponse) Reset() {
 	*x = DiffTenantsResponse{}
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1019,7 +1286,7 @@ func (x *DiffTenantsResponse) String() string {
 func (*DiffTenantsResponse) ProtoMessage() {}
 
 func (x *DiffTenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tenant_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_tenant_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1032,7 +1299,7 @@ func (x *DiffTenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffTenantsResponse.ProtoReflect.Descriptor instead.
 func (*DiffTenantsResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DiffTenantsResponse) GetDifferences() []*TupleDifference {
@@ -1053,7 +1320,7 @@ var File_pemba_v1_tenant_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/tenant_service.proto\x12\bpemba.v1\x1a\x14pemba/v1/tuple.proto\")\n" +
+	"\x1dpemba/v1/tenant_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14pemba/v1/tuple.proto\")\n" +
 	"\x13CreateTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\",\n" +
 	"\x14CreateTenantResponse\x12\x14\n" +
@@ -1065,10 +1332,12 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\x13ListTenantsResponse\x12*\n" +
 	"\atenants\x18\x01 \x03(\v2\x10.pemba.v1.TenantR\atenants\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\x12\x1c\n" +
-	"\trestoring\x18\x03 \x03(\tR\trestoring\">\n" +
+	"\trestoring\x18\x03 \x03(\tR\trestoring\"]\n" +
 	"\x06Tenant\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
-	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\")\n" +
+	"\vincarnation\x18\x02 \x01(\x04R\vincarnation\x12\x1d\n" +
+	"\n" +
+	"store_name\x18\x03 \x01(\tR\tstoreName\")\n" +
 	"\x13DeleteTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
 	"\x14DeleteTenantResponse\"l\n" +
@@ -1091,19 +1360,39 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"useDefaultB\a\n" +
 	"\x05limit\"E\n" +
 	"\x16SetTenantLimitResponse\x12+\n" +
-	"\x05limit\x18\x01 \x01(\v2\x15.pemba.v1.TenantLimitR\x05limit\"u\n" +
+	"\x05limit\x18\x01 \x01(\v2\x15.pemba.v1.TenantLimitR\x05limit\"\x9c\x01\n" +
 	"\x13BeginRestoreRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
 	"\x06schema\x18\x03 \x01(\tR\x06schema\x12\x16\n" +
-	"\x06tokens\x18\x04 \x03(\tR\x06tokens\"\x16\n" +
+	"\x06tokens\x18\x04 \x03(\tR\x06tokens\x12%\n" +
+	"\x05store\x18\x05 \x01(\v2\x0f.pemba.v1.StoreR\x05store\"X\n" +
+	"\x05Store\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12;\n" +
+	"\vcreate_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"createTime\"\x16\n" +
 	"\x14BeginRestoreResponse\"^\n" +
 	"\x14FinishRestoreRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06source\x18\x02 \x01(\tR\x06source\x12\x16\n" +
 	"\x06tuples\x18\x03 \x01(\x04R\x06tuples\"-\n" +
 	"\x15FinishRestoreResponse\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\tR\x05token\"c\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\"\xca\x01\n" +
+	"\x12ImportStoreRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1c\n" +
+	"\trestoring\x18\x02 \x01(\bR\trestoring\x12*\n" +
+	"\x05model\x18\x03 \x01(\v2\x14.pemba.v1.StoreModelR\x05model\x12'\n" +
+	"\x06writes\x18\x04 \x03(\v2\x0f.pemba.v1.TupleR\x06writes\x12)\n" +
+	"\adeletes\x18\x05 \x03(\v2\x0f.pemba.v1.TupleR\adeletes\"p\n" +
+	"\n" +
+	"StoreModel\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1a\n" +
+	"\boriginal\x18\x02 \x01(\fR\boriginal\x12\x16\n" +
+	"\x06schema\x18\x03 \x01(\tR\x06schema\x12\x1e\n" +
+	"\n" +
+	"assertions\x18\x04 \x01(\fR\n" +
+	"assertions\"\x15\n" +
+	"\x13ImportStoreResponse\"c\n" +
 	"\x12DiffTenantsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1d\n" +
 	"\n" +
@@ -1111,7 +1400,7 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\x06cursor\x18\x03 \x01(\tR\x06cursor\"j\n" +
 	"\x13DiffTenantsResponse\x12;\n" +
 	"\vdifferences\x18\x01 \x03(\v2\x19.pemba.v1.TupleDifferenceR\vdifferences\x12\x16\n" +
-	"\x06cursor\x18\x02 \x01(\tR\x06cursor2\x92\x05\n" +
+	"\x06cursor\x18\x02 \x01(\tR\x06cursor2\xde\x05\n" +
 	"\rTenantService\x12M\n" +
 	"\fCreateTenant\x12\x1d.pemba.v1.CreateTenantRequest\x1a\x1e.pemba.v1.CreateTenantResponse\x12J\n" +
 	"\vListTenants\x12\x1c.pemba.v1.ListTenantsRequest\x1a\x1d.pemba.v1.ListTenantsResponse\x12M\n" +
@@ -1119,7 +1408,8 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\x0eGetTenantLimit\x12\x1f.pemba.v1.GetTenantLimitRequest\x1a .pemba.v1.GetTenantLimitResponse\x12S\n" +
 	"\x0eSetTenantLimit\x12\x1f.pemba.v1.SetTenantLimitRequest\x1a .pemba.v1.SetTenantLimitResponse\x12M\n" +
 	"\fBeginRestore\x12\x1d.pemba.v1.BeginRestoreRequest\x1a\x1e.pemba.v1.BeginRestoreResponse\x12P\n" +
-	"\rFinishRestore\x12\x1e.pemba.v1.FinishRestoreRequest\x1a\x1f.pemba.v1.FinishRestoreResponse\x12L\n" +
+	"\rFinishRestore\x12\x1e.pemba.v1.FinishRestoreRequest\x1a\x1f.pemba.v1.FinishRestoreResponse\x12J\n" +
+	"\vImportStore\x12\x1c.pemba.v1.ImportStoreRequest\x1a\x1d.pemba.v1.ImportStoreResponse\x12L\n" +
 	"\vDiffTenants\x12\x1c.pemba.v1.DiffTenantsRequest\x1a\x1d.pemba.v1.DiffTenantsResponse0\x01B5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
@@ -1134,7 +1424,7 @@ func file_pemba_v1_tenant_service_proto_rawDescGZIP() []byte {
 	return file_pemba_v1_tenant_service_proto_rawDescData
 }
 
-var file_pemba_v1_tenant_service_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_pemba_v1_tenant_service_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_pemba_v1_tenant_service_proto_goTypes = []any{
 	(*CreateTenantRequest)(nil),    // 0: pemba.v1.CreateTenantRequest
 	(*CreateTenantResponse)(nil),   // 1: pemba.v1.CreateTenantResponse
@@ -1149,39 +1439,52 @@ var file_pemba_v1_tenant_service_proto_goTypes = []any{
 	(*SetTenantLimitRequest)(nil),  // 10: pemba.v1.SetTenantLimitRequest
 	(*SetTenantLimitResponse)(nil), // 11: pemba.v1.SetTenantLimitResponse
 	(*BeginRestoreRequest)(nil),    // 12: pemba.v1.BeginRestoreRequest
-	(*BeginRestoreResponse)(nil),   // 13: pemba.v1.BeginRestoreResponse
-	(*FinishRestoreRequest)(nil),   // 14: pemba.v1.FinishRestoreRequest
-	(*FinishRestoreResponse)(nil),  // 15: pemba.v1.FinishRestoreResponse
-	(*DiffTenantsRequest)(nil),     // 16: pemba.v1.DiffTenantsRequest
-	(*DiffTenantsResponse)(nil),    // 17: pemba.v1.DiffTenantsResponse
-	(*TupleDifference)(nil),        // 18: pemba.v1.TupleDifference
+	(*Store)(nil),                  // 13: pemba.v1.Store
+	(*BeginRestoreResponse)(nil),   // 14: pemba.v1.BeginRestoreResponse
+	(*FinishRestoreRequest)(nil),   // 15: pemba.v1.FinishRestoreRequest
+	(*FinishRestoreResponse)(nil),  // 16: pemba.v1.FinishRestoreResponse
+	(*ImportStoreRequest)(nil),     // 17: pemba.v1.ImportStoreRequest
+	(*StoreModel)(nil),             // 18: pemba.v1.StoreModel
+	(*ImportStoreResponse)(nil),    // 19: pemba.v1.ImportStoreResponse
+	(*DiffTenantsRequest)(nil),     // 20: pemba.v1.DiffTenantsRequest
+	(*DiffTenantsResponse)(nil),    // 21: pemba.v1.DiffTenantsResponse
+	(*timestamppb.Timestamp)(nil),  // 22: google.protobuf.Timestamp
+	(*Tuple)(nil),                  // 23: pemba.v1.Tuple
+	(*TupleDifference)(nil),        // 24: pemba.v1.TupleDifference
 }
 var file_pemba_v1_tenant_service_proto_depIdxs = []int32{
 	4,  // 0: pemba.v1.ListTenantsResponse.tenants:type_name -> pemba.v1.Tenant
 	7,  // 1: pemba.v1.GetTenantLimitResponse.limit:type_name -> pemba.v1.TenantLimit
 	7,  // 2: pemba.v1.SetTenantLimitResponse.limit:type_name -> pemba.v1.TenantLimit
-	18, // 3: pemba.v1.DiffTenantsResponse.differences:type_name -> pemba.v1.TupleDifference
-	0,  // 4: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
-	2,  // 5: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
-	5,  // 6: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
-	8,  // 7: pemba.v1.TenantService.GetTenantLimit:input_type -> pemba.v1.GetTenantLimitRequest
-	10, // 8: pemba.v1.TenantService.SetTenantLimit:input_type -> pemba.v1.SetTenantLimitRequest
-	12, // 9: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
-	14, // 10: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
-	16, // 11: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
-	1,  // 12: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
-	3,  // 13: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
-	6,  // 14: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
-	9,  // 15: pemba.v1.TenantService.GetTenantLimit:output_type -> pemba.v1.GetTenantLimitResponse
-	11, // 16: pemba.v1.TenantService.SetTenantLimit:output_type -> pemba.v1.SetTenantLimitResponse
-	13, // 17: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
-	15, // 18: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
-	17, // 19: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
-	12, // [12:20] is the sub-list for method output_type
-	4,  // [4:12] is the sub-list for method input_type
-	4,  // [4:4] is the sub-list for extension type_name
-	4,  // [4:4] is the sub-list for extension extendee
-	0,  // [0:4] is the sub-list for field type_name
+	13, // 3: pemba.v1.BeginRestoreRequest.store:type_name -> pemba.v1.Store
+	22, // 4: pemba.v1.Store.create_time:type_name -> google.protobuf.Timestamp
+	18, // 5: pemba.v1.ImportStoreRequest.model:type_name -> pemba.v1.StoreModel
+	23, // 6: pemba.v1.ImportStoreRequest.writes:type_name -> pemba.v1.Tuple
+	23, // 7: pemba.v1.ImportStoreRequest.deletes:type_name -> pemba.v1.Tuple
+	24, // 8: pemba.v1.DiffTenantsResponse.differences:type_name -> pemba.v1.TupleDifference
+	0,  // 9: pemba.v1.TenantService.CreateTenant:input_type -> pemba.v1.CreateTenantRequest
+	2,  // 10: pemba.v1.TenantService.ListTenants:input_type -> pemba.v1.ListTenantsRequest
+	5,  // 11: pemba.v1.TenantService.DeleteTenant:input_type -> pemba.v1.DeleteTenantRequest
+	8,  // 12: pemba.v1.TenantService.GetTenantLimit:input_type -> pemba.v1.GetTenantLimitRequest
+	10, // 13: pemba.v1.TenantService.SetTenantLimit:input_type -> pemba.v1.SetTenantLimitRequest
+	12, // 14: pemba.v1.TenantService.BeginRestore:input_type -> pemba.v1.BeginRestoreRequest
+	15, // 15: pemba.v1.TenantService.FinishRestore:input_type -> pemba.v1.FinishRestoreRequest
+	17, // 16: pemba.v1.TenantService.ImportStore:input_type -> pemba.v1.ImportStoreRequest
+	20, // 17: pemba.v1.TenantService.DiffTenants:input_type -> pemba.v1.DiffTenantsRequest
+	1,  // 18: pemba.v1.TenantService.CreateTenant:output_type -> pemba.v1.CreateTenantResponse
+	3,  // 19: pemba.v1.TenantService.ListTenants:output_type -> pemba.v1.ListTenantsResponse
+	6,  // 20: pemba.v1.TenantService.DeleteTenant:output_type -> pemba.v1.DeleteTenantResponse
+	9,  // 21: pemba.v1.TenantService.GetTenantLimit:output_type -> pemba.v1.GetTenantLimitResponse
+	11, // 22: pemba.v1.TenantService.SetTenantLimit:output_type -> pemba.v1.SetTenantLimitResponse
+	14, // 23: pemba.v1.TenantService.BeginRestore:output_type -> pemba.v1.BeginRestoreResponse
+	16, // 24: pemba.v1.TenantService.FinishRestore:output_type -> pemba.v1.FinishRestoreResponse
+	19, // 25: pemba.v1.TenantService.ImportStore:output_type -> pemba.v1.ImportStoreResponse
+	21, // 26: pemba.v1.TenantService.DiffTenants:output_type -> pemba.v1.DiffTenantsResponse
+	18, // [18:27] is the sub-list for method output_type
+	9,  // [9:18] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tenant_service_proto_init() }
@@ -1201,7 +1504,7 @@ func file_pemba_v1_tenant_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tenant_service_proto_rawDesc), len(file_pemba_v1_tenant_service_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	TenantService_SetTenantLimit_FullMethodName = "/pemba.v1.TenantService/SetTenantLimit"
 	TenantService_BeginRestore_FullMethodName   = "/pemba.v1.TenantService/BeginRestore"
 	TenantService_FinishRestore_FullMethodName  = "/pemba.v1.TenantService/FinishRestore"
+	TenantService_ImportStore_FullMethodName    = "/pemba.v1.TenantService/ImportStore"
 	TenantService_DiffTenants_FullMethodName    = "/pemba.v1.TenantService/DiffTenants"
 )
 
@@ -58,6 +59,9 @@ type TenantServiceClient interface {
 	BeginRestore(ctx context.Context, in *BeginRestoreRequest, opts ...grpc.CallOption) (*BeginRestoreResponse, error)
 	// FinishRestore opens a restored tenant for all calls. It is safe to repeat.
 	FinishRestore(ctx context.Context, in *FinishRestoreRequest, opts ...grpc.CallOption) (*FinishRestoreResponse, error)
+	// ImportStore adds a model, with its ID, and tuples to an OpenFGA store, from a backup or
+	// from another server. No model need allow the tuples. It is safe to repeat.
+	ImportStore(ctx context.Context, in *ImportStoreRequest, opts ...grpc.CallOption) (*ImportStoreResponse, error)
 	// DiffTenants streams the tuples that differ between two tenants, both read at the newest
 	// revision. Expired tuples count as deleted. There is a message at least every few
 	// seconds, which may be empty.
@@ -142,6 +146,16 @@ func (c *tenantServiceClient) FinishRestore(ctx context.Context, in *FinishResto
 	return out, nil
 }
 
+func (c *tenantServiceClient) ImportStore(ctx context.Context, in *ImportStoreRequest, opts ...grpc.CallOption) (*ImportStoreResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ImportStoreResponse)
+	err := c.cc.Invoke(ctx, TenantService_ImportStore_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *tenantServiceClient) DiffTenants(ctx context.Context, in *DiffTenantsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[DiffTenantsResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &TenantService_ServiceDesc.Streams[0], TenantService_DiffTenants_FullMethodName, cOpts...)
@@ -190,6 +204,9 @@ type TenantServiceServer interface {
 	BeginRestore(context.Context, *BeginRestoreRequest) (*BeginRestoreResponse, error)
 	// FinishRestore opens a restored tenant for all calls. It is safe to repeat.
 	FinishRestore(context.Context, *FinishRestoreRequest) (*FinishRestoreResponse, error)
+	// ImportStore adds a model, with its ID, and tuples to an OpenFGA store, from a backup or
+	// from another server. No model need allow the tuples. It is safe to repeat.
+	ImportStore(context.Context, *ImportStoreRequest) (*ImportStoreResponse, error)
 	// DiffTenants streams the tuples that differ between two tenants, both read at the newest
 	// revision. Expired tuples count as deleted. There is a message at least every few
 	// seconds, which may be empty.
@@ -224,6 +241,9 @@ func (UnimplementedTenantServiceServer) BeginRestore(context.Context, *BeginRest
 }
 func (UnimplementedTenantServiceServer) FinishRestore(context.Context, *FinishRestoreRequest) (*FinishRestoreResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishRestore not implemented")
+}
+func (UnimplementedTenantServiceServer) ImportStore(context.Context, *ImportStoreRequest) (*ImportStoreResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ImportStore not implemented")
 }
 func (UnimplementedTenantServiceServer) DiffTenants(*DiffTenantsRequest, grpc.ServerStreamingServer[DiffTenantsResponse]) error {
 	return status.Error(codes.Unimplemented, "method DiffTenants not implemented")
@@ -375,6 +395,24 @@ func _TenantService_FinishRestore_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _TenantService_ImportStore_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportStoreRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TenantServiceServer).ImportStore(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TenantService_ImportStore_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TenantServiceServer).ImportStore(ctx, req.(*ImportStoreRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _TenantService_DiffTenants_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(DiffTenantsRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -420,6 +458,10 @@ var TenantService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FinishRestore",
 			Handler:    _TenantService_FinishRestore_Handler,
+		},
+		{
+			MethodName: "ImportStore",
+			Handler:    _TenantService_ImportStore_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -47,6 +47,7 @@ func newTenantListCommand(env *cli.Env) *cobra.Command {
 	return env.ClusterCommand(&cobra.Command{
 		Use:   "list",
 		Short: "List the tenants, one per line",
+		Long:  "List the tenants, one per line. The ID of an OpenFGA store is followed by a tab and its name.",
 		Args:  cli.ExactArgs(0),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return listTenants(ctx, env.IO, s, args)
@@ -57,6 +58,7 @@ func newTenantListCommand(env *cli.Env) *cobra.Command {
 type tenantJSON struct {
 	Name        string `json:"name"`
 	Incarnation uint64 `json:"incarnation"`
+	StoreName   string `json:"store_name,omitempty"`
 }
 
 func listTenants(ctx context.Context, stdio *cli.IO, s *cli.Servers, _ []string) error {
@@ -71,9 +73,12 @@ func listTenants(ctx context.Context, stdio *cli.IO, s *cli.Servers, _ []string)
 			fmt.Fprintf(stdio.Err, "note: tenant %s is being restored; if that was interrupted, repeat it or delete the tenant\n", name)
 		}
 		for _, t := range reply.GetTenants() {
-			if stdio.JSON {
-				err = cli.PrintJSON(stdio.Out, tenantJSON{t.GetName(), t.GetIncarnation()})
-			} else {
+			switch {
+			case stdio.JSON:
+				err = cli.PrintJSON(stdio.Out, tenantJSON{t.GetName(), t.GetIncarnation(), t.GetStoreName()})
+			case t.GetStoreName() != "":
+				_, err = fmt.Fprintf(stdio.Out, "%s\t%s\n", t.GetName(), t.GetStoreName())
+			default:
 				_, err = fmt.Fprintln(stdio.Out, t.GetName())
 			}
 			if err != nil {

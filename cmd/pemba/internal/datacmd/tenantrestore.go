@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -41,7 +42,10 @@ grant access that the others deny. If the command is interrupted, repeat it to c
 delete the new tenant.
 
 Tuples keep their caveats and expiry times. The schema history and request IDs are not
-restored. Consistency tokens of the writes in the archive stay valid for --at-least.`,
+restored. Consistency tokens of the writes in the archive stay valid for --at-least.
+
+An OpenFGA store keeps its name, models, assertions and all tuples, which get new times.
+OpenFGA clients reach it only if the tenant's name is a ULID.`,
 		Example: `  pemba tenant restore nightly.backup --tenant shop --as shop-old
   pemba tenant diff shop-old shop`,
 		Args: cli.ExactArgs(1),
@@ -76,6 +80,9 @@ func (r *tenantRestore) run(ctx context.Context, s *cli.Servers, args []string) 
 	}
 	source := sourceOf(&archive.Manifest, from)
 	begin := &pb.BeginRestoreRequest{Tenant: to, Source: source, Schema: string(schema), Tokens: authz.NewestTokens(data, v)}
+	if st, ok := authz.StoreAt(v); ok {
+		begin.Schema, begin.Store = "", &pb.Store{Name: st.Name, CreateTime: timestamppb.New(st.Created)}
+	}
 	if _, err := cli.Call(ctx, s.Retrying, pb.NewTenantServiceClient, pb.TenantServiceClient.BeginRestore, begin); cli.CodeOf(err) == codes.AlreadyExists && r.as == "" {
 		return &cli.HintError{Err: err, Hint: "existing tenants do not change; restore it under a new name with --as"}
 	} else if err != nil {
@@ -131,8 +138,15 @@ func sourceOf(m *backup.Manifest, tenant string) string {
 	return fmt.Sprintf("%x", sum[:16])
 }
 
-// load imports the tuples at v, behind those of an interrupted run, and opens the tenant.
+// load imports the models and tuples at v, behind those of an interrupted run, and opens the tenant.
 func (r *tenantRestore) load(ctx context.Context, s *cli.Servers, v store.View, to, source string, tuples int64) (token string, err error) {
+	for m, assertions := range authz.ModelsAt(v) {
+		model := &pb.StoreModel{Id: m.ID, Original: m.Original, Schema: m.Schema, Assertions: assertions}
+		request := &pb.ImportStoreRequest{Tenant: to, Restoring: true, Model: model}
+		if _, err := cli.Call(ctx, s.Retrying, pb.NewTenantServiceClient, pb.TenantServiceClient.ImportStore, request); err != nil {
+			return "", err
+		}
+	}
 	if tuples > 0 {
 		env := *r.env
 		env.Tenant = to

@@ -1,0 +1,229 @@
+package authz
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+)
+
+// Limits of models, in bytes.
+const (
+	MaxModelBytes     = 256 << 10 // of Model.Original
+	MaxAssertionBytes = 256 << 10 // of the assertions of one model
+	modelPageBytes    = 3 << 20   // gRPC clients refuse messages over 4 MiB
+)
+
+// maxModelAttempts bounds how many concurrent changes of a store's models one change waits for.
+// All instances of a program may write their model at once.
+const maxModelAttempts = 1000
+
+// WriteModel adds a model, whose ID it chooses and returns. Its text becomes the tenant's schema.
+// Stored tuples never prevent that; those that a model does not allow are invisible to it.
+func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m Model) (id string, err error) {
+	if _, err := s.storeView(ctx, storeID, Any); err != nil {
+		return "", err
+	}
+	if err := s.checkModel(ctx, m); err != nil {
+		return "", err
+	}
+	err = s.changeModels(ctx, by, storeID, func(c *modelChange) (err error) {
+		if m.ID, err = nextModelID(ulid.Timestamp(s.node.Now()), c.index.newest); err == nil {
+			c.addModel(m)
+		}
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	return m.ID, nil
+}
+
+func (s *Service) checkModel(ctx context.Context, m Model) error {
+	if len(m.Original) == 0 || len(m.Original) > MaxModelBytes {
+		return &Error{Code: Invalid, Reason: "MODEL_TOO_LARGE", Field: "model",
+			Message: fmt.Sprintf("the model has %d bytes", len(m.Original)), Fix: fmt.Sprintf("use 1 to %d bytes", MaxModelBytes)}
+	}
+	_, _, err := s.compileStandalone(ctx, m.Schema, schema.MaxSource)
+	return err
+}
+
+// changeModels proposes what change does at the latest view, and again if another change came first.
+func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, change func(*modelChange) error) error {
+	for range maxModelAttempts {
+		v, err := s.storeView(ctx, storeID, Latest)
+		if err != nil {
+			return err
+		}
+		collected := &modelChange{view: v, index: modelIndexAt(v)}
+		if err := change(collected); err != nil || len(collected.records) == 0 {
+			return err
+		}
+		c, err := collected.command(by)
+		if err == nil {
+			err = s.checkTenantLimit(&c, true)
+		}
+		if err == nil {
+			_, err = s.propose(ctx, c)
+		}
+		if !hasReason(err, "PRECONDITION_FAILED") && !hasReason(err, "TOKEN_TOO_OLD") {
+			return err
+		}
+	}
+	return schemaBusy()
+}
+
+// importModel adds a model with a given ID and sets its assertions. It may be repeated. Models
+// must come in the order of their IDs.
+func (s *Service) importModel(ctx context.Context, by Caller, storeID string, m Model, assertions []byte) error {
+	if !ValidULID(m.ID) {
+		return &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "model.id", Value: m.ID, Message: "invalid model ID", Fix: "use a ULID"}
+	}
+	if err := checkAssertions(assertions); err != nil {
+		return err
+	}
+	if err := s.checkModel(ctx, m); err != nil {
+		return err
+	}
+	return s.changeModels(ctx, by, storeID, func(c *modelChange) error {
+		old, _, exists := modelAt(c.view, m.ID)
+		switch {
+		case m.ID > c.index.newest:
+			c.addModel(m)
+		case !exists || !bytes.Equal(old.Original, m.Original):
+			return &Error{Code: FailedPrecondition, Reason: "MODEL_CONFLICT", Field: "model.id", Value: m.ID,
+				Message: fmt.Sprintf("the store already has another model with the ID %s or a later one", m.ID),
+				Fix:     "delete the store and import it again; write no models here until the import has ended"}
+		}
+		c.setAssertions(m.ID, assertions)
+		return nil
+	})
+}
+
+// Model returns a model, from the latest data.
+func (s *Service) Model(ctx context.Context, storeID, id string) (Model, error) {
+	v, err := s.storeView(ctx, storeID, Latest)
+	if err != nil {
+		return Model{}, err
+	}
+	m, _, ok := modelAt(v, id)
+	if !ok {
+		return Model{}, unknownModel(id)
+	}
+	return m, nil
+}
+
+// Models returns up to limit models, newest first, from the latest data. Pages of large models
+// are shorter. from is the next of an earlier call, which is "" at the end.
+func (s *Service) Models(ctx context.Context, storeID, from string, limit int) (models []Model, next string, err error) {
+	v, err := s.storeView(ctx, storeID, Latest)
+	if err != nil {
+		return nil, "", err
+	}
+	id, err := s.keyOfCursor(from, "models", storeID)
+	if err != nil {
+		return nil, "", err
+	}
+	if id == "" {
+		id = modelIndexAt(v).newest
+	}
+	for size := 0; id != ""; {
+		if len(models) == limit || size >= modelPageBytes {
+			return models, s.cursorOfKey(id, "models", storeID), nil
+		}
+		m, previous, ok := modelAt(v, id)
+		if !ok {
+			return nil, "", otherTenant("cursor", from)
+		}
+		models, size, id = append(models, m), size+len(m.Original), previous
+	}
+	return models, "", nil
+}
+
+// WriteAssertions replaces the assertions of a model, which this package does not interpret.
+func (s *Service) WriteAssertions(ctx context.Context, by Caller, storeID, model string, data []byte) error {
+	if err := checkAssertions(data); err != nil {
+		return err
+	}
+	return s.changeModels(ctx, by, storeID, func(c *modelChange) error {
+		if modelText(c.view, model) == nil {
+			return unknownModel(model)
+		}
+		c.setAssertions(model, data)
+		return nil
+	})
+}
+
+func checkAssertions(data []byte) error {
+	if len(data) <= MaxAssertionBytes {
+		return nil
+	}
+	return &Error{Code: Invalid, Reason: "TOO_LARGE", Field: "assertions",
+		Message: fmt.Sprintf("the assertions have %d bytes", len(data)), Fix: fmt.Sprintf("use at most %d", MaxAssertionBytes)}
+}
+
+// Assertions returns the assertions of a model, nil if it has none, from the latest data. They
+// are shared, so do not change them.
+func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte, error) {
+	v, err := s.storeView(ctx, storeID, Latest)
+	if err != nil {
+		return nil, err
+	}
+	if modelText(v, model) == nil {
+		return nil, unknownModel(model)
+	}
+	data, _, _ := v.Record(assertionsKey + model)
+	return data, nil
+}
+
+// StoreViewpoint returns a view of a store with one of its models, "" = the newest. The level is Any
+// or Latest. A node that lacks the store or the model catches up first.
+func (s *Service) StoreViewpoint(ctx context.Context, storeID, model string, level Level) (Viewpoint, error) {
+	v, err := s.storeView(ctx, storeID, level)
+	if err != nil {
+		return Viewpoint{}, err
+	}
+	g, id, err := s.modelGraph(ctx, v, model)
+	if err != nil {
+		if level == Any && (hasReason(err, "UNKNOWN_MODEL") || hasReason(err, "NO_MODEL")) {
+			return s.StoreViewpoint(ctx, storeID, model, Latest)
+		}
+		return Viewpoint{}, err
+	}
+	return Viewpoint{service: s, view: v, graph: g, Model: id, Token: s.token(v), Time: s.timeOf(v)}, nil
+}
+
+// modelGraph returns a compiled model, "" = the newest, and its ID. Models with different texts
+// have different graphs, and so share no cached answers.
+func (s *Service) modelGraph(ctx context.Context, v store.View, model string) (g *graph.Graph, id string, err error) {
+	switch newest := modelIndexAt(v).newest; {
+	case model == "" && newest == "":
+		return nil, "", &Error{Code: FailedPrecondition, Reason: "NO_MODEL",
+			Message: fmt.Sprintf("store %s has no model", v.Tenant()), Fix: "write one first"}
+	case model == "" || model == newest:
+		g, _, err = s.graphOf(ctx, v)
+		return g, newest, err
+	}
+	text := modelText(v, model)
+	if text == nil {
+		return nil, "", unknownModel(model)
+	}
+	g, err = s.graphOfText(ctx, v, text)
+	return g, model, err
+}
+
+func unknownModel(id string) *Error {
+	return &Error{Code: NotFound, Reason: "UNKNOWN_MODEL", Field: "model", Value: id,
+		Message: fmt.Sprintf("the store has no model %q", truncate(id)), Fix: "use the ID of one of its models, or none for the newest"}
+}
+
+func tenantHasModels(tenant string) *Error {
+	return &Error{Code: FailedPrecondition, Reason: "TENANT_HAS_MODELS", Field: "tenant", Value: tenant,
+		Message: fmt.Sprintf("tenant %q is an OpenFGA store, whose schema is its newest model", tenant),
+		Fix:     `write a model with the OpenFGA API, for example with "fga model write"`}
+}

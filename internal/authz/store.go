@@ -1,0 +1,195 @@
+package authz
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/oklog/ulid/v2"
+
+	"github.com/pemba-authz/pemba/store"
+)
+
+const (
+	storeLevel   = 6   // the feature level that added stores
+	maxStoreName = 256 // bytes
+)
+
+// A Store is a tenant of the OpenFGA API. It has immutable models instead of one schema, and
+// knows when its tuples changed. Its JSON form is the value of store.StoreRecord.
+type Store struct {
+	ID      string    `json:"-"` // the tenant's name: a ULID, unless it was restored under another name
+	Name    string    `json:"name"`
+	Created time.Time `json:"created"`
+}
+
+// ValidULID reports whether s can be the ID of a store or model.
+func ValidULID(s string) bool {
+	id, err := ulid.ParseStrict(s)
+	return err == nil && id.String() == s
+}
+
+// StoreAt returns the store that v shows. ok is false for other tenants.
+func StoreAt(v store.View) (st Store, ok bool) {
+	value, _, ok := v.Record(store.StoreRecord)
+	st.ID = v.Tenant()
+	return st, ok && json.Unmarshal(value, &st) == nil
+}
+
+func isStore(v store.View) bool {
+	_, _, ok := v.Record(store.StoreRecord)
+	return ok
+}
+
+func (st Store) record() (store.RecordUpdate, error) {
+	if st.Name == "" || len(st.Name) > maxStoreName || !utf8.ValidString(st.Name) || strings.ContainsFunc(st.Name, unicode.IsControl) {
+		return store.RecordUpdate{}, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "name", Value: st.Name,
+			Message: "invalid store name", Fix: fmt.Sprintf("use 1 to %d bytes of UTF-8, without control characters", maxStoreName)}
+	}
+	value, err := json.Marshal(st)
+	if err != nil {
+		return store.RecordUpdate{}, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "create_time",
+			Message: "invalid creation time of a store", Fix: "use a time before the year 10000", Err: err}
+	}
+	return store.RecordUpdate{Key: store.StoreRecord, Value: value}, nil
+}
+
+// CreateStore creates a store with a new ID. Names need not be unique.
+func (s *Service) CreateStore(ctx context.Context, by Caller, name string) (Store, error) {
+	if r := RightsOf(ctx); r != nil && r.Tenants != nil {
+		return Store{}, &Error{Code: PermissionDenied, Reason: "TENANT_OUT_OF_SCOPE",
+			Message: "a caller that is limited to some tenants may not create a store", Fix: `use a key without "tenants="`}
+	}
+	now := s.node.Now().UTC()
+	id, err := ulid.New(ulid.Timestamp(now), ulid.DefaultEntropy())
+	if err != nil {
+		return Store{}, internal(err)
+	}
+	st := Store{ID: id.String(), Name: name, Created: now}
+	record, err := st.record()
+	if err != nil {
+		return Store{}, err
+	}
+	_, err = s.propose(ctx, store.Command{
+		Kind: store.KindCreateTenant, Tenant: st.ID, Actor: by.Name, Address: by.Address, Records: []store.RecordUpdate{record},
+	})
+	if err != nil {
+		return Store{}, err
+	}
+	return st, nil
+}
+
+// Store returns a store, from the latest data.
+func (s *Service) Store(ctx context.Context, id string) (Store, error) {
+	v, err := s.storeView(ctx, id, Latest)
+	if err != nil {
+		return Store{}, err
+	}
+	st, _ := StoreAt(v)
+	return st, nil
+}
+
+// DeleteStore deletes a store with all its data. It deletes no other tenant.
+func (s *Service) DeleteStore(ctx context.Context, by Caller, id string) error {
+	v, err := s.storeView(ctx, id, Latest)
+	if err != nil {
+		return err
+	}
+	_, err = s.propose(ctx, store.Command{
+		Kind: store.KindDeleteTenant, Tenant: v.Tenant(), Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address,
+	})
+	return err
+}
+
+// Stores returns up to limit of the caller's stores, ordered by ID, from the latest data. name selects
+// those with that name, "" = all. from is the next of an earlier call, which is "" at the end.
+func (s *Service) Stores(ctx context.Context, name, from string, limit int) (stores []Store, next string, err error) {
+	if err := s.catchUp(ctx); err != nil {
+		return nil, "", err
+	}
+	after, err := s.keyOfCursor(from, "stores", name)
+	if err != nil {
+		return nil, "", err
+	}
+	// Each round visits all tenants, so rounds grow while they find too few.
+	for n := limit + 1; ; n *= 4 {
+		tenants := s.node.Store().TenantsAfter(after, n)
+		for _, t := range tenants {
+			after = t.Name
+			if !ValidULID(t.Name) || !RightsOf(ctx).Reaches(t.Name) {
+				continue
+			}
+			st, ok, err := s.localStore(t.Name)
+			switch {
+			case err != nil:
+				return nil, "", err
+			case !ok || name != "" && st.Name != name:
+			case len(stores) == limit:
+				return stores, s.cursorOfKey(stores[limit-1].ID, "stores", name), nil
+			default:
+				stores = append(stores, st)
+			}
+		}
+		if len(tenants) < n {
+			return stores, "", nil
+		}
+	}
+}
+
+// localStore returns a store from local data. ok is false if the tenant is no store, or does not exist.
+func (s *Service) localStore(tenant string) (st Store, ok bool, err error) {
+	v, err := s.latestView(tenant)
+	switch {
+	case isAbsent(err):
+		return st, false, nil
+	case err != nil:
+		return st, false, err
+	}
+	st, ok = StoreAt(v)
+	return st, ok, nil
+}
+
+// storeView returns a view of a store at the level Any or Latest. A node that lacks the store
+// catches up first, so that a new store works everywhere at once.
+func (s *Service) storeView(ctx context.Context, id string, level Level) (store.View, error) {
+	if id == "" { // it must not mean the default tenant
+		return store.View{}, missingTenant()
+	}
+	v, err := s.view(ctx, id, Consistency{Level: level})
+	if err == nil && !isStore(v) {
+		err = unknownTenant(id)
+	}
+	if level == Any && isAbsent(err) {
+		return s.storeView(ctx, id, Latest)
+	}
+	return v, err
+}
+
+// isAbsent reports whether err says that there is no such tenant, or not yet.
+func isAbsent(err error) bool {
+	return err != nil && (hasReason(err, "UNKNOWN_TENANT") || hasReason(err, "TENANT_RESTORING"))
+}
+
+// cursorOfKey returns a cursor that continues a request after a key, at no particular view.
+func (s *Service) cursorOfKey(key, kind string, request ...string) string {
+	d := newDigest(kind)
+	d.add(request...)
+	c := cursor{query: d.sum(), position: []byte(key)}
+	return c.text(newMAC(s.node.Store().Secret()))
+}
+
+// keyOfCursor is the inverse of cursorOfKey. The key of the cursor "" is "".
+func (s *Service) keyOfCursor(from, kind string, request ...string) (string, error) {
+	if from == "" {
+		return "", nil
+	}
+	c, ok := parseCursor(from, s.node.Store().Secret())
+	if !ok || from != s.cursorOfKey(string(c.position), kind, request...) {
+		return "", cursorError("MALFORMED_CURSOR", from, "this is not a cursor of this request", "send the cursor exactly as you received it, with the same request")
+	}
+	return string(c.position), nil
+}

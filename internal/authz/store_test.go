@@ -1,0 +1,345 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/check"
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Two models of one store. Only the first allows editors and wildcards, and their caveats differ.
+const (
+	firstModel = `
+definition user {}
+caveat near(distance int, most int) { distance <= most }
+definition doc {
+	relation editor: user
+	relation viewer: user | user:* | user with near
+	permission view = viewer + editor
+}`
+	secondModel = `
+definition user {}
+caveat near(distance int, most int) { distance > most }
+definition doc {
+	relation viewer: user | user with near
+	permission view = viewer
+}`
+)
+
+// storeWorld is a world with a store and a clock that stands still.
+type storeWorld struct {
+	*world
+	id    string
+	clock *atomic.Int64
+}
+
+func newStoreWorld(t testing.TB) *storeWorld {
+	clock := new(atomic.Int64)
+	clock.Store(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano())
+	w := newWorldOf(t, cluster.Config{Now: clock.Load})
+	return &storeWorld{w, must[Store](t)(w.CreateStore(t.Context(), ann, "shop")).ID, clock}
+}
+
+func must[T any](t testing.TB) func(T, error) T {
+	return func(v T, err error) T {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return v
+	}
+}
+
+func modelOf(text string) Model { return Model{Original: []byte("original of " + text), Schema: text} }
+
+func (w *storeWorld) model(text string) string {
+	w.t.Helper()
+	return must[string](w.t)(w.WriteModel(w.t.Context(), ann, w.id, modelOf(text)))
+}
+
+// change writes tuples, and deletes those that begin with "-". It returns "ok" or the reason and field of the error.
+func (w *storeWorld) change(r StoreWrite, texts ...string) string {
+	w.t.Helper()
+	r.Store = w.id
+	for _, text := range texts {
+		text, isDelete := strings.CutPrefix(text, "-")
+		if t := must[tuple.Tuple](w.t)(tuple.ParseTuple(text)); isDelete {
+			r.Deletes = append(r.Deletes, t.Key())
+		} else {
+			r.Writes = append(r.Writes, t)
+		}
+	}
+	_, err := w.WriteStore(w.t.Context(), ann, r)
+	return outcomeOf(w.t, err)
+}
+
+func outcomeOf(t testing.TB, err error) string {
+	t.Helper()
+	var e *Error
+	if !errors.As(err, &e) {
+		must[int](t)(0, err)
+		return "ok"
+	}
+	return strings.TrimSpace(reasonOf(t, err) + " " + e.Field)
+}
+
+func (w *storeWorld) put(texts ...string) {
+	w.t.Helper()
+	w.want("write", "ok", w.change(StoreWrite{}, texts...))
+}
+
+func (w *storeWorld) want(what string, want, got any) {
+	w.t.Helper()
+	if diff := cmp.Diff(want, got); diff != "" {
+		w.t.Errorf("%s: %s", what, diff)
+	}
+}
+
+func (w *storeWorld) decideBy(model, object, subject, context string, contextual ...string) string {
+	w.t.Helper()
+	p, err := w.StoreViewpoint(w.t.Context(), w.id, model, Any)
+	if err != nil {
+		return reasonOf(w.t, err)
+	}
+	q := ask(object, "view", subject).Question
+	q.Context, _ = tuple.DecodeContext([]byte(context))
+	var tuples []tuple.Tuple
+	for _, u := range updates(w.t, Touch, contextual...) {
+		tuples = append(tuples, u.Tuple)
+	}
+	a, err := p.CheckWith(w.t.Context(), &q, tuples)
+	if err != nil {
+		return reasonOf(w.t, err)
+	}
+	return a.Decision.String()
+}
+
+func TestStores_AreListedByNameAndRights(t *testing.T) {
+	w, ctx := newStoreWorld(t), t.Context()
+	all := []string{w.id}
+	for i := range 12 {
+		all = append(all, must[Store](t)(w.CreateStore(ctx, ann, fmt.Sprint("name ", i/10))).ID)
+	}
+	const plain = "01ARZ3NDEKTSV4RRFFQ69G5FAV" // a tenant that only looks like a store
+	must[string](t)(w.CreateTenant(ctx, ann, plain))
+	list := func(ctx context.Context, name string, limit int) (ids []string) {
+		for from := ""; ; {
+			stores, next, err := w.Stores(ctx, name, from, limit)
+			if err != nil || len(stores) > limit {
+				t.Fatal(stores, err)
+			}
+			for _, st := range stores {
+				ids = append(ids, st.ID)
+			}
+			if from = next; next == "" {
+				return ids
+			}
+		}
+	}
+	limited := WithRights(ctx, &Rights{Scopes: AllScopes, Tenants: []string{all[3], "0*x"}})
+	w.want("all", all, list(ctx, "", 5))
+	w.want("by name", all[11:], list(ctx, "name 1", 1))
+	w.want("of a limited caller", all[3:4], list(limited, "", 1))
+	_, next, _ := w.Stores(ctx, "", "", 1)
+	_, _, err := w.Stores(ctx, "shop", next, 1)
+	w.want("token of another request", "MALFORMED_CURSOR cursor", outcomeOf(t, err))
+
+	_, err = w.CreateStore(limited, ann, "mine")
+	w.want("create", "TENANT_OUT_OF_SCOPE", outcomeOf(t, err))
+	w.want("delete another's store", "UNKNOWN_TENANT tenant", outcomeOf(t, w.DeleteStore(limited, ann, w.id)))
+	w.want("delete a tenant", "UNKNOWN_TENANT tenant", outcomeOf(t, w.DeleteStore(ctx, ann, plain)))
+	_, err = w.WriteStore(limited, ann, StoreWrite{Store: w.id})
+	w.want("write to another's store", "UNKNOWN_TENANT tenant", outcomeOf(t, err))
+	w.want("store", Store{w.id, "shop", time.Unix(0, w.clock.Load()).UTC()}, must[Store](t)(w.Store(ctx, w.id)))
+	tenants, _, _ := w.Tenants(ctx, "", 2)
+	w.want("names", []string{"", "shop"}, []string{tenants[0].StoreName, tenants[1].StoreName})
+	w.want("delete", "ok", outcomeOf(t, w.DeleteStore(ctx, ann, w.id)))
+	w.want("rest", all[1:], list(ctx, "", 100))
+}
+
+func TestCreateStore_NeedsLevel6(t *testing.T) {
+	w := newWorldOf(t, cluster.Config{Level: 5})
+	_, err := w.CreateStore(t.Context(), ann, "shop")
+	if got := outcomeOf(t, err); got != "LEVEL" {
+		t.Error("create:", got)
+	}
+	err = w.BeginRestore(t.Context(), ann, RestoreRequest{Tenant: "shop", Source: "a", Store: &Store{Name: "shop"}})
+	if got := outcomeOf(t, err); got != "LEVEL" || len(w.Restoring(t.Context())) > 0 {
+		t.Error("restore:", got)
+	}
+}
+
+func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
+	w, ctx := newStoreWorld(t), t.Context()
+	w.want("no model", "NO_MODEL", w.decideBy("", "doc:a", "user:ann", ""))
+	future := modelOf(secondModel)
+	future.ID = "0AAAAAAAAAZZZZZZZZZZZZZZZZ" // from a server whose clock is ahead
+	w.want("import", "ok", outcomeOf(t, w.ImportStore(ctx, ann, StoreImport{Tenant: w.id, Model: &future})))
+	large := Model{Original: make([]byte, MaxModelBytes), Schema: firstModel + "\n//" + strings.Repeat("x", 50_000)}
+	must[string](t)(w.WriteModel(ctx, ann, w.id, large))
+	before := w.node.Store().TenantSize(w.id)
+	ids := make([]string, 20)
+	var wg sync.WaitGroup
+	for i := range ids {
+		wg.Go(func() {
+			var err error
+			if ids[i], err = w.WriteModel(ctx, ann, w.id, large); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	if grown := w.node.Store().TenantSize(w.id) - before; grown > 20_000 {
+		t.Errorf("20 equal models take %d bytes", grown)
+	}
+	var listed []string
+	pages := 0
+	for from := ""; pages == 0 || from != ""; pages++ {
+		models, next, err := w.Models(ctx, w.id, from, 100)
+		if from = next; err != nil {
+			t.Fatal(err)
+		}
+		for _, m := range models {
+			listed = append(listed, m.ID)
+		}
+	}
+	slices.Sort(ids)
+	slices.Reverse(listed)
+	w.want("pages of 3 MiB", 2, pages)
+	w.want("order of commits", ids, listed[2:])
+	w.want("ascending", true, slices.IsSorted(listed))
+	w.want("oldest", future, must[Model](t)(w.Model(ctx, w.id, listed[0])))
+	future.Original = []byte("other")
+	w.want("other content", "MODEL_CONFLICT model.id", outcomeOf(t, w.ImportStore(ctx, ann, StoreImport{Tenant: w.id, Model: &future})))
+}
+
+func TestWriteModel_HasLimits(t *testing.T) {
+	defer func(n int64) { maxModelsBytes = n }(maxModelsBytes)
+	maxModelsBytes = 10_000
+	w, ctx := newStoreWorld(t), t.Context()
+	id := w.model(firstModel)
+	write := func(m Model) string {
+		_, err := w.WriteModel(ctx, ann, w.id, m)
+		return outcomeOf(t, err)
+	}
+	assert := func(model string, n int) string {
+		return outcomeOf(t, w.WriteAssertions(ctx, ann, w.id, model, make([]byte, n)))
+	}
+	w.want("invalid", "INVALID_SCHEMA schema", write(modelOf("definition doc { relation a: nobody }")))
+	w.want("too large", "MODEL_TOO_LARGE model", write(Model{Original: make([]byte, MaxModelBytes+1), Schema: firstModel}))
+	w.want("assertions of no model", "UNKNOWN_MODEL model", assert(w.id, 1))
+	w.want("assertions", "ok", assert(id, 6000))
+	w.want("assertions again", "ok", assert(id, 7000))
+	w.want("read", 7000, len(must[[]byte](t)(w.Assertions(ctx, w.id, id))))
+	w.want("full", "MODELS_FULL", write(Model{Original: make([]byte, 5000), Schema: firstModel}))
+	w.want("no assertions", "ok", assert(id, 0))
+	w.want("room again", "ok", write(Model{Original: make([]byte, 5000), Schema: firstModel}))
+}
+
+// With a cache that keeps every answer, questions that differ only in their model, context or
+// contextual caveat must not get each other's answers.
+func TestStoreViewpoint_ModelsAndContextsShareNoAnswers(t *testing.T) {
+	w := newStoreWorld(t)
+	checker := must[*check.Checker](t)(check.New(check.Options{Eager: true}))
+	defer checker.Close()
+	w.Service = New(w.node, checker, Options{})
+	first := w.model(firstModel)
+	w.put("doc:a#editor@user:ann", "doc:b#viewer@user:*", `doc:c#viewer@user:ann[near:{"most":5}]`)
+	second := w.model(secondModel)
+	for range 3 {
+		for model, want := range map[string]string{
+			first:  "allowed allowed allowed denied conditional allowed denied denied",
+			second: "denied denied denied allowed conditional denied allowed denied",
+			"":     "denied denied denied allowed conditional denied allowed denied",
+		} {
+			w.want("model "+model, want, strings.Join([]string{
+				w.decideBy(model, "doc:a", "user:ann", ""),
+				w.decideBy(model, "doc:b", "user:ann", ""),
+				w.decideBy(model, "doc:c", "user:ann", `{"distance":1}`),
+				w.decideBy(model, "doc:c", "user:ann", `{"distance":9}`),
+				w.decideBy(model, "doc:c", "user:ann", ""),
+				w.decideBy(model, "doc:c", "user:bob", `{"distance":5}`, `doc:c#viewer@user:bob[near:{"most":9}]`),
+				w.decideBy(model, "doc:c", "user:bob", `{"distance":5}`, `doc:c#viewer@user:bob[near:{"most":1}]`),
+				w.decideBy(model, "doc:c", "user:bob", `{"distance":5}`),
+			}, " "))
+			checker.Wait()
+		}
+	}
+	if checker.Stats().Hits == 0 {
+		t.Error("the cache has answered nothing")
+	}
+	w.want("unknown", "UNKNOWN_MODEL", w.decideBy(w.id, "doc:a", "user:ann", ""))
+}
+
+func TestWriteStore_DecidesAboutDuplicatesAndModels(t *testing.T) {
+	w := newStoreWorld(t)
+	const a, near = "doc:a#viewer@user:ann", `doc:a#viewer@user:ann[near:{"most":5}]`
+	plain, lenient := StoreWrite{}, StoreWrite{IgnoreExisting: true, IgnoreMissing: true}
+	w.want("no model", "NO_MODEL", w.change(plain, a))
+	w.want("deletion without a model", "ok", w.change(lenient, "-"+a))
+	first := w.model(firstModel)
+	w.model(secondModel)
+	w.put(near)
+	w.want("exists", "TUPLE_EXISTS writes[1]", w.change(plain, "doc:b#viewer@user:ann", near))
+	w.want("nothing of it was written", "TUPLE_MISSING deletes[1]", w.change(plain, "-"+a, "-doc:b#viewer@user:ann"))
+	w.want("identical", "ok", w.change(lenient, near))
+	w.want("another condition", "TUPLE_DIFFERS writes[0]", w.change(lenient, "-doc:b#viewer@user:ann", a))
+	w.want("twice", "DUPLICATE_UPDATE writes[0]", w.change(lenient, "-"+a, a))
+	w.want("newest model", "NOT_IN_SCHEMA writes[0].relation", w.change(plain, "doc:a#editor@user:ann"))
+	w.want("older model", "ok", w.change(StoreWrite{Model: first}, "doc:a#editor@user:ann"))
+	w.want("unknown model", "UNKNOWN_MODEL model", w.change(StoreWrite{Model: w.id}, "-"+a))
+	w.want("deletion that no model allows", "ok", w.change(plain, "-doc:a#editor@user:ann"))
+
+	var wg sync.WaitGroup
+	var created atomic.Int32
+	for range 8 {
+		wg.Go(func() {
+			if w.change(plain, "doc:race#viewer@user:ann") == "ok" {
+				created.Add(1)
+			}
+		})
+	}
+	wg.Wait()
+	w.want("concurrent creations", int32(1), created.Load())
+}
+
+func TestStore_OtherAPIsUseTheNewestModel(t *testing.T) {
+	w, ctx := newStoreWorld(t), t.Context()
+	_, _, err := w.WriteSchema(ctx, ann, WriteSchemaRequest{Tenant: w.id, Source: firstModel})
+	w.want("schema", "TENANT_HAS_MODELS tenant", outcomeOf(t, err))
+	w.model(firstModel)
+	w.put("doc:a#editor@user:ann", "doc:b#editor@user:ann", "doc:c#editor@user:ann")
+	w.model(secondModel)
+	source, _, _ := w.ReadSchema(ctx, w.id, Consistency{})
+	w.want("newest text", secondModel, source)
+	r := ask("doc:a", "view", "user:ann")
+	r.Tenant = w.id
+	w.want("check", "denied", w.decide(r))
+	_, err = w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:d#editor@user:ann")})
+	w.want("write", "NOT_IN_SCHEMA updates[0].tuple.relation", outcomeOf(t, err))
+	deletion := updates(t, Delete, "doc:a#editor@user:ann")
+	must[*Order](t)(w.OrderUpdates(ctx, OrderRequest{Tenant: w.id, Updates: deletion}))
+	must[string](t)(w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: deletion}))
+	var done Deletion
+	request := DeleteMatchingRequest{Tenant: w.id, Filter: tuple.Filter{Type: "doc", Relation: "editor"}, All: true}
+	w.want("delete by filter", "ok", outcomeOf(t, w.DeleteMatching(ctx, ann, request, func(d Deletion) error { done = d; return nil })))
+	w.want("deleted", uint64(2), done.Deleted)
+}
+
+// forget moves the horizon to the newest revision.
+func (w *storeWorld) forget() {
+	w.t.Helper()
+	must[store.Outcome](w.t)(w.propose(w.t.Context(), store.Command{Kind: store.KindHorizon, Horizon: w.node.Store().Revision()}))
+}

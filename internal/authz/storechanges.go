@@ -1,0 +1,215 @@
+package authz
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// renewAfter is the age from which a token of an idle store is replaced, so that its revision stays
+// readable. With a short history retention, it is a quarter of that.
+const renewAfter = time.Minute
+
+// StoreChanges asks for a page of the changes of a store.
+type StoreChanges struct {
+	Store string
+	Type  string    // of the objects; "" = all
+	Token string    // next of an earlier call
+	Start time.Time // only changes of that second or later; zero = none; ignored with Token
+	Limit int       // at least 1
+}
+
+// changeReader is the state of one call of ReadStoreChanges. Its position is a revision and either the
+// last tuple that was read at that revision, or a number of changes of the next one.
+type changeReader struct {
+	service *Service
+	latest  store.View
+	typ     string
+	out     timedPage
+
+	page      page   // its view is at revision; its position is the last tuple
+	revision  uint64 // all changes up to it have been read
+	isInitial bool   // the tuples at revision have not all been read
+	skip      uint64 // changes of revision+1 that have been read
+}
+
+// ReadStoreChanges returns changes of tuples, oldest first, up to the latest revision. Without a token
+// and a start, it begins with the tuples that existed half the history retention ago, as writes. If
+// changes are no longer known, it fails. next continues after the last change; if there is none, it is
+// r.Token, unless that is getting old.
+func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes []TimedTuple, next string, err error) {
+	v, err := s.storeView(ctx, r.Store, Latest)
+	if err != nil {
+		return nil, "", err
+	}
+	d := newDigest("changes")
+	d.add(r.Store)
+	c := &changeReader{service: s, latest: v, typ: r.Type, out: timedPage{limit: r.Limit}, page: page{service: s, query: d.sum()}}
+	now, retention := s.node.Now(), s.node.Retention()
+	err = c.begin(ctx, r, now, retention)
+	if err == nil && c.isInitial {
+		c.page.position, err = s.readPage(ctx, &c.page, tuple.Filter{Type: r.Type}, &c.out)
+		c.isInitial = c.page.position != nil
+	}
+	if err == nil && !c.isInitial {
+		err = c.readChanges(ctx)
+	}
+	if errors.Is(err, store.ErrHorizon) {
+		return nil, "", changesTooOld(r)
+	} else if err != nil {
+		return nil, "", err
+	}
+	age := now.Sub(time.Unix(0, c.page.now))
+	if len(c.out.tuples) == 0 && (r.Token == "" || age < renewAfter && (retention < 0 || age < retention/4)) {
+		return nil, r.Token, nil
+	}
+	return c.out.tuples, c.token(now), nil
+}
+
+// begin sets the position at which r starts.
+func (c *changeReader) begin(ctx context.Context, r StoreChanges, now time.Time, retention time.Duration) (err error) {
+	switch {
+	case r.Token != "":
+		return c.resume(ctx, r)
+	case !r.Start.IsZero():
+		var ok bool
+		if c.revision, ok = c.latest.RevisionBefore(r.Start); !ok {
+			return store.ErrHorizon
+		}
+		return nil
+	}
+	var start time.Time
+	if retention >= 0 {
+		start = now.Add(-retention / 2)
+	}
+	c.revision, _ = c.latest.RevisionBefore(start)
+	c.isInitial = true
+	c.page.view, err = c.viewAt(c.revision)
+	return err
+}
+
+func changesTooOld(r StoreChanges) *Error {
+	e := &Error{Code: OutOfRange, Reason: "CURSOR_TOO_OLD", Field: "cursor", Value: r.Token,
+		Message: "some of the requested changes are older than the history retention", Fix: "start again without a token and a start time"}
+	switch {
+	case r.Token != "":
+	case r.Start.IsZero(): // the retention has just been shortened
+		e.Code, e.Reason, e.Field, e.Fix = Unavailable, "HISTORY_MOVED", "", "try again"
+	default:
+		e.Reason, e.Field, e.Value = "START_TOO_OLD", "start_time", r.Start.UTC().Format(time.RFC3339)
+	}
+	return e
+}
+
+// typePrefix begins the position of a token.
+func (c *changeReader) typePrefix() []byte {
+	sum := newDigest(c.typ).sum()
+	return sum[:8:8]
+}
+
+// token returns the token of c's position. The last tuple follows the number of changes.
+func (c *changeReader) token(now time.Time) string {
+	_, incarnation := c.service.clusterIncarnation()
+	token := cursor{
+		query: c.page.query, incarnation: incarnation, tenant: c.latest.Incarnation(), revision: c.revision, now: now.UnixNano(),
+		position: append(binary.AppendUvarint(c.typePrefix(), c.skip), c.page.position...),
+	}
+	return token.text(newMAC(c.service.node.Store().Secret()))
+}
+
+// resume is the inverse of token.
+func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
+	if err := c.service.resume(ctx, r.Store, r.Token, &c.page); err != nil {
+		return err
+	}
+	position, ok := bytes.CutPrefix(c.page.position, c.typePrefix())
+	if !ok {
+		return cursorError("OTHER_TYPE", r.Token, "the token belongs to a request for another type", "send the type with which you received it")
+	}
+	skip, n := binary.Uvarint(position)
+	if n <= 0 {
+		return internal(fmt.Errorf("token of changes has position %x", position))
+	}
+	c.revision, c.skip, c.page.position, c.isInitial = c.page.view.Revision(), skip, position[n:], n < len(position)
+	return nil
+}
+
+// viewAt returns an earlier view of the store. Errors are an *Error or wrap store.ErrHorizon.
+func (c *changeReader) viewAt(rev uint64) (store.View, error) {
+	v, err := c.service.node.Store().View(c.latest.Tenant(), rev)
+	switch {
+	case err != nil:
+		return v, c.service.viewError(err)
+	case v.Incarnation() != c.latest.Incarnation():
+		return v, unknownTenant(c.latest.Tenant())
+	}
+	return v, nil
+}
+
+// readChanges fills the page with changes. It stops right before the first change that does not fit, or
+// at the latest revision, so that the token stays valid as long as possible.
+func (c *changeReader) readChanges(ctx context.Context) error {
+	t := task{scheduler: c.service.scheduler}
+	defer t.release()
+	for until := c.latest.Revision(); c.revision < until; {
+		revisions, next, err := c.service.node.Store().Changes(c.latest.Tenant(), c.latest.Incarnation(), c.revision, min(until, c.revision+watchStep), c.out.limit+1)
+		if err != nil {
+			return c.service.viewError(err)
+		}
+		for _, r := range revisions {
+			spendReads(ctx, len(r.Tuples))
+			if isFull, err := c.readRevision(r); isFull || err != nil {
+				return err
+			}
+		}
+		c.revision = next
+		if err := t.Pause(ctx); err != nil {
+			return contextError(err)
+		}
+	}
+	return nil
+}
+
+// readRevision adds the changes of a revision, and reports whether one did not fit. A tuple that got
+// another caveat or context was deleted and written.
+func (c *changeReader) readRevision(r store.Revision) (isFull bool, err error) {
+	if len(r.Tuples) == 0 {
+		return false, nil
+	}
+	at, ok := c.latest.ChangedAt(r.Revision)
+	if !ok {
+		return false, store.ErrHorizon
+	}
+	before, err := c.viewAt(r.Revision - 1)
+	if err != nil {
+		return false, err
+	}
+	seen := uint64(0)
+	add := func(t tuple.Tuple, deleted bool) bool {
+		if seen >= c.skip {
+			if c.out.isFull() {
+				c.revision, c.skip = r.Revision-1, seen
+				return false
+			}
+			c.out.add(TimedTuple{t, at, deleted})
+		}
+		seen++
+		return true
+	}
+	for _, change := range r.Tuples {
+		if c.typ != "" && change.Tuple.Object.Type != c.typ {
+			continue
+		}
+		if old, ok := before.Stored(change.Tuple.Key()); ok && !add(old, true) || !change.Deleted && !add(change.Tuple, false) {
+			return true, nil
+		}
+	}
+	c.skip = 0
+	return false, nil
+}

@@ -1,0 +1,163 @@
+package authz
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// StoreWrite changes the tuples of a store atomically.
+type StoreWrite struct {
+	Store   string
+	Model   string // that must allow Writes; "" = the newest
+	Writes  []tuple.Tuple
+	Deletes []tuple.Key // need no model
+
+	IgnoreExisting bool // a tuple of Writes may exist, with the same caveat and context
+	IgnoreMissing  bool // a tuple of Deletes need not exist
+}
+
+// WriteStore is like Write, and returns the ID of the model in use, "" if the store has none.
+// Whether a tuple exists is decided when the write is applied.
+func (s *Service) WriteStore(ctx context.Context, by Caller, r StoreWrite) (model string, err error) {
+	updates := updatesOf(r.Deletes, r.Writes, Create)
+	err = s.writeToStore(ctx, by, r.Store, updates, func(v store.View, c *store.Command) error {
+		c.AcceptEqual, c.RefuseAbsent = r.IgnoreExisting, !r.IgnoreMissing
+		g, id, err := s.modelGraph(ctx, v, r.Model)
+		switch model = id; {
+		case len(r.Writes) == 0 && hasReason(err, "NO_MODEL"):
+		case err != nil:
+			return err
+		case len(r.Writes) > 0:
+			if c.Revokes = onlyRevokes(g, v, updates); r.Model == "" {
+				_, c.SchemaRevision, _ = v.Record(store.SchemaRecord)
+			}
+		}
+		return checkEach(g, updates, checkStoreUpdate)
+	})
+	if err != nil {
+		return "", inStoreWrite(err, len(r.Deletes))
+	}
+	return model, nil
+}
+
+func updatesOf(deletes []tuple.Key, writes []tuple.Tuple, write Op) []Update {
+	updates := make([]Update, 0, len(deletes)+len(writes))
+	for _, k := range deletes {
+		updates = append(updates, Update{Op: Delete, Tuple: tuple.Tuple{Object: k.Object, Relation: k.Relation, Subject: k.Subject}})
+	}
+	for _, t := range writes {
+		updates = append(updates, Update{Op: write, Tuple: t})
+	}
+	return updates
+}
+
+// writeToStore writes updates. validate checks them at this node's newest view, and completes the command.
+func (s *Service) writeToStore(ctx context.Context, by Caller, id string, updates []Update, validate func(store.View, *store.Command) error) error {
+	if id == "" {
+		return missingTenant()
+	}
+	name, err := s.tenantName(ctx, id)
+	if err != nil {
+		return err
+	}
+	_, err = s.writeValidated(ctx, func() (store.Command, error) {
+		v, err := s.latestView(name)
+		if err == nil && !isStore(v) {
+			err = unknownTenant(name)
+		}
+		if err != nil {
+			return store.Command{}, err
+		}
+		c := store.Command{Kind: store.KindWrite, Tenant: name, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Updates: updates}
+		if err := validate(v, &c); err != nil {
+			return c, err
+		}
+		return c, s.checkTenantLimit(&c, c.Revokes)
+	}, 0)
+	return err
+}
+
+// inStoreWrite converts an error about an update to one about the deletes or writes of a StoreWrite.
+func inStoreWrite(err error, deletes int) error {
+	var e *Error
+	var i int
+	if !errors.As(err, &e) {
+		return err
+	}
+	if _, scanErr := fmt.Sscanf(e.Field, "updates[%d]", &i); scanErr != nil {
+		return err
+	}
+	moved, list := *e, "deletes"
+	if i >= deletes {
+		list, i = "writes", i-deletes
+	}
+	_, subfield, _ := strings.Cut(e.Field, ".tuple")
+	moved.Field = fmt.Sprintf("%s[%d]%s", list, i, subfield)
+	switch e.Reason {
+	case "DUPLICATE_UPDATE":
+		moved.Message = truncate(e.Value) + " occurs twice in the write"
+	case "TUPLE_EXISTS":
+		moved.Fix = `delete it first, or set on_duplicate to "ignore"`
+	}
+	return &moved
+}
+
+// checkStoreUpdate is checkUpdate for a store. It may have tuples that only another model allows,
+// so a deletion needs none.
+func checkStoreUpdate(g *graph.Graph, u *Update) error {
+	if u.Op == Delete {
+		return u.Tuple.Key().Validate()
+	}
+	return checkUpdate(g, u)
+}
+
+// checkImported checks an update that copies a store, which may have tuples that no model allows.
+func checkImported(_ *graph.Graph, u *Update) error {
+	switch {
+	case u.Op == Delete:
+		return u.Tuple.Key().Validate()
+	case u.Tuple.Expires != 0:
+		return &tuple.FieldError{Field: "expires_at", Value: tuple.FormatTime(u.Tuple.Expires), Hint: "the tuples of a store do not expire"}
+	}
+	return u.Tuple.Validate()
+}
+
+// StoreImport adds data from a backup or from another server to a store.
+type StoreImport struct {
+	Tenant    string
+	Restoring bool // Tenant is being restored; see BeginRestore
+
+	Model      *Model        // keeps its ID; models must come oldest first, and may come again. nil = none
+	Assertions []byte        // of Model
+	Writes     []tuple.Tuple // replace those with the same keys
+	Deletes    []tuple.Key
+}
+
+// ImportStore writes the model, and then the tuples, which no model need allow. It may be repeated.
+func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) error {
+	name, err := s.newTenantName(ctx, r.Tenant)
+	if err != nil {
+		return err
+	}
+	if r.Restoring {
+		s = s.restoring(name)
+		name = s.own
+	}
+	if r.Model != nil {
+		if err := s.importModel(ctx, by, name, *r.Model, r.Assertions); err != nil {
+			return err
+		}
+	}
+	updates := updatesOf(r.Deletes, r.Writes, Touch)
+	if len(updates) == 0 {
+		return nil
+	}
+	err = s.writeToStore(ctx, by, name, updates, func(store.View, *store.Command) error { return checkEach(nil, updates, checkImported) })
+	return inStoreWrite(err, len(r.Deletes))
+}
