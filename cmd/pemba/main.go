@@ -42,7 +42,7 @@ func execute(ctx context.Context, env *cli.Env, args []string) int {
 	var sig signalError
 	var hint *cli.HintError
 	errors.As(err, &hint)
-	if err != nil && errors.As(context.Cause(ctx), &sig) {
+	if err != nil && !cli.IsAfterSignal(err) && errors.As(context.Cause(ctx), &sig) {
 		cli.PrintInterrupted(stderr, err)
 		return cli.ExitSignals + int(sig.Signal)
 	}

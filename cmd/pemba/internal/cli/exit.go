@@ -41,3 +41,19 @@ type HintError struct {
 
 func (h *HintError) Error() string { return h.Err.Error() }
 func (h *HintError) Unwrap() error { return h.Err }
+
+// AfterSignal marks the result of a command that treats a signal as a request to finish. Its error is
+// reported like any other, and not as an interruption. err may be nil.
+func AfterSignal(err error) error {
+	if err == nil {
+		return nil
+	}
+	return &afterSignalError{err}
+}
+
+// IsAfterSignal reports whether err comes from AfterSignal.
+func IsAfterSignal(err error) bool { return errors.As(err, new(*afterSignalError)) }
+
+type afterSignalError struct{ error }
+
+func (e *afterSignalError) Unwrap() error { return e.error }

@@ -15,8 +15,8 @@ import (
 
 // NewImportCommand returns "pemba import".
 func NewImportCommand(env *cli.Env) *cobra.Command {
-	return importCommand(env, &cobra.Command{
-		Use:   "import FILE",
+	cmd := importCommand(env, &cobra.Command{
+		Use:   "import FILE | --from-spicedb HOST:PORT",
 		Short: "Write the tuples, schema or validation file in FILE; print the consistency token",
 		Long: `Write the content of a file to the tenant. Existing tuples are replaced, and other tuples stay.
 
@@ -40,11 +40,16 @@ The tuples are written in atomic batches, one after the other. The cluster store
 progress under the ID of the import, which is derived from the content and the name of
 the file. After a failure of the connection or a server, the import continues
 automatically as long as a server answers within --timeout. After that, --resume
-continues after the last durable batch.`,
+continues after the last durable batch.
+
+` + moveHelp,
 		Example: `  pemba import examples/cloud.yaml
   pemba import all.tuples --resume
-  generate | pemba import - --id night-2024-05-01`,
+  generate | pemba import - --id night-2024-05-01
+  pemba import --from-spicedb spicedb:50051 --from-tls --from-key-file spicedb.key --follow`,
 	}, kindOf)
+	new(moveOptions).add(env, cmd)
+	return cmd
 }
 
 // importCommand completes a command that imports a file of the kind that detect returns.

@@ -169,7 +169,7 @@ func (r *tenantRestore) load(ctx context.Context, s *cli.Servers, v store.View, 
 func updatesAt(v store.View) updateSource {
 	return func(visit func(update) error) error {
 		for t := range v.Tuples(tuple.Filter{}) {
-			if err := visit(update{cli.Input{Text: t.String()}, pb.Update_OPERATION_TOUCH}); err != nil {
+			if err := visit(updateOf(t, pb.Update_OPERATION_TOUCH)); err != nil {
 				return err
 			}
 		}

@@ -1,0 +1,52 @@
+package cli
+
+import (
+	"crypto/tls"
+	"fmt"
+	"net"
+
+	"github.com/spf13/cobra"
+)
+
+// SourceFlags say how to connect to the server that a command copies from. They have no variables
+// and no defaults, so pemba's own key is never sent there.
+type SourceFlags struct{ credentials CredentialFlags }
+
+// SourceFlagNames are the names of the SourceFlags.
+var SourceFlagNames = []string{"from-key-file", "from-tls", "from-tls-ca", "from-insecure"}
+
+// Add adds the flags.
+func (o *SourceFlags) Add(cmd *cobra.Command) {
+	f, c := cmd.Flags(), &o.credentials
+	f.StringVar(&c.KeyFile, "from-key-file", "", "`FILE` with the key of the source")
+	f.BoolVar(&c.TLS.use, "from-tls", false, "use TLS for the source and trust the system's certificate authorities")
+	f.StringVar(&c.TLS.CA, "from-tls-ca", "", "use TLS for the source and trust the certificate authorities in this `FILE`")
+	f.BoolVar(&c.insecure, "from-insecure", false, "allow sending the source's key without TLS to a non-loopback address")
+}
+
+// Credentials returns the key for the source at HOST:PORT, "" = none, and its TLS configuration, nil =
+// plaintext.
+func (o *SourceFlags) Credentials(addr string) (key string, config *tls.Config, err error) {
+	c := &o.credentials
+	if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
+		return "", nil, fmt.Errorf("source %q: expected HOST:PORT, for example spicedb.example.com:50051", addr)
+	}
+	if c.KeyFile != "" {
+		if c.CheckTransport("key", []string{addr}) != nil {
+			return "", nil, fmt.Errorf("refusing to send the key to %s without TLS; use --from-tls or --from-tls-ca, or --from-insecure to send it in plaintext", addr)
+		}
+		if key, err = c.readKey(); err != nil {
+			return "", nil, fmt.Errorf("key of the source: %w", err)
+		}
+	}
+	config, err = c.TLS.Config()
+	return key, config, err
+}
+
+// Dial returns the gRPC server at HOST:PORT, with the timeout of env.
+func (o *SourceFlags) Dial(env *Env, addr string) (*Servers, error) {
+	if _, _, err := o.Credentials(addr); err != nil {
+		return nil, err
+	}
+	return (&Env{IO: env.IO, Addrs: addr, Timeout: env.Timeout, Dialer: env.Dialer, CredentialFlags: o.credentials}).Dial()
+}

@@ -1,0 +1,86 @@
+package datacmd
+
+import (
+	"context"
+	"hash/maphash"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// expirySkew is by how much the clocks of the source, the cluster and this command may differ.
+const expirySkew = time.Minute
+
+// comparison is the result of comparing a tenant with its source.
+type comparison struct {
+	tuples      int      // of the source
+	differences int      // tuples that one side lacks or has in another form, and the schema
+	examples    []string // the first maxSample
+}
+
+func (c *comparison) add(difference string) {
+	if c.differences++; c.differences <= maxSample {
+		c.examples = append(c.examples, difference)
+	}
+}
+
+// addTuple adds a tuple that only one side has, unless it may just have expired on the other.
+func (c *comparison) addTuple(side string, t tuple.Tuple) {
+	if t.Expires == 0 || t.Expires > time.Now().Add(expirySkew).UnixNano() {
+		c.add("only in " + side + ": " + t.String())
+	}
+}
+
+// compare compares the tenant's latest view with a snapshot. It keeps a hash of each tuple in memory.
+func (m *move) compare(ctx context.Context, source *moveSnapshot) (*comparison, error) {
+	c, unmatched := &comparison{}, map[uint64]int32{}
+	schema, token, err := m.export(ctx, cli.Latest(), func(t tuple.Tuple) { unmatched[maphash.Comparable(hashSeed, t)]++ })
+	if err != nil {
+		return nil, err
+	}
+	if strings.TrimSpace(schema) != strings.TrimSpace(source.begin.GetSchema()) {
+		c.add("the schema")
+	}
+	err = source.tuples(func(t tuple.Tuple) error {
+		c.tuples++
+		switch hash := maphash.Comparable(hashSeed, t); unmatched[hash] {
+		case 0:
+			c.addTuple("the source", t)
+		case 1:
+			delete(unmatched, hash)
+		default:
+			unmatched[hash]--
+		}
+		return nil
+	})
+	if err == nil && len(unmatched) > 0 {
+		_, _, err = m.export(ctx, cli.Exactly(token), func(t tuple.Tuple) {
+			if unmatched[maphash.Comparable(hashSeed, t)] > 0 {
+				c.addTuple("pemba", t)
+			}
+		})
+	}
+	return c, err
+}
+
+// export visits the tuples of the tenant, and returns its schema and the token of the view.
+func (m *move) export(ctx context.Context, at *pb.Consistency, visit func(tuple.Tuple)) (schema, token string, err error) {
+	e := &export{env: m.env, consistency: at}
+	err = (&cli.Stream[pb.TupleServiceClient, pb.ExportRequest, pb.ExportResponse]{
+		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Export, NextRequest: e.request, Retry: cli.RetryUntilTimeout,
+		Handle: func(reply *pb.ExportResponse) error {
+			if e.token == "" {
+				schema = reply.GetSchema()
+			}
+			e.token, e.cursor = reply.GetToken(), reply.GetCursor()
+			for _, t := range reply.GetTuples() {
+				visit(cli.TupleFrom(t))
+			}
+			return nil
+		},
+	}).Run(ctx, m.servers)
+	return schema, e.token, err
+}
