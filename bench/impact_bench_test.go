@@ -1,49 +1,42 @@
 package bench
 
 import (
-	"context"
 	"testing"
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/impact"
-	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
-// BenchmarkImpact compares all permissions under two equal schemas for 2 s, in this process, and
-// reports how many objects that is.
+// BenchmarkImpact previews the deletion of one tuple after the other, in this process, and reports the
+// share of previews that are complete within 2 s.
 //
-// go test -run '^$' -bench Impact -benchtime 1x ./bench
+// go test -run '^$' -bench Impact -benchtime 100x ./bench
 func BenchmarkImpact(b *testing.B) {
 	for _, workload := range allWorkloads {
 		b.Run(workload, func(b *testing.B) {
 			w := worldOf(b, Plan{Workload: workload, Tuples: benchTuples(b)})
-			next, err := graph.Compile(w.graph.Schema(), w.store.Symbols().Clone())
-			if err != nil {
-				b.Fatal(err)
+			view, n := w.view(b), 0
+			var deletions []tuple.Tuple
+			for t := range view.Tuples(tuple.Filter{}) {
+				if n++; n%max(benchTuples(b)/100, 1) == 0 {
+					deletions = append(deletions, tuple.Tuple{Object: t.Object, Relation: t.Relation, Subject: t.Subject, Expires: graph.Hidden})
+				}
 			}
-			q := impact.Question{
-				Old: w.graph, New: next, Changes: []schema.Change{{Truncated: true}}, // everything may change
-				Now: time.Now().UnixNano(), Scheduler: noScheduler{}, Time: 2 * time.Second,
+			complete := 0
+			for i := 0; b.Loop(); i++ {
+				result, err := impact.Compare(b.Context(), view, &impact.Question{
+					Old: w.graph, New: w.graph, Tuples: deletions[i%len(deletions):][:1], Now: time.Now().UnixNano(), Time: 2 * time.Second, Examples: 20,
+				})
+				if err != nil {
+					b.Fatal(err)
+				}
+				if result.IsComplete() {
+					complete++
+				}
 			}
-			start := time.Now()
-			all, err := impact.Compare(b.Context(), w.view(b), &q)
-			if err != nil {
-				b.Fatal(err)
-			}
-			compared, objects := 0, 0
-			for _, p := range all {
-				compared, objects = compared+p.Compared, objects+p.Objects
-			}
-			b.ReportMetric(float64(compared), "compared")
-			b.ReportMetric(float64(objects), "objects")
-			b.ReportMetric(time.Since(start).Seconds(), "s")
-			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(100*float64(complete)/float64(b.N), "%complete")
 		})
 	}
 }
-
-type noScheduler struct{}
-
-func (noScheduler) Pause(ctx context.Context) error   { return ctx.Err() }
-func (noScheduler) Acquire(ctx context.Context) error { return ctx.Err() }

@@ -55,9 +55,10 @@ func (l *locals) node(o tuple.Object) store.Node {
 // contextual are a question's contextual tuples by key and by row. They replace stored tuples
 // with the same key.
 type contextual struct {
-	facts map[contextualKey]*contextualTuple
-	rows  map[contextualRow][]contextualTuple
-	order []contextualKey // as the question gives them
+	facts  map[contextualKey]*contextualTuple
+	rows   map[contextualRow][]contextualTuple
+	order  []contextualKey // as the question gives them
+	shapes store.ShapeMask
 }
 
 type contextualRow struct {
@@ -135,6 +136,7 @@ func (g *Graph) addContextual(v store.View, t tuple.Tuple, hypothetical bool, r 
 	node := func(o tuple.Object) store.Node { return r.node(v, g.types[g.typeIndex[o.Type]].sym, o) }
 	row := contextualRow{node(t.Object), sh.id}
 	subject := node(t.Subject.Object())
+	r.contextual.shapes |= sh.id.Mask()
 	r.contextual.order = append(r.contextual.order, contextualKey{row, subject})
 	r.contextual.rows[row] = append(r.contextual.rows[row], contextualTuple{row.object, subject, tr, t.Context, t.Expires})
 	return nil

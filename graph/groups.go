@@ -104,8 +104,7 @@ func (g *Graph) shapesOf(p int32) []shape {
 }
 
 // groupsOf returns the groups of the family of p that contain a subject. It reports false if
-// they are incomplete. Contextual tuples could add groups, so with any of them the result is
-// always incomplete.
+// they are incomplete. That is always so if contextual tuples may belong to the family.
 func (w *walk) groupsOf(p int32) (*closure, bool) {
 	if c := w.closureOf(p); c != nil {
 		return c, c.usable
@@ -125,13 +124,18 @@ func (w *walk) closureOf(p int32) *closure {
 
 // collect computes the closure of the family of p.
 func (w *walk) collect(p int32) (*closure, bool) {
-	if w.contextual != nil || w.g.programs[p].family == nil {
+	if family := w.g.programs[p].family; family == nil || w.contextual != nil && slices.ContainsFunc(family, w.hasContextual) {
 		return nil, false
 	}
 	c := w.newClosure(p)
 	c.usable = w.findGroups(c.from, p)
 	c.to = len(w.groups.all)
 	return c, c.usable
+}
+
+// hasContextual reports whether relation p may have contextual tuples.
+func (w *walk) hasContextual(p int32) bool {
+	return slices.ContainsFunc(w.g.shapesOf(p), func(s shape) bool { return w.contextual.shapes.Has(s.id) })
 }
 
 // newClosure returns an empty closure and reuses the memory of an earlier one.
@@ -150,6 +154,9 @@ func (w *walk) newClosure(p int32) *closure {
 func (w *walk) groupMasks(c *closure) []store.ShapeMask {
 	for _, m := range w.groups.all[c.from+len(c.masks) : c.to] {
 		mask := w.view.SubjectMask(m.node)
+		if w.contextual != nil {
+			mask |= w.contextual.shapes
+		}
 		c.masks, c.mask = append(c.masks, mask), c.mask|mask
 	}
 	return c.masks

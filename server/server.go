@@ -284,7 +284,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	guardConfig.MaxConnections = min(guardConfig.MaxConnections, descriptors.MaxClients())
 	guardServer := c.newGuard(guardConfig)
 	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(guardServer.ServeHealth), Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
-	native.Register(guardServer, native.Config{Service: service, Version: c.Version})
+	native.Register(guardServer, native.Config{Service: service, Version: c.Version, BackupRecord: node.BackupRecord})
 	console.Register(guardServer)
 	if c.Playground != nil {
 		c.Playground.Register(guardServer, service)

@@ -19,7 +19,7 @@ other commands are clients.
 The description of a flag names its environment variable. A flag overrides its variable.
 An argument, flag or variable that is given but empty is an error.
 The exit status is 0 for success or "allowed", 1 for a negative result (denied,
-conditional, or a failed validation), and 2 or more for an error.`
+conditional, or a failed validation), and 2 or more for an error or an inconclusive result.`
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return cli.UsageError(cmd, cli.FlagErrorText(err)) })
 	root.SetUsageFunc(cli.PrintUsage)

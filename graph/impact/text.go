@@ -2,53 +2,68 @@ package impact
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pemba-authz/pemba/graph"
 )
 
-// Text returns the effects for people:
+// String returns the impact for people:
 //
-//	page#view: gained 2 times, lost once (12,000 of 226,600 objects compared)
+//	inconclusive: the comparison of page#edit was cut short, so anybody may gain or lose access
+//	page#view: gained 2 times, lost once
 //	  + page:home user:eve
 //	  + page:home user:tom (was conditional)
 //	  - page:home user:ann
-//	no change found: page#edit, page#share
-func Text(all []Permission) string {
+//	page#edit: incomplete
+//	  - page:home user:ann
+//	no change: page#share
+func (r *Result) String() string {
 	var out strings.Builder
-	var unchanged []string
-	for _, p := range all {
-		name := p.Type + "#" + p.Name
-		part := ""
-		if p.Compared < p.Objects {
-			part = fmt.Sprintf(" (%s of %s objects compared)", graph.Thousands(p.Compared), graph.Thousands(p.Objects))
-		}
-		if p.Gained.Count+p.Lost.Count == 0 {
-			unchanged = append(unchanged, name+part)
+	if cut := r.names(func(p *Permission) bool { return !p.IsComplete }); cut != "" {
+		fmt.Fprintf(&out, "inconclusive: the comparison of %s was cut short, so anybody may gain or lose access\n", cut)
+	}
+	for _, p := range r.Permissions {
+		if len(p.Gained.Sample)+len(p.Lost.Sample)+len(p.Uncertain.Sample) == 0 {
 			continue
 		}
 		var counts []string
-		if n := p.Gained.Count; n > 0 {
-			counts = append(counts, "gained "+times(n))
+		for i, a := range p.all() {
+			if a.Count > 0 {
+				counts = append(counts, [...]string{"gained ", "lost ", "depending on context, may change "}[i]+times(a.Count))
+			}
 		}
-		if n := p.Lost.Count; n > 0 {
-			counts = append(counts, "lost "+times(n))
+		if !p.IsComplete {
+			counts = []string{"incomplete, for example"}
 		}
-		fmt.Fprintf(&out, "%s: %s%s\n", name, strings.Join(counts, ", "), part)
-		p.Gained.write(&out, "+")
-		p.Lost.write(&out, "-")
+		fmt.Fprintf(&out, "%s: %s\n", p.Member, strings.Join(counts, ", "))
+		for i, a := range p.all() {
+			a.write(&out, "+-?"[i])
+		}
 	}
-	if more := len(unchanged) - maxUnchanged; more > 0 {
-		unchanged = append(unchanged[:maxUnchanged], fmt.Sprintf("%s more", graph.Thousands(more)))
-	}
-	if len(unchanged) > 0 {
-		fmt.Fprintf(&out, "no change found: %s\n", strings.Join(unchanged, ", "))
+	if unchanged := r.names((*Permission).IsUnchanged); unchanged != "" {
+		fmt.Fprintf(&out, "no change: %s\n", unchanged)
 	}
 	return out.String()
 }
 
-// maxUnchanged is the number of unchanged permissions that are named.
-const maxUnchanged = 10
+func (p *Permission) all() [3]*Accesses { return [...]*Accesses{&p.Gained, &p.Lost, &p.Uncertain} }
+
+// maxNames is the number of permissions that a list names.
+const maxNames = 10
+
+func (r *Result) names(selects func(*Permission) bool) string {
+	var names []string
+	for i := range r.Permissions {
+		if p := &r.Permissions[i]; selects(p) {
+			names = append(names, p.Member.String())
+		}
+	}
+	if len(names) > maxNames {
+		names = append(names[:maxNames], "and others")
+	}
+	return strings.Join(names, ", ")
+}
 
 func times(n int) string {
 	if n == 1 {
@@ -57,22 +72,123 @@ func times(n int) string {
 	return graph.Thousands(n) + " times"
 }
 
-func (a *Accesses) write(to *strings.Builder, sign string) {
+func (a *Accesses) write(to *strings.Builder, sign byte) {
 	for _, x := range a.Sample {
-		fmt.Fprintf(to, "  %s %s %s%s\n", sign, x.Object, x.Subject, x.note())
+		fmt.Fprintf(to, "  %c %s %s%s\n", sign, x.Object, x.Subject, x.note())
 	}
 	if more := a.Count - len(a.Sample); more > 0 {
-		fmt.Fprintf(to, "  %s %s more\n", sign, graph.Thousands(more))
+		fmt.Fprintf(to, "  %c %s more\n", sign, graph.Thousands(more))
 	}
 }
 
 // note says what sign and subject do not: that access is uncertain before or after.
 func (a *Access) note() string {
 	switch {
-	case access(a.Before) == 1:
+	case a.Direction() == 0:
+	case isUncertain(a.Before):
 		return fmt.Sprintf(" (was %v)", a.Before)
-	case access(a.After) == 1:
+	case isUncertain(a.After):
 		return fmt.Sprintf(" (now %v)", a.After)
 	}
 	return ""
+}
+
+// Summary returns the impact in one line, such as "38 users could view and edit page:home"; "" = none.
+// If it is incomplete, the line is a warning without numbers.
+func (r *Result) Summary() string {
+	if !r.IsComplete() {
+		return r.warning()
+	}
+	type clause struct{ before, after string } // around the names of permissions
+	var clauses []clause
+	names := map[clause][]string{}
+	for _, p := range r.Permissions {
+		for i, a := range p.all() {
+			if a.Count == 0 {
+				continue
+			}
+			verb, preposition := [...]string{" could ", " could no longer ", " may gain or lose "}[i], " "
+			if p.IsRelation {
+				verb, preposition = [...]string{" would be ", " would no longer be ", verb}[i], " of "
+			}
+			if a == &p.Uncertain {
+				preposition = " on "
+			}
+			c := clause{a.who() + verb, preposition + a.what()}
+			if names[c] == nil {
+				clauses = append(clauses, c)
+			}
+			names[c] = append(names[c], p.Name)
+		}
+	}
+	var out strings.Builder
+	for i, c := range clauses {
+		switch {
+		case i == maxNames:
+			return out.String() + "; and more"
+		case i == 0:
+			out.WriteString(c.before)
+		case c.before == clauses[i-1].before:
+			out.WriteString(", ")
+		default:
+			out.WriteString("; " + c.before)
+		}
+		out.WriteString(shorten(names[c]) + c.after)
+	}
+	return out.String()
+}
+
+func (r *Result) warning() string {
+	parts := []string{"warning: not all effects are known"}
+	for i, verb := range []string{"it gives ", "it takes away ", "it may change "} {
+		if names := r.names(func(p *Permission) bool { return len(p.all()[i].Sample) > 0 }); names != "" {
+			parts = append(parts, verb+names)
+		}
+	}
+	return strings.Join(parts, "; ")
+}
+
+func shorten(names []string) string {
+	if more := len(names) - maxNames; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), more)
+	}
+	if last := len(names) - 1; last > 0 {
+		return strings.Join(names[:last], ", ") + " and " + names[last]
+	}
+	return names[0]
+}
+
+func (a *Accesses) who() string {
+	switch {
+	case a.HasWildcard && a.SubjectType == "":
+		return "any number of subjects"
+	case a.HasWildcard:
+		return "all " + plural(a.SubjectType)
+	case a.Subjects == 1:
+		return a.Sample[0].Subject.String()
+	case a.SubjectType == "":
+		return graph.Thousands(a.Subjects) + " subjects"
+	}
+	return graph.Thousands(a.Subjects) + " " + plural(a.SubjectType)
+}
+
+func (a *Accesses) what() string {
+	if a.Objects == 1 {
+		return a.Sample[0].Object.String()
+	}
+	text := graph.Thousands(a.Objects) + " " + plural(a.Sample[0].Object.Type)
+	if !a.HasWildcard && a.Count < a.Objects*a.Subjects {
+		return "some of " + text
+	}
+	return text
+}
+
+func plural(noun string) string {
+	if stem, ok := strings.CutSuffix(noun, "y"); ok && !strings.ContainsAny(stem[max(len(stem)-1, 0):], "aeiou") {
+		return stem + "ies"
+	}
+	if slices.ContainsFunc([]string{"s", "x", "ch"}, func(end string) bool { return strings.HasSuffix(noun, end) }) {
+		return noun + "es"
+	}
+	return noun + "s"
 }

@@ -26,30 +26,53 @@ const (
 	maxFound       = 12             // sets of changes of which the effects are compared
 	maxCandidates  = 40             // tuples that are tried in one place
 	maxAccessPaths = 3              // Access of an allowed subject
-	maxReads       = 600_000        // of a search, see search.left
+	maxFindReads   = 600_000        // for finding sets of changes; see search.budget
+	maxEffectReads = 6_000_000      // for the effects of all of them
 	newTupleTTL    = 24 * time.Hour // how long a new tuple is valid if it must expire
 )
 
-// FindRemedies adds the smallest sets of tuples, up to three each, whose addition or deletion
-// gives q the opposite answer, with what else they change. The smallest effect comes first. The
-// evaluator confirms each at v. r is the result of Explain for the same arguments; to an allowed
-// subject, FindRemedies also adds further Access that it finds. An error is that of the context or
-// the scheduler.
+// FindRemedies adds minimal sets of tuples, up to three each, whose addition or deletion gives q
+// the opposite answer, with what else they change. The smallest effect comes first, and effects
+// that are not known completely come last. The evaluator confirms each at v. r is the result of
+// Explain for the same arguments; to an allowed subject, FindRemedies also adds further Access that
+// it finds. An error is that of the context or the scheduler.
 func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View, q *graph.Question) error {
 	if r.Err != "" {
 		return nil
 	}
-	s := &search{ctx: ctx, graph: g, view: v, question: q, budget: maxReads, tried: map[string]bool{}}
+	s := &search{ctx: ctx, graph: g, view: v, question: q, budget: maxFindReads, tried: map[string]bool{}}
 	found := s.find(r)
 	r.Truncated = s.budget <= 0 || len(found) > maxRemedies
+	slices.SortStableFunc(found, func(a, b []tuple.Tuple) int { return cmp.Compare(s.breadth(a), s.breadth(b)) })
 	found = found[:min(len(found), maxFound)]
-	for i, changes := range found {
-		s.withShare(len(found)-i, func() { r.Remedies = append(r.Remedies, Remedy{changes, s.effects(changes)}) })
+	s.budget = maxEffectReads
+	for i := 0; i < len(found) && s.err == nil; i++ {
+		s.withShare(len(found)-i, func() { r.Remedies = append(r.Remedies, Remedy{found[i], s.effects(found[i])}) })
 	}
 	slices.SortStableFunc(r.Remedies, func(a, b Remedy) int { return cmp.Compare(a.size(), b.size()) })
 	r.Remedies = r.Remedies[:min(len(r.Remedies), maxRemedies)]
-	r.TotalReads += maxReads - s.budget
+	if r.TotalReads += s.reads; s.err != nil {
+		r.Remedies = nil
+	}
 	return s.err
+}
+
+// breadth estimates how far changes reach: 0 if all name both the subject and the object, 1 if all
+// name the subject, 2 if all name the object, and otherwise 3.
+func (s *search) breadth(changes []tuple.Tuple) int {
+	n := 0
+	if !s.nameSubject(changes...) {
+		n += 2
+	}
+	if slices.ContainsFunc(changes, func(t tuple.Tuple) bool { return t.Object != s.question.Object }) {
+		n++
+	}
+	return n
+}
+
+// nameSubject reports whether all tuples name the question's subject.
+func (s *search) nameSubject(tuples ...tuple.Tuple) bool {
+	return !slices.ContainsFunc(tuples, func(t tuple.Tuple) bool { return t.Subject != s.question.Subjects[0] })
 }
 
 // search looks for changes and their effects.
@@ -59,6 +82,7 @@ type search struct {
 	view     store.View
 	question *graph.Question
 	budget   int             // tuples that it may still read; one question counts as perQuestion more
+	reads    int             // that it has spent
 	tried    map[string]bool // sets of changes
 	err      error           // why the search has ended; then nothing is left
 }
@@ -77,7 +101,7 @@ func (s *search) withShare(shares int, f func()) {
 
 // charge accounts for a question and reports whether it has an answer.
 func (s *search) charge(reads int, err error) bool {
-	s.budget -= reads + perQuestion
+	s.budget, s.reads = s.budget-reads-perQuestion, s.reads+reads+perQuestion
 	if err != nil && !isResult(err) {
 		s.budget, s.err = 0, err
 	}
@@ -93,34 +117,50 @@ func (s *search) changed(changes []tuple.Tuple) *graph.Question {
 	return q
 }
 
-// find returns the smallest sets of changes, breadth first.
+// find returns minimal sets of changes, breadth first. Beside the smallest ones, it looks for larger
+// ones that name only the subject: two memberships may be better to delete than the grant of a group.
+// A ban does not end the search, because it leaves the grants in place.
 func (s *search) find(r *Reason) (found [][]tuple.Tuple) {
 	wanted := graph.Allowed
 	if r.Decision == graph.Allowed {
 		wanted = graph.Denied
 	}
-	sets := [][]tuple.Tuple{nil}
-	for size := 0; size < maxTuples && len(found) == 0; size++ {
+	sets, hasAny, hasPersonal := [][]tuple.Tuple{nil}, false, false
+	for size := 0; size < maxTuples && !hasPersonal; size++ {
 		var next [][]tuple.Tuple
+		onlyPersonal := hasAny
 		for _, set := range sets {
+			if onlyPersonal && !s.nameSubject(set...) {
+				continue
+			}
 			for _, t := range s.candidates(r, set) {
 				changes := append(slices.Clip(set), t)
-				if s.budget <= 0 || !s.isNew(changes) {
+				if s.budget <= 0 || onlyPersonal && !s.nameSubject(t) || containsAny(changes, found) || !s.isNew(changes) {
 					continue
 				}
 				a, err := s.graph.Check(s.ctx, s.view, s.changed(changes))
 				switch {
 				case !s.charge(a.Reads, err):
-				case a.Decision == wanted:
-					found = append(found, changes)
-				default:
+				case a.Decision != wanted:
 					next = append(next, changes)
+				default:
+					found = append(found, changes)
+					if wanted == graph.Allowed || slices.ContainsFunc(changes, func(t tuple.Tuple) bool { return t.Expires == graph.Hidden }) {
+						hasAny, hasPersonal = true, hasPersonal || s.nameSubject(changes...)
+					}
 				}
 			}
 		}
 		sets = next
 	}
 	return found
+}
+
+// containsAny reports whether changes contain one of the sets.
+func containsAny(changes []tuple.Tuple, sets [][]tuple.Tuple) bool {
+	return slices.ContainsFunc(sets, func(set []tuple.Tuple) bool {
+		return !slices.ContainsFunc(set, func(t tuple.Tuple) bool { return !slices.Contains(changes, t) })
+	})
 }
 
 // isNew reports whether changes are of different tuples and have not been tried in any order.
@@ -155,6 +195,7 @@ func (s *search) candidates(r *Reason, set []tuple.Tuple) []tuple.Tuple {
 	}
 	way := accessOf(e, nil)
 	c.hide(way.Paths)
+	c.toExclude(e.Root)
 	if text := way.key(); len(r.Access) < maxAccessPaths && !slices.ContainsFunc(r.Access, func(a Access) bool { return a.key() == text }) {
 		r.Access = append(r.Access, way)
 	}
@@ -180,11 +221,12 @@ type candidates struct {
 	tuples []tuple.Tuple
 }
 
-// add adds t. A later tuple with the same key is more specific.
+// add adds t. A later tuple with the same key is more specific. Tuples that name both the subject
+// and the object have room of their own.
 func (c *candidates) add(t tuple.Tuple) {
 	if i := slices.IndexFunc(c.tuples, func(own tuple.Tuple) bool { return own.Key() == t.Key() }); i >= 0 {
 		c.tuples[i] = t
-	} else if len(c.tuples) < maxCandidates {
+	} else if len(c.tuples) < maxCandidates || c.breadth([]tuple.Tuple{t}) == 0 && len(c.tuples) < 2*maxCandidates {
 		c.tuples = append(c.tuples, t)
 	}
 }
@@ -224,6 +266,20 @@ func (c *candidates) toAllow(root *graph.Step) {
 			}
 		}
 		queue = append(queue, steps...)
+	}
+}
+
+// toExclude adds what may give the subject the right side of an exclusion below root, which is allowed.
+func (c *candidates) toExclude(root *graph.Step) {
+	for queue := []*graph.Step{root}; len(queue) > 0; queue = queue[1:] {
+		s := queue[0]
+		if s.Outcome != graph.OutcomeAllowed {
+			continue
+		}
+		if s.Kind == graph.StepExclusion {
+			c.toAllow(c.firstMention(s.Children[1]))
+		}
+		queue = append(queue, s.Children...)
 	}
 }
 

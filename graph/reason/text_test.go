@@ -58,23 +58,3 @@ func TestReason_NamesTheWritersOfItsTuples(t *testing.T) {
 		}
 	}
 }
-
-func TestEffects_AreOneLine(t *testing.T) {
-	r := &Reason{Explanation: &graph.Explanation{
-		Object: tuple.Object{Type: "policy", ID: "p"}, Permission: "view", Subjects: []tuple.Subject{{Type: "user", ID: "ann"}},
-	}}
-	for want, e := range map[string]Effects{
-		"no other effect found":                                          {},
-		"its effects on others are unknown":                              {Objects: Effect{Truncated: true}},
-		"at least 214 more users could view it":                          {Subjects: Effect{Gained: Names{Count: 214}, Truncated: true}},
-		"all users could no longer view it":                              {Subjects: Effect{Lost: Names{1, []string{"*"}}}},
-		"the same for 1 other policy; the opposite for 2 other policies": {Objects: Effect{Gained: Names{Count: 1}, Lost: Names{Count: 2}}},
-		"also allows edit, share and 3 more; also denies leave": {
-			Permissions: Effect{Gained: Names{5, []string{"edit", "share", "print", "copy", "pin"}}, Lost: Names{1, []string{"leave"}}},
-		},
-	} {
-		if got := r.Effects(&Remedy{Effects: e}); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
-	}
-}

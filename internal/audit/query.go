@@ -160,13 +160,16 @@ func (q *Query) selects(r *Record) bool {
 
 // isAbout reports whether a changed tuple has this object or subject.
 func (r *Record) isAbout(object string) bool {
-	return slices.ContainsFunc(slices.Concat(r.Written, r.Deleted), func(text string) bool {
-		if !strings.Contains(text, object) { // faster than parsing
-			return false
-		}
-		t, err := tuple.ParseTuple(text)
-		return err == nil && (t.Object.String() == object || t.Subject.Object().String() == object)
-	})
+	return slices.ContainsFunc(slices.Concat(r.Written, r.Deleted), func(text string) bool { return IsAbout(text, object) })
+}
+
+// IsAbout reports whether a tuple of a record has this object or subject, which is TYPE:ID.
+func IsAbout(text, object string) bool {
+	if !strings.Contains(text, object) { // faster than parsing
+		return false
+	}
+	t, err := tuple.ParseTuple(text)
+	return err == nil && (t.Object.String() == object || t.Subject.Object().String() == object)
 }
 
 // bookmark is how far a reader has come.

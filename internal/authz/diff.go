@@ -33,7 +33,7 @@ type SchemaDiff struct {
 	Warnings []Warning
 	Text     string // human-readable list of changes
 	Token    string
-	Impact   []PermissionImpact // if the request asks for it
+	Impact   Impact // if the request asks for it
 }
 
 // DiffSchemaRequest compares a schema with the one in force.
@@ -43,17 +43,6 @@ type DiffSchemaRequest struct {
 	Consistency Consistency
 	Impact      time.Duration // how long to compare who has access; 0 = do not compare
 }
-
-// PermissionImpact says who gains and who loses a permission.
-type (
-	PermissionImpact = impact.Permission
-	AccessChange     = impact.Access
-)
-
-const maxImpactExamples = 20 // in a PermissionImpact, of each kind
-
-// ImpactText returns the impact of a schema for people.
-func ImpactText(all []PermissionImpact) string { return impact.Text(all) }
 
 // DiffSchema compares a schema with the one in force at a view that satisfies
 // r.Consistency.
@@ -93,12 +82,8 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	}
 	d.Text = text.String()
 	if r.Impact > 0 && current != nil { // without a schema there are no tuples
-		d.Impact, err = impact.Compare(ctx, v, &impact.Question{
-			Old: current, New: next, Changes: d.Changes, Now: s.timeOf(v), Limits: s.opts.Limits, Scheduler: t,
-			Time: beforeDeadline(ctx, r.Impact), Examples: maxImpactExamples,
-		})
-		if err != nil {
-			return nil, questionError(err)
+		if d.Impact, err = s.compare(ctx, v, t, r.Impact, impact.Question{Old: current, New: next, Changes: d.Changes}); err != nil {
+			return nil, err
 		}
 	}
 	return d, nil

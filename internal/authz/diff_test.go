@@ -26,14 +26,14 @@ doc#share: gained 2 times
   + doc:a user:ann
   + doc:b user:eve
 `
-	if diff := cmp.Diff(want, ImpactText(d.Impact)); diff != "" {
+	if diff := cmp.Diff(want, d.Impact.String()); diff != "" {
 		t.Error(diff)
 	}
 	request.Impact = time.Nanosecond // not enough for any object
 	if d, err = w.DiffSchema(t.Context(), request); err != nil {
 		t.Fatal(err)
 	}
-	if got, want := ImpactText(d.Impact), "no change found: doc#view (0 of 3 objects compared), doc#share (0 of 3 objects compared)\n"; got != want {
+	if got, want := d.Impact.String(), "inconclusive: the comparison of doc#view, doc#share was cut short, so anybody may gain or lose access\n"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }

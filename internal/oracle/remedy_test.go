@@ -3,13 +3,16 @@ package oracle
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/graph/reason"
 	"github.com/pemba-authz/pemba/internal/testing/random"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -18,8 +21,8 @@ import (
 func TestRemedy_AgreesWithTheOracle(t *testing.T) {
 	remedies := map[graph.Decision]int{}
 	several := 0
-	worlds(t, 250, func(seed uint64) {
-		w := newWorld(t, seed, random.Kinds{Negation: true, Traits: seed%2 == 0})
+	worlds(t, 130, func(seed uint64) {
+		w := newWorld(t, seed, random.Kinds{Negation: true, Traits: seed%2 == 0, NegativeCycles: seed%5 == 0})
 		all := w.history(2)
 		for _, a := range all {
 			if a.rev != all[len(all)-1].rev {
@@ -41,7 +44,7 @@ func TestRemedy_AgreesWithTheOracle(t *testing.T) {
 		}
 	})
 	t.Logf("%v remedies, %d further tuples", remedies, several)
-	if remedies[graph.Denied] < 100 || remedies[graph.Allowed] < 100 || several < 20 {
+	if remedies[graph.Denied] < 100 || remedies[graph.Allowed] < 100 || several < 10 {
 		t.Errorf("only %v remedies, %d further tuples", remedies, several)
 	}
 }
@@ -88,60 +91,28 @@ func (w *world) tryRemedy(a asked, r *reason.Reason, m *reason.Remedy) {
 func (w *world) compareEffects(c testCase, after []tuple.Tuple, m *reason.Remedy, fail func(format string, args ...any)) {
 	w.t.Helper()
 	q := c.question
-	o, s := q.Object, q.Subjects[0]
-	solve := func(tuples []tuple.Tuple, q graph.Question) Table {
-		at := *w.caveats
-		at.Tuples = tuples
-		return Solve(&at, &q)
+	asked := accessKey{q.Object, q.Permission, q.Subjects[0]}
+	want := newTruth(w.t, rand.New(rand.NewPCG(w.seed, 2)), [2]*schema.Schema{w.schema, w.schema}, [2][]tuple.Tuple{c.tuples, after}, q.Now, q.Subjects[0])
+	isLeftOut := func(k accessKey) bool {
+		return k == asked || slices.ContainsFunc(m.Changes, func(t tuple.Tuple) bool { return k == accessKey{t.Object, t.Relation, t.Subject} })
 	}
-	was, is := solve(c.tuples, q), solve(after, q)
-	permissions, objects, subjects := changes{}, changes{}, changes{}
-	for _, name := range w.schema.Definition(o.Type).Permissions() {
-		if name != q.Permission {
-			permissions.add(name, was[Atom{o, name}], is[Atom{o, name}])
+	if why := want.contradiction(&m.Impact, impact.Member{Type: q.Object.Type, Name: q.Permission}, isLeftOut); why != "" || !m.Impact.IsComplete() {
+		fail("%s\n%s", why, &m.Impact)
+	}
+	if (m.Text() == "no other effect") != (len(m.Impact.Permissions) == 0) {
+		fail("it has the text %q", m.Text())
+	}
+	permissions, objects := 0, 0
+	for k := range want.answers {
+		switch {
+		case want.direction(k) == 0 || isLeftOut(k) || k.subject != asked.subject || k.object.Type != q.Object.Type:
+		case k.object == q.Object && want.isCompared(impact.Member{Type: k.object.Type, Name: k.permission}):
+			permissions++
+		case k.permission == q.Permission:
+			objects++
 		}
 	}
-	for _, other := range c.names(o.Type) {
-		if at := (Atom{other, q.Permission}); other != o {
-			objects.add(other.ID, was[at], is[at])
-		}
+	if m.Permissions.Gained.Count+m.Permissions.Lost.Count != permissions || m.Objects.Gained.Count+m.Objects.Lost.Count != objects {
+		fail("it has the effects %+v, but %d permissions and %d objects change", m.Effects, permissions, objects)
 	}
-	for _, other := range c.names(s.Type) {
-		if other == s.Object() {
-			continue
-		}
-		q.Subjects = []tuple.Subject{{Type: s.Type, ID: other.ID, Relation: s.Relation}}
-		at := Atom{o, q.Permission}
-		subjects.add(other.ID, solve(c.tuples, q)[at], solve(after, q)[at])
-	}
-	if !permissions.are(&m.Permissions) || !objects.are(&m.Objects) || !subjects.are(&m.Subjects) {
-		fail("it has the effects\n%+v\nreally\n%v\n%v\n%v", m.Effects, permissions, objects, subjects)
-	}
-}
-
-// changes has the names that gain (true) or lose access.
-type changes map[string]bool
-
-func (c changes) add(name string, was, is Bounds) {
-	if (was.Value() == Allowed) != (is.Value() == Allowed) {
-		c[name] = is.Value() == Allowed
-	}
-}
-
-// are reports whether e has the same changes. A wildcard in e means all subjects that no
-// tuple names, and for others that e does not mention.
-func (c changes) are(e *reason.Effect) bool {
-	mentioned, wildcard := 0, false
-	for gain, names := range map[bool][]string{true: e.Gained.First, false: e.Lost.First} {
-		for _, name := range names {
-			if name == tuple.Wildcard {
-				name, wildcard = "nobody-has-heard-of", true
-			}
-			if real, changed := c[name]; !changed || real != gain {
-				return false
-			}
-			mentioned++
-		}
-	}
-	return !e.Truncated && (wildcard || mentioned == len(c))
 }

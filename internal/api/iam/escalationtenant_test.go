@@ -50,6 +50,8 @@ var tenantCalls = map[string]string{
 	"TenantService/DeleteTenant":        `name: "TENANT"`,
 	"TenantService/GetTenantLimit":      `tenant: "TENANT"`,
 	"TenantService/SetTenantLimit":      `tenant: "TENANT" unlimited: true`,
+	"TupleService/PreviewWrite":         `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
+	"TupleService/CompleteId":           `tenant: "TENANT"`,
 	"TupleService/OrderUpdates":         `tenant: "TENANT" updates { operation: OPERATION_TOUCH ` + aTuple + ` }`,
 	"TupleService/ReadChanges":          `tenant: "TENANT" from: "pt1_"`,
 	"TenantService/BeginRestore":        `tenant: "TENANT" source: "s"`,

@@ -1,7 +1,9 @@
 package native
 
 import (
+	"context"
 	"slices"
+	"strconv"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,6 +18,8 @@ import (
 const (
 	maxAuditToken     = 4 << 10     // bytes; a token has a part for each node that was ever a member
 	auditPollInterval = time.Second // between two looks for new records
+	auditPageTime     = time.Second // after which a page ends, even without records
+	maxAuditLimit     = 1000        // records of a page
 )
 
 // An auditServer is pemba.v1.AuditService.
@@ -31,6 +35,13 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 		return err
 	}
 	ctx := stream.Context()
+	if query.Limit > 0 {
+		page, err := s.readPage(ctx, query)
+		if err != nil {
+			return err
+		}
+		return stream.Send(protoAudit(page, r))
+	}
 	var missing []string
 	for sent := (time.Time{}); ; {
 		guard.SetResumeToken(ctx, query.From)
@@ -38,8 +49,8 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 		if err != nil {
 			return err
 		}
-		if len(page.Records) > 0 || time.Since(sent) >= s.heartbeat || !slices.Equal(missing, page.Missing) {
-			if err := stream.Send(protoAudit(page)); err != nil {
+		if len(page.Records) > 0 || time.Since(sent) >= s.heartbeat || page.End && !r.GetFollow() || !slices.Equal(missing, page.Missing) {
+			if err := stream.Send(protoAudit(page, r)); err != nil {
 				return err
 			}
 			sent, missing = time.Now(), page.Missing
@@ -59,10 +70,26 @@ func (s *auditServer) ReadAuditTrail(r *pembav1.ReadAuditTrailRequest, stream gr
 	}
 }
 
+// readPage reads until it has found a record, or the time for a page is over.
+func (s *auditServer) readPage(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	for start := time.Now(); ; {
+		page, err := s.service.Audit(ctx, q)
+		if err != nil || page.End || len(page.Records) > 0 || time.Since(start) > auditPageTime {
+			return page, err
+		}
+		q.From = page.Next
+	}
+}
+
 func auditQueryOf(r *pembav1.ReadAuditTrailRequest) (audit.Query, error) {
-	q := audit.Query{Tenant: r.GetTenant(), Caller: r.GetCaller(), From: r.GetFrom()}
-	if len(q.From) > maxAuditToken {
+	q := audit.Query{Tenant: r.GetTenant(), Caller: r.GetCaller(), From: r.GetFrom(), NewestFirst: r.GetNewestFirst(), Limit: int(r.GetLimit())}
+	switch {
+	case len(q.From) > maxAuditToken:
 		return q, tooLong("from", len(q.From), maxAuditToken)
+	case q.Limit > maxAuditLimit:
+		return q, invalid("limit", strconv.Itoa(q.Limit), "ask for at most 1,000 records at a time")
+	case r.GetFollow() && (q.NewestFirst || q.Limit > 0):
+		return q, invalid("follow", "true", "omit newest_first and limit")
 	}
 	if r.GetObject() != nil {
 		o := objectOf(r.GetObject())
@@ -86,12 +113,31 @@ func auditQueryOf(r *pembav1.ReadAuditTrailRequest) (audit.Query, error) {
 	return q, nil
 }
 
-func protoAudit(p *audit.Page) *pembav1.ReadAuditTrailResponse {
-	out := &pembav1.ReadAuditTrailResponse{Token: p.Next, MissingNodes: p.Missing}
-	for i := range p.Records {
-		out.Records = append(out.Records, protoRecord(&p.Records[i]))
+func protoAudit(p *audit.Page, r *pembav1.ReadAuditTrailRequest) *pembav1.ReadAuditTrailResponse {
+	out := &pembav1.ReadAuditTrailResponse{Token: p.Next, MissingNodes: p.Missing, Complete: p.End}
+	for _, record := range p.Records {
+		var moreDeleted, moreWritten uint32
+		record.Deleted, moreDeleted = selectTuples(record.Deleted, r)
+		record.Written, moreWritten = selectTuples(record.Written, r)
+		translated := protoRecord(&record)
+		translated.MoreDeleted, translated.MoreWritten = moreDeleted, moreWritten
+		out.Records = append(out.Records, translated)
 	}
 	return out
+}
+
+// selectTuples applies max_tuples, and returns how many tuples it leaves out.
+func selectTuples(all []string, r *pembav1.ReadAuditTrailRequest) (selected []string, more uint32) {
+	if r.GetMaxTuples() == 0 {
+		return all, 0
+	}
+	object := objectOf(r.GetObject()).String()
+	for _, text := range all {
+		if len(selected) < int(r.GetMaxTuples()) && (r.GetObject() == nil || audit.IsAbout(text, object)) {
+			selected = append(selected, text)
+		}
+	}
+	return selected, uint32(len(all) - len(selected))
 }
 
 var auditKinds = map[audit.Kind]pembav1.AuditRecord_Kind{

@@ -14,6 +14,9 @@ type Config struct {
 	// Version is shown by ClusterService.Status.
 	Version string
 
+	// BackupRecord returns the encoded backup.State of the cluster; nil = there are no scheduled backups.
+	BackupRecord func() []byte
+
 	// Heartbeat is the time after which a watch without changes sends its token.
 	// Default 5 s.
 	Heartbeat time.Duration

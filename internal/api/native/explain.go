@@ -111,7 +111,7 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	}
 	reply := &pembav1.ExplainResponse{Answer: newCheckResponse(&e.Answer, e.Token, e.Time), Why: protoStep(e.Why.Root), Text: text.String(), Reason: protoReason(e)}
 	for i := range e.Why.Remedies {
-		reply.Remedies = append(reply.Remedies, protoRemedy(e.Why, &e.Why.Remedies[i]))
+		reply.Remedies = append(reply.Remedies, protoRemedy(&e.Why.Remedies[i]))
 	}
 	reply.RemediesTruncated = e.Why.Truncated
 	if !e.AuditSince.IsZero() {
@@ -191,9 +191,10 @@ func protoPaths(e *authz.Explained, paths []authz.Path) []*pembav1.Reason_Path {
 	return out
 }
 
-func protoRemedy(r *authz.Reason, m *authz.Remedy) *pembav1.Remedy {
+func protoRemedy(m *authz.Remedy) *pembav1.Remedy {
 	p := &pembav1.Remedy{
-		Permissions: protoEffect(&m.Permissions), Objects: protoEffect(&m.Objects), Subjects: protoEffect(&m.Subjects), Text: r.Effects(m),
+		Permissions: protoEffect(&m.Permissions), Objects: protoEffect(&m.Objects), Subjects: protoEffect(&m.Subjects),
+		Impact: protoImpact(&m.Impact), Complete: m.Impact.IsComplete(), Text: m.Text(),
 	}
 	for _, t := range m.Changes {
 		if authz.IsDeletion(t) {

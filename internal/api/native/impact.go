@@ -1,6 +1,7 @@
 package native
 
 import (
+	"context"
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -29,13 +30,38 @@ func impactTimeOf(r *pembav1.DiffSchemaRequest) (time.Duration, error) {
 	return d.AsDuration(), nil
 }
 
-func protoImpact(all []authz.PermissionImpact) *pembav1.SchemaImpact {
-	out := &pembav1.SchemaImpact{Text: authz.ImpactText(all)}
-	for _, p := range all {
-		out.Permissions = append(out.Permissions, &pembav1.PermissionImpact{
-			Type: p.Type, Permission: p.Name, Compared: int64(p.Compared), Objects: int64(p.Objects),
+// maxPreviewUpdates is the maximum number of updates in a preview.
+const maxPreviewUpdates = 100
+
+// PreviewWrite says who would gain and lose access by a write.
+func (s *tupleServer) PreviewWrite(ctx context.Context, r *pembav1.PreviewWriteRequest) (*pembav1.PreviewWriteResponse, error) {
+	if n := len(r.GetUpdates()); n > maxPreviewUpdates {
+		return nil, tooMany("updates", n, maxPreviewUpdates)
+	}
+	write, err := writeRequestOf(&pembav1.WriteRequest{Updates: r.GetUpdates()})
+	if err != nil {
+		return nil, err
+	}
+	p, err := s.service.PreviewWrite(ctx, r.GetTenant(), write.Updates, defaultImpactTime)
+	if err != nil {
+		return nil, err
+	}
+	reply := &pembav1.PreviewWriteResponse{Permissions: protoImpact(&p.Impact), Text: p.Impact.String(), Complete: p.Impact.IsComplete(), Token: p.Token}
+	for _, i := range p.Unchanged {
+		reply.UnchangedUpdates = append(reply.UnchangedUpdates, uint32(i))
+	}
+	return reply, nil
+}
+
+func protoImpact(r *authz.Impact) []*pembav1.PermissionImpact {
+	var out []*pembav1.PermissionImpact
+	for i, p := range r.Permissions {
+		one := authz.Impact{Permissions: r.Permissions[i : i+1]}
+		out = append(out, &pembav1.PermissionImpact{
+			Type: p.Type, Permission: p.Name, Complete: p.IsComplete, Text: one.Summary(),
 			GainedCount: int64(p.Gained.Count), Gained: protoAccessChanges(p.Gained.Sample),
 			LostCount: int64(p.Lost.Count), Lost: protoAccessChanges(p.Lost.Sample),
+			UncertainCount: int64(p.Uncertain.Count), Uncertain: protoAccessChanges(p.Uncertain.Sample),
 		})
 	}
 	return out
@@ -45,7 +71,7 @@ func protoAccessChanges(all []authz.AccessChange) []*pembav1.AccessChange {
 	out := make([]*pembav1.AccessChange, len(all))
 	for i, a := range all {
 		out[i] = &pembav1.AccessChange{
-			Object: &pembav1.Object{Type: a.Object.Type, Id: a.Object.ID}, Subject: &pembav1.Subject{Type: a.Subject.Type, Id: a.Subject.ID},
+			Object: &pembav1.Object{Type: a.Object.Type, Id: a.Object.ID}, Subject: &pembav1.Subject{Type: a.Subject.Type, Id: a.Subject.ID, Relation: a.Subject.Relation},
 			Before: decisionOfOutcome(a.Before), After: decisionOfOutcome(a.After),
 		}
 	}

@@ -20,6 +20,8 @@ var (
 
 	tupleRules = guard.Rules{
 		"Read":         {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"CompleteId":   {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"PreviewWrite": {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"Export":       {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"ReadChanges":  {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", Interruptible: true},
 		"Watch":        {Kind: guard.KindLongStream, Scopes: authz.ScopeWatch, Tenant: "tenant"},
@@ -35,6 +37,7 @@ var (
 		"ReadSchema":     {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"DescribeSchema": {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"SchemaHistory":  {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
+		"ValidateSchema": {Kind: guard.KindRead, Scopes: authz.ScopeRead},
 		"DiffSchema":     {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", TimeoutFactor: 2}, // with maxImpactTime
 		"WriteSchema":    {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
 	}

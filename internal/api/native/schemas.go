@@ -68,17 +68,42 @@ func (s *schemaServer) DescribeSchema(ctx context.Context, r *pembav1.DescribeSc
 	if err != nil {
 		return nil, atConsistency(err, consistency)
 	}
-	reply := &pembav1.DescribeSchemaResponse{Token: token}
+	return &pembav1.DescribeSchemaResponse{Types: protoTypes(types), Token: token}, nil
+}
+
+func protoTypes(types []*authz.Definition) []*pembav1.ObjectType {
+	var out []*pembav1.ObjectType
 	for _, t := range types {
 		described := &pembav1.ObjectType{Name: t.Name}
 		for _, r := range t.Relations {
-			relation := &pembav1.ObjectType_Relation{Name: r.Name, Permission: r.IsPermission()}
-			for _, subject := range r.Types {
-				relation.Subjects = append(relation.Subjects, subject.String())
+			relation := &pembav1.ObjectType_Relation{Name: r.Name, Permission: r.IsPermission(), Expression: authz.Expression(r)}
+			for _, k := range r.Types {
+				relation.Subjects = append(relation.Subjects, k.String())
+				relation.SubjectKinds = append(relation.SubjectKinds, &pembav1.ObjectType_SubjectKind{
+					Type: k.Type, Relation: k.Relation, Wildcard: k.Wildcard, Caveat: k.Caveat, Expiration: k.Expiration,
+				})
 			}
 			described.Relations = append(described.Relations, relation)
 		}
-		reply.Types = append(reply.Types, described)
+		out = append(out, described)
+	}
+	return out
+}
+
+// ValidateSchema checks the text of a schema.
+func (s *schemaServer) ValidateSchema(ctx context.Context, r *pembav1.ValidateSchemaRequest) (*pembav1.ValidateSchemaResponse, error) {
+	if n := len(r.GetSchema()); n > maxSchemaBytes {
+		return nil, tooLong("schema", n, maxSchemaBytes)
+	}
+	d, err := s.service.ValidateSchema(ctx, r.GetSchema())
+	if err != nil {
+		return nil, err
+	}
+	reply := &pembav1.ValidateSchemaResponse{Warnings: protoWarnings(d.Warnings), Formatted: d.Formatted, Types: protoTypes(d.Types), Caveats: d.Caveats}
+	for _, e := range d.Errors {
+		reply.Errors = append(reply.Errors, &pembav1.SchemaError{
+			Message: e.Message, Line: clampInt32(e.Line), Column: clampInt32(e.Col), Word: truncate(e.Word), Hint: e.Hint,
+		})
 	}
 	return reply, nil
 }
@@ -108,7 +133,7 @@ func (s *schemaServer) DiffSchema(ctx context.Context, r *pembav1.DiffSchemaRequ
 		reply.Orphans = append(reply.Orphans, &pembav1.OrphanedTuples{Shape: o.Shape, Count: o.Count, Examples: o.Examples, Problem: o.Problem, Fix: o.Fix})
 	}
 	if r.GetImpact() {
-		reply.Impact = protoImpact(d.Impact)
+		reply.Impact = &pembav1.SchemaImpact{Permissions: protoImpact(&d.Impact), Text: d.Impact.String(), Complete: d.Impact.IsComplete()}
 	}
 	return reply, nil
 }

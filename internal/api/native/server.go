@@ -24,7 +24,7 @@ func Register(to *guard.Server, c Config) {
 		guard.Service{Desc: &pembav1.TupleService_ServiceDesc, Impl: &tupleServer{base: b}, Rules: tupleRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.SchemaService_ServiceDesc, Impl: &schemaServer{base: b}, Rules: schemaRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.TenantService_ServiceDesc, Impl: &tenantServer{base: b}, Rules: tenantRules, Status: statusOf},
-		guard.Service{Desc: &pembav1.ClusterService_ServiceDesc, Impl: &clusterServer{base: b, version: c.Version}, Rules: clusterRules, Status: statusOf},
+		guard.Service{Desc: &pembav1.ClusterService_ServiceDesc, Impl: &clusterServer{base: b, version: c.Version, backupRecord: c.BackupRecord}, Rules: clusterRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.AuditService_ServiceDesc, Impl: &auditServer{base: b}, Rules: auditRules, Status: statusOf},
 		guard.Service{Desc: &pembav1.CallerService_ServiceDesc, Impl: callerServer{}, Rules: callerRules},
 		guard.Service{Desc: &pembav1.BenchService_ServiceDesc, Impl: newBenchServer(), Rules: benchRules, Bare: true, MaxRequestBytes: maxBareRequest},

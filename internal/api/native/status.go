@@ -5,7 +5,9 @@ import (
 	"strings"
 
 	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/backup"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -13,7 +15,8 @@ import (
 type clusterServer struct {
 	pembav1.UnimplementedClusterServiceServer
 	base
-	version string
+	version      string
+	backupRecord func() []byte // see Config
 }
 
 // Status describes the cluster as this node sees it.
@@ -37,7 +40,7 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 		DiskFreeBytes:   st.DiskFree,
 		Version:         s.version,
 		MemoryUsedBytes: st.Memory.Used, MemoryLimitBytes: st.Memory.Limit,
-		Level: clampInt32(st.Level), LevelHeld: st.LevelHeld,
+		Level: clampInt32(st.Level), LevelHeld: st.LevelHeld, Backup: s.backupStatus(),
 	}
 	for _, m := range st.Members {
 		reply.Members = append(reply.Members, &pembav1.Member{Id: m.ID, Address: m.Addr, Voter: m.Voter})
@@ -53,6 +56,19 @@ func (s *clusterServer) Status(ctx context.Context, r *pembav1.StatusRequest) (*
 		reply.Nodes = append(reply.Nodes, protoNode(n))
 	}
 	return reply, nil
+}
+
+func (s *clusterServer) backupStatus() *pembav1.BackupStatus {
+	if s.backupRecord == nil {
+		return nil
+	}
+	switch state := backup.ParseState(s.backupRecord()); {
+	case state.Archive != "":
+		return &pembav1.BackupStatus{Time: timestamppb.New(state.Time), SizeBytes: state.Size, Error: state.Error}
+	case state.IsFailing():
+		return &pembav1.BackupStatus{Error: state.Error}
+	}
+	return nil
 }
 
 func stateOf(state string) pembav1.NodeState {

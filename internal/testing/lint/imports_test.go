@@ -46,7 +46,7 @@ var plan = []row{
 	{"internal/validationfile", 3, []string{"graph", "schema", "store", "tuple"}},
 	{"internal/audit", 2, []string{"store", "tuple", "internal/system"}},
 	{"internal/backup", 2, []string{"store", "internal/system"}},
-	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}}, // who gains and loses access by a schema
+	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}}, // who gains and loses access by a change
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}}, // explanations in a few lines
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/prefetch"}},
 	{"schema", 1, []string{"tuple"}},

@@ -129,7 +129,16 @@ type ReadAuditTrailRequest struct {
 	// Token of an earlier response, from any node: only what follows.
 	From string `protobuf:"bytes,6,opt,name=from,proto3" json:"from,omitempty"`
 	// Keep the stream open and send new records as they are written.
-	Follow        bool `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"`
+	Follow bool `protobuf:"varint,7,opt,name=follow,proto3" json:"follow,omitempty"`
+	// Begin with the newest record. Not with follow. A token belongs to one order.
+	NewestFirst bool `protobuf:"varint,8,opt,name=newest_first,json=newestFirst,proto3" json:"newest_first,omitempty"`
+	// Return one page, in one message: up to this many records, at most 1,000. It has fewer if
+	// the records are large, or if the search takes more than a second. 0 = stream all records.
+	// Not with follow.
+	Limit uint32 `protobuf:"varint,9,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Maximum length of "deleted" and of "written" in a record; 0 = no limit. If it is set
+	// together with object, they contain only tuples with that object or subject.
+	MaxTuples     uint32 `protobuf:"varint,10,opt,name=max_tuples,json=maxTuples,proto3" json:"max_tuples,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -213,6 +222,27 @@ func (x *ReadAuditTrailRequest) GetFollow() bool {
 	return false
 }
 
+func (x *ReadAuditTrailRequest) GetNewestFirst() bool {
+	if x != nil {
+		return x.NewestFirst
+	}
+	return false
+}
+
+func (x *ReadAuditTrailRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ReadAuditTrailRequest) GetMaxTuples() uint32 {
+	if x != nil {
+		return x.MaxTuples
+	}
+	return 0
+}
+
 // ReadAuditTrailResponse contains records, or a heartbeat.
 type ReadAuditTrailResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -222,7 +252,9 @@ type ReadAuditTrailResponse struct {
 	Token string `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	// IDs of the nodes that do not answer. Their refused calls are missing and are sent as soon
 	// as they answer, if the stream is still open or resumes from its token.
-	MissingNodes  []string `protobuf:"bytes,3,rep,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
+	MissingNodes []string `protobuf:"bytes,3,rep,name=missing_nodes,json=missingNodes,proto3" json:"missing_nodes,omitempty"`
+	// True if no further records exist now.
+	Complete      bool `protobuf:"varint,4,opt,name=complete,proto3" json:"complete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -278,6 +310,13 @@ func (x *ReadAuditTrailResponse) GetMissingNodes() []string {
 	return nil
 }
 
+func (x *ReadAuditTrailResponse) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
 // AuditRecord is an accepted change, or a refused call.
 type AuditRecord struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -302,6 +341,10 @@ type AuditRecord struct {
 	Deleted []*Tuple `protobuf:"bytes,9,rep,name=deleted,proto3" json:"deleted,omitempty"`
 	// Tuples that are new, or have a new caveat or expiry.
 	Written []*Tuple `protobuf:"bytes,10,rep,name=written,proto3" json:"written,omitempty"`
+	// Number of deleted tuples that max_tuples has left out.
+	MoreDeleted uint32 `protobuf:"varint,30,opt,name=more_deleted,json=moreDeleted,proto3" json:"more_deleted,omitempty"`
+	// Number of written tuples that max_tuples has left out.
+	MoreWritten uint32 `protobuf:"varint,31,opt,name=more_written,json=moreWritten,proto3" json:"more_written,omitempty"`
 	// Keys of named records that were written or deleted. Their values are not recorded.
 	RecordKeys []string `protobuf:"bytes,11,rep,name=record_keys,json=recordKeys,proto3" json:"record_keys,omitempty"`
 	// Text of the new schema.
@@ -421,6 +464,20 @@ func (x *AuditRecord) GetWritten() []*Tuple {
 		return x.Written
 	}
 	return nil
+}
+
+func (x *AuditRecord) GetMoreDeleted() uint32 {
+	if x != nil {
+		return x.MoreDeleted
+	}
+	return 0
+}
+
+func (x *AuditRecord) GetMoreWritten() uint32 {
+	if x != nil {
+		return x.MoreWritten
+	}
+	return 0
 }
 
 func (x *AuditRecord) GetRecordKeys() []string {
@@ -639,7 +696,7 @@ var File_pemba_v1_audit_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpemba/v1/audit_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14pemba/v1/tuple.proto\"\x81\x02\n" +
+	"\x1cpemba/v1/audit_service.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14pemba/v1/tuple.proto\"\xd9\x02\n" +
 	"\x15ReadAuditTrailRequest\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
@@ -647,11 +704,17 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\x06caller\x18\x04 \x01(\tR\x06caller\x12(\n" +
 	"\x06object\x18\x05 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12\x12\n" +
 	"\x04from\x18\x06 \x01(\tR\x04from\x12\x16\n" +
-	"\x06follow\x18\a \x01(\bR\x06follow\"\x84\x01\n" +
+	"\x06follow\x18\a \x01(\bR\x06follow\x12!\n" +
+	"\fnewest_first\x18\b \x01(\bR\vnewestFirst\x12\x14\n" +
+	"\x05limit\x18\t \x01(\rR\x05limit\x12\x1d\n" +
+	"\n" +
+	"max_tuples\x18\n" +
+	" \x01(\rR\tmaxTuples\"\xa0\x01\n" +
 	"\x16ReadAuditTrailResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.pemba.v1.AuditRecordR\arecords\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
-	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\"\xe5\x06\n" +
+	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\x12\x1a\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xab\a\n" +
 	"\vAuditRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.pemba.v1.AuditRecord.KindR\x04kind\x12.\n" +
@@ -664,7 +727,9 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"request_id\x18\b \x01(\tR\trequestId\x12)\n" +
 	"\adeleted\x18\t \x03(\v2\x0f.pemba.v1.TupleR\adeleted\x12)\n" +
 	"\awritten\x18\n" +
-	" \x03(\v2\x0f.pemba.v1.TupleR\awritten\x12\x1f\n" +
+	" \x03(\v2\x0f.pemba.v1.TupleR\awritten\x12!\n" +
+	"\fmore_deleted\x18\x1e \x01(\rR\vmoreDeleted\x12!\n" +
+	"\fmore_written\x18\x1f \x01(\rR\vmoreWritten\x12\x1f\n" +
 	"\vrecord_keys\x18\v \x03(\tR\n" +
 	"recordKeys\x12\x16\n" +
 	"\x06schema\x18\f \x01(\tR\x06schema\x12\x14\n" +

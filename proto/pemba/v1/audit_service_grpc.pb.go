@@ -29,7 +29,7 @@ const (
 // AuditService reads the audit trail of the cluster: every change of tuples, schemas,
 // tenants, members and IAM data, and every refused call.
 type AuditServiceClient interface {
-	// ReadAuditTrail streams records, oldest first. Every node returns the same changes, and
+	// ReadAuditTrail streams records, by default oldest first. Every node returns the same changes, and
 	// the refused calls of all members that answer.
 	ReadAuditTrail(ctx context.Context, in *ReadAuditTrailRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadAuditTrailResponse], error)
 }
@@ -68,7 +68,7 @@ type AuditService_ReadAuditTrailClient = grpc.ServerStreamingClient[ReadAuditTra
 // AuditService reads the audit trail of the cluster: every change of tuples, schemas,
 // tenants, members and IAM data, and every refused call.
 type AuditServiceServer interface {
-	// ReadAuditTrail streams records, oldest first. Every node returns the same changes, and
+	// ReadAuditTrail streams records, by default oldest first. Every node returns the same changes, and
 	// the refused calls of all members that answer.
 	ReadAuditTrail(*ReadAuditTrailRequest, grpc.ServerStreamingServer[ReadAuditTrailResponse]) error
 	mustEmbedUnimplementedAuditServiceServer()

@@ -10,6 +10,7 @@ import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
+	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
@@ -188,7 +189,9 @@ type StatusResponse struct {
 	// The cluster's feature level; 0 = the server's version does not report it.
 	Level int32 `protobuf:"varint,21,opt,name=level,proto3" json:"level,omitempty"`
 	// True while HoldLevel keeps the level as it is.
-	LevelHeld     bool `protobuf:"varint,22,opt,name=level_held,json=levelHeld,proto3" json:"level_held,omitempty"`
+	LevelHeld bool `protobuf:"varint,22,opt,name=level_held,json=levelHeld,proto3" json:"level_held,omitempty"`
+	// Absent = no scheduled backup has ended yet.
+	Backup        *BackupStatus `protobuf:"bytes,23,opt,name=backup,proto3" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -377,6 +380,77 @@ func (x *StatusResponse) GetLevelHeld() bool {
 	return false
 }
 
+func (x *StatusResponse) GetBackup() *BackupStatus {
+	if x != nil {
+		return x.Backup
+	}
+	return nil
+}
+
+// BackupStatus describes the scheduled backups of the cluster.
+type BackupStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Time of the data in the newest verified backup; absent = there is none.
+	Time *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=time,proto3" json:"time,omitempty"`
+	// Size of that backup, in bytes.
+	SizeBytes int64 `protobuf:"varint,2,opt,name=size_bytes,json=sizeBytes,proto3" json:"size_bytes,omitempty"`
+	// Why the last backup failed; empty = it succeeded.
+	Error         string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupStatus) Reset() {
+	*x = BackupStatus{}
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupStatus) ProtoMessage() {}
+
+func (x *BackupStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupStatus.ProtoReflect.Descriptor instead.
+func (*BackupStatus) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *BackupStatus) GetTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *BackupStatus) GetSizeBytes() int64 {
+	if x != nil {
+		return x.SizeBytes
+	}
+	return 0
+}
+
+func (x *BackupStatus) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // NodeStatus is the state that a member reports.
 type NodeStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -428,7 +502,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -440,7 +514,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[2]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -453,7 +527,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{2}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *NodeStatus) GetId() string {
@@ -611,7 +685,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -623,7 +697,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[3]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -636,7 +710,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{3}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Member) GetId() string {
@@ -669,7 +743,7 @@ type DiscoverRequest struct {
 
 func (x *DiscoverRequest) Reset() {
 	*x = DiscoverRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -681,7 +755,7 @@ func (x *DiscoverRequest) String() string {
 func (*DiscoverRequest) ProtoMessage() {}
 
 func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[4]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -694,7 +768,7 @@ func (x *DiscoverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverRequest.ProtoReflect.Descriptor instead.
 func (*DiscoverRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{4}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{5}
 }
 
 // DiscoverResponse identifies this node.
@@ -733,7 +807,7 @@ type DiscoverResponse struct {
 
 func (x *DiscoverResponse) Reset() {
 	*x = DiscoverResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -745,7 +819,7 @@ func (x *DiscoverResponse) String() string {
 func (*DiscoverResponse) ProtoMessage() {}
 
 func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -758,7 +832,7 @@ func (x *DiscoverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscoverResponse.ProtoReflect.Descriptor instead.
 func (*DiscoverResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{5}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *DiscoverResponse) GetNodeId() string {
@@ -856,7 +930,7 @@ type AddNodeRequest struct {
 
 func (x *AddNodeRequest) Reset() {
 	*x = AddNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -868,7 +942,7 @@ func (x *AddNodeRequest) String() string {
 func (*AddNodeRequest) ProtoMessage() {}
 
 func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -881,7 +955,7 @@ func (x *AddNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeRequest.ProtoReflect.Descriptor instead.
 func (*AddNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{6}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *AddNodeRequest) GetClientAddress() string {
@@ -902,7 +976,7 @@ type AddNodeResponse struct {
 
 func (x *AddNodeResponse) Reset() {
 	*x = AddNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -914,7 +988,7 @@ func (x *AddNodeResponse) String() string {
 func (*AddNodeResponse) ProtoMessage() {}
 
 func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -927,7 +1001,7 @@ func (x *AddNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddNodeResponse.ProtoReflect.Descriptor instead.
 func (*AddNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AddNodeResponse) GetId() string {
@@ -950,7 +1024,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -962,7 +1036,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -975,7 +1049,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveNodeRequest) GetId() string {
@@ -1001,7 +1075,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1013,7 +1087,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1026,7 +1100,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{10}
 }
 
 // PromoteNodeRequest names a nonvoter.
@@ -1040,7 +1114,7 @@ type PromoteNodeRequest struct {
 
 func (x *PromoteNodeRequest) Reset() {
 	*x = PromoteNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1052,7 +1126,7 @@ func (x *PromoteNodeRequest) String() string {
 func (*PromoteNodeRequest) ProtoMessage() {}
 
 func (x *PromoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1065,7 +1139,7 @@ func (x *PromoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*PromoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PromoteNodeRequest) GetId() string {
@@ -1084,7 +1158,7 @@ type PromoteNodeResponse struct {
 
 func (x *PromoteNodeResponse) Reset() {
 	*x = PromoteNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1096,7 +1170,7 @@ func (x *PromoteNodeResponse) String() string {
 func (*PromoteNodeResponse) ProtoMessage() {}
 
 func (x *PromoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1109,7 +1183,7 @@ func (x *PromoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*PromoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{12}
 }
 
 // DemoteNodeRequest names a voter.
@@ -1125,7 +1199,7 @@ type DemoteNodeRequest struct {
 
 func (x *DemoteNodeRequest) Reset() {
 	*x = DemoteNodeRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1211,7 @@ func (x *DemoteNodeRequest) String() string {
 func (*DemoteNodeRequest) ProtoMessage() {}
 
 func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1224,7 @@ func (x *DemoteNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeRequest.ProtoReflect.Descriptor instead.
 func (*DemoteNodeRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DemoteNodeRequest) GetId() string {
@@ -1176,7 +1250,7 @@ type DemoteNodeResponse struct {
 
 func (x *DemoteNodeResponse) Reset() {
 	*x = DemoteNodeResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1188,7 +1262,7 @@ func (x *DemoteNodeResponse) String() string {
 func (*DemoteNodeResponse) ProtoMessage() {}
 
 func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1201,7 +1275,7 @@ func (x *DemoteNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DemoteNodeResponse.ProtoReflect.Descriptor instead.
 func (*DemoteNodeResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{14}
 }
 
 // TransferLeadershipRequest selects the new leader.
@@ -1215,7 +1289,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1301,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1314,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -1261,7 +1335,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1347,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1360,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -1305,7 +1379,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1317,7 +1391,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1330,7 +1404,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{17}
 }
 
 // BackupResponse is the next part of the archive.
@@ -1345,7 +1419,7 @@ type BackupResponse struct {
 
 func (x *BackupResponse) Reset() {
 	*x = BackupResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1431,7 @@ func (x *BackupResponse) String() string {
 func (*BackupResponse) ProtoMessage() {}
 
 func (x *BackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1444,7 @@ func (x *BackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupResponse.ProtoReflect.Descriptor instead.
 func (*BackupResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *BackupResponse) GetData() []byte {
@@ -1391,7 +1465,7 @@ type HoldLevelRequest struct {
 
 func (x *HoldLevelRequest) Reset() {
 	*x = HoldLevelRequest{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1403,7 +1477,7 @@ func (x *HoldLevelRequest) String() string {
 func (*HoldLevelRequest) ProtoMessage() {}
 
 func (x *HoldLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1416,7 +1490,7 @@ func (x *HoldLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLevelRequest.ProtoReflect.Descriptor instead.
 func (*HoldLevelRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{18}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HoldLevelRequest) GetRelease() bool {
@@ -1437,7 +1511,7 @@ type HoldLevelResponse struct {
 
 func (x *HoldLevelResponse) Reset() {
 	*x = HoldLevelResponse{}
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1449,7 +1523,7 @@ func (x *HoldLevelResponse) String() string {
 func (*HoldLevelResponse) ProtoMessage() {}
 
 func (x *HoldLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_cluster_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_cluster_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1462,7 +1536,7 @@ func (x *HoldLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HoldLevelResponse.ProtoReflect.Descriptor instead.
 func (*HoldLevelResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_cluster_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *HoldLevelResponse) GetLevel() int32 {
@@ -1476,10 +1550,10 @@ var File_pemba_v1_cluster_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1epemba/v1/cluster_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\"9\n" +
+	"\x1epemba/v1/cluster_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"9\n" +
 	"\rStatusRequest\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\bR\x05nodes\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\bR\x04hash\"\xa6\x06\n" +
+	"\x04hash\x18\x02 \x01(\bR\x04hash\"\xd6\x06\n" +
 	"\x0eStatusResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12)\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x13.pemba.v1.NodeStateR\x05state\x12\x14\n" +
@@ -1505,7 +1579,13 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x12memory_limit_bytes\x18\x14 \x01(\x03R\x10memoryLimitBytes\x12\x14\n" +
 	"\x05level\x18\x15 \x01(\x05R\x05level\x12\x1d\n" +
 	"\n" +
-	"level_held\x18\x16 \x01(\bR\tlevelHeld\"\x86\x05\n" +
+	"level_held\x18\x16 \x01(\bR\tlevelHeld\x12.\n" +
+	"\x06backup\x18\x17 \x01(\v2\x16.pemba.v1.BackupStatusR\x06backup\"s\n" +
+	"\fBackupStatus\x12.\n" +
+	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
+	"\n" +
+	"size_bytes\x18\x02 \x01(\x03R\tsizeBytes\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\x86\x05\n" +
 	"\n" +
 	"NodeStatus\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
@@ -1611,61 +1691,65 @@ func file_pemba_v1_cluster_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_cluster_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_pemba_v1_cluster_service_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_pemba_v1_cluster_service_proto_goTypes = []any{
 	(NodeState)(0),                     // 0: pemba.v1.NodeState
 	(*StatusRequest)(nil),              // 1: pemba.v1.StatusRequest
 	(*StatusResponse)(nil),             // 2: pemba.v1.StatusResponse
-	(*NodeStatus)(nil),                 // 3: pemba.v1.NodeStatus
-	(*Member)(nil),                     // 4: pemba.v1.Member
-	(*DiscoverRequest)(nil),            // 5: pemba.v1.DiscoverRequest
-	(*DiscoverResponse)(nil),           // 6: pemba.v1.DiscoverResponse
-	(*AddNodeRequest)(nil),             // 7: pemba.v1.AddNodeRequest
-	(*AddNodeResponse)(nil),            // 8: pemba.v1.AddNodeResponse
-	(*RemoveNodeRequest)(nil),          // 9: pemba.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),         // 10: pemba.v1.RemoveNodeResponse
-	(*PromoteNodeRequest)(nil),         // 11: pemba.v1.PromoteNodeRequest
-	(*PromoteNodeResponse)(nil),        // 12: pemba.v1.PromoteNodeResponse
-	(*DemoteNodeRequest)(nil),          // 13: pemba.v1.DemoteNodeRequest
-	(*DemoteNodeResponse)(nil),         // 14: pemba.v1.DemoteNodeResponse
-	(*TransferLeadershipRequest)(nil),  // 15: pemba.v1.TransferLeadershipRequest
-	(*TransferLeadershipResponse)(nil), // 16: pemba.v1.TransferLeadershipResponse
-	(*BackupRequest)(nil),              // 17: pemba.v1.BackupRequest
-	(*BackupResponse)(nil),             // 18: pemba.v1.BackupResponse
-	(*HoldLevelRequest)(nil),           // 19: pemba.v1.HoldLevelRequest
-	(*HoldLevelResponse)(nil),          // 20: pemba.v1.HoldLevelResponse
-	(*durationpb.Duration)(nil),        // 21: google.protobuf.Duration
+	(*BackupStatus)(nil),               // 3: pemba.v1.BackupStatus
+	(*NodeStatus)(nil),                 // 4: pemba.v1.NodeStatus
+	(*Member)(nil),                     // 5: pemba.v1.Member
+	(*DiscoverRequest)(nil),            // 6: pemba.v1.DiscoverRequest
+	(*DiscoverResponse)(nil),           // 7: pemba.v1.DiscoverResponse
+	(*AddNodeRequest)(nil),             // 8: pemba.v1.AddNodeRequest
+	(*AddNodeResponse)(nil),            // 9: pemba.v1.AddNodeResponse
+	(*RemoveNodeRequest)(nil),          // 10: pemba.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),         // 11: pemba.v1.RemoveNodeResponse
+	(*PromoteNodeRequest)(nil),         // 12: pemba.v1.PromoteNodeRequest
+	(*PromoteNodeResponse)(nil),        // 13: pemba.v1.PromoteNodeResponse
+	(*DemoteNodeRequest)(nil),          // 14: pemba.v1.DemoteNodeRequest
+	(*DemoteNodeResponse)(nil),         // 15: pemba.v1.DemoteNodeResponse
+	(*TransferLeadershipRequest)(nil),  // 16: pemba.v1.TransferLeadershipRequest
+	(*TransferLeadershipResponse)(nil), // 17: pemba.v1.TransferLeadershipResponse
+	(*BackupRequest)(nil),              // 18: pemba.v1.BackupRequest
+	(*BackupResponse)(nil),             // 19: pemba.v1.BackupResponse
+	(*HoldLevelRequest)(nil),           // 20: pemba.v1.HoldLevelRequest
+	(*HoldLevelResponse)(nil),          // 21: pemba.v1.HoldLevelResponse
+	(*durationpb.Duration)(nil),        // 22: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),      // 23: google.protobuf.Timestamp
 }
 var file_pemba_v1_cluster_service_proto_depIdxs = []int32{
 	0,  // 0: pemba.v1.StatusResponse.state:type_name -> pemba.v1.NodeState
-	21, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
-	4,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
-	3,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
-	0,  // 4: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
-	21, // 5: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
-	1,  // 6: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
-	5,  // 7: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
-	7,  // 8: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
-	9,  // 9: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
-	11, // 10: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
-	13, // 11: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
-	15, // 12: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
-	17, // 13: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
-	19, // 14: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
-	2,  // 15: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
-	6,  // 16: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
-	8,  // 17: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
-	10, // 18: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
-	12, // 19: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
-	14, // 20: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
-	16, // 21: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
-	18, // 22: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
-	20, // 23: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
-	15, // [15:24] is the sub-list for method output_type
-	6,  // [6:15] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	22, // 1: pemba.v1.StatusResponse.last_contact:type_name -> google.protobuf.Duration
+	5,  // 2: pemba.v1.StatusResponse.members:type_name -> pemba.v1.Member
+	4,  // 3: pemba.v1.StatusResponse.nodes:type_name -> pemba.v1.NodeStatus
+	3,  // 4: pemba.v1.StatusResponse.backup:type_name -> pemba.v1.BackupStatus
+	23, // 5: pemba.v1.BackupStatus.time:type_name -> google.protobuf.Timestamp
+	0,  // 6: pemba.v1.NodeStatus.state:type_name -> pemba.v1.NodeState
+	22, // 7: pemba.v1.NodeStatus.last_contact:type_name -> google.protobuf.Duration
+	1,  // 8: pemba.v1.ClusterService.Status:input_type -> pemba.v1.StatusRequest
+	6,  // 9: pemba.v1.ClusterService.Discover:input_type -> pemba.v1.DiscoverRequest
+	8,  // 10: pemba.v1.ClusterService.AddNode:input_type -> pemba.v1.AddNodeRequest
+	10, // 11: pemba.v1.ClusterService.RemoveNode:input_type -> pemba.v1.RemoveNodeRequest
+	12, // 12: pemba.v1.ClusterService.PromoteNode:input_type -> pemba.v1.PromoteNodeRequest
+	14, // 13: pemba.v1.ClusterService.DemoteNode:input_type -> pemba.v1.DemoteNodeRequest
+	16, // 14: pemba.v1.ClusterService.TransferLeadership:input_type -> pemba.v1.TransferLeadershipRequest
+	18, // 15: pemba.v1.ClusterService.Backup:input_type -> pemba.v1.BackupRequest
+	20, // 16: pemba.v1.ClusterService.HoldLevel:input_type -> pemba.v1.HoldLevelRequest
+	2,  // 17: pemba.v1.ClusterService.Status:output_type -> pemba.v1.StatusResponse
+	7,  // 18: pemba.v1.ClusterService.Discover:output_type -> pemba.v1.DiscoverResponse
+	9,  // 19: pemba.v1.ClusterService.AddNode:output_type -> pemba.v1.AddNodeResponse
+	11, // 20: pemba.v1.ClusterService.RemoveNode:output_type -> pemba.v1.RemoveNodeResponse
+	13, // 21: pemba.v1.ClusterService.PromoteNode:output_type -> pemba.v1.PromoteNodeResponse
+	15, // 22: pemba.v1.ClusterService.DemoteNode:output_type -> pemba.v1.DemoteNodeResponse
+	17, // 23: pemba.v1.ClusterService.TransferLeadership:output_type -> pemba.v1.TransferLeadershipResponse
+	19, // 24: pemba.v1.ClusterService.Backup:output_type -> pemba.v1.BackupResponse
+	21, // 25: pemba.v1.ClusterService.HoldLevel:output_type -> pemba.v1.HoldLevelResponse
+	17, // [17:26] is the sub-list for method output_type
+	8,  // [8:17] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_cluster_service_proto_init() }
@@ -1679,7 +1763,7 @@ func file_pemba_v1_cluster_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_cluster_service_proto_rawDesc), len(file_pemba_v1_cluster_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -335,7 +335,7 @@ func (x ExplainStep_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExplainStep_Kind.Descriptor instead.
 func (ExplainStep_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22, 0}
 }
 
 // Result of a step.
@@ -396,7 +396,7 @@ func (x ExplainStep_Outcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ExplainStep_Outcome.Descriptor instead.
 func (ExplainStep_Outcome) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 1}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22, 1}
 }
 
 // StreamCheckRequest is one check of a stream, or several.
@@ -1972,7 +1972,8 @@ type ExplainResponse struct {
 	// The same in a few lines.
 	Reason *Reason `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	// If requested: the smallest changes after which the decision is the opposite one, up to
-	// three tuples each. The smallest effect comes first. Wildcards are never added.
+	// three tuples each. The smallest effect comes first, and remedies that are not complete
+	// come last. Wildcards are never added.
 	Remedies []*Remedy `protobuf:"bytes,8,rep,name=remedies,proto3" json:"remedies,omitempty"`
 	// True if there may be other remedies.
 	RemediesTruncated bool `protobuf:"varint,9,opt,name=remedies_truncated,json=remediesTruncated,proto3" json:"remedies_truncated,omitempty"`
@@ -2139,8 +2140,8 @@ func (x *SufficientTuples) GetTuples() []*Tuple {
 	return nil
 }
 
-// Remedy is a set of changes after which a check has the opposite decision. Only
-// "allowed" counts as access.
+// Remedy is a set of changes after which a check has the opposite decision. Its effects
+// are those on stored data: they do not depend on the check's context and contextual tuples.
 type Remedy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Tuples to write. Those that must expire are valid for a day.
@@ -2155,7 +2156,12 @@ type Remedy struct {
 	// means all subjects that are in no tuple.
 	Subjects *Remedy_Effect `protobuf:"bytes,5,opt,name=subjects,proto3" json:"subjects,omitempty"`
 	// The effects in human-readable form.
-	Text          string `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
+	Text string `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
+	// All effects beside the decision and the changed tuples themselves, on every type and
+	// permission. Permissions that are known not to change are omitted.
+	Impact []*PermissionImpact `protobuf:"bytes,7,rep,name=impact,proto3" json:"impact,omitempty"`
+	// True if all effects are known. Only then does an empty impact mean "no other effect".
+	Complete      bool `protobuf:"varint,8,opt,name=complete,proto3" json:"complete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2232,6 +2238,229 @@ func (x *Remedy) GetText() string {
 	return ""
 }
 
+func (x *Remedy) GetImpact() []*PermissionImpact {
+	if x != nil {
+		return x.Impact
+	}
+	return nil
+}
+
+func (x *Remedy) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+// PermissionImpact says who would gain and lose a permission by a change of tuples or of the
+// schema. Relations are compared if they are computed, or if their type has no permissions.
+//
+// Decisions are compared at the current time and without context. A subject gains access if
+// the decision rises from denied to conditional or an error, or from there to allowed. Each
+// count is a number of pairs of an object and a subject, and is 0 unless complete is true.
+type PermissionImpact struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Object type.
+	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// Permission or relation.
+	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
+	// How many gain access.
+	GainedCount int64 `protobuf:"varint,5,opt,name=gained_count,json=gainedCount,proto3" json:"gained_count,omitempty"`
+	// Up to 20 of them.
+	Gained []*AccessChange `protobuf:"bytes,6,rep,name=gained,proto3" json:"gained,omitempty"`
+	// How many lose access.
+	LostCount int64 `protobuf:"varint,7,opt,name=lost_count,json=lostCount,proto3" json:"lost_count,omitempty"`
+	// Up to 20 of them.
+	Lost []*AccessChange `protobuf:"bytes,8,rep,name=lost,proto3" json:"lost,omitempty"`
+	// How many may gain or lose access, depending on the context: the change concerns them, and
+	// the decision is conditional or an error both before and after.
+	UncertainCount int64 `protobuf:"varint,9,opt,name=uncertain_count,json=uncertainCount,proto3" json:"uncertain_count,omitempty"`
+	// Up to 20 of them.
+	Uncertain []*AccessChange `protobuf:"bytes,10,rep,name=uncertain,proto3" json:"uncertain,omitempty"`
+	// True if the counts are exact. Otherwise the comparison was cut short: the examples are
+	// real, but any number of others may gain or lose access.
+	Complete bool `protobuf:"varint,11,opt,name=complete,proto3" json:"complete,omitempty"`
+	// The same in one human-readable line, such as "38 users could view page:home". Empty if
+	// the permission is known not to change.
+	Text          string `protobuf:"bytes,12,opt,name=text,proto3" json:"text,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PermissionImpact) Reset() {
+	*x = PermissionImpact{}
+	mi := &file_pemba_v1_permission_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PermissionImpact) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PermissionImpact) ProtoMessage() {}
+
+func (x *PermissionImpact) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_permission_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PermissionImpact.ProtoReflect.Descriptor instead.
+func (*PermissionImpact) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *PermissionImpact) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *PermissionImpact) GetPermission() string {
+	if x != nil {
+		return x.Permission
+	}
+	return ""
+}
+
+func (x *PermissionImpact) GetGainedCount() int64 {
+	if x != nil {
+		return x.GainedCount
+	}
+	return 0
+}
+
+func (x *PermissionImpact) GetGained() []*AccessChange {
+	if x != nil {
+		return x.Gained
+	}
+	return nil
+}
+
+func (x *PermissionImpact) GetLostCount() int64 {
+	if x != nil {
+		return x.LostCount
+	}
+	return 0
+}
+
+func (x *PermissionImpact) GetLost() []*AccessChange {
+	if x != nil {
+		return x.Lost
+	}
+	return nil
+}
+
+func (x *PermissionImpact) GetUncertainCount() int64 {
+	if x != nil {
+		return x.UncertainCount
+	}
+	return 0
+}
+
+func (x *PermissionImpact) GetUncertain() []*AccessChange {
+	if x != nil {
+		return x.Uncertain
+	}
+	return nil
+}
+
+func (x *PermissionImpact) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+func (x *PermissionImpact) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+// AccessChange is a subject whose access to an object would change.
+type AccessChange struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The object.
+	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
+	// The subject. The id "*" means all subjects that no tuple names, and others that have access
+	// only as part of a wildcard. It is a userset only in a remedy for that userset.
+	Subject *Subject `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
+	// Decision before the change; DECISION_UNSPECIFIED = an error.
+	Before Decision `protobuf:"varint,3,opt,name=before,proto3,enum=pemba.v1.Decision" json:"before,omitempty"`
+	// Decision after the change.
+	After         Decision `protobuf:"varint,4,opt,name=after,proto3,enum=pemba.v1.Decision" json:"after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AccessChange) Reset() {
+	*x = AccessChange{}
+	mi := &file_pemba_v1_permission_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AccessChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AccessChange) ProtoMessage() {}
+
+func (x *AccessChange) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_permission_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
+func (*AccessChange) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *AccessChange) GetObject() *Object {
+	if x != nil {
+		return x.Object
+	}
+	return nil
+}
+
+func (x *AccessChange) GetSubject() *Subject {
+	if x != nil {
+		return x.Subject
+	}
+	return nil
+}
+
+func (x *AccessChange) GetBefore() Decision {
+	if x != nil {
+		return x.Before
+	}
+	return Decision_DECISION_UNSPECIFIED
+}
+
+func (x *AccessChange) GetAfter() Decision {
+	if x != nil {
+		return x.After
+	}
+	return Decision_DECISION_UNSPECIFIED
+}
+
 // Reason says in a few lines why a check has its answer.
 type Reason struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2249,7 +2478,7 @@ type Reason struct {
 
 func (x *Reason) Reset() {
 	*x = Reason{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[19]
+	mi := &file_pemba_v1_permission_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2261,7 +2490,7 @@ func (x *Reason) String() string {
 func (*Reason) ProtoMessage() {}
 
 func (x *Reason) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[19]
+	mi := &file_pemba_v1_permission_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2274,7 +2503,7 @@ func (x *Reason) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason.ProtoReflect.Descriptor instead.
 func (*Reason) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Reason) GetText() string {
@@ -2326,7 +2555,7 @@ type ExplainStep struct {
 
 func (x *ExplainStep) Reset() {
 	*x = ExplainStep{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[20]
+	mi := &file_pemba_v1_permission_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2567,7 @@ func (x *ExplainStep) String() string {
 func (*ExplainStep) ProtoMessage() {}
 
 func (x *ExplainStep) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[20]
+	mi := &file_pemba_v1_permission_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2580,7 @@ func (x *ExplainStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainStep.ProtoReflect.Descriptor instead.
 func (*ExplainStep) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ExplainStep) GetKind() ExplainStep_Kind {
@@ -2459,7 +2688,7 @@ type Work struct {
 
 func (x *Work) Reset() {
 	*x = Work{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[21]
+	mi := &file_pemba_v1_permission_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2471,7 +2700,7 @@ func (x *Work) String() string {
 func (*Work) ProtoMessage() {}
 
 func (x *Work) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[21]
+	mi := &file_pemba_v1_permission_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2484,7 +2713,7 @@ func (x *Work) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Work.ProtoReflect.Descriptor instead.
 func (*Work) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Work) GetSteps() int32 {
@@ -2527,7 +2756,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[22]
+	mi := &file_pemba_v1_permission_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2768,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[22]
+	mi := &file_pemba_v1_permission_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2781,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CheckRequest) GetTenant() string {
@@ -2624,7 +2853,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[23]
+	mi := &file_pemba_v1_permission_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2636,7 +2865,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[23]
+	mi := &file_pemba_v1_permission_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2649,7 +2878,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{23}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CheckResponse) GetDecision() Decision {
@@ -2704,7 +2933,7 @@ type BatchCheckRequest struct {
 
 func (x *BatchCheckRequest) Reset() {
 	*x = BatchCheckRequest{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[24]
+	mi := &file_pemba_v1_permission_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2716,7 +2945,7 @@ func (x *BatchCheckRequest) String() string {
 func (*BatchCheckRequest) ProtoMessage() {}
 
 func (x *BatchCheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[24]
+	mi := &file_pemba_v1_permission_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2729,7 +2958,7 @@ func (x *BatchCheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckRequest.ProtoReflect.Descriptor instead.
 func (*BatchCheckRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{24}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *BatchCheckRequest) GetTenant() string {
@@ -2777,7 +3006,7 @@ type BatchCheckItem struct {
 
 func (x *BatchCheckItem) Reset() {
 	*x = BatchCheckItem{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[25]
+	mi := &file_pemba_v1_permission_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2789,7 +3018,7 @@ func (x *BatchCheckItem) String() string {
 func (*BatchCheckItem) ProtoMessage() {}
 
 func (x *BatchCheckItem) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[25]
+	mi := &file_pemba_v1_permission_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2802,7 +3031,7 @@ func (x *BatchCheckItem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckItem.ProtoReflect.Descriptor instead.
 func (*BatchCheckItem) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{25}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *BatchCheckItem) GetObject() *Object {
@@ -2848,7 +3077,7 @@ type BatchCheckResponse struct {
 
 func (x *BatchCheckResponse) Reset() {
 	*x = BatchCheckResponse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[26]
+	mi := &file_pemba_v1_permission_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2860,7 +3089,7 @@ func (x *BatchCheckResponse) String() string {
 func (*BatchCheckResponse) ProtoMessage() {}
 
 func (x *BatchCheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[26]
+	mi := &file_pemba_v1_permission_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2873,7 +3102,7 @@ func (x *BatchCheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckResponse.ProtoReflect.Descriptor instead.
 func (*BatchCheckResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{26}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BatchCheckResponse) GetResults() []*BatchCheckResult {
@@ -2914,7 +3143,7 @@ type BatchCheckResult struct {
 
 func (x *BatchCheckResult) Reset() {
 	*x = BatchCheckResult{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[27]
+	mi := &file_pemba_v1_permission_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3155,7 @@ func (x *BatchCheckResult) String() string {
 func (*BatchCheckResult) ProtoMessage() {}
 
 func (x *BatchCheckResult) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[27]
+	mi := &file_pemba_v1_permission_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3168,7 @@ func (x *BatchCheckResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCheckResult.ProtoReflect.Descriptor instead.
 func (*BatchCheckResult) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{27}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BatchCheckResult) GetDecision() Decision {
@@ -2970,7 +3199,7 @@ func (x *BatchCheckResult) GetError() *Error {
 	return nil
 }
 
-// Effect is what a remedy changes beside the decision.
+// Effect is a part of the impact.
 type Remedy_Effect struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Number of those that gain access.
@@ -2981,7 +3210,7 @@ type Remedy_Effect struct {
 	LostCount int64 `protobuf:"varint,3,opt,name=lost_count,json=lostCount,proto3" json:"lost_count,omitempty"`
 	// The first 20 of them.
 	Lost []string `protobuf:"bytes,4,rep,name=lost,proto3" json:"lost,omitempty"`
-	// True if the counts are lower bounds.
+	// True if the comparison was cut short. The other fields are then empty.
 	Truncated     bool `protobuf:"varint,5,opt,name=truncated,proto3" json:"truncated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2989,7 +3218,7 @@ type Remedy_Effect struct {
 
 func (x *Remedy_Effect) Reset() {
 	*x = Remedy_Effect{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[28]
+	mi := &file_pemba_v1_permission_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3001,7 +3230,7 @@ func (x *Remedy_Effect) String() string {
 func (*Remedy_Effect) ProtoMessage() {}
 
 func (x *Remedy_Effect) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[28]
+	mi := &file_pemba_v1_permission_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3069,7 +3298,7 @@ type Reason_Access struct {
 
 func (x *Reason_Access) Reset() {
 	*x = Reason_Access{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[29]
+	mi := &file_pemba_v1_permission_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3081,7 +3310,7 @@ func (x *Reason_Access) String() string {
 func (*Reason_Access) ProtoMessage() {}
 
 func (x *Reason_Access) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[29]
+	mi := &file_pemba_v1_permission_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3094,7 +3323,7 @@ func (x *Reason_Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Access.ProtoReflect.Descriptor instead.
 func (*Reason_Access) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 0}
 }
 
 func (x *Reason_Access) GetGrantedBy() []*Reason_Path {
@@ -3137,7 +3366,7 @@ type Reason_Path struct {
 
 func (x *Reason_Path) Reset() {
 	*x = Reason_Path{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[30]
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3149,7 +3378,7 @@ func (x *Reason_Path) String() string {
 func (*Reason_Path) ProtoMessage() {}
 
 func (x *Reason_Path) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[30]
+	mi := &file_pemba_v1_permission_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3162,7 +3391,7 @@ func (x *Reason_Path) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Path.ProtoReflect.Descriptor instead.
 func (*Reason_Path) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 1}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 1}
 }
 
 func (x *Reason_Path) GetTuples() []*Reason_PathTuple {
@@ -3191,7 +3420,7 @@ type Reason_PathTuple struct {
 
 func (x *Reason_PathTuple) Reset() {
 	*x = Reason_PathTuple{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3203,7 +3432,7 @@ func (x *Reason_PathTuple) String() string {
 func (*Reason_PathTuple) ProtoMessage() {}
 
 func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[31]
+	mi := &file_pemba_v1_permission_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3216,7 +3445,7 @@ func (x *Reason_PathTuple) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_PathTuple.ProtoReflect.Descriptor instead.
 func (*Reason_PathTuple) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 2}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 2}
 }
 
 func (x *Reason_PathTuple) GetTuple() *Tuple {
@@ -3269,7 +3498,7 @@ type Reason_Written struct {
 
 func (x *Reason_Written) Reset() {
 	*x = Reason_Written{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3281,7 +3510,7 @@ func (x *Reason_Written) String() string {
 func (*Reason_Written) ProtoMessage() {}
 
 func (x *Reason_Written) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[32]
+	mi := &file_pemba_v1_permission_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3294,7 +3523,7 @@ func (x *Reason_Written) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reason_Written.ProtoReflect.Descriptor instead.
 func (*Reason_Written) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{19, 3}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{21, 3}
 }
 
 func (x *Reason_Written) GetTime() *timestamppb.Timestamp {
@@ -3339,7 +3568,7 @@ type ExplainStep_CaveatUse struct {
 
 func (x *ExplainStep_CaveatUse) Reset() {
 	*x = ExplainStep_CaveatUse{}
-	mi := &file_pemba_v1_permission_proto_msgTypes[33]
+	mi := &file_pemba_v1_permission_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3351,7 +3580,7 @@ func (x *ExplainStep_CaveatUse) String() string {
 func (*ExplainStep_CaveatUse) ProtoMessage() {}
 
 func (x *ExplainStep_CaveatUse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_permission_proto_msgTypes[33]
+	mi := &file_pemba_v1_permission_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3364,7 +3593,7 @@ func (x *ExplainStep_CaveatUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainStep_CaveatUse.ProtoReflect.Descriptor instead.
 func (*ExplainStep_CaveatUse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{20, 0}
+	return file_pemba_v1_permission_proto_rawDescGZIP(), []int{22, 0}
 }
 
 func (x *ExplainStep_CaveatUse) GetName() string {
@@ -3586,21 +3815,43 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\vaudit_since\x18\v \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"auditSince\";\n" +
 	"\x10SufficientTuples\x12'\n" +
-	"\x06tuples\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\"\xa2\x03\n" +
+	"\x06tuples\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x06tuples\"\xf2\x03\n" +
 	"\x06Remedy\x12!\n" +
 	"\x03add\x18\x01 \x03(\v2\x0f.pemba.v1.TupleR\x03add\x12'\n" +
 	"\x06delete\x18\x02 \x03(\v2\x0f.pemba.v1.TupleR\x06delete\x129\n" +
 	"\vpermissions\x18\x03 \x01(\v2\x17.pemba.v1.Remedy.EffectR\vpermissions\x121\n" +
 	"\aobjects\x18\x04 \x01(\v2\x17.pemba.v1.Remedy.EffectR\aobjects\x123\n" +
 	"\bsubjects\x18\x05 \x01(\v2\x17.pemba.v1.Remedy.EffectR\bsubjects\x12\x12\n" +
-	"\x04text\x18\x06 \x01(\tR\x04text\x1a\x94\x01\n" +
+	"\x04text\x18\x06 \x01(\tR\x04text\x122\n" +
+	"\x06impact\x18\a \x03(\v2\x1a.pemba.v1.PermissionImpactR\x06impact\x12\x1a\n" +
+	"\bcomplete\x18\b \x01(\bR\bcomplete\x1a\x94\x01\n" +
 	"\x06Effect\x12!\n" +
 	"\fgained_count\x18\x01 \x01(\x03R\vgainedCount\x12\x16\n" +
 	"\x06gained\x18\x02 \x03(\tR\x06gained\x12\x1d\n" +
 	"\n" +
 	"lost_count\x18\x03 \x01(\x03R\tlostCount\x12\x12\n" +
 	"\x04lost\x18\x04 \x03(\tR\x04lost\x12\x1c\n" +
-	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"\x87\x05\n" +
+	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"\x92\x03\n" +
+	"\x10PermissionImpact\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\tR\x04type\x12\x1e\n" +
+	"\n" +
+	"permission\x18\x02 \x01(\tR\n" +
+	"permission\x12!\n" +
+	"\fgained_count\x18\x05 \x01(\x03R\vgainedCount\x12.\n" +
+	"\x06gained\x18\x06 \x03(\v2\x16.pemba.v1.AccessChangeR\x06gained\x12\x1d\n" +
+	"\n" +
+	"lost_count\x18\a \x01(\x03R\tlostCount\x12*\n" +
+	"\x04lost\x18\b \x03(\v2\x16.pemba.v1.AccessChangeR\x04lost\x12'\n" +
+	"\x0funcertain_count\x18\t \x01(\x03R\x0euncertainCount\x124\n" +
+	"\tuncertain\x18\n" +
+	" \x03(\v2\x16.pemba.v1.AccessChangeR\tuncertain\x12\x1a\n" +
+	"\bcomplete\x18\v \x01(\bR\bcomplete\x12\x12\n" +
+	"\x04text\x18\f \x01(\tR\x04textJ\x04\b\x03\x10\x04J\x04\b\x04\x10\x05R\bcomparedR\aobjects\"\xbb\x01\n" +
+	"\fAccessChange\x12(\n" +
+	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
+	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12*\n" +
+	"\x06before\x18\x03 \x01(\x0e2\x12.pemba.v1.DecisionR\x06before\x12(\n" +
+	"\x05after\x18\x04 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\"\x87\x05\n" +
 	"\x06Reason\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12/\n" +
 	"\x06access\x18\x02 \x03(\v2\x17.pemba.v1.Reason.AccessR\x06access\x1a\xb0\x01\n" +
@@ -3745,7 +3996,7 @@ func file_pemba_v1_permission_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_permission_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_pemba_v1_permission_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_pemba_v1_permission_proto_goTypes = []any{
 	(Decision)(0),                   // 0: pemba.v1.Decision
 	(ExpandNode_Kind)(0),            // 1: pemba.v1.ExpandNode.Kind
@@ -3771,138 +4022,148 @@ var file_pemba_v1_permission_proto_goTypes = []any{
 	(*ExplainResponse)(nil),         // 21: pemba.v1.ExplainResponse
 	(*SufficientTuples)(nil),        // 22: pemba.v1.SufficientTuples
 	(*Remedy)(nil),                  // 23: pemba.v1.Remedy
-	(*Reason)(nil),                  // 24: pemba.v1.Reason
-	(*ExplainStep)(nil),             // 25: pemba.v1.ExplainStep
-	(*Work)(nil),                    // 26: pemba.v1.Work
-	(*CheckRequest)(nil),            // 27: pemba.v1.CheckRequest
-	(*CheckResponse)(nil),           // 28: pemba.v1.CheckResponse
-	(*BatchCheckRequest)(nil),       // 29: pemba.v1.BatchCheckRequest
-	(*BatchCheckItem)(nil),          // 30: pemba.v1.BatchCheckItem
-	(*BatchCheckResponse)(nil),      // 31: pemba.v1.BatchCheckResponse
-	(*BatchCheckResult)(nil),        // 32: pemba.v1.BatchCheckResult
-	(*Remedy_Effect)(nil),           // 33: pemba.v1.Remedy.Effect
-	(*Reason_Access)(nil),           // 34: pemba.v1.Reason.Access
-	(*Reason_Path)(nil),             // 35: pemba.v1.Reason.Path
-	(*Reason_PathTuple)(nil),        // 36: pemba.v1.Reason.PathTuple
-	(*Reason_Written)(nil),          // 37: pemba.v1.Reason.Written
-	(*ExplainStep_CaveatUse)(nil),   // 38: pemba.v1.ExplainStep.CaveatUse
-	(*Error)(nil),                   // 39: pemba.v1.Error
-	(*Subject)(nil),                 // 40: pemba.v1.Subject
-	(*Tuple)(nil),                   // 41: pemba.v1.Tuple
-	(*Consistency)(nil),             // 42: pemba.v1.Consistency
-	(*timestamppb.Timestamp)(nil),   // 43: google.protobuf.Timestamp
-	(*Object)(nil),                  // 44: pemba.v1.Object
+	(*PermissionImpact)(nil),        // 24: pemba.v1.PermissionImpact
+	(*AccessChange)(nil),            // 25: pemba.v1.AccessChange
+	(*Reason)(nil),                  // 26: pemba.v1.Reason
+	(*ExplainStep)(nil),             // 27: pemba.v1.ExplainStep
+	(*Work)(nil),                    // 28: pemba.v1.Work
+	(*CheckRequest)(nil),            // 29: pemba.v1.CheckRequest
+	(*CheckResponse)(nil),           // 30: pemba.v1.CheckResponse
+	(*BatchCheckRequest)(nil),       // 31: pemba.v1.BatchCheckRequest
+	(*BatchCheckItem)(nil),          // 32: pemba.v1.BatchCheckItem
+	(*BatchCheckResponse)(nil),      // 33: pemba.v1.BatchCheckResponse
+	(*BatchCheckResult)(nil),        // 34: pemba.v1.BatchCheckResult
+	(*Remedy_Effect)(nil),           // 35: pemba.v1.Remedy.Effect
+	(*Reason_Access)(nil),           // 36: pemba.v1.Reason.Access
+	(*Reason_Path)(nil),             // 37: pemba.v1.Reason.Path
+	(*Reason_PathTuple)(nil),        // 38: pemba.v1.Reason.PathTuple
+	(*Reason_Written)(nil),          // 39: pemba.v1.Reason.Written
+	(*ExplainStep_CaveatUse)(nil),   // 40: pemba.v1.ExplainStep.CaveatUse
+	(*Error)(nil),                   // 41: pemba.v1.Error
+	(*Subject)(nil),                 // 42: pemba.v1.Subject
+	(*Tuple)(nil),                   // 43: pemba.v1.Tuple
+	(*Consistency)(nil),             // 44: pemba.v1.Consistency
+	(*timestamppb.Timestamp)(nil),   // 45: google.protobuf.Timestamp
+	(*Object)(nil),                  // 46: pemba.v1.Object
 }
 var file_pemba_v1_permission_proto_depIdxs = []int32{
-	27, // 0: pemba.v1.StreamCheckRequest.check:type_name -> pemba.v1.CheckRequest
-	29, // 1: pemba.v1.StreamCheckRequest.batch:type_name -> pemba.v1.BatchCheckRequest
-	28, // 2: pemba.v1.StreamCheckResponse.check:type_name -> pemba.v1.CheckResponse
-	31, // 3: pemba.v1.StreamCheckResponse.batch:type_name -> pemba.v1.BatchCheckResponse
-	39, // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
-	40, // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
-	41, // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	42, // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
-	10, // 8: pemba.v1.ListObjectsResponse.objects:type_name -> pemba.v1.ListedObject
-	43, // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
-	9,  // 10: pemba.v1.ListObjectsResponse.candidates:type_name -> pemba.v1.Candidate
-	40, // 11: pemba.v1.Candidate.subject:type_name -> pemba.v1.Subject
-	0,  // 12: pemba.v1.ListedObject.decision:type_name -> pemba.v1.Decision
-	39, // 13: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
-	44, // 14: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
-	41, // 15: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	42, // 16: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
-	13, // 17: pemba.v1.ListSubjectsResponse.subjects:type_name -> pemba.v1.ListedSubject
-	43, // 18: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,  // 19: pemba.v1.ListedSubject.decision:type_name -> pemba.v1.Decision
-	39, // 20: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
-	44, // 21: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
-	40, // 22: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
-	41, // 23: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	42, // 24: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
-	16, // 25: pemba.v1.ListPermissionsResponse.permissions:type_name -> pemba.v1.ListedPermission
-	43, // 26: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,  // 27: pemba.v1.ListedPermission.decision:type_name -> pemba.v1.Decision
-	39, // 28: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
-	44, // 29: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
-	41, // 30: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	42, // 31: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
-	19, // 32: pemba.v1.ExpandResponse.tree:type_name -> pemba.v1.ExpandNode
-	26, // 33: pemba.v1.ExpandResponse.work:type_name -> pemba.v1.Work
-	43, // 34: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
-	1,  // 35: pemba.v1.ExpandNode.kind:type_name -> pemba.v1.ExpandNode.Kind
-	44, // 36: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
-	41, // 37: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
-	2,  // 38: pemba.v1.ExpandNode.caveat:type_name -> pemba.v1.ExpandNode.CaveatState
-	19, // 39: pemba.v1.ExpandNode.children:type_name -> pemba.v1.ExpandNode
-	27, // 40: pemba.v1.ExplainRequest.check:type_name -> pemba.v1.CheckRequest
-	28, // 41: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
-	25, // 42: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
-	43, // 43: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
-	43, // 44: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
-	39, // 45: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
-	24, // 46: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
-	23, // 47: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
-	22, // 48: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
-	43, // 49: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
-	41, // 50: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
-	41, // 51: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
-	41, // 52: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
-	33, // 53: pemba.v1.Remedy.permissions:type_name -> pemba.v1.Remedy.Effect
-	33, // 54: pemba.v1.Remedy.objects:type_name -> pemba.v1.Remedy.Effect
-	33, // 55: pemba.v1.Remedy.subjects:type_name -> pemba.v1.Remedy.Effect
-	34, // 56: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
-	3,  // 57: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
-	4,  // 58: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	44, // 59: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
-	41, // 60: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
-	38, // 61: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	25, // 62: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
-	44, // 63: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
-	40, // 64: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
-	41, // 65: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	42, // 66: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
-	0,  // 67: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
-	26, // 68: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
-	43, // 69: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	30, // 70: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
-	41, // 71: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	42, // 72: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
-	44, // 73: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
-	40, // 74: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
-	32, // 75: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
-	43, // 76: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,  // 77: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
-	26, // 78: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
-	39, // 79: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
-	35, // 80: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
-	35, // 81: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
-	36, // 82: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
-	41, // 83: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
-	38, // 84: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	37, // 85: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
-	43, // 86: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
-	4,  // 87: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	27, // 88: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
-	29, // 89: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
-	5,  // 90: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
-	7,  // 91: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
-	11, // 92: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
-	14, // 93: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
-	17, // 94: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
-	20, // 95: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
-	28, // 96: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
-	31, // 97: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
-	6,  // 98: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
-	8,  // 99: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
-	12, // 100: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
-	15, // 101: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
-	18, // 102: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
-	21, // 103: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
-	96, // [96:104] is the sub-list for method output_type
-	88, // [88:96] is the sub-list for method input_type
-	88, // [88:88] is the sub-list for extension type_name
-	88, // [88:88] is the sub-list for extension extendee
-	0,  // [0:88] is the sub-list for field type_name
+	29,  // 0: pemba.v1.StreamCheckRequest.check:type_name -> pemba.v1.CheckRequest
+	31,  // 1: pemba.v1.StreamCheckRequest.batch:type_name -> pemba.v1.BatchCheckRequest
+	30,  // 2: pemba.v1.StreamCheckResponse.check:type_name -> pemba.v1.CheckResponse
+	33,  // 3: pemba.v1.StreamCheckResponse.batch:type_name -> pemba.v1.BatchCheckResponse
+	41,  // 4: pemba.v1.StreamCheckResponse.error:type_name -> pemba.v1.Error
+	42,  // 5: pemba.v1.ListObjectsRequest.subject:type_name -> pemba.v1.Subject
+	43,  // 6: pemba.v1.ListObjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 7: pemba.v1.ListObjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	10,  // 8: pemba.v1.ListObjectsResponse.objects:type_name -> pemba.v1.ListedObject
+	45,  // 9: pemba.v1.ListObjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	9,   // 10: pemba.v1.ListObjectsResponse.candidates:type_name -> pemba.v1.Candidate
+	42,  // 11: pemba.v1.Candidate.subject:type_name -> pemba.v1.Subject
+	0,   // 12: pemba.v1.ListedObject.decision:type_name -> pemba.v1.Decision
+	41,  // 13: pemba.v1.ListedObject.error:type_name -> pemba.v1.Error
+	46,  // 14: pemba.v1.ListSubjectsRequest.object:type_name -> pemba.v1.Object
+	43,  // 15: pemba.v1.ListSubjectsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 16: pemba.v1.ListSubjectsRequest.consistency:type_name -> pemba.v1.Consistency
+	13,  // 17: pemba.v1.ListSubjectsResponse.subjects:type_name -> pemba.v1.ListedSubject
+	45,  // 18: pemba.v1.ListSubjectsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,   // 19: pemba.v1.ListedSubject.decision:type_name -> pemba.v1.Decision
+	41,  // 20: pemba.v1.ListedSubject.error:type_name -> pemba.v1.Error
+	46,  // 21: pemba.v1.ListPermissionsRequest.object:type_name -> pemba.v1.Object
+	42,  // 22: pemba.v1.ListPermissionsRequest.subject:type_name -> pemba.v1.Subject
+	43,  // 23: pemba.v1.ListPermissionsRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 24: pemba.v1.ListPermissionsRequest.consistency:type_name -> pemba.v1.Consistency
+	16,  // 25: pemba.v1.ListPermissionsResponse.permissions:type_name -> pemba.v1.ListedPermission
+	45,  // 26: pemba.v1.ListPermissionsResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,   // 27: pemba.v1.ListedPermission.decision:type_name -> pemba.v1.Decision
+	41,  // 28: pemba.v1.ListedPermission.error:type_name -> pemba.v1.Error
+	46,  // 29: pemba.v1.ExpandRequest.object:type_name -> pemba.v1.Object
+	43,  // 30: pemba.v1.ExpandRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 31: pemba.v1.ExpandRequest.consistency:type_name -> pemba.v1.Consistency
+	19,  // 32: pemba.v1.ExpandResponse.tree:type_name -> pemba.v1.ExpandNode
+	28,  // 33: pemba.v1.ExpandResponse.work:type_name -> pemba.v1.Work
+	45,  // 34: pemba.v1.ExpandResponse.decision_time:type_name -> google.protobuf.Timestamp
+	1,   // 35: pemba.v1.ExpandNode.kind:type_name -> pemba.v1.ExpandNode.Kind
+	46,  // 36: pemba.v1.ExpandNode.object:type_name -> pemba.v1.Object
+	43,  // 37: pemba.v1.ExpandNode.tuple:type_name -> pemba.v1.Tuple
+	2,   // 38: pemba.v1.ExpandNode.caveat:type_name -> pemba.v1.ExpandNode.CaveatState
+	19,  // 39: pemba.v1.ExpandNode.children:type_name -> pemba.v1.ExpandNode
+	29,  // 40: pemba.v1.ExplainRequest.check:type_name -> pemba.v1.CheckRequest
+	30,  // 41: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
+	27,  // 42: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
+	45,  // 43: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
+	45,  // 44: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
+	41,  // 45: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
+	26,  // 46: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
+	23,  // 47: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
+	22,  // 48: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
+	45,  // 49: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
+	43,  // 50: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
+	43,  // 51: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
+	43,  // 52: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
+	35,  // 53: pemba.v1.Remedy.permissions:type_name -> pemba.v1.Remedy.Effect
+	35,  // 54: pemba.v1.Remedy.objects:type_name -> pemba.v1.Remedy.Effect
+	35,  // 55: pemba.v1.Remedy.subjects:type_name -> pemba.v1.Remedy.Effect
+	24,  // 56: pemba.v1.Remedy.impact:type_name -> pemba.v1.PermissionImpact
+	25,  // 57: pemba.v1.PermissionImpact.gained:type_name -> pemba.v1.AccessChange
+	25,  // 58: pemba.v1.PermissionImpact.lost:type_name -> pemba.v1.AccessChange
+	25,  // 59: pemba.v1.PermissionImpact.uncertain:type_name -> pemba.v1.AccessChange
+	46,  // 60: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
+	42,  // 61: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
+	0,   // 62: pemba.v1.AccessChange.before:type_name -> pemba.v1.Decision
+	0,   // 63: pemba.v1.AccessChange.after:type_name -> pemba.v1.Decision
+	36,  // 64: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
+	3,   // 65: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
+	4,   // 66: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	46,  // 67: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
+	43,  // 68: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
+	40,  // 69: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	27,  // 70: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
+	46,  // 71: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
+	42,  // 72: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
+	43,  // 73: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 74: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
+	0,   // 75: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
+	28,  // 76: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
+	45,  // 77: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	32,  // 78: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
+	43,  // 79: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 80: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
+	46,  // 81: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
+	42,  // 82: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
+	34,  // 83: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
+	45,  // 84: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,   // 85: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
+	28,  // 86: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
+	41,  // 87: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
+	37,  // 88: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
+	37,  // 89: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
+	38,  // 90: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
+	43,  // 91: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
+	40,  // 92: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	39,  // 93: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
+	45,  // 94: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
+	4,   // 95: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	29,  // 96: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
+	31,  // 97: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
+	5,   // 98: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
+	7,   // 99: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
+	11,  // 100: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
+	14,  // 101: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
+	17,  // 102: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
+	20,  // 103: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
+	30,  // 104: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
+	33,  // 105: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
+	6,   // 106: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
+	8,   // 107: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
+	12,  // 108: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
+	15,  // 109: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
+	18,  // 110: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
+	21,  // 111: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
+	104, // [104:112] is the sub-list for method output_type
+	96,  // [96:104] is the sub-list for method input_type
+	96,  // [96:96] is the sub-list for extension type_name
+	96,  // [96:96] is the sub-list for extension extendee
+	0,   // [0:96] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_permission_proto_init() }
@@ -3928,7 +4189,7 @@ func file_pemba_v1_permission_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_permission_proto_rawDesc), len(file_pemba_v1_permission_proto_rawDesc)),
 			NumEnums:      5,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

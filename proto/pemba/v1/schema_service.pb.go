@@ -84,7 +84,7 @@ func (x SchemaChange_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SchemaChange_Kind.Descriptor instead.
 func (SchemaChange_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{13, 0}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{14, 0}
 }
 
 // WriteSchemaRequest is a new schema.
@@ -500,6 +500,216 @@ func (x *DescribeSchemaResponse) GetToken() string {
 	return ""
 }
 
+// ValidateSchemaRequest is a schema to check.
+type ValidateSchemaRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in WriteSchemaRequest, but it may be empty.
+	Schema        string `protobuf:"bytes,1,opt,name=schema,proto3" json:"schema,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ValidateSchemaRequest) Reset() {
+	*x = ValidateSchemaRequest{}
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ValidateSchemaRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ValidateSchemaRequest) ProtoMessage() {}
+
+func (x *ValidateSchemaRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ValidateSchemaRequest.ProtoReflect.Descriptor instead.
+func (*ValidateSchemaRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *ValidateSchemaRequest) GetSchema() string {
+	if x != nil {
+		return x.Schema
+	}
+	return ""
+}
+
+// ValidateSchemaResponse says whether a schema is valid, and what it declares.
+type ValidateSchemaResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Up to 20, in the order of the text. Empty = the schema is valid.
+	Errors []*SchemaError `protobuf:"bytes,1,rep,name=errors,proto3" json:"errors,omitempty"`
+	// Probable mistakes.
+	Warnings []*SchemaWarning `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	// The text as "pemba schema format" prints it; empty if it has a syntax error.
+	Formatted string `protobuf:"bytes,3,opt,name=formatted,proto3" json:"formatted,omitempty"`
+	// Of a valid schema: its types, in its order.
+	Types []*ObjectType `protobuf:"bytes,4,rep,name=types,proto3" json:"types,omitempty"`
+	// Of a valid schema: the names of its caveats.
+	Caveats       []string `protobuf:"bytes,5,rep,name=caveats,proto3" json:"caveats,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ValidateSchemaResponse) Reset() {
+	*x = ValidateSchemaResponse{}
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ValidateSchemaResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ValidateSchemaResponse) ProtoMessage() {}
+
+func (x *ValidateSchemaResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ValidateSchemaResponse.ProtoReflect.Descriptor instead.
+func (*ValidateSchemaResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ValidateSchemaResponse) GetErrors() []*SchemaError {
+	if x != nil {
+		return x.Errors
+	}
+	return nil
+}
+
+func (x *ValidateSchemaResponse) GetWarnings() []*SchemaWarning {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *ValidateSchemaResponse) GetFormatted() string {
+	if x != nil {
+		return x.Formatted
+	}
+	return ""
+}
+
+func (x *ValidateSchemaResponse) GetTypes() []*ObjectType {
+	if x != nil {
+		return x.Types
+	}
+	return nil
+}
+
+func (x *ValidateSchemaResponse) GetCaveats() []string {
+	if x != nil {
+		return x.Caveats
+	}
+	return nil
+}
+
+// SchemaError is a mistake in a schema.
+type SchemaError struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What is wrong, without the position and the word.
+	Message string `protobuf:"bytes,1,opt,name=message,proto3" json:"message,omitempty"`
+	// Line in the text, from 1; 0 = not known.
+	Line int32 `protobuf:"varint,2,opt,name=line,proto3" json:"line,omitempty"`
+	// Column in characters, from 1; 0 = not known.
+	Column int32 `protobuf:"varint,3,opt,name=column,proto3" json:"column,omitempty"`
+	// The word that is wrong, truncated to 128 bytes; empty = none.
+	Word string `protobuf:"bytes,4,opt,name=word,proto3" json:"word,omitempty"`
+	// How to fix it; may be empty.
+	Hint          string `protobuf:"bytes,5,opt,name=hint,proto3" json:"hint,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SchemaError) Reset() {
+	*x = SchemaError{}
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SchemaError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SchemaError) ProtoMessage() {}
+
+func (x *SchemaError) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SchemaError.ProtoReflect.Descriptor instead.
+func (*SchemaError) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *SchemaError) GetMessage() string {
+	if x != nil {
+		return x.Message
+	}
+	return ""
+}
+
+func (x *SchemaError) GetLine() int32 {
+	if x != nil {
+		return x.Line
+	}
+	return 0
+}
+
+func (x *SchemaError) GetColumn() int32 {
+	if x != nil {
+		return x.Column
+	}
+	return 0
+}
+
+func (x *SchemaError) GetWord() string {
+	if x != nil {
+		return x.Word
+	}
+	return ""
+}
+
+func (x *SchemaError) GetHint() string {
+	if x != nil {
+		return x.Hint
+	}
+	return ""
+}
+
 // ObjectType is a type of objects.
 type ObjectType struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -513,7 +723,7 @@ type ObjectType struct {
 
 func (x *ObjectType) Reset() {
 	*x = ObjectType{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -525,7 +735,7 @@ func (x *ObjectType) String() string {
 func (*ObjectType) ProtoMessage() {}
 
 func (x *ObjectType) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -538,7 +748,7 @@ func (x *ObjectType) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectType.ProtoReflect.Descriptor instead.
 func (*ObjectType) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ObjectType) GetName() string {
@@ -566,8 +776,8 @@ type DiffSchemaRequest struct {
 	Consistency *Consistency `protobuf:"bytes,3,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Also compare who has access under both schemas.
 	Impact bool `protobuf:"varint,4,opt,name=impact,proto3" json:"impact,omitempty"`
-	// How long to compare, up to 30 s; absent = 2 s. Objects that are not reached by then are
-	// left out. The comparison ends earlier if the deadline of the request requires it.
+	// How long to compare, up to 30 s; absent = 2 s. If that is not enough, the result is not
+	// complete. The comparison ends earlier if the deadline of the request requires it.
 	ImpactTime    *durationpb.Duration `protobuf:"bytes,5,opt,name=impact_time,json=impactTime,proto3" json:"impact_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -575,7 +785,7 @@ type DiffSchemaRequest struct {
 
 func (x *DiffSchemaRequest) Reset() {
 	*x = DiffSchemaRequest{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -587,7 +797,7 @@ func (x *DiffSchemaRequest) String() string {
 func (*DiffSchemaRequest) ProtoMessage() {}
 
 func (x *DiffSchemaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -600,7 +810,7 @@ func (x *DiffSchemaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffSchemaRequest.ProtoReflect.Descriptor instead.
 func (*DiffSchemaRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DiffSchemaRequest) GetTenant() string {
@@ -660,7 +870,7 @@ type DiffSchemaResponse struct {
 
 func (x *DiffSchemaResponse) Reset() {
 	*x = DiffSchemaResponse{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -672,7 +882,7 @@ func (x *DiffSchemaResponse) String() string {
 func (*DiffSchemaResponse) ProtoMessage() {}
 
 func (x *DiffSchemaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -685,7 +895,7 @@ func (x *DiffSchemaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiffSchemaResponse.ProtoReflect.Descriptor instead.
 func (*DiffSchemaResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *DiffSchemaResponse) GetChanges() []*SchemaChange {
@@ -734,18 +944,19 @@ func (x *DiffSchemaResponse) GetImpact() *SchemaImpact {
 // deleted.
 type SchemaImpact struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Permissions that may change, also if no change was found, of types with stored objects.
-	// For types without permissions, these are relations.
+	// Permissions that may change, also if no change was found.
 	Permissions []*PermissionImpact `protobuf:"bytes,1,rep,name=permissions,proto3" json:"permissions,omitempty"`
 	// The same in human-readable form.
-	Text          string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// True if all permissions were compared completely. Otherwise the result is inconclusive.
+	Complete      bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SchemaImpact) Reset() {
 	*x = SchemaImpact{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -757,7 +968,7 @@ func (x *SchemaImpact) String() string {
 func (*SchemaImpact) ProtoMessage() {}
 
 func (x *SchemaImpact) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -770,7 +981,7 @@ func (x *SchemaImpact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaImpact.ProtoReflect.Descriptor instead.
 func (*SchemaImpact) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SchemaImpact) GetPermissions() []*PermissionImpact {
@@ -787,190 +998,11 @@ func (x *SchemaImpact) GetText() string {
 	return ""
 }
 
-// PermissionImpact says who would gain and lose a permission. Each count is a number of pairs
-// of an object and a subject. A subject gains access if the decision rises from denied to
-// conditional or an error, or from there to allowed.
-type PermissionImpact struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// Object type.
-	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// Permission or relation.
-	Permission string `protobuf:"bytes,2,opt,name=permission,proto3" json:"permission,omitempty"`
-	// Number of objects that were compared, in random order. If it is less than objects, the
-	// counts are those of a sample.
-	Compared int64 `protobuf:"varint,3,opt,name=compared,proto3" json:"compared,omitempty"`
-	// Number of objects of the type that a stored tuple names.
-	Objects int64 `protobuf:"varint,4,opt,name=objects,proto3" json:"objects,omitempty"`
-	// How many gain access.
-	GainedCount int64 `protobuf:"varint,5,opt,name=gained_count,json=gainedCount,proto3" json:"gained_count,omitempty"`
-	// Up to 20 of them, chosen at random.
-	Gained []*AccessChange `protobuf:"bytes,6,rep,name=gained,proto3" json:"gained,omitempty"`
-	// How many lose access.
-	LostCount int64 `protobuf:"varint,7,opt,name=lost_count,json=lostCount,proto3" json:"lost_count,omitempty"`
-	// Up to 20 of them, chosen at random.
-	Lost          []*AccessChange `protobuf:"bytes,8,rep,name=lost,proto3" json:"lost,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *PermissionImpact) Reset() {
-	*x = PermissionImpact{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[11]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *PermissionImpact) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*PermissionImpact) ProtoMessage() {}
-
-func (x *PermissionImpact) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[11]
+func (x *SchemaImpact) GetComplete() bool {
 	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
+		return x.Complete
 	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use PermissionImpact.ProtoReflect.Descriptor instead.
-func (*PermissionImpact) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{11}
-}
-
-func (x *PermissionImpact) GetType() string {
-	if x != nil {
-		return x.Type
-	}
-	return ""
-}
-
-func (x *PermissionImpact) GetPermission() string {
-	if x != nil {
-		return x.Permission
-	}
-	return ""
-}
-
-func (x *PermissionImpact) GetCompared() int64 {
-	if x != nil {
-		return x.Compared
-	}
-	return 0
-}
-
-func (x *PermissionImpact) GetObjects() int64 {
-	if x != nil {
-		return x.Objects
-	}
-	return 0
-}
-
-func (x *PermissionImpact) GetGainedCount() int64 {
-	if x != nil {
-		return x.GainedCount
-	}
-	return 0
-}
-
-func (x *PermissionImpact) GetGained() []*AccessChange {
-	if x != nil {
-		return x.Gained
-	}
-	return nil
-}
-
-func (x *PermissionImpact) GetLostCount() int64 {
-	if x != nil {
-		return x.LostCount
-	}
-	return 0
-}
-
-func (x *PermissionImpact) GetLost() []*AccessChange {
-	if x != nil {
-		return x.Lost
-	}
-	return nil
-}
-
-// AccessChange is a subject whose access to an object would change.
-type AccessChange struct {
-	state protoimpl.MessageState `protogen:"open.v1"`
-	// The object.
-	Object *Object `protobuf:"bytes,1,opt,name=object,proto3" json:"object,omitempty"`
-	// The subject, not a userset. The id "*" means all subjects that no tuple names, and others
-	// that have access only as part of a wildcard.
-	Subject *Subject `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
-	// Decision under the old schema; DECISION_UNSPECIFIED = an error.
-	Before Decision `protobuf:"varint,3,opt,name=before,proto3,enum=pemba.v1.Decision" json:"before,omitempty"`
-	// Decision under the new schema.
-	After         Decision `protobuf:"varint,4,opt,name=after,proto3,enum=pemba.v1.Decision" json:"after,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
-}
-
-func (x *AccessChange) Reset() {
-	*x = AccessChange{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[12]
-	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-	ms.StoreMessageInfo(mi)
-}
-
-func (x *AccessChange) String() string {
-	return protoimpl.X.MessageStringOf(x)
-}
-
-func (*AccessChange) ProtoMessage() {}
-
-func (x *AccessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[12]
-	if x != nil {
-		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
-		if ms.LoadMessageInfo() == nil {
-			ms.StoreMessageInfo(mi)
-		}
-		return ms
-	}
-	return mi.MessageOf(x)
-}
-
-// Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
-func (*AccessChange) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{12}
-}
-
-func (x *AccessChange) GetObject() *Object {
-	if x != nil {
-		return x.Object
-	}
-	return nil
-}
-
-func (x *AccessChange) GetSubject() *Subject {
-	if x != nil {
-		return x.Subject
-	}
-	return nil
-}
-
-func (x *AccessChange) GetBefore() Decision {
-	if x != nil {
-		return x.Before
-	}
-	return Decision_DECISION_UNSPECIFIED
-}
-
-func (x *AccessChange) GetAfter() Decision {
-	if x != nil {
-		return x.After
-	}
-	return Decision_DECISION_UNSPECIFIED
+	return false
 }
 
 // SchemaChange is one difference between two schemas.
@@ -996,7 +1028,7 @@ type SchemaChange struct {
 
 func (x *SchemaChange) Reset() {
 	*x = SchemaChange{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1008,7 +1040,7 @@ func (x *SchemaChange) String() string {
 func (*SchemaChange) ProtoMessage() {}
 
 func (x *SchemaChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1021,7 +1053,7 @@ func (x *SchemaChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaChange.ProtoReflect.Descriptor instead.
 func (*SchemaChange) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SchemaChange) GetKind() SchemaChange_Kind {
@@ -1093,7 +1125,7 @@ type OrphanedTuples struct {
 
 func (x *OrphanedTuples) Reset() {
 	*x = OrphanedTuples{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1137,7 @@ func (x *OrphanedTuples) String() string {
 func (*OrphanedTuples) ProtoMessage() {}
 
 func (x *OrphanedTuples) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1150,7 @@ func (x *OrphanedTuples) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanedTuples.ProtoReflect.Descriptor instead.
 func (*OrphanedTuples) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *OrphanedTuples) GetShape() string {
@@ -1169,7 +1201,7 @@ type SchemaHistoryRequest struct {
 
 func (x *SchemaHistoryRequest) Reset() {
 	*x = SchemaHistoryRequest{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1213,7 @@ func (x *SchemaHistoryRequest) String() string {
 func (*SchemaHistoryRequest) ProtoMessage() {}
 
 func (x *SchemaHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1226,7 @@ func (x *SchemaHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaHistoryRequest.ProtoReflect.Descriptor instead.
 func (*SchemaHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SchemaHistoryRequest) GetTenant() string {
@@ -1224,7 +1256,7 @@ type SchemaHistoryResponse struct {
 
 func (x *SchemaHistoryResponse) Reset() {
 	*x = SchemaHistoryResponse{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1268,7 @@ func (x *SchemaHistoryResponse) String() string {
 func (*SchemaHistoryResponse) ProtoMessage() {}
 
 func (x *SchemaHistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1281,7 @@ func (x *SchemaHistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaHistoryResponse.ProtoReflect.Descriptor instead.
 func (*SchemaHistoryResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SchemaHistoryResponse) GetVersions() []*SchemaVersion {
@@ -1279,7 +1311,7 @@ type SchemaVersion struct {
 
 func (x *SchemaVersion) Reset() {
 	*x = SchemaVersion{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1291,7 +1323,7 @@ func (x *SchemaVersion) String() string {
 func (*SchemaVersion) ProtoMessage() {}
 
 func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1304,7 +1336,7 @@ func (x *SchemaVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SchemaVersion.ProtoReflect.Descriptor instead.
 func (*SchemaVersion) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SchemaVersion) GetToken() string {
@@ -1330,14 +1362,18 @@ type ObjectType_Relation struct {
 	Permission bool `protobuf:"varint,2,opt,name=permission,proto3" json:"permission,omitempty"`
 	// Of a relation: the subjects that it accepts, such as "user", "user:*" or
 	// "group#member with office_hours and expiration".
-	Subjects      []string `protobuf:"bytes,3,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	Subjects []string `protobuf:"bytes,3,rep,name=subjects,proto3" json:"subjects,omitempty"`
+	// The same as fields.
+	SubjectKinds []*ObjectType_SubjectKind `protobuf:"bytes,4,rep,name=subject_kinds,json=subjectKinds,proto3" json:"subject_kinds,omitempty"`
+	// How it is computed, such as "viewer + parent->view"; empty = only from its tuples.
+	Expression    string `protobuf:"bytes,5,opt,name=expression,proto3" json:"expression,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ObjectType_Relation) Reset() {
 	*x = ObjectType_Relation{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1349,7 +1385,7 @@ func (x *ObjectType_Relation) String() string {
 func (*ObjectType_Relation) ProtoMessage() {}
 
 func (x *ObjectType_Relation) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1362,7 +1398,7 @@ func (x *ObjectType_Relation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObjectType_Relation.ProtoReflect.Descriptor instead.
 func (*ObjectType_Relation) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{7, 0}
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{10, 0}
 }
 
 func (x *ObjectType_Relation) GetName() string {
@@ -1386,11 +1422,107 @@ func (x *ObjectType_Relation) GetSubjects() []string {
 	return nil
 }
 
+func (x *ObjectType_Relation) GetSubjectKinds() []*ObjectType_SubjectKind {
+	if x != nil {
+		return x.SubjectKinds
+	}
+	return nil
+}
+
+func (x *ObjectType_Relation) GetExpression() string {
+	if x != nil {
+		return x.Expression
+	}
+	return ""
+}
+
+// SubjectKind is a kind of subject that a relation accepts.
+type ObjectType_SubjectKind struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Type of the subject.
+	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
+	// Relation or permission of a userset; empty = not a userset.
+	Relation string `protobuf:"bytes,2,opt,name=relation,proto3" json:"relation,omitempty"`
+	// True for the wildcard.
+	Wildcard bool `protobuf:"varint,3,opt,name=wildcard,proto3" json:"wildcard,omitempty"`
+	// The caveat that the tuple must have; empty = none.
+	Caveat string `protobuf:"bytes,4,opt,name=caveat,proto3" json:"caveat,omitempty"`
+	// True if the tuple must have an expiry.
+	Expiration    bool `protobuf:"varint,5,opt,name=expiration,proto3" json:"expiration,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ObjectType_SubjectKind) Reset() {
+	*x = ObjectType_SubjectKind{}
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ObjectType_SubjectKind) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ObjectType_SubjectKind) ProtoMessage() {}
+
+func (x *ObjectType_SubjectKind) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ObjectType_SubjectKind.ProtoReflect.Descriptor instead.
+func (*ObjectType_SubjectKind) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{10, 1}
+}
+
+func (x *ObjectType_SubjectKind) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *ObjectType_SubjectKind) GetRelation() string {
+	if x != nil {
+		return x.Relation
+	}
+	return ""
+}
+
+func (x *ObjectType_SubjectKind) GetWildcard() bool {
+	if x != nil {
+		return x.Wildcard
+	}
+	return false
+}
+
+func (x *ObjectType_SubjectKind) GetCaveat() string {
+	if x != nil {
+		return x.Caveat
+	}
+	return ""
+}
+
+func (x *ObjectType_SubjectKind) GetExpiration() bool {
+	if x != nil {
+		return x.Expiration
+	}
+	return false
+}
+
 var File_pemba_v1_schema_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/schema_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"r\n" +
+	"\x1dpemba/v1/schema_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\"r\n" +
 	"\x12WriteSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\tR\x06schema\x12,\n" +
@@ -1414,17 +1546,43 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\vconsistency\x18\x02 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"Z\n" +
 	"\x16DescribeSchemaResponse\x12*\n" +
 	"\x05types\x18\x01 \x03(\v2\x14.pemba.v1.ObjectTypeR\x05types\x12\x14\n" +
-	"\x05token\x18\x02 \x01(\tR\x05token\"\xb9\x01\n" +
+	"\x05token\x18\x02 \x01(\tR\x05token\"/\n" +
+	"\x15ValidateSchemaRequest\x12\x16\n" +
+	"\x06schema\x18\x01 \x01(\tR\x06schema\"\xe0\x01\n" +
+	"\x16ValidateSchemaResponse\x12-\n" +
+	"\x06errors\x18\x01 \x03(\v2\x15.pemba.v1.SchemaErrorR\x06errors\x123\n" +
+	"\bwarnings\x18\x02 \x03(\v2\x17.pemba.v1.SchemaWarningR\bwarnings\x12\x1c\n" +
+	"\tformatted\x18\x03 \x01(\tR\tformatted\x12*\n" +
+	"\x05types\x18\x04 \x03(\v2\x14.pemba.v1.ObjectTypeR\x05types\x12\x18\n" +
+	"\acaveats\x18\x05 \x03(\tR\acaveats\"{\n" +
+	"\vSchemaError\x12\x18\n" +
+	"\amessage\x18\x01 \x01(\tR\amessage\x12\x12\n" +
+	"\x04line\x18\x02 \x01(\x05R\x04line\x12\x16\n" +
+	"\x06column\x18\x03 \x01(\x05R\x06column\x12\x12\n" +
+	"\x04word\x18\x04 \x01(\tR\x04word\x12\x12\n" +
+	"\x04hint\x18\x05 \x01(\tR\x04hint\"\xb5\x03\n" +
 	"\n" +
 	"ObjectType\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12;\n" +
-	"\trelations\x18\x02 \x03(\v2\x1d.pemba.v1.ObjectType.RelationR\trelations\x1aZ\n" +
+	"\trelations\x18\x02 \x03(\v2\x1d.pemba.v1.ObjectType.RelationR\trelations\x1a\xc1\x01\n" +
 	"\bRelation\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1e\n" +
 	"\n" +
 	"permission\x18\x02 \x01(\bR\n" +
 	"permission\x12\x1a\n" +
-	"\bsubjects\x18\x03 \x03(\tR\bsubjects\"\xd0\x01\n" +
+	"\bsubjects\x18\x03 \x03(\tR\bsubjects\x12E\n" +
+	"\rsubject_kinds\x18\x04 \x03(\v2 .pemba.v1.ObjectType.SubjectKindR\fsubjectKinds\x12\x1e\n" +
+	"\n" +
+	"expression\x18\x05 \x01(\tR\n" +
+	"expression\x1a\x91\x01\n" +
+	"\vSubjectKind\x12\x12\n" +
+	"\x04type\x18\x01 \x01(\tR\x04type\x12\x1a\n" +
+	"\brelation\x18\x02 \x01(\tR\brelation\x12\x1a\n" +
+	"\bwildcard\x18\x03 \x01(\bR\bwildcard\x12\x16\n" +
+	"\x06caveat\x18\x04 \x01(\tR\x06caveat\x12\x1e\n" +
+	"\n" +
+	"expiration\x18\x05 \x01(\bR\n" +
+	"expiration\"\xd0\x01\n" +
 	"\x11DiffSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\tR\x06schema\x127\n" +
@@ -1438,27 +1596,11 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\bwarnings\x18\x03 \x03(\v2\x17.pemba.v1.SchemaWarningR\bwarnings\x12\x12\n" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\tR\x05token\x12.\n" +
-	"\x06impact\x18\x06 \x01(\v2\x16.pemba.v1.SchemaImpactR\x06impact\"`\n" +
+	"\x06impact\x18\x06 \x01(\v2\x16.pemba.v1.SchemaImpactR\x06impact\"|\n" +
 	"\fSchemaImpact\x12<\n" +
 	"\vpermissions\x18\x01 \x03(\v2\x1a.pemba.v1.PermissionImpactR\vpermissions\x12\x12\n" +
-	"\x04text\x18\x02 \x01(\tR\x04text\"\x9a\x02\n" +
-	"\x10PermissionImpact\x12\x12\n" +
-	"\x04type\x18\x01 \x01(\tR\x04type\x12\x1e\n" +
-	"\n" +
-	"permission\x18\x02 \x01(\tR\n" +
-	"permission\x12\x1a\n" +
-	"\bcompared\x18\x03 \x01(\x03R\bcompared\x12\x18\n" +
-	"\aobjects\x18\x04 \x01(\x03R\aobjects\x12!\n" +
-	"\fgained_count\x18\x05 \x01(\x03R\vgainedCount\x12.\n" +
-	"\x06gained\x18\x06 \x03(\v2\x16.pemba.v1.AccessChangeR\x06gained\x12\x1d\n" +
-	"\n" +
-	"lost_count\x18\a \x01(\x03R\tlostCount\x12*\n" +
-	"\x04lost\x18\b \x03(\v2\x16.pemba.v1.AccessChangeR\x04lost\"\xbb\x01\n" +
-	"\fAccessChange\x12(\n" +
-	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
-	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12*\n" +
-	"\x06before\x18\x03 \x01(\x0e2\x12.pemba.v1.DecisionR\x06before\x12(\n" +
-	"\x05after\x18\x04 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\"\xba\x02\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1a\n" +
+	"\bcomplete\x18\x03 \x01(\bR\bcomplete\"\xba\x02\n" +
 	"\fSchemaChange\x12/\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1b.pemba.v1.SchemaChange.KindR\x04kind\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x12\n" +
@@ -1489,12 +1631,13 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\tR\x05token\";\n" +
 	"\rSchemaVersion\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes2\x94\x03\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes2\xe9\x03\n" +
 	"\rSchemaService\x12J\n" +
 	"\vWriteSchema\x12\x1c.pemba.v1.WriteSchemaRequest\x1a\x1d.pemba.v1.WriteSchemaResponse\x12G\n" +
 	"\n" +
 	"ReadSchema\x12\x1b.pemba.v1.ReadSchemaRequest\x1a\x1c.pemba.v1.ReadSchemaResponse\x12S\n" +
-	"\x0eDescribeSchema\x12\x1f.pemba.v1.DescribeSchemaRequest\x1a .pemba.v1.DescribeSchemaResponse\x12G\n" +
+	"\x0eDescribeSchema\x12\x1f.pemba.v1.DescribeSchemaRequest\x1a .pemba.v1.DescribeSchemaResponse\x12S\n" +
+	"\x0eValidateSchema\x12\x1f.pemba.v1.ValidateSchemaRequest\x1a .pemba.v1.ValidateSchemaResponse\x12G\n" +
 	"\n" +
 	"DiffSchema\x12\x1b.pemba.v1.DiffSchemaRequest\x1a\x1c.pemba.v1.DiffSchemaResponse\x12P\n" +
 	"\rSchemaHistory\x12\x1e.pemba.v1.SchemaHistoryRequest\x1a\x1f.pemba.v1.SchemaHistoryResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
@@ -1512,7 +1655,7 @@ func file_pemba_v1_schema_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_schema_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_v1_schema_service_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_pemba_v1_schema_service_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_pemba_v1_schema_service_proto_goTypes = []any{
 	(SchemaChange_Kind)(0),         // 0: pemba.v1.SchemaChange.Kind
 	(*WriteSchemaRequest)(nil),     // 1: pemba.v1.WriteSchemaRequest
@@ -1522,61 +1665,61 @@ var file_pemba_v1_schema_service_proto_goTypes = []any{
 	(*ReadSchemaResponse)(nil),     // 5: pemba.v1.ReadSchemaResponse
 	(*DescribeSchemaRequest)(nil),  // 6: pemba.v1.DescribeSchemaRequest
 	(*DescribeSchemaResponse)(nil), // 7: pemba.v1.DescribeSchemaResponse
-	(*ObjectType)(nil),             // 8: pemba.v1.ObjectType
-	(*DiffSchemaRequest)(nil),      // 9: pemba.v1.DiffSchemaRequest
-	(*DiffSchemaResponse)(nil),     // 10: pemba.v1.DiffSchemaResponse
-	(*SchemaImpact)(nil),           // 11: pemba.v1.SchemaImpact
-	(*PermissionImpact)(nil),       // 12: pemba.v1.PermissionImpact
-	(*AccessChange)(nil),           // 13: pemba.v1.AccessChange
-	(*SchemaChange)(nil),           // 14: pemba.v1.SchemaChange
-	(*OrphanedTuples)(nil),         // 15: pemba.v1.OrphanedTuples
-	(*SchemaHistoryRequest)(nil),   // 16: pemba.v1.SchemaHistoryRequest
-	(*SchemaHistoryResponse)(nil),  // 17: pemba.v1.SchemaHistoryResponse
-	(*SchemaVersion)(nil),          // 18: pemba.v1.SchemaVersion
-	(*ObjectType_Relation)(nil),    // 19: pemba.v1.ObjectType.Relation
-	(*Consistency)(nil),            // 20: pemba.v1.Consistency
-	(*durationpb.Duration)(nil),    // 21: google.protobuf.Duration
-	(*Object)(nil),                 // 22: pemba.v1.Object
-	(*Subject)(nil),                // 23: pemba.v1.Subject
-	(Decision)(0),                  // 24: pemba.v1.Decision
+	(*ValidateSchemaRequest)(nil),  // 8: pemba.v1.ValidateSchemaRequest
+	(*ValidateSchemaResponse)(nil), // 9: pemba.v1.ValidateSchemaResponse
+	(*SchemaError)(nil),            // 10: pemba.v1.SchemaError
+	(*ObjectType)(nil),             // 11: pemba.v1.ObjectType
+	(*DiffSchemaRequest)(nil),      // 12: pemba.v1.DiffSchemaRequest
+	(*DiffSchemaResponse)(nil),     // 13: pemba.v1.DiffSchemaResponse
+	(*SchemaImpact)(nil),           // 14: pemba.v1.SchemaImpact
+	(*SchemaChange)(nil),           // 15: pemba.v1.SchemaChange
+	(*OrphanedTuples)(nil),         // 16: pemba.v1.OrphanedTuples
+	(*SchemaHistoryRequest)(nil),   // 17: pemba.v1.SchemaHistoryRequest
+	(*SchemaHistoryResponse)(nil),  // 18: pemba.v1.SchemaHistoryResponse
+	(*SchemaVersion)(nil),          // 19: pemba.v1.SchemaVersion
+	(*ObjectType_Relation)(nil),    // 20: pemba.v1.ObjectType.Relation
+	(*ObjectType_SubjectKind)(nil), // 21: pemba.v1.ObjectType.SubjectKind
+	(*Consistency)(nil),            // 22: pemba.v1.Consistency
+	(*durationpb.Duration)(nil),    // 23: google.protobuf.Duration
+	(*PermissionImpact)(nil),       // 24: pemba.v1.PermissionImpact
 }
 var file_pemba_v1_schema_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
-	20, // 1: pemba.v1.ReadSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	20, // 2: pemba.v1.DescribeSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	8,  // 3: pemba.v1.DescribeSchemaResponse.types:type_name -> pemba.v1.ObjectType
-	19, // 4: pemba.v1.ObjectType.relations:type_name -> pemba.v1.ObjectType.Relation
-	20, // 5: pemba.v1.DiffSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	21, // 6: pemba.v1.DiffSchemaRequest.impact_time:type_name -> google.protobuf.Duration
-	14, // 7: pemba.v1.DiffSchemaResponse.changes:type_name -> pemba.v1.SchemaChange
-	15, // 8: pemba.v1.DiffSchemaResponse.orphans:type_name -> pemba.v1.OrphanedTuples
-	3,  // 9: pemba.v1.DiffSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
-	11, // 10: pemba.v1.DiffSchemaResponse.impact:type_name -> pemba.v1.SchemaImpact
-	12, // 11: pemba.v1.SchemaImpact.permissions:type_name -> pemba.v1.PermissionImpact
-	13, // 12: pemba.v1.PermissionImpact.gained:type_name -> pemba.v1.AccessChange
-	13, // 13: pemba.v1.PermissionImpact.lost:type_name -> pemba.v1.AccessChange
-	22, // 14: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
-	23, // 15: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
-	24, // 16: pemba.v1.AccessChange.before:type_name -> pemba.v1.Decision
-	24, // 17: pemba.v1.AccessChange.after:type_name -> pemba.v1.Decision
-	0,  // 18: pemba.v1.SchemaChange.kind:type_name -> pemba.v1.SchemaChange.Kind
-	20, // 19: pemba.v1.SchemaHistoryRequest.consistency:type_name -> pemba.v1.Consistency
-	18, // 20: pemba.v1.SchemaHistoryResponse.versions:type_name -> pemba.v1.SchemaVersion
-	1,  // 21: pemba.v1.SchemaService.WriteSchema:input_type -> pemba.v1.WriteSchemaRequest
-	4,  // 22: pemba.v1.SchemaService.ReadSchema:input_type -> pemba.v1.ReadSchemaRequest
-	6,  // 23: pemba.v1.SchemaService.DescribeSchema:input_type -> pemba.v1.DescribeSchemaRequest
-	9,  // 24: pemba.v1.SchemaService.DiffSchema:input_type -> pemba.v1.DiffSchemaRequest
-	16, // 25: pemba.v1.SchemaService.SchemaHistory:input_type -> pemba.v1.SchemaHistoryRequest
-	2,  // 26: pemba.v1.SchemaService.WriteSchema:output_type -> pemba.v1.WriteSchemaResponse
-	5,  // 27: pemba.v1.SchemaService.ReadSchema:output_type -> pemba.v1.ReadSchemaResponse
-	7,  // 28: pemba.v1.SchemaService.DescribeSchema:output_type -> pemba.v1.DescribeSchemaResponse
-	10, // 29: pemba.v1.SchemaService.DiffSchema:output_type -> pemba.v1.DiffSchemaResponse
-	17, // 30: pemba.v1.SchemaService.SchemaHistory:output_type -> pemba.v1.SchemaHistoryResponse
-	26, // [26:31] is the sub-list for method output_type
-	21, // [21:26] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	22, // 1: pemba.v1.ReadSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	22, // 2: pemba.v1.DescribeSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	11, // 3: pemba.v1.DescribeSchemaResponse.types:type_name -> pemba.v1.ObjectType
+	10, // 4: pemba.v1.ValidateSchemaResponse.errors:type_name -> pemba.v1.SchemaError
+	3,  // 5: pemba.v1.ValidateSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
+	11, // 6: pemba.v1.ValidateSchemaResponse.types:type_name -> pemba.v1.ObjectType
+	20, // 7: pemba.v1.ObjectType.relations:type_name -> pemba.v1.ObjectType.Relation
+	22, // 8: pemba.v1.DiffSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	23, // 9: pemba.v1.DiffSchemaRequest.impact_time:type_name -> google.protobuf.Duration
+	15, // 10: pemba.v1.DiffSchemaResponse.changes:type_name -> pemba.v1.SchemaChange
+	16, // 11: pemba.v1.DiffSchemaResponse.orphans:type_name -> pemba.v1.OrphanedTuples
+	3,  // 12: pemba.v1.DiffSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
+	14, // 13: pemba.v1.DiffSchemaResponse.impact:type_name -> pemba.v1.SchemaImpact
+	24, // 14: pemba.v1.SchemaImpact.permissions:type_name -> pemba.v1.PermissionImpact
+	0,  // 15: pemba.v1.SchemaChange.kind:type_name -> pemba.v1.SchemaChange.Kind
+	22, // 16: pemba.v1.SchemaHistoryRequest.consistency:type_name -> pemba.v1.Consistency
+	19, // 17: pemba.v1.SchemaHistoryResponse.versions:type_name -> pemba.v1.SchemaVersion
+	21, // 18: pemba.v1.ObjectType.Relation.subject_kinds:type_name -> pemba.v1.ObjectType.SubjectKind
+	1,  // 19: pemba.v1.SchemaService.WriteSchema:input_type -> pemba.v1.WriteSchemaRequest
+	4,  // 20: pemba.v1.SchemaService.ReadSchema:input_type -> pemba.v1.ReadSchemaRequest
+	6,  // 21: pemba.v1.SchemaService.DescribeSchema:input_type -> pemba.v1.DescribeSchemaRequest
+	8,  // 22: pemba.v1.SchemaService.ValidateSchema:input_type -> pemba.v1.ValidateSchemaRequest
+	12, // 23: pemba.v1.SchemaService.DiffSchema:input_type -> pemba.v1.DiffSchemaRequest
+	17, // 24: pemba.v1.SchemaService.SchemaHistory:input_type -> pemba.v1.SchemaHistoryRequest
+	2,  // 25: pemba.v1.SchemaService.WriteSchema:output_type -> pemba.v1.WriteSchemaResponse
+	5,  // 26: pemba.v1.SchemaService.ReadSchema:output_type -> pemba.v1.ReadSchemaResponse
+	7,  // 27: pemba.v1.SchemaService.DescribeSchema:output_type -> pemba.v1.DescribeSchemaResponse
+	9,  // 28: pemba.v1.SchemaService.ValidateSchema:output_type -> pemba.v1.ValidateSchemaResponse
+	13, // 29: pemba.v1.SchemaService.DiffSchema:output_type -> pemba.v1.DiffSchemaResponse
+	18, // 30: pemba.v1.SchemaService.SchemaHistory:output_type -> pemba.v1.SchemaHistoryResponse
+	25, // [25:31] is the sub-list for method output_type
+	19, // [19:25] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_schema_service_proto_init() }
@@ -1586,14 +1729,13 @@ func file_pemba_v1_schema_service_proto_init() {
 	}
 	file_pemba_v1_consistency_proto_init()
 	file_pemba_v1_permission_proto_init()
-	file_pemba_v1_tuple_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_schema_service_proto_rawDesc), len(file_pemba_v1_schema_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,6 +22,7 @@ const (
 	SchemaService_WriteSchema_FullMethodName    = "/pemba.v1.SchemaService/WriteSchema"
 	SchemaService_ReadSchema_FullMethodName     = "/pemba.v1.SchemaService/ReadSchema"
 	SchemaService_DescribeSchema_FullMethodName = "/pemba.v1.SchemaService/DescribeSchema"
+	SchemaService_ValidateSchema_FullMethodName = "/pemba.v1.SchemaService/ValidateSchema"
 	SchemaService_DiffSchema_FullMethodName     = "/pemba.v1.SchemaService/DiffSchema"
 	SchemaService_SchemaHistory_FullMethodName  = "/pemba.v1.SchemaService/SchemaHistory"
 )
@@ -43,6 +44,9 @@ type SchemaServiceClient interface {
 	// that user interfaces can offer them.
 	// FAILED_PRECONDITION if the tenant has no schema.
 	DescribeSchema(ctx context.Context, in *DescribeSchemaRequest, opts ...grpc.CallOption) (*DescribeSchemaResponse, error)
+	// ValidateSchema checks the text of a schema by itself, for editors. It returns all errors
+	// with their positions, the formatted text, and what the schema declares.
+	ValidateSchema(ctx context.Context, in *ValidateSchemaRequest, opts ...grpc.CallOption) (*ValidateSchemaResponse, error)
 	// DiffSchema compares a schema with the current one, and shows stored tuples that it
 	// does not allow. On request, it also shows who would gain and lose access.
 	DiffSchema(ctx context.Context, in *DiffSchemaRequest, opts ...grpc.CallOption) (*DiffSchemaResponse, error)
@@ -88,6 +92,16 @@ func (c *schemaServiceClient) DescribeSchema(ctx context.Context, in *DescribeSc
 	return out, nil
 }
 
+func (c *schemaServiceClient) ValidateSchema(ctx context.Context, in *ValidateSchemaRequest, opts ...grpc.CallOption) (*ValidateSchemaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ValidateSchemaResponse)
+	err := c.cc.Invoke(ctx, SchemaService_ValidateSchema_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *schemaServiceClient) DiffSchema(ctx context.Context, in *DiffSchemaRequest, opts ...grpc.CallOption) (*DiffSchemaResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(DiffSchemaResponse)
@@ -125,6 +139,9 @@ type SchemaServiceServer interface {
 	// that user interfaces can offer them.
 	// FAILED_PRECONDITION if the tenant has no schema.
 	DescribeSchema(context.Context, *DescribeSchemaRequest) (*DescribeSchemaResponse, error)
+	// ValidateSchema checks the text of a schema by itself, for editors. It returns all errors
+	// with their positions, the formatted text, and what the schema declares.
+	ValidateSchema(context.Context, *ValidateSchemaRequest) (*ValidateSchemaResponse, error)
 	// DiffSchema compares a schema with the current one, and shows stored tuples that it
 	// does not allow. On request, it also shows who would gain and lose access.
 	DiffSchema(context.Context, *DiffSchemaRequest) (*DiffSchemaResponse, error)
@@ -148,6 +165,9 @@ func (UnimplementedSchemaServiceServer) ReadSchema(context.Context, *ReadSchemaR
 }
 func (UnimplementedSchemaServiceServer) DescribeSchema(context.Context, *DescribeSchemaRequest) (*DescribeSchemaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DescribeSchema not implemented")
+}
+func (UnimplementedSchemaServiceServer) ValidateSchema(context.Context, *ValidateSchemaRequest) (*ValidateSchemaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ValidateSchema not implemented")
 }
 func (UnimplementedSchemaServiceServer) DiffSchema(context.Context, *DiffSchemaRequest) (*DiffSchemaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DiffSchema not implemented")
@@ -230,6 +250,24 @@ func _SchemaService_DescribeSchema_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SchemaService_ValidateSchema_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ValidateSchemaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SchemaServiceServer).ValidateSchema(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SchemaService_ValidateSchema_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SchemaServiceServer).ValidateSchema(ctx, req.(*ValidateSchemaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _SchemaService_DiffSchema_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DiffSchemaRequest)
 	if err := dec(in); err != nil {
@@ -284,6 +322,10 @@ var SchemaService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DescribeSchema",
 			Handler:    _SchemaService_DescribeSchema_Handler,
+		},
+		{
+			MethodName: "ValidateSchema",
+			Handler:    _SchemaService_ValidateSchema_Handler,
 		},
 		{
 			MethodName: "DiffSchema",

@@ -137,7 +137,7 @@ func (x TupleChange_Operation) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TupleChange_Operation.Descriptor instead.
 func (TupleChange_Operation) EnumDescriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{22, 0}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{26, 0}
 }
 
 // WriteRequest is one atomic change.
@@ -552,6 +552,299 @@ func (x *WriteCounts) GetUnchanged() uint64 {
 	return 0
 }
 
+// PreviewWriteRequest is a change that is not made.
+type PreviewWriteRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the tenant; empty = "default".
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// 1 to 100 updates. They are validated as in a write. OPERATION_REPLACE is not allowed.
+	Updates       []*Update `protobuf:"bytes,2,rep,name=updates,proto3" json:"updates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewWriteRequest) Reset() {
+	*x = PreviewWriteRequest{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewWriteRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewWriteRequest) ProtoMessage() {}
+
+func (x *PreviewWriteRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewWriteRequest.ProtoReflect.Descriptor instead.
+func (*PreviewWriteRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *PreviewWriteRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *PreviewWriteRequest) GetUpdates() []*Update {
+	if x != nil {
+		return x.Updates
+	}
+	return nil
+}
+
+// PreviewWriteResponse is what a write would change.
+type PreviewWriteResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Permissions that are known not to change are omitted.
+	Permissions []*PermissionImpact `protobuf:"bytes,1,rep,name=permissions,proto3" json:"permissions,omitempty"`
+	// The same in human-readable form.
+	Text string `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
+	// True if all permissions were compared completely. Otherwise the result is inconclusive.
+	Complete bool `protobuf:"varint,3,opt,name=complete,proto3" json:"complete,omitempty"`
+	// Indexes of the updates without effect; see WriteCounts.unchanged.
+	UnchangedUpdates []uint32 `protobuf:"varint,4,rep,packed,name=unchanged_updates,json=unchangedUpdates,proto3" json:"unchanged_updates,omitempty"`
+	// Token of the revision that was read, for the preconditions of the write.
+	Token         string `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PreviewWriteResponse) Reset() {
+	*x = PreviewWriteResponse{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PreviewWriteResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PreviewWriteResponse) ProtoMessage() {}
+
+func (x *PreviewWriteResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PreviewWriteResponse.ProtoReflect.Descriptor instead.
+func (*PreviewWriteResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *PreviewWriteResponse) GetPermissions() []*PermissionImpact {
+	if x != nil {
+		return x.Permissions
+	}
+	return nil
+}
+
+func (x *PreviewWriteResponse) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *PreviewWriteResponse) GetComplete() bool {
+	if x != nil {
+		return x.Complete
+	}
+	return false
+}
+
+func (x *PreviewWriteResponse) GetUnchangedUpdates() []uint32 {
+	if x != nil {
+		return x.UnchangedUpdates
+	}
+	return nil
+}
+
+func (x *PreviewWriteResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+// CompleteIdRequest is the beginning of an ID.
+type CompleteIdRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the tenant; empty = "default".
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Type of the objects; empty = all types of the schema.
+	Type string `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
+	// Up to 1,024 bytes; empty = any ID. Case matters.
+	IdPrefix string `protobuf:"bytes,3,opt,name=id_prefix,json=idPrefix,proto3" json:"id_prefix,omitempty"`
+	// Maximum number of objects, up to 100; 0 = 20.
+	Limit uint32 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`
+	// Consistency; absent = any.
+	Consistency   *Consistency `protobuf:"bytes,5,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompleteIdRequest) Reset() {
+	*x = CompleteIdRequest{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompleteIdRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompleteIdRequest) ProtoMessage() {}
+
+func (x *CompleteIdRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompleteIdRequest.ProtoReflect.Descriptor instead.
+func (*CompleteIdRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *CompleteIdRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *CompleteIdRequest) GetType() string {
+	if x != nil {
+		return x.Type
+	}
+	return ""
+}
+
+func (x *CompleteIdRequest) GetIdPrefix() string {
+	if x != nil {
+		return x.IdPrefix
+	}
+	return ""
+}
+
+func (x *CompleteIdRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *CompleteIdRequest) GetConsistency() *Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return nil
+}
+
+// CompleteIdResponse has objects whose ID begins with the prefix.
+type CompleteIdResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Objects that a stored tuple names on either side, even an expired one, sorted by ID and
+	// type. Those whose ID is the prefix itself are always found.
+	Objects []*Object `protobuf:"bytes,1,rep,name=objects,proto3" json:"objects,omitempty"`
+	// True if more objects match than the limit allows.
+	More bool `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	// True if the search was cut short: it reads only the oldest four million versions of tuples.
+	Truncated bool `protobuf:"varint,3,opt,name=truncated,proto3" json:"truncated,omitempty"`
+	// Token of the revision that was read.
+	Token         string `protobuf:"bytes,4,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CompleteIdResponse) Reset() {
+	*x = CompleteIdResponse{}
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CompleteIdResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CompleteIdResponse) ProtoMessage() {}
+
+func (x *CompleteIdResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CompleteIdResponse.ProtoReflect.Descriptor instead.
+func (*CompleteIdResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *CompleteIdResponse) GetObjects() []*Object {
+	if x != nil {
+		return x.Objects
+	}
+	return nil
+}
+
+func (x *CompleteIdResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+func (x *CompleteIdResponse) GetTruncated() bool {
+	if x != nil {
+		return x.Truncated
+	}
+	return false
+}
+
+func (x *CompleteIdResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
 // OrderUpdatesRequest describes a change that needs several writes.
 type OrderUpdatesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -569,7 +862,7 @@ type OrderUpdatesRequest struct {
 
 func (x *OrderUpdatesRequest) Reset() {
 	*x = OrderUpdatesRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -581,7 +874,7 @@ func (x *OrderUpdatesRequest) String() string {
 func (*OrderUpdatesRequest) ProtoMessage() {}
 
 func (x *OrderUpdatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[5]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -594,7 +887,7 @@ func (x *OrderUpdatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderUpdatesRequest.ProtoReflect.Descriptor instead.
 func (*OrderUpdatesRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{5}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *OrderUpdatesRequest) GetTenant() string {
@@ -636,7 +929,7 @@ type OrderUpdatesResponse struct {
 
 func (x *OrderUpdatesResponse) Reset() {
 	*x = OrderUpdatesResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +941,7 @@ func (x *OrderUpdatesResponse) String() string {
 func (*OrderUpdatesResponse) ProtoMessage() {}
 
 func (x *OrderUpdatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[6]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +954,7 @@ func (x *OrderUpdatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderUpdatesResponse.ProtoReflect.Descriptor instead.
 func (*OrderUpdatesResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{6}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OrderUpdatesResponse) GetUpdates() []*OrderedUpdate {
@@ -702,7 +995,7 @@ type OrderedUpdate struct {
 
 func (x *OrderedUpdate) Reset() {
 	*x = OrderedUpdate{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -714,7 +1007,7 @@ func (x *OrderedUpdate) String() string {
 func (*OrderedUpdate) ProtoMessage() {}
 
 func (x *OrderedUpdate) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[7]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -727,7 +1020,7 @@ func (x *OrderedUpdate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrderedUpdate.ProtoReflect.Descriptor instead.
 func (*OrderedUpdate) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{7}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *OrderedUpdate) GetStep() uint32 {
@@ -768,7 +1061,7 @@ type ReadChangesRequest struct {
 
 func (x *ReadChangesRequest) Reset() {
 	*x = ReadChangesRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -780,7 +1073,7 @@ func (x *ReadChangesRequest) String() string {
 func (*ReadChangesRequest) ProtoMessage() {}
 
 func (x *ReadChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[8]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -793,7 +1086,7 @@ func (x *ReadChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChangesRequest.ProtoReflect.Descriptor instead.
 func (*ReadChangesRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{8}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ReadChangesRequest) GetTenant() string {
@@ -840,7 +1133,7 @@ type ReadChangesResponse struct {
 
 func (x *ReadChangesResponse) Reset() {
 	*x = ReadChangesResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -852,7 +1145,7 @@ func (x *ReadChangesResponse) String() string {
 func (*ReadChangesResponse) ProtoMessage() {}
 
 func (x *ReadChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[9]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -865,7 +1158,7 @@ func (x *ReadChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadChangesResponse.ProtoReflect.Descriptor instead.
 func (*ReadChangesResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{9}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReadChangesResponse) GetChanges() []*TupleDifference {
@@ -909,7 +1202,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -921,7 +1214,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[10]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -934,7 +1227,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{10}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReadRequest) GetTenant() string {
@@ -988,7 +1281,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1293,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[11]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1306,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{11}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReadResponse) GetTuples() []*Tuple {
@@ -1061,7 +1354,7 @@ type DeleteMatchingRequest struct {
 
 func (x *DeleteMatchingRequest) Reset() {
 	*x = DeleteMatchingRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1073,7 +1366,7 @@ func (x *DeleteMatchingRequest) String() string {
 func (*DeleteMatchingRequest) ProtoMessage() {}
 
 func (x *DeleteMatchingRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[12]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1086,7 +1379,7 @@ func (x *DeleteMatchingRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMatchingRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMatchingRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{12}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *DeleteMatchingRequest) GetTenant() string {
@@ -1153,7 +1446,7 @@ type DeleteMatchingResponse struct {
 
 func (x *DeleteMatchingResponse) Reset() {
 	*x = DeleteMatchingResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1458,7 @@ func (x *DeleteMatchingResponse) String() string {
 func (*DeleteMatchingResponse) ProtoMessage() {}
 
 func (x *DeleteMatchingResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[13]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1471,7 @@ func (x *DeleteMatchingResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMatchingResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMatchingResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{13}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *DeleteMatchingResponse) GetDeleted() uint64 {
@@ -1239,7 +1532,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1251,7 +1544,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[14]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1264,7 +1557,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{14}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ImportRequest) GetPart() isImportRequest_Part {
@@ -1331,7 +1624,7 @@ type ImportStart struct {
 
 func (x *ImportStart) Reset() {
 	*x = ImportStart{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1343,7 +1636,7 @@ func (x *ImportStart) String() string {
 func (*ImportStart) ProtoMessage() {}
 
 func (x *ImportStart) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[15]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1356,7 +1649,7 @@ func (x *ImportStart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportStart.ProtoReflect.Descriptor instead.
 func (*ImportStart) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{15}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ImportStart) GetTenant() string {
@@ -1401,7 +1694,7 @@ type ImportBatch struct {
 
 func (x *ImportBatch) Reset() {
 	*x = ImportBatch{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1413,7 +1706,7 @@ func (x *ImportBatch) String() string {
 func (*ImportBatch) ProtoMessage() {}
 
 func (x *ImportBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[16]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1426,7 +1719,7 @@ func (x *ImportBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportBatch.ProtoReflect.Descriptor instead.
 func (*ImportBatch) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{16}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ImportBatch) GetSequence() uint64 {
@@ -1462,7 +1755,7 @@ type ImportResponse struct {
 
 func (x *ImportResponse) Reset() {
 	*x = ImportResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1474,7 +1767,7 @@ func (x *ImportResponse) String() string {
 func (*ImportResponse) ProtoMessage() {}
 
 func (x *ImportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[17]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1487,7 +1780,7 @@ func (x *ImportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportResponse.ProtoReflect.Descriptor instead.
 func (*ImportResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{17}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ImportResponse) GetDurableSequence() uint64 {
@@ -1536,7 +1829,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1548,7 +1841,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[18]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1561,7 +1854,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{18}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ExportRequest) GetTenant() string {
@@ -1609,7 +1902,7 @@ type ExportResponse struct {
 
 func (x *ExportResponse) Reset() {
 	*x = ExportResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1621,7 +1914,7 @@ func (x *ExportResponse) String() string {
 func (*ExportResponse) ProtoMessage() {}
 
 func (x *ExportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1634,7 +1927,7 @@ func (x *ExportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportResponse.ProtoReflect.Descriptor instead.
 func (*ExportResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{19}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ExportResponse) GetSchema() string {
@@ -1684,7 +1977,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1696,7 +1989,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1709,7 +2002,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{20}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *WatchRequest) GetTenant() string {
@@ -1759,7 +2052,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1771,7 +2064,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[21]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1784,7 +2077,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{21}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WatchResponse) GetChanges() []*TupleChange {
@@ -1828,7 +2121,7 @@ type TupleChange struct {
 
 func (x *TupleChange) Reset() {
 	*x = TupleChange{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +2133,7 @@ func (x *TupleChange) String() string {
 func (*TupleChange) ProtoMessage() {}
 
 func (x *TupleChange) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[22]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +2146,7 @@ func (x *TupleChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TupleChange.ProtoReflect.Descriptor instead.
 func (*TupleChange) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{22}
+	return file_pemba_v1_tuple_service_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TupleChange) GetOperation() TupleChange_Operation {
@@ -1887,7 +2180,7 @@ type Precondition_RowUnchanged struct {
 
 func (x *Precondition_RowUnchanged) Reset() {
 	*x = Precondition_RowUnchanged{}
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1899,7 +2192,7 @@ func (x *Precondition_RowUnchanged) String() string {
 func (*Precondition_RowUnchanged) ProtoMessage() {}
 
 func (x *Precondition_RowUnchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_tuple_service_proto_msgTypes[23]
+	mi := &file_pemba_v1_tuple_service_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1940,7 +2233,7 @@ var File_pemba_v1_tuple_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x13pemba/v1/copy.proto\x1a\x14pemba/v1/tuple.proto\"\xd4\x01\n" +
+	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x13pemba/v1/copy.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\xd4\x01\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
 	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12<\n" +
@@ -1975,7 +2268,27 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\acreated\x18\x01 \x01(\x04R\acreated\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\x04R\achanged\x12\x18\n" +
 	"\adeleted\x18\x03 \x01(\x04R\adeleted\x12\x1c\n" +
-	"\tunchanged\x18\x04 \x01(\x04R\tunchanged\"q\n" +
+	"\tunchanged\x18\x04 \x01(\x04R\tunchanged\"Y\n" +
+	"\x13PreviewWriteRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
+	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\"\xc7\x01\n" +
+	"\x14PreviewWriteResponse\x12<\n" +
+	"\vpermissions\x18\x01 \x03(\v2\x1a.pemba.v1.PermissionImpactR\vpermissions\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1a\n" +
+	"\bcomplete\x18\x03 \x01(\bR\bcomplete\x12+\n" +
+	"\x11unchanged_updates\x18\x04 \x03(\rR\x10unchangedUpdates\x12\x14\n" +
+	"\x05token\x18\x05 \x01(\tR\x05token\"\xab\x01\n" +
+	"\x11CompleteIdRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
+	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1b\n" +
+	"\tid_prefix\x18\x03 \x01(\tR\bidPrefix\x12\x14\n" +
+	"\x05limit\x18\x04 \x01(\rR\x05limit\x127\n" +
+	"\vconsistency\x18\x05 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\"\x88\x01\n" +
+	"\x12CompleteIdResponse\x12*\n" +
+	"\aobjects\x18\x01 \x03(\v2\x10.pemba.v1.ObjectR\aobjects\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1c\n" +
+	"\ttruncated\x18\x03 \x01(\bR\ttruncated\x12\x14\n" +
+	"\x05token\x18\x04 \x01(\tR\x05token\"q\n" +
 	"\x13OrderUpdatesRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
 	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12\x16\n" +
@@ -2065,9 +2378,12 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\tOperation\x12\x19\n" +
 	"\x15OPERATION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11OPERATION_TOUCHED\x10\x01\x12\x15\n" +
-	"\x11OPERATION_DELETED\x10\x022\xec\x04\n" +
+	"\x11OPERATION_DELETED\x10\x022\x84\x06\n" +
 	"\fTupleService\x128\n" +
-	"\x05Write\x12\x16.pemba.v1.WriteRequest\x1a\x17.pemba.v1.WriteResponse\x127\n" +
+	"\x05Write\x12\x16.pemba.v1.WriteRequest\x1a\x17.pemba.v1.WriteResponse\x12M\n" +
+	"\fPreviewWrite\x12\x1d.pemba.v1.PreviewWriteRequest\x1a\x1e.pemba.v1.PreviewWriteResponse\x12G\n" +
+	"\n" +
+	"CompleteId\x12\x1b.pemba.v1.CompleteIdRequest\x1a\x1c.pemba.v1.CompleteIdResponse\x127\n" +
 	"\x04Read\x12\x15.pemba.v1.ReadRequest\x1a\x16.pemba.v1.ReadResponse0\x01\x12U\n" +
 	"\x0eDeleteMatching\x12\x1f.pemba.v1.DeleteMatchingRequest\x1a .pemba.v1.DeleteMatchingResponse0\x01\x12?\n" +
 	"\x06Import\x12\x17.pemba.v1.ImportRequest\x1a\x18.pemba.v1.ImportResponse(\x010\x01\x12M\n" +
@@ -2090,7 +2406,7 @@ func file_pemba_v1_tuple_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_tuple_service_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pemba_v1_tuple_service_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_pemba_v1_tuple_service_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(Update_Operation)(0),             // 0: pemba.v1.Update.Operation
 	(TupleChange_Operation)(0),        // 1: pemba.v1.TupleChange.Operation
@@ -2099,85 +2415,98 @@ var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(*Precondition)(nil),              // 4: pemba.v1.Precondition
 	(*WriteResponse)(nil),             // 5: pemba.v1.WriteResponse
 	(*WriteCounts)(nil),               // 6: pemba.v1.WriteCounts
-	(*OrderUpdatesRequest)(nil),       // 7: pemba.v1.OrderUpdatesRequest
-	(*OrderUpdatesResponse)(nil),      // 8: pemba.v1.OrderUpdatesResponse
-	(*OrderedUpdate)(nil),             // 9: pemba.v1.OrderedUpdate
-	(*ReadChangesRequest)(nil),        // 10: pemba.v1.ReadChangesRequest
-	(*ReadChangesResponse)(nil),       // 11: pemba.v1.ReadChangesResponse
-	(*ReadRequest)(nil),               // 12: pemba.v1.ReadRequest
-	(*ReadResponse)(nil),              // 13: pemba.v1.ReadResponse
-	(*DeleteMatchingRequest)(nil),     // 14: pemba.v1.DeleteMatchingRequest
-	(*DeleteMatchingResponse)(nil),    // 15: pemba.v1.DeleteMatchingResponse
-	(*ImportRequest)(nil),             // 16: pemba.v1.ImportRequest
-	(*ImportStart)(nil),               // 17: pemba.v1.ImportStart
-	(*ImportBatch)(nil),               // 18: pemba.v1.ImportBatch
-	(*ImportResponse)(nil),            // 19: pemba.v1.ImportResponse
-	(*ExportRequest)(nil),             // 20: pemba.v1.ExportRequest
-	(*ExportResponse)(nil),            // 21: pemba.v1.ExportResponse
-	(*WatchRequest)(nil),              // 22: pemba.v1.WatchRequest
-	(*WatchResponse)(nil),             // 23: pemba.v1.WatchResponse
-	(*TupleChange)(nil),               // 24: pemba.v1.TupleChange
-	(*Precondition_RowUnchanged)(nil), // 25: pemba.v1.Precondition.RowUnchanged
-	(*Tuple)(nil),                     // 26: pemba.v1.Tuple
-	(*TupleFilter)(nil),               // 27: pemba.v1.TupleFilter
-	(*TupleDifference)(nil),           // 28: pemba.v1.TupleDifference
-	(*Consistency)(nil),               // 29: pemba.v1.Consistency
-	(*Object)(nil),                    // 30: pemba.v1.Object
-	(*CopyRequest)(nil),               // 31: pemba.v1.CopyRequest
-	(*CopyResponse)(nil),              // 32: pemba.v1.CopyResponse
+	(*PreviewWriteRequest)(nil),       // 7: pemba.v1.PreviewWriteRequest
+	(*PreviewWriteResponse)(nil),      // 8: pemba.v1.PreviewWriteResponse
+	(*CompleteIdRequest)(nil),         // 9: pemba.v1.CompleteIdRequest
+	(*CompleteIdResponse)(nil),        // 10: pemba.v1.CompleteIdResponse
+	(*OrderUpdatesRequest)(nil),       // 11: pemba.v1.OrderUpdatesRequest
+	(*OrderUpdatesResponse)(nil),      // 12: pemba.v1.OrderUpdatesResponse
+	(*OrderedUpdate)(nil),             // 13: pemba.v1.OrderedUpdate
+	(*ReadChangesRequest)(nil),        // 14: pemba.v1.ReadChangesRequest
+	(*ReadChangesResponse)(nil),       // 15: pemba.v1.ReadChangesResponse
+	(*ReadRequest)(nil),               // 16: pemba.v1.ReadRequest
+	(*ReadResponse)(nil),              // 17: pemba.v1.ReadResponse
+	(*DeleteMatchingRequest)(nil),     // 18: pemba.v1.DeleteMatchingRequest
+	(*DeleteMatchingResponse)(nil),    // 19: pemba.v1.DeleteMatchingResponse
+	(*ImportRequest)(nil),             // 20: pemba.v1.ImportRequest
+	(*ImportStart)(nil),               // 21: pemba.v1.ImportStart
+	(*ImportBatch)(nil),               // 22: pemba.v1.ImportBatch
+	(*ImportResponse)(nil),            // 23: pemba.v1.ImportResponse
+	(*ExportRequest)(nil),             // 24: pemba.v1.ExportRequest
+	(*ExportResponse)(nil),            // 25: pemba.v1.ExportResponse
+	(*WatchRequest)(nil),              // 26: pemba.v1.WatchRequest
+	(*WatchResponse)(nil),             // 27: pemba.v1.WatchResponse
+	(*TupleChange)(nil),               // 28: pemba.v1.TupleChange
+	(*Precondition_RowUnchanged)(nil), // 29: pemba.v1.Precondition.RowUnchanged
+	(*Tuple)(nil),                     // 30: pemba.v1.Tuple
+	(*TupleFilter)(nil),               // 31: pemba.v1.TupleFilter
+	(*PermissionImpact)(nil),          // 32: pemba.v1.PermissionImpact
+	(*Consistency)(nil),               // 33: pemba.v1.Consistency
+	(*Object)(nil),                    // 34: pemba.v1.Object
+	(*TupleDifference)(nil),           // 35: pemba.v1.TupleDifference
+	(*CopyRequest)(nil),               // 36: pemba.v1.CopyRequest
+	(*CopyResponse)(nil),              // 37: pemba.v1.CopyResponse
 }
 var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteRequest.updates:type_name -> pemba.v1.Update
 	4,  // 1: pemba.v1.WriteRequest.preconditions:type_name -> pemba.v1.Precondition
 	0,  // 2: pemba.v1.Update.operation:type_name -> pemba.v1.Update.Operation
-	26, // 3: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
-	27, // 4: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
-	27, // 5: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
-	25, // 6: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
+	30, // 3: pemba.v1.Update.tuple:type_name -> pemba.v1.Tuple
+	31, // 4: pemba.v1.Precondition.tuples_match:type_name -> pemba.v1.TupleFilter
+	31, // 5: pemba.v1.Precondition.tuples_absent:type_name -> pemba.v1.TupleFilter
+	29, // 6: pemba.v1.Precondition.row_unchanged:type_name -> pemba.v1.Precondition.RowUnchanged
 	6,  // 7: pemba.v1.WriteResponse.counts:type_name -> pemba.v1.WriteCounts
-	3,  // 8: pemba.v1.OrderUpdatesRequest.updates:type_name -> pemba.v1.Update
-	9,  // 9: pemba.v1.OrderUpdatesResponse.updates:type_name -> pemba.v1.OrderedUpdate
-	27, // 10: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
-	28, // 11: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
-	27, // 12: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
-	29, // 13: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
-	26, // 14: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
-	27, // 15: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
-	17, // 16: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
-	18, // 17: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
-	26, // 18: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
-	6,  // 19: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
-	29, // 20: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
-	27, // 21: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
-	26, // 22: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
-	27, // 23: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
-	24, // 24: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
-	1,  // 25: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
-	26, // 26: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
-	30, // 27: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
-	2,  // 28: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
-	12, // 29: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
-	14, // 30: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
-	16, // 31: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
-	7,  // 32: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
-	10, // 33: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
-	20, // 34: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
-	22, // 35: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
-	31, // 36: pemba.v1.TupleService.Copy:input_type -> pemba.v1.CopyRequest
-	5,  // 37: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
-	13, // 38: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
-	15, // 39: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
-	19, // 40: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
-	8,  // 41: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
-	11, // 42: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
-	21, // 43: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
-	23, // 44: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
-	32, // 45: pemba.v1.TupleService.Copy:output_type -> pemba.v1.CopyResponse
-	37, // [37:46] is the sub-list for method output_type
-	28, // [28:37] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	3,  // 8: pemba.v1.PreviewWriteRequest.updates:type_name -> pemba.v1.Update
+	32, // 9: pemba.v1.PreviewWriteResponse.permissions:type_name -> pemba.v1.PermissionImpact
+	33, // 10: pemba.v1.CompleteIdRequest.consistency:type_name -> pemba.v1.Consistency
+	34, // 11: pemba.v1.CompleteIdResponse.objects:type_name -> pemba.v1.Object
+	3,  // 12: pemba.v1.OrderUpdatesRequest.updates:type_name -> pemba.v1.Update
+	13, // 13: pemba.v1.OrderUpdatesResponse.updates:type_name -> pemba.v1.OrderedUpdate
+	31, // 14: pemba.v1.ReadChangesRequest.filter:type_name -> pemba.v1.TupleFilter
+	35, // 15: pemba.v1.ReadChangesResponse.changes:type_name -> pemba.v1.TupleDifference
+	31, // 16: pemba.v1.ReadRequest.filter:type_name -> pemba.v1.TupleFilter
+	33, // 17: pemba.v1.ReadRequest.consistency:type_name -> pemba.v1.Consistency
+	30, // 18: pemba.v1.ReadResponse.tuples:type_name -> pemba.v1.Tuple
+	31, // 19: pemba.v1.DeleteMatchingRequest.filter:type_name -> pemba.v1.TupleFilter
+	21, // 20: pemba.v1.ImportRequest.start:type_name -> pemba.v1.ImportStart
+	22, // 21: pemba.v1.ImportRequest.batch:type_name -> pemba.v1.ImportBatch
+	30, // 22: pemba.v1.ImportBatch.tuples:type_name -> pemba.v1.Tuple
+	6,  // 23: pemba.v1.ImportResponse.counts:type_name -> pemba.v1.WriteCounts
+	33, // 24: pemba.v1.ExportRequest.consistency:type_name -> pemba.v1.Consistency
+	31, // 25: pemba.v1.ExportRequest.filter:type_name -> pemba.v1.TupleFilter
+	30, // 26: pemba.v1.ExportResponse.tuples:type_name -> pemba.v1.Tuple
+	31, // 27: pemba.v1.WatchRequest.filter:type_name -> pemba.v1.TupleFilter
+	28, // 28: pemba.v1.WatchResponse.changes:type_name -> pemba.v1.TupleChange
+	1,  // 29: pemba.v1.TupleChange.operation:type_name -> pemba.v1.TupleChange.Operation
+	30, // 30: pemba.v1.TupleChange.tuple:type_name -> pemba.v1.Tuple
+	34, // 31: pemba.v1.Precondition.RowUnchanged.object:type_name -> pemba.v1.Object
+	2,  // 32: pemba.v1.TupleService.Write:input_type -> pemba.v1.WriteRequest
+	7,  // 33: pemba.v1.TupleService.PreviewWrite:input_type -> pemba.v1.PreviewWriteRequest
+	9,  // 34: pemba.v1.TupleService.CompleteId:input_type -> pemba.v1.CompleteIdRequest
+	16, // 35: pemba.v1.TupleService.Read:input_type -> pemba.v1.ReadRequest
+	18, // 36: pemba.v1.TupleService.DeleteMatching:input_type -> pemba.v1.DeleteMatchingRequest
+	20, // 37: pemba.v1.TupleService.Import:input_type -> pemba.v1.ImportRequest
+	11, // 38: pemba.v1.TupleService.OrderUpdates:input_type -> pemba.v1.OrderUpdatesRequest
+	14, // 39: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
+	24, // 40: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
+	26, // 41: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
+	36, // 42: pemba.v1.TupleService.Copy:input_type -> pemba.v1.CopyRequest
+	5,  // 43: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
+	8,  // 44: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
+	10, // 45: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
+	17, // 46: pemba.v1.TupleService.Read:output_type -> pemba.v1.ReadResponse
+	19, // 47: pemba.v1.TupleService.DeleteMatching:output_type -> pemba.v1.DeleteMatchingResponse
+	23, // 48: pemba.v1.TupleService.Import:output_type -> pemba.v1.ImportResponse
+	12, // 49: pemba.v1.TupleService.OrderUpdates:output_type -> pemba.v1.OrderUpdatesResponse
+	15, // 50: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
+	25, // 51: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
+	27, // 52: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
+	37, // 53: pemba.v1.TupleService.Copy:output_type -> pemba.v1.CopyResponse
+	43, // [43:54] is the sub-list for method output_type
+	32, // [32:43] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_tuple_service_proto_init() }
@@ -2187,6 +2516,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 	}
 	file_pemba_v1_consistency_proto_init()
 	file_pemba_v1_copy_proto_init()
+	file_pemba_v1_permission_proto_init()
 	file_pemba_v1_tuple_proto_init()
 	file_pemba_v1_tuple_service_proto_msgTypes[2].OneofWrappers = []any{
 		(*Precondition_TuplesMatch)(nil),
@@ -2195,7 +2525,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 		(*Precondition_SchemaUnchanged)(nil),
 		(*Precondition_UpdatesUnchanged)(nil),
 	}
-	file_pemba_v1_tuple_service_proto_msgTypes[14].OneofWrappers = []any{
+	file_pemba_v1_tuple_service_proto_msgTypes[18].OneofWrappers = []any{
 		(*ImportRequest_Start)(nil),
 		(*ImportRequest_Batch)(nil),
 	}
@@ -2205,7 +2535,7 @@ func file_pemba_v1_tuple_service_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_tuple_service_proto_rawDesc), len(file_pemba_v1_tuple_service_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   24,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -20,6 +20,8 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	TupleService_Write_FullMethodName          = "/pemba.v1.TupleService/Write"
+	TupleService_PreviewWrite_FullMethodName   = "/pemba.v1.TupleService/PreviewWrite"
+	TupleService_CompleteId_FullMethodName     = "/pemba.v1.TupleService/CompleteId"
 	TupleService_Read_FullMethodName           = "/pemba.v1.TupleService/Read"
 	TupleService_DeleteMatching_FullMethodName = "/pemba.v1.TupleService/DeleteMatching"
 	TupleService_Import_FullMethodName         = "/pemba.v1.TupleService/Import"
@@ -40,6 +42,12 @@ type TupleServiceClient interface {
 	// the change is on the disks of a majority. With the reason UNKNOWN_OUTCOME, it is
 	// unknown whether the change happens: repeat it with the same request_id.
 	Write(ctx context.Context, in *WriteRequest, opts ...grpc.CallOption) (*WriteResponse, error)
+	// PreviewWrite says who would gain and lose access by some updates, at the latest revision.
+	// It writes nothing, and compares for up to two seconds.
+	PreviewWrite(ctx context.Context, in *PreviewWriteRequest, opts ...grpc.CallOption) (*PreviewWriteResponse, error)
+	// CompleteId returns objects and subjects of stored tuples by the beginning of their ID, for
+	// search boxes. Its work is bounded.
+	CompleteId(ctx context.Context, in *CompleteIdRequest, opts ...grpc.CallOption) (*CompleteIdResponse, error)
 	// Read streams the tuples that match a filter, at one revision and in a stable order.
 	// Expired tuples are omitted. There is always at least one message, so you get a token
 	// even if nothing matches.
@@ -96,6 +104,26 @@ func (c *tupleServiceClient) Write(ctx context.Context, in *WriteRequest, opts .
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(WriteResponse)
 	err := c.cc.Invoke(ctx, TupleService_Write_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tupleServiceClient) PreviewWrite(ctx context.Context, in *PreviewWriteRequest, opts ...grpc.CallOption) (*PreviewWriteResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PreviewWriteResponse)
+	err := c.cc.Invoke(ctx, TupleService_PreviewWrite_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *tupleServiceClient) CompleteId(ctx context.Context, in *CompleteIdRequest, opts ...grpc.CallOption) (*CompleteIdResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CompleteIdResponse)
+	err := c.cc.Invoke(ctx, TupleService_CompleteId_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -243,6 +271,12 @@ type TupleServiceServer interface {
 	// the change is on the disks of a majority. With the reason UNKNOWN_OUTCOME, it is
 	// unknown whether the change happens: repeat it with the same request_id.
 	Write(context.Context, *WriteRequest) (*WriteResponse, error)
+	// PreviewWrite says who would gain and lose access by some updates, at the latest revision.
+	// It writes nothing, and compares for up to two seconds.
+	PreviewWrite(context.Context, *PreviewWriteRequest) (*PreviewWriteResponse, error)
+	// CompleteId returns objects and subjects of stored tuples by the beginning of their ID, for
+	// search boxes. Its work is bounded.
+	CompleteId(context.Context, *CompleteIdRequest) (*CompleteIdResponse, error)
 	// Read streams the tuples that match a filter, at one revision and in a stable order.
 	// Expired tuples are omitted. There is always at least one message, so you get a token
 	// even if nothing matches.
@@ -297,6 +331,12 @@ type UnimplementedTupleServiceServer struct{}
 
 func (UnimplementedTupleServiceServer) Write(context.Context, *WriteRequest) (*WriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Write not implemented")
+}
+func (UnimplementedTupleServiceServer) PreviewWrite(context.Context, *PreviewWriteRequest) (*PreviewWriteResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PreviewWrite not implemented")
+}
+func (UnimplementedTupleServiceServer) CompleteId(context.Context, *CompleteIdRequest) (*CompleteIdResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CompleteId not implemented")
 }
 func (UnimplementedTupleServiceServer) Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error {
 	return status.Error(codes.Unimplemented, "method Read not implemented")
@@ -357,6 +397,42 @@ func _TupleService_Write_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(TupleServiceServer).Write(ctx, req.(*WriteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TupleService_PreviewWrite_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PreviewWriteRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TupleServiceServer).PreviewWrite(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TupleService_PreviewWrite_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TupleServiceServer).PreviewWrite(ctx, req.(*PreviewWriteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _TupleService_CompleteId_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CompleteIdRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(TupleServiceServer).CompleteId(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: TupleService_CompleteId_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(TupleServiceServer).CompleteId(ctx, req.(*CompleteIdRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -458,6 +534,14 @@ var TupleService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Write",
 			Handler:    _TupleService_Write_Handler,
+		},
+		{
+			MethodName: "PreviewWrite",
+			Handler:    _TupleService_PreviewWrite_Handler,
+		},
+		{
+			MethodName: "CompleteId",
+			Handler:    _TupleService_CompleteId_Handler,
 		},
 		{
 			MethodName: "OrderUpdates",

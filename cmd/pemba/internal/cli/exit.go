@@ -8,11 +8,12 @@ import (
 
 // Exit statuses.
 const (
-	ExitOK      = 0
-	ExitNo      = 1   // denied, conditional, or a failed validation
-	ExitError   = 2   // wrong usage, bad input, or a server that does not answer
-	ExitFailed  = 3   // serve: the node cannot continue
-	ExitSignals = 128 // plus the number of the signal
+	ExitOK           = 0
+	ExitNo           = 1   // denied, conditional, or a failed validation
+	ExitError        = 2   // wrong usage, bad input, or a server that does not answer
+	ExitFailed       = 3   // serve: the node cannot continue
+	ExitInconclusive = 4   // schema diff --impact: the comparison was cut short
+	ExitSignals      = 128 // plus the number of the signal
 )
 
 // PrintInterrupted prints what a user must know after interrupting a command.

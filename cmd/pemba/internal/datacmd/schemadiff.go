@@ -33,8 +33,9 @@ exit status is 1.
 
 With --impact, the server compares who has access to the stored objects under both schemas,
 and the command shows who would gain and lose which permission, as if these tuples were
-deleted. The server compares objects in random order for 2 s, or for --impact-time. If that
-is not enough for all of them, the numbers are those of a sample.`,
+deleted. It starts from the tuples that the schemas use differently, and compares for up to
+2 s, or for --impact-time. If that is not enough, the output begins with "inconclusive", and
+the exit status is 4.`,
 		Example: `  pemba schema diff new.zed
   pemba schema diff new.zed --impact
   pemba schema diff old.zed new.zed`,
@@ -102,7 +103,10 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	if err := printDiff(env.IO, reply); err != nil {
 		return err
 	}
-	if len(reply.GetOrphans()) > 0 {
+	switch {
+	case o.wantsImpact() && !reply.GetImpact().GetComplete():
+		return cli.ExitStatus(cli.ExitInconclusive)
+	case len(reply.GetOrphans()) > 0:
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	return nil
@@ -117,14 +121,17 @@ func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 	if len(reply.GetChanges()) == 0 {
 		text = "no changes\n"
 	}
+	switch impact := reply.GetImpact(); {
+	case impact == nil:
+	case impact.GetComplete():
+		text += "\n" + cmp.Or(impact.GetText(), "nobody gains or loses access\n")
+	case strings.HasPrefix(impact.GetText(), "inconclusive"):
+		text = impact.GetText() + "\n" + text
+	default:
+		text = "inconclusive: the server's version may compare only a sample\n" + impact.GetText() + "\n" + text
+	}
 	if err := cli.PrintText(stdio.Out, text); err != nil {
 		return err
-	}
-	if impact := reply.GetImpact(); impact != nil {
-		text := cmp.Or(impact.GetText(), "nobody gains or loses access\n")
-		if err := cli.PrintText(stdio.Out, "\n"+text); err != nil {
-			return err
-		}
 	}
 	for i, o := range reply.GetOrphans() {
 		if i == 0 {

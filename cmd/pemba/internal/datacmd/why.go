@@ -17,10 +17,9 @@ func NewWhyCommand(env *cli.Env) *cobra.Command {
 		Short: "Explain in a few lines why a subject has a permission or not, and what would change that",
 		Long: `Print the reason for a decision in at most 12 lines: the path from the subject to the
 object, or what prevents access. The lines below it are the smallest changes that would
-lead to the opposite decision. Beside each are its effects on the subject's other
-permissions on the object, on other subjects, and on other objects of the same type. Objects
-of other types are not compared. Nothing is changed. The exit status is that of "pemba
-check". For everything that was evaluated, use "pemba check --explain".`,
+lead to the opposite decision. Beside each is what else it would change, on objects of every
+type. If that is too much to compare, there is a warning instead. Nothing is changed. The exit
+status is that of "pemba check". For everything that was evaluated, use "pemba check --explain".`,
 		Example: `  pemba why page:salaries view user:emma
   pemba why --audit page:salaries view user:emma`,
 		Args: cli.ExactArgs(3),

@@ -1,0 +1,188 @@
+package impact
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// model says, without reading tuples, where a change begins and how it spreads.
+type model struct {
+	sides        [2]*side // before and after
+	uses, usedBy map[Member][]edge
+	readers      map[Member][]reader // by the relation whose tuples they read
+	causes       map[Member][]cause
+}
+
+// side is the schema before or after the change.
+type side struct {
+	graph      *graph.Graph
+	types      map[string]bool
+	relations  map[Member]*schema.Relation
+	contextual []tuple.Tuple
+}
+
+// edge says that a member uses another one, in one of the schemas.
+type edge struct {
+	used, user Member
+	via        string // the relation of the user's type whose tuples lead to used; "" = both are of one object
+	isArrow    bool   // otherwise these tuples name used as a userset
+}
+
+// reader is a part of a member's expression that reads tuples.
+type reader struct {
+	member Member
+	target string // of an arrow; "" = the subjects themselves count
+	isAll  bool   // the arrow is .all()
+}
+
+// A cause selects tuples through which a member's own expression may give another result. It can do
+// so only on the objects of these tuples, and only for the subjects that they lead to.
+type cause struct {
+	reader
+	relation string                   // of the tuples; "" = no tuples, but "self" on every object
+	tuples   []tuple.Tuple            // nil = the stored ones
+	selects  func(t tuple.Tuple) bool // nil = all
+}
+
+func newModel(ctx context.Context, v store.View, q *Question) (*model, error) {
+	m := &model{uses: map[Member][]edge{}, usedBy: map[Member][]edge{}, readers: map[Member][]reader{}, causes: map[Member][]cause{}}
+	known := map[any]bool{} // edges and readers
+	for i, g := range []*graph.Graph{q.Old, q.New} {
+		m.sides[i] = newSide(g)
+		if i == 1 && q.New == q.Old {
+			break
+		}
+		for _, d := range g.Schema().Definitions {
+			for _, r := range d.Relations {
+				if err := pause(ctx, q.Scheduler); err != nil {
+					return nil, err
+				}
+				at := Member{d.Name, r.Name}
+				m.addEdges(m.sides[i], at, m.sides[i].body(at), known)
+			}
+		}
+	}
+	m.addTupleCauses(v, q)
+	return m, m.addSchemaCauses(ctx, v, q)
+}
+
+func newSide(g *graph.Graph) *side {
+	s := &side{graph: g, types: map[string]bool{}, relations: map[Member]*schema.Relation{}}
+	for _, d := range g.Schema().Definitions {
+		s.types[d.Name] = true
+		for _, r := range d.Relations {
+			s.relations[Member{d.Name, r.Name}] = r
+		}
+	}
+	return s
+}
+
+// body returns the expression of a member, which the schema need not have.
+func (s *side) body(m Member) schema.Expr {
+	switch r := s.relations[m]; {
+	case r == nil:
+		return &schema.Nil{}
+	case r.Rewrite == nil:
+		return &schema.This{}
+	default:
+		return r.Rewrite
+	}
+}
+
+// addEdges records what e, a part of a member's expression, uses.
+func (m *model) addEdges(s *side, user Member, e schema.Expr, known map[any]bool) {
+	use := func(e edge) {
+		if !known[e] && s.relations[e.used] != nil {
+			known[e] = true
+			m.uses[user], m.usedBy[e.used] = append(m.uses[user], e), append(m.usedBy[e.used], e)
+		}
+	}
+	read := func(relation Member, r reader) {
+		if key := [2]any{relation, r}; !known[key] {
+			known[key] = true
+			m.readers[relation] = append(m.readers[relation], r)
+		}
+	}
+	switch e := e.(type) {
+	case *schema.Ref:
+		use(edge{used: Member{user.Type, e.Name}, user: user})
+	case *schema.This:
+		read(user, reader{member: user})
+		for _, t := range s.relations[user].Types {
+			use(edge{Member{t.Type, t.Relation}, user, user.Name, false})
+		}
+	case *schema.Arrow:
+		tupleset := Member{user.Type, e.Tupleset}
+		read(tupleset, reader{user, e.Target, e.All})
+		for _, t := range s.relations[tupleset].Types {
+			use(edge{Member{t.Type, e.Target}, user, e.Tupleset, true})
+		}
+	default:
+		for _, c := range schema.Children(e) {
+			m.addEdges(s, user, c, known)
+		}
+	}
+}
+
+// addChangedTuples adds a cause to each member that reads the tuples of a relation.
+func (m *model) addChangedTuples(relation Member, tuples []tuple.Tuple, selects func(tuple.Tuple) bool) {
+	for _, r := range m.readers[relation] {
+		m.causes[r.member] = append(m.causes[r.member], cause{r, relation.Name, tuples, selects})
+	}
+}
+
+func (m *model) addTupleCauses(v store.View, q *Question) {
+	for _, t := range q.Tuples {
+		if !IsNoop(v, t, q.Now) {
+			m.sides[1].contextual = append(m.sides[1].contextual, t)
+			m.addChangedTuples(Member{t.Object.Type, t.Relation}, []tuple.Tuple{t}, nil)
+		}
+	}
+}
+
+// IsNoop reports whether an element of Question.Tuples changes nothing: it is stored as it is, or it
+// deletes a tuple that does not exist or has expired.
+func IsNoop(v store.View, t tuple.Tuple, now int64) bool {
+	old, exists := v.Stored(t.Key())
+	if t.Expires == graph.Hidden {
+		return !exists || hasExpired(old, now)
+	}
+	return exists && old == t
+}
+
+func hasExpired(t tuple.Tuple, now int64) bool { return t.Expires != 0 && t.Expires <= now }
+
+// targets returns the permissions to compare: those that a cause can reach.
+func (m *model) targets(q *Question) []Permission {
+	isReached, work := map[Member]bool{}, []Member(nil)
+	for member := range m.causes {
+		isReached[member], work = true, append(work, member)
+	}
+	for i := 0; i < len(work); i++ {
+		for _, e := range m.usedBy[work[i]] {
+			if !isReached[e.user] {
+				isReached[e.user], work = true, append(work, e.user)
+			}
+		}
+	}
+	mayChange := changedMembers(q.Changes)
+	var out []Permission
+	for _, s := range []*side{m.sides[1], m.sides[0]} {
+		for _, d := range s.graph.Schema().Definitions {
+			hasPermissions := slices.ContainsFunc(d.Relations, (*schema.Relation).IsPermission)
+			for _, r := range d.Relations {
+				at := Member{d.Name, r.Name}
+				if isReached[at] && (r.Rewrite != nil || !hasPermissions || at == q.Relation) && (q.Old == q.New || mayChange(at)) {
+					isReached[at] = false
+					out = append(out, Permission{Member: at, IsRelation: !r.IsPermission()})
+				}
+			}
+		}
+	}
+	return out
+}

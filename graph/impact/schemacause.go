@@ -1,0 +1,211 @@
+package impact
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// changedMembers returns a function that reports whether a diff lets a member change.
+func changedMembers(changes []schema.Change) func(Member) bool {
+	isNamed, all := map[Member]bool{}, false
+	for _, c := range changes {
+		isNamed[Member{c.Type, c.Name}] = true // without a name it is the whole type
+		for _, e := range c.Effects {
+			isNamed[Member{e.Type, e.Name}] = true
+		}
+		all = all || c.Truncated
+	}
+	return func(m Member) bool { return all || isNamed[m] || isNamed[Member{Type: m.Type}] }
+}
+
+// addSchemaCauses adds the tuples whose meaning differs, and those that the expressions use
+// differently.
+func (m *model) addSchemaCauses(ctx context.Context, v store.View, q *Question) error {
+	if q.Old == q.New {
+		return nil
+	}
+	isChangedCaveat, tuples := map[string]bool{}, map[Member]int64{}
+	for _, c := range q.Changes {
+		if c.Decl == schema.DeclCaveat {
+			isChangedCaveat[c.Name] = true
+		}
+	}
+	for traits, n := range v.Shapes() {
+		shape := v.Symbols().Shape(traits.Shape)
+		tuples[Member{v.Symbols().Name(shape.Type), v.Symbols().Name(shape.Relation)}] += n
+	}
+	members := maps.Clone(m.sides[0].relations)
+	maps.Copy(members, m.sides[1].relations)
+	for _, at := range slices.SortedFunc(maps.Keys(members), func(a, b Member) int { return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Name, b.Name)) }) {
+		if err := pause(ctx, q.Scheduler); err != nil {
+			return err
+		}
+		if kinds := m.changedKinds(at, isChangedCaveat); len(kinds) > 0 {
+			m.addChangedTuples(at, nil, func(t tuple.Tuple) bool {
+				return kinds[kind{t.Subject.Type, t.Subject.Relation, t.Caveat, t.Subject.IsWildcard(), t.Expires != 0}]
+			})
+		}
+		d := &exprDiff{model: m, member: at, tuples: tuples, seen: map[any]bool{}}
+		d.compare(m.sides[0].body(at), m.sides[1].body(at))
+	}
+	return nil
+}
+
+// kind is a form of tuples that a relation may accept.
+type kind struct {
+	typ, relation, caveat  string
+	isWildcard, isExpiring bool
+}
+
+// changedKinds returns the forms of a relation's tuples that only one schema accepts, or whose caveat
+// changes.
+func (m *model) changedKinds(at Member, isChangedCaveat map[string]bool) map[kind]bool {
+	accepting := map[kind][2]bool{}
+	for i, s := range m.sides {
+		if r := s.relations[at]; r != nil {
+			for _, t := range r.Types {
+				k := kind{t.Type, t.Relation, t.Caveat, t.Wildcard, t.Expiration}
+				sides := accepting[k]
+				sides[i] = true
+				accepting[k] = sides
+			}
+		}
+	}
+	changed := map[kind]bool{}
+	for k, sides := range accepting {
+		if sides[0] != sides[1] || isChangedCaveat[k.caveat] {
+			changed[k] = true
+		}
+	}
+	return changed
+}
+
+// exprDiff finds the causes in the two expressions of a member: parts without which they are equal.
+// For "a - banned" and "a", that is banned.
+type exprDiff struct {
+	*model
+	member Member
+	tuples map[Member]int64 // about how many each relation has
+	seen   map[any]bool     // causes, and the members that cover has entered
+}
+
+func (d *exprDiff) compare(old, next schema.Expr) {
+	if schema.PrintExpr(old) == schema.PrintExpr(next) {
+		return
+	}
+	switch {
+	case is[*schema.Exclusion](old) || is[*schema.Exclusion](next):
+		a, b := asExclusion(old), asExclusion(next)
+		d.compare(a.Base, b.Base)
+		d.compare(a.Minus, b.Minus)
+		return
+	case is[*schema.Union](old) || is[*schema.Union](next):
+		a, b := withoutCommon(operands[*schema.Union](old), operands[*schema.Union](next))
+		for i := range max(len(a), len(b)) {
+			d.compare(elementOrNil(a, i), elementOrNil(b, i))
+		}
+		return
+	case is[*schema.Intersection](old) && is[*schema.Intersection](next):
+		if a, b := withoutCommon(operands[*schema.Intersection](old), operands[*schema.Intersection](next)); len(a) == len(b) {
+			for i := range a {
+				d.compare(a[i], b[i])
+			}
+			return
+		}
+	}
+	d.cover(d.sides[0], d.member, old)
+	d.cover(d.sides[1], d.member, next)
+}
+
+// cover adds causes for all objects and subjects that e, a part of the expression of in, may not deny.
+func (d *exprDiff) cover(s *side, in Member, e schema.Expr) {
+	switch e := e.(type) {
+	case *schema.Self:
+		d.add("", "")
+	case *schema.This:
+		d.add(in.Name, "")
+	case *schema.Arrow:
+		d.add(e.Tupleset, e.Target)
+	case *schema.Ref:
+		if to := (Member{in.Type, e.Name}); !d.seen[[2]any{s, to}] {
+			d.seen[[2]any{s, to}] = true
+			d.cover(s, to, s.body(to))
+		}
+	case *schema.Exclusion:
+		d.cover(s, in, e.Base)
+	case *schema.Intersection:
+		d.cover(s, in, d.smallest(s, e.Children))
+	default:
+		for _, c := range schema.Children(e) {
+			d.cover(s, in, c)
+		}
+	}
+}
+
+// smallest returns the stored relation with the fewest tuples, or else the first expression.
+func (d *exprDiff) smallest(s *side, all []schema.Expr) schema.Expr {
+	best, fewest := all[0], int64(-1)
+	for _, e := range all {
+		if ref, ok := e.(*schema.Ref); ok {
+			if m := (Member{d.member.Type, ref.Name}); is[*schema.This](s.body(m)) && (fewest < 0 || d.tuples[m] < fewest) {
+				best, fewest = e, d.tuples[m]
+			}
+		}
+	}
+	return best
+}
+
+func (d *exprDiff) add(relation, target string) {
+	if key := [2]string{relation, target}; !d.seen[key] {
+		d.seen[key] = true
+		d.causes[d.member] = append(d.causes[d.member], cause{reader: reader{member: d.member, target: target}, relation: relation})
+	}
+}
+
+func is[T schema.Expr](e schema.Expr) bool {
+	_, ok := e.(T)
+	return ok
+}
+
+func asExclusion(e schema.Expr) *schema.Exclusion {
+	if x, ok := e.(*schema.Exclusion); ok {
+		return x
+	}
+	return &schema.Exclusion{Base: e, Minus: &schema.Nil{}}
+}
+
+// operands returns the operands of nested operators of type T, or else e itself.
+func operands[T schema.Expr](e schema.Expr) []schema.Expr {
+	if !is[T](e) {
+		return []schema.Expr{e}
+	}
+	var all []schema.Expr
+	for _, c := range schema.Children(e) {
+		all = append(all, operands[T](c)...)
+	}
+	return all
+}
+
+func withoutCommon(a, b []schema.Expr) (onlyA, onlyB []schema.Expr) {
+	without := func(all, others []schema.Expr) []schema.Expr {
+		isOther := map[string]bool{}
+		for _, e := range others {
+			isOther[schema.PrintExpr(e)] = true
+		}
+		return slices.DeleteFunc(slices.Clone(all), func(e schema.Expr) bool { return isOther[schema.PrintExpr(e)] })
+	}
+	return without(a, b), without(b, a)
+}
+
+func elementOrNil(all []schema.Expr, i int) schema.Expr {
+	if i < len(all) {
+		return all[i]
+	}
+	return &schema.Nil{}
+}
