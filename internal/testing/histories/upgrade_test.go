@@ -71,6 +71,11 @@ func (r *run) upgradeAndReturn(ctx context.Context, from, to string) error {
 			}
 		}
 		r.logf("%s", s.what)
+		if s.program == to {
+			if err := r.checkLevel6(ctx, level); err != nil {
+				return err
+			}
+		}
 		pause(ctx, settleFor)
 	}
 	if now, err := r.holdLevel(ctx, first, true); err != nil || now != level {
@@ -84,6 +89,7 @@ func (r *run) upgradeAndReturn(ctx context.Context, from, to string) error {
 		return err
 	})
 	if err == nil {
+		err = r.checkLevel6(ctx, store.FeatureLevel)
 		pause(ctx, settleFor)
 	}
 	return err

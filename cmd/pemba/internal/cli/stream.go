@@ -33,9 +33,10 @@ type Stream[C, Q, R any] struct {
 	NextRequest func() *Q      // returns the request of the next stream, nil = everything was received
 	Handle      func(*R) error // processes each message; its error ends the stream
 
-	Retry        RetryMode
-	IdleTimeout  time.Duration // maximum time between two messages, 0 = --timeout
-	OnDisconnect func(error)   // called when a stream has broken, with nil if the server ended it; may be nil
+	LargeMessages bool // a message may have up to 1 GiB, because it contains a whole transaction
+	Retry         RetryMode
+	IdleTimeout   time.Duration // maximum time between two messages, 0 = --timeout
+	OnDisconnect  func(error)   // called when a stream has broken, with nil if the server ended it; may be nil
 }
 
 // Run returns when a stream ends, or with an error after which another attempt is useless.
@@ -49,7 +50,11 @@ func (f *Stream[C, Q, R]) Run(ctx context.Context, s *Servers) error {
 			return nil, failover.ErrStop
 		}
 		sentTo = new(peer.Peer)
-		return f.Method(f.Client(conn), ctx, request, grpc.Peer(sentTo))
+		options := []grpc.CallOption{grpc.Peer(sentTo)}
+		if f.LargeMessages {
+			options = append(options, grpc.MaxCallRecvMsgSize(1<<30))
+		}
+		return f.Method(f.Client(conn), ctx, request, options...)
 	}
 	stream.OnError = func(server *failover.Server, err error, received bool) {
 		switch {

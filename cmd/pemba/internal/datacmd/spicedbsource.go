@@ -9,7 +9,6 @@ import (
 	"fmt"
 
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
@@ -17,9 +16,6 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
-
-// maxSourceMessage is the maximum size of a message of SpiceDB, which sends a whole transaction in one.
-const maxSourceMessage = 1 << 30
 
 // spiceDBSource is a moveSource that speaks authzed.api.v1.
 type spiceDBSource struct {
@@ -69,7 +65,7 @@ func readSourceSchema(ctx context.Context, from *cli.Servers) (*v1.ReadSchemaRes
 func (s *spiceDBSource) export(ctx context.Context, at *v1.ZedToken, visit func(tuple.Tuple) error) error {
 	var cursor *v1.Cursor
 	err := (&cli.Stream[v1.PermissionsServiceClient, v1.ExportBulkRelationshipsRequest, v1.ExportBulkRelationshipsResponse]{
-		Client: v1.NewPermissionsServiceClient, Method: withLargeMessages(v1.PermissionsServiceClient.ExportBulkRelationships), Retry: cli.RetryUntilTimeout,
+		Client: v1.NewPermissionsServiceClient, Method: v1.PermissionsServiceClient.ExportBulkRelationships, LargeMessages: true, Retry: cli.RetryUntilTimeout,
 		NextRequest: func() *v1.ExportBulkRelationshipsRequest {
 			return &v1.ExportBulkRelationshipsRequest{
 				Consistency: &v1.Consistency{Requirement: &v1.Consistency_AtExactSnapshot{AtExactSnapshot: at}}, OptionalCursor: cursor,
@@ -97,7 +93,7 @@ var errSchemaChanged = errors.New("the schema of the source has changed")
 func (s *spiceDBSource) watch(ctx context.Context, from *moveSnapshot, visit func([]update) error) error {
 	at, isLost := from.position, false
 	stream := &cli.Stream[v1.WatchServiceClient, v1.WatchRequest, v1.WatchResponse]{
-		Client: v1.NewWatchServiceClient, Method: withLargeMessages(v1.WatchServiceClient.Watch), IdleTimeout: cli.WatchIdleTimeout,
+		Client: v1.NewWatchServiceClient, Method: v1.WatchServiceClient.Watch, LargeMessages: true, IdleTimeout: cli.WatchIdleTimeout,
 		NextRequest: func() *v1.WatchRequest {
 			return &v1.WatchRequest{OptionalStartCursor: &v1.ZedToken{Token: at}, OptionalUpdateKinds: []v1.WatchKind{
 				v1.WatchKind_WATCH_KIND_INCLUDE_RELATIONSHIP_UPDATES, v1.WatchKind_WATCH_KIND_INCLUDE_SCHEMA_UPDATES, v1.WatchKind_WATCH_KIND_INCLUDE_CHECKPOINTS,
@@ -182,14 +178,6 @@ func tupleOfRelationship(r *v1.Relationship) (t tuple.Tuple, err error) {
 		return t, fmt.Errorf("tuple %q of the source: %w", t.Key(), err)
 	}
 	return t, nil
-}
-
-type streamMethod[C, Q, R any] = func(C, context.Context, *Q, ...grpc.CallOption) (grpc.ServerStreamingClient[R], error)
-
-func withLargeMessages[C, Q, R any](method streamMethod[C, Q, R]) streamMethod[C, Q, R] {
-	return func(client C, ctx context.Context, request *Q, options ...grpc.CallOption) (grpc.ServerStreamingClient[R], error) {
-		return method(client, ctx, request, append(options, grpc.MaxCallRecvMsgSize(maxSourceMessage))...)
-	}
 }
 
 // sourceError converts an error of the source, so that it is neither retried nor explained like one of pemba.

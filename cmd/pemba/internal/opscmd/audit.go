@@ -84,7 +84,7 @@ func (t *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	}
 	t.out = bufio.NewWriter(t.env.Out)
 	f := &cli.Stream[pb.AuditServiceClient, pb.ReadAuditTrailRequest, pb.ReadAuditTrailResponse]{
-		Client: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: t.handle,
+		Client: pb.NewAuditServiceClient, Method: pb.AuditServiceClient.ReadAuditTrail, Handle: t.handle, LargeMessages: true,
 		NextRequest: func() *pb.ReadAuditTrailRequest {
 			r := &pb.ReadAuditTrailRequest{Tenant: t.tenant, Caller: t.caller, From: t.from, Follow: t.follow, Since: t.since.Proto(), Until: t.until.Proto()}
 			if t.object != "" {
