@@ -77,6 +77,11 @@ sdktest-v1: bin/plain/pemba ## Like sdktest, also with version 1 of the vendor's
 nodetest: $(TOOLS)/nodetest/node_modules ## Call the JSON API with the npm package @connectrpc/connect-node (needs node and npm)
 	NODE_MODULES=$(CURDIR)/$< $(GO) $(GOTEST) -count=1 -tags external ./internal/testing/nodetest
 
+.PHONY: openfgatest
+openfgatest: $(TOOLS)/fga $(TOOLS)/openfga $(TOOLS)/openfgatest/node_modules ## Drive pemba with fga and OpenFGA's npm packages, and compare it with OpenFGA (needs node and npm; slow to compile)
+	FGA_BINARY=$(CURDIR)/$(TOOLS)/fga OPENFGA_BINARY=$(CURDIR)/$(TOOLS)/openfga NODE_MODULES=$(CURDIR)/$(TOOLS)/openfgatest/node_modules PEMBA_SEED=$(SEED) \
+		$(GO) $(GOTEST) -count=1 -tags external -run 'CLI|NodePackages|Compare' ./internal/testing/openfgatest
+
 .PHONY: signintest
 signintest: $(TOOLS)/signintest/node_modules ## Sign in to the IAM with the npm package oidc-provider (needs node and npm)
 	NODE_MODULES=$(CURDIR)/$< $(GO) $(GOTEST) -count=1 -tags external -run OIDCProvider ./cmd/pemba
@@ -215,11 +220,18 @@ $(TOOLS)/protoc-gen-go-vtproto: go.mod go.sum
 $(TOOLS)/protoc-gen-go: go.mod go.sum
 	$(GO) build -o $@ google.golang.org/protobuf/cmd/protoc-gen-go
 
+$(TOOLS)/fga:
+	GOBIN=$(CURDIR)/$(TOOLS) $(GO) install github.com/openfga/cli/cmd/fga@v0.7.8
+
+$(TOOLS)/openfga:
+	GOBIN=$(CURDIR)/$(TOOLS) $(GO) install github.com/openfga/openfga/cmd/openfga@v1.22.1
+
 # The lock files have the versions and hashes of the npm packages.
 $(TOOLS)/browsertest/node_modules: internal/api/console/browsertest/package.json internal/api/console/browsertest/package-lock.json
 $(TOOLS)/nodetest/node_modules: internal/testing/nodetest/package.json internal/testing/nodetest/package-lock.json
+$(TOOLS)/openfgatest/node_modules: internal/testing/openfgatest/package.json internal/testing/openfgatest/package-lock.json
 $(TOOLS)/signintest/node_modules: cmd/pemba/testdata/oidcprovider/package.json cmd/pemba/testdata/oidcprovider/package-lock.json
-$(TOOLS)/browsertest/node_modules $(TOOLS)/nodetest/node_modules $(TOOLS)/signintest/node_modules:
+$(TOOLS)/browsertest/node_modules $(TOOLS)/nodetest/node_modules $(TOOLS)/openfgatest/node_modules $(TOOLS)/signintest/node_modules:
 	mkdir -p $(@D) && cp $^ $(@D)
 	npm ci --prefix $(@D) --ignore-scripts --no-audit --no-fund
 	touch $@

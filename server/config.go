@@ -51,6 +51,9 @@ type Config struct {
 	// for a proxy. "" = each node's own address.
 	PublicURL string
 
+	// OpenFGAListLimit is the maximum number of results of OpenFGA's ListObjects and ListUsers. 0 = 1,000.
+	OpenFGAListLimit int
+
 	// AllowOrigins are the origins of web applications that may send requests from browsers,
 	// such as https://app.example.com. nil = none.
 	AllowOrigins []string
@@ -183,6 +186,9 @@ func (c *Config) validate() error {
 	}
 	if _, err := parsePublicURL(c.PublicURL); err != nil {
 		return err
+	}
+	if c.OpenFGAListLimit < 0 {
+		return fmt.Errorf("--openfga-list-limit %d: expected a positive number", c.OpenFGAListLimit)
 	}
 	for _, origin := range c.AllowOrigins {
 		if err := guard.CheckOrigin(origin); err != nil {

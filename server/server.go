@@ -14,9 +14,11 @@ import (
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/api/authzen"
 	"github.com/pemba-authz/pemba/internal/api/console"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/native"
+	"github.com/pemba-authz/pemba/internal/api/openfga"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
@@ -285,6 +287,8 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	guardServer := c.newGuard(guardConfig)
 	guardServer.Handle(guard.Handler{Pattern: "GET /healthz", Handler: http.HandlerFunc(guardServer.ServeHealth), Rule: guard.Rule{Kind: guard.KindCheck, Auth: guard.AuthProbe}})
 	native.Register(guardServer, native.Config{Service: service, Version: c.Version, BackupRecord: node.BackupRecord})
+	openfga.Register(guardServer, openfga.Config{Service: service, ListLimit: c.OpenFGAListLimit})
+	authzen.Register(guardServer, authzen.Config{Service: service, PublicURL: c.publicURL()})
 	console.Register(guardServer)
 	if c.Playground != nil {
 		c.Playground.Register(guardServer, service)

@@ -13,6 +13,7 @@ import (
 // permission.
 type ListObjectsRequest struct {
 	Tenant           string
+	Model            string // of a store; "" = the schema in force
 	Type, Permission string
 	Subject          tuple.Subject
 	Implied          []tuple.Subject // see Question
@@ -27,6 +28,7 @@ type ListObjectsRequest struct {
 // ListSubjectsRequest asks for the subjects that have a permission on an object.
 type ListSubjectsRequest struct {
 	Tenant         string
+	Model          string // see ListObjectsRequest
 	Object         tuple.Object
 	Permission     string
 	Type, Relation string // type of the subjects; Relation "" = plain subjects, else usersets
@@ -63,21 +65,25 @@ type List struct {
 // ListObjects returns the objects for which Check would not answer "denied".
 func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List, error) {
 	d := newDigest("objects")
-	d.add(r.Tenant, r.Type, r.Permission, r.Subject.String(), r.Prefix)
+	subject := r.Subject
+	if subject.ID == UnnamedID { // other nodes have another one
+		subject.ID = tuple.Wildcard
+	}
+	d.add(r.Tenant, r.Type, r.Permission, subject.String(), r.Prefix)
 	for _, implied := range r.Implied {
 		d.add(implied.String())
 	}
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
-	l, err := s.list(ctx, r.Tenant, r.Consistency, r.Cursor, d.sum())
+	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d)
 	if err != nil {
 		return nil, err
 	}
 	return l.ofObjects(r), nil
 }
 
-// ListObjects is Service.ListObjects at p. It ignores tenant, consistency and cursor.
+// ListObjects is Service.ListObjects at p. It ignores tenant, model, consistency and cursor.
 func (p *Viewpoint) ListObjects(r ListObjectsRequest) *List { return p.list().ofObjects(r) }
 
 func (l *List) ofObjects(r ListObjectsRequest) *List {
@@ -100,14 +106,14 @@ func (s *Service) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
-	l, err := s.list(ctx, r.Tenant, r.Consistency, r.Cursor, d.sum())
+	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d)
 	if err != nil {
 		return nil, err
 	}
 	return l.ofSubjects(r), nil
 }
 
-// ListSubjects is Service.ListSubjects at p. It ignores tenant, consistency and cursor.
+// ListSubjects is Service.ListSubjects at p. It ignores tenant, model, consistency and cursor.
 func (p *Viewpoint) ListSubjects(r ListSubjectsRequest) *List { return p.list().ofSubjects(r) }
 
 func (l *List) ofSubjects(r ListSubjectsRequest) *List {
@@ -128,8 +134,14 @@ func (p *Viewpoint) list() *List {
 	return &List{Token: p.Token, Revision: p.Revision(), Time: p.Time, page: first, task: &task{scheduler: p.service.scheduler}}
 }
 
-func (s *Service) list(ctx context.Context, tenant string, c Consistency, from string, query [16]byte) (*List, error) {
-	p, err := s.page(ctx, tenant, c, from, query)
+func (s *Service) list(ctx context.Context, tenant, model string, c Consistency, from string, query digest) (*List, error) {
+	if model != "" {
+		query.add("model", model)
+	}
+	p, err := s.page(ctx, tenant, c, from, query.sum())
+	if err == nil && model != "" {
+		p.graph, _, err = s.modelGraph(ctx, p.view, model)
+	}
 	if err != nil {
 		return nil, err
 	}

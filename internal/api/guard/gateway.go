@@ -61,6 +61,9 @@ func (s *Server) Gateway(g Gateway) {
 		}
 		for methods, i := found.(protoreflect.ServiceDescriptor).Methods(), 0; i < methods.Len(); i++ {
 			m := s.methods[service+"/"+string(methods.Get(i).Name())]
+			if m == nil { // the front door leaves it out
+				continue
+			}
 			if m.Route = routeOf(methods.Get(i)); m.Route == "" {
 				continue
 			}

@@ -34,8 +34,8 @@ func (s *Server) allowOrigins(origins []string) {
 		}
 	}
 	s.http.Handler = cors.New(cors.Options{
-		AllowedOrigins: origins, AllowedMethods: []string{"GET", "POST", "PATCH", "DELETE"}, AllowedHeaders: []string{"*"},
-		ExposedHeaders: []string{"Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin", "X-Request-Id", "Pemba-Consistency-Token"},
+		AllowedOrigins: origins, AllowedMethods: []string{"GET", "POST", "PUT", "PATCH", "DELETE"}, AllowedHeaders: []string{"*"},
+		ExposedHeaders: []string{"Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin", "X-Request-Id", "Pemba-Consistency-Token", "Pemba-Truncated", "Openfga-Authorization-Model-Id", "Retry-After"},
 		MaxAge:         3600, // seconds
 	}).Handler(s.http.Handler)
 }

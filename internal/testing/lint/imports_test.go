@@ -32,7 +32,8 @@ var plan = []row{
 	{"internal/api/guard", 6, []string{"internal/audit", "internal/authz", "proto", "internal/telemetry", "internal/system"}},
 	{"internal/api/spicedb", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard"}},
 	{"internal/api/openfga", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard"}},
-	{"internal/api/node", 7, []string{"internal/audit", "cluster", "store", "proto"}}, // what members say to each other, not to clients
+	{"internal/api/authzen", 7, []string{"internal/authz", "tuple", "internal/api/guard", "internal/api/openfga"}}, // it has the same errors
+	{"internal/api/node", 7, []string{"internal/audit", "cluster", "store", "proto"}},                              // what members say to each other, not to clients
 	{"internal/api/console", 7, []string{"internal/authz", "internal/validationfile", "internal/api/guard"}},
 	{"internal/api", 7, []string{"internal/audit", "internal/authz", "internal/backup", "internal/iam", "tuple", "proto", "internal/telemetry", "internal/api/guard"}},
 	{"internal/restore", 6, []string{"internal/iam", "internal/backup", "cluster", "store"}},
@@ -99,7 +100,8 @@ var homes = []home{
 	{"github.com/authzed/authzed-go", []string{"internal/api/spicedb", "cmd", "bench", "internal/testing"}}, // the definitions of SpiceDB's API, and its client
 	{"github.com/getkin/kin-openapi", nil},                                                                  // makes and tests the description of the JSON API
 	{"google.golang.org/grpc", wire},
-	{"github.com/openfga/api/proto", wire}, // OpenFGA's API definitions
+	{"github.com/openfga/language", []string{"cmd", "internal/testing/openfgatest"}}, // OpenFGA's modelling language
+	{"github.com/openfga/api/proto", wire},                                           // OpenFGA's API definitions
 	{"google.golang.org/protobuf", wire},
 	{"google.golang.org/genproto", wire},
 	{"github.com/planetscale/vtprotobuf", []string{"proto"}}, // generated code for checks, which are too many for the protobuf library
@@ -119,6 +121,7 @@ var homes = []home{
 	{"golang.org/x/mod/semver", []string{"internal/authz"}},
 	{"golang.org/x/sys", []string{"cluster", "cmd", "store", "bench"}},
 
+	{"github.com/openfga/go-sdk", nil},
 	{"pgregory.net/rapid", nil},
 	{"github.com/google/go-cmp", nil},
 	{"github.com/cockroachdb/datadriven", nil},

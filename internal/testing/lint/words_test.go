@@ -30,7 +30,7 @@ var drift = map[string]string{
 
 // foreign speaks other systems' words: adapters, and the reader of validation
 // files in their published form.
-var foreign = []string{"internal/api/spicedb", "internal/api/openfga", "internal/api/authzen", "internal/api/iam", "internal/iam", "proto/pemba/iam", "examples", "internal/testing/lint"}
+var foreign = []string{"internal/api/spicedb", "internal/api/openfga", "internal/api/authzen", "internal/api/iam", "internal/iam", "proto/pemba/iam", "examples", "internal/testing/openfgatest", "internal/testing/lint"}
 
 func TestWords_IdentifiersKeepToTheGlossary(t *testing.T) {
 	for _, f := range goFiles(t) {

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/api/openfga"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/server"
 )
@@ -51,6 +52,7 @@ func addLimitFlags(cmd *cobra.Command, o *serveOptions) {
 	f.Var(&o.cacheSize, "cache-size", "memory for cached decisions, by default at most 1/16 of --memory-limit; 0 = no cache")
 	f.Var(&o.schemas, "schema-cache-size", "memory for compiled schemas, about 25 times the size of their text; tenants with the same text share one; by default at most an eighth of --memory-limit")
 	f.Var(&o.maxDepth, "max-depth", "maximum `NUMBER` of steps from object to object in a check or list, 1 to 500; use the same on all nodes")
+	f.IntVar(&o.OpenFGAListLimit, "openfga-list-limit", openfga.DefaultListLimit, "maximum `NUMBER` of results of OpenFGA's ListObjects and ListUsers")
 }
 
 // addConsistencyFlags adds the flags that say which data can answer a request.

@@ -1,0 +1,124 @@
+package authzen
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	pb "github.com/openfga/api/proto/authzen/v1"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/api/openfga"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// Evaluation answers one question.
+func (s *server) Evaluation(ctx context.Context, r *pb.EvaluationRequest) (*pb.EvaluationResponse, error) {
+	q, e := questionOf(r.GetSubject(), r.GetAction(), r.GetResource(), r.GetContext(), nothing)
+	if e != nil {
+		return nil, e
+	}
+	p, err := s.viewpoint(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	answer, err := p.CheckWith(ctx, &q, nil)
+	if err != nil && !isDenial(err) {
+		return nil, err
+	}
+	return newResponse(answer, err), nil
+}
+
+// Evaluations answers several questions at one view. The request has defaults for the parts of each.
+func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb.EvaluationsResponse, error) {
+	semantic := r.GetOptions().GetEvaluationsSemantic()
+	if pb.EvaluationsSemantic_name[int32(semantic)] == "" {
+		return nil, errSemantic
+	}
+	if len(r.GetEvaluations()) == 0 {
+		single, err := s.Evaluation(ctx, &pb.EvaluationRequest{
+			StoreId: r.GetStoreId(), Subject: r.GetSubject(), Action: r.GetAction(), Resource: r.GetResource(), Context: r.GetContext(),
+		})
+		return &pb.EvaluationsResponse{Evaluations: []*pb.EvaluationResponse{single}}, err
+	}
+	items, err := withDefaults(r)
+	if err != nil {
+		return nil, err
+	}
+	p, err := s.viewpoint(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	out := evaluate(ctx, &p, items)
+	if semantic != pb.EvaluationsSemantic_execute_all {
+		final := semantic == pb.EvaluationsSemantic_permit_on_first_permit
+		if i := slices.IndexFunc(out, func(e *pb.EvaluationResponse) bool { return e.GetDecision() == final }); i >= 0 {
+			out = out[:i+1]
+		}
+	}
+	return &pb.EvaluationsResponse{Evaluations: out}, nil
+}
+
+// withDefaults completes the items of a request. Defaults count against its size once for each item.
+func withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error) {
+	items, size := r.GetEvaluations(), 0
+	if len(items) > maxItems {
+		return nil, openfga.TooMany("evaluations", len(items), maxItems)
+	}
+	for _, item := range items {
+		item.Subject, item.Action = cmp.Or(item.GetSubject(), r.GetSubject()), cmp.Or(item.GetAction(), r.GetAction())
+		item.Resource, item.Context = cmp.Or(item.GetResource(), r.GetResource()), cmp.Or(item.GetContext(), r.GetContext())
+		if size += proto.Size(item); size > maxRequestBytes {
+			return nil, &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Field: "evaluations",
+				Message: fmt.Sprintf("with their defaults, the evaluations have more than %d bytes", maxRequestBytes), Fix: "send fewer at a time"}
+		}
+	}
+	return items, nil
+}
+
+func evaluate(ctx context.Context, p *authz.Viewpoint, items []*pb.EvaluationsItemRequest) []*pb.EvaluationResponse {
+	out := make([]*pb.EvaluationResponse, len(items))
+	var questions []authz.Question
+	for i, item := range items {
+		if q, err := questionOf(item.GetSubject(), item.GetAction(), item.GetResource(), item.GetContext(), nothing); err != nil {
+			out[i] = newResponse(authz.Answer{}, err)
+		} else {
+			questions = append(questions, q)
+		}
+	}
+	results := make([]authz.BatchResult, len(questions))
+	p.CheckAll(ctx, questions, nil, results)
+	for i := range out {
+		if out[i] == nil {
+			out[i], results = newResponse(results[0].Answer, results[0].Err), results[1:]
+		}
+	}
+	return out
+}
+
+// newResponse translates an answer or its error. The context says why a denial is not final.
+func newResponse(a authz.Answer, err error) *pb.EvaluationResponse {
+	switch {
+	case isDenial(err):
+		return &pb.EvaluationResponse{}
+	case err != nil:
+		e := guard.DomainError(err)
+		return deniedWith("error", structpb.NewStructValue(&structpb.Struct{Fields: map[string]*structpb.Value{
+			"status": structpb.NewNumberValue(float64(openfga.HTTPStatus(e))), "message": structpb.NewStringValue(e.Error()),
+		}}))
+	case a.Decision == authz.Conditional:
+		names := &structpb.ListValue{}
+		for _, name := range a.Missing {
+			names.Values = append(names.Values, structpb.NewStringValue(name))
+		}
+		return deniedWith("missing_context", structpb.NewListValue(names))
+	}
+	return &pb.EvaluationResponse{Decision: a.Decision == authz.Allowed}
+}
+
+func deniedWith(name string, value *structpb.Value) *pb.EvaluationResponse {
+	return &pb.EvaluationResponse{Context: &structpb.Struct{Fields: map[string]*structpb.Value{name: value}}}
+}

@@ -1,0 +1,107 @@
+package authzen
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"mime"
+	"net/http"
+	"strings"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	pb "github.com/openfga/api/proto/authzen/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/pemba-authz/pemba/internal/api/openfga"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+const (
+	accessPath      = "/access/v1/"
+	metadataPath    = "/.well-known/authzen-configuration"
+	requestIDHeader = "X-Request-Id"
+)
+
+// standardJSON ignores unknown fields and writes no nulls, as the standard demands.
+var standardJSON = &runtime.JSONPb{
+	MarshalOptions:   protojson.MarshalOptions{EmitDefaultValues: true, UseProtoNames: true},
+	UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
+}
+
+// newGateway returns the generated gateway, with what the standard's HTTP binding adds to it.
+func newGateway(conn grpc.ClientConnInterface) http.Handler {
+	mux := openfga.NewMux(runtime.WithMarshalerOption(runtime.MIMEWildcard, standardJSON))
+	_ = pb.RegisterAuthZenServiceHandlerClient(context.Background(), mux, pb.NewAuthZenServiceClient(conn)) // never fails
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		returnRequestID(w, r)
+		routed, url := *r, *r.URL
+		routed.URL, url.Path, url.RawPath = &url, generatedPath(url.Path), ""
+		if r.Method == http.MethodPost {
+			if err := checkBody(&routed); err != nil {
+				openfga.WriteError(w, r, err)
+				return
+			}
+		}
+		mux.ServeHTTP(w, &routed)
+	})
+}
+
+func returnRequestID(w http.ResponseWriter, r *http.Request) {
+	if id := r.Header.Get(requestIDHeader); id != "" {
+		w.Header().Set(requestIDHeader, id)
+	}
+}
+
+// generatedPath returns the path under which the generated gateway serves a request. Its store ID is empty
+// for the caller's tenant.
+func generatedPath(path string) string {
+	if strings.HasPrefix(path, accessPath) {
+		return "/stores/" + path
+	}
+	if path == metadataPath {
+		return path + "/"
+	}
+	return strings.Replace(path, metadataPath+"/stores/", metadataPath+"/", 1)
+}
+
+// checkBody applies the rules that the messages cannot express: the body is JSON, an unknown semantic is an
+// error, and a request without evaluations is a single one, also in the form of its response.
+func checkBody(r *http.Request) *authz.Error {
+	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
+		return malformed("the content type is not application/json")
+	}
+	body, err := io.ReadAll(r.Body)
+	if err != nil || !json.Valid(body) { // the gateway would ignore what follows the first value
+		return malformed("the body is not one JSON value")
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	if !strings.HasSuffix(r.URL.Path, "/evaluations") {
+		return nil
+	}
+	var batch struct {
+		Evaluations []struct{}
+		Options     struct {
+			Semantic *string `json:"evaluations_semantic"`
+		}
+	}
+	if json.Unmarshal(body, &batch) != nil {
+		return malformed("evaluations must be an array of objects, and options.evaluations_semantic a string")
+	}
+	if semantic := batch.Options.Semantic; semantic != nil {
+		if _, ok := pb.EvaluationsSemantic_value[*semantic]; !ok {
+			return errSemantic
+		}
+	}
+	if len(batch.Evaluations) == 0 {
+		r.URL.Path = strings.TrimSuffix(r.URL.Path, "s")
+	}
+	return nil
+}
+
+var errSemantic = malformed("options.evaluations_semantic must be execute_all, deny_on_first_deny or permit_on_first_permit")
+
+func malformed(message string) *authz.Error {
+	return &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: message}
+}

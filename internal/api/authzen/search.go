@@ -1,0 +1,139 @@
+package authzen
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	pb "github.com/openfga/api/proto/authzen/v1"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// SubjectSearch returns a page of the subjects that may do something. The ID "*" means those that no
+// tuple names.
+func (s *server) SubjectSearch(ctx context.Context, r *pb.SubjectSearchRequest) (*pb.SubjectSearchResponse, error) {
+	q, e := questionOf(r.GetSubject(), r.GetAction(), r.GetResource(), r.GetContext(), subjectID)
+	if e != nil {
+		return nil, e
+	}
+	list, err := s.Service.ListSubjects(ctx, authz.ListSubjectsRequest{
+		Tenant: tenantOf(ctx, r.GetStoreId()), Model: modelOf(ctx), Consistency: latest, Cursor: r.GetPage().GetToken(),
+		Object: q.Object, Permission: q.Permission, Type: q.Subject.Type, Context: q.Context,
+	})
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.SubjectSearchResponse{}
+	out.Page, err = readPage(ctx, list, r.GetPage(), func(id string) {
+		out.Results = append(out.Results, &pb.Subject{Type: q.Subject.Type, Id: id})
+	})
+	return out, err
+}
+
+// ResourceSearch returns a page of the resources with which a subject may do something.
+func (s *server) ResourceSearch(ctx context.Context, r *pb.ResourceSearchRequest) (*pb.ResourceSearchResponse, error) {
+	q, e := questionOf(r.GetSubject(), r.GetAction(), r.GetResource(), r.GetContext(), resourceID)
+	if e != nil {
+		return nil, e
+	}
+	list, err := s.Service.ListObjects(ctx, authz.ListObjectsRequest{
+		Tenant: tenantOf(ctx, r.GetStoreId()), Model: modelOf(ctx), Consistency: latest, Cursor: r.GetPage().GetToken(),
+		Type: q.Object.Type, Permission: q.Permission, Subject: q.Subject, Context: q.Context,
+	})
+	if err != nil {
+		return nil, err
+	}
+	out := &pb.ResourceSearchResponse{}
+	out.Page, err = readPage(ctx, list, r.GetPage(), func(id string) {
+		out.Results = append(out.Results, &pb.Resource{Type: q.Object.Type, Id: id})
+	})
+	return out, err
+}
+
+// limitOf returns the size of a page. Without a limit it is the largest, for clients that do not page.
+func limitOf(page *pb.PageRequest) uint32 { return min(cmp.Or(page.GetLimit(), maxItems), maxItems) }
+
+// readPage adds the next results that an evaluation would permit. One that would fail ends the search.
+func readPage(ctx context.Context, list *authz.List, request *pb.PageRequest, add func(id string)) (*pb.PageResponse, error) {
+	page, limit := &pb.PageResponse{}, limitOf(request)
+	var end string
+	var failure error
+	err := list.Each(ctx, func(r authz.Listed) bool {
+		switch {
+		case isDenial(r.Err), r.Err == nil && r.Decision != authz.Allowed:
+			return true
+		case page.Count == limit:
+			page.NextToken = end
+			return false
+		case r.Err != nil:
+			failure = r.Err
+			return false
+		}
+		add(r.ID)
+		if page.Count++; page.Count == limit {
+			end = list.CursorAfter()
+		}
+		return true
+	})
+	if isDenial(err) {
+		return page, nil
+	}
+	return page, cmp.Or(failure, err)
+}
+
+// ActionSearch returns a page of what a subject may do with a resource, by name. The token is the last name.
+func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*pb.ActionSearchResponse, error) {
+	q, e := questionOf(r.GetSubject(), nil, r.GetResource(), r.GetContext(), actionName)
+	if e != nil {
+		return nil, e
+	}
+	p, err := s.viewpoint(ctx, r.GetStoreId())
+	if err != nil {
+		return nil, err
+	}
+	names := actionsOf(&p, q.Object.Type)
+	if token := r.GetPage().GetToken(); token != "" {
+		last := slices.Index(names, token)
+		if last < 0 {
+			return nil, &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_CURSOR", Field: "cursor", Value: token,
+				Message: "this is not a token of this search", Fix: "start again without a token"}
+		}
+		names = names[last+1:]
+	}
+	questions, results := slices.Repeat([]authz.Question{q}, len(names)), make([]authz.BatchResult, len(names))
+	for i, name := range names {
+		questions[i].Permission = name
+	}
+	p.CheckAll(ctx, questions, nil, results)
+	out := &pb.ActionSearchResponse{Page: &pb.PageResponse{}}
+	for i, result := range results {
+		switch {
+		case result.Err != nil && !isDenial(result.Err):
+			return nil, result.Err
+		case result.Err != nil || result.Decision != authz.Allowed:
+		case out.Page.Count == limitOf(r.GetPage()):
+			out.Page.NextToken = out.Results[out.Page.Count-1].GetName()
+			return out, nil
+		default:
+			out.Results = append(out.Results, &pb.Action{Name: names[i]})
+			out.Page.Count++
+		}
+	}
+	return out, nil
+}
+
+// actionsOf returns the actions on a type, sorted: its permissions, or all relations of an OpenFGA model,
+// which does not distinguish the two.
+func actionsOf(p *authz.Viewpoint, typ string) (names []string) {
+	switch definition := p.Schema().Definition(typ); {
+	case definition == nil:
+	case p.Schema().IsOpenFGA():
+		for _, r := range definition.Relations {
+			names = append(names, r.Name)
+		}
+	default:
+		names = definition.Permissions()
+	}
+	return slices.Sorted(slices.Values(names))
+}

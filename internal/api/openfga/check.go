@@ -1,0 +1,141 @@
+package openfga
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Check answers one question.
+func (s *server) Check(ctx context.Context, r *fga.CheckRequest) (*fga.CheckResponse, error) {
+	q, contextual, e := checkOf(r)
+	if e != nil {
+		return nil, e
+	}
+	p, err := s.viewpoint(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := p.CheckWith(ctx, &q, contextual)
+	allowed, err := isAllowed(answer.Decision, answer.Missing, err)
+	if err != nil {
+		return nil, checkError(err)
+	}
+	return &fga.CheckResponse{Allowed: allowed}, nil
+}
+
+// A checkMessage is a CheckRequest or an item of a batch.
+type checkMessage interface {
+	GetTupleKey() *fga.CheckRequestTupleKey
+	GetContextualTuples() *fga.ContextualTupleKeys
+	GetContext() *structpb.Struct
+}
+
+func checkOf(m checkMessage) (q authz.Question, contextual []tuple.Tuple, err *authz.Error) {
+	if m.GetTupleKey() == nil {
+		return q, nil, Missing("tuple_key")
+	}
+	if q, err = questionOf(m.GetTupleKey(), m.GetContext()); err != nil {
+		return q, nil, err
+	}
+	contextual, err = contextualOf(m.GetContextualTuples().GetTupleKeys())
+	return q, contextual, err
+}
+
+// isAllowed translates a decision or its error. OpenFGA has no conditional answers, so these are errors.
+func isAllowed(d authz.Decision, missing []string, err error) (bool, error) {
+	switch {
+	case IsNegativeCycle(err):
+		return false, nil
+	case err != nil:
+		return false, err
+	case d == authz.Conditional:
+		return false, &authz.Error{Code: authz.Invalid, Reason: "MISSING_CONTEXT", Field: "context",
+			Message: fmt.Sprintf("a condition is missing context parameters '%v'", missing), Fix: "add them to the context of the request"}
+	}
+	return d == authz.Allowed, nil
+}
+
+// checkError numbers the errors about contextual tuples.
+func checkError(err error) error {
+	if e, ok := err.(*authz.Error); ok && strings.HasPrefix(e.Field, "contextual_tuples[") {
+		return withNumber(e, invalidTuple)
+	}
+	return err
+}
+
+// BatchCheck answers several questions at one view. An invalid one does not affect the others.
+func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga.BatchCheckResponse, error) {
+	items := r.GetChecks()
+	if len(items) == 0 {
+		return nil, Missing("checks")
+	}
+	if len(items) > maxItems {
+		return nil, TooMany("checks", len(items), maxItems)
+	}
+	var (
+		byID       = make(map[string]*fga.BatchCheckSingleResult, len(items))
+		results    = make([]fga.BatchCheckSingleResult, len(items))
+		questions  = make([]authz.Question, 0, len(items))
+		contextual = make([][]tuple.Tuple, 0, len(items))
+	)
+	for i, item := range items {
+		id := item.GetCorrelationId()
+		if !isCorrelationID(id) || byID[id] != nil {
+			return nil, inItem(invalid("correlation_id", id, "use 1 to 36 letters, digits, '_' and '-', and another ID for each check"), "checks", i)
+		}
+		byID[id] = &results[i]
+		if q, tuples, err := checkOf(item); err != nil {
+			results[i].CheckResult = newItemError(err)
+		} else {
+			questions, contextual = append(questions, q), append(contextual, tuples)
+		}
+	}
+	p, err := s.viewpoint(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	answers := make([]authz.BatchResult, len(questions))
+	p.CheckEach(ctx, questions, func(i int) []tuple.Tuple { return contextual[i] }, answers)
+	for i := range results {
+		if results[i].CheckResult != nil {
+			continue
+		}
+		if allowed, err := isAllowed(answers[0].Decision, answers[0].Missing, answers[0].Err); err != nil {
+			results[i].CheckResult = newItemError(checkError(err))
+		} else {
+			results[i].CheckResult = &fga.BatchCheckSingleResult_Allowed{Allowed: allowed}
+		}
+		answers = answers[1:]
+	}
+	return &fga.BatchCheckResponse{Result: byID}, nil
+}
+
+func isCorrelationID(id string) bool {
+	return id != "" && len(id) <= 36 && !strings.ContainsFunc(id, func(c rune) bool {
+		return (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (c < '0' || c > '9') && c != '_' && c != '-'
+	})
+}
+
+func newItemError(err error) *fga.BatchCheckSingleResult_Error {
+	e := guard.DomainError(err)
+	out := &fga.CheckError{Message: messageOf(e)}
+	switch n := numberOf(e); {
+	case n >= malformed && n < internalError:
+		out.Code = &fga.CheckError_InputError{InputError: fga.ErrorCode(n)}
+	case n == timeout:
+		out.Code = &fga.CheckError_InternalError{InternalError: fga.InternalErrorCode_deadline_exceeded}
+	case n == exhausted:
+		out.Code = &fga.CheckError_InternalError{InternalError: fga.InternalErrorCode_resource_exhausted}
+	default:
+		out.Code = &fga.CheckError_InternalError{InternalError: fga.InternalErrorCode_internal_error}
+	}
+	return &fga.BatchCheckSingleResult_Error{Error: out}
+}

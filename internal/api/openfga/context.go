@@ -1,0 +1,63 @@
+package openfga
+
+import (
+	"errors"
+	"math"
+	"strings"
+	"unicode"
+
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// maxContextDepth is the nesting that tuple.DecodeContext allows.
+const maxContextDepth = 32
+
+// contextOf translates the context of a condition, nil = it is empty. Like OpenFGA, it refuses control characters.
+func contextOf(field string, context *structpb.Struct) (map[string]any, *authz.Error) {
+	return decodeContext(field, context, func(text string) bool { return !strings.ContainsFunc(text, unicode.IsControl) })
+}
+
+// DecodeContext translates a context that may contain any text, nil = it is empty.
+func DecodeContext(field string, context *structpb.Struct) (map[string]any, *authz.Error) {
+	return decodeContext(field, context, func(string) bool { return true })
+}
+
+func decodeContext(field string, context *structpb.Struct, isValid func(string) bool) (map[string]any, *authz.Error) {
+	if len(context.GetFields()) == 0 {
+		return nil, nil
+	}
+	if err := checkValue(structpb.NewStructValue(context), 0, isValid); err != nil {
+		return nil, &authz.Error{Code: authz.Invalid, Reason: "INVALID_CONTEXT", Field: field, Message: field + " " + err.Error()}
+	}
+	return context.AsMap(), nil
+}
+
+var errControl = errors.New("contains control characters, which are forbidden")
+
+// checkValue validates a value inside depth lists and objects.
+func checkValue(v *structpb.Value, depth int, isValid func(string) bool) error {
+	switch number := v.GetNumberValue(); {
+	case math.IsNaN(number) || math.IsInf(number, 0): // AsMap would turn it into a string
+		return errors.New("contains a number that is not finite")
+	case !isValid(v.GetStringValue()):
+		return errControl
+	case depth == maxContextDepth && (v.GetStructValue() != nil || v.GetListValue() != nil):
+		return errors.New("has more than 32 levels of nesting")
+	}
+	for _, element := range v.GetListValue().GetValues() {
+		if err := checkValue(element, depth+1, isValid); err != nil {
+			return err
+		}
+	}
+	for name, element := range v.GetStructValue().GetFields() {
+		if !isValid(name) {
+			return errControl
+		}
+		if err := checkValue(element, depth+1, isValid); err != nil {
+			return err
+		}
+	}
+	return nil
+}

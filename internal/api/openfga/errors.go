@@ -1,0 +1,214 @@
+package openfga
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// A number is one of OpenFGA's error codes, which it also sends as the code of gRPC.
+type number int32
+
+const (
+	exhausted        = number(codes.ResourceExhausted)
+	conflict         = number(codes.Aborted)
+	noKey            = number(fga.AuthErrorCode_bearer_token_missing)
+	wrongKey         = number(fga.AuthErrorCode_unauthenticated)
+	forbidden        = number(fga.AuthErrorCode_forbidden)
+	malformed        = number(fga.ErrorCode_validation_error)
+	unknownModel     = number(fga.ErrorCode_authorization_model_not_found)
+	tooComplex       = number(fga.ErrorCode_authorization_model_resolution_too_complex)
+	emptyWrite       = number(fga.ErrorCode_invalid_write_input)
+	duplicateTuple   = number(fga.ErrorCode_cannot_allow_duplicate_tuples_in_one_request)
+	invalidToken     = number(fga.ErrorCode_invalid_continuation_token)
+	writeFailed      = number(fga.ErrorCode_write_failed_due_to_invalid_input)
+	noModel          = number(fga.ErrorCode_latest_authorization_model_not_found)
+	unknownType      = number(fga.ErrorCode_type_not_found)
+	unknownRelation  = number(fga.ErrorCode_relation_not_found)
+	invalidTuple     = number(fga.ErrorCode_invalid_tuple)
+	invalidPageSize  = number(fga.ErrorCode_page_size_invalid)
+	tokenOfOtherType = number(fga.ErrorCode_query_string_type_continuation_token_mismatch)
+	overLimit        = number(fga.ErrorCode_exceeded_entity_limit)
+	invalidModel     = number(fga.ErrorCode_invalid_authorization_model)
+	canceled         = number(fga.ErrorCode_cancelled)
+	invalidStartTime = number(fga.ErrorCode_invalid_start_time)
+	internalError    = number(fga.InternalErrorCode_internal_error)
+	timeout          = number(fga.InternalErrorCode_deadline_exceeded)
+	unknownPath      = number(fga.NotFoundErrorCode_undefined_endpoint)
+	unknownStore     = number(fga.NotFoundErrorCode_store_id_not_found)
+	unimplemented    = number(fga.NotFoundErrorCode_unimplemented)
+)
+
+// byReason and byCode are the error table. An error that is in neither is an internalError. SDKs repeat
+// requests that end with status 429 or 5xx, so an unknown outcome must have another one.
+var (
+	byReason = map[string]number{
+		"NO_KEY":           noKey,
+		"CAVEAT_FAILED":    malformed,
+		"UNKNOWN_MODEL":    unknownModel,
+		"NO_MODEL":         noModel,
+		"NO_SCHEMA":        noModel,
+		"DEPTH_LIMIT":      tooComplex,
+		"NESTING_LIMIT":    tooComplex,
+		"READS_LIMIT":      tooComplex,
+		"NODES_LIMIT":      tooComplex,
+		"TIME_LIMIT":       tooComplex,
+		"DUPLICATE_UPDATE": duplicateTuple,
+		"TUPLE_EXISTS":     writeFailed,
+		"TUPLE_MISSING":    writeFailed,
+		"TUPLE_DIFFERS":    conflict,
+		"OTHER_TYPE":       tokenOfOtherType,
+		"START_TOO_OLD":    invalidStartTime,
+		"TOO_MANY":         overLimit,
+		"TOO_LONG":         overLimit,
+		"TOO_LARGE":        overLimit,
+		"MODEL_TOO_LARGE":  overLimit,
+		"MODELS_FULL":      overLimit,
+		"INVALID_SCHEMA":   invalidModel,
+	}
+	byCode = map[authz.Code]number{
+		authz.Unauthenticated:   wrongKey,
+		authz.PermissionDenied:  forbidden,
+		authz.Invalid:           malformed,
+		authz.NotFound:          unknownStore,
+		authz.Aborted:           conflict,
+		authz.UnknownOutcome:    conflict,
+		authz.ResourceExhausted: exhausted,
+		authz.Canceled:          canceled,
+		authz.DeadlineExceeded:  timeout,
+	}
+)
+
+func numberOf(e *authz.Error) number {
+	if n, ok := e.Err.(number); ok {
+		return n
+	}
+	if n, ok := byReason[e.Reason]; ok {
+		return n
+	}
+	if e.Field == "cursor" {
+		return invalidToken
+	}
+	return cmp.Or(byCode[e.Code], internalError)
+}
+
+// withNumber returns e with a number other than that of the table, for errors that OpenFGA numbers by
+// their method. The audit trail and the metrics still see its code and reason.
+func withNumber(e *authz.Error, n number) *authz.Error {
+	numbered := *e
+	numbered.Err = n
+	return &numbered
+}
+
+// Error returns the name of the number in responses over HTTP.
+func (n number) Error() string {
+	switch n {
+	case exhausted:
+		return fga.InternalErrorCode_resource_exhausted.String()
+	case conflict:
+		return codes.Aborted.String()
+	}
+	i := int32(n)
+	return cmp.Or(fga.AuthErrorCode_name[i], fga.ErrorCode_name[i], fga.InternalErrorCode_name[i], fga.NotFoundErrorCode_name[i])
+}
+
+// standardCode returns the code of gRPC with the HTTP status of the number.
+func (n number) standardCode() codes.Code {
+	switch {
+	case n < noKey:
+		return codes.Code(n)
+	case n < forbidden:
+		return codes.Unauthenticated
+	case n < malformed:
+		return codes.PermissionDenied
+	case n < internalError:
+		return codes.InvalidArgument
+	case n < unknownPath:
+		return codes.Internal
+	}
+	return codes.NotFound
+}
+
+// messageOf returns the text of an error in OpenFGA's terms. Applications match the beginnings of those
+// about tuples.
+func messageOf(e *authz.Error) string {
+	switch e.Reason {
+	case "UNKNOWN_TENANT":
+		return fmt.Sprintf("there is no store %q, or the caller may not use it", guard.Truncate(e.Value, guard.MaxQuoted))
+	case "TUPLE_EXISTS":
+		return "cannot write a tuple which already exists: " + describeKey(e.Value)
+	case "TUPLE_MISSING":
+		return "cannot delete a tuple which does not exist: " + describeKey(e.Value)
+	case "TUPLE_DIFFERS":
+		return "attempted to write a tuple which already exists with a different condition: " + describeKey(e.Value)
+	case "UNKNOWN_OUTCOME":
+		return e.Message + ": read to find out whether it has taken effect"
+	case "NOT_IN_SCHEMA", "INVALID_FIELD":
+		if item, _, ok := strings.Cut(e.Field, "]"); ok && !strings.HasPrefix(e.Message, item) {
+			return item + "]: " + e.Error()
+		}
+	}
+	return e.Error()
+}
+
+// describeKey turns the text of a tuple's key into OpenFGA's description.
+func describeKey(key string) string {
+	object, rest, _ := strings.Cut(key, "#")
+	relation, user, _ := strings.Cut(rest, "@")
+	return fmt.Sprintf("user: '%s', relation: '%s', object: '%s'", strings.TrimSuffix(user, "#..."), relation, object)
+}
+
+// Status converts an error to OpenFGA's format. The details are those of the native API.
+func Status(e *authz.Error) error {
+	st := guard.NewStatus(e, guard.Domain).Proto()
+	st.Code, st.Message = int32(numberOf(e)), messageOf(e)
+	return status.ErrorProto(st)
+}
+
+// HTTPStatus returns the status of a response that fails with e.
+func HTTPStatus(e *authz.Error) int { return numberOf(e).httpStatus() }
+
+func (n number) httpStatus() int { return guard.HTTPStatus(n.standardCode()) }
+
+// IsNegativeCycle reports whether a decision has failed because it depends on its own negation. OpenFGA
+// answers false then.
+func IsNegativeCycle(err error) bool {
+	e, ok := errors.AsType[*authz.Error](err)
+	return ok && e.Reason == "NEGATIVE_CYCLE"
+}
+
+func invalid(field, value, fix string) *authz.Error {
+	return &authz.Error{Code: authz.Invalid, Reason: "INVALID_FIELD", Field: field, Value: value,
+		Message: fmt.Sprintf("%s %q is not valid", field, guard.Truncate(value, guard.MaxQuoted)), Fix: fix}
+}
+
+// Missing returns the error for a required field that a request does not have.
+func Missing(field string) *authz.Error {
+	return &authz.Error{Code: authz.Invalid, Reason: "MISSING_FIELD", Field: field, Message: field + " is required"}
+}
+
+// TooMany returns the error for a list with more items than its limit.
+func TooMany(field string, n, limit int) *authz.Error {
+	return &authz.Error{Code: authz.Invalid, Reason: "TOO_MANY", Field: field,
+		Message: fmt.Sprintf("%s has %d items", field, n), Fix: fmt.Sprintf("send at most %d", limit)}
+}
+
+// inItem returns e with the position of the item that it is about.
+func inItem(e *authz.Error, field string, i int) *authz.Error {
+	item := fmt.Sprintf("%s[%d]", field, i)
+	e.Field, e.Message = item+"."+e.Field, item+": "+e.Message
+	return e
+}
+
+// UnknownPath returns the error for an endpoint that the server does not offer.
+func UnknownPath(message, fix string) *authz.Error {
+	return &authz.Error{Code: authz.NotFound, Reason: "UNKNOWN_PATH", Message: message, Fix: fix, Err: unknownPath}
+}

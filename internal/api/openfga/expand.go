@@ -1,0 +1,94 @@
+package openfga
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// maxExpandNodes limits the tuples and operators of an expansion.
+const maxExpandNodes = 100_000
+
+// Expand returns the definition of a relation with the object's tuples, one level deep. Conditions
+// do not matter.
+func (s *server) Expand(ctx context.Context, r *fga.ExpandRequest) (*fga.ExpandResponse, error) {
+	q := authz.ExpandRequest{Permission: r.GetTupleKey().GetRelation(), Shallow: true, MaxNodes: maxExpandNodes}
+	if q.Permission == "" {
+		return nil, Missing("tuple_key.relation")
+	}
+	var e *authz.Error
+	if q.Object, e = objectOf(r.GetTupleKey().GetObject()); e != nil {
+		return nil, e
+	}
+	if q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys()); e != nil {
+		return nil, e
+	}
+	p, err := s.viewpoint(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	out := &fga.ExpandResponse{Tree: &fga.UsersetTree{}}
+	err = p.Expand(ctx, q, func(x *authz.Expansion) error {
+		root := expansion{object: q.Object.String(), name: q.Object.String() + "#" + q.Permission}
+		out.Tree.Root = root.node(p.Schema().Definition(q.Object.Type).Relation(q.Permission).Rewrite, x.Tree.Children[0])
+		return nil
+	})
+	return out, listError(err)
+}
+
+// An expansion translates the tree of one relation.
+type expansion struct {
+	object string
+	name   string // object#relation, which is the name of every node
+}
+
+// node translates the tree of an expression, nil = the relation's own tuples.
+func (x expansion) node(e schema.Expr, tree *authz.Tree) *fga.UsersetTree_Node {
+	var children []*fga.UsersetTree_Node
+	for i, child := range schema.Children(e) {
+		children = append(children, x.node(child, tree.Children[i]))
+	}
+	out := &fga.UsersetTree_Node{Name: x.name}
+	switch e.(type) {
+	case *schema.Union:
+		out.Value = &fga.UsersetTree_Node_Union{Union: &fga.UsersetTree_Nodes{Nodes: children}}
+	case *schema.Intersection:
+		out.Value = &fga.UsersetTree_Node_Intersection{Intersection: &fga.UsersetTree_Nodes{Nodes: children}}
+	case *schema.Exclusion:
+		out.Value = &fga.UsersetTree_Node_Difference{Difference: &fga.UsersetTree_Difference{Base: children[0], Subtract: children[1]}}
+	default:
+		out.Value = &fga.UsersetTree_Node_Leaf{Leaf: x.leaf(e, tree)}
+	}
+	return out
+}
+
+func (x expansion) leaf(e schema.Expr, tree *authz.Tree) *fga.UsersetTree_Leaf {
+	switch e := e.(type) {
+	case *schema.Ref:
+		return &fga.UsersetTree_Leaf{Value: &fga.UsersetTree_Leaf_Computed{Computed: &fga.UsersetTree_Computed{Userset: x.object + "#" + e.Name}}}
+	case *schema.Arrow:
+		arrow := &fga.UsersetTree_TupleToUserset{Tupleset: x.object + "#" + e.Tupleset}
+		for _, parent := range usersOf(tree) {
+			arrow.Computed = append(arrow.Computed, &fga.UsersetTree_Computed{Userset: parent + "#" + e.Target})
+		}
+		return &fga.UsersetTree_Leaf{Value: &fga.UsersetTree_Leaf_TupleToUserset{TupleToUserset: arrow}}
+	case nil, *schema.This:
+		return &fga.UsersetTree_Leaf{Value: &fga.UsersetTree_Leaf_Users{Users: &fga.UsersetTree_Users{Users: usersOf(tree)}}}
+	}
+	panic(fmt.Sprintf("openfga: a model has an expression of type %T", e))
+}
+
+// usersOf returns the users of the tuples below a node, sorted.
+func usersOf(tree *authz.Tree) []string {
+	users := make([]string, len(tree.Children))
+	for i, child := range tree.Children {
+		users[i] = userText(child.Tuple.Subject)
+	}
+	slices.Sort(users)
+	return users
+}

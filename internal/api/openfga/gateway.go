@@ -1,0 +1,87 @@
+package openfga
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"strings"
+
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// NewMux returns a router for generated gateways that answers with OpenFGA's statuses and errors.
+func NewMux(options ...runtime.ServeMuxOption) *runtime.ServeMux {
+	return runtime.NewServeMux(append(options,
+		runtime.WithForwardResponseOption(writeSuccessStatus),
+		runtime.WithErrorHandler(func(_ context.Context, _ *runtime.ServeMux, _ runtime.Marshaler, w http.ResponseWriter, _ *http.Request, err error) {
+			n, message := fromStatus(err)
+			writeError(w, n, message)
+		}),
+		// The gateway writes the errors of streams itself, and knows only the standard codes.
+		runtime.WithStreamErrorHandler(func(_ context.Context, err error) *status.Status {
+			n, message := fromStatus(err)
+			return status.New(n.standardCode(), message)
+		}),
+	)...)
+}
+
+func writeSuccessStatus(_ context.Context, w http.ResponseWriter, response proto.Message) error {
+	switch response.(type) {
+	case *fga.CreateStoreResponse, *fga.WriteAuthorizationModelResponse:
+		w.WriteHeader(http.StatusCreated)
+	case *fga.DeleteStoreResponse, *fga.WriteAssertionsResponse:
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return nil
+}
+
+// maxGatewayMessage limits the gateway's own errors, which quote the request, in bytes.
+const maxGatewayMessage = 512
+
+// fromStatus returns the number and the text of an error of a method, or of the gateway itself.
+func fromStatus(err error) (number, string) {
+	st := status.Convert(err)
+	n := number(st.Code())
+	if n >= noKey || n == exhausted || n == conflict {
+		return n, st.Message()
+	}
+	switch st.Code() {
+	case codes.InvalidArgument:
+		n = malformed
+	case codes.NotFound:
+		n = unknownPath
+	case codes.Unimplemented:
+		n = unimplemented
+	case codes.Canceled:
+		n = canceled
+	case codes.DeadlineExceeded:
+		n = timeout
+	default:
+		n = internalError
+	}
+	return n, guard.Truncate(strings.TrimSpace(strings.TrimPrefix(st.Message(), "proto:")), maxGatewayMessage)
+}
+
+// WriteError writes an error that has not passed through a gateway.
+func WriteError(w http.ResponseWriter, _ *http.Request, e *authz.Error) {
+	guard.SetError(w, e)
+	writeError(w, numberOf(e), messageOf(e))
+}
+
+func writeError(w http.ResponseWriter, n number, message string) {
+	if n.httpStatus() == http.StatusUnauthorized {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(n.httpStatus())
+	encoder := json.NewEncoder(w)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(map[string]string{"code": n.Error(), "message": message}) // fails only if the client is gone
+}

@@ -1,0 +1,189 @@
+package openfga
+
+import (
+	"context"
+	"strings"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// ListObjects returns the objects on which a user has a relation, up to the limit.
+func (s *server) ListObjects(ctx context.Context, r *fga.ListObjectsRequest) (*fga.ListObjectsResponse, error) {
+	list, err := s.listObjects(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	out := &fga.ListObjectsResponse{}
+	err = eachAllowed(ctx, list, s.listLimit, func(id string) error {
+		out.Objects = append(out.Objects, r.GetType()+":"+id)
+		return nil
+	})
+	return out, objectsError(err)
+}
+
+// streamBatch is the number of results that a stream finds before it sends them.
+const streamBatch = 128
+
+// StreamedListObjects is ListObjects without a limit.
+func (s *server) StreamedListObjects(r *fga.StreamedListObjectsRequest, stream fga.OpenFGAService_StreamedListObjectsServer) error {
+	ctx := stream.Context()
+	list, err := s.listObjects(ctx, r)
+	if err != nil {
+		return err
+	}
+	var ids []string
+	flush := func() error {
+		list.ReleaseSlot() // the client may be slow
+		for _, id := range ids {
+			if err := stream.Send(&fga.StreamedListObjectsResponse{Object: r.GetType() + ":" + id}); err != nil {
+				return err
+			}
+		}
+		ids = ids[:0]
+		return nil
+	}
+	err = eachAllowed(ctx, list, 0, func(id string) error {
+		if ids = append(ids, id); len(ids) < streamBatch {
+			return nil
+		}
+		return flush()
+	})
+	if err != nil {
+		return objectsError(err)
+	}
+	return flush()
+}
+
+// An objectsMessage is the request of ListObjects or StreamedListObjects.
+type objectsMessage interface {
+	modelRequest
+	GetType() string
+	GetRelation() string
+	GetUser() string
+	GetContextualTuples() *fga.ContextualTupleKeys
+	GetContext() *structpb.Struct
+}
+
+func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List, error) {
+	q := authz.ListObjectsRequest{Type: r.GetType(), Permission: r.GetRelation()}
+	var e *authz.Error
+	switch {
+	case q.Type == "":
+		return nil, Missing("type")
+	case q.Permission == "":
+		return nil, Missing("relation")
+	}
+	if q.Subject, e = askerOf(r.GetUser()); e != nil {
+		return nil, e
+	}
+	if q.Context, e = contextOf("context", r.GetContext()); e != nil {
+		return nil, e
+	}
+	if q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys()); e != nil {
+		return nil, e
+	}
+	p, err := s.viewpoint(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return p.ListObjects(q), nil
+}
+
+// ListUsers returns the users of one type that have a relation on an object, up to the limit. The API cannot
+// express exceptions from a wildcard: those users are only left out.
+func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.ListUsersResponse, error) {
+	q, e := listUsersOf(r)
+	if e != nil {
+		return nil, e
+	}
+	p, err := s.viewpoint(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	out := &fga.ListUsersResponse{}
+	err = eachAllowed(ctx, p.ListSubjects(q), s.listLimit, func(id string) error {
+		user := &fga.User{}
+		switch {
+		case id == tuple.Wildcard:
+			user.User = &fga.User_Wildcard{Wildcard: &fga.TypedWildcard{Type: q.Type}}
+		case q.Relation != "":
+			user.User = &fga.User_Userset{Userset: &fga.UsersetUser{Type: q.Type, Id: id, Relation: q.Relation}}
+		default:
+			user.User = &fga.User_Object{Object: &fga.Object{Type: q.Type, Id: id}}
+		}
+		out.Users = append(out.Users, user)
+		return nil
+	})
+	return out, listError(err)
+}
+
+func listUsersOf(r *fga.ListUsersRequest) (q authz.ListSubjectsRequest, err *authz.Error) {
+	if q.Contextual, err = contextualOf(r.GetContextualTuples()); err != nil {
+		return q, err
+	}
+	if err := validate(r); err != nil {
+		return q, err
+	}
+	filter := r.GetUserFilters()[0]
+	q.Object = tuple.Object{Type: r.GetObject().GetType(), ID: r.GetObject().GetId()}
+	q.Permission, q.Type, q.Relation = r.GetRelation(), filter.GetType(), filter.GetRelation()
+	if q.Relation == tuple.Plain {
+		return q, invalid("user_filters[0].relation", q.Relation, "omit it to list users that are not usersets")
+	}
+	q.Context, err = contextOf("context", r.GetContext())
+	return q, err
+}
+
+// eachAllowed calls yield for the allowed results of a list. A result without a decision ends it with
+// an error. If there may be more than limit results, 0 = any number, the response says so in a header.
+func eachAllowed(ctx context.Context, list *authz.List, limit int, yield func(id string) error) error {
+	var n int
+	var failure error
+	err := list.Each(ctx, func(r authz.Listed) bool {
+		allowed, err := isAllowed(r.Decision, r.Missing, r.Err)
+		switch {
+		case err == nil && !allowed:
+			return true
+		case limit > 0 && n == limit:
+			setHeader(ctx, truncatedHeader, "true")
+			return false
+		case err == nil:
+			n++
+			err = yield(r.ID)
+		}
+		failure = err
+		return err == nil
+	})
+	if failure != nil {
+		return failure
+	}
+	return err
+}
+
+// listError numbers the errors of lists and expansions about names and contextual tuples.
+func listError(err error) error {
+	e, ok := err.(*authz.Error)
+	switch {
+	case !ok:
+		return err
+	case e.Reason == "UNKNOWN_TYPE":
+		return withNumber(e, unknownType)
+	case e.Reason == "UNKNOWN_RELATION":
+		return withNumber(e, unknownRelation)
+	case strings.Contains(e.Field, "].caveat"):
+		return e
+	}
+	return checkError(e)
+}
+
+// objectsError is listError, except that OpenFGA calls an unknown name in the user malformed.
+func objectsError(err error) error {
+	if e, ok := err.(*authz.Error); ok && strings.HasPrefix(e.Field, "subject.") {
+		return e
+	}
+	return listError(err)
+}

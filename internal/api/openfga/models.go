@@ -1,0 +1,146 @@
+package openfga
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/api/openfga/model"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// WriteAuthorizationModel adds a model to a store. It becomes the newest one.
+func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthorizationModelRequest) (*fga.WriteAuthorizationModelResponse, error) {
+	if err := checkIDs(r.GetStoreId(), ""); err != nil {
+		return nil, err
+	}
+	m := &fga.AuthorizationModel{SchemaVersion: r.GetSchemaVersion(), TypeDefinitions: r.GetTypeDefinitions(), Conditions: r.GetConditions()}
+	original, err := proto.MarshalOptions{Deterministic: true}.Marshal(m) // equal models are stored once
+	if err != nil {
+		return nil, fmt.Errorf("encode model: %w", err)
+	}
+	if len(original) > authz.MaxModelBytes {
+		return nil, &authz.Error{Code: authz.Invalid, Reason: "MODEL_TOO_LARGE", Message: fmt.Sprintf("the model has %d bytes", len(original)),
+			Fix: fmt.Sprintf("the limit is %d", authz.MaxModelBytes)}
+	}
+	if e := validate(r); e != nil {
+		if e.Reason != "TOO_MANY" {
+			e.Reason = "INVALID_SCHEMA"
+		}
+		return nil, e
+	}
+	text, err := model.Text(m)
+	if err != nil {
+		return nil, modelError(err.Error())
+	}
+	id, err := s.service.WriteModel(ctx, guard.Caller(ctx), r.GetStoreId(), authz.Model{Original: original, Schema: text})
+	if e, ok := errors.AsType[*schema.Error](err); ok { // its position is in a text that the caller has not seen
+		return nil, modelError(e.Message)
+	}
+	return &fga.WriteAuthorizationModelResponse{AuthorizationModelId: id}, err
+}
+
+func modelError(message string) *authz.Error {
+	return &authz.Error{Code: authz.Invalid, Reason: "INVALID_SCHEMA", Message: message}
+}
+
+// ReadAuthorizationModel returns a model as it was written.
+func (s *server) ReadAuthorizationModel(ctx context.Context, r *fga.ReadAuthorizationModelRequest) (*fga.ReadAuthorizationModelResponse, error) {
+	if e := validate(r); e != nil {
+		return nil, e
+	}
+	stored, err := s.service.Model(ctx, r.GetStoreId(), r.GetId())
+	if err != nil {
+		return nil, err
+	}
+	m, err := newModel(stored)
+	return &fga.ReadAuthorizationModelResponse{AuthorizationModel: m}, err
+}
+
+// ReadAuthorizationModels returns a page of models, newest first.
+func (s *server) ReadAuthorizationModels(ctx context.Context, r *fga.ReadAuthorizationModelsRequest) (*fga.ReadAuthorizationModelsResponse, error) {
+	if e := validate(r); e != nil {
+		return nil, e
+	}
+	models, next, err := s.service.Models(ctx, r.GetStoreId(), r.GetContinuationToken(), pageSizeOf(r.GetPageSize()))
+	if err != nil {
+		return nil, err
+	}
+	out := &fga.ReadAuthorizationModelsResponse{ContinuationToken: next}
+	for _, stored := range models {
+		m, err := newModel(stored)
+		if err != nil {
+			return nil, err
+		}
+		out.AuthorizationModels = append(out.AuthorizationModels, m)
+	}
+	return out, nil
+}
+
+func newModel(stored authz.Model) (*fga.AuthorizationModel, error) {
+	m := &fga.AuthorizationModel{}
+	if err := proto.Unmarshal(stored.Original, m); err != nil {
+		return nil, fmt.Errorf("decode model %s: %w", stored.ID, err)
+	}
+	m.Id = stored.ID
+	return m, nil
+}
+
+// WriteAssertions replaces the assertions of a model. They must fit the model, but need not hold.
+func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequest) (*fga.WriteAssertionsResponse, error) {
+	if e := validate(r); e != nil {
+		return nil, e
+	}
+	p, err := s.service.StoreViewpoint(ctx, r.GetStoreId(), r.GetAuthorizationModelId(), authz.Any) // models do not change
+	if err != nil {
+		return nil, err
+	}
+	setHeader(ctx, ModelHeader, p.Model)
+	for i, a := range r.GetAssertions() {
+		if e := checkAssertion(&p, a); e != nil {
+			return nil, inItem(e, "assertions", i)
+		}
+	}
+	data, err := proto.MarshalOptions{Deterministic: true}.Marshal(&fga.Assertions{Assertions: r.GetAssertions()})
+	if err != nil {
+		return nil, fmt.Errorf("encode assertions: %w", err)
+	}
+	return &fga.WriteAssertionsResponse{}, s.service.WriteAssertions(ctx, guard.Caller(ctx), r.GetStoreId(), p.Model, data)
+}
+
+func checkAssertion(p *authz.Viewpoint, a *fga.Assertion) *authz.Error {
+	q, e := questionOf(a.GetTupleKey(), a.GetContext())
+	if e != nil {
+		return e
+	}
+	contextual, e := contextualOf(a.GetContextualTuples())
+	if e != nil {
+		return e
+	}
+	if err := p.Validate(&q, contextual); err != nil {
+		return guard.DomainError(err)
+	}
+	return nil
+}
+
+// ReadAssertions returns the assertions of a model.
+func (s *server) ReadAssertions(ctx context.Context, r *fga.ReadAssertionsRequest) (*fga.ReadAssertionsResponse, error) {
+	if e := validate(r); e != nil {
+		return nil, e
+	}
+	data, err := s.service.Assertions(ctx, r.GetStoreId(), r.GetAuthorizationModelId())
+	if err != nil {
+		return nil, err
+	}
+	var stored fga.Assertions
+	if err := proto.Unmarshal(data, &stored); err != nil {
+		return nil, fmt.Errorf("decode assertions: %w", err)
+	}
+	setHeader(ctx, ModelHeader, r.GetAuthorizationModelId())
+	return &fga.ReadAssertionsResponse{AuthorizationModelId: r.GetAuthorizationModelId(), Assertions: stored.GetAssertions()}, nil
+}

@@ -1,0 +1,132 @@
+// Package openfga serves OpenFGA's API, openfga.v1, over gRPC and HTTP. It only translates: a store
+// is a tenant, a model is a schema, and package authz decides. See DESIGN.md.
+package openfga
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// Config configures the API.
+type Config struct {
+	Service *authz.Service
+	// ListLimit is the maximum number of results of ListObjects and ListUsers. 0 = DefaultListLimit.
+	ListLimit int
+}
+
+// DefaultListLimit is the default of Config.ListLimit.
+const DefaultListLimit = 1000
+
+// Limits of requests.
+const (
+	maxItems        = 1000 // tuples of a write, checks of a batch
+	maxContextual   = 100
+	maxPageSize     = 100
+	defaultPageSize = 50
+	maxRequestBytes = 4 << 20
+)
+
+// Headers of responses.
+const (
+	// ModelHeader names the model that a request has used.
+	ModelHeader     = "openfga-authorization-model-id"
+	truncatedHeader = "pemba-truncated"
+)
+
+func storeRule(kind guard.Kind, scope authz.Scopes) guard.Rule {
+	return guard.Rule{Kind: kind, Scopes: scope, Tenant: "store_id"}
+}
+
+var rules = guard.Rules{
+	"Check":                   storeRule(guard.KindCheck, authz.ScopeCheck),
+	"BatchCheck":              storeRule(guard.KindCheck, authz.ScopeCheck),
+	"ListObjects":             storeRule(guard.KindRead, authz.ScopeCheck),
+	"StreamedListObjects":     storeRule(guard.KindRead, authz.ScopeCheck),
+	"ListUsers":               storeRule(guard.KindRead, authz.ScopeCheck),
+	"Read":                    storeRule(guard.KindRead, authz.ScopeRead),
+	"Expand":                  storeRule(guard.KindRead, authz.ScopeRead),
+	"GetStore":                storeRule(guard.KindCheck, authz.ScopeRead),
+	"ListStores":              {Kind: guard.KindRead, Scopes: authz.ScopeRead},
+	"ReadAuthorizationModel":  storeRule(guard.KindRead, authz.ScopeRead),
+	"ReadAuthorizationModels": storeRule(guard.KindRead, authz.ScopeRead),
+	"ReadAssertions":          storeRule(guard.KindRead, authz.ScopeRead),
+	"Write":                   storeRule(guard.KindWrite, authz.ScopeWrite),
+	"ReadChanges":             storeRule(guard.KindRead, authz.ScopeWatch),
+	"WriteAuthorizationModel": storeRule(guard.KindWrite, authz.ScopeSchema),
+	"WriteAssertions":         storeRule(guard.KindWrite, authz.ScopeSchema),
+	"CreateStore":             {Kind: guard.KindWrite, Scopes: authz.ScopeTenant},
+	"DeleteStore":             storeRule(guard.KindWrite, authz.ScopeTenant),
+}
+
+type server struct {
+	fga.UnimplementedOpenFGAServiceServer
+	service   *authz.Service
+	listLimit int
+}
+
+// Register adds the API to a guard.
+func Register(to *guard.Server, c Config) {
+	desc := fga.OpenFGAService_ServiceDesc
+	// OpenFGA declares UpdateStore, but does not implement it either.
+	desc.Methods = slices.DeleteFunc(slices.Clone(desc.Methods), func(m grpc.MethodDesc) bool { return m.MethodName == "UpdateStore" })
+	impl := &server{service: c.Service.Retrying(), listLimit: cmp.Or(c.ListLimit, DefaultListLimit)}
+	to.Register(guard.Service{Desc: &desc, Impl: impl, Rules: rules, Status: Status, MaxRequestBytes: maxRequestBytes})
+	to.Gateway(guard.Gateway{
+		Services: []string{desc.ServiceName}, Patterns: map[string]guard.Auth{"/stores": guard.AuthKey, "/stores/": guard.AuthKey},
+		Refuse: WriteError, MaxRequestBytes: maxRequestBytes,
+		Handler: func(conn grpc.ClientConnInterface) http.Handler {
+			mux := NewMux()
+			_ = fga.RegisterOpenFGAServiceHandlerClient(context.Background(), mux, fga.NewOpenFGAServiceClient(conn)) // never fails
+			_ = mux.HandlePath(http.MethodPatch, "/stores/{store_id}", func(w http.ResponseWriter, _ *http.Request, _ map[string]string) {
+				writeError(w, unimplemented, "UpdateStore is not implemented")
+			})
+			return mux
+		},
+	})
+}
+
+// A modelRequest asks a question about a store with one of its models.
+type modelRequest interface {
+	GetStoreId() string
+	GetAuthorizationModelId() string
+	GetConsistency() fga.ConsistencyPreference
+}
+
+// viewpoint returns where a request is answered, and names its model in the header of the response.
+func (s *server) viewpoint(ctx context.Context, r modelRequest) (authz.Viewpoint, error) {
+	if err := checkIDs(r.GetStoreId(), r.GetAuthorizationModelId()); err != nil {
+		return authz.Viewpoint{}, err
+	}
+	level, err := levelOf(r.GetConsistency())
+	if err != nil {
+		return authz.Viewpoint{}, err
+	}
+	p, err := s.service.StoreViewpoint(ctx, r.GetStoreId(), r.GetAuthorizationModelId(), level)
+	if err == nil {
+		setHeader(ctx, ModelHeader, p.Model)
+	}
+	return p, err
+}
+
+func levelOf(c fga.ConsistencyPreference) (authz.Level, error) {
+	switch c {
+	case fga.ConsistencyPreference_MINIMIZE_LATENCY:
+		return authz.Any, nil
+	case fga.ConsistencyPreference_UNSPECIFIED, fga.ConsistencyPreference_HIGHER_CONSISTENCY:
+		return authz.Latest, nil
+	}
+	return 0, invalid("consistency", c.String(), "use MINIMIZE_LATENCY or HIGHER_CONSISTENCY")
+}
+
+func setHeader(ctx context.Context, name, value string) {
+	_ = grpc.SetHeader(ctx, metadata.MD{name: {value}}) // fails only if the client is gone
+}

@@ -1,0 +1,155 @@
+package openfga
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// OpenFGA's limits for "type:id" and "type:id#relation", in characters. Package tuple has the other rules.
+const (
+	maxObjectLen = 256
+	maxUserLen   = 512
+)
+
+// splitObject splits "type:id". The ID may be empty.
+func splitObject(text string) tuple.Object {
+	typ, id, _ := strings.Cut(text, ":")
+	return tuple.Object{Type: typ, ID: id}
+}
+
+// splitUser splits "type:id", "type:*" or "type:id#relation". It reports whether the text has one of these forms.
+func splitUser(text string) (tuple.Subject, bool) {
+	object, relation, isUserset := strings.Cut(text, "#")
+	o := splitObject(object)
+	s := tuple.Subject{Type: o.Type, ID: o.ID, Relation: relation}
+	return s, o.Type != "" && o.ID != "" && (!isUserset || relation != "" && relation != tuple.Plain && !s.IsWildcard())
+}
+
+func isLonger(text string, limit int) bool {
+	return len(text) > limit && utf8.RuneCountInString(text) > limit
+}
+
+func objectOf(text string) (tuple.Object, *authz.Error) {
+	o := splitObject(text)
+	if o.Type == "" || o.ID == "" || strings.Contains(o.ID, ":") || isLonger(text, maxObjectLen) {
+		return o, invalid("object", text, "use type:id, with one ':' and at most 256 characters")
+	}
+	return o, nil
+}
+
+const userFix = "use type:id, type:* or type:id#relation, with one ':' and at most 512 characters"
+
+func userOf(text string) (tuple.Subject, *authz.Error) {
+	s, ok := splitUser(text)
+	if !ok || strings.Contains(s.ID, ":") || isLonger(text, maxUserLen) {
+		return s, invalid("user", text, userFix)
+	}
+	return s, nil
+}
+
+// askerOf returns the user of a question. A wildcard means a subject that no tuple names.
+func askerOf(text string) (tuple.Subject, *authz.Error) {
+	s, err := userOf(text)
+	if s.IsWildcard() {
+		s.ID = authz.UnnamedID
+	}
+	return s, err
+}
+
+// userText is the inverse of splitUser.
+func userText(s tuple.Subject) string {
+	if s.Relation == "" {
+		return s.Type + ":" + s.ID
+	}
+	return s.Type + ":" + s.ID + "#" + s.Relation
+}
+
+// A keyMessage is one of the messages that name a tuple.
+type keyMessage interface {
+	GetUser() string
+	GetRelation() string
+	GetObject() string
+}
+
+func questionOf(key keyMessage, context *structpb.Struct) (q authz.Question, err *authz.Error) {
+	q.Permission = key.GetRelation()
+	if q.Object, err = objectOf(key.GetObject()); err != nil {
+		return q, err
+	}
+	if q.Subject, err = askerOf(key.GetUser()); err != nil {
+		return q, err
+	}
+	q.Context, err = contextOf("context", context)
+	return q, err
+}
+
+func tupleOf(key *fga.TupleKey) (t tuple.Tuple, err *authz.Error) {
+	t.Relation, t.Caveat = key.GetRelation(), key.GetCondition().GetName()
+	if t.Object, err = objectOf(key.GetObject()); err != nil {
+		return t, err
+	}
+	if t.Subject, err = userOf(key.GetUser()); err != nil || key.GetCondition() == nil {
+		return t, err
+	}
+	if t.Caveat == "" {
+		return t, Missing("condition.name")
+	}
+	const field = "condition.context"
+	values, err := contextOf(field, key.GetCondition().GetContext())
+	if err != nil || values == nil {
+		return t, err
+	}
+	text, failure := json.Marshal(values)
+	if failure == nil {
+		t.Context, failure = tuple.CanonicalContext(text)
+	}
+	if failure != nil {
+		return t, invalid(field, string(text), fmt.Sprintf("a stored context can have at most %d bytes", tuple.MaxContextLen))
+	}
+	return t, nil
+}
+
+// contextualOf translates contextual tuples. Of several with the same key, the first counts.
+func contextualOf(keys []*fga.TupleKey) (tuples []tuple.Tuple, err *authz.Error) {
+	const field = "contextual_tuples"
+	if len(keys) > maxContextual {
+		return nil, TooMany(field, len(keys), maxContextual)
+	}
+	for i, key := range keys {
+		t, err := tupleOf(key)
+		if err != nil {
+			if !strings.HasPrefix(err.Field, "condition") {
+				err = withNumber(err, invalidTuple)
+			}
+			return nil, inItem(err, field, i)
+		}
+		if !slices.ContainsFunc(tuples, func(earlier tuple.Tuple) bool { return earlier.Key() == t.Key() }) {
+			tuples = append(tuples, t)
+		}
+	}
+	return tuples, nil
+}
+
+// newTupleKey translates a stored tuple.
+func newTupleKey(t tuple.Tuple) (*fga.TupleKey, error) {
+	key := &fga.TupleKey{User: userText(t.Subject), Relation: t.Relation, Object: t.Object.String()}
+	if t.Caveat == "" {
+		return key, nil
+	}
+	key.Condition = &fga.RelationshipCondition{Name: t.Caveat, Context: &structpb.Struct{}}
+	if t.Context != "" {
+		if err := key.Condition.Context.UnmarshalJSON([]byte(t.Context)); err != nil {
+			return nil, fmt.Errorf("decode the context of %s: %w", t.Key(), err)
+		}
+	}
+	return key, nil
+}

@@ -1,0 +1,151 @@
+package openfga
+
+import (
+	"context"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Write adds and deletes tuples atomically.
+func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResponse, error) {
+	if err := checkIDs(r.GetStoreId(), r.GetAuthorizationModelId()); err != nil {
+		return nil, err
+	}
+	w, e := writeOf(r)
+	if e != nil {
+		return nil, e
+	}
+	model, err := s.service.WriteStore(ctx, guard.Caller(ctx), w)
+	if model != "" {
+		setHeader(ctx, ModelHeader, model)
+	}
+	return &fga.WriteResponse{}, err
+}
+
+func writeOf(r *fga.WriteRequest) (w authz.StoreWrite, err *authz.Error) {
+	w.Store, w.Model = r.GetStoreId(), r.GetAuthorizationModelId()
+	writes, deletes := r.GetWrites().GetTupleKeys(), r.GetDeletes().GetTupleKeys()
+	switch n := len(writes) + len(deletes); {
+	case r.GetWrites() != nil && len(writes) == 0:
+		return w, Missing("writes.tuple_keys")
+	case r.GetDeletes() != nil && len(deletes) == 0:
+		return w, Missing("deletes.tuple_keys")
+	case n == 0:
+		return w, withNumber(Missing("writes or deletes"), emptyWrite)
+	case n > maxItems:
+		return w, TooMany("the write", n, maxItems)
+	}
+	if w.IgnoreExisting, err = isIgnored("on_duplicate", r.GetWrites().GetOnDuplicate()); err != nil {
+		return w, err
+	}
+	if w.IgnoreMissing, err = isIgnored("on_missing", r.GetDeletes().GetOnMissing()); err != nil {
+		return w, err
+	}
+	for i, key := range writes {
+		t, err := tupleOf(key)
+		if err == nil && t.Subject.Object() == t.Object && t.Subject.Relation == t.Relation {
+			err = invalid("user", key.GetUser(), "the tuple is implicit, because a userset always contains itself")
+		}
+		if err != nil {
+			return w, inItem(err, "writes", i)
+		}
+		w.Writes = append(w.Writes, t)
+	}
+	for i, key := range deletes { // also with IDs that only the other APIs can write
+		user, ok := splitUser(key.GetUser())
+		if !ok {
+			return w, inItem(invalid("user", key.GetUser(), userFix), "deletes", i)
+		}
+		w.Deletes = append(w.Deletes, tuple.Key{Object: splitObject(key.GetObject()), Relation: key.GetRelation(), Subject: user})
+	}
+	return w, nil
+}
+
+func isIgnored(field, option string) (bool, *authz.Error) {
+	if option != "" && option != "error" && option != "ignore" {
+		return false, invalid(field, option, `use "error" or "ignore"`)
+	}
+	return option == "ignore", nil
+}
+
+// Read returns a page of stored tuples, including those that no model allows.
+func (s *server) Read(ctx context.Context, r *fga.ReadRequest) (*fga.ReadResponse, error) {
+	if e := validate(r); e != nil {
+		return nil, e
+	}
+	filter, e := filterOf(r.GetTupleKey())
+	if e != nil {
+		return nil, e
+	}
+	level, err := levelOf(r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	tuples, next, err := s.service.ReadStore(ctx, authz.StoreRead{
+		Store: r.GetStoreId(), Filter: filter, Level: level, Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize()),
+	})
+	if err != nil {
+		return nil, err
+	}
+	out := &fga.ReadResponse{ContinuationToken: next}
+	for _, t := range tuples {
+		key, err := newTupleKey(t.Tuple)
+		if err != nil {
+			return nil, err
+		}
+		out.Tuples = append(out.Tuples, &fga.Tuple{Key: key, Timestamp: timestamppb.New(t.Time)})
+	}
+	return out, nil
+}
+
+// filterOf translates the key of a read. "type:" means all objects or users of a type.
+func filterOf(key *fga.ReadRequestTupleKey) (tuple.Filter, *authz.Error) {
+	if key == nil {
+		return tuple.Filter{}, nil
+	}
+	o := splitObject(key.GetObject())
+	if o.Type == "" || o.Type == key.GetObject() || o.ID == "" && key.GetUser() == "" {
+		return tuple.Filter{}, invalid("tuple_key.object", key.GetObject(), "use type:id, or type: together with a user; omit tuple_key to read all tuples")
+	}
+	user, ok := splitUser(key.GetUser())
+	if !ok && key.GetUser() != "" && key.GetUser() != user.Type+":" {
+		return tuple.Filter{}, invalid("tuple_key.user", key.GetUser(), userFix)
+	}
+	filter := tuple.Key{Object: o, Relation: key.GetRelation(), Subject: user}.Filter()
+	if user.ID == "" {
+		filter.SubjectRelation = ""
+	}
+	return filter, nil
+}
+
+// ReadChanges returns a page of the store's changes, oldest first.
+func (s *server) ReadChanges(ctx context.Context, r *fga.ReadChangesRequest) (*fga.ReadChangesResponse, error) {
+	if e := validate(r); e != nil {
+		return nil, e
+	}
+	q := authz.StoreChanges{Store: r.GetStoreId(), Type: r.GetType(), Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize())}
+	if r.GetStartTime() != nil {
+		q.Start = r.GetStartTime().AsTime()
+	}
+	changes, next, err := s.service.ReadStoreChanges(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	out := &fga.ReadChangesResponse{ContinuationToken: next}
+	for _, c := range changes {
+		change := &fga.TupleChange{Operation: fga.TupleOperation_TUPLE_OPERATION_WRITE, Timestamp: timestamppb.New(c.Time)}
+		if c.Deleted { // OpenFGA reports only the key
+			change.Operation, c.Tuple.Caveat = fga.TupleOperation_TUPLE_OPERATION_DELETE, ""
+		}
+		if change.TupleKey, err = newTupleKey(c.Tuple); err != nil {
+			return nil, err
+		}
+		out.Changes = append(out.Changes, change)
+	}
+	return out, nil
+}
