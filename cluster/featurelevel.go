@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
+	"unicode"
 
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -69,6 +71,10 @@ func needsLevel6(c *store.Command) string {
 			return "a stored context of more than 8 KiB"
 		case t.Expires == tuple.Forever:
 			return "an expiry after 2261"
+		case strings.ContainsFunc(t.Object.ID, unicode.IsSpace) || strings.ContainsFunc(t.Subject.ID, unicode.IsSpace):
+			return "an ID with a Unicode space"
+		case t.Caveat == "expiration":
+			return `a caveat named "expiration"`
 		}
 	}
 	for _, r := range c.Records {

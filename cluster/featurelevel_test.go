@@ -32,6 +32,8 @@ func TestPropose_HigherLimitsNeedLevel6(t *testing.T) {
 			touch(name + ":a#viewer@user:ann"), touch("doc:a#viewer@" + name + ":ann"), touch("doc:a#viewer@user:ann[" + name + "]"),
 			touch(`doc:a#viewer@user:ann[c:{"a":"` + strings.Repeat("x", 8184+over) + `"}]`),
 			touch("doc:a#viewer@user:ann[expiration:" + []string{"2261", "2262"}[over] + "-01-01T00:00:00Z]"),
+			touch("doc:a#viewer@user:a" + []string{"ä", "\u00a0"}[over] + "b"),
+			touch("doc:a#viewer@user:ann[" + []string{"expires", "expiration"}[over] + "]"),
 			require(store.Precondition{Kind: store.PreTuplesAbsent, Filter: tuple.Filter{Type: name, ID: "b"}}),
 			require(store.Precondition{Kind: []store.PreconditionKind{store.PreTuplesAbsent, store.PreNoneWritten}[over], Filter: tuple.Filter{Type: "none"}}),
 			recordWrite(DefaultTenant, store.SchemaRecord, 512<<10+over),

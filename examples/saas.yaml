@@ -641,9 +641,8 @@ validation:
     - "[user:emma] is <document:roadmap#author>/<organization:acme#member>/<project:apollo#contributor>"
     - "[user:mona] is <organization:acme#member>/<project:apollo#manager>"
     - "[user:olga] is <organization:acme#owner>"
-  # Open to the whole organization: the userset itself is one of the subjects.
+  # Open to the whole organization.
   document:welcome#read:
-    - "[organization:acme#belong] is <project:handbook#viewer>"
     - "[user:adam] is <organization:acme#admin>"
     - "[user:arne] is <organization:acme#member>/<role_binding:acme/2#holder>"
     - "[user:bill] is <organization:acme#biller>"

@@ -19,7 +19,8 @@ type Schema struct {
 	Definitions []*Definition
 	Partials    []*Partial
 	Caveats     []*Caveat
-	Order       []Decl   // Definitions, Partials and Caveats in source order, for the printer
+	Imports     []*Import
+	Order       []Decl   // the four lists above in source order, for the printer
 	Trailing    []string // comments after the last declaration
 
 	// Joined is the position of a statement that follows a use directive on its line without ";".
@@ -32,7 +33,7 @@ func (s *Schema) IsOpenFGA() bool {
 	return slices.ContainsFunc(s.Uses, func(u Use) bool { return u.Flag == "openfga" })
 }
 
-// Decl is a *Definition, a *Partial or a *Caveat.
+// Decl is a *Definition, a *Partial, a *Caveat or an *Import.
 type Decl interface{ declName() string }
 
 // Use is a "use flag" directive.

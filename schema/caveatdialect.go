@@ -22,7 +22,7 @@ var (
 )
 
 // openfgaCEL is the only dialect under "use openfga".
-var openfgaCEL = &dialect{newEnv(ipAddressFunction()), scalars}
+var openfgaCEL = &dialect{newEnv(ipAddressFunction()), scalars.with("any", scalar{cel.AnyType, scalars["any"].want, toAny})}
 
 func newEnv(extensions ...cel.EnvOption) func() (*cel.Env, error) {
 	return sync.OnceValues(func() (*cel.Env, error) {

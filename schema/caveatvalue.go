@@ -40,14 +40,17 @@ var scalars = scalarTypes{
 }
 
 // signedScalars have uint parameters as non-negative values of CEL's int.
-var signedScalars = func() scalarTypes {
-	out := maps.Clone(scalars)
-	out["uint"] = scalar{cel.IntType, "a uint below 2^63, for example 42 or \"42\"", func(v any) (ref.Val, bool) {
-		i, ok := toInt(v)
-		return i, ok && i.(types.Int) >= 0
-	}}
+var signedScalars = scalars.with("uint", scalar{cel.IntType, "a uint below 2^63, for example 42 or \"42\"", func(v any) (ref.Val, bool) {
+	i, ok := toInt(v)
+	return i, ok && i.(types.Int) >= 0
+}})
+
+// with returns a copy of s in which one type is replaced.
+func (s scalarTypes) with(name string, t scalar) scalarTypes {
+	out := maps.Clone(s)
+	out[name] = t
 	return out
-}()
+}
 
 // celType returns the CEL type of t. checkParams has validated t.
 func (s scalarTypes) celType(t *ParamType) *cel.Type {

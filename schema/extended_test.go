@@ -22,6 +22,7 @@ func TestCaveat_Dialects(t *testing.T) {
 		{"use openfga", "x int, y int, unused int", `x < 100 || y < 50`, `{"x": 10}`, "missing unused, y"},
 		{"use openfga", "x int, y int", `x < 100 || y < 50`, `{"x": "a"}`, "must be an int"},
 		{"use openfga", "x any", `x == null`, `{"x": null}`, "true"},
+		{"use openfga", "x any", `x.a[0] > 1.0 && x.b + "!" == "hi!" && size(x) == 2`, `{"x": {"a": [2], "b": "hi"}}`, "true"},
 		{"use openfga", "ip ipaddress", `ip == ipaddress("10.0.0.1")`, `{"ip": "10.0.0.1"}`, "true"},
 		{"use openfga", "s string", `!ipaddress(s).in_cidr("10.0.0.0/8")`, `{"s": "ten"}`, "not an IP address"},
 	} {

@@ -17,13 +17,9 @@ const (
 
 // Flags of the schema language; false = not supported yet.
 var useFlags = map[string]bool{
-	"expiration": true, "openfga": true, "partial": true, "self": true, "typechecking": true,
+	"expiration": true, "import": true, "openfga": true, "partial": true, "self": true, "typechecking": true,
 	"deprecation": false,
 }
-
-// importRefused explains why "import" is not supported.
-const importRefused = "a schema cannot import other files; " +
-	"combine the files before you write the schema"
 
 // keywords can be used as names only in backquotes. Words with a meaning in one place only ("use",
 // "and", "any", "all") can.
@@ -38,10 +34,16 @@ func Parse(source string) (*Schema, error) { return ParseLimit(source, MaxSource
 // ParseLimit is like Parse with a different maximum length in bytes, for generated
 // schemas.
 func ParseLimit(source string, maxBytes int) (*Schema, error) {
-	p := &parser{lex: newLexer(source), schema: &Schema{}, flags: map[string]bool{}}
-	if err := checkSource(source, maxBytes); err != nil {
-		p.fail(err)
+	p, err := parse(source, maxBytes)
+	if err != nil {
+		return nil, err
 	}
+	return p.schema, nil
+}
+
+func parse(source string, maxBytes int) (*parser, error) {
+	p := &parser{lex: newLexer(source), schema: &Schema{}, flags: map[string]bool{}}
+	p.err = checkSource(source, maxBytes)
 	p.advance()
 	p.file()
 	if p.err == nil {
@@ -51,7 +53,7 @@ func ParseLimit(source string, maxBytes int) (*Schema, error) {
 		p.err.Syntax = true
 		return nil, Errors{p.err}
 	}
-	return p.schema, nil
+	return p, nil
 }
 
 func checkSource(source string, maxBytes int) *Error {
@@ -83,6 +85,7 @@ type parser struct {
 	err             *Error
 	pendingComments []string // comments since the last declaration that are not yet assigned
 	depth           int
+	directives      []token // of use and import directives
 }
 
 // advance consumes the current token.
@@ -192,7 +195,7 @@ func (p *parser) file() {
 		case p.is("partial"):
 			p.partial()
 		case p.is("import"):
-			p.fail(ErrorAt(p.tok.pos, p.tok.text, importRefused))
+			p.importFile()
 		default:
 			p.unknownDeclaration()
 		}
@@ -212,8 +215,9 @@ func (p *parser) unknownDeclaration() {
 }
 
 func (p *parser) use() {
-	at := p.tok.pos
+	keyword := p.tok
 	p.advance()
+	p.directives = append(p.directives, keyword, p.tok)
 	flag, pos := p.tok.text, p.tok.pos
 	if p.tok.kind != tokenWord {
 		p.unexpected(`a flag, for example "use expiration"`)
@@ -223,8 +227,8 @@ func (p *parser) use() {
 		p.fail(err)
 		return
 	}
-	if len(p.schema.Order) > 0 {
-		p.fail(ErrorAt(at, "use", "must come before the first definition, partial or caveat"))
+	if len(p.schema.Order) > len(p.schema.Imports) {
+		p.fail(ErrorAt(keyword.pos, "use", "must come before the first definition, partial or caveat"))
 		return
 	}
 	p.advance()
@@ -242,8 +246,6 @@ func checkFlag(flag string, pos Pos) *Error {
 	switch {
 	case supported:
 		return nil
-	case flag == "import":
-		return ErrorAt(pos, flag, importRefused)
 	case known:
 		return ErrorAt(pos, flag, "this flag is not supported yet")
 	}

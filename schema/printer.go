@@ -21,8 +21,13 @@ func Print(s *Schema) string {
 		p.comments("", u.Doc)
 		p.line("", "use ", u.Flag)
 	}
+	wasImport := false
 	for _, d := range declarations(s) {
-		p.blank()
+		_, isImport := d.(*Import)
+		if !isImport || !wasImport {
+			p.blank()
+		}
+		wasImport = isImport
 		switch d := d.(type) {
 		case *Definition:
 			p.members("definition", d)
@@ -30,6 +35,9 @@ func Print(s *Schema) string {
 			p.members("partial", (*Definition)(d))
 		case *Caveat:
 			p.caveat(d)
+		case *Import:
+			p.comments("", d.Doc)
+			p.line(`import "`, d.Path, `"`)
 		}
 	}
 	if len(s.Trailing) > 0 {

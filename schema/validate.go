@@ -29,6 +29,9 @@ func ValidateStored(s *Schema) error {
 }
 
 func validate(s *Schema, budget *float64) ([]Warning, error) {
+	if err := refuseImports(s); err != nil {
+		return nil, Errors{err}
+	}
 	v := &validator{
 		budget:     budget,
 		schema:     s,

@@ -1,7 +1,6 @@
 package validationfile
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,12 +9,11 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 // member is a subject that has a permission: text is "user:ann",
-// "user:ann[...]" if that depends on a caveat, "user:* - {user:rex}" for a
+// "user:ann[...]" if a caveat is on its path, "user:* - {user:rex}" for a
 // wildcard; via are the relations in which the subject itself is written.
 type member struct {
 	text string
@@ -92,8 +90,7 @@ func (w *evaluator) expect(ctx context.Context, file string, e Expectation) (err
 	return errs
 }
 
-// members finds everyone who has a permission, by the text of a member: who is
-// written in a relation that leads to the permission, if a check agrees.
+// members finds everyone who has a permission, by the text of a member.
 func (w *evaluator) members(ctx context.Context, target string) (map[string][]string, error) {
 	object, permission, ok := strings.Cut(target, "#")
 	if !ok {
@@ -103,79 +100,17 @@ func (w *evaluator) members(ctx context.Context, target string) (map[string][]st
 	if err != nil {
 		return nil, err
 	}
-	r := &reach{evaluator: w, seen: make(map[row]bool), via: make(map[tuple.Subject]map[string]bool)}
-	if err := r.relation(o, permission); err != nil {
+	subjects, err := w.reach(ctx, row{o, permission})
+	if err != nil {
 		return nil, err
 	}
 	found := make(map[string][]string)
-	for subject, via := range r.via {
-		text, err := w.memberText(ctx, o, permission, subject)
-		if err != nil {
-			return nil, err
+	for s, m := range subjects {
+		var except []string
+		for s, m := range m.except {
+			except = append(except, m.text(s))
 		}
-		if text != "" {
-			found[text] = slices.Sorted(maps.Keys(via))
-		}
+		found[wildcardText(m.text(s), except)] = m.via
 	}
 	return found, nil
-}
-
-// unnamedID is an ID that no tuple has: its permissions come from wildcards.
-const unnamedID = "\u2400nobody"
-
-// memberText is how a subject is written among the members, "" if a check denies it.
-func (w *evaluator) memberText(ctx context.Context, o tuple.Object, permission string, s tuple.Subject) (string, error) {
-	question := tuple.Key{Object: o, Relation: permission, Subject: s}
-	if s.IsWildcard() {
-		question.Subject.ID = unnamedID
-	}
-	answer, err := w.ask(ctx, question, nil)
-	if err != nil {
-		return "", err
-	}
-	text := s.String()
-	switch {
-	case answer.Decision == graph.Denied:
-		return "", nil
-	case answer.Decision == graph.Conditional:
-		text += "[...]"
-	}
-	if !s.IsWildcard() {
-		return text, nil
-	}
-	except, err := w.exceptions(ctx, question, answer.Decision)
-	return wildcardText(text, except), err
-}
-
-// exceptions are the subjects that fare worse than the wildcard of their type.
-func (w *evaluator) exceptions(ctx context.Context, q tuple.Key, wildcard graph.Decision) ([]string, error) {
-	var except []string
-	for _, id := range w.idsOf(q.Subject.Type) {
-		q.Subject.ID = id
-		answer, err := w.ask(ctx, q, nil)
-		if err != nil {
-			return nil, err
-		}
-		switch {
-		case answer.Decision >= wildcard:
-		case answer.Decision == graph.Conditional:
-			except = append(except, q.Subject.String()+"[...]")
-		default:
-			except = append(except, q.Subject.String())
-		}
-	}
-	return except, nil
-}
-
-// idsOf are the ids of the single subjects of a type, sorted.
-func (w *evaluator) idsOf(typ string) []string {
-	ids := make(map[string]bool)
-	for _, d := range w.graph.Schema().Definitions {
-		for t := range w.view.Tuples(tuple.Filter{Type: d.Name, SubjectType: typ, SubjectRelation: tuple.Plain}) {
-			if !t.Subject.IsWildcard() {
-				ids[t.Subject.ID] = true
-			}
-		}
-	}
-	return slices.SortedFunc(maps.Keys(ids), cmp.Compare[string])
 }

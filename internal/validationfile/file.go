@@ -1,6 +1,6 @@
 // Package validationfile reads validation files in SpiceDB's format: a schema, tuples, and what
 // must follow from them. "pemba validate", "pemba import", "pemba serve --load" and "pemba play"
-// use it.
+// use it. It also runs the tests of OpenFGA's store files.
 package validationfile
 
 import (
@@ -20,7 +20,7 @@ import (
 // A File is a parsed validation file. Its tuples and assertions are not checked yet.
 type File struct {
 	Name       string
-	Schema     Part
+	Schema     Schema
 	Tuples     []Part
 	Assertions []Assertion
 	Expected   []Expectation
@@ -77,6 +77,15 @@ func (e Errors) Error() string {
 
 var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): `)
 
+// yamlError converts a message of the YAML decoder.
+func yamlError(name, prefix, message string) *Error {
+	line := 1
+	if m := yamlLine.FindStringSubmatch(message); m != nil {
+		fmt.Sscan(m[1], &line)
+	}
+	return &Error{Name: name, Line: line, Text: prefix + yamlLine.ReplaceAllString(strings.ReplaceAll(strings.TrimSpace(message), "\n", "; "), "")}
+}
+
 // Parse reads the parts of a file with a name, which errors begin with. A mistake is an *Error.
 func Parse(name string, data []byte) (*File, error) { return parse(&File{Name: name}, data) }
 
@@ -94,14 +103,13 @@ func parse(f *File, data []byte) (*File, error) {
 		}
 	}
 	if !errors.Is(err, io.EOF) {
-		line := 1
-		if m := yamlLine.FindStringSubmatch(err.Error()); m != nil {
-			fmt.Sscan(m[1], &line)
-		}
-		return nil, &Error{Name: f.Name, Line: line, Text: "not YAML: " + yamlLine.ReplaceAllString(strings.ReplaceAll(strings.TrimSpace(err.Error()), "\n", "; "), "")}
+		return nil, yamlError(f.Name, "not YAML: ", err.Error())
 	}
 	if len(root.Content) == 0 || root.Content[0].Kind != yaml.MappingNode {
 		return nil, &Error{Name: f.Name, Line: 1, Text: "a validation file must be a mapping with the keys schema, relationships, assertions and validation"}
+	}
+	if IsStoreFile(f.Name, data) {
+		return nil, &Error{Name: f.Name, Line: 1, Text: `this is a store file of OpenFGA; test it with "pemba validate", or load it with "fga store import"`}
 	}
 	seen := map[string]int{}
 	for key, value := range pairs(root.Content[0]) {
@@ -135,7 +143,7 @@ func pairs(n *yaml.Node) func(yield func(key, value *yaml.Node) bool) {
 func (f *File) part(key, value *yaml.Node) error {
 	switch key.Value {
 	case "schema":
-		return f.text(value, &f.Schema)
+		return f.schema(value)
 	case "schemaFile":
 		return f.schemaFile(value)
 	case "relationships":
@@ -164,6 +172,15 @@ func (f *File) text(n *yaml.Node, to *Part) error {
 	return nil
 }
 
+func (f *File) schema(n *yaml.Node) error {
+	var text Part
+	err := f.text(n, &text)
+	if f.Schema = NewSchema(f.Name, text.Text, text.Line); err != nil || f.isText {
+		return err
+	}
+	return f.Schema.ResolveImports()
+}
+
 func (f *File) schemaFile(n *yaml.Node) error {
 	var at Part
 	if err := f.text(n, &at); err != nil {
@@ -172,16 +189,22 @@ func (f *File) schemaFile(n *yaml.Node) error {
 	if f.isText {
 		return f.errorAt(n, "schemaFile works only in files; write the schema itself, with the key schema")
 	}
-	data, err := os.ReadFile(filepath.Join(filepath.Dir(f.Name), at.Text))
+	name, data, err := readBeside(f.Name, at.Text)
 	if err != nil {
-		var path *os.PathError
-		if errors.As(err, &path) {
-			err = path.Err
-		}
 		return f.errorAt(n, "read schemaFile %s: %v", at.Text, err)
 	}
-	f.Schema = Part{string(data), 1}
-	return nil
+	f.Schema = NewSchema(name, string(data), 1)
+	return f.Schema.ResolveImports()
+}
+
+// readBeside reads the file at a path that is relative to the file from. The error omits the name.
+func readBeside(from, path string) (name string, data []byte, err error) {
+	name = filepath.Join(filepath.Dir(from), path)
+	data, err = os.ReadFile(name)
+	if e := new(os.PathError); errors.As(err, &e) {
+		err = e.Err
+	}
+	return name, data, err
 }
 
 func (f *File) relationships(n *yaml.Node) error {

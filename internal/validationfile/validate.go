@@ -25,7 +25,7 @@ type Result struct {
 // Validate checks schema and tuples, and what must follow from them. Its error is not the
 // file's fault.
 func (f *File) Validate(ctx context.Context) (*Result, error) {
-	parsed, _, errs := CheckSchema(f.Name, f.Schema.Text, f.Schema.Line)
+	parsed, _, errs := f.Schema.Check()
 	if len(errs) > 0 {
 		return &Result{Errors: errs}, nil
 	}

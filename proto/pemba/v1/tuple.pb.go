@@ -27,7 +27,7 @@ type Object struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of an object type of the tenant's schema: up to 254 bytes.
 	Type string `protobuf:"bytes,1,opt,name=type,proto3" json:"type,omitempty"`
-	// 1 to 1,024 bytes of UTF-8 without "#", spaces and control characters, and not "*".
+	// 1 to 1,024 bytes of UTF-8 without "#", " " and control characters, and not "*".
 	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -83,14 +83,18 @@ func importCommand(env *cli.Env, cmd *cobra.Command, detect func(name string, da
 	})
 }
 
-func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, name, source string) error {
+func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.Command, name, text string) error {
 	if err := cli.RefuseFlags(cmd, "with a schema file", "id", "resume", "batch"); err != nil {
 		return err
 	}
-	if _, _, errs := validationfile.CheckSchema(name, source, 1); len(errs) > 0 {
+	source := validationfile.NewSchema(name, text, 1)
+	if err := source.ResolveImports(); err != nil {
+		return err
+	}
+	if _, _, errs := source.Check(); len(errs) > 0 {
 		return errs
 	}
-	return writeSchemaAndPrint(ctx, env, s, source)
+	return writeSchemaAndPrint(ctx, env, s, source.Text)
 }
 
 // parseValidationFile returns the schema and the tuples of a validation file.

@@ -14,10 +14,10 @@ import (
 )
 
 func NewSchemaCommand(env *cli.Env) *cobra.Command {
-	cmd := cli.Group("schema", "Write, read, compare and format schemas")
+	cmd := cli.Group("schema", "Write, read, compare, format and convert schemas")
 	cmd.AddCommand(
 		newSchemaWriteCommand(env), newSchemaReadCommand(env), newSchemaHistoryCommand(env),
-		newSchemaDiffCommand(env), newSchemaFormatCommand(env.IO), newSchemaValidateCommand(env.IO),
+		newSchemaDiffCommand(env), newSchemaFormatCommand(env.IO), newSchemaConvertCommand(env.IO), newSchemaValidateCommand(env.IO),
 	)
 	return cmd
 }
@@ -30,7 +30,8 @@ func newSchemaWriteCommand(env *cli.Env) *cobra.Command {
 of a validation file (*.yaml, *.yml), or with standard input for "-". The server refuses
 a schema that does not allow all stored tuples, or that would void values that they store
 for a caveat. "pemba schema diff" shows these tuples and all other changes in advance.
-Expired tuples that the schema does not allow are deleted.`,
+Expired tuples that the schema does not allow are deleted. A schema with "use import" is
+combined with the files that it imports.`,
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		return writeSchemaFile(ctx, env, s, args)
@@ -74,24 +75,38 @@ func newSchemaValidateCommand(stdio *cli.IO) *cobra.Command {
 	}
 }
 
-// schemaSource reads a schema and the line of the file on which it begins.
-func schemaSource(stdio *cli.IO, name string) (source string, firstLine int, err error) {
+// readSchemaFile reads the schema of a schema file or a validation file, with the files that it imports.
+func readSchemaFile(stdio *cli.IO, name string) (validationfile.Schema, error) {
 	data, err := stdio.ReadFile(name)
 	if err != nil {
-		return "", 0, err
+		return validationfile.Schema{}, err
 	}
 	if ext := filepath.Ext(name); ext != ".yaml" && ext != ".yml" {
-		return string(data), 1, nil
+		source := validationfile.NewSchema(name, string(data), 1)
+		err := source.ResolveImports()
+		return source, err
 	}
 	file, err := validationfile.Parse(name, data)
 	if err != nil {
-		return "", 0, err
+		return validationfile.Schema{}, err
 	}
-	return file.Schema.Text, file.Schema.Line, nil
+	return file.Schema, nil
+}
+
+// schemaForServer returns the text of readSchemaFile. It checks one that consists of several files,
+// because the server's errors could not name them.
+func schemaForServer(stdio *cli.IO, name string) (string, error) {
+	source, err := readSchemaFile(stdio, name)
+	if err == nil && source.IsCombined() {
+		if _, _, errs := source.Check(); len(errs) > 0 {
+			return "", errs
+		}
+	}
+	return source.Text, err
 }
 
 func writeSchemaFile(ctx context.Context, env *cli.Env, s *cli.Servers, args []string) error {
-	source, _, err := schemaSource(env.IO, args[0])
+	source, err := schemaForServer(env.IO, args[0])
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/validationfile"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
 )
@@ -83,7 +82,7 @@ func (o *diffOptions) wantsImpact() bool { return o.impact || o.impactTime != 0 
 
 // diffSchema compares a file with the tenant's schema.
 func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, o *diffOptions) error {
-	source, _, err := schemaSource(env.IO, name)
+	source, err := schemaForServer(env.IO, name)
 	if err != nil {
 		return err
 	}
@@ -149,11 +148,11 @@ func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 func diffFiles(ctx context.Context, stdio *cli.IO, oldName, name string) error {
 	var schemas [2]*schema.Schema
 	for i, file := range []string{oldName, name} {
-		source, first, err := schemaSource(stdio, file)
+		source, err := readSchemaFile(stdio, file)
 		if err != nil {
 			return err
 		}
-		parsed, _, mistakes := validationfile.CheckSchema(file, source, first)
+		parsed, _, mistakes := source.Check()
 		if len(mistakes) > 0 {
 			return mistakes[0]
 		}

@@ -82,8 +82,7 @@ func formatSchema(name string, source []byte) (string, error) {
 	}
 	parsed, err := schema.Parse(string(source))
 	if err != nil {
-		_, _, errs := validationfile.CheckSchema(name, string(source), 1) // the same error, as FILE:LINE:COLUMN
-		return "", errs
+		return "", validationfile.NewSchema(name, string(source), 1).Errors(err)
 	}
 	return schema.Print(parsed), nil
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/validationfile"
 )
 
 // validateSchemas prints the mistakes in all files to standard output and the warnings to standard error,
@@ -12,11 +11,11 @@ import (
 func validateSchemas(stdio *cli.IO, names []string) error {
 	ok := true
 	for _, name := range names {
-		source, first, err := schemaSource(stdio, name)
+		source, err := readSchemaFile(stdio, name)
 		if err != nil {
 			return err
 		}
-		_, warnings, mistakes := validationfile.CheckSchema(name, source, first)
+		_, warnings, mistakes := source.Check()
 		for _, line := range warnings {
 			fmt.Fprintln(stdio.Err, line)
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -31,13 +32,17 @@ status is then 1. Warnings are printed to standard error.
                    subjects of permissions (validation). A failed assertion is printed with
                    the reason for the actual decision. There is a warning for IDs in assertions
                    that appear in no tuple, because they may be misspelled.
-  a schema         Its syntax, names and types.
+  a schema         Its syntax, names and types, with the files that it imports.
+  store file       YAML in OpenFGA's format (*.fga.yaml): a model, tuples, and tests with check,
+                   list_objects and list_users. Failures are printed with their reason.
+  a model          OpenFGA's *.fga or fga.mod, as for "pemba schema convert".
   tuples           Their syntax, and that the schema of the last file before them that has one
                    allows them. At most 100 errors are printed.
 
 ` + fileKindHelp,
 		Example: `  pemba validate examples/docs.yaml
-  pemba validate schema.zed all.tuples`,
+  pemba validate schema.zed all.tuples
+  pemba validate store.fga.yaml`,
 		Args: cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return validateFiles(cmd.Context(), stdio, args)
@@ -113,7 +118,8 @@ func (c *validator) validate(ctx context.Context, name string) (validationResult
 	}
 	defer release()
 	kind := kindOf(name, data)
-	if kind == tupleFile {
+	isModel := filepath.Ext(name) == ".fga" || filepath.Ext(name) == ".mod"
+	if kind == tupleFile && !isModel {
 		return c.validateTuples(ctx, name, data)
 	}
 	text, err := readAll(name, data)
@@ -121,18 +127,33 @@ func (c *validator) validate(ctx context.Context, name string) (validationResult
 		return validationResult{}, err
 	}
 	c.schemaName, c.schema = name, nil
-	if kind == schemaFile {
+	run := c.runTests
+	switch {
+	case isModel:
+		source, invalid := modelText(name, text, 1)
+		if invalid != nil {
+			return validationResult{File: name, Errors: []string{cli.OneLine(invalid.Error())}}, nil
+		}
+		c.schema, err = schema.Parse(source)
+		return validationResult{File: name, OK: true, summary: "model"}, err
+	case kind == schemaFile:
 		return c.validateSchema(name, string(text)), nil
+	case validationfile.IsStoreFile(name, text):
+		run = c.runStoreTests
 	}
-	v, err := c.runTests(ctx, name, text)
+	v, err := run(ctx, name, text)
 	if err != nil {
 		return v, fmt.Errorf("validate %s: %w", name, err)
 	}
 	return v, nil
 }
 
-func (c *validator) validateSchema(name, source string) validationResult {
-	parsed, warnings, errs := validationfile.CheckSchema(name, source, 1)
+func (c *validator) validateSchema(name, text string) validationResult {
+	source := validationfile.NewSchema(name, text, 1)
+	if err := source.ResolveImports(); err != nil {
+		return validationResult{File: name, Errors: []string{cli.OneLine(err.Error())}}
+	}
+	parsed, warnings, errs := source.Check()
 	c.schema = parsed
 	v := validationResult{File: name, OK: len(errs) == 0, summary: "schema"}
 	for _, e := range errs {
@@ -213,8 +234,23 @@ func (c *validator) runTests(ctx context.Context, name string, data []byte) (val
 	if r.IsSchemaValid {
 		v.Tuples, v.Assertions, v.Expected = len(f.Tuples), len(f.Assertions), len(f.Expected)
 		v.summary = fmt.Sprintf("%d tuples, %d assertions, %d expected relations", v.Tuples, v.Assertions, v.Expected)
-		c.schema, _, _ = validationfile.CheckSchema(name, f.Schema.Text, f.Schema.Line)
+		c.schema, _, _ = f.Schema.Check()
 	}
 	v.OK = len(r.Errors) == 0
+	return v, nil
+}
+
+// runStoreTests checks a store file of OpenFGA.
+func (c *validator) runStoreTests(ctx context.Context, name string, data []byte) (validationResult, error) {
+	r, err := validationfile.ValidateStore(ctx, name, data, modelText)
+	if err != nil {
+		return validationResult{}, err
+	}
+	c.schema = r.Schema
+	v := validationResult{File: name, OK: len(r.Errors) == 0, Tuples: r.Tuples, Assertions: r.Checks + r.Lists}
+	v.summary = fmt.Sprintf("%d tuples, %d tests, %d checks, %d lists", r.Tuples, r.Tests, r.Checks, r.Lists)
+	for _, e := range r.Errors {
+		v.Errors, v.Reasons = append(v.Errors, cli.OneLine(e.Error())), append(v.Reasons, e.Reason)
+	}
 	return v, nil
 }

@@ -1,0 +1,167 @@
+package validationfile
+
+import (
+	"errors"
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pemba-authz/pemba/schema"
+)
+
+// A Schema is the text of a schema, and the files that it comes from.
+type Schema struct {
+	Text    string
+	origins []origin // in the order of Text; at least one
+}
+
+// An origin says that the text continues, from its line at, with a line of a file.
+type origin struct {
+	at   int
+	name string
+	line int
+}
+
+// NewSchema returns a schema whose first line is line first of the named file.
+func NewSchema(name, source string, first int) Schema {
+	return Schema{source, []origin{{1, name, first}}}
+}
+
+// IsCombined reports whether ResolveImports has changed the text.
+func (s Schema) IsCombined() bool { return len(s.origins) > 1 }
+
+// locate returns the file and the line of a line of the text.
+func (s Schema) locate(line int) (string, int) {
+	o := s.origins[0]
+	for _, next := range s.origins[1:] {
+		if next.at <= line {
+			o = next
+		}
+	}
+	return o.name, o.line + max(line, 1) - o.at
+}
+
+// otherLine matches the mention of a second position in a message of package schema.
+var otherLine = regexp.MustCompile(`\b(on|from) line \d+`)
+
+func (s Schema) errorAt(line, column int, text string) *Error {
+	e := &Error{Column: column}
+	e.Name, e.Line = s.locate(line)
+	e.Text = otherLine.ReplaceAllStringFunc(text, func(mention string) string {
+		words := strings.Fields(mention)
+		other, _ := strconv.Atoi(words[2])
+		name, other := s.locate(other)
+		if mention = fmt.Sprintf("%s line %d", words[0], other); name != e.Name {
+			mention += " of " + name
+		}
+		return mention
+	})
+	return e
+}
+
+// Errors converts an error of package schema about the text.
+func (s Schema) Errors(err error) (errs Errors) {
+	var list schema.Errors
+	if !errors.As(err, &list) {
+		return Errors{s.errorAt(1, 0, err.Error())}
+	}
+	for _, m := range list {
+		bare := *m
+		bare.Line, bare.Col = 0, 0
+		errs = append(errs, s.errorAt(m.Line, m.Col, bare.Error()))
+	}
+	return slices.CompactFunc(errs, func(a, b *Error) bool { return *a == *b })
+}
+
+// Check parses and validates the schema.
+func (s Schema) Check() (parsed *schema.Schema, warnings, errs Errors) {
+	parsed, err := schema.Parse(s.Text)
+	var found []schema.Warning
+	if err == nil {
+		found, err = schema.Validate(parsed)
+	}
+	if err != nil {
+		return nil, nil, s.Errors(err)
+	}
+	for _, w := range found {
+		warnings = append(warnings, s.errorAt(w.Pos.Line, w.Pos.Col, "warning: "+w.Text()))
+	}
+	return parsed, warnings, nil
+}
+
+// ResolveImports replaces a schema with "use import" by the flags of all its files, followed by each
+// file once, after those that it imports. Paths are relative to the importing file. The error is an
+// *Error. Syntax errors in s itself are left to Check.
+func (s *Schema) ResolveImports() error {
+	parsed, err := schema.Parse(s.Text)
+	if err != nil || !slices.ContainsFunc(parsed.Uses, func(u schema.Use) bool { return u.Flag == "import" }) {
+		return nil
+	}
+	r := &importResolver{isDone: map[string]bool{}}
+	if err := r.add(*s); err != nil {
+		return err
+	}
+	slices.Sort(r.flags)
+	var text strings.Builder
+	text.WriteString(strings.Join(r.flags, ""))
+	at := 1 + len(r.flags)
+	for _, f := range r.files {
+		s.origins = append(s.origins, origin{at, f.origins[0].name, f.origins[0].line})
+		text.WriteString(f.Text + "\n")
+		at += strings.Count(f.Text, "\n") + 1
+	}
+	s.Text = text.String()
+	return nil
+}
+
+type importResolver struct {
+	flags  []string        // lines
+	files  []Schema        // without directives
+	isDone map[string]bool // by name; false = it imports the current file
+}
+
+func (r *importResolver) add(s Schema) *Error {
+	parsed, rest, err := schema.CutDirectives(s.Text)
+	if err != nil {
+		return s.Errors(err)[0]
+	}
+	name := filepath.Clean(s.origins[0].name)
+	r.isDone[name] = false
+	for _, u := range parsed.Uses {
+		if line := "use " + u.Flag + "\n"; u.Flag != "import" && !slices.Contains(r.flags, line) {
+			r.flags = append(r.flags, line)
+		}
+	}
+	for _, i := range parsed.Imports {
+		fail := func(problem any) *Error {
+			return s.errorAt(i.Pos.Line, i.Pos.Col, fmt.Sprintf("import %q: %v", i.Path, problem))
+		}
+		if !filepath.IsLocal(i.Path) {
+			return fail("the file must be in the directory of this one, or below it")
+		}
+		if isDone, isKnown := r.isDone[filepath.Join(filepath.Dir(name), i.Path)]; isDone {
+			continue
+		} else if isKnown {
+			return fail("the files import each other")
+		}
+		next, data, err := readBeside(name, i.Path)
+		if err != nil {
+			return fail(err)
+		}
+		if err := r.add(NewSchema(next, string(data), 1)); err != nil {
+			return err
+		}
+	}
+	r.isDone[name] = true
+	lines, source := strings.Split(rest, "\n"), strings.Split(s.Text, "\n")
+	for i := range lines {
+		if lines[i] != source[i] {
+			lines[i] = strings.TrimRight(lines[i], " \r")
+		}
+	}
+	r.files = append(r.files, Schema{strings.TrimSuffix(strings.Join(lines, "\n"), "\n"), s.origins})
+	return nil
+}

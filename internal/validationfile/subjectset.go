@@ -1,0 +1,168 @@
+package validationfile
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A subjectSet holds the subjects that SpiceDB's validation files list for a permission. Caveats are
+// not evaluated, so a set can contain subjects that a check denies. Usersets are subjects like others.
+type subjectSet map[tuple.Subject]entry
+
+// An entry says how a subject got into a set. Its parts are shared and never modified.
+type entry struct {
+	isCaveated bool
+	via        []string   // "<object#relation>" of the tuples that count, sorted
+	except     subjectSet // of a wildcard
+}
+
+func (e entry) text(s tuple.Subject) string {
+	if e.isCaveated {
+		return s.String() + "[...]"
+	}
+	return s.String()
+}
+
+func (e entry) equal(other entry) bool {
+	return e.isCaveated == other.isCaveated && slices.Equal(e.via, other.via) && maps.EqualFunc(e.except, other.except, entry.equal)
+}
+
+// and returns the entry of a subject that needs both e and other.
+func (e entry) and(other entry) entry {
+	e.isCaveated = e.isCaveated || other.isCaveated
+	if len(other.via) > 0 {
+		e.via = slices.Concat(e.via, other.via)
+		slices.Sort(e.via)
+		e.via = slices.Compact(e.via)
+	}
+	return e
+}
+
+// caveat is an entry that only makes others conditional.
+var caveat = entry{isCaveated: true}
+
+func wildcardOf(s tuple.Subject) tuple.Subject {
+	return tuple.Subject{Type: s.Type, ID: tuple.Wildcard, Relation: s.Relation}
+}
+
+// add adds an alternative for one subject.
+func (a subjectSet) add(s tuple.Subject, e entry) {
+	if old, ok := a[s]; ok {
+		isCaveated, except := old.isCaveated && e.isCaveated, old.except.intersect(e.except)
+		e = old.and(e)
+		e.isCaveated, e.except = isCaveated, except
+	}
+	a[s] = e
+}
+
+// union returns the subjects of all sets.
+func union(sets ...subjectSet) subjectSet {
+	out := subjectSet{}
+	for _, set := range sets {
+		for s, e := range set {
+			out.add(s, e)
+		}
+	}
+	for wildcard, w := range out {
+		if len(w.except) == 0 {
+			continue
+		}
+		w.except = w.except.subtractNamed(out)
+		out[wildcard] = w
+	}
+	return out
+}
+
+// intersect returns the subjects that are in both sets, by name or by a wildcard.
+func (a subjectSet) intersect(b subjectSet) subjectSet {
+	if len(a) == 0 || len(b) == 0 {
+		return nil
+	}
+	out := subjectSet{}
+	for s, e := range a {
+		if other, ok := b[s]; ok {
+			e = e.and(other)
+			if s.IsWildcard() {
+				e.except = union(e.except, other.except)
+			}
+			out[s] = e
+		}
+	}
+	out.addCovered(a, b)
+	out.addCovered(b, a)
+	return out
+}
+
+// addCovered adds the named subjects of named that a wildcard of wild covers.
+func (a subjectSet) addCovered(named, wild subjectSet) {
+	for s, e := range named {
+		w, ok := wild[wildcardOf(s)]
+		exception, isException := w.except[s]
+		switch {
+		case !ok || s.IsWildcard():
+		case exception.isCaveated:
+			a.add(s, e.and(w).and(exception))
+		case isException:
+		case w.isCaveated:
+			a.add(s, e.and(w))
+		default:
+			a.add(s, e)
+		}
+	}
+}
+
+// subtractNamed returns a without the subjects that b names. It ignores the wildcards of b.
+func (a subjectSet) subtractNamed(b subjectSet) subjectSet {
+	out := subjectSet{}
+	for s, e := range a {
+		if other, ok := b[s]; !ok || s.IsWildcard() {
+			out[s] = e
+		} else if other.isCaveated {
+			out[s] = e.and(other)
+		}
+	}
+	return out
+}
+
+// subtract returns the subjects of a that are not in b.
+func (a subjectSet) subtract(b subjectSet) subjectSet {
+	out, spared := subjectSet{}, subjectSet{}
+	for s, e := range a.subtractNamed(b) {
+		if s.IsWildcard() {
+			named := maps.Clone(b)
+			maps.DeleteFunc(named, func(n tuple.Subject, _ entry) bool { return n == s || wildcardOf(n) != s })
+			e.except = union(e.except, named)
+		}
+		w, hasWildcard := b[wildcardOf(s)]
+		exception, isException := w.except[s]
+		switch {
+		case !hasWildcard || isException && !exception.isCaveated:
+			out[s] = e
+		case s.IsWildcard():
+			for named, exception := range w.except.subtractNamed(e.except) {
+				spared[named] = exception.and(entry{isCaveated: e.isCaveated || w.isCaveated})
+			}
+			if w.isCaveated {
+				out[s] = e.and(w)
+			}
+		case isException || w.isCaveated:
+			out[s] = e.and(caveat)
+		}
+	}
+	maps.Copy(out, spared)
+	return out
+}
+
+// behind returns the subjects that a tuple leads to.
+func (a subjectSet) behind(t tuple.Tuple) subjectSet {
+	if t.Caveat == "" {
+		return a
+	}
+	out := make(subjectSet, len(a))
+	for s, e := range a {
+		out[s] = e.and(caveat)
+	}
+	return out
+}
