@@ -24,8 +24,9 @@ type evaluator struct {
 
 const (
 	// maxSize bounds the memory of a comparison, in units of about 50 bytes.
-	maxSize  = 2 << 20
-	atomSize = 4
+	maxSize     = 2 << 20
+	atomSize    = 4
+	subjectSize = 2
 
 	// The following are in reads.
 	turn        = 4096 // of a search
@@ -101,7 +102,7 @@ func (e *evaluator) scan(f tuple.Filter, yield func(tuple.Tuple)) {
 		if !hasExpired(t, e.Now) {
 			yield(t)
 		}
-		return e.spend(1) && e.size+atomSize <= maxSize || e.cut()
+		return e.spend(1)
 	})
 }
 

@@ -17,10 +17,11 @@ type search struct {
 	dependents map[Member][]edge // only those that lead to out
 	atoms      map[atomKey]*atom
 	groups     []*group
-	bySource   map[tuple.Subject]*group
-	everybody  []*atom // where the change may concern any subject
-	visit      int     // number of the current call of spread
-	lastVisit  [3]int  // that has added to Lost, Uncertain and Gained
+	bySource   map[tuple.Subject]*group // by plain subject or userset; nil = it has no subjects
+	everybody  group                    // where the change may concern any subject
+	named      group                    // all starts, for Question.Subject
+	visit      int                      // number of the current call of spread
+	lastVisit  [3]int                   // that has added to Lost, Uncertain and Gained
 	random     *rand.Rand
 }
 
@@ -42,7 +43,6 @@ type atom struct {
 
 // group has the atoms at which the change may concern the same subjects.
 type group struct {
-	source   tuple.Subject // a plain subject, or a userset that has the subjects
 	subjects []tuple.Subject
 	atoms    []*atom
 }
@@ -57,18 +57,13 @@ func newSearch(c *comparison, out *Permission, yield func(struct{}) bool) *searc
 
 func (s *search) run() {
 	defer s.close()
+	if s.Subject.ID != "" {
+		s.named.subjects, s.groups = []tuple.Subject{s.Subject}, []*group{&s.named}
+	}
 	for _, m := range s.findMembers() {
 		for _, c := range s.model.causes[m] {
 			s.addCause(&c)
 		}
-	}
-	s.listGroups()
-	if s.Subject.ID != "" {
-		all := slices.Clone(s.everybody)
-		for _, g := range s.groups {
-			all = append(all, g.atoms...)
-		}
-		s.groups = append(s.groups, &group{subjects: []tuple.Subject{s.Subject}, atoms: all})
 	}
 	s.compareEverybody()
 	s.compareGroups()
@@ -95,15 +90,17 @@ func (s *search) findMembers() []Member {
 	return all
 }
 
-// atomOf returns nil if there is no memory for a new atom.
-func (s *search) atomOf(o tuple.Object, name string) *atom {
-	k := atomKey{o, name}
+// appendAtom appends an atom to a list, unless there is no memory for it.
+func (s *search) appendAtom(all []*atom, k atomKey) []*atom {
 	a := s.atoms[k]
 	if a == nil && s.grow(atomSize) {
 		a = &atom{atomKey: k}
 		s.atoms[k] = a
 	}
-	return a
+	if a == nil || !s.grow(1) {
+		return all
+	}
+	return append(all, a)
 }
 
 func (s *search) addCause(c *cause) {
@@ -111,7 +108,7 @@ func (s *search) addCause(c *cause) {
 	case c.relation == "":
 		s.view.Objects([]store.Sym{s.view.Symbols().Lookup(c.member.Type)}, s.keepScanning, func(_ int, n store.Node) {
 			_, id := s.view.NodeName(n)
-			s.addStart(s.atomOf(tuple.Object{Type: c.member.Type, ID: id}, c.member.Name), tuple.Subject{Type: c.member.Type, ID: id})
+			s.addStart(atomKey{tuple.Object{Type: c.member.Type, ID: id}, c.member.Name}, tuple.Subject{Type: c.member.Type, ID: id})
 		})
 	case c.tuples != nil:
 		for _, t := range c.tuples {
@@ -133,50 +130,47 @@ func (s *search) addTuple(c *cause, t tuple.Tuple) {
 	} else if c.target != "" {
 		source.Relation = c.target
 	}
-	s.addStart(s.atomOf(t.Object, c.member.Name), source)
+	s.addStart(atomKey{t.Object, c.member.Name}, source)
 }
 
-// addStart notes that the change may concern a subject, or the subjects of a userset, at a.
-func (s *search) addStart(a *atom, source tuple.Subject) {
-	if a == nil || !s.spend(1) || !s.grow(1) {
+// addStart notes that the change may concern a subject, or the subjects of a userset, at an atom.
+func (s *search) addStart(at atomKey, source tuple.Subject) {
+	if !s.spend(1) {
 		return
 	}
-	if source.ID == tuple.Wildcard {
-		s.everybody = append(s.everybody, a)
-		return
+	if s.Subject.ID != "" {
+		s.named.atoms = s.appendAtom(s.named.atoms, at)
 	}
-	g := s.bySource[source]
-	if g == nil {
-		if !s.grow(atomSize) {
-			return
-		}
-		g = &group{source: source}
-		if source.Relation == "" {
-			g.subjects = []tuple.Subject{source}
-		}
-		s.bySource[source], s.groups = g, append(s.groups, g)
+	g, isKnown := s.bySource[source]
+	if !isKnown && s.grow(atomSize) {
+		g = s.newGroup(source)
+		s.bySource[source] = g
 	}
-	g.atoms = append(g.atoms, a)
+	if g != nil {
+		g.atoms = s.appendAtom(g.atoms, at)
+	}
 }
 
-// listGroups finds the subjects that usersets have before or after the change.
-func (s *search) listGroups() {
-	for _, g := range s.groups {
-		if g.source.Relation == "" {
-			continue
-		}
-		if !s.mayList() {
-			return
-		}
-		all := s.list(atomKey{g.source.Object(), g.source.Relation})
-		if slices.ContainsFunc(all, func(a Access) bool { return a.Subject.IsWildcard() }) {
-			s.everybody = append(s.everybody, g.atoms...)
-		} else if s.grow(len(all)) {
-			for _, a := range all {
-				g.subjects = append(g.subjects, a.Subject)
-			}
+// newGroup finds the subjects that source has before or after the change. It returns nil if there
+// are none, or if the search is cut.
+func (s *search) newGroup(source tuple.Subject) *group {
+	g := &group{}
+	switch {
+	case source.ID == tuple.Wildcard || source.Relation == "":
+		g.subjects = []tuple.Subject{source}
+	case s.mayList():
+		for _, a := range s.list(atomKey{source.Object(), source.Relation}) {
+			g.subjects = append(g.subjects, a.Subject)
 		}
 	}
+	if slices.ContainsFunc(g.subjects, func(s tuple.Subject) bool { return s.ID == tuple.Wildcard }) {
+		return &s.everybody
+	}
+	if len(g.subjects) == 0 || !s.grow(subjectSize*len(g.subjects)) {
+		return nil
+	}
+	s.groups = append(s.groups, g)
+	return g
 }
 
 // mayList reports whether there is time for another list. The rest is kept for the subjects that are
@@ -192,7 +186,7 @@ func (s *search) mayList() bool {
 // compareEverybody compares whole lists, as far as wildcards differ. Named subjects that differ are
 // left to compareGroups.
 func (s *search) compareEverybody() {
-	s.spread([]*group{{atoms: s.everybody}}, func(at *atom) (differs bool) {
+	s.spread([]*group{&s.everybody}, func(at *atom) (differs bool) {
 		if !s.mayList() {
 			return false
 		}
@@ -203,7 +197,7 @@ func (s *search) compareEverybody() {
 				s.count(at, a)
 				differs = true
 			default:
-				s.addStart(at, a.Subject)
+				s.addStart(at.atomKey, a.Subject)
 			}
 		}
 		return differs
@@ -287,11 +281,7 @@ func (s *search) expand(a *atom) []*atom {
 		return a.dependents
 	}
 	a.isExpanded = true
-	add := func(o tuple.Object, name string) {
-		if to := s.atomOf(o, name); to != nil && s.grow(1) {
-			a.dependents = append(a.dependents, to)
-		}
-	}
+	add := func(o tuple.Object, name string) { a.dependents = s.appendAtom(a.dependents, atomKey{o, name}) }
 	for _, e := range s.dependents[a.member()] {
 		if e.via == "" {
 			add(a.object, e.user.Name)

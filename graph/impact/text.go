@@ -30,7 +30,7 @@ func (r *Result) String() string {
 		var counts []string
 		for i, a := range p.all() {
 			if a.Count > 0 {
-				counts = append(counts, [...]string{"gained ", "lost ", "depending on context, may change "}[i]+times(a.Count))
+				counts = append(counts, [...]string{"gained ", "lost ", "uncertain "}[i]+times(a.Count))
 			}
 		}
 		if !p.IsComplete {

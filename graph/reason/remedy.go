@@ -45,9 +45,9 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	r.Truncated = s.budget <= 0 || len(found) > maxRemedies
 	slices.SortStableFunc(found, func(a, b []tuple.Tuple) int { return cmp.Compare(s.breadth(a), s.breadth(b)) })
 	found = found[:min(len(found), maxFound)]
-	s.budget = maxEffectReads
+	s.budget = maxEffectReads // most sets need little of their share, and the widest come last
 	for i := 0; i < len(found) && s.err == nil; i++ {
-		s.withShare(len(found)-i, func() { r.Remedies = append(r.Remedies, Remedy{found[i], s.effects(found[i])}) })
+		s.withShare(min(len(found)-i, 3), func() { r.Remedies = append(r.Remedies, Remedy{found[i], s.effects(found[i])}) })
 	}
 	slices.SortStableFunc(r.Remedies, func(a, b Remedy) int { return cmp.Compare(a.size(), b.size()) })
 	r.Remedies = r.Remedies[:min(len(r.Remedies), maxRemedies)]
