@@ -12,7 +12,7 @@ type Draft struct {
 	Errors    schema.Errors // nil = it is valid
 	Warnings  []Warning
 	Formatted string        // "" after a syntax error
-	Types     []*Definition // if it is valid
+	Types     []*Definition // if it is valid, and at most maxDraftBytes
 	Caveats   []string      // names, if it is valid
 }
 
@@ -35,11 +35,33 @@ func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, er
 	} else if err != nil {
 		return nil, internal(err)
 	}
-	d.Types = ast.Definitions
+	if isSmall(ast.Definitions) {
+		d.Types = ast.Definitions
+	}
 	for _, c := range ast.Caveats {
 		d.Caveats = append(d.Caveats, c.Name)
 	}
 	return d, nil
+}
+
+// maxDraftBytes bounds the description of a draft. Partials let a short text declare a hundred times
+// as much.
+const maxDraftBytes = 1 << 20
+
+func isSmall(types []*Definition) bool {
+	size := 0
+	for _, d := range types {
+		for _, r := range d.Relations {
+			size += len(r.Name) + len(Expression(r))
+			for _, t := range r.Types {
+				size += len(t.Type) + len(t.Relation) + len(t.Caveat)
+			}
+			if size > maxDraftBytes {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // Expression returns the text of how a relation or permission is computed; "" = only from its tuples.

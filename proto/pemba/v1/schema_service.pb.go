@@ -555,7 +555,7 @@ type ValidateSchemaResponse struct {
 	Warnings []*SchemaWarning `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	// The text as "pemba schema format" prints it; empty if it has a syntax error.
 	Formatted string `protobuf:"bytes,3,opt,name=formatted,proto3" json:"formatted,omitempty"`
-	// Of a valid schema: its types, in its order.
+	// Of a valid schema: its types, in its order. Empty if they exceed 1 MiB with all partials included.
 	Types []*ObjectType `protobuf:"bytes,4,rep,name=types,proto3" json:"types,omitempty"`
 	// Of a valid schema: the names of its caveats.
 	Caveats       []string `protobuf:"bytes,5,rep,name=caveats,proto3" json:"caveats,omitempty"`

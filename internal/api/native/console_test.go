@@ -3,11 +3,16 @@ package native
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/protobuf/testing/protocmp"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/backup"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -100,6 +105,18 @@ func TestValidateSchema_HasPositionsAsFields(t *testing.T) {
 	if got := validate("definition {"); len(got.GetErrors()) != 1 || got.GetFormatted() != "" {
 		t.Errorf("with a syntax error: %v", got)
 	}
+	name := strings.Repeat("u", 60)
+	large := "use partial\ndefinition " + name + " {}\npartial p {\n"
+	for i := range 150 {
+		large += fmt.Sprintf("relation r%d: %s\n", i, name)
+	}
+	large += "}\n"
+	for i := range 150 {
+		large += fmt.Sprintf("definition d%d { ...p }\n", i)
+	}
+	if got := validate(large); len(got.GetErrors())+len(got.GetTypes()) > 0 {
+		t.Errorf("with large partials: %v, %d types", got.GetErrors(), len(got.GetTypes()))
+	}
 	valid := validate(testSchema)
 	doc := valid.GetTypes()[2].GetRelations()
 	want := []*pembav1.ObjectType_SubjectKind{
@@ -148,5 +165,14 @@ func TestReadAuditTrail_HasPagesWithTheNewestFirst(t *testing.T) {
 	}
 	if _, err := read(&pembav1.ReadAuditTrailRequest{NewestFirst: true, Follow: true}); failureOf(err).Field != "follow" {
 		t.Errorf("with follow: %v", err)
+	}
+}
+
+func TestStatus_HasTheLastBackup(t *testing.T) {
+	state := backup.State{Archive: "a", Time: time.Unix(1e9, 0), Size: 7, Error: "the disk is full"}
+	f, _ := serverWith(t, t.TempDir(), guard.Config{}, func(c *Config) { c.BackupRecord = state.Append }, authz.Options{})
+	reply, err := f.cluster.Status(deadline(t), &pembav1.StatusRequest{})
+	if got := reply.GetBackup(); err != nil || !got.GetTime().AsTime().Equal(state.Time) || got.GetSizeBytes() != 7 || got.GetError() != state.Error {
+		t.Errorf("got %v, %v", got, err)
 	}
 }
