@@ -199,11 +199,36 @@ func sorted(items []string, err error) string {
 	return fmt.Sprint(items, err)
 }
 
+// describeNode returns an expansion below an operator, without the grouping of equal operators and the order of parents.
+func describeNode(n *fga.UsersetTree_Node, above string) string {
+	operator, children := "union", n.GetUnion().GetNodes()
+	switch leaf := n.GetLeaf(); {
+	case leaf != nil:
+		var parents []string
+		for _, c := range leaf.GetTupleToUserset().GetComputed() {
+			parents = append(parents, c.GetUserset())
+		}
+		return fmt.Sprint(n.GetName(), leaf.GetUsers().GetUsers(), leaf.GetComputed().GetUserset(), leaf.GetTupleToUserset().GetTupleset(), sorted(parents, nil))
+	case n.GetDifference() != nil:
+		operator, above, children = "difference", "", []*fga.UsersetTree_Node{n.GetDifference().GetBase(), n.GetDifference().GetSubtract()}
+	case n.GetIntersection() != nil:
+		operator, children = "intersection", n.GetIntersection().GetNodes()
+	}
+	var operands []string
+	for _, child := range children {
+		operands = append(operands, describeNode(child, operator))
+	}
+	if operator == above {
+		return strings.Join(operands, ", ")
+	}
+	return operator + "(" + strings.Join(operands, ", ") + ")"
+}
+
 func (w *world) questions() (all []question) {
 	for range 20 {
 		object, relation, context := w.pick(w.objects), w.pick(worldRelations), number("x", w.IntN(2))
 		typ, id, _ := strings.Cut(object, ":")
-		user := w.pick(append([]string{"user:*", "user:zoe"}, worldUsers...))
+		user := w.pick(append([]string{"user:*", "user:zoe", w.pick(w.objects) + "#" + w.pick(worldRelations)}, worldUsers...))
 		text := fmt.Sprintf("%s#%s@%s with %v", object, relation, user, context.AsMap())
 		check := func(s installed, object, user string) string {
 			key := &fga.CheckRequestTupleKey{Object: object, Relation: relation, User: user}
@@ -212,6 +237,10 @@ func (w *world) questions() (all []question) {
 		}
 		const allowed = "true <nil>"
 		all = append(all, question{kind: "checks", text: text, ask: func(s installed) string { return check(s, object, user) }})
+		all = append(all, question{kind: "expansions", text: text, ask: func(s installed) string {
+			r, err := s.api.Expand(s.t.Context(), &fga.ExpandRequest{StoreId: s.store, TupleKey: &fga.ExpandRequestTupleKey{Object: object, Relation: relation}})
+			return fmt.Sprint(describeNode(r.GetTree().GetRoot(), ""), err)
+		}})
 		all = append(all, question{kind: "lists of objects", text: text, ask: func(s installed) string {
 			r, err := s.api.ListObjects(s.t.Context(), &fga.ListObjectsRequest{StoreId: s.store, Type: typ, Relation: relation, User: user, Context: context})
 			return sorted(r.GetObjects(), err)
