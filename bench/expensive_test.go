@@ -166,7 +166,7 @@ definition doc {
 	check := &pb.CheckRequest{Tenant: tenant, Object: object("doc", "a"), Permission: "view", Subject: subject("user", "eve")}
 	item := &pb.BatchCheckItem{Object: check.Object, Permission: check.Permission, Subject: check.Subject}
 	numbers := `{"l":[1` + strings.Repeat(",1", 300) + `]}`
-	wider := strings.Replace(schema.String(), "relation viewer: user", "relation viewer: user | user:*", 1)
+	narrower := strings.Replace(schema.String(), "relation viewer: user", "relation viewer: user:*", 1)
 	for i := 0; schema.Len() < 500_000; i++ {
 		fmt.Fprintf(&schema, "definition d%d {\n\trelation viewer: user\n\tpermission view = viewer\n}\n", i)
 	}
@@ -207,7 +207,7 @@ definition doc {
 			return err
 		}},
 		{"Impact", func(ctx context.Context) error {
-			_, err := schemas.DiffSchema(ctx, &pb.DiffSchemaRequest{Tenant: tenant, Schema: wider, Impact: true}, unread)
+			_, err := schemas.DiffSchema(ctx, &pb.DiffSchemaRequest{Tenant: tenant, Schema: narrower, Impact: true}, unread)
 			return err
 		}},
 	}
