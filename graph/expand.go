@@ -24,6 +24,8 @@ type ExpandQuestion struct {
 	Depth      int            // how many tuples deep usersets and arrows are followed; 0 = only the object itself, negative = no limit
 	MaxNodes   int            // default 10,000; more is a *LimitError
 	Shallow    bool           // other relations and permissions of the object are leaves, too
+
+	KeepUsersets bool // follow only arrows
 }
 
 // defaultNodes is the default of ExpandQuestion.MaxNodes.
@@ -41,7 +43,7 @@ func (g *Graph) Expand(ctx context.Context, v store.View, q *ExpandQuestion) (*T
 	}
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, &r)
-	x := &expander{w: w, depth: q.Depth, isShallow: q.Shallow, maxNodes: cmp.Or(q.MaxNodes, defaultNodes), seen: map[atom]bool{}}
+	x := &expander{w: w, depth: q.Depth, isShallow: q.Shallow, keepUsersets: q.KeepUsersets, maxNodes: cmp.Or(q.MaxNodes, defaultNodes), seen: map[atom]bool{}}
 	tree := x.run(atom{r.Program, r.Object})
 	cost, err := Cost{x.steps, w.reads}, x.err
 	w.end()
@@ -58,6 +60,7 @@ type expander struct {
 	w             *walk
 	depth         int
 	isShallow     bool
+	keepUsersets  bool
 	maxNodes      int
 	nodes         int
 	steps         int
@@ -151,7 +154,7 @@ func (x *expander) rewrite(e schema.Expr, a atom, follow bool) *Tree {
 		x.children(t, []schema.Expr{e.Base, e.Minus}, a, follow)
 	default: // *This, or no expression
 		t.Kind = TreeDirect
-		x.direct(t, a, follow)
+		x.direct(t, a, follow && !x.keepUsersets)
 	}
 	return t
 }

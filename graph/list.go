@@ -48,6 +48,8 @@ type Listed struct {
 	Missing  []string // sorted, with Conditional
 	Err      error    // why there is no decision; Decision is then Denied and has no meaning
 	Position uint64   // for Skip
+
+	IsNegated bool // in ListSubjects: tuples name the subject only on the right side of exclusions
 }
 
 // Cost is the cost of a list or an expansion.
@@ -148,12 +150,12 @@ func (l *list) candidate(n store.Node) (id string, isRequested bool) {
 }
 
 // emit yields the result for the last candidate.
-func (l *list) emit(id string, d Decision, missing []string, err error) {
-	if l.noIDs {
-		id = ""
+func (l *list) emit(r Listed) {
+	if r.Position = l.position; l.noIDs {
+		r.ID = ""
 	}
 	if l.progress != nil { // a read can add 4 bytes to a queue
 		*l.progress = Progress{l.rows.reads, 40*len(l.states.all) + 32*len(l.listed.words) + 4*l.rows.reads}
 	}
-	l.stopped = !l.yield(Listed{ID: id, Decision: d, Missing: missing, Err: err, Position: l.position})
+	l.stopped = !l.yield(r)
 }

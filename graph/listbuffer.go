@@ -22,19 +22,19 @@ type resultBuffer struct {
 func (l *list) emitAllowed(n store.Node) {
 	if l.only != 0 {
 		if n == l.only {
-			l.emit("", Allowed, nil, nil)
+			l.emit(Listed{Decision: Allowed})
 		}
 	} else if l.prefix != "" || !l.noIDs {
 		l.emitAllowedNamed(n)
 	} else if l.position++; l.position > l.skip && !l.stopped {
-		l.emit("", Allowed, nil, nil)
+		l.emit(Listed{Decision: Allowed})
 	}
 }
 
 func (l *list) emitAllowedNamed(n store.Node) {
 	if isLocal(n) {
 		if id, isRequested := l.candidate(n); isRequested {
-			l.emit(id, Allowed, nil, nil)
+			l.emit(Listed{ID: id, Decision: Allowed})
 		}
 		return
 	}
@@ -59,7 +59,7 @@ func (l *list) flush() {
 	at := l.position
 	for i := 0; i < w.n && !l.stopped; i++ {
 		if l.position = w.positions[i]; strings.HasPrefix(w.ids[i], l.prefix) {
-			l.emit(w.ids[i], Allowed, nil, nil)
+			l.emit(Listed{ID: w.ids[i], Decision: Allowed})
 		}
 	}
 	l.position, w.n = at, 0

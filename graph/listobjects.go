@@ -340,6 +340,6 @@ func (l *objectList) decideObject(n store.Node) {
 	}
 	a, err := l.decide(&l.target, l.r.Program, n, 0)
 	if l.rows.err == nil && (err != nil || a.Decision != Denied) {
-		l.emit(id, a.Decision, a.Missing, err)
+		l.emit(Listed{ID: id, Decision: a.Decision, Missing: a.Missing, Err: err})
 	}
 }

@@ -326,7 +326,7 @@ func (l *subjectList) decideUnnamed() {
 	}
 	l.flush()
 	if l.position++; l.position > l.skip && !l.stopped {
-		l.emit(tuple.Wildcard, a.Decision, a.Missing, err)
+		l.emit(Listed{ID: tuple.Wildcard, Decision: a.Decision, Missing: a.Missing, Err: err})
 	}
 }
 
@@ -355,6 +355,6 @@ func (l *subjectList) decideNamed(n store.Node, c certainty) {
 	case !l.wildcardListed && err == nil && a.Decision == Denied:
 	case l.wildcardListed && c == negated && got.same(l.common):
 	default:
-		l.emit(id, a.Decision, a.Missing, err)
+		l.emit(Listed{ID: id, Decision: a.Decision, Missing: a.Missing, Err: err, IsNegated: c == negated})
 	}
 }

@@ -70,7 +70,11 @@ func (c client) ask(token, method string) *errdetails.ErrorInfo {
 
 // send sends a request and returns the first answer, encoded.
 func (c client) send(token, method string, request proto.Message) (answer string, err error) {
-	ctx, cancel := context.WithCancel(c.as(token))
+	return c.sendIn(c.as(token), method, request)
+}
+
+func (c client) sendIn(ctx context.Context, method string, request proto.Message) (answer string, err error) {
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := c.conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, method)
 	if err != nil {

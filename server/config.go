@@ -114,6 +114,10 @@ type Config struct {
 	// tenant. It needs a loopback address. nil = none.
 	Playground *Playground
 
+	// Testing accepts every bearer key, and gives each its own empty tenant. Callers without a key may
+	// do everything. It excludes KeysFile, TLSClientCA and a cluster.
+	Testing bool
+
 	// Version is the version of the program.
 	Version string
 
@@ -244,6 +248,10 @@ func (c *Config) validateAccess(host string) error {
 		return errors.New("--tls-client-ca requires --tls-cert and --tls-key, because clients send certificates only over TLS")
 	case c.Cluster.JoinCA != "" && c.TLSCert == "":
 		return errors.New("--join-ca requires --tls-cert and --tls-key: without them, the node asks the --join addresses in plaintext")
+	case c.Testing && c.authenticates():
+		return errors.New("--testing accepts every key, so it excludes --keys-file and --tls-client-ca")
+	case c.Testing && c.Cluster.RaftAddr != "":
+		return errors.New("--testing runs one temporary node, so it excludes the flags of a cluster")
 	case c.Open && c.KeysFile != "":
 		return errors.New("--open allows clients without a key, --keys-file requires one: use only one of them")
 	case c.Open && c.TLSClientCA != "":

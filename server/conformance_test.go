@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,9 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/emptypb"
@@ -42,12 +45,12 @@ type conformanceNode struct {
 	keys  *keys
 
 	mu      sync.Mutex
-	refused map[string]bool // guarded by mu; "METHOD REASON"
+	refused map[string]int // guarded by mu; by "METHOD REASON"
 }
 
 func openConformance(t *testing.T, setLimits func(*guard.Config)) *conformanceNode {
 	t.Helper()
-	n := &conformanceNode{keys: &keys{file: filepath.Join(t.TempDir(), "keys"), of: map[string]string{}}, refused: map[string]bool{}}
+	n := &conformanceNode{keys: &keys{file: filepath.Join(t.TempDir(), "keys"), of: map[string]string{}}, refused: map[string]int{}}
 	scopes := authz.AllScopes.Names()
 	for i, scope := range scopes {
 		n.keys.add(t, "without-"+scope, "may="+strings.Join(slices.Delete(slices.Clone(scopes), i, i+1), ","))
@@ -72,7 +75,7 @@ func openConformance(t *testing.T, setLimits func(*guard.Config)) *conformanceNo
 				record(r)
 				n.mu.Lock()
 				defer n.mu.Unlock()
-				n.refused[r.Method+" "+r.Reason] = true
+				n.refused[r.Method+" "+r.Reason]++
 			}
 			setLimits(&c)
 			n.guard = guard.New(c)
@@ -111,19 +114,35 @@ func registerTrialAPI(to *guard.Server) {
 
 func defaultLimits(*guard.Config) {}
 
-// takeRefusal reports whether the audit trail has got a refusal since the last such call.
+// takeRefusal reports whether the audit trail has got a refusal that no earlier such call has taken.
 func (n *conformanceNode) takeRefusal(m guard.Method, reason string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	defer delete(n.refused, m.Name+" "+reason)
-	return n.refused[m.Name+" "+reason]
+	key := m.Name + " " + reason
+	defer func() { n.refused[key] = max(n.refused[key]-1, 0) }()
+	return n.refused[key] > 0
+}
+
+// methods returns all that is registered. A gRPC method with a route occurs again, as that route.
+func (n *conformanceNode) methods() (all []guard.Method) {
+	for _, m := range n.guard.Methods() {
+		if all = append(all, m); m.Route != "" {
+			m.IsRoute = true
+			all = append(all, m)
+		}
+	}
+	return all
 }
 
 // call sends a plausible request about a tenant. It returns the first response or the error.
 func (n *conformanceNode) call(m guard.Method, key, tenant string) (text string, failed bool) {
 	n.t.Helper()
 	if !m.IsRoute {
-		text, err := n.send(n.keys.of[key], "/"+m.Name, requestFor(n.t, m, tenant))
+		ctx := n.as(n.keys.of[key])
+		if m.Tenant == guard.CallerTenant {
+			ctx = metadata.AppendToOutgoingContext(ctx, guard.TenantHeader, tenant)
+		}
+		text, err := n.sendIn(ctx, "/"+m.Name, requestFor(n.t, m, tenant))
 		if err != nil {
 			return err.Error(), true
 		}
@@ -140,10 +159,14 @@ func (n *conformanceNode) call(m guard.Method, key, tenant string) (text string,
 
 func (n *conformanceNode) callRoute(m guard.Method, key, tenant string) *http.Response {
 	n.t.Helper()
-	method, path := routeOf(m, tenant)
-	r, err := http.NewRequestWithContext(n.as(""), method, "http://"+n.Addr()+path, nil)
+	method, path, body := routeOf(n.t, m, tenant)
+	r, err := http.NewRequestWithContext(n.as(""), method, "http://"+n.Addr()+path, strings.NewReader(body))
 	if err != nil {
 		n.t.Fatal(err)
+	}
+	r.Header.Set("Content-Type", "application/json")
+	if m.Tenant == guard.CallerTenant {
+		r.Header.Set(guard.TenantHeader, tenant)
 	}
 	if key != "" {
 		r.Header.Set("Authorization", "Bearer "+n.keys.of[key])
@@ -158,18 +181,34 @@ func (n *conformanceNode) callRoute(m guard.Method, key, tenant string) *http.Re
 
 var wildcards = regexp.MustCompile(`\{[^}$]*\}`)
 
-func routeOf(m guard.Method, tenant string) (method, path string) {
-	method, path, ok := strings.Cut(m.Name, " ")
+// routeOf returns an HTTP request. That for a gRPC method has its message in the body and the path.
+func routeOf(t *testing.T, m guard.Method, tenant string) (method, path, body string) {
+	method, path, ok := strings.Cut(cmp.Or(m.Route, m.Name), " ")
 	if !ok {
 		method, path = http.MethodPost, m.Name
 	}
-	return method, strings.TrimSuffix(wildcards.ReplaceAllString(path, tenant), "{$}")
+	if m.Route == "" {
+		return method, strings.TrimSuffix(wildcards.ReplaceAllString(path, tenant), "{$}"), ""
+	}
+	request := requestFor(t, m, tenant).ProtoReflect()
+	path = wildcards.ReplaceAllStringFunc(path, func(wildcard string) string {
+		return cmp.Or(request.Get(request.Descriptor().Fields().ByTextName(strings.Trim(wildcard, "{}"))).String(), tenant)
+	})
+	if method == http.MethodPost || method == http.MethodPut {
+		body = protojson.Format(request.Interface())
+	}
+	return method, path, body
 }
 
 // requestFor returns a message with the tenant where the rule says that it is.
 func requestFor(t *testing.T, m guard.Method, tenant string) proto.Message {
 	request := plausibleRequest(t, m.Name, tenant)
-	if m.Tenant != "" {
+	if example, ok := examples[m.Name]; ok {
+		if err := protojson.Unmarshal([]byte(example), request); err != nil {
+			t.Fatalf("the example of %s: %v", m.Name, err)
+		}
+	}
+	if m.Tenant != "" && m.Tenant != guard.CallerTenant {
 		message, path := request.ProtoReflect(), strings.Split(m.Tenant, ".")
 		for _, name := range path[:len(path)-1] {
 			message = message.Mutable(message.Descriptor().Fields().ByTextName(name)).Message()
@@ -230,7 +269,7 @@ func TestConformance_CredentialsScopesAndRates(t *testing.T) {
 	if _, err := n.send(n.keys.of["slow"], pb.PermissionService_BatchCheck_FullMethodName, batch); err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range n.guard.Methods() {
+	for _, m := range n.methods() {
 		expect := func(key, reason string, want bool) {
 			if text, failed := n.call(m, key, "absent"); n.takeRefusal(m, reason) != want || want && !failed {
 				t.Errorf("%s with the key %q: got %q; want a recorded refusal %s: %v", m.Name, key, text, reason, want)
@@ -275,7 +314,7 @@ func TestConformance_RulesStayAsReleased(t *testing.T) {
 func TestConformance_Tenants(t *testing.T) {
 	n := openConformance(t, defaultLimits)
 	n.createTenant("theirs")
-	for _, m := range n.guard.Methods() {
+	for _, m := range n.methods() {
 		if m.Tenant == "" {
 			isEcho := strings.HasPrefix(m.Name, pb.BenchService_ServiceDesc.ServiceName) // ignores its requests
 			if !m.IsRoute && !isEcho && plausibleRequest(t, m.Name, "").ProtoReflect().Descriptor().Fields().ByName("tenant") != nil {
@@ -284,12 +323,17 @@ func TestConformance_Tenants(t *testing.T) {
 			continue
 		}
 		theirs, failed := n.call(m, "tenant", "theirs")
+		isRecorded := n.takeRefusal(m, "TENANT_OUT_OF_SCOPE")
 		if absent, _ := n.call(m, "tenant", "absent"); strings.ReplaceAll(theirs, "theirs", "absent") != absent {
 			t.Errorf("%s says whether a tenant exists: %q, %q", m.Name, theirs, absent)
 		}
-		// The audit trail is filtered instead.
-		if !n.takeRefusal(m, "TENANT_OUT_OF_SCOPE") && !failed && m.Scopes != authz.ScopeAudit {
+		n.takeRefusal(m, "TENANT_OUT_OF_SCOPE")
+		switch {
+		case isRecorded, m.Scopes == authz.ScopeAudit: // the trail is filtered instead
+		case !failed:
 			t.Errorf("%s answers about a foreign tenant: %q", m.Name, theirs)
+		case m.Route != "" && strings.HasPrefix(m.Name, "authzed.") && !strings.Contains(theirs, "implement"):
+			t.Errorf("%s fails before it looks for the tenant; add a request to examples: %q", m.Name, theirs)
 		}
 	}
 	for _, r := range n.changes() {
@@ -317,10 +361,13 @@ func (n *conformanceNode) changes() (records []*pb.AuditRecord) {
 func TestConformance_ChangesNameTheirCaller(t *testing.T) {
 	n := openConformance(t, defaultLimits)
 	methods := map[string]guard.Method{} // by the tenant that only they get
-	for i, m := range n.guard.Methods() {
+	for i, m := range n.methods() {
 		if tenant := fmt.Sprint("t", i); m.Tenant != "" {
 			methods[tenant] = m
 			n.createTenant(tenant)
+			if _, hasExample := examples[m.Name]; hasExample { // something to delete
+				n.about(tenant, n.keys.of["other"], pb.TupleService_Write_FullMethodName)
+			}
 			n.call(m, "admin", tenant)
 		}
 	}
@@ -330,22 +377,40 @@ func TestConformance_ChangesNameTheirCaller(t *testing.T) {
 		records = n.changes()
 		return slices.ContainsFunc(records, func(r *pb.AuditRecord) bool { return r.GetTenant() == "last" })
 	})
-	changed := 0
+	changed := map[string]bool{} // by route or name
 	for _, r := range records {
 		m, ok := methods[r.GetTenant()]
 		if !ok || r.GetCaller() == "other" {
 			continue
 		}
-		if changed++; r.GetCaller() != "admin" || r.GetAddress() != "127.0.0.1" {
+		if changed[routeOrName(m)] = true; r.GetCaller() != "admin" || r.GetAddress() != "127.0.0.1" {
 			t.Errorf("%s does not name its caller: %v", m.Name, r)
 		}
 		if m.Kind == guard.KindCheck || m.Scopes&(authz.ScopeWrite|authz.ScopeSchema|authz.ScopeTenant|authz.ScopeCluster) == 0 {
 			t.Errorf("%s has changed something, which its rule does not allow: %v", m.Name, r)
 		}
 	}
-	if changed == 0 {
+	for _, m := range methods {
+		if _, hasExample := examples[m.Name]; hasExample && m.Scopes&(authz.ScopeWrite|authz.ScopeSchema) != 0 && !changed[routeOrName(m)] {
+			t.Errorf("%s has changed nothing", routeOrName(m))
+		}
+	}
+	if len(changed) == 0 {
 		t.Error("no method has changed anything")
 	}
+}
+
+func routeOrName(m guard.Method) string {
+	if m.IsRoute && m.Route != "" {
+		return m.Route
+	}
+	return m.Name
+}
+
+// canBeSilent reports whether a stream stays open without work. A gateway calls its method only when it
+// has the whole request.
+func canBeSilent(m guard.Method) bool {
+	return !m.IsRoute || m.Route == "" || m.Kind == guard.KindLongStream
 }
 
 // openSilent opens a stream and sends nothing. wait returns when the server has ended it with an error.
@@ -357,7 +422,10 @@ func (n *conformanceNode) openSilent(m guard.Method, key string) (wait func()) {
 		body := n.callRoute(m, key, authz.DefaultTenant).Body
 		receive = func() error {
 			defer body.Close()
-			_, err := io.Copy(io.Discard, body)
+			text, err := io.ReadAll(body)
+			if _, last, ok := strings.Cut(string(text), `{"error":`); ok { // of a gateway
+				return errors.New(last)
+			}
 			return err
 		}
 	} else {
@@ -383,23 +451,23 @@ func (n *conformanceNode) openSilent(m guard.Method, key string) (wait func()) {
 func TestConformance_StreamsEndWithTheirKey(t *testing.T) {
 	n := openConformance(t, func(c *guard.Config) { c.MaxStall = time.Hour })
 	streams := map[guard.Method]func(){}
-	for _, m := range n.guard.Methods() {
-		if m.IsStream && m.Auth == guard.AuthKey {
+	for _, m := range n.methods() {
+		if m.IsStream && m.Auth == guard.AuthKey && canBeSilent(m) {
 			streams[m] = n.openSilent(m, "revoked")
 		}
 	}
 	n.revoke("revoked")
 	for m, wait := range streams {
 		wait()
-		n.eventually(m.Name+" is in the audit trail", func() bool { return n.takeRefusal(m, "WRONG_KEY") })
+		n.eventually(routeOrName(m)+" is in the audit trail", func() bool { return n.takeRefusal(m, "WRONG_KEY") })
 	}
 }
 
 func TestConformance_LongStreamsEndAtShutdown(t *testing.T) {
 	n := openConformance(t, func(c *guard.Config) { c.MaxStall = time.Hour })
 	var streams []func()
-	for _, m := range n.guard.Methods() {
-		if m.Kind == guard.KindLongStream || m.Interruptible {
+	for _, m := range n.methods() {
+		if (m.Kind == guard.KindLongStream || m.Interruptible) && canBeSilent(m) {
 			streams = append(streams, n.openSilent(m, "admin"))
 		}
 	}

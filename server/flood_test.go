@@ -204,7 +204,7 @@ func TestConformance_Floods(t *testing.T) {
 		for _, token := range []string{"", tokens[m.Auth]} {
 			during := fmt.Sprintf("%s, with credentials: %v", m.Name, token != "")
 			if m.IsRoute {
-				method, path := routeOf(m, "shop")
+				method, path, _ := routeOf(n.t, m, "shop")
 				n.floodRoute(during, method+" "+path, token, calls)
 				continue
 			}

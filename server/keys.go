@@ -26,20 +26,31 @@ const (
 // restrictions are words of that line, such as "may=check"; without any, the client may do
 // everything.
 func NewKey(name string, restrictions ...string) (key, line string, err error) {
-	if err := checkKeyName(name); err != nil {
-		return "", "", err
-	}
-	rights, err := parseRights(restrictions)
-	if err != nil {
-		return "", "", err
-	}
-	if rights != nil && !rights.Expires.IsZero() && rights.Expires.Before(time.Now()) {
-		return "", "", fmt.Errorf("expires=%s is in the past", rights.Expires.Format(time.RFC3339))
-	}
 	var random [keyBytes]byte
 	rand.Read(random[:]) // never fails
 	key = keyPrefix + base64.RawURLEncoding.EncodeToString(random[:])
-	return key, strings.Join(append([]string{keyLine(name, key)}, restrictions...), " "), nil
+	if line, err = KeyLine(name, key, restrictions...); err != nil {
+		return "", "", err
+	}
+	return key, line, nil
+}
+
+// KeyLine returns the line of a keys file for a key that clients already have. See NewKey.
+func KeyLine(name, key string, restrictions ...string) (string, error) {
+	if err := checkKeyName(name); err != nil {
+		return "", err
+	}
+	if key == "" || len(key) > maxKeyLen || key != strings.TrimSpace(key) || strings.ContainsFunc(key, func(r rune) bool { return r < ' ' || r > '~' }) {
+		return "", fmt.Errorf("a key must be one line of 1 to %d printable ASCII characters", maxKeyLen)
+	}
+	rights, err := parseRights(restrictions)
+	if err != nil {
+		return "", err
+	}
+	if rights != nil && !rights.Expires.IsZero() && rights.Expires.Before(time.Now()) {
+		return "", fmt.Errorf("expires=%s is in the past", rights.Expires.Format(time.RFC3339))
+	}
+	return strings.Join(append([]string{keyLine(name, key)}, restrictions...), " "), nil
 }
 
 func keyLine(name, key string) string {
@@ -57,8 +68,8 @@ func checkKeyName(name string) error {
 	return nil
 }
 
-// keyTable holds the hashes of keys and whose they are. The keys have 256 random bits, so they
-// need no slow hash.
+// keyTable holds the hashes of keys and whose they are. Those of NewKey have 256 random bits,
+// so they need no slow hash.
 type keyTable struct {
 	hashes  [][4]uint64
 	clients []guard.Client  // of hashes; a client may have several keys

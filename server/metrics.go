@@ -140,7 +140,7 @@ func (e metricWriter) replicas(n int, lag time.Duration) {
 }
 
 func (e metricWriter) foreignTokens(refused, latest uint64) {
-	const name, help = "pemba_foreign_tokens_total", "Requests with at least whose token is of a lost write or another cluster, by result."
+	const name, help = "pemba_foreign_tokens_total", "Requests with at least whose token is of a lost write, another cluster or SpiceDB, by result."
 	e.counter(name, help, refused, "result", "error")
 	e.counter(name, help, latest, "result", "latest")
 }

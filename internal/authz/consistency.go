@@ -25,6 +25,9 @@ const (
 	Exactly
 	// Latest includes every write that was acknowledged before the request.
 	Latest
+	// AfterForeign is for callers that have only a token of another system, from before their data was
+	// moved here. It is Latest, and counts in ForeignTokens.
+	AfterForeign
 )
 
 // Consistency is a level with a token, which AtLeast and Exactly require.
@@ -42,6 +45,9 @@ func (s *Service) view(ctx context.Context, tenant string, c Consistency) (store
 	switch c.Level {
 	case Any:
 		err = s.checkAge(ctx)
+	case AfterForeign:
+		s.foreign.latest.Add(1)
+		fallthrough
 	case Latest:
 		err = s.catchUp(ctx)
 	default:

@@ -21,6 +21,8 @@ type ExpandRequest struct {
 	Depth       int  // maximum depth in tuples; negative = unlimited
 	MaxNodes    int  // 0 = default of package graph
 	Shallow     bool // other relations and permissions of the object are not expanded
+
+	KeepUsersets bool // follow only arrows
 }
 
 // Expansion is a tree with the view that it was read from.
@@ -49,7 +51,7 @@ func (p *Viewpoint) Expand(ctx context.Context, r ExpandRequest, use func(*Expan
 	defer t.release()
 	tree, cost, err := p.graph.Expand(ctx, p.view, &graph.ExpandQuestion{
 		Object: r.Object, Permission: r.Permission, Context: r.Context, Contextual: r.Contextual,
-		Now: p.Time, Limits: p.service.opts.Limits, Scheduler: t, Depth: r.Depth, MaxNodes: r.MaxNodes, Shallow: r.Shallow,
+		Now: p.Time, Limits: p.service.opts.Limits, Scheduler: t, Depth: r.Depth, MaxNodes: r.MaxNodes, Shallow: r.Shallow, KeepUsersets: r.KeepUsersets,
 	})
 	spendReads(ctx, cost.Reads)
 	if err == nil {
@@ -74,6 +76,17 @@ type (
 	Path        = reason.Path
 	Effect      = reason.Effect
 	Remedy      = reason.Remedy
+)
+
+// Values of those types.
+const (
+	TreeRelation, TreePermission, TreeSelf            = graph.TreeRelation, graph.TreePermission, graph.TreeSelf
+	TreeUnion, TreeIntersection, TreeExclusion        = graph.TreeUnion, graph.TreeIntersection, graph.TreeExclusion
+	TreeArrow, TreeAll                                = graph.TreeArrow, graph.TreeAll
+	CaveatFails                                       = graph.CaveatFails
+	StepSkipped, StepCycle                            = graph.StepSkipped, graph.StepCycle
+	OutcomeDenied, OutcomeConditional, OutcomeAllowed = graph.OutcomeDenied, graph.OutcomeConditional, graph.OutcomeAllowed
+	OutcomeSkipped                                    = graph.OutcomeSkipped
 )
 
 // IsDeletion reports whether a change of a Remedy deletes the tuple.

@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -17,6 +18,7 @@ type ReadRequest struct {
 	Consistency Consistency // ignored if Cursor is set
 	Limit       int         // maximum number of tuples; 0 = unlimited
 	Cursor      string      // of an earlier answer to the same request
+	Method      string      // of an export, for the audit trail; "" = that of pemba.v1
 }
 
 // Reading is a streamed list of tuples at one view. The order is the same on every
@@ -70,7 +72,7 @@ func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Readin
 	}
 	text, _, _ := reading.page.view.Record(store.SchemaRecord)
 	reading.Schema = string(text)
-	s.recordCall(audit.Export, by, reading.page.view.Tenant(), "pemba.v1.TupleService/Export")
+	s.recordCall(audit.Export, by, reading.page.view.Tenant(), cmp.Or(r.Method, "pemba.v1.TupleService/Export"))
 	return reading, nil
 }
 

@@ -17,6 +17,9 @@ type WriteSchemaRequest struct {
 	// IfUnchangedSince is a token. The write fails if the schema has changed after
 	// it. "" = no condition.
 	IfUnchangedSince string
+	// SkipUnchanged writes nothing if the schema in force has this text. It is for programs that
+	// write their schema at each start.
+	SkipUnchanged bool
 }
 
 // Warning is a possible mistake in a valid schema.
@@ -52,6 +55,11 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 	warnings = warningsOf(found)
 	var caughtUp, raced bool
 	for range maxRevalidations {
+		if r.SkipUnchanged {
+			if source, token, err := s.ReadSchema(ctx, name, Consistency{Level: Latest}); err == nil && source == r.Source {
+				return token, warnings, nil
+			}
+		}
 		seen := s.node.Store().Revision()
 		c, err := s.schemaCommand(ctx, name, by, &r, next)
 		if err == errDeletedExpired {

@@ -116,3 +116,36 @@ func (p *Viewpoint) CheckEach(ctx context.Context, qs []Question, contextual fun
 	}
 	spendReads(ctx, reads)
 }
+
+// Source returns the text of the schema in force.
+func (p *Viewpoint) Source() string {
+	text, _, _ := p.view.Record(store.SchemaRecord)
+	return string(text)
+}
+
+// ExplainAll answers questions like CheckAll, without the cache. It calls use with each result and, unless
+// that is an error, its explanation. Explanations show tuples, so the caller needs ScopeRead.
+func (p *Viewpoint) ExplainAll(ctx context.Context, qs []Question, use func(i int, r BatchResult, root *Step)) error {
+	if err := RightsOf(ctx).Require(ScopeRead, "the trace of a check"); err != nil {
+		return err
+	}
+	CountChecks(ctx, len(qs))
+	t := &task{scheduler: p.service.scheduler}
+	defer t.release()
+	for i, q := range qs {
+		if err := t.Pause(ctx); err != nil {
+			return contextError(err)
+		}
+		e, err := p.graph.Explain(ctx, p.view, &graph.Question{
+			Object: q.Object, Permission: q.Permission, Subjects: append([]tuple.Subject{q.Subject}, q.Implied...),
+			Context: q.Context, Now: p.Time, Limits: p.service.opts.Limits, Scheduler: t,
+		})
+		spendReads(ctx, e.TotalReads)
+		if err != nil {
+			use(i, BatchResult{Err: questionError(err)}, nil)
+			continue
+		}
+		use(i, BatchResult{Answer: Answer{Decision: e.Decision, Missing: e.Missing, Steps: e.Steps, Reads: e.Reads, Since: e.Since, Until: e.Until}}, e.Root)
+	}
+	return nil
+}

@@ -16,6 +16,10 @@ type WatchRequest struct {
 	From   string       // a token: only changes after its revision; "" = only new changes
 	Types  []string     // object types; empty = all
 	Filter tuple.Filter // selects changed tuples; zero = all
+
+	// AnyOf also selects changed tuples: those that one of these filters selects; empty = all. The
+	// schema must have their names when the watch starts.
+	AnyOf []tuple.Filter
 }
 
 // TupleChange is a created, changed or deleted tuple.
@@ -38,6 +42,7 @@ type Watch struct {
 	clusterIncarnation uint64 // incarnation of the cluster
 	types              []string
 	filter             tuple.Filter
+	anyOf              []tuple.Filter
 	at                 uint64 // all revisions up to this one have been delivered
 	ready              []store.Revision
 	next               uint64 // the value of at after ready has been delivered
@@ -63,7 +68,7 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 	if err := s.checkFresh(); err != nil {
 		return nil, err
 	}
-	w := &Watch{service: s, tenant: name, types: r.Types, filter: r.Filter}
+	w := &Watch{service: s, tenant: name, types: r.Types, filter: r.Filter, anyOf: r.AnyOf}
 	if r.From == "" {
 		v, err := s.view(ctx, name, Consistency{})
 		if err != nil {
@@ -79,6 +84,17 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 	}
 	_, w.clusterIncarnation = s.clusterIncarnation()
 	w.next = w.at
+	if len(r.AnyOf) > 0 {
+		p, err := s.Viewpoint(ctx, name, Consistency{Level: Exactly, Token: w.Token()})
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range r.AnyOf {
+			if err := checkFilter(p.graph, f); err != nil {
+				return nil, err
+			}
+		}
+	}
 	return w, nil
 }
 
@@ -148,7 +164,8 @@ func (w *Watch) wait(ctx context.Context) bool {
 // requested removes the changes that were not requested.
 func (w *Watch) requested(r store.Revision) WatchedRevision {
 	return WatchedRevision{Schema: r.Schema, Metadata: string(r.Metadata), Tuples: slices.DeleteFunc(r.Tuples, func(c TupleChange) bool {
-		return len(w.types) > 0 && !slices.Contains(w.types, c.Tuple.Object.Type) || !w.filter.Matches(c.Tuple)
+		return len(w.types) > 0 && !slices.Contains(w.types, c.Tuple.Object.Type) || !w.filter.Matches(c.Tuple) ||
+			len(w.anyOf) > 0 && !slices.ContainsFunc(w.anyOf, func(f tuple.Filter) bool { return f.Matches(c.Tuple) })
 	})}
 }
 

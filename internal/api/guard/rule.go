@@ -49,7 +49,7 @@ type Kind uint8
 const (
 	// KindCheck answers quickly and changes nothing.
 	KindCheck Kind = iota + 1
-	// KindRead keeps a view in memory while it runs, and takes one of Config.MaxReads.
+	// KindRead keeps a view or an upload in memory while it runs, and takes one of Config.MaxReads.
 	KindRead
 	// KindWrite changes something. Its response is never refused.
 	KindWrite
@@ -106,6 +106,7 @@ type method struct {
 	subject            SubjectFunc
 	status             func(*authz.Error) error
 	isBare             bool              // see Service.Bare
+	isUpload           bool              // the client sends a stream, and gets one response
 	isTranscoder       bool              // it guards an HTTP request until that has become a call of gRPC
 	meter              *telemetry.Method // nil = not measured
 }
@@ -182,5 +183,5 @@ func (m *method) tenantOf(request any) string {
 // isQuestion reports whether requests count against the memory for questions, which imports and
 // other writes cannot use up.
 func (m *method) isQuestion() bool {
-	return m.Kind == KindCheck || m.Kind == KindRead || m.Kind == KindLongStream && m.Scopes == authz.ScopeCheck
+	return m.Kind == KindCheck || m.Kind == KindRead && !m.isUpload || m.Kind == KindLongStream && m.Scopes == authz.ScopeCheck
 }

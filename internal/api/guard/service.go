@@ -57,7 +57,9 @@ func (s *Server) wrapService(service Service) *grpc.ServiceDesc {
 		desc.Methods[i].Handler = s.wrapUnary(add(m.MethodName, false, false), m.Handler)
 	}
 	for i, m := range desc.Streams {
-		desc.Streams[i].Handler = s.wrapStream(add(m.StreamName, true, m.ClientStreams), m.Handler)
+		stream := add(m.StreamName, true, m.ClientStreams)
+		stream.isUpload = !m.ServerStreams
+		desc.Streams[i].Handler = s.wrapStream(stream, m.Handler)
 	}
 	for name := range unused {
 		panic(fmt.Errorf("guard: register %s: there is a rule for %s, but no such method", desc.ServiceName, name))

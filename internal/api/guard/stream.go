@@ -23,6 +23,7 @@ type serverStream struct {
 	call     *call
 	received atomic.Int64
 	answered atomic.Int64 // never more than received
+	uploaded int64        // bytes of the last message of an upload
 
 	hasLarge atomic.Bool // large is not empty
 	mu       sync.Mutex
@@ -40,6 +41,12 @@ func (s *serverStream) RecvMsg(m any) error {
 	c := s.call
 	if !c.method.ClientStreams {
 		return c.receiveOnly(m)
+	}
+	if c.method.isUpload { // the handler has used the previous message
+		c.releaseRequest(s.uploaded)
+		var err error
+		s.uploaded, err = c.receive(m)
+		return err
 	}
 	held, err := c.receive(m)
 	if err != nil {
@@ -146,6 +153,9 @@ const abortGrace = 50 * time.Millisecond
 
 // abort ends a call with err, regardless of what its handler returns.
 func (c *call) abort(err *authz.Error) {
+	if c.method.isUpload && err.Code == authz.Unavailable { // which would say that nothing was written
+		err = &authz.Error{Code: authz.UnknownOutcome, Reason: "UNKNOWN_OUTCOME", Message: "the outcome of the write is unknown, because " + err.Message}
+	}
 	if !c.aborted.CompareAndSwap(nil, err) {
 		return
 	}

@@ -34,7 +34,7 @@ var foreign = []string{"internal/api/spicedb", "internal/api/openfga", "internal
 
 func TestWords_IdentifiersKeepToTheGlossary(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if within(f.dir, foreign) || strings.Contains(f.path, "validat") || strings.HasPrefix(f.path, "cmd/pemba/internal/iamcmd") {
+		if within(f.dir, foreign) || strings.Contains(f.path, "validat") || strings.Contains(f.path, "spicedb") || strings.HasPrefix(f.path, "cmd/pemba/internal/iamcmd") {
 			continue
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {

@@ -21,6 +21,7 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/native"
+	"github.com/pemba-authz/pemba/internal/api/spicedb"
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
@@ -63,7 +64,9 @@ func openAPI(t *testing.T) *api {
 	}
 	t.Cleanup(checker.Close)
 	server := guard.New(guard.Config{Log: quiet})
-	native.Register(server, native.Config{Service: authz.New(node, checker, authz.Options{Now: a.now.Load}), Heartbeat: 10 * time.Millisecond})
+	service := authz.New(node, checker, authz.Options{Now: a.now.Load})
+	native.Register(server, native.Config{Service: service, Heartbeat: 10 * time.Millisecond})
+	spicedb.Register(server, spicedb.Config{Service: service, Checkpoints: 10 * time.Millisecond})
 	server.SetReady(true)
 	conn := serve(t, server)
 	a.addr = conn.Target()

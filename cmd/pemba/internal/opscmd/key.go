@@ -1,6 +1,7 @@
 package opscmd
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"slices"
@@ -15,7 +16,7 @@ import (
 
 func NewKeyCommand(stdio *cli.IO) *cobra.Command {
 	cmd := cli.Group("key", "Create keys for clients")
-	var out, keysFile string
+	var from, out, keysFile string
 	create := &cobra.Command{
 		Use:     "create NAME",
 		Aliases: []string{"new"},
@@ -23,7 +24,8 @@ func NewKeyCommand(stdio *cli.IO) *cobra.Command {
 		Long: `Create a key for a client. NAME identifies the client in the audit trail. --out writes
 the key to a new file that only you can read; otherwise the key is printed. --keys-file
 appends a line with the hash of the key to the file for "pemba serve --keys-file";
-otherwise the line is printed.
+otherwise the line is printed. --from takes a key that the clients already have, such as
+SpiceDB's preshared key, and makes only its line.
 
 Without further flags, the client may do everything. --may limits it to some scopes:
 check (with lists), read (with expand and explain), write, schema, watch, tenant,
@@ -36,15 +38,21 @@ used. The new line has the restrictions of the old one, except those that you se
 key has an expiry, set a new one. Servers reload the file within seconds.`,
 		Example: `  pemba key create billing --out billing.key --keys-file keys.txt
   pemba key create billing --may check --tenants shop --rate 5000
-  pemba key create deploy --may read,write,schema --tenants 'shop-*' --expires 2027-01-31`,
+  pemba key create deploy --may read,write,schema --tenants 'shop-*' --expires 2027-01-31
+  pemba key create shop --from preshared.key --tenants shop --keys-file keys.txt`,
 		Args: cli.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return createKey(stdio, args[0], restrictionsOf(cmd), out, keysFile)
+			if cmd.Flags().Changed("from") && from == "" {
+				return errors.New("--from is empty; name the file with the key")
+			}
+			return createKey(stdio, args[0], restrictionsOf(cmd), from, out, keysFile)
 		},
 	}
 	addRestrictions(create)
 	create.Flags().StringVar(&out, "out", "", "write the key to this new `FILE`, which only you can read")
 	create.Flags().StringVar(&keysFile, "keys-file", "", "append the line to this `FILE`")
+	create.Flags().StringVar(&from, "from", "", "take the existing key in this `FILE` instead of a new one; - is standard input")
+	create.MarkFlagsMutuallyExclusive("from", "out")
 	cmd.AddCommand(create)
 	return cmd
 }
@@ -70,8 +78,9 @@ func restrictionsOf(cmd *cobra.Command) []string {
 	return words
 }
 
-// createKey makes a key for the client called name. "" as a file means standard output.
-func createKey(stdio *cli.IO, name string, restrictions []string, out, keysFile string) error {
+// createKey makes a key for the client called name, or takes it from a file. "" as out or keysFile means
+// standard output.
+func createKey(stdio *cli.IO, name string, restrictions []string, from, out, keysFile string) error {
 	if out != "" && out == keysFile {
 		return fmt.Errorf("--out and --keys-file are both %s; use two files: the keys file must not contain keys, only their hashes", out)
 	}
@@ -83,6 +92,9 @@ func createKey(stdio *cli.IO, name string, restrictions []string, out, keysFile 
 	}
 	restrictions = append(old, restrictions...)
 	key, line, err := server.NewKey(name, restrictions...)
+	if err == nil && from != "" {
+		line, err = existingKeyLine(stdio, name, restrictions, from, keysFile)
+	}
 	if err != nil {
 		return err
 	}
@@ -99,13 +111,36 @@ func createKey(stdio *cli.IO, name string, restrictions []string, out, keysFile 
 			return fmt.Errorf("write %s: %w", keysFile, system.RootCause(err))
 		}
 	}
-	if out == "" {
+	if out == "" && from == "" {
 		fmt.Fprintln(stdio.Out, key)
 	}
 	if keysFile == "" {
 		fmt.Fprintln(stdio.Out, line)
 	}
 	return nil
+}
+
+// minKeyLen is the length from which an existing key gets no warning.
+const minKeyLen = 16
+
+// existingKeyLine returns the line for the key in the file from.
+func existingKeyLine(stdio *cli.IO, name string, restrictions []string, from, keysFile string) (string, error) {
+	text, err := stdio.ReadFile(from)
+	if err != nil {
+		return "", err
+	}
+	key := strings.TrimSpace(string(text))
+	line, err := server.KeyLine(name, key, restrictions...)
+	if err != nil {
+		return "", fmt.Errorf("--from %s: %w", from, err)
+	}
+	if existing, _ := os.ReadFile(keysFile); strings.Contains(string(existing), strings.Fields(line)[1]) { // appendLine returns the error
+		return "", fmt.Errorf("%s has a line for this key already; change or remove that line", keysFile)
+	}
+	if len(key) < minKeyLen {
+		fmt.Fprintf(stdio.Err, "warning: the key has fewer than %d characters and may be guessed, also from its hash; replace it soon\n", minKeyLen)
+	}
+	return line, nil
 }
 
 // restrictionsIn returns the restrictions in the last line with this name, except those that are given. A key that

@@ -51,6 +51,7 @@ SIGHUP, it reloads its keys file and certificates. It refuses to start with dama
 		Example: `  pemba serve
   pemba serve --load examples/docs.yaml
   pemba serve --data-dir /var/lib/pemba --listen 127.0.0.1:50051
+  pemba serve --testing
   pemba serve --config /etc/pemba/pemba.yaml`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -84,6 +85,8 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 // complete sets the fields of the configuration whose values differ from those of the flags.
 func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	switch {
+	case o.Testing && isGiven("data-dir"):
+		return errors.New("--testing keeps its data in a temporary directory, so it excludes --data-dir")
 	case o.horizon <= 0:
 		return fmt.Errorf("--horizon %s: it must be positive, for example 1h", o.horizon)
 	case o.AuditKeep <= 0:
@@ -122,7 +125,13 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 }
 
 // runServe runs a node until ctx ends or the node fails.
-func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) error {
+func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
+	if o.Testing {
+		if o.DataDir, err = os.MkdirTemp("", "pemba-testing-*"); err != nil {
+			return fmt.Errorf("create a temporary directory: %w", err)
+		}
+		defer func() { err = errors.Join(err, os.RemoveAll(o.DataDir)) }()
+	}
 	o.Log = newLogger(stdio, o)
 	gc.Tune(uint64(o.MemoryLimit))
 	hangups := make(chan os.Signal, 1)

@@ -1,0 +1,117 @@
+package spicedb
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// Limits of the context of a question.
+const (
+	maxContextBytes = 64 << 10
+	maxContextDepth = 32
+)
+
+// contextOf translates the context of a question.
+func contextOf(s *structpb.Struct) (map[string]any, error) {
+	if len(s.GetFields()) == 0 {
+		return nil, nil
+	}
+	if n := proto.Size(s); n > maxContextBytes {
+		return nil, &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Message: fmt.Sprintf("the context has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", maxContextBytes)}
+	}
+	if depthOf(structpb.NewStructValue(s)) > maxContextDepth {
+		return nil, invalid("context", "the context is nested too deeply", fmt.Sprintf("the limit is %d levels", maxContextDepth))
+	}
+	return s.AsMap(), nil
+}
+
+// depthOf returns the number of objects and lists around the deepest part of v.
+func depthOf(v *structpb.Value) (depth int) {
+	if v.GetStructValue() == nil && v.GetListValue() == nil {
+		return 0
+	}
+	for _, field := range v.GetStructValue().GetFields() {
+		depth = max(depth, depthOf(field))
+	}
+	for _, element := range v.GetListValue().GetValues() {
+		depth = max(depth, depthOf(element))
+	}
+	return depth + 1
+}
+
+// jsonOf returns s as a JSON object with sorted keys, "" = it is empty.
+func jsonOf(s *structpb.Struct) string {
+	if len(s.GetFields()) == 0 {
+		return ""
+	}
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	_ = encoder.Encode(s.AsMap()) // AsMap returns only what JSON has
+	return strings.TrimSuffix(text.String(), "\n")
+}
+
+// storedContextOf translates the context of the tuple t at index i of a field.
+func storedContextOf(field string, i int, t tuple.Tuple, s *structpb.Struct) (string, error) {
+	text := jsonOf(s)
+	if len(text) > tuple.MaxContextLen {
+		return "", &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Field: at(field, i), Err: errorCase("long_context"),
+			Message: fmt.Sprintf("the caveat's context has %d bytes", len(text)), Fix: fmt.Sprintf("the limit is %d", tuple.MaxContextLen),
+			Metadata: map[string]string{"relationship": t.Key().String(), "context_size": strconv.Itoa(len(text)), "max_allowed_size": strconv.Itoa(tuple.MaxContextLen)}}
+	}
+	text, err := tuple.CanonicalContext([]byte(text))
+	if err != nil {
+		return "", invalidValue(at(field, i), err)
+	}
+	return text, nil
+}
+
+// protoStruct translates a JSON object that pemba has validated; "" is nil.
+func protoStruct(text string) *structpb.Struct {
+	if text == "" {
+		return nil
+	}
+	var object any
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.UseNumber()
+	_ = decoder.Decode(&object) // it is valid
+	return protoValue(object).GetStructValue()
+}
+
+func protoValue(v any) *structpb.Value {
+	switch v := v.(type) {
+	case map[string]any:
+		fields := make(map[string]*structpb.Value, len(v))
+		for name, field := range v {
+			fields[name] = protoValue(field)
+		}
+		return structpb.NewStructValue(&structpb.Struct{Fields: fields})
+	case []any:
+		list := &structpb.ListValue{}
+		for _, element := range v {
+			list.Values = append(list.Values, protoValue(element))
+		}
+		return structpb.NewListValue(list)
+	case json.Number:
+		// The protocol has only doubles. Caveats accept larger integers as strings.
+		f, err := v.Float64()
+		if isInteger := !strings.ContainsAny(string(v), ".eE"); err != nil || isInteger && strconv.FormatFloat(f, 'f', -1, 64) != string(v) {
+			return structpb.NewStringValue(string(v))
+		}
+		return structpb.NewNumberValue(f)
+	case string:
+		return structpb.NewStringValue(v)
+	case bool:
+		return structpb.NewBoolValue(v)
+	}
+	return structpb.NewNullValue()
+}

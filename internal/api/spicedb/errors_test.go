@@ -1,0 +1,94 @@
+package spicedb
+
+import (
+	"context"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// unreachable are the reasons of operations that this API does not have. They would keep their code.
+var unreachable = strings.Fields(`TENANT_EXISTS NO_AUDIT_TRAIL AUDIT_INCOMPLETE OLD_REPLICA IMPORT_CONFLICT TOO_MANY_IMPORTS RESTORE_CONFLICT
+	RESTORE_INCOMPLETE CHANGES_UNAVAILABLE UNKNOWN_NODE NO_ANSWER NOT_FRESH OTHER_DISK OTHER_CLUSTER OTHER_FOUNDERS ADDRESS_IN_USE NO_NODE_PORT
+	NOT_CAUGHT_UP NOT_A_VOTER LAST_VOTER HEIR_FAILED MODEL_TOO_LARGE MODEL_CONFLICT MODELS_FULL NO_MODEL UNKNOWN_MODEL TUPLE_DIFFERS TUPLE_MISSING
+	OTHER_TYPE START_TOO_OLD HISTORY_MOVED`)
+
+func TestErrorTable_HasEveryReason(t *testing.T) {
+	codeNames := strings.Fields("INVALID_ARGUMENT PERMISSION_DENIED NOT_FOUND FAILED_PRECONDITION ALREADY_EXISTS OUT_OF_RANGE RESOURCE_EXHAUSTED")
+	documented := regexp.MustCompile(`\b[A-Z]+(_[A-Z]+)+\b`).FindAllString(string(must(os.ReadFile("../../../proto/pemba/v1/error.proto"))), -1)
+	if len(documented) < 80 {
+		t.Fatalf("error.proto has only %d reasons", len(documented))
+	}
+	for _, reason := range documented {
+		if _, ok := errorTable[reason]; ok == slices.Contains(unreachable, reason) && !slices.Contains(codeNames, reason) {
+			t.Errorf("%s must be either in errorTable or unreachable", reason)
+		}
+	}
+}
+
+// The rows that no short sequence of requests produces.
+func TestErrorTable_Codes(t *testing.T) {
+	for _, c := range []struct {
+		domain authz.Code
+		reason string
+		want   codes.Code
+	}{
+		{authz.OutOfRange, "TOKEN_TOO_OLD", codes.OutOfRange},
+		{authz.ResourceExhausted, "OVERLOADED", codes.ResourceExhausted},
+		{authz.Unauthenticated, "EXPIRED_KEY", codes.PermissionDenied},
+		{authz.UnknownOutcome, "UNKNOWN_OUTCOME", codes.DeadlineExceeded},
+		{authz.FailedPrecondition, "REQUEST_ID_TOO_OLD", codes.DeadlineExceeded},
+		{authz.Unavailable, "NO_LEADER", codes.Unavailable},
+		{authz.NotFound, "OF_A_LATER_VERSION", codes.NotFound},
+	} {
+		wantError(t, statusOf(&authz.Error{Code: c.domain, Reason: c.reason}), c.want, "UNSPECIFIED")
+	}
+}
+
+func TestWrite_WithUnknownOutcomeIsNotRepeatable(t *testing.T) {
+	f := open(t, nil, guard.Config{MaxWait: 2 * time.Second})
+	f.writeSchema(viewerSchema)
+	f.node.loses.Store(true)
+	_, err := f.WriteRelationships(context.WithoutCancel(f.ctx), &v1.WriteRelationshipsRequest{Updates: touches(viewers(1, 1))})
+	if wantError(t, err, codes.DeadlineExceeded, "UNSPECIFIED"); !strings.Contains(status.Convert(err).Message(), "unknown") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestCheckBulk_CountsEachCheckForTheRate(t *testing.T) {
+	f := open(t, nil, guard.Config{})
+	f.writeSchema(viewerSchema)
+	slow := metadata.NewOutgoingContext(f.ctx, metadata.Pairs("authorization", "Bearer slow"))
+	must(f.CheckBulkPermissions(slow, &v1.CheckBulkPermissionsRequest{Items: checksOf(viewers(1000, 1))}))
+	_, err := f.ReadSchema(slow, &v1.ReadSchemaRequest{})
+	if wantError(t, err, codes.ResourceExhausted, "UNSPECIFIED"); !regexp.MustCompile(`again in 1\dm`).MatchString(status.Convert(err).Message()) {
+		t.Errorf("got %v, want to wait for about 1,000 s", err)
+	}
+}
+
+func TestConsistency_CountsTokensOfSpiceDB(t *testing.T) {
+	f := open(t, nil, guard.Config{})
+	f.writeSchema(viewerSchema)
+	own := f.touch(viewers(1, 1)).GetToken()
+	for token, isForeign := range map[string]bool{
+		"GhUKEzE3MDAwMDAwMDAwMDAwMDAwMDA=": true, "GgYKBENOSUI=": true, "CAESAggB": true, // the current and the first format
+		own: false, own[4:]: false, "": false, "GhUK": false, "bm9uc2Vuc2U=": false,
+	} {
+		_, before := f.service.ForeignTokens()
+		_, err := f.ReflectSchema(f.ctx, &v1.ReflectSchemaRequest{Consistency: &v1.Consistency{Requirement: &v1.Consistency_AtLeastAsFresh{AtLeastAsFresh: &v1.ZedToken{Token: token}}}})
+		if _, after := f.service.ForeignTokens(); (after > before) != isForeign || (err == nil) != (isForeign || token == own) {
+			t.Errorf("%q: counted %d times; %v", token, after-before, err)
+		}
+	}
+}

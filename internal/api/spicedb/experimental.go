@@ -1,0 +1,68 @@
+package spicedb
+
+import (
+	"context"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+)
+
+// experimentalServer serves the earlier names of methods. Their messages have other names, but the
+// same encoding.
+type experimentalServer struct {
+	v1.UnimplementedExperimentalServiceServer
+	permissions *permissionServer
+	schemas     *schemaServer
+}
+
+// forward calls a method with messages that have the same encoding as request and reply.
+func forward[Request, Reply proto.Message](request proto.Message, as Request, method func(Request) (Reply, error), reply proto.Message) error {
+	if err := recode(request, as); err != nil {
+		return err
+	}
+	answer, err := method(as)
+	if err != nil {
+		return err
+	}
+	return recode(answer, reply)
+}
+
+func recode(from, to proto.Message) error {
+	encoded, err := proto.Marshal(from)
+	if err != nil {
+		return err
+	}
+	return proto.Unmarshal(encoded, to)
+}
+
+func (s *experimentalServer) BulkCheckPermission(ctx context.Context, r *v1.BulkCheckPermissionRequest) (*v1.BulkCheckPermissionResponse, error) {
+	reply := &v1.BulkCheckPermissionResponse{}
+	return reply, forward(r, &v1.CheckBulkPermissionsRequest{}, func(r *v1.CheckBulkPermissionsRequest) (*v1.CheckBulkPermissionsResponse, error) {
+		return s.permissions.checkBulk(ctx, r, false) // its response has no traces
+	}, reply)
+}
+
+func (s *experimentalServer) ExperimentalReflectSchema(ctx context.Context, r *v1.ExperimentalReflectSchemaRequest) (*v1.ExperimentalReflectSchemaResponse, error) {
+	reply := &v1.ExperimentalReflectSchemaResponse{}
+	return reply, forward(r, &v1.ReflectSchemaRequest{}, func(r *v1.ReflectSchemaRequest) (*v1.ReflectSchemaResponse, error) {
+		return s.schemas.ReflectSchema(ctx, r)
+	}, reply)
+}
+
+func (s *experimentalServer) BulkExportRelationships(r *v1.BulkExportRelationshipsRequest, stream grpc.ServerStreamingServer[v1.BulkExportRelationshipsResponse]) error {
+	return s.permissions.export(r, stream, func(page []*v1.Relationship, after *v1.Cursor) any {
+		return &v1.BulkExportRelationshipsResponse{Relationships: page, AfterResultCursor: after}
+	})
+}
+
+func (s *experimentalServer) BulkImportRelationships(stream grpc.ClientStreamingServer[v1.BulkImportRelationshipsRequest, v1.BulkImportRelationshipsResponse]) error {
+	created, err := s.permissions.createAll(stream.Context(), func() ([]*v1.Relationship, error) {
+		r, err := stream.Recv()
+		return r.GetRelationships(), err
+	})
+	if err != nil {
+		return err
+	}
+	return stream.SendAndClose(&v1.BulkImportRelationshipsResponse{NumLoaded: created})
+}

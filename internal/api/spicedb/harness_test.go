@@ -1,0 +1,171 @@
+package spicedb
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"github.com/authzed/authzed-go/v1"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/check"
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/store"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A fixture is a node with this front door, and SpiceDB's Go client. A key is a list of scopes, "all",
+// "slow" with a rate of 1, or "only-TENANT".
+type fixture struct {
+	*authzed.ClientWithExperimental
+	t       *testing.T
+	ctx     context.Context // with the key "all"
+	conn    *grpc.ClientConn
+	service *authz.Service
+	guard   *guard.Server
+	node    *lossyNode
+}
+
+// A lossyNode can lose writes without learning that.
+type lossyNode struct {
+	*cluster.Node
+	loses atomic.Bool
+}
+
+func (n *lossyNode) Propose(ctx context.Context, c store.Command) (store.Outcome, error) {
+	if n.loses.Load() {
+		return store.Outcome{}, member.ErrUnknownOutcome
+	}
+	return n.Node.Propose(ctx, c)
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// open starts a fixture. now is its clock, nil = the real one.
+func open(t *testing.T, now func() int64, limits guard.Config) *fixture {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	t.Cleanup(cancel)
+	quiet := slog.New(slog.DiscardHandler)
+	f := &fixture{t: t, ctx: metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer all")}
+	f.node = &lossyNode{Node: must(cluster.Open(ctx, cluster.Config{DataDir: t.TempDir(), HeartbeatTimeout: 10 * time.Millisecond, HorizonWindow: -1, Now: now, Logger: quiet}))}
+	t.Cleanup(func() { f.node.Close() })
+	checker := must(check.New(check.Options{}))
+	t.Cleanup(checker.Close)
+	f.service = authz.New(f.node, checker, authz.Options{Now: now, Caller: guard.CallerOf})
+	limits.Log, limits.Clients = quiet, newClients()
+	f.guard = guard.New(limits)
+	Register(f.guard, Config{Service: f.service, Version: "v1.2.3+dirty", Checkpoints: 20 * time.Millisecond})
+	listener, served := must(net.Listen("tcp", "127.0.0.1:0")), make(chan error, 1)
+	go func() { served <- f.guard.Serve(listener) }()
+	plaintext := grpc.WithTransportCredentials(insecure.NewCredentials())
+	f.conn = must(grpc.NewClient(listener.Addr().String(), plaintext))
+	f.ClientWithExperimental = must(authzed.NewClientWithExperimentalAPIs(listener.Addr().String(), plaintext))
+	t.Cleanup(func() {
+		if err := errors.Join(f.conn.Close(), f.Close(), f.guard.Shutdown(ctx), <-served); err != nil {
+			t.Errorf("shut down: %v", err)
+		}
+	})
+	return f
+}
+
+func newClients() guard.Clients {
+	rights := map[string]*authz.Rights{
+		"all":        nil,
+		"slow":       {Scopes: authz.AllScopes, Rate: authz.NewLimit(1)},
+		"only-shop":  {Scopes: authz.AllScopes, Tenants: []string{"shop"}},
+		"only-shop*": {Scopes: authz.AllScopes, Tenants: []string{"shop*"}},
+		"check":      {Scopes: authz.ScopeCheck},
+		"schema":     {Scopes: authz.ScopeSchema},
+	}
+	return func(_ context.Context, key, _ string) (guard.Client, error) {
+		if r, ok := rights[key]; ok {
+			return guard.Client{Name: key, Credential: guard.CredentialKey, Rights: r}, nil
+		} else if key == "" {
+			return guard.Client{}, guard.ErrNoKey
+		}
+		return guard.Client{}, guard.ErrWrongKey
+	}
+}
+
+func (f *fixture) writeSchema(text string) {
+	f.t.Helper()
+	if _, err := f.WriteSchema(f.ctx, &v1.WriteSchemaRequest{Schema: text}); err != nil {
+		f.t.Fatal(err)
+	}
+}
+
+func touches(tuples []tuple.Tuple) (updates []*v1.RelationshipUpdate) {
+	for _, t := range tuples {
+		updates = append(updates, &v1.RelationshipUpdate{Operation: v1.RelationshipUpdate_OPERATION_TOUCH, Relationship: protoTuple(t)})
+	}
+	return updates
+}
+
+func parseTuples(text string) (tuples []tuple.Tuple) {
+	for line := range strings.Lines(text) {
+		tuples = append(tuples, must(tuple.ParseTuple(strings.TrimSpace(line))))
+	}
+	return tuples
+}
+
+// touch writes tuples and returns the token.
+func (f *fixture) touch(tuples []tuple.Tuple) *v1.ZedToken {
+	f.t.Helper()
+	r, err := f.WriteRelationships(f.ctx, &v1.WriteRelationshipsRequest{Updates: touches(tuples)})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return r.GetWrittenAt()
+}
+
+// readAll returns the messages of a stream up to its end or error.
+func readAll[M any](stream grpc.ServerStreamingClient[M], err error) (all []*M, _ error) {
+	for err == nil {
+		var m *M
+		if m, err = stream.Recv(); err == nil {
+			all = append(all, m)
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		return all, nil
+	}
+	return all, err
+}
+
+func infoOf(err error) *errdetails.ErrorInfo {
+	for _, d := range status.Convert(err).Details() {
+		if info, ok := d.(*errdetails.ErrorInfo); ok {
+			return info
+		}
+	}
+	return nil
+}
+
+// wantError checks the code of an error, and its reason without the prefix.
+func wantError(t *testing.T, err error, code codes.Code, reason string) {
+	t.Helper()
+	if info := infoOf(err); status.Code(err) != code || info.GetDomain() != "authzed.com" || info.GetReason() != "ERROR_REASON_"+reason {
+		t.Errorf("got %v with %v, want %v, %s", err, info, code, reason)
+	}
+}

@@ -1,0 +1,99 @@
+package spicedb
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+)
+
+// registerHTTP adds the routes of registered services.
+func registerHTTP(to *guard.Server, services []string) {
+	isStream := map[string]bool{} // by route: the response is a stream
+	to.Gateway(guard.Gateway{
+		Services: services, Patterns: map[string]guard.Auth{"/v1/": guard.AuthKey}, Handler: newGateway,
+		Refuse: func(w http.ResponseWriter, r *http.Request, e *authz.Error) { refuse(w, e, isStream[r.Pattern]) },
+	})
+	for _, m := range to.Methods() {
+		isStream[m.Route] = m.IsStream && !m.ClientStreams
+	}
+}
+
+func newGateway(conn grpc.ClientConnInterface) http.Handler {
+	mux := runtime.NewServeMux(
+		runtime.WithMarshalerOption(runtime.MIMEWildcard, jsonCodec),
+		runtime.WithErrorHandler(writeError),
+		runtime.WithIncomingHeaderMatcher(func(string) (string, bool) { return "", false }), // the guard passes all
+		runtime.WithWriteContentLength(),
+	)
+	ctx := context.Background()
+	if err := errors.Join(
+		v1.RegisterPermissionsServiceHandlerClient(ctx, mux, v1.NewPermissionsServiceClient(conn)),
+		v1.RegisterSchemaServiceHandlerClient(ctx, mux, v1.NewSchemaServiceClient(conn)),
+		v1.RegisterWatchServiceHandlerClient(ctx, mux, v1.NewWatchServiceClient(conn)),
+		v1.RegisterExperimentalServiceHandlerClient(ctx, mux, v1.NewExperimentalServiceClient(conn)),
+	); err != nil {
+		panic(err) // the generated code returns none
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Del("Content-Type") // every body is JSON; the gateway would log invalid types
+		mux.ServeHTTP(w, r)
+	})
+}
+
+// jsonCodec is the default codec of grpc-gateway, which SpiceDB uses, with a stricter decoder.
+var jsonCodec = codec{&runtime.JSONPb{MarshalOptions: protojson.MarshalOptions{EmitUnpopulated: true}}}
+
+type codec struct{ *runtime.JSONPb }
+
+// NewDecoder refuses unknown fields in changes: without its misspelled caveat, precondition or part
+// of a filter, a request would grant or delete more than its sender wants.
+func (codec) NewDecoder(r io.Reader) runtime.Decoder {
+	decoder := json.NewDecoder(r)
+	return runtime.DecoderFunc(func(into any) error {
+		var text json.RawMessage
+		if err := decoder.Decode(&text); err != nil {
+			return err
+		}
+		switch into.(type) {
+		case *v1.WriteRelationshipsRequest, *v1.DeleteRelationshipsRequest, *v1.ImportBulkRelationshipsRequest, *v1.BulkImportRelationshipsRequest:
+			return protojson.Unmarshal(text, into.(proto.Message))
+		}
+		return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(text, into.(proto.Message))
+	})
+}
+
+// writeError writes an error of a method, or of the gateway itself, which has no details.
+func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
+	if st := status.Convert(err); st.Code() == codes.InvalidArgument && len(st.Proto().GetDetails()) == 0 {
+		err = statusOf(&authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: "the request cannot be read: " + st.Message()})
+	}
+	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
+}
+
+// refuse writes a refusal of the guard as the gateway writes the errors of methods.
+func refuse(w http.ResponseWriter, e *authz.Error, isStream bool) {
+	st := status.Convert(statusOf(e))
+	var body any = st.Proto()
+	if isStream {
+		body = map[string]any{"error": body}
+	}
+	if st.Code() == codes.Unauthenticated {
+		w.Header().Set("WWW-Authenticate", "Bearer")
+	}
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(runtime.HTTPStatusFromCode(st.Code()))
+	_ = jsonCodec.NewEncoder(w).Encode(body) // fails only if the client is gone
+}

@@ -1,0 +1,264 @@
+package spicedb
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const viewerSchema = `definition user {}
+caveat has(data any) { data != null }
+definition doc {
+	relation parent: doc
+	relation viewer: user | user:* | user with has
+	relation banned: user
+	permission view = viewer + parent->view
+	permission read = viewer - banned
+}`
+
+// viewers returns n tuples of doc:a, whose subjects have IDs of at least idLen bytes.
+func viewers(n, idLen int) (tuples []tuple.Tuple) {
+	for i := range n {
+		tuples = append(tuples, tuple.Tuple{Object: tuple.Object{Type: "doc", ID: "a"}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: fmt.Sprintf("%0*d", idLen, i)}})
+	}
+	return tuples
+}
+
+func checksOf(tuples []tuple.Tuple) (items []*v1.CheckBulkPermissionsRequestItem) {
+	for _, t := range tuples {
+		items = append(items, &v1.CheckBulkPermissionsRequestItem{Resource: protoObject(t.Object), Permission: t.Relation, Subject: protoSubject(t.Subject)})
+	}
+	return items
+}
+
+// acceptedByClients fails unless m can be decoded with the depth limit of clients in other languages.
+// The Go client has checked its size.
+func acceptedByClients(t *testing.T, m proto.Message) {
+	t.Helper()
+	if err := (proto.UnmarshalOptions{RecursionLimit: 100}).Unmarshal(must(proto.Marshal(m)), m.ProtoReflect().New().Interface()); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestLimits_OfRequests(t *testing.T) {
+	f := open(t, nil, guard.Config{})
+	f.writeSchema(viewerSchema)
+	tuples := viewers(10_001, 1)
+	absent := slices.Repeat([]*v1.Precondition{{Operation: v1.Precondition_OPERATION_MUST_NOT_MATCH, Filter: &v1.RelationshipFilter{ResourceType: "doc", OptionalResourceId: "b"}}}, 1001)
+	text := func(n int) *structpb.Struct {
+		return must(structpb.NewStruct(map[string]any{"data": strings.Repeat("<", n-len(`{"data":""}`))}))
+	}
+	withContext := func(n int) []*v1.RelationshipUpdate {
+		updates := touches(parseTuples("doc:c#viewer@user:ann[has]"))
+		updates[0].Relationship.OptionalCaveat.Context = text(n)
+		return updates
+	}
+	for reason, pair := range map[string][2]*v1.WriteRelationshipsRequest{
+		"TOO_MANY_UPDATES_IN_REQUEST":       {{Updates: touches(tuples[1:])}, {Updates: touches(tuples)}},
+		"TOO_MANY_PRECONDITIONS_IN_REQUEST": {{OptionalPreconditions: absent[1:]}, {OptionalPreconditions: absent}},
+		"TRANSACTION_METADATA_TOO_LARGE":    {{OptionalTransactionMetadata: text(65_000)}, {OptionalTransactionMetadata: text(65_001)}},
+		"MAX_RELATIONSHIP_CONTEXT_SIZE":     {{Updates: withContext(64 << 10)}, {Updates: withContext(64<<10 + 1)}},
+	} {
+		if _, err := f.WriteRelationships(f.ctx, pair[0]); err != nil {
+			t.Errorf("at the limit of %s: %v", reason, err)
+		}
+		_, err := f.WriteRelationships(f.ctx, pair[1])
+		wantError(t, err, codes.InvalidArgument, reason)
+	}
+	_, err := f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: checksOf(tuples)})
+	wantError(t, err, codes.InvalidArgument, "TOO_MANY_CHECKS_IN_REQUEST")
+
+	// Each response stays within what the client accepts.
+	items := checksOf(tuples[1:])
+	for i, p := range must(f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: items, WithTracing: true})).GetPairs() {
+		if p.GetItem().GetDebugTrace().GetCheck().GetResult() != v1.CheckDebugTrace_PERMISSIONSHIP_HAS_PERMISSION || !proto.Equal(p.GetRequest(), items[i]) {
+			t.Fatalf("item %d: %v", i, p)
+		}
+		items[i].Permission = "unknown"
+	}
+	if last := must(f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: items})).GetPairs()[len(items)-1]; last.GetError().GetCode() != int32(codes.FailedPrecondition) {
+		t.Errorf("got %v", last)
+	}
+}
+
+// The generated decoder would overflow the stack and end the process.
+func TestLimits_OfNestedRequests(t *testing.T) {
+	f := open(t, nil, guard.Config{})
+	const levels = 50_000 // of Struct, its entry, Value
+	sizes := make([]int, 3*levels)
+	for i := len(sizes) - 2; i >= 0; i-- {
+		sizes[i] = 1 + protowire.SizeBytes(sizes[i+1])
+	}
+	var nested []byte
+	for i, size := range sizes {
+		nested = protowire.AppendVarint(protowire.AppendTag(nested, []protowire.Number{5, 1, 2}[i%3], protowire.BytesType), uint64(size))
+	}
+	request := &v1.CheckPermissionRequest{}
+	request.ProtoReflect().SetUnknown(nested)
+	if _, err := f.CheckPermission(f.ctx, request); err == nil {
+		t.Error("the request was accepted")
+	}
+	for body, want := range map[string]string{
+		`{"context": ` + strings.Repeat(`{"a":`, 40) + "1" + strings.Repeat("}", 41): "nested too deeply",
+		`{"context": {"a": [` + strings.Repeat("0,", 2_000_000) + "0]}}":             "more than 200000 objects",
+		`{"context": {"a": "` + strings.Repeat("a", 65<<10) + `"}}`:                  "the context has",
+		`{"resource": 5}`: "MALFORMED_REQUEST",
+	} {
+		if code, got := f.post("/v1/permissions/check", body); code != http.StatusBadRequest || !strings.Contains(got, want) {
+			t.Errorf("got %d, %s; want %q", code, got, want)
+		}
+	}
+}
+
+func (f *fixture) post(path, body string) (status int, text string) {
+	r := must(http.NewRequestWithContext(f.ctx, "POST", "http://"+f.conn.Target()+path, strings.NewReader(body)))
+	r.Header.Set("Authorization", "Bearer all")
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded") // as curl -d sends
+	r.Close = true
+	response := must(http.DefaultClient.Do(r))
+	defer response.Body.Close()
+	return response.StatusCode, string(must(io.ReadAll(response.Body)))
+}
+
+func TestHTTP_NeverIgnoresAPartOfAChange(t *testing.T) {
+	f := open(t, nil, guard.Config{})
+	f.writeSchema(viewerSchema)
+	f.touch(viewers(1, 1))
+	const relationship = `{"relationships": [{"resource": {"objectType": "doc", "objectId": "b"}, "relation": "viewer", "subject": {"object": {"objectType": "user", "objectId": "ann"}}}]}`
+	for path, body := range map[string]string{
+		"/v1/relationships/delete":     `{"relationshipFilter": {"resourceType": "doc", "resourceId": "b"}}`,
+		"/v1/relationships/importbulk": relationship + `{"relationships": [`,
+	} {
+		if code, got := f.post(path, body); code != http.StatusBadRequest {
+			t.Errorf("%s: got %d, %s", path, code, got)
+		}
+	}
+	if _, got := f.post("/v1/relationships/read", `{"relationshipFilter": {"resourceType": "doc"}, "unknown": 1}`); strings.Count(got, `"objectId":"a"`) != 1 || strings.Count(got, "\n") != 1 {
+		t.Errorf("got %s", got)
+	}
+	if code, got := f.post("/v1/nothing", "{}"); code != http.StatusNotFound || !strings.Contains(got, `"code":5`) {
+		t.Errorf("got %d, %s", code, got)
+	}
+}
+
+func TestLimits_OfTracesAndTrees(t *testing.T) {
+	f := open(t, nil, guard.Config{})
+	f.writeSchema(viewerSchema)
+	var chain string
+	for i := range 45 {
+		chain += fmt.Sprintf("doc:%d#parent@doc:%d\n", i, i+1)
+	}
+	deep := strings.Repeat(`{"a":`, 20) + "1" + strings.Repeat("}", 20)
+	f.touch(parseTuples(chain + `doc:45#viewer@user:ann` + "\n" + `doc:38#viewer@user:bob[has:{"data":` + deep + `}]`))
+	for _, user := range []string{"ann", "bob"} {
+		reply := must(f.CheckBulkPermissions(f.ctx, &v1.CheckBulkPermissionsRequest{Items: checksOf(parseTuples("doc:0#view@user:" + user)), WithTracing: true}))
+		acceptedByClients(t, reply)
+		levels := 1
+		for s := reply.GetPairs()[0].GetItem().GetDebugTrace().GetCheck(); len(s.GetSubProblems().GetTraces()) > 0; s = s.GetSubProblems().GetTraces()[0] {
+			levels++
+		}
+		if levels != 40 {
+			t.Errorf("the trace for %s has %d levels", user, levels)
+		}
+	}
+	expand := func(id string) (*v1.ExpandPermissionTreeResponse, error) {
+		return f.ExpandPermissionTree(f.ctx, &v1.ExpandPermissionTreeRequest{Resource: &v1.ObjectReference{ObjectType: "doc", ObjectId: id}, Permission: "view"})
+	}
+	acceptedByClients(t, must(expand("26"))) // 20 documents with 2 levels each
+	_, err := expand("25")
+	wantError(t, err, codes.ResourceExhausted, "MAXIMUM_DEPTH_EXCEEDED")
+
+	// Each document doubles the tree.
+	var diamonds string
+	for i := range 18 {
+		diamonds += fmt.Sprintf("doc:l%d#parent@doc:l%d\ndoc:l%[1]d#parent@doc:r%[2]d\ndoc:r%[1]d#parent@doc:l%[2]d\ndoc:r%[1]d#parent@doc:r%[2]d\n", i, i+1)
+	}
+	f.touch(parseTuples(diamonds))
+	_, err = expand("l0")
+	wantError(t, err, codes.FailedPrecondition, "UNSPECIFIED")
+}
+
+// The import is larger than the memory for requests, and the export than a message.
+func TestLimits_OfLargeStreams(t *testing.T) {
+	f := open(t, nil, guard.Config{MaxBytes: 4 << 20})
+	f.writeSchema(viewerSchema)
+	tuples := viewers(6000, 1000)
+	upload := must(f.ImportBulkRelationships(f.ctx))
+	for batch := range slices.Chunk(tuples, 500) {
+		r := &v1.ImportBulkRelationshipsRequest{}
+		for _, t := range batch {
+			r.Relationships = append(r.Relationships, protoTuple(t))
+		}
+		must(0, upload.Send(r))
+	}
+	if n := must(upload.CloseAndRecv()).GetNumLoaded(); n != 6000 {
+		t.Errorf("%d were loaded", n)
+	}
+	exported := 0
+	for _, page := range must(readAll(f.ExportBulkRelationships(f.ctx, &v1.ExportBulkRelationshipsRequest{OptionalLimit: 100_000}))) {
+		exported += len(page.GetRelationships())
+	}
+	if _, text := f.post("/v1/relationships/exportbulk", `{"optionalLimit": 100}`); exported != 6000 || strings.Count(text, `"relation"`) != 6000 {
+		t.Errorf("%d were exported, and %d over HTTP", exported, strings.Count(text, `"relation"`))
+	}
+}
+
+func TestImport_SaysHowManyAreDurable(t *testing.T) {
+	f := open(t, nil, guard.Config{})
+	f.writeSchema(viewerSchema)
+	r := &v1.ImportBulkRelationshipsRequest{}
+	for _, t := range viewers(10_002, 1) {
+		r.Relationships = append(r.Relationships, protoTuple(t))
+	}
+	r.Relationships[10_001].OptionalCaveat = &v1.ContextualizedCaveat{}
+	upload := must(f.ImportBulkRelationships(f.ctx))
+	must(0, upload.Send(r))
+	_, err := upload.CloseAndRecv()
+	if infoOf(err).GetMetadata()["durable"] != "10000" || !strings.Contains(err.Error(), "relationships[10001]: the first 10000 tuples are durable") {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestWatch_SplitsLargeRevisions(t *testing.T) {
+	f := open(t, nil, guard.Config{})
+	f.writeSchema(viewerSchema)
+	from, tuples := f.touch(viewers(1, 2)), viewers(45, 1)
+	for i := range tuples { // small as JSON, large as a message
+		tuples[i].Caveat, tuples[i].Context = "has", `{"data":[`+strings.Repeat("0,", 6000)+`0]}`
+	}
+	written := f.touch(tuples)
+	stream := must(f.Watch(f.ctx, &v1.WatchRequest{OptionalStartCursor: from}))
+	messages := 0
+	for left := len(tuples); left > 0; messages++ {
+		r := must(stream.Recv())
+		want := from
+		if left -= len(r.GetUpdates()); left == 0 {
+			want = written
+		}
+		if !proto.Equal(r.GetChangesThrough(), want) {
+			t.Errorf("with %d updates left, the token is %v", left, r.GetChangesThrough())
+		}
+	}
+	if messages < 2 {
+		t.Errorf("%d messages", messages)
+	}
+}
+
+func TestProtoStruct_KeepsLargeIntegers(t *testing.T) {
+	const stored = `{"big":9007199254740993,"exact":1000000000000000000,"list":[1.5,null,true,"<"]}`
+	if got, want := jsonOf(protoStruct(stored)), strings.Replace(stored, "9007199254740993", `"9007199254740993"`, 1); got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

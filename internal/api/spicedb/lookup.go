@@ -1,0 +1,137 @@
+package spicedb
+
+import (
+	"cmp"
+	"slices"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// lookupPermissionship also serves excluded subjects, for which "has permission" means that the
+// exclusion is certain.
+func lookupPermissionship(d authz.Decision) v1.LookupPermissionship {
+	if d == authz.Conditional {
+		return v1.LookupPermissionship_LOOKUP_PERMISSIONSHIP_CONDITIONAL_PERMISSION
+	}
+	return v1.LookupPermissionship_LOOKUP_PERMISSIONSHIP_HAS_PERMISSION
+}
+
+// eachListed calls use for the results of a list, until one is undecidable or use fails.
+func eachListed(stream grpc.ServerStream, list *authz.List, use func(authz.Listed) error) error {
+	var failed error
+	err := list.Each(stream.Context(), func(r authz.Listed) bool {
+		if failed = r.Err; failed == nil {
+			failed = use(r)
+		}
+		return failed == nil
+	})
+	return cmp.Or(failed, err)
+}
+
+func (s *permissionServer) LookupResources(r *v1.LookupResourcesRequest, stream grpc.ServerStreamingServer[v1.LookupResourcesResponse]) (err error) {
+	request := authz.ListObjectsRequest{
+		Tenant: s.begin(stream.Context()), Type: r.GetResourceObjectType(), Permission: r.GetPermission(), Subject: subjectOf(r.GetSubject()), Limit: int(r.GetOptionalLimit()),
+	}
+	if request.Context, err = contextOf(r.GetContext()); err != nil {
+		return err
+	}
+	if request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor()); err != nil {
+		return err
+	}
+	list, err := s.service.ListObjects(stream.Context(), request)
+	if err != nil {
+		return err
+	}
+	reply, release := &v1.LookupResourcesResponse{LookedUpAt: &v1.ZedToken{Token: list.Token}, AfterResultCursor: &v1.Cursor{}}, list.ReleaseSlot
+	return eachListed(stream, list, func(r authz.Listed) error {
+		reply.ResourceObjectId, reply.AfterResultCursor.Token = r.ID, list.CursorAfter()
+		reply.Permissionship, reply.PartialCaveatInfo = lookupPermissionship(r.Decision), partialInfo(r.Decision, r.Missing)
+		return guard.SendReleasingSlot(stream, reply, release)
+	})
+}
+
+// LookupSubjects sends the wildcard last, when its exceptions are known.
+func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream grpc.ServerStreamingServer[v1.LookupSubjectsResponse]) error {
+	list, err := s.listSubjects(stream, r)
+	if err != nil {
+		return err
+	}
+	send := func(r authz.Listed, excluded []*v1.ResolvedSubject) error {
+		return guard.SendReleasingSlot(stream, subjectResponse(list.Token, resolvedSubject(r), excluded), list.ReleaseSlot)
+	}
+	var (
+		wildcard      authz.Listed // denied unless it is listed, which it is before all that can fare worse
+		excluded      []*v1.ResolvedSubject
+		excludedBytes int
+	)
+	withWildcard := r.GetWildcardOption() != v1.LookupSubjectsRequest_WILDCARD_OPTION_EXCLUDE_WILDCARDS
+	err = eachListed(stream, list, func(r authz.Listed) error {
+		if r.ID == tuple.Wildcard {
+			wildcard = r
+			return nil
+		}
+		if withWildcard && faresWorse(r, wildcard) {
+			subject := resolvedSubject(r)
+			excluded = append(excluded, subject)
+			if excludedBytes += proto.Size(subject) + len(r.ID) + 6; excludedBytes > maxMessageBytes {
+				return responseTooLarge("the subjects that are excluded from the wildcard", `use "pemba list subjects", which streams them`)
+			}
+			if r.IsNegated { // only the wildcard grants it anything
+				return nil
+			}
+		}
+		if r.Decision == authz.Denied {
+			return nil
+		}
+		return send(r, nil)
+	})
+	if err != nil || !withWildcard || wildcard.Decision == authz.Denied {
+		return err
+	}
+	return send(wildcard, excluded)
+}
+
+// faresWorse reports whether there can be a context in which the wildcard is allowed and r is not.
+func faresWorse(r, wildcard authz.Listed) bool {
+	bothConditional := r.Decision == authz.Conditional && wildcard.Decision == authz.Conditional
+	return r.Decision < wildcard.Decision || bothConditional && r.IsNegated && !slices.Equal(r.Missing, wildcard.Missing)
+}
+
+func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSubjectsRequest) (list *authz.List, err error) {
+	request := authz.ListSubjectsRequest{
+		Tenant: s.begin(stream.Context()), Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
+		Type: r.GetSubjectObjectType(), Relation: r.GetOptionalSubjectRelation(),
+	}
+	if r.GetOptionalConcreteLimit() != 0 {
+		return nil, unimplemented("the limit of LookupSubjects", "omit it, and cancel the call when you have enough")
+	}
+	if request.Context, err = contextOf(r.GetContext()); err != nil {
+		return nil, err
+	}
+	if request.Consistency, err = consistencyOf(r.GetConsistency()); err != nil {
+		return nil, err
+	}
+	return s.service.ListSubjects(stream.Context(), request)
+}
+
+func resolvedSubject(r authz.Listed) *v1.ResolvedSubject {
+	return &v1.ResolvedSubject{SubjectObjectId: r.ID, Permissionship: lookupPermissionship(r.Decision), PartialCaveatInfo: partialInfo(r.Decision, r.Missing)}
+}
+
+// subjectResponse also sets the deprecated fields, which older clients read.
+func subjectResponse(token string, s *v1.ResolvedSubject, excluded []*v1.ResolvedSubject) *v1.LookupSubjectsResponse {
+	var ids []string
+	for _, e := range excluded {
+		ids = append(ids, e.GetSubjectObjectId())
+	}
+	return &v1.LookupSubjectsResponse{
+		LookedUpAt: &v1.ZedToken{Token: token}, Subject: s, ExcludedSubjects: excluded,
+		SubjectObjectId: s.GetSubjectObjectId(), Permissionship: s.GetPermissionship(), PartialCaveatInfo: s.GetPartialCaveatInfo(), ExcludedSubjectIds: ids,
+	}
+}

@@ -1,0 +1,98 @@
+package spicedb
+
+import (
+	"cmp"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func (s *permissionServer) ReadRelationships(r *v1.ReadRelationshipsRequest, stream grpc.ServerStreamingServer[v1.ReadRelationshipsResponse]) (err error) {
+	ctx := stream.Context()
+	request := authz.ReadRequest{Tenant: s.begin(ctx), Limit: int(r.GetOptionalLimit())}
+	if request.Filter, err = filterOf("relationship_filter", r.GetRelationshipFilter()); err != nil {
+		return err
+	}
+	if request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor()); err != nil {
+		return err
+	}
+	reading, err := s.service.Read(ctx, request)
+	if err != nil {
+		return err
+	}
+	var failed error
+	reply, release := &v1.ReadRelationshipsResponse{ReadAt: &v1.ZedToken{Token: reading.Token}, AfterResultCursor: &v1.Cursor{}}, reading.ReleaseSlot
+	err = reading.Each(ctx, func(t tuple.Tuple) bool {
+		reply.Relationship, reply.AfterResultCursor.Token = protoTuple(t), reading.CursorAfter()
+		failed = guard.SendReleasingSlot(stream, reply, release)
+		return failed == nil
+	})
+	return cmp.Or(failed, err)
+}
+
+// An exportMessage is the request of ExportBulkRelationships or of its experimental version.
+type exportMessage interface {
+	GetConsistency() *v1.Consistency
+	GetOptionalLimit() uint32
+	GetOptionalCursor() *v1.Cursor
+	GetOptionalRelationshipFilter() *v1.RelationshipFilter
+}
+
+func (s *permissionServer) ExportBulkRelationships(r *v1.ExportBulkRelationshipsRequest, stream grpc.ServerStreamingServer[v1.ExportBulkRelationshipsResponse]) error {
+	return s.export(r, stream, func(page []*v1.Relationship, after *v1.Cursor) any {
+		return &v1.ExportBulkRelationshipsResponse{Relationships: page, AfterResultCursor: after}
+	})
+}
+
+// defaultPage is the number of tuples in a message of an export, unless the request has a limit.
+const defaultPage = 1000
+
+// export sends all selected tuples in the messages that response makes. The limit is that of one message.
+func (s *permissionServer) export(r exportMessage, stream grpc.ServerStream, response func([]*v1.Relationship, *v1.Cursor) any) error {
+	reading, err := s.openExport(r, stream)
+	if domainError(err, "NO_SCHEMA") != nil && r.GetOptionalRelationshipFilter() == nil {
+		return nil // there are no tuples
+	} else if err != nil {
+		return err
+	}
+	var (
+		page   []*v1.Relationship
+		bytes  int
+		failed error
+	)
+	send := func() {
+		failed = guard.SendReleasingSlot(stream, response(page, &v1.Cursor{Token: reading.CursorAfter()}), reading.ReleaseSlot)
+		page, bytes = page[:0], 0
+	}
+	limit := cmp.Or(int(r.GetOptionalLimit()), defaultPage)
+	err = reading.Each(stream.Context(), func(t tuple.Tuple) bool {
+		page, bytes = append(page, protoTuple(t)), bytes+t.Size()
+		if len(page) == limit || bytes >= batchBytes {
+			send()
+		}
+		return failed == nil
+	})
+	if err == nil && len(page) > 0 {
+		send()
+	}
+	return cmp.Or(failed, err)
+}
+
+func (s *permissionServer) openExport(r exportMessage, stream grpc.ServerStream) (reading *authz.Reading, err error) {
+	ctx := stream.Context()
+	method, _ := grpc.Method(ctx)
+	request := authz.ReadRequest{Tenant: s.begin(ctx), Method: method[1:]}
+	if f := r.GetOptionalRelationshipFilter(); f != nil {
+		if request.Filter, err = filterOf("optional_relationship_filter", f); err != nil {
+			return nil, err
+		}
+	}
+	if request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor()); err != nil {
+		return nil, err
+	}
+	return s.service.Export(ctx, guard.Caller(ctx), request)
+}

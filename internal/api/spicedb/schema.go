@@ -1,0 +1,155 @@
+package spicedb
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/schema"
+)
+
+type schemaServer struct {
+	v1.UnimplementedSchemaServiceServer
+	base
+}
+
+// ReadSchema has no consistency in its request. It reads the latest schema, because backups export at
+// its token.
+func (s *schemaServer) ReadSchema(ctx context.Context, _ *v1.ReadSchemaRequest) (*v1.ReadSchemaResponse, error) {
+	source, token, err := s.service.ReadSchema(ctx, s.begin(ctx), authz.Consistency{Level: authz.Latest})
+	if err != nil {
+		return nil, schemaNotFound(err)
+	}
+	return &v1.ReadSchemaResponse{SchemaText: source, ReadAt: &v1.ZedToken{Token: token}}, nil
+}
+
+// schemaNotFound returns the error of a request that reads the schema.
+func schemaNotFound(err error) error {
+	if e := domainError(err, "NO_SCHEMA"); e != nil {
+		return withCase(e, "no_schema_to_read")
+	}
+	return err
+}
+
+func (s *schemaServer) WriteSchema(ctx context.Context, r *v1.WriteSchemaRequest) (*v1.WriteSchemaResponse, error) {
+	request := authz.WriteSchemaRequest{Tenant: s.begin(ctx), Source: r.GetSchema(), SkipUnchanged: true}
+	if strings.TrimSpace(request.Source) == "" {
+		return nil, invalid("schema", "the schema is empty", "write at least one definition")
+	}
+	token, _, err := s.service.WriteSchema(ctx, guard.Caller(ctx), request)
+	if err != nil {
+		return nil, err
+	}
+	return &v1.WriteSchemaResponse{WrittenAt: &v1.ZedToken{Token: token}}, nil
+}
+
+func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaRequest) (*v1.ReflectSchemaResponse, error) {
+	filters := schemaFilters(r.GetOptionalFilters())
+	if err := filters.validate(); err != nil {
+		return nil, err
+	}
+	p, err := s.viewpoint(ctx, r.GetConsistency())
+	if err != nil {
+		return nil, schemaNotFound(err)
+	}
+	reply, bytes := &v1.ReflectSchemaResponse{ReadAt: &v1.ZedToken{Token: p.Token}}, 0
+	for _, d := range p.Schema().Definitions {
+		if selected := filters.ofDefinition(d.Name); len(filters) == 0 || len(selected) > 0 {
+			definition := reflectDefinition(d, selected)
+			reply.Definitions = append(reply.Definitions, definition)
+			if bytes += definition.SizeVT() + 4; bytes > maxMessageBytes {
+				break
+			}
+		}
+	}
+	for _, c := range p.Schema().Caveats {
+		if len(filters) == 0 || filters.selects(c.Name, (*v1.ReflectionSchemaFilter).GetOptionalCaveatNameFilter) {
+			reply.Caveats = append(reply.Caveats, reflectCaveat(c))
+		}
+	}
+	if reply.SizeVT() > maxMessageBytes {
+		return nil, responseTooLarge("the description of the schema", "use filters, or ReadSchema")
+	}
+	return reply, nil
+}
+
+// schemaFilters select the parts of a schema by prefixes of their names.
+type schemaFilters []*v1.ReflectionSchemaFilter
+
+const maxSchemaFilters = 100
+
+func (fs schemaFilters) validate() error {
+	if len(fs) > maxSchemaFilters {
+		return tooMany("filter", len(fs), maxSchemaFilters)
+	}
+	for i, f := range fs {
+		hasDefinition, hasRelation, hasPermission := f.GetOptionalDefinitionNameFilter() != "", f.GetOptionalRelationNameFilter() != "", f.GetOptionalPermissionNameFilter() != ""
+		if hasDefinition && f.GetOptionalCaveatNameFilter() != "" || hasRelation && hasPermission || !hasDefinition && (hasRelation || hasPermission) {
+			return invalid(at("optional_filters", i), "the filter combines names that do not belong together", "name a caveat, or a definition and at most a relation or a permission")
+		}
+	}
+	return nil
+}
+
+// selects reports whether the given field of a filter is a prefix of name.
+func (fs schemaFilters) selects(name string, field func(*v1.ReflectionSchemaFilter) string) bool {
+	return slices.ContainsFunc(fs, func(f *v1.ReflectionSchemaFilter) bool { return field(f) != "" && strings.HasPrefix(name, field(f)) })
+}
+
+// ofDefinition returns the filters that select a definition.
+func (fs schemaFilters) ofDefinition(name string) (selected schemaFilters) {
+	for i := range fs {
+		if fs[i:i+1].selects(name, (*v1.ReflectionSchemaFilter).GetOptionalDefinitionNameFilter) {
+			selected = append(selected, fs[i])
+		}
+	}
+	return selected
+}
+
+// selectsMember is selects for a relation or permission. If no filter has the field, all are selected.
+func (fs schemaFilters) selectsMember(name string, field func(*v1.ReflectionSchemaFilter) string) bool {
+	return fs.selects(name, field) || !slices.ContainsFunc(fs, func(f *v1.ReflectionSchemaFilter) bool { return field(f) != "" })
+}
+
+func reflectDefinition(d *schema.Definition, filters schemaFilters) *v1.ReflectionDefinition {
+	out := &v1.ReflectionDefinition{Name: d.Name, Comment: strings.Join(d.Doc, "\n")}
+	for _, r := range d.Relations {
+		comment := strings.Join(r.Doc, "\n")
+		switch {
+		case r.IsPermission() && filters.selectsMember(r.Name, (*v1.ReflectionSchemaFilter).GetOptionalPermissionNameFilter):
+			out.Permissions = append(out.Permissions, &v1.ReflectionPermission{Name: r.Name, Comment: comment, ParentDefinitionName: d.Name})
+		case !r.IsPermission() && filters.selectsMember(r.Name, (*v1.ReflectionSchemaFilter).GetOptionalRelationNameFilter):
+			out.Relations = append(out.Relations, &v1.ReflectionRelation{Name: r.Name, Comment: comment, ParentDefinitionName: d.Name, SubjectTypes: reflectTypes(r.Types)})
+		}
+	}
+	return out
+}
+
+func reflectTypes(types []schema.TypeRestriction) (out []*v1.ReflectionTypeReference) {
+	for _, t := range types {
+		ref := &v1.ReflectionTypeReference{SubjectDefinitionName: t.Type, OptionalCaveatName: t.Caveat}
+		switch {
+		case t.Wildcard:
+			ref.Typeref = &v1.ReflectionTypeReference_IsPublicWildcard{IsPublicWildcard: true}
+		case t.Relation != "":
+			ref.Typeref = &v1.ReflectionTypeReference_OptionalRelationName{OptionalRelationName: t.Relation}
+		default:
+			ref.Typeref = &v1.ReflectionTypeReference_IsTerminalSubject{IsTerminalSubject: true}
+		}
+		out = append(out, ref)
+	}
+	return out
+}
+
+func reflectCaveat(c *schema.Caveat) *v1.ReflectionCaveat {
+	out := &v1.ReflectionCaveat{Name: c.Name, Comment: strings.Join(c.Doc, "\n"), Expression: c.Body}
+	for _, p := range c.Params {
+		out.Parameters = append(out.Parameters, &v1.ReflectionCaveatParameter{Name: p.Name, Type: p.Type.String(), ParentCaveatName: c.Name})
+	}
+	slices.SortFunc(out.Parameters, func(a, b *v1.ReflectionCaveatParameter) int { return strings.Compare(a.Name, b.Name) })
+	return out
+}

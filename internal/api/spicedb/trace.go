@@ -1,0 +1,140 @@
+package spicedb
+
+import (
+	"context"
+	"math"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// traceAll answers questions like CheckAll, and returns a trace for each that has no error. Together,
+// the traces have about maxBytes: each may use an equal share of what the earlier ones have left.
+func traceAll(ctx context.Context, p authz.Viewpoint, questions []authz.Question, results []authz.BatchResult, maxBytes int) ([]*v1.DebugInformation, error) {
+	const overhead = 32 // of a result in a bulk response
+	traces, source := make([]*v1.DebugInformation, len(questions)), p.Source()
+	err := p.ExplainAll(ctx, questions, func(i int, r authz.BatchResult, root *authz.Step) {
+		if results[i] = r; r.Err != nil {
+			return
+		}
+		t := tracer{schema: p.Schema(), subject: protoSubject(questions[i].Subject), bytesLeft: maxBytes/(len(questions)-i) - overhead}
+		traces[i] = &v1.DebugInformation{Check: t.trace(root, 1)}
+		if r.Until != math.MaxInt64 {
+			traces[i].Check.OptionalExpiresAt = timestamppb.New(tuple.ExpiryTime(r.Until))
+		}
+		if len(source) <= t.bytesLeft {
+			traces[i].SchemaUsed = source
+		}
+		maxBytes -= proto.Size(traces[i]) + overhead
+	})
+	return traces, err
+}
+
+// A tracer translates an explanation. A trace has only its steps for relations and permissions, not
+// those for operators and tuples.
+type tracer struct {
+	schema    *schema.Schema
+	subject   *v1.SubjectReference
+	bytesLeft int
+}
+
+var traceResults = [...]v1.CheckDebugTrace_Permissionship{
+	authz.OutcomeDenied:      v1.CheckDebugTrace_PERMISSIONSHIP_NO_PERMISSION,
+	authz.OutcomeConditional: v1.CheckDebugTrace_PERMISSIONSHIP_CONDITIONAL_PERMISSION,
+	authz.OutcomeAllowed:     v1.CheckDebugTrace_PERMISSIONSHIP_HAS_PERMISSION,
+}
+
+// trace translates the step of a relation or permission, and as many below it as the limits allow.
+func (t *tracer) trace(s *authz.Step, level int) *v1.CheckDebugTrace {
+	out := &v1.CheckDebugTrace{
+		Resource: protoObject(s.Object), Permission: s.Relation, PermissionType: v1.CheckDebugTrace_PERMISSION_TYPE_RELATION,
+		Subject: t.subject, Result: traceResults[s.Outcome], Resolution: &v1.CheckDebugTrace_WasCachedResult{},
+	}
+	if t.schema.Definition(s.Object.Type).Relation(s.Relation).IsPermission() {
+		out.PermissionType = v1.CheckDebugTrace_PERMISSION_TYPE_PERMISSION
+	}
+	out.CaveatEvaluationInfo = caveatInfo(s, t.bytesLeft)
+	const nesting = 12 // bytes for tags and lengths
+	t.bytesLeft -= proto.Size(out) + nesting
+	below := subproblems(nil, s)
+	if len(below) == 0 && s.Kind != authz.StepSkipped && s.Kind != authz.StepCycle {
+		return out // zed shows the subject below an allowed step without subproblems
+	}
+	problems := &v1.CheckDebugTrace_SubProblems{}
+	out.Resolution = &v1.CheckDebugTrace_SubProblems_{SubProblems: problems}
+	for _, step := range below {
+		if level == maxLevels || t.bytesLeft < proto.Size(t.subject)+len(step.Object.Type)+len(step.Object.ID)+maxStepBytes {
+			break
+		}
+		problems.Traces = append(problems.Traces, t.trace(step, level+1))
+	}
+	return out
+}
+
+// maxStepBytes is the usual size of a step without its object, subject and caveat.
+const maxStepBytes = 128
+
+// subproblems appends the nearest steps below s that are for relations and permissions and were evaluated.
+func subproblems(found []*authz.Step, s *authz.Step) []*authz.Step {
+	for _, child := range s.Children {
+		if child.Relation == "" {
+			found = subproblems(found, child)
+		} else if child.Outcome != authz.OutcomeSkipped {
+			found = append(found, child)
+		}
+	}
+	return found
+}
+
+var caveatResults = [...]v1.CaveatEvalInfo_Result{
+	authz.OutcomeDenied:      v1.CaveatEvalInfo_RESULT_FALSE,
+	authz.OutcomeConditional: v1.CaveatEvalInfo_RESULT_MISSING_SOME_CONTEXT,
+	authz.OutcomeAllowed:     v1.CaveatEvalInfo_RESULT_TRUE,
+}
+
+// caveatInfo describes a caveat that has the outcome of s, in at most about maxBytes. A conditional step
+// always has one, because zed needs it; others may have nil.
+func caveatInfo(s *authz.Step, maxBytes int) *v1.CaveatEvalInfo {
+	info, c := &v1.CaveatEvalInfo{Result: caveatResults[s.Outcome]}, findCaveat(s, s.Outcome)
+	if s.Outcome == authz.OutcomeConditional {
+		info.PartialCaveatInfo = &v1.PartialCaveatInfo{MissingRequiredContext: s.Missing}
+	} else if c == nil {
+		return nil
+	}
+	if c == nil {
+		return info
+	}
+	info.CaveatName, info.Expression, info.Context = c.Name, c.Expression, protoStruct(c.Context)
+	for name, value := range info.Context.GetFields() {
+		const maxDepth = 3 // each is three of the levels that maxLevels leaves
+		if depthOf(value) > maxDepth {
+			info.Context.Fields[name] = structpb.NewStringValue("(nested too deeply)")
+		}
+	}
+	if proto.Size(info) > maxBytes {
+		info.Expression, info.Context = "", nil
+	}
+	return info
+}
+
+// findCaveat returns the first caveat with an outcome in the tuples of s. A conditional one may also be
+// in its subproblems.
+func findCaveat(s *authz.Step, outcome authz.Outcome) *authz.CaveatUse {
+	for _, child := range s.Children {
+		if child.Caveat != nil && child.Caveat.Outcome == outcome && child.Outcome == outcome {
+			return child.Caveat
+		}
+		if child.Outcome == outcome && (child.Relation == "" || outcome == authz.OutcomeConditional) {
+			if c := findCaveat(child, outcome); c != nil {
+				return c
+			}
+		}
+	}
+	return nil
+}

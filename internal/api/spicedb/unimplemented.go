@@ -1,0 +1,60 @@
+package spicedb
+
+import (
+	"cmp"
+	"context"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// unimplemented says that pemba lacks a part of the API.
+func unimplemented(what, instead string) error {
+	st := status.Newf(codes.Unimplemented, "pemba does not implement %s: %s", what, instead)
+	detailed, _ := st.WithDetails(&errdetails.ErrorInfo{Domain: errorDomain, Reason: v1.ErrorReason_ERROR_REASON_UNSPECIFIED.String()})
+	return cmp.Or(detailed, st).Err()
+}
+
+var (
+	errNoDiff         = unimplemented("DiffSchema", `use "pemba schema diff"`)
+	errNoDependencies = unimplemented("ComputablePermissions and DependentRelations", "read the schema instead")
+	errNoCounters     = unimplemented("relationship counters", "count the results of ExportBulkRelationships")
+)
+
+func (*schemaServer) DiffSchema(context.Context, *v1.DiffSchemaRequest) (*v1.DiffSchemaResponse, error) {
+	return nil, errNoDiff
+}
+
+func (*schemaServer) ComputablePermissions(context.Context, *v1.ComputablePermissionsRequest) (*v1.ComputablePermissionsResponse, error) {
+	return nil, errNoDependencies
+}
+
+func (*schemaServer) DependentRelations(context.Context, *v1.DependentRelationsRequest) (*v1.DependentRelationsResponse, error) {
+	return nil, errNoDependencies
+}
+
+func (*experimentalServer) ExperimentalDiffSchema(context.Context, *v1.ExperimentalDiffSchemaRequest) (*v1.ExperimentalDiffSchemaResponse, error) {
+	return nil, errNoDiff
+}
+
+func (*experimentalServer) ExperimentalComputablePermissions(context.Context, *v1.ExperimentalComputablePermissionsRequest) (*v1.ExperimentalComputablePermissionsResponse, error) {
+	return nil, errNoDependencies
+}
+
+func (*experimentalServer) ExperimentalDependentRelations(context.Context, *v1.ExperimentalDependentRelationsRequest) (*v1.ExperimentalDependentRelationsResponse, error) {
+	return nil, errNoDependencies
+}
+
+func (*experimentalServer) ExperimentalCountRelationships(context.Context, *v1.ExperimentalCountRelationshipsRequest) (*v1.ExperimentalCountRelationshipsResponse, error) {
+	return nil, errNoCounters
+}
+
+func (*experimentalServer) ExperimentalRegisterRelationshipCounter(context.Context, *v1.ExperimentalRegisterRelationshipCounterRequest) (*v1.ExperimentalRegisterRelationshipCounterResponse, error) {
+	return nil, errNoCounters
+}
+
+func (*experimentalServer) ExperimentalUnregisterRelationshipCounter(context.Context, *v1.ExperimentalUnregisterRelationshipCounterRequest) (*v1.ExperimentalUnregisterRelationshipCounterResponse, error) {
+	return nil, errNoCounters
+}

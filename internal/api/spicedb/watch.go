@@ -1,0 +1,114 @@
+package spicedb
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/structpb"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const maxWatchFilters = 200 // or types
+
+type watchServer struct {
+	v1.UnimplementedWatchServiceServer
+	base
+	checkpoints time.Duration
+}
+
+// Watch always sends the changes of tuples, whichever kinds are requested: zed relies on that.
+func (s *watchServer) Watch(r *v1.WatchRequest, stream grpc.ServerStreamingServer[v1.WatchResponse]) error {
+	ctx := stream.Context()
+	request, err := s.requestOf(ctx, r)
+	if err != nil {
+		return err
+	}
+	watch, err := s.service.Watch(ctx, request)
+	if err != nil {
+		return err
+	}
+	if err := stream.SendHeader(nil); err != nil { // the watch has begun
+		return err
+	}
+	withSchema := slices.Contains(r.GetOptionalUpdateKinds(), v1.WatchKind_WATCH_KIND_INCLUDE_SCHEMA_UPDATES)
+	withCheckpoints := slices.Contains(r.GetOptionalUpdateKinds(), v1.WatchKind_WATCH_KIND_INCLUDE_CHECKPOINTS)
+	for sent, due := watch.Token(), time.Now(); ; {
+		guard.SetResumeToken(ctx, sent)
+		if now := time.Now(); !now.Before(due) {
+			if due = now.Add(s.checkpoints); withCheckpoints {
+				if err := stream.Send(&v1.WatchResponse{ChangesThrough: &v1.ZedToken{Token: sent}, IsCheckpoint: true}); err != nil {
+					return err
+				}
+			}
+		}
+		revision, err := watch.Next(ctx, time.Until(due))
+		if err != nil {
+			return err
+		}
+		revision.Schema = revision.Schema && withSchema
+		if err := sendRevision(stream, revision, sent); err != nil {
+			return err
+		}
+		sent = revision.Token
+	}
+}
+
+func (s *watchServer) requestOf(ctx context.Context, r *v1.WatchRequest) (request authz.WatchRequest, err error) {
+	request = authz.WatchRequest{Tenant: s.begin(ctx), Types: r.GetOptionalObjectTypes()}
+	filters := r.GetOptionalRelationshipFilters()
+	if len(request.Types) > 0 && len(filters) > 0 {
+		return request, invalid("optional_object_types", "the request has both object types and filters", "send only one of them")
+	}
+	if n := len(request.Types) + len(filters); n > maxWatchFilters {
+		return request, tooMany("filter", n, maxWatchFilters)
+	}
+	for i, typ := range request.Types {
+		if err := (tuple.Filter{Type: typ}).Validate(); err != nil {
+			return request, invalidValue(at("optional_object_types", i), err)
+		}
+	}
+	for i, p := range filters {
+		f, err := filterOf(at("optional_relationship_filters", i), p)
+		if err != nil {
+			return request, err
+		}
+		request.AnyOf = append(request.AnyOf, f)
+	}
+	request.From, err = ownToken(r.GetOptionalStartCursor())
+	return request, err
+}
+
+// sendRevision sends the changes of a revision, if it has any. A large one takes several messages. All
+// but the last have the token before, so that a client that resumes from them misses nothing.
+func sendRevision(stream grpc.ServerStreamingServer[v1.WatchResponse], r authz.WatchedRevision, before string) error {
+	for changes := r.Tuples; len(changes) > 0 || r.Schema; {
+		reply := &v1.WatchResponse{ChangesThrough: &v1.ZedToken{Token: before}, OptionalTransactionMetadata: protoStruct(r.Metadata)}
+		if r.Metadata != "" {
+			reply.FullRevisionMetadata = []*structpb.Struct{reply.OptionalTransactionMetadata}
+		}
+		for bytes := 0; len(changes) > 0 && bytes < watchBytes; changes = changes[1:] {
+			update := &v1.RelationshipUpdate{Operation: v1.RelationshipUpdate_OPERATION_TOUCH, Relationship: protoTuple(changes[0].Tuple)}
+			if changes[0].Deleted {
+				update.Operation = v1.RelationshipUpdate_OPERATION_DELETE
+			}
+			reply.Updates, bytes = append(reply.Updates, update), bytes+update.SizeVT()+4
+		}
+		if len(changes) == 0 {
+			reply.ChangesThrough.Token, reply.SchemaUpdated, r.Schema = r.Token, r.Schema, false
+		}
+		if err := stream.Send(reply); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// watchBytes is the size from which a message takes no more updates. It leaves room for the largest
+// update, and twice for the largest metadata.
+const watchBytes = 2 << 20
