@@ -74,13 +74,19 @@ sdktest-v1: bin/plain/pemba ## Like sdktest, also with version 1 of the vendor's
 	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest test -count=1 -tags sdkv1 ./...
 
 .PHONY: nodetest
-nodetest: $(TOOLS)/nodetest/node_modules ## Call the JSON API with the npm package @connectrpc/connect-node (needs node and npm)
+nodetest: $(TOOLS)/nodetest/node_modules ## Call the JSON API with the npm package @connectrpc/connect-node, and SpiceDB's with @authzed/authzed-node (needs node and npm)
 	NODE_MODULES=$(CURDIR)/$< $(GO) $(GOTEST) -count=1 -tags external ./internal/testing/nodetest
 
 .PHONY: openfgatest
 openfgatest: $(TOOLS)/fga $(TOOLS)/openfga $(TOOLS)/openfgatest/node_modules ## Drive pemba with fga and OpenFGA's npm packages, and compare it with OpenFGA (needs node and npm; slow to compile)
 	FGA_BINARY=$(CURDIR)/$(TOOLS)/fga OPENFGA_BINARY=$(CURDIR)/$(TOOLS)/openfga NODE_MODULES=$(CURDIR)/$(TOOLS)/openfgatest/node_modules PEMBA_SEED=$(SEED) \
 		$(GO) $(GOTEST) -count=1 -tags external -run 'CLI|NodePackages|Compare' ./internal/testing/openfgatest
+
+ZED ?= $(TOOLS)/zed
+
+.PHONY: zedtest
+zedtest: $(ZED) ## Drive pemba with SpiceDB's command zed, which takes minutes to compile (ZED= names an existing one)
+	ZED_BINARY=$(abspath $(ZED)) $(GO) $(GOTEST) -count=1 -tags external -run Zed ./internal/testing/spicedbtest
 
 .PHONY: signintest
 signintest: $(TOOLS)/signintest/node_modules ## Sign in to the IAM with the npm package oidc-provider (needs node and npm)
@@ -204,6 +210,9 @@ clean: ## Remove what the targets make
 # in the product's go.mod, so that generated code and libraries always agree.
 $(TOOLS)/staticcheck: tools/go.mod tools/go.sum
 	$(GO) -C tools build -o ../$@ honnef.co/go/tools/cmd/staticcheck
+
+$(TOOLS)/zed:
+	GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/authzed/zed/cmd/zed@v1.2.1
 
 $(TOOLS)/buf: tools/go.mod tools/go.sum
 	$(GO) -C tools build -o ../$@ github.com/bufbuild/buf/cmd/buf

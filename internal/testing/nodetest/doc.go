@@ -1,2 +1,3 @@
-// Package nodetest calls the JSON API with the npm package @connectrpc/connect-node. "make nodetest" runs it.
+// Package nodetest calls the JSON API with the npm package @connectrpc/connect-node, and SpiceDB's API with
+// @authzed/authzed-node. "make nodetest" runs it.
 package nodetest

@@ -19,10 +19,6 @@ import (
 )
 
 func TestConnectNode_CallsEveryMethod(t *testing.T) {
-	modules := os.Getenv("NODE_MODULES")
-	if modules == "" {
-		t.Fatal(`NODE_MODULES is not set; run "make nodetest"`)
-	}
 	node, err := server.Open(t.Context(), server.Config{DataDir: t.TempDir(), Load: "../../../examples/docs.yaml", Log: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
@@ -33,13 +29,31 @@ func TestConnectNode_CallsEveryMethod(t *testing.T) {
 	if err := os.WriteFile(file, descriptors(t), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	script, err := os.Open("test.js")
+	run(t, "test.js", "http://"+node.Addr(), file)
+}
+
+func TestAuthzedNode_CallsTheSpiceDBAPI(t *testing.T) {
+	node, err := server.Open(t.Context(), server.Config{DataDir: t.TempDir(), Testing: true, Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer node.Close()
+	run(t, "spicedb.js", node.Addr())
+}
+
+// run runs a script with node.
+func run(t *testing.T, name string, args ...string) {
+	modules := os.Getenv("NODE_MODULES")
+	if modules == "" {
+		t.Fatal(`NODE_MODULES is not set; run "make nodetest"`)
+	}
+	script, err := os.Open(name)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer script.Close()
 	// A script from standard input imports the packages of the working directory.
-	cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "-", "http://"+node.Addr(), file)
+	cmd := exec.CommandContext(t.Context(), "node", append([]string{"--input-type=module", "-"}, args...)...)
 	cmd.Dir, cmd.Stdin = filepath.Dir(modules), script
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)

@@ -1,0 +1,3 @@
+// Package spicedbtest drives a whole node with SpiceDB's clients: the Go client in "make test", and zed in
+// "make zedtest".
+package spicedbtest
