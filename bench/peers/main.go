@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -42,6 +43,8 @@ type comparison struct {
 	report  *report
 	order   uint64 // seed for the order of the questions
 	current *meter // for the installed population, nil = none
+
+	cleanups []func() // of what only some goals need
 }
 
 // run compares the systems in o and writes the report to out.
@@ -50,6 +53,9 @@ func run(ctx context.Context, o *options, out, log io.Writer) (err error) {
 	defer func() { err = errors.Join(err, c.end(ctx)) }()
 	if err := c.open(ctx); err != nil {
 		return err
+	}
+	if c.adapter != "" {
+		return c.measureGoals(ctx, out)
 	}
 	if err := c.measure(ctx); err != nil {
 		return err
@@ -71,6 +77,12 @@ func (c *comparison) open(ctx context.Context) error {
 			return err
 		}
 		c.pemba, c.pembaAdmin, c.pids["pemba"] = c.spawned.addr, c.spawned.admin, []int{c.spawned.cmd.Process.Pid}
+	}
+	switch c.adapter {
+	case "spicedb":
+		c.spicedb = c.pemba
+	case "openfga":
+		c.openfga = c.pemba
 	}
 	if c.cpuProfile != "" {
 		c.profile = &profile{admin: c.pembaAdmin, file: c.cpuProfile}
@@ -106,6 +118,9 @@ func (c *comparison) end(ctx context.Context) error {
 			all = append(all, fmt.Errorf("%s: %w", s.name, err))
 		}
 		s.backend.close()
+	}
+	for _, cleanup := range slices.Backward(c.cleanups) {
+		cleanup()
 	}
 	if c.spawned != nil {
 		c.spawned.stop()

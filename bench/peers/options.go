@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,7 +16,7 @@ import (
 // options are the command-line options.
 type options struct {
 	pemba, pembaToken, pembaAdmin string
-	spawn                         string
+	spawn, adapter, before        string
 	spicedb, token                string
 	openfga, openfgaToken         string
 	pids                          map[string][]int // process IDs of local servers
@@ -50,6 +51,11 @@ it and delete the tuples. A server of openfga.v1 gets a store of its own. Give i
 lists end early, which counts as a difference. Without a setting, it takes
 batches of at most 50.
 
+With --adapter, the client of another API calls pemba, too. The run compares
+that with pemba's own API, prints the ratios beside their goals, and ends with
+status 1 if one is below its floor.
+
+  peers --spawn bin/pemba --adapter spicedb --before bin/pemba-old
   peers --spawn bin/pemba --spicedb localhost:50052 --token T --openfga localhost:8081
   peers --pemba localhost:50051 --workload docs --tuples 1M --sweep callers=1,8,64 --html report.html
 
@@ -79,6 +85,8 @@ func (o *options) addServerFlags(f *flag.FlagSet) {
 	f.StringVar(&o.pembaToken, "pemba-token", "", "its key")
 	f.StringVar(&o.pembaAdmin, "pemba-admin", "127.0.0.1:9464", "its admin `address`, for --cpuprofile")
 	f.StringVar(&o.spawn, "spawn", "", "`path` of a pemba binary to start, instead of --pemba")
+	f.StringVar(&o.adapter, "adapter", "", "measure the goals of this `API` of the spawned pemba: "+strings.Join(slices.Sorted(maps.Keys(adapters)), ", "))
+	f.StringVar(&o.before, "before", "", "with --adapter, the `path` of an earlier pemba binary, to compare the native checks")
 	f.StringVar(&o.spicedb, "spicedb", "", "`address` of a server that speaks authzed.api.v1")
 	f.StringVar(&o.token, "token", "", "its preshared key")
 	f.BoolVar(&o.replace, "replace", false, "replace the schema and delete the tuples that it has")
@@ -203,6 +211,10 @@ func (o *options) validate() error {
 		return fmt.Errorf("name at least one server: --pemba or --spawn, --spicedb, --openfga")
 	case o.pemba != "" && o.spawn != "":
 		return fmt.Errorf("--pemba and --spawn: give one of them")
+	case o.adapter != "" && (adapters[o.adapter] == nil || o.spawn == "" || o.spicedb != "" || o.openfga != ""):
+		return fmt.Errorf("--adapter %q: name an API of pemba, with --spawn and without other servers", o.adapter)
+	case o.before != "" && o.adapter == "":
+		return fmt.Errorf("--before requires --adapter")
 	case o.cpuProfile != "" && o.pemba == "" && o.spawn == "":
 		return fmt.Errorf("--cpuprofile is for pemba, which does not take part")
 	case o.level != string(fast) && o.level != string(full):

@@ -35,7 +35,8 @@ func spawn(ctx context.Context, binary string) (*spawned, error) {
 		return nil, err
 	}
 	s := &spawned{dir: dir, admin: admin}
-	s.cmd = exec.CommandContext(ctx, binary, "serve", "--data-dir", dir, "--listen", "127.0.0.1:0", "--admin-addr", admin, "--log-level", "warn")
+	// Earlier versions know --listen only by its old name.
+	s.cmd = exec.CommandContext(ctx, binary, "serve", "--data-dir", dir, "--grpc-addr", "127.0.0.1:0", "--admin-addr", admin, "--log-level", "warn")
 	s.cmd.Stderr = os.Stderr
 	out, err := s.cmd.StdoutPipe()
 	if err == nil {

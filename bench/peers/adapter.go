@@ -1,0 +1,115 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"text/tabwriter"
+
+	"github.com/pemba-authz/pemba/bench"
+)
+
+// A goal is what an adapter, pemba's implementation of another system's API, should reach: the ratio
+// of its throughput to that of a baseline.
+type goal struct {
+	name, against string
+	goal, floor   float64
+	point         point
+	batch         int
+
+	// systems returns the measured system and the baseline; nil = the goal is not measured. The
+	// comparison's systems are pemba's own API and the adapter, with the same population.
+	systems func(ctx context.Context, c *comparison) ([]*system, error)
+
+	// ownData means that the systems do not answer the population's questions.
+	ownData bool
+}
+
+// adapters has the goals by the value of --adapter.
+var adapters = map[string][]goal{"spicedb": spiceGoals}
+
+func adapterAndNative(_ context.Context, c *comparison) ([]*system, error) {
+	return []*system{c.systems[1], c.systems[0]}, nil
+}
+
+// nativeGoal checks that adapters have not made pemba's own API slower.
+var nativeGoal = goal{name: "native Check", against: "--before", goal: 1, floor: 0.95, point: point{Op: bench.Check, Callers: 64},
+	systems: func(ctx context.Context, c *comparison) ([]*system, error) {
+		if c.before == "" {
+			return nil, nil
+		}
+		process, err := spawn(ctx, c.before)
+		if err != nil {
+			return nil, err
+		}
+		c.cleanups = append(c.cleanups, process.stop)
+		b, err := openPemba(process.addr, "", c.connections, consistency(c.level))
+		if err != nil {
+			return nil, err
+		}
+		c.cleanups = append(c.cleanups, b.close)
+		_, err = b.install(ctx, c.current.population)
+		return []*system{c.systems[0], {name: "before", backend: b}}, err
+	}}
+
+// withClients is a backend that has other clients.
+type withClients struct {
+	backend
+	all []bench.Client
+}
+
+func (b withClients) clients() []bench.Client { return b.all }
+
+// measureGoals prints the ratios of an adapter. It fails if one is below its floor.
+func (c *comparison) measureGoals(ctx context.Context, out io.Writer) error {
+	c.report = &report{Systems: make(map[string]*installation)}
+	if _, err := c.prepare(ctx, c.plan); err != nil {
+		return err
+	}
+	var missed []error
+	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(table, "throughput\tcompared with\trequests/s\tbaseline\tratio\tgoal\tfloor")
+	for _, g := range adapters[c.adapter] {
+		rates, err := c.measureGoal(ctx, g)
+		if err != nil {
+			return fmt.Errorf("%s: %w", g.name, err)
+		}
+		figures := "-\t-\t-"
+		if rates != nil {
+			ratio := rates[0] / rates[1]
+			if figures = fmt.Sprintf("%.1f\t%.1f\t%.2f", rates[0], rates[1], ratio); ratio < g.floor {
+				missed = append(missed, fmt.Errorf("%s: %.2f is %w of %.2f", g.name, ratio, errBelowFloor, g.floor))
+			}
+			fmt.Fprintln(c.log, "measured", g.name)
+		}
+		fmt.Fprintf(table, "%s\t%s\t%s\t%.2f\t%.2f\n", g.name, g.against, figures, g.goal, g.floor)
+	}
+	return errors.Join(append(missed, table.Flush())...)
+}
+
+var errBelowFloor = errors.New("below the floor")
+
+// measureGoal returns the requests per second of the goal's systems.
+func (c *comparison) measureGoal(ctx context.Context, g goal) (rates []float64, err error) {
+	m := *c.current
+	if m.systems, err = g.systems(ctx, c); err != nil || m.systems == nil {
+		return nil, err
+	}
+	if m.batch = g.batch; g.ownData {
+		m.verify = 0
+	} else if _, err := agree(ctx, m.systems, m.population, c.questions, 0, 0); err != nil {
+		return nil, err
+	}
+	r, err := m.measure(ctx, g.point)
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range m.systems {
+		if failure, ok := r.Failed[s.name]; ok {
+			return nil, fmt.Errorf("%s: %s", s.name, failure)
+		}
+		rates = append(rates, r.Systems[s.name].PerSecond)
+	}
+	return rates, nil
+}

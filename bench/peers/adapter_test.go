@@ -1,0 +1,38 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/server"
+)
+
+func TestAdapters_MeasureEveryGoal(t *testing.T) {
+	for name, goals := range adapters {
+		t.Run(name, func(t *testing.T) {
+			node, err := server.Open(t.Context(), server.Config{DataDir: t.TempDir(), Log: slog.New(slog.DiscardHandler)})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer node.Close()
+			c := &comparison{options: parsed(t, append([]string{"--pemba", node.Addr()}, small...)...), log: io.Discard}
+			c.adapter, c.token = name, ""
+			defer c.end(context.Background())
+			var out bytes.Buffer
+			if err = c.open(t.Context()); err == nil {
+				err = c.measureGoals(t.Context(), &out)
+			}
+			if err != nil && !errors.Is(err, errBelowFloor) { // times mean nothing here
+				t.Fatal(err)
+			}
+			if strings.Count(out.String(), "\n") != 1+len(goals) || strings.Count(out.String(), " - ") != 3 { // without --before
+				t.Errorf("got\n%s", &out)
+			}
+		})
+	}
+}
