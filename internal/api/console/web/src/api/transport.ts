@@ -1,0 +1,47 @@
+// How the console reaches the server, and what its errors mean.
+
+import { Code, ConnectError, type Interceptor } from "@connectrpc/connect";
+import { createConnectTransport } from "@connectrpc/connect-web";
+import { QueryClient } from "@tanstack/react-query";
+import { ErrorInfoSchema } from "../gen/google/rpc/error_details_pb";
+
+/** The URL of the server, with a slash at the end. A proxy may serve it under a path. */
+export const serverURL = new URL("..", location.href);
+
+/** The responses that pages show. A failed request is repeated only on request. */
+export const queries = new QueryClient({
+  defaultOptions: {
+    queries: { retry: false, networkMode: "always", refetchOnWindowFocus: false, refetchOnReconnect: false, gcTime: 0 },
+    mutations: { networkMode: "always" },
+  },
+});
+
+/** Like fetch, but without cookies of other sites or caching, and a network failure is a ConnectError. */
+export const send: typeof fetch = (input, init) =>
+  fetch(input, { ...init, cache: "no-store" }).catch((error) => {
+    throw init?.signal?.aborted ? error : new ConnectError("Check that it runs and that you can reach it.", Code.Unavailable);
+  });
+
+/** Returns a transport that sends what credential returns as a bearer token, unless that is empty. */
+export function transport(credential: () => string, ...interceptors: Interceptor[]) {
+  const authorize: Interceptor = (next) => (request) => {
+    const token = credential();
+    if (token && !request.header.has("Authorization")) request.header.set("Authorization", `Bearer ${token}`);
+    return next(request);
+  };
+  return createConnectTransport({ baseUrl: serverURL.href, fetch: send, interceptors: [...interceptors, authorize] });
+}
+
+/** Returns all messages of a stream. */
+export async function collect<T>(stream: AsyncIterable<T>): Promise<T[]> {
+  const messages = [];
+  for await (const message of stream) messages.push(message);
+  return messages;
+}
+
+/** Returns the fields of an error. The reasons are those of pemba.v1.Error; "" = unknown. */
+export function failureOf(error: unknown) {
+  const e = ConnectError.from(error);
+  const [info] = e.findDetails(ErrorInfoSchema);
+  return { code: e.code, message: e.rawMessage, reason: info?.reason ?? "", metadata: info?.metadata ?? {} };
+}
