@@ -14,7 +14,7 @@ TIME     ?= 10m
 SEED     ?=
 BENCH    ?= .
 TOOLS    := bin/tools
-MODULES  := $(shell find * -mindepth 1 -name go.mod -not -path 'bin/*' -not -path 'tools/*' -exec dirname {} \;)
+MODULES  := $(shell find * -mindepth 1 -name go.mod -not -path 'bin/*' -not -path 'tools/*' -not -path '*/node_modules/*' -exec dirname {} \;)
 SIM      := Oracle|History|Crash|Sim
 RACY     := ./store ./graph ./check ./cluster ./internal/authz ./internal/api/native ./internal/api/guard ./client
 # Tests without goroutines that take long under the race detector.
@@ -37,7 +37,7 @@ test: lint ## Lint, then run the tests that need only Go
 
 # Tests of the main module that run other programs have the build tag "external".
 .PHONY: ci
-ci: vet-modules peerstest sdktest awstest nodetest signintest alerttest proxytest browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
+ci: vet-modules peerstest sdktest awstest nodetest signintest alerttest proxytest console-check browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
 
 .PHONY: vet-modules
 vet-modules: ## Run go vet on the other modules, and on files with build tags
@@ -92,9 +92,30 @@ zedtest: $(ZED) ## Drive pemba with SpiceDB's command zed, which takes minutes t
 signintest: $(TOOLS)/signintest/node_modules ## Sign in to the IAM with the npm package oidc-provider (needs node and npm)
 	NODE_MODULES=$(CURDIR)/$< $(GO) $(GOTEST) -count=1 -tags external -run OIDCProvider ./cmd/pemba
 
+CONSOLE := internal/api/console
+NPM     := npm --prefix $(CONSOLE)/web --silent
+
+.PHONY: console
+console: $(CONSOLE)/web/node_modules ## Build the web console into internal/api/console/static, after a change of its sources or of proto/ (needs npm)
+	$(NPM) run generate
+	$(NPM) run build
+
+.PHONY: console-check
+console-check: $(CONSOLE)/web/node_modules ## Check the console's types and format, and that the committed bundle is what its sources give
+	$(NPM) run generate
+	$(NPM) run check
+	$(NPM) run build -- --outDir $(CURDIR)/bin/console
+	@diff -rq bin/console $(CONSOLE)/static || { echo "the bundle of the console is out of date: run 'make console'"; exit 1; }
+
 .PHONY: browsertest
-browsertest: bin/plain/pemba $(TOOLS)/browsertest/node_modules ## Drive the web console with headless Chromium (CHROMIUM= names another browser; needs npm)
-	$(WITH_PEMBA) AXE=$(CURDIR)/$(TOOLS)/browsertest/node_modules/axe-core/axe.min.js $(GO) -C internal/api/console/browsertest $(GOTEST) -count=1 ./...
+browsertest: bin/plain/pemba $(CONSOLE)/web/node_modules ## Drive the web console with headless Chromium (CHROMIUM= names another browser; needs npm)
+	$(WITH_PEMBA) $(NPM) test
+
+.PHONY: screenshots
+screenshots: ## Save screenshots of every page of the console in bin/screenshots, and renew those of the README
+	SCREENSHOTS=$(CURDIR)/bin/screenshots $(MAKE) browsertest
+	cp bin/screenshots/ask-allowed-light.png docs/images/console-ask.png
+	cp bin/screenshots/schema-dark.png docs/images/console-schema.png
 
 .PHONY: proxytest
 proxytest: bin/plain/pemba ## Run pemba behind nginx and HAProxy, configured as in docs/proxies.md
@@ -204,7 +225,7 @@ cluster: build ## Start a cluster of three nodes on this machine
 
 .PHONY: clean
 clean: ## Remove what the targets make
-	rm -rf bin cover.out cover.html bench-go.out bench-cache-off.json bench-cache-on.json
+	rm -rf bin $(CONSOLE)/web/node_modules cover.out cover.html bench-go.out bench-cache-off.json bench-cache-on.json
 
 # Tools are rebuilt when their pins change. The generators of messages have the versions
 # in the product's go.mod, so that generated code and libraries always agree.
@@ -236,11 +257,14 @@ $(TOOLS)/openfga:
 	GOBIN=$(CURDIR)/$(TOOLS) $(GO) install github.com/openfga/openfga/cmd/openfga@v1.22.1
 
 # The lock files have the versions and hashes of the npm packages.
-$(TOOLS)/browsertest/node_modules: internal/api/console/browsertest/package.json internal/api/console/browsertest/package-lock.json
+$(CONSOLE)/web/node_modules: $(CONSOLE)/web/package.json $(CONSOLE)/web/package-lock.json
+	npm ci --prefix $(@D) --ignore-scripts --no-audit --no-fund
+	touch $@
+
 $(TOOLS)/nodetest/node_modules: internal/testing/nodetest/package.json internal/testing/nodetest/package-lock.json
 $(TOOLS)/openfgatest/node_modules: internal/testing/openfgatest/package.json internal/testing/openfgatest/package-lock.json
 $(TOOLS)/signintest/node_modules: cmd/pemba/testdata/oidcprovider/package.json cmd/pemba/testdata/oidcprovider/package-lock.json
-$(TOOLS)/browsertest/node_modules $(TOOLS)/nodetest/node_modules $(TOOLS)/openfgatest/node_modules $(TOOLS)/signintest/node_modules:
+$(TOOLS)/nodetest/node_modules $(TOOLS)/openfgatest/node_modules $(TOOLS)/signintest/node_modules:
 	mkdir -p $(@D) && cp $^ $(@D)
 	npm ci --prefix $(@D) --ignore-scripts --no-audit --no-fund
 	touch $@

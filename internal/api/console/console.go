@@ -1,10 +1,8 @@
-// Package console serves the web console: static pages that ask the native API from the
-// browser. It decides nothing and changes nothing.
+// Package console serves the web console: static pages that call the public APIs from the
+// browser. It decides nothing and has no rights of its own.
 package console
 
 import (
-	"embed"
-	"io/fs"
 	"net/http"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
@@ -13,21 +11,13 @@ import (
 // Path is the path of the console on the client port.
 const Path = "/console/"
 
-//go:embed static
-var embedded embed.FS
-
 // contentSecurityPolicy lets pages use only what this server serves, and no inline code. No page may frame them.
 const contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
 // Register adds the console to a server. The pages need no key, what they ask does.
 func Register(to *guard.Server) {
-	files, err := fs.Sub(embedded, "static")
-	if err != nil {
-		panic(err) // the directory is embedded
-	}
-	serve := http.StripPrefix(Path, http.FileServerFS(files))
-	to.Handle(guard.Handler{Pattern: "GET " + Path, Rule: guard.PublicRoute, Handler: withSecurityHeaders(serve.ServeHTTP)})
+	to.Handle(guard.Handler{Pattern: "GET " + Path, Rule: guard.PublicRoute, Handler: withSecurityHeaders(serveBundle)})
 	to.Handle(callback)
 	for _, pattern := range []string{"GET /{$}", "GET /console"} {
 		to.Handle(guard.Handler{Pattern: pattern, Rule: guard.PublicRoute, Handler: http.HandlerFunc(redirect)})

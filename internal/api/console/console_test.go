@@ -3,7 +3,6 @@ package console
 import (
 	"context"
 	"io"
-	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
@@ -42,11 +41,20 @@ func serve(t *testing.T, isClosed bool) string {
 
 func get(t *testing.T, addr, host, path string) (*http.Response, string) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), "GET", "http://"+addr+path, nil)
+	return send(t, "http://"+addr+path, "Host", host)
+}
+
+// send gets a URL with a header, unless its value is empty.
+func send(t *testing.T, url, header, value string) (*http.Response, string) {
+	t.Helper()
+	r, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Host = host
+	if value != "" {
+		r.Header.Set(header, value)
+	}
+	r.Host = r.Header.Get("Host")
 	reply, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
@@ -79,22 +87,36 @@ func TestConsole_RefusesForeignHosts(t *testing.T) {
 	}
 }
 
-func TestConsole_IsSmallAndLoadsNothingFromElsewhere(t *testing.T) {
-	const maxBytes = 150 << 10
-	elsewhere := regexp.MustCompile(`(?i)(?:src|href)="(?:https?:)?//|\bimport\b.*"(?:https?:)?//|@import|\burl\(|<style|style="|\son\w+="|innerHTML|insertAdjacentHTML`)
+// The browser tests check that the script loads nothing from elsewhere.
+func TestBundle_IsSmallAndHasNoInlineCode(t *testing.T) {
+	const maxBytes = 600_000
+	inline := regexp.MustCompile(`(?i)(?:src|href)="(?:https?:)?//|@import|\burl\([^#]|<style|style="|\son\w+="|<script[^>]*>[^<]`)
 	size := 0
-	err := fs.WalkDir(embedded, ".", func(path string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return err
+	for name, f := range bundle() {
+		size += len(f.compressed)
+		if found := inline.Find(f.content); found != nil && !strings.HasSuffix(name, ".js") {
+			t.Errorf("%s contains %s", name, found)
 		}
-		text, err := fs.ReadFile(embedded, path)
-		size += len(text)
-		if found := elsewhere.Find(text); found != nil {
-			t.Errorf("%s contains %s", path, found)
+	}
+	if size == 0 || size > maxBytes {
+		t.Errorf("the compressed files have %d bytes", size)
+	}
+}
+
+func TestBundle_IsCompressedAndSentOnce(t *testing.T) {
+	url := "http://" + serve(t, true) + Path
+	want := string(bundle()["main.js"].content)
+	// Without the header, the client asks for gzip and decompresses.
+	for accept, isCompressed := range map[string]bool{"": true, "identity": false, "gzip;q=0": false} {
+		reply, body := send(t, url+"main.js", "Accept-Encoding", accept)
+		if reply.Uncompressed != isCompressed || body != want {
+			t.Errorf("Accept-Encoding %q: compressed = %v, %d bytes", accept, reply.Uncompressed, len(body))
 		}
-		return err
-	})
-	if err != nil || size == 0 || size > maxBytes {
-		t.Errorf("the files have %d bytes: %v", size, err)
+		if again, _ := send(t, url+"main.js", "If-None-Match", reply.Header.Get("ETag")); again.StatusCode != http.StatusNotModified {
+			t.Errorf("the second request: %s", again.Status)
+		}
+	}
+	if reply, _ := send(t, url+"absent.js", "Accept-Encoding", ""); reply.StatusCode != http.StatusNotFound {
+		t.Errorf("an unknown file: %s", reply.Status)
 	}
 }

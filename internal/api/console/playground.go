@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,7 +21,7 @@ const (
 	maxTuples    = 10_000           // what one write can hold
 	maxPlayTime  = 10 * time.Second // to check a file
 	playPath     = Path + "play"
-	playFilesURL = Path + "files.js"
+	playFilesURL = Path + "files.json"
 )
 
 // playRule is that of a request that replaces a tenant.
@@ -36,7 +37,7 @@ type File struct {
 // what follows from them. The valid ones replace the default tenant, so that the other pages
 // work on it, too.
 type Playground struct {
-	module  []byte // files.js
+	files   []byte // replaces files.json of the bundle, which is an empty list
 	service *authz.Service
 	mu      sync.Mutex // held while a file is checked and loaded
 }
@@ -55,7 +56,7 @@ func NewPlayground(files ...File) (*Playground, error) {
 	if err != nil {
 		return nil, fmt.Errorf("encode the files: %w", err)
 	}
-	return &Playground{module: fmt.Appendf(nil, "export const files = %s;\n", text)}, nil
+	return &Playground{files: text}, nil
 }
 
 // Register adds the playground to a server that has the console. Its callers can replace the
@@ -64,14 +65,14 @@ func (p *Playground) Register(to *guard.Server, service *authz.Service) {
 	p.service = service
 	to.Handle(
 		guard.Handler{Pattern: "GET " + playFilesURL, Rule: guard.PublicRoute, Handler: withSecurityHeaders(func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set("Content-Type", "text/javascript; charset=utf-8")
-			_, _ = w.Write(p.module) // fails only if the client is gone
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = w.Write(p.files) // fails only if the client is gone
 		})},
 		guard.Handler{Pattern: "POST " + playPath, Rule: playRule, Handler: withSecurityHeaders(p.serve)},
 	)
 }
 
-// An result is the response to a validation file. Lines count from 1.
+// A result is the response to a validation file. Lines count from 1.
 type result struct {
 	IsSchemaValid bool        `json:"isSchemaValid"` // otherwise nothing else was checked, and nothing was loaded
 	Errors        []lineError `json:"mistakes"`
@@ -83,6 +84,16 @@ type lineError struct {
 	Column int    `json:"column"` // 0 = unknown
 	Text   string `json:"text"`
 	Reason string `json:"reason"` // of a failed assertion
+
+	Question *question `json:"question,omitempty"` // of a failed assertion
+}
+
+// A question has the parameters of the page Ask.
+type question struct {
+	Subject    string `json:"subject"`
+	Permission string `json:"permission"`
+	Object     string `json:"object"`
+	Context    string `json:"context"`
 }
 
 func (p *Playground) serve(w http.ResponseWriter, r *http.Request) {
@@ -138,7 +149,7 @@ func (p *Playground) load(ctx context.Context, text []byte) (*result, error) {
 			return nil, fmt.Errorf("load the file: %w", err)
 		}
 	}
-	return resultOf(r), nil
+	return resultOf(r, f.Assertions...), nil
 }
 
 // replace deletes the default tenant and creates it again, because a tenant keeps the history of
@@ -157,10 +168,25 @@ func (p *Playground) replace(ctx context.Context, schema string, r *validationfi
 	return err
 }
 
-func resultOf(r *validationfile.Result) *result {
+func resultOf(r *validationfile.Result, assertions ...validationfile.Assertion) *result {
+	questions := questionsOf(assertions)
 	o := &result{IsSchemaValid: r.IsSchemaValid, Passed: append([]int{}, r.Passed...), Errors: []lineError{}}
 	for _, m := range r.Errors {
-		o.Errors = append(o.Errors, lineError{m.Line, m.Column, m.Text, m.Reason})
+		o.Errors = append(o.Errors, lineError{m.Line, m.Column, m.Text, m.Reason, questions[m.Line]})
 	}
 	return o
+}
+
+// questionsOf returns the questions of valid assertions by their lines. A line with several has none.
+func questionsOf(assertions []validationfile.Assertion) map[int]*question {
+	questions := map[int]*question{}
+	for _, a := range assertions {
+		_, isShared := questions[a.Line]
+		questions[a.Line] = nil
+		if q, _, err := a.Question(); err == nil && !isShared {
+			_, caveatContext, _ := strings.Cut(a.Text, " with ")
+			questions[a.Line] = &question{q.Subject.String(), q.Relation, q.Object.String(), caveatContext}
+		}
+	}
+	return questions
 }

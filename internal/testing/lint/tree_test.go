@@ -19,7 +19,7 @@ const root = "../../.."
 const module = "github.com/pemba-authz/pemba"
 
 // otherModules are directories of modules of their own, whose code is not the product's.
-var otherModules = []string{"bench/peers", "internal/api/iam/sdktest", "examples/instancegroups", "internal/api/console/browsertest"}
+var otherModules = []string{"bench/peers", "internal/api/iam/sdktest", "examples/instancegroups"}
 
 // A goFile is one parsed file of the product's module.
 type goFile struct {

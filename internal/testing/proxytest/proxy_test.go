@@ -140,9 +140,8 @@ func TestConsole_WorksUnderAPath(t *testing.T) {
 					t.Errorf("%s leads to %s", prefix+path, got)
 				}
 			}
-			script := s.expect(s.request(root+prefix+"/console/api.js", ""), http.StatusOK, "")
-			base := regexp.MustCompile(`post\("([^"]*)" \+ method`).FindStringSubmatch(script)[1]
-			call, err := s.request(root+prefix+"/", "").Request.URL.Parse(base + "SchemaService/ReadSchema")
+			s.expect(s.request(root+prefix+"/console/main.js", ""), http.StatusOK, "pemba.v1")
+			call, err := s.request(root+prefix+"/", "").Request.URL.Parse("../pemba.v1.SchemaService/ReadSchema") // as the script does
 			if err != nil || !strings.HasPrefix(call.Path, prefix+"/pemba.v1.") {
 				t.Fatalf("the console at %s/ calls %v (%v)", prefix, call, err)
 			}

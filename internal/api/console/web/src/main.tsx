@@ -7,6 +7,8 @@ import "./styles/base.css";
 import "./styles/controls.css";
 import "./styles/content.css";
 import "./styles/shell.css";
+import "./styles/tuples.css";
+import "./styles/schema.css";
 
 // The fragment of the URL holds the page and its question, so browsers do not send them to the server.
 createRoot(document.getElementById("root")!).render(

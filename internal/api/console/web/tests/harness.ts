@@ -4,7 +4,9 @@ import { test as base, expect, type Page } from "@playwright/test";
 import axe from "axe-core";
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer, request } from "node:http";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -53,6 +55,8 @@ export const serveIn = (dir: string, ...flags: string[]) =>
 interface Fixtures {
   /** Starts a node that ends with the test. */
   serve: (...flags: string[]) => Promise<Server>;
+  /** Starts a proxy that serves a node only under the path /authz, and returns the URL of the console there. */
+  underPrefix: (server: Server) => Promise<string>;
 }
 
 export const test = base.extend<Fixtures, { /** A temporary directory, shared by the tests of a worker. */ dir: string }>({
@@ -68,6 +72,21 @@ export const test = base.extend<Fixtures, { /** A temporary directory, shared by
     const servers: Server[] = [];
     await use(async (...flags) => servers[servers.push(await serveIn(dir, ...flags)) - 1]);
     await Promise.all(servers.map((s) => s.stop()));
+  },
+  underPrefix: async ({}, use) => {
+    let addr = "";
+    const proxy = createServer((from, to) => {
+      if (!from.url!.startsWith("/authz/")) return void to.writeHead(404).end();
+      const forwarded = request(
+        `http://${addr}${from.url!.slice("/authz".length)}`,
+        { method: from.method, headers: from.headers },
+        (response) => response.pipe(to.writeHead(response.statusCode!, response.headers)),
+      );
+      from.pipe(forwarded).on("error", () => to.destroy());
+    });
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    await use(async (server) => ((addr = server.addr), `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/authz/console/`));
+    proxy.close().closeAllConnections();
   },
   // Every test fails on an exception, on a violation of the content policy, and on a request to another host.
   page: async ({ page }, use) => {
@@ -105,4 +124,20 @@ export async function review(page: Page, name: string) {
   await expect.poll(() => page.evaluate(() => document.documentElement.scrollWidth), `${name} fits into 360 px`).toBeLessThanOrEqual(360);
   await screenshot("narrow");
   await page.setViewportSize(size);
+}
+
+/** Returns the text of the file that a button downloads. */
+export async function downloaded(page: Page, button: string) {
+  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("button", { name: button }).click()]);
+  return readFileSync(await download.path(), "utf8");
+}
+
+/** Replaces a part of the text in an editor. */
+export async function replace(page: Page, editor: string, old: string, text: string) {
+  const field = page.getByRole("textbox", { name: editor, exact: true });
+  await field.press("ControlOrMeta+a");
+  await field.press("ControlOrMeta+c"); // the page has only the visible lines
+  const before = await page.evaluate(() => navigator.clipboard.readText());
+  expect(before).toContain(old);
+  await page.keyboard.insertText(before.replace(old, () => text));
 }

@@ -1,15 +1,95 @@
 // The pages and their navigation.
 
-import { Route, Routes } from "react-router";
+import { FileCode, FlaskConical, List, MessageCircleQuestion, ScrollText, SearchX, Server, Users, type LucideIcon } from "lucide-react";
+import type { ComponentType } from "react";
+import { Link, Navigate, Route, Routes } from "react-router";
+import { SessionProvider, useSession, type Scope } from "../api/session";
+import { Access } from "../pages/Access";
+import { Ask } from "../pages/Ask";
+import { Audit } from "../pages/Audit";
+import { Cluster } from "../pages/Cluster";
+import { ObjectPage } from "../pages/Object";
+import { Tuples } from "../pages/Tuples";
+import { Play } from "../play/Play";
+import { Schema } from "../schema/Schema";
 import { Page } from "../ui/layout";
+import { Empty } from "../ui/states";
+import { Gate, Requires } from "./Gate";
+import { NavGroup, NavItem } from "./Navigation";
 import { Shell } from "./Shell";
+import { Tools } from "./Tools";
 
-export function App() {
+interface Entry {
+  path: string;
+  title: string;
+  page: ComponentType;
+  /** A key needs one of them. */
+  scopes: Scope[];
+  /** The page is useless without a schema. */
+  schema?: boolean;
+  /** Its place in the navigation. */
+  nav?: [group: string, icon: LucideIcon];
+}
+
+const entries: Entry[] = [
+  { path: "play", title: "Playground", page: Play, scopes: ["schema"], nav: ["Model", FlaskConical] },
+  { path: "ask", title: "Ask", page: Ask, scopes: ["read", "check"], schema: true, nav: ["Explore", MessageCircleQuestion] },
+  { path: "access", title: "Access", page: Access, scopes: ["check"], schema: true, nav: ["Explore", Users] },
+  { path: "tuples", title: "Tuples", page: Tuples, scopes: ["read"], schema: true, nav: ["Model", List] },
+  { path: "schema", title: "Schema", page: Schema, scopes: ["read"], nav: ["Model", FileCode] },
+  { path: "object", title: "Object", page: ObjectPage, scopes: ["read"], schema: true },
+  { path: "audit", title: "Audit trail", page: Audit, scopes: ["audit"], nav: ["Operate", ScrollText] },
+  { path: "cluster", title: "Cluster", page: Cluster, scopes: ["cluster"], nav: ["Operate", Server] },
+];
+
+export const App = () => (
+  <SessionProvider>
+    <Pages />
+  </SessionProvider>
+);
+
+function Pages() {
+  const { identity, isPlayground, can, href } = useSession();
+  const pages = entries.filter((e) => e.path !== "play" || isPlayground || !identity.data);
+  const usable = pages.filter((e) => e.nav && (identity.data ? e.scopes.some(can) : e.path !== "play"));
+  const navigation = [...new Set(usable.map((e) => e.nav![0]))].map((group) => (
+    <NavGroup key={group} title={group}>
+      {usable
+        .filter((e) => e.nav![0] === group)
+        .map((e) => (
+          <NavItem key={e.path} to={href(e.path)} icon={e.nav![1]}>
+            {e.title}
+          </NavItem>
+        ))}
+    </NavGroup>
+  ));
   return (
-    <Shell navigation={<></>} tools={null}>
+    <Shell navigation={navigation} tools={<Tools />}>
       <Routes>
-        <Route path="*" element={<Page title="Not found">{null}</Page>} />
+        <Route element={<Gate />}>
+          <Route index element={<Navigate replace to={href(usable[0]?.path ?? "ask")} />} />
+          {pages.map(({ path, page: Content, ...needs }) => (
+            <Route
+              key={path}
+              path={path}
+              element={
+                <Requires {...needs}>
+                  <Content />
+                </Requires>
+              }
+            />
+          ))}
+        </Route>
+        <Route path="*" element={<NotFound />} />
       </Routes>
     </Shell>
   );
 }
+
+const NotFound = () => (
+  <Page title="Not found">
+    <Empty icon={SearchX} title="The console has no such page.">
+      <Link to="/">Go to the first page</Link>
+    </Empty>
+  </Page>
+);

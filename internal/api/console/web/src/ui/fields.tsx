@@ -1,7 +1,8 @@
 // Labelled fields for forms.
 
+import { useCombobox } from "downshift";
 import { ChevronsUpDown } from "lucide-react";
-import { useContext, useState, type ReactNode } from "react";
+import type { ReactNode } from "react";
 import * as Aria from "react-aria-components";
 import { shorten, visible } from "./text";
 
@@ -44,20 +45,12 @@ function Frame({
   );
 }
 
-function Options({ options, empty }: { options: Option[]; empty?: string }) {
-  return (
-    <Aria.Popover className="popover" placement="bottom start" offset={4}>
-      <Aria.ListBox className="options" renderEmptyState={() => <p className="muted">{empty}</p>}>
-        {options.map((o) => (
-          <Aria.ListBoxItem key={o.value} id={o.value} textValue={typeof o.label === "string" ? o.label : o.value} className="option">
-            <span>{o.label ?? shorten(visible(o.value), 60)}</span>
-            {o.detail && <small>{o.detail}</small>}
-          </Aria.ListBoxItem>
-        ))}
-      </Aria.ListBox>
-    </Aria.Popover>
-  );
-}
+const OptionText = ({ option }: { option: Option }) => (
+  <>
+    <span>{option.label ?? shorten(visible(option.value), 60)}</span>
+    {option.detail && <small>{option.detail}</small>}
+  </>
+);
 
 /** A text field; with rows, one of several lines. */
 export function TextField({ label, hideLabel, description, placeholder, rows, ...props }: FieldProps & { rows?: number; type?: string }) {
@@ -80,7 +73,15 @@ export function Select({ label, hideLabel, description, options, onChange, valid
           <ChevronsUpDown />
         </Aria.Button>
       </Frame>
-      <Options options={options} />
+      <Aria.Popover className="popover" placement="bottom start" offset={4}>
+        <Aria.ListBox className="options">
+          {options.map((o) => (
+            <Aria.ListBoxItem key={o.value} id={o.value} textValue={typeof o.label === "string" ? o.label : o.value} className="option">
+              <OptionText option={o} />
+            </Aria.ListBoxItem>
+          ))}
+        </Aria.ListBox>
+      </Aria.Popover>
     </Aria.Select>
   );
 }
@@ -94,51 +95,75 @@ type ComboProps = FieldProps & {
   onFocusChange?: (isFocused: boolean) => void;
 };
 
-/** A text field with completions. It accepts any text, and Enter submits its form. */
-export function ComboField({ label, hideLabel, description, placeholder, options, empty = "No suggestions", ...rest }: ComboProps) {
-  const { value, onChange, onChoose, validate, ...props } = rest;
-  const [chosen, setChosen] = useState<string | null>(null); // a new choice closes the list
+/**
+ * A text field with completions. It accepts any text, and Enter submits its form.
+ * React Aria's ComboBox would hide the rest of the page from screen readers, which axe reports.
+ */
+export function ComboField({
+  label,
+  hideLabel,
+  description,
+  placeholder,
+  options,
+  empty = "No suggestions",
+  onChoose,
+  ...props
+}: ComboProps) {
+  const { InputKeyDownEscape, InputKeyDownEnter, ItemClick } = useCombobox.stateChangeTypes;
+  const list = useCombobox({
+    items: options,
+    itemToString: (option) => option?.value ?? "",
+    inputValue: props.value,
+    selectedItem: null,
+    stateReducer(state, { type, changes }) {
+      if (type === InputKeyDownEscape) return { ...state, isOpen: false, highlightedIndex: -1 }; // it keeps the text
+      const continues = (type === InputKeyDownEnter || type === ItemClick) && /[:#]$/.test(changes.selectedItem?.value ?? "");
+      return continues ? { ...changes, isOpen: true } : changes;
+    },
+    onSelectedItemChange({ selectedItem }) {
+      if (!selectedItem) return;
+      props.onChange(selectedItem.value);
+      if (!/[:#]$/.test(selectedItem.value)) onChoose?.(selectedItem.value);
+    },
+  });
+  const {
+    id: _,
+    value: __,
+    "aria-labelledby": ___,
+    ...input
+  } = list.getInputProps({
+    onKeyDown(e) {
+      if (e.key === "Escape" && list.isOpen) e.stopPropagation(); // a dialog stays open
+      if (e.key !== "Enter" || options[list.highlightedIndex]) return;
+      Object.assign(e.nativeEvent, { preventDownshiftDefault: true });
+      list.closeMenu();
+    },
+  });
+  const hasOptions = list.isOpen && options.length > 0;
   return (
-    <Aria.ComboBox
-      {...props}
-      className="field"
-      allowsCustomValue
-      allowsEmptyCollection
-      defaultFilter={() => true}
-      inputValue={value}
-      onInputChange={(text) => (setChosen(null), onChange(text))}
-      value={chosen}
-      onChange={(key) => {
-        if (typeof key !== "string" || key === chosen) return;
-        onChange(key);
-        if (/[:#]$/.test(key)) return;
-        setChosen(key);
-        onChoose?.(key);
-      }}
-      validate={() => validate?.(value)}
-    >
+    <Aria.TextField {...props} className="field">
       <Frame {...{ label, hideLabel, description }}>
-        <ComboInput placeholder={placeholder} />
+        <div className="combo">
+          <Aria.Input {...verbatim} {...input} aria-expanded={hasOptions} placeholder={placeholder} />
+          <div className="popover" hidden={!list.isOpen}>
+            <div {...list.getMenuProps({ "aria-label": "Suggestions" })} className="options" hidden={!hasOptions} tabIndex={-1}>
+              {hasOptions &&
+                options.map((item, index) => (
+                  <div
+                    key={item.value}
+                    {...list.getItemProps({ item, index })}
+                    className="option"
+                    data-focused={index === list.highlightedIndex || undefined}
+                  >
+                    <OptionText option={item} />
+                  </div>
+                ))}
+            </div>
+            {list.isOpen && !hasOptions && <p className="option muted">{empty}</p>}
+          </div>
+        </div>
       </Frame>
-      <Options options={options} empty={empty} />
-    </Aria.ComboBox>
-  );
-}
-
-function ComboInput({ placeholder }: { placeholder?: string }) {
-  const state = Aria.useSlottedContext(Aria.InputContext);
-  const list = useContext(Aria.ComboBoxStateContext)!;
-  return (
-    <Aria.Input
-      {...verbatim}
-      placeholder={placeholder}
-      onClick={() => list.open(null, "input")}
-      onKeyDownCapture={(e) => {
-        if (e.key !== "Enter" || e.nativeEvent.isComposing || state?.["aria-activedescendant"]) return;
-        e.preventDefault(); // with an open list, React Aria would only close it
-        e.currentTarget.form?.requestSubmit();
-      }}
-    />
+    </Aria.TextField>
   );
 }
 

@@ -17,7 +17,7 @@ export function shorten(text: string, max = 48) {
 
 /** Turns a message of the server into a sentence. It changes no ID at its beginning. */
 export const sentence = (message: string) =>
-  visible(message.replace(/^[a-z](?=[a-z]* )/, (c) => c.toUpperCase()).replace(/[^.!?]$/, "$&."));
+  visible(message.replace(/^[a-z](?=[a-z]*,? )/, (c) => c.toUpperCase()).replace(/[^.!?]$/, "$&."));
 
 export const number = (n: number | bigint) => n.toLocaleString("en");
 

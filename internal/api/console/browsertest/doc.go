@@ -1,2 +1,0 @@
-// Package browsertest drives the web console with headless Chromium. "make browsertest" runs it.
-package browsertest

@@ -1,0 +1,39 @@
+// The clients of pemba.v1.
+
+import { createClient, type Interceptor } from "@connectrpc/connect";
+import { AuditService } from "../gen/pemba/v1/audit_service_pb";
+import { CallerService } from "../gen/pemba/v1/caller_service_pb";
+import { ClusterService } from "../gen/pemba/v1/cluster_service_pb";
+import { PermissionService } from "../gen/pemba/v1/permission_pb";
+import { SchemaService } from "../gen/pemba/v1/schema_service_pb";
+import { TenantService } from "../gen/pemba/v1/tenant_service_pb";
+import { TupleService } from "../gen/pemba/v1/tuple_service_pb";
+import { Stored } from "../ui/stored";
+import { queries, transport } from "./transport";
+
+/** The key for the server. It stays in this tab. */
+export const key = new Stored<string>("key");
+
+/** Requests wait until the playground has replaced the data. */
+export const playground = { loading: Promise.resolve() };
+
+const wait: Interceptor = (next) => (request) => playground.loading.then(() => next(request));
+const engine = transport(() => key.get() ?? "", wait);
+
+export const api = {
+  audit: createClient(AuditService, engine),
+  caller: createClient(CallerService, engine),
+  cluster: createClient(ClusterService, engine),
+  permissions: createClient(PermissionService, engine),
+  schemas: createClient(SchemaService, engine),
+  tenants: createClient(TenantService, engine),
+  tuples: createClient(TupleService, engine),
+};
+
+/** The consistency of what pages show: nobody should be told about access that has been revoked. */
+export const latest = { level: { case: "latest", value: {} } } as const;
+
+export const exactly = (token: string) => ({ level: { case: "exactly", value: token } }) as const;
+
+/** Reads again what the page shows, after a change. */
+export const refresh = () => void queries.invalidateQueries({ queryKey: ["engine"] });

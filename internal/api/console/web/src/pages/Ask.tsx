@@ -1,0 +1,327 @@
+// The page Ask: may this subject do this to that object, and why?
+
+import { create } from "@bufbuild/protobuf";
+import { FlaskConical, History, Link as LinkIcon, MessageCircleQuestion } from "lucide-react";
+import { useEffect, useRef, useState } from "react";
+import { flushSync } from "react-dom";
+import { Link } from "react-router";
+import { api, exactly, latest, refresh } from "../api/engine";
+import { useQuestion, useRead, useSession } from "../api/session";
+import { collect } from "../api/transport";
+import { Decision, ExplainResponseSchema, type ExplainResponse } from "../gen/pemba/v1/permission_pb";
+import type { ObjectType } from "../gen/pemba/v1/schema_service_pb";
+import { AddTuple } from "../tuples/Change";
+import { IdField, RelationField, remember } from "../tuples/fields";
+import {
+  nameOf,
+  parseObject,
+  parseParts,
+  parseSubject,
+  permissionsOf,
+  relationsOf,
+  tupleText,
+  usersetsOf,
+  yamlBlock,
+} from "../tuples/names";
+import { decisions, Id } from "../tuples/parts";
+import { Picture } from "../tuples/Picture";
+import { Button, CopyButton } from "../ui/Button";
+import { Form, TextField } from "../ui/fields";
+import { useFields } from "../ui/hooks";
+import { Card, Page } from "../ui/layout";
+import { Alert, Empty, ErrorAlert, Loaded } from "../ui/states";
+import { Lines, Name, sentence, utc, visible } from "../ui/text";
+import { Remedies } from "./Remedies";
+
+type Question = Record<"subject" | "permission" | "object" | "context", string>;
+
+const checkOf = (q: Question) => ({
+  subject: parseSubject(q.subject),
+  permission: q.permission,
+  object: parseObject(q.object),
+  contextJson: q.context,
+});
+
+/** The fields of a CheckRequest that a question gives. */
+export type Check = ReturnType<typeof checkOf>;
+
+export function Ask() {
+  const { tenant } = useSession();
+  const [question, ask] = useQuestion("ask", "subject", "permission", "object", "context");
+  const [values, field] = useFields(question);
+  const context = useRef<HTMLDetailsElement>(null);
+  function submit() {
+    remember(tenant, values.subject, values.object);
+    if (JSON.stringify(values) === JSON.stringify(question)) refresh();
+    else ask(values);
+  }
+  function addContext(missing: string[]) {
+    const given = question.context.trim().slice(1, -1).trim(); // JSON.parse would round large numbers
+    const text = `{${[given, ...missing.map((name) => `${JSON.stringify(name)}: ""`)].filter(Boolean).join(", ")}}`;
+    flushSync(() => field("context").onChange(text));
+    context.current!.open = true;
+    const input = context.current!.querySelector("input")!;
+    input.focus();
+    input.setSelectionRange(text.length - 2, text.length - 2); // between the last quotes
+  }
+  return (
+    <Page title="Ask" description="Can this subject do this, and why?">
+      <Card>
+        <Form className="stack tight" onSubmit={submit}>
+          <div className="fields">
+            <IdField label="Subject" subject isRequired {...field("subject")} />
+            <RelationField
+              label="Permission"
+              type={parseParts(values.object).type}
+              isRequired
+              placeholder="view"
+              {...field("permission")}
+            />
+            <IdField label="Object" isRequired {...field("object")} />
+            <Button type="submit" variant="primary">
+              Ask
+            </Button>
+          </div>
+          <details ref={context} open={Boolean(question.context)}>
+            <summary>Context for caveats</summary>
+            <TextField label="Context as a JSON object" hideLabel placeholder='{"ip": "10.0.0.7"}' {...field("context")} />
+          </details>
+        </Form>
+      </Card>
+      {question.subject && question.permission && question.object ? (
+        <Answer key={JSON.stringify(question)} question={question} addContext={addContext} />
+      ) : (
+        <Start />
+      )}
+    </Page>
+  );
+}
+
+/** Offers examples from the stored tuples, or says what is missing. */
+function Start() {
+  const { schema, types, href, can, isPlayground } = useSession();
+  const examples = useRead(["examples", types.map((t) => t.name)], (tenant) => examplesOf(tenant, types), {
+    enabled: !can("read") || schema.data !== undefined,
+  });
+  return (
+    <Loaded query={schema.error ? { ...schema, data: undefined } : examples}>
+      {(questions) =>
+        questions.length || !can("read") ? (
+          <Empty icon={MessageCircleQuestion} title="Ask why somebody has access, or why not.">
+            {questions.length > 0 && <p>For example:</p>}
+            {questions.map((q) => (
+              <Link key={q.object} className="button" to={href("ask", q)}>
+                <span>
+                  Can <Name max={32}>{q.subject}</Name> {q.permission} <Name max={32}>{q.object}</Name>?
+                </span>
+              </Link>
+            ))}
+          </Empty>
+        ) : (
+          <Empty title="There are no tuples yet.">
+            {isPlayground ? (
+              <Link to={href("play")}>Write some in the playground</Link>
+            ) : (
+              <p>Add the first one, or import some with "pemba import".</p>
+            )}
+            <AddTuple />
+          </Empty>
+        )
+      }
+    </Loaded>
+  );
+}
+
+/** Returns up to three questions about stored tuples. It begins with the last type: schemas declare users and groups first. */
+async function examplesOf(tenant: string, types: ObjectType[]) {
+  const questions = [];
+  for (const { name } of types.filter((t) => t.relations.length).reverse()) {
+    const tuples = (await collect(api.tuples.read({ tenant, filter: { type: name }, limit: 100, consistency: latest }))).flatMap(
+      (r) => r.tuples,
+    );
+    const tuple = tuples.find((t) => !relationsOf(types, t.subject!.type).length) ?? tuples.find((t) => t.subject!.relation) ?? tuples[0];
+    if (!tuple) continue;
+    const subject = nameOf({ ...tuple.subject!, id: tuple.subject!.id === "*" ? "anybody" : tuple.subject!.id });
+    questions.push({ subject, permission: permissionsOf(types, name).at(-1)!, object: nameOf(tuple.object!) });
+    if (questions.length === 3) break;
+  }
+  return questions;
+}
+
+function Answer({ question, addContext }: { question: Question; addContext: (missing: string[]) => void }) {
+  const { can } = useSession();
+  const check = checkOf(question);
+  const query = useRead(["explain", question, can("read")], async (tenant, options) => {
+    const request = { tenant, ...check, consistency: latest };
+    if (can("read")) return api.permissions.explain({ check: request, sufficient: true }, options);
+    return create(ExplainResponseSchema, { answer: await api.permissions.check(request, options) });
+  });
+  return (
+    <Loaded query={query}>
+      {(e) => (
+        <>
+          <Banner question={question} explained={e} addContext={addContext} />
+          {e.answer?.decision === Decision.DENIED && (
+            <UsersetHint subject={question.subject} link={(subject) => ["ask", { ...question, subject }]} />
+          )}
+          {e.reason ? <Reason check={check} explained={e} /> : <Alert>To see the reason, use a key with the scope read.</Alert>}
+          {e.reason && !e.error && <Remedies check={check} token={e.answer!.token} isAllowed={e.answer!.decision === Decision.ALLOWED} />}
+          {can("check") && <OtherPermissions question={question} />}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+/** Offers the members of a group to those who have asked about the group itself. */
+export function UsersetHint({ subject, link }: { subject: string; link: (subject: string) => [string, Record<string, string>] }) {
+  const { types, href } = useSession();
+  const object = parseObject(subject);
+  const [kind] = object ? usersetsOf(types, object.type) : [];
+  if (!kind) return null;
+  const userset = `${subject}#${parseParts(kind).relation}`;
+  return (
+    <Alert>
+      This is about <Name>{subject}</Name> itself. Did you mean{" "}
+      <Link to={href(...link(userset))}>
+        <Name>{userset}</Name>
+      </Link>
+      ?
+    </Alert>
+  );
+}
+
+function Banner({
+  question,
+  explained: e,
+  addContext,
+}: {
+  question: Question;
+  explained: ExplainResponse;
+  addContext: (missing: string[]) => void;
+}) {
+  const { tenant, types } = useSession();
+  const { decision = Decision.UNSPECIFIED, missingContext = [] } = e.answer ?? {};
+  const { word, tone, icon: Icon } = decisions[decision];
+  const [subject, object] = [parseParts(question.subject), parseParts(question.object)];
+  const isRelation = relationsOf(types, object.type).some((r) => r.name === question.permission && !r.permission);
+  const verbs = isRelation ? ["is", "is not", "may be"] : ["can", "cannot", "may be able to"];
+  const banner = useRef<HTMLElement>(null);
+  // Tab continues in the answer, unless somebody is typing the next question.
+  useEffect(() => {
+    const active = document.activeElement as HTMLInputElement;
+    if (!active.matches("input") || Object.values(question).includes(active.value.trim())) banner.current!.focus({ preventScroll: true });
+  }, []);
+  return (
+    <section ref={banner} tabIndex={-1} className={`decision ${tone}`} aria-label="Decision">
+      <Icon />
+      <div>
+        <h2>{word}</h2>
+        {e.error ? (
+          <p>{sentence(e.error.message)}</p>
+        ) : (
+          <p>
+            <Id of={subject} /> {verbs[[Decision.ALLOWED, Decision.DENIED, Decision.CONDITIONAL].indexOf(decision)]}{" "}
+            <b>{visible(question.permission)}</b>
+            {isRelation && " of"} <Id of={object} />
+            {missingContext.length > 0 && `, depending on ${missingContext.join(", ")}`}.{e.until && ` This holds until ${utc(e.until)}.`}
+          </p>
+        )}
+      </div>
+      <div className="row">
+        {missingContext.length > 0 && (
+          <Button small variant="primary" onPress={() => addContext(missingContext)}>
+            Add context
+          </Button>
+        )}
+        {e.sufficient && !e.error && (
+          <CopyButton small icon={FlaskConical} text={() => testOf(tenant, question, e)}>
+            Copy as test
+          </CopyButton>
+        )}
+        <CopyButton small icon={LinkIcon} text={() => location.href}>
+          Copy link
+        </CopyButton>
+      </div>
+    </section>
+  );
+}
+
+/** Returns a validation file with the schema, the question and only the tuples that it needs. */
+async function testOf(tenant: string, { subject, permission, object, context }: Question, { answer, sufficient }: ExplainResponse) {
+  const { schema } = await api.schemas.readSchema({ tenant, consistency: exactly(answer!.token) });
+  const key =
+    answer!.decision === Decision.ALLOWED ? "assertTrue" : answer!.decision === Decision.DENIED ? "assertFalse" : "assertCaveated";
+  const assertion = `${object}#${permission}@${subject}` + (context && ` with ${context}`);
+  const tuples = sufficient!.tuples.map(tupleText).join("\n");
+  return [
+    yamlBlock("schema", schema),
+    yamlBlock("relationships", tuples),
+    `assertions:\n  ${key}:\n    - ${JSON.stringify(assertion)}\n`,
+  ].join("\n");
+}
+
+/** Shows the pictures of an answer, and on request who wrote their tuples. */
+function Reason({ check, explained: e }: { check: Check; explained: ExplainResponse }) {
+  const { can } = useSession();
+  const [isWanted, setWanted] = useState(false);
+  const { token = "", decision } = e.answer ?? {};
+  const audited = useRead(
+    ["writers", check, token],
+    (tenant, options) =>
+      api.permissions.explain({ check: { tenant, ...check, consistency: token ? exactly(token) : latest }, audit: true }, options),
+    { enabled: isWanted },
+  );
+  const { access } = (audited.data ?? e).reason!;
+  return (
+    <Card
+      title={decision === Decision.DENIED ? "Why not" : "Why"}
+      description={decision === Decision.DENIED && access.length > 0 && "These paths come nearest to giving access."}
+      actions={
+        can("audit") &&
+        access.length > 0 && (
+          <Button small icon={History} isPending={audited.isFetching} onPress={() => (isWanted ? audited.refetch() : setWanted(true))}>
+            Who wrote this?
+          </Button>
+        )
+      }
+    >
+      <ErrorAlert error={audited.error} />
+      {access.map((a, i) => (
+        <Picture key={i} access={a} target={check.object!} audit={audited.data && { since: audited.data.auditSince }} />
+      ))}
+      {!access.length && !e.error && (
+        <p>
+          No path of tuples leads from <Id of={check.subject!} /> to this permission on <Id of={check.object!} />.
+        </p>
+      )}
+      <details>
+        <summary>Everything that was evaluated</summary>
+        <Lines>{e.text.trim()}</Lines>
+      </details>
+    </Card>
+  );
+}
+
+function OtherPermissions({ question }: { question: Question }) {
+  const { href } = useSession();
+  const { permission: _, ...request } = checkOf(question);
+  const query = useRead(["permissions", request], (tenant, options) =>
+    api.permissions.listPermissions({ tenant, ...request, consistency: latest }, options),
+  );
+  const others = query.data?.permissions.filter((p) => p.name !== question.permission && p.decision === Decision.ALLOWED) ?? [];
+  if (query.error) return <ErrorAlert error={query.error} retry={query.refetch} />;
+  return (
+    others.length > 0 && (
+      <Card title="Also allowed on this object">
+        <div className="row">
+          {others.map(({ name }) => (
+            <Link key={name} className="button small" to={href("ask", { ...question, permission: name })}>
+              {visible(name)}
+            </Link>
+          ))}
+        </div>
+      </Card>
+    )
+  );
+}

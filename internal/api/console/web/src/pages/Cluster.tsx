@@ -1,0 +1,112 @@
+// The page Cluster: nodes, leader, lag, memory and the last backup. It only reads.
+
+import { Crown } from "lucide-react";
+import { api } from "../api/engine";
+import { useRead } from "../api/session";
+import { NodeState, type NodeStatus, type StatusResponse } from "../gen/pemba/v1/cluster_service_pb";
+import { Badge, Card, Facts, Page, Table } from "../ui/layout";
+import { Alert, Loaded } from "../ui/states";
+import { bytes, Name, number, sentence, Time, visible } from "../ui/text";
+
+export function Cluster() {
+  const query = useRead(["status"], (_, options) => api.cluster.status({ nodes: true }, options), { refetchInterval: 5000 });
+  return (
+    <Page title="Cluster" description="The state of all nodes, renewed every five seconds.">
+      <Loaded query={query}>{(status) => <Status status={status} />}</Loaded>
+    </Page>
+  );
+}
+
+function Status({ status: s }: { status: StatusResponse }) {
+  const ready = s.nodes.filter((n) => n.ready && !n.problem).length;
+  const health = !s.leaderId
+    ? (["bad", "No leader"] as const)
+    : ready < s.nodes.length
+      ? (["warn", "Degraded"] as const)
+      : (["good", "Healthy"] as const);
+  const tiles = {
+    State: [<Badge tone={health[0]}>{health[1]}</Badge>, `${ready} of ${s.nodes.length} ${s.nodes.length === 1 ? "node" : "nodes"} ready`],
+    Leader: [visible(s.leaderId) || "None", `Term ${number(s.term)}`],
+    Revision: [number(s.appliedRevision), `Readable from ${number(s.horizonRevision)}`],
+    "Last backup": s.backup?.time ? [<Time value={s.backup.time} />, bytes(s.backup.sizeBytes)] : ["None", "Only scheduled backups count"],
+  };
+  return (
+    <>
+      {s.backup?.error && <Alert tone="bad">The last backup failed. {sentence(s.backup.error)}</Alert>}
+      <dl className="tiles">
+        {Object.entries(tiles).map(([name, [value, note]]) => (
+          <div key={name} className="card">
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+            <dd className="muted">{note}</dd>
+          </div>
+        ))}
+      </dl>
+      <Card title="Nodes">
+        <Table
+          label="Nodes"
+          rows={s.nodes}
+          rowKey={(n) => n.id}
+          columns={[
+            { header: "Node", cell: (n) => <b>{visible(n.id)}</b> },
+            { header: "Role", cell: (n) => <Role node={n} /> },
+            { header: "Address", cell: (n) => <Name>{n.clientAddress || n.address}</Name> },
+            { header: "Version", cell: (n) => <Name max={24}>{n.version}</Name> },
+            { header: "Lag (revisions)", align: "end", cell: (n) => !n.problem && number(n.lag) },
+            { header: "Memory", cell: (n) => !n.problem && <Memory node={n} /> },
+          ]}
+        />
+      </Card>
+      <Card title="Details">
+        <Facts
+          facts={{
+            "Cluster ID": <Name>{s.clusterId}</Name>,
+            "Feature level": s.level + (s.levelHeld ? " (held)" : ""),
+            "This node": visible(s.nodeId),
+            "Its free disk space": s.diskFreeBytes < 0 ? "Unknown" : bytes(s.diskFreeBytes),
+          }}
+        />
+      </Card>
+    </>
+  );
+}
+
+function Role({ node: n }: { node: NodeStatus }) {
+  if (n.problem) {
+    return (
+      <>
+        <Badge tone="bad">Does not answer</Badge> <span className="muted">{visible(n.problem)}</span>
+      </>
+    );
+  }
+  const roles: Partial<Record<NodeState, string>> = {
+    [NodeState.FOLLOWER]: n.voter ? "Follower" : "Nonvoter",
+    [NodeState.CANDIDATE]: "Candidate",
+    [NodeState.SHUTDOWN]: "Stopping",
+  };
+  return (
+    <>
+      {n.state === NodeState.LEADER ? (
+        <Badge tone="info" icon={Crown}>
+          Leader
+        </Badge>
+      ) : (
+        <Badge>{roles[n.state] ?? "Unknown"}</Badge>
+      )}{" "}
+      {!n.ready && <Badge tone="warn">Catching up</Badge>}
+    </>
+  );
+}
+
+function Memory({ node: { memoryUsedBytes: used, memoryLimitBytes: limit } }: { node: NodeStatus }) {
+  if (!limit) return bytes(used);
+  const share = Number(used) / Number(limit);
+  return (
+    <div className={`meter ${share < 0.65 ? "info" : "bad"}`} title="From 65 %, a voter refuses writes that add data.">
+      <span>
+        <span style={{ width: `${Math.min(share * 100, 100)}%` }} />
+      </span>
+      {bytes(used)} of {bytes(limit)}
+    </div>
+  );
+}

@@ -1,0 +1,241 @@
+// The page of an ID: its tuples, who has access to it, what it may do, and its changes.
+
+import { useEffect, useState } from "react";
+import { Link } from "react-router";
+import { api, latest } from "../api/engine";
+import { useQuestion, useRead, useSession } from "../api/session";
+import { failureOf } from "../api/transport";
+import type { ObjectType } from "../gen/pemba/v1/schema_service_pb";
+import type { Tuple } from "../gen/pemba/v1/tuple_pb";
+import { AccessList, list, type Listing } from "../tuples/AccessList";
+import { AddTuple } from "../tuples/Change";
+import { remember } from "../tuples/fields";
+import { nameOf, parseObject, parseParts, permissionsOf, relationsOf, subjectTypesOf, usersetsOf, type Named } from "../tuples/names";
+import { colourOf, Id, TupleLine } from "../tuples/parts";
+import { TupleTable } from "../tuples/TupleTable";
+import { CopyButton } from "../ui/Button";
+import { Select } from "../ui/fields";
+import { Card, Page, Table, Tabs } from "../ui/layout";
+import { Pager } from "../ui/Pager";
+import { Empty, Loaded } from "../ui/states";
+import { count, Name, shorten, visible } from "../ui/text";
+import { Decision } from "../gen/pemba/v1/permission_pb";
+import { AuditTable } from "./Audit";
+
+export function ObjectPage() {
+  const { tenant, schema, types, can } = useSession();
+  const [question, go] = useQuestion("object", "id", "tab", "permission", "kind");
+  const { id } = question;
+  const object = parseObject(id);
+  const isKnown = types.some((t) => t.name === object?.type);
+  useEffect(() => void (isKnown && remember(tenant, id)), [tenant, id, isKnown]);
+  const heading = object && (
+    <span className={`id ${colourOf(types, object.type)}`}>
+      <span className="id-type">{visible(object.type)}:</span>
+      {shorten(visible(object.id), 120)}
+    </span>
+  );
+  const choice = { ...question, onChange: (chosen: Partial<typeof question>) => go({ ...question, ...chosen }) };
+  return (
+    <Page title={shorten(id) || "Object"} heading={heading} actions={object && <CopyButton text={id}>Copy ID</CopyButton>}>
+      <Loaded query={schema}>
+        {() =>
+          object && isKnown ? (
+            <Tabs
+              key={id}
+              label="About this ID"
+              value={question.tab}
+              onChange={(tab) => go({ id, tab })}
+              tabs={[
+                { id: "tuples", label: "Tuples", content: <Stored object={object} /> },
+                can("check") &&
+                  relationsOf(types, object.type).length > 0 && {
+                    id: "who",
+                    label: "Who has access",
+                    content: <Who object={object} {...choice} />,
+                  },
+                can("check") &&
+                  subjectsOf(types, object).length > 0 && {
+                    id: "may",
+                    label: "What it may do",
+                    content: <May object={object} {...choice} />,
+                  },
+                {
+                  id: "changes",
+                  label: "Changes",
+                  content: <Card>{can("audit") ? <AuditTable filter={{ object: id }} /> : <RecentChanges object={object} />}</Card>,
+                },
+              ]}
+            />
+          ) : (
+            <Empty title={object ? "The schema has no such type." : "This is not an ID."}>Search for one as type:id.</Empty>
+          )
+        }
+      </Loaded>
+    </Page>
+  );
+}
+
+/** Returns the forms in which an object can be the subject of tuples: its usersets, and itself. */
+const subjectsOf = (types: ObjectType[], object: Named) => [
+  ...usersetsOf(types, object.type).map((kind) => nameOf({ ...object, relation: parseParts(kind).relation })),
+  ...(subjectTypesOf(types).includes(object.type) ? [nameOf(object)] : []),
+];
+
+function Stored({ object }: { object: Named }) {
+  const { types } = useSession();
+  const [subject] = subjectsOf(types, object);
+  return (
+    <div className="columns">
+      {relationsOf(types, object.type).length > 0 && (
+        <Card title="As the object" description="Who and what is related to it." actions={<AddTuple small object={nameOf(object)} />}>
+          <TupleTable filters={[object]} pageSize={15} omit="object" empty={<Empty title="No tuple has it as its object." />} />
+        </Card>
+      )}
+      {(subject || !relationsOf(types, object.type).length) && (
+        <Card title="As the subject" description="What it is related to." actions={<AddTuple small subject={subject} />}>
+          <TupleTable
+            filters={[{ subject: object }]}
+            pageSize={15}
+            omit="subject"
+            empty={<Empty title="No tuple has it as its subject." />}
+          />
+        </Card>
+      )}
+    </div>
+  );
+}
+
+interface Choice {
+  object: Named;
+  permission: string;
+  kind: string;
+  onChange: (chosen: { permission?: string; kind?: string }) => void;
+}
+
+function Who({ object, onChange, ...chosen }: Choice) {
+  const { types } = useSession();
+  const permission = chosen.permission || permissionsOf(types, object.type).at(-1)!;
+  const kinds = [...subjectTypesOf(types).map((value) => ({ value })), ...usersetsOf(types).map((value) => ({ value, detail: "groups" }))];
+  const kind = chosen.kind || kinds[0]?.value || object.type;
+  const permissions = relationsOf(types, object.type).map((r) => ({ value: r.name, detail: r.permission ? "permission" : "relation" }));
+  return (
+    <>
+      <div className="choices">
+        <Select label="Permission" options={permissions} value={permission} onChange={(permission) => onChange({ permission })} />
+        <Select label="Subjects" options={kinds} value={kind} onChange={(kind) => onChange({ kind })} />
+      </div>
+      <AccessList listing={{ object, permission, kind }} />
+    </>
+  );
+}
+
+const permissionsPerPage = 10;
+
+function May({ object, onChange, ...chosen }: Choice) {
+  const { types } = useSession();
+  const [index, go] = useState(0);
+  const subjects = subjectsOf(types, object);
+  const subject = chosen.kind || subjects[0];
+  const all = types.flatMap((t) =>
+    permissionsOf(types, t.name).map((permission) => ({ subject: parseParts(subject), kind: t.name, permission })),
+  );
+  const end = (index + 1) * permissionsPerPage;
+  return (
+    <>
+      {subjects.length > 1 && (
+        <div className="choices">
+          <Select label="As" options={subjects.map((value) => ({ value }))} value={subject} onChange={(kind) => onChange({ kind })} />
+        </div>
+      )}
+      <Card>
+        <Table
+          label="Permissions"
+          rows={all.slice(end - permissionsPerPage, end)}
+          columns={[
+            {
+              header: "Type",
+              cell: (l) => (
+                <span className={`id ${colourOf(types, l.kind)}`}>
+                  <span className="id-type">{visible(l.kind)}</span>
+                </span>
+              ),
+            },
+            { header: "Permission", cell: (l) => <Name>{l.permission}</Name> },
+            { header: "Objects", cell: (l) => <Reach listing={l} /> },
+          ]}
+        />
+        <Pager index={index} hasNext={end < all.length} isPending={false} go={go} />
+      </Card>
+    </>
+  );
+}
+
+/** Shows the first objects of a list, and then how many it has. */
+function Reach({ listing }: { listing: Listing }) {
+  const { href } = useSession();
+  const first = useRead(["reach", listing], (tenant, options) => list(tenant, listing, { limit: 3 }, options));
+  const hasMore = Boolean(first.data?.next);
+  const total = useRead(["reach count", listing], (tenant, options) => list(tenant, listing, { countOnly: true }, options), {
+    enabled: hasMore,
+  });
+  if (first.error) return <span className="muted">Unknown: {visible(failureOf(first.error).message)}</span>;
+  if (!first.data) return <span className="spinner muted" />;
+  if (!first.data.rows.length) return <span className="muted">None</span>;
+  const n = hasMore ? total.data?.last.count : first.data.rows.length;
+  return (
+    <div className="reach">
+      {first.data.rows.map((row) => (
+        <span key={row.id}>
+          <Id of={row} max={24} />
+          {row.decision !== Decision.ALLOWED && <span className="muted"> ({row.error ? "undecided" : "conditional"})</span>}
+        </span>
+      ))}
+      <Link to={href("access", { list: "objects", subject: nameOf(listing.subject!), permission: listing.permission, type: listing.kind })}>
+        {n === undefined ? "All objects" : count(n, "object")}
+      </Link>
+    </div>
+  );
+}
+
+const maxChanges = 50;
+
+/** Shows what the history still has, for keys that may not read the audit trail. */
+function RecentChanges({ object }: { object: Named }) {
+  const { types } = useSession();
+  const query = useRead(["changes", object], async (tenant, options) => {
+    const { versions } = await api.schemas.schemaHistory({ tenant, consistency: latest }, options);
+    const filters = [...(relationsOf(types, object.type).length ? [object] : []), { subject: object }];
+    return Promise.all(
+      filters.map(async (filter) => {
+        let changes: { old?: Tuple; new?: Tuple }[] = [];
+        let total = 0;
+        for await (const part of api.tuples.readChanges({ tenant, from: versions.at(-1)!.token, filter }, options)) {
+          changes = [...changes, ...part.changes].slice(-maxChanges);
+          total += part.changes.length;
+        }
+        return { side: "subject" in filter ? "subject" : "object", changes: changes.reverse(), total };
+      }),
+    );
+  });
+  return (
+    <Loaded query={query}>
+      {(sides) => (
+        <>
+          <p className="muted">These are recent changes, newest first. Older ones, and who made them, need a key with the scope audit.</p>
+          {sides.map(({ side, changes, total }) => (
+            <div key={side} className="stack tight">
+              <h2>
+                {count(total, "change")} as the {side}
+              </h2>
+              {changes.map((c, i) => (
+                <TupleLine key={i} tuple={c.new ?? c.old!} change={c.new ? "add" : "delete"} />
+              ))}
+              {total > changes.length && <p className="muted">and {count(total - changes.length, "earlier one")}</p>}
+            </div>
+          ))}
+        </>
+      )}
+    </Loaded>
+  );
+}

@@ -1,0 +1,61 @@
+// The page Tuples: a browser of what is stored.
+
+import { SearchX } from "lucide-react";
+import { refresh } from "../api/engine";
+import { useQuestion, useSession } from "../api/session";
+import type { ObjectType } from "../gen/pemba/v1/schema_service_pb";
+import { AddTuple } from "../tuples/Change";
+import { IdField, RelationField } from "../tuples/fields";
+import { parseParts } from "../tuples/names";
+import { TupleTable, type Filter } from "../tuples/TupleTable";
+import { Button } from "../ui/Button";
+import { Form } from "../ui/fields";
+import { useFields } from "../ui/hooks";
+import { Badge, Card, Page } from "../ui/layout";
+import { Empty, Loaded } from "../ui/states";
+
+export function Tuples() {
+  const { schema, can } = useSession();
+  const [question, go] = useQuestion("tuples", "object", "relation", "subject");
+  const [values, field] = useFields(question);
+  const isFiltered = Object.values(question).some(Boolean);
+  const empty = isFiltered ? (
+    <Empty icon={SearchX} title="No tuple matches these filters.">
+      <Button onPress={() => go({})}>Clear the filters</Button>
+    </Empty>
+  ) : (
+    <Empty title="There are no tuples yet.">Add the first one, or import some with "pemba import".</Empty>
+  );
+  return (
+    <Page
+      title="Tuples"
+      description="The stored facts from which all access follows."
+      actions={can("write") ? <AddTuple {...question} /> : <Badge>Changes need the scope write</Badge>}
+    >
+      <Card>
+        <Form className="fields" onSubmit={() => (JSON.stringify(values) === JSON.stringify(question) ? refresh() : go(values))}>
+          <IdField label="Object" partial placeholder="type or type:id" {...field("object")} />
+          <RelationField label="Relation" type={parseParts(values.object).type} stored placeholder="Any" {...field("relation")} />
+          <IdField label="Subject" subject partial placeholder="type or type:id" {...field("subject")} />
+          <Button type="submit">Filter</Button>
+        </Form>
+      </Card>
+      <Card>
+        <Loaded query={schema}>{(types) => <TupleTable filters={filtersOf(types, question)} pageSize={50} empty={empty} />}</Loaded>
+      </Card>
+    </Page>
+  );
+}
+
+/** The server needs a type or a whole subject. Without them, there is a filter for each type that can match. */
+function filtersOf(types: ObjectType[], question: Record<"object" | "relation" | "subject", string>): Filter[] {
+  const object = parseParts(question.object);
+  const relation = question.relation || object.relation;
+  const subject = question.subject ? parseParts(question.subject) : undefined;
+  if (question.object || subject?.id) return [{ type: object.type, id: object.id, relation, subject }];
+  return types
+    .filter((t) =>
+      t.relations.some((r) => (!relation || r.name === relation) && r.subjectKinds.some((k) => !subject || k.type === subject.type)),
+    )
+    .map((t) => ({ type: t.name, relation, subject }));
+}

@@ -1,0 +1,221 @@
+// The page Playground: a validation file as schema, tuples and assertions side by side.
+
+import { CircleCheck, Download, FileCode, ListChecks, Undo2 } from "lucide-react";
+import { useEffect, useMemo, useRef, useState } from "react";
+import { Link } from "react-router";
+import { useSession } from "../api/session";
+import { Diagram } from "../schema/Diagram";
+import { Editor, type EditorHandle, type Mark } from "../schema/Editor";
+import { schemaLanguage, tupleLanguage } from "../schema/languages";
+import { Pane, Panes } from "../schema/Panes";
+import { FormatButton, Problem, useValidation } from "../schema/validation";
+import { Button, download } from "../ui/Button";
+import { Select } from "../ui/fields";
+import { Badge, Page, Tabs, type Tone } from "../ui/layout";
+import { Empty, ErrorAlert, Loading } from "../ui/states";
+import { count, Lines, visible } from "../ui/text";
+import { current, edit, files, isChanged, join, kept, load, open, shown, watch, type Outcome } from "./file";
+
+const parts = [
+  { key: "schema", label: "Schema", language: schemaLanguage, placeholder: "definition user {}" },
+  { key: "tuples", label: "Tuples", language: tupleLanguage(current, false), placeholder: "document:readme#viewer@user:emma" },
+  {
+    key: "rest",
+    label: "Assertions",
+    language: tupleLanguage(current, true),
+    placeholder: "assertions:\n  assertTrue:\n    - document:readme#view@user:emma",
+  },
+] as const;
+
+const maxShown = 20; // mistakes
+
+/** A mark in one of the parts. */
+type Finding = Mark & { part: number; reason?: string; question?: Record<string, string> };
+
+function findingsOf({ file, result }: Outcome): Finding[] {
+  const { starts } = join(file);
+  const place = (line: number) => {
+    const part = Math.max(
+      starts.findLastIndex((start) => start <= line),
+      0,
+    );
+    return { part, line: Math.min(Math.max(line - starts[part] + 1, 1), file[parts[part].key].split("\n").length) };
+  };
+  return [
+    ...(result?.mistakes ?? []).map((m) => ({ ...m, ...place(m.line), severity: "error" as const, message: visible(m.text) })),
+    ...(result?.held ?? []).map((line) => ({ ...place(line), column: 0, severity: "hint" as const, message: "This holds." })),
+  ];
+}
+
+export function Play() {
+  kept.use();
+  const file = current();
+  const [outcome, setOutcome] = useState<Outcome>();
+  useEffect(() => watch(setOutcome), []);
+  const validation = useValidation(file.schema, (schema) => edit({ schema }));
+  const findings = useMemo(() => (outcome ? findingsOf(outcome) : []), [outcome]);
+  const marks = useMemo(
+    () =>
+      parts.map((_, i) => [
+        ...findings.filter((f) => f.part === i),
+        ...validation.marks.filter((m) => i === 0 && m.severity === "warning"),
+      ]),
+    [findings, validation.marks],
+  );
+  const editors = [useRef<EditorHandle>(null), useRef<EditorHandle>(null), useRef<EditorHandle>(null)];
+  const [tab, setTab] = useState<string>();
+  const [schema, tuples, assertions] = parts.map(({ key, ...part }, i) => (
+    <Pane key={key} title={part.label} actions={i === 0 && <FormatButton onPress={validation.format} />}>
+      <Editor
+        key={shown()} // another file has another history
+        ref={editors[i]}
+        {...part}
+        value={file[key]}
+        onChange={(text) => edit({ [key]: text })}
+        marks={marks[i]}
+        onFormat={i === 0 ? validation.format : undefined}
+      />
+    </Pane>
+  ));
+  const [tone, summary] = summaryOf(outcome, findings);
+  return (
+    <Page
+      fill
+      title="Playground"
+      heading={
+        <>
+          Playground{" "}
+          <span role="status">
+            <Badge tone={tone}>{summary}</Badge>
+          </span>
+        </>
+      }
+      actions={
+        <>
+          {isChanged() && (
+            <Button icon={Undo2} onPress={() => edit(files[shown()])}>
+              Undo all changes
+            </Button>
+          )}
+          <Select
+            label="File"
+            hideLabel
+            options={files.map((f, i) => ({ value: String(i), label: visible(f.name) }))}
+            value={String(shown())}
+            onChange={(i) => open(Number(i))}
+          />
+          <Button icon={Download} onPress={() => download(file.name.replace(/.*[\\/]/, ""), join(file).text, "application/yaml")}>
+            Download
+          </Button>
+        </>
+      }
+    >
+      <div className="panes">
+        <Panes name="play">
+          <Panes name="play-left" vertical>
+            {schema}
+            {tuples}
+          </Panes>
+          <Panes name="play-right" vertical>
+            {assertions}
+            <section className="pane">
+              <Tabs
+                label="About the file"
+                value={tab}
+                onChange={setTab}
+                tabs={[
+                  {
+                    id: "results",
+                    label: "Results",
+                    content: (
+                      <div className="pane-body stack" tabIndex={0}>
+                        {outcome ? (
+                          <Results outcome={outcome} findings={findings} goTo={(f) => editors[f.part].current!.goTo(f)} />
+                        ) : (
+                          <Loading />
+                        )}
+                      </div>
+                    ),
+                  },
+                  { id: "diagram", label: "Diagram", content: <Diagram types={validation.types} /> },
+                ]}
+              />
+            </section>
+          </Panes>
+        </Panes>
+      </div>
+    </Page>
+  );
+}
+
+function summaryOf(outcome: Outcome | undefined, findings: Finding[]): [Tone, string] {
+  if (!outcome) return ["neutral", "Checking"];
+  if (outcome.error) return ["bad", "Not checked"];
+  if (!outcome.result) return ["neutral", "No schema"];
+  const { isSchemaValid, held, mistakes } = outcome.result;
+  const errors = findings.filter((f) => f.severity === "error" && (!isSchemaValid || f.part < 2)).length;
+  const failed = mistakes.length - errors;
+  if (errors) return ["bad", count(errors, "error")];
+  if (failed) return ["bad", `${failed} of ${count(failed + held.length, "assertion")} ${failed === 1 ? "fails" : "fail"}`];
+  if (held.length) return ["good", held.length === 1 ? "The assertion holds" : `All ${held.length} assertions hold`];
+  return ["neutral", "No assertions"];
+}
+
+function Results({
+  outcome: { result, error },
+  findings,
+  goTo,
+}: {
+  outcome: Outcome;
+  findings: Finding[];
+  goTo: (finding: Finding) => void;
+}) {
+  const { href } = useSession();
+  const mistakes = findings.filter((f) => f.severity === "error");
+  if (error) {
+    return (
+      <>
+        <ErrorAlert error={error} retry={load} />
+        <p className="muted">Your text stays in this tab. You can download it.</p>
+      </>
+    );
+  }
+  if (!result) {
+    return (
+      <Empty icon={FileCode} title="There is no schema yet.">
+        Begin with the types of your application, or choose another file.
+      </Empty>
+    );
+  }
+  if (!findings.length) {
+    return (
+      <Empty icon={ListChecks} title="There are no assertions yet.">
+        <p>Write what must be allowed below assertTrue, and what must be denied below assertFalse:</p>
+        <Lines>{parts[2].placeholder}</Lines>
+      </Empty>
+    );
+  }
+  if (!mistakes.length) {
+    return (
+      <Empty icon={CircleCheck} title="The model does what the assertions say.">
+        <p>
+          The other pages work on it, too: <Link to={href("ask")}>ask why somebody has access</Link>.
+        </p>
+      </Empty>
+    );
+  }
+  return (
+    <>
+      <ul className="problems">
+        {mistakes.slice(0, maxShown).map((m, i) => (
+          <Problem key={i} mark={m} place={`${parts[m.part].label}, line ${m.line}`} onPress={() => goTo(m)}>
+            {m.reason && <Lines>{m.reason.trim()}</Lines>}
+            {m.question && <Link to={href("ask", m.question)}>Show as a picture</Link>}
+          </Problem>
+        ))}
+      </ul>
+      {mistakes.length > maxShown && <p className="muted">and {mistakes.length - maxShown} more</p>}
+      {!result.isSchemaValid && <p className="muted">The other pages use the last version with a valid schema.</p>}
+    </>
+  );
+}

@@ -1,0 +1,108 @@
+// The validation file of the playground. The tab keeps its text. At each pause in typing, the node
+// checks it and replaces its data, on which the other pages work.
+
+import { Code, ConnectError } from "@connectrpc/connect";
+import { playground, refresh } from "../api/engine";
+import { send } from "../api/transport";
+import type { Change } from "../tuples/Change";
+import { keyOf, tupleText, yamlBlock } from "../tuples/names";
+import { Stored } from "../ui/stored";
+
+/** A validationfile.Sections. */
+export type File = Record<"name" | "head" | "schema" | "tuples" | "rest", string>;
+
+/** The result in playground.go. Its lines are those of the whole file. */
+export interface Result {
+  isSchemaValid: boolean;
+  held: number[];
+  mistakes: { line: number; column: number; text: string; reason: string; question?: Record<string, string> }[];
+}
+
+/** What became of a file. Without a result or an error, it has no schema. */
+export type Outcome = { file: File; result?: Result; error?: unknown };
+
+/** The files that the playground offers; none if the node has no playground. */
+export let files: File[] = [];
+
+async function json(response: Response) {
+  const body = await response.json().catch(() => undefined);
+  if (!response.ok || !body)
+    throw new ConnectError(body?.message ?? `HTTP ${response.status}`, body ? Code.FailedPrecondition : Code.Unavailable);
+  return body;
+}
+
+export const loadFiles = async () => (files = await json(await send("files.json")));
+
+/** Which file is shown, and the changed files by their original text. */
+export const kept = new Stored<{ shown: number; changed: Record<string, File> }>("playground");
+
+export const shown = () => Math.min(kept.get()?.shown ?? 0, files.length - 1);
+const idOf = (index: number) => join(files[index]).text;
+export const isChanged = () => Boolean(kept.get()?.changed[idOf(shown())]);
+export const current = () => kept.get()?.changed[idOf(shown())] ?? files[shown()];
+
+/** Returns the text of a file, and on which lines its schema, its tuples and the rest begin. */
+export function join({ head, schema, tuples, rest }: File) {
+  const parts = [head, yamlBlock("schema", schema) + "\n", yamlBlock("relationships", tuples) + "\n"];
+  const lines = parts.map(
+    (_, i) =>
+      parts
+        .slice(0, i + 1)
+        .join("")
+        .split("\n").length,
+  );
+  return { text: parts.join("") + rest.trimEnd() + "\n", starts: [lines[0] + 1, lines[1] + 1, lines[2]] };
+}
+
+export function open(index: number) {
+  kept.set({ changed: {}, ...kept.get(), shown: index });
+  load();
+}
+
+/** Changes parts of the current file. */
+export function edit(parts: Partial<File>) {
+  const { [idOf(shown())]: _, ...changed } = kept.get()?.changed ?? {};
+  const file = { ...current(), ...parts };
+  if (JSON.stringify(file) !== JSON.stringify(files[shown()])) changed[idOf(shown())] = file;
+  kept.set({ shown: shown(), changed });
+  load();
+}
+
+export const changeSchema = (schema: string) => edit({ schema });
+
+export function changeTuples(change: Change) {
+  const keys = [...change.delete, ...change.add].map(keyOf);
+  const lines = current().tuples.split("\n");
+  const left = lines.filter((line) => !keys.some((key) => line.trim() === key || line.trim().startsWith(key + "[")));
+  edit({ tuples: [...left, ...change.add.map(tupleText)].join("\n").trim() });
+}
+
+let loads = 0;
+let listener: ((outcome: Outcome) => void) | undefined;
+
+/** Loads the current file, and reports the outcome of each load until the returned function is called. */
+export function watch(report: (outcome: Outcome) => void) {
+  listener = report;
+  load();
+  return () => void (listener = undefined);
+}
+
+/** Sends the current file at the next pause in typing. Requests of the other pages wait for it. */
+export function load() {
+  const n = ++loads;
+  playground.loading = Promise.all([playground.loading, new Promise((resolve) => setTimeout(resolve, 100))]).then(async () => {
+    if (n !== loads) return;
+    const outcome: Outcome = { file: current() };
+    try {
+      if (outcome.file.schema.trim()) outcome.result = await json(await send("play", { method: "POST", body: join(outcome.file).text }));
+    } catch (error) {
+      outcome.error = error;
+    }
+    if (n !== loads) return;
+    listener?.(outcome);
+    refresh();
+  });
+}
+
+// Another tab may have replaced the data.
+document.addEventListener("visibilitychange", () => !document.hidden && loads && load());

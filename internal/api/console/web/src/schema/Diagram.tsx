@@ -1,0 +1,137 @@
+// A schema as a diagram: a box for each type, and arrows to the types that its relations accept.
+
+import { graphlib, layout } from "@dagrejs/dagre";
+import { Network, ZoomIn, ZoomOut } from "lucide-react";
+import { useLayoutEffect, useMemo, useRef, useState } from "react";
+import type { ObjectType } from "../gen/pemba/v1/schema_service_pb";
+import { colourOf } from "../tuples/parts";
+import { Button } from "../ui/Button";
+import { Select } from "../ui/fields";
+import { Empty } from "../ui/states";
+import { shorten } from "../ui/text";
+
+const maxTypes = 30; // the layout of more takes long, and nobody can read it
+const maxRows = 10;
+const [letter, row, head] = [7.3, 19, 30]; // the width of a letter, and heights
+
+const targetsOf = (type: ObjectType) => type.relations.flatMap((r) => r.subjectKinds.map((k) => k.type));
+
+export function Diagram({ types }: { types: ObjectType[] }) {
+  const [chosen, choose] = useState("*");
+  const [zoom, setZoom] = useState(1);
+  const focus = types.find((t) => t.name === chosen) ?? (types.length > maxTypes ? types.at(-1) : undefined);
+  const near = focus
+    ? [focus, ...types.filter((t) => t !== focus && (targetsOf(focus).includes(t.name) || targetsOf(t).includes(focus.name)))]
+    : types;
+  const { nodes, edges, width, height } = useMemo(() => arrange(near.slice(0, maxTypes)), [types, focus]);
+  const fitted = `clamp(${0.65 * width}px, min(100cqw, ${(100 * width) / height}cqh), ${1.1 * width}px)`; // as long as it stays legible
+  const canvas = useRef<HTMLDivElement>(null);
+  useLayoutEffect(
+    () => void canvas.current?.scrollTo({ left: (canvas.current.scrollWidth - canvas.current.clientWidth) / 2 }),
+    [width, zoom],
+  );
+  if (!types.length) return <Empty icon={Network} title="The diagram appears when the schema is valid." />;
+  const options = [...(types.length > maxTypes ? [] : [{ value: "*", label: "All types" }]), ...types.map((t) => ({ value: t.name }))];
+  return (
+    <div className="diagram">
+      <div className="row">
+        <Select label="Type to show with its neighbours" hideLabel options={options} value={focus?.name ?? "*"} onChange={choose} />
+        <p className="muted">{near.length > maxTypes ? `${maxTypes} of ${near.length} related types` : "○ relation  ● permission"}</p>
+        <Button variant="quiet" icon={ZoomOut} aria-label="Zoom out" isDisabled={zoom <= 0.2} onPress={() => setZoom(zoom / 1.4)} />
+        <Button variant="quiet" icon={ZoomIn} aria-label="Zoom in" isDisabled={zoom >= 2} onPress={() => setZoom(zoom * 1.4)} />
+      </div>
+      <div
+        ref={canvas}
+        className="canvas"
+        tabIndex={0}
+        role="img"
+        aria-label={`Diagram of the schema. ${edges.map((e) => `${e.from} has ${e.lines.join(", ")}: ${e.to}.`).join(" ")}`}
+      >
+        <svg viewBox={`0 0 ${width} ${height}`} style={{ width: `calc(${zoom} * ${fitted})` }}>
+          <marker id="head" viewBox="0 0 8 8" refX="7" refY="4" markerWidth="7" markerHeight="7" orient="auto">
+            <path d="M0 0 8 4 0 8z" />
+          </marker>
+          {edges.map((e, i) => (
+            <g key={i} className={`edge ${colourOf(types, e.from)}`}>
+              <path d={curve(e.points)} markerEnd="url(#head)" />
+              {e.lines.map((line, n) => (
+                <text key={n} x={e.x} y={e.y + (n - e.lines.length / 2) * 14 + 11}>
+                  {line}
+                </text>
+              ))}
+            </g>
+          ))}
+          {nodes.map(({ type, x, y, width, height }) => (
+            <g key={type.name} className={`node ${colourOf(types, type.name)}`} transform={`translate(${x - width / 2} ${y - height / 2})`}>
+              <rect width={width} height={height} rx={8} />
+              <rect className="node-head" x={1} y={1} width={width - 2} height={head - 2} rx={7} />
+              <text className="node-name" x={12} y={19.5}>
+                {shorten(type.name, 28)}
+              </text>
+              {type.relations.slice(0, maxRows).map((r, i) => (
+                <g key={r.name} transform={`translate(14 ${head + 13 + i * row})`}>
+                  <title>{r.expression || r.subjects.join(" | ")}</title>
+                  <circle r={3} className={r.permission ? "filled" : undefined} />
+                  <text x={10} y={4}>
+                    {i === maxRows - 1 && type.relations.length > maxRows ? `${type.relations.length - i} more` : shorten(r.name, 28)}
+                  </text>
+                </g>
+              ))}
+            </g>
+          ))}
+        </svg>
+      </div>
+    </div>
+  );
+}
+
+const widthOf = (texts: string[]) => Math.max(...texts.map((t) => Math.min(t.length, 28))) * letter;
+
+/** Returns the names of the relations of one type that accept another, as a few lines. */
+function linesOf(from: ObjectType, to: ObjectType) {
+  const names = from.relations.filter((r) => r.subjectKinds.some((k) => k.type === to.name)).map((r) => shorten(r.name, 28));
+  return names.length > 3 ? [...names.slice(0, 2), `${names.length - 2} more`] : names;
+}
+
+function arrange(types: ObjectType[]) {
+  type Box = Point & { width: number; height: number };
+  const graph = new graphlib.Graph().setGraph({ nodesep: 24, edgesep: 14, ranksep: 36, marginx: 12, marginy: 12 });
+  const boxes = types.map((type, i) => {
+    const rows = Math.min(type.relations.length, maxRows);
+    const width = Math.max(widthOf([type.name, ...type.relations.map((r) => r.name)]) + 38, 92);
+    // dagre leaves room for a loop, but its points do not touch the box.
+    const loop = linesOf(type, type);
+    const room = loop.length && widthOf(loop) + 26;
+    graph.setNode(`n${i}`, { width, height: head + rows * row + (rows && 8) });
+    if (room) graph.setEdge(`n${i}`, `n${i}`, { width: room, height: 1 });
+    return { type, loop, room };
+  });
+  const links = types.flatMap((from, i) =>
+    types.flatMap((to, j) => {
+      const lines = i === j ? [] : linesOf(from, to);
+      if (!lines.length) return [];
+      graph.setEdge(`n${i}`, `n${j}`, { width: widthOf(lines), height: lines.length * 14, labelpos: "c" });
+      return { from: from.name, to: to.name, lines, ends: { v: `n${i}`, w: `n${j}` } };
+    }),
+  );
+  layout(graph);
+  const nodes = boxes.map((box, i) => ({ ...box, ...(graph.node(`n${i}`) as Box) }));
+  const loops = nodes
+    .filter((n) => n.room)
+    .map(({ type, loop, room, ...box }) => {
+      const [x, y] = [box.x + box.width / 2, box.y - box.height / 2 + 18];
+      const points = [0, 20, 20, 0].map((dx, i) => ({ x: x + dx, y: y + (i < 2 ? 11 : -11) }));
+      return { from: type.name, to: type.name, lines: loop, points, x: x + room / 2 + 11, y };
+    });
+  const edges = [...links.map((link) => ({ ...link, ...(graph.edge(link.ends) as Point & { points: Point[] }) })), ...loops];
+  const { width, height } = graph.graph() as Box;
+  return { nodes, edges, height, width: Math.max(width, ...nodes.map((n) => n.x + n.width / 2 + n.room + 4)) };
+}
+
+type Point = { x: number; y: number };
+
+/** Returns a path that rounds the corners between points. */
+function curve([first, ...points]: Point[]) {
+  const bends = points.slice(0, -1).map((p, i) => `Q${p.x} ${p.y} ${(p.x + points[i + 1].x) / 2} ${(p.y + points[i + 1].y) / 2}`);
+  return `M${first.x} ${first.y}${bends.join("")}L${points.at(-1)!.x} ${points.at(-1)!.y}`;
+}

@@ -1,0 +1,116 @@
+// The bar above the pages that use a key of the server: search, tenant and caller.
+
+import { KeyRound, Search as SearchIcon } from "lucide-react";
+import { useState } from "react";
+import { useLocation, useNavigate } from "react-router";
+import { api, key } from "../api/engine";
+import { useSession } from "../api/session";
+import { IdField, NameField } from "../tuples/fields";
+import { nameOf, parseSubject } from "../tuples/names";
+import { Button } from "../ui/Button";
+import { Dialog } from "../ui/Dialog";
+import { Form, Select, type Option } from "../ui/fields";
+import { useFields } from "../ui/hooks";
+import { Facts } from "../ui/layout";
+import { shorten, Time, visible } from "../ui/text";
+import { toast } from "../ui/Toast";
+import { failureOf } from "../api/transport";
+import { KeyForm } from "./Gate";
+
+export function Tools() {
+  const { identity, can } = useSession();
+  if (!identity.data) return null;
+  return (
+    <>
+      {can("read") && <Search />}
+      <TenantPicker />
+      {identity.data.caller.credential && <Caller />}
+    </>
+  );
+}
+
+function Search() {
+  const { tenant, href } = useSession();
+  const navigate = useNavigate();
+  const [text, setText] = useState("");
+  async function open(name: string) {
+    const found = parseSubject(name) ?? (await api.tuples.completeId({ tenant, idPrefix: name, limit: 1 })).objects[0];
+    if (!found) return toast("No suggestion matches. Enter the whole ID as type:id.");
+    document.querySelector("main")!.focus();
+    setText("");
+    navigate(href("object", { id: nameOf({ ...found, relation: "" }) }));
+  }
+  const search = (name: string) => void (name && open(name).catch((e) => toast(failureOf(e).message)));
+  return (
+    <Form className="search" role="search" onSubmit={() => search(text.trim())}>
+      <SearchIcon />
+      <IdField
+        label="Search for an ID"
+        hideLabel
+        partial
+        placeholder="Search for an ID"
+        value={text}
+        onChange={setText}
+        onChoose={(name) => setTimeout(search, 0, name)}
+      />
+      <kbd aria-hidden>Ctrl K</kbd>
+    </Form>
+  );
+}
+
+function TenantPicker() {
+  const { identity, tenant, href } = useSession();
+  const navigate = useNavigate();
+  const page = useLocation().pathname.slice(1);
+  const [values, field] = useFields({ tenant });
+  const options: Option[] = identity.data!.tenants.map((t) =>
+    t.storeName ? { value: t.name, label: visible(t.storeName), detail: t.name } : { value: t.name },
+  );
+  if (!options.some((o) => o.value === tenant)) options.unshift({ value: tenant });
+  if (options.length === 1 && tenant === "default") return null;
+  const choose = (tenant: string) => void navigate(href(page === "object" ? "ask" : page, { tenant }));
+  return (
+    <Form className="tenant" onSubmit={() => choose(values.tenant)}>
+      {options.length <= 30 ? (
+        <Select label="Tenant" options={options} value={tenant} onChange={choose} />
+      ) : (
+        <NameField label="Tenant" options={options} onChoose={choose} {...field("tenant")} />
+      )}
+    </Form>
+  );
+}
+
+function Caller() {
+  const { caller } = useSession().identity.data!;
+  const [dialog, setDialog] = useState<"about" | "key">();
+  const close = () => setDialog(undefined);
+  return (
+    <div className="caller">
+      <Button variant="quiet" icon={KeyRound} onPress={() => setDialog("about")}>
+        <span>{shorten(visible(caller.name), 24) || "Key"}</span>
+      </Button>
+      {dialog && (
+        <Dialog title={dialog === "key" ? "Enter a key" : "Your key"} onClose={close}>
+          {dialog === "key" ? (
+            <KeyForm onDone={close} />
+          ) : (
+            <>
+              <Facts
+                facts={{
+                  Name: visible(caller.name),
+                  Scopes: caller.scopes.join(", "),
+                  Tenants: caller.tenants.join(", ") || "All",
+                  Expires: <Time value={caller.expireTime} absent="Never" />,
+                }}
+              />
+              <div className="dialog-actions">
+                <Button onPress={() => setDialog("key")}>Use another key</Button>
+                {key.get() && <Button onPress={() => (key.set(undefined), location.reload())}>Sign out</Button>}
+              </div>
+            </>
+          )}
+        </Dialog>
+      )}
+    </div>
+  );
+}

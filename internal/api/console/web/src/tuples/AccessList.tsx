@@ -1,0 +1,211 @@
+// The subjects that have a permission on an object, or the objects on which a subject has it.
+
+import { useMutation } from "@tanstack/react-query";
+import { ChevronRight, Download, SearchX, UserX } from "lucide-react";
+import { Fragment, useState } from "react";
+import { Link } from "react-router";
+import { api, exactly, latest } from "../api/engine";
+import { usePages, useRead, useSession } from "../api/session";
+import { collect, failureOf } from "../api/transport";
+import { Decision, type ListedObject, type ListedSubject } from "../gen/pemba/v1/permission_pb";
+import { Button, download } from "../ui/Button";
+import { TextField } from "../ui/fields";
+import { useDebounced } from "../ui/hooks";
+import { Card, Table } from "../ui/layout";
+import { Pager } from "../ui/Pager";
+import { Empty, ErrorAlert, Loaded } from "../ui/states";
+import { count, Name, number, sentence, visible } from "../ui/text";
+import { nameOf, parseParts, type Named } from "./names";
+import { DecisionBadge, Id } from "./parts";
+
+/** A list has either an object or a subject. Its kind is the type of its rows, or type#relation for usersets. */
+export type Listing = { permission: string; kind: string } & (
+  { object: Named; subject?: undefined } | { subject: Named; object?: undefined }
+);
+
+interface Window {
+  idPrefix?: string;
+  limit?: number;
+  cursor?: string;
+  countOnly?: boolean;
+}
+
+/** Reads a part of a list. */
+export async function list(
+  tenant: string,
+  { object, subject, permission, kind }: Listing,
+  window: Window,
+  options?: { signal: AbortSignal },
+) {
+  const { type, relation } = parseParts(kind);
+  const request = { tenant, permission, ...window, consistency: window.cursor ? undefined : latest };
+  const parts = object
+    ? await collect(api.permissions.listSubjects({ ...request, object, subjectType: type, subjectRelation: relation }, options))
+    : await collect(api.permissions.listObjects({ ...request, subject, type }, options));
+  const rows = parts.flatMap<ListedSubject | ListedObject>((p) => ("subjects" in p ? p.subjects : p.objects));
+  const last = { exceptedCount: 0n, ...parts.at(-1)! };
+  return { rows: rows.map((r) => ({ ...r, type, relation })), next: last.cursor, last };
+}
+
+type Part = Awaited<ReturnType<typeof list>>;
+type Row = Part["rows"][number];
+
+export function AccessList({ listing }: { listing: Listing }) {
+  const { tenant, href, can } = useSession();
+  const [search, setSearch] = useState("");
+  const idPrefix = useDebounced(search.trim(), 200);
+  const query = usePages<Part>(["list", listing, idPrefix], (tenant, options, cursor) =>
+    list(tenant, listing, { idPrefix, limit: 20, cursor }, options),
+  );
+  const total = useRead(["count", listing, idPrefix], async (tenant, options) => {
+    const [counted, first] = await Promise.all(
+      [{ countOnly: true }, { limit: 1 }].map((w) => list(tenant, listing, { idPrefix, ...w }, options)),
+    );
+    return totalOf(listing, counted.last, first.rows[0]?.id === "*");
+  });
+  const csv = useMutation({ mutationFn: async () => save(listing, (await list(tenant, listing, { idPrefix })).rows) });
+  const { permission, kind } = listing;
+  const pairOf = (row: Named) => ({ subject: listing.subject ?? row, object: listing.object ?? row });
+  const askOf = (row: Named) => href("ask", { subject: nameOf(pairOf(row).subject), permission, object: nameOf(pairOf(row).object) });
+  const nothing = idPrefix ? (
+    <Empty icon={SearchX} title="No ID in this list begins with this text.">
+      Case matters. Clear the search to see all.
+    </Empty>
+  ) : (
+    <Empty
+      icon={UserX}
+      title={listing.object ? `No ${visible(kind)} has this permission.` : `It has this permission on no ${visible(kind)}.`}
+    >
+      <p>
+        Check the spelling, or{" "}
+        <Link
+          to={href("ask", {
+            permission,
+            object: listing.object && nameOf(listing.object),
+            subject: listing.subject && nameOf(listing.subject),
+          })}
+        >
+          ask about one of them
+        </Link>{" "}
+        to see why.
+      </p>
+    </Empty>
+  );
+  return (
+    <Card
+      title={<span aria-live="polite">{(!total.error && total.data) || (listing.object ? "Subjects" : "Objects")}</span>}
+      actions={
+        <>
+          <TextField
+            label="Search by the beginning of the ID"
+            hideLabel
+            type="search"
+            placeholder="ID begins with…"
+            value={search}
+            onChange={setSearch}
+          />
+          <Button icon={Download} isPending={csv.isPending} onPress={() => csv.mutate()}>
+            Download CSV
+          </Button>
+        </>
+      }
+    >
+      <ErrorAlert error={csv.error} />
+      <Loaded query={query}>
+        {({ rows, last }) => (
+          <Table
+            label={listing.object ? "Subjects" : "Objects"}
+            rows={rows}
+            rowKey={nameOf}
+            empty={query.pager.index ? <p className="muted">The list ends here.</p> : nothing}
+            columns={[
+              { header: listing.object ? "Subject" : "Object", cell: (row) => <Id of={row} /> },
+              { header: "Decision", cell: (row) => <RowDecision row={row} /> },
+              can("read") && {
+                header: "Through",
+                cell: (row) =>
+                  row.id !== "*" &&
+                  row.decision !== Decision.DENIED && <Through {...pairOf(row)} permission={permission} token={last.token} />,
+              },
+              { header: "Reason", align: "actions", cell: (row) => row.id !== "*" && <Link to={askOf(row)}>Why?</Link> },
+            ]}
+          />
+        )}
+      </Loaded>
+      <Pager {...query.pager} />
+    </Card>
+  );
+}
+
+function RowDecision({ row }: { row: Row }) {
+  let note = row.missingContext.length ? `needs ${row.missingContext.join(", ")}` : "";
+  if (row.error) note = sentence(row.error.message);
+  else if (row.decision === Decision.DENIED) note = "an exception";
+  return (
+    <>
+      <DecisionBadge decision={row.decision} /> <span className="muted">{note}</span>
+    </>
+  );
+}
+
+/** Names the groups and objects between a subject and an object. */
+function Through({ token, ...check }: { subject: Named; permission: string; object: Named; token: string }) {
+  const { data, error } = useRead(["through", nameOf(check.subject), check.permission, nameOf(check.object)], (tenant, options) => {
+    const [subject, object] = [parseParts(nameOf(check.subject)), { type: check.object.type, id: check.object.id }];
+    return api.permissions.explain(
+      { check: { tenant, subject, permission: check.permission, object, consistency: exactly(token) } },
+      options,
+    );
+  });
+  if (error) return <span className="muted">Unknown: {visible(failureOf(error).message)}</span>;
+  if (!data) return <span aria-busy />;
+  return data.reason?.access[0]?.grantedBy.map(({ tuples }, i) => {
+    const steps = tuples.map((t) => t.tuple!);
+    const between = [...steps.filter((t) => t.subject!.id === "*").map((t) => t.subject!), ...steps.slice(0, -1).map((t) => t.object!)];
+    return (
+      <div key={i} className="through">
+        {!between.length && (
+          <span className="muted">
+            directly
+            {steps[0] && (
+              <>
+                , as <Name>{steps[0].relation}</Name>
+              </>
+            )}
+          </span>
+        )}
+        {between.slice(0, 3).map((o, i) => (
+          <Fragment key={i}>
+            {i > 0 && <ChevronRight />}
+            <Id of={o} max={24} />
+          </Fragment>
+        ))}
+        {between.length > 3 && <span className="muted">and {between.length - 3} more</span>}
+      </div>
+    );
+  });
+}
+
+/** Describes the counts of a list. */
+function totalOf(listing: Listing, counted: Part["last"], hasWildcard: boolean) {
+  const { exceptedCount, conditionalCount, undecidedCount } = counted;
+  const named = counted.count - exceptedCount - (hasWildcard ? 1n : 0n);
+  const noun = listing.subject ? "object" : listing.kind.includes("#") ? "group" : "subject";
+  const parts = hasWildcard
+    ? [`Every ${listing.kind}`, exceptedCount && `except ${number(exceptedCount)}`, named && `${count(named, noun)} listed by name`]
+    : [count(named, noun)];
+  return [...parts, conditionalCount && `${number(conditionalCount)} conditional`, undecidedCount && `${number(undecidedCount)} undecided`]
+    .filter(Boolean)
+    .join(", ");
+}
+
+/** Downloads a list. Its names begin with a type, so no spreadsheet takes them for formulas. */
+function save(listing: Listing, rows: Row[]) {
+  const lines = rows.map((r) =>
+    [nameOf(r), r.error ? "error" : Decision[r.decision].toLowerCase(), r.missingContext.join(" ")]
+      .map((text) => `"${text.replaceAll('"', '""')}"`)
+      .join(","),
+  );
+  const text = [`${listing.object ? "subject" : "object"},decision,missing_context`, ...lines, ""].join("\r\n");
+  download(`${parseParts(listing.kind).type}-${listing.permission}.csv`, text, "text/csv");
+}

@@ -1,0 +1,177 @@
+// Dialogs that change tuples. Every change shows its effect first.
+
+import { create, type MessageInitShape } from "@bufbuild/protobuf";
+import { timestampFromDate } from "@bufbuild/protobuf/wkt";
+import { Code } from "@connectrpc/connect";
+import { useMutation } from "@tanstack/react-query";
+import { Plus } from "lucide-react";
+import { useRef, useState } from "react";
+import { v7 as uuid } from "uuid";
+import { api, refresh } from "../api/engine";
+import { useRead, useSession } from "../api/session";
+import { failureOf } from "../api/transport";
+import { TupleSchema, type Tuple } from "../gen/pemba/v1/tuple_pb";
+import { Update_Operation, type WriteRequestSchema } from "../gen/pemba/v1/tuple_service_pb";
+import { changeTuples } from "../play/file";
+import { Button } from "../ui/Button";
+import { FormDialog } from "../ui/Dialog";
+import { TextField } from "../ui/fields";
+import { useFields } from "../ui/hooks";
+import { Alert, Loaded } from "../ui/states";
+import { count } from "../ui/text";
+import { toast } from "../ui/Toast";
+import { IdField, NameField, RelationField } from "./fields";
+import { Impact } from "./Impact";
+import { keyOf, parseObject, parseParts, parseSubject, relationsOf, tupleText } from "./names";
+import { Command, TupleLine } from "./parts";
+
+export interface Change {
+  add: Tuple[];
+  delete: Tuple[];
+}
+
+export const ChangeLines = ({ change }: { change: Change }) => (
+  <div className="stack tight">
+    {(["delete", "add"] as const).flatMap((kind) => change[kind].map((t, i) => <TupleLine key={kind + i} tuple={t} change={kind} />))}
+  </div>
+);
+
+export const ChangeCommands = ({ change }: { change: Change }) => (
+  <div className="stack tight">
+    {change.delete.length > 0 && <Command words={["tuple", "delete", ...change.delete.map(keyOf)]} />}
+    {change.add.length > 0 && <Command words={["tuple", "write", ...change.add.map(tupleText)]} />}
+  </div>
+);
+
+// After these errors, a write may have happened.
+const uncertain = [Code.Unknown, Code.Unavailable, Code.DeadlineExceeded, Code.Internal];
+
+/** Shows what a change would do, and makes it on request. In the playground, it changes the file. */
+export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Change; onClose: () => void; onDone?: () => void }) {
+  const { tenant, isPlayground } = useSession();
+  const updates = [
+    ...change.delete.map(({ object, relation, subject }) => ({ operation: Update_Operation.DELETE, tuple: { object, relation, subject } })),
+    ...change.add.map((tuple) => ({ operation: Update_Operation.TOUCH, tuple })),
+  ];
+  const preview = useRead(["preview", change.delete.map(keyOf), change.add.map(tupleText)], (tenant, options) =>
+    api.tuples.previewWrite({ tenant, updates }, options),
+  );
+  const attempt = useRef<MessageInitShape<typeof WriteRequestSchema>>(undefined); // repeated as long as its outcome is unknown
+  const write = useMutation({
+    async mutationFn() {
+      if (isPlayground) return changeTuples(change);
+      const preconditions = (["schemaUnchanged", "updatesUnchanged"] as const).map((c) => ({
+        condition: { case: c, value: preview.data!.token },
+      }));
+      await api.tuples.write((attempt.current ??= { tenant, updates, preconditions, requestId: uuid() }));
+    },
+    onSuccess() {
+      const parts = [
+        change.delete.length && `deleted ${count(change.delete.length, "tuple")}`,
+        change.add.length && `added ${count(change.add.length, "tuple")}`,
+      ];
+      toast(`You have ${parts.filter(Boolean).join(" and ")}.`);
+      onDone();
+      refresh();
+    },
+    onError(error) {
+      if (uncertain.includes(failureOf(error).code)) return;
+      attempt.current = undefined;
+      void preview.refetch();
+    },
+  });
+  return (
+    <FormDialog
+      wide
+      title="Review the change"
+      action="Apply"
+      danger={!change.add.length}
+      isDisabled={!preview.isSuccess || preview.isFetching}
+      mutation={write}
+      onSubmit={() => write.mutate()}
+      onClose={onClose}
+    >
+      <div className="well">
+        <ChangeLines change={change} />
+      </div>
+      <h3>Effect on access</h3>
+      <Loaded query={preview} label="Comparing">
+        {(p) =>
+          p.unchangedUpdates.length === updates.length ? <Alert>The stored tuples are already like this.</Alert> : <Impact {...p} />
+        }
+      </Loaded>
+      {!isPlayground && (
+        <details>
+          <summary>As a command</summary>
+          <ChangeCommands change={change} />
+        </details>
+      )}
+      {write.isError && attempt.current && (
+        <Alert tone="warn">It is unknown whether the change was made. It is safe to apply it again.</Alert>
+      )}
+    </FormDialog>
+  );
+}
+
+interface Initial {
+  object?: string;
+  relation?: string;
+  subject?: string;
+}
+
+/** The button that adds a tuple, for keys that may. Its form keeps what was typed until the tuple is written. */
+export function AddTuple({ small, object = "", relation = "", subject = "" }: Initial & { small?: boolean }) {
+  const { can, types } = useSession();
+  const [step, setStep] = useState<"form" | Tuple>();
+  const [added, setAdded] = useState(0);
+  const [values, field] = useFields({ object, relation, subject, caveat: "", context: "", expires: "", added: String(added) });
+  if (!can("write")) return null;
+  const { type } = parseParts(values.object);
+  const declared = relationsOf(types, type).find((r) => r.name === values.relation);
+  const caveats = declared?.subjectKinds.flatMap((k) => (k.caveat ? { value: k.caveat } : [])) ?? [];
+  const canExpire = declared?.subjectKinds.some((k) => k.expiration);
+  const tuple = () =>
+    create(TupleSchema, {
+      object: parseObject(values.object),
+      relation: values.relation,
+      subject: parseSubject(values.subject),
+      caveat: caveats.length && values.caveat ? { name: values.caveat, contextJson: values.context } : undefined,
+      expires: canExpire && values.expires ? timestampFromDate(new Date(values.expires + "Z")) : undefined,
+    });
+  return (
+    <>
+      <Button variant={small ? undefined : "primary"} small={small} icon={Plus} onPress={() => setStep("form")}>
+        Add a tuple
+      </Button>
+      {step === "form" && (
+        <FormDialog title="Add a tuple" action="Preview" onClose={() => setStep(undefined)} onSubmit={() => setStep(tuple())}>
+          <IdField label="Object" isRequired autoFocus {...field("object")} />
+          <RelationField label="Relation" type={type} stored isRequired {...field("relation")} />
+          <IdField
+            label="Subject"
+            subject
+            isRequired
+            description={declared && `Accepts ${declared.subjects.join(", ")}`}
+            {...field("subject")}
+          />
+          {caveats.length > 0 && <NameField label="Caveat" options={caveats} placeholder="None" {...field("caveat")} />}
+          {caveats.length > 0 && values.caveat && (
+            <TextField label="Context of the caveat" rows={2} placeholder="{}" {...field("context")} />
+          )}
+          {canExpire && <TextField label="Expires (UTC)" type="datetime-local" validate={validateTime} {...field("expires")} />}
+        </FormDialog>
+      )}
+      {typeof step === "object" && (
+        <ChangeDialog
+          change={{ add: [step], delete: [] }}
+          onClose={() => setStep("form")}
+          onDone={() => (setStep(undefined), setAdded(added + 1))}
+        />
+      )}
+    </>
+  );
+}
+
+/** Validates a field of the type datetime-local. */
+export const validateTime = (value: string) =>
+  value && isNaN(Date.parse(value + "Z")) ? "Enter a date with a year of four digits." : undefined;

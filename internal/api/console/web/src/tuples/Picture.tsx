@@ -1,0 +1,124 @@
+// A reason as a picture: the subject on the left, the object on the right, an arrow for each tuple.
+// It is HTML, so it wraps, runs from top to bottom on narrow screens, and can be read aloud.
+
+import type { Timestamp } from "@bufbuild/protobuf/wkt";
+import { Ban } from "lucide-react";
+import { Fragment, useState } from "react";
+import { ExplainStep_Outcome as Outcome, type Reason_Access, type Reason_PathTuple } from "../gen/pemba/v1/permission_pb";
+import { Alert } from "../ui/states";
+import { Name, utc, visible } from "../ui/text";
+import { keyOf, parseParts, type Named } from "./names";
+import { Id } from "./parts";
+
+type Step = Reason_PathTuple;
+
+/** Shows one way in which a subject has access, or would have it. With audit, it says who wrote the tuples. */
+export function Picture({ access, target, audit }: { access: Reason_Access; target: Named; audit?: { since?: Timestamp } }) {
+  const steps = [...access.grantedBy, ...access.cancelledBy].flatMap((p) => p.tuples);
+  const notes = new Map(steps.map((s) => [keyOf(s.tuple!), notesOf(s, audit)] as const).filter(([, text]) => text));
+  return (
+    <figure className="picture">
+      {access.grantedBy.map((path, i) => (
+        <Fragment key={i}>
+          {i > 0 && <p className="picture-label">and</p>}
+          {path.tuples.length ? (
+            <Path steps={path.tuples} />
+          ) : (
+            <p>
+              The subject belongs to <Id of={target} /> itself.
+            </p>
+          )}
+        </Fragment>
+      ))}
+      {access.cancelledBy.map((path, i) => (
+        <div key={i} className="blocked">
+          <p className="picture-label">
+            <Ban /> Blocked by
+          </p>
+          {path.tuples.length ? <Path steps={path.tuples} /> : <p>An exclusion of the schema</p>}
+        </div>
+      ))}
+      {access.missing.map((needed) => (
+        <Alert key={needed} tone="warn">
+          The subject also needs <Id of={parseParts(needed)} />.
+        </Alert>
+      ))}
+      {access.truncated && <Alert tone="warn">There are more tuples than this picture shows.</Alert>}
+      {notes.size > 0 && (
+        <figcaption>
+          {[...notes].map(([key, text]) => (
+            <p key={key}>
+              <Name max={90}>{key}</Name> <span className="muted">{visible(text)}</span>
+            </p>
+          ))}
+        </figcaption>
+      )}
+    </figure>
+  );
+}
+
+const shapeOf = ({ tuple }: Step) => [tuple!.object!.type, tuple!.relation, tuple!.subject!.type, tuple!.subject!.relation].join(" ");
+
+/** Returns the index of the tuple at which a path leaves the subject's groups. Further tuples only pass access on. */
+function grantOf(steps: Step[]) {
+  let grant = 0;
+  for (let i = 1; i < steps.length && steps[i].tuple!.subject!.relation; i++) if (shapeOf(steps[i]) !== shapeOf(steps[i - 1])) grant = i;
+  return grant;
+}
+
+/** A long path folds only the middle of repetitions, such as folders in folders. So the granting tuple always stays. */
+function Path({ steps }: { steps: Step[] }) {
+  const [isOpen, setOpen] = useState(steps.length <= 5);
+  const repeats = steps.map((s, i) => {
+    const isPlain = !s.tuple!.caveat && !s.tuple!.expires;
+    return !isOpen && isPlain && [steps[i - 1], steps[i + 1]].every((other) => other && shapeOf(other) === shapeOf(s));
+  });
+  const folded = repeats.map((is, i) => is && (repeats[i - 1] || repeats[i + 1]));
+  const grant = grantOf(steps);
+  return (
+    <ol className="path">
+      <li>
+        <Id of={steps[0].tuple!.subject!} max={28} box />
+      </li>
+      {steps.map((step, i) => {
+        if (folded[i] && folded[i - 1]) return null;
+        const problem = step.expired ? "expired" : step.caveat?.outcome === Outcome.DENIED ? "caveat is false" : "";
+        const condition = step.caveat && `if ${step.caveat.name}`;
+        const isOpenQuestion = step.caveat && step.caveat.outcome !== Outcome.ALLOWED;
+        return (
+          <li key={i} className={problem ? "fails" : isOpenQuestion ? "depends" : i === grant ? "grants" : undefined}>
+            <span className="arrow">
+              <span>{visible(step.tuple!.relation)}</span>
+              <small>{problem || condition}</small>
+            </span>
+            {folded[i] ? (
+              <button className="box fold" onClick={() => setOpen(true)}>
+                {folded.indexOf(false, i) - i} more
+              </button>
+            ) : (
+              <Id of={step.tuple!.object!} max={28} box />
+            )}
+          </li>
+        );
+      })}
+    </ol>
+  );
+}
+
+/** Says on what a tuple depends, and who wrote it. */
+function notesOf({ tuple, expired, caveat, written }: Step, audit?: { since?: Timestamp }) {
+  const notes = [];
+  if (tuple!.expires) notes.push(`${expired ? "expired" : "expires"} ${utc(tuple!.expires)}`);
+  if (caveat) {
+    const results: Partial<Record<Outcome, string>> = {
+      [Outcome.ALLOWED]: "is true",
+      [Outcome.DENIED]: "is false",
+      [Outcome.CONDITIONAL]: `needs ${caveat.missingContext.join(", ")}`,
+    };
+    const values = caveat.contextJson && caveat.contextJson !== "{}" ? ` with ${caveat.contextJson}` : "";
+    notes.push(`caveat ${caveat.name}${values} ${results[caveat.outcome] ?? "failed: " + caveat.error}`);
+  }
+  if (written) notes.push(`written ${utc(written.time!)}` + (written.caller && ` by ${written.caller}`));
+  else if (audit) notes.push(audit.since ? `written before ${utc(audit.since)}` : "written at an unknown time");
+  return notes.join("; ");
+}

@@ -1,0 +1,81 @@
+// Fields that complete IDs and the names of the schema.
+
+import { keepPreviousData } from "@tanstack/react-query";
+import { useState } from "react";
+import { api } from "../api/engine";
+import { useRead, useSession } from "../api/session";
+import { failureOf } from "../api/transport";
+import { ComboField, type FieldProps, type Option } from "../ui/fields";
+import { useDebounced } from "../ui/hooks";
+import { Stored } from "../ui/stored";
+import { nameOf, parseObject, parseParts, parseSubject, relationsOf, usersetsOf } from "./names";
+
+const recent = (tenant: string) => new Stored<string[]>(`recent-${tenant}`, "localStorage");
+
+/** Makes empty fields offer these names. */
+export const remember = (tenant: string, ...names: string[]) =>
+  recent(tenant).set([...new Set([...names, ...(recent(tenant).get() ?? [])])].slice(0, 5));
+
+type IdProps = FieldProps & {
+  /** Also accept type:id#relation. */
+  subject?: boolean;
+  /** Also accept a type alone. */
+  partial?: boolean;
+  onChoose?: (value: string) => void;
+};
+
+/** A field for type:id. It completes types, and stored IDs with or without their type. */
+export function IdField({ subject, partial, ...props }: IdProps) {
+  const { tenant, types, can } = useSession();
+  const [isFocused, setFocused] = useState(false);
+  const text = props.value.trim();
+  const settled = useDebounced(text, 120);
+  const stored = useRead(
+    ["complete", settled],
+    (tenant, options) => {
+      const { type, id } = parseParts(settled);
+      const request = types.some((t) => settled.startsWith(t.name + ":")) ? { type, idPrefix: id } : { idPrefix: settled.split("#")[0] };
+      return api.tuples.completeId({ tenant, ...request, limit: 10 }, options);
+    },
+    { enabled: isFocused && settled !== "" && can("read"), placeholderData: keepPreviousData },
+  );
+  const found = (stored.data?.objects ?? []).flatMap((o) => {
+    const usersets = subject ? usersetsOf(types, o.type).map((kind) => nameOf({ ...parseParts(kind), id: o.id })) : [];
+    return [...usersets, nameOf(o)].filter((name) => text && (name.startsWith(text) || o.id.startsWith(text)));
+  });
+  const options: Option[] = [
+    ...(text ? [] : (recent(tenant).get() ?? []))
+      .filter((name) => subject || parseObject(name))
+      .map((value) => ({ value, detail: "recent" })),
+    ...types.filter((t) => t.name.startsWith(text)).map((t) => ({ value: t.name + ":", detail: "type" })),
+    ...found.map((value) => ({ value })),
+  ];
+  let empty = "No stored ID begins with this. Case matters.";
+  if (!can("read")) empty = "Suggestions need the scope read.";
+  else if (!text) empty = "Enter type:id.";
+  else if (settled !== text || stored.isFetching) empty = "Searching…";
+  else if (stored.error) empty = `No suggestions: ${failureOf(stored.error).message}`;
+  else if (stored.data?.truncated) empty = "The search was cut short. Enter the whole ID.";
+  const validate = (value: string) => {
+    if (partial || (!value && !props.isRequired) || (subject ? parseSubject : parseObject)(value.trim())) return;
+    return `Write it as type:id${subject ? " or type:id#relation" : ""}.`;
+  };
+  return <ComboField placeholder="type:id" {...props} {...{ options, empty, validate }} onFocusChange={setFocused} />;
+}
+
+/** A field for one of some names. Once it has one of them, it offers all. */
+export function NameField({ options, ...props }: FieldProps & { options: Option[]; onChoose?: (value: string) => void }) {
+  const unique = options.filter((o, i) => options.findIndex((p) => p.value === o.value) === i);
+  const text = props.value.trim();
+  const matching = unique.some((o) => o.value === text) ? unique : unique.filter((o) => `${o.value} ${o.label ?? ""}`.includes(text));
+  return <ComboField {...props} options={matching.slice(0, 100)} />;
+}
+
+/** A field for a permission or a relation of a type; "" = of any type. With stored, it offers only what tuples can have. */
+export function RelationField({ type, stored, ...props }: FieldProps & { type: string; stored?: boolean }) {
+  const options = relationsOf(useSession().types, type)
+    .filter((r) => !stored || r.subjects.length)
+    .sort((a, b) => Number(b.permission) - Number(a.permission))
+    .map((r) => ({ value: r.name, detail: stored ? r.subjects.join(" | ") : r.permission ? "permission" : "relation" }));
+  return <NameField {...props} options={options} />;
+}

@@ -1,0 +1,71 @@
+// Objects, subjects and tuples as text, and what a schema says about them.
+
+import { timestampDate } from "@bufbuild/protobuf/wkt";
+import type { ObjectType } from "../gen/pemba/v1/schema_service_pb";
+import type { Tuple } from "../gen/pemba/v1/tuple_pb";
+
+export interface Named {
+  type: string;
+  id: string;
+  relation?: string;
+}
+
+/** Reads type, type:id, type#relation or type:id#relation. Absent parts are "". */
+export function parseParts(text: string) {
+  const [, type = "", id = "", relation = ""] = text.match(/^([^:#]*)(?::([^#]*))?(?:#(.*))?$/s) ?? [];
+  return { type, id, relation };
+}
+
+/** Reads type:id or type:id#relation. */
+export function parseSubject(text: string) {
+  const parts = parseParts(text);
+  return parts.type && parts.id && !text.endsWith("#") ? parts : undefined;
+}
+
+/** Reads type:id. */
+export function parseObject(text: string) {
+  const { type, id } = parseParts(text);
+  return type && id && !text.includes("#") ? { type, id } : undefined;
+}
+
+export const nameOf = ({ type, id, relation }: Named) => `${type}:${id}` + (relation ? "#" + relation : "");
+
+export const keyOf = (tuple: Tuple) => `${nameOf(tuple.object!)}#${tuple.relation}@${nameOf(tuple.subject!)}`;
+
+/** Returns a tuple as "pemba tuple write" reads it. */
+export function tupleText(tuple: Tuple) {
+  const { caveat, expires } = tuple;
+  return (
+    keyOf(tuple) +
+    (caveat ? `[${caveat.name}${caveat.contextJson && ":" + caveat.contextJson}]` : "") +
+    (expires ? `[expiration:${timestampDate(expires).toISOString().replace(".000Z", "Z")}]` : "")
+  );
+}
+
+/** Returns the relations and permissions of a type; "" = of all types. */
+export const relationsOf = (types: ObjectType[], type: string) => types.filter((t) => !type || t.name === type).flatMap((t) => t.relations);
+
+/** Returns what people ask about a type: what is computed, or its relations if nothing is. */
+export function permissionsOf(types: ObjectType[], type: string) {
+  const all = relationsOf(types, type);
+  const computed = all.filter((r) => r.permission || r.expression);
+  return (computed.length ? computed : all).map((r) => r.name);
+}
+
+const kindsOf = (types: ObjectType[]) => relationsOf(types, "").flatMap((r) => r.subjectKinds);
+
+/** Returns the usersets that tuples may have as subjects, as type#relation; "" = of all types. */
+export const usersetsOf = (types: ObjectType[], type = "") => [
+  ...new Set(kindsOf(types).flatMap((k) => (k.relation && (!type || k.type === type) ? `${k.type}#${k.relation}` : []))),
+];
+
+/** Returns the types that tuples may have as single subjects. Those without relations, such as users, come first. */
+export const subjectTypesOf = (types: ObjectType[]) =>
+  types
+    .filter((t) => kindsOf(types).some((k) => k.type === t.name && !k.relation))
+    .sort((a, b) => a.relations.length - b.relations.length)
+    .map((t) => t.name);
+
+/** Returns a text as a key of a validation file. A number says how far it is indented if its own first line is, too. */
+export const yamlBlock = (name: string, text: string) =>
+  `${name}: |${/^\n* /.test(text) ? 2 : ""}-\n${text.trimEnd().replace(/(^|\n)(?=[^\n])/g, "$1  ")}\n`;

@@ -1,0 +1,75 @@
+// The playground of "pemba play".
+
+import type { Locator } from "@playwright/test";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test as base, downloaded, expect, pemba, replace, review, start } from "./harness";
+
+const test = base.extend<{ state: Locator; choose: (file: string) => Promise<void> }>({
+  state: async ({ page }, use) => {
+    const server = await start("play", "--no-open");
+    await page.goto(server.url);
+    await use(page.getByRole("heading", { level: 1 }).getByRole("status"));
+    await server.stop();
+  },
+  choose: ({ page }, use) =>
+    use(async (name) => {
+      await page.getByRole("button", { name: "File" }).click();
+      await page.getByRole("option", { name }).click();
+    }),
+});
+
+test("a newcomer writes a model, and the other pages work on it", async ({ page, state, choose }) => {
+  const { keyboard } = page;
+  const editor = (name: string) => page.getByRole("textbox", { name, exact: true });
+  await expect(state).toHaveText("All 3 assertions hold");
+  await review(page, "play");
+  await choose("new.yaml");
+  await expect(state).toHaveText("No assertions");
+  await editor("Schema").press("ControlOrMeta+End");
+  await keyboard.type("\ndefinition document {\nrelation reader: user\npermission view = reader");
+  await editor("Tuples").focus();
+  await keyboard.type("document:readme#rea");
+  await page.getByRole("option", { name: "reader" }).click();
+  await keyboard.type("@user:ben");
+  await replace(page, "Assertions", "assertFalse:", "assertFalse:\n    - document:readme#view@user:ben");
+  await expect(state).toHaveText("1 of 1 assertion fails");
+  await review(page, "play-failure");
+
+  await page.getByRole("link", { name: "Show as a picture" }).click();
+  await page.getByRole("button", { name: "Review" }).click();
+  await page.getByRole("button", { name: "Apply" }).click();
+  await expect(page.getByRole("heading", { name: "Denied" })).toBeVisible();
+  await page.goBack();
+  await expect(state).toHaveText("The assertion holds");
+  await expect(editor("Tuples")).not.toContainText("user:ben");
+});
+
+test("errors lead to their line, and no text is lost", async ({ page, state }) => {
+  await replace(page, "Schema", "permission manage", "permission");
+  await expect(state).toHaveText("1 error");
+  await page.reload();
+  await page.getByRole("button", { name: "Schema, line 7" }).click();
+  await expect(page.locator(".cm-focused .cm-activeLine")).toHaveText("permission = owner");
+  await page.getByRole("button", { name: "Undo all changes" }).click();
+  await expect(state).toHaveText("All 3 assertions hold");
+
+  await page.route("**/play", (route) => route.abort());
+  await replace(page, "Tuples", "user:ann", "user:<img/src=x>");
+  await expect(state).toHaveText("Not checked");
+  await page.unrouteAll();
+  await page.getByRole("button", { name: "Try again" }).click();
+  await expect(state).toHaveText("2 of 3 assertions fail");
+});
+
+test("each example has a diagram, and is downloaded as a valid file", async ({ page, state, choose, dir }) => {
+  await page.getByRole("tab", { name: "Diagram" }).click();
+  for (const [name, type] of Object.entries({ "docs.yaml": "document", "saas.yaml": "organization", "cloud.yaml": "cloud" })) {
+    await choose(name);
+    await expect(page.locator(".node-name").getByText(type, { exact: true })).toBeVisible();
+    await expect(state).toHaveText(/^All/);
+    writeFileSync(join(dir, name), await downloaded(page, "Download"));
+    expect(pemba(["validate", join(dir, name)])).toMatch(/[1-9]\d* tuples, [1-9]\d* assertions/);
+  }
+  await review(page, "play-diagram");
+});

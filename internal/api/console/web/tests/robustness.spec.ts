@@ -1,0 +1,84 @@
+// A new node, hostile names, a path prefix, and a server that is down.
+
+import { expect, review, test } from "./harness";
+
+test("a new node leads to the first schema and the first tuple", async ({ page, serve }) => {
+  const server = await serve();
+  await page.goto(server.url);
+  await page.getByRole("link", { name: "Write a schema" }).click();
+  await page.getByRole("button", { name: "Review and apply" }).click();
+  await expect(page.getByRole("dialog")).toContainText("document is a new type");
+  await page.getByRole("button", { name: "Apply", exact: true }).click();
+  await page.getByRole("link", { name: "Ask" }).click();
+  await page.getByRole("button", { name: "Add a tuple" }).click();
+  for (const text of ["document:1", "owner"]) await page.keyboard.type(text).then(() => page.keyboard.press("Tab"));
+  await page.keyboard.type("user:ann\n");
+  await page.getByRole("button", { name: "Apply" }).click();
+  await page.getByRole("link", { name: "Can user:ann view document:1?" }).click();
+  await expect(page.getByRole("heading", { name: "Allowed", exact: true })).toBeVisible();
+
+  await page.getByRole("button", { name: "Use dark colours" }).click();
+  await page.reload();
+  await expect(page.locator("html")).toHaveCSS("color-scheme", "dark");
+  await page.setViewportSize({ width: 360, height: 800 });
+  await page.getByRole("button", { name: "Menu" }).click();
+  await page.getByRole("link", { name: "Tuples" }).click();
+  await expect(page.getByRole("navigation")).toBeHidden();
+  await expect(page.getByRole("table")).toContainText("user:ann");
+});
+
+test("IDs are neither markup, nor look like others, nor break the layout; also under a path", async ({ page, serve, underPrefix }) => {
+  const server = await serve();
+  server.run(
+    ["schema", "write", "-"],
+    "// <img src=x>\ndefinition user {}\ndefinition page {\n relation reader: user\n permission view = reader\n}",
+  );
+  const id = `<img/src=x/onerror=alert(1)><script>alert(2)</script>&amp;%41+'"\u202egnp.exe` + "x".repeat(900);
+  server.run(["tuple", "write", `page:${id}#reader@user:${id}`]);
+  const url = await underPrefix(server);
+  await page.setViewportSize({ width: 360, height: 800 });
+  const [user, object] = [`user:${id}`, `page:${id}`];
+  for (const [path, question] of [
+    ["ask", { subject: user, permission: "view", object }],
+    ["access", { list: "objects", subject: user, permission: "view", type: "page" }],
+    ["object", { id: object, tab: "who" }],
+    ["object", { id: user, tab: "may" }],
+    ["audit", {}],
+    ["tuples", {}],
+  ] as const) {
+    await page.goto(`${url}#/${path}?${new URLSearchParams(question)}`);
+    await expect(page.locator("main a.id").first()).toContainText("<img/src=x");
+    await expect(page.locator(".loading, .spinner, [aria-busy=true]")).toHaveCount(0);
+    await expect(page.locator("main img, main script")).toHaveCount(0);
+    expect((await page.getByRole("main").textContent()) + (await page.title())).not.toContain("\u202e");
+    expect(await page.evaluate(() => document.documentElement.scrollWidth), path).toBe(360);
+  }
+  await page.locator("main a.id").first().click(); // the link has the whole ID
+  await expect(page.getByRole("table", { name: "Tuples with this object" })).toContainText("reader");
+});
+
+test("pages say what is wrong, and keep what was typed", async ({ page, serve }) => {
+  const server = await serve("--load", "../../../../examples/docs.yaml");
+  const subject = page.getByRole("combobox", { name: "Subject" });
+  await page.goto(`${server.url}#/ask?subject=robot:1&permission=view&object=document:welcome`);
+  await expect(page.getByRole("alert")).toContainText("robot");
+  await subject.fill("ben");
+  await subject.press("Enter");
+  await expect(page.getByText("Write it as type:id")).toBeVisible();
+  await page.route("**/pemba.v1.*/*", (route) => route.abort());
+  await subject.fill("user:ben");
+  await subject.press("Enter");
+  await expect(page.getByRole("alert")).toContainText("The server does not answer.");
+  await expect(subject).toHaveValue("user:ben");
+  await review(page, "server-down");
+  await page.unrouteAll();
+  await page.getByRole("button", { name: "Try again" }).click();
+  await expect(page.getByRole("heading", { name: "Allowed", exact: true })).toBeVisible();
+
+  await server.stop();
+  for (const name of ["Tuples", "Schema", "Audit trail", "Cluster"]) {
+    await page.getByRole("link", { name }).click();
+    await expect(page.getByRole("heading", { level: 1 })).toHaveText(name);
+    await expect(page.getByRole("alert")).toContainText("The server does not answer.");
+  }
+});
