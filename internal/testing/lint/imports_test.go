@@ -113,7 +113,6 @@ var homes = []home{
 	{"github.com/klauspost/compress", []string{"internal/audit"}},                  // zstd, at a fraction of the time of the standard library's compressors
 	{"filippo.io/age", []string{"internal/backup"}},                                // encryption of archives, which other tools can decrypt
 	{"github.com/minio/minio-go", []string{"internal/backup", "internal/api/iam"}}, // archives in S3 buckets; in tests, a client that signs chunks
-	{"github.com/openfga/language/pkg/go/transformer", []string{"cmd"}},            // the parser of OpenFGA's model files
 	{"github.com/spf13/cobra", []string{"cmd"}},
 	{"github.com/spf13/pflag", []string{"cmd"}},
 	{"go.yaml.in/yaml", []string{"cmd", "bench", "internal/validationfile", "internal/iam/iamfile", "internal/testing"}},
