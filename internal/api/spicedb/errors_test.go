@@ -66,6 +66,21 @@ func TestWrite_WithUnknownOutcomeIsNotRepeatable(t *testing.T) {
 	}
 }
 
+// The guard may end an import while its write is on its way.
+func TestImport_EndedByTheGuardIsNotRepeatable(t *testing.T) {
+	f := open(t, nil, guard.Config{Recheck: time.Millisecond})
+	upload := must(f.ImportBulkRelationships(metadata.NewOutgoingContext(f.ctx, metadata.Pairs("authorization", "Bearer changing"))))
+	wantError(t, upload.RecvMsg(&v1.ImportBulkRelationshipsResponse{}), codes.DeadlineExceeded, "UNSPECIFIED")
+}
+
+func TestDelete_RefusesUnknownPartsOfAFilter(t *testing.T) {
+	f := open(t, nil, guard.Config{})
+	filter := &v1.RelationshipFilter{ResourceType: "doc"}
+	filter.ProtoReflect().SetUnknown([]byte{15 << 3, 1})
+	_, err := f.DeleteRelationships(f.ctx, &v1.DeleteRelationshipsRequest{RelationshipFilter: filter})
+	wantError(t, err, codes.InvalidArgument, "INVALID_FILTER")
+}
+
 func TestCheckBulk_CountsEachCheckForTheRate(t *testing.T) {
 	f := open(t, nil, guard.Config{})
 	f.writeSchema(viewerSchema)

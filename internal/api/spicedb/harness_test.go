@@ -30,7 +30,7 @@ import (
 )
 
 // A fixture is a node with this front door, and SpiceDB's Go client. A key is a list of scopes, "all",
-// "slow" with a rate of 1, or "only-TENANT".
+// "slow" with a rate of 1, "changing" with new rights each time, or "only-TENANT".
 type fixture struct {
 	*authzed.ClientWithExperimental
 	t       *testing.T
@@ -101,6 +101,8 @@ func newClients() guard.Clients {
 	return func(_ context.Context, key, _ string) (guard.Client, error) {
 		if r, ok := rights[key]; ok {
 			return guard.Client{Name: key, Credential: guard.CredentialKey, Rights: r}, nil
+		} else if key == "changing" {
+			return guard.Client{Name: key, Credential: guard.CredentialKey, Rights: &authz.Rights{Scopes: authz.AllScopes}}, nil
 		} else if key == "" {
 			return guard.Client{}, guard.ErrNoKey
 		}

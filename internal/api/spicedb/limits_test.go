@@ -3,10 +3,12 @@ package spicedb
 import (
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
 	"google.golang.org/grpc/codes"
@@ -15,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -213,6 +216,19 @@ func TestLimits_OfLargeStreams(t *testing.T) {
 	if _, text := f.post("/v1/relationships/exportbulk", `{"optionalLimit": 100}`); exported != 6000 || strings.Count(text, `"relation"`) != 6000 {
 		t.Errorf("%d were exported, and %d over HTTP", exported, strings.Count(text, `"relation"`))
 	}
+
+	// A client that leaves in the middle of a stream holds nothing afterwards.
+	conn := must(net.Dial("tcp", f.conn.Target()))
+	must(io.WriteString(conn, "POST /v1/relationships/exportbulk HTTP/1.1\r\nHost: pemba\r\nAuthorization: Bearer all\r\n\r\n"))
+	must(conn.Read(make([]byte, 1)))
+	conn.Close()
+	for slices.ContainsFunc(f.guard.Usage(), func(u guard.Usage) bool { return u.Used > 0 && u.Limit != "connections" }) {
+		select {
+		case <-time.After(time.Millisecond):
+		case <-f.ctx.Done():
+			t.Fatalf("still in use: %v", f.guard.Usage())
+		}
+	}
 }
 
 func TestImport_SaysHowManyAreDurable(t *testing.T) {
@@ -235,10 +251,12 @@ func TestWatch_SplitsLargeRevisions(t *testing.T) {
 	f := open(t, nil, guard.Config{})
 	f.writeSchema(viewerSchema)
 	from, tuples := f.touch(viewers(1, 2)), viewers(45, 1)
-	for i := range tuples { // small as JSON, large as a message
-		tuples[i].Caveat, tuples[i].Context = "has", `{"data":[`+strings.Repeat("0,", 6000)+`0]}`
+	var write authz.WriteRequest
+	for _, t := range tuples { // small as JSON, large as a message
+		t.Caveat, t.Context = "has", `{"data":[`+strings.Repeat("0,", 6000)+`0]}`
+		write.Updates = append(write.Updates, authz.Update{Op: authz.Touch, Tuple: t})
 	}
-	written := f.touch(tuples)
+	written := &v1.ZedToken{Token: must(f.service.Write(f.ctx, authz.Caller{}, write))}
 	stream := must(f.Watch(f.ctx, &v1.WatchRequest{OptionalStartCursor: from}))
 	messages := 0
 	for left := len(tuples); left > 0; messages++ {

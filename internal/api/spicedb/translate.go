@@ -72,6 +72,8 @@ func filterOf(field string, p *v1.RelationshipFilter) (tuple.Filter, error) {
 		f.SubjectRelation = tuple.Plain
 	}
 	switch {
+	case len(p.ProtoReflect().GetUnknown())+len(subject.ProtoReflect().GetUnknown()) > 0: // without it, the filter may select more
+		return f, invalid(field+".filter", "the filter has a field of a later version of the API", "omit it, or upgrade the server")
 	case subject != nil && f.SubjectType == "":
 		return f, invalid(field+".filter", "the subject filter has no type", "set subject_type, or omit the subject filter")
 	case f == tuple.Filter{}:
