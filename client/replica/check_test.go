@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"math"
 	"testing"
 	"time"
 
@@ -55,7 +54,7 @@ func TestCheck_AsksTheClusterForTheRest(t *testing.T) {
 		{client.CheckRequest{Tenant: "other"}, "other tenant"},
 		{func() client.CheckRequest { // servers refuse such an expiry
 			q, fact := ask(t, "document:b#view@user:ann", client.Any()), parse(t, "folder:f#viewer@user:ann")
-			fact.Expires = math.MaxInt64
+			fact.Expires = -1
 			q.Contextual = []tuple.Tuple{fact}
 			return q
 		}(), "error"},

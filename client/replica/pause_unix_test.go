@@ -95,6 +95,9 @@ func TestCheck_AfterAPauseOfTheService(t *testing.T) {
 	await(t, "a local answer", func() bool { ask(); return answer() == "allowed 1" })
 
 	signal(syscall.SIGSTOP)
+	if _, err := syscall.Wait4(service.Process.Pid, nil, syscall.WUNTRACED, nil); err != nil { // until all threads have stopped
+		t.Fatal(err)
+	}
 	g.set(true)
 	w.remove("document:a#viewer@user:ann")
 	ask()

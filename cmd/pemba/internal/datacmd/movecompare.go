@@ -3,11 +3,11 @@ package datacmd
 import (
 	"context"
 	"hash/maphash"
-	"strings"
 	"time"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -37,11 +37,11 @@ func (c *comparison) addTuple(side string, t tuple.Tuple) {
 // compare compares the tenant's latest view with a snapshot. It keeps a hash of each tuple in memory.
 func (m *move) compare(ctx context.Context, source *moveSnapshot) (*comparison, error) {
 	c, unmatched := &comparison{}, map[uint64]int32{}
-	schema, token, err := m.export(ctx, cli.Latest(), func(t tuple.Tuple) { unmatched[maphash.Comparable(hashSeed, t)]++ })
+	text, token, err := m.export(ctx, cli.Latest(), func(t tuple.Tuple) { unmatched[maphash.Comparable(hashSeed, t)]++ })
 	if err != nil {
 		return nil, err
 	}
-	if strings.TrimSpace(schema) != strings.TrimSpace(source.begin.GetSchema()) {
+	if !isSameSchema(ctx, text, source.begin.GetSchema()) {
 		c.add("the schema")
 	}
 	err = source.tuples(func(t tuple.Tuple) error {
@@ -66,14 +66,32 @@ func (m *move) compare(ctx context.Context, source *moveSnapshot) (*comparison, 
 	return c, err
 }
 
+// isSameSchema reports whether two texts differ at most in comments, layout and order. A source may
+// generate another text each time.
+func isSameSchema(ctx context.Context, a, b string) bool {
+	if a == b {
+		return true
+	}
+	var parsed []*schema.Schema
+	for _, text := range []string{a, b} {
+		s, err := schema.Parse(text)
+		if err != nil || schema.ValidateStored(s) != nil {
+			return false
+		}
+		parsed = append(parsed, s)
+	}
+	changes, err := schema.Diff(ctx.Err, parsed[0], parsed[1])
+	return err == nil && len(changes) == 0
+}
+
 // export visits the tuples of the tenant, and returns its schema and the token of the view.
-func (m *move) export(ctx context.Context, at *pb.Consistency, visit func(tuple.Tuple)) (schema, token string, err error) {
+func (m *move) export(ctx context.Context, at *pb.Consistency, visit func(tuple.Tuple)) (schemaText, token string, err error) {
 	e := &export{env: m.env, consistency: at}
 	err = (&cli.Stream[pb.TupleServiceClient, pb.ExportRequest, pb.ExportResponse]{
 		Client: pb.NewTupleServiceClient, Method: pb.TupleServiceClient.Export, NextRequest: e.request, Retry: cli.RetryUntilTimeout,
 		Handle: func(reply *pb.ExportResponse) error {
 			if e.token == "" {
-				schema = reply.GetSchema()
+				schemaText = reply.GetSchema()
 			}
 			e.token, e.cursor = reply.GetToken(), reply.GetCursor()
 			for _, t := range reply.GetTuples() {
@@ -82,5 +100,5 @@ func (m *move) export(ctx context.Context, at *pb.Consistency, visit func(tuple.
 			return nil
 		},
 	}).Run(ctx, m.servers)
-	return schema, e.token, err
+	return schemaText, e.token, err
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
 	"google.golang.org/grpc/codes"
@@ -92,16 +93,17 @@ var errSchemaChanged = errors.New("the schema of the source has changed")
 
 func (s *spiceDBSource) watch(ctx context.Context, from *moveSnapshot, visit func([]update) error) error {
 	at, isLost := from.position, false
+	kinds := []v1.WatchKind{
+		v1.WatchKind_WATCH_KIND_INCLUDE_RELATIONSHIP_UPDATES, v1.WatchKind_WATCH_KIND_INCLUDE_CHECKPOINTS, v1.WatchKind_WATCH_KIND_INCLUDE_SCHEMA_UPDATES,
+	}
 	stream := &cli.Stream[v1.WatchServiceClient, v1.WatchRequest, v1.WatchResponse]{
 		Client: v1.NewWatchServiceClient, Method: v1.WatchServiceClient.Watch, LargeMessages: true, IdleTimeout: cli.WatchIdleTimeout,
 		NextRequest: func() *v1.WatchRequest {
-			return &v1.WatchRequest{OptionalStartCursor: &v1.ZedToken{Token: at}, OptionalUpdateKinds: []v1.WatchKind{
-				v1.WatchKind_WATCH_KIND_INCLUDE_RELATIONSHIP_UPDATES, v1.WatchKind_WATCH_KIND_INCLUDE_SCHEMA_UPDATES, v1.WatchKind_WATCH_KIND_INCLUDE_CHECKPOINTS,
-			}}
+			return &v1.WatchRequest{OptionalStartCursor: &v1.ZedToken{Token: at}, OptionalUpdateKinds: kinds}
 		},
 		Handle: func(reply *v1.WatchResponse) error {
 			if reply.GetSchemaUpdated() { // services write the same schema at each start
-				if now, err := readSourceSchema(ctx, s.watching); err != nil || now.GetSchemaText() != from.begin.GetSchema() {
+				if now, err := readSourceSchema(ctx, s.watching); err != nil || !isSameSchema(ctx, now.GetSchemaText(), from.begin.GetSchema()) {
 					return cmp.Or(err, errSchemaChanged)
 				}
 			}
@@ -117,7 +119,11 @@ func (s *spiceDBSource) watch(ctx context.Context, from *moveSnapshot, visit fun
 	}
 	for {
 		err := stream.Run(ctx, s.watching)
-		switch code := cli.CodeOf(err); code {
+		if len(kinds) == 3 && strings.Contains(failover.Status(err).Message(), "schema watch unsupported") { // on MySQL
+			kinds = kinds[:2] // the comparison at the end finds a changed schema
+			continue
+		}
+		switch cli.CodeOf(err) {
 		case codes.DeadlineExceeded: // an idle source may send nothing
 		case codes.Unavailable, codes.ResourceExhausted, codes.Aborted, codes.Internal, codes.Unknown, codes.Canceled:
 			if !isLost && ctx.Err() == nil {

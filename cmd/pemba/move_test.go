@@ -1,0 +1,226 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/server"
+)
+
+const moveSchema = `use expiration
+
+// Comments move, too.
+caveat below(n int, limit int) { n < limit }
+definition user {}
+definition group { relation member: user }
+definition doc {
+  relation viewer: user | user:* | group#member | user with below | user with expiration
+}
+`
+
+// moving is a source, which is a second pemba, and a target.
+type moving struct {
+	t              *testing.T
+	source, target string // addresses
+
+	onRead func(total int) // called with the bytes that a connection to the source has read; may be nil
+	cuts   atomic.Int64    // a connection to the source breaks when this changes
+}
+
+func newMoving(t *testing.T, tuples int) *moving {
+	t.Parallel()
+	m := &moving{t: t}
+	for _, addr := range []*string{&m.source, &m.target} {
+		s, err := server.Open(t.Context(), server.Config{DataDir: filepath.Join(t.TempDir(), "data"), Log: slog.New(slog.DiscardHandler)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { s.Close() })
+		*addr = s.Addr()
+	}
+	m.run(m.source, moveSchema, "schema", "write", "-")
+	lines := []string{
+		"doc:a#viewer@user:*", "doc:a#viewer@group:g#member", `doc:a#viewer@user:ida[below:{"limit":10}]`, "doc:a#viewer@user:kim[below]",
+		"doc:a#viewer@user:zoe[expiration:9999-12-31T23:59:59Z]", "doc:a#viewer@user:old[expiration:2001-01-01T00:00:00Z]",
+	}
+	for i := range tuples {
+		lines = append(lines, fmt.Sprintf("doc:%0200d#viewer@user:ann", i))
+	}
+	m.run(m.source, strings.Join(lines, "\n")+"\n", "import", "-")
+	return m
+}
+
+// run runs a command that must succeed, and returns its output.
+func (m *moving) run(addr, stdin string, args ...string) string {
+	m.t.Helper()
+	status, out, stderr := pemba(stdin, append(args, "--addr", addr, "--timeout", "1m")...)
+	if status != cli.ExitOK {
+		m.t.Errorf("%v: status %d, %s", args, status, stderr)
+	}
+	return out
+}
+
+func (m *moving) checkEqual() {
+	m.t.Helper()
+	content := func(addr string) []string {
+		lines := strings.Split(m.run(addr, "", "tuple", "read", "--latest"), "\n")
+		return append(slices.Sorted(slices.Values(lines)), m.run(addr, "", "schema", "read", "--latest"))
+	}
+	if diff := cmp.Diff(content(m.source), content(m.target)); diff != "" {
+		m.t.Errorf("-source +target: %.2000s", diff)
+	}
+}
+
+// sourceConn is a connection to the source that a test can break.
+type sourceConn struct {
+	net.Conn
+	moving *moving
+	cuts   int64
+	total  int
+}
+
+func (c *sourceConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.total += n; c.moving.onRead != nil {
+		c.moving.onRead(c.total)
+	}
+	if c.moving.cuts.Load() != c.cuts {
+		return 0, syscall.ECONNRESET
+	}
+	return n, err
+}
+
+// moveRun is a running "pemba import --from-spicedb".
+type moveRun struct {
+	following chan struct{} // closed when it has begun to follow, or has ended
+	begin     sync.Once
+	status    chan int
+
+	mu     sync.Mutex
+	stderr bytes.Buffer // guarded by mu
+}
+
+func (r *moveRun) Write(b []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if bytes.HasPrefix(b, []byte("following")) {
+		r.begin.Do(func() { close(r.following) })
+	}
+	return r.stderr.Write(b)
+}
+
+// interruptible returns a context, and a function that ends it as SIGINT does.
+func interruptible(t *testing.T) (ctx context.Context, interrupt func()) {
+	ctx, cancel := context.WithCancelCause(t.Context())
+	return ctx, func() { cancel(signalError{syscall.SIGINT}) }
+}
+
+func (m *moving) start(ctx context.Context, args ...string) *moveRun {
+	r := &moveRun{following: make(chan struct{}), status: make(chan int, 1)}
+	env := &cli.Env{IO: &cli.IO{Out: &bytes.Buffer{}, Err: r}, Dialer: func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+		if err != nil || addr != m.source {
+			return conn, err
+		}
+		return &sourceConn{Conn: conn, moving: m, cuts: m.cuts.Load()}, nil
+	}}
+	go func() {
+		r.status <- execute(ctx, env, append([]string{"import", "--from-spicedb", m.source, "--addr", m.target}, args...))
+		r.begin.Do(func() { close(r.following) })
+	}()
+	return r
+}
+
+// expect waits for the end of the command.
+func (r *moveRun) expect(t *testing.T, status int, said ...string) {
+	t.Helper()
+	got := <-r.status
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, text := range said {
+		if got != status || !strings.Contains(r.stderr.String(), text) {
+			t.Fatalf("status %d, want %d and %q: %s", got, status, text, &r.stderr)
+		}
+	}
+}
+
+func TestMove_IsInterruptedWhileTuplesChange(t *testing.T) {
+	const tuples, cutAt = 6000, 700 << 10 // about half of the export
+	m := newMoving(t, tuples)
+	first, interrupt := interruptible(t)
+	var cut sync.Once
+	m.onRead = func(total int) {
+		if total > cutAt && first.Err() == nil {
+			interrupt()
+			m.cuts.Add(1)
+		}
+	}
+	m.start(first, "--timeout", "1m").expect(t, cli.ExitSignals+int(syscall.SIGINT), "repeat the command")
+	if status, _, stderr := pemba("", "check", "doc:a", "viewer", "user:ann", "--addr", m.target); status != cli.ExitError || !strings.Contains(stderr, "being restored") {
+		t.Errorf("half a copy answers: status %d, %s", status, stderr)
+	}
+
+	m = &moving{t: t, source: m.source, target: m.target}
+	round := 0
+	change := func() {
+		round++
+		m.run(m.source, "", "tuple", "delete", fmt.Sprintf("doc:%0200d#viewer@user:ann", tuples-round), fmt.Sprintf("group:g#member@user:%d", round-1))
+		m.run(m.source, "", "tuple", "write", fmt.Sprintf("group:g#member@user:%d", round), fmt.Sprintf(`doc:a#viewer@user:ida[below:{"limit":%d}]`, round))
+	}
+	m.onRead = func(total int) {
+		if total > cutAt {
+			cut.Do(func() { change(); m.cuts.Add(1) })
+		}
+	}
+	second, interrupt := interruptible(t)
+	r := m.start(second, "--follow", "--timeout", "1m")
+	<-r.following
+	cut.Do(func() { t.Error("the export was not cut") })
+	for i := range 12 {
+		if change(); i%4 == 0 {
+			m.cuts.Add(1)
+		}
+	}
+	m.run(m.source, moveSchema+"// Not a change.\n", "schema", "write", "-")
+	m.run(m.source, moveSchema, "schema", "write", "-")
+	m.run(m.source, "", "tuple", "delete", "--filter", "doc@user:ann", "--all", "--limit", "4000") // more than one write of the follower
+	interrupt()
+	r.expect(t, cli.ExitOK, "copied the schema and 6005 tuples", "equals the source")
+	m.checkEqual()
+	m.start(t.Context()).expect(t, cli.ExitError, `tenant "default" is not empty`)
+}
+
+func TestMove_FailsOnASchemaChange(t *testing.T) {
+	m := newMoving(t, 0)
+	m.start(t.Context(), "--timeout", "1m").expect(t, cli.ExitOK, "equals the source: 5 tuples")
+	m.checkEqual()
+	r := m.start(t.Context(), "--follow", "--tenant", "new", "--timeout", "1m")
+	<-r.following
+	m.run(m.source, moveSchema+"definition other {}\n", "schema", "write", "-")
+	r.expect(t, cli.ExitError, "the schema of the source has changed", "pemba tenant delete new --yes")
+}
+
+func TestMove_ReportsDifferences(t *testing.T) {
+	m := newMoving(t, 0)
+	ctx, interrupt := interruptible(t)
+	r := m.start(ctx, "--follow")
+	<-r.following
+	m.run(m.target, "", "tuple", "write", `doc:a#viewer@user:ida[below:{"limit":11}]`)
+	m.run(m.target, moveSchema+"definition other {}\n", "schema", "write", "-")
+	interrupt()
+	r.expect(t, cli.ExitNo, "differences: 3", "the schema",
+		`only in the source: doc:a#viewer@user:ida[below:{"limit":10}]`, `only in pemba: doc:a#viewer@user:ida[below:{"limit":11}]`)
+}
