@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"io"
 )
 
 // maxContextDepth is the maximum nesting depth of a caveat context.
@@ -43,34 +42,13 @@ func CanonicalContext(data []byte) (string, error) {
 
 // DecodeContext decodes a JSON object. Numbers have type json.Number.
 func DecodeContext(data []byte) (map[string]any, error) {
-	dec := json.NewDecoder(bytes.NewReader(data))
-	dec.UseNumber()
-	var m map[string]any
-	if err := dec.Decode(&m); err != nil || m == nil {
-		return nil, errors.New("a context must be one JSON object, for example {\"now\": 5}")
+	r := jsonReader{rest: string(data)}
+	if !json.Valid(data) || r.peek() != '{' {
+		return nil, errors.New("a context must be one JSON object with nothing after it, for example {\"now\": 5}")
 	}
-	if _, err := dec.Token(); err != io.EOF {
-		return nil, errors.New("a context must be one JSON object with nothing after it")
-	}
-	if depth(m) > maxContextDepth {
+	context := r.value(0)
+	if r.isTooDeep {
 		return nil, errors.New("a context can have at most 32 levels of nesting")
 	}
-	return m, nil
-}
-
-func depth(v any) int {
-	deepest := 0
-	switch v := v.(type) {
-	case map[string]any:
-		for _, e := range v {
-			deepest = max(deepest, depth(e))
-		}
-	case []any:
-		for _, e := range v {
-			deepest = max(deepest, depth(e))
-		}
-	default:
-		return 0
-	}
-	return deepest + 1
+	return context.(map[string]any), nil
 }

@@ -153,7 +153,18 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if !ok {
 		return fmt.Errorf("decode: %T is not a protobuf message", v)
 	}
-	b := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	b := joined(data)
 	defer b.Free()
 	return c.unmarshal(b.ReadOnlyData(), m)
+}
+
+// joined returns data in one piece. The caller frees it.
+func joined(data mem.BufferSlice) mem.Buffer {
+	if len(data) == 1 {
+		data.Ref()
+		return data[0]
+	}
+	b, pooled := buffer(data.Len())
+	data.CopyTo(b)
+	return finished(b, pooled)[0]
 }

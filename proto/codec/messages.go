@@ -13,7 +13,7 @@ func HasMore(m proto.Message, data mem.BufferSlice, limit int) bool {
 	if data.Len() <= 2*limit {
 		return false
 	}
-	b := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	b := joined(data)
 	defer b.Free()
 	return uncounted(m.ProtoReflect().Descriptor(), b.ReadOnlyData(), limit, 0) < 0
 }
