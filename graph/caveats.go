@@ -22,6 +22,10 @@ type caveatResults struct {
 // caveatReads is what an evaluation of a caveat counts against the limit of reads.
 const caveatReads = 50
 
+// unfitContext is the value of a stored context that does not fit its caveat under "use openfga". Models
+// change without regard to tuples, so such a tuple is invisible, like others that a model does not allow.
+var unfitContext = value{level: denied, missing: 1}
+
 // evalCaveat evaluates a caveat. The tuple's stored context wins over the question's.
 func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject store.Node) value {
 	w.caveats.used = true
@@ -44,7 +48,9 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 		return value{level: aborted}
 	case err != nil:
 		if values, _ := tuple.DecodeContext([]byte(stored)); values != nil {
-			if mismatch := checkStored(t.caveat, values); mismatch != nil {
+			if mismatch := checkStored(t.caveat, values); mismatch != nil && w.g.Schema().IsOpenFGA() {
+				return unfitContext
+			} else if mismatch != nil {
 				err = mismatch // not the question's mistake
 			}
 		}

@@ -141,6 +141,9 @@ func (w *walk) evalTupleCaveat(sh *shape, f *store.Fact) (value, bool) {
 			v = w.evalCaveat(t, context, sh, f.Object, f.Subject)
 			w.caveats.values[f.Caveat] = v
 		}
+		if v == unfitContext {
+			return value{}, false
+		}
 		return v, true
 	}
 	return value{}, false

@@ -113,3 +113,27 @@ func checkTimes(t *testing.T, where string, v View, horizon uint64, written map[
 		}
 	}
 }
+
+// Concurrent writes share a revision, and each of them must be reported.
+func TestAllChanges_HasChangesWithoutNetEffect(t *testing.T) {
+	s := ready(t)
+	const a, b = "doc:a#viewer@user:x", "doc:b#viewer@user:x"
+	apply(t, s, 2, write(t, OpCreate, a))
+	apply(t, s, 3, write(t, OpCreate, b), write(t, OpDelete, a, b), write(t, OpCreate, a), write(t, OpTouch, a+"[ip]"), write(t, OpTouch, a+"[ip]"))
+	apply(t, s, 4, write(t, OpDelete, a))
+	var snapshot bytes.Buffer
+	must[int64](t)(s.Capture().WriteTo(&snapshot))
+	restored := New(Options{})
+	if err := restored.Restore(&snapshot); err != nil {
+		t.Fatal(err)
+	}
+	want := []Revision{{Revision: 3, Tuples: []TupleChange{
+		{true, parse(t, a)}, {false, parse(t, b)}, {true, parse(t, b)}, {false, parse(t, a)}, {true, parse(t, a)}, {false, parse(t, a+"[ip]")},
+	}}}
+	for _, s := range []*Store{s, restored} {
+		got, _, err := s.AllChanges("default", 0, 2, 3, 100)
+		if diff := cmp.Diff(want, got); err != nil || diff != "" {
+			t.Error(err, diff)
+		}
+	}
+}

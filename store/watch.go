@@ -43,6 +43,16 @@ type Revision struct {
 // error is a *TenantError (no such tenant or incarnation), ErrHorizon (changes
 // after "after" have been trimmed), ErrFuture or ErrDropped.
 func (s *Store) Changes(tenant string, incarnation uint64, after, until uint64, limit int) (rs []Revision, next uint64, err error) {
+	return s.changes(tenant, incarnation, after, until, limit, (*watch).revision)
+}
+
+// AllChanges is like Changes, but returns every creation and deletion of a tuple version instead of the
+// net effect, and nothing about records. The changes of one tuple are in their order.
+func (s *Store) AllChanges(tenant string, incarnation uint64, after, until uint64, limit int) (rs []Revision, next uint64, err error) {
+	return s.changes(tenant, incarnation, after, until, limit, (*watch).versions)
+}
+
+func (s *Store) changes(tenant string, incarnation uint64, after, until uint64, limit int, process func(*watch, *revChanges)) ([]Revision, uint64, error) {
 	st := s.state.Load()
 	if until == 0 {
 		until = st.revision
@@ -59,7 +69,7 @@ func (s *Store) Changes(tenant string, incarnation uint64, after, until uint64, 
 		return nil, 0, fmt.Errorf("%w: %d, the oldest is %d", ErrHorizon, after, floor)
 	}
 	w := watch{g: g, until: until, limit: max(limit, 1), next: after}
-	return w.run()
+	return w.run(process)
 }
 
 // watch reads a change log.
@@ -80,7 +90,7 @@ type watch struct {
 	replaced       map[uint32]bool // versions that the same revision replaced by another
 }
 
-func (w *watch) run() ([]Revision, uint64, error) {
+func (w *watch) run(process func(*watch, *revChanges)) ([]Revision, uint64, error) {
 	for {
 		batch, more, ok := w.g.changesBetween(w.next, w.until, min(2*w.limit+8, maxChangesRead))
 		switch {
@@ -90,7 +100,7 @@ func (w *watch) run() ([]Revision, uint64, error) {
 			return nil, 0, fmt.Errorf("%w: %d", ErrHorizon, w.next)
 		}
 		for len(batch) > 0 && w.limit > 0 {
-			w.revision(&batch[0])
+			process(w, &batch[0])
 			w.next, batch = batch[0].rev, batch[1:]
 		}
 		if len(batch) == 0 && !more {
@@ -130,6 +140,28 @@ func (w *watch) revision(at *revChanges) {
 	if r.Schema || len(r.Tuples) > 0 {
 		w.out = append(w.out, r)
 		w.limit -= len(r.Tuples)
+	}
+}
+
+// versions processes the changes of one revision for AllChanges.
+func (w *watch) versions(at *revChanges) {
+	w.removed = w.removed[:0]
+	for _, c := range at.changes {
+		if c.kind == changeDelete && !at.created(c.ref) {
+			w.removed = append(w.removed, c.ref)
+		}
+	}
+	changes := w.tuples()
+	for ref := at.first; ref <= at.last; ref++ {
+		f := w.g.facts.at(ref)
+		t := View{g: w.g}.Tuple(w.g.value(f))
+		if changes = append(changes, TupleChange{false, t}); w.g.hasEndedBy(f, at.rev) {
+			changes = append(changes, TupleChange{true, t})
+		}
+	}
+	if len(changes) > 0 {
+		w.out = append(w.out, Revision{Revision: at.rev, Tuples: changes})
+		w.limit -= len(changes)
 	}
 }
 

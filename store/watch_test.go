@@ -273,7 +273,7 @@ func TestChanges_NoticeThatTheListIsTrimmed(t *testing.T) {
 		t.Error(rs, next, err)
 	}
 	w.out = []Revision{{Revision: 5}} // if the call already has a result, it returns that
-	if rs, next, err := w.run(); err != nil || next != 5 || len(rs) != 1 {
+	if rs, next, err := w.run((*watch).revision); err != nil || next != 5 || len(rs) != 1 {
 		t.Error(rs, next, err)
 	}
 }

@@ -30,7 +30,7 @@ type RestoreRequest struct {
 	Source string   // identifies the data; has the form of an import ID
 	Schema string   // "" = the tenant has none
 	Tokens []string // the newest ones that the data contains; see NewestTokens
-	Store  *Store   // nil = the tenant is no store. It gets its schema from ImportStore.
+	Store  *Store   // nil = the tenant is no store. Its models come from ImportStore, and replace Schema.
 }
 
 // BeginRestore creates a tenant that is closed to all calls but Import and ImportStore with Restoring,
@@ -57,8 +57,6 @@ func (s *Service) BeginRestore(ctx context.Context, by Caller, r RestoreRequest)
 		switch {
 		case err != nil:
 			return err
-		case r.Schema != "":
-			return tenantHasModels(name)
 		case s.node.FeatureLevel() < storeLevel: // before the name is taken
 			return nodeError(member.ErrLevel)
 		}

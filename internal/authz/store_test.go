@@ -186,7 +186,11 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	w.want("no model", "NO_MODEL", w.decideBy("", "doc:a", "user:ann", ""))
 	future := modelOf(secondModel)
 	future.ID = "0AAAAAAAAAZZZZZZZZZZZZZZZZ" // from a server whose clock is ahead
-	w.want("import", "ok", outcomeOf(t, w.ImportStore(ctx, ann, StoreImport{Tenant: w.id, Model: &future})))
+	importFuture := func() string {
+		_, err := w.ImportStore(ctx, ann, StoreImport{Tenant: w.id, Model: &future})
+		return outcomeOf(t, err)
+	}
+	w.want("import", "ok", importFuture())
 	large := Model{Original: make([]byte, MaxModelBytes), Schema: firstModel + "\n//" + strings.Repeat("x", 50_000)}
 	must[string](t)(w.WriteModel(ctx, ann, w.id, large))
 	before := w.node.Store().TenantSize(w.id)
@@ -222,7 +226,7 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	w.want("ascending", true, slices.IsSorted(listed))
 	w.want("oldest", future, must[Model](t)(w.Model(ctx, w.id, listed[0])))
 	future.Original = []byte("other")
-	w.want("other content", "MODEL_CONFLICT model.id", outcomeOf(t, w.ImportStore(ctx, ann, StoreImport{Tenant: w.id, Model: &future})))
+	w.want("other content", "MODEL_CONFLICT model.id", importFuture())
 }
 
 func TestWriteModel_HasLimits(t *testing.T) {
@@ -281,6 +285,26 @@ func TestStoreViewpoint_ModelsAndContextsShareNoAnswers(t *testing.T) {
 		t.Error("the cache has answered nothing")
 	}
 	w.want("unknown", "UNKNOWN_MODEL", w.decideBy(w.id, "doc:a", "user:ann", ""))
+}
+
+// If only "distance" counted, the first two models would allow the tuple.
+func TestStoreViewpoint_ContextsThatDoNotFitAreInvisible(t *testing.T) {
+	w := newStoreWorld(t)
+	model := func(params string) string {
+		return w.model("use openfga\ndefinition user {}\ndefinition doc { relation view: user with near }\ncaveat near(" + params + ") { distance < 5 }")
+	}
+	fitting := model("distance int, most int")
+	w.put(`doc:a#view@user:ann[near:{"distance":1,"most":9}]`)
+	for id, want := range map[string]string{model("distance int"): "denied", model("distance int, most bool"): "denied", fitting: "allowed"} {
+		w.want("check", want, w.decideBy(id, "doc:a", "user:ann", `{"most":true}`))
+		p := must[Viewpoint](t)(w.StoreViewpoint(t.Context(), w.id, id, Any))
+		listed := "denied"
+		err := p.ListSubjects(ListSubjectsRequest{Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Type: "user"}).Each(t.Context(), func(Listed) bool {
+			listed = "allowed"
+			return true
+		})
+		w.want("list", want+" ok", listed+" "+outcomeOf(t, err))
+	}
 }
 
 func TestWriteStore_DecidesAboutDuplicatesAndModels(t *testing.T) {

@@ -90,8 +90,10 @@ func (c *changeReader) begin(ctx context.Context, r StoreChanges, now time.Time,
 	}
 	c.revision, _ = c.latest.RevisionBefore(start)
 	c.isInitial = true
-	c.page.view, err = c.viewAt(c.revision)
-	return err
+	if c.page.view, err = c.service.node.Store().View(c.latest.Tenant(), c.revision); err != nil {
+		return c.service.viewError(err)
+	}
+	return nil
 }
 
 func changesTooOld(r StoreChanges) *Error {
@@ -140,25 +142,13 @@ func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
 	return nil
 }
 
-// viewAt returns an earlier view of the store. Errors are an *Error or wrap store.ErrHorizon.
-func (c *changeReader) viewAt(rev uint64) (store.View, error) {
-	v, err := c.service.node.Store().View(c.latest.Tenant(), rev)
-	switch {
-	case err != nil:
-		return v, c.service.viewError(err)
-	case v.Incarnation() != c.latest.Incarnation():
-		return v, unknownTenant(c.latest.Tenant())
-	}
-	return v, nil
-}
-
 // readChanges fills the page with changes. It stops right before the first change that does not fit, or
 // at the latest revision, so that the token stays valid as long as possible.
 func (c *changeReader) readChanges(ctx context.Context) error {
 	t := task{scheduler: c.service.scheduler}
 	defer t.release()
 	for until := c.latest.Revision(); c.revision < until; {
-		revisions, next, err := c.service.node.Store().Changes(c.latest.Tenant(), c.latest.Incarnation(), c.revision, min(until, c.revision+watchStep), c.out.limit+1)
+		revisions, next, err := c.service.node.Store().AllChanges(c.latest.Tenant(), c.latest.Incarnation(), c.revision, min(until, c.revision+watchStep), c.out.limit+1)
 		if err != nil {
 			return c.service.viewError(err)
 		}
@@ -176,38 +166,20 @@ func (c *changeReader) readChanges(ctx context.Context) error {
 	return nil
 }
 
-// readRevision adds the changes of a revision, and reports whether one did not fit. A tuple that got
-// another caveat or context was deleted and written.
+// readRevision adds the changes of a revision, and reports whether one did not fit.
 func (c *changeReader) readRevision(r store.Revision) (isFull bool, err error) {
-	if len(r.Tuples) == 0 {
-		return false, nil
-	}
 	at, ok := c.latest.ChangedAt(r.Revision)
 	if !ok {
 		return false, store.ErrHorizon
 	}
-	before, err := c.viewAt(r.Revision - 1)
-	if err != nil {
-		return false, err
-	}
-	seen := uint64(0)
-	add := func(t tuple.Tuple, deleted bool) bool {
-		if seen >= c.skip {
-			if c.out.isFull() {
-				c.revision, c.skip = r.Revision-1, seen
-				return false
-			}
-			c.out.add(TimedTuple{t, at, deleted})
-		}
-		seen++
-		return true
-	}
-	for _, change := range r.Tuples {
-		if c.typ != "" && change.Tuple.Object.Type != c.typ {
-			continue
-		}
-		if old, ok := before.Stored(change.Tuple.Key()); ok && !add(old, true) || !change.Deleted && !add(change.Tuple, false) {
+	for i := c.skip; i < uint64(len(r.Tuples)); i++ {
+		switch change := &r.Tuples[i]; {
+		case c.typ != "" && change.Tuple.Object.Type != c.typ:
+		case c.out.isFull():
+			c.revision, c.skip = r.Revision-1, i
 			return true, nil
+		default:
+			c.out.add(TimedTuple{change.Tuple, at, change.Deleted})
 		}
 	}
 	c.skip = 0

@@ -26,7 +26,7 @@ type StoreWrite struct {
 // Whether a tuple exists is decided when the write is applied.
 func (s *Service) WriteStore(ctx context.Context, by Caller, r StoreWrite) (model string, err error) {
 	updates := updatesOf(r.Deletes, r.Writes, Create)
-	err = s.writeToStore(ctx, by, r.Store, updates, func(v store.View, c *store.Command) error {
+	_, err = s.writeToStore(ctx, by, r.Store, updates, func(v store.View, c *store.Command) error {
 		c.AcceptEqual, c.RefuseAbsent = r.IgnoreExisting, !r.IgnoreMissing
 		g, id, err := s.modelGraph(ctx, v, r.Model)
 		switch model = id; {
@@ -58,15 +58,15 @@ func updatesOf(deletes []tuple.Key, writes []tuple.Tuple, write Op) []Update {
 }
 
 // writeToStore writes updates. validate checks them at this node's newest view, and completes the command.
-func (s *Service) writeToStore(ctx context.Context, by Caller, id string, updates []Update, validate func(store.View, *store.Command) error) error {
+func (s *Service) writeToStore(ctx context.Context, by Caller, id string, updates []Update, validate func(store.View, *store.Command) error) (WriteResult, error) {
 	if id == "" {
-		return missingTenant()
+		return WriteResult{}, missingTenant()
 	}
 	name, err := s.tenantName(ctx, id)
 	if err != nil {
-		return err
+		return WriteResult{}, err
 	}
-	_, err = s.writeValidated(ctx, func() (store.Command, error) {
+	return s.writeValidated(ctx, func() (store.Command, error) {
 		v, err := s.latestView(name)
 		if err == nil && !isStore(v) {
 			err = unknownTenant(name)
@@ -80,7 +80,6 @@ func (s *Service) writeToStore(ctx context.Context, by Caller, id string, update
 		}
 		return c, s.checkTenantLimit(&c, c.Revokes)
 	}, 0)
-	return err
 }
 
 // inStoreWrite converts an error about an update to one about the deletes or writes of a StoreWrite.
@@ -139,11 +138,12 @@ type StoreImport struct {
 	Deletes    []tuple.Key
 }
 
-// ImportStore writes the model, and then the tuples, which no model need allow. It may be repeated.
-func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) error {
+// ImportStore writes the model, and then the tuples, which no model need allow. It returns their token,
+// "" if there are none. It may be repeated.
+func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) (token string, err error) {
 	name, err := s.newTenantName(ctx, r.Tenant)
 	if err != nil {
-		return err
+		return "", err
 	}
 	if r.Restoring {
 		s = s.restoring(name)
@@ -151,13 +151,13 @@ func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) err
 	}
 	if r.Model != nil {
 		if err := s.importModel(ctx, by, name, *r.Model, r.Assertions); err != nil {
-			return err
+			return "", err
 		}
 	}
 	updates := updatesOf(r.Deletes, r.Writes, Touch)
 	if len(updates) == 0 {
-		return nil
+		return "", nil
 	}
-	err = s.writeToStore(ctx, by, name, updates, func(store.View, *store.Command) error { return checkEach(nil, updates, checkImported) })
-	return inStoreWrite(err, len(r.Deletes))
+	result, err := s.writeToStore(ctx, by, name, updates, func(store.View, *store.Command) error { return checkEach(nil, updates, checkImported) })
+	return result.Token, inStoreWrite(err, len(r.Deletes))
 }

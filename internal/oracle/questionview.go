@@ -64,7 +64,7 @@ func newQuestionView(w *World, q *graph.Question) *questionView {
 		s.types[sub.Type] = s.types[sub.Type] || sub.Relation == ""
 	}
 	for _, t := range tuples {
-		if r := s.relations[t.Object.Type][t.Relation]; r != nil && allows(r, t) {
+		if r := s.relations[t.Object.Type][t.Relation]; r != nil && allows(r, t) && (!w.Schema.IsOpenFGA() || w.fits(t)) {
 			a := Atom{t.Object, t.Relation}
 			s.facts[a] = append(s.facts[a], fact{t.Subject, w.caveatValue(q, t)})
 		}
@@ -110,6 +110,20 @@ func allows(r *schema.Relation, t tuple.Tuple) bool {
 	return false
 }
 
+// fits reports whether t's caveat accepts all of its stored context.
+func (w *World) fits(t tuple.Tuple) bool {
+	if t.Context == "" {
+		return true
+	}
+	stored, err := tuple.DecodeContext([]byte(t.Context))
+	for name, value := range stored {
+		if w.Caveats[t.Caveat].Check(name, value) != nil {
+			return false
+		}
+	}
+	return err == nil
+}
+
 // caveatValue evaluates t's caveat. Stored context takes precedence over that of the
 // question.
 func (w *World) caveatValue(q *graph.Question, t tuple.Tuple) Value {
@@ -118,18 +132,11 @@ func (w *World) caveatValue(q *graph.Question, t tuple.Tuple) Value {
 	}
 	args := map[string]any{}
 	maps.Copy(args, q.Context)
-	if t.Context != "" {
-		stored, err := tuple.DecodeContext([]byte(t.Context))
-		if err != nil {
-			return Failed
-		}
-		for name, value := range stored {
-			if w.Caveats[t.Caveat].Check(name, value) != nil {
-				return Failed
-			}
-		}
-		maps.Copy(args, stored)
+	if !w.fits(t) {
+		return Failed
 	}
+	stored, _ := tuple.DecodeContext([]byte(t.Context))
+	maps.Copy(args, stored)
 	holds, missing, err := w.Caveats[t.Caveat].Eval(args)
 	switch {
 	case err != nil:

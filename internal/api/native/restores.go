@@ -56,10 +56,11 @@ func (s *tenantServer) ImportStore(ctx context.Context, r *pembav1.ImportStoreRe
 		}
 		request.Deletes = append(request.Deletes, t.Key())
 	}
-	if err := s.service.ImportStore(ctx, guard.Caller(ctx), request); err != nil {
+	token, err := s.service.Retrying().ImportStore(ctx, guard.Caller(ctx), request)
+	if err != nil {
 		return nil, err
 	}
-	return &pembav1.ImportStoreResponse{}, nil
+	return &pembav1.ImportStoreResponse{Token: token}, nil
 }
 
 // DiffTenants streams what differs between two tenants.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	fga "github.com/openfga/api/proto/openfga/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -26,6 +27,7 @@ type level6Request struct {
 	what   string
 	schema string // if write is nil
 	write  *pb.WriteRequest
+	store  bool // create an OpenFGA store instead
 }
 
 func level6Requests() []level6Request {
@@ -52,12 +54,15 @@ func level6Requests() []level6Request {
 		{what: "uint as int", schema: level6Schema + "caveat small(size uint) { size < 100 }"},
 		{what: "optional syntax", schema: level6Schema + `caveat site(m map<string>) { m.?site.orValue("none") == "a" }`},
 		{what: "use on the line of a definition", schema: strings.Replace(level6Schema, "\n", " ", 1)},
+		{what: "a store", store: true},
 		{what: "use openfga", schema: "use openfga\n" + level6Schema},
 	}
 }
 
 func (r *level6Request) send(ctx context.Context, conn *grpc.ClientConn) (err error) {
-	if r.write != nil {
+	if r.store {
+		_, err = fga.NewOpenFGAServiceClient(conn).CreateStore(ctx, &fga.CreateStoreRequest{Name: level6Tenant})
+	} else if r.write != nil {
 		_, err = pb.NewTupleServiceClient(conn).Write(ctx, r.write)
 	} else {
 		_, err = pb.NewSchemaServiceClient(conn).WriteSchema(ctx, &pb.WriteSchemaRequest{Tenant: level6Tenant, Schema: r.schema})
@@ -65,12 +70,17 @@ func (r *level6Request) send(ctx context.Context, conn *grpc.ClientConn) (err er
 	return err
 }
 
+// isLevelError reports whether err is a refusal because of the feature level. The OpenFGA API has no reasons.
+func isLevelError(err error) bool {
+	return failover.Reason(err) == "LEVEL" || err != nil && strings.Contains(err.Error(), "needs feature level 6")
+}
+
 // checkLevel6 sends every request that needs level 6 to every node. At a lower level all must be refused
 // because of that, otherwise none.
 func (r *run) checkLevel6(ctx context.Context, level int) error {
 	settled := func(call func() error) (err error) {
 		_ = retryUntil(ctx, func() error {
-			if err = call(); failover.IsTemporary(err) || level >= 6 && failover.Reason(err) == "LEVEL" { // a follower may lag
+			if err = call(); failover.IsTemporary(err) || level >= 6 && isLevelError(err) { // a follower may lag
 				return err
 			}
 			return nil
@@ -90,7 +100,7 @@ func (r *run) checkLevel6(ctx context.Context, level int) error {
 	for _, request := range level6Requests() {
 		for i, conn := range r.cluster.conns {
 			err := settled(func() error { return request.send(ctx, conn) })
-			if level < 6 && failover.Reason(err) != "LEVEL" || level >= 6 && err != nil {
+			if level < 6 && !isLevelError(err) || level >= 6 && err != nil {
 				return fmt.Errorf("%s at level %d on node %d: the error is %w", request.what, level, i+1, err)
 			}
 		}

@@ -729,7 +729,7 @@ type BeginRestoreRequest struct {
 	// Consistency tokens of the data that is being restored, at most 1,000: the newest one of each
 	// cluster and tenant that it descends from. The new tenant accepts them, and older ones, in at_least.
 	Tokens []string `protobuf:"bytes,4,rep,name=tokens,proto3" json:"tokens,omitempty"`
-	// Makes the tenant an OpenFGA store. It gets its schema from ImportStore.
+	// Makes the tenant an OpenFGA store. Its models come from ImportStore, and replace schema.
 	Store         *Store `protobuf:"bytes,5,opt,name=store,proto3" json:"store,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1161,7 +1161,9 @@ func (x *StoreModel) GetAssertions() []byte {
 
 // ImportStoreResponse means that the part is durable.
 type ImportStoreResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Token of the revision that changed the tuples; empty = the request had none.
+	Token         string `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1194,6 +1196,13 @@ func (x *ImportStoreResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ImportStoreResponse.ProtoReflect.Descriptor instead.
 func (*ImportStoreResponse) Descriptor() ([]byte, []int) {
 	return file_pemba_v1_tenant_service_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ImportStoreResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
 }
 
 // DiffTenantsRequest names two tenants.
@@ -1391,8 +1400,9 @@ const file_pemba_v1_tenant_service_proto_rawDesc = "" +
 	"\x06schema\x18\x03 \x01(\tR\x06schema\x12\x1e\n" +
 	"\n" +
 	"assertions\x18\x04 \x01(\fR\n" +
-	"assertions\"\x15\n" +
-	"\x13ImportStoreResponse\"c\n" +
+	"assertions\"+\n" +
+	"\x13ImportStoreResponse\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\"c\n" +
 	"\x12DiffTenantsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1d\n" +
 	"\n" +

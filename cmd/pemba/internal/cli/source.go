@@ -1,9 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
+	"net/http"
+	"net/url"
 
 	"github.com/spf13/cobra"
 )
@@ -33,7 +37,7 @@ func (o *SourceFlags) Credentials(addr string) (key string, config *tls.Config, 
 	}
 	if c.KeyFile != "" {
 		if c.CheckTransport("key", []string{addr}) != nil {
-			return "", nil, fmt.Errorf("refusing to send the key to %s without TLS; use --from-tls or --from-tls-ca, or --from-insecure to send it in plaintext", addr)
+			return "", nil, fmt.Errorf("refusing to send the key to %s without TLS; use --from-tls, --from-tls-ca or an https URL, or --from-insecure to send it in plaintext", addr)
 		}
 		if key, err = c.readKey(); err != nil {
 			return "", nil, fmt.Errorf("key of the source: %w", err)
@@ -49,4 +53,22 @@ func (o *SourceFlags) Dial(env *Env, addr string) (*Servers, error) {
 		return nil, err
 	}
 	return (&Env{IO: env.IO, Addrs: addr, Timeout: env.Timeout, Dialer: env.Dialer, CredentialFlags: o.credentials}).Dial()
+}
+
+// HTTPClient returns a client for the HTTP server at a URL, whose scheme says whether to use TLS, and
+// its key, "" = none. The client follows no redirects.
+func (o *SourceFlags) HTTPClient(base string) (client *http.Client, key string, err error) {
+	u, err := url.Parse(base)
+	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+		return nil, "", errors.New("the source must be a URL without a user and a query, for example http://openfga.example.com:8080")
+	}
+	if o.credentials.TLS.use = u.Scheme == "https"; !o.credentials.TLS.use && o.credentials.TLS.CA != "" {
+		return nil, "", errors.New("--from-tls-ca needs an https URL")
+	}
+	key, config, err := o.Credentials(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme)))
+	const maxConns = 16 // also with thousands of stores
+	return &http.Client{
+		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxConnsPerHost: maxConns, MaxIdleConnsPerHost: maxConns},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}, key, err
 }

@@ -16,7 +16,7 @@ import (
 // NewImportCommand returns "pemba import".
 func NewImportCommand(env *cli.Env) *cobra.Command {
 	cmd := importCommand(env, &cobra.Command{
-		Use:   "import FILE | --from-spicedb HOST:PORT",
+		Use:   "import FILE | --from-spicedb HOST:PORT | --from-openfga URL",
 		Short: "Write the tuples, schema or validation file in FILE; print the consistency token",
 		Long: `Write the content of a file to the tenant. Existing tuples are replaced, and other tuples stay.
 
@@ -46,7 +46,8 @@ continues after the last durable batch.
 		Example: `  pemba import examples/cloud.yaml
   pemba import all.tuples --resume
   generate | pemba import - --id night-2024-05-01
-  pemba import --from-spicedb spicedb:50051 --from-tls --from-key-file spicedb.key --follow`,
+  pemba import --from-spicedb spicedb:50051 --from-tls --from-key-file spicedb.key --follow
+  pemba import --from-openfga https://openfga:8080 --from-key-file openfga.key --follow`,
 	}, kindOf)
 	new(moveOptions).add(env, cmd)
 	return cmd

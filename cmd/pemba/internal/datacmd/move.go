@@ -18,11 +18,17 @@ import (
 const moveHelp = `--from-spicedb copies the schema and the tuples of a running SpiceDB at one revision, instead
 of a file. The tenant must be new or have no schema, and answers nothing until the copy is
 complete. --follow then applies the source's changes until you interrupt the command once.
-At the end it compares both sides; if they differ, the exit status is 1.`
+At the end it compares both sides; if they differ, the exit status is 1.
+
+--from-openfga does the same for all stores of a running OpenFGA, or for one (--store). Each
+becomes a tenant named by its ID, with its models, assertions and tuples. --follow also copies
+new models.`
 
 // moveOptions are the flags with which "pemba import" copies from another server.
 type moveOptions struct {
 	spicedb string // HOST:PORT
+	openfga string // URL
+	store   string // "" = all
 	follow  bool
 	cli.SourceFlags
 }
@@ -30,6 +36,8 @@ type moveOptions struct {
 // add adds the flags to an import command, which then runs a move if they name a source.
 func (o *moveOptions) add(env *cli.Env, cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.spicedb, "from-spicedb", "", "copy from the SpiceDB at `HOST:PORT` (gRPC) instead of a file")
+	cmd.Flags().StringVar(&o.openfga, "from-openfga", "", "copy the stores of the OpenFGA at this `URL` (HTTP) instead of a file")
+	cmd.Flags().StringVar(&o.store, "store", "", "with --from-openfga: copy only the store with this `ID`")
 	cmd.Flags().BoolVar(&o.follow, "follow", false, "after the copy, apply the changes of the source until interrupted")
 	o.Add(cmd)
 	fileArgs, importFile := cmd.Args, cmd.RunE
@@ -39,6 +47,8 @@ func (o *moveOptions) add(env *cli.Env, cmd *cobra.Command) {
 			return cmp.Or(cli.RefuseFlags(cmd, "with a file", append([]string{"follow"}, cli.SourceFlagNames...)...), fileArgs(cmd, args))
 		case len(args) > 0:
 			return cli.UsageError(cmd, "import either a file or from a server")
+		case o.openfga != "":
+			return cli.RefuseFlags(cmd, "with --from-openfga", "id", "resume", "batch", "from-spicedb", "from-tls", "tenant")
 		}
 		return cli.RefuseFlags(cmd, "with a server as the source", "id", "resume", "batch")
 	}
@@ -50,15 +60,20 @@ func (o *moveOptions) add(env *cli.Env, cmd *cobra.Command) {
 	}
 }
 
-func (o *moveOptions) isSet() bool { return o.spicedb != "" }
+func (o *moveOptions) isSet() bool { return o.spicedb != "" || o.openfga != "" }
 
 func (o *moveOptions) run(ctx context.Context, env *cli.Env, s *cli.Servers) error {
+	if o.openfga != "" {
+		return moveStores(ctx, env, o)
+	}
 	source, err := dialSpiceDB(env, o)
 	if err != nil {
 		return err
 	}
 	defer source.close()
-	return (&move{env: env, servers: s, source: source}).run(ctx, o.follow)
+	m := &move{env: env, servers: s, source: source}
+	m.write = m.writeInOrder
+	return m.run(ctx, o.follow)
 }
 
 // A moveSource is a server that a tenant is copied from. watch runs concurrently with the rest.
@@ -75,6 +90,8 @@ type moveSnapshot struct {
 	begin    *pb.BeginRestoreRequest // without Tenant; Source is the same for all snapshots of a source
 	position string
 	tuples   func(visit func(tuple.Tuple) error) error
+	// copyModels copies the models of a store, and describes those that it omits. nil = it is no store.
+	copyModels func(ctx context.Context, restoring bool) (omitted []string, err error)
 }
 
 // A move copies a source into the tenant of env.
@@ -82,6 +99,7 @@ type move struct {
 	env     *cli.Env
 	servers *cli.Servers
 	source  moveSource
+	write   func(context.Context, []update) error // applies changes and sets token
 
 	token   string // of the last write
 	changes uint64 // applied after the copy
@@ -151,7 +169,15 @@ func (m *move) copy(ctx context.Context, from *moveSnapshot) error {
 			return from.tuples(func(t tuple.Tuple) error { return visit(updateOf(t, pb.Update_OPERATION_TOUCH)) })
 		},
 	}
-	err := t.run(ctx)
+	var err error
+	what := "the schema"
+	if from.copyModels != nil {
+		what = "the models"
+		_, err = from.copyModels(ctx, true)
+	}
+	if err == nil && from.begin.GetSchema() != "" { // a store may have no model yet
+		err = t.run(ctx)
+	}
 	t.progress.Done(int64(t.durable))
 	if err != nil {
 		return err
@@ -162,7 +188,7 @@ func (m *move) copy(ctx context.Context, from *moveSnapshot) error {
 		return err
 	}
 	m.token = reply.GetToken()
-	fmt.Fprintf(m.env.Err, "copied the schema and %s to tenant %s\n", cli.TuplesText(int(t.durable)), m.tenant())
+	fmt.Fprintf(m.env.Err, "copied %s and %s to tenant %s\n", what, cli.TuplesText(int(t.durable)), m.tenant())
 	return nil
 }
 

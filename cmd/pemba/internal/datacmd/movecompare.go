@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
@@ -37,8 +38,17 @@ func (c *comparison) addTuple(side string, t tuple.Tuple) {
 // compare compares the tenant's latest view with a snapshot. It keeps a hash of each tuple in memory.
 func (m *move) compare(ctx context.Context, source *moveSnapshot) (*comparison, error) {
 	c, unmatched := &comparison{}, map[uint64]int32{}
+	if source.copyModels != nil { // assertions have no change log
+		omitted, err := source.copyModels(ctx, false)
+		if err != nil {
+			return nil, err
+		}
+		for _, model := range omitted {
+			c.add(model)
+		}
+	}
 	text, token, err := m.export(ctx, cli.Latest(), func(t tuple.Tuple) { unmatched[maphash.Comparable(hashSeed, t)]++ })
-	if err != nil {
+	if err != nil && failover.Reason(err) != "NO_SCHEMA" {
 		return nil, err
 	}
 	if !isSameSchema(ctx, text, source.begin.GetSchema()) {

@@ -141,13 +141,17 @@ func lastOfEachTuple(changes []update) (last []update, err error) {
 	return last, nil
 }
 
-func (m *move) write(ctx context.Context, updates []update) error {
-	p, err := newPlan(func(visit func(update) error) (err error) {
+func updatesIn(updates []update) updateSource {
+	return func(visit func(update) error) (err error) {
 		for i := 0; i < len(updates) && err == nil; i++ {
 			err = visit(updates[i])
 		}
 		return err
-	}, maxBatch)
+	}
+}
+
+func (m *move) writeInOrder(ctx context.Context, updates []update) error {
+	p, err := newPlan(updatesIn(updates), maxBatch)
 	if err == nil {
 		err = orderPlan(ctx, m.env, m.servers, p, "")
 	}

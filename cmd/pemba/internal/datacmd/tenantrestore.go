@@ -81,7 +81,7 @@ func (r *tenantRestore) run(ctx context.Context, s *cli.Servers, args []string) 
 	source := sourceOf(&archive.Manifest, from)
 	begin := &pb.BeginRestoreRequest{Tenant: to, Source: source, Schema: string(schema), Tokens: authz.NewestTokens(data, v)}
 	if st, ok := authz.StoreAt(v); ok {
-		begin.Schema, begin.Store = "", &pb.Store{Name: st.Name, CreateTime: timestamppb.New(st.Created)}
+		begin.Store = &pb.Store{Name: st.Name, CreateTime: timestamppb.New(st.Created)}
 	}
 	if _, err := cli.Call(ctx, s.Retrying, pb.NewTenantServiceClient, pb.TenantServiceClient.BeginRestore, begin); cli.CodeOf(err) == codes.AlreadyExists && r.as == "" {
 		return &cli.HintError{Err: err, Hint: "existing tenants do not change; restore it under a new name with --as"}

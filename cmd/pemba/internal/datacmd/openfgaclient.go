@@ -1,0 +1,211 @@
+package datacmd
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+const (
+	openFGAPageSize    = 100 // the largest that OpenFGA allows
+	maxOpenFGAResponse = 256 << 20
+)
+
+// openFGAClient reads from the HTTP API of OpenFGA. It is safe for concurrent use.
+type openFGAClient struct {
+	url     string // without a final "/"
+	key     string // "" = none
+	http    *http.Client
+	timeout time.Duration // of one call, with its repetitions
+}
+
+// sourceUnavailableError says that repeating a call may help.
+type sourceUnavailableError struct{ error }
+
+// call reads a response. Without a request, the method is GET. It repeats the call until the timeout
+// while the source is unavailable.
+func (c *openFGAClient) call(ctx context.Context, path string, request, response proto.Message) error {
+	limit, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	for {
+		err := c.callOnce(limit, path, request, response)
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case !errors.As(err, new(sourceUnavailableError)) || !pause(limit, reconnectPause/4):
+			name, _, _ := strings.Cut(path, "?")
+			return fmt.Errorf("read %s%s: %w", c.url, name, err)
+		}
+	}
+}
+
+func (c *openFGAClient) callOnce(ctx context.Context, path string, request, response proto.Message) (err error) {
+	method, body := http.MethodGet, []byte(nil)
+	if request != nil {
+		method = http.MethodPost
+		if body, err = protojson.Marshal(request); err != nil {
+			return err
+		}
+	}
+	r, err := http.NewRequestWithContext(ctx, method, c.url+path, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	r.Header.Set("Content-Type", "application/json")
+	if c.key != "" {
+		r.Header.Set("Authorization", "Bearer "+c.key)
+	}
+	reply, err := c.http.Do(r)
+	if err != nil {
+		return sourceUnavailableError{fmt.Errorf("%w; check the URL of the HTTP API, and --from-tls-ca", errors.Unwrap(err))}
+	}
+	defer reply.Body.Close()
+	if body, err = io.ReadAll(io.LimitReader(reply.Body, maxOpenFGAResponse)); err != nil {
+		return sourceUnavailableError{err}
+	}
+	if reply.StatusCode == http.StatusOK {
+		return protojson.UnmarshalOptions{DiscardUnknown: true}.Unmarshal(body, response)
+	}
+	var failure struct{ Message string }
+	_ = json.Unmarshal(body, &failure) // proxies have other formats
+	err = errors.New(strings.TrimSuffix(reply.Status+": "+failure.Message, ": "))
+	switch code := reply.StatusCode; {
+	case code == http.StatusUnauthorized || code == http.StatusForbidden:
+		return fmt.Errorf("%w; check --from-key-file", err)
+	case code == http.StatusTooManyRequests || code >= http.StatusInternalServerError:
+		return sourceUnavailableError{err}
+	}
+	return err
+}
+
+func pagePath(path, token string) string {
+	return path + "?" + url.Values{"page_size": {strconv.Itoa(openFGAPageSize)}, "continuation_token": {token}}.Encode()
+}
+
+// eachPage calls read with the token that it has returned before, until that is empty.
+func eachPage(read func(token string) (next string, err error)) (err error) {
+	for token := ""; ; {
+		if token, err = read(token); token == "" || err != nil {
+			return err
+		}
+	}
+}
+
+// stores returns one store, or all if id is "".
+func (c *openFGAClient) stores(ctx context.Context, id string) (stores []*fga.Store, err error) {
+	if id != "" {
+		st := &fga.Store{}
+		return []*fga.Store{st}, c.call(ctx, "/stores/"+url.PathEscape(id), nil, st)
+	}
+	err = eachPage(func(token string) (string, error) {
+		page := &fga.ListStoresResponse{}
+		err := c.call(ctx, pagePath("/stores", token), nil, page)
+		stores = append(stores, page.GetStores()...)
+		return page.GetContinuationToken(), err
+	})
+	return stores, err
+}
+
+// models returns the models of a store, newest first.
+func (c *openFGAClient) models(ctx context.Context, store string) (models []*fga.AuthorizationModel, err error) {
+	err = eachPage(func(token string) (string, error) {
+		page := &fga.ReadAuthorizationModelsResponse{}
+		err := c.call(ctx, pagePath("/stores/"+store+"/authorization-models", token), nil, page)
+		models = append(models, page.GetAuthorizationModels()...)
+		return page.GetContinuationToken(), err
+	})
+	return models, err
+}
+
+// newestModel returns the ID of the newest model, "" if there is none.
+func (c *openFGAClient) newestModel(ctx context.Context, store string) (string, error) {
+	page := &fga.ReadAuthorizationModelsResponse{}
+	if err := c.call(ctx, "/stores/"+store+"/authorization-models?page_size=1", nil, page); err != nil || len(page.GetAuthorizationModels()) == 0 {
+		return "", err
+	}
+	return page.GetAuthorizationModels()[0].GetId(), nil
+}
+
+func (c *openFGAClient) assertions(ctx context.Context, store, model string) ([]*fga.Assertion, error) {
+	reply := &fga.ReadAssertionsResponse{}
+	err := c.call(ctx, "/stores/"+store+"/assertions/"+url.PathEscape(model), nil, reply)
+	return reply.GetAssertions(), err
+}
+
+// read visits all tuples of a store. They are not from one moment.
+func (c *openFGAClient) read(ctx context.Context, store string, visit func(tuple.Tuple) error) error {
+	return eachPage(func(token string) (string, error) {
+		page := &fga.ReadResponse{}
+		request := &fga.ReadRequest{PageSize: wrapperspb.Int32(openFGAPageSize), ContinuationToken: token, Consistency: fga.ConsistencyPreference_HIGHER_CONSISTENCY}
+		if err := c.call(ctx, "/stores/"+store+"/read", request, page); err != nil {
+			return "", err
+		}
+		for _, stored := range page.GetTuples() {
+			t, err := tupleOfKey(stored.GetKey())
+			if err == nil {
+				err = visit(t)
+			}
+			if err != nil {
+				return "", err
+			}
+		}
+		return page.GetContinuationToken(), nil
+	})
+}
+
+// changes visits the changes of a store after a token, until there are no more, and returns the token
+// after the last page that it has visited, also with an error.
+func (c *openFGAClient) changes(ctx context.Context, store, token string, visit func([]*fga.TupleChange) error) (string, error) {
+	for {
+		page := &fga.ReadChangesResponse{}
+		if err := c.call(ctx, pagePath("/stores/"+store+"/changes", token), nil, page); err != nil {
+			return token, err
+		}
+		if err := visit(page.GetChanges()); err != nil {
+			return token, err
+		}
+		if next := page.GetContinuationToken(); next != "" {
+			token = next
+		}
+		if len(page.GetChanges()) == 0 {
+			return token, nil
+		}
+	}
+}
+
+func tupleOfKey(key *fga.TupleKey) (t tuple.Tuple, err error) {
+	user, relation, _ := strings.Cut(key.GetUser(), "#")
+	t.Object.Type, t.Object.ID, _ = strings.Cut(key.GetObject(), ":")
+	t.Subject.Type, t.Subject.ID, _ = strings.Cut(user, ":")
+	t.Relation, t.Subject.Relation, t.Caveat = key.GetRelation(), relation, key.GetCondition().GetName()
+	if values := key.GetCondition().GetContext(); len(values.GetFields()) > 0 {
+		var text []byte
+		if text, err = json.Marshal(values.AsMap()); err == nil {
+			t.Context, err = tuple.CanonicalContext(text)
+		}
+	}
+	if err == nil {
+		err = t.Validate()
+	}
+	if err != nil {
+		return t, fmt.Errorf("pemba cannot store the source's tuple %q: %w", key.GetObject()+"#"+key.GetRelation()+"@"+key.GetUser(), err)
+	}
+	return t, nil
+}

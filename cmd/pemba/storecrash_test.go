@@ -1,0 +1,165 @@
+package main
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/testing/freeport"
+)
+
+// threeProcesses is a cluster of real processes.
+type threeProcesses struct {
+	t          *testing.T
+	dir        string
+	addr, raft [3]string
+	cmd        [3]*exec.Cmd
+}
+
+func (c *threeProcesses) start(i int) {
+	name := filepath.Join(c.dir, fmt.Sprint("n", i))
+	os.Remove(name + ".up")
+	cmd := exec.Command("pemba", "serve", "--node-id", filepath.Base(name), "--data-dir", name, "--listen", c.addr[i], "--raft-addr", c.raft[i],
+		"--admin-addr", "off", "--join", strings.Join(c.addr[:], ","), "--bootstrap-expect", "3", "--addr-file", name+".up")
+	if err := cmd.Start(); err != nil {
+		c.t.Fatal(err)
+	}
+	c.cmd[i] = cmd
+	c.t.Cleanup(func() { cmd.Process.Kill(); cmd.Wait() })
+}
+
+func (c *threeProcesses) await(i int) {
+	if _, err := awaitFile(filepath.Join(c.dir, fmt.Sprint("n", i, ".up"))); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// Each node is killed once, so the leader is, too. Writers and a reader of changes use all nodes. Status 200
+// must mean that a write happened, and every other status but 409 that it did not.
+func TestStore_ChangesSurviveKills(t *testing.T) {
+	t.Parallel()
+	seed, length := simulation(t)
+	t.Logf("PEMBA_SEED=%d", seed)
+	c := &threeProcesses{t: t, dir: t.TempDir()}
+	for i := range 3 {
+		c.addr[i], c.raft[i] = freeport.Addr(), freeport.Addr()
+	}
+	for i := range 3 {
+		c.start(i)
+	}
+	for i := range 3 {
+		c.await(i)
+	}
+	s := fgaStore{t: t, addr: c.addr[0]}
+	untilOK(t, func() error { return s.create("shop") })
+	untilOK(t, func() error {
+		_, err := s.at(c.addr[1]).try("POST", "/authorization-models", newerModel, nil)
+		return err
+	})
+
+	var (
+		workers      sync.WaitGroup
+		stop         atomic.Bool
+		outcomes     sync.Map // "+OBJECT" or "-OBJECT" -> status
+		acknowledged = make(chan struct{})
+		seen         []string
+		token        string
+	)
+	defer workers.Wait()
+	defer stop.Store(true)
+	for w := range 4 {
+		workers.Go(func() {
+			for n := 0; !stop.Load(); n++ {
+				object := fmt.Sprintf("doc:%d-%d", w, n)
+				for i, change := range [][2]string{{"writes", "+"}, {"deletes", "-"}}[:1+n%2] {
+					status, _ := s.at(c.addr[(n+i)%3]).try("POST", "/write", writeJSON(change[0], "", object+" viewer user:ann"), nil)
+					if outcomes.Store(change[1]+object, status); status != http.StatusOK {
+						break
+					}
+					select {
+					case acknowledged <- struct{}{}:
+					case <-time.After(20 * time.Millisecond): // fewer writes while a node starts
+					}
+				}
+			}
+		})
+	}
+	workers.Go(func() {
+		for n := 0; !stop.Load(); n++ {
+			var page []string
+			if page, token, _ = s.at(c.addr[n%3]).nextChanges(token); len(page) == 0 {
+				<-time.After(10 * time.Millisecond)
+			}
+			seen = append(seen, page...)
+		}
+	})
+	random := rand.New(rand.NewPCG(seed, 0))
+	awaitWrites := func() {
+		for n, limit := 20+random.IntN(40), testContext(t); n > 0; n-- {
+			select {
+			case <-acknowledged:
+			case <-limit.Done():
+				t.Fatal("no write succeeds")
+			}
+		}
+	}
+	for round, end := 0, time.Now().Add(length); round < 3 || time.Now().Before(end); round++ {
+		awaitWrites()
+		c.cmd[round%3].Process.Kill()
+		c.cmd[round%3].Wait()
+		awaitWrites()
+		c.start(round % 3)
+		c.await(round % 3)
+	}
+	stop.Store(true)
+	workers.Wait()
+	for more := true; more; {
+		untilOK(t, func() (err error) {
+			var page []string
+			page, token, err = s.nextChanges(token)
+			seen, more = append(seen, page...), len(page) > 0
+			return err
+		})
+	}
+
+	index := map[string]int{}
+	for i, change := range seen {
+		if index[change] != 0 || change[0] == '-' && index["+"+change[1:]] == 0 {
+			t.Errorf("%s is repeated or too early", change)
+		}
+		index[change] = i + 1
+	}
+	for change, status := range outcomes.Range {
+		if isUnknown := status == 0 || status == http.StatusConflict; !isUnknown && (status == http.StatusOK) != (index[change.(string)] != 0) {
+			t.Errorf("%s had the status %d, and is change number %d", change, status, index[change.(string)])
+		}
+	}
+	for _, addr := range c.addr {
+		var again []string
+		untilOK(t, func() (err error) { again, err = s.at(addr).changes(); return err })
+		if !slices.Equal(seen, again) {
+			t.Errorf("%s has %d changes, the reader has seen %d or others", addr, len(again), len(seen))
+		}
+	}
+}
+
+// untilOK repeats a step, because a busy machine can cause an election at any time.
+func untilOK(t *testing.T, step func() error) {
+	t.Helper()
+	for limit := testContext(t); ; <-time.After(20 * time.Millisecond) {
+		if err := step(); err == nil {
+			return
+		} else if limit.Err() != nil {
+			t.Fatal(err)
+		}
+	}
+}

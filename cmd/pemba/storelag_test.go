@@ -1,0 +1,75 @@
+package main
+
+import (
+	"fmt"
+	"sync"
+	"testing"
+
+	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A node that has not heard of a store or model must not say that there is none, also at consistency "any".
+func TestStore_WorksAtOnceOnANodeThatLags(t *testing.T) {
+	t.Parallel()
+	c, by, ctx := newThreeNodes(t), authz.Caller{Name: "ann"}, testContext(t)
+	leader, lagging := c.pick(t)
+	here, _ := serviceOn(t, leader)
+	var store, model string
+	newModel := func(relation string) {
+		text := fmt.Sprintf("definition user {}\ndefinition doc { relation %s: user }", relation)
+		retry(t, func() (err error) {
+			model, err = here.WriteModel(ctx, by, store, authz.Model{Original: []byte(text), Schema: text})
+			return err
+		})
+	}
+	newStore := func(relation string) {
+		retry(t, func() error {
+			st, err := here.CreateStore(ctx, by, "shop")
+			store = st.ID
+			return err
+		})
+		newModel(relation)
+	}
+	ask := func(s *authz.Service, t tuple.Tuple) error {
+		p, err := s.StoreViewpoint(ctx, store, model, authz.Any)
+		if err == nil {
+			_, err = p.CheckWith(ctx, &authz.Question{Object: t.Object, Permission: t.Relation, Subject: t.Subject}, nil)
+		}
+		return err
+	}
+	write := func(s *authz.Service, t tuple.Tuple) error {
+		_, err := s.WriteStore(ctx, by, authz.StoreWrite{Store: store, Writes: []tuple.Tuple{t}, IgnoreExisting: true})
+		return err
+	}
+	list := func(s *authz.Service, _ tuple.Tuple) error {
+		stores, _, err := s.Stores(ctx, "", "", 100)
+		if err == nil && (len(stores) == 0 || stores[len(stores)-1].ID != store) {
+			err = fmt.Errorf("%s is not in %v", store, stores)
+		}
+		return err
+	}
+	for i, step := range []struct {
+		change func(relation string)
+		use    func(*authz.Service, tuple.Tuple) error
+	}{{newStore, ask}, {newModel, ask}, {newStore, write}, {newModel, write}, {newStore, list}} {
+		there, asked := serviceOn(t, c.nodes[lagging])
+		c.gates[lagging].Lock()
+		release := sync.OnceFunc(c.gates[lagging].Unlock)
+		t.Cleanup(release)
+		relation := fmt.Sprint("r", i)
+		step.change(relation)
+		go func() {
+			select {
+			case <-asked:
+				release()
+			case <-t.Context().Done():
+			}
+		}()
+		retry(t, func() error {
+			return step.use(there, tuple.Tuple{Object: tuple.Object{Type: "doc", ID: "a"}, Relation: relation, Subject: tuple.Subject{Type: "user", ID: "ann"}})
+		})
+		release()
+	}
+	c.sameState(t)
+}

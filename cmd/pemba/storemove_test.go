@@ -1,0 +1,169 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	fga "github.com/openfga/api/proto/openfga/v1"
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+// startStoreMove runs "pemba import --from-openfga".
+func startStoreMove(ctx context.Context, source, target string, args ...string) *moveRun {
+	r := &moveRun{following: make(chan struct{}), status: make(chan int, 1)}
+	go func() {
+		args = append([]string{"import", "--from-openfga", source, "--addr", target, "--timeout", "1m"}, args...)
+		r.status <- execute(ctx, &cli.Env{IO: &cli.IO{Out: io.Discard, Err: r}}, args)
+		r.begin.Do(func() { close(r.following) })
+	}()
+	return r
+}
+
+// proxyTo returns the URL of a proxy that first calls intercept, which reports whether it has answered.
+func proxyTo(t *testing.T, addr string, intercept func(http.ResponseWriter, *http.Request) bool) string {
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr})
+	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !intercept(w, r) {
+			proxy.ServeHTTP(w, r)
+		}
+	}))
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+// openFGASource returns the address of a second pemba, or that of an empty OpenFGA in $PEMBA_OPENFGA_ADDR.
+func openFGASource(t *testing.T) string {
+	if addr := os.Getenv("PEMBA_OPENFGA_ADDR"); addr != "" {
+		return addr
+	}
+	t.Parallel()
+	return openServer(t)
+}
+
+func checkMoved(t *testing.T, target string, stores ...fgaStore) {
+	t.Helper()
+	for _, s := range stores {
+		if want, got := s.content(), s.at(target).content(); got != want {
+			t.Errorf("source:\n%.4000s\ntarget:\n%.4000s", want, got)
+		}
+	}
+}
+
+func TestStoreMove_FollowsAllStores(t *testing.T) {
+	source, target := openFGASource(t), openServer(t)
+	shop, empty, wiki := newFGAStore(t, source, "shop"), newFGAStore(t, source, "empty"), newFGAStore(t, source, "wiki")
+	older, _ := shop.withTwoModels()
+	wiki.model(newerModel)
+	for page := range 3 {
+		var tuples []string
+		for i := range 100 {
+			tuples = append(tuples, fmt.Sprintf("doc:%d editor user:ann", 100*page+i))
+		}
+		shop.write("writes", older, tuples...)
+	}
+	var reads, requests atomic.Int32
+	proxy := proxyTo(t, source, func(w http.ResponseWriter, r *http.Request) bool {
+		if requests.Add(1)%13 == 0 {
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return true
+		}
+		if r.URL.Path == "/stores/"+shop.id+"/read" && reads.Add(1) == 2 { // tuples change on both sides of the reader
+			shop.write("deletes", "", "doc:0 editor user:ann", "doc:1 editor user:ann", "doc:299 editor user:ann")
+			shop.write("writes", older, "doc:1 editor user:ann")
+			body, _ := io.ReadAll(r.Body)
+			page := &fga.ReadResponse{}
+			shop.call("POST", "/read", string(body), page)
+			page.Tuples = slices.Delete(page.Tuples, 0, 2) // as if pages were found by their offset
+			fmt.Fprint(w, protojson.Format(page))
+			return true
+		}
+		return false
+	})
+	ctx, interrupt := interruptible(t)
+	r := startStoreMove(ctx, proxy, target, "--follow")
+	for _, s := range []fgaStore{shop, empty, wiki} {
+		untilOK(t, func() error { _, err := s.at(target).try("GET", "", "", nil); return err })
+	}
+	checkMoved(t, target, shop, empty, wiki)
+
+	shop.write("writes", older, "asset-category:b viewer user:ann", "doc:0 editor user:ann")
+	shop.write("deletes", "", "doc:a editor user:bob")
+	newest := wiki.model(olderModel)
+	wiki.write("writes", "", "doc:a editor user:bob")
+	untilOK(t, func() error {
+		_, err := wiki.at(target).try("GET", "/authorization-models/"+newest, "", nil)
+		return err
+	})
+	shop.assert(older, "doc:a viewer user:cat")
+	empty.model(newerModel)
+	interrupt()
+	r.expect(t, cli.ExitOK, "copied the models and 302 tuples", shop.id+" equals the source: 303 tuples", wiki.id+" equals the source: 1 tuple")
+	checkMoved(t, target, shop, empty, wiki)
+	startStoreMove(t.Context(), proxy, target).expect(t, cli.ExitError, "is not empty", "3 of 3 stores were not moved")
+}
+
+func TestStoreMove_CopiesOneStore(t *testing.T) {
+	source, target := openFGASource(t), openServer(t)
+	shop, other := newFGAStore(t, source, "shop"), newFGAStore(t, source, "other")
+	shop.withTwoModels()
+	ctx, interrupt := interruptible(t)
+	proxy := proxyTo(t, source, func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Header.Get("Authorization") != "Bearer secret" {
+			w.WriteHeader(http.StatusUnauthorized)
+			return true
+		}
+		if r.Header.Del("Authorization"); strings.HasSuffix(r.URL.Path, "/read") {
+			interrupt()
+		}
+		return false
+	})
+	key := filepath.Join(t.TempDir(), "key")
+	if err := os.WriteFile(key, []byte("secret\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	startStoreMove(t.Context(), proxy, target).expect(t, cli.ExitError, "401 Unauthorized; check --from-key-file")
+	startStoreMove(t.Context(), "http://openfga.example.com", target, "--from-key-file", key).expect(t, cli.ExitError, "refusing to send the key")
+	startStoreMove(t.Context(), source, target).expect(t, cli.ExitError, "must be a URL")
+	startStoreMove(t.Context(), proxy, target, "--tenant", "shop").expect(t, cli.ExitError, "--tenant")
+	startStoreMove(ctx, proxy, target, "--from-key-file", key, "--store", shop.id).expect(t, cli.ExitSignals+int(syscall.SIGINT), "")
+	startStoreMove(t.Context(), proxy, target, "--from-key-file", key, "--store", shop.id).expect(t, cli.ExitOK, "equals the source: 4 tuples")
+	checkMoved(t, target, shop)
+	if status, _ := other.at(target).try("GET", "", "", nil); status != http.StatusNotFound {
+		t.Errorf("the other store has the status %d", status)
+	}
+}
+
+// OpenFGA keeps models of schema version 1.0 for ever, although it no longer evaluates them.
+func TestStoreMove_ReportsOldModelsThatItOmits(t *testing.T) {
+	source, target := openFGASource(t), openServer(t)
+	shop := newFGAStore(t, source, "shop")
+	shop.withTwoModels()
+	const ancient = "01ARZ3NDEKTSV4RRFFQ69G5FAV"
+	proxy := proxyTo(t, source, func(w http.ResponseWriter, r *http.Request) bool {
+		if !strings.HasSuffix(r.URL.Path, "/authorization-models") {
+			return false
+		}
+		page := &fga.ReadAuthorizationModelsResponse{}
+		shop.call("GET", "/authorization-models", "", page)
+		page.AuthorizationModels = append(page.AuthorizationModels, &fga.AuthorizationModel{Id: ancient, SchemaVersion: "1.0"})
+		fmt.Fprint(w, protojson.Format(page))
+		return true
+	})
+	startStoreMove(t.Context(), proxy, target, "--store", shop.id).expect(t, cli.ExitNo, "differences: 1", "only in the source: model "+ancient)
+	checkMoved(t, target, shop)
+}
