@@ -39,6 +39,10 @@ type SubjectsQuestion struct {
 	Skip           uint64
 	NoIDs          bool
 	Progress       *Progress
+
+	// Exceptions marks the exceptions from "*". It also lists those that are conditional on the same
+	// parameters as "*", because their caveats may have other stored values.
+	Exceptions bool
 }
 
 // Listed is one result of a list. Its decision, missing names and error are those of Check.
@@ -49,7 +53,9 @@ type Listed struct {
 	Err      error    // why there is no decision; Decision is then Denied and has no meaning
 	Position uint64   // for Skip
 
-	IsNegated bool // in ListSubjects: tuples name the subject only on the right side of exclusions
+	// With SubjectsQuestion.Exceptions:
+	IsException bool // there may be a context in which "*" is allowed and this subject is not
+	IsNegated   bool // tuples name the subject only on the right side of exclusions
 }
 
 // Cost is the cost of a list or an expansion.

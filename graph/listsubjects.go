@@ -25,6 +25,7 @@ func (g *Graph) ListSubjects(ctx context.Context, v store.View, q *SubjectsQuest
 	}
 	l.begin(ctx, g, v, yield, selection{prefix: q.Prefix, skip: q.Skip, noIDs: q.NoIDs, progress: q.Progress})
 	l.current, l.wildcard, l.wildcardListed = certain, false, false
+	l.exceptions = q.Exceptions && g.canExclude(l.r.Program)
 	l.runSubjects()
 	a, err := l.end(&l.unnamed, &l.named)
 	cost := Cost{a.Steps, a.Reads}
@@ -75,6 +76,7 @@ type subjectList struct {
 	named          decider // for the named subjects, one after the other
 	wildcard       bool    // some tuple names a wildcard
 	wildcardListed bool    // "*" is listed
+	exceptions     bool    // they are requested and possible
 	common         decisionKey
 }
 
@@ -350,11 +352,43 @@ func (l *subjectList) decideNamed(n store.Node, c certainty) {
 	l.walkFor(&l.named).begin(l.ctx, l.g, &l.view, &l.r)
 	a, err := l.decide(&l.named, l.r.Program, l.r.Object, 0)
 	got := decisionKey{a.Decision, a.Missing, err}
+	// Of two conditional decisions, either can be the worse one. A subject that may gain by one tuple can
+	// lose by another, so its certainty does not tell.
+	isException := l.exceptions && l.common.decision != Denied && a.Decision != Allowed
 	switch {
 	case !l.canContinue():
 	case !l.wildcardListed && err == nil && a.Decision == Denied:
-	case l.wildcardListed && c == negated && got.same(l.common):
+	case l.wildcardListed && c == negated && got.same(l.common) && !isException:
 	default:
-		l.emit(Listed{ID: id, Decision: a.Decision, Missing: a.Missing, Err: err, IsNegated: c == negated})
+		l.emit(Listed{ID: id, Decision: a.Decision, Missing: a.Missing, Err: err, IsException: isException, IsNegated: l.exceptions && c == negated})
 	}
+}
+
+// canExclude reports whether an exclusion can take part in the decision of a program.
+func (g *Graph) canExclude(root int32) (found bool) {
+	seen, todo := map[int32]bool{-1: true}, []int32{root}
+	for len(todo) > 0 && !found {
+		p := todo[len(todo)-1]
+		if todo = todo[:len(todo)-1]; seen[p] {
+			continue
+		}
+		seen[p] = true
+		g.eachPart(g.programs[p].body, false, func(_ int32, r rewrite) {
+			switch r.op {
+			case opExclusion:
+				found = true
+			case opCall:
+				todo = append(todo, r.from)
+			case opMembers:
+				for _, sh := range g.shapes[r.from:r.to] {
+					todo = append(todo, sh.program)
+				}
+			case opArrow, opAll:
+				for _, h := range g.hops[r.from:r.to] {
+					todo = append(todo, h.target)
+				}
+			}
+		})
+	}
+	return found
 }

@@ -38,6 +38,7 @@ type ListSubjectsRequest struct {
 	Prefix         string
 	Limit          int
 	Cursor         string
+	Exceptions     bool // see graph.SubjectsQuestion; not with a cursor
 }
 
 // Listed is one result of a list. Err is an *Error if this result could not be
@@ -119,7 +120,7 @@ func (p *Viewpoint) ListSubjects(r ListSubjectsRequest) *List { return p.list().
 func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 	l.limit = r.Limit
 	q := graph.SubjectsQuestion{
-		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation,
+		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation, Exceptions: r.Exceptions,
 		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
 	}
 	l.walk = func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error) {

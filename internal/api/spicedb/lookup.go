@@ -2,7 +2,6 @@ package spicedb
 
 import (
 	"cmp"
-	"slices"
 
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
 	"google.golang.org/grpc"
@@ -66,7 +65,7 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 		return guard.SendReleasingSlot(stream, subjectResponse(list.Token, resolvedSubject(r), excluded), list.ReleaseSlot)
 	}
 	var (
-		wildcard      authz.Listed // denied unless it is listed, which it is before all that can fare worse
+		wildcard      authz.Listed // denied unless it is listed
 		excluded      []*v1.ResolvedSubject
 		excludedBytes int
 	)
@@ -76,7 +75,7 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 			wildcard = r
 			return nil
 		}
-		if withWildcard && faresWorse(r, wildcard) {
+		if withWildcard && r.IsException {
 			subject := resolvedSubject(r)
 			excluded = append(excluded, subject)
 			if excludedBytes += proto.Size(subject) + len(r.ID) + 6; excludedBytes > maxMessageBytes {
@@ -97,16 +96,10 @@ func (s *permissionServer) LookupSubjects(r *v1.LookupSubjectsRequest, stream gr
 	return send(wildcard, excluded)
 }
 
-// faresWorse reports whether there can be a context in which the wildcard is allowed and r is not.
-func faresWorse(r, wildcard authz.Listed) bool {
-	bothConditional := r.Decision == authz.Conditional && wildcard.Decision == authz.Conditional
-	return r.Decision < wildcard.Decision || bothConditional && r.IsNegated && !slices.Equal(r.Missing, wildcard.Missing)
-}
-
 func (s *permissionServer) listSubjects(stream grpc.ServerStream, r *v1.LookupSubjectsRequest) (list *authz.List, err error) {
 	request := authz.ListSubjectsRequest{
 		Tenant: s.begin(stream.Context()), Object: objectOf(r.GetResource()), Permission: r.GetPermission(),
-		Type: r.GetSubjectObjectType(), Relation: r.GetOptionalSubjectRelation(),
+		Type: r.GetSubjectObjectType(), Relation: r.GetOptionalSubjectRelation(), Exceptions: true,
 	}
 	if r.GetOptionalConcreteLimit() != 0 {
 		return nil, unimplemented("the limit of LookupSubjects", "omit it, and cancel the call when you have enough")

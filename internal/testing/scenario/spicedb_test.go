@@ -12,6 +12,7 @@ import (
 	"github.com/authzed/authzed-go/v1"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -214,7 +215,8 @@ func (a *spiceAPI) Subjects(at string, q graph.SubjectsQuestion) (out []graph.Li
 	err = each(stream, err, func(r *v1.LookupSubjectsResponse) bool {
 		out = append(out, spiceListed(r.GetSubject().GetSubjectObjectId(), r.GetSubject().GetPartialCaveatInfo(), graph.Allowed))
 		for _, e := range r.GetExcludedSubjects() {
-			if !slices.ContainsFunc(out, func(l graph.Listed) bool { return l.ID == e.GetSubjectObjectId() }) {
+			isLikeWildcard := e.GetPartialCaveatInfo() != nil && proto.Equal(e.GetPartialCaveatInfo(), r.GetSubject().GetPartialCaveatInfo())
+			if !isLikeWildcard && !slices.ContainsFunc(out, func(l graph.Listed) bool { return l.ID == e.GetSubjectObjectId() }) {
 				out = append(out, spiceListed(e.GetSubjectObjectId(), e.GetPartialCaveatInfo(), graph.Denied))
 			}
 		}
