@@ -40,7 +40,7 @@ var plan = []row{
 	{"internal/iam/iamfile", 5, []string{"internal/iam"}}, // for cmd
 	{"internal/iam", 5, []string{"internal/audit", "internal/authz", "tuple", "internal/oidc"}},
 	// Neither cluster nor backup: services with a replica contain no Raft and no S3 client.
-	{"internal/authz", 4, []string{"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple", "internal/consistencytoken", "internal/system/throttle"}},
+	{"internal/authz", 4, []string{"internal/audit", "check", "graph", "cluster/member", "schema", "store", "tuple", "internal/consistencytoken", "internal/decisionlog", "internal/system/stripe", "internal/system/throttle"}},
 	{"check", 3, []string{"graph", "schema", "store", "tuple", "internal/system/stripe"}},
 	{"cluster/member", 3, []string{"store"}}, // what members of a cluster say about themselves
 	{"cluster", 3, []string{"store", "tuple", "internal/audit", "internal/system"}},
@@ -50,11 +50,12 @@ var plan = []row{
 	{"graph/impact", 2, []string{"graph", "schema", "store", "tuple"}}, // who gains and loses access by a change
 	{"graph/reason", 2, []string{"graph", "schema", "store", "tuple"}}, // explanations in a few lines
 	{"graph", 2, []string{"schema", "store", "tuple", "internal/system/prefetch"}},
+	{"internal/decisionlog", 1, []string{"tuple"}},
 	{"schema", 1, []string{"tuple"}},
 	{"store", 1, []string{"tuple", "internal/system/prefetch"}},
 	{"tuple", 0, nil},
 	{"client/pembatest", 9, []string{everything}}, // for tests of applications
-	{"client/replica", 9, []string{"internal/authz", "check", "client", "store", "tuple", "internal/system/stripe"}},
+	{"client/replica", 9, []string{"internal/authz", "check", "client", "store", "tuple", "internal/decisionlog", "internal/system/stripe"}},
 	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
 	{"internal/failover", 1, []string{"proto"}},
 	{"proto", 0, nil},

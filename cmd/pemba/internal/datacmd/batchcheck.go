@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -70,7 +71,7 @@ func (b *batchCheck) add(ctx context.Context, in cli.Input, caveatContext string
 }
 
 func batchItem(line, caveatContext string) (*pb.BatchCheckItem, error) {
-	q, err := parseCheckLine(line)
+	q, err := decisionlog.ParseQuestion(line)
 	if err != nil {
 		return nil, err
 	}

@@ -2,7 +2,6 @@ package datacmd
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -43,16 +42,4 @@ func parseCheck(object, permission, subject string) (tuple.Key, error) {
 	}
 	s, err := tuple.ParseSubject(subject)
 	return tuple.Key{Object: o, Relation: permission, Subject: s}, err
-}
-
-// parseCheckLine reads "object permission subject" or "object#permission@subject".
-func parseCheckLine(line string) (tuple.Key, error) {
-	if fields := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' }); len(fields) == 3 {
-		return parseCheck(fields[0], fields[1], fields[2])
-	}
-	t, err := tuple.ParseTuple(line)
-	if err != nil || t.Key().String() != t.String() {
-		return tuple.Key{}, fmt.Errorf("question %q: expected OBJECT PERMISSION SUBJECT, for example doc:readme view user:ann", line)
-	}
-	return t.Key(), nil
 }
