@@ -184,7 +184,7 @@ bench-compare: ## Compare allocations, reads and instructions with those of a co
 	$(GO) run ./bench/compare -ref $(or $(REF),HEAD)
 
 .PHONY: bench-peers
-bench-peers: build ## Measure beside other servers that run already (ARGS="--spicedb HOST:PORT --token T --openfga HOST:PORT --html peers.html"), or an API of pemba beside its own (ARGS="--adapter spicedb")
+bench-peers: build ## Measure beside other servers that run already (ARGS="--spicedb HOST:PORT --token T --openfga HOST:PORT --html peers.html"), or an API of pemba beside its own (ARGS="--adapter spicedb" or openfga)
 	$(GO) -C bench/peers build -o ../../bin/peers .
 	bin/peers --spawn bin/pemba $(ARGS)
 

@@ -14,9 +14,10 @@ import (
 // of its throughput to that of a baseline.
 type goal struct {
 	name, against string
-	goal, floor   float64
+	goal, floor   float64 // 0 = the ratio is only reported
 	point         point
 	batch         int
+	workload      string // replaces the population, also for the following goals; "" = keep it
 
 	// systems returns the measured system and the baseline; nil = the goal is not measured. The
 	// comparison's systems are pemba's own API and the adapter, with the same population.
@@ -27,7 +28,7 @@ type goal struct {
 }
 
 // adapters has the goals by the value of --adapter.
-var adapters = map[string][]goal{"spicedb": spiceGoals}
+var adapters = map[string][]goal{"spicedb": spiceGoals, "openfga": fgaGoals}
 
 func adapterAndNative(_ context.Context, c *comparison) ([]*system, error) {
 	return []*system{c.systems[1], c.systems[0]}, nil
@@ -92,6 +93,11 @@ var errBelowFloor = errors.New("below the floor")
 
 // measureGoal returns the requests per second of the goal's systems.
 func (c *comparison) measureGoal(ctx context.Context, g goal) (rates []float64, err error) {
+	if g.workload != "" {
+		if _, err := c.prepare(ctx, bench.Plan{Workload: g.workload, Tuples: c.plan.Tuples, Seed: c.plan.Seed}); err != nil {
+			return nil, err
+		}
+	}
 	m := *c.current
 	if m.systems, err = g.systems(ctx, c); err != nil || m.systems == nil {
 		return nil, err

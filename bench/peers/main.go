@@ -73,7 +73,11 @@ func run(ctx context.Context, o *options, out, log io.Writer) (err error) {
 func (c *comparison) open(ctx context.Context) error {
 	var err error
 	if c.spawn != "" {
-		if c.spawned, err = spawn(ctx, c.spawn); err != nil {
+		var flags []string
+		if c.adapter == "openfga" { // whole lists are compared
+			flags = []string{"--openfga-list-limit", "100000000"}
+		}
+		if c.spawned, err = spawn(ctx, c.spawn, flags...); err != nil {
 			return err
 		}
 		c.pemba, c.pembaAdmin, c.pids["pemba"] = c.spawned.addr, c.spawned.admin, []int{c.spawned.cmd.Process.Pid}

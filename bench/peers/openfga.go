@@ -40,32 +40,40 @@ func (s *openFGA) install(ctx context.Context, p *bench.Population) (time.Durati
 	if err != nil {
 		return 0, err
 	}
+	if err := s.create(ctx, source); err != nil {
+		return 0, err
+	}
+	start := time.Now()
+	if err := s.load(ctx, p); err != nil {
+		return 0, fmt.Errorf("write the tuples: %w", err)
+	}
+	return time.Since(start), nil
+}
+
+// create creates a store with the model of a schema, and makes s use it.
+func (s *openFGA) create(ctx context.Context, source string) error {
 	parsed, err := schema.Parse(source)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	types, err := modelOf(parsed)
 	if err != nil {
-		return 0, fmt.Errorf("translate the schema: %w", err)
+		return fmt.Errorf("translate the schema: %w", err)
 	}
 	client := fga.NewOpenFGAServiceClient(s.conns[0])
 	store, err := client.CreateStore(ctx, &fga.CreateStoreRequest{Name: "bench-" + strconv.FormatInt(time.Now().UnixNano(), 36)})
 	if err != nil {
-		return 0, fmt.Errorf("create a store: %w", err)
+		return fmt.Errorf("create a store: %w", err)
 	}
 	s.store = store.GetId()
 	model, err := client.WriteAuthorizationModel(ctx, &fga.WriteAuthorizationModelRequest{
 		StoreId: s.store, SchemaVersion: "1.1", TypeDefinitions: types,
 	})
 	if err != nil {
-		return 0, fmt.Errorf("write the model: %w", err)
+		return fmt.Errorf("write the model: %w", err)
 	}
 	s.model = model.GetAuthorizationModelId()
-	start := time.Now()
-	if err := s.load(ctx, p); err != nil {
-		return 0, fmt.Errorf("write the tuples: %w", err)
-	}
-	return time.Since(start), nil
+	return nil
 }
 
 // The default limit of this API is 100 tuples per write, and there is no import, so

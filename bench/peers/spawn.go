@@ -25,7 +25,7 @@ var readyLine = regexp.MustCompile(`serves gRPC on (\S+),`)
 
 // spawn starts a pemba binary on free loopback ports with a temporary directory and
 // waits until it is ready. The caller must call stop.
-func spawn(ctx context.Context, binary string) (*spawned, error) {
+func spawn(ctx context.Context, binary string, flags ...string) (*spawned, error) {
 	admin, err := freeAddress()
 	if err != nil {
 		return nil, err
@@ -37,6 +37,7 @@ func spawn(ctx context.Context, binary string) (*spawned, error) {
 	s := &spawned{dir: dir, admin: admin}
 	// Earlier versions know --listen only by its old name.
 	s.cmd = exec.CommandContext(ctx, binary, "serve", "--data-dir", dir, "--grpc-addr", "127.0.0.1:0", "--admin-addr", admin, "--log-level", "warn")
+	s.cmd.Args = append(s.cmd.Args, flags...)
 	s.cmd.Stderr = os.Stderr
 	out, err := s.cmd.StdoutPipe()
 	if err == nil {

@@ -12,6 +12,7 @@ import (
 
 	fga "github.com/openfga/api/proto/openfga/v1"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -50,6 +51,21 @@ var examples = []struct{ method, scope, fields string }{
 	{"WriteAssertions", "schema", `"authorization_model_id":"MODEL","assertions":[{"tuple_key":` + annKey + `}]`},
 	{"CreateStore", "tenant", `"name":"new store"`},
 	{"DeleteStore", "tenant", ""},
+}
+
+func TestExamples_CoverEveryMethod(t *testing.T) {
+	covered := map[string]bool{"UpdateStore": true, "GetConfiguration": true} // not served; needs no key
+	for _, x := range examples {
+		covered[x.method] = true
+	}
+	for _, sibling := range []string{"Check", "Evaluation"} {
+		methods := methodOf(t, sibling).Parent().(protoreflect.ServiceDescriptor).Methods()
+		for i := range methods.Len() {
+			if name := string(methods.Get(i).Name()); !covered[name] {
+				t.Errorf("%s has no example", name)
+			}
+		}
+	}
 }
 
 func hasStore(method string) bool { return method != "ListStores" && method != "CreateStore" }
