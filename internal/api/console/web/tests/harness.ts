@@ -52,6 +52,24 @@ export async function start(...args: string[]): Promise<Server> {
 export const serveIn = (dir: string, ...flags: string[]) =>
   start("serve", "--data-dir", mkdtempSync(join(dir, "data-")), "--listen", "127.0.0.1:0", "--admin-addr", "off", ...flags);
 
+/** Serves a node under a path. The URL is that of its console. */
+export async function startProxy({ addr }: Server) {
+  const proxy = createServer((from, to) => {
+    if (!from.url!.startsWith("/authz/")) return void to.writeHead(404).end();
+    const forwarded = request(
+      `http://${addr}${from.url!.slice("/authz".length)}`,
+      { method: from.method, headers: from.headers },
+      (response) => response.pipe(to.writeHead(response.statusCode!, response.headers)),
+    );
+    from.pipe(forwarded).on("error", () => to.destroy());
+  });
+  await once(proxy.listen(0, "127.0.0.1"), "listening");
+  return {
+    url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/authz/console/`,
+    stop: () => proxy.close().closeAllConnections(),
+  };
+}
+
 interface Fixtures {
   /** Starts a node that ends with the test. */
   serve: (...flags: string[]) => Promise<Server>;
@@ -74,19 +92,9 @@ export const test = base.extend<Fixtures, { /** A temporary directory, shared by
     await Promise.all(servers.map((s) => s.stop()));
   },
   underPrefix: async ({}, use) => {
-    let addr = "";
-    const proxy = createServer((from, to) => {
-      if (!from.url!.startsWith("/authz/")) return void to.writeHead(404).end();
-      const forwarded = request(
-        `http://${addr}${from.url!.slice("/authz".length)}`,
-        { method: from.method, headers: from.headers },
-        (response) => response.pipe(to.writeHead(response.statusCode!, response.headers)),
-      );
-      from.pipe(forwarded).on("error", () => to.destroy());
-    });
-    await once(proxy.listen(0, "127.0.0.1"), "listening");
-    await use(async (server) => ((addr = server.addr), `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/authz/console/`));
-    proxy.close().closeAllConnections();
+    const proxies: { url: string; stop(): void }[] = [];
+    await use(async (server) => proxies[proxies.push(await startProxy(server)) - 1].url);
+    proxies.forEach((p) => p.stop());
   },
   // Every test fails on an exception, on a violation of the content policy, and on a request to another host.
   page: async ({ page }, use) => {

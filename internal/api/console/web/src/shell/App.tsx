@@ -2,8 +2,9 @@
 
 import { FileCode, FlaskConical, List, MessageCircleQuestion, ScrollText, SearchX, Server, Users, type LucideIcon } from "lucide-react";
 import type { ComponentType } from "react";
-import { Link, Navigate, Route, Routes } from "react-router";
+import { Link, Navigate, Route, Routes, useMatch } from "react-router";
 import { SessionProvider, useSession, type Scope } from "../api/session";
+import { IamNavigation, IamPages, IamTools } from "../iam/Iam";
 import { Access } from "../pages/Access";
 import { Ask } from "../pages/Ask";
 import { Audit } from "../pages/Audit";
@@ -50,6 +51,7 @@ export const App = () => (
 
 function Pages() {
   const { identity, isPlayground, can, href } = useSession();
+  const isIam = useMatch("iam/*");
   const pages = entries.filter((e) => e.path !== "play" || isPlayground || !identity.data);
   const usable = pages.filter((e) => e.nav && (identity.data ? e.scopes.some(can) : e.path !== "play"));
   const navigation = [...new Set(usable.map((e) => e.nav![0]))].map((group) => (
@@ -64,8 +66,17 @@ function Pages() {
     </NavGroup>
   ));
   return (
-    <Shell navigation={navigation} tools={<Tools />}>
+    <Shell
+      navigation={
+        <>
+          {navigation}
+          <IamNavigation />
+        </>
+      }
+      tools={isIam ? <IamTools /> : <Tools />}
+    >
       <Routes>
+        <Route path="iam/*" element={<IamPages />} />
         <Route element={<Gate />}>
           <Route index element={<Navigate replace to={href(usable[0]?.path ?? "ask")} />} />
           {pages.map(({ path, page: Content, ...needs }) => (

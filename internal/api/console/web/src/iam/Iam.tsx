@@ -1,0 +1,111 @@
+// The pages of the IAM, under /iam. They need an IAM token, and no key of the server.
+
+import { Code } from "@connectrpc/connect";
+import { useQuery } from "@tanstack/react-query";
+import { LayoutGrid, LogIn, ShieldCheck, ShieldOff } from "lucide-react";
+import { useEffect, useState } from "react";
+import { Navigate, Route, Routes, useLocation } from "react-router";
+import { failureOf } from "../api/transport";
+import { NavGroup, NavItem } from "../shell/Navigation";
+import { Button } from "../ui/Button";
+import { Dialog } from "../ui/Dialog";
+import { Page } from "../ui/layout";
+import { Alert, Empty, ErrorAlert, SignInContext } from "../ui/states";
+import { admin } from "./api";
+import "./iam.css";
+import { SecretDialog, ShowSecretContext, type Secret } from "./Keys";
+import { Overview } from "./Overview";
+import { ResourcePage } from "./ResourcePage";
+import { RolesPage } from "./roles";
+import { session } from "./session";
+import { Callback, SignInForms, SignInPage } from "./SignIn";
+import { Tree } from "./Tree";
+
+export { SignedIn as IamTools } from "./SignIn";
+
+/** Reports whether the server has an IAM; undefined = not known yet. After an error it is true: the pages show errors. */
+function useHasIam() {
+  const isServed = (error: unknown) => failureOf(error).code !== Code.Unimplemented;
+  return useQuery({ queryKey: ["has IAM"], queryFn: () => admin.getIdentityProvider({}).then(() => true, isServed), staleTime: Infinity })
+    .data;
+}
+
+export function IamNavigation() {
+  const isSignedIn = !!session.use();
+  const isHere = useLocation().pathname.startsWith("/iam");
+  if (!useHasIam()) return null;
+  return (
+    <NavGroup title="IAM">
+      <NavItem to="/iam" icon={isSignedIn ? LayoutGrid : LogIn} end>
+        {isSignedIn ? "Overview" : "Sign in"}
+      </NavItem>
+      {isSignedIn && (
+        <NavItem to="/iam/roles" icon={ShieldCheck}>
+          Roles
+        </NavItem>
+      )}
+      {isSignedIn && isHere && <Tree />}
+    </NavGroup>
+  );
+}
+
+export function IamPages() {
+  const current = session.use();
+  const [error, setError] = useState<unknown>(); // of the last sign-in at a provider
+  useEffect(() => setError(undefined), [current?.token]);
+  if (useHasIam() === false) {
+    return (
+      <Page title="Identity and access">
+        <Empty icon={ShieldOff} title="This server has no IAM.">
+          <p>
+            Start it with <code>--iam-master-key-file</code>, and run <code>pemba iam init</code>.
+          </p>
+        </Empty>
+      </Page>
+    );
+  }
+  return (
+    <Routes>
+      <Route path="callback/:federation" element={<Callback onError={setError} />} />
+      <Route path="*" element={current ? <SignedInPages expiresAt={current.expiresAt} error={error} /> : <SignInPage error={error} />} />
+    </Routes>
+  );
+}
+
+// An expired session keeps its page, so that nothing that was typed is lost.
+function SignedInPages({ expiresAt, error }: { expiresAt: number; error: unknown }) {
+  const [isAsking, setAsking] = useState(false);
+  const [secret, setSecret] = useState<Secret>();
+  const [expired, setExpired] = useState(0);
+  useEffect(() => {
+    const timer = setTimeout(() => setExpired(expiresAt), expiresAt - Date.now());
+    return () => clearTimeout(timer);
+  }, [expiresAt]);
+  return (
+    <SignInContext value={() => setAsking(true)}>
+      <ShowSecretContext value={setSecret}>
+        <div className="page iam-notices">
+          <ErrorAlert error={error} />
+          {expired === expiresAt && (
+            <Alert tone="warn">
+              <p>Your sign-in has expired. What you have typed stays.</p>
+              <Button onPress={() => setAsking(true)}>Sign in again</Button>
+            </Alert>
+          )}
+        </div>
+        <Routes>
+          <Route index element={<Overview />} />
+          <Route path="roles" element={<RolesPage />} />
+          <Route path=":kind/:id" element={<ResourcePage />} />
+          <Route path="*" element={<Navigate to="/iam" replace />} />
+        </Routes>
+        {secret && <SecretDialog secret={secret} onClose={() => setSecret(undefined)} />}
+        {isAsking && (
+          <Dialog title="Sign in again" onClose={() => setAsking(false)}>
+            <SignInForms onDone={() => setAsking(false)} />
+          </Dialog>
+        )}
+      </ShowSecretContext>
+    </SignInContext>
+  );
+}

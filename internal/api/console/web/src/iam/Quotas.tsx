@@ -1,0 +1,134 @@
+import { Code } from "@connectrpc/connect";
+import { useQuery } from "@tanstack/react-query";
+import { Pencil } from "lucide-react";
+import { failureOf, queries } from "../api/transport";
+import { Button } from "../ui/Button";
+import { FormDialog } from "../ui/Dialog";
+import { TextField } from "../ui/fields";
+import { Card, Table } from "../ui/layout";
+import { Loaded } from "../ui/states";
+import { Name, number } from "../ui/text";
+import { admin, readAll, restPages, useWrite } from "./api";
+import { useFormDialog, usePlace } from "./place";
+import { reach } from "./reach";
+import { CLOUD, nounOf, only } from "./resource";
+
+interface Quota {
+  quotaId: string;
+  usage: number;
+  limit?: number;
+}
+
+const titles: Record<string, string> = {
+  "iam.serviceAccounts.count": "Service accounts",
+  "iam.apiKeys.count": "API keys",
+  "iam.authorizedKeys.count": "Authorized keys",
+  "iam.accessKeys.count": "Static access keys",
+  "iam.oidcWLIFederations.count": "Workload identity federations",
+  "iam.saFederatedCredentials.count": "Federated credentials",
+  "resource-manager.folders.count": "Folders",
+  "resource-manager.clouds.count": "Clouds",
+};
+const titleOf = (q: Quota) => titles[q.quotaId] ?? q.quotaId;
+
+/** Operators own the first organization. No permission says so, but only they may list registrars. */
+async function isOperator() {
+  const { grants } = await queries.fetchQuery(reach);
+  if (!grants.some((g) => g.roleId === "organization-manager.organizations.owner")) return false;
+  return admin.listRegistrars({}).then(
+    () => true,
+    (error) => failureOf(error).code !== Code.PermissionDenied && Promise.reject(error),
+  );
+}
+
+export function Quotas() {
+  const { resource, may } = usePlace();
+  const services = (resource.kind === CLOUD ? ["iam", "resource-manager"] : ["resource-manager"]).filter((s) => may(`${s}.quotas.get`));
+  const query = useQuery({
+    queryKey: ["iam", "quotas", resource.id, services],
+    async queryFn() {
+      const of = { "resource.id": resource.id, "resource.type": resource.kind };
+      const lists = services.map((service) => readAll(restPages<Quota>("quota-manager/v1/quotaLimits", "quotaLimits", { ...of, service })));
+      return (await Promise.all(lists)).flat();
+    },
+  });
+  const { data: mayChange = false } = useQuery({
+    queryKey: ["iam", "catalogue", "operator"],
+    queryFn: isOperator,
+    staleTime: 60_000,
+    gcTime: 60_000,
+  });
+  const title = (q: Quota) => (
+    <>
+      {titleOf(q)}
+      <p className="muted">
+        <Name>{q.quotaId}</Name>
+      </p>
+    </>
+  );
+  return (
+    <Card title="Quotas" description={`How much this ${nounOf(resource.kind)} may contain. The operators of the cluster set the limits.`}>
+      <Loaded query={query}>
+        {(quotas) => (
+          <Table
+            label="Quotas"
+            rows={quotas}
+            rowKey={(q) => q.quotaId}
+            columns={[
+              { header: "Quota", cell: title },
+              { header: "Used", align: "end", cell: (q) => number(q.usage) },
+              { header: "Limit", align: "end", cell: (q) => (q.limit == null ? <span className="muted">None</span> : number(q.limit)) },
+              { header: "Usage", cell: (q) => q.limit != null && <Usage share={q.limit ? q.usage / q.limit : 1} /> },
+              mayChange && { header: "Actions", align: "actions", cell: (q) => <ChangeLimit quota={q} /> },
+            ]}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Usage({ share }: { share: number }) {
+  return (
+    <span className={`iam-usage ${share >= 1 ? "bad" : share >= 0.8 ? "warn" : "info"}`}>
+      <span>
+        <span style={{ width: `${Math.min(share, 1) * 100}%` }} />
+      </span>
+      {Math.floor(share * 100)}%
+    </span>
+  );
+}
+
+function ChangeLimit({ quota }: { quota: Quota }) {
+  const { resource } = usePlace();
+  const form = useFormDialog(quota.quotaId, { limit: String(quota.limit ?? "none") });
+  const set = useWrite(
+    (limit: string, once) =>
+      admin.setQuotaLimit({ resource: only(resource), quotaId: quota.quotaId, limit: limit === "none" ? undefined : BigInt(limit) }, once),
+    () => (form.close(), "Changed the limit."),
+  );
+  return (
+    <>
+      <Button small variant="quiet" icon={Pencil} aria-label={`Change the limit: ${titleOf(quota)}`} onPress={form.open}>
+        Change
+      </Button>
+      {form.isOpen && (
+        <FormDialog
+          title={titleOf(quota)}
+          action="Save"
+          mutation={set}
+          onClose={form.close}
+          onSubmit={() => set.run(form.values.limit.trim())}
+        >
+          <TextField
+            label="Limit"
+            autoFocus
+            description={`A number, or "none". ${number(quota.usage)} in use; a lower limit deletes nothing.`}
+            validate={(text) => (/^(\d{1,10}|none)$/.test(text.trim()) ? undefined : 'Enter a whole number, or "none".')}
+            {...form.field("limit")}
+          />
+        </FormDialog>
+      )}
+    </>
+  );
+}

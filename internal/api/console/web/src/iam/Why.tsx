@@ -1,0 +1,123 @@
+import { useQuery } from "@tanstack/react-query";
+import { ShieldQuestionMark } from "lucide-react";
+import type { ReactNode } from "react";
+import { useSearchParams } from "react-router";
+import type { Grant } from "../gen/pemba/iam/v1/access_pb";
+import { Button } from "../ui/Button";
+import { ComboField, Form } from "../ui/fields";
+import { Card } from "../ui/layout";
+import { Alert, Empty, Loaded } from "../ui/states";
+import { useDraft } from "../ui/stored";
+import { count, Name } from "../ui/text";
+import { admin, readAll } from "./api";
+import { usePlace } from "./place";
+import { isSame, nounOf, only, ResourceLink } from "./resource";
+import { oneRole, RoleButton } from "./roles";
+import { parseSubject, subjectKey, SubjectLink, SubjectName, SubjectPicker, type Subject } from "./subject";
+
+/** Asks why somebody has access to the page's resource. The URL holds the question. */
+export function Why() {
+  const { resource } = usePlace();
+  const [parameters, setParameters] = useSearchParams();
+  const asked = { subject: parseSubject(parameters.get("subject") ?? ""), permission: parameters.get("permission") ?? "" };
+  const [draft, setDraft] = useDraft(`iam-why/${resource.id}/${JSON.stringify(asked)}`, asked);
+  const part = draft.permission.trim().toLowerCase();
+  const permissions = useQuery(oneRole("admin")).data?.permissions ?? []; // nearly all
+  const answer = useQuery({
+    queryKey: ["iam", "why", resource.id, asked],
+    enabled: !!asked.subject,
+    async queryFn() {
+      const question = { subject: asked.subject, resource: only(resource) };
+      if (asked.permission) return (await admin.why({ ...question, permission: asked.permission })).grants;
+      return readAll((page) => admin.what({ ...question, ...page }).then((r) => [r.grants, r.nextPageToken]));
+    },
+  });
+  function ask() {
+    const next = { tab: "why", subject: subjectKey(draft.subject!), permission: draft.permission.trim() };
+    setDraft(undefined);
+    if (String(new URLSearchParams(next)) === String(parameters)) void answer.refetch();
+    else setParameters(next);
+  }
+  return (
+    <Card title="Check access" description={`Find out whether somebody has access to this ${nounOf(resource.kind)}, and why.`}>
+      <Form className="fields why" onSubmit={() => draft.subject && ask()}>
+        <SubjectPicker
+          label="Subject"
+          value={draft.subject ? [draft.subject] : []}
+          onChange={(all) => setDraft({ ...draft, subject: all.at(-1) })}
+        />
+        <ComboField
+          label="Permission or role"
+          placeholder="Any"
+          value={draft.permission}
+          onChange={(permission) => setDraft({ ...draft, permission })}
+          options={permissions
+            .filter((p) => p.toLowerCase().includes(part))
+            .slice(0, 20)
+            .map((value) => ({ value }))}
+        />
+        <Button type="submit" variant="primary" isDisabled={!draft.subject}>
+          Check
+        </Button>
+      </Form>
+      {asked.subject ? (
+        <Loaded query={answer}>{(grants) => <Answer subject={asked.subject!} permission={asked.permission} grants={grants} />}</Loaded>
+      ) : (
+        <Empty icon={ShieldQuestionMark} title="Choose a user, a group or a service account." />
+      )}
+    </Card>
+  );
+}
+
+function Answer({ subject, permission, grants }: { subject: Subject; permission: string; grants: Grant[] }) {
+  const { resource, path } = usePlace();
+  const who = <SubjectName subject={subject} />;
+  const what = permission ? <Name max={100}>{permission}</Name> : "access";
+  return (
+    <>
+      <div role="status">
+        {grants.length ? (
+          <Alert tone="good">
+            <b>Allowed.</b> {who} has {what} through {count(grants.length, "access binding")}.
+          </Alert>
+        ) : (
+          <Alert tone="warn">
+            <b>Denied.</b> No role here or on a parent gives {who} {what}, directly or through a group.
+          </Alert>
+        )}
+      </div>
+      {grants.map(({ accessBinding, resource: on }, i) => {
+        const { type, id } = accessBinding!.subject!;
+        return (
+          <ol key={i} className="iam-reason" aria-label={`Reason ${i + 1}`}>
+            <Step label="Subject">
+              <SubjectLink subject={subject} />
+            </Step>
+            {id !== subject.id && (
+              <Step label="is a member of">
+                <SubjectLink subject={{ type, id }} />
+              </Step>
+            )}
+            <Step label="has the role">
+              <RoleButton id={accessBinding!.roleId} />
+            </Step>
+            <Step label={`on the ${nounOf(on!.kind)}`}>
+              <ResourceLink to={path.find((r) => isSame(r, on!)) ?? on!} tab="access" />
+            </Step>
+            {!isSame(on!, resource) && (
+              <Step label="which contains">
+                <ResourceLink to={resource} />
+              </Step>
+            )}
+          </ol>
+        );
+      })}
+    </>
+  );
+}
+
+const Step = ({ label, children }: { label: string; children: ReactNode }) => (
+  <li>
+    <small>{label}</small> {children}
+  </li>
+);

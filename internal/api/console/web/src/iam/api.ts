@@ -1,0 +1,83 @@
+// Calls of the IAM's public APIs, with the token of the person who is signed in.
+
+import { Code, ConnectError, createClient } from "@connectrpc/connect";
+import { useMutation } from "@tanstack/react-query";
+import { useRef } from "react";
+import { v4 as uuid } from "uuid";
+import { failureOf, queries, send, serverURL, transport } from "../api/transport";
+import { AdminService } from "../gen/pemba/iam/v1/admin_service_pb";
+import { toast } from "../ui/Toast";
+import { session, token } from "./session";
+
+export const admin = createClient(AdminService, transport(token));
+
+/** The options of a call that changes something. */
+export interface Once {
+  headers: { "Idempotency-Key": string };
+}
+
+/** Calls the vendor's REST API. Its errors are those of admin. */
+export async function rest<T>(method: string, path: string, body?: object, once?: Once): Promise<T> {
+  const headers = { Authorization: `Bearer ${token()}`, "Content-Type": "application/json", ...once?.headers };
+  const response = await send(new URL(path, serverURL), { method, headers, body: body && JSON.stringify(body) });
+  const reply = await response.json().catch(() => undefined);
+  if (response.ok && reply) return reply;
+  if (typeof reply?.code !== "number") throw new ConnectError(`The response has the status ${response.status}.`, Code.Unavailable);
+  throw new ConnectError(reply.message, reply.code);
+}
+
+/** Rows of a list, and the token of the next page; "" = there is none. */
+export type Rows<T> = [rows: T[], next: string];
+export type Pages<T> = (page: { pageSize: bigint; pageToken: string }) => Promise<Rows<T>>;
+
+export const pageSize = 1000n;
+
+/** Returns the pages of a list of the REST API, whose rows are in a field. */
+export function restPages<T>(path: string, field: string, parameters: Record<string, string> = {}): Pages<T> {
+  return async ({ pageSize, pageToken }) => {
+    const query = new URLSearchParams({ ...parameters, pageSize: String(pageSize), pageToken });
+    const reply = await rest<Record<string, T[]> & { nextPageToken?: string }>("GET", `${path}?${query}`);
+    return [reply[field] ?? [], reply.nextPageToken ?? ""];
+  };
+}
+
+/** Reads a list to its end. */
+export async function readAll<T>(pages: Pages<T>): Promise<T[]> {
+  const all: T[] = [];
+  let pageToken = "";
+  do {
+    const [rows, next] = await pages({ pageSize, pageToken });
+    all.push(...rows);
+    pageToken = next;
+  } while (pageToken);
+  return all;
+}
+
+/**
+ * Makes a change, says so in a toast and loads the page again. If the outcome is unknown, the next attempt with the same
+ * input has the same idempotency key, so the change happens once.
+ */
+export function useWrite<I, R>(write: (input: I, once: Once) => Promise<R>, done: (result: R) => string | void) {
+  const attempt = useRef({ input: "", key: "", token: "" });
+  const current = session.use()?.token;
+  const mutation = useMutation({
+    mutationFn(input: I) {
+      const text = JSON.stringify([input]);
+      attempt.current = { input: text, key: attempt.current.input === text ? attempt.current.key : uuid(), token: token() };
+      return write(input, { headers: { "Idempotency-Key": attempt.current.key } });
+    },
+    onError(error) {
+      if (failureOf(error).code !== Code.AlreadyExists) return;
+      attempt.current.input = ""; // perhaps by the last attempt, such as a key whose secret is lost
+      void queries.invalidateQueries({ queryKey: ["iam"] });
+    },
+    onSuccess(result) {
+      attempt.current.input = "";
+      const text = done(result);
+      if (text) toast(text);
+      void queries.invalidateQueries({ queryKey: ["iam"], predicate: (q) => q.queryKey[1] !== "catalogue" });
+    },
+  });
+  // An error from before the last sign-in no longer applies.
+  return { run: mutation.mutate, isPending: mutation.isPending, error: attempt.current.token === current ? mutation.error : null };
+}

@@ -1,0 +1,30 @@
+// Who is signed in to the IAM. The tab keeps one short-lived IAM token; there is no cookie and no refresh token.
+
+import { queries } from "../api/transport";
+import { Stored } from "../ui/stored";
+
+export interface Session {
+  token: string;
+  /** Unix milliseconds. */
+  expiresAt: number;
+  subjectId: string;
+  name: string;
+  /** The token came from elsewhere, so signing out does not revoke it. */
+  isPasted: boolean;
+}
+
+export const session = new Stored<Session>("iam-session");
+
+export const token = () => session.get()?.token ?? "";
+
+/** Replaces the session. Nothing that one subject has loaded is shown to another one. */
+export function setSession(next: Session | undefined) {
+  const isSame = next?.subjectId === session.get()?.subjectId;
+  session.set(next);
+  const all = { queryKey: ["iam"] };
+  if (next) return void (isSame ? queries.invalidateQueries(all) : queries.resetQueries(all));
+  queries.removeQueries(all);
+  for (const key of Object.keys(sessionStorage)) {
+    if (key.startsWith("pemba-draft-iam")) new Stored(key.slice("pemba-".length)).set(undefined);
+  }
+}

@@ -1,0 +1,141 @@
+// A node with an IAM, beside the npm package oidc-provider.
+
+import type { Page } from "@playwright/test";
+import { once } from "node:events";
+import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { join } from "node:path";
+// @ts-expect-error: the package has no types
+import Provider from "oidc-provider";
+import { expect, pemba, serveIn, startProxy } from "./harness";
+
+/** Breaks a page that takes it for HTML. */
+export const markup = `<img src=x onerror=alert(1)>"'&amp;`;
+
+const organization = (issuer: string) => `
+organizations:
+  acme:
+    description: Online shop and logistics
+    users: [contractor@example.org, ${JSON.stringify(markup)}]
+    federations:
+      staff:
+        issuer: ${issuer}
+        client_ids: [cli]
+        console_client_id: web
+        console_client_secret: true
+        name_claim: email
+        create_users: true
+        users: [${["ann", "victor", "fiona", "dev", "maria", "noor", "paul", "yuki"].map((name) => name + "@example.com")}]
+    groups:
+      developers:
+        description: Everybody who ships code
+        members: [federatedUser:staff/dev@example.com, federatedUser:staff/maria@example.com, userAccount:contractor@example.org]
+      odd: { description: ${JSON.stringify(markup)}, members: [${JSON.stringify("userAccount:" + markup)}], bindings: { odd: [group:odd] } }
+    roles:
+      restarter: { description: Restarts machines, permissions: [compute.instances.get, compute.instances.restart] }
+      odd: { description: ${JSON.stringify(markup)}, permissions: [organization-manager.groups.get] }
+    bindings:
+      organization-manager.organizations.owner: [federatedUser:staff/ann@example.com]
+      viewer: [federatedUser:staff/victor@example.com]
+    clouds:
+      logistics:
+        folders: { fleet: {}, warehouse: {} }
+      shop:
+        description: The web shop
+        quotas: { iam.serviceAccounts.count: 20, iam.apiKeys.count: 50, resource-manager.folders.count: 3 }
+        bindings: { compute.viewer: [group:developers] }
+        folders:
+          production:
+            description: Serves customers
+            labels: { tier: critical }
+            service_accounts:
+              deployer: { description: Deploys from the main branch }
+              backup: { description: Writes nightly backups }
+            bindings: { compute.editor: [serviceAccount:deployer], restarter: [group:developers], storage.uploader: [serviceAccount:backup] }
+          staging:
+            description: For release candidates
+            bindings: { admin: [federatedUser:staff/fiona@example.com], editor: [group:developers] }
+`;
+
+export type Cloud = Awaited<ReturnType<typeof startCloud>>;
+
+/** Starts the organization acme, with 10,000 users. The console is under a path, and its client at the provider has a secret. */
+export async function startCloud(parent: string) {
+  const dir = mkdtempSync(join(parent, "iam-"));
+  const file = (name: string, text: string) => (writeFileSync(join(dir, name), text, { mode: 0o600 }), join(dir, name));
+  const listener = createServer().listen(0, "127.0.0.1");
+  await once(listener, "listening");
+  const host = `localhost:${(listener.address() as AddressInfo).port}`; // another site than the console
+  const [keys, key, owner] = ["keys", "key", "owner.json"].map((name) => join(dir, name));
+  pemba(["key", "create", "admin", "--keys-file", keys, "--out", key]); // the pages never get it
+  const master = file("master.key", pemba(["iam", "master-key"]));
+  const server = await serveIn(dir, "--keys-file", keys, "--iam-master-key-file", master, "--iam-allow-issuer", host);
+  const proxy = await startProxy(server);
+  const withKey = (...args: string[]) => server.run([...args, "--key", readFileSync(key, "utf8").trim()]);
+  withKey("cluster", "status", "--wait");
+  const made = withKey("iam", "init", "--key-file", owner, "--organization", "acme");
+  const iam = (...args: string[]) => server.run(["iam", ...args, "--iam-key-file", owner]).trim();
+  process.env.PEMBA_CONSOLE_CLIENT_SECRET_ACME_STAFF = "open sesame";
+  iam("apply", file("acme.yaml", organization(`http://${host}`)), "--yes");
+  const idIn = (list: string, name: string) => new RegExp(`^(\\w+) +${name}\\b`, "m").exec(list)![1];
+  const acme = /organization_id +(\w+)/.exec(made)![1];
+  const federation = idIn(iam("federation", "list", acme), "staff");
+  for (let i = 0; i < 10; i++)
+    iam("federation", "add", federation, ...Array.from({ length: 1000 }, (_, j) => `staff-${i * 1000 + j}@example.com`));
+  const folders = iam("folder", "list", idIn(iam("cloud", "list"), "shop"));
+
+  const provider = new Provider(`http://${host}`, {
+    clients: [{ client_id: "web", client_secret: "open sesame", redirect_uris: [`${proxy.url}callback/${federation}`] }],
+    claims: { email: ["email", "email_verified"] },
+    cookies: { keys: ["test"] },
+    ttl: { AccessToken: 3600, Grant: 3600, IdToken: 3600, Interaction: 3600, Session: 3600 },
+    features: { devInteractions: { enabled: false } }, // they load fonts from elsewhere
+    findAccount: (_: unknown, sub: string) => ({
+      accountId: sub,
+      claims: () => ({ sub, email: `${sub}@example.com`, email_verified: true }),
+    }),
+  });
+  const handle = provider.callback();
+  listener.on("request", async (request, response) => {
+    const url = new URL(request.url!, `http://${host}`);
+    if (!url.pathname.startsWith("/interaction/")) return handle(request, response);
+    const accountId = url.searchParams.get("login");
+    if (accountId === null) return response.setHeader("Content-Type", "text/html").end("<form><input name=login aria-label=Login></form>");
+    if (!accountId) return provider.interactionFinished(request, response, { error: "access_denied", error_description: markup });
+    const grant = new provider.Grant({ accountId, clientId: "web" });
+    grant.addOIDCScope("openid email profile");
+    await provider.interactionFinished(request, response, { login: { accountId }, consent: { grantId: await grant.save() } });
+  });
+
+  const link = `${proxy.url}#/iam?federation=${federation}`;
+  /** Goes to the provider, and answers its form; "" refuses. */
+  async function visitProvider(page: Page, login: string) {
+    await page.getByRole("button", { name: "Sign in with your identity provider" }).click();
+    await page.getByLabel("Login", { exact: true }).fill(login);
+    await page.keyboard.press("Enter");
+  }
+  return {
+    server,
+    iam,
+    withKey,
+    file,
+    url: proxy.url,
+    link,
+    federation,
+    acme,
+    production: idIn(folders, "production"),
+    staging: idIn(folders, "staging"),
+    visitProvider,
+    async signIn(page: Page, login: string) {
+      await page.goto(link);
+      await visitProvider(page, login);
+      await expect(page.getByText(`You are signed in as ${login}@example.com`)).toBeVisible();
+    },
+    async stop() {
+      listener.close().closeAllConnections();
+      proxy.stop();
+      await server.stop();
+    },
+  };
+}
