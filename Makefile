@@ -108,8 +108,8 @@ console-check: $(CONSOLE)/web/node_modules ## Check the console's types and form
 	@diff -rq bin/console $(CONSOLE)/static || { echo "the bundle of the console is out of date: run 'make console'"; exit 1; }
 
 .PHONY: browsertest
-browsertest: bin/plain/pemba $(CONSOLE)/web/node_modules ## Drive the web console with headless Chromium (CHROMIUM= names another browser; needs npm)
-	$(WITH_PEMBA) $(NPM) test
+browsertest: bin/plain/pemba $(CONSOLE)/web/node_modules ## Drive the web console with headless Chromium (CHROMIUM= names another browser, TESTS= narrows by file; needs npm)
+	$(WITH_PEMBA) $(NPM) test -- $(TESTS)
 
 .PHONY: screenshots
 screenshots: ## Save screenshots of every page of the console in bin/screenshots, and renew those of the README

@@ -192,7 +192,15 @@ test("preview a schema change", async ({ page, visit, company }) => {
 
   await replace(page, "Schema", " - banned", "");
   await expect(page.locator(".change")).toContainText("Wider document#view");
+  // The first comparison gets no time.
+  await page.route(
+    "**/DiffSchema",
+    (route) => route.continue({ postData: { ...route.request().postDataJSON(), impactTime: "0.000000001s" } }),
+    { times: 1 },
+  );
   await page.getByRole("button", { name: "Compare with the stored tuples" }).click();
+  await expect(page.locator(".impact")).toContainText(/^Inconclusive\D*$/);
+  await page.getByRole("button", { name: "Compare for 30 seconds" }).click();
   await expect(page.locator(".impact")).toContainText("2 gained");
   await expect(page.locator(".impact")).toContainText("user:mallory on document:salaries");
   await review(page, "schema-changes");

@@ -55,7 +55,9 @@ const team = (i: number) => `team:${areas[i % 10]}-${Math.floor(i / 10) + 1}`;
 const topics = "roadmap minutes proposal report contract".split(" ");
 const document = (i: number) => `document:${topics[i % 5]}-${1000 + i}`;
 
-export const tuples = [
+const documents = (Number(process.env.TUPLES ?? 100_000) - 11_000) / 2;
+
+const tuples = [
   "team:payroll#member@user:emma",
   "team:payroll#member@user:mallory",
   `team:payroll#member@user:intern[expiration:${new Date(Date.now() - 60_000).toISOString()}]`,
@@ -80,8 +82,8 @@ export const tuples = [
   ...range(100, (i) => `team:all-staff#member@${team(i)}#member`),
   ...range(10_000, (i) => `${team(i % 100)}#member@${user(i)}`),
   ...range(1000, (i) => `folder:project-${i}#viewer@${team(i % 100)}#member`),
-  ...range(44_500, (i) => `${document(i)}#folder@folder:project-${i % 1000}`),
-  ...range(44_500, (i) => `${document(i)}#owner@${user(i % 10_000)}`),
+  ...range(documents, (i) => `${document(i)}#folder@folder:project-${i % 1000}`),
+  ...range(documents, (i) => `${document(i)}#owner@${user(i % 10_000)}`),
 ];
 
 const rights = {
@@ -110,7 +112,7 @@ export const test = base.extend<{ visit: (fragment: string, key?: keyof typeof r
       await use({ ...server, run, keys: Object.fromEntries(keys), keysFile });
       await server.stop();
     },
-    { scope: "worker" },
+    { scope: "worker", timeout: 600_000 },
   ],
   // The first visit of a test signs in.
   visit: async ({ page, company }, use) => {

@@ -72,4 +72,7 @@ test("each example has a diagram, and is downloaded as a valid file", async ({ p
     expect(pemba(["validate", join(dir, name)])).toMatch(/[1-9]\d* tuples, [1-9]\d* assertions/);
   }
   await review(page, "play-diagram");
+  await page.locator(".node-name").getByText("image", { exact: true }).click();
+  await expect(page.locator(".node", { hasText: "image" })).toContainText("folder");
+  await review(page, "play-diagram-type");
 });

@@ -13,10 +13,14 @@ type Params = Record<string, string | undefined>;
 export async function identify(key?: string) {
   const options = key ? { headers: { Authorization: `Bearer ${key}` } } : {};
   const [caller, files] = await Promise.all([api.caller.whoAmI({}, options), loadFiles()]);
-  const list = caller.scopes.includes("read") ? await api.tenants.listTenants({ pageSize: 1000 }, options) : undefined;
-  const names = list?.tenants.map((t) => t.name) ?? caller.tenants.filter((t) => !t.endsWith("*"));
+  // Without a leader, there is no list. The page Cluster must work then.
+  const list = caller.scopes.includes("read")
+    ? await api.tenants.listTenants({ pageSize: 1000 }, options).catch(() => undefined)
+    : undefined;
+  const tenants = list?.tenants ?? caller.tenants.filter((t) => !t.endsWith("*")).map((name) => ({ name, storeName: "" }));
+  const names = [...tenants.map((t) => t.name), ...caller.tenants.filter((t) => !t.endsWith("*"))];
   const home = !caller.tenants.length || names.includes("default") ? "default" : (names[0] ?? "default");
-  return { caller, tenants: list?.tenants ?? [], home, isPlayground: files.length > 0 };
+  return { caller, tenants, home, isPlayground: files.length > 0 };
 }
 
 function useSessionValue() {

@@ -17,7 +17,7 @@ import {
   parseObject,
   parseParts,
   parseSubject,
-  permissionsOf,
+  usualPermissionOf,
   relationsOf,
   tupleText,
   usersetsOf,
@@ -142,7 +142,7 @@ async function examplesOf(tenant: string, types: ObjectType[]) {
     const tuple = tuples.find((t) => !relationsOf(types, t.subject!.type).length) ?? tuples.find((t) => t.subject!.relation) ?? tuples[0];
     if (!tuple) continue;
     const subject = nameOf({ ...tuple.subject!, id: tuple.subject!.id === "*" ? "anybody" : tuple.subject!.id });
-    questions.push({ subject, permission: permissionsOf(types, name).at(-1)!, object: nameOf(tuple.object!) });
+    questions.push({ subject, permission: usualPermissionOf(types, name), object: nameOf(tuple.object!) });
     if (questions.length === 3) break;
   }
   return questions;
@@ -157,7 +157,7 @@ function Answer({ question, addContext }: { question: Question; addContext: (mis
     return create(ExplainResponseSchema, { answer: await api.permissions.check(request, options) });
   });
   return (
-    <Loaded query={query}>
+    <Loaded query={{ ...query, isPlaceholderData: query.isFetching }}>
       {(e) => (
         <>
           <Banner question={question} explained={e} addContext={addContext} />

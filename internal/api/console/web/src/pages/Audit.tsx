@@ -151,7 +151,7 @@ function Details({ record: r }: { record: AuditRecord }) {
           ),
         ),
       )}
-      {more.length > 0 && <p className="muted">{more.join(", ")}</p>}
+      {more.length > 0 && <p className="muted">{more.join(", ")} by the same request</p>}
       {r.schema && (
         <details>
           <summary>New schema</summary>

@@ -33,6 +33,13 @@ function Status({ status: s }: { status: StatusResponse }) {
   return (
     <>
       {s.backup?.error && <Alert tone="bad">The last backup failed. {sentence(s.backup.error)}</Alert>}
+      {s.nodes
+        .filter((n) => n.problem)
+        .map((n) => (
+          <Alert key={n.id} tone="warn">
+            <b>{visible(n.id)} does not answer:</b> {visible(n.problem)}
+          </Alert>
+        ))}
       <dl className="tiles">
         {Object.entries(tiles).map(([name, [value, note]]) => (
           <div key={name} className="card">
@@ -72,13 +79,7 @@ function Status({ status: s }: { status: StatusResponse }) {
 }
 
 function Role({ node: n }: { node: NodeStatus }) {
-  if (n.problem) {
-    return (
-      <>
-        <Badge tone="bad">Does not answer</Badge> <span className="muted">{visible(n.problem)}</span>
-      </>
-    );
-  }
+  if (n.problem) return <Badge tone="bad">Does not answer</Badge>;
   const roles: Partial<Record<NodeState, string>> = {
     [NodeState.FOLLOWER]: n.voter ? "Follower" : "Nonvoter",
     [NodeState.CANDIDATE]: "Candidate",

@@ -5,12 +5,23 @@ import { Link } from "react-router";
 import { api, latest } from "../api/engine";
 import { useQuestion, useRead, useSession } from "../api/session";
 import { failureOf } from "../api/transport";
+import { Decision } from "../gen/pemba/v1/permission_pb";
 import type { ObjectType } from "../gen/pemba/v1/schema_service_pb";
 import type { Tuple } from "../gen/pemba/v1/tuple_pb";
 import { AccessList, list, type Listing } from "../tuples/AccessList";
 import { AddTuple } from "../tuples/Change";
 import { remember } from "../tuples/fields";
-import { nameOf, parseObject, parseParts, permissionsOf, relationsOf, subjectTypesOf, usersetsOf, type Named } from "../tuples/names";
+import {
+  nameOf,
+  parseObject,
+  parseParts,
+  permissionsOf,
+  relationsOf,
+  subjectTypesOf,
+  usersetsOf,
+  usualPermissionOf,
+  type Named,
+} from "../tuples/names";
 import { colourOf, Id, TupleLine } from "../tuples/parts";
 import { TupleTable } from "../tuples/TupleTable";
 import { CopyButton } from "../ui/Button";
@@ -19,7 +30,6 @@ import { Card, Page, Table, Tabs } from "../ui/layout";
 import { Pager } from "../ui/Pager";
 import { Empty, Loaded } from "../ui/states";
 import { count, Name, shorten, visible } from "../ui/text";
-import { Decision } from "../gen/pemba/v1/permission_pb";
 import { AuditTable } from "./Audit";
 
 export function ObjectPage() {
@@ -115,7 +125,7 @@ interface Choice {
 
 function Who({ object, onChange, ...chosen }: Choice) {
   const { types } = useSession();
-  const permission = chosen.permission || permissionsOf(types, object.type).at(-1)!;
+  const permission = chosen.permission || usualPermissionOf(types, object.type);
   const kinds = [...subjectTypesOf(types).map((value) => ({ value })), ...usersetsOf(types).map((value) => ({ value, detail: "groups" }))];
   const kind = chosen.kind || kinds[0]?.value || object.type;
   const permissions = relationsOf(types, object.type).map((r) => ({ value: r.name, detail: r.permission ? "permission" : "relation" }));

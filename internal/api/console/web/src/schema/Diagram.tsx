@@ -11,6 +11,7 @@ import { Empty } from "../ui/states";
 import { shorten } from "../ui/text";
 
 const maxTypes = 30; // the layout of more takes long, and nobody can read it
+const maxDetailed = 7; // with more types, only the chosen one shows its relations
 const maxRows = 10;
 const [letter, row, head] = [7.3, 19, 30]; // the width of a letter, and heights
 
@@ -23,20 +24,26 @@ export function Diagram({ types }: { types: ObjectType[] }) {
   const near = focus
     ? [focus, ...types.filter((t) => t !== focus && (targetsOf(focus).includes(t.name) || targetsOf(t).includes(focus.name)))]
     : types;
-  const { nodes, edges, width, height } = useMemo(() => arrange(near.slice(0, maxTypes)), [types, focus]);
+  const { nodes, edges, width, height } = useMemo(
+    () => arrange(near.slice(0, maxTypes), (t) => (focus ? t === focus : types.length <= maxDetailed), focus),
+    [types, focus],
+  );
   const fitted = `clamp(${0.65 * width}px, min(100cqw, ${(100 * width) / height}cqh), ${1.1 * width}px)`; // as long as it stays legible
   const canvas = useRef<HTMLDivElement>(null);
-  useLayoutEffect(
-    () => void canvas.current?.scrollTo({ left: (canvas.current.scrollWidth - canvas.current.clientWidth) / 2 }),
-    [width, zoom],
-  );
+  useLayoutEffect(() => {
+    const { x, y } = focus ? nodes[0] : { x: width / 2, y: 0 };
+    const e = canvas.current;
+    e?.scrollTo((x / width) * e.scrollWidth - e.clientWidth / 2, (y / height) * e.scrollHeight - e.clientHeight / 2);
+  }, [width, zoom, focus?.name]);
+  let legend = focus || types.length <= maxDetailed ? "○\u00a0relation  ●\u00a0permission" : "Choose a type to see its relations.";
+  if (near.length > maxTypes) legend = `${maxTypes} of ${near.length} related types`;
   if (!types.length) return <Empty icon={Network} title="The diagram appears when the schema is valid." />;
   const options = [...(types.length > maxTypes ? [] : [{ value: "*", label: "All types" }]), ...types.map((t) => ({ value: t.name }))];
   return (
     <div className="diagram">
       <div className="row">
         <Select label="Type to show with its neighbours" hideLabel options={options} value={focus?.name ?? "*"} onChange={choose} />
-        <p className="muted">{near.length > maxTypes ? `${maxTypes} of ${near.length} related types` : "○ relation  ● permission"}</p>
+        <p className="muted">{legend}</p>
         <Button variant="quiet" icon={ZoomOut} aria-label="Zoom out" isDisabled={zoom <= 0.2} onPress={() => setZoom(zoom / 1.4)} />
         <Button variant="quiet" icon={ZoomIn} aria-label="Zoom in" isDisabled={zoom >= 2} onPress={() => setZoom(zoom * 1.4)} />
       </div>
@@ -54,21 +61,27 @@ export function Diagram({ types }: { types: ObjectType[] }) {
           {edges.map((e, i) => (
             <g key={i} className={`edge ${colourOf(types, e.from)}`}>
               <path d={curve(e.points)} markerEnd="url(#head)" />
-              {e.lines.map((line, n) => (
-                <text key={n} x={e.x} y={e.y + (n - e.lines.length / 2) * 14 + 11}>
-                  {line}
-                </text>
-              ))}
+              {e.isLabelled &&
+                e.lines.map((line, n) => (
+                  <text key={n} x={e.x} y={e.y + (n - e.lines.length / 2) * 14 + 11}>
+                    {line}
+                  </text>
+                ))}
             </g>
           ))}
-          {nodes.map(({ type, x, y, width, height }) => (
-            <g key={type.name} className={`node ${colourOf(types, type.name)}`} transform={`translate(${x - width / 2} ${y - height / 2})`}>
+          {nodes.map(({ type, rows, x, y, width, height }) => (
+            <g
+              key={type.name}
+              className={`node ${colourOf(types, type.name)}`}
+              onClick={() => choose(type === focus ? "*" : type.name)}
+              transform={`translate(${x - width / 2} ${y - height / 2})`}
+            >
               <rect width={width} height={height} rx={8} />
               <rect className="node-head" x={1} y={1} width={width - 2} height={head - 2} rx={7} />
               <text className="node-name" x={12} y={19.5}>
                 {shorten(type.name, 28)}
               </text>
-              {type.relations.slice(0, maxRows).map((r, i) => (
+              {type.relations.slice(0, rows).map((r, i) => (
                 <g key={r.name} transform={`translate(14 ${head + 13 + i * row})`}>
                   <title>{r.expression || r.subjects.join(" | ")}</title>
                   <circle r={3} className={r.permission ? "filled" : undefined} />
@@ -93,25 +106,27 @@ function linesOf(from: ObjectType, to: ObjectType) {
   return names.length > 3 ? [...names.slice(0, 2), `${names.length - 2} more`] : names;
 }
 
-function arrange(types: ObjectType[]) {
+/** Places the types. With a focus, only its own arrows appear. */
+function arrange(types: ObjectType[], isDetailed: (type: ObjectType) => boolean, focus?: ObjectType) {
   type Box = Point & { width: number; height: number };
   const graph = new graphlib.Graph().setGraph({ nodesep: 24, edgesep: 14, ranksep: 36, marginx: 12, marginy: 12 });
   const boxes = types.map((type, i) => {
-    const rows = Math.min(type.relations.length, maxRows);
-    const width = Math.max(widthOf([type.name, ...type.relations.map((r) => r.name)]) + 38, 92);
+    const rows = isDetailed(type) ? Math.min(type.relations.length, maxRows) : 0;
+    const width = Math.max(widthOf([type.name, ...type.relations.slice(0, rows).map((r) => r.name)]) + (rows ? 38 : 24), 72);
     // dagre leaves room for a loop, but its points do not touch the box.
     const loop = linesOf(type, type);
-    const room = loop.length && widthOf(loop) + 26;
+    const room = loop.length && (rows && widthOf(loop)) + 26;
     graph.setNode(`n${i}`, { width, height: head + rows * row + (rows && 8) });
     if (room) graph.setEdge(`n${i}`, `n${i}`, { width: room, height: 1 });
-    return { type, loop, room };
+    return { type, rows, loop, room };
   });
   const links = types.flatMap((from, i) =>
     types.flatMap((to, j) => {
-      const lines = i === j ? [] : linesOf(from, to);
+      const lines = i === j || (focus && from !== focus && to !== focus) ? [] : linesOf(from, to);
+      const isLabelled = isDetailed(from) || isDetailed(to);
       if (!lines.length) return [];
-      graph.setEdge(`n${i}`, `n${j}`, { width: widthOf(lines), height: lines.length * 14, labelpos: "c" });
-      return { from: from.name, to: to.name, lines, ends: { v: `n${i}`, w: `n${j}` } };
+      graph.setEdge(`n${i}`, `n${j}`, isLabelled ? { width: widthOf(lines), height: lines.length * 14, labelpos: "c" } : {});
+      return { from: from.name, to: to.name, lines, isLabelled, ends: { v: `n${i}`, w: `n${j}` } };
     }),
   );
   layout(graph);
@@ -119,9 +134,9 @@ function arrange(types: ObjectType[]) {
   const loops = nodes
     .filter((n) => n.room)
     .map(({ type, loop, room, ...box }) => {
-      const [x, y] = [box.x + box.width / 2, box.y - box.height / 2 + 18];
+      const [x, y] = [box.x + box.width / 2, box.y - box.height / 2 + 15];
       const points = [0, 20, 20, 0].map((dx, i) => ({ x: x + dx, y: y + (i < 2 ? 11 : -11) }));
-      return { from: type.name, to: type.name, lines: loop, points, x: x + room / 2 + 11, y };
+      return { from: type.name, to: type.name, lines: loop, isLabelled: isDetailed(type), points, x: x + room / 2 + 11, y };
     });
   const edges = [...links.map((link) => ({ ...link, ...(graph.edge(link.ends) as Point & { points: Point[] }) })), ...loops];
   const { width, height } = graph.graph() as Box;

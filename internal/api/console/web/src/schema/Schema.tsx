@@ -73,7 +73,9 @@ function Workbench({ stored }: { stored: string }) {
           Change it to see who would gain or lose access. Nothing is written until you apply it.
         </Empty>
       ) : checked ? (
-        <Changes key={checked} schema={checked} isFirst={!stored} />
+        <div className="loaded" aria-busy={checked !== text}>
+          <Changes key={checked} schema={checked} isFirst={!stored} />
+        </div>
       ) : (
         <Empty icon={GitCompare} title="The changes appear when the schema is valid." />
       )}

@@ -5,8 +5,9 @@ import { useState } from "react";
 import { useLocation, useNavigate } from "react-router";
 import { api, key } from "../api/engine";
 import { useSession } from "../api/session";
+import { failureOf } from "../api/transport";
 import { IdField, NameField } from "../tuples/fields";
-import { nameOf, parseSubject } from "../tuples/names";
+import { parseParts } from "../tuples/names";
 import { Button } from "../ui/Button";
 import { Dialog } from "../ui/Dialog";
 import { Form, Select, type Option } from "../ui/fields";
@@ -14,7 +15,6 @@ import { useFields } from "../ui/hooks";
 import { Facts } from "../ui/layout";
 import { shorten, Time, visible } from "../ui/text";
 import { toast } from "../ui/Toast";
-import { failureOf } from "../api/transport";
 import { KeyForm } from "./Gate";
 
 export function Tools() {
@@ -30,15 +30,17 @@ export function Tools() {
 }
 
 function Search() {
-  const { tenant, href } = useSession();
+  const { tenant, types, href } = useSession();
   const navigate = useNavigate();
   const [text, setText] = useState("");
   async function open(name: string) {
-    const found = parseSubject(name) ?? (await api.tuples.completeId({ tenant, idPrefix: name, limit: 1 })).objects[0];
+    const parts = parseParts(name);
+    const hasType = name.includes(":") && types.some((t) => t.name === parts.type); // an ID may contain colons, too
+    const found = hasType ? parts : (await api.tuples.completeId({ tenant, idPrefix: name, limit: 1 })).objects[0];
     if (!found) return toast("No suggestion matches. Enter the whole ID as type:id.");
     document.querySelector("main")!.focus();
     setText("");
-    navigate(href("object", { id: nameOf({ ...found, relation: "" }) }));
+    navigate(found.id ? href("object", { id: `${found.type}:${found.id}` }) : href("tuples", { object: found.type }));
   }
   const search = (name: string) => void (name && open(name).catch((e) => toast(failureOf(e).message)));
   return (
@@ -51,7 +53,7 @@ function Search() {
         placeholder="Search for an ID"
         value={text}
         onChange={setText}
-        onChoose={(name) => setTimeout(search, 0, name)}
+        onChoose={search}
       />
       <kbd aria-hidden>Ctrl K</kbd>
     </Form>

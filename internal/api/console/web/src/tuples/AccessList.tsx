@@ -150,7 +150,7 @@ function RowDecision({ row }: { row: Row }) {
 
 /** Names the groups and objects between a subject and an object. */
 function Through({ token, ...check }: { subject: Named; permission: string; object: Named; token: string }) {
-  const { data, error } = useRead(["through", nameOf(check.subject), check.permission, nameOf(check.object)], (tenant, options) => {
+  const { data, error } = useRead(["through", nameOf(check.subject), check.permission, nameOf(check.object), token], (tenant, options) => {
     const [subject, object] = [parseParts(nameOf(check.subject)), { type: check.object.type, id: check.object.id }];
     return api.permissions.explain(
       { check: { tenant, subject, permission: check.permission, object, consistency: exactly(token) } },

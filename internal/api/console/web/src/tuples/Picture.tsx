@@ -6,16 +6,16 @@ import { Ban } from "lucide-react";
 import { Fragment, useState } from "react";
 import { ExplainStep_Outcome as Outcome, type Reason_Access, type Reason_PathTuple } from "../gen/pemba/v1/permission_pb";
 import { Alert } from "../ui/states";
-import { Name, utc, visible } from "../ui/text";
+import { utc, visible } from "../ui/text";
 import { keyOf, parseParts, type Named } from "./names";
-import { Id } from "./parts";
+import { Id, TupleKey } from "./parts";
 
 type Step = Reason_PathTuple;
 
 /** Shows one way in which a subject has access, or would have it. With audit, it says who wrote the tuples. */
 export function Picture({ access, target, audit }: { access: Reason_Access; target: Named; audit?: { since?: Timestamp } }) {
   const steps = [...access.grantedBy, ...access.cancelledBy].flatMap((p) => p.tuples);
-  const notes = new Map(steps.map((s) => [keyOf(s.tuple!), notesOf(s, audit)] as const).filter(([, text]) => text));
+  const noted = [...new Map(steps.map((s) => [keyOf(s.tuple!), s]))].filter(([, step]) => notesOf(step, audit));
   return (
     <figure className="picture">
       {access.grantedBy.map((path, i) => (
@@ -44,11 +44,11 @@ export function Picture({ access, target, audit }: { access: Reason_Access; targ
         </Alert>
       ))}
       {access.truncated && <Alert tone="warn">There are more tuples than this picture shows.</Alert>}
-      {notes.size > 0 && (
+      {noted.length > 0 && (
         <figcaption>
-          {[...notes].map(([key, text]) => (
+          {noted.map(([key, step]) => (
             <p key={key}>
-              <Name max={90}>{key}</Name> <span className="muted">{visible(text)}</span>
+              <TupleKey tuple={step.tuple!} /> <span className="muted">{visible(notesOf(step, audit))}</span>
             </p>
           ))}
         </figcaption>

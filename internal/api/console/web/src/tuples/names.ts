@@ -52,6 +52,12 @@ export function permissionsOf(types: ObjectType[], type: string) {
   return (computed.length ? computed : all).map((r) => r.name);
 }
 
+/** Guesses the permission that people ask about most. */
+export function usualPermissionOf(types: ObjectType[], type: string) {
+  const names = permissionsOf(types, type);
+  return names.find((name) => /^(can_)?(view|viewer|read|get)$/.test(name)) ?? names.at(-1)!;
+}
+
 const kindsOf = (types: ObjectType[]) => relationsOf(types, "").flatMap((r) => r.subjectKinds);
 
 /** Returns the usersets that tuples may have as subjects, as type#relation; "" = of all types. */

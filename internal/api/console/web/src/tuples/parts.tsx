@@ -59,21 +59,28 @@ export function Conditions({ tuple: { caveat, expires } }: { tuple: Tuple }) {
   );
 }
 
+/** Shows object#relation@subject. */
+export const TupleKey = ({ tuple }: { tuple: Tuple }) => (
+  <>
+    <Id of={tuple.object!} />
+    <wbr />
+    <code>
+      <span className="muted">#</span>
+      {visible(tuple.relation)}
+      <span className="muted">@</span>
+    </code>
+    <wbr />
+    <Id of={tuple.subject!} />
+  </>
+);
+
 /** Shows a tuple in one line. With a change, it says whether the tuple comes or goes. */
 export function TupleLine({ tuple, change }: { tuple: Tuple; change?: "add" | "delete" }) {
   return (
     <div className="tuple">
       {change && <Badge tone={change === "add" ? "good" : "bad"}>{change}</Badge>}
       <span>
-        <Id of={tuple.object!} />
-        <wbr />
-        <code>
-          <span className="muted">#</span>
-          {visible(tuple.relation)}
-          <span className="muted">@</span>
-        </code>
-        <wbr />
-        <Id of={tuple.subject!} /> <Conditions tuple={tuple} />
+        <TupleKey tuple={tuple} /> <Conditions tuple={tuple} />
       </span>
     </div>
   );

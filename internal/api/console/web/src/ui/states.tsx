@@ -62,6 +62,11 @@ const kinds: Partial<Record<Code, [LucideIcon, string]>> = {
   [Code.InvalidArgument]: [CircleAlert, "The request is not valid."],
 };
 
+function kindOf(error: unknown): [LucideIcon, string] | undefined {
+  const { code, reason } = failureOf(error);
+  return code === Code.Unavailable && reason ? [Unplug, "The server cannot do this now."] : kinds[code]; // it has answered
+}
+
 // Another try does not change these errors.
 const final = [Code.InvalidArgument, Code.FailedPrecondition, Code.NotFound, Code.PermissionDenied, Code.Unauthenticated];
 
@@ -81,7 +86,7 @@ function NextStep({ code, retry }: { code: Code; retry?: () => void }) {
 /** Shows an error in place of the content. */
 export function ErrorState({ error, retry }: { error: unknown; retry?: () => void }) {
   const { code, message } = failureOf(error);
-  const [icon, title] = kinds[code] ?? [CircleAlert, "The request failed."];
+  const [icon, title] = kindOf(error) ?? [CircleAlert, "The request failed."];
   return (
     <div role="alert">
       <Empty icon={icon} title={title}>
@@ -95,11 +100,12 @@ export function ErrorState({ error, retry }: { error: unknown; retry?: () => voi
 /** Shows the error of an action, if there is one. */
 export function ErrorAlert({ error, retry }: { error: unknown; retry?: () => void }) {
   if (!error) return null;
+  const kind = kindOf(error);
   const { code, message } = failureOf(error);
   return (
     <Alert tone="bad">
       <p>
-        {code !== Code.InvalidArgument && kinds[code] && <b>{kinds[code][1]} </b>}
+        {code !== Code.InvalidArgument && kind && <b>{kind[1]} </b>}
         {sentence(message)}
       </p>
       <NextStep code={code} retry={retry} />
