@@ -31,6 +31,10 @@ type ExpandQuestion struct {
 // defaultNodes is the default of ExpandQuestion.MaxNodes.
 const defaultNodes = 10_000
 
+// MaxShownContexts limits the bytes of contexts in an expansion or explanation. Further ones are
+// tuple.OmittedContext.
+const MaxShownContexts = 2 << 20
+
 // Expand returns the tree behind q's permission on q's object at v: all visible tuples, sorted
 // by subject. Each relation or permission of an object is expanded once, where it is fewest
 // tuples deep. Errors are those of Check, and a *LimitError for nodes.
@@ -64,6 +68,7 @@ type expander struct {
 	maxNodes      int
 	nodes         int
 	steps         int
+	contextBytes  int // of the tuples so far
 	seen          map[atom]bool
 	current, next []pending // on this level and one tuple deeper
 	err           error     // why the expansion has ended
@@ -205,6 +210,9 @@ func (x *expander) read(leaves []leaf, n store.Node, sh *shape, program int32) [
 			continue
 		}
 		t := x.add(&Tree{Kind: TreeSubject, Tuple: x.w.tupleOf(n, sh, &s)})
+		if x.contextBytes += len(t.Tuple.Context); x.contextBytes > MaxShownContexts && t.Tuple.Context != "" {
+			t.Tuple.Context = tuple.OmittedContext
+		}
 		x.setCaveat(t, s.value)
 		to := atom{program, s.subject}
 		if t.Caveat == CaveatFails {

@@ -66,7 +66,7 @@ type Tree struct {
 func reasonOf(err error) string {
 	var caveat *CaveatError
 	if errors.As(err, &caveat) {
-		return caveat.Err.Error()
+		return clip(caveat.Err.Error()) // it may quote a value
 	}
 	return err.Error()
 }

@@ -149,6 +149,9 @@ func (s *Step) caveatLines() []string {
 		OutcomeFailed: "failed, " + oneLine(c.Err), OutcomeAllowed: "is true",
 	}[c.Outcome]
 	out := []string{"caveat " + c.Name + " " + came + ": " + oneLine(c.Expression)}
+	if c.Context == tuple.OmittedContext {
+		return out
+	}
 	args, _ := tuple.DecodeContext([]byte(c.Context))
 	stored, _ := tuple.DecodeContext([]byte(s.Tuple.Context))
 	for _, name := range slices.Sorted(maps.Keys(args)) {

@@ -6,6 +6,10 @@ import (
 	"errors"
 )
 
+// OmittedContext replaces contexts that would make an audit record, an expansion or an explanation too
+// large. No caveat can have its parameter, so a tuple with it cannot be written back.
+const OmittedContext = `{"(omitted)":"too large"}`
+
 // maxContextDepth is the maximum nesting depth of a caveat context.
 const maxContextDepth = 32
 

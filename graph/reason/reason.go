@@ -93,6 +93,36 @@ func (r *Reason) Stored() []tuple.Tuple {
 	return out
 }
 
+// LimitContexts applies graph.MaxShownContexts, first to the paths. Afterwards, r is only for display.
+func (r *Reason) LimitContexts() {
+	size := 0
+	var limit func(s *graph.Step, below []*graph.Step)
+	limit = func(s *graph.Step, below []*graph.Step) {
+		var contexts []*string
+		if s.Tuple != nil && s.Tuple.Context != "" {
+			contexts = append(contexts, &s.Tuple.Context)
+		}
+		if s.Caveat != nil {
+			contexts = append(contexts, &s.Caveat.Context)
+		}
+		for _, context := range contexts {
+			size += len(*context)
+		}
+		for i := 0; i < len(contexts) && size > graph.MaxShownContexts; i++ {
+			*contexts[i] = tuple.OmittedContext
+		}
+		for _, child := range below {
+			limit(child, child.Children)
+		}
+	}
+	for _, a := range r.Access {
+		for _, s := range slices.Concat(slices.Concat(a.Paths, a.Excluded)...) {
+			limit(s, nil)
+		}
+	}
+	limit(r.Root, r.Root.Children)
+}
+
 // isResult reports whether err is the result of a question. Other errors are those of its context
 // or its scheduler, and end everything.
 func isResult(err error) bool {

@@ -11,8 +11,15 @@ import (
 )
 
 // Sufficient returns the tuples that r names. ok is false if q has another answer with these
-// tuples alone.
+// tuples alone, or if their contexts exceed graph.MaxShownContexts.
 func (r *Reason) Sufficient(ctx context.Context, g *graph.Graph, q *graph.Question) (tuples []tuple.Tuple, ok bool, err error) {
+	size := 0
+	for _, t := range r.tuples() {
+		size += len(t.Context)
+	}
+	if size > graph.MaxShownContexts {
+		return nil, false, nil
+	}
 	if q.Scheduler != nil {
 		if err := q.Scheduler.Acquire(ctx); err != nil { // for the compilation
 			return nil, false, err

@@ -45,7 +45,7 @@ type Record struct {
 	Address   string `json:"address,omitempty"` // of the client
 	RequestID string `json:"request_id,omitempty"`
 
-	Deleted []string `json:"deleted,omitempty"` // tuples that were deleted or replaced, as they were, in the form of tuple.ParseTuple
+	Deleted []string `json:"deleted,omitempty"` // tuples that were deleted or replaced, as they were, in the form of tuple.ParseTuple; see limitContexts
 	Written []string `json:"written,omitempty"` // tuples that were created or replace one of Deleted
 	Records []string `json:"records,omitempty"` // keys of named records that were written or deleted
 	Schema  string   `json:"schema,omitempty"`  // text of the new schema
@@ -161,7 +161,11 @@ func appendChange(dst []byte, e *store.Effect) []byte {
 			dst = appendText(append(dst, f.name...), f.value)
 		}
 	}
-	dst = appendTuples(dst, `,"deleted":[`, e.Deleted, slices.ContainsFunc(c.Updates, func(u store.Update) bool { return u.Op == store.OpReplace }))
+	deleted := e.Deleted
+	if c.Level >= 6 { // all nodes must have the same record
+		deleted = limitContexts(deleted)
+	}
+	dst = appendTuples(dst, `,"deleted":[`, deleted, slices.ContainsFunc(c.Updates, func(u store.Update) bool { return u.Op == store.OpReplace }))
 	dst = appendTuples(dst, `,"written":[`, e.Written, false)
 	dst = appendRecords(dst, c.Records, strings.HasPrefix(c.Tenant, "_"))
 	if len(c.Event) > 0 {
@@ -186,6 +190,32 @@ func kindOf(e *store.Effect) Kind {
 		}
 	}
 	return ""
+}
+
+// maxDeletedContexts limits the contexts of a record's deleted tuples, in bytes of its line. The size of a
+// command does not: it names only their keys.
+const maxDeletedContexts = 4 << 20
+
+// limitContexts returns tuples, or a copy with tuple.OmittedContext if their contexts are too large.
+func limitContexts(tuples []tuple.Tuple) []tuple.Tuple {
+	var text []byte
+	size := 0
+	for i := 0; i < len(tuples) && size <= maxDeletedContexts; i++ {
+		if context := tuples[i].Context; context != "" {
+			text = appendText(text[:0], context)
+			size += len(text)
+		}
+	}
+	if size <= maxDeletedContexts {
+		return tuples
+	}
+	tuples = slices.Clone(tuples)
+	for i := range tuples {
+		if len(tuples[i].Context) > len(tuple.OmittedContext) {
+			tuples[i].Context = tuple.OmittedContext
+		}
+	}
+	return tuples
 }
 
 // appendTuples appends a list of tuples, sorted if their order may differ between nodes.

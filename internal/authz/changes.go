@@ -48,6 +48,9 @@ func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(
 		}
 		spendReads(ctx, len(part.Tuples))
 		part.Tuples = slices.DeleteFunc(part.Tuples, func(d Difference) bool { return !r.Filter.Matches(d.tuple()) })
+		if slices.ContainsFunc(part.Tuples, func(d Difference) bool { return d.Old != nil && d.Old.Context == tuple.OmittedContext }) {
+			return changesUnavailable(fmt.Sprintf("changes up to revision %d are older than the history, and their contexts were too large for the audit trail", at))
+		}
 		part.Token = s.tokenAt(v.Incarnation(), at)
 		if err := yield(part); err != nil || at == until {
 			return err
@@ -124,9 +127,7 @@ func (s *Service) auditedChanges(ctx context.Context, v store.View, after, until
 	}
 	records, next, err := s.node.AuditedWrites(ctx, v.Tenant(), after, until)
 	if errors.Is(err, audit.ErrGap) || errors.Is(err, member.ErrNoTrail) {
-		return part, 0, &Error{Code: OutOfRange, Reason: "CHANGES_UNAVAILABLE",
-			Message: fmt.Sprintf("the changes after revision %d are older than the history, and %v", after, err),
-			Fix:     `restore the tenant from a backup under another name, and compare the two with "pemba tenant diff"`}
+		return part, 0, changesUnavailable(fmt.Sprintf("the changes after revision %d are older than the history, and %v", after, err))
 	}
 	if err != nil {
 		return part, 0, auditError(ctx, err)
@@ -138,6 +139,11 @@ func (s *Service) auditedChanges(ctx context.Context, v store.View, after, until
 		}
 	}
 	return part, next, nil
+}
+
+func changesUnavailable(message string) *Error {
+	return &Error{Code: OutOfRange, Reason: "CHANGES_UNAVAILABLE", Message: message,
+		Fix: `restore the tenant from a backup under another name, and compare the two with "pemba tenant diff"`}
 }
 
 // appendDifferences appends the changes of an audit record. A tuple that was replaced is one change.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -84,5 +85,38 @@ func TestReadChanges_RefusesAGap(t *testing.T) {
 	}
 	if _, err := late.changes(t.Context(), ChangesRequest{From: from, To: to}); reasonOf(t, err) != "CHANGES_UNAVAILABLE" {
 		t.Error(err)
+	}
+}
+
+func TestAudit_OmitsLargeDeletedContexts(t *testing.T) {
+	w := newWorld(t)
+	_, _, err := w.WriteSchema(t.Context(), ann, WriteSchemaRequest{Source: `definition user {}
+		caveat noted(note string) { note != "" }
+		definition doc { relation viewer: user | user with noted }`})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var tuples []string
+	for i := range 20 { // each byte takes six in the trail
+		tuples = append(tuples, fmt.Sprintf(`doc:a#viewer@user:%d[noted:{"note":%q}]`, i, strings.Repeat("<", 65_000)))
+	}
+	from := w.touch(tuples...)
+	to, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Replace, "doc:a#viewer@user:ann")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := w.changes(t.Context(), ChangesRequest{From: from}); err != nil || len(got) != 21 || !strings.HasPrefix(got[0], tuples[0]) {
+		t.Errorf("the history has %d changes, or lacks their contexts: %v", len(got), err)
+	}
+	w.forgetHistory(to)
+	if _, err := w.changes(t.Context(), ChangesRequest{From: from}); reasonOf(t, err) != "CHANGES_UNAVAILABLE" {
+		t.Errorf("an undo would lose the contexts: %v", err)
+	}
+	page, err := w.Audit(t.Context(), audit.Query{NewestFirst: true, Limit: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if deleted := page.Records[0].Deleted; len(deleted) != 20 || deleted[0] != "doc:a#viewer@user:0[noted:"+tuple.OmittedContext+"]" {
+		t.Errorf("the record has %.60q", deleted)
 	}
 }

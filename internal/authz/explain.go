@@ -156,12 +156,11 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 	out.Answer = Answer{Decision: why.Decision, Missing: why.Missing, Steps: why.Steps, Reads: why.Reads, Since: why.Since, Until: why.Until}
 	if err != nil {
 		out.Err = questionError(err)
-		return out, nil
-	}
-	if r.Sufficient {
+	} else if r.Sufficient {
 		if out.Sufficient, out.IsSufficient, err = why.Sufficient(ctx, g, &q); err != nil {
 			return nil, questionError(err)
 		}
 	}
+	why.LimitContexts()
 	return out, nil
 }
