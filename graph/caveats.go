@@ -75,8 +75,9 @@ func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, 
 				return false, nil, checkStored(t.caveat, args)
 			}
 		}
-		for name, arg := range w.caveats.context {
-			if _, own := args[name]; !own {
+		for _, name := range t.caveat.Params() { // the question may have far more values
+			arg, isGiven := w.caveats.context[name]
+			if _, own := args[name]; isGiven && !own {
 				args[name] = arg
 			}
 		}

@@ -105,7 +105,7 @@ func newResponse(a authz.Answer, err error) *pb.EvaluationResponse {
 	case isDenial(err):
 		return &pb.EvaluationResponse{}
 	case err != nil:
-		e := guard.DomainError(err)
+		e := guard.Shorten(guard.DomainError(err), openfga.MaxErrorText)
 		return deniedWith("error", structpb.NewStructValue(&structpb.Struct{Fields: map[string]*structpb.Value{
 			"status": structpb.NewNumberValue(float64(openfga.HTTPStatus(e))), "message": structpb.NewStringValue(e.Error()),
 		}}))

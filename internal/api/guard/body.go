@@ -38,6 +38,26 @@ func tooManyObjects(limit int) *authz.Error {
 		Message: fmt.Sprintf("the request has more than %d objects", limit), Fix: "split it"}
 }
 
+// hasMoreObjects reports whether JSON has more than limit objects, more than limit arrays, or more than twice
+// as many commas. In a google.protobuf.Struct, each value becomes a message.
+func hasMoreObjects(text []byte, limit int) bool {
+	if len(text) <= limit {
+		return false
+	}
+	var count [256]int // of the bytes outside strings
+	for i, inString := 0, false; i < len(text); i++ {
+		switch c := text[i]; {
+		case c == '"':
+			inString = !inString
+		case !inString:
+			count[c]++
+		case c == '\\':
+			i++
+		}
+	}
+	return max(count['{'], count['['], count[',']/2) > limit
+}
+
 // jsonBody is a body with JSON that has a limited number of objects.
 type jsonBody struct {
 	io.ReadCloser

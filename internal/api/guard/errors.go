@@ -137,6 +137,17 @@ func NewStatus(e *authz.Error, domain string, details ...protoadapt.MessageV1) *
 	return st
 }
 
+// Shorten returns a copy of e whose message and metadata have at most limit bytes each, and whose fix has
+// half of that. Errors travel in headers, of which some clients accept only 8 KiB.
+func Shorten(e *authz.Error, limit int) *authz.Error {
+	out := *e
+	out.Message, out.Fix, out.Metadata = Truncate(e.Message, limit), Truncate(e.Fix, limit/2), maps.Clone(e.Metadata)
+	for key, value := range out.Metadata {
+		out.Metadata[key] = Truncate(value, limit)
+	}
+	return &out
+}
+
 // MaxQuoted limits a value that an error quotes, in bytes.
 const MaxQuoted = 128
 

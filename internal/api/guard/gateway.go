@@ -136,8 +136,7 @@ func (c *call) readJSON(r *http.Request) error {
 	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && !strings.EqualFold(encoding, "identity") {
 		return malformed("compressed requests are not supported")
 	}
-	const valuesPerObject = 8 // the numbers in a list take memory, too
-	if limit := maxObjectsIn(c.method.MaxRequestBytes); bytes.Count(body, []byte("{")) > limit || bytes.Count(body, []byte(",")) > valuesPerObject*limit {
+	if limit := maxObjectsIn(c.method.MaxRequestBytes); hasMoreObjects(body, limit) {
 		return tooManyObjects(limit)
 	}
 	r.Body = io.NopCloser(bytes.NewReader(body))

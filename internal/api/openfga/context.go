@@ -2,17 +2,21 @@ package openfga
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"strings"
 	"unicode"
 
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// maxContextDepth is the nesting that tuple.DecodeContext allows.
-const maxContextDepth = 32
+const (
+	maxContextDepth = 32        // as in tuple.DecodeContext
+	maxContextBytes = 640 << 10 // a little more than OpenFGA's largest request
+)
 
 // contextOf translates the context of a condition, nil = it is empty. Like OpenFGA, it refuses control characters.
 func contextOf(field string, context *structpb.Struct) (map[string]any, *authz.Error) {
@@ -27,6 +31,10 @@ func DecodeContext(field string, context *structpb.Struct) (map[string]any, *aut
 func decodeContext(field string, context *structpb.Struct, isValid func(string) bool) (map[string]any, *authz.Error) {
 	if len(context.GetFields()) == 0 {
 		return nil, nil
+	}
+	if n := proto.Size(context); n > maxContextBytes {
+		return nil, &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Field: field,
+			Message: fmt.Sprintf("%s has %d bytes", field, n), Fix: fmt.Sprintf("the limit is %d", maxContextBytes)}
 	}
 	if err := checkValue(structpb.NewStructValue(context), 0, isValid); err != nil {
 		return nil, &authz.Error{Code: authz.Invalid, Reason: "INVALID_CONTEXT", Field: field, Message: field + " " + err.Error()}

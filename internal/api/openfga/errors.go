@@ -137,10 +137,13 @@ func (n number) standardCode() codes.Code {
 	return codes.NotFound
 }
 
+// MaxErrorText limits a text of an error, in bytes. It may quote a context.
+const MaxErrorText = 800
+
 // messageOf returns the text of an error in OpenFGA's terms. Applications match the beginnings of those
 // about tuples.
 func messageOf(e *authz.Error) string {
-	switch e.Reason {
+	switch e = guard.Shorten(e, MaxErrorText); e.Reason {
 	case "UNKNOWN_TENANT":
 		return fmt.Sprintf("there is no store %q, or the caller may not use it", guard.Truncate(e.Value, guard.MaxQuoted))
 	case "TUPLE_EXISTS":
@@ -168,7 +171,7 @@ func describeKey(key string) string {
 
 // Status converts an error to OpenFGA's format. The details are those of the native API.
 func Status(e *authz.Error) error {
-	st := guard.NewStatus(e, guard.Domain).Proto()
+	st := guard.NewStatus(guard.Shorten(e, MaxErrorText), guard.Domain).Proto()
 	st.Code, st.Message = int32(numberOf(e)), messageOf(e)
 	return status.ErrorProto(st)
 }

@@ -103,15 +103,10 @@ func statusOf(e *authz.Error) error {
 	case out.Code != e.Code:
 		out.Retry = -1
 	}
-	for key, value := range out.Metadata {
-		out.Metadata[key] = guard.Truncate(value, maxErrorText)
-	}
-	out.Message = guard.Truncate(out.Message, maxErrorText)
-	return guard.NewStatus(&out, errorDomain).Err()
+	return guard.NewStatus(guard.Shorten(&out, maxErrorText), errorDomain).Err()
 }
 
-// maxErrorText limits a text of an error, in bytes. Errors travel in headers, of which some
-// clients accept only 8 KiB.
+// maxErrorText limits a text of an error, in bytes.
 const maxErrorText = 1200
 
 // refine returns the key of an error in errorTable, and adds the metadata that clients expect.
