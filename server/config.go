@@ -127,11 +127,12 @@ type Config struct {
 	// LogSlow is the duration from which requests are logged. 0 = none are.
 	LogSlow time.Duration
 
-	Backup    BackupConfig
-	Restore   RestoreConfig
-	Cluster   ClusterConfig
-	IAM       IAMConfig
-	Telemetry TelemetryConfig
+	DecisionLog DecisionLogConfig
+	Backup      BackupConfig
+	Restore     RestoreConfig
+	Cluster     ClusterConfig
+	IAM         IAMConfig
+	Telemetry   TelemetryConfig
 
 	newGuard func(guard.Config) *guard.Server // for tests; default guard.New
 }
@@ -203,6 +204,9 @@ func (c *Config) validate() error {
 		return err
 	}
 	if err := c.Telemetry.validate(); err != nil {
+		return err
+	}
+	if err := c.DecisionLog.validate(); err != nil {
 		return err
 	}
 	if err := c.IAM.validate(); err != nil {

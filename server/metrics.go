@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/backup"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/store"
@@ -18,18 +19,19 @@ import (
 
 // measured is what the metrics describe. It is read for each scrape; nothing is stored here.
 type measured struct {
-	version  string // the program's
-	meter    *telemetry.Meter
-	guard    *guard.Server
-	service  *authz.Service
-	checker  *check.Checker
-	store    *store.Store
-	iamLayer *iamLayer
-	tls      *reloader[tlsServer] // of the client port, nil = plaintext
-	nodeTLS  *reloader[nodeTLS]   // of the node port, nil = plaintext
-	callers  *callers             // nil = no keys file
-	backups  func() []byte        // see cluster.Node.BackupRecord
-	joining  func() error         // see cluster.Node.JoinError
+	version   string // the program's
+	meter     *telemetry.Meter
+	guard     *guard.Server
+	service   *authz.Service
+	checker   *check.Checker
+	store     *store.Store
+	iamLayer  *iamLayer
+	tls       *reloader[tlsServer] // of the client port, nil = plaintext
+	nodeTLS   *reloader[nodeTLS]   // of the node port, nil = plaintext
+	callers   *callers             // nil = no keys file
+	backups   func() []byte        // see cluster.Node.BackupRecord
+	joining   func() error         // see cluster.Node.JoinError
+	decisions *decisionlog.Log     // nil = none
 }
 
 // collect reads all counters.
@@ -38,6 +40,7 @@ func (m *measured) collect(out chan<- prometheus.Metric) {
 	e.requests(m.meter.Stats())
 	e.limits(m.guard)
 	e.load(m.service.Load())
+	e.decisions(m.service.Checks(), m.decisions.Dropped())
 	e.replicas(m.service.Replicas())
 	e.foreignTokens(m.service.ForeignTokens())
 	e.node(m.service, m.version)
@@ -132,6 +135,13 @@ func (e metricWriter) limits(g *guard.Server) {
 func (e metricWriter) load(l authz.Load) {
 	e.gauge("pemba_expensive_questions_waiting", "Expensive requests that are waiting for a slot.", float64(l.Waiting))
 	e.counter("pemba_expensive_questions_refused_total", "Expensive requests that were refused with OVERLOADED.", l.Refused)
+}
+
+func (e metricWriter) decisions(checks map[string]uint64, dropped uint64) {
+	for decision, n := range checks {
+		e.counter("pemba_checks_total", "Checks, also in batches and streams, by decision.", n, "decision", decision)
+	}
+	e.counter("pemba_decision_log_dropped_total", "Lines that the decision log has dropped because it was too slow or could not be written.", dropped)
 }
 
 func (e metricWriter) replicas(n int, lag time.Duration) {

@@ -21,6 +21,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/api/openfga"
 	"github.com/pemba-authz/pemba/internal/api/spicedb"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/system"
@@ -45,7 +46,8 @@ type Server struct {
 	nodeTLS   *reloader[nodeTLS]    // nil = plaintext
 	master    *credential.MasterKey // nil = no IAM layer
 	oldMaster *credential.MasterKey
-	policy    *policy // to write before the node is ready; nil = none
+	policy    *policy          // to write before the node is ready; nil = none
+	decisions *decisionlog.Log // nil = none
 
 	jobs    *jobs         // they end after the node
 	reloads chan struct{} // capacity 1; see Reload
@@ -124,7 +126,7 @@ func (s *Server) Close() error {
 
 // run is the life of a server: it returns nil after ctx has ended, or why the server cannot continue.
 // With restore, it first creates the data directory from a backup.
-func (s *Server) run(ctx context.Context, restore bool) error {
+func (s *Server) run(ctx context.Context, restore bool) (err error) {
 	if err := s.config.validate(); err != nil {
 		return err
 	}
@@ -152,6 +154,18 @@ func (s *Server) run(ctx context.Context, restore bool) error {
 	if err != nil {
 		return err
 	}
+	if s.decisions, err = s.config.DecisionLog.open(s.log); err != nil {
+		listener.Close()
+		return err
+	}
+	defer func() {
+		if errors.Is(err, ErrFailed) { // its disk may hang
+			return
+		}
+		if err := s.decisions.Close(); err != nil {
+			s.log.Warn("the decision log is incomplete", "err", err)
+		}
+	}()
 	node, err := s.openNode(ctx, listener, m)
 	if err != nil {
 		listener.Close()
@@ -268,6 +282,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		StartSpan: m.part(node), SchemaCache: c.SchemaCacheSize, Limits: graph.Limits{Depth: c.MaxDepth},
 		Caller: guard.CallerOf, MaxStaleness: c.MaxStaleness, ReportAge: guard.ReportAge,
 		MinReplicaVersion: c.MinReplicaVersion, ForeignTokensLatest: c.ForeignTokens == "latest",
+		DecisionLog: s.decisions, Origin: originOf,
 	})
 	if listener == nil { // the node is alone and ready; its first client finds the policy
 		if err := s.loadPolicy(ctx, service); err != nil && ctx.Err() == nil {
@@ -301,7 +316,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	iamLayer.register(guardServer, s.publicAddr())
 	m.measured.Store(&measured{
 		version: c.Version, meter: m.meter, guard: guardServer, service: service, checker: checker, store: node.Store(), iamLayer: iamLayer, tls: s.tls, nodeTLS: s.nodeTLS, callers: s.callers,
-		backups: node.BackupRecord, joining: node.JoinError,
+		backups: node.BackupRecord, joining: node.JoinError, decisions: s.decisions,
 	})
 	s.jobs.every(healthInterval, updateHealth(service, guardServer))
 	scheduled := newJobs() // backups, which need the node

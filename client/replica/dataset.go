@@ -9,6 +9,7 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -51,11 +52,12 @@ const (
 
 var errBehind = errors.New("the replica does not have the revision yet")
 
-func newDataset(tenant string, from *store.Store, checker *check.Checker, maxStaleness time.Duration) *dataset {
+func newDataset(tenant string, from *store.Store, checker *check.Checker, maxStaleness time.Duration, log *decisionlog.Log) *dataset {
 	d := &dataset{tenant: tenant, store: from, marks: []revisionTime{{time.Now(), from.Revision()}}}
 	d.reader = authz.NewReader(d, checker, authz.Options{
 		MaxStaleness: maxStaleness, Now: d.now, SchemaCache: 1, // byte; the two newest schemas are kept regardless
-		ReportAge: func(context.Context, time.Duration) bool { return true }, // the program has set the limit
+		ReportAge:   func(context.Context, time.Duration) bool { return true }, // the program has set the limit
+		DecisionLog: log, Origin: func(context.Context) (caller, traceID string) { return "replica", "" },
 	})
 	d.applied.Store(new(make(chan struct{})))
 	d.token.Store(new(""))

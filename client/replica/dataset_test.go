@@ -19,7 +19,7 @@ func TestApply_IgnoresTheAge(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	r := w.open(Config{})
-	d := newDataset(defaultTenant, r.data.Load().store, r.checker, time.Second)
+	d := newDataset(defaultTenant, r.data.Load().store, r.checker, time.Second, nil)
 	d.fresh.Store(&freshness{pingSentAt: time.Now().Add(-time.Hour), now: time.Now().UnixNano()})
 	f := follower{replica: r, data: d}
 	if err := f.apply(&bridge.CopyPart{}); err != nil || d.refused != nil {
@@ -32,7 +32,7 @@ func TestNow_IsNeverEarly(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	r := w.open(Config{})
-	f := follower{replica: &Replica{config: r.config, changed: make(chan struct{})}, data: newDataset(defaultTenant, r.data.Load().store, r.checker, time.Minute)}
+	f := follower{replica: &Replica{config: r.config, changed: make(chan struct{})}, data: newDataset(defaultTenant, r.data.Load().store, r.checker, time.Minute, nil)}
 	server := time.Now()
 	if err := f.handle(&bridge.CopyPart{Asked: server.Add(-time.Second), Time: server}); err != nil {
 		t.Fatal(err)

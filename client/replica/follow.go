@@ -180,7 +180,7 @@ func (f *follower) load(part *bridge.CopyPart) error {
 	if f.loader = nil; err != nil {
 		return loadError(err)
 	}
-	f.data = newDataset(f.replica.config.Tenant, loaded, f.replica.checker, f.replica.config.MaxStaleness)
+	f.data = newDataset(f.replica.config.Tenant, loaded, f.replica.checker, f.replica.config.MaxStaleness, f.replica.log)
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"runtime/debug"
 	"strings"
 	"sync"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -47,6 +49,17 @@ type Config struct {
 	// MaxBytes is the maximum memory of the copy. If it needs more, the Replica deletes it and
 	// asks the cluster. 0 = no limit.
 	MaxBytes int64
+
+	// DecisionLog gets one line of JSON for each check and list that the copy answers, as "pemba serve
+	// --decision-log" writes them. Servers never see these. One goroutine writes whole lines; if it is
+	// too slow, lines are dropped. See docs/decisions.md. nil = no log.
+	DecisionLog io.Writer
+
+	// DecisionSample is the share of lines to record, such as "allowed=0.01,denied=1". Default: all.
+	DecisionSample string
+
+	// DecisionContext also records context and contextual tuples, which may be secret.
+	DecisionContext bool
 }
 
 const (
@@ -75,6 +88,7 @@ type Replica struct {
 	client  *client.Client
 	config  Config
 	checker *check.Checker
+	log     *decisionlog.Log    // nil = none
 	covered map[permission]bool // nil = all
 	data    atomic.Pointer[dataset]
 	remote  chan struct{} // holds one element for each question that waits for the cluster
@@ -100,6 +114,10 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 	if err != nil {
 		return nil, fmt.Errorf("open replica: %w", err)
 	}
+	sample, err := decisionlog.ParseSample(config.DecisionSample)
+	if err != nil {
+		return nil, fmt.Errorf("open replica: DecisionSample: %w", err)
+	}
 	tenant, _ := effectiveRead(c, config.Tenant, client.Any())
 	config.Tenant = cmp.Or(tenant, defaultTenant)
 	checker, err := check.New(check.Options{MaxCost: cacheBytes})
@@ -109,6 +127,9 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 	r := &Replica{
 		client: c, config: config, checker: checker, remote: make(chan struct{}, config.MaxRemote),
 		done: make(chan struct{}), changed: make(chan struct{}),
+	}
+	if config.DecisionLog != nil {
+		r.log = decisionlog.New(config.DecisionLog, decisionlog.Config{Sample: sample, Context: config.DecisionContext})
 	}
 	if len(config.Permissions) > 0 {
 		r.covered = map[permission]bool{}
@@ -126,12 +147,13 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 	return r, nil
 }
 
-// Close deletes the copy. The cluster answers later questions.
+// Close deletes the copy. The cluster answers later questions. Close waits up to 5 s for the rest
+// of Config.DecisionLog, and returns an error if it was not written.
 func (r *Replica) Close() error {
 	r.stop()
 	<-r.done
 	r.checker.Close()
-	return nil
+	return r.log.Close()
 }
 
 // Wait returns when the copy is complete. It fails when ctx ends, and immediately if the copy
@@ -178,11 +200,13 @@ type Status struct {
 	Local  uint64            // answers from the copy
 	Remote map[Reason]uint64 // questions that the cluster was asked, by reason
 	Lost   uint64            // copies that were deleted because their number of tuples was wrong
+
+	DroppedLines uint64 // of Config.DecisionLog
 }
 
 // Status returns the current status, for metrics and logs.
 func (r *Replica) Status() Status {
-	s := Status{Remote: map[Reason]uint64{}, Local: r.counts.local.sum(), Lost: r.counts.lost.Load()}
+	s := Status{Remote: map[Reason]uint64{}, Local: r.counts.local.sum(), Lost: r.counts.lost.Load(), DroppedLines: r.log.Dropped()}
 	for why := range r.counts.remote {
 		if n := r.counts.remote[why].Load(); n > 0 {
 			s.Remote[reasons[why]] = n

@@ -123,6 +123,12 @@ groups:
         annotations:
           summary: Changes are missing in the audit trail of node {{ $labels.instance }}.
           runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#the-audit-trail-has-a-gap
+      - alert: PembaDecisionsDropped
+        expr: increase(pemba_decision_log_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The decision log of node {{ $labels.instance }} drops lines.
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#the-decision-log-drops-lines
       - alert: PembaBackupFailed
         expr: max(pemba_backup_failed) == 1
         for: 15m

@@ -28,6 +28,7 @@ tests:
       - {series: 'pemba_reload_failed{instance="n1",files="keys"}', values: 0x200}
       - {series: 'pemba_clock_off_seconds{instance="n1"}', values: 0x200}
       - {series: 'pemba_audit_gaps{instance="n1"}', values: 1x200}
+      - {series: 'pemba_decision_log_dropped_total{instance="n1"}', values: 5x200}
       - {series: 'pemba_backup_failed{instance="n1"}', values: 0x200}
       - {series: 'pemba_backup_last_success_timestamp_seconds{instance="n1"}', values: 0x200}
     promql_expr_test:
@@ -56,6 +57,7 @@ tests:
       - {series: 'pemba_reload_failed{instance="n1",files="keys"}', values: 1x200}
       - {series: 'pemba_clock_off_seconds{instance="n1"}', values: -3x200}
       - {series: 'pemba_audit_gaps{instance="n1"}', values: 0x100 1x100}
+      - {series: 'pemba_decision_log_dropped_total{instance="n1"}', values: 0+5x200}
       - {series: 'pemba_backup_failed{instance="n1"}', values: 1x200}
       - {series: 'pemba_backup_last_success_timestamp_seconds{instance="n1"}', values: -200000x200}
     promql_expr_test:
@@ -68,6 +70,7 @@ tests:
           - {labels: '{alertname="PembaBackupOld"}', value: 1}
           - {labels: '{alertname="PembaCertificateExpires"}', value: 1}
           - {labels: '{alertname="PembaClockOff"}', value: 1}
+          - {labels: '{alertname="PembaDecisionsDropped"}', value: 1}
           - {labels: '{alertname="PembaDiskLow"}', value: 1}
           - {labels: '{alertname="PembaElections"}', value: 1}
           - {labels: '{alertname="PembaErrors"}', value: 1}

@@ -40,8 +40,10 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 		return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "through",
 			Message: fmt.Sprintf("%d relations are more than the limit of %d", len(through), maxThrough), Fix: "name only relations that arrows use"}
 	}
+	entry := r.entry("candidates")
 	p, err := s.Viewpoint(ctx, r.Tenant, r.Consistency)
 	if err != nil {
+		p.recordList(ctx, &entry, err)
 		return nil, err
 	}
 	t := task{scheduler: s.scheduler}
@@ -58,8 +60,10 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 		return !found.TooMany
 	})
 	spendReads(ctx, cost.Reads)
+	entry.Count, entry.Reads = len(found.All), cost.Reads
 	if err != nil {
-		return nil, listError(err)
+		found, err = nil, listError(err)
 	}
-	return found, nil
+	p.recordList(ctx, &entry, err)
+	return found, err
 }

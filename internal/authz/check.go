@@ -56,7 +56,7 @@ type CheckAnswer struct {
 func (s *Service) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error) {
 	p, err := s.Viewpoint(ctx, r.Tenant, r.Consistency)
 	if err != nil {
-		return CheckAnswer{}, err
+		return CheckAnswer{}, p.FailCheck(ctx, &r.Question, r.Contextual, err)
 	}
 	a, err := p.CheckWith(ctx, &r.Question, r.Contextual)
 	if err != nil {
@@ -96,7 +96,7 @@ type BatchAnswer struct {
 func (s *Service) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
 	p, err := s.Viewpoint(ctx, r.Tenant, r.Consistency)
 	if err != nil {
-		return BatchAnswer{}, err
+		return BatchAnswer{}, p.FailChecks(ctx, r.Questions, r.Contextual, err)
 	}
 	out := BatchAnswer{Results: make([]BatchResult, len(r.Questions)), Token: p.Token, Revision: p.Revision(), Time: p.Time}
 	p.CheckAll(ctx, r.Questions, r.Contextual, out.Results)

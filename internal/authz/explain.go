@@ -1,6 +1,7 @@
 package authz
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -114,6 +115,9 @@ type ExplainRequest struct {
 	Remedies   bool // also search for remedies
 	Sufficient bool // also look for the tuples that a test needs
 	Audit      bool // also look into the audit trail, which requires ScopeAudit
+
+	Time  int64  // at which expiries are evaluated, Unix nanoseconds; 0 = now.
+	Model string // of a store; "" = the schema in force
 }
 
 // Explain answers a question like Check, without the cache, and returns the reasons.
@@ -128,10 +132,13 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 		return nil, err
 	}
 	g, _, err := s.graphOf(ctx, v)
+	if err == nil && r.Model != "" {
+		g, _, err = s.modelGraph(ctx, v, r.Model)
+	}
 	if err != nil {
 		return nil, err
 	}
-	now, t := s.timeOf(v), &task{scheduler: s.scheduler}
+	now, t := cmp.Or(r.Time, s.timeOf(v)), &task{scheduler: s.scheduler}
 	defer t.release()
 	q := graph.Question{
 		Object: r.Object, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),

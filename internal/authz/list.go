@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -61,6 +62,9 @@ type List struct {
 	done  bool   // there are no more results
 
 	progress graph.Progress // of walk
+
+	origin Viewpoint // only for the decision log
+	entry  decisionlog.Entry
 }
 
 // ListObjects returns the objects for which Check would not answer "denied".
@@ -79,16 +83,21 @@ func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	}
 	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d)
 	if err != nil {
+		l.origin.recordList(ctx, new(r.entry("objects")), err)
 		return nil, err
 	}
 	return l.ofObjects(r), nil
+}
+
+func (r *ListObjectsRequest) entry(list string) decisionlog.Entry {
+	return decisionlog.Entry{List: list, Type: r.Type, Permission: r.Permission, Subject: r.Subject, Context: r.Context, Contextual: r.Contextual}
 }
 
 // ListObjects is Service.ListObjects at p. It ignores tenant, model, consistency and cursor.
 func (p *Viewpoint) ListObjects(r ListObjectsRequest) *List { return p.list().ofObjects(r) }
 
 func (l *List) ofObjects(r ListObjectsRequest) *List {
-	l.limit = r.Limit
+	l.limit, l.entry = r.Limit, r.entry("objects")
 	q := graph.ObjectsQuestion{
 		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
 		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
@@ -109,16 +118,25 @@ func (s *Service) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	}
 	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d)
 	if err != nil {
+		l.origin.recordList(ctx, new(r.entry()), err)
 		return nil, err
 	}
 	return l.ofSubjects(r), nil
+}
+
+func (r *ListSubjectsRequest) entry() decisionlog.Entry {
+	e := decisionlog.Entry{List: "subjects", Type: r.Type, Object: r.Object, Permission: r.Permission, Context: r.Context, Contextual: r.Contextual}
+	if r.Relation != "" {
+		e.Type += "#" + r.Relation
+	}
+	return e
 }
 
 // ListSubjects is Service.ListSubjects at p. It ignores tenant, model, consistency and cursor.
 func (p *Viewpoint) ListSubjects(r ListSubjectsRequest) *List { return p.list().ofSubjects(r) }
 
 func (l *List) ofSubjects(r ListSubjectsRequest) *List {
-	l.limit = r.Limit
+	l.limit, l.entry = r.Limit, r.entry()
 	q := graph.SubjectsQuestion{
 		Object: r.Object, Permission: r.Permission, Type: r.Type, Relation: r.Relation, Exceptions: r.Exceptions,
 		Context: r.Context, Contextual: r.Contextual, Now: l.Time, Limits: l.page.service.opts.Limits, Scheduler: l.task, Prefix: r.Prefix,
@@ -132,9 +150,10 @@ func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 
 func (p *Viewpoint) list() *List {
 	first := &page{service: p.service, view: p.view, graph: p.graph, now: p.Time}
-	return &List{Token: p.Token, Revision: p.Revision(), Time: p.Time, page: first, task: &task{scheduler: p.service.scheduler}}
+	return &List{Token: p.Token, Revision: p.Revision(), Time: p.Time, page: first, origin: *p, task: &task{scheduler: p.service.scheduler}}
 }
 
+// list returns a list without its question. With an error, the list has only its origin.
 func (s *Service) list(ctx context.Context, tenant, model string, c Consistency, from string, query digest) (*List, error) {
 	if model != "" {
 		query.add("model", model)
@@ -143,16 +162,21 @@ func (s *Service) list(ctx context.Context, tenant, model string, c Consistency,
 	if err == nil && model != "" {
 		p.graph, _, err = s.modelGraph(ctx, p.view, model)
 	}
-	if err != nil {
-		return nil, err
+	origin := Viewpoint{service: s, tenant: tenant, level: c.Level, Model: model}
+	if from != "" {
+		origin.level = Exactly
 	}
-	l := &List{Token: s.token(p.view), Revision: p.view.Revision(), Time: p.now, page: p, task: &task{scheduler: s.scheduler}}
+	if err != nil {
+		return &List{origin: origin}, err
+	}
+	origin.view, origin.Token, origin.Time = p.view, s.token(p.view), p.now
+	l := &List{Token: origin.Token, Revision: p.view.Revision(), Time: p.now, page: p, origin: origin, task: &task{scheduler: s.scheduler}}
 	if p.position == nil {
 		return l, nil
 	}
 	at, n := binary.Uvarint(p.position)
 	if n != len(p.position) || n <= 0 {
-		return nil, internal(fmt.Errorf("cursor of a list has position %x", p.position))
+		return l, internal(fmt.Errorf("cursor of a list has position %x", p.position))
 	}
 	l.at = at
 	return l, nil
@@ -162,7 +186,7 @@ func (s *Service) list(ctx context.Context, tenant, model string, c Consistency,
 // Errors have type *Error. yield must call ReleaseSlot before it blocks.
 func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 	defer l.ReleaseSlot()
-	remaining, stopped := l.limit, false
+	remaining, stopped, isAbandoned := l.limit, false, false
 	err := l.walkPage(ctx, func(r Listed) bool {
 		if l.limit > 0 && remaining == 0 { // there are more results
 			stopped = true
@@ -173,14 +197,19 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 		if r.Err != nil {
 			r.Err = questionError(r.Err)
 		}
-		stopped = !yield(r)
+		l.entry.Count++
+		isAbandoned = !yield(r)
+		stopped = isAbandoned
 		return !stopped
 	})
 	if err != nil {
-		return listError(err)
+		err = listError(err)
 	}
-	l.done = !stopped
-	return nil
+	if !isAbandoned || !l.origin.service.isReader { // the cluster gets what a replica abandons
+		l.origin.recordList(ctx, &l.entry, err)
+	}
+	l.done = !stopped && err == nil
+	return err
 }
 
 // ReleaseSlot returns the list's slot so that other expensive questions can run. The list

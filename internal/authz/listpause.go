@@ -52,6 +52,7 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 	if l.limit == 0 || l.noIDs || l.at+uint64(l.limit) < minPausePosition || p.query == [16]byte{} {
 		cost, err := l.walk(ctx, l.at, take)
 		spendReads(ctx, cost.Reads)
+		l.entry.Reads += cost.Reads
 		return err
 	}
 	key, own := listKey{p.query, p.graph, p.view.Incarnation(), p.view.Revision(), p.now}, l.task
@@ -85,6 +86,7 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	w.Context, w.take = ctx, func(r Listed) bool { return r.Position <= l.at || take(r) }
 	_, isPaused := w.resume()
 	spendReads(ctx, w.progress.Reads-w.charged)
+	l.entry.Reads += w.progress.Reads - w.charged
 	w.task.release()
 	cancel() // so that a walk that is stopped never waits for a slot
 	l.task = &task{scheduler: w.task.scheduler}

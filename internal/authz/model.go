@@ -186,16 +186,16 @@ func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte
 func (s *Service) StoreViewpoint(ctx context.Context, storeID, model string, level Level) (Viewpoint, error) {
 	v, err := s.storeView(ctx, storeID, level)
 	if err != nil {
-		return Viewpoint{}, err
+		return Viewpoint{service: s, tenant: storeID, level: level}, err
 	}
 	g, id, err := s.modelGraph(ctx, v, model)
 	if err != nil {
 		if level == Any && (hasReason(err, "UNKNOWN_MODEL") || hasReason(err, "NO_MODEL")) {
 			return s.StoreViewpoint(ctx, storeID, model, Latest)
 		}
-		return Viewpoint{}, err
+		return Viewpoint{service: s, tenant: storeID, level: level}, err
 	}
-	return Viewpoint{service: s, view: v, graph: g, Model: id, Token: s.token(v), Time: s.timeOf(v)}, nil
+	return Viewpoint{service: s, view: v, graph: g, tenant: storeID, level: level, Model: id, Token: s.token(v), Time: s.timeOf(v)}, nil
 }
 
 // modelGraph returns a compiled model, "" = the newest, and its ID. Models with different texts

@@ -3,6 +3,9 @@ package authz
 import (
 	"context"
 	"slices"
+
+	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // ListedPermission is a permission with the decision of Check. It is never denied.
@@ -28,16 +31,10 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 	out := &PermissionsAnswer{Token: p.Token, Time: p.Time}
 	definition := p.graph.Schema().Definition(r.Object.Type)
 	if definition == nil {
-		_, err := p.CheckWith(ctx, &r.Question, r.Contextual) // describes the error
-		return nil, err
+		return nil, p.Validate(&r.Question, r.Contextual) // describes the error
 	}
 	names := definition.Permissions()
-	questions, results := make([]Question, len(names)), make([]BatchResult, len(names))
-	for i, name := range names {
-		questions[i] = r.Question
-		questions[i].Permission = name
-	}
-	p.CheckAll(ctx, questions, r.Contextual, results)
+	results := p.CheckPermissions(ctx, r.Question, names, r.Contextual)
 	isValid := func(r BatchResult) bool { return r.Err == nil || r.Err.(*Error).Code != Invalid }
 	if len(results) > 0 && !slices.ContainsFunc(results, isValid) {
 		return nil, results[0].Err // the request is wrong, not a permission
@@ -48,4 +45,24 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 		}
 	}
 	return out, nil
+}
+
+// CheckPermissions answers q for each of the permissions. It is recorded as one list, not as checks.
+func (p *Viewpoint) CheckPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple) []BatchResult {
+	questions, results := slices.Repeat([]Question{q}, len(permissions)), make([]BatchResult, len(permissions))
+	for i, name := range permissions {
+		questions[i].Permission = name
+	}
+	p.decideEach(ctx, questions, func(int) []tuple.Tuple { return contextual }, results)
+	e := decisionlog.Entry{List: "permissions", Object: q.Object, Subject: q.Subject, Context: q.Context, Contextual: contextual}
+	var err error
+	for _, r := range results {
+		if e.Reads += r.Reads; r.Err != nil {
+			err = r.Err
+		} else if r.Decision != Denied {
+			e.Count++
+		}
+	}
+	p.recordList(ctx, &e, err)
+	return results
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -49,6 +50,10 @@ type Options struct {
 	MinReplicaVersion string
 	// StartSpan starts tracing spans. nil = no tracing.
 	StartSpan StartSpan
+	// DecisionLog gets a line for each check and list. nil = there is no log.
+	DecisionLog *decisionlog.Log
+	// Origin returns the caller and the trace of a request, for DecisionLog. nil = they are unknown.
+	Origin func(ctx context.Context) (caller, traceID string)
 }
 
 // DefaultMaxStaleness is the default of Options.MaxStaleness.
@@ -76,6 +81,8 @@ type core struct {
 	foreign     foreignTokens
 	cluster     atomic.Pointer[clusterName]
 	pausedWalks pausedWalks
+	checks      *checkCounts
+	isReader    bool                            // see Reader
 	issued      [64]atomic.Pointer[issuedToken] // by tenant incarnation
 
 	newest     atomic.Pointer[Viewpoint] // without Time; see Reader.Refresh; nil = none is prepared
@@ -95,7 +102,7 @@ func New(node Node, checker *check.Checker, opts Options) *Service {
 	}
 	opts.Now = faulty.Clock(opts.Now)
 	return &Service{core: &core{
-		node: node, checker: checker, opts: opts,
+		node: node, checker: checker, opts: opts, checks: new(checkCounts),
 		scheduler:  newScheduler(runtime.GOMAXPROCS(0), opts.Caller),
 		graphs:     graphs{maxBytes: opts.SchemaCache, texts: map[textKey]*schemaText{}},
 		watchSlots: make(chan struct{}, max(runtime.GOMAXPROCS(0)/2, 1)),

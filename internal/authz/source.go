@@ -66,10 +66,12 @@ type Reader struct {
 
 // NewReader returns a Reader. The caller closes the checker after the last call has returned.
 func NewReader(from Source, checker *check.Checker, opts Options) *Reader {
-	return &Reader{service: New(struct { // the methods of a Reader need no operator
+	s := New(struct { // the methods of a Reader need no operator
 		Source
 		operator
-	}{Source: from}, checker, opts)}
+	}{Source: from}, checker, opts)
+	s.isReader = true
+	return &Reader{service: s}
 }
 
 // Refresh prepares the newest view of a tenant and compiles its schema, so that questions need not do so.
@@ -88,7 +90,7 @@ func (r *Reader) Refresh(ctx context.Context, tenant string) error {
 	}
 	g, _, err := s.graphOf(ctx, v)
 	if err == nil {
-		s.newest.Store(&Viewpoint{service: s, view: v, graph: g, Token: s.token(v)})
+		s.newest.Store(&Viewpoint{service: s, view: v, graph: g, tenant: tenant, Token: s.token(v)})
 	} else if ctx.Err() == nil {
 		r.refused, r.err = source, err
 	}

@@ -17,12 +17,15 @@ type Viewpoint struct {
 	view    store.View
 	graph   *graph.Graph
 	task    *task  // shared by all questions; nil = one task per question
+	tenant  string // as requested, for the decision log
+	level   Level  // likewise
 	Model   string // ID of the model in use; set by StoreViewpoint
 	Token   string
 	Time    int64 // the time at which expiries are evaluated, Unix nanoseconds
 }
 
-// Viewpoint returns a view that satisfies c. Errors have type *Error.
+// Viewpoint returns a view that satisfies c. Errors have type *Error. With an error, the
+// Viewpoint is only for FailCheck.
 func (s *Service) Viewpoint(ctx context.Context, tenant string, c Consistency) (Viewpoint, error) {
 	if p := s.newest.Load(); p != nil && c.Level == Any && tenant == p.view.Tenant() {
 		err := s.checkAge(ctx) // before the revision, which is then at least as new
@@ -34,13 +37,13 @@ func (s *Service) Viewpoint(ctx context.Context, tenant string, c Consistency) (
 	}
 	v, err := s.view(ctx, tenant, c)
 	if err != nil {
-		return Viewpoint{}, err
+		return Viewpoint{service: s, tenant: tenant, level: c.Level}, err
 	}
 	g, _, err := s.graphOf(ctx, v)
 	if err != nil {
-		return Viewpoint{}, err
+		return Viewpoint{service: s, tenant: tenant, level: c.Level}, err
 	}
-	return Viewpoint{service: s, view: v, graph: g, Token: s.token(v), Time: s.timeOf(v)}, nil
+	return Viewpoint{service: s, view: v, graph: g, tenant: tenant, level: c.Level, Token: s.token(v), Time: s.timeOf(v)}, nil
 }
 
 // taskOr returns the shared task, or own if there is none.
@@ -75,8 +78,11 @@ func (p *Viewpoint) CheckWith(ctx context.Context, q *Question, contextual []tup
 	a, err := p.service.checker.Check(ctx, p.graph, p.view, buffer.put(0, p, q, contextual))
 	spendReads(ctx, a.Reads)
 	if err != nil {
-		return Answer{}, questionError(err)
+		err = questionError(err)
+		p.recordCheck(ctx, q, contextual, &a, err)
+		return Answer{}, err
 	}
+	p.recordCheck(ctx, q, contextual, &a, nil)
 	return a, nil
 }
 
@@ -90,6 +96,12 @@ func (p *Viewpoint) CheckAll(ctx context.Context, qs []Question, contextual []tu
 
 // CheckEach is CheckAll with other contextual tuples for each question, by its index.
 func (p *Viewpoint) CheckEach(ctx context.Context, qs []Question, contextual func(int) []tuple.Tuple, out []BatchResult) {
+	p.decideEach(ctx, qs, contextual, out)
+	p.recordChecks(ctx, qs, contextual, out)
+}
+
+// decideEach is CheckEach, but records nothing.
+func (p *Viewpoint) decideEach(ctx context.Context, qs []Question, contextual func(int) []tuple.Tuple, out []BatchResult) {
 	if len(qs) == 0 {
 		return
 	}
@@ -134,7 +146,7 @@ func (p *Viewpoint) ExplainAll(ctx context.Context, qs []Question, use func(i in
 	defer t.release()
 	for i, q := range qs {
 		if err := t.Pause(ctx); err != nil {
-			return contextError(err)
+			return p.FailChecks(ctx, qs[i:], nil, contextError(err))
 		}
 		e, err := p.graph.Explain(ctx, p.view, &graph.Question{
 			Object: q.Object, Permission: q.Permission, Subjects: append([]tuple.Subject{q.Subject}, q.Implied...),
@@ -142,10 +154,12 @@ func (p *Viewpoint) ExplainAll(ctx context.Context, qs []Question, use func(i in
 		})
 		spendReads(ctx, e.TotalReads)
 		if err != nil {
-			use(i, BatchResult{Err: questionError(err)}, nil)
+			use(i, BatchResult{Err: p.FailCheck(ctx, &q, nil, questionError(err))}, nil)
 			continue
 		}
-		use(i, BatchResult{Answer: Answer{Decision: e.Decision, Missing: e.Missing, Steps: e.Steps, Reads: e.Reads, Since: e.Since, Until: e.Until}}, e.Root)
+		a := Answer{Decision: e.Decision, Missing: e.Missing, Steps: e.Steps, Reads: e.Reads, Since: e.Since, Until: e.Until}
+		p.recordCheck(ctx, &q, nil, &a, nil)
+		use(i, BatchResult{Answer: a}, e.Root)
 	}
 	return nil
 }

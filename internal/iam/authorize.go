@@ -42,8 +42,13 @@ const maxPath = 128
 // on it grant, and otherwise inherits from the next element. From the first
 // registered element on, the stored hierarchy decides; the path may end there and
 // must not contradict it. If no element is registered, the answer is denied.
-func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (Authorized, error) {
+func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Authorized, err error) {
 	v, err := s.tenant.View(ctx, r.Consistency)
+	defer func() {
+		s.tenant.RecordCheck(ctx, &v, r.Consistency.Level, out.Allowed, err, func() authz.ReservedQuestion {
+			return recorded(out.Caller, r.Subject, Action{r.Permission, r.Path})
+		})
+	}()
 	if err != nil {
 		return Authorized{}, orNotInitialized(err)
 	}
@@ -54,7 +59,7 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (Authorize
 	if err != nil {
 		return Authorized{}, err
 	}
-	out := Authorized{Caller: caller, Token: v.Token}
+	out = Authorized{Caller: caller, Token: v.Token}
 	by, err := s.decide(ctx, &v, caller, r.Permission, r.Path)
 	if err != nil {
 		return out, err
@@ -67,6 +72,23 @@ func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (Authorize
 		}
 	}
 	return out, err
+}
+
+// recorded describes a question for the decision log. c is nil if the request has failed before its
+// identity was known; then the subject is the given one, if any.
+func recorded(c *Caller, given Subject, a Action) authz.ReservedQuestion {
+	switch {
+	case c == nil:
+	case c.IsAnonymous():
+		given = Subject{System, AllUsers}
+	default:
+		given = c.Subject
+	}
+	q := authz.ReservedQuestion{Permission: a.Permission, Subject: tuple.Subject{Type: string(given.Type), ID: given.ID}}
+	for _, r := range a.Path[:min(len(a.Path), maxPath)] {
+		q.Path = append(q.Path, r.Kind[:min(len(r.Kind), maxKind+1)]+"/"+r.ID[:min(len(r.ID), maxResourceID+1)])
+	}
+	return q
 }
 
 // orNotInitialized returns err, or the error for an IAM that is not initialized if the

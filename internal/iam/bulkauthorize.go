@@ -60,18 +60,28 @@ type BulkAnswer struct {
 
 // BulkAuthorize answers each action like Authorize. If one action fails with an
 // error, the whole request fails.
-func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (*BulkAnswer, error) {
+func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (_ *BulkAnswer, err error) {
 	actions, field, err := r.actions()
 	if err != nil {
 		return nil, err
 	}
 	authz.CountChecks(ctx, len(actions))
+	var (
+		view    authz.ReservedView
+		caller  *Caller
+		allowed [MaxActions]bool
+	)
+	defer func() {
+		for i, a := range actions {
+			s.tenant.RecordCheck(ctx, &view, r.Consistency.Level, allowed[i], err, func() authz.ReservedQuestion { return recorded(caller, r.Subject, a) })
+		}
+	}()
 	v, err := s.view(ctx, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
-	caller, err := s.callerOfRequest(v, r.Token, r.APIKey, r.Signature, r.Subject)
-	if err != nil {
+	view = *v
+	if caller, err = s.callerOfRequest(v, r.Token, r.APIKey, r.Signature, r.Subject); err != nil {
 		return nil, err
 	}
 	defer v.ShareTurn()()
@@ -81,12 +91,13 @@ func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (*BulkAnswe
 		if err != nil {
 			return nil, at(fmt.Sprintf("%s[%d]", field, i), err)
 		}
-		if result.Allowed && r.Filter != AllResults {
+		if allowed[i] = result.Allowed; result.Allowed && r.Filter != AllResults {
 			continue
 		}
 		result.Index = i
 		out.Results = append(out.Results, result)
 		if r.Filter == FirstFailed {
+			actions = actions[:i+1] // the others were not decided
 			break
 		}
 	}

@@ -78,6 +78,21 @@ func (t *Tracer) Part(ctx context.Context, name string) (context.Context, Span) 
 	return ctx, Span{span}
 }
 
+// TraceID returns the ID of the trace that the request of ctx belongs to, "" = none. That of the caller
+// is found without a Tracer, too.
+func TraceID(ctx context.Context) string {
+	at := trace.SpanContextFromContext(ctx)
+	if !at.IsValid() {
+		if parent := metadata.ValueFromIncomingContext(ctx, "traceparent"); len(parent) > 0 {
+			at = trace.SpanContextFromContext(propagation.TraceContext{}.Extract(ctx, header{parent: parent}))
+		}
+	}
+	if !at.IsValid() {
+		return ""
+	}
+	return at.TraceID().String()
+}
+
 // A Span is a traced request or a part of one. The zero value is an untraced one,
 // whose methods do nothing.
 type Span struct{ span trace.Span }

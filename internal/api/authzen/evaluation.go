@@ -23,7 +23,7 @@ func (s *server) Evaluation(ctx context.Context, r *pb.EvaluationRequest) (*pb.E
 	}
 	p, err := s.viewpoint(ctx, r.GetStoreId())
 	if err != nil {
-		return nil, err
+		return nil, p.FailCheck(ctx, &q, nil, err)
 	}
 	answer, err := p.CheckWith(ctx, &q, nil)
 	if err != nil && !isDenial(err) {
@@ -48,11 +48,10 @@ func (s *server) Evaluations(ctx context.Context, r *pb.EvaluationsRequest) (*pb
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.viewpoint(ctx, r.GetStoreId())
+	out, err := s.evaluate(ctx, r.GetStoreId(), items)
 	if err != nil {
 		return nil, err
 	}
-	out := evaluate(ctx, &p, items)
 	if semantic != pb.EvaluationsSemantic_execute_all {
 		final := semantic == pb.EvaluationsSemantic_permit_on_first_permit
 		if i := slices.IndexFunc(out, func(e *pb.EvaluationResponse) bool { return e.GetDecision() == final }); i >= 0 {
@@ -79,7 +78,7 @@ func withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error
 	return items, nil
 }
 
-func evaluate(ctx context.Context, p *authz.Viewpoint, items []*pb.EvaluationsItemRequest) []*pb.EvaluationResponse {
+func (s *server) evaluate(ctx context.Context, store string, items []*pb.EvaluationsItemRequest) ([]*pb.EvaluationResponse, error) {
 	out := make([]*pb.EvaluationResponse, len(items))
 	var questions []authz.Question
 	for i, item := range items {
@@ -89,6 +88,10 @@ func evaluate(ctx context.Context, p *authz.Viewpoint, items []*pb.EvaluationsIt
 			questions = append(questions, q)
 		}
 	}
+	p, err := s.viewpoint(ctx, store)
+	if err != nil {
+		return nil, p.FailChecks(ctx, questions, nil, err)
+	}
 	results := make([]authz.BatchResult, len(questions))
 	p.CheckAll(ctx, questions, nil, results)
 	for i := range out {
@@ -96,7 +99,7 @@ func evaluate(ctx context.Context, p *authz.Viewpoint, items []*pb.EvaluationsIt
 			out[i], results = newResponse(results[0].Answer, results[0].Err), results[1:]
 		}
 	}
-	return out
+	return out, nil
 }
 
 // newResponse translates an answer or its error. The context says why a denial is not final.

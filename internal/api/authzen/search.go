@@ -101,13 +101,8 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 		}
 		names = names[last+1:]
 	}
-	questions, results := slices.Repeat([]authz.Question{q}, len(names)), make([]authz.BatchResult, len(names))
-	for i, name := range names {
-		questions[i].Permission = name
-	}
-	p.CheckAll(ctx, questions, nil, results)
 	out := &pb.ActionSearchResponse{Page: &pb.PageResponse{}}
-	for i, result := range results {
+	for i, result := range p.CheckPermissions(ctx, q, names, nil) {
 		switch {
 		case result.Err != nil && !isDenial(result.Err):
 			return nil, result.Err

@@ -50,6 +50,8 @@ func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheck
 	p, err := s.service.Viewpoint(ctx, r.GetTenant(), asked)
 	if err == nil {
 		p.CheckAll(ctx, buffer.questions, contextual, buffer.results)
+	} else {
+		err = p.FailChecks(ctx, buffer.questions, contextual, err)
 	}
 	if span.Traced() {
 		traceBatch(span, buffer.results, p, err)

@@ -20,6 +20,8 @@ func (s *permissionServer) Check(ctx context.Context, r *pembav1.CheckRequest) (
 	p, err := s.service.Viewpoint(ctx, request.Tenant, request.Consistency)
 	if err == nil {
 		answer, err = p.CheckWith(ctx, &request.Question, request.Contextual)
+	} else {
+		err = p.FailCheck(ctx, &request.Question, request.Contextual, err)
 	}
 	if span.Traced() {
 		traceCheck(span, answer, p, err)

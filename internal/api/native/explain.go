@@ -98,8 +98,12 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	if err != nil {
 		return nil, withFieldPrefix("check", err)
 	}
+	at, err := decisionTimeOf(r.GetDecisionTime(), request.Consistency)
+	if err != nil {
+		return nil, err
+	}
 	e, err := s.service.Explain(ctx, authz.ExplainRequest{
-		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(),
+		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(), Time: at, Model: r.GetModel(),
 	})
 	if err != nil {
 		return nil, withFieldPrefix("check", atConsistency(err, request.Consistency))
@@ -134,6 +138,20 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 		reply.Until = timestamppb.New(time.Unix(0, e.Until))
 	}
 	return reply, nil
+}
+
+// decisionTimeOf translates the time of an earlier decision; 0 = there is none.
+func decisionTimeOf(t *timestamppb.Timestamp, c authz.Consistency) (int64, error) {
+	const field = "decision_time"
+	switch {
+	case t == nil:
+		return 0, nil
+	case !t.IsValid() || t.GetSeconds() <= 0 || t.GetSeconds() >= math.MaxInt64/int64(time.Second):
+		return 0, invalid(field, t.AsTime().Format(time.RFC3339), "use the time of a decision, from 1970 to 2262")
+	case c.Level != authz.Exactly:
+		return 0, invalid(field, t.AsTime().Format(time.RFC3339), "also set check.consistency.exactly to the token of the decision")
+	}
+	return t.AsTime().UnixNano(), nil
 }
 
 // protoStep translates an explanation. Kinds and outcomes have the same numbers

@@ -58,6 +58,7 @@ var jsonRequests = map[string]string{
 	"SchemaService/WriteSchema":         `{"schema": "definition a {"}`,
 	"SchemaService/ReadSchema":          `{}`,
 	"SchemaService/DescribeSchema":      `{}`,
+	"SchemaService/DiffChecks":          `{"schema": "definition user {}", "checks": [{"item": {"object": {"type": "doc", "id": "a"}, "permission": "view", "subject": {"type": "user", "id": "ann"}}}]}`,
 	"SchemaService/DiffSchema":          `{"schema": "definition user {}"}`,
 	"SchemaService/SchemaHistory":       `{}`,
 	"TenantService/CreateTenant":        `{"name": "_reserved"}`,

@@ -39,6 +39,7 @@ var (
 		"SchemaHistory":  {Kind: guard.KindCheck, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"ValidateSchema": {Kind: guard.KindRead, Scopes: authz.ScopeRead},
 		"DiffSchema":     {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", TimeoutFactor: 2}, // with maxImpactTime
+		"DiffChecks":     {Kind: guard.KindRead, Scopes: authz.ScopeRead | authz.ScopeCheck, Tenant: "tenant"},
 		"WriteSchema":    {Kind: guard.KindWrite, Scopes: authz.ScopeSchema, Tenant: "tenant"},
 	}
 

@@ -21,7 +21,7 @@ func (s *server) Check(ctx context.Context, r *fga.CheckRequest) (*fga.CheckResp
 	}
 	p, err := s.viewpoint(ctx, r)
 	if err != nil {
-		return nil, err
+		return nil, p.FailCheck(ctx, &q, contextual, err)
 	}
 	answer, err := p.CheckWith(ctx, &q, contextual)
 	allowed, err := isAllowed(answer.Decision, answer.Missing, err)
@@ -100,6 +100,9 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 	}
 	p, err := s.viewpoint(ctx, r)
 	if err != nil {
+		for i := range questions {
+			_ = p.FailCheck(ctx, &questions[i], contextual[i], err)
+		}
 		return nil, err
 	}
 	answers := make([]authz.BatchResult, len(questions))

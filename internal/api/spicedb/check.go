@@ -57,7 +57,7 @@ func (s *permissionServer) CheckPermission(ctx context.Context, r *v1.CheckPermi
 	}
 	p, err := s.viewpoint(ctx, r.GetConsistency())
 	if err != nil {
-		return nil, err
+		return nil, p.FailCheck(ctx, &q, nil, err)
 	}
 	reply := &v1.CheckPermissionResponse{CheckedAt: &v1.ZedToken{Token: p.Token}}
 	var a authz.Answer
@@ -101,7 +101,7 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 	}
 	p, err := s.viewpoint(ctx, r.GetConsistency())
 	if err != nil {
-		return nil, err
+		return nil, p.FailChecks(ctx, questions, nil, err)
 	}
 	var traces []*v1.DebugInformation
 	if !withTraces {

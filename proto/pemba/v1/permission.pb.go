@@ -1888,7 +1888,12 @@ type ExplainRequest struct {
 	// Also search the audit trail for who wrote the stored tuples of the reason, and when. The
 	// caller needs the right to read the trail. The search goes back as far as the deadline
 	// allows, up to 30 seconds.
-	Audit         bool `protobuf:"varint,4,opt,name=audit,proto3" json:"audit,omitempty"`
+	Audit bool `protobuf:"varint,4,opt,name=audit,proto3" json:"audit,omitempty"`
+	// Evaluate expiries at this time instead of now, to explain an earlier decision. It requires
+	// the consistency exactly, with the token of that decision.
+	DecisionTime *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=decision_time,json=decisionTime,proto3" json:"decision_time,omitempty"`
+	// ID of the model to use, if the tenant is an OpenFGA store; empty = the newest.
+	Model         string `protobuf:"bytes,6,opt,name=model,proto3" json:"model,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1949,6 +1954,20 @@ func (x *ExplainRequest) GetAudit() bool {
 		return x.Audit
 	}
 	return false
+}
+
+func (x *ExplainRequest) GetDecisionTime() *timestamppb.Timestamp {
+	if x != nil {
+		return x.DecisionTime
+	}
+	return nil
+}
+
+func (x *ExplainRequest) GetModel() string {
+	if x != nil {
+		return x.Model
+	}
+	return ""
 }
 
 // ExplainResponse is a decision with its reasons, or why there is none.
@@ -3790,14 +3809,16 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\x12CAVEAT_STATE_HOLDS\x10\x01\x12\x16\n" +
 	"\x12CAVEAT_STATE_FAILS\x10\x02\x12\x15\n" +
 	"\x11CAVEAT_STATE_OPEN\x10\x03\x12\x16\n" +
-	"\x12CAVEAT_STATE_ERROR\x10\x04\"\x90\x01\n" +
+	"\x12CAVEAT_STATE_ERROR\x10\x04\"\xe7\x01\n" +
 	"\x0eExplainRequest\x12,\n" +
 	"\x05check\x18\x01 \x01(\v2\x16.pemba.v1.CheckRequestR\x05check\x12\x1a\n" +
 	"\bremedies\x18\x02 \x01(\bR\bremedies\x12\x1e\n" +
 	"\n" +
 	"sufficient\x18\x03 \x01(\bR\n" +
 	"sufficient\x12\x14\n" +
-	"\x05audit\x18\x04 \x01(\bR\x05audit\"\x8a\x04\n" +
+	"\x05audit\x18\x04 \x01(\bR\x05audit\x12?\n" +
+	"\rdecision_time\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\fdecisionTime\x12\x14\n" +
+	"\x05model\x18\x06 \x01(\tR\x05model\"\x8a\x04\n" +
 	"\x0fExplainResponse\x12/\n" +
 	"\x06answer\x18\x01 \x01(\v2\x17.pemba.v1.CheckResponseR\x06answer\x12'\n" +
 	"\x03why\x18\x02 \x01(\v2\x15.pemba.v1.ExplainStepR\x03why\x12\x12\n" +
@@ -4088,82 +4109,83 @@ var file_pemba_v1_permission_proto_depIdxs = []int32{
 	2,   // 38: pemba.v1.ExpandNode.caveat:type_name -> pemba.v1.ExpandNode.CaveatState
 	19,  // 39: pemba.v1.ExpandNode.children:type_name -> pemba.v1.ExpandNode
 	29,  // 40: pemba.v1.ExplainRequest.check:type_name -> pemba.v1.CheckRequest
-	30,  // 41: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
-	27,  // 42: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
-	45,  // 43: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
-	45,  // 44: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
-	41,  // 45: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
-	26,  // 46: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
-	23,  // 47: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
-	22,  // 48: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
-	45,  // 49: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
-	43,  // 50: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
-	43,  // 51: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
-	43,  // 52: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
-	35,  // 53: pemba.v1.Remedy.permissions:type_name -> pemba.v1.Remedy.Effect
-	35,  // 54: pemba.v1.Remedy.objects:type_name -> pemba.v1.Remedy.Effect
-	35,  // 55: pemba.v1.Remedy.subjects:type_name -> pemba.v1.Remedy.Effect
-	24,  // 56: pemba.v1.Remedy.impact:type_name -> pemba.v1.PermissionImpact
-	25,  // 57: pemba.v1.PermissionImpact.gained:type_name -> pemba.v1.AccessChange
-	25,  // 58: pemba.v1.PermissionImpact.lost:type_name -> pemba.v1.AccessChange
-	25,  // 59: pemba.v1.PermissionImpact.uncertain:type_name -> pemba.v1.AccessChange
-	46,  // 60: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
-	42,  // 61: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
-	0,   // 62: pemba.v1.AccessChange.before:type_name -> pemba.v1.Decision
-	0,   // 63: pemba.v1.AccessChange.after:type_name -> pemba.v1.Decision
-	36,  // 64: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
-	3,   // 65: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
-	4,   // 66: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	46,  // 67: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
-	43,  // 68: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
-	40,  // 69: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	27,  // 70: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
-	46,  // 71: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
-	42,  // 72: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
-	43,  // 73: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 74: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
-	0,   // 75: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
-	28,  // 76: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
-	45,  // 77: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	32,  // 78: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
-	43,  // 79: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
-	44,  // 80: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
-	46,  // 81: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
-	42,  // 82: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
-	34,  // 83: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
-	45,  // 84: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
-	0,   // 85: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
-	28,  // 86: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
-	41,  // 87: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
-	37,  // 88: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
-	37,  // 89: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
-	38,  // 90: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
-	43,  // 91: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
-	40,  // 92: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
-	39,  // 93: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
-	45,  // 94: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
-	4,   // 95: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
-	29,  // 96: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
-	31,  // 97: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
-	5,   // 98: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
-	7,   // 99: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
-	11,  // 100: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
-	14,  // 101: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
-	17,  // 102: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
-	20,  // 103: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
-	30,  // 104: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
-	33,  // 105: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
-	6,   // 106: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
-	8,   // 107: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
-	12,  // 108: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
-	15,  // 109: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
-	18,  // 110: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
-	21,  // 111: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
-	104, // [104:112] is the sub-list for method output_type
-	96,  // [96:104] is the sub-list for method input_type
-	96,  // [96:96] is the sub-list for extension type_name
-	96,  // [96:96] is the sub-list for extension extendee
-	0,   // [0:96] is the sub-list for field type_name
+	45,  // 41: pemba.v1.ExplainRequest.decision_time:type_name -> google.protobuf.Timestamp
+	30,  // 42: pemba.v1.ExplainResponse.answer:type_name -> pemba.v1.CheckResponse
+	27,  // 43: pemba.v1.ExplainResponse.why:type_name -> pemba.v1.ExplainStep
+	45,  // 44: pemba.v1.ExplainResponse.since:type_name -> google.protobuf.Timestamp
+	45,  // 45: pemba.v1.ExplainResponse.until:type_name -> google.protobuf.Timestamp
+	41,  // 46: pemba.v1.ExplainResponse.error:type_name -> pemba.v1.Error
+	26,  // 47: pemba.v1.ExplainResponse.reason:type_name -> pemba.v1.Reason
+	23,  // 48: pemba.v1.ExplainResponse.remedies:type_name -> pemba.v1.Remedy
+	22,  // 49: pemba.v1.ExplainResponse.sufficient:type_name -> pemba.v1.SufficientTuples
+	45,  // 50: pemba.v1.ExplainResponse.audit_since:type_name -> google.protobuf.Timestamp
+	43,  // 51: pemba.v1.SufficientTuples.tuples:type_name -> pemba.v1.Tuple
+	43,  // 52: pemba.v1.Remedy.add:type_name -> pemba.v1.Tuple
+	43,  // 53: pemba.v1.Remedy.delete:type_name -> pemba.v1.Tuple
+	35,  // 54: pemba.v1.Remedy.permissions:type_name -> pemba.v1.Remedy.Effect
+	35,  // 55: pemba.v1.Remedy.objects:type_name -> pemba.v1.Remedy.Effect
+	35,  // 56: pemba.v1.Remedy.subjects:type_name -> pemba.v1.Remedy.Effect
+	24,  // 57: pemba.v1.Remedy.impact:type_name -> pemba.v1.PermissionImpact
+	25,  // 58: pemba.v1.PermissionImpact.gained:type_name -> pemba.v1.AccessChange
+	25,  // 59: pemba.v1.PermissionImpact.lost:type_name -> pemba.v1.AccessChange
+	25,  // 60: pemba.v1.PermissionImpact.uncertain:type_name -> pemba.v1.AccessChange
+	46,  // 61: pemba.v1.AccessChange.object:type_name -> pemba.v1.Object
+	42,  // 62: pemba.v1.AccessChange.subject:type_name -> pemba.v1.Subject
+	0,   // 63: pemba.v1.AccessChange.before:type_name -> pemba.v1.Decision
+	0,   // 64: pemba.v1.AccessChange.after:type_name -> pemba.v1.Decision
+	36,  // 65: pemba.v1.Reason.access:type_name -> pemba.v1.Reason.Access
+	3,   // 66: pemba.v1.ExplainStep.kind:type_name -> pemba.v1.ExplainStep.Kind
+	4,   // 67: pemba.v1.ExplainStep.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	46,  // 68: pemba.v1.ExplainStep.object:type_name -> pemba.v1.Object
+	43,  // 69: pemba.v1.ExplainStep.tuple:type_name -> pemba.v1.Tuple
+	40,  // 70: pemba.v1.ExplainStep.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	27,  // 71: pemba.v1.ExplainStep.children:type_name -> pemba.v1.ExplainStep
+	46,  // 72: pemba.v1.CheckRequest.object:type_name -> pemba.v1.Object
+	42,  // 73: pemba.v1.CheckRequest.subject:type_name -> pemba.v1.Subject
+	43,  // 74: pemba.v1.CheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 75: pemba.v1.CheckRequest.consistency:type_name -> pemba.v1.Consistency
+	0,   // 76: pemba.v1.CheckResponse.decision:type_name -> pemba.v1.Decision
+	28,  // 77: pemba.v1.CheckResponse.work:type_name -> pemba.v1.Work
+	45,  // 78: pemba.v1.CheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	32,  // 79: pemba.v1.BatchCheckRequest.items:type_name -> pemba.v1.BatchCheckItem
+	43,  // 80: pemba.v1.BatchCheckRequest.contextual_tuples:type_name -> pemba.v1.Tuple
+	44,  // 81: pemba.v1.BatchCheckRequest.consistency:type_name -> pemba.v1.Consistency
+	46,  // 82: pemba.v1.BatchCheckItem.object:type_name -> pemba.v1.Object
+	42,  // 83: pemba.v1.BatchCheckItem.subject:type_name -> pemba.v1.Subject
+	34,  // 84: pemba.v1.BatchCheckResponse.results:type_name -> pemba.v1.BatchCheckResult
+	45,  // 85: pemba.v1.BatchCheckResponse.decision_time:type_name -> google.protobuf.Timestamp
+	0,   // 86: pemba.v1.BatchCheckResult.decision:type_name -> pemba.v1.Decision
+	28,  // 87: pemba.v1.BatchCheckResult.work:type_name -> pemba.v1.Work
+	41,  // 88: pemba.v1.BatchCheckResult.error:type_name -> pemba.v1.Error
+	37,  // 89: pemba.v1.Reason.Access.granted_by:type_name -> pemba.v1.Reason.Path
+	37,  // 90: pemba.v1.Reason.Access.cancelled_by:type_name -> pemba.v1.Reason.Path
+	38,  // 91: pemba.v1.Reason.Path.tuples:type_name -> pemba.v1.Reason.PathTuple
+	43,  // 92: pemba.v1.Reason.PathTuple.tuple:type_name -> pemba.v1.Tuple
+	40,  // 93: pemba.v1.Reason.PathTuple.caveat:type_name -> pemba.v1.ExplainStep.CaveatUse
+	39,  // 94: pemba.v1.Reason.PathTuple.written:type_name -> pemba.v1.Reason.Written
+	45,  // 95: pemba.v1.Reason.Written.time:type_name -> google.protobuf.Timestamp
+	4,   // 96: pemba.v1.ExplainStep.CaveatUse.outcome:type_name -> pemba.v1.ExplainStep.Outcome
+	29,  // 97: pemba.v1.PermissionService.Check:input_type -> pemba.v1.CheckRequest
+	31,  // 98: pemba.v1.PermissionService.BatchCheck:input_type -> pemba.v1.BatchCheckRequest
+	5,   // 99: pemba.v1.PermissionService.StreamCheck:input_type -> pemba.v1.StreamCheckRequest
+	7,   // 100: pemba.v1.PermissionService.ListObjects:input_type -> pemba.v1.ListObjectsRequest
+	11,  // 101: pemba.v1.PermissionService.ListSubjects:input_type -> pemba.v1.ListSubjectsRequest
+	14,  // 102: pemba.v1.PermissionService.ListPermissions:input_type -> pemba.v1.ListPermissionsRequest
+	17,  // 103: pemba.v1.PermissionService.Expand:input_type -> pemba.v1.ExpandRequest
+	20,  // 104: pemba.v1.PermissionService.Explain:input_type -> pemba.v1.ExplainRequest
+	30,  // 105: pemba.v1.PermissionService.Check:output_type -> pemba.v1.CheckResponse
+	33,  // 106: pemba.v1.PermissionService.BatchCheck:output_type -> pemba.v1.BatchCheckResponse
+	6,   // 107: pemba.v1.PermissionService.StreamCheck:output_type -> pemba.v1.StreamCheckResponse
+	8,   // 108: pemba.v1.PermissionService.ListObjects:output_type -> pemba.v1.ListObjectsResponse
+	12,  // 109: pemba.v1.PermissionService.ListSubjects:output_type -> pemba.v1.ListSubjectsResponse
+	15,  // 110: pemba.v1.PermissionService.ListPermissions:output_type -> pemba.v1.ListPermissionsResponse
+	18,  // 111: pemba.v1.PermissionService.Expand:output_type -> pemba.v1.ExpandResponse
+	21,  // 112: pemba.v1.PermissionService.Explain:output_type -> pemba.v1.ExplainResponse
+	105, // [105:113] is the sub-list for method output_type
+	97,  // [97:105] is the sub-list for method input_type
+	97,  // [97:97] is the sub-list for extension type_name
+	97,  // [97:97] is the sub-list for extension extendee
+	0,   // [0:97] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_permission_proto_init() }

@@ -1353,6 +1353,144 @@ func (x *SchemaVersion) GetBytes() int64 {
 	return 0
 }
 
+// DiffChecksRequest is a schema with the checks to try it on.
+type DiffChecksRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name of the tenant; empty = "default".
+	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// See WriteSchemaRequest.schema.
+	Schema string `protobuf:"bytes,2,opt,name=schema,proto3" json:"schema,omitempty"`
+	// From 1 to 10,000 checks.
+	Checks []*DiffChecksRequest_Check `protobuf:"bytes,3,rep,name=checks,proto3" json:"checks,omitempty"`
+	// Selects the revision, and so the current schema.
+	Consistency   *Consistency `protobuf:"bytes,4,opt,name=consistency,proto3" json:"consistency,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiffChecksRequest) Reset() {
+	*x = DiffChecksRequest{}
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiffChecksRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiffChecksRequest) ProtoMessage() {}
+
+func (x *DiffChecksRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiffChecksRequest.ProtoReflect.Descriptor instead.
+func (*DiffChecksRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *DiffChecksRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *DiffChecksRequest) GetSchema() string {
+	if x != nil {
+		return x.Schema
+	}
+	return ""
+}
+
+func (x *DiffChecksRequest) GetChecks() []*DiffChecksRequest_Check {
+	if x != nil {
+		return x.Checks
+	}
+	return nil
+}
+
+func (x *DiffChecksRequest) GetConsistency() *Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return nil
+}
+
+// DiffChecksResponse has the checks that the schemas decide differently.
+type DiffChecksResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of the request.
+	Differences []*DiffChecksResponse_Difference `protobuf:"bytes,1,rep,name=differences,proto3" json:"differences,omitempty"`
+	// Number of checks that were compared, at least 1. The server stops after about a second:
+	// send the remaining ones again.
+	Compared uint32 `protobuf:"varint,2,opt,name=compared,proto3" json:"compared,omitempty"`
+	// Token of the revision that was read.
+	Token         string `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiffChecksResponse) Reset() {
+	*x = DiffChecksResponse{}
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiffChecksResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiffChecksResponse) ProtoMessage() {}
+
+func (x *DiffChecksResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiffChecksResponse.ProtoReflect.Descriptor instead.
+func (*DiffChecksResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *DiffChecksResponse) GetDifferences() []*DiffChecksResponse_Difference {
+	if x != nil {
+		return x.Differences
+	}
+	return nil
+}
+
+func (x *DiffChecksResponse) GetCompared() uint32 {
+	if x != nil {
+		return x.Compared
+	}
+	return 0
+}
+
+func (x *DiffChecksResponse) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
 // Relation is a relation or a permission.
 type ObjectType_Relation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1373,7 +1511,7 @@ type ObjectType_Relation struct {
 
 func (x *ObjectType_Relation) Reset() {
 	*x = ObjectType_Relation{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1385,7 +1523,7 @@ func (x *ObjectType_Relation) String() string {
 func (*ObjectType_Relation) ProtoMessage() {}
 
 func (x *ObjectType_Relation) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[19]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1455,7 +1593,7 @@ type ObjectType_SubjectKind struct {
 
 func (x *ObjectType_SubjectKind) Reset() {
 	*x = ObjectType_SubjectKind{}
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1467,7 +1605,7 @@ func (x *ObjectType_SubjectKind) String() string {
 func (*ObjectType_SubjectKind) ProtoMessage() {}
 
 func (x *ObjectType_SubjectKind) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_schema_service_proto_msgTypes[20]
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,11 +1656,139 @@ func (x *ObjectType_SubjectKind) GetExpiration() bool {
 	return false
 }
 
+// Check is a question with its contextual tuples.
+type DiffChecksRequest_Check struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Required. A subject with the ID "*" stands for one that no tuple names.
+	Item *BatchCheckItem `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"`
+	// See CheckRequest.contextual_tuples.
+	ContextualTuples []*Tuple `protobuf:"bytes,2,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *DiffChecksRequest_Check) Reset() {
+	*x = DiffChecksRequest_Check{}
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiffChecksRequest_Check) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiffChecksRequest_Check) ProtoMessage() {}
+
+func (x *DiffChecksRequest_Check) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiffChecksRequest_Check.ProtoReflect.Descriptor instead.
+func (*DiffChecksRequest_Check) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{19, 0}
+}
+
+func (x *DiffChecksRequest_Check) GetItem() *BatchCheckItem {
+	if x != nil {
+		return x.Item
+	}
+	return nil
+}
+
+func (x *DiffChecksRequest_Check) GetContextualTuples() []*Tuple {
+	if x != nil {
+		return x.ContextualTuples
+	}
+	return nil
+}
+
+// Difference is a check with two outcomes. Two errors are the same outcome.
+type DiffChecksResponse_Difference struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Position in the request, from 0.
+	Index uint32 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	// With the current schema; DECISION_UNSPECIFIED = the check fails.
+	Before Decision `protobuf:"varint,2,opt,name=before,proto3,enum=pemba.v1.Decision" json:"before,omitempty"`
+	// With the other schema; DECISION_UNSPECIFIED = the check fails.
+	After Decision `protobuf:"varint,3,opt,name=after,proto3,enum=pemba.v1.Decision" json:"after,omitempty"`
+	// Why the check fails with one of the schemas; see Error.reason.
+	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DiffChecksResponse_Difference) Reset() {
+	*x = DiffChecksResponse_Difference{}
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiffChecksResponse_Difference) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiffChecksResponse_Difference) ProtoMessage() {}
+
+func (x *DiffChecksResponse_Difference) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_schema_service_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiffChecksResponse_Difference.ProtoReflect.Descriptor instead.
+func (*DiffChecksResponse_Difference) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_schema_service_proto_rawDescGZIP(), []int{20, 0}
+}
+
+func (x *DiffChecksResponse_Difference) GetIndex() uint32 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *DiffChecksResponse_Difference) GetBefore() Decision {
+	if x != nil {
+		return x.Before
+	}
+	return Decision_DECISION_UNSPECIFIED
+}
+
+func (x *DiffChecksResponse_Difference) GetAfter() Decision {
+	if x != nil {
+		return x.After
+	}
+	return Decision_DECISION_UNSPECIFIED
+}
+
+func (x *DiffChecksResponse_Difference) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 var File_pemba_v1_schema_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpemba/v1/schema_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\"r\n" +
+	"\x1dpemba/v1/schema_service.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"r\n" +
 	"\x12WriteSchemaRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06schema\x18\x02 \x01(\tR\x06schema\x12,\n" +
@@ -1631,7 +1897,25 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\tR\x05token\";\n" +
 	"\rSchemaVersion\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\tR\x05token\x12\x14\n" +
-	"\x05bytes\x18\x02 \x01(\x03R\x05bytes2\xe9\x03\n" +
+	"\x05bytes\x18\x02 \x01(\x03R\x05bytes\"\xac\x02\n" +
+	"\x11DiffChecksRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
+	"\x06schema\x18\x02 \x01(\tR\x06schema\x129\n" +
+	"\x06checks\x18\x03 \x03(\v2!.pemba.v1.DiffChecksRequest.CheckR\x06checks\x127\n" +
+	"\vconsistency\x18\x04 \x01(\v2\x15.pemba.v1.ConsistencyR\vconsistency\x1as\n" +
+	"\x05Check\x12,\n" +
+	"\x04item\x18\x01 \x01(\v2\x18.pemba.v1.BatchCheckItemR\x04item\x12<\n" +
+	"\x11contextual_tuples\x18\x02 \x03(\v2\x0f.pemba.v1.TupleR\x10contextualTuples\"\xa4\x02\n" +
+	"\x12DiffChecksResponse\x12I\n" +
+	"\vdifferences\x18\x01 \x03(\v2'.pemba.v1.DiffChecksResponse.DifferenceR\vdifferences\x12\x1a\n" +
+	"\bcompared\x18\x02 \x01(\rR\bcompared\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\tR\x05token\x1a\x90\x01\n" +
+	"\n" +
+	"Difference\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\rR\x05index\x12*\n" +
+	"\x06before\x18\x02 \x01(\x0e2\x12.pemba.v1.DecisionR\x06before\x12(\n" +
+	"\x05after\x18\x03 \x01(\x0e2\x12.pemba.v1.DecisionR\x05after\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason2\xb2\x04\n" +
 	"\rSchemaService\x12J\n" +
 	"\vWriteSchema\x12\x1c.pemba.v1.WriteSchemaRequest\x1a\x1d.pemba.v1.WriteSchemaResponse\x12G\n" +
 	"\n" +
@@ -1639,7 +1923,9 @@ const file_pemba_v1_schema_service_proto_rawDesc = "" +
 	"\x0eDescribeSchema\x12\x1f.pemba.v1.DescribeSchemaRequest\x1a .pemba.v1.DescribeSchemaResponse\x12S\n" +
 	"\x0eValidateSchema\x12\x1f.pemba.v1.ValidateSchemaRequest\x1a .pemba.v1.ValidateSchemaResponse\x12G\n" +
 	"\n" +
-	"DiffSchema\x12\x1b.pemba.v1.DiffSchemaRequest\x1a\x1c.pemba.v1.DiffSchemaResponse\x12P\n" +
+	"DiffSchema\x12\x1b.pemba.v1.DiffSchemaRequest\x1a\x1c.pemba.v1.DiffSchemaResponse\x12G\n" +
+	"\n" +
+	"DiffChecks\x12\x1b.pemba.v1.DiffChecksRequest\x1a\x1c.pemba.v1.DiffChecksResponse\x12P\n" +
 	"\rSchemaHistory\x12\x1e.pemba.v1.SchemaHistoryRequest\x1a\x1f.pemba.v1.SchemaHistoryResponseB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
@@ -1655,71 +1941,87 @@ func file_pemba_v1_schema_service_proto_rawDescGZIP() []byte {
 }
 
 var file_pemba_v1_schema_service_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pemba_v1_schema_service_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_pemba_v1_schema_service_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_pemba_v1_schema_service_proto_goTypes = []any{
-	(SchemaChange_Kind)(0),         // 0: pemba.v1.SchemaChange.Kind
-	(*WriteSchemaRequest)(nil),     // 1: pemba.v1.WriteSchemaRequest
-	(*WriteSchemaResponse)(nil),    // 2: pemba.v1.WriteSchemaResponse
-	(*SchemaWarning)(nil),          // 3: pemba.v1.SchemaWarning
-	(*ReadSchemaRequest)(nil),      // 4: pemba.v1.ReadSchemaRequest
-	(*ReadSchemaResponse)(nil),     // 5: pemba.v1.ReadSchemaResponse
-	(*DescribeSchemaRequest)(nil),  // 6: pemba.v1.DescribeSchemaRequest
-	(*DescribeSchemaResponse)(nil), // 7: pemba.v1.DescribeSchemaResponse
-	(*ValidateSchemaRequest)(nil),  // 8: pemba.v1.ValidateSchemaRequest
-	(*ValidateSchemaResponse)(nil), // 9: pemba.v1.ValidateSchemaResponse
-	(*SchemaError)(nil),            // 10: pemba.v1.SchemaError
-	(*ObjectType)(nil),             // 11: pemba.v1.ObjectType
-	(*DiffSchemaRequest)(nil),      // 12: pemba.v1.DiffSchemaRequest
-	(*DiffSchemaResponse)(nil),     // 13: pemba.v1.DiffSchemaResponse
-	(*SchemaImpact)(nil),           // 14: pemba.v1.SchemaImpact
-	(*SchemaChange)(nil),           // 15: pemba.v1.SchemaChange
-	(*OrphanedTuples)(nil),         // 16: pemba.v1.OrphanedTuples
-	(*SchemaHistoryRequest)(nil),   // 17: pemba.v1.SchemaHistoryRequest
-	(*SchemaHistoryResponse)(nil),  // 18: pemba.v1.SchemaHistoryResponse
-	(*SchemaVersion)(nil),          // 19: pemba.v1.SchemaVersion
-	(*ObjectType_Relation)(nil),    // 20: pemba.v1.ObjectType.Relation
-	(*ObjectType_SubjectKind)(nil), // 21: pemba.v1.ObjectType.SubjectKind
-	(*Consistency)(nil),            // 22: pemba.v1.Consistency
-	(*durationpb.Duration)(nil),    // 23: google.protobuf.Duration
-	(*PermissionImpact)(nil),       // 24: pemba.v1.PermissionImpact
+	(SchemaChange_Kind)(0),                // 0: pemba.v1.SchemaChange.Kind
+	(*WriteSchemaRequest)(nil),            // 1: pemba.v1.WriteSchemaRequest
+	(*WriteSchemaResponse)(nil),           // 2: pemba.v1.WriteSchemaResponse
+	(*SchemaWarning)(nil),                 // 3: pemba.v1.SchemaWarning
+	(*ReadSchemaRequest)(nil),             // 4: pemba.v1.ReadSchemaRequest
+	(*ReadSchemaResponse)(nil),            // 5: pemba.v1.ReadSchemaResponse
+	(*DescribeSchemaRequest)(nil),         // 6: pemba.v1.DescribeSchemaRequest
+	(*DescribeSchemaResponse)(nil),        // 7: pemba.v1.DescribeSchemaResponse
+	(*ValidateSchemaRequest)(nil),         // 8: pemba.v1.ValidateSchemaRequest
+	(*ValidateSchemaResponse)(nil),        // 9: pemba.v1.ValidateSchemaResponse
+	(*SchemaError)(nil),                   // 10: pemba.v1.SchemaError
+	(*ObjectType)(nil),                    // 11: pemba.v1.ObjectType
+	(*DiffSchemaRequest)(nil),             // 12: pemba.v1.DiffSchemaRequest
+	(*DiffSchemaResponse)(nil),            // 13: pemba.v1.DiffSchemaResponse
+	(*SchemaImpact)(nil),                  // 14: pemba.v1.SchemaImpact
+	(*SchemaChange)(nil),                  // 15: pemba.v1.SchemaChange
+	(*OrphanedTuples)(nil),                // 16: pemba.v1.OrphanedTuples
+	(*SchemaHistoryRequest)(nil),          // 17: pemba.v1.SchemaHistoryRequest
+	(*SchemaHistoryResponse)(nil),         // 18: pemba.v1.SchemaHistoryResponse
+	(*SchemaVersion)(nil),                 // 19: pemba.v1.SchemaVersion
+	(*DiffChecksRequest)(nil),             // 20: pemba.v1.DiffChecksRequest
+	(*DiffChecksResponse)(nil),            // 21: pemba.v1.DiffChecksResponse
+	(*ObjectType_Relation)(nil),           // 22: pemba.v1.ObjectType.Relation
+	(*ObjectType_SubjectKind)(nil),        // 23: pemba.v1.ObjectType.SubjectKind
+	(*DiffChecksRequest_Check)(nil),       // 24: pemba.v1.DiffChecksRequest.Check
+	(*DiffChecksResponse_Difference)(nil), // 25: pemba.v1.DiffChecksResponse.Difference
+	(*Consistency)(nil),                   // 26: pemba.v1.Consistency
+	(*durationpb.Duration)(nil),           // 27: google.protobuf.Duration
+	(*PermissionImpact)(nil),              // 28: pemba.v1.PermissionImpact
+	(*BatchCheckItem)(nil),                // 29: pemba.v1.BatchCheckItem
+	(*Tuple)(nil),                         // 30: pemba.v1.Tuple
+	(Decision)(0),                         // 31: pemba.v1.Decision
 }
 var file_pemba_v1_schema_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
-	22, // 1: pemba.v1.ReadSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	22, // 2: pemba.v1.DescribeSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	26, // 1: pemba.v1.ReadSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	26, // 2: pemba.v1.DescribeSchemaRequest.consistency:type_name -> pemba.v1.Consistency
 	11, // 3: pemba.v1.DescribeSchemaResponse.types:type_name -> pemba.v1.ObjectType
 	10, // 4: pemba.v1.ValidateSchemaResponse.errors:type_name -> pemba.v1.SchemaError
 	3,  // 5: pemba.v1.ValidateSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
 	11, // 6: pemba.v1.ValidateSchemaResponse.types:type_name -> pemba.v1.ObjectType
-	20, // 7: pemba.v1.ObjectType.relations:type_name -> pemba.v1.ObjectType.Relation
-	22, // 8: pemba.v1.DiffSchemaRequest.consistency:type_name -> pemba.v1.Consistency
-	23, // 9: pemba.v1.DiffSchemaRequest.impact_time:type_name -> google.protobuf.Duration
+	22, // 7: pemba.v1.ObjectType.relations:type_name -> pemba.v1.ObjectType.Relation
+	26, // 8: pemba.v1.DiffSchemaRequest.consistency:type_name -> pemba.v1.Consistency
+	27, // 9: pemba.v1.DiffSchemaRequest.impact_time:type_name -> google.protobuf.Duration
 	15, // 10: pemba.v1.DiffSchemaResponse.changes:type_name -> pemba.v1.SchemaChange
 	16, // 11: pemba.v1.DiffSchemaResponse.orphans:type_name -> pemba.v1.OrphanedTuples
 	3,  // 12: pemba.v1.DiffSchemaResponse.warnings:type_name -> pemba.v1.SchemaWarning
 	14, // 13: pemba.v1.DiffSchemaResponse.impact:type_name -> pemba.v1.SchemaImpact
-	24, // 14: pemba.v1.SchemaImpact.permissions:type_name -> pemba.v1.PermissionImpact
+	28, // 14: pemba.v1.SchemaImpact.permissions:type_name -> pemba.v1.PermissionImpact
 	0,  // 15: pemba.v1.SchemaChange.kind:type_name -> pemba.v1.SchemaChange.Kind
-	22, // 16: pemba.v1.SchemaHistoryRequest.consistency:type_name -> pemba.v1.Consistency
+	26, // 16: pemba.v1.SchemaHistoryRequest.consistency:type_name -> pemba.v1.Consistency
 	19, // 17: pemba.v1.SchemaHistoryResponse.versions:type_name -> pemba.v1.SchemaVersion
-	21, // 18: pemba.v1.ObjectType.Relation.subject_kinds:type_name -> pemba.v1.ObjectType.SubjectKind
-	1,  // 19: pemba.v1.SchemaService.WriteSchema:input_type -> pemba.v1.WriteSchemaRequest
-	4,  // 20: pemba.v1.SchemaService.ReadSchema:input_type -> pemba.v1.ReadSchemaRequest
-	6,  // 21: pemba.v1.SchemaService.DescribeSchema:input_type -> pemba.v1.DescribeSchemaRequest
-	8,  // 22: pemba.v1.SchemaService.ValidateSchema:input_type -> pemba.v1.ValidateSchemaRequest
-	12, // 23: pemba.v1.SchemaService.DiffSchema:input_type -> pemba.v1.DiffSchemaRequest
-	17, // 24: pemba.v1.SchemaService.SchemaHistory:input_type -> pemba.v1.SchemaHistoryRequest
-	2,  // 25: pemba.v1.SchemaService.WriteSchema:output_type -> pemba.v1.WriteSchemaResponse
-	5,  // 26: pemba.v1.SchemaService.ReadSchema:output_type -> pemba.v1.ReadSchemaResponse
-	7,  // 27: pemba.v1.SchemaService.DescribeSchema:output_type -> pemba.v1.DescribeSchemaResponse
-	9,  // 28: pemba.v1.SchemaService.ValidateSchema:output_type -> pemba.v1.ValidateSchemaResponse
-	13, // 29: pemba.v1.SchemaService.DiffSchema:output_type -> pemba.v1.DiffSchemaResponse
-	18, // 30: pemba.v1.SchemaService.SchemaHistory:output_type -> pemba.v1.SchemaHistoryResponse
-	25, // [25:31] is the sub-list for method output_type
-	19, // [19:25] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	24, // 18: pemba.v1.DiffChecksRequest.checks:type_name -> pemba.v1.DiffChecksRequest.Check
+	26, // 19: pemba.v1.DiffChecksRequest.consistency:type_name -> pemba.v1.Consistency
+	25, // 20: pemba.v1.DiffChecksResponse.differences:type_name -> pemba.v1.DiffChecksResponse.Difference
+	23, // 21: pemba.v1.ObjectType.Relation.subject_kinds:type_name -> pemba.v1.ObjectType.SubjectKind
+	29, // 22: pemba.v1.DiffChecksRequest.Check.item:type_name -> pemba.v1.BatchCheckItem
+	30, // 23: pemba.v1.DiffChecksRequest.Check.contextual_tuples:type_name -> pemba.v1.Tuple
+	31, // 24: pemba.v1.DiffChecksResponse.Difference.before:type_name -> pemba.v1.Decision
+	31, // 25: pemba.v1.DiffChecksResponse.Difference.after:type_name -> pemba.v1.Decision
+	1,  // 26: pemba.v1.SchemaService.WriteSchema:input_type -> pemba.v1.WriteSchemaRequest
+	4,  // 27: pemba.v1.SchemaService.ReadSchema:input_type -> pemba.v1.ReadSchemaRequest
+	6,  // 28: pemba.v1.SchemaService.DescribeSchema:input_type -> pemba.v1.DescribeSchemaRequest
+	8,  // 29: pemba.v1.SchemaService.ValidateSchema:input_type -> pemba.v1.ValidateSchemaRequest
+	12, // 30: pemba.v1.SchemaService.DiffSchema:input_type -> pemba.v1.DiffSchemaRequest
+	20, // 31: pemba.v1.SchemaService.DiffChecks:input_type -> pemba.v1.DiffChecksRequest
+	17, // 32: pemba.v1.SchemaService.SchemaHistory:input_type -> pemba.v1.SchemaHistoryRequest
+	2,  // 33: pemba.v1.SchemaService.WriteSchema:output_type -> pemba.v1.WriteSchemaResponse
+	5,  // 34: pemba.v1.SchemaService.ReadSchema:output_type -> pemba.v1.ReadSchemaResponse
+	7,  // 35: pemba.v1.SchemaService.DescribeSchema:output_type -> pemba.v1.DescribeSchemaResponse
+	9,  // 36: pemba.v1.SchemaService.ValidateSchema:output_type -> pemba.v1.ValidateSchemaResponse
+	13, // 37: pemba.v1.SchemaService.DiffSchema:output_type -> pemba.v1.DiffSchemaResponse
+	21, // 38: pemba.v1.SchemaService.DiffChecks:output_type -> pemba.v1.DiffChecksResponse
+	18, // 39: pemba.v1.SchemaService.SchemaHistory:output_type -> pemba.v1.SchemaHistoryResponse
+	33, // [33:40] is the sub-list for method output_type
+	26, // [26:33] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_pemba_v1_schema_service_proto_init() }
@@ -1729,13 +2031,14 @@ func file_pemba_v1_schema_service_proto_init() {
 	}
 	file_pemba_v1_consistency_proto_init()
 	file_pemba_v1_permission_proto_init()
+	file_pemba_v1_tuple_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_schema_service_proto_rawDesc), len(file_pemba_v1_schema_service_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   21,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

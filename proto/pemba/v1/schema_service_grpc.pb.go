@@ -24,6 +24,7 @@ const (
 	SchemaService_DescribeSchema_FullMethodName = "/pemba.v1.SchemaService/DescribeSchema"
 	SchemaService_ValidateSchema_FullMethodName = "/pemba.v1.SchemaService/ValidateSchema"
 	SchemaService_DiffSchema_FullMethodName     = "/pemba.v1.SchemaService/DiffSchema"
+	SchemaService_DiffChecks_FullMethodName     = "/pemba.v1.SchemaService/DiffChecks"
 	SchemaService_SchemaHistory_FullMethodName  = "/pemba.v1.SchemaService/SchemaHistory"
 )
 
@@ -50,6 +51,9 @@ type SchemaServiceClient interface {
 	// DiffSchema compares a schema with the current one, and shows stored tuples that it
 	// does not allow. On request, it also shows who would gain and lose access.
 	DiffSchema(ctx context.Context, in *DiffSchemaRequest, opts ...grpc.CallOption) (*DiffSchemaResponse, error)
+	// DiffChecks decides checks with the current schema and with another one, at one revision
+	// and time, and returns those whose outcomes differ. It needs the scopes read and check.
+	DiffChecks(ctx context.Context, in *DiffChecksRequest, opts ...grpc.CallOption) (*DiffChecksResponse, error)
 	// SchemaHistory lists the tenant's schemas that are still readable.
 	SchemaHistory(ctx context.Context, in *SchemaHistoryRequest, opts ...grpc.CallOption) (*SchemaHistoryResponse, error)
 }
@@ -112,6 +116,16 @@ func (c *schemaServiceClient) DiffSchema(ctx context.Context, in *DiffSchemaRequ
 	return out, nil
 }
 
+func (c *schemaServiceClient) DiffChecks(ctx context.Context, in *DiffChecksRequest, opts ...grpc.CallOption) (*DiffChecksResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DiffChecksResponse)
+	err := c.cc.Invoke(ctx, SchemaService_DiffChecks_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *schemaServiceClient) SchemaHistory(ctx context.Context, in *SchemaHistoryRequest, opts ...grpc.CallOption) (*SchemaHistoryResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SchemaHistoryResponse)
@@ -145,6 +159,9 @@ type SchemaServiceServer interface {
 	// DiffSchema compares a schema with the current one, and shows stored tuples that it
 	// does not allow. On request, it also shows who would gain and lose access.
 	DiffSchema(context.Context, *DiffSchemaRequest) (*DiffSchemaResponse, error)
+	// DiffChecks decides checks with the current schema and with another one, at one revision
+	// and time, and returns those whose outcomes differ. It needs the scopes read and check.
+	DiffChecks(context.Context, *DiffChecksRequest) (*DiffChecksResponse, error)
 	// SchemaHistory lists the tenant's schemas that are still readable.
 	SchemaHistory(context.Context, *SchemaHistoryRequest) (*SchemaHistoryResponse, error)
 	mustEmbedUnimplementedSchemaServiceServer()
@@ -171,6 +188,9 @@ func (UnimplementedSchemaServiceServer) ValidateSchema(context.Context, *Validat
 }
 func (UnimplementedSchemaServiceServer) DiffSchema(context.Context, *DiffSchemaRequest) (*DiffSchemaResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DiffSchema not implemented")
+}
+func (UnimplementedSchemaServiceServer) DiffChecks(context.Context, *DiffChecksRequest) (*DiffChecksResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DiffChecks not implemented")
 }
 func (UnimplementedSchemaServiceServer) SchemaHistory(context.Context, *SchemaHistoryRequest) (*SchemaHistoryResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SchemaHistory not implemented")
@@ -286,6 +306,24 @@ func _SchemaService_DiffSchema_Handler(srv interface{}, ctx context.Context, dec
 	return interceptor(ctx, in, info, handler)
 }
 
+func _SchemaService_DiffChecks_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DiffChecksRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(SchemaServiceServer).DiffChecks(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: SchemaService_DiffChecks_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(SchemaServiceServer).DiffChecks(ctx, req.(*DiffChecksRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _SchemaService_SchemaHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(SchemaHistoryRequest)
 	if err := dec(in); err != nil {
@@ -330,6 +368,10 @@ var SchemaService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DiffSchema",
 			Handler:    _SchemaService_DiffSchema_Handler,
+		},
+		{
+			MethodName: "DiffChecks",
+			Handler:    _SchemaService_DiffChecks_Handler,
 		},
 		{
 			MethodName: "SchemaHistory",

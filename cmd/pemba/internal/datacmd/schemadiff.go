@@ -1,8 +1,10 @@
 package datacmd
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strings"
@@ -34,9 +36,15 @@ With --impact, the server compares who has access to the stored objects under bo
 and the command shows who would gain and lose which permission, as if these tuples were
 deleted. It starts from the tuples that the schemas use differently, and compares for up to
 2 s, or for --impact-time. If that is not enough, the output begins with "inconclusive", and
-the exit status is 4.`,
+the exit status is 4.
+
+With --questions, the server decides each check of a decision log, or each line as for
+"pemba check -", under both schemas. The command shows by caller and permission how many would be
+allowed, denied or fail instead; if there are any, the exit status is 1. This needs the scopes
+read and check.`,
 		Example: `  pemba schema diff new.zed
   pemba schema diff new.zed --impact
+  pemba schema diff new.zed --questions decisions.log
   pemba schema diff old.zed new.zed`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -47,13 +55,13 @@ the exit status is 4.`,
 	})
 	o.add(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := cli.OneStdin(cmd, args); err != nil {
+		if err := cli.OneStdin(cmd, append([]string{o.questions}, args...)); err != nil {
 			return err
 		}
 		if len(args) == 2 && o.wantsImpact() {
 			return errors.New("--impact compares access to stored objects; omit OLD to ask a server")
 		} else if len(args) == 2 {
-			if err := cli.RefuseFlags(cmd, "with two files", append(cli.ConnectionFlags, "tenant", "at", "at-least", "latest")...); err != nil {
+			if err := cli.RefuseFlags(cmd, "with two files", append(cli.ConnectionFlags, "tenant", "at", "at-least", "latest", "questions")...); err != nil {
 				return err
 			}
 			return diffFiles(cmd.Context(), env.IO, args[0], args[1])
@@ -69,12 +77,14 @@ type diffOptions struct {
 	cli.ConsistencyFlags
 	impact     bool
 	impactTime time.Duration
+	questions  string
 }
 
 func (o *diffOptions) add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.BoolVar(&o.impact, "impact", false, "also show who would gain and lose access")
 	f.DurationVar(&o.impactTime, "impact-time", 0, "like --impact, but compare for this time, up to 30s")
+	f.StringVar(&o.questions, "questions", "", "also show which checks in this `FILE` would be decided differently; - is standard input")
 	o.ConsistencyFlags.Add(cmd)
 }
 
@@ -99,16 +109,41 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	if err != nil {
 		return err
 	}
-	if err := printDiff(env.IO, reply); err != nil {
+	var replay *replayReport
+	if o.questions != "" {
+		if replay, err = replayQuestions(ctx, env, s, o.questions, source, reply); err != nil {
+			return err
+		}
+	}
+	if err := printDiffAndReplay(env.IO, reply, replay); err != nil {
 		return err
 	}
 	switch {
+	case replay != nil && len(replay.Differences) > 0:
+		return cli.ExitStatus(cli.ExitNo)
 	case o.wantsImpact() && !reply.GetImpact().GetComplete():
 		return cli.ExitStatus(cli.ExitInconclusive)
 	case len(reply.GetOrphans()) > 0:
 		return cli.ExitStatus(cli.ExitNo)
 	}
 	return nil
+}
+
+// printDiffAndReplay prints a diff, and then the report, if there is one. In JSON, that is the field "questions".
+func printDiffAndReplay(stdio *cli.IO, reply *pb.DiffSchemaResponse, replay *replayReport) error {
+	switch {
+	case replay == nil:
+		return printDiff(stdio, reply)
+	case !stdio.JSON:
+		return cmp.Or(printDiff(stdio, reply), cli.PrintText(stdio.Out, "\n"+replay.String()))
+	}
+	var text bytes.Buffer
+	var fields map[string]any
+	if err := cmp.Or(cli.PrintSparseMessage(&text, reply), json.Unmarshal(text.Bytes(), &fields)); err != nil {
+		return err
+	}
+	fields["questions"] = replay
+	return cli.PrintJSON(stdio.Out, fields)
 }
 
 func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {

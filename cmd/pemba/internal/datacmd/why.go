@@ -11,7 +11,7 @@ import (
 )
 
 func NewWhyCommand(env *cli.Env) *cobra.Command {
-	o, audit := &checkOptions{}, false
+	o, audit, line := &checkOptions{}, false, ""
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "why OBJECT PERMISSION SUBJECT",
 		Short: "Explain in a few lines why a subject has a permission or not, and what would change that",
@@ -19,11 +19,26 @@ func NewWhyCommand(env *cli.Env) *cobra.Command {
 object, or what prevents access. The lines below it are the smallest changes that would
 lead to the opposite decision. Beside each is what else it would change, on objects of every
 type. If that is too much to compare, there is a warning instead. Nothing is changed. The exit
-status is that of "pemba check". For everything that was evaluated, use "pemba check --explain".`,
+status is that of "pemba check". For everything that was evaluated, use "pemba check --explain".
+
+--line explains a line of a decision log instead, at the revision and the time of that decision.
+This works within the history retention.`,
 		Example: `  pemba why page:salaries view user:emma
-  pemba why --audit page:salaries view user:emma`,
-		Args: cli.ExactArgs(3),
+  pemba why --audit page:salaries view user:emma
+  pemba why --line "$(tail -n 1 decisions.log)"`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case line == "":
+				return cli.ExactArgs(3)(cmd, args)
+			case len(args) > 0:
+				return cli.UsageError(cmd, "--line has the question, so omit the arguments; put the line in single quotes")
+			}
+			return cli.RefuseFlags(cmd, "with --line", "tenant", "at", "at-least", "latest")
+		},
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		if line != "" {
+			return runWhyLine(ctx, env, s, line, &o.contextFlags, audit)
+		}
 		request, err := o.request(env.Tenant, args)
 		if err != nil {
 			return err
@@ -31,6 +46,7 @@ status is that of "pemba check". For everything that was evaluated, use "pemba c
 		return runWhy(ctx, env.IO, s, &pb.ExplainRequest{Check: request, Remedies: true, Audit: audit})
 	})
 	cmd.Flags().BoolVar(&audit, "audit", false, "also search the audit trail for who wrote each tuple, and when; needs the right to read it")
+	cmd.Flags().StringVar(&line, "line", "", "explain the decision in this `LINE` of a decision log; - reads it from standard input")
 	o.contextFlags.add(cmd)
 	o.ConsistencyFlags.Add(cmd)
 	return cmd
@@ -47,6 +63,11 @@ func runWhy(ctx context.Context, stdio *cli.IO, s *cli.Servers, request *pb.Expl
 	if request.GetRemedies() {
 		text = reply.GetReason().GetText()
 	}
+	return printWhy(stdio, reply, text)
+}
+
+// printWhy prints the reply or its text, and returns the exit status of its decision.
+func printWhy(stdio *cli.IO, reply *pb.ExplainResponse, text string) (err error) {
 	if stdio.JSON {
 		err = cli.PrintSparseMessage(stdio.Out, reply)
 	} else {

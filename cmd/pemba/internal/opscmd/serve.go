@@ -18,6 +18,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/system/gc"
 	"github.com/pemba-authz/pemba/server"
 )
@@ -31,6 +32,7 @@ type serveOptions struct {
 	cacheSize       cli.ByteSize
 	schemas         cli.ByteSize
 	auditSize       cli.ByteSize
+	decisionLogSize cli.ByteSize
 	maxDepth        depthLimit
 	horizon         time.Duration
 	shutdownTimeout time.Duration
@@ -67,7 +69,7 @@ SIGHUP, it reloads its keys file and certificates. It refuses to start with dama
 
 // addNodeFlags adds the flags of a node. The options are complete when the command runs.
 func addNodeFlags(cmd *cobra.Command) *serveOptions {
-	o := &serveOptions{cacheSize: 64 << 20, schemas: authz.DefaultSchemaCache, auditSize: 4 << 30, sources: flagSources{}}
+	o := &serveOptions{cacheSize: 64 << 20, schemas: authz.DefaultSchemaCache, auditSize: 4 << 30, decisionLogSize: decisionlog.DefaultSize, sources: flagSources{}}
 	addFlagGroup(cmd, "Node flags", addBasicFlags, o)
 	addFlagGroup(cmd, "TLS and authentication flags", addAccessFlags, &o.Config)
 	addFlagGroup(cmd, "Cluster flags", addClusterFlags, &o.Cluster)
@@ -93,6 +95,8 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 		return fmt.Errorf("--audit-keep %s: it must be positive, for example 2160h", o.AuditKeep)
 	case o.auditSize < 64<<20:
 		return fmt.Errorf("--audit-size %s: use at least 64MiB", &o.auditSize)
+	case o.DecisionLog.File != "" && o.decisionLogSize < decisionlog.MinSize:
+		return fmt.Errorf("--decision-log-size %s: use at least 64KiB", &o.decisionLogSize)
 	case o.LogSlow < 0:
 		return fmt.Errorf("--log-slow %s: it must not be negative; 0 logs none", o.LogSlow)
 	case o.shutdownTimeout < 0:
@@ -116,7 +120,7 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 		return fmt.Errorf("--backup-keep %d: it must not be negative; 0 keeps all", o.Backup.Keep)
 	}
 	o.Backup.Keep = int(orNone(int64(o.Backup.Keep)))
-	o.AuditSize = int64(o.auditSize)
+	o.AuditSize, o.DecisionLog.Size = int64(o.auditSize), int64(o.decisionLogSize)
 	o.Version = cli.VersionText()
 	if o.IAM.MasterKeyFile == "" {
 		o.IAM.MasterKey, err = cli.LookupEnv(masterKeyVariable)
@@ -137,6 +141,11 @@ func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP) // also while the node starts
 	defer signal.Stop(hangups)
+	out := stdio.Out
+	if o.DecisionLog.File == "-" {
+		out = stdio.Err
+		signal.Ignore(syscall.SIGPIPE) // the end of the log's reader must not end the node
+	}
 	node, err := server.Open(ctx, o.Config)
 	if errors.Is(err, server.ErrNotReady) {
 		return nil // it was asked to stop while it waited for other nodes
@@ -149,7 +158,7 @@ func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 			return errors.Join(err, node.Close())
 		}
 	}
-	fmt.Fprintf(stdio.Out, "pemba serves gRPC on %s, data in %s\nconsole: %s\n", node.Addr(), o.DataDir, node.ConsoleURL())
+	fmt.Fprintf(out, "pemba serves gRPC on %s, data in %s\nconsole: %s\n", node.Addr(), o.DataDir, node.ConsoleURL())
 	for {
 		select {
 		case <-hangups:

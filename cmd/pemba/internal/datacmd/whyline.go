@@ -1,0 +1,91 @@
+package datacmd
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/internal/failover"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+// recordedCheck parses a line of a decision log; "-" = the one on standard input.
+func recordedCheck(stdin io.Reader, text string) (decisionlog.Line, error) {
+	if text == "-" {
+		data, err := io.ReadAll(io.LimitReader(stdin, decisionlog.MaxLine))
+		if err != nil {
+			return decisionlog.Line{}, err
+		}
+		text = string(data)
+	}
+	if text = strings.TrimSpace(text); !strings.HasPrefix(text, "{") || strings.Contains(text, "}\n") {
+		return decisionlog.Line{}, errors.New(`expected one line of a decision log, such as {"time":...}`)
+	}
+	line, err := decisionlog.Parse(text)
+	switch {
+	case err != nil:
+	case line.Kind == decisionlog.KindIAM:
+		err = errors.New(`this is a question to the IAM; use "pemba iam why"`)
+	case line.Kind == decisionlog.KindMalformed || line.Token == "" && line.Error != "":
+		err = fmt.Errorf("the request failed with %s before anything was decided", cli.OneLine(line.Error))
+	case line.Kind != decisionlog.KindCheck:
+		err = errors.New("the line is not about a check")
+	case line.Token == "" || line.Time.IsZero():
+		err = errors.New(`the line needs the fields "token" and "time"`)
+	}
+	return line, err
+}
+
+// runWhyLine explains a recorded decision at its revision and time. The flags add context that the line lacks.
+func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, flags *contextFlags, audit bool) error {
+	line, err := recordedCheck(env.In, text)
+	if err != nil {
+		return fmt.Errorf("--line: %w", err)
+	}
+	if line.Subject.IsWildcard() && line.Error == "" { // OpenFGA's question about anybody
+		line.Subject.ID = "anybody-" + rand.Text()[:8]
+	}
+	check := &pb.CheckRequest{
+		Tenant: line.Tenant, Object: cli.ObjectMessage(line.Object), Permission: line.Permission, Subject: cli.SubjectMessage(line.Subject),
+		ContextJson: line.Context, Consistency: cli.Exactly(line.Token),
+	}
+	for _, t := range line.Contextual {
+		check.ContextualTuples = append(check.ContextualTuples, cli.TupleMessage(t))
+	}
+	switch hasFlags := flags.context != "" || len(flags.contextual) > 0; {
+	case hasFlags && !line.IsContextOmitted:
+		return errors.New("--context and --contextual are only for lines whose context was left out")
+	case hasFlags:
+		check.ContextJson = flags.context
+		if check.ContextualTuples, err = flags.tuples(); err != nil {
+			return err
+		}
+	case line.IsContextOmitted:
+		fmt.Fprintln(env.Err, "warning: the context of the check was not recorded; supply it with --context and --contextual")
+	}
+	request := &pb.ExplainRequest{Check: check, Remedies: true, Audit: audit, DecisionTime: timestamppb.New(line.Time), Model: line.Model}
+	reply, err := cli.Call(ctx, s.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.Explain, request)
+	switch answer := reply.GetAnswer(); {
+	case failover.Reason(err) == "TOKEN_TOO_OLD":
+		return &cli.HintError{
+			Err: fmt.Errorf("the decision of %s is beyond the history retention (--horizon), so it cannot be explained", line.Time.Format(time.RFC3339)),
+			Hint: fmt.Sprintf("the audit trail shows how access has changed: pemba audit --tenant %s --object %s",
+				cli.ShellWord(line.Tenant), cli.ShellWord(line.Object.String())),
+		}
+	case err != nil:
+		return err
+	case !answer.GetDecisionTime().AsTime().Equal(line.Time):
+		return errors.New("the server's version cannot explain a decision at its time; upgrade it")
+	case line.Decision != "" && outcomeName(answer.GetDecision()) != line.Decision:
+		fmt.Fprintf(env.Err, "warning: the recorded decision is %s, so this explanation does not apply to it\n", cli.OneLine(line.Decision))
+	}
+	return printWhy(env.IO, reply, reply.GetReason().GetText())
+}

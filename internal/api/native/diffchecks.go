@@ -1,0 +1,69 @@
+package native
+
+import (
+	"context"
+	"time"
+
+	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/authz"
+	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+)
+
+const (
+	maxDiffChecks  = 10_000
+	diffChecksTime = time.Second
+)
+
+// DiffChecks returns the checks that a schema decides differently from the current one.
+func (s *schemaServer) DiffChecks(ctx context.Context, r *pembav1.DiffChecksRequest) (*pembav1.DiffChecksResponse, error) {
+	request, err := diffChecksRequestOf(r)
+	if err != nil {
+		return nil, err
+	}
+	diff, err := s.service.DiffChecks(ctx, request)
+	if err != nil {
+		return nil, atConsistency(err, request.Consistency)
+	}
+	reply := &pembav1.DiffChecksResponse{Compared: uint32(diff.Compared), Token: diff.Token}
+	for _, d := range diff.Differences {
+		m := &pembav1.DiffChecksResponse_Difference{Index: uint32(d.Index), Before: decisionOf(d.Before.Decision), After: decisionOf(d.After.Decision)}
+		if d.Before.Err != nil {
+			m.Before, m.Reason = pembav1.Decision_DECISION_UNSPECIFIED, guard.DomainError(d.Before.Err).Reason
+		}
+		if d.After.Err != nil {
+			m.After, m.Reason = pembav1.Decision_DECISION_UNSPECIFIED, guard.DomainError(d.After.Err).Reason
+		}
+		reply.Differences = append(reply.Differences, m)
+	}
+	return reply, nil
+}
+
+func diffChecksRequestOf(r *pembav1.DiffChecksRequest) (request authz.DiffChecksRequest, err error) {
+	switch size, n := len(r.GetSchema()), len(r.GetChecks()); {
+	case size == 0:
+		return request, missing("schema", "send the text of a schema")
+	case size > maxSchemaBytes:
+		return request, tooLong("schema", size, maxSchemaBytes)
+	case n == 0:
+		return request, missing("checks", "send at least one check")
+	case n > maxDiffChecks:
+		return request, tooMany("checks", n, maxDiffChecks)
+	}
+	request = authz.DiffChecksRequest{Tenant: r.GetTenant(), Source: r.GetSchema(), Time: diffChecksTime}
+	for i, c := range r.GetChecks() {
+		if c.GetItem() == nil {
+			return request, missing(at("checks", i)+".item", "set it to the question")
+		}
+		q, err := questionOf("item.context_json", c.GetItem())
+		if err != nil {
+			return request, withFieldPrefix(at("checks", i), err)
+		}
+		contextual, err := contextualTuplesOf(c.GetContextualTuples())
+		if err != nil {
+			return request, withFieldPrefix(at("checks", i), err)
+		}
+		request.Questions, request.Contextual = append(request.Questions, q), append(request.Contextual, contextual)
+	}
+	request.Consistency, err = consistencyOf(r.GetConsistency())
+	return request, err
+}

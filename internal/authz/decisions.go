@@ -1,0 +1,186 @@
+package authz
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"sync/atomic"
+
+	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/internal/system/stripe"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// checkCounts counts checks by outcome, on several cache lines.
+type checkCounts [8]struct {
+	n [decisionlog.Listed]atomic.Uint64
+	_ [96]byte
+}
+
+func (c *checkCounts) add(o decisionlog.Outcome, n int) {
+	if n > 0 {
+		c[stripe.Index(uint32(len(c)))].n[o].Add(uint64(n))
+	}
+}
+
+// Checks returns the number of checks so far, by their decision or "error".
+func (s *Service) Checks() map[string]uint64 {
+	sums := map[string]uint64{}
+	for i := range s.checks {
+		for o := range decisionlog.Listed {
+			sums[o.String()] += s.checks[i].n[o].Load()
+		}
+	}
+	return sums
+}
+
+var (
+	outcomes   = [...]decisionlog.Outcome{Denied: decisionlog.Denied, Conditional: decisionlog.Conditional, Allowed: decisionlog.Allowed}
+	levelNames = [...]string{Any: "any", AtLeast: "at_least", Exactly: "exactly", Latest: "latest", AfterForeign: "latest"}
+)
+
+func checkOutcome(d Decision, err error) decisionlog.Outcome {
+	if err != nil {
+		return decisionlog.Failed
+	}
+	return outcomes[d]
+}
+
+// isRecorded reports whether questions are counted and logged. Those of reserved tenants are internal.
+// A Reader has its own counters, and the cluster answers and records its requests that fail.
+func (s *Service) isRecorded(hasFailed bool) bool {
+	return s.own == "" && (!s.isReader || s.opts.DecisionLog != nil && !hasFailed)
+}
+
+// recordCheck counts and logs one check.
+func (p *Viewpoint) recordCheck(ctx context.Context, q *Question, contextual []tuple.Tuple, a *Answer, err error) {
+	s, o := p.service, checkOutcome(a.Decision, err)
+	if !s.isRecorded(err != nil) {
+		return
+	}
+	s.checks.add(o, 1)
+	if s.opts.DecisionLog.Samples(o) {
+		lines := p.beginLines(ctx)
+		addCheck(lines, q, contextual, a, err)
+		lines.End()
+	}
+}
+
+// recordChecks counts and logs the checks of a batch.
+func (p *Viewpoint) recordChecks(ctx context.Context, qs []Question, contextual func(int) []tuple.Tuple, results []BatchResult) {
+	var counts [decisionlog.Listed]int
+	for i := range qs {
+		counts[checkOutcome(results[i].Decision, results[i].Err)]++
+	}
+	s := p.service
+	if !s.isRecorded(counts[decisionlog.Failed] > 0) {
+		return
+	}
+	for o, n := range counts {
+		s.checks.add(decisionlog.Outcome(o), n)
+	}
+	var lines *decisionlog.Batch
+	for i := 0; i < len(qs) && s.opts.DecisionLog != nil; i++ {
+		if r := &results[i]; s.opts.DecisionLog.Samples(checkOutcome(r.Decision, r.Err)) {
+			if lines == nil {
+				lines = p.beginLines(ctx)
+			}
+			addCheck(lines, &qs[i], contextual(i), &r.Answer, r.Err)
+		}
+	}
+	if lines != nil {
+		lines.End()
+	}
+}
+
+// FailCheck records that a check has failed because there is no view for it. p and err are the results
+// of the call that should have returned one. It returns err, and records nothing for a zero Viewpoint.
+func (p *Viewpoint) FailCheck(ctx context.Context, q *Question, contextual []tuple.Tuple, err error) error {
+	if p.service != nil {
+		p.recordCheck(ctx, q, contextual, &Answer{}, err)
+	}
+	return err
+}
+
+// FailChecks is FailCheck for a batch.
+func (p *Viewpoint) FailChecks(ctx context.Context, qs []Question, contextual []tuple.Tuple, err error) error {
+	for i := range qs {
+		_ = p.FailCheck(ctx, &qs[i], contextual, err)
+	}
+	return err
+}
+
+// recordList logs a list that has ended. e has its question, count and reads.
+func (p *Viewpoint) recordList(ctx context.Context, e *decisionlog.Entry, err error) {
+	if e.Outcome = decisionlog.Listed; err != nil {
+		e.Outcome, e.Error = decisionlog.Failed, contextError(err).Reason
+	}
+	if p.service.isRecorded(err != nil) && p.service.opts.DecisionLog.Samples(e.Outcome) {
+		e.Subject = loggedSubject(e.Subject)
+		lines := p.beginLines(ctx)
+		lines.Add(e)
+		lines.End()
+	}
+}
+
+// A ReservedQuestion is a question that the owner of a reserved tenant has answered, in its own terms.
+type ReservedQuestion struct {
+	Path       []string // the resource, then its ancestors
+	Permission string
+	Subject    tuple.Subject
+}
+
+// RecordCheck counts and logs a check that the owner has answered for a client. v is zero if there was
+// no view. describe is called only if the check is logged.
+func (l *ReservedTenant) RecordCheck(ctx context.Context, v *ReservedView, level Level, isAllowed bool, err error, describe func() ReservedQuestion) {
+	o := checkOutcome(Denied, err)
+	if isAllowed && err == nil {
+		o = decisionlog.Allowed
+	}
+	l.checks.add(o, 1)
+	if !l.opts.DecisionLog.Samples(o) {
+		return
+	}
+	q := describe()
+	e := decisionlog.Entry{Path: q.Path, Permission: q.Permission, Subject: q.Subject, Outcome: o}
+	if err != nil {
+		e.Error = contextError(err).Reason
+	}
+	p := Viewpoint{service: l.Service, tenant: l.tenant, level: level, Token: v.Token, Time: v.Time}
+	lines := p.beginLines(ctx)
+	lines.Add(&e)
+	lines.End()
+}
+
+func (p *Viewpoint) beginLines(ctx context.Context) *decisionlog.Batch {
+	o := &p.service.opts
+	r := decisionlog.Request{Time: p.Time, Tenant: cmp.Or(p.tenant, DefaultTenant), Token: p.Token, Consistency: levelNames[p.level]}
+	if p.Token == "" { // there is no view
+		r.Time, r.Tenant = o.Now(), strings.TrimPrefix(r.Tenant, hiddenPrefix)
+	} else if p.Model != "" && p.Model != modelIndexAt(p.view).newest {
+		r.Model = p.Model
+	}
+	if o.Origin != nil {
+		r.Caller, r.TraceID = o.Origin(ctx)
+	}
+	return o.DecisionLog.Begin(&r)
+}
+
+func addCheck(lines *decisionlog.Batch, q *Question, contextual []tuple.Tuple, a *Answer, err error) {
+	e := decisionlog.Entry{
+		Object: q.Object, Permission: q.Permission, Subject: loggedSubject(q.Subject), Context: q.Context, Contextual: contextual,
+		Outcome: checkOutcome(a.Decision, err), Missing: a.Missing, Reads: a.Reads,
+	}
+	if err != nil {
+		e.Error = contextError(err).Reason
+	}
+	lines.Add(&e)
+}
+
+// loggedSubject replaces UnnamedID with the wildcard that the client has asked about.
+func loggedSubject(s tuple.Subject) tuple.Subject {
+	if s.ID == UnnamedID {
+		s.ID = tuple.Wildcard
+	}
+	return s
+}

@@ -1,0 +1,171 @@
+package authz
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/internal/oracle"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+func newRandom(t *testing.T) *rand.Rand {
+	seed := rand.Uint64()
+	t.Log("seed", seed)
+	return rand.New(rand.NewPCG(seed, 0))
+}
+
+// randomUpdate writes or deletes a tuple of the docs schema. Expiries are soon after now.
+func randomUpdate(t *testing.T, r *rand.Rand, now int64) []Update {
+	doc, user, group := fmt.Sprint("doc:", r.IntN(3)), fmt.Sprint("user:", r.IntN(4)), fmt.Sprint("group:", r.IntN(2))
+	texts := []string{
+		doc + "#viewer@" + user + "[expiration:" + tuple.FormatTime(now+r.Int64N(200)) + "]", doc + "#viewer@" + user + `[near:{"most":5}]`,
+		doc + "#viewer@" + group + "#member", doc + "#banned@" + user, group + "#member@" + user,
+	}
+	return updates(t, []Op{Touch, Delete}[r.IntN(2)], texts[r.IntN(len(texts))])
+}
+
+func allQuestions() (qs []Question) {
+	near, _ := tuple.DecodeContext([]byte(`{"distance":1}`))
+	for i := range 24 {
+		qs = append(qs, ask(fmt.Sprint("doc:", i%3), "view", fmt.Sprint("user:", i%4)).Question)
+		if i >= 12 {
+			qs[i].Context = near
+		}
+	}
+	return qs
+}
+
+func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
+	w, r := newWorld(t), newRandom(t)
+	var out strings.Builder
+	var now atomic.Int64 // each reading takes a nanosecond, so tuples expire between checks
+	now.Store(time.Now().Add(time.Hour).UnixNano())
+	log := decisionlog.New(&out, decisionlog.Config{Context: true})
+	w.Service = New(w.node, w.checker, Options{DecisionLog: log, Now: func() int64 { return now.Add(1) }})
+	var readers sync.WaitGroup
+	for range 40 {
+		readers.Go(func() {
+			if _, err := w.BatchCheck(t.Context(), BatchRequest{Questions: allQuestions()}); err != nil {
+				t.Error(err)
+			}
+			for _, q := range allQuestions() {
+				if _, err := w.Check(t.Context(), CheckRequest{Question: q}); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+		if _, err := w.Write(t.Context(), ann, WriteRequest{Updates: randomUpdate(t, r, now.Load())}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	readers.Wait()
+	if err := log.Close(); err != nil {
+		t.Fatal(err)
+	}
+	lines := map[string]uint64{}
+	for l, err := range decisionlog.Read(strings.NewReader(out.String()), "log", func(w string) { t.Error(w) }) {
+		at := Consistency{Level: Exactly, Token: l.Token}
+		p, viewErr := w.Viewpoint(t.Context(), l.Tenant, at)
+		if err := cmp.Or(err, viewErr); err != nil {
+			t.Fatal(err)
+		}
+		reference, err := oracle.NewWorld(p.Schema(), slices.Collect(p.view.Tuples(tuple.Filter{})))
+		if err != nil {
+			t.Fatal(err)
+		}
+		values, _ := tuple.DecodeContext([]byte(cmp.Or(l.Context, "{}")))
+		table := oracle.Solve(reference, &graph.Question{Object: l.Object, Permission: l.Permission, Subjects: []tuple.Subject{l.Subject}, Context: values, Now: l.Time.UnixNano()})
+		e, err := w.Explain(t.Context(), ExplainRequest{Time: l.Time.UnixNano(),
+			CheckRequest: CheckRequest{Question: Question{Object: l.Object, Permission: l.Permission, Subject: l.Subject, Context: values}, Consistency: at}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if want := table[oracle.Atom{Object: l.Object, Relation: l.Permission}].Value().String(); l.Decision != want || outcomes[e.Decision].String() != want {
+			t.Fatalf("%+v: the oracle says %s, Explain %v", l, want, e.Decision)
+		}
+		lines[l.Decision]++
+	}
+	total := uint64(0)
+	for decision, n := range w.Checks() {
+		if total += n; n != lines[decision] {
+			t.Errorf("%s: counted %d, logged %d", decision, n, lines[decision])
+		}
+	}
+	if total != 40*48 {
+		t.Errorf("counted %d checks", total)
+	}
+}
+
+func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
+	draft := strings.NewReplacer("viewer - banned", "viewer\n permission read = view", "<= most", "> most").Replace(docs)
+	w, other, r := newWorld(t), newWorld(t), newRandom(t)
+	other.schema(draft)
+	qs := append(allQuestions(), ask("doc:0", "read", "user:0").Question, ask("doc:0", "unknown", "user:0").Question)
+	diff := func(source string) (indexes []int) {
+		for first := 0; first < len(qs); { // without time, each call compares one
+			d, err := w.DiffChecks(t.Context(), DiffChecksRequest{Source: source, Questions: qs[first:], Contextual: make([][]tuple.Tuple, len(qs)), Time: time.Duration(first) * time.Minute})
+			if err != nil {
+				t.Error(err)
+				return nil
+			}
+			for _, d := range d.Differences {
+				indexes = append(indexes, first+d.Index)
+			}
+			first += d.Compared
+		}
+		return indexes
+	}
+	for range 20 {
+		var during sync.WaitGroup
+		during.Go(func() {
+			if got := diff(docs); got != nil {
+				t.Errorf("an unchanged schema changes %v", got)
+			}
+		})
+		update := randomUpdate(t, r, time.Now().Add(time.Hour).UnixNano())
+		var results [2][]BatchResult
+		for i, w := range []*world{w, other} {
+			_, writeErr := w.Write(t.Context(), ann, WriteRequest{Updates: update})
+			a, err := w.BatchCheck(t.Context(), BatchRequest{Questions: qs, Consistency: Consistency{Level: Latest}})
+			if results[i] = a.Results; cmp.Or(writeErr, err) != nil {
+				t.Fatal(writeErr, err)
+			}
+		}
+		during.Wait()
+		var want []int
+		for i, a := range results[0] {
+			if b := results[1][i]; a.Decision != b.Decision || (a.Err == nil) != (b.Err == nil) {
+				want = append(want, i)
+			}
+		}
+		if got := diff(draft); !slices.Equal(got, want) {
+			t.Fatalf("got %v, want %v", got, want)
+		}
+	}
+}
+
+func BenchmarkDecisionLog_Batch(b *testing.B) {
+	w := newWorld(b)
+	log := decisionlog.New(io.Discard, decisionlog.Config{})
+	defer log.Close()
+	for name, s := range map[string]*Service{"off": w.Service, "on": New(w.node, w.checker, Options{DecisionLog: log})} {
+		b.Run(name, func(b *testing.B) {
+			qs, results := slices.Repeat(allQuestions()[:10], 10), make([]BatchResult, 100)
+			b.ReportAllocs()
+			for b.Loop() {
+				p, _ := s.Viewpoint(b.Context(), "", Consistency{})
+				p.CheckAll(b.Context(), qs, nil, results)
+			}
+		})
+	}
+}

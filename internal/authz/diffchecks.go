@@ -1,0 +1,82 @@
+package authz
+
+import (
+	"context"
+	"time"
+
+	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// DiffChecksRequest tries a schema on checks.
+type DiffChecksRequest struct {
+	Tenant      string
+	Source      string
+	Questions   []Question      // a wildcard is a subject that no tuple names
+	Contextual  [][]tuple.Tuple // of each question
+	Consistency Consistency
+	Time        time.Duration // after which no further question is compared
+}
+
+// A CheckDifference is a question with different decisions, or one that fails with only one schema.
+type CheckDifference struct {
+	Index         int
+	Before, After BatchResult
+}
+
+// ChecksDiff has the differences among the first questions of a request.
+type ChecksDiff struct {
+	Differences []CheckDifference
+	Compared    int // at least one, if there are questions
+	Token       string
+}
+
+// DiffChecks decides questions with the schema in force and with another one, at one view and time.
+// It does not use the cache, and its decisions are not recorded.
+func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksDiff, error) {
+	p, err := s.Viewpoint(ctx, r.Tenant, r.Consistency)
+	if err != nil {
+		return nil, err
+	}
+	next, _, err := s.compileStandalone(ctx, r.Source, schema.MaxSource)
+	if err != nil {
+		return nil, err
+	}
+	t := &task{scheduler: s.scheduler}
+	defer t.release()
+	out, reads, end := &ChecksDiff{Token: p.Token}, 0, time.Now().Add(beforeDeadline(ctx, r.Time))
+	defer func() {
+		CountChecks(ctx, out.Compared)
+		spendReads(ctx, reads)
+	}()
+	for i, q := range r.Questions {
+		if err := t.Pause(ctx); err != nil {
+			return nil, contextError(err)
+		}
+		if q.Subject.IsWildcard() {
+			q.Subject.ID = UnnamedID
+		}
+		var results [2]BatchResult
+		for j, g := range [...]*graph.Graph{p.graph, next} {
+			results[j].Answer, err = g.Check(ctx, p.view, &graph.Question{
+				Object: q.Object, Permission: q.Permission, Subjects: []tuple.Subject{q.Subject},
+				Context: q.Context, Contextual: r.Contextual[i], Now: p.Time, Limits: s.opts.Limits, Scheduler: t,
+			})
+			if reads += results[j].Reads; err != nil {
+				e := questionError(err)
+				if e.Code != Invalid && e.Code != FailedPrecondition { // it says nothing about the schema
+					return nil, e
+				}
+				results[j].Err = e
+			}
+		}
+		if before, after := results[0], results[1]; checkOutcome(before.Decision, before.Err) != checkOutcome(after.Decision, after.Err) {
+			out.Differences = append(out.Differences, CheckDifference{i, before, after})
+		}
+		if out.Compared++; time.Now().After(end) {
+			break
+		}
+	}
+	return out, nil
+}

@@ -1,0 +1,196 @@
+package decisionlog
+
+import (
+	"encoding/json"
+	"strconv"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	"github.com/pemba-authz/pemba/tuple"
+)
+
+// A Request is what the lines of one request have in common. Empty fields are omitted.
+type Request struct {
+	Time                                               int64 // Unix nanoseconds
+	Caller, Tenant, Model, Token, Consistency, TraceID string
+}
+
+// An Entry is a question with its outcome. Empty fields are omitted.
+type Entry struct {
+	List       string   // what is listed; "" = it is a check
+	Type       string   // of the results of a list
+	Path       []string // of a question to the IAM, in place of Object: the resource and its ancestors
+	Object     tuple.Object
+	Permission string
+	Subject    tuple.Subject
+	Context    map[string]any
+	Contextual []tuple.Tuple
+
+	Outcome Outcome
+	Error   string // the reason
+	Missing []string
+	Count   int // results of a list
+	Reads   int
+}
+
+// A Batch adds the lines of one request to a Log. Not safe for concurrent use.
+type Batch struct {
+	log    *Log
+	prefix []byte // of each line
+	data   []byte // whole lines
+}
+
+// flushBytes is how much a Batch collects before it takes the lock of the Log.
+const flushBytes = 32 << 10
+
+var batches = sync.Pool{New: func() any { return new(Batch) }}
+
+// Begin returns a Batch, which the caller must end.
+func (l *Log) Begin(r *Request) *Batch {
+	b := batches.Get().(*Batch)
+	p := appendTime(b.prefix[:0], time.Unix(0, r.Time))
+	p = appendField(p, `,"caller":"`, r.Caller)
+	p = appendField(p, `,"tenant":"`, r.Tenant)
+	p = appendField(p, `,"model":"`, r.Model)
+	p = appendField(p, `,"token":"`, r.Token)
+	p = appendField(p, `,"consistency":"`, r.Consistency)
+	b.log, b.prefix = l, appendField(p, `,"trace_id":"`, r.TraceID)
+	return b
+}
+
+// Add adds a line that Log.Samples has selected.
+func (b *Batch) Add(e *Entry) {
+	d := append(b.data, b.prefix...)
+	if e.List != "" {
+		d = appendField(appendField(d, `,"list":"`, e.List), `,"type":"`, e.Type)
+	}
+	if len(e.Path) > 0 {
+		d = appendList(appendField(d, `,"object":"`, e.Path[0]), `,"ancestors":[`, e.Path[1:])
+	}
+	d = appendSubject(d, `,"object":"`, &tuple.Subject{Type: e.Object.Type, ID: e.Object.ID})
+	d = appendField(d, `,"permission":"`, e.Permission)
+	d = appendSubject(d, `,"subject":"`, &e.Subject)
+	if len(e.Context) > 0 || len(e.Contextual) > 0 {
+		d = appendContext(d, e, b.log.maxContext)
+	}
+	d = append(d, b.log.outcomes[e.Outcome]...)
+	switch e.Outcome {
+	case Failed:
+		d = appendField(d, `,"error":"`, e.Error)
+	case Conditional:
+		d = appendList(d, `,"missing_context":[`, e.Missing)
+	case Listed:
+		d = strconv.AppendInt(append(d, `,"count":`...), int64(e.Count), 10)
+	}
+	if len(e.Path) == 0 {
+		d = strconv.AppendInt(append(d, `,"reads":`...), int64(e.Reads), 10)
+	}
+	if b.data = append(d, "}\n"...); len(b.data) >= flushBytes {
+		b.log.put(b.data)
+		b.data = b.data[:0]
+	}
+}
+
+// End passes the remaining lines to the Log. b must not be used afterwards.
+func (b *Batch) End() {
+	if len(b.data) > 0 {
+		b.log.put(b.data)
+	}
+	if b.log, b.data = nil, b.data[:0]; cap(b.data) <= 2*flushBytes {
+		batches.Put(b)
+	}
+}
+
+// lineStart begins every line.
+const lineStart = `{"time":"`
+
+func appendTime(d []byte, t time.Time) []byte {
+	return append(t.UTC().AppendFormat(append(d, lineStart...), time.RFC3339Nano), '"')
+}
+
+// appendContext appends the context and the contextual tuples if they take at most limit bytes, and
+// otherwise a field that says that they were left out.
+func appendContext(d []byte, e *Entry, limit int) []byte {
+	start, fits := len(d), limit > 0
+	if fits && len(e.Context) > 0 {
+		text, err := json.Marshal(e.Context)
+		d, fits = append(append(d, `,"context":`...), text...), err == nil
+	}
+	separator := `,"contextual":["`
+	for i := 0; i < len(e.Contextual) && fits && len(d)-start <= limit; i++ {
+		d = append(appendEscaped(append(d, separator...), e.Contextual[i].String()), '"')
+		separator = `,"`
+	}
+	if len(e.Contextual) > 0 {
+		d = append(d, ']')
+	}
+	if !fits || len(d)-start > limit {
+		return append(d[:start], `,"context_omitted":true`...)
+	}
+	return d
+}
+
+func appendSubject(d []byte, key string, s *tuple.Subject) []byte {
+	if s.Type == "" && s.ID == "" {
+		return d
+	}
+	d = appendName(append(appendName(append(d, key...), s.Type), ':'), s.ID)
+	if s.Relation != "" {
+		d = appendName(append(d, '#'), s.Relation)
+	}
+	return append(d, '"')
+}
+
+func appendField(d []byte, key, value string) []byte {
+	if value == "" {
+		return d
+	}
+	return append(appendName(append(d, key...), value), '"')
+}
+
+func appendList(d []byte, key string, values []string) []byte {
+	if len(values) == 0 {
+		return d
+	}
+	d = append(d, key...)
+	for _, v := range values {
+		d = append(appendName(append(d, '"'), v), `",`...)
+	}
+	d[len(d)-1] = ']'
+	return d
+}
+
+// appendName truncates names that are too long to be valid, so that they stay invalid.
+func appendName(d []byte, name string) []byte {
+	return appendEscaped(d, name[:min(len(name), tuple.MaxIDLen+1)])
+}
+
+// isPlain has the bytes that stand for themselves in a JSON string.
+var isPlain = func() (plain [256]bool) {
+	for c := ' '; c < utf8.RuneSelf; c++ {
+		plain[c] = c != '"' && c != '\\'
+	}
+	return plain
+}()
+
+// appendEscaped appends s as the content of a JSON string. Invalid UTF-8 becomes U+FFFD.
+func appendEscaped(d []byte, s string) []byte {
+	i := 0
+	for i < len(s) && isPlain[s[i]] {
+		i++
+	}
+	d = append(d, s[:i]...)
+	const hex = "0123456789abcdef"
+	for _, r := range s[i:] {
+		switch {
+		case r == '"' || r == '\\':
+			d = append(d, '\\', byte(r))
+		case r < ' ' || r == '\u0085' || r == '\u2028' || r == '\u2029': // some readers end a line at these
+			d = append(d, '\\', 'u', hex[r>>12], hex[r>>8&15], hex[r>>4&15], hex[r&15])
+		default:
+			d = utf8.AppendRune(d, r)
+		}
+	}
+	return d
+}
