@@ -243,8 +243,8 @@ test("a viewer can change nothing", async ({ page, visit, company }) => {
   await expect(page.getByRole("link", { name: /Audit|Cluster/ })).toHaveCount(0);
   await review(page, "ask-viewer");
   for (const [fragment, text] of [
-    ["tuples", "user:emma"],
-    ["object?id=team:payroll", "user:emma"],
+    ["tuples?relation=banned", "user:mallory"],
+    ["object?id=document:salaries", "user:carl"],
     ["object?id=document:news&tab=changes", "2 changes as the object"],
     ["schema", "Applying needs the scope schema"],
     ["audit", "It needs the scope audit."],
