@@ -1,0 +1,40 @@
+{{- if .Values.monitoring.enabled }}
+{{- $labels := merge (include "pemba.labels" . | fromYaml) .Values.monitoring.labels }}
+apiVersion: monitoring.coreos.com/v1
+kind: ServiceMonitor
+metadata:
+  name: {{ include "pemba.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- toYaml $labels | nindent 4 }}
+spec:
+  jobLabel: app.kubernetes.io/name
+  targetLabels: [app.kubernetes.io/instance]
+  selector:
+    matchLabels: {{- include "pemba.selector" . | nindent 6 }}
+  # Only the headless Services have this port, and they include pods that are not ready.
+  endpoints:
+    - port: admin
+      interval: {{ .Values.monitoring.interval }}
+      relabelings:
+        - {action: replace, sourceLabels: [__meta_kubernetes_pod_name], targetLabel: instance}
+{{- if .Values.monitoring.alerts }}
+{{- /* Each rule gets the labels of this release: the leader of one cluster must not hide that another has none. */}}
+{{- $scope := printf "namespace=%q,app_kubernetes_io_instance=%q" .Release.Namespace .Release.Name }}
+{{- $every := .Values.backup.every }}
+{{- $seconds := mul (regexFind "[0-9]+" $every) (hasSuffix "h" $every | ternary 3600 60) }}
+{{- $rules := .Files.Get "files/pemba.rules.yml" | fromYaml }}
+{{- range $rules.groups }}{{ range .rules }}
+{{- $expr := regexReplaceAll `\b(pemba_\w+|up)\b` .expr (printf "${1}{%s}" $scope) | replace "}{" "," }}
+{{- $_ := set . "expr" (eq .alert "PembaBackupOld" | ternary (replace "86400" (toString $seconds) $expr) $expr) }}
+{{- $_ := merge .labels (dict "namespace" $.Release.Namespace "app_kubernetes_io_instance" $.Release.Name) }}
+{{- end }}{{ end }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PrometheusRule
+metadata:
+  name: {{ include "pemba.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- toYaml $labels | nindent 4 }}
+spec: {{- toYaml $rules | nindent 2 }}
+{{- end }}
+{{- end }}

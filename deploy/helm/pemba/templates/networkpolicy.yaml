@@ -1,0 +1,25 @@
+{{- if .Values.networkPolicy.enabled }}
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "pemba.name" . }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "pemba.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "pemba.selector" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 7070}, {port: 50051}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "pemba.selector" . | nindent 14 }}
+    - ports: [{port: 50051}]
+      {{- with .Values.networkPolicy.clients }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- with .Values.networkPolicy.monitoring }}
+    - ports: [{port: 9464}]
+      from: {{- toYaml . | nindent 8 }}
+    {{- end }}
+{{- end }}

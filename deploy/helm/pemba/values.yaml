@@ -1,0 +1,121 @@
+# docs/deployment.md explains how to install, scale and restore.
+
+# Prefix of all names. Default: the release's name, followed by "-pemba" unless it contains that.
+fullnameOverride: ""
+# DNS domain of the Kubernetes cluster.
+clusterDomain: cluster.local
+
+image:
+  # Where you have pushed the image.
+  repository: pemba
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of Secrets.
+  pullSecrets: []
+
+# Number of voters. Run "pemba cluster remove" before you lower it.
+replicas: 3
+# Number of nodes that serve reads and do not vote.
+nonvoters: 0
+
+tls:
+  # A Secret with tls.crt, tls.key and ca.crt. Without it, cert-manager issues the certificate.
+  existingSecret: ""
+  # An issuer of cert-manager that fills in ca.crt, such as {name: internal, kind: ClusterIssuer}.
+  # Everybody who gets a certificate with the nodes' name from it can act as a node.
+  # Default: an authority for this release only.
+  issuerRef: {}
+  # More names for cert-manager's certificate, such as that of a load balancer.
+  extraNames: []
+
+keys:
+  # A Secret with the keys.txt of "pemba key create". Default: NAME-keys.
+  existingSecret: ""
+  # Or the lines of that file, which contain only hashes. The chart then creates NAME-keys.
+  lines: []
+
+iam:
+  # A Secret with the master.key of "pemba iam master-key". Setting it turns the IAM on.
+  existingSecret: ""
+  # While you replace the master key: the Secret also has the previous one, as old-master.key.
+  hasOldMasterKey: false
+
+backup:
+  # s3://BUCKET/PREFIX, or /backups with existingClaim. Empty: no scheduled backups.
+  to: ""
+  # In hours or minutes.
+  every: 24h
+  keep: 7
+  # Recipients of age: age1...
+  encryptTo: []
+  # A ReadWriteMany claim, mounted at /backups. Also for restore.from.
+  existingClaim: ""
+  # A Secret with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally AWS_ENDPOINT_URL. Also for restore.from.
+  credentialsSecret: ""
+
+restore:
+  # An archive, /backups or s3://BUCKET/PREFIX. Nodes without data restore it instead of creating an empty cluster.
+  from: ""
+  # A Secret with the identity.txt of age, for an encrypted archive.
+  identitySecret: ""
+
+# More arguments of "pemba serve", such as --horizon=2h.
+extraArgs: []
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# Kubernetes does not let an upgrade change these.
+storage:
+  size: 20Gi
+  className: ""
+
+# A node uses 90 % of the memory limit.
+resources:
+  requests: {cpu: "2", memory: 4Gi}
+  limits: {memory: 4Gi}
+
+spread:
+  # "required" or "preferred": one voter per machine.
+  machines: required
+  # "required" or "preferred": the same number of pods in each zone. "required" needs machines with a zone label.
+  zones: preferred
+
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+# Set these to null where the platform assigns them, as OpenShift does.
+podSecurityContext:
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+
+serviceAccount:
+  # For example, the role that may write to the bucket.
+  annotations: {}
+
+# The Service of the ready pods.
+service:
+  type: ClusterIP
+  annotations: {}
+
+# Only the nodes reach the node port.
+networkPolicy:
+  enabled: true
+  # Who else reaches the client port, as in "from" of a NetworkPolicy. Empty: everybody.
+  clients: []
+  # Who reaches the admin port. Empty: only the kubelet.
+  monitoring:
+    - namespaceSelector:
+        matchLabels: {kubernetes.io/metadata.name: monitoring}
+
+# A ServiceMonitor and a PrometheusRule, for the Prometheus Operator.
+monitoring:
+  enabled: false
+  alerts: true
+  interval: 30s
+  # Labels by which your Prometheus selects both.
+  labels: {}
