@@ -7,8 +7,6 @@ SHELL := /bin/bash
 
 GO       ?= go
 GOFMT     = $(shell $(GO) env GOROOT)/bin/gofmt
-VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
-LDFLAGS  := -s -w -X main.version=$(VERSION)
 FUZZTIME ?= 20s
 TIME     ?= 10m
 SEED     ?=
@@ -26,7 +24,25 @@ help: ## List the targets
 
 .PHONY: build
 build: ## Build bin/pemba (static)
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o bin/pemba ./cmd/pemba
+	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/pemba ./cmd/pemba
+
+# The commit's tag, or else a prerelease of the chart's version.
+VERSION   ?= $(shell git describe --tags --exact-match --match 'v*' 2>/dev/null || echo $$(sed -n 's/^appVersion: //p' deploy/helm/pemba/Chart.yaml)-dev.$$(git rev-list --count HEAD))
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
+
+.PHONY: release
+release: $(TOOLS)/release ## Write archives, packages, an image, the chart, an SBOM and checksums to dist/ (VERSION=, PLATFORMS=)
+	rm -rf dist
+	$< -version '$(VERSION)' -platforms '$(PLATFORMS)' -time '$(SOURCE_DATE_EPOCH)' -out dist
+
+.PHONY: deploy-test
+deploy-test: $(TOOLS)/release ## Test the packages, the image, the compose file, the chart and the workflows (needs root; see docs/install.md)
+	deploy/test/run.sh $<
+
+.PHONY: vulncheck
+vulncheck: $(TOOLS)/govulncheck ## Fail if pemba calls code with a known vulnerability, or if the database is unreachable (VULNDB= names a mirror)
+	$< $(if $(VULNDB),-db '$(VULNDB)') ./...
 
 # With -vet=off, go test does not repeat what go vet has done. The default limit of 10 minutes is too low for a slow or busy machine.
 GOTEST := test -vet=off -timeout 30m
@@ -225,12 +241,18 @@ cluster: build ## Start a cluster of three nodes on this machine
 
 .PHONY: clean
 clean: ## Remove what the targets make
-	rm -rf bin $(CONSOLE)/web/node_modules cover.out cover.html bench-go.out bench-cache-off.json bench-cache-on.json
+	rm -rf bin dist $(CONSOLE)/web/node_modules cover.out cover.html bench-go.out bench-cache-off.json bench-cache-on.json
 
 # Tools are rebuilt when their pins change. The generators of messages have the versions
 # in the product's go.mod, so that generated code and libraries always agree.
 $(TOOLS)/staticcheck: tools/go.mod tools/go.sum
 	$(GO) -C tools build -o ../$@ honnef.co/go/tools/cmd/staticcheck
+
+$(TOOLS)/release: $(wildcard tools/release/*)
+	CGO_ENABLED=0 $(GO) -C tools/release build -o ../../$@ .
+
+$(TOOLS)/govulncheck: tools/release/go.mod tools/release/go.sum
+	CGO_ENABLED=0 $(GO) -C tools/release build -o ../../$@ golang.org/x/vuln/cmd/govulncheck
 
 $(TOOLS)/zed:
 	GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/authzed/zed/cmd/zed@v1.2.1

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	_ "time/tzdata" // caveats name time zones, and all nodes must know them, also in an image without files
 
 	"google.golang.org/grpc/grpclog"
 

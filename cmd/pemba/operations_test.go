@@ -5,17 +5,14 @@ package main
 import (
 	"bytes"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
@@ -23,7 +20,6 @@ import (
 
 const (
 	operations = "../../docs/operations.md"
-	deployment = "../../docs/deployment.md"
 	runbook    = "../../docs/runbook.md"
 	alerts     = "../../deploy/prometheus/pemba.rules.yml"
 )
@@ -64,7 +60,7 @@ func TestDocs_FlagsAndVariablesExist(t *testing.T) {
 			variables[cli.EnvName(f.Name)] = true
 		}
 	})
-	for _, page := range []string{operations, deployment, "../../docs/backup.md"} {
+	for _, page := range []string{operations, "../../docs/backup.md", "../../deploy/helm/pemba/templates/statefulsets.yaml", "../../deploy/compose/compose.yaml"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -137,73 +133,18 @@ func TestRunbook_HasASectionForEachAlert(t *testing.T) {
 	}
 }
 
-// container is what the page's StatefulSet says about a container.
-type container struct {
-	Spec struct {
-		Template struct {
-			Spec struct {
-				Containers []struct {
-					Args []string `yaml:"args"`
-				} `yaml:"containers"`
-			} `yaml:"spec"`
-		} `yaml:"template"`
-	} `yaml:"spec"`
-}
-
-// TestDeployment_YAMLIsYAML reads the page's YAML, and starts as much of the
-// container as needs no files.
-func TestDeployment_YAMLIsYAML(t *testing.T) {
-	var args []string
-	for _, block := range blocks(t, deployment, "yaml") {
-		for decoder := yaml.NewDecoder(strings.NewReader(block)); ; {
-			var node yaml.Node
-			err := decoder.Decode(&node)
-			if errors.Is(err, io.EOF) {
-				break
-			}
-			var c container
-			if err == nil {
-				err = node.Decode(&map[string]any{}) // refuses a key that stands twice
-			}
-			if err == nil {
-				err = node.Decode(&c)
-			}
-			if err != nil {
-				t.Fatalf("%v in\n%s", err, block)
-			}
-			for _, each := range c.Spec.Template.Spec.Containers {
-				args = append(args, each.Args...)
-			}
-		}
-	}
-	if !slices.Contains(args, "serve") {
-		t.Fatalf("no container serves: %q", args)
-	}
-	for i := range args {
-		args[i] = strings.ReplaceAll(args[i], "$(POD_NAME)", "pemba-0")
-	}
-	checkServes(t, args)
-}
-
-// checkServes wants args to be accepted up to the files that they name.
-func checkServes(t *testing.T, args []string) {
-	t.Helper()
-	args = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return strings.HasPrefix(arg, "--data-dir=") })
-	var output bytes.Buffer
-	if status := run(append(args, "--data-dir", t.TempDir()), strings.NewReader(""), &output, &output); status != cli.ExitError || !strings.Contains(output.String(), "no such file") {
-		t.Errorf("%q: status %d, %s", args, status, &output)
+// A chart cannot read files outside its directory.
+func TestChart_HasTheAlertRules(t *testing.T) {
+	const copied = "../../deploy/helm/pemba/files/pemba.rules.yml"
+	want, err := os.ReadFile(alerts)
+	got, copyErr := os.ReadFile(copied)
+	if err := errors.Join(err, copyErr); err != nil || !bytes.Equal(got, want) {
+		t.Errorf("%s is not a copy of %s (error: %v)", copied, alerts, err)
 	}
 }
 
-// TestDeployment_EnvironmentIsAccepted runs serve with the variables of the
-// page's unit.
-func TestDeployment_EnvironmentIsAccepted(t *testing.T) {
-	for _, block := range blocks(t, deployment, "sh") {
-		for line := range strings.Lines(block) {
-			if name, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok {
-				t.Setenv(name, value)
-			}
-		}
+func TestPackages_ConfigurationIsValid(t *testing.T) {
+	if status, _, stderr := pemba("", "config", "check", "--config", "../../deploy/linux/pemba.yaml"); status != cli.ExitOK {
+		t.Errorf("status %d: %s", status, stderr)
 	}
-	checkServes(t, []string{"serve"})
 }

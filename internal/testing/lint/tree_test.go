@@ -66,7 +66,7 @@ func sources(t *testing.T, visit func(path string)) {
 		rel, _ := filepath.Rel(root, path)
 		rel = filepath.ToSlash(rel)
 		hidden := strings.HasPrefix(d.Name(), ".") && rel != "." && rel != ".ci"
-		if d.IsDir() && (hidden || rel == "bin" || rel == "tools" || d.Name() == "testdata" || d.Name() == "node_modules" || d.Name() == "pemba-data") {
+		if d.IsDir() && (hidden || rel == "bin" || rel == "dist" || rel == "tools" || d.Name() == "testdata" || d.Name() == "node_modules" || d.Name() == "pemba-data") {
 			return filepath.SkipDir
 		}
 		if !d.IsDir() {

@@ -1,0 +1,21 @@
+# The image of "make release", for those who build with Docker or Buildah: docker build -t pemba .
+FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26 AS build
+WORKDIR /src
+COPY go.mod go.sum ./
+RUN go mod download
+COPY . .
+ARG TARGETARCH
+ARG VERSION
+RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -buildvcs=false -ldflags "-s -w -X main.Version=$VERSION" -o /out/usr/bin/pemba ./cmd/pemba
+RUN install -D -m 0644 /etc/ssl/certs/ca-certificates.crt /out/etc/ssl/certs/ca-certificates.crt && install -d -m 1777 /out/tmp && mkdir /empty
+
+FROM scratch
+COPY --from=build /out/ /
+COPY --from=build --chown=10001:10001 /empty/ /data/
+USER 10001:10001
+ENV PATH=/usr/bin PEMBA_DATA_DIR=/data/pemba
+WORKDIR /data
+VOLUME /data
+EXPOSE 50051 7070 9464
+ENTRYPOINT ["/usr/bin/pemba"]
+CMD ["serve"]

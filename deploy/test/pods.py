@@ -1,0 +1,186 @@
+"""Installs the chart in a real API server and runs its pods as processes. Then does the same with the compose file."""
+
+import base64
+import json
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+
+from machines import DIST, WORK, Machine, fail, run, set_up, start, succeeds, wait_for
+
+REPOSITORY = pathlib.Path.cwd()
+CHART = DIST / "pemba-0.0.2.tgz"
+DOMAIN = "authz.svc.cluster.local"
+IMAGE = set_up()
+
+
+def kubectl(*args, stdin=None):
+    return run("kubectl", "-n", "authz", *args, stdin=stdin)
+
+
+def get(*args):
+    return json.loads(kubectl("get", "-o", "json", *args))
+
+
+def start_kubernetes():
+    (WORK / "tokens.csv").write_text("test,admin,1,system:masters\n")
+    run("openssl", "genrsa", "-out", "accounts.key", "2048")
+    start("etcd", "etcd", "--unsafe-no-fsync")
+    start("apiserver", "kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=apiserver", "--advertise-address=10.77.0.1",
+          "--token-auth-file=tokens.csv", "--service-cluster-ip-range=10.96.0.0/24", "--service-account-issuer=https://localhost",
+          "--service-account-key-file=accounts.key", "--service-account-signing-key-file=accounts.key")
+    os.environ["KUBECONFIG"] = str(WORK / "kubeconfig")
+    run("sh", "-ec", """kubectl config set-cluster test --server https://127.0.0.1:6443 --insecure-skip-tls-verify
+        kubectl config set-credentials test --token test; kubectl config set-context test --cluster test --user test; kubectl config use-context test""")
+    wait_for("the API server", lambda: succeeds("kubectl", "get", "--raw", "/readyz"))
+    start("controllers", "kube-controller-manager", "--kubeconfig=kubeconfig", "--controllers=statefulset,serviceaccount,garbagecollector", "--leader-elect=false", "--secure-port=0")
+    kubectl("create", "namespace", "authz")
+    kubectl("label", "namespace", "authz", "pod-security.kubernetes.io/enforce=restricted")
+    wait_for("the controllers", lambda: succeeds("kubectl", "-n", "authz", "get", "serviceaccount", "default"))
+    refused = subprocess.run(["kubectl", "-n", "authz", "run", "root", "--image=pemba"], capture_output=True, text=True)
+    assert "violates PodSecurity" in refused.stderr, refused
+
+
+def render(template, *args):
+    return run("helm", "template", "pemba", CHART, "-n", "authz", "--show-only", f"templates/{template}.yaml", *args)
+
+
+def check_values():
+    run("helm", "lint", "--strict", CHART)
+    for wrong in ["replicas=2", "replica=3", "backup.to=/backups", "backup.every=1d", "restore.identitySecret=x", "tls.existingSecret=x,tls.extraNames={y}"]:
+        assert not succeeds("helm", "template", CHART, "--set", wrong), wrong
+    rules = re.search(r"(?ms)^  groups:.*?(?=^---|\Z)", render("monitoring", "--set", "monitoring.enabled=true"))[0]
+    (WORK / "rules.yml").write_text(rules)
+    run("promtool", "check", "rules", "rules.yml")
+    assert not re.search(r'\bpemba_\w+\b(?!\{namespace="authz")', rules), "a rule reads the metrics of other releases"
+
+
+def create_secrets():
+    """Issues a certificate with the names that the chart asks of cert-manager."""
+    names = re.findall(r"- '?([^'\n]+)", re.search(r"dnsNames:((?:\n +- .*)+)", render("certificates"))[1])
+    new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
+    run(*new, "-subj", "/CN=authority", "-addext", "keyUsage=keyCertSign", "-keyout", "ca.key", "-out", "ca.crt")
+    run(*new, "-subj", "/", "-CA", "ca.crt", "-CAkey", "ca.key", "-keyout", "tls.key", "-out", "tls.crt", "-addext", "basicConstraints=CA:FALSE",
+        "-addext", "extendedKeyUsage=serverAuth,clientAuth", "-addext", "subjectAltName=critical," + ",".join("DNS:" + name for name in names))
+    run("pemba", "key", "create", "ops", "--may", "all", "--keys-file", "keys.txt", "--out", "ops.key")
+    (WORK / "master.key").write_text(run("pemba", "iam", "master-key"))
+    kubectl("create", "secret", "generic", "pemba-tls", "--from-file=tls.crt", "--from-file=tls.key", "--from-file=ca.crt")
+    kubectl("create", "secret", "generic", "pemba-iam", "--from-file=master.key")
+    (WORK / "backups").mkdir()
+    os.chown(WORK / "backups", 10001, 10001)
+
+
+def install(pods, **values):
+    """Installs the chart, and returns the pods that the API server has admitted."""
+    values = {"tls": {"existingSecret": "pemba-tls"}, "keys": {"lines": (WORK / "keys.txt").read_text().splitlines()},
+              "iam": {"existingSecret": "pemba-iam"}, "backup": {"to": "/backups", "existingClaim": "backups"}, **values}
+    run("helm", "upgrade", "--install", "pemba", CHART, "-n", "authz", "-f", "-", stdin=json.dumps(values))
+    wait_for(f"{pods} pods", lambda: len(get("pods")["items"]) == pods)
+    return get("pods")["items"]
+
+
+def dns_names(pod):
+    """Returns the names that lead to a pod through the Services."""
+    for service in get("services")["items"]:
+        name = service["metadata"]["name"]
+        if service["spec"]["selector"].items() <= pod["metadata"]["labels"].items():
+            yield f"{name}.{DOMAIN}"
+            if name == pod["spec"]["subdomain"] and service["spec"]["publishNotReadyAddresses"]:
+                yield f"{pod['spec']['hostname']}.{name}.{DOMAIN}"
+
+
+def start_pod(machine, pod):
+    spec, container, volumes = pod["spec"], pod["spec"]["containers"][0], {}
+    paths = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
+    for volume in spec["volumes"]:
+        if "secret" in volume:
+            directory = volumes[paths[volume["name"]]] = WORK / f"{machine.name}-{volume['name']}"
+            directory.mkdir(exist_ok=True)
+            for name, data in get("secret", volume["secret"]["secretName"])["data"].items():
+                (directory / name).write_bytes(base64.b64decode(data))
+                os.chown(directory / name, 0, spec["securityContext"]["fsGroup"])
+                os.chmod(directory / name, volume["secret"]["defaultMode"])
+        elif volume["name"] != "data":
+            volumes[paths[volume["name"]]] = WORK / volume["persistentVolumeClaim"]["claimName"]
+    args = [arg.replace("$(POD_NAME)", machine.name) for arg in container["args"]]
+    machine.start("{runAsUser}:{runAsGroup}".format(**spec["securityContext"]), IMAGE["Env"], IMAGE["Entrypoint"] + args, volumes)
+
+
+def check_tls_clients(host):
+    url = f"https://{host}:50051/healthz"
+    run("curl", "--noproxy", "*", "-fsS", "--cacert", "ca.crt", url)
+    run("python3", "-c", f"import http.client as h, ssl; c = h.HTTPSConnection('{host}', 50051, context=ssl.create_default_context(cafile='ca.crt'));"
+        "c.request('GET', '/healthz'); assert c.getresponse().status == 200")
+    run("env", "NODE_EXTRA_CA_CERTS=ca.crt", "node", "-e", f"fetch('{url}').then(r => process.exit(r.ok ? 0 : 1))")
+
+
+def check_chart():
+    def pemba(*args):
+        addresses = ",".join(f"pemba-{i}.pemba-voters.{DOMAIN}:50051" for i in range(3))
+        return run("pemba", *args, "--addr", addresses, "--tls-ca", "ca.crt", "--key-file", "ops.key", "--timeout", "2m")
+
+    def start_all(pods):
+        for pod in pods:
+            start_pod(machines[pod["metadata"]["name"]], pod)
+        for pod in pods:
+            machines[pod["metadata"]["name"]].wait_until_ready()
+
+    pods = install(4, nonvoters=1)
+    machines = {pod["metadata"]["name"]: Machine(pod["metadata"]["name"], dns_names(pod)) for pod in pods}
+    start_all(pods)
+    assert re.search(r"member +pemba-nonvoter-0 \S+ nonvoter", pemba("cluster", "status", "--wait", "--voters", "3"))
+    pemba("import", REPOSITORY / "examples/docs.yaml")
+    for host in ["pemba", "pemba-1.pemba-voters", "pemba-nonvoter-0.pemba-nonvoters"]:
+        check_tls_clients(f"{host}.{DOMAIN}")
+    print("chart: three voters and a nonvoter answer curl, Python and Node.js", flush=True)
+
+    for pod in reversed(pods):
+        machine = machines[pod["metadata"]["name"]]
+        machine.stop()
+        pemba("tuple", "write", f"document:readme#viewer@user:{machine.name}")
+        start_all([pod])
+    pemba("cluster", "status", "--wait", "--voters", "3")
+    wait_for("a scheduled backup", lambda: list(WORK.glob("backups/*.backup")))
+    archive = pathlib.Path(pemba("backup", "--out", "backups").strip())
+    os.chown(WORK / archive, 10001, 10001)
+    print("chart: the cluster survives a rolling restart", flush=True)
+
+    install(0, replicas=0)
+    for machine in machines.values():
+        machine.stop()
+        shutil.rmtree(machine.root / "data/pemba")
+    del machines["pemba-nonvoter-0"]
+    start_all(install(3, restore={"from": "/backups"}))
+    pemba("cluster", "status", "--wait", "--voters", "3")
+    for pod in pods:
+        pemba("check", "document:readme", "view", f"user:{pod['metadata']['name']}")
+    for machine in machines.values():
+        machine.stop()
+    print("chart: new disks get the backup, with every write of the restart", flush=True)
+
+
+def check_compose():
+    services = json.loads(run("docker-compose", "-f", REPOSITORY / "deploy/compose/compose.yaml", "config", "--format", "json"))["services"]
+    machines = [Machine(name, [name]) for name, service in services.items() if "build" in service]
+    for machine in machines:
+        service = services[machine.name]
+        machine.start(IMAGE["User"], IMAGE["Env"] + [f"{k}={v}" for k, v in service["environment"].items()], IMAGE["Entrypoint"] + service["command"])
+    for machine in machines:
+        machine.wait_until_ready()
+    run("pemba", "cluster", "status", "--wait", "--voters", "3", "--addr", "n1:50051", "--timeout", "2m")
+    for volume in services["prometheus"]["volumes"] + services["grafana"]["volumes"]:
+        if not os.path.isfile(volume["source"]):
+            fail(f"compose.yaml mounts {volume['source']}, which does not exist")
+    for volume in services["prometheus"]["volumes"]:
+        shutil.copy(volume["source"], WORK / os.path.basename(volume["target"]))
+    run("promtool", "check", "config", "prometheus.yml")
+    print("compose: three nodes form a cluster")
+
+
+check_values()
+start_kubernetes()
+create_secrets()
+check_chart()
+check_compose()

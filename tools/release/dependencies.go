@@ -1,0 +1,127 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	cdx "github.com/CycloneDX/cyclonedx-go"
+)
+
+const (
+	noticesName     = "THIRD_PARTY_NOTICES.txt"
+	consoleLicences = "internal/api/console/static/licenses.txt"
+)
+
+// A module is a Go module, or the standard library, of which a program contains packages.
+type module struct {
+	version, dir string
+	dirs         map[string]bool // of those packages and their parents, relative to dir
+}
+
+// dependencies are modules by path.
+type dependencies map[string]*module
+
+// findDependencies returns the modules that any of the programs contains.
+func findDependencies(programs []program) (dependencies, error) {
+	env, err := programs[0].goCommand("env", "GOVERSION", "GOROOT")
+	if err != nil {
+		return nil, err
+	}
+	version, root, _ := strings.Cut(strings.TrimSpace(string(env)), "\n")
+	deps := dependencies{"stdlib": {version: strings.TrimPrefix(version, "go"), dir: root, dirs: map[string]bool{".": true}}}
+	for _, p := range programs {
+		out, err := p.goCommand("list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}\t{{.Version}}\t{{.Dir}}\t{{$.ImportPath}}{{end}}{{end}}", mainPackage)
+		if err != nil {
+			return nil, err
+		}
+		for line := range strings.Lines(string(out)) {
+			fields := strings.Split(strings.TrimSpace(line), "\t")
+			path := fields[0]
+			if deps[path] == nil {
+				deps[path] = &module{version: fields[1], dir: fields[2], dirs: map[string]bool{".": true}}
+			}
+			for dir := filepath.Clean("." + strings.TrimPrefix(fields[3], path)); dir != "."; dir = filepath.Dir(dir) {
+				deps[path].dirs[dir] = true
+			}
+		}
+	}
+	return deps, nil
+}
+
+var noticeFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)([-_.].*)?$`)
+
+// notices returns the licences and notices of all modules and of the console's npm packages. A module without any is an error.
+func (deps dependencies) notices() ([]byte, error) {
+	out := []byte("pemba contains the following software of others.\n")
+	section := func(title, file string) error {
+		text, err := os.ReadFile(file)
+		out = fmt.Appendf(out, "\n======== %s\n\n%s\n", title, bytes.TrimSpace(text))
+		return err
+	}
+	for _, path := range slices.Sorted(maps.Keys(deps)) {
+		m, before := deps[path], len(out)
+		for _, dir := range slices.Sorted(maps.Keys(m.dirs)) {
+			files, err := os.ReadDir(filepath.Join(m.dir, dir))
+			if err != nil {
+				return nil, err
+			}
+			for _, f := range files {
+				if f.IsDir() || !noticeFile.MatchString(f.Name()) || filepath.Ext(f.Name()) == ".go" {
+					continue
+				}
+				name := filepath.Join(dir, f.Name())
+				if err := section(fmt.Sprintf("%s %s: %s", path, m.version, name), filepath.Join(m.dir, name)); err != nil {
+					return nil, err
+				}
+			}
+		}
+		if len(out) == before {
+			return nil, fmt.Errorf("module %s has no licence file in %s, so it cannot be distributed", path, m.dir)
+		}
+	}
+	err := section("npm packages of the web console", consoleLicences)
+	return out, err
+}
+
+// npmPackage matches a heading of consoleLicences.
+var npmPackage = regexp.MustCompile(`(?m)^## (\S+) - (\d\S+)`)
+
+// sbom returns a CycloneDX document with the modules and the console's npm packages.
+func (r *release) sbom(deps dependencies) ([]byte, error) {
+	byURL := map[string]cdx.Component{}
+	add := func(kind, name, version string) {
+		url := fmt.Sprintf("pkg:%s/%s@%s", kind, strings.ReplaceAll(name, "@", "%40"), strings.ReplaceAll(version, "+", "%2B"))
+		byURL[url] = cdx.Component{BOMRef: url, Type: cdx.ComponentTypeLibrary, Name: name, Version: version, PackageURL: url}
+	}
+	for path, m := range deps {
+		add("golang", path, m.version)
+	}
+	text, err := os.ReadFile(consoleLicences)
+	if err != nil {
+		return nil, err
+	}
+	packages := npmPackage.FindAllStringSubmatch(string(text), -1)
+	if len(packages) == 0 {
+		return nil, fmt.Errorf("%s names no packages", consoleLicences)
+	}
+	for _, p := range packages {
+		add("npm", p[1], p[2])
+	}
+	var components []cdx.Component
+	for _, url := range slices.Sorted(maps.Keys(byURL)) {
+		components = append(components, byURL[url])
+	}
+	bom := cdx.NewBOM()
+	bom.Components = &components
+	bom.Metadata = &cdx.Metadata{Timestamp: r.time.Format(time.RFC3339), Component: &cdx.Component{Type: cdx.ComponentTypeApplication, Name: "pemba", Version: "v" + r.version}}
+	var out bytes.Buffer
+	err = cdx.NewBOMEncoder(&out, cdx.BOMFileFormatJSON).SetPretty(true).EncodeVersion(bom, cdx.SpecVersion1_5)
+	return out.Bytes(), err
+}

@@ -1,0 +1,96 @@
+package main
+
+import (
+	"encoding/json"
+	"encoding/pem"
+	"maps"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/specs-go"
+	oci "github.com/opencontainers/image-spec/specs-go/v1"
+	"golang.org/x/crypto/x509roots/fallback/bundle"
+)
+
+// imageConfig must agree with the last stage of the Dockerfile; deploy/test/image.sh compares them.
+var imageConfig = oci.ImageConfig{
+	User:         "10001:10001",
+	Env:          []string{"PATH=/usr/bin", "PEMBA_DATA_DIR=/data/pemba"},
+	Entrypoint:   []string{"/usr/bin/pemba"},
+	Cmd:          []string{"serve"},
+	WorkingDir:   "/data",
+	Volumes:      map[string]struct{}{"/data": {}},
+	ExposedPorts: map[string]struct{}{"50051/tcp": {}, "7070/tcp": {}, "9464/tcp": {}},
+}
+
+// blobs are the contents of an image layout, by digest.
+type blobs map[digest.Digest][]byte
+
+func (b blobs) add(mediaType string, data []byte) oci.Descriptor {
+	d := digest.FromBytes(data)
+	b[d] = data
+	return oci.Descriptor{MediaType: mediaType, Digest: d, Size: int64(len(data))}
+}
+
+// mustJSON encodes a value of a type that always can be encoded.
+func mustJSON(v any) []byte {
+	data, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return data
+}
+
+// addImage adds one image for all programs, as an archive of an OCI image layout.
+func (r *release) addImage(programs []program, notices []byte) error {
+	b, v2 := blobs{}, specs.Versioned{SchemaVersion: 2}
+	index := oci.Index{Versioned: v2, MediaType: oci.MediaTypeImageIndex}
+	for _, p := range programs {
+		layer, err := r.tar([]entry{
+			{name: "data/", mode: 0o700, owner: 10001},
+			{name: "etc/", mode: 0o755}, {name: "etc/ssl/", mode: 0o755}, {name: "etc/ssl/certs/", mode: 0o755},
+			{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, data: rootCertificates()},
+			{name: "tmp/", mode: 0o1777},
+			{name: "usr/", mode: 0o755}, {name: "usr/bin/", mode: 0o755},
+			{name: "usr/bin/pemba", mode: 0o755, data: p.data},
+			{name: "usr/share/", mode: 0o755}, {name: "usr/share/doc/", mode: 0o755}, {name: "usr/share/doc/pemba/", mode: 0o755},
+			{name: "usr/share/doc/pemba/" + noticesName, mode: 0o644, data: notices},
+		})
+		if err != nil {
+			return err
+		}
+		platform := oci.Platform{OS: p.os, Architecture: p.arch}
+		config := oci.Image{Created: &r.time, Platform: platform, Config: imageConfig, RootFS: oci.RootFS{Type: "layers", DiffIDs: []digest.Digest{digest.FromBytes(layer)}}}
+		manifest := b.add(oci.MediaTypeImageManifest, mustJSON(oci.Manifest{
+			Versioned:   v2,
+			MediaType:   oci.MediaTypeImageManifest,
+			Config:      b.add(oci.MediaTypeImageConfig, mustJSON(config)),
+			Layers:      []oci.Descriptor{b.add(oci.MediaTypeImageLayerGzip, compress(layer))},
+			Annotations: map[string]string{oci.AnnotationTitle: "pemba", oci.AnnotationVersion: "v" + r.version},
+		}))
+		manifest.Platform = &platform
+		index.Manifests = append(index.Manifests, manifest)
+	}
+	top := b.add(oci.MediaTypeImageIndex, mustJSON(index))
+	top.Annotations = map[string]string{oci.AnnotationRefName: "pemba:v" + r.version}
+	entries := []entry{
+		{name: oci.ImageLayoutFile, mode: 0o644, data: mustJSON(oci.ImageLayout{Version: oci.ImageLayoutVersion})},
+		{name: oci.ImageIndexFile, mode: 0o644, data: mustJSON(oci.Index{Versioned: v2, MediaType: oci.MediaTypeImageIndex, Manifests: []oci.Descriptor{top}})},
+	}
+	for _, d := range slices.Sorted(maps.Keys(b)) {
+		entries = append(entries, entry{name: "blobs/sha256/" + d.Encoded(), mode: 0o644, data: b[d]})
+	}
+	archive, err := r.tar(entries)
+	r.files["pemba_"+r.version+".oci.tar"] = archive
+	return err
+}
+
+// rootCertificates returns Mozilla's authorities as PEM, which cannot express constraints: it omits those that have any.
+func rootCertificates() (out []byte) {
+	for root := range bundle.Roots() {
+		if root.Constraint == nil {
+			out = append(out, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)
+		}
+	}
+	return out
+}

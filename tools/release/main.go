@@ -1,0 +1,116 @@
+// Command release writes everything that a release consists of to a directory. Run it with "make release".
+//
+// Its output depends only on the sources, the version of Go and the flags: all times are -time, and all lists are sorted.
+package main
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// versionPattern matches the semantic versions that are also valid for deb, rpm and tags of images.
+var versionPattern = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z]+(\.[0-9A-Za-z]+)*)?$`)
+
+// A release collects the files to publish.
+type release struct {
+	version string // without "v"
+	time    time.Time
+	files   map[string][]byte // by name
+}
+
+func main() {
+	version := flag.String("version", "", "version of the release, such as v1.2.3")
+	platforms := flag.String("platforms", "", "OS/ARCH, separated by spaces")
+	seconds := flag.Int64("time", 0, "time of all files, in seconds since 1970")
+	out := flag.String("out", "dist", "directory for the files; it must not exist")
+	flag.Parse()
+	log.SetFlags(0)
+	log.SetPrefix("release: ")
+	if !versionPattern.MatchString(*version) {
+		log.Fatalf("version %q: expected one such as v1.2.3 or v1.2.3-rc.1", *version)
+	}
+	r := &release{version: (*version)[1:], time: time.Unix(*seconds, 0).UTC(), files: map[string][]byte{}}
+	if err := r.assemble(strings.Fields(*platforms)); err != nil {
+		log.Fatal(err)
+	}
+	if err := r.write(*out); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// assemble builds the program for each platform, and fills r.files.
+func (r *release) assemble(platforms []string) error {
+	if len(platforms) == 0 {
+		return errors.New("no platforms: expected some such as linux/amd64")
+	}
+	var programs, forLinux []program
+	for _, platform := range platforms {
+		log.Printf("building for %s", platform)
+		p, err := r.build(platform)
+		if err != nil {
+			return err
+		}
+		programs = append(programs, p)
+	}
+	deps, err := findDependencies(programs)
+	if err != nil {
+		return err
+	}
+	notices, err := deps.notices()
+	if err != nil {
+		return err
+	}
+	r.files[noticesName] = notices
+	if r.files["pemba_"+r.version+".cdx.json"], err = r.sbom(deps); err != nil {
+		return err
+	}
+	completions, err := generateCompletions()
+	if err != nil {
+		return err
+	}
+	for _, p := range programs {
+		log.Printf("packing for %s/%s", p.os, p.arch)
+		if err := r.addArchive(p, notices, completions); err != nil {
+			return err
+		}
+		if p.os != "linux" {
+			continue
+		}
+		forLinux = append(forLinux, p)
+		if err := r.addPackages(p, notices, completions); err != nil {
+			return err
+		}
+	}
+	if len(forLinux) > 0 {
+		log.Print("packing the image")
+		err = r.addImage(forLinux, notices)
+	}
+	return cmp.Or(err, r.addChart())
+}
+
+// write creates dir with all files. SHA256SUMS comes last: without it, the release is incomplete.
+func (r *release) write(dir string) error {
+	if err := os.Mkdir(dir, 0o755); err != nil {
+		return err
+	}
+	var sums []byte
+	for _, name := range slices.Sorted(maps.Keys(r.files)) {
+		if err := os.WriteFile(filepath.Join(dir, name), r.files[name], 0o644); err != nil {
+			return err
+		}
+		sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(r.files[name]), name)
+	}
+	fmt.Printf("%s", sums)
+	return os.WriteFile(filepath.Join(dir, "SHA256SUMS"), sums, 0o644)
+}

@@ -1,0 +1,61 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/goreleaser/nfpm/v2"
+	_ "github.com/goreleaser/nfpm/v2/deb" // registers the format
+	"github.com/goreleaser/nfpm/v2/files"
+	_ "github.com/goreleaser/nfpm/v2/rpm" // registers the format
+)
+
+// addPackages adds a deb and an rpm, as deploy/linux/nfpm.yaml describes them, with the generated files.
+func (r *release) addPackages(p program, notices []byte, completions map[string][]byte) error {
+	dir, err := os.MkdirTemp("", "pemba-release-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	for format, zshDir := range map[string]string{"deb": "vendor-completions", "rpm": "site-functions"} {
+		config, err := nfpm.ParseFile("deploy/linux/nfpm.yaml")
+		if err != nil {
+			return err
+		}
+		info, err := config.Get(format)
+		if err != nil {
+			return err
+		}
+		info.Arch, info.MTime = p.arch, r.time
+		info.Version, info.Prerelease, _ = strings.Cut(r.version, "-")
+		for _, e := range []entry{
+			{name: "/usr/bin/pemba", mode: 0o755, data: p.data},
+			{name: "/usr/share/doc/pemba/" + noticesName, mode: 0o644, data: notices},
+			{name: "/usr/share/bash-completion/completions/pemba", mode: 0o644, data: completions["bash"]},
+			{name: "/usr/share/fish/vendor_completions.d/pemba.fish", mode: 0o644, data: completions["fish"]},
+			{name: "/usr/share/zsh/" + zshDir + "/_pemba", mode: 0o644, data: completions["zsh"]},
+		} {
+			source := filepath.Join(dir, path.Base(e.name))
+			if err := os.WriteFile(source, e.data, 0o600); err != nil {
+				return err
+			}
+			info.Contents = append(info.Contents, &files.Content{Source: source, Destination: e.name, FileInfo: &files.ContentFileInfo{Mode: fs.FileMode(e.mode)}})
+		}
+		packager, err := nfpm.Get(format)
+		if err != nil {
+			return err
+		}
+		var out bytes.Buffer
+		if err := packager.Package(info, &out); err != nil {
+			return fmt.Errorf("pack %s for %s: %w", format, p.arch, err)
+		}
+		// The usual names have a "~" before a prerelease, which hosts of downloads replace.
+		r.files[fmt.Sprintf("pemba_%s_linux_%s.%s", r.version, p.arch, format)] = out.Bytes()
+	}
+	return nil
+}

@@ -1,0 +1,63 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+)
+
+const mainPackage = "./cmd/pemba"
+
+// A program is pemba, built for one platform.
+type program struct {
+	os, arch string
+	data     []byte
+}
+
+// goCommand runs go in the repository for p's platform, without the caller's settings that would change the result.
+func (p program) goCommand(args ...string) ([]byte, error) {
+	cmd := exec.Command("go", args...)
+	// An empty variable would not override "go env -w".
+	cmd.Env = append(os.Environ(), "GOOS="+p.os, "GOARCH="+p.arch, "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false",
+		"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=off")
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("go %s for %s/%s: %w", args[0], p.os, p.arch, err)
+	}
+	return out, nil
+}
+
+// build compiles the program for a platform, OS/ARCH.
+func (r *release) build(platform string) (p program, err error) {
+	if p.os, p.arch, _ = strings.Cut(platform, "/"); p.os == "" || p.arch == "" {
+		return p, fmt.Errorf("platform %q: expected one such as linux/amd64", platform)
+	}
+	dir, err := os.MkdirTemp("", "pemba-release-")
+	if err != nil {
+		return p, err
+	}
+	defer os.RemoveAll(dir)
+	file := filepath.Join(dir, "pemba")
+	if _, err := p.goCommand("build", "-ldflags=-s -w -X main.Version=v"+r.version, "-o", file, mainPackage); err != nil {
+		return p, err
+	}
+	p.data, err = os.ReadFile(file)
+	return p, err
+}
+
+// generateCompletions returns the completion scripts by shell.
+func generateCompletions() (map[string][]byte, error) {
+	host, scripts := program{os: runtime.GOOS, arch: runtime.GOARCH}, map[string][]byte{}
+	for _, shell := range []string{"bash", "fish", "zsh"} {
+		script, err := host.goCommand("run", mainPackage, "completion", shell)
+		if err != nil {
+			return nil, err
+		}
+		scripts[shell] = script
+	}
+	return scripts, nil
+}
