@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// A renamed test would otherwise return to "make race" unnoticed, and make it minutes slower.
-func TestMakefile_SkipsOnlyTestsThatExist(t *testing.T) {
+// testFunctions returns the names of the functions in test files.
+func testFunctions(t *testing.T) []string {
+	t.Helper()
 	var tests []string
 	for _, f := range goFiles(t) {
 		for _, decl := range f.ast.Decls {
@@ -18,6 +19,12 @@ func TestMakefile_SkipsOnlyTestsThatExist(t *testing.T) {
 			}
 		}
 	}
+	return tests
+}
+
+// A renamed test would otherwise return to "make race" unnoticed, and make it minutes slower.
+func TestMakefile_SkipsOnlyTestsThatExist(t *testing.T) {
+	tests := testFunctions(t)
 	skipped := regexp.MustCompile(`(?m)^NOT_RACY := (.*)`).FindStringSubmatch(read(t, "Makefile"))[1]
 	for part := range strings.SplitSeq(skipped, "|") {
 		if !slices.ContainsFunc(tests, func(name string) bool { return strings.Contains(name, part) }) {
