@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"github.com/goreleaser/nfpm/v2"
@@ -33,14 +33,14 @@ func (r *release) addPackages(p program, notices []byte, completions map[string]
 		}
 		info.Arch, info.MTime = p.arch, r.time
 		info.Version, info.Prerelease, _ = strings.Cut(r.version, "-")
-		for _, e := range []entry{
+		for i, e := range []entry{
 			{name: "/usr/bin/pemba", mode: 0o755, data: p.data},
 			{name: "/usr/share/doc/pemba/" + noticesName, mode: 0o644, data: notices},
 			{name: "/usr/share/bash-completion/completions/pemba", mode: 0o644, data: completions["bash"]},
 			{name: "/usr/share/fish/vendor_completions.d/pemba.fish", mode: 0o644, data: completions["fish"]},
 			{name: "/usr/share/zsh/" + zshDir + "/_pemba", mode: 0o644, data: completions["zsh"]},
 		} {
-			source := filepath.Join(dir, path.Base(e.name))
+			source := filepath.Join(dir, strconv.Itoa(i))
 			if err := os.WriteFile(source, e.data, 0o600); err != nil {
 				return err
 			}
