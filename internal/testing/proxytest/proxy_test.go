@@ -140,7 +140,7 @@ func TestConsole_WorksUnderAPath(t *testing.T) {
 					t.Errorf("%s leads to %s", prefix+path, got)
 				}
 			}
-			s.expect(s.request(root+prefix+"/console/main.js", ""), http.StatusOK, "pemba.v1")
+			s.expect(s.request(root+prefix+"/console/main.js", ""), http.StatusOK, "Code generated")
 			call, err := s.request(root+prefix+"/", "").Request.URL.Parse("../pemba.v1.SchemaService/ReadSchema") // as the script does
 			if err != nil || !strings.HasPrefix(call.Path, prefix+"/pemba.v1.") {
 				t.Fatalf("the console at %s/ calls %v (%v)", prefix, call, err)
