@@ -199,18 +199,31 @@ bench: build ## Run the hot-path benchmarks (BENCH= narrows), then check beside 
 bench-compare: ## Compare allocations, reads and instructions with those of a commit (REF=, default HEAD); fail if they have grown
 	$(GO) run ./bench/compare -ref $(or $(REF),HEAD)
 
+SETTING  ?= full
+PEERS    := PATH="$$PATH:$(CURDIR)/$(TOOLS)/postgres/bin" bin/peers --spawn bin/pemba
+VERSUS   := --setting $(SETTING) --openfga-binary $(TOOLS)/openfga
+
+.PHONY: bin/peers
+bin/peers:
+	$(GO) -C bench/peers build -o ../../$@ .
+
+# The machine's PostgreSQL, or else one from conda-forge.
+.PHONY: postgres
+postgres:
+	@command -v pg_ctl >/dev/null || ls /usr/lib/postgresql/*/bin/pg_ctl >/dev/null 2>&1 || test -x $(TOOLS)/postgres/bin/pg_ctl || \
+		micromamba create -y -p $(CURDIR)/$(TOOLS)/postgres -c conda-forge postgresql=15 || { echo "install PostgreSQL or micromamba"; exit 1; }
+
 .PHONY: bench-peers
-bench-peers: build ## Measure beside other servers that run already (ARGS="--spicedb HOST:PORT --token T --openfga HOST:PORT --html peers.html"), or an API of pemba beside its own (ARGS="--adapter spicedb" or openfga)
-	$(GO) -C bench/peers build -o ../../bin/peers .
-	bin/peers --spawn bin/pemba $(ARGS)
+bench-peers: build bin/peers $(if $(ARGS),,$(TOOLS)/openfga postgres) ## Install and start OpenFGA and PostgreSQL, and compare (SETTING=full or short); or compare servers that run already (ARGS="--spicedb HOST:PORT --token T --html peers.html"), or an API of pemba with its own (ARGS="--adapter spicedb")
+	$(PEERS) $(or $(ARGS),$(VERSUS))
 
 .PHONY: bench-search
 bench-search: ## Measure client.Search with 1,000,000 rows in PostgreSQL, which must be installed (minutes)
 	$(GO) -C bench/search run .
 
 .PHONY: bench-results
-bench-results: build ## Measure everything on a quiet machine and write bench/results/latest.md (hours; TUPLES, LARGE, COUNT, ROUNDS)
-	bench/results/measure.sh
+bench-results: build bin/peers $(TOOLS)/openfga postgres ## Measure on a quiet machine, and write bench/results/latest.md, docs/scale.md and the README's chart (SETTING=full or short)
+	$(PEERS) $(VERSUS) --publish
 
 .PHONY: cover
 cover: ## Write cover.html and print the total coverage

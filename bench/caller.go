@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+
+	"github.com/pemba-authz/pemba/internal/failover"
 )
 
 // request makes requests for one caller, one after another.
@@ -27,6 +29,7 @@ type writer interface {
 // singleCaller has one request in flight at a time.
 type singleCaller struct {
 	load     *Load
+	route    *route
 	random   *rand.Rand
 	mix      Mix
 	total    float64
@@ -35,7 +38,7 @@ type singleCaller struct {
 }
 
 // refusedPause is how long a caller waits after the server refused a request for
-// lack of capacity.
+// lack of capacity, and before it repeats one.
 const refusedPause = 5 * time.Millisecond
 
 func (c *singleCaller) run(ctx context.Context, p *schedule) error {
@@ -49,7 +52,14 @@ func (c *singleCaller) run(ctx context.Context, p *schedule) error {
 		if !ok {
 			return nil
 		}
-		switch err := c.requests[i].do(ctx, due, c.tally[i]); {
+		err := c.requests[i].do(ctx, due, c.tally[i])
+		for err != nil && c.load.Retry && ctx.Err() == nil && !refused(err) && failover.IsTemporary(err) {
+			c.tally[i].failed++
+			c.route.index++
+			pause(ctx, refusedPause)
+			err = c.requests[i].do(ctx, due, c.tally[i])
+		}
+		switch {
 		case err == nil:
 		case ctx.Err() != nil:
 			return ctx.Err()
@@ -80,7 +90,7 @@ func (c *singleCaller) cleanUp(ctx context.Context) error {
 	return nil
 }
 
-func (l *Load) request(op Op, conn *grpc.ClientConn, source *Source, random *rand.Rand) request {
+func (l *Load) request(op Op, conn grpc.ClientConnInterface, source *Source, random *rand.Rand) request {
 	batch := l.batchOf(op)
 	switch op {
 	case Batch, BatchEcho:

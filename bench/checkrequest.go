@@ -16,13 +16,13 @@ import (
 type checkRequest struct {
 	call     func(context.Context, *pb.CheckRequest, ...grpc.CallOption) (*pb.CheckResponse, error)
 	source   *Source
-	tenant   string
+	load     *Load
 	question Question
 	message  *pb.CheckRequest
 }
 
-func newCheckRequest(l *Load, op Op, conn *grpc.ClientConn, source *Source) *checkRequest {
-	r := &checkRequest{source: source, tenant: l.Tenant, call: pb.NewPermissionServiceClient(conn).Check}
+func newCheckRequest(l *Load, op Op, conn grpc.ClientConnInterface, source *Source) *checkRequest {
+	r := &checkRequest{source: source, load: l, call: pb.NewPermissionServiceClient(conn).Check}
 	if op == Echo {
 		r.call = pb.NewBenchServiceClient(conn).Echo
 	}
@@ -31,16 +31,16 @@ func newCheckRequest(l *Load, op Op, conn *grpc.ClientConn, source *Source) *che
 
 func (r *checkRequest) prepare() {
 	r.question = r.source.Next()
-	r.message = r.question.Request(r.tenant)
+	r.message = r.load.checkMessage(&r.question)
 }
 
 func (r *checkRequest) do(ctx context.Context, due time.Time, t *stats) error {
 	answer, err := r.call(ctx, r.message)
 	if err != nil {
-		return err
+		return t.checkFailed(&r.question, due, err)
 	}
 	t.answered(due, 1)
-	t.decision(answer.GetDecision())
+	t.checked(&r.question, answer.GetDecision(), answer.GetWork().GetReads())
 	t.sample.keep(Answered{r.question, t.op, answer.GetDecision()})
 	return nil
 }
@@ -56,9 +56,9 @@ type batchRequest struct {
 	message   *pb.BatchCheckRequest
 }
 
-func newBatchRequest(l *Load, op Op, conn *grpc.ClientConn, source *Source, size int) *batchRequest {
+func newBatchRequest(l *Load, op Op, conn grpc.ClientConnInterface, source *Source, size int) *batchRequest {
 	questions := make([]Question, size)
-	r := &batchRequest{source: source, questions: questions, message: batchMessage(questions, l.Tenant), call: pb.NewPermissionServiceClient(conn).BatchCheck}
+	r := &batchRequest{source: source, questions: questions, message: l.batchMessage(questions), call: pb.NewPermissionServiceClient(conn).BatchCheck}
 	if op == BatchEcho {
 		r.call = pb.NewBenchServiceClient(conn).BatchEcho
 	}
@@ -77,9 +77,19 @@ func (r *batchRequest) do(ctx context.Context, due time.Time, t *stats) error {
 	if err != nil {
 		return err
 	}
-	t.answered(due, len(r.questions))
-	results := answer.GetResults()
-	return t.batch(r.questions, len(results), func(i int) (pb.Decision, *pb.Error) { return results[i].GetDecision(), results[i].GetError() })
+	return t.batch(r.questions, due, answer.GetResults())
+}
+
+func (l *Load) checkMessage(q *Question) *pb.CheckRequest {
+	m := q.Request(l.Tenant)
+	m.Consistency = l.Consistency
+	return m
+}
+
+func (l *Load) batchMessage(questions []Question) *pb.BatchCheckRequest {
+	m := batchMessage(questions, l.Tenant)
+	m.Consistency = l.Consistency
+	return m
 }
 
 // batchMessage returns a batch as a message of the protobuf library.
@@ -91,22 +101,27 @@ func batchMessage(questions []Question, tenant string) *pb.BatchCheckRequest {
 	return m
 }
 
-// batch records the answer to a batch with n results, and samples one of its
-// decisions.
-func (t *stats) batch(questions []Question, n int, result func(int) (pb.Decision, *pb.Error)) error {
-	if n != len(questions) {
-		return fmt.Errorf("%d results for a batch of %d", n, len(questions))
+// batch records the answer to a batch, and samples one of its decisions. After an error it has
+// recorded nothing.
+func (t *stats) batch(questions []Question, due time.Time, results []*pb.BatchCheckResult) error {
+	if len(results) != len(questions) {
+		return fmt.Errorf("%d results for a batch of %d", len(results), len(questions))
 	}
-	for i := range questions {
-		decision, e := result(i)
-		if e != nil {
+	for i, r := range results {
+		if e := r.GetError(); e != nil && !t.tolerates(codes.Code(e.GetCode())) {
 			return statusOf(e, questions[i])
 		}
-		t.decision(decision)
 	}
-	i := t.sample.random.IntN(n)
-	decision, _ := result(i)
-	t.sample.keep(Answered{questions[i], t.op, decision})
+	t.answered(due, len(questions))
+	for i, r := range results {
+		if e := r.GetError(); e != nil {
+			t.rejected(&questions[i], e.GetMessage())
+		} else {
+			t.checked(&questions[i], r.GetDecision(), r.GetWork().GetReads())
+		}
+	}
+	i := t.sample.random.IntN(len(results))
+	t.sample.keep(Answered{questions[i], t.op, results[i].GetDecision()})
 	return nil
 }
 

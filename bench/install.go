@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -112,9 +113,12 @@ func awaitImport(stream importStream) error {
 }
 
 func tupleMessage(t tuple.Tuple) *pb.Tuple {
-	return &pb.Tuple{
-		Object:   &pb.Object{Type: t.Object.Type, Id: t.Object.ID},
-		Relation: t.Relation,
-		Subject:  subjectMessage(t.Subject),
+	m := &pb.Tuple{Object: &pb.Object{Type: t.Object.Type, Id: t.Object.ID}, Relation: t.Relation, Subject: subjectMessage(t.Subject)}
+	if t.Caveat != "" {
+		m.Caveat = &pb.Caveat{Name: t.Caveat, ContextJson: t.Context}
 	}
+	if t.Expires != 0 {
+		m.Expires = timestamppb.New(tuple.ExpiryTime(t.Expires))
+	}
+	return m
 }

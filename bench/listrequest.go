@@ -20,14 +20,14 @@ type listRequest struct {
 	op       Op
 	client   pb.PermissionServiceClient
 	source   *Source
-	tenant   string
+	load     *Load
 	question Question
 	list     listing
 }
 
-func newListRequest(l *Load, op Op, conn *grpc.ClientConn, source *Source, random *rand.Rand) *listRequest {
+func newListRequest(l *Load, op Op, conn grpc.ClientConnInterface, source *Source, random *rand.Rand) *listRequest {
 	return &listRequest{
-		op: op, client: pb.NewPermissionServiceClient(conn), source: source, tenant: l.Tenant,
+		op: op, client: pb.NewPermissionServiceClient(conn), source: source, load: l,
 		list: listing{population: source.population, op: op, random: random},
 	}
 }
@@ -48,7 +48,8 @@ func (r *listRequest) read(ctx context.Context) error {
 	q := &r.question
 	if r.op == ListObjects {
 		stream, err := r.client.ListObjects(ctx, &pb.ListObjectsRequest{
-			Tenant: r.tenant, Type: q.Object.Type, Permission: q.Permission, Subject: subjectMessage(q.Subject),
+			Tenant: r.load.Tenant, Type: q.Object.Type, Permission: q.Permission, Subject: subjectMessage(q.Subject),
+			ContextJson: q.context(), ContextualTuples: q.contextualTuples(), Consistency: r.load.Consistency,
 		})
 		if err != nil {
 			return err
@@ -56,8 +57,9 @@ func (r *listRequest) read(ctx context.Context) error {
 		return readList(&r.list, stream, (*pb.ListObjectsResponse).GetObjects)
 	}
 	stream, err := r.client.ListSubjects(ctx, &pb.ListSubjectsRequest{
-		Tenant: r.tenant, Object: &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
-		Permission: q.Permission, SubjectType: q.Subject.Type,
+		Tenant: r.load.Tenant, Object: &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
+		Permission: q.Permission, SubjectType: q.Subject.Type, SubjectRelation: q.Subject.Relation,
+		ContextJson: q.context(), ContextualTuples: q.contextualTuples(), Consistency: r.load.Consistency,
 	})
 	if err != nil {
 		return err
@@ -79,13 +81,13 @@ type counted[M any] interface {
 }
 
 // readList reads a whole list. Populations contain neither caveats nor wildcards, so
-// every result must be allowed.
+// every result about them must be allowed.
 func readList[M any, P counted[M], R listed](l *listing, stream grpc.ServerStreamingClient[M], results func(*M) []R) error {
 	count := int64(0)
 	for {
 		message, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
-			if count != int64(l.results) {
+			if l.population != nil && count != int64(l.results) {
 				return fmt.Errorf("the list has %d results and says %d", l.results, count)
 			}
 			return nil
@@ -95,7 +97,7 @@ func readList[M any, P counted[M], R listed](l *listing, stream grpc.ServerStrea
 		}
 		count = P(message).GetCount()
 		for _, one := range results(message) {
-			if one.GetDecision() != pb.Decision_DECISION_ALLOWED {
+			if l.population != nil && one.GetDecision() != pb.Decision_DECISION_ALLOWED {
 				return fmt.Errorf("%s is listed with %s %s", one.GetId(), one.GetDecision(), one.GetError().GetMessage())
 			}
 			l.add(one.GetId())

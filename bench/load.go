@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/client"
+	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // Load describes the requests to a server. It is a value: it can be modified and run
@@ -33,6 +34,24 @@ type Load struct {
 	Questions *Questions    // continues in later runs where the last one ended
 	Tenant    string        // "" = the default tenant
 	Verify    int           // number of answers per run that Measure compares with the reference; 0 = none
+
+	Consistency *pb.Consistency // of checks and lists, except with Clients; nil = any
+	Timeout     time.Duration   // a run fails if answers are missing this long after Duration; 0 = it waits
+
+	// Retry repeats a request on the next connection after a temporary failure, as a client would.
+	// Its latency includes all attempts. A failure of a stream of checks still ends the run.
+	Retry bool
+
+	// Fault is called FaultAfter the start of a run, except a warm-up. Its error ends the run. nil = none.
+	Fault      func(context.Context) error
+	FaultAfter time.Duration
+
+	// OnProgress gets the number of answers several times a second, and OnResult the result of each
+	// run. They are never called concurrently. nil = nothing.
+	OnProgress func(answered int64)
+	OnResult   func(*Result)
+
+	lateAfter time.Duration // the schedule counts requests that it releases later than this
 }
 
 func (l *Load) validate() error {
@@ -45,6 +64,8 @@ func (l *Load) validate() error {
 		return errors.New("a load of merged checks needs a client that merges")
 	case len(l.Clients) > 0 && !slices.Contains(clientOps, l.Op):
 		return fmt.Errorf("%s is an operation of pemba's native API only", l.Op)
+	case l.Questions.traffic != nil && (l.Op == Write || l.Op == Mixed && (l.Mix == nil || l.Mix.Has(Write))):
+		return errors.New("a load with questions about your own data does not write")
 	case l.Rate > 0 && l.arrivals() < 1:
 		return fmt.Errorf("%g requests/s: not one is due in %s", l.Rate, l.Duration)
 	}
@@ -75,13 +96,20 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 	callers := make([]runner, l.Callers)
+	line, costs := new(timeline), newCosts(l.Questions.traffic)
 	for i := range callers {
 		callers[i] = l.caller(i)
+		for _, t := range callers[i].allStats() {
+			t.timeline, t.costs = line, costs
+		}
 	}
 	defer cleanUp(ctx, callers)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	cpu := usedCPU()
 	p := l.begin(ctx)
+	line.begin(p.start, l.Duration)
+	stop := l.supervise(ctx, line, cancel)
 	var wg sync.WaitGroup
 	for _, c := range callers {
 		wg.Go(func() {
@@ -91,6 +119,8 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 		})
 	}
 	wg.Wait()
+	stop()
+	cpu = usedCPU() - cpu
 	if err := context.Cause(ctx); err != nil {
 		return Result{}, fmt.Errorf("run %s load: %w", l.Op, err)
 	}
@@ -98,13 +128,52 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 	for i, c := range callers {
 		allStats[i] = c.allStats()
 	}
-	return l.summarize(p, allStats), nil
+	r := l.summarize(p, allStats, line)
+	r.costs, r.GeneratorCores = costs, cpu.Seconds()/max(r.Seconds, 1e-6)
+	l.Questions.resumeAfter(&r)
+	if l.OnResult != nil {
+		l.OnResult(&r)
+	}
+	return r, nil
+}
+
+// supervise reports progress, injects the fault and enforces the timeout, until stop is called.
+func (l *Load) supervise(ctx context.Context, line *timeline, fail func(error)) (stop func()) {
+	var progress, fault, timeout <-chan time.Time
+	if l.OnProgress != nil {
+		progress = time.Tick(250 * time.Millisecond)
+	}
+	if l.Fault != nil {
+		fault = time.After(l.FaultAfter)
+	}
+	if l.Timeout > 0 && l.Duration > 0 {
+		timeout = time.After(l.Duration + l.Timeout)
+	}
+	done := make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for {
+			select {
+			case <-progress:
+				l.OnProgress(line.answered.Load())
+			case <-fault:
+				if err := l.Fault(ctx); err != nil {
+					fail(err)
+				}
+			case <-timeout:
+				fail(fmt.Errorf("requests have no answer %s after the end of the run", l.Timeout))
+			case <-done:
+				return
+			}
+		}
+	})
+	return func() { close(done); wg.Wait() }
 }
 
 // runner is one caller. run returns the error of the request that failed.
 type runner interface {
 	run(ctx context.Context, p *schedule) error
-	allStats() []*stats // only valid after run
+	allStats() []*stats // not while run runs
 	cleanUp(ctx context.Context) error
 }
 
@@ -125,10 +194,13 @@ func (l *Load) caller(i int) runner {
 	random := newRandom(l.Questions.seed + uint64(i))
 	source := l.Questions.Source()
 	share := (l.Verify + l.Callers - 1) / l.Callers
+	if l.Questions.traffic != nil {
+		share = 0 // no reference knows the answers
+	}
 	if l.Op.streams() {
 		return newStreamCaller(l, l.Conns[i%len(l.Conns)], source, newStats(l.Op, newSample(l.Op, share, random)))
 	}
-	c := &singleCaller{load: l, random: random, mix: Mix{{l.Op, 1}}}
+	c := &singleCaller{load: l, route: &route{l.Conns, i}, random: random, mix: Mix{{l.Op, 1}}}
 	if l.Op == Mixed {
 		c.mix = l.Mix
 		if c.mix == nil {
@@ -142,9 +214,9 @@ func (l *Load) caller(i int) runner {
 		if len(l.Clients) > 0 {
 			c.requests = append(c.requests, l.clientRequest(s.Op, l.Clients[i%len(l.Clients)], source, random))
 		} else if s.Op == Merged {
-			c.requests = append(c.requests, &mergedRequest{client: l.Merging[i%len(l.Merging)], tenant: l.Tenant, source: source})
+			c.requests = append(c.requests, &mergedRequest{client: l.Merging[i%len(l.Merging)], load: l, source: source})
 		} else {
-			c.requests = append(c.requests, l.request(s.Op, l.Conns[i%len(l.Conns)], source, random))
+			c.requests = append(c.requests, l.request(s.Op, c.route, source, random))
 		}
 	}
 	return c

@@ -6,28 +6,44 @@ import (
 
 	"github.com/pemba-authz/pemba/client"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // mergedRequest asks one question with Check of package client, which merges the
 // questions of concurrent callers.
 type mergedRequest struct {
 	client   *client.Client
-	tenant   string
+	load     *Load
 	source   *Source
 	question Question
+	request  client.CheckRequest
 }
 
-func (r *mergedRequest) prepare() { r.question = r.source.Next() }
+func (r *mergedRequest) prepare() {
+	r.question = r.source.Next()
+	q := &r.question
+	r.request = client.CheckRequest{Tenant: r.load.Tenant, Object: q.Object, Permission: q.Permission, Subject: q.Subject}
+	if text := q.context(); text != "" {
+		r.request.Context, _ = tuple.DecodeContext([]byte(text)) // the reader of the file has decoded it before
+	}
+	if q.detail != nil {
+		r.request.Contextual = q.detail.contextual
+	}
+	if at := r.load.Consistency; at.GetLatest() != nil {
+		r.request.Consistency = client.Latest()
+	} else if at.GetAtLeast() != "" {
+		r.request.Consistency = client.AtLeast(at.GetAtLeast())
+	}
+}
 
 func (r *mergedRequest) do(ctx context.Context, due time.Time, t *stats) error {
-	q := &r.question
-	answer, err := r.client.Check(ctx, client.CheckRequest{Tenant: r.tenant, Object: q.Object, Permission: q.Permission, Subject: q.Subject})
+	answer, err := r.client.Check(ctx, r.request)
 	if err != nil {
-		return err
+		return t.checkFailed(&r.question, due, err)
 	}
 	t.answered(due, 1)
 	decision := mergedDecision(answer.Decision)
-	t.decision(decision)
+	t.checked(&r.question, decision, int32(answer.Reads))
 	t.sample.keep(Answered{r.question, t.op, decision})
 	return nil
 }

@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -56,6 +57,11 @@ func (m Mix) validate() error {
 		return fmt.Errorf("a mix needs a share that is larger than 0")
 	}
 	return nil
+}
+
+// Has reports whether op is a part of m.
+func (m Mix) Has(op Op) bool {
+	return slices.ContainsFunc(m, func(s Share) bool { return s.Op == op })
 }
 
 func (m Mix) total() float64 {

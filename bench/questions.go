@@ -10,7 +10,8 @@ type Question struct {
 	Object     tuple.Object
 	Permission string
 	Subject    tuple.Subject
-	part       int // the part that contains both, 0 if the population has no parts
+	part       int     // the part that contains both, 0 if the population has no parts
+	detail     *detail // nil = about a population
 }
 
 func (q Question) String() string {
@@ -24,15 +25,18 @@ func (q *Question) Request(tenant string) *pb.CheckRequest {
 		Object:     &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
 		Permission: q.Permission,
 		Subject:    subjectMessage(q.Subject),
+
+		ContextJson: q.context(), ContextualTuples: q.contextualTuples(),
 	}
 }
 
 // item returns q as an item of a batch.
 func (q *Question) item() *pb.BatchCheckItem {
 	return &pb.BatchCheckItem{
-		Object:     &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
-		Permission: q.Permission,
-		Subject:    subjectMessage(q.Subject),
+		Object:      &pb.Object{Type: q.Object.Type, Id: q.Object.ID},
+		Permission:  q.Permission,
+		Subject:     subjectMessage(q.Subject),
+		ContextJson: q.context(),
 	}
 }
 
@@ -40,6 +44,7 @@ func (q *Question) item() *pb.BatchCheckItem {
 func (q *Question) fill(item *pb.BatchCheckItem) {
 	item.Object.Type, item.Object.Id, item.Permission = q.Object.Type, q.Object.ID, q.Permission
 	item.Subject.Type, item.Subject.Id, item.Subject.Relation = q.Subject.Type, q.Subject.ID, q.Subject.Relation
+	item.ContextJson = q.context()
 }
 
 func subjectMessage(s tuple.Subject) *pb.Subject {

@@ -16,7 +16,7 @@ type Report struct {
 	Commit      string     `json:"commit"` // of the load generator; "+" marks uncommitted changes
 	Machine     Machine    `json:"machine"`
 	Server      string     `json:"server"` // how the server was run
-	Population  Plan       `json:"population"`
+	Population  Plan       `json:"population,omitzero"`
 	Order       uint64     `json:"order"`          // seed for the order of the questions
 	Skew        float64    `json:"skew,omitempty"` // exponent of the Zipf distribution of the questions; 0 = uniform
 	Connections int        `json:"connections"`
@@ -25,6 +25,11 @@ type Report struct {
 	InFlight    int        `json:"in_flight,omitempty"`
 	Mix         string     `json:"mix,omitempty"`
 	Installed   *Installed `json:"installed,omitempty"`
+	Addrs       []string   `json:"addresses"`
+	Consistency string     `json:"consistency"`
+	Traffic     *Traffic   `json:"traffic,omitempty"` // instead of Population
+	Capacity    *Capacity  `json:"capacity,omitempty"`
+	KilledAt    float64    `json:"leader_killed_at_s,omitempty"` // after the start of the only run
 	Series      []Series   `json:"series,omitempty"`
 }
 

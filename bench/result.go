@@ -48,6 +48,14 @@ type Result struct {
 	Unsent  int64   `json:"unsent,omitempty"`             // not started before the end; their waiting times are part of the latencies
 	Behind  bool    `json:"behind,omitempty"`             // the requested rate was not reached
 
+	Failed         int64      `json:"failed,omitempty"` // attempts that Load.Retry repeated
+	Stall          *Stall     `json:"stall,omitempty"`  // the longest, if it is much longer than a request takes
+	Timeline       []Interval `json:"timeline,omitempty"`
+	GeneratorCores float64    `json:"generator_cores,omitempty"` // processors that this process kept busy; 0 = unknown
+
+	asked   int64 // questions, without those of echoes
+	late    int64 // see schedule.late
+	costs   costs
 	parts   []Result   // of a mixed run, by operation
 	answers []Answered // sampled
 	times   *hdrhistogram.Histogram
@@ -60,7 +68,7 @@ func (r *Result) Answers() []Answered { return r.answers }
 func (t *stats) result(callers int, took time.Duration) Result {
 	r := Result{
 		Op: t.op, Callers: callers,
-		Requests: t.requests, Items: t.items, Refused: t.refused,
+		Requests: t.requests, Items: t.items, Refused: t.refused, Failed: t.failed,
 		Seconds:        took.Seconds(),
 		PerSecond:      float64(t.requests) / took.Seconds(),
 		ItemsPerSecond: float64(t.items) / took.Seconds(),
@@ -79,7 +87,7 @@ func (t *stats) result(callers int, took time.Duration) Result {
 
 // summarize merges the stats of all callers into the result of a run. Each caller
 // has one tally per part.
-func (l *Load) summarize(p *schedule, callers [][]*stats) Result {
+func (l *Load) summarize(p *schedule, callers [][]*stats, line *timeline) Result {
 	took := time.Since(p.start)
 	if p.due != nil {
 		// The last request is due before the end of its interval.
@@ -97,6 +105,15 @@ func (l *Load) summarize(p *schedule, callers [][]*stats) Result {
 	unsent := p.unsent(all)
 	r := all.result(l.Callers, took)
 	r.answers = all.sample.answers()
+	r.Timeline, r.late, r.asked = line.intervals(took), p.late.Load(), all.decided
+	if s := line.stall.Load(); s != nil && s.Seconds*1e6 > 10*float64(all.times.ValueAtQuantile(10)) {
+		r.Stall = s
+	}
+	for _, part := range parts {
+		if part.first != nil { // a list
+			r.asked += part.requests
+		}
+	}
 	if len(parts) > 1 {
 		for _, part := range parts {
 			r.parts = append(r.parts, part.result(l.Callers, took))

@@ -20,7 +20,11 @@ type schedule struct {
 	due     chan int64    // open loop: due times in nanoseconds after the start; closed at the end
 	started atomic.Int64  // open loop: started requests
 	lag     atomic.Int64  // open loop: delay of the last started request, nanoseconds
+	late    atomic.Int64  // open loop: requests that were released more than Load.lateAfter late
 }
+
+// Tests in virtual time replace these functions, which use the kernel's clocks.
+var newSleep, usedCPU = preciseSleep, processCPU
 
 // dueQueueSize is the capacity of the channel of due requests. Requests that do not fit
 // keep their due times.
@@ -57,7 +61,7 @@ func (l *Load) at(i int64) int64 { return int64(float64(i) / l.Rate * 1e9) }
 // caller has started by then are dropped.
 func (p *schedule) feed(ctx context.Context, n int64) {
 	defer close(p.due)
-	sleep := preciseSleep()
+	sleep, wasFull := newSleep(), false
 	for i := range n {
 		at := p.load.at(i)
 		for ctx.Err() == nil && !p.isDone() {
@@ -66,6 +70,11 @@ func (p *schedule) feed(ctx context.Context, n int64) {
 				break
 			}
 			sleep(wait)
+		}
+		// Once the queue is full, the callers delay this goroutine.
+		wasFull = wasFull || len(p.due) == cap(p.due)
+		if !wasFull && time.Since(p.start)-time.Duration(at) > p.load.lateAfter {
+			p.late.Add(1)
 		}
 		select {
 		case p.due <- at:

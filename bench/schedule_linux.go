@@ -24,3 +24,10 @@ func preciseSleep() func(time.Duration) {
 		}
 	}
 }
+
+// processCPU returns the processor time that this process has used.
+func processCPU() time.Duration {
+	var t unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_PROCESS_CPUTIME_ID, &t) // this clock always exists
+	return time.Duration(t.Nano())
+}

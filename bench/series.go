@@ -36,6 +36,8 @@ type Series struct {
 	Verified int      `json:"verified"`         // number of answers that the reference has confirmed
 	Rounds   []Result `json:"rounds"`
 	Parts    []Series `json:"parts,omitempty"` // of a mixed load, by operation
+
+	Costs []Cost `json:"permissions,omitempty"` // of traffic, over all rounds
 }
 
 // Summarize summarizes at least one round of the same load.
@@ -62,20 +64,11 @@ func (s *Series) Quantile(share float64) float64 {
 // order every other round. A shorter warm-up run is not counted. Then the reference
 // checks the sampled answers; a difference is a *WrongAnswerError.
 func Measure(ctx context.Context, load Load, ops []Op, rounds int) ([]Series, error) {
-	verify := load.Verify
-	load.Verify = 0
-	warm := load
-	warm.Duration, warm.Requests = min(load.Duration, time.Second), load.Requests/4
-	if load.Duration <= 0 {
-		warm.Requests = max(1, warm.Requests)
-	}
-	if warm.Rate <= 0 || warm.arrivals() > 0 {
-		if _, err := runEach(ctx, warm, ops); err != nil {
-			return nil, err
-		}
+	if err := warmUp(ctx, load, ops); err != nil {
+		return nil, err
 	}
 	series := make([]Series, len(ops))
-	load.Verify = (verify + rounds - 1) / rounds
+	load.Verify = (load.Verify + rounds - 1) / rounds
 	order := slices.Clone(ops)
 	for range rounds {
 		results, err := runEach(ctx, load, order)
@@ -97,6 +90,20 @@ func Measure(ctx context.Context, load Load, ops []Op, rounds int) ([]Series, er
 	return series, nil
 }
 
+// warmUp makes a short run of each operation.
+func warmUp(ctx context.Context, load Load, ops []Op) error {
+	load.Verify, load.Fault, load.OnProgress, load.OnResult = 0, nil, nil, nil
+	load.Duration, load.Requests = min(load.Duration, time.Second), load.Requests/4
+	if load.Duration <= 0 {
+		load.Requests = max(1, load.Requests)
+	}
+	if load.Rate > 0 && load.arrivals() == 0 {
+		return nil
+	}
+	_, err := runEach(ctx, load, ops)
+	return err
+}
+
 func runEach(ctx context.Context, load Load, ops []Op) (map[Op]Result, error) {
 	results := make(map[Op]Result, len(ops))
 	for _, load.Op = range ops {
@@ -109,8 +116,11 @@ func runEach(ctx context.Context, load Load, ops []Op) (map[Op]Result, error) {
 	return results, nil
 }
 
-// verify checks the sampled answers of all rounds and releases them.
+// verify checks the sampled answers of all rounds and releases them. p is nil for traffic.
 func (s *Series) verify(p *Population) error {
+	if p == nil {
+		return nil
+	}
 	var answers []Answered
 	for i := range s.Rounds {
 		answers = append(answers, s.Rounds[i].answers...)
@@ -132,7 +142,7 @@ func (s *Series) summarize() {
 		}
 		return median(values)
 	}
-	s.Op, s.Callers = s.Rounds[0].Op, s.Rounds[0].Callers
+	s.Op, s.Callers, s.Costs = s.Rounds[0].Op, s.Rounds[0].Callers, sumCosts(s.Rounds)
 	s.PerSecond = over(func(r *Result) float64 { return r.PerSecond })
 	s.ItemsPerSecond = over(func(r *Result) float64 { return r.ItemsPerSecond })
 	s.P50 = over(func(r *Result) float64 { return float64(r.P50) })

@@ -13,7 +13,8 @@ import (
 // a skew, questions are drawn from a Zipf distribution in which the first question
 // of the order is the most frequent.
 type Questions struct {
-	population *Population
+	population *Population // nil = traffic
+	traffic    *traffic
 	total      uint64
 	seed       uint64
 	skew       float64 // 0 = uniform
@@ -27,6 +28,12 @@ type Questions struct {
 func (p *Population) Questions(seed uint64, skew float64) *Questions {
 	q := &Questions{population: p, total: p.shape.total(), seed: seed, skew: skew}
 	q.order = newPermutation(q.total, seed)
+	return q
+}
+
+// Repeat limits q to its first n questions, and returns it.
+func (q *Questions) Repeat(n uint64) *Questions {
+	q.total = min(q.total, n)
 	return q
 }
 
@@ -57,6 +64,9 @@ func (s *Source) Next() Question {
 		index = s.zipf.Uint64()
 	} else {
 		index = (s.next.Add(1) - 1) % s.total
+	}
+	if s.traffic != nil {
+		return s.traffic.questions[index]
 	}
 	return s.population.shape.question(s.order.at(index))
 }

@@ -5,7 +5,9 @@ import (
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
+	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -30,7 +32,12 @@ type stats struct {
 	decided  int64
 	allowed  int64
 	refused  int64 // refused for lack of capacity
+	failed   int64 // attempts that were repeated on another connection
 	sample   sample
+
+	latency  time.Duration // of the last answer
+	timeline *timeline     // shared; nil = none
+	costs    costs         // shared; nil = the questions are not traffic
 }
 
 func newStats(op Op, sample sample) *stats {
@@ -43,7 +50,9 @@ func newStats(op Op, sample sample) *stats {
 
 // answered records a request with n items that was due at due.
 func (t *stats) answered(due time.Time, n int) {
-	record(t.times, time.Since(due))
+	t.latency = time.Since(due)
+	record(t.times, t.latency)
+	t.timeline.record(due, t.latency)
 	t.requests++
 	t.items += int64(n)
 }
@@ -58,6 +67,36 @@ func (t *stats) decision(d pb.Decision) {
 	}
 }
 
+// checked records the decision of a question of the last answer.
+func (t *stats) checked(q *Question, d pb.Decision, reads int32) {
+	t.decision(d)
+	if t.costs != nil && !t.op.IsEcho() {
+		t.costs.record(q, t.latency, d, int64(reads), "")
+	}
+}
+
+// tolerates reports whether an error is an answer. Real traffic has questions that fail.
+func (t *stats) tolerates(code codes.Code) bool {
+	return t.costs != nil && (code == codes.InvalidArgument || code == codes.FailedPrecondition)
+}
+
+// rejected records a question of the last answer whose error t tolerates.
+func (t *stats) rejected(q *Question, message string) {
+	t.decision(pb.Decision_DECISION_UNSPECIFIED)
+	t.costs.record(q, t.latency, pb.Decision_DECISION_UNSPECIFIED, 0, message)
+}
+
+// checkFailed records the error of a single check as its answer if t tolerates it, else returns it.
+func (t *stats) checkFailed(q *Question, due time.Time, err error) error {
+	s := failover.Status(err)
+	if !t.tolerates(s.Code()) {
+		return err
+	}
+	t.answered(due, 1)
+	t.rejected(q, s.Message())
+	return nil
+}
+
 // merge adds o to t.
 func (t *stats) merge(o *stats) {
 	t.times.Merge(o.times)
@@ -66,7 +105,7 @@ func (t *stats) merge(o *stats) {
 	}
 	t.requests, t.items = t.requests+o.requests, t.items+o.items
 	t.decided, t.allowed = t.decided+o.decided, t.allowed+o.allowed
-	t.refused += o.refused
+	t.refused, t.failed = t.refused+o.refused, t.failed+o.failed
 	t.sample.groups = append(t.sample.groups, o.sample.groups...)
 }
 

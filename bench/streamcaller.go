@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -99,9 +100,9 @@ func (c *streamCaller) send(ctx context.Context, stream checkStream, p *schedule
 func (c *streamCaller) message(id uint64, s *slot) *pb.StreamCheckRequest {
 	m := &pb.StreamCheckRequest{Id: id}
 	if len(s.questions) == 1 {
-		m.Question = &pb.StreamCheckRequest_Check{Check: s.questions[0].Request(c.load.Tenant)}
+		m.Question = &pb.StreamCheckRequest_Check{Check: c.load.checkMessage(&s.questions[0])}
 	} else {
-		m.Question = &pb.StreamCheckRequest_Batch{Batch: batchMessage(s.questions, c.load.Tenant)}
+		m.Question = &pb.StreamCheckRequest_Batch{Batch: c.load.batchMessage(s.questions)}
 	}
 	return m
 }
@@ -159,16 +160,18 @@ func (c *streamCaller) answered(id uint64) (due time.Time, ok bool) {
 func (c *streamCaller) count(answer *pb.StreamCheckResponse, due time.Time) error {
 	questions := c.slots[answer.GetId()].questions
 	if e := answer.GetError(); e != nil {
-		return statusOf(e, questions[0])
+		if len(questions) > 1 || !c.tally.tolerates(codes.Code(e.GetCode())) {
+			return statusOf(e, questions[0])
+		}
+		c.tally.answered(due, 1)
+		c.tally.rejected(&questions[0], e.GetMessage())
+		return nil
 	}
-	c.tally.answered(due, len(questions))
 	if batch := answer.GetBatch(); batch != nil {
-		results := batch.GetResults()
-		return c.tally.batch(questions, len(results), func(i int) (pb.Decision, *pb.Error) {
-			return results[i].GetDecision(), results[i].GetError()
-		})
+		return c.tally.batch(questions, due, batch.GetResults())
 	}
-	c.tally.decision(answer.GetCheck().GetDecision())
+	c.tally.answered(due, 1)
+	c.tally.checked(&questions[0], answer.GetCheck().GetDecision(), answer.GetCheck().GetWork().GetReads())
 	c.tally.sample.keep(Answered{questions[0], c.tally.op, answer.GetCheck().GetDecision()})
 	return nil
 }

@@ -30,12 +30,13 @@ type writeRequest struct {
 	touched int // number of requests
 	deleted int
 	message *pb.WriteRequest
+	isSent  bool // message is counted, also if it is sent again
 }
 
 // writers numbers the writing callers, so that they do not share tuples.
 var writers atomic.Uint64
 
-func newWriteRequest(l *Load, conn *grpc.ClientConn, batch int) *writeRequest {
+func newWriteRequest(l *Load, conn grpc.ClientConnInterface, batch int) *writeRequest {
 	return &writeRequest{
 		client: pb.NewTupleServiceClient(conn), scratch: l.Questions.population.Scratch,
 		tenant: l.Tenant, prefix: writerPrefix(), batch: batch,
@@ -48,6 +49,7 @@ func writerPrefix() string {
 }
 
 func (r *writeRequest) prepare() {
+	r.isSent = false
 	if r.touched-r.deleted > liveWrites {
 		r.message = r.write(pb.Update_OPERATION_DELETE, r.deleted)
 	} else {
@@ -69,11 +71,14 @@ func (r *writeRequest) write(op pb.Update_Operation, n int) *pb.WriteRequest {
 func (r *writeRequest) do(ctx context.Context, due time.Time, t *stats) error {
 	// Counted before the result is known, because cleanUp must delete everything
 	// that may exist.
-	if r.message.Updates[0].Operation == pb.Update_OPERATION_DELETE {
+	switch {
+	case r.isSent:
+	case r.message.Updates[0].Operation == pb.Update_OPERATION_DELETE:
 		r.deleted++
-	} else {
+	default:
 		r.touched++
 	}
+	r.isSent = true
 	if _, err := r.client.Write(ctx, r.message); err != nil {
 		return err
 	}

@@ -44,8 +44,8 @@ var nativeGoal = goal{name: "native Check", against: "--before", goal: 1, floor:
 		if err != nil {
 			return nil, err
 		}
-		c.cleanups = append(c.cleanups, process.stop)
-		b, err := openPemba(process.addr, "", c.connections, consistency(c.level))
+		c.cleanups = append(c.cleanups, process.Close)
+		b, err := openPemba(process.Addr, "", c.connections, consistency(c.level))
 		if err != nil {
 			return nil, err
 		}

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"html/template"
 	"io"
-	"math"
+
+	"github.com/pemba-authz/pemba/bench/chart"
 )
 
 // page is the data of the HTML report. It contains only SVG that this program has
@@ -25,7 +27,7 @@ var pageTemplate = template.Must(template.New("report").Funcs(template.FuncMap{"
 body{font:15px/1.45 system-ui,sans-serif;max-width:1180px;margin:2em auto;padding:0 1em;color:#222}
 table{border-collapse:collapse;margin:.4em 0 1.4em}td,th{padding:.15em .9em;text-align:right;border-bottom:1px solid #ddd}
 td:first-child,th:first-child{text-align:left}.charts{display:grid;grid-template-columns:repeat(auto-fit,minmax(480px,1fr));gap:1em}
-svg{width:100%;font:11px system-ui,sans-serif}.title{font-weight:600;font-size:13px}.grid{stroke:#e4e4e4}.label{fill:#666}
+svg{width:100%;height:auto}
 </style></head><body>
 <h1>pemba beside its peers{{with .Note}}: {{.}}{{end}}</h1>
 <p>{{.Time.Format "2006-01-02 15:04 MST"}}, commit {{.Commit}}, {{.Machine.CPUs}} processors ({{.Machine.CPU}}), {{.Machine.MemoryMB}} MB, {{.Machine.Go}}.
@@ -57,8 +59,8 @@ func (r *report) html(out io.Writer) error {
 	return pageTemplate.Execute(out, p)
 }
 
-func (p *page) draw(c chart) {
-	if svg := c.svg(); svg != "" {
+func (p *page) draw(c chart.Chart) {
+	if svg := c.SVG(); svg != "" {
 		p.Drawing = append(p.Drawing, template.HTML(svg)) // chart has escaped it
 	}
 }
@@ -69,46 +71,36 @@ func (r *row) table(title string) table {
 	return t
 }
 
-// latencies draws the latency distributions. The x axis stretches the tail: 90 %, 99
-// % and 99.9 % are equally spaced.
-func latencies(r *row) chart {
-	c := chart{
-		title: "latency: " + r.point.String(), x: "share of the requests", y: "µs",
-		scaleX: func(share float64) float64 { return -math.Log10(1 - share) },
-		ticks:  []tick{{0, "0"}, {0.5, "50 %"}, {0.9, "90 %"}, {0.99, "99 %"}, {0.999, "99.9 %"}, {0.9999, "99.99 %"}},
-	}
+// latencies draws the latency distributions.
+func latencies(r *row) chart.Chart {
+	c := chart.Chart{Title: "latency: " + r.point.String(), X: chart.Percentiles(), Y: chart.Axis{Label: "µs"}}
 	for _, name := range systemNames {
-		f := r.Systems[name]
-		if f == nil {
-			continue
-		}
-		l := line{name: name}
+		f := cmp.Or(r.Systems[name], &figures{}) // a system keeps its color without points
+		l := chart.Line{Name: name}
 		for _, q := range f.Distribution {
-			l.points = append(l.points, [2]float64{q.Share, max(q.Time, 1)})
+			l.Points = append(l.Points, [2]float64{q.Share, max(q.Time, 1)})
 		}
-		c.lines = append(c.lines, l)
+		c.Lines = append(c.Lines, l)
 	}
 	return c
 }
 
 // curve draws a figure against the parameter of the sweep. The value 0 is drawn at
 // 1, because it has no logarithm.
-func (s *sweep) curve(y string, figure func(*figures) float64) chart {
-	c := chart{title: y + " over " + s.Parameter, x: s.Parameter, y: y}
+func (s *sweep) curve(y string, figure func(*figures) float64) chart.Chart {
+	c := chart.Chart{Title: y + " over " + s.Parameter, X: chart.Axis{Label: s.Parameter}, Y: chart.Axis{Label: y}}
 	for _, name := range systemNames {
-		l := line{name: name}
+		l := chart.Line{Name: name}
 		for i := range s.Rows {
 			if f := s.Rows[i].Systems[name]; f != nil && figure(f) > 0 {
-				l.points = append(l.points, [2]float64{float64(max(s.Rows[i].Value, 1)), figure(f)})
+				l.Points = append(l.Points, [2]float64{float64(max(s.Rows[i].Value, 1)), figure(f)})
 			}
 		}
-		if len(l.points) > 0 {
-			c.lines = append(c.lines, l)
-		}
+		c.Lines = append(c.Lines, l)
 	}
 	for i := range s.Rows {
 		v := s.Rows[i].Value
-		c.ticks = append(c.ticks, tick{float64(max(v, 1)), short(float64(v))})
+		c.X.Ticks = append(c.X.Ticks, chart.Tick{At: float64(max(v, 1)), Text: chart.Short(float64(v))})
 	}
 	return c
 }

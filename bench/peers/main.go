@@ -49,6 +49,9 @@ type comparison struct {
 
 // run compares the systems in o and writes the report to out.
 func run(ctx context.Context, o *options, out, log io.Writer) (err error) {
+	if o.setting != "" {
+		return runSetting(ctx, o, out, log)
+	}
 	c := &comparison{options: o, log: log, order: uint64(time.Now().UnixNano())}
 	defer func() { err = errors.Join(err, c.end(ctx)) }()
 	if err := c.open(ctx); err != nil {
@@ -80,7 +83,7 @@ func (c *comparison) open(ctx context.Context) error {
 		if c.spawned, err = spawn(ctx, c.spawn, flags...); err != nil {
 			return err
 		}
-		c.pemba, c.pembaAdmin, c.pids["pemba"] = c.spawned.addr, c.spawned.admin, []int{c.spawned.cmd.Process.Pid}
+		c.pemba, c.pembaAdmin, c.pids["pemba"] = c.spawned.Addr, c.spawned.admin, []int{c.spawned.Process().Pid}
 	}
 	switch c.adapter {
 	case "spicedb":
@@ -127,7 +130,7 @@ func (c *comparison) end(ctx context.Context) error {
 		cleanup()
 	}
 	if c.spawned != nil {
-		c.spawned.stop()
+		c.spawned.Close()
 	}
 	return errors.Join(all...)
 }

@@ -23,6 +23,9 @@ type options struct {
 	replace                       bool
 	level                         string
 
+	setting, openfgaBinary string
+	publish                bool
+
 	plan        bench.Plan
 	ops         []operation
 	callers     []int
@@ -55,6 +58,11 @@ With --adapter, the client of another API calls pemba, too. The run compares
 that with pemba's own API, prints the ratios beside their goals, and ends with
 status 1 if one is below its floor.
 
+With --setting, it starts PostgreSQL and OpenFGA in several configurations, and
+sends the same OpenFGA client to them and to pemba. The setting determines data
+and load.
+
+  peers --spawn bin/pemba --setting short --openfga-binary bin/tools/openfga
   peers --spawn bin/pemba --adapter spicedb --before bin/pemba-old
   peers --spawn bin/pemba --spicedb localhost:50052 --token T --openfga localhost:8081
   peers --pemba localhost:50051 --workload docs --tuples 1M --sweep callers=1,8,64 --html report.html
@@ -87,6 +95,9 @@ func (o *options) addServerFlags(f *flag.FlagSet) {
 	f.StringVar(&o.spawn, "spawn", "", "`path` of a pemba binary to start, instead of --pemba")
 	f.StringVar(&o.adapter, "adapter", "", "measure the goals of this `API` of the spawned pemba: "+strings.Join(slices.Sorted(maps.Keys(adapters)), ", "))
 	f.StringVar(&o.before, "before", "", "with --adapter, the `path` of an earlier pemba binary, to compare the native checks")
+	f.StringVar(&o.setting, "setting", "", "start OpenFGA and compare all workloads: `full`, short or smoke")
+	f.StringVar(&o.openfgaBinary, "openfga-binary", "openfga", "with --setting, the `path` of OpenFGA")
+	f.BoolVar(&o.publish, "publish", false, "with --setting, also measure pemba alone, and write the pages and charts of the repository")
 	f.StringVar(&o.spicedb, "spicedb", "", "`address` of a server that speaks authzed.api.v1")
 	f.StringVar(&o.token, "token", "", "its preshared key")
 	f.BoolVar(&o.replace, "replace", false, "replace the schema and delete the tuples that it has")
@@ -213,6 +224,10 @@ func (o *options) validate() error {
 		return fmt.Errorf("--pemba and --spawn: give one of them")
 	case o.adapter != "" && (adapters[o.adapter] == nil || o.spawn == "" || o.spicedb != "" || o.openfga != ""):
 		return fmt.Errorf("--adapter %q: name an API of pemba, with --spawn and without other servers", o.adapter)
+	case o.setting != "" && (settings[o.setting].rounds == 0 || o.spawn == "" || o.adapter+o.spicedb+o.openfga != ""):
+		return fmt.Errorf("--setting %q: use full, short or smoke, with --spawn and without other servers", o.setting)
+	case o.publish && o.setting == "":
+		return fmt.Errorf("--publish requires --setting")
 	case o.before != "" && o.adapter == "":
 		return fmt.Errorf("--before requires --adapter")
 	case o.cpuProfile != "" && o.pemba == "" && o.spawn == "":

@@ -59,7 +59,7 @@ func TestChart_IsWellFormed(t *testing.T) {
 		s.Rows = append(s.Rows, sweepStep{v, row{point: point{Op: bench.Check}, Systems: map[string]*figures{"pemba": f, "openfga": f}}})
 	}
 	c := s.curve("p99, µs <&>", func(f *figures) float64 { return f.P99 })
-	decoder := xml.NewDecoder(strings.NewReader(c.svg()))
+	decoder := xml.NewDecoder(strings.NewReader(c.SVG()))
 	lines := 0
 	for {
 		token, err := decoder.Token()
@@ -76,7 +76,7 @@ func TestChart_IsWellFormed(t *testing.T) {
 	if lines != 2 {
 		t.Errorf("%d lines", lines)
 	}
-	if empty := (&chart{}).svg(); empty != "" {
+	if empty := (&sweep{}).curve("p99", nil).SVG(); empty != "" {
 		t.Errorf("a chart without points: %s", empty)
 	}
 }

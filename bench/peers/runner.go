@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -24,7 +25,10 @@ type runner struct {
 // warm makes a run that is not counted.
 func (r *runner) warm(ctx context.Context) {
 	load := r.load
-	load.Duration, load.Verify = min(r.duration, time.Second), 0
+	load.Duration, load.Verify = cmp.Or(r.warmUp, min(r.duration, time.Second)), 0
+	if r.repeat > 0 {
+		load.Duration, load.Requests = 0, 2*int64(r.repeat)
+	}
 	_, r.failed = load.Run(ctx)
 }
 

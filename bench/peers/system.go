@@ -83,7 +83,9 @@ type meter struct {
 	rounds     int
 	batch      int
 	skew       float64
-	verify     int // number of sampled answers per point and system
+	warmUp     time.Duration // 0 = at most a second
+	repeat     uint64        // number of questions, all of which the warm-up asks; 0 = no limit
+	verify     int           // number of sampled answers per point and system
 	order      uint64
 	during     func(ctx context.Context, s *system, p point) // runs in parallel to each measured run, nil = nothing
 }
@@ -125,9 +127,13 @@ func (m *meter) measure(ctx context.Context, p point) (row, error) {
 }
 
 func (m *meter) load(s *system, p point) bench.Load {
+	questions := m.population.Questions(m.order, m.skew)
+	if m.repeat > 0 {
+		questions.Repeat(m.repeat)
+	}
 	return bench.Load{
 		Clients: s.backend.clients(), Op: p.Op, Callers: p.Callers, Duration: m.duration, Batch: m.batchOf(p.Op),
-		Questions: m.population.Questions(m.order, m.skew), Verify: (m.verify + m.rounds - 1) / m.rounds,
+		Questions: questions, Verify: (m.verify + m.rounds - 1) / m.rounds,
 	}
 }
 

@@ -2,22 +2,15 @@ package benchcmd
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/bench"
-	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/internal/failover"
-	"github.com/pemba-authz/pemba/internal/system/gc"
 )
 
 // benchOptions say what is measured.
@@ -34,6 +27,11 @@ type benchOptions struct {
 	verify   int
 
 	connections int
+	consistency string
+	bound       bench.Bound // P99 0 = no search
+
+	questions   string // file
+	permissions []string
 
 	plan     bench.Plan
 	order    uint64
@@ -42,9 +40,11 @@ type benchOptions struct {
 	load     bool
 	loadOnly bool
 
-	spawn     bool
-	cacheSize cli.ByteSize // of a spawned server
-	out       string
+	spawn      bool
+	cacheSize  cli.ByteSize // of a spawned server
+	nodes      int
+	killLeader bool
+	out, html  string
 }
 
 func NewBenchCommand(env *cli.Env) *cobra.Command {
@@ -52,8 +52,9 @@ func NewBenchCommand(env *cli.Env) *cobra.Command {
 	cmd := env.AddTenantFlags(&cobra.Command{
 		Use:   "bench",
 		Short: "Measure the throughput and latency of a server",
-		Long: `Measure the throughput and latency of a server with generated tuples. --callers is
-the number of concurrent callers. --op selects the operations:
+		Long: `Measure the throughput and latency of a server or cluster, with generated tuples or
+with your own data. --callers is the number of concurrent callers, which are spread
+over all of --addr. --op selects the operations:
 
   check           one check per call
   batch           --batch checks per call
@@ -75,7 +76,16 @@ loop). With --rate, requests start at fixed times, and latency is measured from
 these times. A stalled server therefore counts as slow for every request that would
 have waited. The report says if the rate was not reached.
 
---workload selects the kind of generated data:
+--p99 finds the capacity: it raises the rate until the latency or the share of errors
+exceeds its bound twice, and reports the highest rate that held. It says if the load
+generator was the limit.
+
+--questions sends the checks of a decision log, or lines as for "pemba check -", to
+an existing tenant. It writes nothing and ignores recorded tokens. Of a log with
+several tenants, it sends the lines of --tenant. Without a log, --permission draws
+questions from the stored tuples. Both report latency and reads for each permission.
+
+Otherwise --workload selects the kind of generated data:
 
   iam      the cloud example: roles inherited over four levels, nested groups
   docs     shared documents in nested folders, nested groups, banned users
@@ -84,20 +94,22 @@ have waited. The report says if the rate was not reached.
 
 A sample of the answers is compared with an independent reference implementation; a
 wrong answer is an error. --load writes the schema and the tuples first. --spawn
-starts a server in a temporary directory, loads the data, and stops it at the end.`,
+starts a server in a temporary directory, loads the data, and stops it at the end.
+With --nodes 3 it starts a cluster, and --kill-leader shows what a failover costs.`,
 		Example: `  pemba bench --spawn --callers 1,64
   pemba bench --load --op check,batch,stream --compare=false
   pemba bench --op mixed --mix check=95,list=4,write=1 --rate 5000 --duration 30s
   pemba bench --spawn --workload nested --depth 20 --tuples 1000000
-  pemba bench --op check --dist zipf --json`,
+  pemba bench --op check --dist zipf --json
+  pemba bench --tenant shop --questions decisions.jsonl --p99 5ms --html report.html
+  pemba bench --tenant shop --permission document#view --allowed 0.9
+  pemba bench --spawn --nodes 3 --kill-leader --consistency latest --rate 2000`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := o.refuseIgnored(cmd); err != nil {
 				return err
 			}
-			if !cmd.Flags().Changed("compare") && o.rate > 0 {
-				o.compare = false
-			}
+			o.setDefaults(cmd.Flags().Changed)
 			return runBench(cmd.Context(), env, o)
 		},
 	})
@@ -111,12 +123,55 @@ func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
 		err = cli.RefuseFlags(cmd, "with --spawn, which starts its own server", cli.ConnectionFlags...)
 	}
 	if o.loadOnly {
-		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --load-only", "op", "compare", "callers", "rate", "duration", "rounds", "batch", "in-flight", "mix", "order", "dist", "verify", "out"))
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --load-only", "op", "compare", "callers", "rate", "duration", "rounds", "batch", "in-flight", "mix", "order", "dist", "verify", "out",
+			"html", "p99", "kill-leader", "consistency"))
 	}
 	if !slices.Contains(o.ops, "mixed") {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --op mixed", "mix"))
 	}
+	if !o.spawn {
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --spawn", "nodes", "kill-leader"))
+	}
+	if o.hasOwnData() {
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --questions or --permission, which ask about the data of an existing tenant", "spawn", "load", "load-only",
+			"workload", "tuples", "seed", "organizations", "depth", "width", "members", "skew", "dist", "zipf", "verify"))
+	}
+	if o.questions != "" {
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --questions", "permission", "allowed", "order"))
+	}
+	if cmd.Flags().Changed("p99") {
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --p99", "compare", "rounds", "kill-leader"))
+		if o.bound.P99 <= 0 {
+			err = cmp.Or(err, fmt.Errorf("--p99 %s: it must be positive, for example 5ms", o.bound.P99))
+		}
+	} else {
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --p99", "max-errors"))
+	}
+	if o.killLeader {
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --kill-leader, which makes one run", "compare", "rounds"))
+	}
 	return err
+}
+
+func (o *benchOptions) hasOwnData() bool { return o.questions != "" || len(o.permissions) > 0 }
+
+// setDefaults sets the defaults that depend on other flags.
+func (o *benchOptions) setDefaults(changed func(flag string) bool) {
+	if !changed("compare") && (o.rate > 0 || o.killLeader) {
+		o.compare = false
+	}
+	if o.killLeader {
+		o.rounds = 1
+		if !changed("duration") {
+			o.duration = 6 * time.Second
+		}
+	}
+	if o.hasOwnData() && !changed("mix") {
+		o.mix = "check=96,list=4"
+	}
+	if o.hasOwnData() && !changed("allowed") {
+		o.plan.Allowed = 0.3
+	}
 }
 
 func (o *benchOptions) addFlags(cmd *cobra.Command) {
@@ -130,7 +185,12 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	f.IntVar(&o.batch, "batch", 0, "checks or tuples per request; 0 = 100 for batch, otherwise 1")
 	f.IntVar(&o.inFlight, "in-flight", 64, "concurrent requests per stream")
 	f.StringVar(&o.mix, "mix", bench.DefaultMix().String(), "shares of the operations for mixed; list = both lists")
-	f.IntVar(&o.connections, "connections", 1, "connections that the callers share; a gRPC client uses one by default")
+	f.IntVar(&o.connections, "connections", 1, "connections to each address; a gRPC client uses one by default")
+	f.StringVar(&o.consistency, "consistency", "any", "`level` of checks and lists: any, at-least (with a token from the start) or latest")
+	f.DurationVar(&o.bound.P99, "p99", 0, "find the highest rate at which 99 % of the requests take at most this long; --rate is the first one")
+	f.Float64Var(&o.bound.MaxErrors, "max-errors", 0.001, "with --p99: `share` of the requests that may fail or be refused")
+	f.StringVar(&o.questions, "questions", "", "send the checks in this `FILE`; - is standard input")
+	f.StringSliceVar(&o.permissions, "permission", nil, "draw questions about `TYPE#PERMISSION` from the stored tuples")
 	addPlanFlags(f, &o.plan)
 	f.Uint64Var(&o.order, "order", 0, "seed for the order of the questions; 0 = a random seed")
 	f.StringVar(&o.dist, "dist", "uniform", "how often questions repeat: `uniform` (never) or zipf")
@@ -140,6 +200,9 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	f.BoolVar(&o.loadOnly, "load-only", false, "write the schema and the tuples of the workload, and measure nothing")
 	f.BoolVar(&o.spawn, "spawn", false, "start a server and measure it")
 	f.Var(&o.cacheSize, "cache-size", "with --spawn: size of the server's cache; 0 = no cache")
+	f.IntVar(&o.nodes, "nodes", 1, "with --spawn: number of nodes, 1 to 7")
+	f.BoolVar(&o.killLeader, "kill-leader", false, "with --spawn --nodes 3: make one run, by default of 6s, and kill the leader after a third of it")
+	f.StringVar(&o.html, "html", "", "also write the report as a web page with charts to this `FILE`")
 	f.StringVar(&o.out, "out", "", "also write the report as JSON to this `FILE`")
 }
 
@@ -159,7 +222,7 @@ func (o *benchOptions) validate() error {
 		return fmt.Errorf("--op and --callers need at least one value each")
 	case o.duration <= 0:
 		return fmt.Errorf("--duration %s: it must be positive, for example 2s", o.duration)
-	case !(o.rate >= 0 && o.rate <= 1e7):
+	case !(o.rate >= 0 && o.rate <= bench.MaxRate):
 		return fmt.Errorf("--rate %g: expected requests per second, for example 5000", o.rate)
 	case o.rate > 0 && o.rate*o.duration.Seconds() < 1:
 		return fmt.Errorf("--rate %g: no request would start within --duration %s", o.rate, o.duration)
@@ -171,6 +234,32 @@ func (o *benchOptions) validate() error {
 		return fmt.Errorf("--zipf %g: it must be greater than 1, for example 1.1", o.zipf)
 	case o.verify < 0:
 		return fmt.Errorf("--verify %d: it cannot be negative", o.verify)
+	}
+	return o.validateMode()
+}
+
+// validateMode validates the flags for clusters, searches and own data.
+func (o *benchOptions) validateMode() error {
+	switch {
+	case !slices.Contains([]string{"any", "at-least", "latest"}, o.consistency):
+		return fmt.Errorf("--consistency %q: expected any, at-least or latest", o.consistency)
+	case o.nodes < 1 || o.nodes > 7:
+		return fmt.Errorf("--nodes %d: it must be between 1 and 7", o.nodes)
+	case o.killLeader && o.nodes < 3:
+		return fmt.Errorf("--kill-leader needs --nodes 3 or more, so that a majority remains")
+	case (o.killLeader || o.bound.P99 > 0) && len(o.ops)+len(o.callers) > 2:
+		return fmt.Errorf("--p99 and --kill-leader need a single value in --op and in --callers")
+	case o.killLeader && strings.HasPrefix(o.ops[0], "stream"):
+		return fmt.Errorf("--kill-leader cannot measure --op %s, because a stream ends with its node; use check or batch", o.ops[0])
+	case !(o.bound.MaxErrors >= 0 && o.bound.MaxErrors < 1):
+		return fmt.Errorf("--max-errors %g: expected a share below 1, for example 0.001", o.bound.MaxErrors)
+	case o.hasOwnData() && !(o.plan.Allowed >= 0 && o.plan.Allowed <= 1):
+		return fmt.Errorf("--allowed %g: expected a share between 0 and 1", o.plan.Allowed)
+	}
+	for _, p := range o.permissions {
+		if typ, name, _ := strings.Cut(p, "#"); typ == "" || name == "" {
+			return fmt.Errorf("--permission %q: expected TYPE#PERMISSION, for example document#view", p)
+		}
 	}
 	return nil
 }
@@ -206,146 +295,4 @@ func (o *benchOptions) operations() []bench.Op {
 		add(bench.Op(name))
 	}
 	return ops
-}
-
-func runBench(ctx context.Context, env *cli.Env, o *benchOptions) error {
-	if err := o.validate(); err != nil {
-		return err
-	}
-	mix, err := bench.ParseMix(o.mix)
-	if err != nil {
-		return fmt.Errorf("--mix: %w", err)
-	}
-	gc.Tune(gc.MemoryLimit()) // the load generator's garbage is not what is measured
-	population, err := o.plan.Population()
-	if err != nil {
-		return fmt.Errorf("plan the population: %w", err)
-	}
-	b := &benchRun{env: env, options: o, population: population, mix: mix, server: "given by address"}
-	if o.spawn {
-		if b.spawned, err = spawnServer(ctx, "--cache-size", o.cacheSize.String()); err != nil {
-			return err
-		}
-		defer b.spawned.stop()
-		env.Addrs = b.spawned.addr
-		b.server = "own process, cache " + o.cacheSize.String()
-	}
-	if err := b.dial(); err != nil {
-		return err
-	}
-	defer b.close()
-	if o.load || o.loadOnly || o.spawn {
-		if err := b.install(ctx); err != nil {
-			return err
-		}
-	}
-	report, err := b.measure(ctx)
-	if refused := (*cli.RemoteError)(nil); b.installed == nil && errors.As(err, &refused) && refused.Status.Code() != codes.Unavailable {
-		return &cli.HintError{Err: err, Hint: "the server needs the schema and tuples of the workload: add --load, or --spawn to measure a temporary server"}
-	}
-	if err != nil {
-		return err
-	}
-	return printReport(env.IO, o, report)
-}
-
-// benchRun is a measurement under way.
-type benchRun struct {
-	env        *cli.Env
-	options    *benchOptions
-	population *bench.Population
-	mix        bench.Mix
-	server     string
-	spawned    *spawnedServer // nil = the server is not this program's
-	conns      []*grpc.ClientConn
-	merging    []*client.Client // as many; none unless they are measured
-	installed  *bench.Installed
-}
-
-// dial connects to the first address.
-func (b *benchRun) dial() error {
-	first, err := b.env.Dial()
-	if err != nil {
-		return err
-	}
-	for range b.options.connections {
-		conn, err := failover.Dial(first.Addrs[0], first.Options...)
-		if err != nil {
-			return err
-		}
-		b.conns = append(b.conns, conn)
-		if !slices.Contains(b.options.ops, string(bench.Merged)) {
-			continue
-		}
-		merging, err := client.Dial(client.Config{
-			Addrs: first.Addrs[:1], Timeout: b.env.Timeout, Merge: client.MergeAlways, DialOptions: first.Options,
-		})
-		if err != nil {
-			return err
-		}
-		b.merging = append(b.merging, merging)
-	}
-	return nil
-}
-
-func (b *benchRun) close() {
-	for _, conn := range b.conns {
-		conn.Close()
-	}
-	for _, c := range b.merging {
-		_ = c.Close()
-	}
-}
-
-// install writes the workload's schema and the population.
-func (b *benchRun) install(ctx context.Context) error {
-	before := b.spawned.resident()
-	installed, err := b.population.Install(ctx, b.conns[0], b.env.Tenant)
-	if err != nil {
-		return b.remote(err)
-	}
-	installed.MemoryBefore, installed.MemoryAfter = before, b.spawned.resident()
-	b.installed = &installed
-	fmt.Fprintf(b.env.Err, "loaded %d tuples in %.2f s, %.0f per second", installed.Tuples, installed.Seconds, installed.PerSecond)
-	if grown := installed.MemoryAfter - before; grown > 0 {
-		fmt.Fprintf(b.env.Err, ", %d bytes of memory per tuple", grown/int64(installed.Tuples))
-	}
-	fmt.Fprintln(b.env.Err)
-	return nil
-}
-
-func (b *benchRun) measure(ctx context.Context) (*bench.Report, error) {
-	o := b.options
-	order := o.order
-	if order == 0 {
-		order = uint64(time.Now().UnixNano())
-	}
-	report := &bench.Report{
-		Time: time.Now().UTC(), Commit: bench.Commit(), Machine: bench.ThisMachine(), Server: b.server,
-		Population: b.population.Plan(), Order: order, Skew: o.skew(),
-		Connections: o.connections, Rate: o.rate, Batch: o.batch, InFlight: o.inFlight, Mix: b.mix.String(), Installed: b.installed,
-	}
-	if o.loadOnly {
-		return report, nil
-	}
-	load := bench.Load{
-		Conns: b.conns, Merging: b.merging, Mix: b.mix, Duration: o.duration, Rate: o.rate, Batch: o.batch, InFlight: o.inFlight,
-		Questions: b.population.Questions(order, o.skew()), Tenant: b.env.Tenant, Verify: o.verify,
-	}
-	for _, load.Callers = range o.callers {
-		series, err := bench.Measure(ctx, load, o.operations(), o.rounds)
-		if err != nil {
-			return nil, b.remote(err)
-		}
-		report.Series = append(report.Series, series...)
-	}
-	return report, nil
-}
-
-// remote lets a failed call be explained as that of any other command.
-func (b *benchRun) remote(err error) error {
-	if st := failover.Status(err); st != nil {
-		return &cli.RemoteError{Addr: b.conns[0].Target()[len("passthrough:///"):], Status: st}
-	}
-	return err
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
-// printReport prints report as a table or as JSON, and writes it to --out.
+// printReport prints report as a table or as JSON, and writes it to --out and --html.
 func printReport(stdio *cli.IO, o *benchOptions, report *bench.Report) error {
 	if o.out != "" {
 		data, err := json.MarshalIndent(report, "", "  ")
@@ -22,19 +22,37 @@ func printReport(stdio *cli.IO, o *benchOptions, report *bench.Report) error {
 			return err
 		}
 	}
+	if o.html != "" {
+		if err := writePage(o.html, report); err != nil {
+			return err
+		}
+	}
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, report)
 	}
+	return printText(stdio.Out, report)
+}
+
+func printText(out io.Writer, report *bench.Report) error {
 	if len(report.Series) == 0 {
 		return nil
 	}
-	if err := printSeries(stdio.Out, report.Series); err != nil {
+	if err := printSeries(out, report.Series); err != nil {
 		return err
 	}
 	for i := range report.Series {
 		if note := seriesNote(&report.Series[i], report.Rate); note != "" {
-			fmt.Fprintln(stdio.Out, note)
+			fmt.Fprintln(out, note)
 		}
+	}
+	if report.Traffic != nil {
+		printTraffic(out, report)
+	}
+	if report.Capacity != nil {
+		printSteps(out, report.Capacity)
+	}
+	if lines := conclusions(report); len(lines) > 0 {
+		fmt.Fprintf(out, "\n%s\n", strings.Join(lines, "\n"))
 	}
 	return nil
 }
@@ -100,7 +118,7 @@ func timeText(us float64) string {
 // seriesNote says in a line what the numbers of s do not.
 func seriesNote(s *bench.Series, rate float64) string {
 	var notes []string
-	if s.Behind {
+	if s.Behind && rate > 0 {
 		note := fmt.Sprintf("THE RATE OF %g/s WAS NOT REACHED: the server answered %.0f/s", rate, s.PerSecond)
 		if s.Unsent > 0 {
 			note += fmt.Sprintf(", and %d requests did not start", s.Unsent)
@@ -109,6 +127,11 @@ func seriesNote(s *bench.Series, rate float64) string {
 	}
 	if s.Refused > 0 {
 		notes = append(notes, fmt.Sprintf("the server refused %d requests because of overload", s.Refused))
+	}
+	for i, r := range s.Rounds {
+		if r.Stall != nil {
+			notes = append(notes, fmt.Sprintf("%s of round %d", stallText(r.Stall), i+1))
+		}
 	}
 	if s.Verified > 0 {
 		notes = append(notes, fmt.Sprintf("%d answers verified", s.Verified))

@@ -1,0 +1,56 @@
+package chart
+
+import (
+	"math"
+	"slices"
+)
+
+func (a Axis) scale(v float64) float64 {
+	switch {
+	case a.Scale != nil:
+		return a.Scale(v)
+	case a.IsLinear:
+		return v
+	}
+	return math.Log10(v)
+}
+
+// fit returns a function that maps values to the coordinates between from and to, and the ticks there.
+func (a Axis) fit(values []float64, from, to float64) (func(float64) float64, []Tick) {
+	low, high := slices.Min(values), slices.Max(values)
+	ticks := slices.DeleteFunc(slices.Clone(a.Ticks), func(t Tick) bool { return t.At < low || t.At > high })
+	if a.Ticks == nil {
+		for _, v := range a.roundNumbers(low, high) {
+			ticks = append(ticks, Tick{v, Short(v)})
+		}
+		low, high = ticks[0].At, ticks[len(ticks)-1].At
+	}
+	return func(v float64) float64 {
+		if low == high {
+			return (from + to) / 2
+		}
+		return from + (to-from)*(a.scale(v)-a.scale(low))/(a.scale(high)-a.scale(low))
+	}, ticks
+}
+
+// roundNumbers returns at least two ascending numbers that enclose low and high.
+func (a Axis) roundNumbers(low, high float64) []float64 {
+	first, next := math.Pow(10, math.Floor(math.Log10(low))), func(v float64) float64 { return 10 * v }
+	if a.IsLinear {
+		step := 1.0
+		if high > 0 {
+			step = math.Pow(10, math.Floor(math.Log10(high))) / 10
+		}
+		for _, factor := range []float64{2, 2.5, 2, 2} {
+			if high/step > 7 {
+				step *= factor
+			}
+		}
+		first, next = 0, func(v float64) float64 { return v + step }
+	}
+	all := []float64{first, next(first)}
+	for last := all[1]; last < high; last = next(last) {
+		all = append(all, next(last))
+	}
+	return all
+}

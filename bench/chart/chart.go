@@ -1,0 +1,119 @@
+// Package chart draws measurements as self-contained SVG, for a web page or a file.
+//
+// This package is not part of the supported API and may change in any version.
+package chart
+
+import (
+	"fmt"
+	"html"
+	"math"
+	"strings"
+)
+
+// A Chart has lines over two axes.
+type Chart struct {
+	Title string
+	X, Y  Axis
+	Lines []Line
+}
+
+// An Axis is logarithmic by default.
+type Axis struct {
+	Label    string
+	IsLinear bool                  // it starts at 0
+	Scale    func(float64) float64 // replaces the logarithm; needs Ticks
+	Ticks    []Tick                // nil = round numbers, to which the axis is extended
+}
+
+// A Tick is a label on an axis.
+type Tick struct {
+	At   float64
+	Text string
+}
+
+// A Line connects points. Those that an axis cannot show, such as 0 on a logarithmic one, are left out.
+type Line struct {
+	Name   string
+	Points [][2]float64
+}
+
+const (
+	width, height            = 560.0, 320.0
+	left, right, top, bottom = 60.0, 24.0, 48.0, 62.0
+	maxMarkers               = 40 // a line with more points has none
+)
+
+// Readers who are color-blind can distinguish these colors, and the dashes.
+var (
+	colors = []string{"#0072b2", "#d55e00", "#009e73", "#cc79a7"}
+	dashes = []string{"none", "6 3", "2 3", "8 3 2 3"}
+)
+
+// Percentiles returns an axis for shares of requests that stretches the tail: 90 %, 99 % and 99.9 %
+// are equally spaced.
+func Percentiles() Axis {
+	return Axis{
+		Label: "share of the requests", Scale: func(share float64) float64 { return -math.Log10(1 - share) },
+		Ticks: []Tick{{0, "0"}, {0.5, "50 %"}, {0.9, "90 %"}, {0.99, "99 %"}, {0.999, "99.9 %"}, {0.9999, "99.99 %"}},
+	}
+}
+
+// SVG returns the drawing, or "" if there is no data.
+func (c Chart) SVG() string {
+	var xs, ys []float64
+	lines := make([][][2]float64, len(c.Lines))
+	for i, l := range c.Lines {
+		for _, p := range l.Points {
+			if sum := c.X.scale(p[0]) + c.Y.scale(p[1]); !math.IsInf(sum, 0) && !math.IsNaN(sum) {
+				xs, ys, lines[i] = append(xs, p[0]), append(ys, p[1]), append(lines[i], p)
+			}
+		}
+	}
+	if len(xs) == 0 {
+		return ""
+	}
+	b := begin(c.Title, width, height)
+	x, xTicks := c.X.fit(xs, left, width-right)
+	y, yTicks := c.Y.fit(ys, height-bottom, top)
+	for _, t := range xTicks {
+		b.grid(x(t.At), top, x(t.At), height-bottom)
+		b.text(x(t.At), height-bottom+14, "middle", t.Text)
+	}
+	for _, t := range yTicks {
+		b.grid(left, y(t.At), width-right, y(t.At))
+		b.text(left-6, y(t.At)+4, "end", t.Text)
+	}
+	b.text(width-right, height-bottom+30, "end", c.X.Label)
+	b.text(12, top-10, "start", c.Y.Label)
+	legend := left
+	for i, points := range lines {
+		if len(points) == 0 {
+			continue
+		}
+		name, color := c.Lines[i].Name, colors[i%len(colors)]
+		stroke := fmt.Sprintf(`fill="none" stroke="%s" stroke-width="2" stroke-dasharray="%s"`, color, dashes[i%len(dashes)])
+		var path []string
+		for _, p := range points {
+			path = append(path, fmt.Sprintf("%.1f,%.1f", x(p[0]), y(p[1])))
+			if len(points) <= maxMarkers {
+				fmt.Fprintf(b, `<circle cx="%.1f" cy="%.1f" r="2.5" fill="%s"><title>%s: %s, %s</title></circle>`,
+					x(p[0]), y(p[1]), color, html.EscapeString(name), Short(p[0]), Short(p[1]))
+			}
+		}
+		fmt.Fprintf(b, `<polyline points="%s" %s/><path d="M%g %gh22" %s/>`, strings.Join(path, " "), stroke, legend, height-14, stroke)
+		b.text(legend+28, height-10, "start", name)
+		legend += 44 + 6*float64(len(name))
+	}
+	return b.end()
+}
+
+// Short formats a number in few characters.
+func Short(v float64) string {
+	switch {
+	case v >= 999_500:
+		return fmt.Sprintf("%.3gM", v/1e6)
+	case v >= 999.5:
+		return fmt.Sprintf("%.3gk", v/1e3)
+	}
+	return fmt.Sprintf("%.3g", v)
+}

@@ -1,0 +1,93 @@
+package bench
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// A Node is a "pemba serve" process with a temporary data directory.
+type Node struct {
+	Addr string // of the client port
+
+	binary, dir string
+	flags       []string
+	cmd         *exec.Cmd
+}
+
+var readyLine = regexp.MustCompile(`serves gRPC on (\S+),`)
+
+// StartNode returns when the node is ready. It is killed when ctx ends. The caller must call Close.
+func StartNode(ctx context.Context, binary string, flags ...string) (*Node, error) {
+	dir, err := os.MkdirTemp("", "pemba-bench-*")
+	if err != nil {
+		return nil, err
+	}
+	n := &Node{binary: binary, dir: dir, flags: flags}
+	if err := n.Start(ctx); err != nil {
+		n.Close()
+		return nil, err
+	}
+	return n, nil
+}
+
+// Start starts a node again after Stop, and returns when it is ready. Addr may change.
+func (n *Node) Start(ctx context.Context) error {
+	n.cmd = exec.CommandContext(ctx, n.binary, append([]string{"serve", "--data-dir", n.dir}, n.flags...)...)
+	// The user's settings could make the node join a real cluster, or write to its backups.
+	n.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PEMBA_") })
+	n.cmd.Stderr = os.Stderr
+	out, err := n.cmd.StdoutPipe()
+	if err == nil {
+		err = n.cmd.Start()
+	}
+	if err != nil {
+		return fmt.Errorf("start a server: %w", err)
+	}
+	line, _ := bufio.NewReader(out).ReadString('\n')
+	ready := readyLine.FindStringSubmatch(line)
+	if ready == nil {
+		return errors.New("the server did not become ready")
+	}
+	go io.Copy(io.Discard, out)
+	n.Addr = ready[1]
+	return nil
+}
+
+// Process returns the node's current process.
+func (n *Node) Process() *os.Process { return n.cmd.Process }
+
+// Stop shuts the node down in an orderly way.
+func (n *Node) Stop() { n.end(syscall.SIGTERM) }
+
+// Close kills the node and removes its data.
+func (n *Node) Close() {
+	n.end(os.Kill)
+	os.RemoveAll(n.dir)
+}
+
+func (n *Node) end(signal os.Signal) {
+	if n.cmd.Process != nil { // errors mean that it has ended before
+		_ = n.cmd.Process.Signal(signal)
+		_ = n.cmd.Wait()
+	}
+}
+
+// FreeAddress returns an unused loopback address. Another program may take it before it is used.
+func FreeAddress() (string, error) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return "", err
+	}
+	defer l.Close()
+	return l.Addr().String(), nil
+}

@@ -1,0 +1,220 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/chart"
+	"github.com/pemba-authz/pemba/bench/postgres"
+)
+
+const (
+	sameClient, nativeClient = "pemba", "pemba, native API"
+	matchupCallers           = 16
+	repeatedQuestions        = 200
+)
+
+// A matchup compares pemba with each of fgaConfigs, through the same OpenFGA client.
+type matchup struct {
+	versions string // of OpenFGA and PostgreSQL
+	rows     []matchupRow
+	imports  []string // lines of a table
+}
+
+type matchupRow struct {
+	workload, questions string // questions: "unique", "repeating", or "" for other operations than checks
+	row
+}
+
+// best returns the figures of OpenFGA's fastest configuration, nil = all have failed.
+func (r *matchupRow) best() (best *figures) {
+	for _, config := range fgaConfigs {
+		if f := r.Systems[config.name]; f != nil && (best == nil || f.PerSecond > best.PerSecond) {
+			best = f
+		}
+	}
+	return best
+}
+
+// measure adds a workload. All its servers and the database are new.
+func (m *matchup) measure(ctx context.Context, o *options, s setting, workload string, log io.Writer) (err error) {
+	population, err := bench.Plan{Workload: workload, Tuples: s.peerTuples, Seed: 1}.Population()
+	if err != nil {
+		return err
+	}
+	c := &comparison{options: o}
+	defer func() { err = errors.Join(err, c.end(ctx)) }()
+	systems, err := m.start(ctx, c, population)
+	if err != nil {
+		return err
+	}
+	if _, err := agree(ctx, systems, population, s.agreed, 0, s.agreed); err != nil {
+		return err
+	}
+	steps := []matchupRow{{questions: "unique"}, {questions: "repeating"}}
+	steps[0].Op, steps[1].Op = bench.Check, bench.Check
+	for _, op := range s.otherOps {
+		steps = append(steps, matchupRow{row: row{point: point{Op: op}}})
+	}
+	for _, step := range steps {
+		meter := meter{population: population, systems: systems, duration: s.duration, rounds: s.rounds, verify: 100, order: 1}
+		if step.questions == "unique" { // caches of tuples and partial answers fill slowly
+			meter.warmUp = 3 * s.duration
+		}
+		if step.questions == "repeating" { // without caches, repetition changes nothing
+			meter.repeat = repeatedQuestions
+			meter.systems = slices.DeleteFunc(slices.Clone(systems), func(s *system) bool { return s.name == fgaConfigs[0].name })
+		}
+		if step.row, err = meter.measure(ctx, point{Op: step.Op, Callers: matchupCallers}); err != nil {
+			return err
+		}
+		if step.Systems[sameClient] == nil || step.best() == nil {
+			return fmt.Errorf("%s: nothing to compare: %v", step.Op, step.Failed)
+		}
+		step.workload = workload
+		m.rows = append(m.rows, step)
+		fmt.Fprintln(log, "measured", workload, step.Op, step.questions)
+	}
+	return nil
+}
+
+// start starts the servers and installs p. The OpenFGA servers share one database.
+func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population) ([]*system, error) {
+	db, dbPID, err := c.startPostgres(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if c.spawned, err = spawn(ctx, c.spawn); err != nil {
+		return nil, err
+	}
+	adapter, err := openOpenFGA(c.spawned.Addr, "", c.connections, fast)
+	native, nativeErr := openPemba(c.spawned.Addr, "", c.connections, fast)
+	if err := errors.Join(err, nativeErr); err != nil {
+		return nil, err
+	}
+	c.cleanups = append(c.cleanups, adapter.close, native.close)
+	pids := []int{c.spawned.Process().Pid}
+	systems := []*system{{name: sameClient, backend: adapter, pids: pids}, {name: nativeClient, backend: native, pids: pids}}
+	var servers []*openFGA
+	for _, config := range fgaConfigs {
+		server, pid, err := c.startOpenFGA(ctx, db.URI(), config.flags)
+		if err != nil {
+			return nil, err
+		}
+		servers, systems = append(servers, server), append(systems, &system{name: config.name, backend: server, pids: []int{pid, dbPID}})
+	}
+	line := "| " + p.Plan().Workload + " |"
+	for _, s := range systems[:3] {
+		took, err := s.backend.install(ctx, p)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", s.name, err)
+		}
+		line += " " + grouped(float64(p.Size())/took.Seconds()) + " |"
+	}
+	m.imports = append(m.imports, line)
+	for _, s := range servers[1:] {
+		s.store, s.model = servers[0].store, servers[0].model
+	}
+	if _, err := db.Query("VACUUM ANALYZE"); err != nil { // without statistics, PostgreSQL chooses bad plans
+		return nil, err
+	}
+	version, err := db.Query("SHOW server_version")
+	version, _, _ = strings.Cut(version, " ")
+	_, fgaVersion, _ := strings.Cut(programOf(systems[2].pids[0]).Version, " ")
+	fgaVersion, _, _ = strings.Cut(fgaVersion, " ")
+	m.versions = fmt.Sprintf("OpenFGA %s on PostgreSQL %s", fgaVersion, version)
+	return systems, err
+}
+
+// startPostgres starts a server with OpenFGA's tables. c.end stops it.
+func (c *comparison) startPostgres(ctx context.Context) (db *postgres.Server, pid int, err error) {
+	dir, err := os.MkdirTemp("", "pemba-peers-*")
+	if err != nil {
+		return nil, 0, err
+	}
+	c.cleanups = append(c.cleanups, func() { os.RemoveAll(dir) })
+	if db, err = postgres.Start(dir, strings.Fields(postgresSettings)...); err != nil {
+		return nil, 0, err
+	}
+	c.cleanups = append(c.cleanups, db.Stop)
+	if out, err := exec.CommandContext(ctx, c.openfgaBinary, append([]string{"migrate"}, fgaDatastore(db.URI())...)...).CombinedOutput(); err != nil {
+		return nil, 0, fmt.Errorf("openfga migrate: %w\n%s", err, out)
+	}
+	text, err := db.Query("SELECT split_part(pg_read_file('postmaster.pid'), chr(10), 1)")
+	if err == nil {
+		pid, err = strconv.Atoi(text)
+	}
+	return db, pid, err
+}
+
+// markdown returns the tables and how to read them.
+func (m *matchup) markdown(s setting) string {
+	names := []string{sameClient, nativeClient}
+	for _, config := range fgaConfigs {
+		names = append(names, config.name)
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s, %s tuples, %d callers, %d rounds of %s in turns. The same OpenFGA client calls both servers, except in the column \"%s\".\n"+
+		"All servers gave the same answers, and a sample of those under load agrees with the reference. Repeating questions are %d that were asked before.\n"+
+		"A cell has requests per second, p99, and the processor time of server and database for a request. OpenFGA's best configuration is bold.\n\n",
+		m.versions, grouped(float64(s.peerTuples)), matchupCallers, s.rounds, s.duration, nativeClient, repeatedQuestions)
+	fmt.Fprintf(&b, "| | %s |\n|---|%s\n", strings.Join(names, " | "), strings.Repeat("---:|", len(names)))
+	for _, r := range m.rows {
+		fmt.Fprintf(&b, "| %s: %s |", r.workload, strings.TrimSpace(string(r.Op)+" "+r.questions))
+		for _, name := range names {
+			fmt.Fprintf(&b, " %s |", r.cell(name))
+		}
+		b.WriteString("\n")
+	}
+	fmt.Fprintf(&b, "\n| imported tuples per second | %s | %s | OpenFGA |\n|---|---:|---:|---:|\n%s\n\n", sameClient, nativeClient, strings.Join(m.imports, "\n"))
+	fmt.Fprintf(&b, "pemba runs with its defaults, and its cache never changes an answer. OpenFGA's cached answers may be ten minutes old.\n\n"+
+		"- PostgreSQL: `%s`, and `VACUUM ANALYZE` after the import\n- OpenFGA: `%s`\n", postgresSettings, fgaFlags)
+	for _, config := range fgaConfigs[1:] {
+		fmt.Fprintf(&b, "- %s: also `%s`\n", config.name, config.flags)
+	}
+	return b.String()
+}
+
+func (r *matchupRow) cell(name string) string {
+	f := r.Systems[name]
+	if r.Failed[name] != "" {
+		return "failed"
+	} else if f == nil {
+		return "–"
+	}
+	rate := grouped(f.PerSecond)
+	if f == r.best() {
+		rate = "**" + rate + "**"
+	}
+	return strings.Join(slices.DeleteFunc([]string{rate, duration(f.P99), duration(f.CPU)}, func(s string) bool { return s == "" }), " / ")
+}
+
+// chart returns the README's chart of the checks, and the same as text.
+func (m *matchup) chart() (svg, text string) {
+	var groups []chart.Group
+	for _, r := range m.rows {
+		if r.Op == bench.Check {
+			g := chart.Group{Name: r.workload + ", " + r.questions, Values: []float64{r.Systems[sameClient].PerSecond, r.best().PerSecond}}
+			groups, text = append(groups, g), text+fmt.Sprintf(" %s: %s and %s.", g.Name, grouped(g.Values[0]), grouped(g.Values[1]))
+		}
+	}
+	return chart.Bars("Checks per second with the same OpenFGA client (logarithmic scale)", []string{"pemba", "OpenFGA on PostgreSQL, best configuration"}, groups),
+		"Checks per second of pemba and OpenFGA." + text
+}
+
+// grouped formats a number with commas between the thousands.
+func grouped(v float64) string {
+	text := strconv.FormatFloat(v, 'f', 0, 64)
+	for i := len(text) - 3; i > 0; i -= 3 {
+		text = text[:i] + "," + text[i:]
+	}
+	return text
+}

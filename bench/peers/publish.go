@@ -1,0 +1,150 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/bench"
+)
+
+// A setting says how much a run of published figures measures.
+type setting struct {
+	peerTuples, tuples int // beside OpenFGA; for "pemba bench"
+	sizes              []int
+	duration           time.Duration
+	rounds             int
+	agreed             int        // questions whose answers are compared first
+	otherOps           []bench.Op // beside OpenFGA, in addition to checks
+}
+
+// settings has the values of --setting. On two cores, full takes about half an hour and short a
+// quarter of that. smoke only shows that everything runs.
+var settings = map[string]setting{
+	"full":  {100_000, 1_000_000, []int{1e5, 1e6, 1e7, largestScale}, 3 * time.Second, 3, 100, []bench.Op{bench.ListObjects, bench.Write}},
+	"short": {20_000, 1_000_000, []int{1e5, 1e6, 1e7}, time.Second, 3, 16, nil},
+	"smoke": {2000, 2000, []int{2000, 20_000}, 200 * time.Millisecond, 1, 4, []bench.Op{bench.ListObjects, bench.Write}},
+}
+
+// commands returns titles and flags of the measurements with "pemba bench".
+func (s setting) commands() [][2]string {
+	rounds := fmt.Sprintf("--duration %s --rounds %d ", s.duration, s.rounds)
+	return [][2]string{
+		{"Checks beside their echo, without the cache", rounds + "--cache-size 0 --op check,merged"},
+		{"Batches beside their echo", rounds + "--op batch --callers 16"},
+		{"Lists and durable writes", rounds + "--op list-objects,list-subjects,write --callers 16"},
+		{"Capacity of one node", fmt.Sprintf("--duration %s --p99 10ms --rate 2000", s.duration)},
+		{"Failover of three nodes", "--nodes 3 --kill-leader --consistency latest --rate 1000"},
+	}
+}
+
+// The generated files, from the root of the repository.
+const (
+	resultsPage, scalePage, readme = "bench/results/latest.md", "docs/scale.md", "README.md"
+	blockStart, blockEnd           = "<!-- make bench-results writes this part -->\n", "<!-- end of the generated part -->\n"
+)
+
+// results holds the figures of one commit.
+type results struct {
+	name     string // of the setting
+	setting  setting
+	commit   string
+	start    time.Time
+	load     string // of the machine, before the run
+	matchup  matchup
+	commands string // Markdown
+	scale    []scalePoint
+}
+
+// runSetting compares pemba with OpenFGA. With --publish it measures the rest and writes the pages.
+func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
+	r := &results{name: o.setting, setting: settings[o.setting], start: time.Now().UTC(), load: loadAverages()}
+	if o.publish {
+		// Fail now, not after the measurements.
+		if _, err := r.files(); err != nil {
+			return fmt.Errorf("--publish runs in the root of the repository: %w", err)
+		}
+		r.commit = strings.TrimPrefix(versionOf(ctx, o.spawn), "pemba ")
+	}
+	for _, workload := range bench.Workloads {
+		if err := r.matchup.measure(ctx, o, r.setting, workload, log); err != nil {
+			return fmt.Errorf("%s: %w", workload, err)
+		}
+	}
+	if _, err := io.WriteString(out, r.matchup.markdown(r.setting)); err != nil || !o.publish {
+		return err
+	}
+	if err := r.measureAlone(ctx, o.spawn, log); err != nil {
+		return err
+	}
+	files, err := r.files()
+	for name, text := range files {
+		if err := os.WriteFile(name, []byte(text), 0o644); err != nil {
+			return err
+		}
+		fmt.Fprintln(log, "wrote", name)
+	}
+	return err
+}
+
+func (r *results) measureAlone(ctx context.Context, binary string, log io.Writer) error {
+	for _, c := range r.setting.commands() {
+		args := fmt.Sprintf("bench --spawn --tuples %d %s", r.setting.tuples, c[1])
+		fmt.Fprintln(log, "pemba", args)
+		cmd := exec.CommandContext(ctx, binary, strings.Fields(args)...)
+		cmd.Stderr, cmd.Cancel = log, func() error { return cmd.Process.Signal(os.Interrupt) } // it stops its servers
+		text, err := cmd.Output()
+		if err != nil {
+			return fmt.Errorf("pemba %s: %w", args, err)
+		}
+		r.commands += fmt.Sprintf("\n## %s\n\n```\n$ pemba %s\n%s```\n", c[0], args, text)
+	}
+	for _, tuples := range r.setting.sizes {
+		p, err := measureScale(ctx, binary, r.setting, tuples)
+		if err != nil {
+			return fmt.Errorf("%d tuples: %w", tuples, err)
+		}
+		r.scale = append(r.scale, p)
+		fmt.Fprintln(log, "measured", tuples, "tuples")
+	}
+	r.scale = extrapolate(r.scale)
+	return nil
+}
+
+// files returns the contents of the generated files by name.
+func (r *results) files() (map[string]string, error) {
+	m := bench.ThisMachine()
+	origin := fmt.Sprintf("Commit %s, measured on %s with `make bench-results SETTING=%s`.\nClient, servers and database share %d cores (%s) and %.0f GiB.",
+		r.commit, r.start.Format(time.DateOnly), r.name, m.CPUs, m.CPU, float64(m.MemoryMB)/1024)
+	svg, alt := r.matchup.chart()
+	files := map[string]string{"docs/images/checks.svg": svg}
+	files[resultsPage] = fmt.Sprintf("# Results\n\n%s\nThe run took %.0f minutes with %s on %s; the load averages before it were %s.\n"+
+		"This page is generated; [README.md](README.md) says how to read it.\n\n## Beside OpenFGA\n\n%s%s\n## Scale\n\n%s",
+		origin, time.Since(r.start).Minutes(), m.Go, m.OS, orUnknown(r.load), r.matchup.markdown(r.setting), r.commands, scaleTable(r.scale))
+	scale := origin + "\n\n" + scaleTable(r.scale)
+	for _, c := range scaleCharts(r.scale) {
+		image := "images/scale-" + strings.ToLower(strings.ReplaceAll(c.Title, " ", "-")) + ".svg"
+		files["docs/"+image], scale = c.SVG(), scale+fmt.Sprintf("\n![%s against the number of tuples, as in the table](%s)\n", c.Title, image)
+	}
+	for name, block := range map[string]string{
+		scalePage: scale,
+		readme: fmt.Sprintf("![%s](docs/images/checks.svg)\n\npemba and %s in the best of %d configurations: %s tuples, the same client, the same questions, equal answers.\n%s\n",
+			alt, r.matchup.versions, len(fgaConfigs), grouped(float64(r.setting.peerTuples)), origin),
+	} {
+		text, err := os.ReadFile(name)
+		if err != nil {
+			return nil, err
+		}
+		before, rest, _ := strings.Cut(string(text), blockStart)
+		_, after, ok := strings.Cut(rest, blockEnd)
+		if !ok {
+			return nil, fmt.Errorf("%s has no lines %q and %q", name, blockStart, blockEnd)
+		}
+		files[name] = before + blockStart + block + blockEnd + after
+	}
+	return files, nil
+}

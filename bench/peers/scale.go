@@ -1,0 +1,122 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/chart"
+)
+
+const (
+	largestScale = 50_000_000 // tuples; extrapolated if it was not measured
+	scaleRate    = 5000       // checks per second at which latency is measured
+)
+
+// A scalePoint describes one node with a number of tuples.
+type scalePoint struct {
+	tuples         float64
+	p50, p99       float64 // µs
+	memory         float64 // resident after the import and the checks, MiB
+	restart        float64 // seconds from the start of the process to its first decision
+	isExtrapolated bool
+}
+
+func measureScale(ctx context.Context, binary string, s setting, tuples int) (scalePoint, error) {
+	p := scalePoint{tuples: float64(tuples)}
+	population, err := bench.Plan{Tuples: tuples, Seed: 1}.Population()
+	if err != nil {
+		return p, err
+	}
+	node, err := bench.StartNode(ctx, binary, "--listen", "127.0.0.1:0", "--admin-addr", "off", "--log-level", "warn")
+	if err != nil {
+		return p, err
+	}
+	defer node.Close()
+	load := bench.Load{Op: bench.Check, Callers: 64, Rate: scaleRate, Duration: s.duration, Questions: population.Questions(1, 0), Verify: 100}
+	if load.Conns, err = dial(node.Addr, "", 1); err != nil {
+		return p, err
+	}
+	defer closeAll(load.Conns)
+	if _, err := population.Install(ctx, load.Conns[0], ""); err != nil {
+		return p, err
+	}
+	memory := bench.ResidentMemory(node.Process().Pid)
+	node.Stop()
+	start := time.Now()
+	if err := node.Start(ctx); err != nil {
+		return p, err
+	}
+	if load.Conns, err = dial(node.Addr, "", 1); err != nil {
+		return p, err
+	}
+	defer closeAll(load.Conns)
+	first := bench.Load{Conns: load.Conns, Op: bench.Check, Callers: 1, Requests: 1, Questions: load.Questions}
+	if _, err := first.Run(ctx); err != nil {
+		return p, err
+	}
+	p.restart = time.Since(start).Seconds()
+	series, err := bench.Measure(ctx, load, []bench.Op{bench.Check}, s.rounds)
+	if err != nil {
+		return p, err
+	}
+	p.p50, p.p99, p.memory = series[0].P50, series[0].P99, float64(max(memory, bench.ResidentMemory(node.Process().Pid)))/(1<<20)
+	return p, nil
+}
+
+// extrapolate adds largestScale to at least two ascending points. It continues the last two: memory
+// and restart time linearly, latency with the logarithm of the size. No figure falls.
+func extrapolate(points []scalePoint) []scalePoint {
+	a, b := points[len(points)-2], points[len(points)-1]
+	if b.tuples >= largestScale {
+		return points
+	}
+	linear, logarithmic := (largestScale-b.tuples)/(b.tuples-a.tuples), math.Log(largestScale/b.tuples)/math.Log(b.tuples/a.tuples)
+	next := func(a, b, steps float64) float64 { return b + max(b-a, 0)*steps }
+	return append(points, scalePoint{
+		largestScale, next(a.p50, b.p50, logarithmic), next(a.p99, b.p99, logarithmic), next(a.memory, b.memory, linear), next(a.restart, b.restart, linear), true,
+	})
+}
+
+func scaleTable(points []scalePoint) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "One node with the workload `iam`. Latency is that of Check over gRPC at %s unique questions a second. Memory is the higher\n"+
+		"of two readings, after the import and after the restart. A restart follows an orderly stop and ends with the first decision.\n\n", grouped(scaleRate))
+	b.WriteString("| tuples | p50 | p99 | memory | restart | |\n|---:|---:|---:|---:|---:|---|\n")
+	for _, p := range points {
+		how := "measured"
+		if p.isExtrapolated {
+			how = "**extrapolated** from the two rows above"
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s | %s MiB | %.1f s | %s |\n", grouped(p.tuples), duration(p.p50), duration(p.p99), grouped(p.memory), p.restart, how)
+	}
+	return b.String()
+}
+
+// scaleCharts returns the charts of latency, memory and restart time.
+func scaleCharts(points []scalePoint) []chart.Chart {
+	x := chart.Axis{Label: "tuples"}
+	for _, p := range points {
+		x.Ticks = append(x.Ticks, chart.Tick{At: p.tuples, Text: chart.Short(p.tuples)})
+	}
+	lines := func(name string, figure func(scalePoint) float64) []chart.Line {
+		both := []chart.Line{{Name: name}, {Name: name + " extrapolated"}}
+		for _, p := range points {
+			if at := [2]float64{p.tuples, figure(p)}; p.isExtrapolated {
+				both[1].Points = [][2]float64{both[0].Points[len(both[0].Points)-1], at}
+			} else {
+				both[0].Points = append(both[0].Points, at)
+			}
+		}
+		return both
+	}
+	return []chart.Chart{
+		{Title: "Check latency", X: x, Y: chart.Axis{Label: "µs"},
+			Lines: append(lines("p50", func(p scalePoint) float64 { return p.p50 }), lines("p99", func(p scalePoint) float64 { return p.p99 })...)},
+		{Title: "Memory", X: x, Y: chart.Axis{Label: "MiB"}, Lines: lines("resident", func(p scalePoint) float64 { return p.memory })},
+		{Title: "Restart time", X: x, Y: chart.Axis{Label: "seconds"}, Lines: lines("restart", func(p scalePoint) float64 { return p.restart })},
+	}
+}

@@ -1,0 +1,74 @@
+//go:build unix
+
+// Package postgres runs a temporary PostgreSQL server for benchmarks.
+//
+// This package is not part of the supported API and may change in any version.
+package postgres
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+// A Server listens on a Unix socket in its directory.
+type Server struct{ dir, bin string }
+
+// Start creates a database in dir and starts a server with settings such as "fsync=off". The caller
+// must call Stop.
+func Start(dir string, settings ...string) (*Server, error) {
+	ctl, err := exec.LookPath("pg_ctl")
+	if debian, _ := filepath.Glob("/usr/lib/postgresql/*/bin/pg_ctl"); err != nil && len(debian) > 0 {
+		ctl = debian[len(debian)-1]
+	} else if err != nil {
+		return nil, errors.New("pg_ctl is not in the PATH; install PostgreSQL")
+	}
+	if ctl, err = filepath.EvalSymlinks(ctl); err != nil { // psql is beside it
+		return nil, err
+	}
+	if os.Geteuid() == 0 {
+		if err := os.Chown(dir, unprivileged, unprivileged); err != nil {
+			return nil, err
+		}
+	}
+	s := &Server{dir, filepath.Dir(ctl)}
+	if _, err := s.run("pg_ctl", "initdb", "-D", "postgres", "-o", "-U bench -A trust --no-locale --no-sync"); err != nil {
+		return nil, err
+	}
+	options := strings.Join(append([]string{"-h '' -k " + dir}, settings...), " -c ")
+	if _, err := s.run("pg_ctl", "start", "-D", "postgres", "-l", "postgres.log", "-o", options); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// unprivileged is the ID of the user who runs the programs instead of root, whom PostgreSQL refuses.
+const unprivileged = 65534
+
+func (s *Server) run(program string, args ...string) (string, error) {
+	cmd := exec.Command(filepath.Join(s.bin, program), args...)
+	cmd.Dir = s.dir
+	if os.Geteuid() == 0 {
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: unprivileged, Gid: unprivileged}}
+	}
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w\n%s", program, args[0], err, out)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+// URI returns the address of the database.
+func (s *Server) URI() string { return "postgres://bench@/postgres?sslmode=disable&host=" + s.dir }
+
+// Query runs a statement and returns its rows as text.
+func (s *Server) Query(statement string) (string, error) {
+	return s.run("psql", "-XAtc", statement, s.URI())
+}
+
+// Stop ends the server without a checkpoint.
+func (s *Server) Stop() { _, _ = s.run("pg_ctl", "stop", "-D", "postgres", "-m", "immediate") }

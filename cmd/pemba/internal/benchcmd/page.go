@@ -1,0 +1,124 @@
+package benchcmd
+
+import (
+	"cmp"
+	"fmt"
+	"html/template"
+	"slices"
+	"strings"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/bench/chart"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+)
+
+const pageTemplate = `<!DOCTYPE html>
+<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width"><title>pemba bench</title><style>
+body{font:15px/1.45 system-ui,sans-serif;max-width:1180px;margin:2em auto;padding:0 1em;color:#1f2328;background:#fff}
+.charts{display:grid;grid-template-columns:repeat(auto-fill,minmax(min(480px,100%),1fr));gap:1em}svg{width:100%;height:auto}
+pre{overflow:auto;padding:1em;background:#f6f8fa;font-size:13px}
+</style></head><body><h1>pemba bench</h1>
+<p>{{.Time.Format "2006-01-02 15:04 MST"}}. Nodes: {{range .Addrs}}{{.}} {{end}}({{.Server}}). Consistency {{.Consistency}}.
+{{with .Population.Workload}}Workload {{.}}, {{$.Population.Tuples}} tuples.{{end}}
+Load generator: commit {{.Commit}}, {{.Machine.CPUs}} processors ({{.Machine.CPU}}).</p>
+{{with .Conclusions}}<ul>{{range .}}<li><strong>{{.}}</strong></li>{{end}}</ul>{{end}}
+<div class="charts">{{range .Charts}}{{.}}{{end}}</div>
+<pre>{{.Text}}</pre></body></html>
+`
+
+// writePage writes the report as a web page that needs no other file.
+func writePage(file string, report *bench.Report) error {
+	var text, page strings.Builder
+	if err := printText(&text, report); err != nil {
+		return err
+	}
+	var drawings []template.HTML
+	for _, c := range charts(report) {
+		drawings = append(drawings, template.HTML(c.SVG())) // package chart has escaped it
+	}
+	err := template.Must(template.New("page").Parse(pageTemplate)).Execute(&page, struct {
+		*bench.Report
+		Conclusions []string
+		Charts      []template.HTML
+		Text        string
+	}{report, conclusions(report), drawings, text.String()})
+	if err != nil {
+		return err
+	}
+	return cli.ReplaceFile(file, page.String())
+}
+
+func milliseconds(us int64) float64 { return float64(max(us, 1)) / 1000 }
+
+func charts(report *bench.Report) []chart.Chart {
+	percentiles := chart.Chart{Title: "Percentiles", X: chart.Percentiles(), Y: chart.Axis{Label: "ms"}}
+	var overRate, overTime []chart.Chart
+	runs := map[bench.Op][]bench.Result{}
+	for _, s := range report.Series {
+		line := chart.Line{Name: fmt.Sprintf("%s ×%d", s.Op, s.Callers)}
+		for _, share := range []float64{0.1, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9999} {
+			line.Points = append(line.Points, [2]float64{share, milliseconds(int64(s.Quantile(share)))})
+		}
+		percentiles.Lines = append(percentiles.Lines, line)
+		rounds := s.Rounds
+		if report.Capacity != nil {
+			rounds = nil
+			for _, step := range report.Capacity.Steps {
+				rounds = append(rounds, step.Result)
+			}
+		}
+		runs[s.Op] = append(runs[s.Op], rounds...)
+		overTime = append(overTime, timeCharts(fmt.Sprintf("%s, %d callers", s.Op, s.Callers), rounds, report.KilledAt)...)
+	}
+	for _, op := range bench.Ops {
+		if runs[op] != nil {
+			overRate = append(overRate, rateChart(runs[op], report.Capacity))
+		}
+	}
+	return slices.Concat(overRate, []chart.Chart{percentiles}, overTime)
+}
+
+// rateChart draws the latencies of runs against their rates. c may be nil.
+func rateChart(runs []bench.Result, c *bench.Capacity) chart.Chart {
+	rate := func(r bench.Result) float64 { return cmp.Or(r.Offered, r.PerSecond) }
+	slices.SortStableFunc(runs, func(a, b bench.Result) int { return cmp.Compare(rate(a), rate(b)) })
+	lines := []chart.Line{{Name: "p50"}, {Name: "p99"}, {Name: "bound"}}
+	for _, r := range runs {
+		lines[0].Points = append(lines[0].Points, [2]float64{rate(r), milliseconds(r.P50)})
+		lines[1].Points = append(lines[1].Points, [2]float64{rate(r), milliseconds(r.P99)})
+	}
+	if c != nil {
+		bound := milliseconds(c.P99.Microseconds())
+		lines[2].Points = [][2]float64{{0, bound}, {rate(runs[len(runs)-1]), bound}}
+	}
+	return chart.Chart{Title: "Latency against rate: " + string(runs[0].Op), X: chart.Axis{Label: "requests/s", IsLinear: true}, Y: chart.Axis{Label: "ms"}, Lines: lines}
+}
+
+// timeCharts draw runs one after another. killedAt is the time of a failure, 0 = none.
+func timeCharts(name string, runs []bench.Result, killedAt float64) []chart.Chart {
+	answered, offered, slowest := chart.Line{Name: "answered"}, chart.Line{Name: "offered"}, chart.Line{Name: "slowest answer"}
+	start, peak := 0.0, 0.0
+	for _, r := range runs {
+		for part := range slices.Chunk(r.Timeline, (len(runs)+1)/2) { // at most 200 points in all
+			i := bench.Interval{End: part[len(part)-1].End}
+			for _, p := range part {
+				i.PerSecond, i.Max = i.PerSecond+p.PerSecond/float64(len(part)), max(i.Max, p.Max)
+			}
+			answered.Points, peak = append(answered.Points, [2]float64{start + i.End, i.PerSecond}), max(peak, i.PerSecond)
+			slowest.Points = append(slowest.Points, [2]float64{start + i.End, float64(i.Max) / 1000})
+			if r.Offered > 0 {
+				offered.Points = append(offered.Points, [2]float64{start + i.End, r.Offered})
+			}
+		}
+		start += r.Seconds
+	}
+	killed := chart.Line{Name: "leader killed"}
+	if killedAt > 0 {
+		killed.Points = [][2]float64{{killedAt, 0}, {killedAt, peak}}
+	}
+	x := chart.Axis{Label: "seconds", IsLinear: true}
+	return []chart.Chart{
+		{Title: "Throughput over time: " + name, X: x, Y: chart.Axis{Label: "requests/s", IsLinear: true}, Lines: []chart.Line{answered, offered, killed}},
+		{Title: "Latency over time: " + name, X: x, Y: chart.Axis{Label: "ms"}, Lines: []chart.Line{slowest}},
+	}
+}

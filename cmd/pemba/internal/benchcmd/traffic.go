@@ -1,0 +1,165 @@
+package benchcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/internal/decisionlog"
+)
+
+// maxQuestions limits the memory for --questions to a few GiB. A full decision log has fewer lines.
+const maxQuestions = 5_000_000
+
+// traffic returns the questions of --questions or --permission.
+func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, error) {
+	o := b.options
+	if o.questions != "" {
+		lines, err := b.readChecks(ctx)
+		if err == nil {
+			lines, err = b.selectChecks(lines)
+		}
+		if err != nil {
+			return nil, err
+		}
+		return bench.NewTraffic(lines)
+	}
+	var drawn [][]decisionlog.Line
+	longest := 0
+	for _, p := range o.permissions {
+		d := bench.Draw{Conn: b.conns[0], Tenant: b.env.Tenant, Allowed: o.plan.Allowed, Seed: seed}
+		d.Type, d.Permission, _ = strings.Cut(p, "#")
+		lines, isMixed, err := d.Lines(ctx)
+		if err != nil {
+			return nil, remote(b.addrs[0], fmt.Errorf("--permission %s: %w", p, err))
+		}
+		if !isMixed {
+			b.warn(fmt.Sprintf("%s: either all or none of the questions are allowed, so --allowed has no effect", p))
+		}
+		drawn, longest = append(drawn, lines), max(longest, len(lines))
+	}
+	var all []decisionlog.Line
+	for i := range longest {
+		for _, lines := range drawn {
+			all = append(all, lines[i%len(lines)])
+		}
+	}
+	return bench.NewTraffic(all)
+}
+
+// readChecks returns the checks in --questions.
+func (b *benchRun) readChecks(ctx context.Context) (lines []decisionlog.Line, err error) {
+	name, in := b.options.questions, b.env.In
+	if name != "-" {
+		f, err := os.Open(name)
+		if err != nil {
+			return nil, fmt.Errorf("--questions: %w", err)
+		}
+		defer f.Close()
+		in = f
+	}
+	others := 0
+	for line, err := range decisionlog.Read(in, name, b.warn) {
+		switch err = cmp.Or(err, ctx.Err()); {
+		case err != nil:
+			return nil, err
+		case line.Kind != decisionlog.KindCheck || line.Subject.ID == "*":
+			others++
+		case len(lines) == maxQuestions:
+			return nil, fmt.Errorf("%s:%d: more than %d checks; use a part of the file", name, line.Number, maxQuestions)
+		default:
+			lines = append(lines, line)
+		}
+	}
+	if others > 0 {
+		b.warn(fmt.Sprintf("skipped %d lines that are not checks of the native API, such as lists", others))
+	}
+	return lines, nil
+}
+
+// selectChecks returns the lines to send, and warns of what makes them differ from the real traffic.
+func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, error) {
+	drop := func(why string, match func(decisionlog.Line) bool) {
+		before := len(lines)
+		if lines = slices.DeleteFunc(lines, match); len(lines) < before {
+			b.warn(fmt.Sprintf("skipped %d checks %s", before-len(lines), why))
+		}
+	}
+	tenant, tenants := cmp.Or(b.env.Tenant, "default"), map[string]bool{}
+	for i := range lines {
+		tenants[lines[i].Tenant] = true
+	}
+	delete(tenants, "")
+	switch names := slices.Sorted(maps.Keys(tenants)); {
+	case len(names) > 1 && !tenants[tenant]:
+		return nil, fmt.Errorf("%s has checks of %d tenants, such as %q, and none of %q; choose one with --tenant", b.options.questions, len(names), names[0], tenant)
+	case len(names) > 1:
+		drop("of other tenants", func(l decisionlog.Line) bool { return l.Tenant != "" && l.Tenant != tenant })
+	case len(names) == 1 && names[0] != tenant:
+		b.warn(fmt.Sprintf("the checks of the tenant %q go to the tenant %q", names[0], tenant))
+	}
+	if b.uses(bench.Batch) || b.uses(bench.Stream) && b.options.batch > 1 {
+		drop("with contextual tuples, which a batch cannot have for a single check", func(l decisionlog.Line) bool { return len(l.Contextual) > 0 })
+	}
+	if len(lines) == 0 {
+		return nil, fmt.Errorf("%s has no checks to send", b.options.questions)
+	}
+	if slices.ContainsFunc(lines, func(l decisionlog.Line) bool { return l.IsContextOmitted }) {
+		b.warn("some checks are sent without their context, which was not recorded; see --decision-context of pemba serve")
+	}
+	if slices.ContainsFunc(lines, func(l decisionlog.Line) bool { return l.Share != lines[0].Share }) {
+		b.warn("the lines were sampled with different shares, so their mix is not that of the real traffic")
+	}
+	return lines, nil
+}
+
+// requireDecisions returns an error if all checks of a series have failed: it has measured nothing.
+func requireDecisions(all []bench.Series) error {
+	for _, s := range all {
+		if len(s.Costs) > 0 && !slices.ContainsFunc(s.Costs, func(c bench.Cost) bool { return c.Errors < c.Checks }) {
+			return fmt.Errorf("every check failed; is --tenant right? %s", s.Costs[0].Error)
+		}
+	}
+	return nil
+}
+
+// printTraffic prints the costs of the permissions and the most expensive questions.
+func printTraffic(out io.Writer, report *bench.Report) {
+	for _, s := range report.Series {
+		if len(s.Costs) == 0 {
+			continue
+		}
+		fmt.Fprintf(out, "\n%s, %d callers, by permission:\n", s.Op, s.Callers)
+		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
+		fmt.Fprintln(w, "permission\tchecks\tallowed\terrors\tp50\tp99\tmax\tmean reads\tmax reads\t")
+		for _, c := range s.Costs {
+			fmt.Fprintf(w, "%s\t%d\t%.0f %%\t%d\t%s\t%s\t%s\t%.1f\t%d\t\n", c.Permission, c.Checks, 100*float64(c.Allowed)/float64(c.Checks), c.Errors,
+				timeText(float64(c.P50)), timeText(float64(c.P99)), timeText(float64(c.Max)), c.MeanReads, c.MaxReads)
+		}
+		_ = w.Flush() // as for the other lines
+		for _, c := range s.Costs {
+			if c.Errors > 0 {
+				fmt.Fprintf(out, "%d checks failed, such as %s\n", c.Errors, c.Error)
+			}
+		}
+	}
+	t := report.Traffic
+	if len(t.Expensive) > 0 {
+		fmt.Fprintln(out, "\nmost expensive questions:")
+	}
+	for _, e := range t.Expensive {
+		fmt.Fprintf(out, "%8d reads  %s\n", e.Reads, e.Question)
+	}
+	fmt.Fprintf(out, "\n%d questions, %d of them distinct, were sent %.1f times", t.Questions, t.Distinct, t.Passes)
+	if t.Passes >= 2 {
+		fmt.Fprint(out, "; repeated questions measure the server's cache, so use more")
+	}
+	fmt.Fprintln(out)
+}
