@@ -11,14 +11,10 @@ import urllib.request
 
 
 def call(method, request):
-    """Returns the messages with which a method of the PermissionService answers."""
+    """Returns the response of a method of the PermissionService, or raises HTTPError."""
     url = f"http://{os.environ.get('PEMBA_ADDR', '127.0.0.1:50051')}/pemba.v1.PermissionService/{method}"
     with urllib.request.urlopen(url, json.dumps(request).encode(), timeout=5) as response:
-        messages = [json.loads(line) for line in response]
-    for message in messages:
-        if "error" in message:
-            raise RuntimeError(message["error"]["message"])
-    return [message.get("result", message) for message in messages]
+        return json.load(response)
 
 
 def fetch(db, after, limit, candidates):
@@ -44,7 +40,7 @@ def search(db, user, size, after=None, max_checks=20_000):
         if not rows:
             return page, None
         items = [{"object": {"type": "document", "id": row[1]}, **question} for row in rows]
-        answer = call("BatchCheck", {"items": items, "consistency": view})[0]
+        answer = call("BatchCheck", {"items": items, "consistency": view})
         view, max_checks = {"exactly": answer["token"]}, max_checks - len(rows)
         for after, result in zip(rows, answer["results"]):
             if result.get("error"):
@@ -58,9 +54,9 @@ def search(db, user, size, after=None, max_checks=20_000):
         if asked:
             limit = min(2 * limit, 1000)
         else:
-            asked, parts = True, call("ListObjects", {"type": "document", "through": ["folder"], "consistency": view, **question})
-            if not any(part.get("tooManyCandidates") for part in parts):
-                candidates = [c for part in parts for c in part.get("candidates", [])]
+            asked, found = True, call("ListObjects", {"type": "document", "through": ["folder"], "consistency": view, **question})
+            if not found["tooManyCandidates"]:
+                candidates = found["candidates"]
     return page, after  # incomplete: the user may not see this row
 
 

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"strings"
 
@@ -64,7 +65,8 @@ func convert(nativeFile, iamFile, to string) error {
 		}
 		doc.Paths.Set(path, item)
 	}
-	doc.Info = &openapi3.Info{Title: "pemba.v1", Version: "v1", Description: "The API of pemba as JSON over HTTP/1.1. Methods that return streams write one result per line."}
+	doc.Info = &openapi3.Info{Title: "pemba.v1", Version: "v1", Description: "The API of pemba as JSON over HTTP/1.1. A list is one document, or one result per line with " +
+		"Accept: application/x-ndjson. Streams without end are always lines."}
 	bearer := &openapi3.SecuritySchemeRef{Value: openapi3.NewSecurityScheme().WithType("http").WithScheme("bearer")}
 	doc.Components.SecuritySchemes = openapi3.SecuritySchemes{"key": bearer, "iamToken": bearer}
 	doc.Security = openapi3.SecurityRequirements{{"key": {}}, {}}
@@ -72,11 +74,36 @@ func convert(nativeFile, iamFile, to string) error {
 	for _, path := range []string{pembav1.PermissionService_StreamCheck_FullMethodName, pembav1.TupleService_Import_FullMethodName, pembav1.TupleService_Copy_FullMethodName} {
 		doc.Paths.Delete(path) // their clients send streams, which is possible only over gRPC
 	}
+	for path, item := range doc.Paths.Map() {
+		describeStream(path, item.Post.Responses.Status(http.StatusOK).Value)
+	}
 	text, err := json.MarshalIndent(doc, "", " ")
 	if err != nil {
 		return err
 	}
 	return os.WriteFile(to, append(text, '\n'), 0o666)
+}
+
+// describeStream corrects the response of a method that returns a stream. The generator has described
+// one of its lines as application/json.
+func describeStream(path string, response *openapi3.Response) {
+	line := response.Content.Get("application/json")
+	if line.Schema.Ref != "" || !strings.HasPrefix(line.Schema.Value.Title, "Stream result") {
+		return
+	}
+	const lines = "One result per line. If the stream fails, the last line has the error."
+	response.Content = openapi3.Content{"application/x-ndjson": line}
+	if path == pembav1.TupleService_Watch_FullMethodName {
+		response.WithDescription(lines)
+		return
+	}
+	response.Content["application/json"] = openapi3.NewMediaType().WithSchemaRef(line.Schema.Value.Properties["result"])
+	when := "With Accept: application/x-ndjson"
+	if path == pembav1.AuditService_ReadAuditTrail_FullMethodName {
+		when += ", or with follow"
+	}
+	response.WithDescription("All messages of the stream, merged into one document. If that is too large, the error has the reason RESPONSE_TOO_LARGE.\n\n" +
+		when + ": " + lines)
 }
 
 const errorName = "Error"

@@ -1,17 +1,13 @@
 package native
 
 import (
-	"bytes"
 	_ "embed"
-	"encoding/binary"
-	"encoding/json"
-	"io"
 	"net/http"
 	"strings"
 
-	"connectrpc.com/connect"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -26,15 +22,19 @@ var jsonServices = []*grpc.ServiceDesc{
 	&pembav1.CallerService_ServiceDesc,
 }
 
-// streamPaths are the paths of the methods that return streams.
-var streamPaths = func() map[string]bool {
-	paths := map[string]bool{}
+// streamResponses describes the responses of the methods that return streams, by their paths.
+var streamResponses = func() map[string]protoreflect.MessageDescriptor {
+	responses := map[string]protoreflect.MessageDescriptor{}
 	for _, s := range jsonServices {
 		for _, m := range s.Streams {
-			paths["/"+s.ServiceName+"/"+m.StreamName] = true
+			d, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(s.ServiceName + "." + m.StreamName))
+			if err != nil {
+				panic(err) // generated code registers it
+			}
+			responses["/"+s.ServiceName+"/"+m.StreamName] = d.(protoreflect.MethodDescriptor).Output()
 		}
 	}
-	return paths
+	return responses
 }()
 
 // transcoding serves jsonServices over HTTP/1.1.
@@ -46,8 +46,6 @@ func transcoding() guard.Transcoding {
 	}
 	return t
 }
-
-const connectJSON = "application/connect+json" // frames of a Connect stream with JSON
 
 // isPlain reports whether a request is plain JSON, such as curl sends: it has the content type
 // of no protocol.
@@ -62,121 +60,21 @@ func adaptJSON(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		plain := isPlain(r)
 		r.Header.Set("Connect-Protocol-Version", "1")
-		switch {
-		case plain && streamPaths[r.URL.Path]:
-			r.Header.Set("Content-Type", connectJSON)
-			r.Body = frame(r.Body)
-			w = &jsonLines{ResponseWriter: w}
-		case plain:
+		if response := streamResponses[r.URL.Path]; plain && response != nil {
+			serveJSONStream(next, w, r, response)
+			return
+		}
+		if plain {
 			r.Header.Set("Content-Type", "application/json")
 		}
 		next.ServeHTTP(w, r)
 	})
 }
 
-// frameHead is the length of what is before each message of a Connect stream: flags and length.
-const frameHead = 5
-
-// frame returns a body with its only message in a frame.
-func frame(body io.ReadCloser) io.ReadCloser {
-	message, err := io.ReadAll(body) // the guard limits it
-	if err != nil {
-		return failedBody{body, err}
-	}
-	if len(message) == 0 {
-		message = []byte("{}")
-	}
-	head := binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message)))
-	return io.NopCloser(io.MultiReader(bytes.NewReader(head), bytes.NewReader(message)))
-}
-
-// A failedBody could not be read.
-type failedBody struct {
-	io.Closer
-	err error
-}
-
-func (b failedBody) Read([]byte) (int, error) { return 0, b.err }
-
-// jsonLines writes the messages of a Connect stream as lines of JSON: {"result": MESSAGE}, and at
-// the end {"error": ERROR} if the stream has failed.
-type jsonLines struct {
-	http.ResponseWriter
-	rest  bytes.Buffer // an incomplete frame
-	begun bool
-	raw   bool // there are no frames, but text that says why the request is not possible
-}
-
-// WriteHeader leaves the status of a stream to its first frame.
-func (l *jsonLines) WriteHeader(status int) {
-	if status != http.StatusOK {
-		l.raw = true
-		l.ResponseWriter.WriteHeader(status)
-	}
-}
-
-func (l *jsonLines) Write(b []byte) (int, error) {
-	if l.raw {
-		return l.ResponseWriter.Write(b)
-	}
-	l.rest.Write(b)
-	for l.rest.Len() >= frameHead {
-		head := l.rest.Bytes()[:frameHead]
-		n := frameHead + int(binary.BigEndian.Uint32(head[1:]))
-		if l.rest.Len() < n {
-			break
-		}
-		isEnd := head[0]&2 != 0
-		if err := l.writeMessage(l.rest.Next(n)[frameHead:], isEnd); err != nil {
-			return 0, err
-		}
-	}
-	return len(b), nil
-}
-
-func (l *jsonLines) writeMessage(message []byte, isEnd bool) error {
-	line, code := map[string]json.RawMessage{"result": message}, http.StatusOK
-	if isEnd {
-		var end struct{ Error json.RawMessage }
-		if err := json.Unmarshal(message, &end); err != nil {
-			return err
-		}
-		line = nil
-		if end.Error != nil {
-			line, code = map[string]json.RawMessage{"error": end.Error}, httpStatus(end.Error)
-		}
-	}
-	if !l.begun {
-		l.begun = true
-		l.Header().Set("Content-Type", "application/json")
-		l.ResponseWriter.WriteHeader(code)
-	}
-	if line == nil {
-		return nil
-	}
-	return json.NewEncoder(l.ResponseWriter).Encode(line)
-}
-
-// httpStatus returns the HTTP status of an error in the form of Connect.
-func httpStatus(text []byte) int {
-	var e struct{ Code connect.Code }
-	if json.Unmarshal(text, &e) != nil {
-		return http.StatusInternalServerError
-	}
-	return guard.HTTPStatus(codes.Code(e.Code))
-}
-
-// Flush is for vanguard, which flushes after each message.
-func (l *jsonLines) Flush() { _ = http.NewResponseController(l.ResponseWriter).Flush() } // fails only if the client is gone
-
 // refuse writes why a request reaches no method.
 func refuse(w http.ResponseWriter, r *http.Request, e *authz.Error) {
 	if isPlain(r) {
 		r.Header.Set("Content-Type", "application/json")
-		if streamPaths[r.URL.Path] {
-			r.Header.Set("Content-Type", connectJSON)
-			w = &jsonLines{ResponseWriter: w}
-		}
 	}
 	guard.WriteConnectError(w, r, statusOf(e))
 }

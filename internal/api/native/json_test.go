@@ -193,20 +193,32 @@ func (m jsonMethod) withConnect(t *testing.T, url string, options ...connect.Cli
 	return o
 }
 
-func (m jsonMethod) asPlainJSON(t *testing.T, url string) (o outcome) {
+// post sends plain JSON as curl does, and compares the response with its description.
+func (m jsonMethod) post(t *testing.T, url, accept string) (*http.Response, []byte) {
 	t.Helper()
-	reply, err := http.Post(url+m.path, "application/x-www-form-urlencoded", strings.NewReader(m.request)) // as curl does
+	r, err := http.NewRequestWithContext(deadline(t), "POST", url+m.path, strings.NewReader(m.request))
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header = http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Accept": {accept}}
+	reply, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer reply.Body.Close()
 	body, err := io.ReadAll(reply.Body)
-	if err != nil || reply.Header.Get("Content-Type") != "application/json" {
-		t.Errorf("%s: %v, %v", m.path, reply.Header, err)
+	if err != nil {
+		t.Fatal(err)
 	}
-	m.isDescribed(t, reply.StatusCode, body)
+	m.isDescribed(t, reply, body)
+	return reply, body
+}
+
+func (m jsonMethod) asPlainJSON(t *testing.T, url, accept string) (o outcome) {
+	t.Helper()
+	reply, body := m.post(t, url, accept)
 	type failed struct{ Code, Message string }
-	if !m.IsStreamingServer() {
+	if reply.Header.Get("Content-Type") == "application/json" {
 		var e failed
 		if err := json.Unmarshal(body, &e); reply.StatusCode != http.StatusOK && err == nil {
 			return outcome{Error: e.Code}
@@ -228,9 +240,6 @@ func (m jsonMethod) asPlainJSON(t *testing.T, url string) (o outcome) {
 			o.addText(t, l.Result)
 		}
 	}
-	if (reply.StatusCode == http.StatusOK) != (len(o.Messages) > 0 || o.Error == "") {
-		t.Errorf("%s: status %d with %s", m.path, reply.StatusCode, body)
-	}
 	return o
 }
 
@@ -238,7 +247,7 @@ func (m jsonMethod) asPlainJSON(t *testing.T, url string) (o outcome) {
 var described = sync.OnceValues(func() (*openapi3.T, error) { return openapi3.NewLoader().LoadFromData(description) })
 
 // isDescribed compares a response of plain JSON with openapi.json.
-func (m jsonMethod) isDescribed(t *testing.T, code int, body []byte) {
+func (m jsonMethod) isDescribed(t *testing.T, reply *http.Response, body []byte) {
 	t.Helper()
 	doc, err := described()
 	if err != nil {
@@ -249,16 +258,20 @@ func (m jsonMethod) isDescribed(t *testing.T, code int, body []byte) {
 		t.Errorf("%s is not described", m.path)
 		return
 	}
-	response := path.Post.Responses.Status(code)
+	response := path.Post.Responses.Status(reply.StatusCode)
 	if response == nil {
 		response = path.Post.Responses.Default()
+	}
+	content := response.Value.Content[reply.Header.Get("Content-Type")]
+	if content == nil {
+		t.Fatalf("%s: status %d with %v is not described", m.path, reply.StatusCode, reply.Header)
 	}
 	for line := range bytes.Lines(body) {
 		var value any
 		if err := json.Unmarshal(line, &value); err != nil {
 			t.Errorf("%s: %v", line, err)
 		}
-		if err := response.Value.Content.Get("application/json").Schema.Value.VisitJSON(value); err != nil {
+		if err := content.Schema.Value.VisitJSON(value); err != nil {
 			t.Errorf("%s: %s is not as described: %v", m.path, line, err)
 		}
 	}
@@ -301,8 +314,11 @@ func TestJSON_EveryMethodAnswersLikeGRPC(t *testing.T) {
 			if want.Error == "" {
 				succeeded++
 			}
+			if got := m.asPlainJSON(t, url, "*/*"); got.Error != want.Error || len(got.Messages) > 1 || len(want.Messages) == 1 && !cmp.Equal(want, got) {
+				t.Errorf("%s, one document (-gRPC +got):\n%s", m.path, cmp.Diff(want, got))
+			}
 			for name, got := range map[string]outcome{
-				"plain JSON": m.asPlainJSON(t, url),
+				"plain JSON": m.asPlainJSON(t, url, jsonLines),
 				"Connect":    m.withConnect(t, url),
 				"with JSON":  m.withConnect(t, url, connect.WithProtoJSON()),
 				"gRPC-Web":   m.withConnect(t, url, connect.WithGRPCWeb()),
@@ -339,16 +355,16 @@ func TestJSON_WatchIsAStreamOfLines(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer reply.Body.Close()
-	jsonLines := bufio.NewScanner(reply.Body)
-	for sent := false; jsonLines.Scan(); sent = true {
-		if strings.Contains(jsonLines.Text(), "eve") {
+	lines := bufio.NewScanner(reply.Body)
+	for sent := false; lines.Scan(); sent = true {
+		if strings.Contains(lines.Text(), "eve") {
 			return
 		}
 		if !sent {
 			f.touch(t, "doc:c#owner@user:eve")
 		}
 	}
-	t.Errorf("the watch ended: %v", jsonLines.Err())
+	t.Errorf("the watch ended: %v", lines.Err())
 }
 
 func TestJSON_RefusesBadInput(t *testing.T) {
@@ -360,8 +376,8 @@ func TestJSON_RefusesBadInput(t *testing.T) {
 	}{
 		{"POST", "PermissionService/Check", `{"consistncy": {"latest": {}}}`, "right", 400, `unknown field \"consistncy\"`},
 		{"POST", "PermissionService/Check", `{`, "right", 400, `{"code":"invalid_argument"`},
-		{"POST", "TupleService/Read", `{"fillter": 1}`, "right", 400, `{"error":{"code":"invalid_argument"`},
-		{"POST", "TupleService/Read", `{}`, "wrong", 401, `{"error":{"code":"unauthenticated"`},
+		{"POST", "TupleService/Read", `{"fillter": 1}`, "right", 400, `{"code":"invalid_argument"`},
+		{"POST", "TupleService/Read", `{}`, "wrong", 401, `{"code":"unauthenticated"`},
 		{"POST", "PermissionService/Check", `{`, "", 401, `{"code":"unauthenticated"`},
 		{"POST", "PermissionService/Chekc", `{}`, "right", 404, `{"code":"not_found"`},
 		{"GET", "PermissionService/Check", ``, "right", 405, `use POST`},

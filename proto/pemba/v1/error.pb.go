@@ -35,6 +35,8 @@ type Error struct {
 	//
 	// The request is wrong (INVALID_ARGUMENT):
 	//   - MISSING_FIELD, INVALID_FIELD, TOO_MANY, TOO_LONG: see field and fix;
+	//   - RESPONSE_TOO_LARGE: a list does not fit into one JSON document; ask for pages
+	//     or lines;
 	//   - UNKNOWN_TYPE, UNKNOWN_RELATION: the schema does not have the type or relation
 	//     of a check or filter;
 	//   - NOT_IN_SCHEMA: the schema does not allow the tuple;
