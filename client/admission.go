@@ -3,6 +3,8 @@ package client
 import (
 	"context"
 	"log/slog"
+
+	"github.com/pemba-authz/pemba/tuple"
 )
 
 // A Checker answers the checks of Require and the interceptors: a *Client, or a
@@ -17,6 +19,7 @@ type admission uint8
 const (
 	refused   admission = iota // the decision is denied or conditional
 	anonymous                  // the caller is unknown
+	invalid                    // the ID of the object or of the caller cannot exist
 	undecided                  // there is no decision
 	granted
 )
@@ -29,6 +32,8 @@ func admit(ctx context.Context, c Checker, r CheckRequest, err error) admission 
 		return undecided
 	case r.Subject.ID == "":
 		return anonymous
+	case !tuple.ValidID(r.Object.ID), !tuple.ValidID(r.Subject.ID):
+		return invalid
 	}
 	answer, err := c.Check(ctx, r)
 	switch {

@@ -28,7 +28,8 @@ type Rule struct {
 }
 
 // UnaryInterceptor protects the unary methods of a gRPC server. Refused calls end with
-// PERMISSION_DENIED, those of unknown callers with UNAUTHENTICATED. If there is no decision,
+// PERMISSION_DENIED, those of unknown callers with UNAUTHENTICATED, and those with an ID that
+// cannot exist (see tuple.ValidID) with INVALID_ARGUMENT. If there is no decision,
 // the call ends with UNAVAILABLE, and the error is logged with slog.
 func UnaryInterceptor(c Checker, rules Rules) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, method grpc.UnaryHandler) (any, error) {
@@ -86,6 +87,8 @@ func (r Rules) allow(ctx context.Context, c Checker, method string, request any)
 			return status.Error(codes.NotFound, "not found")
 		}
 		return status.Error(codes.PermissionDenied, "access denied")
+	case invalid:
+		return status.Error(codes.InvalidArgument, "the ID of the object or of the caller is not valid")
 	case anonymous:
 		return status.Error(codes.Unauthenticated, "the caller is unknown")
 	}

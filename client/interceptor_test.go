@@ -76,6 +76,7 @@ func TestInterceptors_CallTheMethodOnlyIfAllowed(t *testing.T) {
 		{"conditional", "kim", client.Rules{check: {Check: one}, list: {Check: one}, duplex: stream("kim")}, codes.PermissionDenied},
 		{"unknown caller", "", client.Rules{check: {Check: one}, list: {Check: one}, duplex: stream("")}, codes.Unauthenticated},
 		{"error", "broken", client.Rules{check: {Check: one}, list: {Check: one}, duplex: stream("broken")}, codes.Unavailable},
+		{"invalid ID", "a b", client.Rules{check: {Check: one}, list: {Check: one}, duplex: stream("a b")}, codes.InvalidArgument},
 		{"no rule", "ann", nil, codes.PermissionDenied},
 		{"empty rule", "ann", client.Rules{check: {}, list: {}, duplex: {}}, codes.PermissionDenied},
 		{"public", "ben", client.Rules{check: {Public: true}, list: {Public: true}, duplex: {Public: true}}, codes.AlreadyExists},

@@ -12,6 +12,10 @@ type Guard struct {
 	// Unauthenticated responds to unknown callers. Default status 401.
 	Unauthenticated http.Handler
 
+	// Invalid responds if the ID of the object or of the subject cannot exist, such as one with
+	// a space; see tuple.ValidID. Default status 400.
+	Invalid http.Handler
+
 	// Unavailable responds if there is no decision. The error is logged with slog. Default
 	// status 503.
 	Unavailable http.Handler
@@ -37,6 +41,8 @@ func (g *Guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	case refused:
 		respond, status = g.Denied, http.StatusForbidden
+	case invalid:
+		respond, status = g.Invalid, http.StatusBadRequest
 	case anonymous:
 		respond, status = g.Unauthenticated, http.StatusUnauthorized
 	}

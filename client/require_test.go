@@ -40,6 +40,8 @@ func TestRequire_CallsTheHandlerOnlyIfAllowed(t *testing.T) {
 			{"ben", "view", denied},
 			{"kim", "view", denied}, // conditional
 			{"", "view", http.StatusUnauthorized},
+			{"a b", "view", http.StatusBadRequest},
+			{"*", "view", http.StatusBadRequest},
 			{"ann", "sea", http.StatusServiceUnavailable},
 			{"broken", "view", http.StatusServiceUnavailable},
 		} {

@@ -108,6 +108,10 @@ func reader(r *http.Request) tuple.Tuple {
 
 // write changes a tuple. If that fails, it responds and returns false.
 func (s *service) write(w http.ResponseWriter, r *http.Request, op client.Op, t tuple.Tuple) bool {
+	if !tuple.ValidID(t.Subject.ID) {
+		http.Error(w, "this ID is not valid", http.StatusBadRequest)
+		return false
+	}
 	_, err := s.pemba.Write(r.Context(), client.WriteRequest{Updates: []client.Update{{Op: op, Tuple: t}}})
 	if err != nil {
 		log.Printf("write %s: %v", t, err)
@@ -118,7 +122,7 @@ func (s *service) write(w http.ResponseWriter, r *http.Request, op client.Op, t 
 
 func (s *service) list(w http.ResponseWriter, r *http.Request) {
 	user := caller(r)
-	if user.ID == "" {
+	if !tuple.ValidID(user.ID) {
 		http.Error(w, "log in first", http.StatusUnauthorized)
 		return
 	}

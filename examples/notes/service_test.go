@@ -18,6 +18,11 @@ func TestService_SharedNotebook(t *testing.T) {
 	}{
 		{"", "GET", "/notes/packing", http.StatusUnauthorized, ""},
 		{"ben", "GET", "/notes/packing", http.StatusForbidden, ""},
+		{"ann", "GET", "/notes/a%20b", http.StatusBadRequest, ""},
+		{"ann", "GET", "/notes/%ff", http.StatusBadRequest, ""},
+		{"ann", "GET", "/notes/*", http.StatusBadRequest, ""},
+		{"ann", "PUT", "/notebooks/trip/readers/a%20b", http.StatusBadRequest, ""},
+		{"a b", "GET", "/notes", http.StatusUnauthorized, ""},
 		{"ben", "PUT", "/notebooks/trip/readers/ben", http.StatusForbidden, ""},
 		{"ann", "PUT", "/notebooks/trip/readers/ben", http.StatusOK, ""},
 		{"ben", "GET", "/notes/packing", http.StatusOK, "tent, stove, map\n"},
