@@ -90,7 +90,8 @@ sdktest-v1: bin/plain/pemba ## Like sdktest, also with version 1 of the vendor's
 	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest test -count=1 -tags sdkv1 ./...
 
 .PHONY: nodetest
-nodetest: $(TOOLS)/nodetest/node_modules ## Call the JSON API with the npm package @connectrpc/connect-node, and SpiceDB's with @authzed/authzed-node (needs node and npm)
+nodetest: $(TOOLS)/nodetest/node_modules examples/sharing/node_modules ## Call pemba with Connect's and SpiceDB's npm packages, and run examples/sharing (needs node, npm and python3)
+	npm --prefix examples/sharing --silent run build
 	NODE_MODULES=$(CURDIR)/$< $(GO) $(GOTEST) -count=1 -tags external ./internal/testing/nodetest
 
 .PHONY: openfgatest
@@ -254,7 +255,7 @@ cluster: build ## Start a cluster of three nodes on this machine
 
 .PHONY: clean
 clean: ## Remove what the targets make
-	rm -rf bin dist $(CONSOLE)/web/node_modules cover.out cover.html bench-go.out bench-cache-off.json bench-cache-on.json
+	rm -rf bin dist examples/sharing/{node_modules,dist} $(CONSOLE)/web/node_modules cover.out cover.html bench-go.out bench-cache-off.json bench-cache-on.json
 
 # Tools are rebuilt when their pins change. The generators of messages have the versions
 # in the product's go.mod, so that generated code and libraries always agree.
@@ -292,7 +293,7 @@ $(TOOLS)/openfga:
 	GOBIN=$(CURDIR)/$(TOOLS) $(GO) install github.com/openfga/openfga/cmd/openfga@v1.22.1
 
 # The lock files have the versions and hashes of the npm packages.
-$(CONSOLE)/web/node_modules: $(CONSOLE)/web/package.json $(CONSOLE)/web/package-lock.json
+$(CONSOLE)/web/node_modules examples/sharing/node_modules: %/node_modules: %/package.json %/package-lock.json
 	npm ci --prefix $(@D) --ignore-scripts --no-audit --no-fund
 	touch $@
 

@@ -1,0 +1,132 @@
+//go:build external
+
+package nodetest
+
+import (
+	"bufio"
+	"io"
+	"log/slog"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/pemba-authz/pemba/server"
+)
+
+const sharing = "../../../examples/sharing/"
+
+func TestSharingExamples(t *testing.T) {
+	for language, command := range map[string][]string{"Python": {"python3", "service.py"}, "TypeScript": {"node", "dist/service.js"}} {
+		t.Run(language, func(t *testing.T) {
+			node := openSharing(t, "")
+			s := startService(t, command, node.Addr())
+			for _, step := range []struct {
+				user, method, path string
+				status             int
+				body               string
+			}{
+				{"", "GET", "/documents/plan", 401, ""},
+				{"ann", "GET", "/documents/a%20b", 400, ""},
+				{"ben", "GET", "/documents/plan", 403, ""},
+				{"ben", "GET", "/documents/menu", 200, "menu"}, // the context has the address
+				{"ben", "GET", "/documents/prices", 403, ""},
+				{"ben", "GET", "/documents/salaries", 403, ""}, // conditional
+				{"ben", "PUT", "/documents/plan/readers/ben", 403, ""},
+				{"ann", "PUT", "/documents/plan/readers/ben", 200, ""},
+				{"ben", "GET", "/documents/plan", 200, "plan"},
+				{"ben", "GET", "/documents", 200, `["menu","plan"]`},
+				{"ann", "DELETE", "/documents/plan/readers/ben", 200, ""},
+				{"ben", "GET", "/documents/plan", 403, ""},
+				{"ben", "GET", "/documents", 200, `["menu"]`},
+			} {
+				if status, body := s.ask(t, step.user, step.method, step.path); status != step.status || !strings.Contains(body, step.body) {
+					t.Errorf("%s %s as %q: %d %s, want %d %s", step.method, step.path, step.user, status, body, step.status, step.body)
+				}
+			}
+
+			// Another cluster at the same address would allow these requests if they came without the token.
+			node.Close()
+			if status, _ := s.ask(t, "ann", "GET", "/documents/plan"); status != 503 {
+				t.Errorf("without pemba: status %d", status)
+			}
+			openSharing(t, node.Addr())
+			for _, path := range []string{"/documents/plan", "/documents"} {
+				for before := s.refusedTokens(t); s.refusedTokens(t) == before; { // the service may not be connected yet
+					if status, _ := s.ask(t, "ann", "GET", path); status != 503 {
+						t.Fatalf("%s with the token of another cluster: status %d", path, status)
+					}
+				}
+			}
+		})
+	}
+}
+
+func openSharing(t *testing.T, addr string) *server.Server {
+	node, err := server.Open(t.Context(), server.Config{Addr: addr, DataDir: t.TempDir(), Load: sharing + "policy.yaml", Log: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { node.Close() })
+	return node
+}
+
+// A service is a running example.
+type service struct{ url, logFile string }
+
+func startService(t *testing.T, command []string, pemba string) service {
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	cmd := exec.CommandContext(t.Context(), command[0], command[1:]...)
+	cmd.Dir, cmd.Stderr, cmd.Env = sharing, log, append(os.Environ(), "PORT=0", "PEMBA_ADDR="+pemba)
+	out, err := cmd.StdoutPipe()
+	if err == nil {
+		err = cmd.Start()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Wait() // it is killed
+		if text, _ := os.ReadFile(log.Name()); t.Failed() {
+			t.Logf("%s", text)
+		}
+	})
+	url, err := bufio.NewReader(out).ReadString('\n')
+	if err != nil {
+		t.Fatalf(`%v has not started; run "make nodetest"`, command)
+	}
+	return service{strings.TrimSpace(url), log.Name()}
+}
+
+// ask returns the status of a response, and its body without spaces.
+func (s service) ask(t *testing.T, user, method, path string) (int, string) {
+	r, err := http.NewRequestWithContext(t.Context(), method, s.url+path, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Header.Set("X-User", user)
+	reply, err := http.DefaultClient.Do(r)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reply.Body.Close()
+	body, err := io.ReadAll(reply.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return reply.StatusCode, strings.ReplaceAll(string(body), " ", "")
+}
+
+func (s service) refusedTokens(t *testing.T) int {
+	text, err := os.ReadFile(s.logFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Count(string(text), "token")
+}
