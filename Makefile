@@ -53,7 +53,7 @@ test: lint ## Lint, then run the tests that need only Go
 
 # Tests of the main module that run other programs have the build tag "external".
 .PHONY: ci
-ci: vet-modules peerstest sdktest awstest nodetest signintest alerttest proxytest console-check browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
+ci: vet-modules peerstest sdktest awstest nodetest tlstest signintest alerttest proxytest console-check browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
 
 .PHONY: vet-modules
 vet-modules: ## Run go vet on the other modules, and on files with build tags
@@ -104,6 +104,10 @@ ZED ?= $(TOOLS)/zed
 .PHONY: zedtest
 zedtest: $(ZED) ## Drive pemba with SpiceDB's command zed, which takes minutes to compile (ZED= names an existing one)
 	ZED_BINARY=$(abspath $(ZED)) $(GO) $(GOTEST) -count=1 -tags external -run Zed ./internal/testing/spicedbtest
+
+.PHONY: tlstest
+tlstest: ## Ask a cluster from "pemba config init" with curl, Python and Node.js
+	$(GO) $(GOTEST) -count=1 -tags external -run ConfigInit ./cmd/pemba
 
 .PHONY: signintest
 signintest: $(TOOLS)/signintest/node_modules ## Sign in to the IAM with the npm package oidc-provider (needs node and npm)

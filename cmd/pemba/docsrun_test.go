@@ -41,6 +41,9 @@ func runAll(t *testing.T, commands []docCommand, addr string) []string {
 	}
 	var script strings.Builder
 	fmt.Fprintf(&script, "go() (cd '%s' && command go \"$@\")\n", module)
+	if use(commands, "pemba config init") {
+		script.WriteString("unset PEMBA_LISTEN\n") // it would override the files
+	}
 	for i, c := range commands {
 		script.WriteString(ports.here(c.inScript(i)) + "\nprintf '%s\\n' '" + mark + "'\n")
 	}

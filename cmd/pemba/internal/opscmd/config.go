@@ -20,8 +20,8 @@ import (
 )
 
 func NewConfigCommand(stdio *cli.IO) *cobra.Command {
-	cmd := cli.Group("config", "Check and print the configuration of a node")
-	cmd.AddCommand(newConfigCheckCommand(stdio), newConfigPrintCommand(stdio))
+	cmd := cli.Group("config", "Create, check and print the configuration of nodes")
+	cmd.AddCommand(newConfigInitCommand(stdio), newConfigUpdateCommand(stdio), newConfigCheckCommand(stdio), newConfigPrintCommand(stdio))
 	return cmd
 }
 
