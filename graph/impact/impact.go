@@ -53,8 +53,8 @@ func (r *Result) IsComplete() bool {
 	return !slices.ContainsFunc(r.Permissions, func(p Permission) bool { return !p.IsComplete })
 }
 
-// Permission is the impact on a permission, a computed relation, or a relation of a type without
-// permissions.
+// Permission is the impact on a permission, a computed relation, a relation of a type without
+// permissions, or a relation that nothing else in the schema uses.
 type Permission struct {
 	Member
 	IsRelation   bool

@@ -157,6 +157,13 @@ func IsNoop(v store.View, t tuple.Tuple, now int64) bool {
 
 func hasExpired(t tuple.Tuple, now int64) bool { return t.Expires != 0 && t.Expires <= now }
 
+// isUsed reports whether another member uses a relation. If none does, the relation exists for
+// applications that check it directly.
+func (m *model) isUsed(relation Member) bool {
+	return slices.ContainsFunc(m.usedBy[relation], func(e edge) bool { return e.user != relation }) ||
+		slices.ContainsFunc(m.readers[relation], func(r reader) bool { return r.member != relation })
+}
+
 // targets returns the permissions to compare: those that a cause can reach.
 func (m *model) targets(q *Question) []Permission {
 	isReached, work := map[Member]bool{}, []Member(nil)
@@ -177,7 +184,7 @@ func (m *model) targets(q *Question) []Permission {
 			hasPermissions := slices.ContainsFunc(d.Relations, (*schema.Relation).IsPermission)
 			for _, r := range d.Relations {
 				at := Member{d.Name, r.Name}
-				if isReached[at] && (r.Rewrite != nil || !hasPermissions || at == q.Relation) && (q.Old == q.New || mayChange(at)) {
+				if isReached[at] && (r.Rewrite != nil || !hasPermissions || !m.isUsed(at) || at == q.Relation) && (q.Old == q.New || mayChange(at)) {
 					isReached[at] = false
 					out = append(out, Permission{Member: at, IsRelation: !r.IsPermission()})
 				}

@@ -3,6 +3,7 @@ package reason
 import (
 	"math"
 	"slices"
+	"time"
 
 	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/tuple"
@@ -69,9 +70,13 @@ func (s *search) effects(changes []tuple.Tuple) (e Effects) {
 	if subject.Relation == tuple.Plain {
 		subject.Relation = ""
 	}
+	var left time.Duration // 0 = no limit
+	if !s.end.IsZero() {
+		left = max(time.Until(s.end), 1)
+	}
 	result, err := impact.Compare(s.ctx, s.view, &impact.Question{
 		Old: s.graph, New: s.graph, Tuples: changes, Now: q.Now, Limits: q.Limits, Scheduler: q.Scheduler,
-		Reads: max(s.budget, 1), Examples: maxNames, Relation: asked, Subject: subject,
+		Time: left, Reads: max(s.budget, 1), Examples: maxNames, Relation: asked, Subject: subject,
 		Counts: func(a impact.Access) bool {
 			key := tuple.Key{Object: a.Object, Relation: a.Permission, Subject: a.Subject}
 			switch isObject, isPermission, isSubject := a.Object == q.Object, a.Permission == q.Permission, a.Subject == subject; {

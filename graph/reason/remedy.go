@@ -45,6 +45,9 @@ func (r *Reason) FindRemedies(ctx context.Context, g *graph.Graph, v store.View,
 	r.Truncated = s.budget <= 0 || len(found) > maxRemedies
 	slices.SortStableFunc(found, func(a, b []tuple.Tuple) int { return cmp.Compare(s.breadth(a), s.breadth(b)) })
 	found = found[:min(len(found), maxFound)]
+	if end, ok := ctx.Deadline(); ok { // remedies with a warning are better than a timeout
+		s.end = end.Add(-max(time.Until(end), 0) / 5)
+	}
 	s.budget = maxEffectReads // most sets need little of their share, and the widest come last
 	for i := 0; i < len(found) && s.err == nil; i++ {
 		s.withShare(min(len(found)-i, 3), func() { r.Remedies = append(r.Remedies, Remedy{found[i], s.effects(found[i])}) })
@@ -83,6 +86,7 @@ type search struct {
 	question *graph.Question
 	budget   int             // tuples that it may still read; one question counts as perQuestion more
 	reads    int             // that it has spent
+	end      time.Time       // of the comparison of effects; zero = none
 	tried    map[string]bool // sets of changes
 	err      error           // why the search has ended; then nothing is left
 }

@@ -1,10 +1,12 @@
 package oracle
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -93,6 +95,7 @@ func TestCompany(t *testing.T) {
 	c := newCompany(t)
 	t.Run("schemas", c.testSchemas)
 	t.Run("remedies", c.testRemedies)
+	t.Run("remedies at the deadline", c.testRemediesAtTheDeadline)
 }
 
 func (c *company) testSchemas(t *testing.T) {
@@ -165,4 +168,28 @@ func (c *company) testRemedies(t *testing.T) {
 			t.Errorf("%s, %d reads:\n%s", question, r.TotalReads, diff)
 		}
 	}
+}
+
+// lateContext has no time left, but does not end.
+type lateContext struct{ context.Context }
+
+func (lateContext) Deadline() (time.Time, bool) { return time.Unix(1, 0), true }
+
+func (c *company) testRemediesAtTheDeadline(t *testing.T) {
+	q := &graph.Question{
+		Object: tuple.Object{Type: "file", ID: "f1"}, Permission: "read", Subjects: []tuple.Subject{{Type: "user", ID: "u1"}}, Now: random.Begin,
+	}
+	r, err := reason.Explain(t.Context(), c.graph, c.view, q)
+	if err == nil {
+		err = r.FindRemedies(lateContext{t.Context()}, c.graph, c.view, q)
+	}
+	if err != nil || len(r.Remedies) == 0 {
+		t.Fatalf("no remedies: %v", err)
+	}
+	for _, m := range r.Remedies {
+		if m.String() == "delete file:f1#drive@drive:d" && !m.Impact.IsComplete() {
+			return
+		}
+	}
+	t.Errorf("the effects on 9,995 users were compared after the deadline: %v", r.Remedies)
 }

@@ -239,9 +239,39 @@ const remedyExamples = 20
 
 // isCompared reports whether an impact includes a relation or permission that changes.
 func (w *truth) isCompared(m impact.Member) bool {
+	if !isUsed(w.worlds[0].Schema, m) && !isUsed(w.worlds[1].Schema, m) {
+		return true
+	}
 	for _, side := range w.worlds {
 		if d := side.Schema.Definition(m.Type); d != nil && d.Relation(m.Name) != nil {
 			if d.Relation(m.Name).Rewrite != nil || slices.Contains(d.Permissions(), m.Name) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isUsed reports whether another relation or permission names m.
+func isUsed(s *schema.Schema, m impact.Member) bool {
+	for _, d := range s.Definitions {
+		for _, r := range d.Relations {
+			var names []impact.Member
+			for _, t := range r.Types {
+				names = append(names, impact.Member{Type: t.Type, Name: t.Relation})
+			}
+			for todo := []schema.Expr{r.Rewrite}; len(todo) > 0 && r.Rewrite != nil; todo = append(todo[1:], schema.Children(todo[0])...) {
+				switch e := todo[0].(type) {
+				case *schema.Ref:
+					names = append(names, impact.Member{Type: d.Name, Name: e.Name})
+				case *schema.Arrow:
+					names = append(names, impact.Member{Type: d.Name, Name: e.Tupleset})
+					for _, t := range d.Relation(e.Tupleset).Types {
+						names = append(names, impact.Member{Type: t.Type, Name: e.Target})
+					}
+				}
+			}
+			if (impact.Member{Type: d.Name, Name: r.Name}) != m && slices.Contains(names, m) {
 				return true
 			}
 		}
