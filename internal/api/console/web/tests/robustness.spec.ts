@@ -1,5 +1,7 @@
 // A new node, hostile names, a path prefix, and a server that is down.
 
+import { execFileSync } from "node:child_process";
+import { quote } from "../src/tuples/quote";
 import { expect, review, test } from "./harness";
 
 test("a new node leads to the first schema and the first tuple", async ({ page, serve }) => {
@@ -81,4 +83,26 @@ test("pages say what is wrong, and keep what was typed", async ({ page, serve })
     await expect(page.getByRole("heading", { level: 1 })).toHaveText(name);
     await expect(page.getByRole("alert")).toContainText("The server does not answer.");
   }
+});
+
+test("an ID in a copied command is one word", () => {
+  for (const id of ["a';id;'", "a\\';id;\\'", '$(id)`id`!!"\\']) {
+    expect(execFileSync("sh", ["-c", `printf %s ${quote(id)}`], { encoding: "utf8" })).toBe(id);
+    // The only forms that sh, fish and PowerShell end at the same place.
+    expect(quote(id)).toMatch(/^('[^'\\]*'|"'"|\\\\)+$/);
+  }
+});
+
+test("a preview shows the tuple that a write replaces", async ({ page, serve }) => {
+  const server = await serve();
+  server.run(
+    ["schema", "write", "-"],
+    "use expiration\ndefinition user {}\ndefinition page {\n relation reader: user | user with expiration\n}",
+  );
+  server.run(["tuple", "write", "page:1#reader@user:ann[expiration:2200-01-01T00:00:00Z]"]);
+  await page.goto(`${server.url}#/tuples`);
+  await page.getByRole("button", { name: "Add a tuple" }).click();
+  for (const text of ["page:1", "reader"]) await page.keyboard.type(text).then(() => page.keyboard.press("Tab"));
+  await page.keyboard.type("user:ann\n");
+  await expect(page.getByRole("dialog")).toContainText(/This replaces a stored tuple.*until 2200-01-01/);
 });

@@ -59,7 +59,7 @@ export function Remedies({ check, token, isAllowed }: { check: Check; token: str
             )}
             {!remedies.length && (
               <p className="muted">
-                {remediesTruncated ? "The search was cut short before it found a change." : "No change of up to three tuples does this."}
+                {remediesTruncated ? "The search was cut short before it found a change." : "The search found no change that does this."}
               </p>
             )}
           </>

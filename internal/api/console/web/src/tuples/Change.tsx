@@ -7,9 +7,9 @@ import { useMutation } from "@tanstack/react-query";
 import { Plus } from "lucide-react";
 import { useRef, useState } from "react";
 import { v7 as uuid } from "uuid";
-import { api, refresh } from "../api/engine";
+import { api, exactly, refresh } from "../api/engine";
 import { useRead, useSession } from "../api/session";
-import { failureOf } from "../api/transport";
+import { collect, failureOf } from "../api/transport";
 import { TupleSchema, type Tuple } from "../gen/pemba/v1/tuple_pb";
 import { Update_Operation, type WriteRequestSchema } from "../gen/pemba/v1/tuple_service_pb";
 import { changeTuples } from "../play/file";
@@ -46,6 +46,14 @@ export const ChangeCommands = ({ change }: { change: Change }) => (
 // After these errors, a write may have happened.
 const uncertain = [Code.Unknown, Code.Unavailable, Code.DeadlineExceeded, Code.Internal];
 
+/** Returns the stored tuple with the key of a tuple, if there is one. */
+async function readStored(tenant: string, tuple: Tuple, token: string, options: { signal: AbortSignal }) {
+  const { type, id, relation } = tuple.subject!;
+  const filter = { type: tuple.object!.type, id: tuple.object!.id, relation: tuple.relation, subject: { type, id, relation } };
+  const parts = await collect(api.tuples.read({ tenant, filter, consistency: exactly(token) }, options));
+  return parts.flatMap((p) => p.tuples).filter((t) => keyOf(t) === keyOf(tuple));
+}
+
 /** Shows what a change would do, and makes it on request. In the playground, it changes the file. */
 export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Change; onClose: () => void; onDone?: () => void }) {
   const { tenant, isPlayground } = useSession();
@@ -53,9 +61,12 @@ export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Ch
     ...change.delete.map(({ object, relation, subject }) => ({ operation: Update_Operation.DELETE, tuple: { object, relation, subject } })),
     ...change.add.map((tuple) => ({ operation: Update_Operation.TOUCH, tuple })),
   ];
-  const preview = useRead(["preview", change.delete.map(keyOf), change.add.map(tupleText)], (tenant, options) =>
-    api.tuples.previewWrite({ tenant, updates }, options),
-  );
+  const preview = useRead(["preview", change.delete.map(keyOf), change.add.map(tupleText)], async (tenant, options) => {
+    const p = await api.tuples.previewWrite({ tenant, updates }, options);
+    const added = change.add.filter((_, i) => !p.unchangedUpdates.includes(change.delete.length + i));
+    const stored = await Promise.all(added.map((t) => readStored(tenant, t, p.token, options)));
+    return { ...p, replaced: stored.flat() };
+  });
   const attempt = useRef<MessageInitShape<typeof WriteRequestSchema>>(undefined); // repeated as long as its outcome is unknown
   const write = useMutation({
     async mutationFn() {
@@ -94,6 +105,12 @@ export function ChangeDialog({ change, onClose, onDone = onClose }: { change: Ch
       <div className="well">
         <ChangeLines change={change} />
       </div>
+      {preview.data?.replaced.map((t) => (
+        <Alert key={keyOf(t)} tone="warn">
+          This replaces a stored tuple, with its caveat and its expiry:
+          <TupleLine tuple={t} />
+        </Alert>
+      ))}
       <h3>Effect on access</h3>
       <Loaded query={preview} label="Comparing">
         {(p) =>

@@ -17,7 +17,7 @@ export function Impact({ permissions, complete }: { permissions: PermissionImpac
           <b>Inconclusive.</b> The comparison was cut short, so any number of subjects may gain or lose access.
         </Alert>
       )}
-      {complete && !changed.length && <Alert tone="good">Nobody gains or loses access.</Alert>}
+      {complete && !changed.length && <Alert tone="good">Nobody gains or loses access now.</Alert>}
       {changed.map((p) => (
         <Permission key={`${p.type}#${p.permission}`} impact={p} isOpen={changed.length === 1} />
       ))}

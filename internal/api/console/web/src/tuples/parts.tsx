@@ -11,6 +11,7 @@ import { Copyable } from "../ui/Button";
 import { Badge } from "../ui/layout";
 import { Name, shorten, utc, visible } from "../ui/text";
 import { nameOf, type Named } from "./names";
+import { quote } from "./quote";
 
 /** Returns the class that gives a type its colour. The first eight types differ. */
 export function colourOf(types: ObjectType[], type: string) {
@@ -97,8 +98,6 @@ export function DecisionBadge({ decision }: { decision: Decision }) {
   const { word, tone, icon } = decisions[decision];
   return <Badge {...{ tone, icon }}>{word}</Badge>;
 }
-
-const quote = (word: string) => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`);
 
 /** Shows a command of pemba for this server and tenant. */
 export function Command({ words }: { words: string[] }) {
