@@ -15,10 +15,10 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-// Flags of OpenFGA. No limit may cut an answer short, and connections to the database stay open.
+// Flags of OpenFGA. Lists have no maximum length, and connections to the database stay open.
 const (
-	fgaFlags = "--http-enabled=false --metrics-enabled=false --playground-enabled=false --log-level error --request-timeout 2m " +
-		"--listUsers-max-results 0 --listUsers-deadline 2m --listObjects-deadline 2m --datastore-max-open-conns 90 --datastore-max-idle-conns 90"
+	fgaFlags = "--http-enabled=false --metrics-enabled=false --playground-enabled=false --log-level error --request-timeout 15s " +
+		"--listUsers-max-results 0 --listUsers-deadline 15s --listObjects-deadline 15s --datastore-max-open-conns 90 --datastore-max-idle-conns 90"
 	fgaCaches = "--check-cache-limit 1000000 --check-query-cache-enabled --check-query-cache-ttl 10m --check-iterator-cache-enabled " +
 		"--check-iterator-cache-ttl 10m --list-objects-iterator-cache-enabled --list-objects-iterator-cache-ttl 10m"
 	postgresSettings = "shared_buffers=1GB max_connections=400 jit=off"

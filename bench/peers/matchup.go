@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"slices"
@@ -56,9 +57,18 @@ func (m *matchup) measure(ctx context.Context, o *options, s setting, workload s
 	if err != nil {
 		return err
 	}
-	if _, err := agree(ctx, systems, population, s.agreed, 0, s.agreed); err != nil {
-		return err
+	// A configuration that cannot answer is left out. A wrong answer ends the run.
+	failed := map[string]string{}
+	for _, other := range systems[1:] {
+		_, err := agree(ctx, []*system{systems[0], other}, population, s.agreed, 0, s.agreed)
+		if err != nil && (other.name == nativeClient || errors.As(err, new(*disagreement))) {
+			return err
+		} else if err != nil {
+			failed[other.name] = err.Error()
+			fmt.Fprintln(log, "left out:", err)
+		}
 	}
+	systems = slices.DeleteFunc(systems, func(s *system) bool { return failed[s.name] != "" })
 	steps := []matchupRow{{questions: "unique"}, {questions: "repeating"}}
 	steps[0].Op, steps[1].Op = bench.Check, bench.Check
 	for _, op := range s.otherOps {
@@ -79,6 +89,7 @@ func (m *matchup) measure(ctx context.Context, o *options, s setting, workload s
 		if step.Systems[sameClient] == nil || step.best() == nil {
 			return fmt.Errorf("%s: nothing to compare: %v", step.Op, step.Failed)
 		}
+		maps.Copy(step.Failed, failed)
 		step.workload = workload
 		m.rows = append(m.rows, step)
 		fmt.Fprintln(log, "measured", workload, step.Op, step.questions)
