@@ -152,7 +152,7 @@ func checkRedirectURI(uri, federationID string) error {
 // maxRedemptions is how many codes one address may send per second for one federation.
 const maxRedemptions = 10
 
-// redemptionLimits keeps strangers from flooding an issuer through this server. Its size is
+// redemptionLimits keeps anonymous callers from flooding an issuer through this server. Its size is
 // fixed, so a few senders share a limit. The zero value is ready to use.
 type redemptionLimits struct {
 	once   sync.Once
