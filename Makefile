@@ -246,7 +246,7 @@ demo: build ## Load 100,000 tuples, ask, kill -9 the node during writes, measure
 	examples/demo.sh bin/pemba
 
 .PHONY: run
-run: build ## Start a durable node with the cloud example and print three commands to try
+run: build ## Start a durable node with an example, and show an answer
 	examples/run.sh bin/pemba
 
 .PHONY: iam

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs a durable node with the cloud example loaded, until Ctrl-C.
+# Runs a durable node with the documents example, until Ctrl-C.
 # Usage: examples/run.sh [path of the pemba binary]. PEMBA_DATA_DIR and
 # PEMBA_LISTEN set its directory and address.
 set -eu
@@ -8,7 +8,7 @@ pemba=${1:-bin/pemba}
 here=$(dirname "$0")
 ready=$(mktemp -d)
 
-# In the background: wait for the node, load the example, and print what to try.
+# In the background: wait for the node, ask it, and print what to try.
 (
 	while [ ! -f "$ready/addr" ]; do
 		kill -0 $$ 2>/dev/null || { rm -rf "$ready"; exit; }
@@ -16,18 +16,20 @@ ready=$(mktemp -d)
 	done
 	addr=$(cat "$ready/addr")
 	rm -rf "$ready"
-	"$pemba" import "$here/cloud.yaml" --addr "$addr" >/dev/null
 	flag=
 	[ "$addr" = 127.0.0.1:50051 ] || flag=" --addr $addr"
+	for command in check why; do
+		printf '\n$ %s\n' "$pemba $command$flag document:welcome view user:ben"
+		"$pemba" $command --addr "$addr" document:welcome view user:ben || true # the data may have been changed
+	done
 	cat <<TRY
 
-The cloud example is loaded. In another terminal, try:
+Open the console above, or try in another terminal:
 
-  $pemba check$flag instance:web-1 delete user:olga
-  $pemba check$flag folder:prod set_access_bindings user:eve
-  $pemba tuple read$flag folder:prod
+  $pemba list objects$flag document view user:ben
+  $pemba why$flag document:welcome view user:rex
 
 Ctrl-C stops the node; its data stays.
 TRY
 ) &
-exec "$pemba" serve --addr-file "$ready/addr" --log-level warn
+exec "$pemba" serve --load "$here/docs.yaml" --addr-file "$ready/addr" --log-level warn

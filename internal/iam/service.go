@@ -66,7 +66,7 @@ type Service struct {
 	operations operationLimit
 
 	redemptions redemptionLimits
-	signInLog   authz.Rights // limits how often strangers make ConsoleSignIn log
+	signInLog   authz.Rights // limits how often anonymous callers make ConsoleSignIn log
 
 	credentials credentialCounts
 	keyGenSlot  chan struct{} // semaphore: one RSA key at a time, because it takes seconds of CPU
