@@ -194,6 +194,10 @@ proto: $(TOOLS)/buf $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-go-grpc $(TOOLS)/
 	$(TOOLS)/buf generate --template buf.gen.openapi-iam.yaml
 	$(GO) run ./internal/openapi bin/openapi.swagger.json bin/openapi-iam.swagger.json internal/api/native/openapi.json
 
+.PHONY: docs
+docs: ## Generate docs/reference: the API, errors, commands, settings and metrics
+	$(GO) $(GOTEST) ./cmd/pemba -run '^TestReference' -write-docs
+
 .PHONY: bench
 bench: build ## Run the hot-path benchmarks (BENCH= narrows), then check beside echo, cache off and on; results in bench-*
 	$(GO) test -run '^$$' -bench '$(BENCH)' -benchmem ./... | tee bench-go.out

@@ -290,7 +290,7 @@ func TestConformance_CredentialsScopesAndRates(t *testing.T) {
 	}
 }
 
-// The rules of released methods must not change by accident. New methods need no line in the file.
+// The rules of released methods must not change by accident. docs/reference takes its scopes from the file.
 func TestConformance_RulesStayAsReleased(t *testing.T) {
 	rules := map[string]string{}
 	for _, m := range openConformance(t, defaultLimits).guard.Methods() {

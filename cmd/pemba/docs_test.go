@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -194,7 +195,9 @@ func headings(t *testing.T, page string) map[string]bool {
 }
 
 func TestDocs_LinksLeadToFilesAndHeadings(t *testing.T) {
-	for _, page := range append(pages(t), "../../README.md") {
+	generated, _ := filepath.Glob("../../docs/reference/*.md")
+	anchors := map[string]map[string]bool{} // by page
+	for _, page := range slices.Concat(pages(t), generated, []string{"../../README.md"}) {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -206,9 +209,25 @@ func TestDocs_LinksLeadToFilesAndHeadings(t *testing.T) {
 			}
 			if _, err := os.Stat(target); err != nil {
 				t.Errorf("%s: %s: %v", page, m[0], err)
-			} else if m[2] != "" && !headings(t, target)[m[2]] {
+				continue
+			}
+			if m[2] != "" && anchors[target] == nil {
+				anchors[target] = headings(t, target)
+			}
+			if m[2] != "" && !anchors[target][m[2]] {
 				t.Errorf("%s: %s: there is no such heading", page, m[0])
 			}
+		}
+	}
+}
+
+func TestDocs_IndexHasEachPageOnce(t *testing.T) {
+	index := readSource(t, "../../docs/README.md")
+	generated, _ := filepath.Glob("../../docs/reference/*.md")
+	for _, page := range append(pages(t), generated...) {
+		name := strings.TrimPrefix(page, "../../docs/")
+		if n := strings.Count(index, "]("+name+")"); n != 1 && name != "README.md" {
+			t.Errorf("docs/README.md links to %s %d times, want once", name, n)
 		}
 	}
 }

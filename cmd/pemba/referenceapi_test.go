@@ -1,0 +1,164 @@
+//go:build unix
+
+package main
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A protoBlock is a service, message or enum of a .proto file.
+type protoBlock struct {
+	kind, comment string
+	members       []protoMember
+}
+
+// A protoMember is a method, a field or a value of an enum.
+type protoMember struct {
+	name, comment string
+	label         string   // "repeated", "optional" or "one of NAME"
+	types         []string // of a field; of a method's request and response, perhaps after "stream "
+}
+
+var (
+	protoStart  = regexp.MustCompile(`^(service|message|enum|oneof) (\w+) \{(\})?$`)
+	protoMethod = regexp.MustCompile(`^rpc (\w+)\((.+)\) returns \((.+)\);$`)
+	protoField  = regexp.MustCompile(`^(?:(repeated|optional) )?(?:(map<.+>|[\w.]+) )?(\w+) = \d+;$`)
+	protoOther  = regexp.MustCompile(`^$|^(syntax|package|import|option|reserved) `)
+)
+
+// parseProtos returns the blocks of a directory below proto/ by name, such as "Outer.Inner". The compiled descriptors
+// have no comments, so it reads the lines that "buf format" writes.
+func parseProtos(t *testing.T, dir string) map[string]*protoBlock {
+	files, err := filepath.Glob("../../proto/" + dir + "/*.proto")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("%d files in %s, %v", len(files), dir, err)
+	}
+	blocks := map[string]*protoBlock{}
+	for _, file := range files {
+		var path []string
+		var comment, oneof string
+		add := func(m protoMember) {
+			b := blocks[strings.Join(path, ".")]
+			b.members = append(b.members, m)
+		}
+		for line := range strings.Lines(readSource(t, file)) {
+			line = strings.TrimSpace(line)
+			if text, ok := strings.CutPrefix(line, "//"); ok {
+				comment += strings.TrimPrefix(text, " ") + "\n"
+				continue
+			}
+			start, method, field := protoStart.FindStringSubmatch(line), protoMethod.FindStringSubmatch(line), protoField.FindStringSubmatch(line)
+			switch {
+			case protoOther.MatchString(line):
+			case start != nil && start[1] == "oneof":
+				oneof = "one of `" + start[2] + "`:"
+				add(protoMember{name: start[2], comment: comment, label: "oneof"})
+			case start != nil:
+				blocks[strings.Join(append(path, start[2]), ".")] = &protoBlock{kind: start[1], comment: comment}
+				if start[3] == "" {
+					path = append(path, start[2])
+				}
+			case line == "}" && oneof != "":
+				oneof = ""
+			case line == "}":
+				path = path[:len(path)-1]
+			case method != nil:
+				add(protoMember{name: method[1], comment: comment, types: method[2:]})
+			case field != nil:
+				add(protoMember{name: field[3], comment: comment, label: field[1] + oneof, types: strings.Fields(strings.ReplaceAll(field[2], " ", ""))})
+			default:
+				t.Fatalf("%s: parseProtos cannot read %q", file, line)
+			}
+			comment = ""
+		}
+	}
+	return blocks
+}
+
+// typeLink returns a type that the block with the name scope uses, as a link if it is ours.
+func typeLink(blocks map[string]*protoBlock, scope, name string) string {
+	if rest, ok := strings.CutPrefix(name, "stream "); ok {
+		return "a stream of " + typeLink(blocks, scope, rest)
+	}
+	anchor := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, ".", "")) }
+	if rest, ok := strings.CutPrefix(name, "pemba.v1."); ok {
+		return fmt.Sprintf("[%s](api.md#%s)", name, anchor(rest))
+	}
+	path := strings.Split(scope, ".")
+	for n := len(path); n >= 0; n-- {
+		if full := strings.Join(append(path[:n:n], name), "."); blocks[full] != nil {
+			return fmt.Sprintf("[%s](#%s)", name, anchor(full))
+		}
+	}
+	return "`" + name + "`"
+}
+
+// methodScopes returns what a method requires of its caller. A test of package server compares the file with the rules of a node.
+func methodScopes(t *testing.T, method string) string {
+	const file = "server/testdata/scopes.txt"
+	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(method) + `(?: +(\S*))?$`).FindStringSubmatch(readSource(t, "../../"+file))
+	switch {
+	case m == nil:
+		t.Errorf("add %s and its scopes to %s", method, file)
+		return ""
+	case m[1] == "":
+		return "Needs no scope."
+	case m[1] == "no-key":
+		return "Needs no server key."
+	}
+	return "Needs the scope `" + strings.ReplaceAll(m[1], ",", "` and `") + "`."
+}
+
+func apiReference(t *testing.T, pkg string, blocks map[string]*protoBlock) string {
+	var index, services, types strings.Builder
+	for _, name := range slices.Sorted(maps.Keys(blocks)) {
+		b := blocks[name]
+		if b.kind == "service" {
+			fmt.Fprintf(&index, "- [%s](#%s)\n", name, strings.ToLower(name))
+			fmt.Fprintf(&services, "\n## %s\n\n%s", name, markdown(b.comment))
+			for _, m := range b.members {
+				fmt.Fprintf(&services, "\n### %s/%s\n\nTakes %s and returns %s. %s\n\n%s", name, m.name, typeLink(blocks, name, m.types[0]),
+					typeLink(blocks, name, m.types[1]), methodScopes(t, pkg+"."+name+"/"+m.name), markdown(m.comment))
+			}
+			continue
+		}
+		fmt.Fprintf(&types, "\n### %s\n\n%s", name, markdown(b.comment))
+		if b.kind == "enum" {
+			types.WriteString("\n| value | meaning |\n|---|---|\n")
+		} else if len(b.members) > 0 {
+			types.WriteString("\n| field | type | meaning |\n|---|---|---|\n")
+		}
+		for _, m := range b.members {
+			kind, meaning := m.label, tableCell(m.comment)
+			for _, typ := range m.types {
+				kind += " " + typeLink(blocks, name, typ)
+			}
+			if b.kind != "enum" {
+				kind = " " + strings.TrimSpace(kind) + " |"
+			}
+			if name == "Error" && m.name == "reason" {
+				meaning = "Stable identifier for programs; see [errors](errors.md)."
+			}
+			fmt.Fprintf(&types, "| `%s` |%s %s |\n", m.name, kind, meaning)
+		}
+	}
+	return "See also [scopes](../keys.md#restrictions), [errors](errors.md), [JSON over HTTP](../http.md) and [OpenAPI](../../internal/api/native/openapi.json).\n\n" +
+		index.String() + "- [Messages and enums](#messages-and-enums)\n" + services.String() + "\n## Messages and enums\n" + types.String()
+}
+
+// errorReference turns the lists in the comment of Error.reason into sections.
+func errorReference(blocks map[string]*protoBlock) string {
+	e := blocks["Error"]
+	reasons := e.members[slices.IndexFunc(e.members, func(m protoMember) bool { return m.name == "reason" })].comment
+	_, reasons, _ = strings.Cut(markdown(reasons), "\n")
+	reasons = regexp.MustCompile(`(?m)^(\S.*):$`).ReplaceAllString(reasons, "## $1\n")
+	reasons = regexp.MustCompile(`(?m)^  `).ReplaceAllString(reasons, "")
+	return markdown(e.comment) + "\nPrograms should decide by the reason, which is stable, and not by the message. The reasons of [`Error`](api.md#error) follow, with their gRPC codes.\n" +
+		"Other APIs have their own errors: [SpiceDB](../spicedb.md#errors), [OpenFGA](../openfga.md#errors) and [the IAM](../iam.md#in-a-microservice).\n" + reasons
+}
