@@ -19,8 +19,8 @@ ready=$(mktemp -d)
 	flag=
 	[ "$addr" = 127.0.0.1:50051 ] || flag=" --addr $addr"
 	for command in check why; do
-		printf '\n$ %s\n' "$pemba $command$flag document:welcome view user:ben"
-		"$pemba" $command --addr "$addr" document:welcome view user:ben || true # the data may have been changed
+		printf '\n$ %s\n' "$pemba $command$flag document:welcome view user:ann"
+		"$pemba" $command --addr "$addr" document:welcome view user:ann || true # the data may have been changed
 	done
 	cat <<TRY
 
