@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -43,7 +44,11 @@ func TestAudit_RecordsExportsBackupsAndCallsForForeignTenants(t *testing.T) {
 	c.ask(k.of["all"], backup)
 	for _, method := range c.methods(k.of["all"]) {
 		if reason, _ := c.about("theirs", k.of["limited"], method); reason == "UNKNOWN_TENANT" || reason == "TENANT_OUT_OF_SCOPE" {
-			want = append(want, "KIND_REFUSED limited theirs "+method+" TENANT_OUT_OF_SCOPE")
+			tenant := "theirs"
+			if strings.HasSuffix(method, "/CreateStore") { // the server would choose the name
+				tenant = ""
+			}
+			want = append(want, "KIND_REFUSED limited "+tenant+" "+method+" TENANT_OUT_OF_SCOPE")
 		}
 	}
 	if len(want) < 20 {

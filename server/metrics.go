@@ -218,8 +218,8 @@ func (e metricWriter) cache(s check.Stats) {
 	e.counter("pemba_cache_sets_total", "Answers added to the cache.", s.Sets)
 	e.counter("pemba_cache_rejected_total", "Answers that the cache dropped because it was busy.", s.Rejected)
 	e.counter("pemba_walks_total", "Questions evaluated without the cache.", s.Walks)
-	e.counter("pemba_walk_steps_total", "Steps of these evaluations.", s.Steps)
-	e.counter("pemba_walk_reads_total", "Tuple reads of these evaluations.", s.Reads)
+	e.counter("pemba_walk_steps_total", "Steps of the checks that were evaluated.", s.Steps)
+	e.counter("pemba_walk_reads_total", "Tuple reads of the checks that were evaluated.", s.Reads)
 }
 
 func (e metricWriter) reloadFailed(files string, failed bool) {
@@ -257,7 +257,7 @@ func (e metricWriter) backups(s backup.State) {
 	e.gauge("pemba_backup_failed", "1 if the last scheduled backup of the cluster failed, also while it is repeated.", boolValue(s.IsFailing()))
 	if s.Archive != "" {
 		e.gauge("pemba_backup_last_success_timestamp_seconds", "Time of the data in the newest verified backup, as Unix time.", float64(s.Time.Unix()))
-		e.gauge("pemba_backup_size_bytes", "Size of that backup.", float64(s.Size))
+		e.gauge("pemba_backup_size_bytes", "Size of the last successful scheduled backup.", float64(s.Size))
 	}
 }
 

@@ -89,7 +89,7 @@ func columnSets(d *schema.Definition) [][]string {
 
 func TestOracle_CandidatesCoverWhatIsNotDenied(t *testing.T) {
 	var n coverage
-	worlds(t, 100, func(seed uint64) {
+	worlds(t, 200, func(seed uint64) {
 		var w *world
 		if seed%4 == 0 {
 			w = newWorldOf(t, seed, parse(t, wildcards(rand.New(rand.NewPCG(seed, 1)))))

@@ -44,6 +44,7 @@ var tenantCalls = map[string]string{
 	"SchemaService/WriteSchema":         `tenant: "TENANT" schema: "definition user {}"`,
 	"SchemaService/ReadSchema":          `tenant: "TENANT"`,
 	"SchemaService/DiffSchema":          `tenant: "TENANT" schema: "definition user {}"`,
+	"SchemaService/DiffChecks":          `tenant: "TENANT" schema: "definition user {}" checks { item { object { type: "doc" id: "a" } permission: "view" subject { type: "user" id: "ann" } } }`,
 	"SchemaService/DescribeSchema":      `tenant: "TENANT"`,
 	"SchemaService/SchemaHistory":       `tenant: "TENANT"`,
 	"TenantService/CreateTenant":        `name: "TENANT"`,

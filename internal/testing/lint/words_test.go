@@ -133,7 +133,7 @@ var codeText = regexp.MustCompile("(?s)```.*?```|`[^`\n]*`")
 func TestWords_PagesArePlain(t *testing.T) {
 	pattern := anyOf(archaic)
 	sources(t, func(path string) {
-		if !strings.HasSuffix(path, ".md") || strings.HasPrefix(path, "docs/reference/") { // generated
+		if !strings.HasSuffix(path, ".md") {
 			return
 		}
 		text := codeText.ReplaceAllString(read(t, path), "")

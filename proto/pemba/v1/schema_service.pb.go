@@ -1659,7 +1659,7 @@ func (x *ObjectType_SubjectKind) GetExpiration() bool {
 // Check is a question with its contextual tuples.
 type DiffChecksRequest_Check struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Required. A subject with the ID "*" stands for one that no tuple names.
+	// Required. A subject with the ID "*" means one that no tuple names.
 	Item *BatchCheckItem `protobuf:"bytes,1,opt,name=item,proto3" json:"item,omitempty"`
 	// See CheckRequest.contextual_tuples.
 	ContextualTuples []*Tuple `protobuf:"bytes,2,rep,name=contextual_tuples,json=contextualTuples,proto3" json:"contextual_tuples,omitempty"`
