@@ -21,7 +21,7 @@ func TestResults_ShowTheBestConfigurationAndMarkExtrapolation(t *testing.T) {
 	}
 	const extrapolated = "| 50,000,000 | 100 µs | 800 µs | 5,100 MiB | 25.5 s | **extrapolated**"
 	for name, wants := range map[string][]string{
-		readme:                         {"nested, unique: 20,000 and 155.", "abc1234", "SETTING=short", "## Guarantees", "## Compatibility"},
+		readme:                         {"nested, unique: 20,000 and 155.", "abc1234", "SETTING=short", "## Guarantees", "## Read on"},
 		resultsPage:                    {"| 3 | **155** |", "abc1234", "SETTING=short", extrapolated},
 		scalePage:                      {extrapolated, "(images/scale-memory.svg)"},
 		"docs/images/scale-memory.svg": {"extrapolated"},
