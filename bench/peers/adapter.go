@@ -34,24 +34,33 @@ func adapterAndNative(_ context.Context, c *comparison) ([]*system, error) {
 	return []*system{c.systems[1], c.systems[0]}, nil
 }
 
-// nativeGoal checks that adapters have not made pemba's own API slower.
+// nativeGoal checks that adapters have not made pemba's own API slower. It starts both versions, so that
+// neither has the data and the history of the other goals.
 var nativeGoal = goal{name: "native Check", against: "--before", goal: 1, floor: 0.95, point: point{Op: bench.Check, Callers: 64},
-	systems: func(ctx context.Context, c *comparison) ([]*system, error) {
+	systems: func(ctx context.Context, c *comparison) (systems []*system, err error) {
 		if c.before == "" {
 			return nil, nil
 		}
-		process, err := spawn(ctx, c.before)
-		if err != nil {
-			return nil, err
+		if c.spawn == "" {
+			return nil, errors.New("--before needs --spawn")
 		}
-		c.cleanups = append(c.cleanups, process.Close)
-		b, err := openPemba(process.Addr, "", c.connections, consistency(c.level))
-		if err != nil {
-			return nil, err
+		for i, binary := range []string{c.spawn, c.before} {
+			process, err := spawn(ctx, binary)
+			if err != nil {
+				return nil, err
+			}
+			c.cleanups = append(c.cleanups, process.Close)
+			b, err := openPemba(process.Addr, "", c.connections, consistency(c.level))
+			if err != nil {
+				return nil, err
+			}
+			c.cleanups = append(c.cleanups, b.close)
+			if _, err = b.install(ctx, c.current.population); err != nil {
+				return nil, err
+			}
+			systems = append(systems, &system{name: []string{"now", "before"}[i], backend: b})
 		}
-		c.cleanups = append(c.cleanups, b.close)
-		_, err = b.install(ctx, c.current.population)
-		return []*system{c.systems[0], {name: "before", backend: b}}, err
+		return systems, nil
 	}}
 
 // withClients is a backend that has other clients.
