@@ -37,7 +37,7 @@ release: $(TOOLS)/release ## Write archives, packages, an image, the chart, an S
 	$< -version '$(VERSION)' -platforms '$(PLATFORMS)' -time '$(SOURCE_DATE_EPOCH)' -out dist
 
 .PHONY: deploy-test
-deploy-test: $(TOOLS)/release ## Test the packages, the image, the compose file, the chart and the workflows (needs root; see docs/install.md)
+deploy-test: $(TOOLS)/release ## Test the packages, the image, the compose file, the chart and the workflows (needs root; see docs/getting-started/install.md)
 	deploy/test/run.sh $<
 
 .PHONY: vulncheck
@@ -139,7 +139,7 @@ screenshots: ## Save screenshots of every page of the console in bin/screenshots
 	cp bin/screenshots/schema-dark.png docs/images/console-schema.png
 
 .PHONY: proxytest
-proxytest: bin/plain/pemba ## Run pemba behind nginx and HAProxy, configured as in docs/proxies.md
+proxytest: bin/plain/pemba ## Run pemba behind nginx and HAProxy, configured as in docs/operations/proxies.md
 	PATH=$$PATH:/usr/sbin $(WITH_PEMBA) $(GO) $(GOTEST) -count=1 -tags external ./internal/testing/proxytest
 
 .PHONY: alerttest
@@ -195,7 +195,7 @@ proto: $(TOOLS)/buf $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-go-grpc $(TOOLS)/
 	$(GO) run ./internal/openapi bin/openapi.swagger.json bin/openapi-iam.swagger.json internal/api/native/openapi.json
 
 .PHONY: docs
-docs: ## Generate docs/reference: the API, errors, commands, settings and metrics
+docs: ## Generate the references of the API, errors, commands, settings and metrics
 	$(GO) $(GOTEST) ./cmd/pemba -run '^TestReference' -write-docs
 
 .PHONY: bench

@@ -6,7 +6,7 @@
 //
 // A Replica has the same read methods as a *client.Client and gives the same answers, in a few
 // microseconds. If it cannot answer with the same guarantees, it asks the cluster.
-// See docs/replica.md.
+// See docs/guides/replica.md.
 package replica
 
 import (
@@ -52,7 +52,7 @@ type Config struct {
 
 	// DecisionLog gets one line of JSON for each check and list that the copy answers, as "pemba serve
 	// --decision-log" writes them. Servers never see these. One goroutine writes whole lines; if it is
-	// too slow, lines are dropped. See docs/decisions.md. nil = no log.
+	// too slow, lines are dropped. See docs/guides/decisions.md. nil = no log.
 	DecisionLog io.Writer
 
 	// DecisionSample is the share of lines to record, such as "allowed=0.01,denied=1". Default: all.

@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -21,10 +20,11 @@ import (
 func pages(t *testing.T) []string {
 	t.Helper()
 	names, err := filepath.Glob("../../docs/*.md")
-	if err != nil || len(names) == 0 {
-		t.Fatalf("%d pages, %v", len(names), err)
+	nested, _ := filepath.Glob("../../docs/*/*.md")
+	if err != nil || len(names) == 0 || len(nested) == 0 {
+		t.Fatalf("%d and %d pages, %v", len(names), len(nested), err)
 	}
-	return names
+	return append(names, nested...)
 }
 
 // docCommand is a command of a page and what the page says that it prints.
@@ -130,7 +130,7 @@ func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 		if len(commands) == 0 {
 			continue
 		}
-		t.Run(filepath.Base(page), func(t *testing.T) {
+		t.Run(strings.ReplaceAll(strings.TrimPrefix(page, "../../docs/"), "/", "-"), func(t *testing.T) {
 			t.Parallel()
 			for _, program := range []string{"curl", "openssl", "python3"} {
 				if use(commands, program) && missing(program) {
@@ -195,9 +195,8 @@ func headings(t *testing.T, page string) map[string]bool {
 }
 
 func TestDocs_LinksLeadToFilesAndHeadings(t *testing.T) {
-	generated, _ := filepath.Glob("../../docs/reference/*.md")
 	anchors := map[string]map[string]bool{} // by page
-	for _, page := range slices.Concat(pages(t), generated, []string{"../../README.md"}) {
+	for _, page := range append(pages(t), "../../README.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -223,8 +222,7 @@ func TestDocs_LinksLeadToFilesAndHeadings(t *testing.T) {
 
 func TestDocs_IndexHasEachPageOnce(t *testing.T) {
 	index := readSource(t, "../../docs/README.md")
-	generated, _ := filepath.Glob("../../docs/reference/*.md")
-	for _, page := range append(pages(t), generated...) {
+	for _, page := range pages(t) {
 		name := strings.TrimPrefix(page, "../../docs/")
 		if n := strings.Count(index, "]("+name+")"); n != 1 && name != "README.md" {
 			t.Errorf("docs/README.md links to %s %d times, want once", name, n)
@@ -291,7 +289,7 @@ func TestDocs_GoCodeOfTheTutorialIsTheExample(t *testing.T) {
 		}
 		example.Write(text)
 	}
-	page, err := os.ReadFile("../../docs/tutorial.md")
+	page, err := os.ReadFile("../../docs/getting-started/tutorial.md")
 	if err != nil {
 		t.Fatal(err)
 	}

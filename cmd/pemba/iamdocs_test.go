@@ -25,7 +25,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-const iamPageOfDocs = "../../docs/iam.md"
+const iamPageOfDocs = "../../docs/guides/iam.md"
 
 func guard(iam iamv1.AccessServiceClient, permission string, where func(*http.Request) []*iamv1.Resource, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -92,7 +92,7 @@ func TestIAMDocs_FlagsAndVariablesExist(t *testing.T) {
 		flags[f.Name] = true
 		usages += f.Usage + "\n"
 	})
-	for _, page := range []string{iamPageOfDocs, "../../docs/iam-sign-in.md", "../../docs/iam-reference.md"} {
+	for _, page := range []string{iamPageOfDocs, "../../docs/guides/iam-sign-in.md", "../../docs/reference/iam.md"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

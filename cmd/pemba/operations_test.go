@@ -19,8 +19,8 @@ import (
 )
 
 const (
-	operations = "../../docs/operations.md"
-	runbook    = "../../docs/runbook.md"
+	operations = "../../docs/operations/cluster.md"
+	runbook    = "../../docs/operations/runbook.md"
 	alerts     = "../../deploy/prometheus/pemba.rules.yml"
 )
 
@@ -60,7 +60,7 @@ func TestDocs_FlagsAndVariablesExist(t *testing.T) {
 			variables[cli.EnvName(f.Name)] = true
 		}
 	})
-	for _, page := range []string{operations, "../../docs/backup.md", "../../deploy/helm/pemba/templates/statefulsets.yaml", "../../deploy/compose/compose.yaml"} {
+	for _, page := range []string{operations, "../../docs/operations/backup.md", "../../deploy/helm/pemba/templates/statefulsets.yaml", "../../deploy/compose/compose.yaml"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -122,7 +122,7 @@ func TestRunbook_HasASectionForEachAlert(t *testing.T) {
 		t.Fatal(err)
 	}
 	anchors := headings(t, runbook)
-	links := regexp.MustCompile(`runbook_url: \S*/docs/runbook\.md#(\S+)`).FindAllStringSubmatch(string(rules), -1)
+	links := regexp.MustCompile(`runbook_url: \S*/docs/operations/runbook\.md#(\S+)`).FindAllStringSubmatch(string(rules), -1)
 	if n := strings.Count(string(rules), "- alert: "); n == 0 || len(links) != n {
 		t.Errorf("%d alerts have %d links", n, len(links))
 	}

@@ -148,7 +148,7 @@ func apiReference(t *testing.T, pkg string, blocks map[string]*protoBlock) strin
 			fmt.Fprintf(&types, "| `%s` |%s %s |\n", m.name, kind, meaning)
 		}
 	}
-	return "See also [scopes](../keys.md#restrictions), [errors](errors.md), [JSON over HTTP](../http.md) and [OpenAPI](../../internal/api/native/openapi.json).\n\n" +
+	return "See also [scopes](../operations/keys.md#restrictions), [errors](errors.md), [JSON over HTTP](../getting-started/http.md) and [OpenAPI](../../internal/api/native/openapi.json).\n\n" +
 		index.String() + "- [Messages and enums](#messages-and-enums)\n" + services.String() + "\n## Messages and enums\n" + types.String()
 }
 
@@ -160,5 +160,5 @@ func errorReference(blocks map[string]*protoBlock) string {
 	reasons = regexp.MustCompile(`(?m)^(\S.*):$`).ReplaceAllString(reasons, "## $1\n")
 	reasons = regexp.MustCompile(`(?m)^  `).ReplaceAllString(reasons, "")
 	return markdown(e.comment) + "\nPrograms should decide by the reason, which is stable, and not by the message. The reasons of [`Error`](api.md#error) follow, with their gRPC codes.\n" +
-		"Other APIs have their own errors: [SpiceDB](../spicedb.md#errors), [OpenFGA](../openfga.md#errors) and [the IAM](../iam.md#in-a-microservice).\n" + reasons
+		"Other APIs have their own errors: [SpiceDB](../spicedb.md#errors), [OpenFGA](../openfga.md#errors) and [the IAM](../guides/iam.md#in-a-microservice).\n" + reasons
 }

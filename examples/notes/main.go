@@ -1,5 +1,5 @@
 // Notes is a small HTTP service that asks pemba who may read and edit its notes. The tutorial,
-// docs/tutorial.md, explains it.
+// docs/getting-started/tutorial.md, explains it.
 package main
 
 import (

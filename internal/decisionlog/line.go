@@ -1,5 +1,5 @@
 // Package decisionlog writes and reads decision logs, which have one line of JSON for each check
-// or list. docs/decisions.md describes the fields.
+// or list. docs/guides/decisions.md describes the fields.
 package decisionlog
 
 import (

@@ -1,4 +1,4 @@
-# docs/deployment.md explains how to install, scale and restore.
+# docs/operations/deployment.md explains how to install, scale and restore.
 
 # Prefix of all names. Default: the release's name, followed by "-pemba" unless it contains that.
 fullnameOverride: ""

@@ -107,9 +107,9 @@ func (s *site) mustRun(addr string, args ...string) string {
 func (s *site) proxy(program string, edits ...string) string {
 	s.t.Helper()
 	addr := freeport.Addr()
-	block := regexp.MustCompile("(?s)```" + program + "\n(.*?)```").FindStringSubmatch(readFile(s.t, "../../../docs/proxies.md"))
+	block := regexp.MustCompile("(?s)```" + program + "\n(.*?)```").FindStringSubmatch(readFile(s.t, "../../../docs/operations/proxies.md"))
 	if block == nil {
-		s.t.Fatalf("docs/proxies.md has no configuration for %s", program)
+		s.t.Fatalf("docs/operations/proxies.md has no configuration for %s", program)
 	}
 	config := block[1]
 	for i := 0; i < len(edits); i += 2 {

@@ -9,136 +9,136 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: The cluster has no leader and accepts no writes.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#no-leader
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#no-leader
       - alert: PembaNodeNotReady
         expr: pemba_ready == 0 or up{job="pemba"} == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} does not answer requests.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-node-is-not-ready
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-node-is-not-ready
       - alert: PembaLags
         expr: pemba_raft_last_contact_seconds > 5 or pemba_raft_lag_entries > 10000
         for: 30s
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} has old data.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-node-lags
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-node-lags
       - alert: PembaElections
         expr: max(delta(pemba_raft_term[10m])) > 3
         labels: {severity: warning}
         annotations:
           summary: The leader changes again and again.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#repeated-elections
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#repeated-elections
       - alert: PembaDiskLow
         expr: pemba_disk_free_bytes < 2e9
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#the-disk-is-almost-full
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-disk-is-almost-full
       - alert: PembaSnapshotsDoNotFinish
         expr: pemba_raft_log_bytes > 256e6
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: The log of node {{ $labels.instance }} grows, because it writes no snapshots.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#the-disk-is-almost-full
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-disk-is-almost-full
       - alert: PembaMemoryLow
         expr: pemba_memory_used_bytes > 0.5 * pemba_memory_limit_bytes
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} uses more than half of its memory. At 65 %, the cluster accepts no new data.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#the-memory-is-almost-full
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-memory-is-almost-full
       - alert: PembaStoreFull
         expr: max(pemba_memory_used_bytes / pemba_memory_limit_bytes) > 0.65
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: The cluster accepts no new data, because a node has too little memory.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#the-memory-is-almost-full
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-memory-is-almost-full
       - alert: PembaTenantFull
         expr: max by (tenant) (pemba_store_fullest_tenant_ratio) > 0.8
         labels: {severity: warning}
         annotations:
           summary: Tenant {{ $labels.tenant }} approaches the limit of a tenant.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#the-memory-is-almost-full
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-memory-is-almost-full
       - alert: PembaErrors
         expr: sum by (instance, code) (rate(pemba_requests_total{code=~"Unavailable|ResourceExhausted|Unknown|Internal"}[5m])) > 1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} answers {{ $value | humanize }} requests a second with {{ $labels.code }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#requests-fail
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#requests-fail
       - alert: PembaOverloaded
         expr: sum by (instance) (rate(pemba_expensive_questions_refused_total[5m])) > 0 or pemba_expensive_questions_waiting > 100
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Node {{ $labels.instance }} gets more expensive questions than it can answer.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#checks-are-slow
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#checks-are-slow
       - alert: PembaSlowChecks
         expr: histogram_quantile(0.99, sum by (instance, le) (rate(pemba_request_duration_seconds_bucket{method="Check"}[5m]))) > 0.05
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: One in a hundred checks on node {{ $labels.instance }} takes more than 50 ms.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#checks-are-slow
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#checks-are-slow
       - alert: PembaCertificateExpires
         expr: pemba_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: The certificate of the {{ $labels.port }} port of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-certificate-expires
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-certificate-expires
       - alert: PembaAuthorityExpires
         expr: pemba_tls_authority_expiry_timestamp_seconds - time() < 30 * 86400
         labels: {severity: warning}
         annotations:
           summary: A certificate authority of the {{ $labels.port }} port of node {{ $labels.instance }} expires in {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-certificate-authority-expires
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-certificate-authority-expires
       - alert: PembaKeyExpires
         expr: min by (key) (pemba_key_expiry_timestamp_seconds) - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
           summary: The key {{ $labels.key }} expires in {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-key-expires
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-key-expires
       - alert: PembaReloadFailed
         expr: pemba_reload_failed == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: Node {{ $labels.instance }} cannot load its files ({{ $labels.files }}) and would not start again.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-reload-fails
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-reload-fails
       - alert: PembaClockOff
         expr: pemba_clock_off_seconds != 0
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: The clock of node {{ $labels.instance }} is off by {{ $value | humanizeDuration }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#a-clock-is-wrong
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#a-clock-is-wrong
       - alert: PembaAuditGap
         expr: delta(pemba_audit_gaps[6h]) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: Changes are missing in the audit trail of node {{ $labels.instance }}.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#the-audit-trail-has-a-gap
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-audit-trail-has-a-gap
       - alert: PembaDecisionsDropped
         expr: increase(pemba_decision_log_dropped_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: The decision log of node {{ $labels.instance }} drops lines.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#the-decision-log-drops-lines
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#the-decision-log-drops-lines
       - alert: PembaBackupFailed
         expr: max(pemba_backup_failed) == 1
         for: 15m
         labels: {severity: warning}
         annotations:
           summary: The last scheduled backup failed.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#backups-fail
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#backups-fail
       - alert: PembaBackupOld
         expr: time() - max(pemba_backup_last_success_timestamp_seconds) > 2 * 86400 # twice --backup-every
         labels: {severity: critical}
         annotations:
           summary: The newest backup is {{ $value | humanizeDuration }} old.
-          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/runbook.md#backups-fail
+          runbook_url: https://github.com/pemba-authz/pemba/blob/main/docs/operations/runbook.md#backups-fail

@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// createRobot is what docs/iam.md shows of the SDK.
+// createRobot is what docs/guides/iam.md shows of the SDK.
 func createRobot(ctx context.Context, addr, folder string) error {
 	creds, err := credentials.ServiceAccountKeyFile("owner.json")
 	if err != nil {
