@@ -23,3 +23,5 @@ plugins:
       - pool=github.com/pemba-authz/pemba/proto/pemba/v1.Work
       - pool=github.com/pemba-authz/pemba/proto/pemba/v1.Object
       - pool=github.com/pemba-authz/pemba/proto/pemba/v1.Subject
+      - pool=github.com/pemba-authz/pemba/proto/pemba/v1.ListObjectsResponse
+      - pool=github.com/pemba-authz/pemba/proto/pemba/v1.ListSubjectsResponse

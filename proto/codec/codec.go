@@ -5,7 +5,7 @@
 //	grpc.NewClient(addr, grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.Codec{})))
 //
 // The strings of a decoded message share one copy of its bytes: a string that is kept
-// keeps all of them.
+// keeps all of them. So do the results in one message of a list.
 package codec
 
 import (
@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
+	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
 	iampb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -137,12 +138,16 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	if m, layout := messageOf(v); m != nil {
 		b := data.Materialize() // a copy, which the message's strings refer to
 		m.Reset()
-		switch batch := v.(type) {
+		switch v := v.(type) { // the generated code fills the elements in the capacity of these lists
 		case *pb.BatchCheckRequest:
 			used := pb.BatchCheckRequestFromVTPool()
-			batch.Items, batch.ContextualTuples = used.Items, used.ContextualTuples
+			v.Items, v.ContextualTuples = used.Items, used.ContextualTuples
 		case *pb.BatchCheckResponse:
-			batch.Results = pb.BatchCheckResponseFromVTPool().Results
+			v.Results = pb.BatchCheckResponseFromVTPool().Results
+		case *pb.ListObjectsResponse:
+			v.Objects = allocateResults[pb.ListedObject](b)
+		case *pb.ListSubjectsResponse:
+			v.Subjects = allocateResults[pb.ListedSubject](b)
 		}
 		if layout.isPlain(b) && m.UnmarshalVTUnsafe(b) == nil {
 			return nil
@@ -156,6 +161,25 @@ func (c Codec) Unmarshal(data mem.BufferSlice, v any) error {
 	b := joined(data)
 	defer b.Free()
 	return c.unmarshal(b.ReadOnlyData(), m)
+}
+
+// allocateResults returns an empty list whose capacity has an element, all from one allocation, for each
+// result at the start of an encoded message. Results are field 1.
+func allocateResults[R any](b []byte) []*R {
+	const tag = 1<<3 | byte(protowire.BytesType)
+	count := 0
+	for ; len(b) > 0 && b[0] == tag; count++ {
+		_, n := protowire.ConsumeBytes(b[1:])
+		if n < 0 {
+			return nil
+		}
+		b = b[1+n:]
+	}
+	list, elements := make([]*R, count), make([]R, count)
+	for i := range list {
+		list[i] = &elements[i]
+	}
+	return list[:0]
 }
 
 // joined returns data in one piece. The caller frees it.

@@ -2,6 +2,7 @@ package native
 
 import (
 	"context"
+	"slices"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -17,7 +18,7 @@ const (
 
 // sendList sends the results, at least one message; or only how many there are.
 func sendList[R any](ctx context.Context, list *authz.List, countOnly bool,
-	fill func(*R, *authz.Listed), send func([]*R, authz.ListCount) error) error {
+	fill func(*R, authz.Listed), send func([]*R, authz.ListCount) error) error {
 	if countOnly {
 		n, err := list.Count(ctx)
 		if err != nil {
@@ -30,7 +31,7 @@ func sendList[R any](ctx context.Context, list *authz.List, countOnly bool,
 	var failed error
 	err := list.Each(ctx, func(r authz.Listed) bool {
 		n.Add(&r)
-		fill(part.add(), &r)
+		fill(part.add(), r)
 		if part.isFull() {
 			failed = send(part.take(), n)
 		}
@@ -45,46 +46,48 @@ func sendList[R any](ctx context.Context, list *authz.List, countOnly bool,
 	return send(part.take(), n)
 }
 
-// listPart collects the results of one message after the other. A message's
-// results are one piece of memory, and not used again: gRPC may hold them.
+// listPart collects the results of one message after the other. It uses their memory again, because
+// the guard has encoded or copied a message when its send returns.
 type listPart[R any] struct {
-	results []*R
-	buffer  []R
-	size    int // of the last message's buffer
+	results []*R // as many as the message holds
+	used    int
 }
 
-// add returns where a further result belongs.
+// add returns where the next result belongs. The caller must set all its fields.
 func (p *listPart[R]) add() *R {
-	if len(p.buffer) == 0 {
-		p.size = max(firstListPart, min(listPartGrowth*p.size, maxListPart))
-		p.results, p.buffer = make([]*R, 0, p.size), make([]R, p.size)
+	if p.used == 0 {
+		size := max(firstListPart, min(listPartGrowth*len(p.results), maxListPart))
+		buffer := make([]R, size-len(p.results))
+		p.results = slices.Grow(p.results, len(buffer))
+		for i := range buffer {
+			p.results = append(p.results, &buffer[i])
+		}
 	}
-	r := &p.buffer[0]
-	p.results, p.buffer = append(p.results, r), p.buffer[1:]
-	return r
+	p.used++
+	return p.results[p.used-1]
 }
 
-func (p *listPart[R]) isFull() bool { return len(p.buffer) == 0 }
+func (p *listPart[R]) isFull() bool { return p.used == len(p.results) }
 
-// take returns what has been collected.
+// take returns what has been collected. It is valid until the next add.
 func (p *listPart[R]) take() []*R {
-	results := p.results
-	p.results, p.buffer = nil, nil
+	results := p.results[:p.used]
+	p.used = 0
 	return results
 }
 
-func (s *permissionServer) listedObject(to *pembav1.ListedObject, r *authz.Listed) {
-	if to.Id = r.ID; r.Err != nil {
-		to.Error = s.itemError("", r.Err)
+func (s *permissionServer) listedObject(to *pembav1.ListedObject, r authz.Listed) {
+	if r.Err != nil {
+		*to = pembav1.ListedObject{Id: r.ID, Error: s.itemError("", r.Err)}
 		return
 	}
-	to.Decision, to.MissingContext = decisionOf(r.Decision), r.Missing
+	to.Id, to.Decision, to.MissingContext, to.Error = r.ID, decisionOf(r.Decision), r.Missing, nil
 }
 
-func (s *permissionServer) listedSubject(to *pembav1.ListedSubject, r *authz.Listed) {
-	if to.Id = r.ID; r.Err != nil {
-		to.Error = s.itemError("", r.Err)
+func (s *permissionServer) listedSubject(to *pembav1.ListedSubject, r authz.Listed) {
+	if r.Err != nil {
+		*to = pembav1.ListedSubject{Id: r.ID, Error: s.itemError("", r.Err)}
 		return
 	}
-	to.Decision, to.MissingContext = decisionOf(r.Decision), r.Missing
+	to.Id, to.Decision, to.MissingContext, to.Error = r.ID, decisionOf(r.Decision), r.Missing, nil
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"testing"
 
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -47,6 +48,38 @@ func TestListObjects_FirstMessageIsSmall(t *testing.T) {
 		got, last := f.listParts(t, &pembav1.ListObjectsRequest{Limit: limit})
 		if !slices.Equal(got, want) || (last.GetCursor() == "") != (limit == 0) {
 			t.Errorf("limit %d: messages of %v, want %v; cursor %q", limit, got, want, last.GetCursor())
+		}
+	}
+}
+
+// Messages share the memory of their results, so nothing may remain of an earlier one.
+func TestListObjects_ResultsDoNotLeakIntoLaterMessages(t *testing.T) {
+	kinds := []struct{ caveat, want string }{
+		{"", "DECISION_ALLOWED [] false"},
+		{`[adult:{"minimum":18}]`, "DECISION_CONDITIONAL [age] false"},
+		{`[adult:{"age":20}]`, "DECISION_UNSPECIFIED [] true"},
+	}
+	var texts []string
+	for i := range 1500 {
+		texts = append(texts, fmt.Sprintf("doc:%d#viewer@user:ann%s", i, kinds[i%3].caveat))
+	}
+	f := openWith(t, texts...)
+	stream, err := f.permissions.ListObjects(deadline(t), &pembav1.ListObjectsRequest{
+		Type: "doc", Permission: "view", Subject: &pembav1.Subject{Type: "user", Id: "ann"}, ContextJson: `{"minimum":"no number"}`})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for count := 0; count < len(texts); {
+		reply, err := stream.Recv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, o := range reply.GetObjects() {
+			i, _ := strconv.Atoi(o.GetId())
+			if got := fmt.Sprint(o.GetDecision(), o.GetMissingContext(), o.GetError() != nil); got != kinds[i%3].want {
+				t.Fatalf("%s is listed as %s", texts[i], got)
+			}
+			count++
 		}
 	}
 }

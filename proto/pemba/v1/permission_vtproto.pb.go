@@ -3010,6 +3010,63 @@ func (m *BatchCheckResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 
+var vtprotoPool_ListObjectsResponse = sync.Pool{
+	New: func() interface{} {
+		return &ListObjectsResponse{}
+	},
+}
+
+func (m *ListObjectsResponse) ResetVT() {
+	if m != nil {
+		for _, mm := range m.Objects {
+			mm.Reset()
+		}
+		f0 := m.Objects[:0]
+		for _, mm := range m.Candidates {
+			mm.Reset()
+		}
+		f1 := m.Candidates[:0]
+		m.Reset()
+		m.Objects = f0
+		m.Candidates = f1
+	}
+}
+func (m *ListObjectsResponse) ReturnToVTPool() {
+	if m != nil {
+		m.ResetVT()
+		vtprotoPool_ListObjectsResponse.Put(m)
+	}
+}
+func ListObjectsResponseFromVTPool() *ListObjectsResponse {
+	return vtprotoPool_ListObjectsResponse.Get().(*ListObjectsResponse)
+}
+
+var vtprotoPool_ListSubjectsResponse = sync.Pool{
+	New: func() interface{} {
+		return &ListSubjectsResponse{}
+	},
+}
+
+func (m *ListSubjectsResponse) ResetVT() {
+	if m != nil {
+		for _, mm := range m.Subjects {
+			mm.Reset()
+		}
+		f0 := m.Subjects[:0]
+		m.Reset()
+		m.Subjects = f0
+	}
+}
+func (m *ListSubjectsResponse) ReturnToVTPool() {
+	if m != nil {
+		m.ResetVT()
+		vtprotoPool_ListSubjectsResponse.Put(m)
+	}
+}
+func ListSubjectsResponseFromVTPool() *ListSubjectsResponse {
+	return vtprotoPool_ListSubjectsResponse.Get().(*ListSubjectsResponse)
+}
+
 var vtprotoPool_Work = sync.Pool{
 	New: func() interface{} {
 		return &Work{}
@@ -5233,7 +5290,14 @@ func (m *ListObjectsResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Objects = append(m.Objects, &ListedObject{})
+			if len(m.Objects) == cap(m.Objects) {
+				m.Objects = append(m.Objects, &ListedObject{})
+			} else {
+				m.Objects = m.Objects[:len(m.Objects)+1]
+				if m.Objects[len(m.Objects)-1] == nil {
+					m.Objects[len(m.Objects)-1] = &ListedObject{}
+				}
+			}
 			if err := m.Objects[len(m.Objects)-1].UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -5432,7 +5496,14 @@ func (m *ListObjectsResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Candidates = append(m.Candidates, &Candidate{})
+			if len(m.Candidates) == cap(m.Candidates) {
+				m.Candidates = append(m.Candidates, &Candidate{})
+			} else {
+				m.Candidates = m.Candidates[:len(m.Candidates)+1]
+				if m.Candidates[len(m.Candidates)-1] == nil {
+					m.Candidates[len(m.Candidates)-1] = &Candidate{}
+				}
+			}
 			if err := m.Candidates[len(m.Candidates)-1].UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
@@ -6286,7 +6357,14 @@ func (m *ListSubjectsResponse) UnmarshalVTUnsafe(dAtA []byte) error {
 			if postIndex > l {
 				return io.ErrUnexpectedEOF
 			}
-			m.Subjects = append(m.Subjects, &ListedSubject{})
+			if len(m.Subjects) == cap(m.Subjects) {
+				m.Subjects = append(m.Subjects, &ListedSubject{})
+			} else {
+				m.Subjects = m.Subjects[:len(m.Subjects)+1]
+				if m.Subjects[len(m.Subjects)-1] == nil {
+					m.Subjects[len(m.Subjects)-1] = &ListedSubject{}
+				}
+			}
 			if err := m.Subjects[len(m.Subjects)-1].UnmarshalVTUnsafe(dAtA[iNdEx:postIndex]); err != nil {
 				return err
 			}
