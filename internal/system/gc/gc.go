@@ -1,5 +1,5 @@
 // Package gc sets Go's garbage collector for a process that holds many tuples. Garbage may
-// take 32 MiB, and up to 512 MiB when that fills more than ten times a second. After three
+// take 64 MiB, and up to 512 MiB when that fills more than ten times a second. After three
 // seconds without load, free memory goes back to the system; who measures memory waits for
 // that. GOGC switches the package off.
 package gc
@@ -20,7 +20,7 @@ import (
 // Go's default. How much room it gets depends on how often it fills up: under
 // load, many collections a second would take processors from requests.
 const (
-	minHeadroom = 32 << 20  // bytes of garbage before it is collected
+	minHeadroom = 64 << 20  // bytes of garbage before it is collected
 	liveShare   = 16        // or what lives, divided by this: a collection has to mark and sweep that, if not to look into it
 	maxHeadroom = 512 << 20 // the same, when it comes fast
 	tooOften    = 100 * time.Millisecond

@@ -17,7 +17,6 @@ func TestNextHeadroom_GrowsWithTheRateOfCollections(t *testing.T) {
 		{time.Millisecond, memory{}, 4 * minHeadroom},
 		{(tooOften + rarely) / 2, memory{}, 4 * minHeadroom},
 		{time.Millisecond, memory{}, 8 * minHeadroom},
-		{time.Millisecond, memory{}, 16 * minHeadroom},
 		{time.Millisecond, memory{}, maxHeadroom},
 		{time.Second, memory{scanned: 2 * maxHeadroom}, 2 * maxHeadroom}, // a large heap that must be looked into
 		{time.Minute, memory{}, maxHeadroom},
