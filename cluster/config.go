@@ -107,9 +107,11 @@ const (
 	retainSnapshots  = 2                // the older one is for manual recovery; the node never uses it
 	raftPoolSize     = 3                // connections kept to each member
 	raftRPCTimeout   = 10 * time.Second
-	maxFounders      = 9
 	minTrailingLogs  = 64 // entries; with fewer, even followers that keep up would need snapshots
 )
+
+// MaxFounders is the largest Config.BootstrapExpect.
+const MaxFounders = 9
 
 func setDefault[T comparable](v *T, byDefault T) {
 	var zero T
@@ -172,8 +174,8 @@ func (c *Config) validate() error {
 func (c *Config) validateMembers() error {
 	alone := c.RaftAddr == "" && c.Transport == nil || c.Peers == nil
 	switch {
-	case c.BootstrapExpect < 0 || c.BootstrapExpect > maxFounders:
-		return fmt.Errorf("config: cannot bootstrap a cluster of %d nodes; use 1 to %d", c.BootstrapExpect, maxFounders)
+	case c.BootstrapExpect < 0 || c.BootstrapExpect > MaxFounders:
+		return fmt.Errorf("config: cannot bootstrap a cluster of %d nodes; use 1 to %d", c.BootstrapExpect, MaxFounders)
 	case alone && (len(c.Join) > 0 || c.BootstrapExpect > 1):
 		return fmt.Errorf("config: a node needs a raft address to join or bootstrap a cluster")
 	case len(c.Join) > 0 && c.Discovery == nil:

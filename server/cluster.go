@@ -122,6 +122,8 @@ func (c *ClusterConfig) validateBootstrap() error {
 		return nil
 	case c.BootstrapExpect < 0:
 		return fmt.Errorf("--bootstrap-expect %d: expected the number of nodes that form the cluster, for example 3", c.BootstrapExpect)
+	case c.BootstrapExpect > cluster.MaxFounders:
+		return fmt.Errorf("--bootstrap-expect %d: at most %d nodes can form a cluster; let the others join it", c.BootstrapExpect, cluster.MaxFounders)
 	case c.Nonvoter:
 		return errors.New("--nonvoter and --bootstrap-expect cannot be used together, because a nonvoter forms no cluster")
 	case c.BootstrapExpect > 1 && len(c.Join) == 0:

@@ -23,6 +23,7 @@ func TestClusterConfig_RefusesContradictions(t *testing.T) {
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", BootstrapExpect: 3}, "--join"},
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", BootstrapExpect: 3, Join: []string{others}}, ""},
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", BootstrapExpect: -1}, "--bootstrap-expect -1"},
+		{ClusterConfig{RaftAddr: "127.0.0.1:1", BootstrapExpect: 10, Join: []string{others}}, "at most 9 nodes"},
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", BootstrapExpect: 1, Nonvoter: true}, "--nonvoter"},
 		{ClusterConfig{RaftAddr: "127.0.0.1:1", BootstrapExpect: 1, Join: []string{others, others}}, "--join has 2 addresses"},
 		{ClusterConfig{RaftAddr: "0.0.0.0:1", Insecure: true}, "--advertise-addr"},

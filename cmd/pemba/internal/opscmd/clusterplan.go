@@ -83,6 +83,9 @@ func (p *clusterPlan) add(addrs []string) ([]plannedNode, error) {
 			n.Host = host
 		}
 		n.Host = strings.ToLower(n.Host)
+		if ip := net.ParseIP(strings.TrimSuffix(strings.TrimPrefix(n.Host, "["), "]")); ip != nil {
+			n.Host = ip.String() // one spelling, so that validate finds duplicates
+		}
 		p.Nodes = append(p.Nodes, n)
 	}
 	return p.Nodes[before:], p.validate()
@@ -92,7 +95,7 @@ func (p *clusterPlan) add(addrs []string) ([]plannedNode, error) {
 var dnsName = regexp.MustCompile(`^(?i)([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)*[a-z]([a-z0-9-]{0,61}[a-z0-9])?$`)
 
 func checkHost(host string) error {
-	if ip := net.ParseIP(host); ip != nil && !ip.IsUnspecified() || len(host) <= 253 && dnsName.MatchString(host) {
+	if ip := net.ParseIP(host); ip.IsGlobalUnicast() || ip.IsLoopback() || ip.To4().IsLinkLocalUnicast() || len(host) <= 253 && dnsName.MatchString(host) {
 		return nil
 	}
 	return fmt.Errorf("%q is not the DNS name or IP address of a machine; expected one such as pemba1.example.com or 10.0.0.1", host)
@@ -169,7 +172,7 @@ func (p *clusterPlan) configOf(n plannedNode, dir string, isFirst bool) ([]byte,
 	set("listen", hostPort(listen, ports[0]), "")
 	set("raft-addr", hostPort(listen, ports[1]), "")
 	set("advertise-addr", hostPort(n.Host, ports[1]), "")
-	set("admin-addr", hostPort(admin, ports[2]), "Metrics and probes, without authentication.")
+	set("admin-addr", hostPort(admin, ports[2]), "Metrics and probes, without authentication. For Prometheus on another machine, use a private address.")
 	set("join", strings.Join(p.addrs(), ","), "")
 	if isFirst {
 		set("bootstrap-expect", strconv.Itoa(len(p.Nodes)), "Delete bootstrap-expect once the cluster exists.")

@@ -4,11 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
@@ -34,6 +37,9 @@ machine, from their directories. "pemba config update" renews certificates and a
 			if len(nodes) == 0 || d.name == "" {
 				return cli.UsageError(cmd, "--nodes and --out are required")
 			}
+			if len(nodes) > cluster.MaxFounders {
+				return fmt.Errorf(`--nodes: at most %d nodes can form a cluster; add the others with "pemba config update"`, cluster.MaxFounders)
+			}
 			if err := checkDays(d.days); err != nil {
 				return err
 			}
@@ -43,9 +49,7 @@ machine, from their directories. "pemba config update" renews certificates and a
 			if err := d.create(); err != nil {
 				return err
 			}
-			if len(nodes)%2 == 0 {
-				fmt.Fprintf(stdio.Err, "note: %d nodes tolerate no more failures than %d\n", len(nodes), len(nodes)-1)
-			}
+			printNotes(stdio.Err, d.plan, d.plan.Nodes)
 			printCreated(stdio.Out, d)
 			return nil
 		},
@@ -92,6 +96,7 @@ a copy of DIR/keys.txt. Both take hosts and names from DIR/cluster.yaml.`,
 			}
 			nodes, err := d.add(add)
 			if err == nil {
+				printNotes(stdio.Err, d.plan, nodes)
 				printAdded(stdio.Out, d, nodes)
 			}
 			return err
@@ -119,6 +124,25 @@ func checkDays(days int) error {
 func (d *clusterDir) word(parts ...string) string { return cli.ShellWord(d.path(parts...)) }
 
 func (d *clusterDir) expiryText() string { return d.ca.expiry(d.days).UTC().Format(time.DateOnly) }
+
+// printNotes warns of what is valid in a plan and its new nodes, but probably not wanted.
+func printNotes(w io.Writer, p *clusterPlan, added []plannedNode) {
+	if n := len(p.Nodes); n%2 == 0 {
+		fmt.Fprintf(w, "note: %d nodes tolerate no more failures than %d\n", n, n-1)
+	}
+	for i, n := range p.Nodes {
+		if p.isLocal() || !slices.Contains(added, n) {
+			continue
+		}
+		if n.ports()[0] < 1024 {
+			fmt.Fprintf(w, "note: %s needs a privilege for port %d, which the package's unit does not have\n", n.ID, n.Port)
+		}
+		if other := slices.IndexFunc(p.Nodes, func(o plannedNode) bool { return o.Host == n.Host }); other < i {
+			fmt.Fprintf(w, "note: %s and %s would share %s and %s on %s; change the paths in %s\n",
+				p.Nodes[other].ID, n.ID, installedConfig, installedData, n.Host, path.Join(n.ID, configName))
+		}
+	}
+}
 
 func printCreated(w io.Writer, d *clusterDir) {
 	fmt.Fprintf(w, "Wrote %s. Keep it safe and off the nodes: %s signs their certificates, and %s may do everything.\n", d.name, authorityKeyName, adminKeyName)
