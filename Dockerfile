@@ -1,12 +1,14 @@
-# The image of "make release", for those who build with Docker or Buildah: docker build -t pemba .
-FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26 AS build
+# The image of "make release" without the licence notices, for those who build with Docker or Buildah: docker build -t pemba .
+FROM --platform=$BUILDPLATFORM docker.io/library/golang:1.26-trixie AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
 ARG TARGETARCH
 ARG VERSION
-RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -buildvcs=false -ldflags "-s -w -X main.Version=$VERSION" -o /out/usr/bin/pemba ./cmd/pemba
+ARG COMMIT
+RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -buildvcs=false -o /out/usr/bin/pemba \
+    -ldflags "-s -w -X main.Version=$VERSION -X github.com/pemba-authz/pemba/bench.releaseCommit=$COMMIT" ./cmd/pemba
 RUN install -D -m 0644 /etc/ssl/certs/ca-certificates.crt /out/etc/ssl/certs/ca-certificates.crt && install -d -m 1777 /out/tmp && mkdir /empty
 
 FROM scratch

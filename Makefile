@@ -26,18 +26,20 @@ help: ## List the targets
 build: ## Build bin/pemba (static)
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/pemba ./cmd/pemba
 
+# These are the same in every clone of a commit, also in a shallow one. Sources without git have the time 0 and no commit.
+SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
+COMMIT    ?= $(shell git describe --always --abbrev=40 --exclude '*' --dirty=+ 2>/dev/null)
 # The commit's tag, or else a prerelease of the chart's version.
-VERSION   ?= $(shell git describe --tags --exact-match --match 'v*' 2>/dev/null || echo $$(sed -n 's/^appVersion: //p' deploy/helm/pemba/Chart.yaml)-dev.$$(git rev-list --count HEAD))
+VERSION   ?= $(shell git describe --tags --exact-match --match 'v*' 2>/dev/null || echo $$(sed -n 's/^appVersion: //p' deploy/helm/pemba/Chart.yaml)-dev.$(SOURCE_DATE_EPOCH))
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
-SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct)
 
 .PHONY: release
 release: $(TOOLS)/release ## Write archives, packages, an image, the chart, an SBOM and checksums to dist/ (VERSION=, PLATFORMS=)
 	rm -rf dist
-	$< -version '$(VERSION)' -platforms '$(PLATFORMS)' -time '$(SOURCE_DATE_EPOCH)' -out dist
+	$< -version '$(VERSION)' -commit '$(COMMIT)' -platforms '$(PLATFORMS)' -time '$(SOURCE_DATE_EPOCH)' -out dist
 
 .PHONY: deploy-test
-deploy-test: $(TOOLS)/release ## Test the packages, the image, the compose file, the chart and the workflows (needs root; see docs/getting-started/install.md)
+deploy-test: $(TOOLS)/release ## Test the packages, the image, the compose file, the chart, config init and the workflows (needs root; see docs/getting-started/install.md)
 	deploy/test/run.sh $<
 
 .PHONY: vulncheck
@@ -63,7 +65,7 @@ vet-modules: ## Run go vet on the other modules, and on files with build tags
 
 .PHONY: tidy
 tidy: ## Update go.mod and go.sum of every module, after a dependency has changed
-	for module in . $(MODULES); do $(GO) -C $$module mod tidy; done
+	for module in . $(MODULES) tools/release; do $(GO) -C $$module mod tidy; done
 
 .PHONY: peerstest
 peerstest: ## Test bench/peers, the comparison with other servers

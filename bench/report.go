@@ -80,8 +80,14 @@ func procField(path, name string) string {
 	return ""
 }
 
+// releaseCommit is set by the linker for a release, whose build information does not depend on the state of git.
+var releaseCommit string
+
 // Commit returns the commit from which the binary was built, or "unknown".
 func Commit() string {
+	if releaseCommit != "" {
+		return releaseCommit
+	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return "unknown"

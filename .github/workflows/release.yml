@@ -2,6 +2,8 @@
 name: Release
 on:
   push:
+    # Only this workflow compiles for macOS and arm64.
+    branches: [main]
     tags: ["v*"]
   workflow_dispatch:
 permissions:
@@ -22,8 +24,9 @@ jobs:
           cache: false
       - run: make vulncheck
       - run: make release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v6
         with:
           name: dist
           path: dist/
+          retention-days: 14
           if-no-files-found: error

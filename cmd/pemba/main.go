@@ -17,7 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/server"
 )
 
-// Version is set when a release is built: -ldflags "-X main.version=v1.2.3".
+// Version is set when a release is built: -ldflags "-X main.Version=v1.2.3".
 var Version string
 
 func main() {

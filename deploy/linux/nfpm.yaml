@@ -16,6 +16,7 @@ scripts:
   preinstall: deploy/linux/preinstall.sh
   postinstall: deploy/linux/postinstall.sh
   preremove: deploy/linux/preremove.sh
+  postremove: deploy/linux/postremove.sh
 contents:
   - src: deploy/linux/pemba.service
     dst: /usr/lib/systemd/system/pemba.service

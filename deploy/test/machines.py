@@ -4,11 +4,14 @@ import json
 import os
 import pathlib
 import shutil
+import ssl
 import subprocess
 import sys
 import tarfile
 import time
+import urllib.request
 
+REPOSITORY = pathlib.Path.cwd()
 WORK = pathlib.Path(os.environ["WORK"])
 DIST = pathlib.Path(os.environ["DIST"])
 HOSTS = WORK / "hosts"
@@ -44,6 +47,22 @@ def wait_for(what, condition):
 
 def succeeds(*args):
     return subprocess.run(args, capture_output=True, cwd=WORK).returncode == 0
+
+
+def check_tls_clients(host, authority, key_file):
+    """Asks with curl, Python and Node.js what examples/docs.yaml allows."""
+    url = f"https://{host}:50051/pemba.v1.PermissionService/Check"
+    bearer = "Bearer " + (WORK / key_file).read_text().strip()
+    body = json.dumps({"object": {"type": "document", "id": "welcome"}, "permission": "view", "subject": {"type": "user", "id": "ben"}, "consistency": {"latest": {}}})
+    tls = ssl.create_default_context(cafile=WORK / authority)
+    tls.verify_flags |= ssl.VERIFY_X509_STRICT  # the default since Python 3.13
+    python = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=tls))
+    node = "const [, url, authorization, body] = process.argv; fetch(url, {method: 'POST', body, headers: {authorization}}).then(r => r.text()).then(console.log)"
+    for answer in [run("curl", "--noproxy", "*", "-sS", "--cacert", authority, "-H", f"Authorization: {bearer}", "-d", body, url),
+                   python.open(urllib.request.Request(url, body.encode(), {"Authorization": bearer})).read().decode(),
+                   run("env", f"NODE_EXTRA_CA_CERTS={authority}", "node", "-e", node, url, bearer, body)]:
+        if "DECISION_ALLOWED" not in answer:
+            fail(f"{host} answers {answer}")
 
 
 def set_up():
@@ -91,7 +110,7 @@ class Machine:
         def is_ready():
             if self.process.poll() is not None:
                 fail(f"{self.name} has ended")
-            return succeeds("pemba", "health", "--admin-addr", f"{self.ip}:9464")
+            return succeeds("ip", "netns", "exec", self.name, "pemba", "health")
         wait_for(self.name, is_ready)
 
     def stop(self):

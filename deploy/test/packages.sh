@@ -35,7 +35,7 @@ for format in deb rpm; do
 	${format}_install "$DIST"/*.$format >>"$WORK/$format.log" 2>&1
 	grep -q horizon "$root/etc/pemba/pemba.yaml"
 	expect enabled inside systemctl is-enabled pemba
-	inside pemba version | grep -E 'v0\.0\.2( |$)'
+	inside pemba version | grep -F 'v0.0.2 (commit 0123abc,'
 	kill $! && wait $!
 	serve
 	check_node

@@ -8,9 +8,8 @@ import re
 import shutil
 import subprocess
 
-from machines import DIST, WORK, Machine, fail, run, set_up, start, succeeds, wait_for
+from machines import DIST, REPOSITORY, WORK, Machine, check_tls_clients, fail, run, set_up, start, succeeds, wait_for
 
-REPOSITORY = pathlib.Path.cwd()
 CHART = DIST / "pemba-0.0.2.tgz"
 DOMAIN = "authz.svc.cluster.local"
 IMAGE = set_up()
@@ -49,7 +48,8 @@ def render(template, *args):
 
 def check_values():
     run("helm", "lint", "--strict", CHART)
-    for wrong in ["replicas=2", "replica=3", "backup.to=/backups", "backup.every=1d", "restore.identitySecret=x", "tls.existingSecret=x,tls.extraNames={y}"]:
+    for wrong in ["replicas=2", "replica=3", "backup.to=/backups", "backup.every=1d", "restore.identitySecret=x", "tls.existingSecret=x,tls.extraNames={y}",
+                  "tls.extraNames={10.0.0.1}", "resources.limit.memory=1Gi", "storage.size=0Gi", "podSecurityContext.runAsUser=0", "podSecurityContext.user=1"]:
         assert not succeeds("helm", "template", CHART, "--set", wrong), wrong
     rules = re.search(r"(?ms)^  groups:.*?(?=^---|\Z)", render("monitoring", "--set", "monitoring.enabled=true"))[0]
     (WORK / "rules.yml").write_text(rules)
@@ -57,16 +57,29 @@ def check_values():
     assert not re.search(r'\bpemba_\w+\b(?!\{namespace="authz")', rules), "a rule reads the metrics of other releases"
 
 
+def check_all_features():
+    """Lets the API server validate the chart with everything that needs no operator. A pod that would be refused causes a warning."""
+    kubectl("create", "namespace", "features")
+    kubectl("label", "namespace", "features", "pod-security.kubernetes.io/warn=restricted")
+    values = ["replicas=5", "nonvoters=2", "tls.existingSecret=t", "keys.existingSecret=k", "iam.existingSecret=i", "iam.hasOldMasterKey=true",
+              "backup.to=s3://b/p", "backup.encryptTo={age1x}", "backup.credentialsSecret=s", "restore.from=/backups/a", "backup.existingClaim=c",
+              "restore.identitySecret=r", "image.pullSecrets={p}", "storage.className=fast", "spread.machines=preferred", "spread.zones=required",
+              "nodeSelector.a=b", "tolerations[0].operator=Exists", "priorityClassName=high", "podLabels.a=b", "podAnnotations.a=b", "podSecurityContext=null",
+              "serviceAccount.annotations.a=b", "service.type=LoadBalancer", "networkPolicy.clients[0].podSelector.matchLabels.a=b", "extraArgs={--horizon=2h}",
+              "extraEnv[0].name=A", "extraVolumes[0].name=x", "extraVolumes[0].configMap.name=x", "extraVolumeMounts[0].name=x", "extraVolumeMounts[0].mountPath=/x"]
+    manifests = run("helm", "template", "all", CHART, "-n", "features", "--set", ",".join(values))
+    run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f", "-", stdin=manifests)
+
+
 def create_secrets():
-    """Issues a certificate with the names that the chart asks of cert-manager."""
-    names = re.findall(r"- '?([^'\n]+)", re.search(r"dnsNames:((?:\n +- .*)+)", render("certificates"))[1])
-    new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes"]
-    run(*new, "-subj", "/CN=authority", "-addext", "keyUsage=keyCertSign", "-keyout", "ca.key", "-out", "ca.crt")
-    run(*new, "-subj", "/", "-CA", "ca.crt", "-CAkey", "ca.key", "-keyout", "tls.key", "-out", "tls.crt", "-addext", "basicConstraints=CA:FALSE",
-        "-addext", "extendedKeyUsage=serverAuth,clientAuth", "-addext", "subjectAltName=critical," + ",".join("DNS:" + name for name in names))
+    """Issues a certificate as the docs say. It must have the names that the chart asks of cert-manager."""
+    page = (REPOSITORY / "docs/operations/deployment.md").read_text()
+    run("sh", "-ec", re.search(r"(?s)### Without cert-manager.*?```sh\n(.*?)```", page)[1])
+    issued = re.findall(r"DNS:([^,\s]+)", run("openssl", "x509", "-in", "tls.crt", "-noout", "-ext", "subjectAltName"))
+    names = re.search(r"dnsNames:((?:\n +- .*)+)", render("certificates", "--set", "tls.extraNames={localhost}"))[1]
+    assert sorted(issued) == sorted(re.findall(r"- '?([^'\n]+)", names)), (issued, names)
     run("pemba", "key", "create", "ops", "--may", "all", "--keys-file", "keys.txt", "--out", "ops.key")
     (WORK / "master.key").write_text(run("pemba", "iam", "master-key"))
-    kubectl("create", "secret", "generic", "pemba-tls", "--from-file=tls.crt", "--from-file=tls.key", "--from-file=ca.crt")
     kubectl("create", "secret", "generic", "pemba-iam", "--from-file=master.key")
     (WORK / "backups").mkdir()
     os.chown(WORK / "backups", 10001, 10001)
@@ -108,14 +121,6 @@ def start_pod(machine, pod):
     machine.start("{runAsUser}:{runAsGroup}".format(**spec["securityContext"]), IMAGE["Env"], IMAGE["Entrypoint"] + args, volumes)
 
 
-def check_tls_clients(host):
-    url = f"https://{host}:50051/healthz"
-    run("curl", "--noproxy", "*", "-fsS", "--cacert", "ca.crt", url)
-    run("python3", "-c", f"import http.client as h, ssl; c = h.HTTPSConnection('{host}', 50051, context=ssl.create_default_context(cafile='ca.crt'));"
-        "c.request('GET', '/healthz'); assert c.getresponse().status == 200")
-    run("env", "NODE_EXTRA_CA_CERTS=ca.crt", "node", "-e", f"fetch('{url}').then(r => process.exit(r.ok ? 0 : 1))")
-
-
 def check_chart():
     def pemba(*args):
         addresses = ",".join(f"pemba-{i}.pemba-voters.{DOMAIN}:50051" for i in range(3))
@@ -133,7 +138,7 @@ def check_chart():
     assert re.search(r"member +pemba-nonvoter-0 \S+ nonvoter", pemba("cluster", "status", "--wait", "--voters", "3"))
     pemba("import", REPOSITORY / "examples/docs.yaml")
     for host in ["pemba", "pemba-1.pemba-voters", "pemba-nonvoter-0.pemba-nonvoters"]:
-        check_tls_clients(f"{host}.{DOMAIN}")
+        check_tls_clients(f"{host}.{DOMAIN}", "ca.crt", "ops.key")
     print("chart: three voters and a nonvoter answer curl, Python and Node.js", flush=True)
 
     for pod in reversed(pods):
@@ -181,6 +186,7 @@ def check_compose():
 
 check_values()
 start_kubernetes()
+check_all_features()
 create_secrets()
 check_chart()
 check_compose()

@@ -12,7 +12,7 @@ done
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 export ARCH=$(go env GOARCH) DIST=$work/dist OLD=$work/old DEBIAN=$PWD/bin/debian.tar
-release() { "$tool" -version "$1" -platforms "linux/$ARCH" -time 1700000000 -out "$2" >/dev/null; }
+release() { "$tool" -version "$1" -commit 0123abc -platforms "linux/$ARCH" -time 1700000000 -out "$2" >/dev/null; }
 release v0.0.2 "$DIST"
 tar -xzf "$DIST/pemba_0.0.2_linux_$ARCH.tar.gz" -C "$work" --strip-components 1
 PATH=$work:$PATH
@@ -22,7 +22,7 @@ isolated() {
 	WORK=$(mktemp -d -p "$work") unshare --net --mount --pid --kill-child --mount-proc sh -c 'ip link set lo up && "$@"' sh "$@"
 }
 
-for part in ${PARTS:-workflows reproducible packages image pods}; do
+for part in ${PARTS:-workflows reproducible packages image secured pods}; do
 	echo "== $part"
 	case $part in
 	workflows) actionlint .github/workflows/*.yml ;;
@@ -39,7 +39,7 @@ for part in ${PARTS:-workflows reproducible packages image pods}; do
 		isolated deploy/test/packages.sh
 		;;
 	image) isolated deploy/test/image.sh ;;
-	pods) isolated python3 -B deploy/test/pods.py ;;
+	secured | pods) isolated python3 -B "deploy/test/$part.py" ;;
 	*) echo "$0: there is no test $part" >&2 && exit 2 ;;
 	esac
 done

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -30,12 +31,11 @@ type dependencies map[string]*module
 
 // findDependencies returns the modules that any of the programs contains.
 func findDependencies(programs []program) (dependencies, error) {
-	env, err := programs[0].goCommand("env", "GOVERSION", "GOROOT")
+	version, err := programs[0].goCommand("env", "GOVERSION")
 	if err != nil {
 		return nil, err
 	}
-	version, root, _ := strings.Cut(strings.TrimSpace(string(env)), "\n")
-	deps := dependencies{"stdlib": {version: strings.TrimPrefix(version, "go"), dir: root, dirs: map[string]bool{".": true}}}
+	deps := dependencies{}
 	for _, p := range programs {
 		out, err := p.goCommand("list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}\t{{.Version}}\t{{.Dir}}\t{{$.ImportPath}}{{end}}{{end}}", mainPackage)
 		if err != nil {
@@ -52,6 +52,12 @@ func findDependencies(programs []program) (dependencies, error) {
 			}
 		}
 	}
+	// The Go of Debian and of Homebrew has no licence in GOROOT. The Go project's modules have the same files.
+	sys := deps["golang.org/x/sys"]
+	if sys == nil {
+		return nil, errors.New("golang.org/x/sys is no dependency; take the licence of the standard library from another module")
+	}
+	deps["stdlib"] = &module{version: strings.TrimPrefix(strings.Fields(string(version))[0], "go"), dir: sys.dir, dirs: map[string]bool{".": true}}
 	return deps, nil
 }
 
@@ -59,7 +65,7 @@ var noticeFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)([-
 
 // notices returns the licences and notices of all modules and of the console's npm packages. A module without any is an error.
 func (deps dependencies) notices() ([]byte, error) {
-	out := []byte("pemba contains the following software of others.\n")
+	out := []byte("pemba contains the following software of others, unchanged.\nTo get the source code of a Go module, run \"go mod download MODULE@VERSION\".\n")
 	section := func(title, file string) error {
 		text, err := os.ReadFile(file)
 		out = fmt.Appendf(out, "\n======== %s\n\n%s\n", title, bytes.TrimSpace(text))

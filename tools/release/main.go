@@ -25,12 +25,14 @@ var versionPattern = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z]+(\.[0-9A-Z
 // A release collects the files to publish.
 type release struct {
 	version string // without "v"
+	commit  string // "" = unknown
 	time    time.Time
 	files   map[string][]byte // by name
 }
 
 func main() {
 	version := flag.String("version", "", "version of the release, such as v1.2.3")
+	commit := flag.String("commit", "", "commit that \"pemba version\" prints")
 	platforms := flag.String("platforms", "", "OS/ARCH, separated by spaces")
 	seconds := flag.Int64("time", 0, "time of all files, in seconds since 1970")
 	out := flag.String("out", "dist", "directory for the files; it must not exist")
@@ -40,7 +42,7 @@ func main() {
 	if !versionPattern.MatchString(*version) {
 		log.Fatalf("version %q: expected one such as v1.2.3 or v1.2.3-rc.1", *version)
 	}
-	r := &release{version: (*version)[1:], time: time.Unix(*seconds, 0).UTC(), files: map[string][]byte{}}
+	r := &release{version: (*version)[1:], commit: *commit, time: time.Unix(*seconds, 0).UTC(), files: map[string][]byte{}}
 	if err := r.assemble(strings.Fields(*platforms)); err != nil {
 		log.Fatal(err)
 	}

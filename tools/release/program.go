@@ -9,7 +9,10 @@ import (
 	"strings"
 )
 
-const mainPackage = "./cmd/pemba"
+const (
+	mainPackage    = "./cmd/pemba"
+	commitVariable = "github.com/pemba-authz/pemba/bench.releaseCommit"
+)
 
 // A program is pemba, built for one platform.
 type program struct {
@@ -42,7 +45,7 @@ func (r *release) build(platform string) (p program, err error) {
 	}
 	defer os.RemoveAll(dir)
 	file := filepath.Join(dir, "pemba")
-	if _, err := p.goCommand("build", "-ldflags=-s -w -X main.Version=v"+r.version, "-o", file, mainPackage); err != nil {
+	if _, err := p.goCommand("build", "-ldflags=-s -w -X main.Version=v"+r.version+" -X "+commitVariable+"="+r.commit, "-o", file, mainPackage); err != nil {
 		return p, err
 	}
 	p.data, err = os.ReadFile(file)

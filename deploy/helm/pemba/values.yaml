@@ -26,7 +26,7 @@ tls:
   # Everybody who gets a certificate with the nodes' name from it can act as a node.
   # Default: an authority for this release only.
   issuerRef: {}
-  # More names for cert-manager's certificate, such as that of a load balancer.
+  # More DNS names for cert-manager's certificate, such as that of a load balancer.
   extraNames: []
 
 keys:

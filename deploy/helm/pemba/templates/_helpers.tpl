@@ -2,6 +2,7 @@
 {{- define "pemba.name" -}}
 {{- $name := .Values.fullnameOverride | default (contains "pemba" .Release.Name | ternary .Release.Name (print .Release.Name "-pemba")) -}}
 {{- if gt (len $name) 43 }}{{ fail (printf "the name %q has more than 43 characters; set fullnameOverride" $name) }}{{ end -}}
+{{- if not (regexMatch "^[a-z][-a-z0-9]*$" $name) }}{{ fail (printf "%q cannot be the name of a Service; set fullnameOverride" $name) }}{{ end -}}
 {{- $name -}}
 {{- end }}
 
