@@ -2,7 +2,9 @@ package client
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"strings"
 
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -27,6 +29,8 @@ const (
 // admit answers the check that a request needs. err is the error of the rule that made it.
 func admit(ctx context.Context, c Checker, r CheckRequest, err error) admission {
 	switch {
+	case isInvalidID(err):
+		return invalid
 	case err != nil:
 		logUndecided(ctx, err)
 		return undecided
@@ -44,6 +48,12 @@ func admit(ctx context.Context, c Checker, r CheckRequest, err error) admission 
 		return granted
 	}
 	return refused
+}
+
+// isInvalidID reports whether a rule failed because package tuple refused an ID.
+func isInvalidID(err error) bool {
+	var e *tuple.FieldError
+	return errors.As(err, &e) && strings.HasSuffix(e.Field, ".id")
 }
 
 // logUndecided logs why there is no decision, unless the caller has left.

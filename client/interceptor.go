@@ -15,8 +15,9 @@ type Rules map[string]Rule
 // A Rule is the check that a gRPC method needs. The zero Rule refuses every call.
 type Rule struct {
 	// Check returns the check that a request needs. If its Subject has no ID, the caller is
-	// unknown. If Check returns an error, there is no decision. If the method receives a
-	// stream, request is nil, and the method must check each message itself.
+	// unknown. If Check returns an error, there is no decision, unless it is package tuple's
+	// error about an ID. If the method receives a stream, request is nil, and the method must
+	// check each message itself.
 	Check func(ctx context.Context, request any) (CheckRequest, error)
 
 	// NotFound refuses calls with NOT_FOUND instead of PERMISSION_DENIED, so that callers do

@@ -27,7 +27,7 @@ type Guard struct {
 
 // Require returns a handler that calls next only if access is allowed. rule returns the check
 // that a request needs. If its Subject has no ID, the caller is unknown. If rule returns an
-// error, there is no decision.
+// error, there is no decision, unless it is package tuple's error about an ID; see Guard.Invalid.
 func Require(c Checker, rule func(*http.Request) (CheckRequest, error), next http.Handler) *Guard {
 	return &Guard{checker: c, rule: rule, next: next}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/pemba-authz/pemba/client"
@@ -49,6 +50,25 @@ func TestRequire_CallsTheHandlerOnlyIfAllowed(t *testing.T) {
 			r.Header.Set("X-User", ask.user)
 			if guard.ServeHTTP(w, r); w.Code != ask.want {
 				t.Errorf("%q, %s: status %d, want %d", ask.user, ask.permission, w.Code, ask.want)
+			}
+		}
+	}
+}
+
+func TestRequire_RefusesObjectsThatCannotExist(t *testing.T) {
+	c := pembatest.Client(t, "testdata/policy.yaml")
+	for _, parses := range []bool{false, true} {
+		guard := client.Require(c, func(r *http.Request) (client.CheckRequest, error) {
+			check, err := question("ann", "view")
+			if check.Object.ID = r.URL.Path[1:]; parses {
+				check.Object, err = tuple.ParseObject("doc:" + check.Object.ID)
+			}
+			return check, err
+		}, nil)
+		for _, id := range []string{"a%20b", "a%23b", "*", "", "%00", "%ff", "a%0Ab", strings.Repeat("a", tuple.MaxIDLen+1)} {
+			w := httptest.NewRecorder()
+			if guard.ServeHTTP(w, httptest.NewRequest("GET", "/"+id, nil)); w.Code != http.StatusBadRequest {
+				t.Errorf("%.20q, parsed %t: status %d", id, parses, w.Code)
 			}
 		}
 	}
