@@ -93,6 +93,10 @@ func (a *Access) note() string {
 	return ""
 }
 
+// verbs are the names of permissions that can follow "could". Names such as membership or can_view cannot.
+var verbs = strings.Fields(`access administer approve create delete download edit erase export get inspect list manage move
+	open publish read share start stop transfer update upload use view write`)
+
 // Summary returns the impact in one line, such as "38 users could view and edit page:home"; "" = none.
 // If it is incomplete, the line is a warning without numbers.
 func (r *Result) Summary() string {
@@ -107,12 +111,13 @@ func (r *Result) Summary() string {
 			if a.Count == 0 {
 				continue
 			}
-			verb, preposition := [...]string{" could ", " could no longer ", " may gain or lose "}[i], " "
-			if p.IsRelation {
-				verb, preposition = [...]string{" would be ", " would no longer be ", verb}[i], " of "
-			}
-			if a == &p.Uncertain {
-				preposition = " on "
+			verb, preposition := [...]string{" would gain ", " would lose ", " may gain or lose "}[i], " on "
+			switch {
+			case a == &p.Uncertain:
+			case p.IsRelation:
+				verb, preposition = [...]string{" would be ", " would no longer be "}[i], " of "
+			case slices.Contains(verbs, p.Name):
+				verb, preposition = [...]string{" could ", " could no longer "}[i], " "
 			}
 			c := clause{a.who() + verb, preposition + a.what()}
 			if names[c] == nil {

@@ -62,4 +62,8 @@ func TestSummary_NamesOneAndCountsMany(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
+	noun := &Result{Permissions: []Permission{{Member: Member{"policy", "membership"}, IsComplete: true, Gained: all, Lost: some(2, 2, 1)}}}
+	if got, want := noun.Summary(), "all users would gain membership on policy:p; user:ann would lose membership on 2 policies"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
 }
