@@ -68,6 +68,10 @@ func TestJSON_ALargeListIsAnErrorOrLines(t *testing.T) {
 			t.Fatalf("status %d: %.300s", reply.StatusCode, body)
 		}
 	}
+	export := jsonMethod{path: pembav1.TupleService_Export_FullMethodName, request: "{}"}
+	if _, body := export.post(t, url, "*/*"); !bytes.Contains(body, []byte(jsonLines)) || bytes.Contains(body, []byte("pages")) {
+		t.Errorf("Export has no pages, but its error is %.300s", body)
+	}
 	if _, body := read.post(t, url, jsonLines); bytes.Count(body, []byte(`"anna"`)) != 3002 {
 		t.Errorf("the lines have %d tuples", bytes.Count(body, []byte(`"anna"`)))
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"mime"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -21,6 +22,12 @@ import (
 
 const jsonLines = "application/x-ndjson"
 
+// pagedMethods are the methods with a stream whose limit selects a page.
+var pagedMethods = []string{
+	pembav1.PermissionService_ListObjects_FullMethodName, pembav1.PermissionService_ListSubjects_FullMethodName,
+	pembav1.TupleService_Read_FullMethodName, pembav1.AuditService_ReadAuditTrail_FullMethodName,
+}
+
 // serveJSONStream answers plain JSON for a method that returns a stream of response.
 func serveJSONStream(next http.Handler, w http.ResponseWriter, r *http.Request, response protoreflect.MessageDescriptor) {
 	ctx, cancel := context.WithCancel(r.Context())
@@ -31,7 +38,10 @@ func serveJSONStream(next http.Handler, w http.ResponseWriter, r *http.Request, 
 		request = []byte("{}")
 	}
 	if !prefersLines(r.Header) && !isEndless(r.URL.Path, request) {
-		s.document = newJSONDocument(response)
+		s.document, s.fix = newJSONDocument(response), `ask for lines with "Accept: `+jsonLines+`"`
+		if slices.Contains(pagedMethods, r.URL.Path) {
+			s.fix += `, or for pages with "limit"`
+		}
 	}
 	r = r.WithContext(ctx)
 	r.Header.Set("Content-Type", "application/connect+json")
@@ -86,6 +96,7 @@ type jsonStream struct {
 	ctx      context.Context
 	cancel   func()        // ends the call
 	document *jsonDocument // nil = lines
+	fix      string        // what to do if the document is too large
 	rest     bytes.Buffer  // an incomplete frame
 	begun    bool          // the status is written
 	refused  bool          // the document was too large, and the error is written
@@ -133,7 +144,7 @@ func (s *jsonStream) writeMessage(message json.RawMessage) error {
 	if err != nil {
 		return err
 	}
-	if e := guard.BufferResponse(s.ctx, added, `ask for pages with "limit", or for lines with "Accept: `+jsonLines+`"`); e != nil {
+	if e := guard.BufferResponse(s.ctx, added, s.fix); e != nil {
 		s.refused = true
 		s.cancel()
 		guard.WriteConnectError(s.ResponseWriter, &http.Request{Header: http.Header{"Content-Type": {"application/json"}}}, statusOf(e))
