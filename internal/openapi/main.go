@@ -65,7 +65,7 @@ func convert(nativeFile, iamFile, to string) error {
 		}
 		doc.Paths.Set(path, item)
 	}
-	doc.Info = &openapi3.Info{Title: "pemba.v1", Version: "v1", Description: "The API of pemba as JSON over HTTP/1.1. A list is one document, or one result per line with " +
+	doc.Info = &openapi3.Info{Title: "pemba.v1", Version: "v1", Description: "The API of pemba as JSON over HTTP/1.1. A list is one document, or one message per line with " +
 		"Accept: application/x-ndjson. Streams without end are always lines."}
 	bearer := &openapi3.SecuritySchemeRef{Value: openapi3.NewSecurityScheme().WithType("http").WithScheme("bearer")}
 	doc.Components.SecuritySchemes = openapi3.SecuritySchemes{"key": bearer, "iamToken": bearer}
@@ -91,7 +91,7 @@ func describeStream(path string, response *openapi3.Response) {
 	if line.Schema.Ref != "" || !strings.HasPrefix(line.Schema.Value.Title, "Stream result") {
 		return
 	}
-	const lines = "One result per line. If the stream fails, the last line has the error."
+	const lines = "One message per line. If the stream fails, the last line has the error."
 	response.Content = openapi3.Content{"application/x-ndjson": line}
 	if path == pembav1.TupleService_Watch_FullMethodName {
 		response.WithDescription(lines)
@@ -102,7 +102,8 @@ func describeStream(path string, response *openapi3.Response) {
 	if path == pembav1.AuditService_ReadAuditTrail_FullMethodName {
 		when += ", or with follow"
 	}
-	response.WithDescription("All messages of the stream, merged into one document. If that is too large, the error has the reason RESPONSE_TOO_LARGE.\n\n" +
+	response.WithDescription("One document: a page if the request has a limit, otherwise all results. A failure is an error, never a shorter list. " +
+		"If the document would be too large, the error has the reason RESPONSE_TOO_LARGE.\n\n" +
 		when + ": " + lines)
 }
 
@@ -110,7 +111,10 @@ const errorName = "Error"
 
 // errorSchema describes errors, which have the form of the Connect protocol.
 func errorSchema() *openapi3.Schema {
-	detail := openapi3.NewObjectSchema().WithProperty("type", openapi3.NewStringSchema()).WithProperty("value", openapi3.NewStringSchema())
+	debug := openapi3.NewObjectSchema().WithProperty("reason", openapi3.NewStringSchema()).WithAnyAdditionalProperties()
+	debug.Description = "The detail as JSON. That of the type google.rpc.ErrorInfo has the reason."
+	detail := openapi3.NewObjectSchema().WithProperty("type", openapi3.NewStringSchema()).WithProperty("value", openapi3.NewStringSchema()).
+		WithProperty("debug", debug)
 	return openapi3.NewObjectSchema().WithProperty("code", openapi3.NewStringSchema()).WithProperty("message", openapi3.NewStringSchema()).
 		WithProperty("details", openapi3.NewArraySchema().WithItems(detail))
 }

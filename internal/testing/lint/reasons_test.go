@@ -4,18 +4,18 @@ import (
 	"go/ast"
 	"go/token"
 	"regexp"
+	"slices"
 	"strconv"
-	"strings"
 	"testing"
 )
 
 // reason looks like an error's reason: upper snake case with at least one "_".
 var reason = regexp.MustCompile(`^[A-Z]+(_[A-Z]+)+$`)
 
-func TestReasons_AreDocumentedInTheProto(t *testing.T) {
-	documented := read(t, "proto/pemba/v1/error.proto")
+func TestReasons_AreDocumented(t *testing.T) {
+	documented := regexp.MustCompile(`[A-Z_]+`).FindAllString(read(t, "docs/reference/errors.md"), -1)
 	for _, f := range goFiles(t) {
-		if f.test || !within(f.dir, []string{"internal/authz", "internal/api/native"}) {
+		if f.test || f.dir != "internal/iam" && !within(f.dir, []string{"internal/authz", "internal/api/native", "internal/api/guard"}) {
 			continue
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
@@ -24,8 +24,8 @@ func TestReasons_AreDocumentedInTheProto(t *testing.T) {
 				return true
 			}
 			text, _ := strconv.Unquote(lit.Value)
-			if reason.MatchString(text) && !strings.Contains(documented, text) {
-				t.Errorf("%s: reason %s is not documented in error.proto", f.line(lit), text)
+			if reason.MatchString(text) && !slices.Contains(documented, text) {
+				t.Errorf("%s: reason %s is not documented: add it to error.proto or iam.Error, and run 'make proto docs'", f.line(lit), text)
 			}
 			return true
 		})

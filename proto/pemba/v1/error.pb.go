@@ -34,101 +34,154 @@ type Error struct {
 	// Stable identifier for programs.
 	//
 	// The request is wrong (INVALID_ARGUMENT):
-	//   - MISSING_FIELD, INVALID_FIELD, TOO_MANY, TOO_LONG: see field and fix;
-	//   - RESPONSE_TOO_LARGE: a list does not fit into one JSON document; ask for pages
-	//     or lines;
-	//   - UNKNOWN_TYPE, UNKNOWN_RELATION: the schema does not have the type or relation
-	//     of a check or filter;
-	//   - NOT_IN_SCHEMA: the schema does not allow the tuple;
-	//   - INVALID_CONTEXT: a caveat cannot use a value of the context;
-	//   - INVALID_SCHEMA: the metadata has line, column and hint;
-	//   - DUPLICATE_UPDATE, INVALID_WRITE, TOO_LARGE: of a write;
-	//   - MODEL_TOO_LARGE: the model of a store is empty or has more than 256 KiB;
-	//   - BROAD_FILTER: a deletion's filter has a type without an ID, and "all" is not set;
-	//   - TOO_MANY_MATCHES, NOT_ATOMIC, CONFLICT: of deletions through the SpiceDB API;
-	//   - MALFORMED_TOKEN, FOREIGN_TOKEN, OLD_INCARNATION, OTHER_TENANT: the token is
-	//     malformed, or belongs to another cluster, to this one before it was
-	//     restored, or to another tenant;
-	//   - MALFORMED_CURSOR, OTHER_REQUEST: the cursor is malformed, or belongs to
-	//     another request.
+	//   - MISSING_FIELD: a required field is empty.
+	//   - INVALID_FIELD: a value is not valid; the error names the field.
+	//   - UNKNOWN_FIELD: this server does not know a field of the request.
+	//   - MALFORMED_REQUEST: the request cannot be read, for example JSON with an unknown field.
+	//   - TOO_MANY: a list of the request has too many items.
+	//   - TOO_LONG: a value or the whole request has too many bytes.
+	//   - RESPONSE_TOO_LARGE: a list does not fit into one JSON document; ask for pages or lines.
+	//   - UNKNOWN_TYPE, UNKNOWN_RELATION: the schema does not have this type, relation or
+	//     permission.
+	//   - NOT_IN_SCHEMA: the schema does not allow the tuple.
+	//   - INVALID_CONTEXT: a caveat cannot use a value of the context.
+	//   - INVALID_SCHEMA: the schema has an error; the metadata has line, column and hint.
+	//   - DUPLICATE_UPDATE: a write changes the same tuple twice.
+	//   - INVALID_WRITE: the write cannot be applied as it is; change or split it.
+	//   - TOO_LARGE: the write or schema does not fit into one command.
+	//   - BROAD_FILTER: a deletion's filter has a type without an ID, and "all" is not set.
+	//   - MALFORMED_TOKEN: the text is not a consistency token.
+	//   - FOREIGN_TOKEN: the token belongs to another cluster.
+	//   - OLD_INCARNATION: the token is from before a restore of this cluster.
+	//   - OTHER_TENANT: the token belongs to another tenant.
+	//   - MALFORMED_CURSOR: the text is not a cursor of this cluster.
+	//   - OTHER_REQUEST: the cursor belongs to another request.
+	//   - GRPC_ONLY: the method takes a stream, so it is not available as JSON.
+	//   - WRONG_PROTOCOL: gRPC arrived over HTTP/1.1, or other HTTP over HTTP/2; check the proxy.
+	//   - WRONG_METHOD: the path does not support this HTTP method.
+	//   - UNKNOWN_PATH (NOT_FOUND): the server has nothing at this path.
 	//
 	// Authentication failed (UNAUTHENTICATED):
-	//   - NO_KEY: the server requires a key in the form "authorization: Bearer KEY",
-	//     but the request has none;
-	//   - WRONG_KEY: the key is not valid. Open streams also end with this reason,
-	//     within seconds after their key was revoked;
-	//   - EXPIRED_KEY: the key is no longer valid;
-	//   - INVALID_ID_TOKEN: the server's OpenID issuer has not signed the token for this
-	//     server, or it has expired.
+	//   - NO_KEY: the server requires "authorization: Bearer KEY", but the request has no key.
+	//   - WRONG_KEY: the key is not valid. Open streams also end with this reason, within seconds
+	//     after their key was revoked.
+	//   - EXPIRED_KEY: the key has expired.
+	//   - INVALID_ID_TOKEN: the server's OpenID issuer has not signed the token for this server,
+	//     or it has expired.
 	//
 	// The caller may not do this (PERMISSION_DENIED):
-	//   - MISSING_SCOPE: the metadata has the scope that the method requires;
-	//   - TENANT_OUT_OF_SCOPE: the caller may not create a tenant with this name. Existing
-	//     tenants that the caller may not use are UNKNOWN_TENANT;
+	//   - MISSING_SCOPE: the caller lacks the scope that the metadata names.
+	//   - TENANT_OUT_OF_SCOPE: the caller may not create a tenant with this name. An existing
+	//     tenant that it may not use is UNKNOWN_TENANT.
+	//   - RESERVED_TENANT: tenants whose names begin with "_" belong to pemba.
 	//   - UNLISTED_CALLER: the keys file has no line for the certificate or ID token.
+	//   - FOREIGN_ORIGIN: the request comes from a web page that --allow-origin does not name.
+	//   - FOREIGN_HOST: the node has no keys, and the Host header does not name its machine.
 	//
-	// The request is valid but cannot be executed in the current state:
-	//   - UNKNOWN_TENANT (NOT_FOUND), RESERVED_TENANT (PERMISSION_DENIED);
-	//   - NO_SCHEMA (FAILED_PRECONDITION): write one first;
-	//   - TUPLE_EXISTS, TENANT_EXISTS (ALREADY_EXISTS), PRECONDITION_FAILED,
-	//     SCHEMA_CHANGED, SCHEMA_ORPHANS_TUPLES, REQUEST_ID_REUSED,
-	//     REQUEST_ID_TOO_OLD, TOO_MANY_REPLACED (FAILED_PRECONDITION): of a write;
-	//   - TENANT_HAS_MODELS (FAILED_PRECONDITION): the tenant is an OpenFGA store, whose
-	//     schema changes only with a new model;
-	//   - MODEL_CONFLICT, MODELS_FULL (FAILED_PRECONDITION): a store has another model with
-	//     this ID or a later one, or 128 MiB of models;
-	//   - NO_MODEL, UNKNOWN_MODEL, TUPLE_DIFFERS, TUPLE_MISSING, OTHER_TYPE, START_TOO_OLD,
-	//     HISTORY_MOVED: only of the OpenFGA API, which has its own codes for them;
-	//   - NO_AUDIT_TRAIL (FAILED_PRECONDITION): the node keeps none;
-	//   - LEVEL (FAILED_PRECONDITION): a node of the cluster runs a version that
-	//     does not support this write, or is too old to join;
-	//   - OLD_REPLICA (FAILED_PRECONDITION): this server does not let programs with this
-	//     version of pemba copy tenants;
-	//   - IMPORT_CONFLICT (FAILED_PRECONDITION): another import with this ID has
-	//     started;
-	//   - TENANT_RESTORING, RESTORE_CONFLICT, RESTORE_INCOMPLETE (FAILED_PRECONDITION): the
-	//     tenant is being restored, or from other data, or lacks tuples;
-	//   - TOO_MANY_IMPORTS (FAILED_PRECONDITION): the tenant has too many unfinished
-	//     imports;
-	//   - UNKNOWN_NODE, NO_ANSWER, NOT_FRESH, OTHER_DISK, OTHER_CLUSTER,
-	//     OTHER_FOUNDERS, REMOVED, ADDRESS_IN_USE, NO_NODE_PORT, NOT_CAUGHT_UP, NOT_A_VOTER,
-	//     LAST_VOTER, QUORUM, SILENT, TRANSFERRING, HEIR_FAILED (FAILED_PRECONDITION): of an
-	//     operation on the members;
-	//   - CHANGES_UNAVAILABLE (OUT_OF_RANGE): neither the history nor the audit trail has
-	//     all of the requested changes;
-	//   - TOKEN_AHEAD, TOKEN_TOO_OLD, CURSOR_TOO_OLD (OUT_OF_RANGE): the revision does
-	//     not exist yet, or is no longer readable;
-	//   - DEPTH_LIMIT, NESTING_LIMIT, READS_LIMIT, NODES_LIMIT, TIME_LIMIT,
-	//     NEGATIVE_CYCLE, CAVEAT_FAILED (FAILED_PRECONDITION): the check cannot be
-	//     decided;
-	//   - EXPENSIVE (FAILED_PRECONDITION): the request takes more than about a
-	//     millisecond, and the request has the header "pemba-cheap-only".
+	// The data does not allow the request (FAILED_PRECONDITION):
+	//   - UNKNOWN_TENANT (NOT_FOUND): there is no such tenant.
+	//   - NO_SCHEMA: the tenant has no schema; write one first.
+	//   - TUPLE_EXISTS, TENANT_EXISTS (ALREADY_EXISTS): what the request creates exists already.
+	//   - PRECONDITION_FAILED: a precondition of the write is not met.
+	//   - SCHEMA_CHANGED: the schema has changed since if_unchanged_since.
+	//   - SCHEMA_ORPHANS_TUPLES: the new schema does not allow some stored tuples.
+	//   - REQUEST_ID_REUSED: another write had this request ID.
+	//   - REQUEST_ID_TOO_OLD: it is no longer known whether the write with this request ID took
+	//     effect; read the data to find out.
+	//   - TOO_MANY_REPLACED: the write would replace too many tuples.
+	//   - TENANT_HAS_MODELS: the tenant is an OpenFGA store, whose schema changes only with a new
+	//     model.
+	//   - IMPORT_CONFLICT: another import with this ID has started.
+	//   - TOO_MANY_IMPORTS: the tenant has too many unfinished imports.
+	//   - TENANT_RESTORING: the tenant is being restored.
+	//   - RESTORE_CONFLICT: the tenant was created from other data than this restore has.
+	//   - RESTORE_INCOMPLETE: the restored tenant still lacks tuples.
+	//   - NO_AUDIT_TRAIL: the node keeps no audit trail.
+	//   - LEVEL: a member runs a version that does not support this write, or a node is too old
+	//     to join.
+	//   - OLD_REPLICA: the replica's version of pemba is older than this server allows.
+	//   - CHANGES_UNAVAILABLE (OUT_OF_RANGE): neither the history nor the audit trail has all of
+	//     the requested changes.
+	//   - TOKEN_AHEAD (OUT_OF_RANGE): the token's revision does not exist yet.
+	//   - TOKEN_TOO_OLD, CURSOR_TOO_OLD (OUT_OF_RANGE): the revision is no longer in the history.
 	//
-	// The server cannot execute the request now:
-	//   - NOT_READY, STALE, NO_LEADER, DISK_FULL, SCHEMA_BUSY, SHUTTING_DOWN
-	//     (UNAVAILABLE), OVERLOADED, TOO_MANY_READS, TOO_MANY_STREAMS,
-	//     TOO_MANY_REQUESTS, TOO_MANY_CONNECTIONS, TOO_MANY_BYTES (RESOURCE_EXHAUSTED).
-	//     TOO_MANY_*: the caller holds its share of a limit. OVERLOADED: too many
-	//     writes are waiting, or too many requests that take more than about a
-	//     millisecond, and this caller has the most;
-	//   - RATE_LIMIT, READS_RATE_LIMIT (RESOURCE_EXHAUSTED): the caller is over its limit
-	//     of requests, or of tuples read, per second on this node;
-	//   - RIGHTS_CHANGED (UNAVAILABLE): the stream ended because what the caller may do has
-	//     changed; open it again;
-	//   - ISSUER_UNAVAILABLE (UNAVAILABLE): the keys of the OpenID issuer cannot be fetched;
-	//   - AUDIT_INCOMPLETE (UNAVAILABLE): the node is fetching records of the audit trail
-	//     from other members;
-	//   - TENANT_FULL (RESOURCE_EXHAUSTED): the tenant has reached its limit; see
-	//     TenantService.SetTenantLimit;
-	//   - STORE_FULL (RESOURCE_EXHAUSTED): a voter uses 65 % of its memory limit, or the
-	//     tenant has 1,056,964,608 tuple versions. Deletions still work and, up to
-	//     1,073,741,824 versions, writes that also delete tuples. Deleted tuples count
-	//     until no readable revision contains them;
-	//   - SLOW_READER (RESOURCE_EXHAUSTED): the stream ended because its client read
-	//     nothing for too long; for a Watch, the metadata has the token to resume
-	//     from;
-	//   - UNKNOWN_OUTCOME (UNKNOWN): it is unknown whether a write happens;
-	//   - DEADLINE_EXCEEDED, CANCELED, INTERNAL: as the codes of that name.
+	// There is no decision (FAILED_PRECONDITION):
+	//   - DEPTH_LIMIT: a chain of tuples is longer than --max-depth.
+	//   - NESTING_LIMIT: too many operators are nested along a chain of tuples.
+	//   - READS_LIMIT: the request reads too many tuples.
+	//   - NODES_LIMIT: the tree of an expansion has too many nodes.
+	//   - TIME_LIMIT: the caveats take too long.
+	//   - NEGATIVE_CYCLE: the permission depends on its own negation.
+	//   - CAVEAT_FAILED: a caveat cannot be evaluated.
+	//   - EXPENSIVE: the request has the header "pemba-cheap-only" and takes more than about a
+	//     millisecond.
+	//
+	// The members cannot change in this way (FAILED_PRECONDITION):
+	//   - UNKNOWN_NODE: there is no such member.
+	//   - NO_ANSWER: no node answers at this address.
+	//   - NO_NODE_PORT: the node was started without --raft-addr.
+	//   - NOT_FRESH: the node is not new, or the address belongs to several nodes.
+	//   - OTHER_DISK: a member with this ID has another data directory.
+	//   - OTHER_CLUSTER: the node's data belongs to another cluster.
+	//   - OTHER_FOUNDERS: the nodes differ in --bootstrap-expect.
+	//   - COPIED: another node runs with a copy of the same data directory.
+	//   - REMOVED: the node was removed; it can join again with a new data directory.
+	//   - ADDRESS_IN_USE: another member has this address.
+	//   - NOT_CAUGHT_UP: the node has not caught up yet.
+	//   - NOT_A_VOTER: only a voter can become the leader.
+	//   - LAST_VOTER: the node is the only voter.
+	//   - QUORUM: without this node, no majority of the voters is reachable.
+	//   - TRANSFERRING: a transfer of leadership is in progress.
+	//   - SILENT: the node that should become the leader does not answer.
+	//   - HEIR_FAILED: an earlier transfer of leadership to this node failed.
+	//
+	// The server cannot answer now (UNAVAILABLE):
+	//   - NOT_READY: the node is still catching up; try another one.
+	//   - STALE: the node has had no contact with a leader for too long; try another one.
+	//   - NO_LEADER: the cluster has no leader.
+	//   - SHUTTING_DOWN: the node is stopping; try another one.
+	//   - DISK_FULL: the node accepts no writes because its disk is almost full.
+	//   - SCHEMA_BUSY: the schema keeps changing during the request.
+	//   - RIGHTS_CHANGED: the stream ended because the caller's rights have changed; open it
+	//     again.
+	//   - ISSUER_UNAVAILABLE: the keys of the OpenID issuer cannot be fetched.
+	//   - AUDIT_INCOMPLETE: the node is fetching records of the audit trail from other members.
+	//   - UNKNOWN_OUTCOME (UNKNOWN): the write may or may not take effect; repeat it with the
+	//     same request ID.
+	//   - DEADLINE_EXCEEDED (DEADLINE_EXCEEDED): the deadline passed before the request was
+	//     finished.
+	//   - CANCELED (CANCELLED): the caller has canceled the request.
+	//   - INTERNAL (INTERNAL): a fault in pemba; see the node's log.
+	//
+	// A limit is reached (RESOURCE_EXHAUSTED):
+	//   - RATE_LIMIT: the caller sends more requests per second to this node than it may.
+	//   - READS_RATE_LIMIT: the caller reads more tuples per second on this node than it may.
+	//   - TOO_MANY_REQUESTS, TOO_MANY_READS, TOO_MANY_STREAMS, TOO_MANY_CONNECTIONS,
+	//     TOO_MANY_BYTES: the caller has used up its share of the node's limit.
+	//   - OVERLOADED: too many writes or expensive requests are waiting, and this caller has the
+	//     most.
+	//   - SLOW_READER: the stream ended because its client read nothing for too long. For a
+	//     Watch, the metadata has the token to resume from.
+	//   - TENANT_FULL: the tenant has reached its limit; see TenantService.SetTenantLimit.
+	//   - STORE_FULL: a voter uses 65 % of its memory limit, or the tenant has 1,056,964,608
+	//     tuple versions. Deletions still work and, up to 1,073,741,824 versions, writes that
+	//     also delete tuples. Deleted tuples count until they leave the history.
+	//
+	// Only in the APIs of SpiceDB and OpenFGA (INVALID_ARGUMENT):
+	//   - TOO_MANY_MATCHES: the filter of a deletion matches more tuples than its limit.
+	//   - NOT_ATOMIC: a deletion with preconditions does not fit into one write.
+	//   - CONFLICT (ABORTED): tuples that match the filter of a deletion keep being written.
+	//   - MODEL_TOO_LARGE: the model is empty or has more than 256 KiB.
+	//   - MODEL_CONFLICT (FAILED_PRECONDITION): the store has another model with this ID, or a
+	//     later one.
+	//   - MODELS_FULL (FAILED_PRECONDITION): the store has 128 MiB of models.
+	//   - NO_MODEL (FAILED_PRECONDITION): the store has no model.
+	//   - UNKNOWN_MODEL (NOT_FOUND): the store has no model with this ID.
+	//   - TUPLE_DIFFERS (ABORTED): the tuple exists with another condition.
+	//   - TUPLE_MISSING (FAILED_PRECONDITION): the tuple to delete does not exist.
+	//   - OTHER_TYPE: the token of ReadChanges belongs to a request for another type.
+	//   - START_TOO_OLD (OUT_OF_RANGE): start_time is no longer in the history.
+	//   - HISTORY_MOVED (UNAVAILABLE): the history was shortened during the request; try again.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	// Human-readable sentence. Not stable.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
