@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/validationfile"
 )
 
@@ -215,6 +216,20 @@ func TestDocs_LinksLeadToFilesAndHeadings(t *testing.T) {
 			}
 			if m[2] != "" && !anchors[target][m[2]] {
 				t.Errorf("%s: %s: there is no such heading", page, m[0])
+			}
+		}
+	}
+}
+
+// Commands in the text do not run, unlike those in console blocks.
+func TestDocs_CommandsInTheTextExist(t *testing.T) {
+	root := newRoot(&cli.Env{IO: &cli.IO{}})
+	root.InitDefaultHelpCmd()
+	command := regexp.MustCompile("`(?:bin/)?pemba((?: [a-z][a-z-]*)+)[` ]")
+	for _, page := range append(pages(t), "../../README.md") {
+		for _, m := range command.FindAllStringSubmatch(readSource(t, page), -1) {
+			if cmd, rest, err := root.Find(strings.Fields(m[1])); err != nil || len(rest) > 0 && cmd.HasSubCommands() {
+				t.Errorf("%s: there is no command pemba%s", page, m[1])
 			}
 		}
 	}
