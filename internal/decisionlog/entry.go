@@ -1,6 +1,7 @@
 package decisionlog
 
 import (
+	"bytes"
 	"encoding/json"
 	"strconv"
 	"sync"
@@ -110,12 +111,13 @@ func appendTime(d []byte, t time.Time) []byte {
 }
 
 // appendContext appends the context and the contextual tuples if they take at most limit bytes, and
-// otherwise a field that says that they were left out.
+// otherwise a field that says that they were left out. It also leaves out a context that is too long
+// for the native API, because no command could send that line again.
 func appendContext(d []byte, e *Entry, limit int) []byte {
 	start, fits := len(d), limit > 0
 	if fits && len(e.Context) > 0 {
-		text, err := json.Marshal(e.Context)
-		d, fits = append(append(d, `,"context":`...), text...), err == nil
+		text, err := marshalContext(e.Context)
+		d, fits = append(append(d, `,"context":`...), text...), err == nil && len(text) <= tuple.MaxContextLen
 	}
 	separator := `,"contextual":["`
 	for i := 0; i < len(e.Contextual) && fits && len(d)-start <= limit; i++ {
@@ -129,6 +131,15 @@ func appendContext(d []byte, e *Entry, limit int) []byte {
 		return append(d[:start], `,"context_omitted":true`...)
 	}
 	return d
+}
+
+// marshalContext is json.Marshal without the escapes for HTML, which take six bytes each.
+func marshalContext(context map[string]any) ([]byte, error) {
+	var text bytes.Buffer
+	encoder := json.NewEncoder(&text)
+	encoder.SetEscapeHTML(false)
+	err := encoder.Encode(context)
+	return bytes.TrimSpace(text.Bytes()), err
 }
 
 func appendSubject(d []byte, key string, s *tuple.Subject) []byte {

@@ -16,7 +16,8 @@ const (
 )
 
 // Open returns a Log that appends to a file with mode 0600. At half of size, the file replaces
-// name+".1" and a new one begins. A pipe or a device is used as it is. The caller closes the Log.
+// name+".1" and a new one begins. A new one also begins if another program renames or removes the
+// file. A pipe or a device is used as it is. The caller closes the Log.
 func Open(name string, size int64, c Config) (*Log, error) {
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
 		f, err := os.OpenFile(name, os.O_RDWR, 0) // O_WRONLY would wait for the reader of a pipe
@@ -93,9 +94,16 @@ func (r *rotatingFile) Write(lines []byte) (written int, err error) {
 	return written, err
 }
 
+// isMoved reports whether another program has renamed or removed the open file.
+func (r *rotatingFile) isMoved(open fs.FileInfo) bool {
+	named, err := os.Stat(r.name)
+	return errors.Is(err, fs.ErrNotExist) || err == nil && !os.SameFile(open, named)
+}
+
 // writeOrRotate writes the lines that fit into the file. If none does, it rotates the file.
 func (r *rotatingFile) writeOrRotate(lines []byte) (int, error) {
-	if r.file == nil {
+	wasOpen := r.file != nil
+	if !wasOpen {
 		if err := r.open(); err != nil {
 			return 0, err
 		}
@@ -103,6 +111,10 @@ func (r *rotatingFile) writeOrRotate(lines []byte) (int, error) {
 	info, err := r.file.Stat() // another program may have truncated it
 	if err != nil {
 		return 0, err
+	}
+	if wasOpen && !r.isCut && r.isMoved(info) {
+		r.close()
+		return 0, nil
 	}
 	room := min(max(r.limit-info.Size(), 0), int64(len(lines)))
 	end := bytes.LastIndexByte(lines[:room], '\n') + 1

@@ -19,7 +19,7 @@ type Kind uint8
 // The kinds of lines.
 const (
 	KindCheck     Kind = iota
-	KindList           // its question has only Object.Type and Permission
+	KindList           // its question has types and relations, but no IDs
 	KindIAM            // a question to the IAM, which is not parsed
 	KindMalformed      // a check that failed, and whose question cannot be parsed
 	KindDropped        // says how many lines were dropped
@@ -84,6 +84,9 @@ func Parse(text string) (Line, error) {
 	case f.List != "":
 		l.Kind = KindList
 		l.Object.Type, _, _ = strings.Cut(cmp.Or(f.Object, f.Type), ":")
+		subject, relation, _ := strings.Cut(cmp.Or(f.Subject, f.Type), "#")
+		l.Subject.Type, _, _ = strings.Cut(subject, ":")
+		l.Subject.Relation = relation
 	default:
 		if err := l.setQuestion(&f); err != nil && f.Error == "" {
 			return Line{}, err

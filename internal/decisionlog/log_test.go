@@ -105,11 +105,14 @@ func FuzzLog_RoundTrip(f *testing.F) {
 	})
 }
 
-func TestLog_OmitsContextThatIsTooLarge(t *testing.T) {
-	e := checkOf("a")
-	e.Context = map[string]any{"a": strings.Repeat("x", maxContextBytes)}
-	if checks, _ := readAll(t, written(t, Config{Context: true}, e)); !checks[0].IsContextOmitted || checks[0].Context != "" {
-		t.Errorf("got %.200v", checks[0])
+func TestLog_OmitsContextThatCannotBeSentAgain(t *testing.T) {
+	for size, isOmitted := range map[int]bool{tuple.MaxContextLen: false, tuple.MaxContextLen + 1: true} {
+		e := checkOf("a")
+		e.Context = map[string]any{"a": strings.Repeat("<", size-len(`{"a":""}`))}
+		checks, _ := readAll(t, written(t, Config{Context: true}, e))
+		if got := checks[0]; got.IsContextOmitted != isOmitted || isOmitted != (got.Context == "") {
+			t.Errorf("%d bytes: omitted is %v, and %d bytes are recorded", size, got.IsContextOmitted, len(got.Context))
+		}
 	}
 }
 
@@ -237,6 +240,26 @@ func TestOpen_RotatesWithinTheSize(t *testing.T) {
 			if want := fmt.Sprint(next - len(checks) + i); c.Object.ID != want {
 				t.Fatalf("line %d is about %s, want %s", i, c.Object.ID, want)
 			}
+		}
+	}
+}
+
+func TestRotatingFile_BeginsAgainAfterItIsMoved(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "log")
+	r := &rotatingFile{name: name, limit: MinSize}
+	defer r.close()
+	for i, move := range []func() error{
+		func() error { return nil },
+		func() error { return os.Remove(name) },
+		func() error { return os.Rename(name, name+".old") },
+		func() error { return errors.Join(os.Rename(name, name+".old"), os.WriteFile(name, nil, 0o644)) }, // as logrotate does
+	} {
+		if err := move(); err != nil {
+			t.Fatal(err)
+		}
+		_, err := fmt.Fprintln(r, i)
+		if got, _ := os.ReadFile(name); err != nil || string(got) != fmt.Sprintln(i) {
+			t.Fatalf("step %d: the file has %q, %v", i, got, err)
 		}
 	}
 }

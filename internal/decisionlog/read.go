@@ -2,6 +2,7 @@ package decisionlog
 
 import (
 	"bufio"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -36,7 +37,7 @@ func Read(r io.Reader, name string, warn func(string)) iter.Seq2[Line, error] {
 			line, err := Parse(text)
 			line.Number = number
 			switch {
-			case isLast && (err != nil || text[0] != '{'):
+			case isLast && (text[0] != '{' || !json.Valid(data)):
 				warn(fmt.Sprintf("%s:%d: skipped the last line, which does not end with a newline and may be truncated", name, number))
 			case err != nil:
 				yield(Line{}, fmt.Errorf("%s:%d: %w", name, number, err))
