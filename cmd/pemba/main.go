@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 	_ "time/tzdata" // caveats name time zones, and all nodes must know them, also in an image without files
 
 	"google.golang.org/grpc/grpclog"
@@ -82,7 +83,8 @@ func withSignals(parent context.Context) (context.Context, func()) {
 	go func() {
 		select {
 		case sig := <-signals:
-			signal.Stop(signals) // the next signal ends the process
+			// A later signal ends the process. timeout(1) sends each one twice: to the process and to its group.
+			time.AfterFunc(50*time.Millisecond, func() { signal.Stop(signals) })
 			number, _ := sig.(syscall.Signal)
 			cancel(signalError{number})
 		case <-ctx.Done():
