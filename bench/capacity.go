@@ -52,7 +52,8 @@ func (b Bound) exceeded(r *Result) string {
 }
 
 // FindCapacity doubles the rate of load, from load.Rate or a default, until it exceeds the bound, and
-// then bisects. A rate has to fail twice, so that a single stall does not end the search.
+// then bisects. A rate has to fail twice, so that a single stall does not end the search. The result
+// has to hold twice, because a server may allow a burst that lasts for one run.
 func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error) {
 	c := &Capacity{Bound: bound}
 	minRate := minArrivals / load.Duration.Seconds()
@@ -63,8 +64,8 @@ func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error
 	if err := warmUp(ctx, load, []Op{load.Op}); err != nil {
 		return nil, err
 	}
-	var best, failed Step // at the highest rate that held, and at the lowest that failed
-	for {
+	var s rateSearch
+	for ok := true; ok; load.Rate, ok = s.next(minRate) {
 		step, err := c.run(ctx, load)
 		if err == nil && step.Exceeded != "" {
 			step, err = c.run(ctx, load)
@@ -72,31 +73,53 @@ func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error
 		if err != nil {
 			return nil, err
 		}
-		if step.Exceeded == "" {
-			best, c.Rate = step, load.Rate
-		} else {
-			failed = step
-		}
-		switch {
-		case failed.Offered == 0:
-			load.Rate *= 2
-		case c.Rate == 0:
-			load.Rate /= 2
-		default:
-			load.Rate = math.Sqrt(c.Rate * failed.Offered)
-		}
-		if load.Rate < minRate || load.Rate > MaxRate || failed.Offered > 0 && failed.Offered <= c.Rate*resolution {
-			break
-		}
+		s.add(step)
 	}
-	if c.Rate == 0 {
-		best = failed
+	best := s.failed
+	if len(s.held) > 0 {
+		best = s.held[len(s.held)-1]
+		c.Rate = best.Offered
 	}
 	c.Best = Summarize([]Result{best.Result})
 	if err := c.Best.verify(load.Questions.population); err != nil {
 		return nil, err
 	}
-	return c, c.findLimit(ctx, load, &failed)
+	return c, c.findLimit(ctx, load, &s.failed)
+}
+
+// A rateSearch chooses the rates of FindCapacity.
+type rateSearch struct {
+	held        []Step // by ascending rate, all below that of failed
+	failed      Step   // at the lowest rate; zero = none has failed
+	isConfirmed bool   // the last of held has held twice
+}
+
+func (s *rateSearch) add(step Step) {
+	isRepeated := len(s.held) > 0 && s.held[len(s.held)-1].Offered == step.Offered
+	if isRepeated {
+		s.held = s.held[:len(s.held)-1]
+	}
+	if step.Exceeded != "" {
+		s.failed = step
+		return
+	}
+	s.held, s.isConfirmed = append(s.held, step), isRepeated
+}
+
+// next returns the rate of the next run. ok is false at the end of the search.
+func (s *rateSearch) next(minRate float64) (rate float64, ok bool) {
+	high := s.failed.Offered
+	if len(s.held) == 0 {
+		return high / 2, high/2 >= minRate
+	}
+	switch low := s.held[len(s.held)-1].Offered; {
+	case high == 0:
+		return 2 * low, 2*low <= MaxRate
+	case high > low*resolution:
+		return math.Sqrt(low * high), true
+	default:
+		return low, !s.isConfirmed
+	}
 }
 
 func (c *Capacity) run(ctx context.Context, load Load) (Step, error) {

@@ -113,6 +113,23 @@ func TestFindCapacity_EndsAtErrors(t *testing.T) {
 	})
 }
 
+func TestFindCapacity_IsNotMisledByABurst(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T) {
+		const capacity = 130 // and as many at once, like the limit of a key
+		tokens, last := float64(capacity), time.Now()
+		c := search(t, &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) { // there is one caller
+			if tokens, last = min(tokens+capacity*time.Since(last).Seconds(), capacity), time.Now(); tokens < 1 {
+				return nil, status.Error(codes.ResourceExhausted, "too many")
+			}
+			tokens--
+			return &pb.CheckResponse{}, nil
+		}}, 1, time.Second)
+		if c.Steps[1].Offered != 200 || c.Steps[1].Exceeded != "" || math.Abs(c.Rate/capacity-1) > 0.15 {
+			t.Errorf("found %.0f/s; the second run exceeded %q", c.Rate, c.Steps[1].Exceeded)
+		}
+	})
+}
+
 func TestLoad_RetriesOnTheNextNodeAndGivesUp(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		down := &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) { return nil, status.Error(codes.Unavailable, "down") }}

@@ -40,7 +40,7 @@ func (r *checkRequest) do(ctx context.Context, due time.Time, t *stats) error {
 		return t.checkFailed(&r.question, due, err)
 	}
 	t.answered(due, 1)
-	t.checked(&r.question, answer.GetDecision(), answer.GetWork().GetReads())
+	t.checked(&r.question, answer.GetDecision(), answer.GetWork())
 	t.sample.keep(Answered{r.question, t.op, answer.GetDecision()})
 	return nil
 }
@@ -117,7 +117,7 @@ func (t *stats) batch(questions []Question, due time.Time, results []*pb.BatchCh
 		if e := r.GetError(); e != nil {
 			t.rejected(&questions[i], e.GetMessage())
 		} else {
-			t.checked(&questions[i], r.GetDecision(), r.GetWork().GetReads())
+			t.checked(&questions[i], r.GetDecision(), r.GetWork())
 		}
 	}
 	i := t.sample.random.IntN(len(results))

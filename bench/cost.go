@@ -16,9 +16,12 @@ type Cost struct {
 	Permission string `json:"permission"` // "type#permission"
 	Checks     int64  `json:"checks"`
 	Allowed    int64  `json:"allowed"`
+	Cached     int64  `json:"cached"` // answered from the server's cache
 	Errors     int64  `json:"errors,omitempty"`
 	Error      string `json:"error,omitempty"` // an example
 	Latency
+
+	// Of the questions, without the cache. Report.AddTraffic sets them.
 	MeanReads float64 `json:"mean_reads"`
 	MaxReads  int64   `json:"max_reads"`
 }
@@ -27,7 +30,6 @@ type Cost struct {
 type costs []struct {
 	mu sync.Mutex // guards the rest
 	Cost
-	reads int64
 	times *hdrhistogram.Histogram // nil = no checks
 }
 
@@ -48,8 +50,7 @@ func newCoarseTimes() *hdrhistogram.Histogram {
 }
 
 // record adds a check. failure is the message of its error, "" = none.
-func (all costs) record(q *Question, latency time.Duration, d pb.Decision, reads int64, failure string) {
-	raise(&q.detail.maxReads, reads)
+func (all costs) record(q *Question, latency time.Duration, d pb.Decision, isCached bool, failure string) {
 	c := &all[q.detail.permission]
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,7 +58,10 @@ func (all costs) record(q *Question, latency time.Duration, d pb.Decision, reads
 		c.times = newCoarseTimes()
 	}
 	record(c.times, latency)
-	c.Checks, c.reads, c.MaxReads = c.Checks+1, c.reads+reads, max(c.MaxReads, reads)
+	c.Checks++
+	if isCached {
+		c.Cached++
+	}
 	if d == pb.Decision_DECISION_ALLOWED {
 		c.Allowed++
 	}
@@ -71,16 +75,16 @@ func (all costs) record(q *Question, latency time.Duration, d pb.Decision, reads
 // sumCosts returns the costs of several runs, the most frequent permission first.
 func sumCosts(rounds []Result) (all []Cost) {
 	for i := range rounds[0].costs {
-		sum, reads, times := Cost{Permission: rounds[0].costs[i].Permission}, int64(0), newCoarseTimes()
+		sum, times := Cost{Permission: rounds[0].costs[i].Permission}, newCoarseTimes()
 		for _, r := range rounds {
 			if c := &r.costs[i]; c.times != nil {
 				times.Merge(c.times)
-				sum.Checks, sum.Allowed, sum.Errors, reads = sum.Checks+c.Checks, sum.Allowed+c.Allowed, sum.Errors+c.Errors, reads+c.reads
-				sum.MaxReads, sum.Error = max(sum.MaxReads, c.MaxReads), cmp.Or(sum.Error, c.Error)
+				sum.Checks, sum.Allowed, sum.Cached = sum.Checks+c.Checks, sum.Allowed+c.Allowed, sum.Cached+c.Cached
+				sum.Errors, sum.Error = sum.Errors+c.Errors, cmp.Or(sum.Error, c.Error)
 			}
 		}
 		if sum.Checks > 0 {
-			sum.Latency, sum.MeanReads = latencyOf(times), float64(reads)/float64(sum.Checks)
+			sum.Latency = latencyOf(times)
 			all = append(all, sum)
 		}
 	}

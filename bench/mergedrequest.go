@@ -43,7 +43,7 @@ func (r *mergedRequest) do(ctx context.Context, due time.Time, t *stats) error {
 	}
 	t.answered(due, 1)
 	decision := mergedDecision(answer.Decision)
-	t.checked(&r.question, decision, int32(answer.Reads))
+	t.checked(&r.question, decision, &pb.Work{Steps: int32(answer.Steps), Reads: int32(answer.Reads)})
 	t.sample.keep(Answered{r.question, t.op, decision})
 	return nil
 }

@@ -68,10 +68,10 @@ func (t *stats) decision(d pb.Decision) {
 }
 
 // checked records the decision of a question of the last answer.
-func (t *stats) checked(q *Question, d pb.Decision, reads int32) {
+func (t *stats) checked(q *Question, d pb.Decision, work *pb.Work) {
 	t.decision(d)
 	if t.costs != nil && !t.op.IsEcho() {
-		t.costs.record(q, t.latency, d, int64(reads), "")
+		t.costs.record(q, t.latency, d, q.detail.recordWork(work), "")
 	}
 }
 
@@ -83,7 +83,7 @@ func (t *stats) tolerates(code codes.Code) bool {
 // rejected records a question of the last answer whose error t tolerates.
 func (t *stats) rejected(q *Question, message string) {
 	t.decision(pb.Decision_DECISION_UNSPECIFIED)
-	t.costs.record(q, t.latency, pb.Decision_DECISION_UNSPECIFIED, 0, message)
+	t.costs.record(q, t.latency, pb.Decision_DECISION_UNSPECIFIED, false, message)
 }
 
 // checkFailed records the error of a single check as its answer if t tolerates it, else returns it.

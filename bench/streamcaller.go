@@ -171,7 +171,7 @@ func (c *streamCaller) count(answer *pb.StreamCheckResponse, due time.Time) erro
 		return c.tally.batch(questions, due, batch.GetResults())
 	}
 	c.tally.answered(due, 1)
-	c.tally.checked(&questions[0], answer.GetCheck().GetDecision(), answer.GetCheck().GetWork().GetReads())
+	c.tally.checked(&questions[0], answer.GetCheck().GetDecision(), answer.GetCheck().GetWork())
 	c.tally.sample.keep(Answered{questions[0], c.tally.op, answer.GetCheck().GetDecision()})
 	return nil
 }

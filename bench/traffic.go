@@ -1,11 +1,9 @@
 package bench
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"slices"
 	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/internal/decisionlog"
@@ -30,7 +28,23 @@ type detail struct {
 	permission int // index in traffic.permissions
 	context    string
 	contextual []tuple.Tuple
-	maxReads   atomic.Int64
+	reads      atomic.Int64 // the most of any answer, or else notAnswered or onlyCached
+}
+
+// Values of detail.reads.
+const (
+	notAnswered = -2
+	onlyCached  = -1
+)
+
+// recordWork records the cost of an answer, and reports whether it came from the cache.
+func (d *detail) recordWork(w *pb.Work) (isCached bool) {
+	reads := int64(w.GetReads())
+	if reads == 0 && w.GetSteps() == 0 {
+		reads = onlyCached
+	}
+	raise(&d.reads, reads)
+	return reads == onlyCached
 }
 
 // NewTraffic returns the checks of lines as questions, which repeat in this order.
@@ -52,6 +66,7 @@ func NewTraffic(lines []decisionlog.Line) (*Questions, error) {
 		key := maphash.String(seed, fmt.Sprintln(q, l.Context, l.Contextual))
 		if details[key] == nil {
 			details[key] = &detail{permission: permissions[name], context: l.Context, contextual: l.Contextual}
+			details[key].reads.Store(notAnswered)
 		}
 		q.detail = details[key]
 		t.questions[i] = q
@@ -75,44 +90,6 @@ func (q *Question) contextualTuples() (all []*pb.Tuple) {
 		}
 	}
 	return all
-}
-
-// Traffic describes how questions about a user's data were used.
-type Traffic struct {
-	Questions int         `json:"questions"`
-	Distinct  int         `json:"distinct"`
-	Passes    float64     `json:"passes"`         // how often all questions were sent, including warm-ups
-	Expensive []Expensive `json:"most_expensive"` // up to ten, by reads
-}
-
-// Expensive is a question with the most reads that one of its checks took.
-type Expensive struct {
-	Question string `json:"question"`
-	Reads    int64  `json:"reads"`
-}
-
-// Traffic describes the runs so far, nil = the questions are about a population.
-func (q *Questions) Traffic() *Traffic {
-	const shown = 10
-	t := q.traffic
-	if t == nil {
-		return nil
-	}
-	var top []Question
-	for _, one := range t.questions {
-		reads := one.detail.maxReads.Load()
-		if reads == 0 || len(top) == shown && reads <= top[shown-1].detail.maxReads.Load() || slices.Contains(top, one) {
-			continue
-		}
-		top = append(top, one)
-		slices.SortStableFunc(top, func(a, b Question) int { return cmp.Compare(b.detail.maxReads.Load(), a.detail.maxReads.Load()) })
-		top = top[:min(shown, len(top))]
-	}
-	out := &Traffic{Questions: len(t.questions), Distinct: t.distinct, Passes: float64(t.asked) / float64(len(t.questions))}
-	for _, one := range top {
-		out.Expensive = append(out.Expensive, Expensive{one.String(), one.detail.maxReads.Load()})
-	}
-	return out
 }
 
 // resumeAfter makes the next run continue after the questions that r has asked. Callers also take

@@ -3,6 +3,8 @@ package benchcmd
 import (
 	"cmp"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +13,7 @@ import (
 
 	"github.com/pemba-authz/pemba/bench"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/system"
 )
 
 // benchOptions say what is measured.
@@ -77,8 +80,8 @@ these times. A stalled server therefore counts as slow for every request that wo
 have waited. The report says if the rate was not reached.
 
 --p99 finds the capacity: it raises the rate until the latency or the share of errors
-exceeds its bound twice, and reports the highest rate that held. It says if the load
-generator was the limit.
+exceeds its bound twice, and reports the highest rate that held twice. It says if the
+load generator was the limit.
 
 --questions sends the checks of a decision log, or lines as for "pemba check -", to
 an existing tenant. It writes nothing and ignores recorded tokens. Of a log with
@@ -166,6 +169,9 @@ func (o *benchOptions) setDefaults(changed func(flag string) bool) {
 			o.duration = 6 * time.Second
 		}
 	}
+	if !changed("duration") { // an overload shows only when its queue has grown beyond the bound
+		o.duration = max(o.duration, 20*min(o.bound.P99, 3*time.Second))
+	}
 	if o.hasOwnData() && !changed("mix") {
 		o.mix = "check=96,list=4"
 	}
@@ -180,7 +186,7 @@ func (o *benchOptions) addFlags(cmd *cobra.Command) {
 	f.BoolVar(&o.compare, "compare", true, "compare check, batch and stream with their echo, and merged with check (with --rate: off by default)")
 	f.IntSliceVar(&o.callers, "callers", []int{64}, "numbers of concurrent callers; each number is measured separately")
 	f.Float64Var(&o.rate, "rate", 0, "requests per second of all callers together, at fixed times; 0 = closed loop")
-	f.DurationVar(&o.duration, "duration", 2*time.Second, "duration of one run")
+	f.DurationVar(&o.duration, "duration", 2*time.Second, "duration of one run; with --p99, by default at least 20 times the bound")
 	f.IntVar(&o.rounds, "rounds", 5, "number of runs of each operation")
 	f.IntVar(&o.batch, "batch", 0, "checks or tuples per request; 0 = 100 for batch, otherwise 1")
 	f.IntVar(&o.inFlight, "in-flight", 64, "concurrent requests per stream")
@@ -238,7 +244,7 @@ func (o *benchOptions) validate() error {
 	return o.validateMode()
 }
 
-// validateMode validates the flags for clusters, searches and own data.
+// validateMode validates the flags for clusters, searches, own data and reports.
 func (o *benchOptions) validateMode() error {
 	switch {
 	case !slices.Contains([]string{"any", "at-least", "latest"}, o.consistency):
@@ -259,6 +265,11 @@ func (o *benchOptions) validateMode() error {
 	for _, p := range o.permissions {
 		if typ, name, _ := strings.Cut(p, "#"); typ == "" || name == "" {
 			return fmt.Errorf("--permission %q: expected TYPE#PERMISSION, for example document#view", p)
+		}
+	}
+	for _, file := range []string{o.out, o.html} {
+		if _, err := os.Stat(filepath.Dir(file)); err != nil { // not only after the measurement
+			return fmt.Errorf("write %s: %w", file, system.RootCause(err))
 		}
 	}
 	return nil

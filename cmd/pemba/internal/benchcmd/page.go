@@ -83,7 +83,10 @@ func rateChart(runs []bench.Result, c *bench.Capacity) chart.Chart {
 	rate := func(r bench.Result) float64 { return cmp.Or(r.Offered, r.PerSecond) }
 	slices.SortStableFunc(runs, func(a, b bench.Result) int { return cmp.Compare(rate(a), rate(b)) })
 	lines := []chart.Line{{Name: "p50"}, {Name: "p99"}, {Name: "bound"}}
-	for _, r := range runs {
+	for i, r := range runs {
+		if c != nil && (r.Callers != c.Best.Callers || i+1 < len(runs) && runs[i+1].Offered == r.Offered) {
+			continue // the last run at each rate has decided
+		}
 		lines[0].Points = append(lines[0].Points, [2]float64{rate(r), milliseconds(r.P50)})
 		lines[1].Points = append(lines[1].Points, [2]float64{rate(r), milliseconds(r.P99)})
 	}

@@ -1,6 +1,7 @@
 package benchcmd
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -11,26 +12,28 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
-// printReport prints report as a table or as JSON, and writes it to --out and --html.
+// printReport prints report as a table or as JSON, and writes it to --out and --html. A failure of
+// one does not lose the others.
 func printReport(stdio *cli.IO, o *benchOptions, report *bench.Report) error {
+	var outErr, pageErr error
 	if o.out != "" {
-		data, err := json.MarshalIndent(report, "", "  ")
-		if err != nil {
-			return err
-		}
-		if err := cli.ReplaceFile(o.out, string(data)+"\n"); err != nil {
-			return err
-		}
+		outErr = writeJSON(o.out, report)
 	}
 	if o.html != "" {
-		if err := writePage(o.html, report); err != nil {
-			return err
-		}
+		pageErr = writePage(o.html, report)
 	}
 	if stdio.JSON {
-		return cli.PrintJSON(stdio.Out, report)
+		return cmp.Or(cli.PrintJSON(stdio.Out, report), outErr, pageErr)
 	}
-	return printText(stdio.Out, report)
+	return cmp.Or(printText(stdio.Out, report), outErr, pageErr)
+}
+
+func writeJSON(file string, report *bench.Report) error {
+	data, err := json.MarshalIndent(report, "", "  ")
+	if err != nil {
+		return err
+	}
+	return cli.ReplaceFile(file, string(data)+"\n")
 }
 
 func printText(out io.Writer, report *bench.Report) error {

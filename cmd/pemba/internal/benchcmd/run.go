@@ -172,7 +172,7 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	if err := b.run(ctx, load, report); err != nil {
 		return nil, remote(strings.Join(b.addrs, ","), err)
 	}
-	report.Traffic = load.Questions.Traffic()
+	report.AddTraffic(ctx, &load)
 	return report, requireDecisions(report.Series)
 }
 
@@ -229,21 +229,29 @@ func (b *benchRun) consistency(ctx context.Context, questions *bench.Questions) 
 	return nil, nil
 }
 
-// showProgress prints a line after each run, and on a terminal counts the answers during it.
+// showProgress prints a line after each run. During a run, it counts the answers: on a terminal in
+// place, otherwise with a line every few seconds.
 func showProgress(stdio *cli.IO, load *bench.Load) {
+	const lineEvery = 3 * time.Second
 	var counter *cli.Progress
+	var lastLine time.Time // zero = the run has just begun
 	load.OnProgress = func(answered int64) {
-		if counter == nil {
-			counter = stdio.NewProgress("answers")
+		switch {
+		case lastLine.IsZero():
+			lastLine, counter = time.Now(), stdio.NewProgress("answers")
 			counter.Begin(answered)
+		case counter != nil:
+			counter.Show(answered)
+		case time.Since(lastLine) >= lineEvery:
+			lastLine = time.Now()
+			fmt.Fprintf(stdio.Err, "running: %d answers so far\n", answered)
 		}
-		counter.Show(answered)
 	}
 	load.OnResult = func(r *bench.Result) {
 		if counter != nil {
 			fmt.Fprint(stdio.Err.(*cli.Terminal).Raw, "\r\x1b[K")
 		}
-		counter = nil
+		counter, lastLine = nil, time.Time{}
 		offered := ""
 		if r.Offered > 0 {
 			offered = fmt.Sprintf(" of %.0f/s", r.Offered)

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"strings"
+	"syscall"
 	"time"
 
 	"google.golang.org/grpc"
@@ -25,10 +27,14 @@ func (c *spawnedCluster) start(ctx context.Context, n int, flags ...string) erro
 	if err != nil {
 		return fmt.Errorf("find the server program: %w", err)
 	}
+	signal.Ignore(syscall.SIGPIPE) // otherwise "| head" would end this program, and leave the nodes running
+	level := "warn"
+	if n > 1 { // nodes warn of each other when they stop
+		level = "error"
+	}
 	for i := range n {
-		args := append([]string{"--listen", "127.0.0.1:0", "--admin-addr", "off", "--log-level", "warn"}, flags...)
-		if n > 1 { // nodes warn of each other when they stop
-			args[5] = "error"
+		args := append([]string{"--listen", "127.0.0.1:0", "--admin-addr", "off", "--log-level", level}, flags...)
+		if n > 1 {
 			addr, err := bench.FreeAddress()
 			if err != nil {
 				return err

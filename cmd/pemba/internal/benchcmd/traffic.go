@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"text/tabwriter"
 
 	"github.com/pemba-authz/pemba/bench"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 )
 
@@ -34,6 +34,7 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, 
 	var drawn [][]decisionlog.Line
 	longest := 0
 	for _, p := range o.permissions {
+		fmt.Fprintf(b.env.Err, "drawing questions about %s from the stored tuples\n", p)
 		d := bench.Draw{Conn: b.conns[0], Tenant: b.env.Tenant, Allowed: o.plan.Allowed, Seed: seed}
 		d.Type, d.Permission, _ = strings.Cut(p, "#")
 		lines, isMixed, err := d.Lines(ctx)
@@ -56,30 +57,21 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, 
 
 // readChecks returns the checks in --questions.
 func (b *benchRun) readChecks(ctx context.Context) (lines []decisionlog.Line, err error) {
-	name, in := b.options.questions, b.env.In
-	if name != "-" {
-		f, err := os.Open(name)
-		if err != nil {
-			return nil, fmt.Errorf("--questions: %w", err)
-		}
-		defer f.Close()
-		in = f
-	}
 	others := 0
-	for line, err := range decisionlog.Read(in, name, b.warn) {
-		switch err = cmp.Or(err, ctx.Err()); {
+	for line, err := range b.env.Questions(ctx, b.options.questions) {
+		switch {
 		case err != nil:
 			return nil, err
 		case line.Kind != decisionlog.KindCheck || line.Subject.ID == "*":
 			others++
 		case len(lines) == maxQuestions:
-			return nil, fmt.Errorf("%s:%d: more than %d checks; use a part of the file", name, line.Number, maxQuestions)
+			return nil, fmt.Errorf("%s:%d: more than %d checks; use a part of the file", cli.InputName(b.options.questions), line.Number, maxQuestions)
 		default:
 			lines = append(lines, line)
 		}
 	}
 	if others > 0 {
-		b.warn(fmt.Sprintf("skipped %d lines that are not checks of the native API, such as lists", others))
+		b.warn(fmt.Sprintf("skipped lines that are not checks of the native API, such as lists: %d", others))
 	}
 	return lines, nil
 }
@@ -89,9 +81,10 @@ func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, e
 	drop := func(why string, match func(decisionlog.Line) bool) {
 		before := len(lines)
 		if lines = slices.DeleteFunc(lines, match); len(lines) < before {
-			b.warn(fmt.Sprintf("skipped %d checks %s", before-len(lines), why))
+			b.warn(fmt.Sprintf("skipped checks %s: %d", why, before-len(lines)))
 		}
 	}
+	file := cli.InputName(b.options.questions)
 	tenant, tenants := cmp.Or(b.env.Tenant, "default"), map[string]bool{}
 	for i := range lines {
 		tenants[lines[i].Tenant] = true
@@ -99,7 +92,7 @@ func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, e
 	delete(tenants, "")
 	switch names := slices.Sorted(maps.Keys(tenants)); {
 	case len(names) > 1 && !tenants[tenant]:
-		return nil, fmt.Errorf("%s has checks of %d tenants, such as %q, and none of %q; choose one with --tenant", b.options.questions, len(names), names[0], tenant)
+		return nil, fmt.Errorf("%s has checks of %d tenants, such as %q, and none of %q; choose one with --tenant", file, len(names), names[0], tenant)
 	case len(names) > 1:
 		drop("of other tenants", func(l decisionlog.Line) bool { return l.Tenant != "" && l.Tenant != tenant })
 	case len(names) == 1 && names[0] != tenant:
@@ -108,8 +101,11 @@ func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, e
 	if b.uses(bench.Batch) || b.uses(bench.Stream) && b.options.batch > 1 {
 		drop("with contextual tuples, which a batch cannot have for a single check", func(l decisionlog.Line) bool { return len(l.Contextual) > 0 })
 	}
+	if b.uses(bench.ListObjects) || b.uses(bench.ListSubjects) {
+		drop("that have failed, because a list that fails ends the run", func(l decisionlog.Line) bool { return l.Error != "" })
+	}
 	if len(lines) == 0 {
-		return nil, fmt.Errorf("%s has no checks to send", b.options.questions)
+		return nil, fmt.Errorf("%s has no checks to send", file)
 	}
 	if slices.ContainsFunc(lines, func(l decisionlog.Line) bool { return l.IsContextOmitted }) {
 		b.warn("some checks are sent without their context, which was not recorded; see --decision-context of pemba serve")
@@ -130,6 +126,10 @@ func requireDecisions(all []bench.Series) error {
 	return nil
 }
 
+func percent(part, whole int64) string {
+	return fmt.Sprintf("%.0f %%", 100*float64(part)/float64(whole))
+}
+
 // printTraffic prints the costs of the permissions and the most expensive questions.
 func printTraffic(out io.Writer, report *bench.Report) {
 	for _, s := range report.Series {
@@ -138,9 +138,9 @@ func printTraffic(out io.Writer, report *bench.Report) {
 		}
 		fmt.Fprintf(out, "\n%s, %d callers, by permission:\n", s.Op, s.Callers)
 		w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-		fmt.Fprintln(w, "permission\tchecks\tallowed\terrors\tp50\tp99\tmax\tmean reads\tmax reads\t")
+		fmt.Fprintln(w, "permission\tchecks\tallowed\terrors\tcached\tp50\tp99\tmax\tmean reads\tmax reads\t")
 		for _, c := range s.Costs {
-			fmt.Fprintf(w, "%s\t%d\t%.0f %%\t%d\t%s\t%s\t%s\t%.1f\t%d\t\n", c.Permission, c.Checks, 100*float64(c.Allowed)/float64(c.Checks), c.Errors,
+			fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\t%.1f\t%d\t\n", c.Permission, c.Checks, percent(c.Allowed, c.Checks), c.Errors, percent(c.Cached, c.Checks),
 				timeText(float64(c.P50)), timeText(float64(c.P99)), timeText(float64(c.Max)), c.MeanReads, c.MaxReads)
 		}
 		_ = w.Flush() // as for the other lines
@@ -156,6 +156,9 @@ func printTraffic(out io.Writer, report *bench.Report) {
 	}
 	for _, e := range t.Expensive {
 		fmt.Fprintf(out, "%8d reads  %s\n", e.Reads, e.Question)
+	}
+	if t.UnknownReads > 0 {
+		fmt.Fprintf(out, "\nthe reads of %d cached questions are missing; explaining them needs the scope read, and stops after 10 s\n", t.UnknownReads)
 	}
 	fmt.Fprintf(out, "\n%d questions, %d of them distinct, were sent %.1f times", t.Questions, t.Distinct, t.Passes)
 	if t.Passes >= 2 {

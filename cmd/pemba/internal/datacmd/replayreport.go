@@ -73,7 +73,7 @@ func (r *replayReport) sort() {
 
 func (r *replayReport) String() string {
 	var b strings.Builder
-	isList := func(g *replayGroup) bool { return g.Before == "listed" }
+	isList := func(g *replayGroup) bool { return g.Before == answeredList }
 	r.writeSection(&b, r.Checks, "check", "would change", func(g *replayGroup) bool { return !g.IsContextOmitted && !isList(g) })
 	r.writeSection(&b, r.ContextOmitted, "check", "whose context was left out would change without it", func(g *replayGroup) bool { return g.IsContextOmitted })
 	r.writeSection(&b, r.Lists, "list", "would fail; results of lists are not compared", isList)

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"slices"
 
 	"google.golang.org/grpc/codes"
@@ -16,7 +14,6 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
-	"github.com/pemba-authz/pemba/internal/system"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -40,12 +37,12 @@ type schemaReplay struct {
 }
 
 // run compares all questions of a file.
-func (r *schemaReplay) run(ctx context.Context, in io.Reader, name string, stderr io.Writer) error {
-	otherTenant := ""
-	for line, err := range decisionlog.Read(in, name, func(text string) { fmt.Fprintln(stderr, "warning: "+text) }) {
+func (r *schemaReplay) run(ctx context.Context, stdio *cli.IO, file string) error {
+	name, otherTenant := cli.InputName(file), ""
+	for line, err := range stdio.Questions(ctx, file) {
 		switch {
-		case err != nil || ctx.Err() != nil:
-			return cmp.Or(err, ctx.Err())
+		case err != nil:
+			return err
 		case line.Kind == decisionlog.KindDropped:
 			r.report.Dropped += line.Dropped
 		case line.Tenant != "" && line.Tenant != r.tenant:
@@ -70,19 +67,24 @@ func (r *schemaReplay) run(ctx context.Context, in io.Reader, name string, stder
 	case r.report.Checks+r.report.ContextOmitted+r.report.Lists > 0:
 		return nil
 	case otherTenant != "": // exit status 0 would mean "nothing changes"
-		return fmt.Errorf("%s has no questions for tenant %s, but for example for %q; select the tenant with --tenant", name, r.tenant, otherTenant)
+		return fmt.Errorf("%s has no questions for tenant %s; select another one with --tenant, such as %q", name, r.tenant, otherTenant)
 	}
-	return fmt.Errorf("%s has no questions to compare; expected lines of a decision log, or such as doc:readme view user:ann", name)
+	return fmt.Errorf("%s has no questions to compare; expected a decision log, or lines such as doc:readme view user:ann", name)
 }
 
-// addList reports a list whose type or permission the schema removes. Results of lists are not compared.
+// addList reports a list that uses a name that the schema removes. Results of lists are not compared.
 func (r *schemaReplay) addList(line *decisionlog.Line) {
 	r.report.Lists++
-	if line.Error == "" && slices.ContainsFunc(r.diff.GetChanges(), func(c *pb.SchemaChange) bool {
-		return c.GetKind() == pb.SchemaChange_KIND_REMOVED && c.GetType() == line.Object.Type && (c.GetName() == "" || c.GetName() == line.Permission)
-	}) {
-		r.report.add(line, "listed", failed, "")
+	if line.Error == "" && (r.isRemoved(line.Object.Type, line.Permission) || r.isRemoved(line.Subject.Type, line.Subject.Relation)) {
+		r.report.add(line, answeredList, failed, "")
 	}
+}
+
+// isRemoved reports whether the schema removes a type, or its relation or permission.
+func (r *schemaReplay) isRemoved(typ, name string) bool {
+	return slices.ContainsFunc(r.diff.GetChanges(), func(c *pb.SchemaChange) bool {
+		return c.GetKind() == pb.SchemaChange_KIND_REMOVED && c.GetType() == typ && (c.GetName() == "" || c.GetName() == name)
+	})
 }
 
 func (r *schemaReplay) addCheck(ctx context.Context, line decisionlog.Line) error {
@@ -128,7 +130,11 @@ func (r *schemaReplay) flush(ctx context.Context) error {
 	return nil
 }
 
-const failed = "error"
+// Outcomes in a report, beside the decisions.
+const (
+	failed       = "error"
+	answeredList = "listed"
+)
 
 func outcomeName(d pb.Decision) string {
 	if d == pb.Decision_DECISION_UNSPECIFIED {
@@ -140,19 +146,8 @@ func outcomeName(d pb.Decision) string {
 // replayQuestions compares the questions of a file under the current schema and source, at the revision
 // of their diff.
 func replayQuestions(ctx context.Context, env *cli.Env, s *cli.Servers, name, source string, diff *pb.DiffSchemaResponse) (*replayReport, error) {
-	in := env.In
-	if name == "-" {
-		name = "standard input"
-	} else {
-		file, err := os.Open(name)
-		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", name, system.RootCause(err))
-		}
-		defer file.Close()
-		in = file
-	}
 	r := &schemaReplay{servers: s, tenant: cmp.Or(env.Tenant, authz.DefaultTenant), source: source, diff: diff}
-	if err := r.run(ctx, in, name, env.Err); err != nil {
+	if err := r.run(ctx, env.IO, name); err != nil {
 		return nil, err
 	}
 	r.report.sort()

@@ -1,6 +1,7 @@
 package datacmd
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -12,15 +13,21 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
 // recordedCheck parses a line of a decision log; "-" = the one on standard input.
-func recordedCheck(stdin io.Reader, text string) (decisionlog.Line, error) {
+func recordedCheck(ctx context.Context, stdio *cli.IO, text string) (decisionlog.Line, error) {
 	if text == "-" {
-		data, err := io.ReadAll(io.LimitReader(stdin, decisionlog.MaxLine))
+		in, err := stdio.Open(ctx, "-")
+		if err != nil {
+			return decisionlog.Line{}, err
+		}
+		defer in.Close()
+		data, err := io.ReadAll(io.LimitReader(in, decisionlog.MaxLine))
 		if err != nil {
 			return decisionlog.Line{}, err
 		}
@@ -46,7 +53,7 @@ func recordedCheck(stdin io.Reader, text string) (decisionlog.Line, error) {
 
 // runWhyLine explains a recorded decision at its revision and time. The flags add context that the line lacks.
 func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, flags *contextFlags, audit bool) error {
-	line, err := recordedCheck(env.In, text)
+	line, err := recordedCheck(ctx, env.IO, text)
 	if err != nil {
 		return fmt.Errorf("--line: %w", err)
 	}
@@ -78,7 +85,7 @@ func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, 
 		return &cli.HintError{
 			Err: fmt.Errorf("the decision of %s is beyond the history retention (--horizon), so it cannot be explained", line.Time.Format(time.RFC3339)),
 			Hint: fmt.Sprintf("the audit trail shows how access has changed: pemba audit --tenant %s --object %s",
-				cli.ShellWord(line.Tenant), cli.ShellWord(line.Object.String())),
+				cli.ShellWord(cmp.Or(line.Tenant, authz.DefaultTenant)), cli.ShellWord(line.Object.String())),
 		}
 	case err != nil:
 		return err

@@ -1,0 +1,52 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"os"
+
+	"github.com/pemba-authz/pemba/internal/decisionlog"
+	"github.com/pemba-authz/pemba/internal/system"
+)
+
+// Open opens a file, or standard input for "-". A read that waits for input ends with ctx.
+func (stdio *IO) Open(ctx context.Context, name string) (_ io.ReadCloser, err error) {
+	in := io.NopCloser(stdio.In)
+	if name != "-" {
+		if in, err = os.Open(name); err != nil {
+			return nil, fmt.Errorf("read %s: %w", name, system.RootCause(err))
+		}
+	}
+	r, w := io.Pipe()
+	stop := context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
+	go func() { // it ends with the process if the input never ends
+		defer in.Close()
+		defer stop()
+		_, err := io.Copy(w, in)
+		w.CloseWithError(err)
+	}()
+	return r, nil
+}
+
+// InputName returns the name of a file for messages.
+func InputName(name string) string {
+	if name == "-" {
+		return "standard input"
+	}
+	return name
+}
+
+// Questions yields the lines of the file of --questions. An error ends them.
+func (stdio *IO) Questions(ctx context.Context, name string) iter.Seq2[decisionlog.Line, error] {
+	return func(yield func(decisionlog.Line, error) bool) {
+		in, err := stdio.Open(ctx, name)
+		if err != nil {
+			yield(decisionlog.Line{}, err)
+			return
+		}
+		defer in.Close()
+		decisionlog.Read(in, InputName(name), func(text string) { fmt.Fprintln(stdio.Err, "warning:", text) })(yield)
+	}
+}
