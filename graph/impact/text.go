@@ -93,8 +93,11 @@ func (a *Access) note() string {
 	return ""
 }
 
-// verbs are the names of permissions that can follow "could". Names such as membership or can_view cannot.
-var verbs = strings.Fields(`access administer approve create delete download edit erase export get inspect list manage move
+// IsVerb reports whether the name of a permission is a common verb, which can follow "can" in a
+// sentence. Names such as membership and can_view are not.
+func IsVerb(permission string) bool { return slices.Contains(verbs, permission) }
+
+var verbs = strings.Fields(`access administer approve create delete destroy download edit erase export get inspect list manage move
 	open publish read share start stop transfer update upload use view write`)
 
 // Summary returns the impact in one line, such as "38 users could view and edit page:home"; "" = none.
@@ -116,7 +119,7 @@ func (r *Result) Summary() string {
 			case a == &p.Uncertain:
 			case p.IsRelation:
 				verb, preposition = [...]string{" would be ", " would no longer be "}[i], " of "
-			case slices.Contains(verbs, p.Name):
+			case IsVerb(p.Name):
 				verb, preposition = [...]string{" could ", " could no longer "}[i], " "
 			}
 			c := clause{a.who() + verb, preposition + a.what()}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/graph/impact"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -82,8 +83,11 @@ func kindOf(s tuple.Subject) string {
 // headline returns the answer as a sentence.
 func (r *Reason) headline() string {
 	can, cannot := "can "+r.Permission, "cannot "+r.Permission
-	if r.isRelation {
+	switch {
+	case r.isRelation:
 		can, cannot = "is "+r.Permission+" of", "is not "+r.Permission+" of"
+	case !impact.IsVerb(r.Permission):
+		can, cannot = "has "+r.Permission+" on", "does not have "+r.Permission+" on"
 	}
 	statement := fmt.Sprintf("%s %s %s", r.subjects(), can, r.Object)
 	switch {
