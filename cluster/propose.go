@@ -18,6 +18,11 @@ const (
 	maxGroupBytes  = 256 << 10 // of an entry with several commands
 	maxInFlight    = 2         // groups sent but without results
 	maxQueuedBytes = 64 << 20
+
+	// maxGroupDeleted limits the bytes of the tuples that a group deletes, without its first command.
+	// The audit trail, watches and replicas hold a whole revision in memory. The sizes are estimated when
+	// commands are queued, so a group may also delete what the queue held at that time.
+	maxGroupDeleted = 4 << 20
 )
 
 // proposer groups the commands of concurrent callers and sends the groups to
@@ -43,6 +48,7 @@ type proposal struct {
 	data        []byte // encoded
 	tenant      string
 	hasMetadata bool // no other command of the tenant may share its revision
+	deleted     int  // bytes of the tuples that it deletes; see maxGroupDeleted
 	localOnly   bool // it came from another member, so it must not be forwarded again
 	hasTime     bool // its time was set by a leader, as the log requires
 	// Accepted even if the store is full: it adds no data, or the caller asked
@@ -121,9 +127,9 @@ type pending struct {
 }
 
 // Submit is Propose without waiting and without retries. Commands that one
-// goroutine submits are applied in the order of the calls. The exception are
-// commands with an unknown outcome, which may be applied after later ones. An
-// error wraps ErrNotProposed.
+// goroutine submits for one tenant are applied in the order of the calls. The
+// exception are commands with an unknown outcome, which may be applied after
+// later ones. An error wraps ErrNotProposed.
 func (n *Node) Submit(ctx context.Context, c store.Command) (Pending, error) {
 	p, err := n.submit(ctx, c, &proposal{})
 	return p, err
@@ -151,6 +157,9 @@ func (n *Node) submit(ctx context.Context, c store.Command, p *proposal) (pendin
 	p.hasMetadata = slices.ContainsFunc(c.Records, func(r store.RecordUpdate) bool { return r.Key == store.MetadataRecord })
 	if size := len(p.data); size > store.CommandBytes(c.Level) && size <= store.MaxCommandBytes {
 		return pending{}, notProposed(levelError("a write of more than 1 MiB", 6, c.Level))
+	}
+	if v, err := n.store.View(c.Tenant, 0); err == nil && len(p.data) < maxGroupBytes { // larger ones share no group
+		p.deleted = v.DeletedBytes(c.Updates, maxGroupDeleted+1)
 	}
 	if err := n.enqueue(ctx, p); err != nil {
 		return pending{}, notProposed(err)
@@ -229,30 +238,40 @@ func (q *proposer) add(p *proposal) error {
 	return nil
 }
 
-// excludes reports whether p and other must have different revisions.
-func (p *proposal) excludes(other *proposal) bool {
-	return p.tenant == other.tenant && (p.hasMetadata || other.hasMetadata)
-}
-
-// take removes the next group from the queue.
+// take removes the next group from the queue. If a command cannot join the
+// group, it stays, and so do the later ones of its tenant; other tenants pass
+// them. No command starves, because every group begins with the oldest one.
 func (q *proposer) take() []*proposal {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	var group []*proposal
-	i, size, hasMetadata := 0, 0, false
+	closed := map[string]bool{} // tenants that get no further command into the group
+	i, kept, size, deleted := 0, 0, 0, 0
 	for ; i < len(q.queue) && len(group) < maxGroup; i++ {
 		p := q.queue[i]
-		if len(group) > 0 && size+len(p.data) > maxGroupBytes || (hasMetadata || p.hasMetadata) && slices.ContainsFunc(group, p.excludes) {
+		if len(group) > 0 && size+len(p.data) > maxGroupBytes && !closed[p.tenant] {
 			break
 		}
+		if closed[p.tenant] || len(group) > 0 && deleted+p.deleted > maxGroupDeleted ||
+			p.hasMetadata && slices.ContainsFunc(group, func(other *proposal) bool { return other.tenant == p.tenant }) {
+			closed[p.tenant], q.queue[kept] = true, p
+			kept++
+			continue
+		}
 		q.bytes -= len(p.data)
-		q.queue[i] = nil
-		if p.state.CompareAndSwap(queued, taken) {
-			group, size, hasMetadata = append(group, p), size+len(p.data), hasMetadata || p.hasMetadata
+		if !p.state.CompareAndSwap(queued, taken) {
+			continue
+		}
+		if len(group) > 0 {
+			deleted += p.deleted
+		}
+		if group, size = append(group, p), size+len(p.data); p.hasMetadata {
+			closed[p.tenant] = true
 		}
 	}
-	q.queue = q.queue[i:]
-	if len(q.queue) == 0 {
+	copy(q.queue[i-kept:], q.queue[:kept])
+	clear(q.queue[:i-kept])
+	if q.queue = q.queue[i-kept:]; len(q.queue) == 0 {
 		q.queue = nil
 	}
 	return group

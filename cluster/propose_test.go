@@ -156,6 +156,75 @@ func TestPropose_GroupsUpToLimits(t *testing.T) {
 	}
 }
 
+func TestPropose_OtherTenantsPassCommandsThatWait(t *testing.T) {
+	q := &proposer{node: &Node{cfg: Config{MaxQueued: 1000}}, wake: make(chan struct{}, 1)}
+	// A tenant, a number, and "m" for metadata or "d" for a large deletion.
+	for _, name := range strings.Fields("a1m a2m b1 a3 b2 a4m c1d b3m c2d c3 b4 d1") {
+		p := &proposal{data: []byte(name), tenant: name[:1], hasMetadata: name[2:] == "m"}
+		if name[2:] == "d" {
+			p.deleted = maxGroupDeleted + 1
+		}
+		if err := q.add(p); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var got [][]string
+	for group := q.take(); group != nil; group = q.take() {
+		var names []string
+		for _, p := range group {
+			names = append(names, string(p.data))
+		}
+		got = append(got, names)
+	}
+	if want := "[[a1m b1 b2 d1] [a2m b3m] [a3 b4] [a4m] [c1d] [c2d c3]]"; fmt.Sprint(got) != want || q.bytes != 0 {
+		t.Errorf("groups %v, %d bytes left, want %s", got, q.bytes, want)
+	}
+}
+
+// Small commands can delete much: all tuples of a row, or tuples with large contexts.
+func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
+	const rows, tuples = 12, 20 // a row has 1.2 MB
+	context := fmt.Sprintf(`{"a":%q}`, strings.Repeat("x", 60_000))
+	for _, op := range []store.Op{store.OpReplace, store.OpDelete, store.OpTouch} {
+		n, g := gated(t, nil)
+		var deletions []store.Command
+		for i := range rows {
+			fill, empty := write(i), write(i)
+			if empty.Updates[0].Op = op; op != store.OpReplace {
+				empty.Updates = nil
+			}
+			for j := range tuples {
+				tp := viewer(i)
+				if tp.Subject.ID = fmt.Sprint(j); op != store.OpReplace {
+					empty.Updates = append(empty.Updates, store.Update{Op: op, Tuple: tp})
+				}
+				tp.Caveat, tp.Context = "large", context
+				fill.Updates = append(fill.Updates, store.Update{Op: store.OpTouch, Tuple: tp})
+			}
+			propose(t, n, fill)
+			deletions = append(deletions, empty)
+		}
+		open := g.block()
+		var pending []Pending
+		for _, c := range deletions {
+			p, err := n.Submit(t.Context(), c)
+			if err != nil {
+				t.Error(err)
+				break
+			}
+			pending = append(pending, p)
+		}
+		open()
+		commands := map[uint64]int{} // by revision
+		for _, p := range pending {
+			out, err := p.Wait(t.Context())
+			if commands[out.Revision]++; err != nil || out.Code != store.OK || commands[out.Revision] > 1+maxGroupDeleted/(tuples*len(context)) {
+				t.Fatalf("operation %d: %+v, %v; commands by revision: %v", op, out, err, commands)
+			}
+		}
+	}
+}
+
 // A caller that cancels before its command is taken gets ErrNotProposed, later
 // ErrUnknownOutcome.
 func TestPropose_CancelledCaller(t *testing.T) {

@@ -224,7 +224,11 @@ func appendTuples(dst []byte, name string, tuples []tuple.Tuple, sorted bool) []
 		return dst
 	}
 	if sorted {
-		slices.SortFunc(tuples, func(a, b tuple.Tuple) int { return bytes.Compare(a.Append(nil), b.Append(nil)) })
+		var x, y []byte
+		slices.SortFunc(tuples, func(a, b tuple.Tuple) int {
+			x, y = a.Append(x[:0]), b.Append(y[:0])
+			return bytes.Compare(x, y)
+		})
 	}
 	dst = append(dst, name...)
 	for _, t := range tuples {

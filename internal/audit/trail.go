@@ -118,6 +118,9 @@ func (t *Trail) Changed(e *store.Effect) {
 	if len(t.line) > 0 {
 		t.changes.append(position{e.Revision, e.Index}, time.Unix(0, e.Time), t.line)
 	}
+	if cap(t.line) > segmentBytes {
+		t.line = nil
+	}
 }
 
 // Applied says that all commands up to a revision have been passed to Changed, and what the

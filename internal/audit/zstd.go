@@ -6,7 +6,8 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// maxSegment bounds the memory for reading a segment. One revision can exceed segmentBytes.
+// maxSegment bounds the memory for reading a segment. One revision can exceed segmentBytes; the
+// proposer keeps it below this limit.
 const maxSegment = 1 << 30
 
 // Compress compresses lines for a file or another node.

@@ -1,0 +1,23 @@
+package store
+
+import "github.com/pemba-authz/pemba/tuple"
+
+// DeletedBytes estimates the size of the tuples that updates would delete or replace at v; see
+// tuple.Tuple.Size. The size of a command does not bound it. The estimate is never too low, except
+// that it ends at limit, which also bounds the work.
+func (v View) DeletedBytes(updates []Update, limit int) int {
+	size := 0
+	add := func(n int) bool {
+		size += n
+		return size < limit
+	}
+	for i := 0; i < len(updates) && size < limit; i++ {
+		if t := &updates[i].Tuple; updates[i].Op == OpReplace {
+			row := tuple.Filter{Type: t.Object.Type, ID: t.Object.ID, Relation: t.Relation}
+			v.Scan(row, nil, func() bool { return add(ScanStep) }, func(t tuple.Tuple) bool { return add(t.Size()) })
+		} else if old, ok := v.Stored(t.Key()); ok {
+			add(old.Size())
+		}
+	}
+	return min(size, limit)
+}
