@@ -17,6 +17,7 @@ const (
 	maxHops       = 1 << 20 // different arrows times the types that they go over
 	maxHopUses    = 1 << 23 // the same, counted for each occurrence in a union
 	maxTerms      = 1 << 22 // terms of all unions, after which nothing is inlined
+	maxVisits     = 1 << 23 // parts of expressions and subject types visited, after which nothing large is inlined
 )
 
 // Compile turns a validated schema into a graph. It interns the names and shapes of the schema
@@ -50,7 +51,7 @@ func Compile(s *schema.Schema, y *store.Symbols) (*Graph, error) {
 	c.g.computeReach(users)
 	c.g.computeCycles()
 	c.g.numberKinds()
-	c.g.findFamilies()
+	c.g.findFamilies(users)
 	c.g.findSearches(users)
 	return c.g, nil
 }
@@ -66,6 +67,7 @@ type compiler struct {
 	inlines int           // programs inlined into it, and itself
 
 	hopUses int // see maxHopUses
+	visits  int // see maxVisits
 
 	// By program, computed when needed: the programs that it includes only through unions.
 	inclusion [][]int32
@@ -105,14 +107,15 @@ func (c *compiler) declare() error {
 func (c *compiler) declareShapes(p int32) error {
 	g, r := c.g, c.g.programs[p].source
 	var shapes []shape
+	index := map[store.ShapeID]int{} // in shapes
 	for _, t := range r.Types {
 		sh, err := c.shape(p, t)
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(shapes, func(s shape) bool { return s.id == sh.id })
-		if i < 0 {
-			i = len(shapes)
+		i, isKnown := index[sh.id]
+		if !isKnown {
+			i, index[sh.id] = len(shapes), len(shapes)
 			shapes = append(shapes, sh)
 		}
 		if err := c.allow(&shapes[i], t); err != nil {

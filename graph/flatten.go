@@ -27,6 +27,7 @@ type storedTerms struct {
 // direct appends the terms for the tuples of p.
 func (c *compiler) direct(terms []int32, p int32) []int32 {
 	t := c.storedOf(p)
+	c.visits += len(c.g.shapesOf(p)) // later passes visit them for each use
 	if t.probe > 0 {
 		terms = append(terms, t.probe-1)
 	}
@@ -63,6 +64,7 @@ func (c *compiler) storedOf(p int32) *storedTerms {
 func (c *compiler) flatten(terms []int32, p int32, e schema.Expr, inUnion bool) ([]int32, error) {
 	var i int32
 	var err error
+	c.visits++
 	switch e := e.(type) {
 	case *schema.Ref:
 		return c.inline(terms, p, e, inUnion)
@@ -98,9 +100,9 @@ func (c *compiler) inline(terms []int32, p int32, e *schema.Ref, inUnion bool) (
 	if err != nil || inUnion && c.inlined[q] == c.round {
 		return terms, err
 	}
-	stored := c.g.programs[q].source.Rewrite == nil
-	full := c.inlines >= maxInlined || len(c.g.children)+len(terms) >= maxTerms
-	if !stored && (!inUnion || !c.isUnion(q) || full) {
+	stored, isSpent := c.g.programs[q].source.Rewrite == nil, c.visits >= maxVisits
+	full := isSpent || c.inlines >= maxInlined || len(c.g.children)+len(terms) >= maxTerms
+	if !stored && (!inUnion || !c.isUnion(q) || full) || isSpent && len(c.g.shapesOf(q)) > maxInlined {
 		return append(terms, c.share(rewrite{opCall, span{q, 0}}, 0)), nil
 	}
 	if inUnion {
@@ -123,13 +125,13 @@ func (c *compiler) isUnion(q int32) bool {
 }
 
 // included returns the programs that p includes only through unions, and p itself: p allows
-// every subject that one of them allows. At most maxIncluded are returned.
+// every subject that one of them allows. It may leave some out, and returns at most maxIncluded.
 func (c *compiler) included(p int32) []int32 {
 	if found := c.inclusion[p]; found != nil {
 		return found
 	}
 	found := []int32{p}
-	for i := 0; i < len(found); i++ {
+	for i := 0; i < len(found) && c.visits < maxVisits; i++ {
 		if q := found[i]; c.isUnion(q) {
 			c.addRefs(q, c.g.programs[q].source.Rewrite, &found)
 		}
@@ -139,6 +141,7 @@ func (c *compiler) included(p int32) []int32 {
 }
 
 func (c *compiler) addRefs(p int32, e schema.Expr, found *[]int32) {
+	c.visits++
 	switch e := e.(type) {
 	case *schema.Ref:
 		q, err := c.relation(p, e.Name)

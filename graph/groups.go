@@ -44,23 +44,14 @@ type membership struct {
 
 // findFamilies marks the group relations. It starts with all candidates and removes those that
 // take members from others, until nothing changes.
-func (g *Graph) findFamilies() {
+func (g *Graph) findFamilies(users [][]int32) {
 	isGroup := make([]bool, len(g.programs))
 	for p := range g.programs {
 		isGroup[p] = g.programs[p].source.Rewrite == nil && !slices.ContainsFunc(g.shapesOf(int32(p)), func(s shape) bool {
 			return !s.bare || s.expiring || len(s.caveats) > 0
 		})
 	}
-	for changed := true; changed; {
-		changed = false
-		for p := range g.programs {
-			if isGroup[p] && slices.ContainsFunc(g.shapesOf(int32(p)), func(s shape) bool {
-				return s.form == userset && !isGroup[s.program]
-			}) {
-				isGroup[p], changed = false, true
-			}
-		}
-	}
+	spreadFalse(isGroup, users)
 	for p := range g.programs {
 		if isGroup[p] {
 			for i := g.programs[p].shapes.from; i < g.programs[p].shapes.to; i++ {

@@ -70,6 +70,46 @@ func TestCompile_SharedUnionsStaySmall(t *testing.T) {
 		doc:c#p2999@user:bob = denied`)
 }
 
+// Inlining is work even where it adds few terms: duplicates vanish, and all usersets are one term.
+func TestCompile_StopsInliningWhatIsLarge(t *testing.T) {
+	const n = 3000
+	var permissions, usersets strings.Builder
+	for i := range n {
+		fmt.Fprintf(&permissions, "permission p%d = large\nrelation r%d: user\n", i, i)
+		fmt.Fprintf(&usersets, " | doc#r%d", i)
+	}
+	for large, tuples := range map[string]string{
+		"permission large = r7" + strings.Repeat(" + r7", n): "doc:a#r7@user:ann",
+		"relation large: doc" + usersets.String():            "doc:a#large@doc:b#r7\ndoc:b#r7@user:ann",
+	} {
+		w := newWorld(t, "definition user {}\ndefinition doc {\n"+permissions.String()+"permission last = large\n"+large+"\n}", tuples)
+		g := w.graph
+		if last := g.programs[g.types[g.typeIndex["doc"]].relations["last"]]; g.rewrites[last.body].op != opCall {
+			t.Errorf("%.30s is inlined %d times", large, n)
+		}
+		w.expect(`
+			doc:a#p0@user:ann = allowed
+			doc:a#last@user:ann = allowed
+			doc:a#last@user:bob = denied`)
+	}
+}
+
+func TestCompile_GivesUpExpensiveSearches(t *testing.T) {
+	const n = 24_000
+	var relations, usersets strings.Builder
+	for i := range n {
+		fmt.Fprintf(&relations, "relation r%d:u\n", i)
+		fmt.Fprintf(&usersets, "|d#r%d", i)
+	}
+	w := newWorld(t, "definition u {}\ndefinition d {\n"+relations.String()+"relation all:u"+usersets.String()+"\n}", "d:a#all@d:b#r7\nd:b#r7@u:ann")
+	if len(w.graph.searches) > 0 {
+		t.Error("the graph has searches")
+	}
+	w.expect(`
+		d:a#all@u:ann = allowed
+		d:a#all@u:bob = denied`)
+}
+
 // Arrows that are the same for many permissions count for each of them.
 func TestCompile_BoundsTheTypesThatArrowsGoOver(t *testing.T) {
 	const types, permissions = 3000, 4000

@@ -55,6 +55,23 @@ func (g *Graph) dependents() [][]int32 {
 	return users
 }
 
+// spreadFalse clears a property, by program, for all that depend on a program without it.
+func spreadFalse(has []bool, users [][]int32) {
+	var todo []int32
+	for p := range has {
+		if !has[p] {
+			todo = append(todo, int32(p))
+		}
+	}
+	for ; len(todo) > 0; todo = todo[1:] {
+		for _, p := range users[todo[0]] {
+			if has[p] {
+				has[p], todo = false, append(todo, p)
+			}
+		}
+	}
+}
+
 // eachTarget calls yield for the programs that a rewrite leads to directly.
 func (g *Graph) eachTarget(r rewrite, yield func(q int32)) {
 	switch r.op {

@@ -10,8 +10,9 @@ import (
 
 // Limits of all searches of a graph. If they are exceeded, the graph has no searches.
 const (
-	maxSearches = 4        // by its programs
-	maxRoles    = 64 << 20 // bytes of all roles
+	maxSearches    = 4        // by its programs
+	maxRoles       = 64 << 20 // bytes of all roles
+	maxSearchSteps = 1 << 25  // to compile them
 )
 
 // findSearches makes a search for each program that is a union wherever it leads.
@@ -26,14 +27,14 @@ func (g *Graph) findSearches(users [][]int32) {
 		visited: make([]int32, len(g.rewrites)), named: make([]int32, len(g.shapes)),
 	}
 	for p := range g.programs {
-		if isUnion[p] {
+		if isUnion[p] && f.steps <= maxSearchSteps {
 			g.programs[p].search = f.search([]int32{int32(p)})
 		}
 	}
 	for i := 0; i < len(g.searches); i++ {
 		s := g.searches[i]
 		f.computeRoles(&s)
-		if f.size += s.roles.size(); f.size > maxRoles || len(g.searches) > maxSearches*len(g.programs)+64 {
+		if f.size += s.roles.size(); f.size > maxRoles || f.steps > maxSearchSteps || len(g.searches) > maxSearches*len(g.programs)+64 {
 			f.removeAll()
 			return
 		}
@@ -48,21 +49,11 @@ func (g *Graph) unions(users [][]int32) []bool {
 		can[i] = g.canSearch(r)
 	}
 	isUnion := make([]bool, len(g.programs))
-	var others []int32
 	for p := range g.programs {
 		g.programs[p].search, isUnion[p] = -1, true
 		g.eachPart(g.programs[p].body, true, func(i int32, _ rewrite) { isUnion[p] = isUnion[p] && can[i] })
-		if !isUnion[p] {
-			others = append(others, int32(p))
-		}
 	}
-	for ; len(others) > 0; others = others[1:] {
-		for _, p := range users[others[0]] {
-			if isUnion[p] {
-				isUnion[p], others = false, append(others, p)
-			}
-		}
-	}
+	spreadFalse(isUnion, users)
 	return isUnion
 }
 
@@ -96,7 +87,8 @@ type searchFinder struct {
 	visited, named []int32
 	round          int32
 
-	size int // of all roles
+	size  int // of all roles
+	steps int // see maxSearchSteps
 }
 
 // search returns the search for any of the programs, which are of one type.
@@ -104,10 +96,10 @@ func (f *searchFinder) search(programs []int32) int32 {
 	for i, p := range programs {
 		programs[i] = f.equivalent[p]
 	}
-	for i := 0; i < len(programs); i++ {
+	for i := 0; i < len(programs) && f.steps <= maxSearchSteps; i++ {
 		for _, l := range f.outlines[programs[i]].edges {
-			if p := f.equivalent[l.target]; l.shape < 0 && !slices.Contains(programs, p) {
-				programs = append(programs, p)
+			if f.steps++; l.shape < 0 {
+				programs = f.appendNew(programs, f.equivalent[l.target])
 			}
 		}
 	}
@@ -133,6 +125,14 @@ func (f *searchFinder) search(programs []int32) int32 {
 	return i
 }
 
+// appendNew appends p unless all has it, or the steps are spent.
+func (f *searchFinder) appendNew(all []int32, p int32) []int32 {
+	if f.steps += 1 + len(all)/8; f.steps > maxSearchSteps || slices.Contains(all, p) {
+		return all
+	}
+	return append(all, p)
+}
+
 // computeRoles computes the roles of the next search.
 func (f *searchFinder) computeRoles(s *search) {
 	g := f.g
@@ -140,12 +140,13 @@ func (f *searchFinder) computeRoles(s *search) {
 	var all []role
 	targets := map[int32][]int32{} // by shape
 	to := func(shape, target int32) {
-		if target = f.equivalent[target]; !slices.Contains(targets[shape], target) {
-			targets[shape] = append(targets[shape], target)
+		if all := f.appendNew(targets[shape], f.equivalent[target]); all != nil {
+			targets[shape] = all
 		}
 	}
 	for _, p := range s.programs {
 		o := &f.outlines[p]
+		f.steps += 1 + len(o.named)
 		for _, i := range o.named {
 			if f.visited[i] == f.round {
 				continue
@@ -192,9 +193,7 @@ func (f *searchFinder) addRole(s *search, r role) {
 	switch {
 	case r.names && sh.form == userset:
 		s.groups |= r.id.Mask()
-		if !slices.Contains(s.families, sh.program) {
-			s.families = append(s.families, sh.program)
-		}
+		s.families = f.appendNew(s.families, sh.program)
 	case r.names:
 		s.names |= r.id.Mask()
 	}

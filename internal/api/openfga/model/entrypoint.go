@@ -12,14 +12,20 @@ import (
 // The verdict must be OpenFGA's, which is stricter than this rule. While its depth-first search is
 // inside a type, it enters each relation of that type once. On the second arrival, a relation counts
 // only if it has accepted objects itself, and never as a userset.
+//
+// So a result depends on the way to a relation, and cannot be cached. The exception is a straight
+// search, which follows only the first operands of unions and meets no relation twice: it always
+// takes the same way. Its results make chains of relations cost linear time.
 type entrySearch struct {
 	*validator
-	visits int // of types, so far
-	err    error
+	visits     int  // of types, so far
+	isStraight bool // the current search, so far
+	err        error
 }
 
 func (s *entrySearch) check(r *relation) error {
-	if found := s.find(r, r.rewrite); found || s.err != nil {
+	s.isStraight = true
+	if found := s.enter(r); found || s.err != nil {
 		return s.err
 	}
 	return errors.New("no entrypoints defined: it must lead to a relation that accepts objects, without a loop")
@@ -41,6 +47,7 @@ func (s *entrySearch) find(r *relation, u *openfgav1.Userset) bool {
 		return s.findInLeaf(r, u)
 	}
 	isUnion := u.GetUnion() != nil
+	s.isStraight = s.isStraight && isUnion
 	for _, child := range children {
 		if s.find(r, child) == isUnion {
 			return isUnion
@@ -75,7 +82,9 @@ func (s *entrySearch) findInLeaf(r *relation, u *openfgav1.Userset) bool {
 			r.hasEntry = true
 			return true
 		}
-		if !to.userset.isVisited() && s.enter(to.userset) {
+		if to.userset.isVisited() {
+			s.isStraight = false
+		} else if s.enter(to.userset) {
 			return true
 		}
 	}
@@ -84,9 +93,12 @@ func (s *entrySearch) findInLeaf(r *relation, u *openfgav1.Userset) bool {
 
 func (s *entrySearch) enter(r *relation) bool {
 	if r.isVisited() {
+		s.isStraight = false
 		return r.hasEntry
 	}
-	return s.find(r, r.rewrite)
+	found := s.isStraight && r.isStraight || s.find(r, r.rewrite)
+	r.isStraight = r.isStraight || found && s.isStraight
+	return found
 }
 
 func (r *relation) isVisited() bool { return r.visit != 0 && r.visit == r.of.visit }

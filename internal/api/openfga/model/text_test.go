@@ -192,6 +192,19 @@ func TestText_LimitsItsWork(t *testing.T) {
 	}
 }
 
+func TestText_ChainsTakeLinearWork(t *testing.T) {
+	for _, link := range []string{"permission r%d = r%d", "permission r%d = r%d + p", "permission r%d = p->r%d", "relation r%d: doc#r%d | doc"} {
+		var source strings.Builder
+		source.WriteString("definition doc {\nrelation p: doc\nrelation r4000: doc\n")
+		for i := range 4000 {
+			fmt.Fprintf(&source, link+"\n", i, i+1)
+		}
+		if _, err := Text(modelOf(t, source.String()+"}")); err != nil {
+			t.Errorf("%s: %v", link, err)
+		}
+	}
+}
+
 // randomModel returns a small model that is often valid.
 func randomModel(t testing.TB, r *rand.Rand) *openfgav1.AuthorizationModel {
 	pick := func(of ...string) string { return of[r.IntN(len(of))] }

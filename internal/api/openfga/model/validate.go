@@ -38,6 +38,7 @@ type relation struct {
 	isOnPath, isAcyclic bool // see findCycle
 	visit               int  // see entrySearch
 	hasEntry            bool // found in this visit
+	isStraight          bool // see entrySearch
 }
 
 // A subject is a type that a relation accepts, with the relation of a userset or nil.
@@ -64,7 +65,7 @@ type validator struct {
 
 // maxSteps limits the work for a model to a fraction of a second. Some rules take quadratic time,
 // and the search for entry points exponential time.
-const maxSteps = 10_000_000
+const maxSteps = 2_000_000
 
 var errTooComplex = fmt.Errorf("validating it takes more than %d steps; use shorter chains of relations", maxSteps)
 
