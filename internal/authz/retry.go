@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -21,7 +22,8 @@ const (
 // Retrying returns a service for protocols without request IDs. While the outcome of a write is
 // unknown, it repeats the write under a request ID of its own, until the context ends and for at
 // most 30 seconds. Only then is the error's code UnknownOutcome; after any other error, the write
-// has not taken effect and never will. This does not apply to creating and deleting tenants.
+// has not taken effect and never will. It also repeats the creation and deletion of
+// stores, but not of other tenants.
 func (s *Service) Retrying() *Service { return &Service{core: s.core, own: s.own, retries: true} }
 
 // replicate proposes c and returns its outcome.
@@ -46,6 +48,26 @@ func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome
 	return out, err
 }
 
+// proposeRepeatable is propose for a command that cannot take effect twice, even without a request
+// ID. done are the outcomes of a repetition which show that its effect is there.
+func (s *Service) proposeRepeatable(ctx context.Context, c store.Command, done ...store.Code) error {
+	ctx, cancel := context.WithTimeout(ctx, maxRetryTime)
+	defer cancel()
+	out, err := s.replicateOnce(ctx, c)
+	if s.retries && errors.Is(err, member.ErrUnknownOutcome) {
+		if out, err = s.retry(ctx, c, err); err == nil && slices.Contains(done, out.Code) {
+			return nil
+		}
+	}
+	switch {
+	case err != nil:
+		return proposeError(err)
+	case out.Code != store.OK:
+		return outcomeError(out, &c)
+	}
+	return nil
+}
+
 // retry repeats a command whose outcome is unknown. An error of a later attempt says nothing about
 // the first one, but an outcome does: the store keeps it under the request ID, or the schema or
 // tenant that the command requires is gone.
@@ -63,7 +85,7 @@ func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (st
 		}
 	}
 	return store.Outcome{}, &Error{Code: UnknownOutcome, Reason: "UNKNOWN_OUTCOME", Message: "the outcome of the write is unknown",
-		Fix: "read the data to find out whether it took effect", Err: fmt.Errorf("repeat request %s: %s", c.RequestID, unknown)}
+		Fix: "read the data to find out whether it took effect", Err: fmt.Errorf("repeat request %q: %s", c.RequestID, unknown)}
 }
 
 // newRequestID returns a UUIDv7 with the cluster's time, because this node's clock may be wrong.

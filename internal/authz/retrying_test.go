@@ -75,3 +75,26 @@ func TestRetrying_SaysWhetherTheOutcomeIsKnown(t *testing.T) {
 		cancel()
 	}
 }
+
+func TestRetrying_CreatesAndDeletesAStoreOnce(t *testing.T) {
+	for _, takesEffect := range []bool{true, false} {
+		w := newWorld(t)
+		s := w.hooked(func(attempt int, propose func() (store.Outcome, error)) (store.Outcome, error) {
+			if attempt%2 == 0 {
+				return propose()
+			}
+			if takesEffect {
+				_, _ = propose()
+			}
+			return store.Outcome{}, member.ErrUnknownOutcome
+		}).Retrying()
+		created, err := s.CreateStore(t.Context(), ann, "docs")
+		if stores, _, _ := s.Stores(t.Context(), "", "", 10); err != nil || len(stores) != 1 || stores[0].ID != created.ID {
+			t.Fatalf("the first attempt takes effect: %v; create: %v, stores %v", takesEffect, err, stores)
+		}
+		err = s.DeleteStore(t.Context(), ann, created.ID)
+		if _, exists := w.node.Store().Tenant(created.ID); err != nil || exists {
+			t.Errorf("the first attempt takes effect: %v; delete: %v", takesEffect, err)
+		}
+	}
+}

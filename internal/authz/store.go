@@ -74,9 +74,9 @@ func (s *Service) CreateStore(ctx context.Context, by Caller, name string) (Stor
 	if err != nil {
 		return Store{}, err
 	}
-	_, err = s.propose(ctx, store.Command{
+	err = s.proposeRepeatable(ctx, store.Command{
 		Kind: store.KindCreateTenant, Tenant: st.ID, Actor: by.Name, Address: by.Address, Records: []store.RecordUpdate{record},
-	})
+	}, store.CodeTenantExists) // the ID is unique
 	if err != nil {
 		return Store{}, err
 	}
@@ -99,10 +99,9 @@ func (s *Service) DeleteStore(ctx context.Context, by Caller, id string) error {
 	if err != nil {
 		return err
 	}
-	_, err = s.propose(ctx, store.Command{
+	return s.proposeRepeatable(ctx, store.Command{
 		Kind: store.KindDeleteTenant, Tenant: v.Tenant(), Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address,
-	})
-	return err
+	}, store.CodeTenantUnknown, store.CodeTenantIncarnation)
 }
 
 // Stores returns up to limit of the caller's stores, ordered by ID, from the latest data. name selects
