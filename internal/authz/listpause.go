@@ -26,6 +26,7 @@ type listWalk struct {
 	context.Context // of the current page
 
 	key      listKey
+	caller   string // of the last page
 	at       uint64 // position of the last result that a page has taken
 	task     *task
 	progress *graph.Progress
@@ -94,6 +95,9 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 		return w.err
 	}
 	w.at, w.charged = l.at, w.progress.Reads
+	if callerOf := l.page.service.opts.Caller; callerOf != nil {
+		w.caller, _ = callerOf(ctx)
+	}
 	l.page.service.pausedWalks.put(w)
 	return nil
 }
@@ -119,8 +123,12 @@ func (p *pausedWalks) take(key listKey, position uint64) (nearest *listWalk) {
 	return nearest
 }
 
-// put keeps w for maxPause, and ends the oldest walks that do not fit beside it.
+// put keeps w for maxPause, and ends walks until the rest fits.
 func (p *pausedWalks) put(w *listWalk) {
+	if w.progress.Bytes > maxPausedBytes {
+		w.stop()
+		return
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	w.expiry = time.AfterFunc(maxPause, func() {
@@ -131,14 +139,27 @@ func (p *pausedWalks) put(w *listWalk) {
 		}
 	})
 	p.all = append(p.all, w)
-	bytes := 0
-	for i, w := range slices.Backward(slices.Clone(p.all)) {
-		if bytes += w.progress.Bytes; bytes > maxPausedBytes || i < len(p.all)-maxPausedWalks {
-			bytes -= w.progress.Bytes
-			p.removeLocked(w)
-			w.stop()
+	for w := p.excessLocked(); w != nil; w = p.excessLocked() {
+		p.removeLocked(w)
+		w.stop()
+	}
+}
+
+// excessLocked returns nil if all walks fit, and otherwise the oldest one of the caller who has the
+// largest share of the limit that is exceeded.
+func (p *pausedWalks) excessLocked() *listWalk {
+	bytes, shares := 0, map[string]int{}
+	for _, w := range p.all {
+		if bytes += w.progress.Bytes; len(p.all) > maxPausedWalks {
+			shares[w.caller]++
+		} else {
+			shares[w.caller] += w.progress.Bytes
 		}
 	}
+	if len(p.all) <= maxPausedWalks && bytes <= maxPausedBytes {
+		return nil
+	}
+	return slices.MaxFunc(p.all, func(a, b *listWalk) int { return shares[a.caller] - shares[b.caller] })
 }
 
 // removeLocked reports whether w was waiting.

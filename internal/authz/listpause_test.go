@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+
+	"github.com/pemba-authz/pemba/graph"
 )
 
 func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
@@ -63,5 +65,22 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 	}
 	if n := len(w.pausedWalks.all); n != maxPausedWalks || w.scheduler.free != slots {
 		t.Errorf("%d walks are paused, and %d slots are free", n, w.scheduler.free)
+	}
+}
+
+func TestPausedWalks_ACallerEvictsItsOwn(t *testing.T) {
+	for _, bytes := range []int{1, maxPausedBytes / 3, maxPausedBytes + 1} {
+		var paused pausedWalks
+		paused.put(&listWalk{caller: "ann", progress: &graph.Progress{Bytes: 100}, stop: func() { t.Errorf("walks of %d bytes evict another caller's", bytes) }})
+		for range 2 * maxPausedWalks {
+			paused.put(&listWalk{caller: "eve", progress: &graph.Progress{Bytes: bytes}, stop: func() {}})
+		}
+		kept := 0
+		for paused.take(listKey{}, 0) != nil {
+			kept++
+		}
+		if want := min(1+(maxPausedBytes-100)/bytes, maxPausedWalks); kept != want {
+			t.Errorf("%d walks of %d bytes are kept, want %d", kept, bytes, want)
+		}
 	}
 }
