@@ -60,7 +60,7 @@ type Permission struct {
 	IsRelation   bool
 	IsComplete   bool // otherwise all counts are 0, and the samples have what was found
 	Gained, Lost Accesses
-	Uncertain    Accesses // conditional or an error before and after, and concerned by the change
+	Uncertain    Accesses // conditional or an error before and after, and concerned by the change; see also CompareOverTime
 }
 
 // IsUnchanged reports whether the permission is known to stay as it is.

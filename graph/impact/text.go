@@ -74,17 +74,20 @@ func times(n int) string {
 
 func (a *Accesses) write(to *strings.Builder, sign byte) {
 	for _, x := range a.Sample {
-		fmt.Fprintf(to, "  %c %s %s%s\n", sign, x.Object, x.Subject, x.note())
+		fmt.Fprintf(to, "  %c %s %s%s\n", sign, x.Object, x.Subject, x.note(sign))
 	}
 	if more := a.Count - len(a.Sample); more > 0 {
 		fmt.Fprintf(to, "  %c %s more\n", sign, graph.Thousands(more))
 	}
 }
 
-// note says what sign and subject do not: that access is uncertain before or after.
-func (a *Access) note() string {
+// note says what sign and subject do not: that access is uncertain before or after, or that it
+// changes later.
+func (a *Access) note(sign byte) string {
 	switch {
 	case a.Direction() == 0:
+	case sign == '?':
+		return fmt.Sprintf(" (later %v instead of %v)", a.After, a.Before)
 	case isUncertain(a.Before):
 		return fmt.Sprintf(" (was %v)", a.Before)
 	case isUncertain(a.After):

@@ -70,7 +70,7 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 func (s *Service) compare(ctx context.Context, v store.View, t *task, limit time.Duration, q impact.Question) (Impact, error) {
 	q.Now, q.Limits, q.Scheduler, q.Examples = s.timeOf(v), s.opts.Limits, t, maxImpactExamples
 	q.Time = max(beforeDeadline(ctx, limit), 1) // 0 would be no limit
-	result, err := impact.Compare(ctx, v, &q)
+	result, err := impact.CompareOverTime(ctx, v, q)
 	spendReads(ctx, result.Reads)
 	if err != nil {
 		return Impact{}, questionError(err)

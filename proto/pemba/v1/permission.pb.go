@@ -2292,7 +2292,8 @@ type PermissionImpact struct {
 	// Up to 20 of them.
 	Lost []*AccessChange `protobuf:"bytes,8,rep,name=lost,proto3" json:"lost,omitempty"`
 	// How many may gain or lose access, depending on the context: the change concerns them, and
-	// the decision is conditional or an error both before and after.
+	// the decision is conditional or an error both before and after. In PreviewWrite, also those
+	// whose decision changes only later, when a tuple has expired.
 	UncertainCount int64 `protobuf:"varint,9,opt,name=uncertain_count,json=uncertainCount,proto3" json:"uncertain_count,omitempty"`
 	// Up to 20 of them.
 	Uncertain []*AccessChange `protobuf:"bytes,10,rep,name=uncertain,proto3" json:"uncertain,omitempty"`
