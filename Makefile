@@ -44,6 +44,8 @@ deploy-test: $(TOOLS)/release ## Test the packages, the image, the compose file,
 
 .PHONY: vulncheck
 vulncheck: $(TOOLS)/govulncheck ## Fail if pemba calls code with a known vulnerability, or if the database is unreachable (VULNDB= names a mirror)
+	@# govulncheck takes an empty directory for a database without vulnerabilities.
+	@$(if $(filter file://%,$(VULNDB)),[ -n "$$(find '$(VULNDB:file://%=%)/' -name '*.json' -print -quit)" ] || { echo "$(VULNDB) holds no vulnerability database" >&2; exit 1; })
 	$< $(if $(VULNDB),-db '$(VULNDB)') ./...
 
 # With -vet=off, go test does not repeat what go vet has done. The default limit of 10 minutes is too low for a slow or busy machine.
