@@ -86,8 +86,11 @@ func (m *matchup) measure(ctx context.Context, o *options, s setting, workload s
 		if step.row, err = meter.measure(ctx, point{Op: step.Op, Callers: matchupCallers}); err != nil {
 			return err
 		}
-		if step.Systems[sameClient] == nil || step.best() == nil {
+		if step.Systems[sameClient] == nil || step.Op == bench.Check && step.best() == nil {
 			return fmt.Errorf("%s: nothing to compare: %v", step.Op, step.Failed)
+		}
+		for name, failure := range step.Failed {
+			fmt.Fprintf(log, "%s has failed: %s\n", name, failure)
 		}
 		maps.Copy(step.Failed, failed)
 		step.workload = workload
@@ -120,7 +123,7 @@ func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population)
 		if err != nil {
 			return nil, err
 		}
-		servers, systems = append(servers, server), append(systems, &system{name: config.name, backend: server, pids: []int{pid, dbPID}})
+		servers, systems = append(servers, server), append(systems, &system{name: config.name, backend: server, pids: []int{pid, dbPID}, isOptional: true})
 	}
 	line := "| " + p.Plan().Workload + " |"
 	for _, s := range systems[:3] {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -17,6 +18,10 @@ type system struct {
 	name    string
 	backend backend
 	pids    []int // IDs of its local processes, without children; empty = unknown
+
+	// isOptional means that a wrong answer under load fails only the system's point, not the whole run.
+	// OpenFGA ends a list at its deadline without an error.
+	isOptional bool
 }
 
 // figures are the results of a system at one point. Times are in microseconds.
@@ -114,10 +119,10 @@ func (m *meter) measure(ctx context.Context, p point) (row, error) {
 	r := row{point: p, Systems: make(map[string]*figures), Failed: make(map[string]string)}
 	for _, run := range runs {
 		verified, err := run.verify()
-		if err != nil {
+		if err != nil && !run.system.isOptional {
 			return row{}, err
 		}
-		if run.failed != nil {
+		if run.failed = cmp.Or(run.failed, err); run.failed != nil {
 			r.Failed[run.system.name] = run.failed.Error()
 		} else {
 			r.Systems[run.system.name] = run.figures(verified)
