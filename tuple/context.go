@@ -22,7 +22,7 @@ func CanonicalContext(data []byte) (string, error) {
 	bad := func(fix string) (string, error) {
 		return "", &FieldError{"caveat.context", string(data), fix}
 	}
-	if len(data) > 2*MaxContextLen {
+	if len(data) > len(`\u0026`)*MaxContextLen { // encoders may escape every character
 		return bad("a stored context can have at most 65,536 bytes")
 	}
 	m, err := DecodeContext(data)

@@ -164,9 +164,11 @@ func TestCanonicalContext_IsUniquePerValue(t *testing.T) {
 	for in, want := range map[string]string{
 		``: "", `{}`: "", `{ "b" : 1, "a" : [ 1.50 , "<é>" ] }`: `{"a":[1.50,"<é>"],"b":1}`,
 		`{"big":18446744073709551615}`: `{"big":18446744073709551615}`,
+
+		`{"a":"` + strings.Repeat(`\u0026`, 65_000) + `"}`: `{"a":"` + strings.Repeat("&", 65_000) + `"}`,
 	} {
 		if got, err := CanonicalContext([]byte(in)); err != nil || got != want {
-			t.Errorf("%s: %s, %v", in, got, err)
+			t.Errorf("%.40s: %.40s, %v", in, got, err)
 		}
 	}
 	for _, in := range []string{"null", "1", "[]", "{", `{"a":1}{}`, strings.Repeat(`{"a":`, 40) + "1" + strings.Repeat("}", 40),
