@@ -2,6 +2,7 @@ package openfga
 
 import (
 	"context"
+	"fmt"
 
 	fga "github.com/openfga/api/proto/openfga/v1"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -127,6 +128,9 @@ func filterOf(key *fga.ReadRequestTupleKey) (tuple.Filter, *authz.Error) {
 func (s *server) ReadChanges(ctx context.Context, r *fga.ReadChangesRequest) (*fga.ReadChangesResponse, error) {
 	if e := validate(r); e != nil {
 		return nil, e
+	}
+	if r.GetPageSize().GetValue() > maxPageSize { // its definition has no maximum
+		return nil, withNumber(invalid("page_size", fmt.Sprint(r.GetPageSize().GetValue()), fmt.Sprintf("use at most %d", maxPageSize)), invalidPageSize)
 	}
 	q := authz.StoreChanges{Store: r.GetStoreId(), Type: r.GetType(), Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize())}
 	if r.GetStartTime() != nil {

@@ -58,7 +58,7 @@ func validate(r interface{ Validate() error }) *authz.Error {
 	return e
 }
 
-// pageSizeOf returns the size of a page for a validated request. ReadChanges may ask for any size.
+// pageSizeOf returns the size of a page for a validated request.
 func pageSizeOf(size *wrapperspb.Int32Value) int {
-	return min(cmp.Or(int(size.GetValue()), defaultPageSize), maxPageSize)
+	return cmp.Or(int(size.GetValue()), defaultPageSize)
 }
