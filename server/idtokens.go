@@ -86,7 +86,7 @@ func newIDTokens(log *slog.Logger, c OIDCConfig) *idTokens {
 	if c.Issuer == "" {
 		return nil
 	}
-	config := oidc.Config{AnyAddress: true} // operators choose this issuer
+	config := oidc.Config{AnyAddress: true, ClientAsSubject: true} // operators choose this issuer
 	if u, err := url.Parse(c.Issuer); err == nil && u.Scheme == "http" {
 		config.AllowHosts = []string{u.Hostname()} // this machine
 	}

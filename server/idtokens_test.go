@@ -82,6 +82,9 @@ func TestIDTokens_FollowTheRulesOfTheIAM(t *testing.T) {
 		{claims{"azp": "shop"}, invalid},
 		{claims{"azp": "ci"}, "write"},
 		{claims{"client_id": "job"}, "write"},
+		{claims{"client_id": "job", "sub": nil}, "write"},
+		{claims{"groups": "staff", "client_id": "shop", "sub": nil}, invalid},
+		{claims{"groups": "staff", "sub": nil}, invalid},
 		{claims{"azp": "shop", "client_id": "job"}, invalid},
 		{claims{"azp": "ci", "email": "ann@example.com", "email_verified": true}, invalid},
 

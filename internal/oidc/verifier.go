@@ -41,6 +41,8 @@ func (e *Error) Unwrap() error { return e.Err }
 type Verifier struct {
 	now  func() time.Time
 	keys *keyCache
+
+	clientAsSubject bool
 }
 
 // Config configures a Verifier. The zero value is the default.
@@ -52,6 +54,10 @@ type Config struct {
 	// AnyAddress lets all issuers have private addresses, because users cannot name them.
 	AnyAddress bool
 
+	// ClientAsSubject gives a token without a subject that of its client. Some issuers omit it for
+	// client credentials.
+	ClientAsSubject bool
+
 	// Now is the clock; nil = time.Now.
 	Now func() time.Time
 }
@@ -61,7 +67,7 @@ func New(c Config) *Verifier {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	return &Verifier{now: c.Now, keys: newKeyCache(newClient(c.AllowHosts, c.AnyAddress), c.AllowHosts, c.Now)}
+	return &Verifier{now: c.Now, keys: newKeyCache(newClient(c.AllowHosts, c.AnyAddress), c.AllowHosts, c.Now), clientAsSubject: c.ClientAsSubject}
 }
 
 // Verify returns the claims of a token if the issuer has signed it for one of the
@@ -94,6 +100,9 @@ func (v *Verifier) verify(ctx context.Context, from source, issuer string, audie
 	c := &Claims{}
 	if err := t.Claims(key, &standard, &c.all, &payload); err != nil {
 		return nil, &Error{Err: err}
+	}
+	if name := c.ClientClaim(); v.clientAsSubject && standard.Subject == "" && name != "" {
+		standard.Subject, _ = c.all[name].(string)
 	}
 	if err := v.check(&standard, issuer, audiences); err != nil {
 		return nil, &Error{IsSigned: true, Err: err}
