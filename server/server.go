@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"time"
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
@@ -278,11 +279,15 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 		return fmt.Errorf("create the cache: %w", err)
 	}
 	defer checker.Close()
+	// Clients repeat a write whose connection closes, so it must get its answer before that.
+	retries, endRetries := context.WithCancel(context.WithoutCancel(ctx))
+	defer endRetries()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(c.ShutdownTimeout/2, endRetries) })()
 	service := authz.New(node, checker, authz.Options{
 		StartSpan: m.part(node), SchemaCache: c.SchemaCacheSize, Limits: graph.Limits{Depth: c.MaxDepth},
 		Caller: guard.CallerOf, MaxStaleness: c.MaxStaleness, ReportAge: guard.ReportAge,
 		MinReplicaVersion: c.MinReplicaVersion, ForeignTokensLatest: c.ForeignTokens == "latest",
-		DecisionLog: s.decisions, Origin: originOf,
+		DecisionLog: s.decisions, Origin: originOf, Retries: retries,
 	})
 	if listener == nil { // the node is alone and ready; its first client finds the policy
 		if err := s.loadPolicy(ctx, service); err != nil && ctx.Err() == nil {

@@ -72,6 +72,11 @@ func (s *Service) proposeRepeatable(ctx context.Context, c store.Command, done .
 // the first one, but an outcome does: the store keeps it under the request ID, or the schema or
 // tenant that the command requires is gone.
 func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (store.Outcome, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if s.opts.Retries != nil {
+		defer context.AfterFunc(s.opts.Retries, cancel)()
+	}
 	for sleep(ctx, retryPause) == nil {
 		if out, ok := s.earlierOutcome(&c); ok {
 			return out, nil

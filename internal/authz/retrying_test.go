@@ -57,6 +57,21 @@ func TestRetrying_WritesOnce(t *testing.T) {
 	}
 }
 
+func TestRetrying_EndsBeforeTheServerDoes(t *testing.T) {
+	retries, end := context.WithCancel(t.Context())
+	defer end()
+	s := newWorld(t).hooked(func(attempt int, propose func() (store.Outcome, error)) (store.Outcome, error) {
+		if end(); attempt == 100 {
+			return propose()
+		}
+		return store.Outcome{}, member.ErrUnknownOutcome
+	}).Retrying()
+	s.opts.Retries = retries
+	if _, err := s.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@user:ann")}); !hasReason(err, "UNKNOWN_OUTCOME") {
+		t.Error(err)
+	}
+}
+
 func TestRetrying_SaysWhetherTheOutcomeIsKnown(t *testing.T) {
 	w := newWorld(t)
 	for first, want := range map[error]Code{errNoLeader: Unavailable, member.ErrUnknownOutcome: UnknownOutcome} {

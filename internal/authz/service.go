@@ -48,6 +48,9 @@ type Options struct {
 	// MinReplicaVersion is the oldest version of pemba, such as v1.2.3, that a replica may have. ""
 	// = any version.
 	MinReplicaVersion string
+	// Retries ends when Retrying must give up, so that callers learn of an unknown outcome before their
+	// connections close. nil = never.
+	Retries context.Context
 	// StartSpan starts tracing spans. nil = no tracing.
 	StartSpan StartSpan
 	// DecisionLog gets a line for each check and list. nil = there is no log.
