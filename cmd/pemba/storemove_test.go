@@ -96,9 +96,7 @@ func TestStoreMove_FollowsAllStores(t *testing.T) {
 	})
 	ctx, interrupt := interruptible(t)
 	r := startStoreMove(ctx, proxy, target, "--follow")
-	for _, s := range []fgaStore{shop, empty, wiki} {
-		untilOK(t, func() error { _, err := s.at(target).try("GET", "", "", nil); return err })
-	}
+	<-r.following // not before all stores are copied
 	checkMoved(t, target, shop, empty, wiki)
 
 	shop.write("writes", older, "asset-category:b viewer user:ann", "doc:0 editor user:ann")
@@ -113,6 +111,9 @@ func TestStoreMove_FollowsAllStores(t *testing.T) {
 	empty.model(newerModel)
 	interrupt()
 	r.expect(t, cli.ExitOK, "copied the models and 302 tuples", shop.id+" equals the source: 303 tuples", wiki.id+" equals the source: 1 tuple")
+	if said := r.stderr.String(); strings.Count(said, "following") != 1 || strings.Count(said, "comparing") != 1 {
+		t.Errorf("phases are announced for each store: %s", said)
+	}
 	checkMoved(t, target, shop, empty, wiki)
 	startStoreMove(t.Context(), proxy, target).expect(t, cli.ExitError, "is not empty", "3 of 3 stores were not moved")
 }

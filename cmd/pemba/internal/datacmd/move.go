@@ -71,7 +71,7 @@ func (o *moveOptions) run(ctx context.Context, env *cli.Env, s *cli.Servers) err
 		return err
 	}
 	defer source.close()
-	m := &move{env: env, servers: s, source: source}
+	m := &move{env: env, servers: s, source: source, announce: func(phase string) { fmt.Fprintln(env.Err, phase) }}
 	m.write = m.writeInOrder
 	return m.run(ctx, o.follow)
 }
@@ -100,6 +100,8 @@ type move struct {
 	servers *cli.Servers
 	source  moveSource
 	write   func(context.Context, []update) error // applies changes and sets token
+	// announce tells the user of a new phase. Moves that run together share it.
+	announce func(phase string)
 
 	token   string // of the last write
 	changes uint64 // applied after the copy

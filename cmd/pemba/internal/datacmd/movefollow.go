@@ -18,6 +18,12 @@ const (
 	shortQuiet = time.Second
 )
 
+// The phases after the copy.
+const (
+	phaseFollowing = "following the source; stop all writes to it, then interrupt this command once"
+	phaseComparing = "applying the last changes and comparing; interrupt again to abort"
+)
+
 // changeFeed holds the changes that a source has sent. err is set before changes is closed.
 type changeFeed struct {
 	changes chan []update
@@ -45,7 +51,7 @@ func (m *move) follow(stop context.Context, from *moveSnapshot) error {
 		for range feed.changes { // until the goroutine has ended
 		}
 	}()
-	fmt.Fprintln(m.env.Err, "following the source; stop all writes to it, then interrupt this command once")
+	m.announce(phaseFollowing)
 	c, err := m.catchUp(ctx, stop, feed)
 	if err != nil {
 		hint := "the tenant may lack changes of the source; to start again: " + m.deleteCommand()
@@ -61,7 +67,7 @@ func (m *move) catchUp(ctx, stop context.Context, feed *changeFeed) (c *comparis
 	if err := m.applyUntil(ctx, stop, feed, 0); err != nil {
 		return nil, err
 	}
-	fmt.Fprintln(m.env.Err, "applying the last changes and comparing; interrupt again to abort")
+	m.announce(phaseComparing)
 	for _, quiet := range []time.Duration{shortQuiet, m.env.Timeout} {
 		limit, cancel := context.WithTimeout(ctx, quiet+m.env.Timeout)
 		err := m.applyUntil(ctx, limit, feed, quiet)

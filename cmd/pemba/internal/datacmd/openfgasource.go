@@ -25,11 +25,13 @@ const pollInterval = 250 * time.Millisecond
 // openFGASource is a moveSource for one store of OpenFGA. A store is more than a schema and the tuples
 // that it allows, so the source also writes to the cluster.
 type openFGASource struct {
-	io        *cli.IO
-	client    *openFGAClient
-	store     *fga.Store
-	target    *cli.Servers
-	following func() // called when watch begins
+	io     *cli.IO
+	client *openFGAClient
+	store  *fga.Store
+	target *cli.Servers
+
+	extraPause time.Duration   // between two polls
+	stopped    <-chan struct{} // closed when the user waits for the last changes, which ends extraPause
 
 	tuples *openFGATuples               // of the last snapshot; nil = none
 	copied map[string][sha256.Size]byte // digests of the assertions, by the ID of a copied model
@@ -151,7 +153,6 @@ func (s *openFGASource) send(ctx context.Context, r *pb.ImportStoreRequest) (tok
 
 // watch polls the store. After a new model it visits no changes, so that write is called.
 func (s *openFGASource) watch(ctx context.Context, from *moveSnapshot, visit func([]update) error) error {
-	s.following()
 	token, newest, isLost := from.position, "", false
 	for {
 		id, err := s.client.newestModel(ctx, s.store.GetId())
@@ -170,6 +171,11 @@ func (s *openFGASource) watch(ctx context.Context, from *moveSnapshot, visit fun
 		}
 		if isLost = err != nil; !pause(ctx, pollInterval) {
 			return ctx.Err()
+		}
+		select {
+		case <-time.After(s.extraPause):
+		case <-s.stopped:
+		case <-ctx.Done():
 		}
 	}
 }
