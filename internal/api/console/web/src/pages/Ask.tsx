@@ -205,7 +205,7 @@ function Banner({
   const { word, tone, icon: Icon } = decisions[decision];
   const [subject, object] = [parseParts(question.subject), parseParts(question.object)];
   const isRelation = relationsOf(types, object.type).some((r) => r.name === question.permission && !r.permission);
-  const verbs = isRelation ? ["is", "is not", "may be"] : ["can", "cannot", "may be able to"];
+  const { verbs, preposition } = wordsFor(question.permission, isRelation);
   const banner = useRef<HTMLElement>(null);
   // Tab continues in the answer, unless somebody is typing the next question.
   useEffect(() => {
@@ -223,7 +223,7 @@ function Banner({
           <p>
             <Id of={subject} /> {verbs[[Decision.ALLOWED, Decision.DENIED, Decision.CONDITIONAL].indexOf(decision)]}{" "}
             <b>{visible(question.permission)}</b>
-            {isRelation && " of"} <Id of={object} />
+            {preposition} <Id of={object} />
             {missingContext.length > 0 && `, depending on ${missingContext.join(", ")}`}.{e.until && ` This holds until ${utc(e.until)}.`}
           </p>
         )}
@@ -245,6 +245,17 @@ function Banner({
       </div>
     </section>
   );
+}
+
+/** Names of permissions that can follow "can". The same list as in graph/impact/text.go. */
+const commonVerbs = `access administer approve create delete destroy download edit erase export get inspect list manage move
+  open publish read share start stop transfer update upload use view write`.split(/\s+/);
+
+/** Returns the words before a permission, for allowed, denied and conditional, and the one after it. */
+function wordsFor(permission: string, isRelation: boolean) {
+  if (isRelation) return { verbs: ["is", "is not", "may be"], preposition: " of" };
+  if (commonVerbs.includes(permission)) return { verbs: ["can", "cannot", "may be able to"], preposition: "" };
+  return { verbs: ["has", "does not have", "may have"], preposition: " on" };
 }
 
 /** Returns a validation file with the schema, the question and only the tuples that it needs. */
