@@ -161,8 +161,11 @@ func TestPace_IsBehindByAHundredthOfTheRun(t *testing.T) {
 			t.Errorf("the last request came %v late: behind is %v", lag, !want)
 		}
 	}
-	if p.lag.Store(0); !p.behind(1) {
-		t.Error("a request was not sent, and the run is not behind")
+	p.lag.Store(0)
+	for requests, tolerated := range map[int64]int64{10: 1, 1000: 10} {
+		if p.load.Requests = requests; p.behind(tolerated) || !p.behind(tolerated+1) {
+			t.Errorf("of %d requests, exactly %d may remain unsent", requests, tolerated)
+		}
 	}
 }
 

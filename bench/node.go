@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -45,7 +46,7 @@ func (n *Node) Start(ctx context.Context) error {
 	n.cmd = exec.CommandContext(ctx, n.binary, append([]string{"serve", "--data-dir", n.dir}, n.flags...)...)
 	// The user's settings could make the node join a real cluster, or write to its backups.
 	n.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "PEMBA_") })
-	n.cmd.Stderr = os.Stderr
+	n.cmd.Stderr = nodeLog{}
 	out, err := n.cmd.StdoutPipe()
 	if err == nil {
 		err = n.cmd.Start()
@@ -61,6 +62,18 @@ func (n *Node) Start(ctx context.Context) error {
 	go io.Copy(io.Discard, out)
 	n.Addr = ready[1]
 	return nil
+}
+
+// nodeLog passes a node's log to standard error, without Raft's lines about nodes that were stopped on purpose.
+type nodeLog struct{}
+
+func (nodeLog) Write(text []byte) (int, error) {
+	for line := range bytes.Lines(text) {
+		if !bytes.Contains(line, []byte(" from=raft ")) {
+			_, _ = os.Stderr.Write(line)
+		}
+	}
+	return len(text), nil
 }
 
 // Process returns the node's current process.

@@ -131,9 +131,10 @@ func (p *schedule) unsent(t *stats) int64 {
 	return n - p.started.Load()
 }
 
-// behind reports whether the load was below the requested rate: requests were not
-// sent, or the last ones were late by more than a hundredth of the run.
+// behind reports whether the load was below the requested rate: more than a hundredth of the
+// requests were not sent, or the last ones were late by more than a hundredth of the run. The very
+// last request may miss the end by chance.
 func (p *schedule) behind(unsent int64) bool {
 	const allowed = 100
-	return unsent > 0 || p.lag.Load() > p.load.at(p.load.arrivals())/allowed
+	return unsent > max(1, p.load.arrivals()/allowed) || p.lag.Load() > p.load.at(p.load.arrivals())/allowed
 }

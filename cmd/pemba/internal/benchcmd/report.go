@@ -123,7 +123,7 @@ func seriesNote(s *bench.Series, rate float64) string {
 	var notes []string
 	if s.Behind && rate > 0 {
 		note := fmt.Sprintf("THE RATE OF %g/s WAS NOT REACHED: the server answered %.0f/s", rate, s.PerSecond)
-		if s.Unsent > 0 {
+		if s.Unsent > 1 {
 			note += fmt.Sprintf(", and %d requests did not start", s.Unsent)
 		}
 		notes = append(notes, note)
