@@ -3,6 +3,7 @@ package oidc
 import (
 	"cmp"
 	"context"
+	"crypto/rsa"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +17,9 @@ import (
 const (
 	maxIssuers   = 1000
 	maxKeys      = 100            // of one issuer
+	maxRSABits   = 8192           // the time to verify a token grows with the square
+	maxKeyText   = 1024           // bytes of a key's ID, algorithm and use
+	maxMetadata  = 16 << 10       // bytes of the fields of an issuer's configuration that are kept
 	refreshAfter = time.Hour      // age of keys at which they are fetched again
 	maxAge       = 24 * time.Hour // age up to which keys are used while the issuer is down
 	retryAfter   = time.Minute    // between two fetches for an unknown key or after an error
@@ -179,6 +183,9 @@ func (c *keyCache) download(ctx context.Context, from source) (keys []jose.JSONW
 		if config, err = discover(ctx, c.client, c.checkURL, from.url); err != nil {
 			return nil, config, err
 		}
+		if text, _ := json.Marshal(config); len(text) > maxMetadata { // strings can always be encoded
+			return nil, Metadata{}, fmt.Errorf("its configuration has more than %d bytes", maxMetadata)
+		}
 	}
 	keys, err = c.downloadKeySet(ctx, config.KeySetURL)
 	return keys, config, err
@@ -198,7 +205,7 @@ func (c *keyCache) downloadKeySet(ctx context.Context, keySet string) ([]jose.JS
 	for _, data := range set.Keys {
 		// A key of an unknown type does not make the others unusable (RFC 7517, section 5).
 		var k jose.JSONWebKey
-		if json.Unmarshal(data, &k) == nil && k.IsPublic() && k.Valid() {
+		if json.Unmarshal(data, &k) == nil && k.IsPublic() && k.Valid() && isSmall(&k) {
 			keys = append(keys, jose.JSONWebKey{Key: k.Key, KeyID: k.KeyID, Algorithm: k.Algorithm, Use: k.Use}) // without certificates
 		}
 	}
@@ -206,6 +213,12 @@ func (c *keyCache) downloadKeySet(ctx context.Context, keySet string) ([]jose.JS
 		return nil, errors.New("its key set has no supported key")
 	}
 	return keys, nil
+}
+
+// isSmall reports whether a key is cheap to keep and to use. Users choose issuers, and so their keys.
+func isSmall(k *jose.JSONWebKey) bool {
+	public, isRSA := k.Key.(*rsa.PublicKey)
+	return len(k.KeyID)+len(k.Algorithm)+len(k.Use) <= maxKeyText && (!isRSA || public.N.BitLen() <= maxRSABits)
 }
 
 func (c *keyCache) checkURL(r *http.Request) error { return checkURL(r, c.allowed) }

@@ -228,6 +228,9 @@ func TestVerify_SurvivesBadIssuers(t *testing.T) {
 		"many keys": {handler: func(w http.ResponseWriter, _ *http.Request) {
 			fmt.Fprintf(w, `{"keys":[{}%s]}`, strings.Repeat(",{}", maxKeys))
 		}, want: "101 keys"},
+		"large RSA key": {handler: func(w http.ResponseWriter, _ *http.Request) {
+			fmt.Fprintf(w, `{"keys":[{"kty":"RSA","kid":"k1","e":"AQAB","n":%q}]}`, strings.Repeat("_", 4000))
+		}, want: "no supported key"},
 		"another one": {name: "https://accounts.example.com", want: `names the issuer "https://accounts.example.com"`},
 		"redirect to another host": {handler: func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "https://localhost:1/keys", http.StatusFound)
