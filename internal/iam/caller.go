@@ -23,7 +23,8 @@ type Caller struct {
 	scoped bool     // an API key: it can be used only for permissions in its scopes
 	scopes []string // none = the default ones
 
-	revokedIn []string // Login.RevokedIn of the token's login
+	revokedIn    []string // Login.RevokedIn of the token's login
+	organization string   // only of tokens; see TokenSubject
 
 	subjects  []tuple.Subject     // Subject and the system groups that contain it
 	dependsOn []authz.Requirement // the records that this Caller was derived from
@@ -92,6 +93,15 @@ func (s *Service) callerWith(v *authz.ReservedView, key callerKey, claims *crede
 	}
 	if err := c.mustHaveCredential(v, claims); err != nil {
 		return nil, err
+	}
+	if c.Subject.Type != UserAccount {
+		path, _, err := homeOf(v, c.Subject, "")
+		if err != nil {
+			return nil, err
+		}
+		if len(path) > 0 {
+			c.organization = path[len(path)-1].ID
+		}
 	}
 	return c, s.complete(v, key, c)
 }
@@ -293,18 +303,18 @@ func (s *Service) Authenticate(ctx context.Context, token string, at authz.Consi
 	return s.caller(v, token)
 }
 
-// TokenSubject returns the subject of a token whose signature and lifetime are valid by local data,
-// otherwise "". It ignores revocations, so it is for accounting, never for decisions.
-func (s *Service) TokenSubject(ctx context.Context, token string) string {
+// TokenSubject returns the subject of a token that is valid by local data, otherwise "", and the
+// organization that has created it, "" for a user account. It is for accounting, never for decisions.
+func (s *Service) TokenSubject(ctx context.Context, token string) (subject, organization string) {
 	v, err := s.view(ctx, authz.Consistency{Level: authz.Any})
 	if err != nil {
-		return ""
+		return "", ""
 	}
-	claims, err := s.verifyToken(v, token)
+	c, _, err := s.callerOfToken(v, token)
 	if err != nil {
-		return ""
+		return "", ""
 	}
-	return Subject{SubjectType(claims.SubjectType), claims.SubjectID}.String()
+	return c.Subject.String(), c.organization
 }
 
 func isUnknownTenant(err error) bool {

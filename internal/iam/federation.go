@@ -208,6 +208,11 @@ func (s *Service) UpdateFederation(ctx context.Context, call *Call, u Federation
 			f.IgnoreCase = u.IgnoreCase
 		}
 		if slices.Contains(u.Fields, FieldCreateUsers) {
+			if u.CreateUsers && !f.CreateUsers {
+				if err := c.mayAddUsers(f.OrganizationID, f.ID); err != nil {
+					return err
+				}
+			}
 			f.CreateUsers = u.CreateUsers
 		}
 		maxAge := f.SAML.CookieMaxAge

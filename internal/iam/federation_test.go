@@ -222,3 +222,39 @@ func TestFederation_NeedsPermissions(t *testing.T) {
 		}
 	}
 }
+
+func TestStrict_AddingUsersGrantsTheRolesOfAllUsers(t *testing.T) {
+	s := newTestIAM(t)
+	s.config.Strict = true
+	f := s.newFederation(Federation{})
+	eve := s.newFederatedUser(s.newFederation(Federation{About: About{Name: "admins"}}), "eve")
+	s.give("organization-manager.admin", eve, s.organization())
+	s.give("compute.admin", f.users(), s.cloud())
+	_, err := s.AddFederationUsers(t.Context(), s.as(eve), f.ID, []string{"eve"})
+	s.refuses("PERMISSION_DENIED", err)
+	_, err = s.AddUser(t.Context(), s.as(eve), s.OrganizationID, User{Type: FederatedUser, FederationID: f.ID, Login: "eve"})
+	s.refuses("PERMISSION_DENIED", err)
+	_, err = s.UpdateFederation(t.Context(), s.as(eve), FederationUpdate{Federation: Federation{ID: f.ID, CreateUsers: true}, Fields: []string{FieldCreateUsers}})
+	s.refuses("PERMISSION_DENIED", err)
+	s.done(s.AddUser(t.Context(), s.as(eve), s.OrganizationID, User{Type: UserAccount, Login: "eve"}))
+	s.newFederatedUser(f, "ann")
+
+	// A service account is no user of the organization, so this role is not its own.
+	robot := s.newAccount("robot", s.folder())
+	s.give("organization-manager.admin", robot, s.organization())
+	s.give("compute.admin", Subject{System, "group:organization:" + s.OrganizationID + ":users"}, s.cloud())
+	_, err = s.AddUser(t.Context(), s.as(robot), s.OrganizationID, User{Type: UserAccount, Login: "mallory"})
+	s.refuses("PERMISSION_DENIED", err)
+}
+
+func TestTokenSubject_NamesWhoCanCreateMore(t *testing.T) {
+	s := newTestIAM(t)
+	user := s.newUser("ann")
+	for who, want := range map[Subject]string{
+		s.newAccount("robot", s.folder()): s.OrganizationID, s.newFederatedUser(s.newFederation(Federation{}), "bob"): s.OrganizationID, user: "",
+	} {
+		if subject, organization := s.TokenSubject(t.Context(), s.as(who).Token); subject != who.String() || organization != want {
+			t.Errorf("%s is %q of %q", who, subject, organization)
+		}
+	}
+}

@@ -65,6 +65,9 @@ func (s *Service) AddFederationUsers(ctx context.Context, call *Call, federation
 			if _, err := c.activeOrganization(f.OrganizationID); err != nil {
 				return err
 			}
+			if err := c.mayAddUsers(f.OrganizationID, f.ID); err != nil {
+				return err
+			}
 			seen := map[string]bool{}
 			for _, name := range batch {
 				if seen[f.nameID(name)] {

@@ -225,10 +225,8 @@ func (c *change) mayActAsUsers(f *Federation) error {
 	if err := c.mustActDirectly(f.resource().String()); err != nil {
 		return err
 	}
-	for _, group := range []Subject{f.users(), {System, "group:organization:" + f.OrganizationID + ":users"}} {
-		if err := c.mayGrantAllRolesOf(group); err != nil {
-			return err
-		}
+	if err := c.mayAddUsers(f.OrganizationID, f.ID); err != nil {
+		return err
 	}
 	if m, err := c.groupMapping(f.ID); err != nil {
 		return err

@@ -113,7 +113,10 @@ func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string
 		if err := c.require("organization-manager.users.create", in); err != nil {
 			return err
 		}
-		if u.Type == UserAccount {
+		if u.FederationID == "" {
+			if err := c.mayAddUsers(organizationID, ""); err != nil {
+				return err
+			}
 			if joined, err := c.joinOrganization(&u, in); err != nil || joined {
 				return err
 			}
@@ -124,10 +127,22 @@ func (s *Service) AddUser(ctx context.Context, call *Call, organizationID string
 			if err := c.joinFederation(&made, organizationID); err != nil {
 				return err
 			}
+			if err := c.mayAddUsers(organizationID, u.FederationID); err != nil {
+				return err
+			}
 		}
 		c.op.Resource, c.op.User = in, &made
 		return c.createUser(&made)
 	})
+}
+
+// mayAddUsers refuses callers that could not grant what all users of an organization have, and all
+// those of a federation, "" = none. Adding a user is adding a member to these system groups.
+func (c *change) mayAddUsers(organizationID, federationID string) error {
+	if err := c.mayGrantAllRolesOf(Subject{System, "group:organization:" + organizationID + ":users"}); err != nil || federationID == "" {
+		return err
+	}
+	return c.mayGrantAllRolesOf((&Federation{ID: federationID}).users())
 }
 
 // joinOrganization adds the user account with the login of u to an organization, if there is one

@@ -70,8 +70,8 @@ func (c *call) findShare() (*pool, callerID) {
 	case m.Auth == AuthKey:
 		return s.pools.clients, c.conn.idOf(c.client.Credential, c.client.Name)
 	case m.Auth == AuthFrontDoor && m.subject != nil:
-		if subject := m.subject(c); subject != "" {
-			return s.pools.clients, c.conn.idOf("subject", subject)
+		if subject, group := m.subject(c); subject != "" {
+			return s.pools.clients, c.conn.idIn(group, "subject", subject)
 		}
 	case m.Auth == AuthLogin:
 		return s.pools.logins, c.conn.idOf("", "")

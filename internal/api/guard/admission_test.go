@@ -53,8 +53,8 @@ func TestAdmission_AllocatesLittleForChecks(t *testing.T) {
 }
 
 func TestAdmission_FindsTheShare(t *testing.T) {
-	subject := func(ctx context.Context) string {
-		return strings.Join(metadata.ValueFromIncomingContext(ctx, "subject"), "")
+	subject := func(ctx context.Context) (subject, group string) {
+		return strings.Join(metadata.ValueFromIncomingContext(ctx, "subject"), ""), "acme/"
 	}
 	for _, c := range []struct {
 		clients       Clients
@@ -64,7 +64,7 @@ func TestAdmission_FindsTheShare(t *testing.T) {
 	}{
 		{Keys(findKey), AuthKey, "authorization", "Bearer right", "clients: key app: key app"},
 		{nil, AuthKey, "a", "b", "clients: 127.0.0.1: 127.0.0.1"},
-		{Keys(findKey), AuthFrontDoor, "subject", "ann", "clients: subject ann: subject ann"},
+		{Keys(findKey), AuthFrontDoor, "subject", "ann", "clients: acme/subject ann: subject ann"},
 		{Keys(findKey), AuthFrontDoor, "a", "b", "anonymous: 127.0.0.1: anonymous"},
 		{Keys(findKey), AuthNone, "subject", "ann", "anonymous: 127.0.0.1: anonymous"},
 		{Keys(findKey), AuthLogin, "a", "b", "logins: 127.0.0.1: logins"},
@@ -72,7 +72,7 @@ func TestAdmission_FindsTheShare(t *testing.T) {
 	} {
 		service := withAuth(c.auth, serviceWith("a.Service", func(ctx context.Context) error {
 			name, _ := CallerOf(ctx)
-			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).id.Value(), name); got != c.want {
+			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).id.Value().group+callOf(ctx).id.Value().name, name); got != c.want {
 				t.Errorf("pool, caller and queue for processors are %q, want %q", got, c.want)
 			}
 			return nil

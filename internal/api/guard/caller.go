@@ -32,9 +32,13 @@ const (
 	CredentialIDToken     = "ID token"
 )
 
-// A callerID names who holds a share: "KIND NAME" by its credential, or an address. It is
-// interned, because each call looks it up in maps.
-type callerID = unique.Handle[string]
+// A callerID says who holds a share. It is interned, because each call looks it up in maps.
+type callerID = unique.Handle[holder]
+
+type holder struct {
+	name  string // "KIND NAME" by its credential, or an address
+	group string // see SubjectFunc
+}
 
 type cachedID struct {
 	kind, name string
@@ -42,15 +46,18 @@ type cachedID struct {
 }
 
 // idOf returns the ID of a caller on this connection. Without a name, the caller is its address.
-func (c *conn) idOf(kind, name string) callerID {
-	if last := c.lastCaller.Load(); last != nil && last.kind == kind && last.name == name {
+func (c *conn) idOf(kind, name string) callerID { return c.idIn("", kind, name) }
+
+// idIn is idOf for a caller in a group.
+func (c *conn) idIn(group, kind, name string) callerID {
+	if last := c.lastCaller.Load(); last != nil && last.kind == kind && last.name == name && last.id.Value().group == group {
 		return last.id
 	}
 	text := c.network
 	if name != "" {
 		text = kind + " " + name
 	}
-	id := unique.Make(text)
+	id := unique.Make(holder{text, group})
 	c.lastCaller.Store(&cachedID{kind, name, id})
 	return id
 }
@@ -79,9 +86,9 @@ func (c *call) caller() authz.Caller {
 // callerName names the caller in the log.
 func (c *call) callerName() string {
 	if c.pool != nil {
-		return c.id.Value()
+		return c.id.Value().name
 	}
-	return c.conn.idOf(c.client.Credential, c.client.Name).Value()
+	return c.conn.idOf(c.client.Credential, c.client.Name).Value().name
 }
 
 // CallerOf is the function for authz.Options.Caller, which divides processor time. Callers without
@@ -90,7 +97,7 @@ func CallerOf(ctx context.Context) (name string, isCheapOnly bool) {
 	switch c := callOf(ctx); {
 	case c == nil || c.pool == nil:
 	case c.pool == c.server.pools.clients:
-		name = c.id.Value()
+		name = c.id.Value().name
 	default:
 		name = c.pool.name
 	}

@@ -12,7 +12,8 @@ import (
 
 // A limiter divides a resource among callers. A caller may hold a fixed fraction of what the others
 // leave, so it never gets all that is left, and shares shrink as more callers compete (Choudhury and
-// Hahne, "Dynamic queue length thresholds", 1998). Safe for concurrent use.
+// Hahne, "Dynamic queue length thresholds", 1998). The callers of a group divide its share in the
+// same way. Safe for concurrent use.
 type limiter struct {
 	resource
 	pool    string
@@ -22,6 +23,7 @@ type limiter struct {
 	mu      sync.Mutex
 	used    int64                  // guarded by mu
 	usedBy  map[callerID]int64     // guarded by mu; without zeros
+	usedIn  map[string]int64       // guarded by mu; by group, without zeros
 	waiters map[callerID][]*waiter // guarded by mu; oldest first, without empty lists
 }
 
@@ -38,7 +40,8 @@ type waiter struct {
 }
 
 func newLimiter(r resource, pool string, limit int, eighths int64) *limiter {
-	return &limiter{resource: r, pool: pool, max: int64(max(limit, 1)), eighths: eighths, usedBy: map[callerID]int64{}, waiters: map[callerID][]*waiter{}}
+	return &limiter{resource: r, pool: pool, max: int64(max(limit, 1)), eighths: eighths,
+		usedBy: map[callerID]int64{}, usedIn: map[string]int64{}, waiters: map[callerID][]*waiter{}}
 }
 
 // smallMessage is the size up to which a message is covered by the limit of open requests. A check
@@ -54,19 +57,42 @@ func (l *limiter) weight(n int) int64 {
 	return min(int64(n), l.max*l.eighths/16)
 }
 
-// shareLocked returns how much a caller may hold now. The last unit goes to a caller that has none.
-func (l *limiter) shareLocked(own int64) int64 {
-	left := l.max - (l.used - own)
-	return max(left*l.eighths/8, min(left, 1), 0)
+// shareLocked returns how much a caller may hold now. It holds own.
+func (l *limiter) shareLocked(id callerID, own int64) int64 {
+	if group := id.Value().group; group != "" {
+		ofGroup := l.usedIn[group]
+		return l.fraction(l.fraction(l.max-(l.used-ofGroup)) - (ofGroup - own))
+	}
+	return l.fraction(l.max - (l.used - own))
+}
+
+// fraction returns a caller's part of what others leave. The last unit goes to one that has none.
+func (l *limiter) fraction(left int64) int64 { return max(left*l.eighths/8, min(left, 1), 0) }
+
+// addLocked changes what a caller holds from own by n.
+func (l *limiter) addLocked(id callerID, own, n int64) {
+	l.used += n
+	setCount(l.usedBy, id, own+n)
+	if group := id.Value().group; group != "" {
+		setCount(l.usedIn, group, l.usedIn[group]+n)
+	}
+}
+
+func setCount[K comparable](counts map[K]int64, key K, n int64) {
+	if n > 0 {
+		counts[key] = n
+	} else {
+		delete(counts, key)
+	}
 }
 
 func (l *limiter) tryLocked(id callerID, n int64) bool {
 	own := l.usedBy[id]
-	if own+n > l.shareLocked(own) {
+	if own+n > l.shareLocked(id, own) {
 		return false
 	}
 	if n > 0 {
-		l.used, l.usedBy[id] = l.used+n, own+n
+		l.addLocked(id, own, n)
 	}
 	return true
 }
@@ -85,8 +111,7 @@ func (l *limiter) acquire(id callerID, n int64) error {
 func (l *limiter) force(id callerID, n int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.used += n
-	l.usedBy[id] += n
+	l.addLocked(id, l.usedBy[id], n)
 }
 
 // release returns n that a caller has taken.
@@ -96,12 +121,7 @@ func (l *limiter) release(id callerID, n int64) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.used -= n
-	if own := l.usedBy[id] - n; own > 0 {
-		l.usedBy[id] = own
-	} else {
-		delete(l.usedBy, id)
-	}
+	l.addLocked(id, l.usedBy[id], -n)
 	if len(l.waiters) > 0 {
 		l.grantLocked()
 	}
@@ -172,7 +192,7 @@ func (l *limiter) refusalLocked(id callerID) *authz.Error {
 	own := l.usedBy[id]
 	return &authz.Error{Code: authz.ResourceExhausted, Reason: l.reason,
 		Message: fmt.Sprintf("the caller has %d %s, and its share is %d of this node's limit of %d for %s",
-			own, l.unit, l.shareLocked(own), l.max, l.pool),
+			own, l.unit, l.shareLocked(id, own), l.max, l.pool),
 		Fix: "try again later, with fewer at a time", Metadata: map[string]string{"limit": l.name, "pool": l.pool}}
 }
 

@@ -13,7 +13,7 @@ import (
 )
 
 // other is a caller that no test client is.
-var other = unique.Make("other")
+var other = unique.Make(holder{name: "other"})
 
 func newTestLimiter(limit int) *limiter {
 	return newLimiter(resource{"things", "TOO_MANY", "things"}, "tests", limit, clientShare)
@@ -35,12 +35,31 @@ func awaitWaiters(t *testing.T, l *limiter, want int) {
 func TestLimiter_EachCallerLeavesSomeForTheNext(t *testing.T) {
 	l := newTestLimiter(64)
 	for i, want := range []int{48, 12, 3, 1, 0} {
-		id, got := unique.Make(fmt.Sprint(i)), 0
+		id, got := unique.Make(holder{name: fmt.Sprint(i)}), 0
 		for l.acquire(id, 1) == nil {
 			got++
 		}
 		if got != want {
 			t.Errorf("caller %d gets %d, want %d", i, got, want)
+		}
+	}
+}
+
+func TestLimiter_AGroupHasTheShareOfOneCaller(t *testing.T) {
+	l := newTestLimiter(64)
+	for range 2 {
+		held := map[callerID]int64{}
+		for i, want := range []int64{36, 9, 2, 1, 0, 9} {
+			id := unique.Make(holder{fmt.Sprint(i), fmt.Sprint("group ", i/5)})
+			for l.acquire(id, 1) == nil {
+				held[id]++
+			}
+			if held[id] != want {
+				t.Errorf("caller %d gets %d, want %d", i, held[id], want)
+			}
+		}
+		for id, n := range held {
+			l.release(id, n)
 		}
 	}
 }
@@ -51,7 +70,7 @@ func TestLimiter_NeverExceedsItsLimit(t *testing.T) {
 	t.Log("seed", seed)
 	var wg sync.WaitGroup
 	for i := range 8 {
-		r, id := rand.New(rand.NewPCG(seed, uint64(i))), unique.Make(fmt.Sprint(i/2))
+		r, id := rand.New(rand.NewPCG(seed, uint64(i))), unique.Make(holder{name: fmt.Sprint(i / 2)})
 		wg.Go(func() {
 			for range 2000 {
 				n := l.weight(r.IntN(150 << 10))
@@ -77,7 +96,7 @@ func TestLimiter_NeverExceedsItsLimit(t *testing.T) {
 }
 
 func TestLimiter_Waiters(t *testing.T) {
-	l, id := newTestLimiter(100), unique.Make("a")
+	l, id := newTestLimiter(100), unique.Make(holder{name: "a"})
 	l.force(id, 50)
 	large, cancel := context.WithCancel(t.Context())
 	canceled, served := make(chan error), make(chan error)

@@ -76,7 +76,10 @@ const (
 
 // A SubjectFunc returns the subject whose credentials the headers of a request prove, "" = none. It
 // is called before the request is read, and must not wait for other nodes.
-type SubjectFunc func(context.Context) string
+//
+// Subjects that one party can create at will have the same group, "" = none. Together they get
+// the share of one caller.
+type SubjectFunc func(context.Context) (subject, group string)
 
 // A Method is a registered gRPC method or HTTP route.
 type Method struct {

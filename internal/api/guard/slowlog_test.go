@@ -25,7 +25,7 @@ func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
 	c.SetTenant("shop")
 	c.SetTenant("other")
 	c.begun = c.begun.Add(-time.Second)
-	c.End(&call{pool: &pool{}, id: unique.Make("key shop"), lazyDeadline: lazyDeadline{Context: t.Context()}}, "a.Service/Do", codes.NotFound)
+	c.End(&call{pool: &pool{}, id: unique.Make(holder{name: "key shop"}), lazyDeadline: lazyDeadline{Context: t.Context()}}, "a.Service/Do", codes.NotFound)
 	ctx, c := l.Begin(audit.WithCall(t.Context()))
 	audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam"})
 	c.SetTenant("")

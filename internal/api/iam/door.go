@@ -99,10 +99,10 @@ func (d *door) service(name, file string, methods ...method) Mounted {
 }
 
 // subject is the guard.SubjectFunc for IAM tokens.
-func (d *door) subject(ctx context.Context) string {
+func (d *door) subject(ctx context.Context) (subject, group string) {
 	token, _ := bearer(metadata.ValueFromIncomingContext(ctx, "authorization")) // serve reports the error
 	if token == "" {
-		return ""
+		return "", ""
 	}
 	return d.iam.TokenSubject(ctx, token)
 }
