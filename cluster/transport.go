@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"net"
 	"os"
 	"sync/atomic"
@@ -228,13 +229,42 @@ func respondToSnapshot(rpc raft.RPC, resp any, err error) {
 	}()
 }
 
-// AppendEntries sends entries or a heartbeat.
+// maxAppendBytes limits the entries of one request, beyond the first. Raft limits only their number, so
+// a follower on a slow link would not get them within raftRPCTimeout, and never catch up.
+const maxAppendBytes = 4 << 20
+
+// AppendEntries sends entries, in several requests if they are large, or a heartbeat. Raft also comes
+// here after a pipeline has failed.
 func (t *transport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	err := t.appendEntries(id, target, args, resp)
+	var err error
+	for part := range splitAppend(*args) {
+		*resp = raft.AppendEntriesResponse{}
+		if err = t.appendEntries(id, target, part, resp); err != nil || !resp.Success {
+			break
+		}
+	}
 	if err != nil && !isHeartbeat(args) {
 		t.awaitFollower(id, target, args.RPCHeader, args.Term)
 	}
 	return err
+}
+
+// splitAppend yields consecutive requests that together have the entries of r, at least one request.
+func splitAppend(r raft.AppendEntriesRequest) iter.Seq[*raft.AppendEntriesRequest] {
+	return func(yield func(*raft.AppendEntriesRequest) bool) {
+		for n, size := 1, 0; n < len(r.Entries); n++ {
+			if size += len(r.Entries[n].Data); size <= maxAppendBytes {
+				continue
+			}
+			part, last := r, r.Entries[n-1]
+			part.Entries, part.LeaderCommitIndex = r.Entries[:n], min(r.LeaderCommitIndex, last.Index) // see capCommitIndex
+			if !yield(&part) {
+				return
+			}
+			r.Entries, r.PrevLogEntry, r.PrevLogTerm, n, size = r.Entries[n:], last.Index, last.Term, 0, 0
+		}
+		yield(&r)
+	}
 }
 
 func isHeartbeat(r *raft.AppendEntriesRequest) bool {

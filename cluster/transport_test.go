@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -84,5 +85,36 @@ func TestTransport_GetsTheVoteOfARestartedMember(t *testing.T) {
 			t.Fatalf("request %d: %v, %v", i, granted, err)
 		}
 		(<-accepted)[i%2].Close()
+	}
+}
+
+// appendRecorder is a follower that accepts requests up to an index.
+type appendRecorder struct {
+	raft.Transport
+	until    uint64
+	requests []string
+}
+
+func (f *appendRecorder) AppendEntries(id raft.ServerID, _ raft.ServerAddress, r *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	f.requests = append(f.requests, fmt.Sprintf("%d after %d/%d commit %d", len(r.Entries), r.PrevLogEntry, r.PrevLogTerm, r.LeaderCommitIndex))
+	resp.ID, resp.Success = []byte(id), r.PrevLogEntry < f.until
+	return nil
+}
+
+func TestTransport_SplitsLargeRequests(t *testing.T) {
+	r := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 10, PrevLogTerm: 1, LeaderCommitIndex: 15}
+	data := make([]byte, maxAppendBytes/2)
+	for i := range uint64(7) {
+		r.Entries = append(r.Entries, &raft.Log{Index: 11 + i, Term: 2, Data: data})
+	}
+	for until, want := range map[uint64]string{
+		20: "[3 after 10/1 commit 13 3 after 13/2 commit 15 1 after 16/2 commit 15] true",
+		13: "[3 after 10/1 commit 13 3 after 13/2 commit 15] false",
+	} {
+		follower, resp := &appendRecorder{until: until}, new(raft.AppendEntriesResponse)
+		err := (&transport{Transport: follower}).AppendEntries("b", "b", r, resp)
+		if got := fmt.Sprint(follower.requests, resp.Success); err != nil || got != want {
+			t.Errorf("got %s, %v; want %s", got, err, want)
+		}
 	}
 }
