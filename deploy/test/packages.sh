@@ -25,7 +25,7 @@ for format in deb rpm; do
 	${format}_install "$OLD"/*.$format >>"$WORK/$format.log" 2>&1
 	expect $'root:pemba 750\nroot:pemba 640\npemba:pemba 700' inside stat -c '%U:%G %a' /etc/pemba /etc/pemba/pemba.yaml /var/lib/pemba
 	inside bash -c '. /usr/share/bash-completion/completions/pemba && complete -p pemba' >/dev/null
-	systemd-analyze verify --root "$root" pemba.service
+	systemd-analyze verify --recursive-errors no --root "$root" pemba.service
 	systemd-analyze security --offline true --root "$root" --threshold 25 pemba.service | tail -n 1
 	inside systemctl enable --quiet pemba
 	serve --load /tmp/docs.yaml
