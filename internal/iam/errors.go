@@ -75,6 +75,7 @@ import (
 //     compare with the caller's, the code is FAILED_PRECONDITION.
 //   - TOO_MANY_ROLES, TOO_MANY_GRANTS: there are too many custom roles, or they have too many permissions.
 //   - TOO_MANY_ORGANIZATIONS, TOO_MANY_REGISTRARS: the message names the limit.
+//   - TOO_MANY_REVOCATIONS: the node has revoked too many tokens of the account or its organization in this hour.
 //   - AUDIT_BUSY, KEY_MAKER_BUSY: the node is reading events or creating keys for other callers; try again.
 //   - TOO_BUSY (ABORTED): the data keeps changing; try again. After too many sign-ins from one address, the
 //     code is RESOURCE_EXHAUSTED.

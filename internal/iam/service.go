@@ -65,6 +65,7 @@ type Service struct {
 	names      atomic.Pointer[schemaNames]
 	operations operationLimit
 
+	revocations revocationLimit
 	redemptions redemptionLimits
 	signInLog   authz.Rights // limits how often anonymous callers make ConsoleSignIn log
 
@@ -86,6 +87,7 @@ func New(c Config) *Service {
 	}
 	s := &Service{config: c, tokens: credential.NewTokens(maxCachedTokens), keyGenSlot: make(chan struct{}, 1), trailSlot: make(chan struct{}, 1)}
 	s.operations.set(maxOperationBytes)
+	s.revocations = revocationLimit{ofSubject: maxSubjectRevocations, ofOrganization: maxOrganizationRevocations, counts: map[string]int{}}
 	s.signInLog.Rate = authz.NewLimit(1)
 	s.callers.seed = maphash.MakeSeed()
 	s.credentials.byKey, s.credentials.keys = c.CountKeys, map[string]*keyCounts{}

@@ -209,6 +209,9 @@ func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (of
 		if _, revoked := v.Record(key); revoked || claims.ExpiresAt <= v.Time/1e9 {
 			return of, v.Token, nil
 		}
+		if err := s.revocations.take(v, of); err != nil {
+			return Subject{}, "", err
+		}
 		c := s.systemChange(ctx, v)
 		c.write.Require = append(c.write.Require, authz.Requirement{Kind: authz.RecordIs, Record: key})
 		c.putBytes(key, []byte(of.String()))

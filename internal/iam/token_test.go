@@ -170,6 +170,37 @@ func TestRevokeToken_IsPermanent(t *testing.T) {
 	}
 }
 
+// Revocations are stored even if the store is full, so they need a limit of their own.
+func TestRevokeToken_IsLimited(t *testing.T) {
+	s := newTestIAM(t)
+	s.revocations.ofSubject, s.revocations.ofOrganization = 2, 3
+	s.pass(time.Hour - time.Duration(s.now().Time)%time.Hour) // so that the hour does not end during the test
+	in := s.newFolder("f")
+	flooder, other, deleted := s.newAccount("flooder", in), s.newAccount("other", in), s.newAccount("deleted", in)
+	tokens := func(who Subject) []string { return []string{s.as(who).Token, s.as(who).Token, s.as(who).Token} }
+	ofFlooder, ofOther, ofDeleted := tokens(flooder), tokens(other), tokens(deleted)
+	s.done(s.DeleteAccount(t.Context(), s.owner, deleted.ID))
+	revoke := func(token string) error {
+		_, _, err := s.RevokeToken(t.Context(), &Call{}, token)
+		return err
+	}
+	for i, token := range []string{ofFlooder[0], ofFlooder[1], ofFlooder[1], ofDeleted[0], ofDeleted[1]} {
+		if err := revoke(token); err != nil {
+			t.Fatal(i, err)
+		}
+	}
+	s.refuses("TOO_MANY_REVOCATIONS", revoke(ofFlooder[2]))
+	s.refuses("TOO_MANY_REVOCATIONS", revoke(ofDeleted[2]))
+	if err := revoke(ofOther[0]); err != nil {
+		t.Error(err)
+	}
+	s.refuses("TOO_MANY_REVOCATIONS", revoke(ofOther[1]))
+	s.pass(time.Hour)
+	if err := revoke(ofFlooder[2]); err != nil {
+		t.Error(err)
+	}
+}
+
 // A revocation is deleted when the token would have expired.
 func TestRevokeToken_IsForgottenAfterTheTokensLife(t *testing.T) {
 	s := newTestIAM(t)
