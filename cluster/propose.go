@@ -23,6 +23,9 @@ const (
 	// The audit trail, watches and replicas hold a whole revision in memory. The sizes are estimated when
 	// commands are queued, so a group may also delete what the queue held at that time.
 	maxGroupDeleted = 4 << 20
+
+	// maxEstimatedUpdates spares imports a lookup for each tuple. A larger command begins a group.
+	maxEstimatedUpdates = 2000
 )
 
 // proposer groups the commands of concurrent callers and sends the groups to
@@ -158,7 +161,9 @@ func (n *Node) submit(ctx context.Context, c store.Command, p *proposal) (pendin
 	if size := len(p.data); size > store.CommandBytes(c.Level) && size <= store.MaxCommandBytes {
 		return pending{}, notProposed(levelError("a write of more than 1 MiB", 6, c.Level))
 	}
-	if v, err := n.store.View(c.Tenant, 0); err == nil && len(p.data) < maxGroupBytes { // larger ones share no group
+	if len(c.Updates) > maxEstimatedUpdates {
+		p.deleted = maxGroupDeleted + 1
+	} else if v, err := n.store.View(c.Tenant, 0); err == nil {
 		p.deleted = v.DeletedBytes(c.Updates, maxGroupDeleted+1)
 	}
 	if err := n.enqueue(ctx, p); err != nil {
