@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"regexp"
 	"strings"
 	"time"
 
@@ -48,6 +49,9 @@ const (
 	blockStart, blockEnd           = "<!-- make bench-results writes this part -->\n", "<!-- end of the generated part -->\n"
 )
 
+// pseudoVersion matches what precedes the commit in the version of a build without a tag.
+var pseudoVersion = regexp.MustCompile(`^v.*\d{14}-`)
+
 // results holds the figures of one commit.
 type results struct {
 	name     string // of the setting
@@ -68,7 +72,7 @@ func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 		if _, err := r.files(); err != nil {
 			return fmt.Errorf("--publish runs in the root of the repository: %w", err)
 		}
-		r.commit = strings.TrimPrefix(versionOf(ctx, o.spawn), "pemba ")
+		r.commit = pseudoVersion.ReplaceAllString(strings.TrimPrefix(versionOf(ctx, o.spawn), "pemba "), "")
 	}
 	for _, workload := range bench.Workloads {
 		if err := r.matchup.measure(ctx, o, r.setting, workload, log); err != nil {
