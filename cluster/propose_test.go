@@ -225,6 +225,36 @@ func TestPropose_LimitsWhatARevisionDeletes(t *testing.T) {
 	}
 }
 
+// What a large command deletes is not estimated, so it must be the first of its revision.
+func TestPropose_LargeCommandsBeginAGroup(t *testing.T) {
+	n, g := gated(t, nil)
+	open := g.block()
+	var pending []Pending
+	for i := range maxInFlight + 4 {
+		c := write(i)
+		for j := range maxEstimatedUpdates {
+			tp := viewer(i)
+			tp.Subject.ID = fmt.Sprint("more", j)
+			c.Updates = append(c.Updates, store.Update{Op: store.OpDelete, Tuple: tp})
+		}
+		p, err := n.Submit(t.Context(), c)
+		if err != nil {
+			t.Error(err)
+			break
+		}
+		pending = append(pending, p)
+	}
+	open()
+	var previous uint64
+	for i, p := range pending {
+		out, err := p.Wait(t.Context())
+		if err != nil || out.Code != store.OK || out.Revision <= previous {
+			t.Fatalf("command %d, after revision %d: %+v, %v", i, previous, out, err)
+		}
+		previous = out.Revision
+	}
+}
+
 // A caller that cancels before its command is taken gets ErrNotProposed, later
 // ErrUnknownOutcome.
 func TestPropose_CancelledCaller(t *testing.T) {
