@@ -138,16 +138,16 @@ func (e *embedded) write(b *testing.B, rate int, written func(t tuple.Tuple, tok
 		writers.Go(func() {
 			for range due {
 				t := e.p.Scratch(writerPrefix(), "u")
-				token, err := e.client.Write(b.Context(), client.WriteRequest{Updates: []client.Update{{Op: client.Touch, Tuple: t}}})
+				result, err := e.client.Write(b.Context(), client.WriteRequest{Updates: []client.Update{{Op: client.Touch, Tuple: t}}})
 				if err != nil {
 					b.Error(err)
 					return
 				}
 				mu.Lock()
-				tokens[token] = true
+				tokens[result.Token] = true
 				mu.Unlock()
 				if written != nil {
-					written(t, token)
+					written(t, result.Token)
 				}
 			}
 		})

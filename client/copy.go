@@ -9,7 +9,6 @@ import (
 
 	"google.golang.org/grpc"
 
-	"github.com/pemba-authz/pemba/client/internal/bridge"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -19,11 +18,66 @@ const (
 	copyIdleTimeout = 4 * time.Second // maximum time between two messages; servers send one at least every second
 )
 
-// copyTenant streams a tenant's schema and tuples, and then all changes. Package client/replica
-// answers checks from them; other programs should use Watch. Like Watch, it resumes after
-// failures and ends with an *Error if it cannot.
-func (c *Client) copyTenant(ctx context.Context, r bridge.CopyRequest) iter.Seq2[bridge.CopyPart, error] {
-	return func(yield func(bridge.CopyPart, error) bool) {
+// A ReplicateRequest says which data Replicate streams.
+type ReplicateRequest struct {
+	Tenant string
+
+	// Permissions limits the stream to the tuples that these permissions depend on. Each has the
+	// form TYPE#PERMISSION. If it is empty, the stream has all tuples.
+	Permissions []string
+
+	// Version is the version of pemba that will evaluate the data.
+	Version string
+
+	// MaxAge is the age that the replica may reach. Replicate measures the age at least four
+	// times in this period. The default is 10 seconds.
+	MaxAge time.Duration
+
+	// Interrupted, if set, is called with the cause whenever the stream breaks. Replicate then
+	// resumes the stream if it can.
+	Interrupted func(error)
+}
+
+// A ReplicateMessage holds a part of a snapshot, or changes that follow the snapshot.
+type ReplicateMessage struct {
+	// First reports that a new snapshot begins. All data received earlier is then invalid.
+	First bool
+
+	// Tuples is an estimate of the tuples in the snapshot if First is set. If Counted is set, it
+	// is the exact number of tuples at Token.
+	Tuples  int64
+	Counted bool
+
+	// Snapshot holds the next bytes of the snapshot.
+	Snapshot []byte
+
+	// Revisions holds the next changes. After an interruption, a revision may arrive again.
+	Revisions []ReplicatedRevision
+
+	// Token, if set, is the consistency token up to which all data has been received.
+	Token string
+
+	// Asked is set if the message answers a ping, and is the time at which the ping was sent. The
+	// replica now has everything that was committed before Asked minus Age. Time is a reading
+	// of the server's clock, taken after Asked.
+	Asked time.Time
+	Age   time.Duration
+	Time  time.Time
+}
+
+// A ReplicatedRevision holds the changes of one revision, encoded for pemba's store.
+type ReplicatedRevision struct {
+	Revision uint64
+	Entry    []byte
+}
+
+// Replicate streams a snapshot of a tenant and then all changes to it. It resumes after
+// failures, and ends with an *Error if it cannot.
+//
+// The data is in the format of pemba's store, which may change between versions. Package
+// client/replica reads it to answer checks. Other programs should use Watch.
+func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[ReplicateMessage, error] {
+	return func(yield func(ReplicateMessage, error) bool) {
 		start := &pb.CopyStart{Tenant: c.tenant(r.Tenant), Permissions: r.Permissions, Version: r.Version}
 		var asked *pinger // of the current stream
 		var entry []byte  // of an incomplete revision
@@ -43,7 +97,7 @@ func (c *Client) copyTenant(ctx context.Context, r bridge.CopyRequest) iter.Seq2
 			return stream, nil
 		}
 		f.Handle = func(m *pb.CopyResponse) error {
-			part := bridge.CopyPart{Token: m.GetToken()}
+			part := ReplicateMessage{Token: m.GetToken()}
 			if s := m.GetSnapshot(); s != nil {
 				part.First, part.Snapshot = s.GetFirst(), s.GetData()
 				if s.GetFirst() {
@@ -52,7 +106,7 @@ func (c *Client) copyTenant(ctx context.Context, r bridge.CopyRequest) iter.Seq2
 			}
 			for _, r := range m.GetRevisions() {
 				if entry = append(entry, r.GetEntry()...); !r.GetIncomplete() {
-					part.Revisions = append(part.Revisions, bridge.CopyRevision{Revision: r.GetRevision(), Entry: entry})
+					part.Revisions = append(part.Revisions, ReplicatedRevision{Revision: r.GetRevision(), Entry: entry})
 					entry = nil
 				}
 			}
@@ -71,7 +125,7 @@ func (c *Client) copyTenant(ctx context.Context, r bridge.CopyRequest) iter.Seq2
 			return nil
 		}
 		if err := runStream(ctx, c, f, true); err != nil {
-			yield(bridge.CopyPart{}, err)
+			yield(ReplicateMessage{}, err)
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/client/internal/bridge"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 )
 
@@ -14,7 +13,7 @@ func TestCopy_MeasuresItsAgeRarely(t *testing.T) {
 	node.WriteSchema(schema)
 	c := dial(t, Config{Addrs: []string{node.Serve(testserver.Config{}).Addr}})
 	var first time.Time
-	for part, err := range c.copyTenant(within(t, time.Minute), bridge.CopyRequest{}) {
+	for part, err := range c.Replicate(within(t, time.Minute), ReplicateRequest{}) {
 		switch {
 		case err != nil:
 			t.Fatal(err)

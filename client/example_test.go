@@ -73,14 +73,14 @@ func ExampleClient_Write() {
 	c, stop := pembatest.Start("../examples/notes/policy.yaml")
 	defer stop()
 	trip, ben := tuple.Object{Type: "notebook", ID: "trip"}, tuple.Subject{Type: "user", ID: "ben"}
-	token, err := c.Write(context.Background(), client.WriteRequest{Updates: []client.Update{
+	written, err := c.Write(context.Background(), client.WriteRequest{Updates: []client.Update{
 		{Op: client.Touch, Tuple: tuple.Tuple{Object: trip, Relation: "reader", Subject: ben}},
 	}})
 	if err != nil {
 		log.Panic(err)
 	}
 	answer, err := c.Check(context.Background(), client.CheckRequest{
-		Object: trip, Permission: "view", Subject: ben, Consistency: client.AtLeast(token),
+		Object: trip, Permission: "view", Subject: ben, Consistency: client.AtLeast(written.Token),
 	})
 	fmt.Println(answer.Decision, err)
 	// Output: allowed <nil>

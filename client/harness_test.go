@@ -75,11 +75,11 @@ func touch(t testing.TB, c *Client, texts ...string) string {
 	for _, text := range texts {
 		r.Updates = append(r.Updates, Update{Touch, parse(t, text)})
 	}
-	token, err := c.Write(within(t, time.Minute), r)
+	result, err := c.Write(within(t, time.Minute), r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return token
+	return result.Token
 }
 
 // ask makes a question of one that is written as a tuple.

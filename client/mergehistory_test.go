@@ -38,12 +38,12 @@ func TestMerge_RandomHistory(t *testing.T) {
 					if there[i] {
 						op = Delete
 					}
-					var err error
-					token, err = c.Write(context.Background(), WriteRequest{Updates: []Update{{op, parse(t, doc+"#viewer@user:ann")}}})
+					result, err := c.Write(context.Background(), WriteRequest{Updates: []Update{{op, parse(t, doc+"#viewer@user:ann")}}})
 					if err != nil {
 						t.Errorf("write: %v", err)
 						return
 					}
+					token = result.Token
 					there[i] = op == Touch
 				}
 				checkHistory(t, rng, c, doc, there[i], token)

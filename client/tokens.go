@@ -37,6 +37,10 @@ func Exactly(token string) Consistency { return Consistency{exactly, token} }
 // Latest reads a view that includes all writes that were acknowledged before the request.
 func Latest() Consistency { return Consistency{level: latest} }
 
+// Token returns the consistency token that was passed to AtLeast or Exactly. For every other
+// Consistency it returns "".
+func (c Consistency) Token() string { return c.token }
+
 func (c Consistency) message() *pb.Consistency {
 	switch c.level {
 	case atLeast:
@@ -49,9 +53,10 @@ func (c Consistency) message() *pb.Consistency {
 	return nil
 }
 
-// effective returns the tenant and the consistency of a read that asks for these: zero values
-// are replaced by what Config says. "" is the tenant "default".
-func (c *Client) effective(tenant string, asked Consistency) (string, Consistency) {
+// Effective returns the tenant and the consistency that the Client would send for a read with
+// these values. It replaces zero values according to Config.Tenant and Config.ReadYourWrites.
+// The tenant "default" is returned as "".
+func (c *Client) Effective(tenant string, asked Consistency) (string, Consistency) {
 	tenant = c.tenant(tenant)
 	return tenant, c.consistency(tenant, asked)
 }

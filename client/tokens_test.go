@@ -54,8 +54,8 @@ func TestClient_ReadsItsOwnWrites(t *testing.T) {
 			t.Fatalf("%s: %+v, %v", text, a, err)
 		}
 	}
-	token, err := c.Write(t.Context(), WriteRequest{Tenant: "default", Updates: []Update{{Delete, parse(t, "doc:0#viewer@user:ann")}}})
-	if at := c.consistency("", Consistency{}); err != nil || at != AtLeast(token) {
+	result, err := c.Write(t.Context(), WriteRequest{Tenant: "default", Updates: []Update{{Delete, parse(t, "doc:0#viewer@user:ann")}}})
+	if at := c.consistency("", Consistency{}); err != nil || at != AtLeast(result.Token) {
 		t.Errorf("after a write that names the default tenant (%v), it is read at %v", err, at)
 	}
 	if at := c.consistency("other", Consistency{}); at != (Consistency{}) {

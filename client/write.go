@@ -76,17 +76,8 @@ type WriteRequest struct {
 	RequestID string
 }
 
-// Write changes tuples. When it returns, the change is durable; token is the consistency
-// token of the first view with it. Until ctx ends, it repeats the write with the same request
-// ID if a server fails or the outcome is unknown. After an error with the Reason
-// UnknownOutcome the change may or may not take effect; after any other error it does not.
-func (c *Client) Write(ctx context.Context, r WriteRequest) (token string, err error) {
-	result, err := c.WriteWithCounts(ctx, r)
-	return result.Token, err
-}
-
-// A WriteResult says what a write did. The counts are all 0 while the leader runs a version that
-// does not count.
+// A WriteResult says what a write did. Use the counts to notice, for example, that a revocation
+// found nothing to delete.
 type WriteResult struct {
 	Token     string // consistency token of the first view with the change
 	Created   int    // tuples that did not exist, or had expired
@@ -95,9 +86,11 @@ type WriteResult struct {
 	Unchanged int    // updates without effect, such as the deletion of a tuple that does not exist
 }
 
-// WriteWithCounts is like Write, and also says what the write did. Use it to notice that a
-// revocation found nothing to delete.
-func (c *Client) WriteWithCounts(ctx context.Context, r WriteRequest) (WriteResult, error) {
+// Write changes tuples. When it returns without an error, the change is durable. If a server
+// fails or the outcome is unknown, Write repeats the request with the same request ID until ctx
+// ends. After an error with the Reason UnknownOutcome, the change may or may not take effect.
+// After any other error it does not.
+func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error) {
 	message, err := c.writeMessage(&r)
 	if err != nil {
 		return WriteResult{}, err

@@ -146,8 +146,8 @@ func TestWrite_UnknownOutcomeIsSentAgainUnderTheSameID(t *testing.T) {
 			return nil
 		})
 		c := dial(t, Config{Addrs: []string{f.serve(t)}})
-		if token, err := c.Write(within(t, 10*time.Second), one); err != nil || token != "t" {
-			t.Errorf("got %q, %v", token, err)
+		if result, err := c.Write(within(t, 10*time.Second), one); err != nil || result.Token != "t" {
+			t.Errorf("got %q, %v; want the token t", result.Token, err)
 		}
 		w.same(t, 3)
 	})

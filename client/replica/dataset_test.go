@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/internal/bridge"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -22,7 +21,7 @@ func TestApply_IgnoresTheAge(t *testing.T) {
 	d := newDataset(defaultTenant, r.data.Load().store, r.checker, time.Second, nil)
 	d.fresh.Store(&freshness{pingSentAt: time.Now().Add(-time.Hour), now: time.Now().UnixNano()})
 	f := follower{replica: r, data: d}
-	if err := f.apply(&bridge.CopyPart{}); err != nil || d.refused != nil {
+	if err := f.apply(&client.ReplicateMessage{}); err != nil || d.refused != nil {
 		t.Errorf("the copy would never answer: %v", err)
 	}
 }
@@ -34,7 +33,7 @@ func TestNow_IsNeverEarly(t *testing.T) {
 	r := w.open(Config{})
 	f := follower{replica: &Replica{config: r.config, changed: make(chan struct{})}, data: newDataset(defaultTenant, r.data.Load().store, r.checker, time.Minute, nil)}
 	server := time.Now()
-	if err := f.handle(&bridge.CopyPart{Asked: server.Add(-time.Second), Time: server}); err != nil {
+	if err := f.handle(&client.ReplicateMessage{Asked: server.Add(-time.Second), Time: server}); err != nil {
 		t.Fatal(err)
 	}
 	if now := f.data.now(); now > time.Now().UnixNano() {
@@ -86,7 +85,7 @@ func TestHandle_PublishesOnlyACurrentCopy(t *testing.T) {
 		age  time.Duration
 		want bool
 	}{{2 * time.Hour, false}, {0, true}} {
-		if err := f.handle(&bridge.CopyPart{Asked: time.Now().Add(-tc.age), Time: time.Now()}); err != nil {
+		if err := f.handle(&client.ReplicateMessage{Asked: time.Now().Add(-tc.age), Time: time.Now()}); err != nil {
 			t.Fatal(err)
 		}
 		if s := r.Status(); s.Ready != tc.want || (s.Err == nil) != tc.want || (r.data.Load() != nil) != tc.want {
@@ -108,7 +107,7 @@ func TestCheck_WithALaterSchemaLanguage(t *testing.T) {
 	}{{"definition user {} later", 0, "later"}, {docs, 1, ""}} {
 		command := store.Command{Kind: store.KindWrite, Tenant: defaultTenant, Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(tc.schema)}}}
 		entry := (&store.Entry{Commands: []store.Command{command}}).Append(nil)
-		if err := f.handle(&bridge.CopyPart{Revisions: []bridge.CopyRevision{{Revision: rev + uint64(i) + 1, Entry: entry}}}); err != nil {
+		if err := f.handle(&client.ReplicateMessage{Revisions: []client.ReplicatedRevision{{Revision: rev + uint64(i) + 1, Entry: entry}}}); err != nil {
 			t.Fatal(err)
 		}
 		a, err := r.Check(within(t), ask(t, "document:a#view@user:ann", client.Any()))
@@ -142,8 +141,8 @@ func TestApply_ForgetsOldSchemas(t *testing.T) {
 	for i := range schemas {
 		text := fmt.Sprintf("%s%sdefinition version%d {}\n", docs, &types, i)
 		command := store.Command{Kind: store.KindWrite, Tenant: defaultTenant, Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(text)}}}
-		revision := bridge.CopyRevision{Revision: rev + uint64(i) + 1, Entry: (&store.Entry{Commands: []store.Command{command}}).Append(nil)}
-		if err := f.handle(&bridge.CopyPart{Revisions: []bridge.CopyRevision{revision}}); err != nil {
+		revision := client.ReplicatedRevision{Revision: rev + uint64(i) + 1, Entry: (&store.Entry{Commands: []store.Command{command}}).Append(nil)}
+		if err := f.handle(&client.ReplicateMessage{Revisions: []client.ReplicatedRevision{revision}}); err != nil {
 			t.Fatal(err)
 		}
 		if i == 2 {
@@ -162,7 +161,7 @@ func TestHandle_LimitsTheMemoryOfAGrowingCopy(t *testing.T) {
 	_, f, rev := newWorld(t, "document:a#viewer@user:ann").detached()
 	f.replica.config.MaxBytes = 1
 	f.data.memoryCheckedAt = time.Now().Add(-markInterval)
-	part := &bridge.CopyPart{Revisions: []bridge.CopyRevision{{Revision: rev + 1, Entry: (&store.Entry{}).Append(nil)}}}
+	part := &client.ReplicateMessage{Revisions: []client.ReplicatedRevision{{Revision: rev + 1, Entry: (&store.Entry{}).Append(nil)}}}
 	if err := f.handle(part); !errors.Is(err, errTooLarge) {
 		t.Errorf("got %v, want %v", err, errTooLarge)
 	}

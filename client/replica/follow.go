@@ -9,7 +9,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/pemba-authz/pemba/client/internal/bridge"
+	"github.com/pemba-authz/pemba/client"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -79,7 +79,7 @@ type follower struct {
 
 func (f *follower) follow(ctx context.Context) error {
 	c := f.replica.config
-	for part, err := range copyTenant(f.replica.client, ctx, bridge.CopyRequest{
+	for part, err := range f.replica.client.Replicate(ctx, client.ReplicateRequest{
 		Tenant: c.Tenant, Permissions: c.Permissions, Version: version(), MaxAge: c.MaxStaleness, Interrupted: f.replica.interrupted,
 	}) {
 		if err != nil {
@@ -93,7 +93,7 @@ func (f *follower) follow(ctx context.Context) error {
 }
 
 // handle processes a message.
-func (f *follower) handle(part *bridge.CopyPart) error {
+func (f *follower) handle(part *client.ReplicateMessage) error {
 	if part.First {
 		if err := f.begin(part.Tuples); err != nil {
 			return err
@@ -169,7 +169,7 @@ func (r *Replica) lastError() error {
 }
 
 // load passes on a part of the snapshot. After the last one, f.data is set.
-func (f *follower) load(part *bridge.CopyPart) error {
+func (f *follower) load(part *client.ReplicateMessage) error {
 	if _, err := f.loader.to.Write(part.Snapshot); err != nil {
 		return loadError(err)
 	}
@@ -193,7 +193,7 @@ func loadError(err error) error {
 
 // apply applies the changes of a message. If this version of pemba does not understand the schema, the
 // cluster is asked until it changes.
-func (f *follower) apply(part *bridge.CopyPart) error {
+func (f *follower) apply(part *client.ReplicateMessage) error {
 	for _, r := range part.Revisions {
 		if err := f.data.apply(r.Revision, r.Entry); err != nil {
 			return err

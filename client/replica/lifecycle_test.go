@@ -16,7 +16,6 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/client"
-	"github.com/pemba-authz/pemba/client/internal/bridge"
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -279,10 +278,10 @@ func TestReplica_FindsLostChanges(t *testing.T) {
 	r := w.open(Config{})
 	f := follower{replica: r, data: r.data.Load()}
 	token := *f.data.token.Load()
-	if err := f.handle(&bridge.CopyPart{Counted: true, Tuples: 2, Token: token}); err != nil {
+	if err := f.handle(&client.ReplicateMessage{Counted: true, Tuples: 2, Token: token}); err != nil {
 		t.Errorf("with the correct number: %v", err)
 	}
-	if err := f.handle(&bridge.CopyPart{Counted: true, Tuples: 3, Token: token}); !errors.Is(err, errLostChanges) {
+	if err := f.handle(&client.ReplicateMessage{Counted: true, Tuples: 3, Token: token}); !errors.Is(err, errLostChanges) {
 		t.Errorf("with another number: %v", err)
 	}
 }

@@ -118,7 +118,7 @@ func Open(_ context.Context, c *client.Client, config Config) (*Replica, error) 
 	if err != nil {
 		return nil, fmt.Errorf("open replica: DecisionSample: %w", err)
 	}
-	tenant, _ := effectiveRead(c, config.Tenant, client.Any())
+	tenant, _ := c.Effective(config.Tenant, client.Any())
 	config.Tenant = cmp.Or(tenant, defaultTenant)
 	checker, err := check.New(check.Options{MaxCost: cacheBytes})
 	if err != nil {

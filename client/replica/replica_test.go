@@ -136,11 +136,11 @@ func (w *world) write(op client.Op, tuples ...string) string {
 	for _, text := range tuples {
 		r.Updates = append(r.Updates, client.Update{Op: op, Tuple: parse(w.t, text)})
 	}
-	token, err := w.Write(within(w.t), r)
+	result, err := w.Write(within(w.t), r)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return token
+	return result.Token
 }
 
 func parse(t testing.TB, text string) tuple.Tuple {

@@ -65,11 +65,11 @@ func (c *counter) sum() (n uint64) {
 
 // route decides who answers a question. d is the copy if why is local.
 func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, at authz.Consistency, why reason) {
-	tenant, effective := effectiveRead(r.client, tenant, asked)
+	tenant, effective := r.client.Effective(tenant, asked)
 	if tenant != r.config.Tenant && (tenant != "" || r.config.Tenant != defaultTenant) {
 		return nil, at, otherTenant
 	}
-	switch at.Token = tokenOf(effective); {
+	switch at.Token = effective.Token(); {
 	case effective == client.Latest():
 		return nil, at, latest
 	case isExact(effective):
@@ -88,6 +88,9 @@ func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, at
 	return d, at, local
 }
 
+// isExact reports whether c selects exactly one revision.
+func isExact(c client.Consistency) bool { return c == client.Exactly(c.Token()) }
+
 // remoteConsistency returns the consistency with which the cluster is asked, so that its answer is
 // not older than MaxStaleness either: servers have their own bound, which may be longer.
 // ask sends the question with the consistency that was asked for.
@@ -100,7 +103,7 @@ func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked cl
 			return client.AtLeast(p.Token), nil
 		}
 	}
-	if asked == client.AtLeast(tokenOf(asked)) {
+	if asked == client.AtLeast(asked.Token()) {
 		return client.Latest(), ask() // Latest includes every valid token, but would hide that one is invalid
 	}
 	return client.Latest(), nil

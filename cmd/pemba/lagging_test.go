@@ -202,8 +202,9 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			t.Cleanup(release)
 			schema(schemas[1])
 			try, token := edit(authz.Create, uuid.Must(uuid.NewV7()).String()), ""
-			retry(t, func() (err error) {
-				token, err = here.Write(testContext(t), by, try)
+			retry(t, func() error {
+				result, err := here.Write(testContext(t), by, try)
+				token = result.Token
 				return err
 			})
 			retry(t, func() error {
@@ -214,8 +215,9 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			told := make(chan string, 1)
 			go func() {
 				var again string
-				err := retryValue(testContext(t), func() (err error) {
-					again, err = there.Write(testContext(t), by, try)
+				err := retryValue(testContext(t), func() error {
+					result, err := there.Write(testContext(t), by, try)
+					again = result.Token
 					return err
 				})
 				if err != nil {

@@ -68,9 +68,11 @@ func TestLimits_ReachEveryCopy(t *testing.T) {
 			}
 			updates, want = append(updates, client.Update{Op: client.Create, Tuple: last}), append(want, last.String())
 		}
-		if token, err = c.Write(ctx, client.WriteRequest{Updates: updates}); err != nil {
+		result, err := c.Write(ctx, client.WriteRequest{Updates: updates})
+		if err != nil {
 			t.Fatal(err)
 		}
+		token = result.Token
 	}
 	for _, r := range []*replica.Replica{early, open()} { // through changes, and through a snapshot
 		for r.Status().Local == 0 {

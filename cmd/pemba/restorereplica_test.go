@@ -78,7 +78,7 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 			if _, err := r.Check(testContext(t), request); err != nil || r.Status().Local == local {
 				t.Errorf("the copy does not answer with a token from before the backup: %v, %+v", err, r.Status())
 			}
-			request.Consistency = client.AtLeast(lost)
+			request.Consistency = client.AtLeast(lost.Token)
 			if _, err := r.Check(testContext(t), request); err == nil {
 				t.Error("the token of a lost write is accepted")
 			}

@@ -93,11 +93,11 @@ func updates(t testing.TB, op Op, texts ...string) []Update {
 
 func (w *world) touch(texts ...string) string {
 	w.t.Helper()
-	token, err := w.Write(w.t.Context(), ann, WriteRequest{Updates: updates(w.t, Touch, texts...)})
+	result, err := w.Write(w.t.Context(), ann, WriteRequest{Updates: updates(w.t, Touch, texts...)})
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return token
+	return result.Token
 }
 
 func ask(object, permission, subject string) CheckRequest {
@@ -137,8 +137,8 @@ func TestCheck_EveryConsistency(t *testing.T) {
 		t.Fatal(err)
 	}
 	for want, c := range map[string]Consistency{
-		"allowed": {Exactly, before}, "denied": {Exactly, after},
-		"denied ": {AtLeast, before}, "denied  ": {AtLeast, after}, "denied   ": {Latest, ""}, "denied    ": {Any, ""},
+		"allowed": {Exactly, before}, "denied": {Exactly, after.Token},
+		"denied ": {AtLeast, before}, "denied  ": {AtLeast, after.Token}, "denied   ": {Latest, ""}, "denied    ": {Any, ""},
 	} {
 		r.Consistency = c
 		if got := w.decide(r); got != strings.TrimSpace(want) {
@@ -356,8 +356,8 @@ func TestWrite_SameRequestIDReturnsTheSameToken(t *testing.T) {
 	}
 	w.touch("doc:b#viewer@user:ann")
 	again, err := w.Write(t.Context(), ann, r)
-	if err != nil || again != first {
-		t.Fatalf("%s, %v; want %s", again, err, first)
+	if err != nil || again.Token != first.Token {
+		t.Fatalf("%s, %v; want %s", again.Token, err, first.Token)
 	}
 }
 
@@ -463,8 +463,8 @@ func TestWrite_RetryAfterASchemaChangeLearnsTheOutcome(t *testing.T) {
 	}
 	w.schema(strings.Replace(docs, "user:* |", "", 1))
 	again, err := w.Write(t.Context(), ann, r)
-	if err != nil || again != first {
-		t.Fatalf("%s, %v; want %s", again, err, first)
+	if err != nil || again.Token != first.Token {
+		t.Fatalf("%s, %v; want %s", again.Token, err, first.Token)
 	}
 }
 

@@ -42,7 +42,7 @@ func TestReadChanges_AreTheSameInHistoryAndAuditTrail(t *testing.T) {
 	}
 	last := w.touch("doc:a#viewer@user:later")
 	want := []string{`doc:a#viewer@user:ann > doc:a#viewer@user:ann[near:{"most":1}]`, "doc:a#viewer@user:ben > <nil>", "<nil> > doc:a#banned@user:eve"}
-	r := ChangesRequest{From: from, To: to, Filter: tuple.Filter{Type: "doc", ID: "a"}}
+	r := ChangesRequest{From: from, To: to.Token, Filter: tuple.Filter{Type: "doc", ID: "a"}}
 	for _, horizon := range []string{from, middle, last} {
 		w.forgetHistory(horizon)
 		got, err := w.changes(t.Context(), r)
@@ -108,7 +108,7 @@ func TestAudit_OmitsLargeDeletedContexts(t *testing.T) {
 	if got, err := w.changes(t.Context(), ChangesRequest{From: from}); err != nil || len(got) != 21 || !strings.HasPrefix(got[0], tuples[0]) {
 		t.Errorf("the history has %d changes, or lacks their contexts: %v", len(got), err)
 	}
-	w.forgetHistory(to)
+	w.forgetHistory(to.Token)
 	if _, err := w.changes(t.Context(), ChangesRequest{From: from}); reasonOf(t, err) != "CHANGES_UNAVAILABLE" {
 		t.Errorf("an undo would lose the contexts: %v", err)
 	}

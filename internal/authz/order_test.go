@@ -19,7 +19,7 @@ func TestWrite_CountsAlsoWhenItIsRepeated(t *testing.T) {
 		updates(t, Touch, "doc:a#viewer@user:same", "doc:a#viewer@user:narrowed[near]", "doc:a#viewer@user:new", "doc:a#viewer@user:renewed"),
 		updates(t, Delete, "doc:a#viewer@user:gone", "doc:a#viewer@user:Gone")...)}
 	for range 2 {
-		got, err := w.WriteWithCounts(t.Context(), ann, r)
+		got, err := w.Write(t.Context(), ann, r)
 		if want := (WriteCounts{Created: 2, Changed: 1, Deleted: 1, Unchanged: 2}); err != nil || got.Counts != want {
 			t.Errorf("%+v, %v", got.Counts, err)
 		}

@@ -21,7 +21,7 @@ func TestWrite_RetryLearnsTheFirstOutcome(t *testing.T) {
 		RequestID: newID(), Updates: updates(t, Touch, "doc:a#viewer@user:ann"),
 		Preconditions: []Precondition{{Kind: TuplesAbsent, Filter: tuple.Filter{Type: "doc", ID: "a", Relation: "banned", SubjectType: "user", SubjectID: "ann"}}},
 	}
-	token, err := w.Write(t.Context(), ann, happened)
+	first, err := w.Write(t.Context(), ann, happened)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,8 +33,8 @@ func TestWrite_RetryLearnsTheFirstOutcome(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.schema(strings.Replace(strings.Replace(docs, "relation banned: user", "", 1), "viewer - banned", "viewer", 1))
-	if again, err := w.Write(t.Context(), ann, happened); err != nil || again != token {
-		t.Errorf("the write that happened: %s, %v; want %s", again, err, token)
+	if again, err := w.Write(t.Context(), ann, happened); err != nil || again.Token != first.Token {
+		t.Errorf("the write that happened: %s, %v; want %s", again.Token, err, first.Token)
 	}
 	if _, err := w.Write(t.Context(), ann, refused); err == nil || reasonOf(t, err) != "TUPLE_EXISTS" {
 		t.Errorf("the write that was refused: %v", err)

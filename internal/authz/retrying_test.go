@@ -50,7 +50,7 @@ func TestRetrying_WritesOnce(t *testing.T) {
 			}
 			return propose()
 		}).Retrying()
-		result, err := s.WriteWithCounts(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@user:ann")})
+		result, err := s.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Create, "doc:a#viewer@user:ann")})
 		if err != nil || result.Counts.Created != 1 {
 			t.Errorf("the first attempt takes effect %s: %+v, %v", when, result, err)
 		}

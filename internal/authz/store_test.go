@@ -355,7 +355,7 @@ func TestStore_OtherAPIsUseTheNewestModel(t *testing.T) {
 	w.want("write", "NOT_IN_SCHEMA updates[0].tuple.relation", outcomeOf(t, err))
 	deletion := updates(t, Delete, "doc:a#editor@user:ann")
 	must[*Order](t)(w.OrderUpdates(ctx, OrderRequest{Tenant: w.id, Updates: deletion}))
-	must[string](t)(w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: deletion}))
+	must[WriteResult](t)(w.Write(ctx, ann, WriteRequest{Tenant: w.id, Updates: deletion}))
 	var done Deletion
 	request := DeleteMatchingRequest{Tenant: w.id, Filter: tuple.Filter{Type: "doc", Relation: "editor"}, All: true}
 	w.want("delete by filter", "ok", outcomeOf(t, w.DeleteMatching(ctx, ann, request, func(d Deletion) error { done = d; return nil })))

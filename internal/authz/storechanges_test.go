@@ -68,7 +68,7 @@ func TestReadStoreChanges_PagesAddUp(t *testing.T) {
 	w.pass(31 * time.Minute) // more than half the retention
 	w.put("-doc:a#viewer@user:ann", "folder:g#viewer@user:ann", "doc:c#viewer@user:ann")
 	start := w.pass(1200 * time.Millisecond)
-	must[string](t)(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:b#viewer@user:ann[near]")}))
+	must[WriteResult](t)(w.Write(t.Context(), ann, WriteRequest{Tenant: w.id, Updates: updates(t, Touch, "doc:b#viewer@user:ann[near]")}))
 	all := []string{
 		"00:00:00 doc:a#viewer@user:ann", "00:00:00 folder:f#viewer@user:ann", "00:00:00 doc:b#viewer@user:ann",
 		"00:31:00 -doc:a#viewer@user:ann", "00:31:00 folder:g#viewer@user:ann", "00:31:00 doc:c#viewer@user:ann",

@@ -256,7 +256,7 @@ func TestWatch_SplitsLargeRevisions(t *testing.T) {
 		t.Caveat, t.Context = "has", `{"data":[`+strings.Repeat("0,", 6000)+`0]}`
 		write.Updates = append(write.Updates, authz.Update{Op: authz.Touch, Tuple: t})
 	}
-	written := &v1.ZedToken{Token: must(f.service.Write(f.ctx, authz.Caller{}, write))}
+	written := &v1.ZedToken{Token: must(f.service.Write(f.ctx, authz.Caller{}, write)).Token}
 	stream := must(f.Watch(f.ctx, &v1.WatchRequest{OptionalStartCursor: from}))
 	messages := 0
 	for left := len(tuples); left > 0; messages++ {

@@ -31,11 +31,11 @@ func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRe
 	if request.Preconditions, err = preconditionsOf(r.GetOptionalPreconditions()); err != nil {
 		return nil, err
 	}
-	token, err := s.service.Write(ctx, guard.Caller(ctx), request)
+	result, err := s.service.Write(ctx, guard.Caller(ctx), request)
 	if err != nil {
 		return nil, withPrecondition(err, request.Preconditions)
 	}
-	return &v1.WriteRelationshipsResponse{WrittenAt: &v1.ZedToken{Token: token}}, nil
+	return &v1.WriteRelationshipsResponse{WrittenAt: &v1.ZedToken{Token: result.Token}}, nil
 }
 
 func updatesOf(in []*v1.RelationshipUpdate) (updates []authz.Update, err error) {
