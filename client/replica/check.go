@@ -61,16 +61,12 @@ func (d *dataset) check(ctx context.Context, q *client.CheckRequest, at authz.Co
 	if !ok {
 		return answer, false
 	}
-	p, err := d.reader.Viewpoint(ctx, d.tenant, at)
-	if err != nil {
-		return answer, false
-	}
-	a, err := p.CheckWith(ctx, &question, contextual)
+	a, err := d.reader.Check(ctx, authz.CheckRequest{Tenant: d.tenant, Question: question, Contextual: contextual, Consistency: at})
 	if err != nil {
 		return answer, false
 	}
 	return client.Answer{
-		Decision: decisions[a.Decision], Missing: a.Missing, Steps: a.Steps, Reads: a.Reads, Token: p.Token, Time: time.Unix(0, p.Time).UTC(),
+		Decision: decisions[a.Decision], Missing: a.Missing, Steps: a.Steps, Reads: a.Reads, Token: a.Token, Time: time.Unix(0, a.Time).UTC(),
 	}, true
 }
 

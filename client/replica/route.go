@@ -99,8 +99,8 @@ func (r *Replica) remoteConsistency(ctx context.Context, tenant string, asked cl
 		return asked, nil
 	}
 	if d, at, why := r.route(tenant, asked); why == local {
-		if p, err := d.reader.Viewpoint(ctx, d.tenant, at); err == nil { // the copy is recent enough, and has the token's revision
-			return client.AtLeast(p.Token), nil
+		if token, err := d.reader.Token(ctx, d.tenant, at); err == nil { // the copy is recent enough, and has the token's revision
+			return client.AtLeast(token), nil
 		}
 	}
 	if asked == client.AtLeast(asked.Token()) {

@@ -32,10 +32,10 @@ func TestStore_WorksAtOnceOnANodeThatLags(t *testing.T) {
 		newModel(relation)
 	}
 	ask := func(s *authz.Service, t tuple.Tuple) error {
-		p, err := s.StoreViewpoint(ctx, store, model, authz.Any)
-		if err == nil {
-			_, err = p.CheckWith(ctx, &authz.Question{Object: t.Object, Permission: t.Relation, Subject: t.Subject}, nil)
-		}
+		_, err := s.Check(ctx, authz.CheckRequest{
+			Tenant: store, Model: authz.ModelSelector{ID: model, RequireStore: true},
+			Question: authz.Question{Object: t.Object, Permission: t.Relation, Subject: t.Subject},
+		})
 		return err
 	}
 	write := func(s *authz.Service, t tuple.Tuple) error {

@@ -3,8 +3,10 @@ package authz
 import (
 	"context"
 	"crypto/rand"
+	"slices"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -35,11 +37,14 @@ type Question struct {
 // process. A question about it asks what the wildcard of its type grants.
 var UnnamedID = rand.Text()
 
-// CheckRequest is a question with a consistency level.
+// A CheckRequest is a question together with the data from which to answer it.
 type CheckRequest struct {
-	Tenant string // "" = DefaultTenant
+	// Tenant names the tenant. The default is DefaultTenant.
+	Tenant string
+	Model  ModelSelector
 	Question
-	Contextual  []tuple.Tuple // tuples that exist only for this request
+	// Contextual holds tuples that exist only for this request.
+	Contextual  []tuple.Tuple
 	Consistency Consistency
 }
 
@@ -51,14 +56,15 @@ type CheckAnswer struct {
 	Time     int64 // the time at which expiries were evaluated, Unix nanoseconds
 }
 
-// Check answers one question. Errors have type *Error. Without an error the decision
-// is complete.
+// Check chooses a view and answers one question. It counts and logs the decision or the failure.
+// Errors have type *Error.
 func (s *Service) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error) {
-	p, err := s.Viewpoint(ctx, r.Tenant, r.Consistency)
-	if err != nil {
-		return CheckAnswer{}, p.FailCheck(ctx, &r.Question, r.Contextual, err)
+	var p Viewpoint
+	if err := p.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+		p.recordCheck(ctx, &r.Question, r.Contextual, &Answer{}, err)
+		return CheckAnswer{}, err
 	}
-	a, err := p.CheckWith(ctx, &r.Question, r.Contextual)
+	a, err := p.check(ctx, &r.Question, r.Contextual)
 	if err != nil {
 		return CheckAnswer{}, err
 	}
@@ -69,12 +75,29 @@ func (s *Service) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error
 // the time of the newest applied command, whichever is later.
 func (s *Service) timeOf(v store.View) int64 { return max(s.opts.Now(), v.Time()) }
 
-// BatchRequest holds questions that are answered at one view and time.
+// A BatchRequest holds questions that are answered at one view and time.
 type BatchRequest struct {
 	Tenant      string
+	Model       ModelSelector
 	Questions   []Question
-	Contextual  []tuple.Tuple // applies to all questions
 	Consistency Consistency
+
+	// Contextual holds the contextual tuples of all questions. If ContextualEach is set, it has
+	// the contextual tuples of each question at the question's index, and Contextual is ignored.
+	Contextual     []tuple.Tuple
+	ContextualEach [][]tuple.Tuple
+
+	// Buffer is optional memory for BatchAnswer.Results. If it has room for a result to every
+	// question, BatchCheck allocates no results.
+	Buffer []BatchResult
+}
+
+// contextualOf returns the contextual tuples of question i.
+func (r *BatchRequest) contextualOf(i int) []tuple.Tuple {
+	if r.ContextualEach != nil {
+		return r.ContextualEach[i]
+	}
+	return r.Contextual
 }
 
 // BatchResult is the answer to one question, or an error.
@@ -91,14 +114,70 @@ type BatchAnswer struct {
 	Time     int64
 }
 
-// BatchCheck answers the questions at one view. An error of one does not affect the
-// others.
+// BatchCheck answers the questions at one view, and counts and logs each decision or failure. It
+// returns an error only if there is no view to answer from. The error of a single question is in
+// its result, and does not affect the others.
+//
+// The batch is scheduled as a whole. If it gets no slot, its cheap questions are still answered.
 func (s *Service) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
-	p, err := s.Viewpoint(ctx, r.Tenant, r.Consistency)
-	if err != nil {
-		return BatchAnswer{}, p.FailChecks(ctx, r.Questions, r.Contextual, err)
+	var p Viewpoint
+	if err := p.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+		p.recordFailures(ctx, &r, 0, err)
+		return BatchAnswer{}, err
 	}
-	out := BatchAnswer{Results: make([]BatchResult, len(r.Questions)), Token: p.Token, Revision: p.Revision(), Time: p.Time}
-	p.CheckAll(ctx, r.Questions, r.Contextual, out.Results)
+	out := p.newBatchAnswer(&r)
+	p.decideAll(ctx, &r, out.Results)
+	p.recordChecks(ctx, &r, out.Results)
+	return out, nil
+}
+
+// newBatchAnswer returns an answer to r whose results the caller must fill in.
+func (p *Viewpoint) newBatchAnswer(r *BatchRequest) BatchAnswer {
+	n := len(r.Questions)
+	return BatchAnswer{Results: slices.Grow(r.Buffer[:0], n)[:n], Token: p.Token, Revision: p.Revision(), Time: p.Time}
+}
+
+// A Trace shows how one question of a batch was decided.
+type Trace struct {
+	Index  int // index in BatchRequest.Questions
+	Answer Answer
+	Root   *Step
+
+	// Schema is the schema in force, which callers must not change. Source is its text.
+	Schema *schema.Schema
+	Source string
+}
+
+// TraceBatch answers and records the questions as BatchCheck does, but without the cache. It calls
+// use with the trace of each question that has no error. Traces show tuples, so the caller needs
+// ScopeRead.
+func (s *Service) TraceBatch(ctx context.Context, r BatchRequest, use func(Trace)) (BatchAnswer, error) {
+	var p Viewpoint
+	if err := p.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+		p.recordFailures(ctx, &r, 0, err)
+		return BatchAnswer{}, err
+	}
+	if err := RightsOf(ctx).Require(ScopeRead, "the trace of a check"); err != nil {
+		return BatchAnswer{}, err
+	}
+	CountChecks(ctx, len(r.Questions))
+	out := p.newBatchAnswer(&r)
+	text, _, _ := p.view.Record(store.SchemaRecord)
+	source := string(text)
+	t := &task{scheduler: s.scheduler}
+	defer t.release()
+	for i := range r.Questions {
+		if err := t.Pause(ctx); err != nil {
+			err = contextError(err)
+			p.recordFailures(ctx, &r, i, err)
+			return BatchAnswer{}, err
+		}
+		a, root, err := p.trace(ctx, t, &r.Questions[i], r.contextualOf(i))
+		p.recordCheck(ctx, &r.Questions[i], r.contextualOf(i), &a, err)
+		out.Results[i] = BatchResult{Answer: a, Err: err}
+		if err == nil {
+			use(Trace{Index: i, Answer: a, Root: root, Schema: p.Schema(), Source: source})
+		}
+	}
 	return out, nil
 }

@@ -67,7 +67,8 @@ func (p *Viewpoint) recordCheck(ctx context.Context, q *Question, contextual []t
 }
 
 // recordChecks counts and logs the checks of a batch.
-func (p *Viewpoint) recordChecks(ctx context.Context, qs []Question, contextual func(int) []tuple.Tuple, results []BatchResult) {
+func (p *Viewpoint) recordChecks(ctx context.Context, batch *BatchRequest, results []BatchResult) {
+	qs := batch.Questions
 	var counts [decisionlog.Listed]int
 	for i := range qs {
 		counts[checkOutcome(results[i].Decision, results[i].Err)]++
@@ -85,7 +86,7 @@ func (p *Viewpoint) recordChecks(ctx context.Context, qs []Question, contextual 
 			if lines == nil {
 				lines = p.beginLines(ctx)
 			}
-			addCheck(lines, &qs[i], contextual(i), &r.Answer, r.Err)
+			addCheck(lines, &qs[i], batch.contextualOf(i), &r.Answer, r.Err)
 		}
 	}
 	if lines != nil {
@@ -93,21 +94,11 @@ func (p *Viewpoint) recordChecks(ctx context.Context, qs []Question, contextual 
 	}
 }
 
-// FailCheck records that a check has failed because there is no view for it. p and err are the results
-// of the call that should have returned one. It returns err, and records nothing for a zero Viewpoint.
-func (p *Viewpoint) FailCheck(ctx context.Context, q *Question, contextual []tuple.Tuple, err error) error {
-	if p.service != nil {
-		p.recordCheck(ctx, q, contextual, &Answer{}, err)
+// recordFailures counts and logs the questions of r, from index first on, as failed with err.
+func (p *Viewpoint) recordFailures(ctx context.Context, r *BatchRequest, first int, err error) {
+	for i := first; i < len(r.Questions); i++ {
+		p.recordCheck(ctx, &r.Questions[i], r.contextualOf(i), &Answer{}, err)
 	}
-	return err
-}
-
-// FailChecks is FailCheck for a batch.
-func (p *Viewpoint) FailChecks(ctx context.Context, qs []Question, contextual []tuple.Tuple, err error) error {
-	for i := range qs {
-		_ = p.FailCheck(ctx, &qs[i], contextual, err)
-	}
-	return err
 }
 
 // recordList logs a list that has ended. e has its question, count and reads.

@@ -75,7 +75,7 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 	lines := map[string]uint64{}
 	for l, err := range decisionlog.Read(strings.NewReader(out.String()), "log", func(w string) { t.Error(w) }) {
 		at := Consistency{Level: Exactly, Token: l.Token}
-		p, viewErr := w.Viewpoint(t.Context(), l.Tenant, at)
+		p, viewErr := w.Viewpoint(t.Context(), l.Tenant, ModelSelector{}, at)
 		if err := cmp.Or(err, viewErr); err != nil {
 			t.Fatal(err)
 		}
@@ -103,6 +103,48 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 	}
 	if total != 40*48 {
 		t.Errorf("counted %d checks", total)
+	}
+}
+
+func TestDecisionLog_RecordsChecksThatGetNoView(t *testing.T) {
+	w := newWorld(t)
+	qs := allQuestions()[:2]
+	batch := BatchRequest{Tenant: "absent", Questions: qs}
+	tests := map[string]struct {
+		call func(*Service) error
+		want int
+	}{
+		"Check": {func(s *Service) error {
+			_, err := s.Check(t.Context(), CheckRequest{Tenant: "absent", Question: qs[0]})
+			return err
+		}, 1},
+		"Check of a tenant that is not a store": {func(s *Service) error {
+			_, err := s.Check(t.Context(), CheckRequest{Tenant: DefaultTenant, Model: ModelSelector{RequireStore: true}, Question: qs[0]})
+			return err
+		}, 1},
+		"BatchCheck": {func(s *Service) error {
+			_, err := s.BatchCheck(t.Context(), batch)
+			return err
+		}, 2},
+		"TraceBatch": {func(s *Service) error {
+			_, err := s.TraceBatch(t.Context(), batch, func(Trace) {})
+			return err
+		}, 2},
+	}
+	for name, tt := range tests {
+		var out strings.Builder
+		log := decisionlog.New(&out, decisionlog.Config{})
+		s := New(w.node, w.checker, Options{DecisionLog: log})
+		if got := reasonOf(t, tt.call(s)); got != "UNKNOWN_TENANT" {
+			t.Errorf("%s: got the reason %s, want UNKNOWN_TENANT", name, got)
+		}
+		if err := log.Close(); err != nil {
+			t.Fatal(err)
+		}
+		logged, counted := strings.Count(out.String(), "UNKNOWN_TENANT"), int(s.Checks()["error"])
+		if logged != tt.want || counted != tt.want {
+			t.Errorf("%s: logged %d failures and counted %d, want %d", name, logged, counted, tt.want)
+		}
 	}
 }
 
@@ -163,8 +205,9 @@ func BenchmarkDecisionLog_Batch(b *testing.B) {
 			qs, results := slices.Repeat(allQuestions()[:10], 10), make([]BatchResult, 100)
 			b.ReportAllocs()
 			for b.Loop() {
-				p, _ := s.Viewpoint(b.Context(), "", Consistency{})
-				p.CheckAll(b.Context(), qs, nil, results)
+				if _, err := s.BatchCheck(b.Context(), BatchRequest{Questions: qs, Buffer: results}); err != nil {
+					b.Fatal(err)
+				}
 			}
 		})
 	}

@@ -39,7 +39,7 @@ type Expansion struct {
 // error. The question keeps its turn during use, because converting a large tree
 // takes as long as computing it.
 func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
-	p, err := s.Viewpoint(ctx, r.Tenant, r.Consistency)
+	p, err := s.Viewpoint(ctx, r.Tenant, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return err
 	}
@@ -116,11 +116,11 @@ type ExplainRequest struct {
 	Sufficient bool // also look for the tuples that a test needs
 	Audit      bool // also look into the audit trail, which requires ScopeAudit
 
-	Time  int64  // at which expiries are evaluated, Unix nanoseconds; 0 = now.
-	Model string // of a store; "" = the schema in force
+	Time int64 // at which expiries are evaluated, Unix nanoseconds; 0 = now.
 }
 
 // Explain answers a question like Check, without the cache, and returns the reasons.
+// Of r.Model it uses only the ID, which it accepts at any consistency.
 func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, error) {
 	if r.Audit {
 		if err := RightsOf(ctx).Require(ScopeAudit, "the audit trail"); err != nil {
@@ -132,8 +132,8 @@ func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, er
 		return nil, err
 	}
 	g, _, err := s.graphOf(ctx, v)
-	if err == nil && r.Model != "" {
-		g, _, err = s.modelGraph(ctx, v, r.Model)
+	if err == nil && r.Model.ID != "" {
+		g, _, err = s.modelGraph(ctx, v, r.Model.ID)
 	}
 	if err != nil {
 		return nil, err

@@ -81,9 +81,8 @@ func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List,
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
-	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d)
+	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d, r.entry("objects"))
 	if err != nil {
-		l.origin.recordList(ctx, new(r.entry("objects")), err)
 		return nil, err
 	}
 	return l.ofObjects(r), nil
@@ -116,9 +115,8 @@ func (s *Service) ListSubjects(ctx context.Context, r ListSubjectsRequest) (*Lis
 	if err := d.addContext(r.Context, r.Contextual); err != nil {
 		return nil, err
 	}
-	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d)
+	l, err := s.list(ctx, r.Tenant, r.Model, r.Consistency, r.Cursor, d, r.entry())
 	if err != nil {
-		l.origin.recordList(ctx, new(r.entry()), err)
 		return nil, err
 	}
 	return l.ofSubjects(r), nil
@@ -153,8 +151,9 @@ func (p *Viewpoint) list() *List {
 	return &List{Token: p.Token, Revision: p.Revision(), Time: p.Time, page: first, origin: *p, task: &task{scheduler: p.service.scheduler}}
 }
 
-// list returns a list without its question. With an error, the list has only its origin.
-func (s *Service) list(ctx context.Context, tenant, model string, c Consistency, from string, query digest) (*List, error) {
+// list chooses the view and the position of a list, to which the caller then adds the question.
+// If list fails, it logs entry as failed.
+func (s *Service) list(ctx context.Context, tenant, model string, c Consistency, from string, query digest, entry decisionlog.Entry) (*List, error) {
 	if model != "" {
 		query.add("model", model)
 	}
@@ -167,7 +166,8 @@ func (s *Service) list(ctx context.Context, tenant, model string, c Consistency,
 		origin.level = Exactly
 	}
 	if err != nil {
-		return &List{origin: origin}, err
+		origin.recordList(ctx, &entry, err)
+		return nil, err
 	}
 	origin.view, origin.Token, origin.Time = p.view, s.token(p.view), p.now
 	l := &List{Token: origin.Token, Revision: p.view.Revision(), Time: p.now, page: p, origin: origin, task: &task{scheduler: s.scheduler}}
@@ -176,7 +176,9 @@ func (s *Service) list(ctx context.Context, tenant, model string, c Consistency,
 	}
 	at, n := binary.Uvarint(p.position)
 	if n != len(p.position) || n <= 0 {
-		return l, internal(fmt.Errorf("cursor of a list has position %x", p.position))
+		err := internal(fmt.Errorf("cursor of a list has position %x", p.position))
+		origin.recordList(ctx, &entry, err)
+		return nil, err
 	}
 	l.at = at
 	return l, nil

@@ -181,21 +181,28 @@ func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte
 	return data, nil
 }
 
-// StoreViewpoint returns a view of a store with one of its models, "" = the newest. The level is Any
-// or Latest. A node that lacks the store or the model catches up first.
-func (s *Service) StoreViewpoint(ctx context.Context, storeID, model string, level Level) (Viewpoint, error) {
-	v, err := s.storeView(ctx, storeID, level)
+// openModel is the part of open that selects a view of a store and one of its models. At Any, a
+// node that lacks the store or the model catches up and tries again.
+func (p *Viewpoint) openModel(ctx context.Context, m ModelSelector) error {
+	s := p.service
+	v, err := s.storeView(ctx, p.tenant, p.level)
 	if err != nil {
-		return Viewpoint{service: s, tenant: storeID, level: level}, err
+		return err
 	}
-	g, id, err := s.modelGraph(ctx, v, model)
+	g, id, err := s.modelGraph(ctx, v, m.ID)
 	if err != nil {
-		if level == Any && (hasReason(err, "UNKNOWN_MODEL") || hasReason(err, "NO_MODEL")) {
-			return s.StoreViewpoint(ctx, storeID, model, Latest)
+		if p.level == Any && (hasReason(err, "UNKNOWN_MODEL") || hasReason(err, "NO_MODEL")) {
+			p.level = Latest
+			return p.openModel(ctx, m)
 		}
-		return Viewpoint{service: s, tenant: storeID, level: level}, err
+		return err
 	}
-	return Viewpoint{service: s, view: v, graph: g, tenant: storeID, level: level, Model: id, Token: s.token(v), Time: s.timeOf(v)}, nil
+	p.Model = id
+	p.use(v, g, s.token(v))
+	if m.OnSelect != nil {
+		m.OnSelect(ctx, id)
+	}
+	return nil
 }
 
 // modelGraph returns a compiled model, "" = the newest, and its ID. Models with different texts

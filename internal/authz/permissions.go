@@ -24,7 +24,7 @@ type PermissionsAnswer struct {
 // ListPermissions answers r for every permission of the object's type, or for every relation if
 // it has no permissions. r.Permission is ignored.
 func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*PermissionsAnswer, error) {
-	p, err := s.Viewpoint(ctx, r.Tenant, r.Consistency)
+	p, err := s.Viewpoint(ctx, r.Tenant, r.Model, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (p *Viewpoint) CheckPermissions(ctx context.Context, q Question, permission
 	for i, name := range permissions {
 		questions[i].Permission = name
 	}
-	p.decideEach(ctx, questions, func(int) []tuple.Tuple { return contextual }, results)
+	p.decideAll(ctx, &BatchRequest{Questions: questions, Contextual: contextual}, results)
 	e := decisionlog.Entry{List: "permissions", Object: q.Object, Subject: q.Subject, Context: q.Context, Contextual: contextual}
 	var err error
 	for _, r := range results {

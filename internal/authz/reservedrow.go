@@ -103,7 +103,7 @@ func (v *ReservedView) CheckSet(ctx context.Context, object tuple.Object, permis
 	if len(subjects) > 0 {
 		q.Subject, q.Implied = subjects[0], subjects[1:]
 	}
-	return v.CheckWith(ctx, &q, nil)
+	return v.check(ctx, &q, nil)
 }
 
 // SubjectsOf returns the IDs of the subjects of a type with a permission on an

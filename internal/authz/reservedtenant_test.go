@@ -289,7 +289,10 @@ func TestReserved_IsClosedToOthers(t *testing.T) {
 			_, err := w.BatchCheck(ctx, BatchRequest{Tenant: "_test", Questions: []Question{q}})
 			return err
 		},
-		"viewpoint": func(ctx context.Context) error { _, err := w.Viewpoint(ctx, "_test", Consistency{}); return err },
+		"viewpoint": func(ctx context.Context) error {
+			_, err := w.Viewpoint(ctx, "_test", ModelSelector{}, Consistency{})
+			return err
+		},
 		"explain": func(ctx context.Context) error {
 			_, err := w.Explain(ctx, ExplainRequest{CheckRequest: CheckRequest{Tenant: "_test", Question: q}})
 			return err
@@ -369,7 +372,7 @@ func TestReserved_SchemaIsCompiledAgainAfterARestore(t *testing.T) {
 func TestReserved_ReachesNoOtherReservedTenant(t *testing.T) {
 	w := newWorld(t)
 	l := newReservedTenant(t, w)
-	if _, err := l.Service.Viewpoint(t.Context(), "_other", Consistency{}); err == nil || reasonOf(t, err) != "RESERVED_TENANT" {
+	if _, err := l.Service.Viewpoint(t.Context(), "_other", ModelSelector{}, Consistency{}); err == nil || reasonOf(t, err) != "RESERVED_TENANT" {
 		t.Errorf("got %v", err)
 	}
 	defer func() {

@@ -87,7 +87,7 @@ func (w *world) questions(tenant string) map[string]string {
 			_, err := w.Check(ctx, r)
 			return err
 		},
-		"viewpoint":   func() error { _, err := w.Viewpoint(ctx, tenant, Consistency{}); return err },
+		"viewpoint":   func() error { _, err := w.Viewpoint(ctx, tenant, ModelSelector{}, Consistency{}); return err },
 		"permissions": func() error { _, err := w.ListPermissions(ctx, check); return err },
 		"read":        func() error { _, err := w.Read(ctx, ReadRequest{Tenant: tenant, Filter: all}); return err },
 		"export":      func() error { _, err := w.Export(ctx, ann, ReadRequest{Tenant: tenant}); return err },

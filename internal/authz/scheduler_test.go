@@ -201,7 +201,7 @@ func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 }
 
 // If a batch gets no slot, only its expensive questions fail.
-func TestCheckAll_AnswersCheapQuestionsWithoutASlot(t *testing.T) {
+func TestBatchCheck_AnswersCheapQuestionsWithoutASlot(t *testing.T) {
 	w := newWorld(t)
 	w.schema(`
 caveat loops(l list<int>) { l.all(x, l.all(y, x + y < 3)) }

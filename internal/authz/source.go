@@ -97,9 +97,18 @@ func (r *Reader) Refresh(ctx context.Context, tenant string) error {
 	return err
 }
 
-// Viewpoint is Service.Viewpoint.
-func (r *Reader) Viewpoint(ctx context.Context, tenant string, c Consistency) (Viewpoint, error) {
-	return r.service.Viewpoint(ctx, tenant, c)
+// Token returns the consistency token of the view from which a question at c would be answered.
+func (r *Reader) Token(ctx context.Context, tenant string, c Consistency) (string, error) {
+	p, err := r.service.Viewpoint(ctx, tenant, ModelSelector{}, c)
+	if err != nil {
+		return "", err
+	}
+	return p.Token, nil
+}
+
+// Check answers one question. See Service.Check.
+func (r *Reader) Check(ctx context.Context, q CheckRequest) (CheckAnswer, error) {
+	return r.service.Check(ctx, q)
 }
 
 // BatchCheck is Service.BatchCheck.

@@ -109,17 +109,13 @@ func (w *storeWorld) want(what string, want, got any) {
 
 func (w *storeWorld) decideBy(model, object, subject, context string, contextual ...string) string {
 	w.t.Helper()
-	p, err := w.StoreViewpoint(w.t.Context(), w.id, model, Any)
-	if err != nil {
-		return reasonOf(w.t, err)
-	}
 	q := ask(object, "view", subject).Question
 	q.Context, _ = tuple.DecodeContext([]byte(context))
 	var tuples []tuple.Tuple
 	for _, u := range updates(w.t, Touch, contextual...) {
 		tuples = append(tuples, u.Tuple)
 	}
-	a, err := p.CheckWith(w.t.Context(), &q, tuples)
+	a, err := w.Check(w.t.Context(), CheckRequest{Tenant: w.id, Model: ModelSelector{ID: model, RequireStore: true}, Question: q, Contextual: tuples})
 	if err != nil {
 		return reasonOf(w.t, err)
 	}
@@ -254,7 +250,7 @@ func TestWriteModel_HasLimits(t *testing.T) {
 
 // With a cache that keeps every answer, questions that differ only in their model, context or
 // contextual caveat must not get each other's answers.
-func TestStoreViewpoint_ModelsAndContextsShareNoAnswers(t *testing.T) {
+func TestModelSelector_ModelsAndContextsShareNoAnswers(t *testing.T) {
 	w := newStoreWorld(t)
 	checker := must[*check.Checker](t)(check.New(check.Options{Eager: true}))
 	defer checker.Close()
@@ -288,7 +284,7 @@ func TestStoreViewpoint_ModelsAndContextsShareNoAnswers(t *testing.T) {
 }
 
 // If only "distance" counted, the first two models would allow the tuple.
-func TestStoreViewpoint_ContextsThatDoNotFitAreInvisible(t *testing.T) {
+func TestModelSelector_ContextsThatDoNotFitAreInvisible(t *testing.T) {
 	w := newStoreWorld(t)
 	model := func(params string) string {
 		return w.model("use openfga\ndefinition user {}\ndefinition doc { relation view: user with near }\ncaveat near(" + params + ") { distance < 5 }")
@@ -297,7 +293,7 @@ func TestStoreViewpoint_ContextsThatDoNotFitAreInvisible(t *testing.T) {
 	w.put(`doc:a#view@user:ann[near:{"distance":1,"most":9}]`)
 	for id, want := range map[string]string{model("distance int"): "denied", model("distance int, most bool"): "denied", fitting: "allowed"} {
 		w.want("check", want, w.decideBy(id, "doc:a", "user:ann", `{"most":true}`))
-		p := must[Viewpoint](t)(w.StoreViewpoint(t.Context(), w.id, id, Any))
+		p := must[Viewpoint](t)(w.Viewpoint(t.Context(), w.id, ModelSelector{ID: id}, Consistency{}))
 		listed := "denied"
 		err := p.ListSubjects(ListSubjectsRequest{Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Type: "user"}).Each(t.Context(), func(Listed) bool {
 			listed = "allowed"

@@ -19,31 +19,69 @@ type Viewpoint struct {
 	task    *task  // shared by all questions; nil = one task per question
 	tenant  string // as requested, for the decision log
 	level   Level  // likewise
-	Model   string // ID of the model in use; set by StoreViewpoint
+	Model   string // ID of the model in use; empty without a ModelSelector
 	Token   string
 	Time    int64 // the time at which expiries are evaluated, Unix nanoseconds
 }
 
-// Viewpoint returns a view that satisfies c. Errors have type *Error. With an error, the
-// Viewpoint is only for FailCheck.
-func (s *Service) Viewpoint(ctx context.Context, tenant string, c Consistency) (Viewpoint, error) {
-	if p := s.newest.Load(); p != nil && c.Level == Any && tenant == p.view.Tenant() {
-		err := s.checkAge(ctx) // before the revision, which is then at least as new
-		if err != nil || p.Revision() == s.node.Store().Revision() {
-			now := *p
-			now.Time = s.timeOf(p.view)
-			return now, err
+// A ModelSelector selects a model of an OpenFGA store. The zero value selects the schema in force
+// of any tenant. With every other value, the consistency must be Any or Latest, and a node that
+// lacks the store or the model catches up before it reports an error.
+type ModelSelector struct {
+	// ID names the model. The default is the newest model.
+	ID string
+
+	// RequireStore treats a tenant that is not a store as unknown. An ID implies it.
+	RequireStore bool
+
+	// OnSelect, if set, is called with the ID of the store's model before any question is
+	// evaluated. So the caller learns the ID even if the question then fails.
+	OnSelect func(ctx context.Context, id string)
+}
+
+// Viewpoint returns a Viewpoint for a view of the tenant that satisfies c. Errors have type *Error.
+// To answer checks, call Check or BatchCheck instead.
+func (s *Service) Viewpoint(ctx context.Context, tenant string, m ModelSelector, c Consistency) (Viewpoint, error) {
+	var p Viewpoint
+	if err := p.open(ctx, s, tenant, m, c); err != nil {
+		return Viewpoint{}, err
+	}
+	return p, nil
+}
+
+// open chooses the view, schema and time of p, which must be the zero value. It first stores what
+// the decision log needs to know about the request, so that p can also record open's own failure.
+func (p *Viewpoint) open(ctx context.Context, s *Service, tenant string, m ModelSelector, c Consistency) error {
+	p.service, p.tenant, p.level = s, tenant, c.Level
+	if m.RequireStore || m.ID != "" {
+		return p.openModel(ctx, m)
+	}
+	if newest := s.newest.Load(); newest != nil && c.Level == Any && tenant == newest.view.Tenant() {
+		// Check the age before the revision, so that the view is at least as new as the age says.
+		if err := s.checkAge(ctx); err != nil {
+			return err
+		}
+		if newest.Revision() == s.node.Store().Revision() {
+			p.use(newest.view, newest.graph, newest.Token)
+			return nil
 		}
 	}
 	v, err := s.view(ctx, tenant, c)
 	if err != nil {
-		return Viewpoint{service: s, tenant: tenant, level: c.Level}, err
+		return err
 	}
 	g, _, err := s.graphOf(ctx, v)
 	if err != nil {
-		return Viewpoint{service: s, tenant: tenant, level: c.Level}, err
+		return err
 	}
-	return Viewpoint{service: s, view: v, graph: g, tenant: tenant, level: c.Level, Token: s.token(v), Time: s.timeOf(v)}, nil
+	p.use(v, g, s.token(v))
+	return nil
+}
+
+// use makes p answer from view v with graph g, at the current time.
+func (p *Viewpoint) use(v store.View, g *graph.Graph, token string) {
+	p.view, p.graph, p.Token = v, g, token
+	p.Time = p.service.timeOf(v)
 }
 
 // taskOr returns the shared task, or own if there is none.
@@ -60,7 +98,7 @@ func (p *Viewpoint) Revision() uint64 { return p.view.Revision() }
 // Schema returns the schema in force, which callers must not change.
 func (p *Viewpoint) Schema() *schema.Schema { return p.graph.Schema() }
 
-// Validate returns the error of CheckWith if the schema does not allow the question or a contextual tuple.
+// Validate returns the error that Service.Check would return if the schema does not allow the question or a contextual tuple.
 func (p *Viewpoint) Validate(q *Question, contextual []tuple.Tuple) error {
 	buffer := newQuestionBuffer(p)
 	defer buffer.release(1)
@@ -70,9 +108,8 @@ func (p *Viewpoint) Validate(q *Question, contextual []tuple.Tuple) error {
 	return nil
 }
 
-// CheckWith answers a question like Service.Check. Contextual tuples apply to this
-// question only.
-func (p *Viewpoint) CheckWith(ctx context.Context, q *Question, contextual []tuple.Tuple) (Answer, error) {
+// check answers one question, and counts and logs the result.
+func (p *Viewpoint) check(ctx context.Context, q *Question, contextual []tuple.Tuple) (Answer, error) {
 	buffer := newQuestionBuffer(p)
 	defer buffer.release(1)
 	a, err := p.service.checker.Check(ctx, p.graph, p.view, buffer.put(0, p, q, contextual))
@@ -86,22 +123,10 @@ func (p *Viewpoint) CheckWith(ctx context.Context, q *Question, contextual []tup
 	return a, nil
 }
 
-// CheckAll answers each question and stores the results in out, which has the same
-// length. It is faster than separate calls of CheckWith and allocates nothing. The
-// questions are scheduled as one; if that gets no slot, cheap ones are still
-// answered.
-func (p *Viewpoint) CheckAll(ctx context.Context, qs []Question, contextual []tuple.Tuple, out []BatchResult) {
-	p.CheckEach(ctx, qs, func(int) []tuple.Tuple { return contextual }, out)
-}
-
-// CheckEach is CheckAll with other contextual tuples for each question, by its index.
-func (p *Viewpoint) CheckEach(ctx context.Context, qs []Question, contextual func(int) []tuple.Tuple, out []BatchResult) {
-	p.decideEach(ctx, qs, contextual, out)
-	p.recordChecks(ctx, qs, contextual, out)
-}
-
-// decideEach is CheckEach, but records nothing.
-func (p *Viewpoint) decideEach(ctx context.Context, qs []Question, contextual func(int) []tuple.Tuple, out []BatchResult) {
+// decideAll answers the questions of r and stores the results in out, which has the same length.
+// It records nothing.
+func (p *Viewpoint) decideAll(ctx context.Context, r *BatchRequest, out []BatchResult) {
+	qs := r.Questions
 	if len(qs) == 0 {
 		return
 	}
@@ -113,7 +138,7 @@ func (p *Viewpoint) decideEach(ctx context.Context, qs []Question, contextual fu
 		n := min(len(qs), checkBatchSize)
 		buffer.subjects = buffer.subjects[:0]
 		for i := range n {
-			buffer.put(i, p, &qs[i], contextual(first+i))
+			buffer.put(i, p, &qs[i], r.contextualOf(first+i))
 		}
 		p.service.checker.Batch(ctx, p.graph, p.view, buffer.questions[:n], buffer.results[:n])
 		for i := range n {
@@ -129,37 +154,15 @@ func (p *Viewpoint) decideEach(ctx context.Context, qs []Question, contextual fu
 	spendReads(ctx, reads)
 }
 
-// Source returns the text of the schema in force.
-func (p *Viewpoint) Source() string {
-	text, _, _ := p.view.Record(store.SchemaRecord)
-	return string(text)
-}
-
-// ExplainAll answers questions like CheckAll, without the cache. It calls use with each result and, unless
-// that is an error, its explanation. Explanations show tuples, so the caller needs ScopeRead.
-func (p *Viewpoint) ExplainAll(ctx context.Context, qs []Question, use func(i int, r BatchResult, root *Step)) error {
-	if err := RightsOf(ctx).Require(ScopeRead, "the trace of a check"); err != nil {
-		return err
+// trace answers one question without the cache, and also returns the steps of its evaluation.
+func (p *Viewpoint) trace(ctx context.Context, t *task, q *Question, contextual []tuple.Tuple) (Answer, *Step, error) {
+	e, err := p.graph.Explain(ctx, p.view, &graph.Question{
+		Object: q.Object, Permission: q.Permission, Subjects: append([]tuple.Subject{q.Subject}, q.Implied...),
+		Context: q.Context, Contextual: contextual, Now: p.Time, Limits: p.service.opts.Limits, Scheduler: t,
+	})
+	spendReads(ctx, e.TotalReads)
+	if err != nil {
+		return Answer{}, nil, questionError(err)
 	}
-	CountChecks(ctx, len(qs))
-	t := &task{scheduler: p.service.scheduler}
-	defer t.release()
-	for i, q := range qs {
-		if err := t.Pause(ctx); err != nil {
-			return p.FailChecks(ctx, qs[i:], nil, contextError(err))
-		}
-		e, err := p.graph.Explain(ctx, p.view, &graph.Question{
-			Object: q.Object, Permission: q.Permission, Subjects: append([]tuple.Subject{q.Subject}, q.Implied...),
-			Context: q.Context, Now: p.Time, Limits: p.service.opts.Limits, Scheduler: t,
-		})
-		spendReads(ctx, e.TotalReads)
-		if err != nil {
-			use(i, BatchResult{Err: p.FailCheck(ctx, &q, nil, questionError(err))}, nil)
-			continue
-		}
-		a := Answer{Decision: e.Decision, Missing: e.Missing, Steps: e.Steps, Reads: e.Reads, Since: e.Since, Until: e.Until}
-		p.recordCheck(ctx, &q, nil, &a, nil)
-		use(i, BatchResult{Answer: a}, e.Root)
-	}
-	return nil
+	return Answer{Decision: e.Decision, Missing: e.Missing, Steps: e.Steps, Reads: e.Reads, Since: e.Since, Until: e.Until}, e.Root, nil
 }

@@ -11,10 +11,10 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestViewpoint_AnswersTogetherAsOneByOne asks more questions than fit into one call
+// TestBatchCheck_AnswersTogetherAsOneByOne asks more questions than fit into one call
 // of the checker, including invalid ones, ones with several subjects and ones with
-// context, in every way that a Viewpoint supports.
-func TestViewpoint_AnswersTogetherAsOneByOne(t *testing.T) {
+// context.
+func TestBatchCheck_AnswersTogetherAsOneByOne(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@group:g#member", "group:g#member@user:bob", "doc:a#banned@user:bob", "doc:b#viewer@user:*",
 		`doc:c#viewer@user:ann[near:{"most":5}]`)
@@ -33,15 +33,14 @@ func TestViewpoint_AnswersTogetherAsOneByOne(t *testing.T) {
 			qs[i].Context = map[string]any{"distance": float64(r.IntN(9))}
 		}
 	}
-	p, err := w.Viewpoint(t.Context(), "", Consistency{})
+	batch, err := w.BatchCheck(t.Context(), BatchRequest{Questions: qs})
 	if err != nil {
 		t.Fatal(err)
 	}
-	out := make([]BatchResult, len(qs))
-	p.CheckAll(t.Context(), qs, nil, out)
+	out := batch.Results
 	decided := 0
 	for i := range qs {
-		want, wantErr := p.CheckWith(t.Context(), &qs[i], nil)
+		want, wantErr := w.Check(t.Context(), CheckRequest{Question: qs[i]})
 		if wantErr != nil {
 			if reason := reasonOf(t, wantErr); out[i].Err == nil || reasonOf(t, out[i].Err) != reason {
 				t.Errorf("%+v: %v together, want %v", qs[i], out[i].Err, wantErr)
@@ -83,7 +82,7 @@ func TestRefresh_ViewsAreNotOlderThanTheAgeThatWasChecked(t *testing.T) {
 		asked = func() {}
 		token = w.touch("doc:a#banned@user:ann")
 	}
-	if p, err := r.Viewpoint(t.Context(), DefaultTenant, Consistency{}); err != nil || p.Token != token {
+	if got, err := r.Token(t.Context(), DefaultTenant, Consistency{}); err != nil || got != token {
 		t.Errorf("%v: the view lacks what was written before the age was checked", err)
 	}
 }

@@ -21,15 +21,13 @@ func (s *server) Evaluation(ctx context.Context, r *pb.EvaluationRequest) (*pb.E
 	if e != nil {
 		return nil, e
 	}
-	p, err := s.viewpoint(ctx, r.GetStoreId())
-	if err != nil {
-		return nil, p.FailCheck(ctx, &q, nil, err)
-	}
-	answer, err := p.CheckWith(ctx, &q, nil)
+	answer, err := s.Service.Check(ctx, authz.CheckRequest{
+		Tenant: tenantOf(ctx, r.GetStoreId()), Model: authz.ModelSelector{ID: modelOf(ctx)}, Question: q, Consistency: latest,
+	})
 	if err != nil && !isDenial(err) {
 		return nil, err
 	}
-	return newResponse(answer, err), nil
+	return newResponse(answer.Answer, err), nil
 }
 
 // Evaluations answers several questions at one view. The request has defaults for the parts of each.
@@ -88,12 +86,13 @@ func (s *server) evaluate(ctx context.Context, store string, items []*pb.Evaluat
 			questions = append(questions, q)
 		}
 	}
-	p, err := s.viewpoint(ctx, store)
+	batch, err := s.Service.BatchCheck(ctx, authz.BatchRequest{
+		Tenant: tenantOf(ctx, store), Model: authz.ModelSelector{ID: modelOf(ctx)}, Questions: questions, Consistency: latest,
+	})
 	if err != nil {
-		return nil, p.FailChecks(ctx, questions, nil, err)
+		return nil, err
 	}
-	results := make([]authz.BatchResult, len(questions))
-	p.CheckAll(ctx, questions, nil, results)
+	results := batch.Results
 	for i := range out {
 		if out[i] == nil {
 			out[i], results = newResponse(results[0].Answer, results[0].Err), results[1:]

@@ -88,7 +88,7 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 	if e != nil {
 		return nil, e
 	}
-	p, err := s.viewpoint(ctx, r.GetStoreId())
+	p, err := s.Service.Viewpoint(ctx, tenantOf(ctx, r.GetStoreId()), authz.ModelSelector{ID: modelOf(ctx)}, latest)
 	if err != nil {
 		return nil, err
 	}

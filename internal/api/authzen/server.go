@@ -70,13 +70,6 @@ func modelOf(ctx context.Context) string {
 
 var latest = authz.Consistency{Level: authz.Latest}
 
-func (s *server) viewpoint(ctx context.Context, store string) (authz.Viewpoint, error) {
-	if model := modelOf(ctx); model != "" {
-		return s.Service.StoreViewpoint(ctx, tenantOf(ctx, store), model, latest.Level)
-	}
-	return s.Service.Viewpoint(ctx, tenantOf(ctx, store), latest)
-}
-
 // GetConfiguration returns the metadata of the decision point. It needs no key, so it does not say whether
 // the store exists.
 func (s *server) GetConfiguration(_ context.Context, r *pb.GetConfigurationRequest) (*pb.GetConfigurationResponse, error) {

@@ -47,20 +47,17 @@ func (s *permissionServer) BatchCheck(ctx context.Context, r *pembav1.BatchCheck
 		return nil, err
 	}
 	ctx, span := s.tracer.Part(ctx, "check")
-	p, err := s.service.Viewpoint(ctx, r.GetTenant(), asked)
-	if err == nil {
-		p.CheckAll(ctx, buffer.questions, contextual, buffer.results)
-	} else {
-		err = p.FailChecks(ctx, buffer.questions, contextual, err)
-	}
+	answer, err := s.service.BatchCheck(ctx, authz.BatchRequest{
+		Tenant: r.GetTenant(), Questions: buffer.questions, Contextual: contextual, Consistency: asked, Buffer: buffer.results,
+	})
 	if span.Traced() {
-		traceBatch(span, buffer.results, p, err)
+		traceBatch(span, &answer, err)
 	}
 	if err != nil {
 		return nil, atConsistency(err, asked)
 	}
-	reply := &pembav1.BatchCheckResponse{Results: s.batchResults(buffer.results), Token: p.Token, DecisionTime: &timestamppb.Timestamp{}}
-	reply.DecisionTime.Seconds, reply.DecisionTime.Nanos = splitNanos(p.Time)
+	reply := &pembav1.BatchCheckResponse{Results: s.batchResults(answer.Results), Token: answer.Token, DecisionTime: &timestamppb.Timestamp{}}
+	reply.DecisionTime.Seconds, reply.DecisionTime.Nanos = splitNanos(answer.Time)
 	return reply, nil
 }
 

@@ -16,20 +16,14 @@ func (s *permissionServer) Check(ctx context.Context, r *pembav1.CheckRequest) (
 		return nil, err
 	}
 	ctx, span := s.tracer.Part(ctx, "check")
-	var answer authz.Answer
-	p, err := s.service.Viewpoint(ctx, request.Tenant, request.Consistency)
-	if err == nil {
-		answer, err = p.CheckWith(ctx, &request.Question, request.Contextual)
-	} else {
-		err = p.FailCheck(ctx, &request.Question, request.Contextual, err)
-	}
+	answer, err := s.service.Check(ctx, request)
 	if span.Traced() {
-		traceCheck(span, answer, p, err)
+		traceCheck(span, &answer, err)
 	}
 	if err != nil {
 		return nil, atConsistency(err, request.Consistency)
 	}
-	return newCheckResponse(&answer, p.Token, p.Time), nil
+	return newCheckResponse(&answer.Answer, answer.Token, answer.Time), nil
 }
 
 func checkRequestOf(r *pembav1.CheckRequest) (request authz.CheckRequest, err error) {

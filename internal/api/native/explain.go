@@ -102,8 +102,9 @@ func (s *permissionServer) Explain(ctx context.Context, r *pembav1.ExplainReques
 	if err != nil {
 		return nil, err
 	}
+	request.Model.ID = r.GetModel()
 	e, err := s.service.Explain(ctx, authz.ExplainRequest{
-		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(), Time: at, Model: r.GetModel(),
+		CheckRequest: request, Remedies: r.GetRemedies(), Sufficient: r.GetSufficient(), Audit: r.GetAudit(), Time: at,
 	})
 	if err != nil {
 		return nil, withFieldPrefix("check", atConsistency(err, request.Consistency))

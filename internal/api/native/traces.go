@@ -9,7 +9,7 @@ import (
 
 // traceCheck ends the span of a question with what the walk cost. Names and ids
 // stay out of traces.
-func traceCheck(span telemetry.Span, a authz.Answer, p authz.Viewpoint, err error) {
+func traceCheck(span telemetry.Span, a *authz.CheckAnswer, err error) {
 	defer span.End()
 	if err != nil {
 		span.Failed(guard.DomainError(err).Reason)
@@ -18,15 +18,16 @@ func traceCheck(span telemetry.Span, a authz.Answer, p authz.Viewpoint, err erro
 	span.Text("pemba.decision", decisionText(a.Decision))
 	span.Int("pemba.steps", int64(a.Steps))
 	span.Int("pemba.reads", int64(a.Reads))
-	span.Int("pemba.revision", int64(p.Revision()))
+	span.Int("pemba.revision", int64(a.Revision))
 }
 
-func traceBatch(span telemetry.Span, results []authz.BatchResult, p authz.Viewpoint, err error) {
+func traceBatch(span telemetry.Span, a *authz.BatchAnswer, err error) {
 	defer span.End()
 	if err != nil {
 		span.Failed(guard.DomainError(err).Reason)
 		return
 	}
+	results := a.Results
 	steps, reads, failed := 0, 0, 0
 	for i := range results {
 		steps, reads = steps+results[i].Steps, reads+results[i].Reads
@@ -38,7 +39,7 @@ func traceBatch(span telemetry.Span, results []authz.BatchResult, p authz.Viewpo
 	span.Int("pemba.failed", int64(failed))
 	span.Int("pemba.steps", int64(steps))
 	span.Int("pemba.reads", int64(reads))
-	span.Int("pemba.revision", int64(p.Revision()))
+	span.Int("pemba.revision", int64(a.Revision))
 }
 
 func decisionText(d authz.Decision) string {

@@ -19,11 +19,13 @@ func (s *server) Check(ctx context.Context, r *fga.CheckRequest) (*fga.CheckResp
 	if e != nil {
 		return nil, e
 	}
-	p, err := s.viewpoint(ctx, r)
+	model, consistency, err := target(r)
 	if err != nil {
-		return nil, p.FailCheck(ctx, &q, contextual, err)
+		return nil, err
 	}
-	answer, err := p.CheckWith(ctx, &q, contextual)
+	answer, err := s.service.Check(ctx, authz.CheckRequest{
+		Tenant: r.GetStoreId(), Model: model, Question: q, Contextual: contextual, Consistency: consistency,
+	})
 	allowed, err := isAllowed(answer.Decision, answer.Missing, err)
 	if err != nil {
 		return nil, checkError(err)
@@ -98,15 +100,17 @@ func (s *server) BatchCheck(ctx context.Context, r *fga.BatchCheckRequest) (*fga
 			questions, contextual = append(questions, q), append(contextual, tuples)
 		}
 	}
-	p, err := s.viewpoint(ctx, r)
+	model, consistency, err := target(r)
 	if err != nil {
-		for i := range questions {
-			_ = p.FailCheck(ctx, &questions[i], contextual[i], err)
-		}
 		return nil, err
 	}
-	answers := make([]authz.BatchResult, len(questions))
-	p.CheckEach(ctx, questions, func(i int) []tuple.Tuple { return contextual[i] }, answers)
+	batch, err := s.service.BatchCheck(ctx, authz.BatchRequest{
+		Tenant: r.GetStoreId(), Model: model, Questions: questions, ContextualEach: contextual, Consistency: consistency,
+	})
+	if err != nil {
+		return nil, err
+	}
+	answers := batch.Results
 	for i := range results {
 		if results[i].CheckResult != nil {
 			continue

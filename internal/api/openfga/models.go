@@ -96,11 +96,11 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 	if e := validate(r); e != nil {
 		return nil, e
 	}
-	p, err := s.service.StoreViewpoint(ctx, r.GetStoreId(), r.GetAuthorizationModelId(), authz.Any) // models do not change
+	// Models never change, so any view that has the model will do.
+	p, err := s.service.Viewpoint(ctx, r.GetStoreId(), selectModel(r.GetAuthorizationModelId()), authz.Consistency{Level: authz.Any})
 	if err != nil {
 		return nil, err
 	}
-	setHeader(ctx, ModelHeader, p.Model)
 	for i, a := range r.GetAssertions() {
 		if e := checkAssertion(&p, a); e != nil {
 			return nil, inItem(e, "assertions", i)

@@ -101,20 +101,30 @@ type modelRequest interface {
 	GetConsistency() fga.ConsistencyPreference
 }
 
-// viewpoint returns where a request is answered, and names its model in the header of the response.
-func (s *server) viewpoint(ctx context.Context, r modelRequest) (authz.Viewpoint, error) {
+// target returns the model and the consistency of a request.
+func target(r modelRequest) (authz.ModelSelector, authz.Consistency, error) {
 	if err := checkIDs(r.GetStoreId(), r.GetAuthorizationModelId()); err != nil {
-		return authz.Viewpoint{}, err
+		return authz.ModelSelector{}, authz.Consistency{}, err
 	}
 	level, err := levelOf(r.GetConsistency())
+	return selectModel(r.GetAuthorizationModelId()), authz.Consistency{Level: level}, err
+}
+
+// selectModel selects the model with this ID, or the newest model if the ID is empty. The header
+// of the response will name the model.
+func selectModel(id string) authz.ModelSelector {
+	return authz.ModelSelector{ID: id, RequireStore: true, OnSelect: setModelHeader}
+}
+
+func setModelHeader(ctx context.Context, id string) { setHeader(ctx, ModelHeader, id) }
+
+// viewpoint chooses the view and the model for a list or an expansion.
+func (s *server) viewpoint(ctx context.Context, r modelRequest) (authz.Viewpoint, error) {
+	model, consistency, err := target(r)
 	if err != nil {
 		return authz.Viewpoint{}, err
 	}
-	p, err := s.service.StoreViewpoint(ctx, r.GetStoreId(), r.GetAuthorizationModelId(), level)
-	if err == nil {
-		setHeader(ctx, ModelHeader, p.Model)
-	}
-	return p, err
+	return s.service.Viewpoint(ctx, r.GetStoreId(), model, consistency)
 }
 
 func levelOf(c fga.ConsistencyPreference) (authz.Level, error) {

@@ -36,14 +36,11 @@ var permissionships = [...]v1.CheckPermissionResponse_Permissionship{
 	authz.Allowed:     v1.CheckPermissionResponse_PERMISSIONSHIP_HAS_PERMISSION,
 }
 
-// viewpoint returns the view of a request that has no cursor.
-func (b *base) viewpoint(ctx context.Context, c *v1.Consistency) (authz.Viewpoint, error) {
+// target returns the tenant and the consistency of a request that has no cursor.
+func (b *base) target(ctx context.Context, c *v1.Consistency) (string, authz.Consistency, error) {
 	tenant := b.begin(ctx)
 	consistency, err := consistencyOf(c)
-	if err != nil {
-		return authz.Viewpoint{}, err
-	}
-	return b.service.Viewpoint(ctx, tenant, consistency)
+	return tenant, consistency, err
 }
 
 func wantsTrace(ctx context.Context, withTracing bool) bool {
@@ -55,30 +52,45 @@ func (s *permissionServer) CheckPermission(ctx context.Context, r *v1.CheckPermi
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.viewpoint(ctx, r.GetConsistency())
+	tenant, consistency, err := s.target(ctx, r.GetConsistency())
 	if err != nil {
-		return nil, p.FailCheck(ctx, &q, nil, err)
-	}
-	reply := &v1.CheckPermissionResponse{CheckedAt: &v1.ZedToken{Token: p.Token}}
-	var a authz.Answer
-	if wantsTrace(ctx, r.GetWithTracing()) {
-		results := make([]authz.BatchResult, 1)
-		traces, err := traceAll(ctx, p, []authz.Question{q}, results, maxMessageBytes)
-		if err != nil {
-			return nil, err
-		}
-		if results[0].Err != nil {
-			return nil, results[0].Err
-		}
-		a, reply.DebugTrace = results[0].Answer, traces[0]
-	} else if a, err = p.CheckWith(ctx, &q, nil); err != nil {
 		return nil, err
 	}
-	reply.Permissionship, reply.PartialCaveatInfo = permissionships[a.Decision], partialInfo(a.Decision, a.Missing)
+	if wantsTrace(ctx, r.GetWithTracing()) {
+		return s.checkWithTrace(ctx, authz.BatchRequest{Tenant: tenant, Questions: []authz.Question{q}, Consistency: consistency})
+	}
+	answer, err := s.service.Check(ctx, authz.CheckRequest{Tenant: tenant, Question: q, Consistency: consistency})
+	if err != nil {
+		return nil, err
+	}
+	return newCheckResponse(&answer.Answer, answer.Token), nil
+}
+
+// checkWithTrace answers the only question of r, and adds its trace to the response.
+func (s *permissionServer) checkWithTrace(ctx context.Context, r authz.BatchRequest) (*v1.CheckPermissionResponse, error) {
+	answer, traces, err := s.traceBatch(ctx, r, maxMessageBytes)
+	if err != nil {
+		return nil, err
+	}
+	result := &answer.Results[0]
+	if result.Err != nil {
+		return nil, result.Err
+	}
+	reply := newCheckResponse(&result.Answer, answer.Token)
+	reply.DebugTrace = traces[0]
+	return reply, nil
+}
+
+func newCheckResponse(a *authz.Answer, token string) *v1.CheckPermissionResponse {
+	reply := &v1.CheckPermissionResponse{
+		CheckedAt:         &v1.ZedToken{Token: token},
+		Permissionship:    permissionships[a.Decision],
+		PartialCaveatInfo: partialInfo(a.Decision, a.Missing),
+	}
 	if a.Until != math.MaxInt64 {
 		reply.OptionalExpiresAt = timestamppb.New(tuple.ExpiryTime(a.Until))
 	}
-	return reply, nil
+	return reply
 }
 
 func (s *permissionServer) CheckBulkPermissions(ctx context.Context, r *v1.CheckBulkPermissionsRequest) (*v1.CheckBulkPermissionsResponse, error) {
@@ -90,7 +102,7 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 	if len(items) > maxChecks {
 		return nil, tooMany("check", len(items), maxChecks)
 	}
-	questions, results := make([]authz.Question, len(items)), make([]authz.BatchResult, len(items))
+	questions := make([]authz.Question, len(items))
 	for i, item := range items {
 		var err error
 		if questions[i], err = questionOf(item); err != nil {
@@ -99,17 +111,22 @@ func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermiss
 			return nil, &e
 		}
 	}
-	p, err := s.viewpoint(ctx, r.GetConsistency())
+	tenant, consistency, err := s.target(ctx, r.GetConsistency())
 	if err != nil {
-		return nil, p.FailChecks(ctx, questions, nil, err)
-	}
-	var traces []*v1.DebugInformation
-	if !withTraces {
-		p.CheckAll(ctx, questions, nil, results)
-	} else if traces, err = traceAll(ctx, p, questions, results, maxMessageBytes-maxItemErrorBytes-proto.Size(r)); err != nil {
 		return nil, err
 	}
-	return &v1.CheckBulkPermissionsResponse{CheckedAt: &v1.ZedToken{Token: p.Token}, Pairs: s.pairsOf(items, results, traces)}, nil
+	request := authz.BatchRequest{Tenant: tenant, Questions: questions, Consistency: consistency}
+	var answer authz.BatchAnswer
+	var traces []*v1.DebugInformation
+	if withTraces {
+		answer, traces, err = s.traceBatch(ctx, request, maxMessageBytes-maxItemErrorBytes-proto.Size(r))
+	} else {
+		answer, err = s.service.BatchCheck(ctx, request)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &v1.CheckBulkPermissionsResponse{CheckedAt: &v1.ZedToken{Token: answer.Token}, Pairs: s.pairsOf(items, answer.Results, traces)}, nil
 }
 
 // maxItemErrorBytes limits the complete errors in a bulk response. Further ones are short.

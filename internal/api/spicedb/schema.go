@@ -52,7 +52,11 @@ func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaReq
 	if err := filters.validate(); err != nil {
 		return nil, err
 	}
-	p, err := s.viewpoint(ctx, r.GetConsistency())
+	tenant, consistency, err := s.target(ctx, r.GetConsistency())
+	if err != nil {
+		return nil, err
+	}
+	p, err := s.service.Viewpoint(ctx, tenant, authz.ModelSelector{}, consistency)
 	if err != nil {
 		return nil, schemaNotFound(err)
 	}

@@ -14,26 +14,26 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// traceAll answers questions like CheckAll, and returns a trace for each that has no error. Together,
-// the traces have about maxBytes: each may use an equal share of what the earlier ones have left.
-func traceAll(ctx context.Context, p authz.Viewpoint, questions []authz.Question, results []authz.BatchResult, maxBytes int) ([]*v1.DebugInformation, error) {
-	const overhead = 32 // of a result in a bulk response
-	traces, source := make([]*v1.DebugInformation, len(questions)), p.Source()
-	err := p.ExplainAll(ctx, questions, func(i int, r authz.BatchResult, root *authz.Step) {
-		if results[i] = r; r.Err != nil {
-			return
+// traceBatch answers the questions of r, and returns a trace for each question that has no error.
+// Together the traces take about maxBytes. Each may use an equal share of the bytes that the
+// earlier traces have left.
+func (s *permissionServer) traceBatch(ctx context.Context, r authz.BatchRequest, maxBytes int) (authz.BatchAnswer, []*v1.DebugInformation, error) {
+	// overhead is the size of a result in a bulk response, without its trace.
+	const overhead = 32
+	traces := make([]*v1.DebugInformation, len(r.Questions))
+	answer, err := s.service.TraceBatch(ctx, r, func(from authz.Trace) {
+		i := from.Index
+		t := tracer{schema: from.Schema, subject: protoSubject(r.Questions[i].Subject), bytesLeft: maxBytes/(len(traces)-i) - overhead}
+		traces[i] = &v1.DebugInformation{Check: t.trace(from.Root, 1)}
+		if from.Answer.Until != math.MaxInt64 {
+			traces[i].Check.OptionalExpiresAt = timestamppb.New(tuple.ExpiryTime(from.Answer.Until))
 		}
-		t := tracer{schema: p.Schema(), subject: protoSubject(questions[i].Subject), bytesLeft: maxBytes/(len(questions)-i) - overhead}
-		traces[i] = &v1.DebugInformation{Check: t.trace(root, 1)}
-		if r.Until != math.MaxInt64 {
-			traces[i].Check.OptionalExpiresAt = timestamppb.New(tuple.ExpiryTime(r.Until))
-		}
-		if len(source) <= t.bytesLeft {
-			traces[i].SchemaUsed = source
+		if len(from.Source) <= t.bytesLeft {
+			traces[i].SchemaUsed = from.Source
 		}
 		maxBytes -= proto.Size(traces[i]) + overhead
 	})
-	return traces, err
+	return answer, traces, err
 }
 
 // A tracer translates an explanation. A trace has only its steps for relations and permissions, not
