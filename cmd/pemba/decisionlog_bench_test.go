@@ -60,7 +60,7 @@ func startMeasured(b *testing.B, program string, flags ...string) measuredServer
 	for i := 1; i < 1000; i++ {
 		fmt.Fprintf(&tuples, "group:g%d#member@group:g%d#member\n", i/10, i)
 	}
-	for _, step := range [][2]string{{"schema write", measuredSchema}, {"tuple import", tuples.String()}} {
+	for _, step := range [][2]string{{"schema write", measuredSchema}, {"import", tuples.String()}} {
 		load := exec.Command("pemba", append(strings.Fields(step[0]), "--addr", addr, "-")...)
 		load.Stdin = strings.NewReader(step[1])
 		if out, err := load.CombinedOutput(); err != nil {

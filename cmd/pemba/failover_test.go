@@ -18,7 +18,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
-	"github.com/pemba-authz/pemba/cmd/pemba/internal/datacmd"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/querycmd"
 	"github.com/pemba-authz/pemba/internal/testing/testserver"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -207,8 +207,8 @@ func TestErrors_AMessageThatIsTooLargeSaysWhatToDo(t *testing.T) {
 func TestCheckLines_AnswersAllBatchesAtTheViewOfTheFirst(t *testing.T) {
 	f := &faultyServer{}
 	_, addr := serveFaulty(t, f)
-	status, out, stderr := pemba(strings.Repeat("a:b c d:e\n", 2*datacmd.MaxBatchCheck+1), "check", "-", "--latest", "--addr", addr)
-	if status != cli.ExitOK || strings.Count(out, "allowed\n") != 2*datacmd.MaxBatchCheck+1 || len(f.asked) != 3 {
+	status, out, stderr := pemba(strings.Repeat("a:b c d:e\n", 2*querycmd.MaxBatchCheck+1), "check", "-", "--latest", "--addr", addr)
+	if status != cli.ExitOK || strings.Count(out, "allowed\n") != 2*querycmd.MaxBatchCheck+1 || len(f.asked) != 3 {
 		t.Fatalf("status %d, %d batches, %s", status, len(f.asked), stderr)
 	}
 	if f.asked[0].GetConsistency().GetLatest() == nil {

@@ -23,7 +23,7 @@ func TestLines_TheLastHasANewline(t *testing.T) {
 	for _, c := range []struct{ in, line, command string }{
 		{"doc:a#viewer@user:bob", "line 1", "tuple write -"},
 		{"doc:a#viewer@user:bob", "line 1", "tuple delete -"},
-		{"// all\ndoc:a#viewer@user:bob", "line 2", "tuple import -"},
+		{"// all\ndoc:a#viewer@user:bob", "line 2", "import -"},
 		{"doc:a#viewer@user:bob", "line 1", "tuple read -"},
 		{"doc:a view user:bob", "line 1", "check -"},
 		{file, "-:3", "import -"},

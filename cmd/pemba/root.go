@@ -8,6 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/datacmd"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/iamcmd"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/opscmd"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/querycmd"
+	"github.com/pemba-authz/pemba/cmd/pemba/internal/schemacmd"
 )
 
 func newRoot(env *cli.Env) *cobra.Command {
@@ -26,15 +28,15 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 	root.Version = cli.VersionText()
 	root.SetVersionTemplate("pemba {{.Version}}\n")
 	addGroup(root, "Ask:",
-		datacmd.NewCheckCommand(env),
-		datacmd.NewWhyCommand(env),
-		datacmd.NewListCommand(env),
-		datacmd.NewExpandCommand(env))
+		querycmd.NewCheckCommand(env),
+		querycmd.NewWhyCommand(env),
+		querycmd.NewListCommand(env),
+		querycmd.NewExpandCommand(env))
 	addGroup(root, "Schemas and tuples:",
 		opscmd.NewPlayCommand(env.IO),
-		datacmd.NewValidateCommand(env.IO),
+		schemacmd.NewValidateCommand(env.IO),
 		datacmd.NewImportCommand(env),
-		datacmd.NewSchemaCommand(env),
+		schemacmd.NewSchemaCommand(env),
 		datacmd.NewTupleCommand(env),
 		datacmd.NewTenantCommand(env))
 	addGroup(root, "Servers:",

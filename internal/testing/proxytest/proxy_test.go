@@ -88,7 +88,7 @@ func TestImport_ContinuesAtTheBodyLimit(t *testing.T) {
 		for i := range n {
 			fmt.Fprintf(&lines, "doc:%0*d#viewer@user:u%d\n", idBytes, i, idBytes)
 		}
-		s.mustRun(addr, "tuple", "import", s.writeFile("tuples", lines.String()))
+		s.mustRun(addr, "import", s.writeFile("tuples", lines.String()))
 		if got := strings.Count(s.mustRun(addr, "tuple", "read", fmt.Sprint("doc#viewer@user:u", idBytes)), "#viewer@"); got != n {
 			t.Errorf("%d of %d tuples were imported", got, n)
 		}
@@ -105,7 +105,7 @@ func TestMistakes_NameTheSetting(t *testing.T) {
 	}{
 		{"gRPC over HTTP 1", "nginx", "grpc_pass grpcs://pemba_grpc;", "", []string{"schema", "read"}, "grpc_pass"},
 		{"gRPC over HTTP 1", "haproxy", "alpn h2 track", "alpn h2,http/1.1 track", []string{"schema", "read"}, `"alpn h2"`},
-		{"stream over HTTP 1", "haproxy", "alpn h2 track", "alpn h2,http/1.1 track", []string{"tuple", "import", s.writeFile("tuples", "doc:d#viewer@user:ann\n")}, `"alpn h2"`},
+		{"stream over HTTP 1", "haproxy", "alpn h2 track", "alpn h2,http/1.1 track", []string{"import", s.writeFile("tuples", "doc:d#viewer@user:ann\n")}, `"alpn h2"`},
 		{"JSON over HTTP 2", "nginx", `"^application/grpc($|[+;])"`, `"."`, nil, "proxy_pass"},
 		{"JSON over HTTP 2", "haproxy", "default_backend pemba_http", "default_backend pemba_grpc", nil, "alpn http/1.1"},
 		{"no HTTP 2 for clients", "nginx", "ssl http2", "ssl", []string{"schema", "read"}, "nginx: http2"},

@@ -1,2 +1,2 @@
-// Package datacmd has the commands for checks, lists, schemas, tuples and tenants.
+// Package datacmd has the commands that work with tuples and tenants: import, tuple and tenant.
 package datacmd

@@ -27,7 +27,7 @@ func NewImportCommand(env *cli.Env) *cobra.Command {
   validation file  Its schema, and then its tuples. Nothing is written if the schema is invalid
                    or does not allow one of the tuples. The assertions are not used.
 
-` + fileKindHelp + `
+` + cli.FileKindHelp + `
 
 All input is read before the first tuple is written; large standard input is copied to a
 temporary file in $TMPDIR. Truncated input is refused: an export without its last line, or
@@ -48,32 +48,32 @@ continues after the last durable batch.
   generate | pemba import - --id night-2024-05-01
   pemba import --from-spicedb spicedb:50051 --from-tls --from-key-file spicedb.key --follow
   pemba import --from-openfga https://openfga:8080 --from-key-file openfga.key --follow`,
-	}, kindOf)
+	}, cli.DetectFileKind)
 	new(moveOptions).add(env, cmd)
 	return cmd
 }
 
 // importCommand completes a command that imports a file of the kind that detect returns.
-func importCommand(env *cli.Env, cmd *cobra.Command, detect func(name string, data *io.SectionReader) fileKind) *cobra.Command {
+func importCommand(env *cli.Env, cmd *cobra.Command, detect func(name string, data *io.SectionReader) cli.FileKind) *cobra.Command {
 	o := &importOptions{}
 	o.add(cmd)
 	cmd.Args = cli.ExactArgs(1)
 	return env.TenantCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
 		name := args[0]
-		data, release, err := openInput(ctx, env.IO, name)
+		data, release, err := env.OpenRereadable(ctx, name)
 		if err != nil {
 			return err
 		}
 		defer release()
 		kind := detect(name, data)
-		if kind == tupleFile {
+		if kind == cli.TupleFile {
 			return importTuples(ctx, env, s, cmd, o, name, data)
 		}
-		text, err := readAll(name, data)
+		text, err := cli.ReadAll(name, data)
 		if err != nil {
 			return err
 		}
-		if kind == schemaFile {
+		if kind == cli.SchemaFile {
 			return importSchema(ctx, env, s, cmd, name, string(text))
 		}
 		in, err := parseValidationFile(name, text)
@@ -95,7 +95,7 @@ func importSchema(ctx context.Context, env *cli.Env, s *cli.Servers, cmd *cobra.
 	if _, _, errs := source.Check(); len(errs) > 0 {
 		return errs
 	}
-	return writeSchemaAndPrint(ctx, env, s, source.Text)
+	return cli.WriteSchemaAndPrint(ctx, env, s, source.Text)
 }
 
 // parseValidationFile returns the schema and the tuples of a validation file.

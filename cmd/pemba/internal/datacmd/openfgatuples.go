@@ -13,6 +13,7 @@ import (
 	fga "github.com/openfga/api/proto/openfga/v1"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/system"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -61,7 +62,7 @@ func (o *openFGATuples) spool(ctx context.Context, progress *cli.Progress) (err 
 		progress.Done(count)
 		w.CloseWithError(errors.Join(err, buffer.Flush()))
 	}()
-	o.read, o.release, err = spool(ctx, r)
+	o.read, o.release, err = system.Spool(ctx, r)
 	return err
 }
 

@@ -1,16 +1,10 @@
 package datacmd
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"strings"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -40,44 +34,6 @@ func updatesOf(ctx context.Context, data *io.SectionReader, name string, op pb.U
 			return failed == nil
 		})
 		return cmp.Or(failed, err)
-	}
-}
-
-// maxInMemory is the size of the largest input that spool keeps in memory.
-const maxInMemory = 8 << 20
-
-// spool reads r to its end, so that it can be read several times. Large input goes to a temporary
-// file, which release deletes.
-func spool(ctx context.Context, r io.Reader) (data *io.SectionReader, release func(), err error) {
-	type result struct {
-		data *io.SectionReader
-		file *os.File
-		err  error
-	}
-	done := make(chan result, 1)
-	go func() { // it ends with the process if ctx ends first
-		head, err := io.ReadAll(io.LimitReader(r, maxInMemory))
-		if err != nil || len(head) < maxInMemory {
-			done <- result{data: io.NewSectionReader(bytes.NewReader(head), 0, int64(len(head))), err: err}
-			return
-		}
-		file, err := os.CreateTemp("", "pemba-input-*")
-		if err != nil {
-			done <- result{err: err}
-			return
-		}
-		os.Remove(file.Name()) // now, so that nothing is left however the process ends
-		size, err := io.Copy(file, io.MultiReader(bytes.NewReader(head), r))
-		done <- result{io.NewSectionReader(file, 0, size), file, err}
-	}()
-	select {
-	case r := <-done:
-		if r.err != nil {
-			r.file.Close()
-		}
-		return r.data, func() { r.file.Close() }, r.err
-	case <-ctx.Done():
-		return nil, nil, context.Cause(ctx)
 	}
 }
 
@@ -165,58 +121,6 @@ const updateOverhead = 64
 
 // tupleFromJSON parses u. The error names its line.
 func (u update) tuple() (tuple.Tuple, error) {
-	t, err := parseTupleLine(u.Text)
+	t, err := cli.ParseTupleLine(u.Text)
 	return t, u.WrapError(err)
-}
-
-// parseTupleLine reads a tuple as text, or as commands print it with --json.
-func parseTupleLine(line string) (tuple.Tuple, error) {
-	if !strings.HasPrefix(line, "{") {
-		return tuple.ParseTuple(line)
-	}
-	decoder := json.NewDecoder(strings.NewReader(line))
-	decoder.DisallowUnknownFields()
-	var j struct {
-		cli.TupleJSON
-		Caveat  *string `json:"caveat"`
-		Expires *string `json:"expires"`
-	}
-	err := decoder.Decode(&j)
-	for to, from := range map[*string]*string{&j.TupleJSON.Caveat: j.Caveat, &j.TupleJSON.Expires: j.Expires} {
-		if from == nil {
-			continue
-		}
-		if *to = *from; *from == "" { // a tuple without it grants more
-			return tuple.Tuple{}, fmt.Errorf("tuple %q: a caveat or an expiry is empty; give a value, or omit the field", line)
-		}
-	}
-	if err == nil && decoder.More() {
-		err = errors.New("unexpected text after the object")
-	}
-	if err != nil {
-		return tuple.Tuple{}, fmt.Errorf(`tuple %q: expected {"object":"doc:readme","relation":"viewer","subject":"user:ann"}: %w`, line, err)
-	}
-	return tupleFromJSON(j.TupleJSON)
-}
-
-// tupleFromJSON is TupleToJSON backwards.
-func tupleFromJSON(j cli.TupleJSON) (t tuple.Tuple, err error) {
-	if t.Object, err = tuple.ParseObject(j.Object); err != nil {
-		return t, err
-	}
-	if t.Subject, err = tuple.ParseSubject(j.Subject); err != nil {
-		return t, err
-	}
-	t.Relation, t.Caveat = j.Relation, j.Caveat
-	if t.Context, err = tuple.CanonicalContext(j.Context); err != nil {
-		return t, err
-	}
-	if j.Expires != "" {
-		at, err := time.Parse(time.RFC3339Nano, j.Expires)
-		var ok bool
-		if t.Expires, ok = tuple.ExpiryOf(at); err != nil || !ok {
-			return t, &tuple.FieldError{Field: "expires", Value: j.Expires, Hint: "an expiry looks like 2030-01-02T15:04:05Z and must be after 1970"}
-		}
-	}
-	return t, t.Validate()
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/system"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -70,7 +71,7 @@ func (w *writer) writeOrdered(ctx context.Context, args []string) error {
 	o := w.options
 	var stdin updateSource
 	if slices.Contains(args, "-") {
-		data, release, err := spool(ctx, w.env.In)
+		data, release, err := system.Spool(ctx, w.env.In)
 		if err != nil {
 			return fmt.Errorf("read standard input: %w", err)
 		}

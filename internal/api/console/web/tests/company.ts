@@ -107,7 +107,7 @@ export const test = base.extend<{ visit: (fragment: string, key?: keyof typeof r
       const server = await serveIn(dir, "--keys-file", keysFile);
       const run: Server["run"] = (args, input) => server.run([...args, "--key-file", join(dir, "admin")], input);
       run(["schema", "write", "-"], schema);
-      run(["tuple", "import", "-"], tuples.join("\n") + "\n");
+      run(["import", "-"], tuples.join("\n") + "\n");
       run(["tenant", "create", "shop"]);
       await use({ ...server, run, keys: Object.fromEntries(keys), keysFile });
       await server.stop();

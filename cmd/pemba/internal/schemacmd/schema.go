@@ -1,4 +1,4 @@
-package datacmd
+package schemacmd
 
 import (
 	"context"
@@ -17,7 +17,7 @@ func NewSchemaCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("schema", "Write, read, compare, format and convert schemas")
 	cmd.AddCommand(
 		newSchemaWriteCommand(env), newSchemaReadCommand(env), newSchemaHistoryCommand(env),
-		newSchemaDiffCommand(env), newSchemaFormatCommand(env.IO), newSchemaConvertCommand(env.IO), newSchemaValidateCommand(env.IO),
+		newSchemaDiffCommand(env), newSchemaFormatCommand(env.IO), newSchemaConvertCommand(env.IO),
 	)
 	return cmd
 }
@@ -64,17 +64,6 @@ consistency token. "pemba schema read --at TOKEN" prints one.`,
 	return cmd
 }
 
-// newSchemaValidateCommand is the old spelling of "pemba validate" for schemas. It ignores tuples and assertions.
-func newSchemaValidateCommand(stdio *cli.IO) *cobra.Command {
-	return &cobra.Command{
-		Use:    "validate FILE...",
-		Short:  "Check schemas without a server; use \"pemba validate\" instead",
-		Hidden: true,
-		Args:   cobra.MatchAll(cli.MinArgs(1), cli.OneStdin),
-		RunE:   func(_ *cobra.Command, args []string) error { return validateSchemas(stdio, args) },
-	}
-}
-
 // readSchemaFile reads the schema of a schema file or a validation file, with the files that it imports.
 func readSchemaFile(stdio *cli.IO, name string) (validationfile.Schema, error) {
 	data, err := stdio.ReadFile(name)
@@ -110,37 +99,7 @@ func writeSchemaFile(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 	if err != nil {
 		return err
 	}
-	return writeSchemaAndPrint(ctx, env, s, source)
-}
-
-func writeSchemaAndPrint(ctx context.Context, env *cli.Env, s *cli.Servers, source string) error {
-	token, err := writeSchema(ctx, env, s, s.Once, source)
-	if err != nil {
-		return err
-	}
-	if env.JSON {
-		return cli.PrintJSON(env.Out, map[string]any{"token": token})
-	}
-	_, err = fmt.Fprintln(env.Out, token)
-	return err
-}
-
-// writeSchema writes source; warnings go to standard error.
-func writeSchema(ctx context.Context, env *cli.Env, s *cli.Servers, send cli.Invoker, source string) (token string, err error) {
-	request := &pb.WriteSchemaRequest{Tenant: env.Tenant, Schema: source}
-	reply, err := cli.Call(ctx, send, pb.NewSchemaServiceClient, pb.SchemaServiceClient.WriteSchema, request)
-	if err != nil {
-		return "", s.WrapUnknownOutcome(err, "it is unknown whether the schema was written; writing it again is safe")
-	}
-	printWarnings(env.IO, reply.GetWarnings())
-	return reply.GetToken(), nil
-}
-
-// printWarnings prints what a server warns of.
-func printWarnings(stdio *cli.IO, warnings []*pb.SchemaWarning) {
-	for _, w := range warnings {
-		fmt.Fprintf(stdio.Err, "warning: line %d, column %d: %s (%s)\n", w.GetLine(), w.GetColumn(), w.GetMessage(), w.GetName())
-	}
+	return cli.WriteSchemaAndPrint(ctx, env, s, source)
 }
 
 func readSchema(ctx context.Context, env *cli.Env, s *cli.Servers, at *cli.ConsistencyFlags) error {

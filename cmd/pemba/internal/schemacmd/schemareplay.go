@@ -1,4 +1,4 @@
-package datacmd
+package schemacmd
 
 import (
 	"cmp"
@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
@@ -76,7 +74,7 @@ func (r *schemaReplay) run(ctx context.Context, stdio *cli.IO, file string) erro
 func (r *schemaReplay) addList(line *decisionlog.Line) {
 	r.report.Lists++
 	if line.Error == "" && (r.isRemoved(line.Object.Type, line.Permission) || r.isRemoved(line.Subject.Type, line.Subject.Relation)) {
-		r.report.add(line, answeredList, failed, "")
+		r.report.add(line, answeredList, cli.OutcomeFailed, "")
 	}
 }
 
@@ -112,9 +110,7 @@ func (r *schemaReplay) flush(ctx context.Context) error {
 	for len(r.checks) > 0 {
 		reply, err := cli.Call(ctx, r.servers.RetryingRateLimited, pb.NewSchemaServiceClient, pb.SchemaServiceClient.DiffChecks,
 			&pb.DiffChecksRequest{Tenant: r.tenant, Schema: r.source, Checks: r.checks, Consistency: cli.Exactly(r.diff.GetToken())})
-		if status.Code(err) == codes.Unimplemented {
-			return errors.New("the server's version does not support --questions; upgrade it")
-		} else if err != nil {
+		if err != nil {
 			return err
 		}
 		n := int(reply.GetCompared())
@@ -122,7 +118,7 @@ func (r *schemaReplay) flush(ctx context.Context) error {
 			return errors.New("the server's response does not fit the request")
 		}
 		for _, d := range reply.GetDifferences() {
-			r.report.add(&r.lines[d.GetIndex()], outcomeName(d.GetBefore()), outcomeName(d.GetAfter()), d.GetReason())
+			r.report.add(&r.lines[d.GetIndex()], cli.OutcomeName(d.GetBefore()), cli.OutcomeName(d.GetAfter()), d.GetReason())
 		}
 		r.checks, r.lines = r.checks[n:], r.lines[n:]
 	}
@@ -130,18 +126,8 @@ func (r *schemaReplay) flush(ctx context.Context) error {
 	return nil
 }
 
-// Outcomes in a report, beside the decisions.
-const (
-	failed       = "error"
-	answeredList = "listed"
-)
-
-func outcomeName(d pb.Decision) string {
-	if d == pb.Decision_DECISION_UNSPECIFIED {
-		return failed
-	}
-	return cli.DecisionName(d)
-}
+// answeredList is the outcome of a list that has succeeded.
+const answeredList = "listed"
 
 // replayQuestions compares the questions of a file under the current schema and source, at the revision
 // of their diff.

@@ -1,4 +1,4 @@
-package datacmd
+package querycmd
 
 import (
 	"bufio"
@@ -28,7 +28,7 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 	if request.Cursor != "" || request.CountOnly {
 		return errors.New("--through excludes --cursor and --count: candidates have no pages, and their number is not the number of objects")
 	}
-	request.Limit = cmp.Or(request.Limit, defaultCandidates) // an older server would list all objects
+	request.Limit = cmp.Or(request.Limit, defaultCandidates)
 	var found []candidateJSON
 	var last *pb.ListObjectsResponse
 	f := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{

@@ -1,4 +1,4 @@
-package datacmd
+package querycmd
 
 import (
 	"cmp"
@@ -89,9 +89,7 @@ func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, 
 		}
 	case err != nil:
 		return err
-	case !answer.GetDecisionTime().AsTime().Equal(line.Time):
-		return errors.New("the server's version cannot explain a decision at its time; upgrade it")
-	case line.Decision != "" && outcomeName(answer.GetDecision()) != line.Decision:
+	case line.Decision != "" && cli.OutcomeName(answer.GetDecision()) != line.Decision:
 		fmt.Fprintf(env.Err, "warning: the recorded decision is %s, so this explanation does not apply to it\n", cli.OneLine(line.Decision))
 	}
 	return printWhy(env.IO, reply, reply.GetReason().GetText())

@@ -1,4 +1,4 @@
-package datacmd
+package schemacmd
 
 import (
 	"bytes"
@@ -150,7 +150,7 @@ func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 	if stdio.JSON {
 		return cli.PrintSparseMessage(stdio.Out, reply)
 	}
-	printWarnings(stdio, reply.GetWarnings())
+	cli.PrintSchemaWarnings(stdio, reply.GetWarnings())
 	text := reply.GetText()
 	if len(reply.GetChanges()) == 0 {
 		text = "no changes\n"
@@ -159,10 +159,8 @@ func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 	case impact == nil:
 	case impact.GetComplete():
 		text += "\n" + cmp.Or(impact.GetText(), "nobody gains or loses access\n")
-	case strings.HasPrefix(impact.GetText(), "inconclusive"):
-		text = impact.GetText() + "\n" + text
 	default:
-		text = "inconclusive: the server's version may compare only a sample\n" + impact.GetText() + "\n" + text
+		text = impact.GetText() + "\n" + text
 	}
 	if err := cli.PrintText(stdio.Out, text); err != nil {
 		return err

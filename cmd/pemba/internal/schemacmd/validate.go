@@ -1,10 +1,11 @@
-package datacmd
+package schemacmd
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"path/filepath"
 	"strings"
 
@@ -13,7 +14,6 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/internal/validationfile"
-	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -39,7 +39,7 @@ status is then 1. Warnings are printed to standard error.
   tuples           Their syntax, and that the schema of the last file before them that has one
                    allows them. At most 100 errors are printed.
 
-` + fileKindHelp,
+` + cli.FileKindHelp,
 		Example: `  pemba validate examples/docs.yaml
   pemba validate schema.zed all.tuples
   pemba validate store.fga.yaml`,
@@ -112,17 +112,17 @@ func printValidationResult(stdio *cli.IO, v validationResult) error {
 
 // validate checks one file. What is wrong in the file is no error.
 func (c *validator) validate(ctx context.Context, name string) (validationResult, error) {
-	data, release, err := openInput(ctx, c.stdio, name)
+	data, release, err := c.stdio.OpenRereadable(ctx, name)
 	if err != nil {
 		return validationResult{}, err
 	}
 	defer release()
-	kind := kindOf(name, data)
+	kind := cli.DetectFileKind(name, data)
 	isModel := filepath.Ext(name) == ".fga" || filepath.Ext(name) == ".mod"
-	if kind == tupleFile && !isModel {
+	if kind == cli.TupleFile && !isModel {
 		return c.validateTuples(ctx, name, data)
 	}
-	text, err := readAll(name, data)
+	text, err := cli.ReadAll(name, data)
 	if err != nil {
 		return validationResult{}, err
 	}
@@ -136,7 +136,7 @@ func (c *validator) validate(ctx context.Context, name string) (validationResult
 		}
 		c.schema, err = schema.Parse(source)
 		return validationResult{File: name, OK: true, summary: "model"}, err
-	case kind == schemaFile:
+	case kind == cli.SchemaFile:
 		return c.validateSchema(name, string(text)), nil
 	case validationfile.IsStoreFile(name, text):
 		run = c.runStoreTests
@@ -180,20 +180,7 @@ func (c *validator) validateTuples(ctx context.Context, name string, data *io.Se
 		}
 		check, scope = g.CheckTuple, "allowed by the schema in "+c.schemaName
 	}
-	err := updatesOf(ctx, data, name, pb.Update_OPERATION_TOUCH)(func(u update) error {
-		v.Tuples++
-		t, err := parseTupleLine(u.Text)
-		if err == nil {
-			err = check(t)
-		}
-		switch {
-		case err != nil && len(v.Errors) == maxTupleErrors:
-			return u.WrapError(errTooManyErrors)
-		case err != nil:
-			v.Errors = append(v.Errors, cli.OneLine(u.WrapError(err).Error()))
-		}
-		return nil
-	})
+	err := checkTupleLines(cli.FileLines(ctx, data, name), check, &v)
 	switch {
 	case ctx.Err() != nil:
 		return v, ctx.Err()
@@ -204,6 +191,28 @@ func (c *validator) validateTuples(ctx context.Context, name string, data *io.Se
 	}
 	v.OK, v.summary = len(v.Errors) == 0, cli.TuplesText(v.Tuples)+", "+scope
 	return v, nil
+}
+
+// checkTupleLines counts the lines in v, and adds an error to v for each line that cannot be parsed
+// or that check refuses. It returns an error if it could not check all lines.
+func checkTupleLines(lines iter.Seq2[cli.Input, error], check func(tuple.Tuple) error, v *validationResult) error {
+	for in, err := range lines {
+		if err != nil {
+			return err
+		}
+		v.Tuples++
+		t, err := cli.ParseTupleLine(in.Text)
+		if err == nil {
+			err = check(t)
+		}
+		switch {
+		case err != nil && len(v.Errors) == maxTupleErrors:
+			return in.WrapError(errTooManyErrors)
+		case err != nil:
+			v.Errors = append(v.Errors, cli.OneLine(in.WrapError(err).Error()))
+		}
+	}
+	return nil
 }
 
 // runTests checks a validation file.

@@ -1,4 +1,4 @@
-package datacmd
+package schemacmd
 
 import (
 	"bytes"
@@ -77,7 +77,7 @@ func formatSchemas(stdio *cli.IO, o *formatOptions, names []string) error {
 
 // formatSchema needs only correct syntax, so that an unfinished schema can be formatted.
 func formatSchema(name string, source []byte) (string, error) {
-	if kindOf(name, io.NewSectionReader(bytes.NewReader(source), 0, int64(len(source)))) == validationFile {
+	if cli.DetectFileKind(name, io.NewSectionReader(bytes.NewReader(source), 0, int64(len(source)))) == cli.ValidationFile {
 		return "", fmt.Errorf("%s is a validation file; only files that contain just a schema can be formatted", name)
 	}
 	parsed, err := schema.Parse(string(source))

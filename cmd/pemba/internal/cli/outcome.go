@@ -1,0 +1,14 @@
+package cli
+
+import pb "github.com/pemba-authz/pemba/proto/pemba/v1"
+
+// OutcomeFailed is the outcome of a check that ended with an error instead of a decision.
+const OutcomeFailed = "error"
+
+// OutcomeName returns the name of a decision, or OutcomeFailed if there is no decision.
+func OutcomeName(d pb.Decision) string {
+	if d == pb.Decision_DECISION_UNSPECIFIED {
+		return OutcomeFailed
+	}
+	return DecisionName(d)
+}

@@ -1,0 +1,2 @@
+// Package schemacmd has the commands that work with schemas: schema and validate.
+package schemacmd
