@@ -1,5 +1,5 @@
-# Everything a contributor runs. Needs Go and make; tools are built from
-# tools/go.mod into bin/tools.
+# Everything a contributor runs. It needs Go and make, and builds its tools into bin/tools.
+# "make help" lists the main targets. The others are described here, above their rules.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -18,13 +18,19 @@ RACY     := ./store ./graph ./check ./cluster ./internal/authz ./internal/api/na
 # Tests without goroutines that take long under the race detector.
 NOT_RACY := Rows_OfAnySize|Store_AgreesWithModel|SharedUnionsStaySmall|DepthAgreesWithCheck|Roles_AgreeWith|StepsAreBounded|CountSkippedVersions|BytesPerTuple|RevisionsOfAnySize|AreTheSameEverywhere|OrderDependsOnlyOnTheView|PagesAddUp|AgreeWithTheModel|AgreesWithTheScan|AgreeWithTheTuples|ReplaceRefuses
 
+# Each combination of build flags compiles all dependencies again. So every target uses the same
+# flags, except for those with the race detector. The flags are exported to reach the go commands
+# that tests and tools run, too.
+export CGO_ENABLED := 0
+export GOFLAGS     := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+
 .PHONY: help
-help: ## List the targets
+help: ## List the main targets
 	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sort | awk -F ':.*## ' '{printf "  %-13s %s\n", $$1, $$2}'
 
 .PHONY: build
 build: ## Build bin/pemba (static)
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-s -w' -o bin/pemba ./cmd/pemba
+	$(GO) build -ldflags '-s -w' -o bin/pemba ./cmd/pemba
 
 # These are the same in every clone of a commit, also in a shallow one. Sources without git have the time 0 and no commit.
 SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
@@ -38,133 +44,133 @@ release: $(TOOLS)/release ## Write archives, packages, an image, the chart, an S
 	rm -rf dist
 	$< -version '$(VERSION)' -commit '$(COMMIT)' -platforms '$(PLATFORMS)' -time '$(SOURCE_DATE_EPOCH)' -out dist
 
-.PHONY: deploy-test
-deploy-test: $(TOOLS)/release ## Test the packages, the image, the compose file, the chart, config init and the workflows (needs root; see docs/getting-started/install.md)
-	deploy/test/run.sh $<
-
+# vulncheck fails if pemba calls code with a known vulnerability, or if the database of
+# vulnerabilities is unreachable. VULNDB names a mirror of the database.
 .PHONY: vulncheck
-vulncheck: $(TOOLS)/govulncheck ## Fail if pemba calls code with a known vulnerability, or if the database is unreachable (VULNDB= names a mirror)
+vulncheck: $(TOOLS)/govulncheck
 	@# govulncheck takes an empty directory for a database without vulnerabilities.
 	@$(if $(filter file://%,$(VULNDB)),[ -n "$$(find '$(VULNDB:file://%=%)/' -name '*.json' -print -quit)" ] || { echo "$(VULNDB) holds no vulnerability database" >&2; exit 1; })
 	$< $(if $(VULNDB),-db '$(VULNDB)') ./...
 
-# With -vet=off, go test does not repeat what go vet has done. The default limit of 10 minutes is too low for a slow or busy machine.
+# "make lint" runs the checks of go vet, so go test need not repeat them. The default limit of
+# 10 minutes is too low for a slow or busy machine.
 GOTEST := test -vet=off -timeout 30m
 
 .PHONY: test
-test: lint ## Lint, then run the tests that need only Go
-	$(GO) $(GOTEST) ./...
+test: ## Run the short tests, which need only Go
+	$(GO) $(GOTEST) -short ./...
 
-# Tests of the main module that run other programs have the build tag "external".
 .PHONY: ci
-ci: vet-modules peerstest sdktest awstest nodetest tlstest signintest alerttest proxytest console-check browsertest race ## Run what "make test" leaves out; .ci/run installs the programs that it needs
+ci: lint test-all integration race ## Run the linters, all tests, the integration tests and the race detector; .ci/run installs what they need
 
-.PHONY: vet-modules
-vet-modules: ## Run go vet on the other modules, and on files with build tags
-	$(GO) vet -tags external ./...
-	$(GO) vet -tags faults ./store ./cluster ./internal/system/faulty
-	for module in $(MODULES); do $(GO) -C $$module vet ./...; done
-
-.PHONY: tidy
-tidy: ## Update go.mod and go.sum of every module, after a dependency has changed
-	for module in . $(MODULES) tools/release; do $(GO) -C $$module mod tidy; done
-
-.PHONY: peerstest
-peerstest: ## Test bench/peers, the comparison with other servers
+# test-all adds what -short leaves out: further seeds, large sizes, and tests that kill processes.
+.PHONY: test-all
+test-all:
+	$(GO) $(GOTEST) ./...
 	$(GO) -C bench/peers $(GOTEST) ./...
 
-# Built with the flags of the tests: each other combination of CGO_ENABLED, -trimpath and -race compiles the dependencies again.
-.PHONY: bin/plain/pemba
-bin/plain/pemba:
-	$(GO) build -o $@ ./cmd/pemba
+# race runs the tests of the concurrent packages under the race detector, which needs a C compiler.
+.PHONY: race
+race:
+	CGO_ENABLED=1 $(GO) $(GOTEST) -race -skip '$(NOT_RACY)' $(RACY)
 
-WITH_PEMBA := PEMBA_BINARY=$(CURDIR)/bin/plain/pemba
+# race-all runs the tests of all packages under the race detector.
+.PHONY: race-all
+race-all:
+	CGO_ENABLED=1 $(GO) $(GOTEST) -race ./...
 
-.PHONY: sdktest
-sdktest: bin/plain/pemba ## Drive pemba and examples/instancegroups with the Go SDKs of the cloud vendor and of AWS
+LINT := $(CURDIR)/$(TOOLS)/golangci-lint run --config $(CURDIR)/.golangci.yml
+
+# The tag "faults" replaces files instead of adding them, so its packages need a second run.
+.PHONY: lint
+lint: $(TOOLS)/golangci-lint ## Check the Go code of all modules with gofmt, go vet and the linters in .golangci.yml
+	@files=$$($(GOFMT) -l .); \
+	if [ -n "$$files" ]; then echo "run 'make fmt' on:"; echo "$$files"; exit 1; fi
+	for module in . $(MODULES); do (cd $$module && $(LINT) --build-tags external ./...); done
+	$(LINT) --build-tags faults ./store ./cluster ./internal/system/faulty
+
+# tidy updates go.mod and go.sum of the modules after a dependency has changed.
+.PHONY: tidy
+tidy:
+	for module in . $(MODULES) tools/release; do $(GO) -C $$module mod tidy; done
+
+# Integration tests run programs of other projects against pemba. In the main module, they have
+# the build tag "external". Each name below has a rule integration-NAME. The slow ones take minutes
+# to compile or need root, so they run only if ONLY names them.
+INTEGRATION      := sdk aws node tls signin alerts proxies console browser
+SLOW_INTEGRATION := sdk-v1 openfga zed deploy
+ALL_INTEGRATION  := $(INTEGRATION) $(SLOW_INTEGRATION)
+UNKNOWN_NAMES     = $(filter-out $(ALL_INTEGRATION),$(ONLY))
+
+.PHONY: integration $(ALL_INTEGRATION:%=integration-%)
+integration: $(if $(UNKNOWN_NAMES),,$(addprefix integration-,$(or $(ONLY),$(INTEGRATION)))) ## Test pemba with real clients, proxies and a browser (ONLY=NAME selects; CONTRIBUTING.md lists the names)
+	@$(if $(UNKNOWN_NAMES),$(error unknown integration test "$(UNKNOWN_NAMES)"; the names are: $(ALL_INTEGRATION)),:)
+
+WITH_PEMBA := PEMBA_BINARY=$(CURDIR)/bin/pemba
+EXTERNAL   := $(GOTEST) -count=1 -tags external
+
+integration-sdk: build
 	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest $(GOTEST) -count=1 ./...
 	$(WITH_PEMBA) $(GO) -C examples/instancegroups $(GOTEST) -count=1 ./...
 
-.PHONY: awstest
-awstest: bin/plain/pemba ## Upload to a service that uses client/sigv4 with the AWS CLI and boto3 (Debian's packages awscli and python3-boto3)
-	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest $(GOTEST) -count=1 -tags external -run '^TestUploads' .
+integration-sdk-v1: build
+	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest $(GOTEST) -count=1 -tags sdkv1 ./...
 
-.PHONY: sdktest-v1
-sdktest-v1: bin/plain/pemba ## Like sdktest, also with version 1 of the vendor's SDK, which takes minutes to compile
-	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest test -count=1 -tags sdkv1 ./...
+integration-aws: build
+	$(WITH_PEMBA) $(GO) -C internal/api/iam/sdktest $(EXTERNAL) -run '^TestUploads' .
 
-.PHONY: nodetest
-nodetest: $(TOOLS)/nodetest/node_modules examples/sharing/node_modules ## Call pemba with Connect's and SpiceDB's npm packages, and run examples/sharing (needs node, npm and python3)
+integration-node: $(TOOLS)/nodetest/node_modules examples/sharing/node_modules
 	npm --prefix examples/sharing --silent run build
-	NODE_MODULES=$(CURDIR)/$< $(GO) $(GOTEST) -count=1 -tags external ./internal/testing/nodetest
+	NODE_MODULES=$(CURDIR)/$< $(GO) $(EXTERNAL) ./internal/testing/nodetest
 
-.PHONY: openfgatest
-openfgatest: $(TOOLS)/fga $(TOOLS)/openfga $(TOOLS)/openfgatest/node_modules ## Drive pemba with fga and OpenFGA's npm packages, and compare it with OpenFGA (needs node and npm; slow to compile)
+integration-openfga: $(TOOLS)/fga $(TOOLS)/openfga $(TOOLS)/openfgatest/node_modules
 	FGA_BINARY=$(CURDIR)/$(TOOLS)/fga OPENFGA_BINARY=$(CURDIR)/$(TOOLS)/openfga NODE_MODULES=$(CURDIR)/$(TOOLS)/openfgatest/node_modules PEMBA_SEED=$(SEED) \
-		$(GO) $(GOTEST) -count=1 -tags external -run 'CLI|NodePackages|Compare' ./internal/testing/openfgatest
+		$(GO) $(EXTERNAL) -run 'CLI|NodePackages|Compare' ./internal/testing/openfgatest
 
 ZED ?= $(TOOLS)/zed
 
-.PHONY: zedtest
-zedtest: $(ZED) ## Drive pemba with SpiceDB's command zed, which takes minutes to compile (ZED= names an existing one)
-	ZED_BINARY=$(abspath $(ZED)) $(GO) $(GOTEST) -count=1 -tags external -run Zed ./internal/testing/spicedbtest
+integration-zed: $(ZED)
+	ZED_BINARY=$(abspath $(ZED)) $(GO) $(EXTERNAL) -run Zed ./internal/testing/spicedbtest
 
-.PHONY: tlstest
-tlstest: ## Ask a cluster from "pemba config init" with curl, Python and Node.js
-	$(GO) $(GOTEST) -count=1 -tags external -run ConfigInit ./cmd/pemba
+integration-tls:
+	$(GO) $(EXTERNAL) -run ConfigInit ./cmd/pemba
 
-.PHONY: signintest
-signintest: $(TOOLS)/signintest/node_modules ## Sign in to the IAM with the npm package oidc-provider (needs node and npm)
-	NODE_MODULES=$(CURDIR)/$< $(GO) $(GOTEST) -count=1 -tags external -run OIDCProvider ./cmd/pemba
+integration-signin: $(TOOLS)/signintest/node_modules
+	NODE_MODULES=$(CURDIR)/$< $(GO) $(EXTERNAL) -run OIDCProvider ./cmd/pemba
+
+integration-proxies: build
+	PATH=$$PATH:/usr/sbin $(WITH_PEMBA) $(GO) $(EXTERNAL) ./internal/testing/proxytest
+
+integration-alerts:
+	promtool check rules deploy/prometheus/pemba.rules.yml
+	promtool test rules deploy/prometheus/pemba.test.yml
+
+integration-deploy: $(TOOLS)/release
+	deploy/test/run.sh $<
 
 CONSOLE := internal/api/console
 NPM     := npm --prefix $(CONSOLE)/web --silent
+
+integration-console: $(CONSOLE)/web/node_modules
+	$(NPM) run generate
+	$(NPM) run check
+	$(NPM) run build -- --outDir $(CURDIR)/bin/console
+	@diff -rq bin/console $(CONSOLE)/static || { echo "the bundle of the console is out of date: run 'make console'"; exit 1; }
+
+integration-browser: build $(CONSOLE)/web/node_modules
+	$(WITH_PEMBA) $(NPM) test -- $(TESTS)
 
 .PHONY: console
 console: $(CONSOLE)/web/node_modules ## Build the web console into internal/api/console/static, after a change of its sources or of proto/ (needs npm)
 	$(NPM) run generate
 	$(NPM) run build
 
-.PHONY: console-check
-console-check: $(CONSOLE)/web/node_modules ## Check the console's types and format, and that the committed bundle is what its sources give
-	$(NPM) run generate
-	$(NPM) run check
-	$(NPM) run build -- --outDir $(CURDIR)/bin/console
-	@diff -rq bin/console $(CONSOLE)/static || { echo "the bundle of the console is out of date: run 'make console'"; exit 1; }
-
-.PHONY: browsertest
-browsertest: bin/plain/pemba $(CONSOLE)/web/node_modules ## Drive the web console with headless Chromium (CHROMIUM= names another browser, TESTS= narrows by file; needs npm)
-	$(WITH_PEMBA) $(NPM) test -- $(TESTS)
-
+# screenshots saves an image of every page of the console in bin/screenshots, and renews those of the README.
 .PHONY: screenshots
-screenshots: ## Save screenshots of every page of the console in bin/screenshots, and renew those of the README
-	SCREENSHOTS=$(CURDIR)/bin/screenshots $(MAKE) browsertest
+screenshots:
+	SCREENSHOTS=$(CURDIR)/bin/screenshots $(MAKE) integration ONLY=browser
 	cp bin/screenshots/ask-allowed-light.png docs/images/console-ask.png
 	cp bin/screenshots/schema-dark.png docs/images/console-schema.png
-
-.PHONY: proxytest
-proxytest: bin/plain/pemba ## Run pemba behind nginx and HAProxy, configured as in docs/operations/proxies.md
-	PATH=$$PATH:/usr/sbin $(WITH_PEMBA) $(GO) $(GOTEST) -count=1 -tags external ./internal/testing/proxytest
-
-.PHONY: alerttest
-alerttest: ## Test the alert rules (needs promtool, from Debian's package prometheus)
-	promtool check rules deploy/prometheus/pemba.rules.yml
-	promtool test rules deploy/prometheus/pemba.test.yml
-
-.PHONY: race
-race: ## Run the tests of the concurrent packages under the race detector (needs a C compiler)
-	CGO_ENABLED=1 $(GO) $(GOTEST) -race -short -skip '$(NOT_RACY)' $(RACY)
-
-.PHONY: race-all
-race-all: ## Run all tests under the race detector
-	CGO_ENABLED=1 $(GO) $(GOTEST) -race ./...
-
-.PHONY: lint
-lint: $(TOOLS)/staticcheck ## Check gofmt, go vet and staticcheck
-	@files=$$($(GOFMT) -l .); \
-	if [ -n "$$files" ]; then echo "run 'make fmt' on:"; echo "$$files"; exit 1; fi
-	$(GO) vet ./...
-	$(TOOLS)/staticcheck ./...
 
 .PHONY: fuzz
 fuzz: ## Fuzz each target for FUZZTIME (default 20s); FUZZ= narrows by name
@@ -180,11 +186,13 @@ sim: ## Run oracle, histories and crashes for TIME minutes (default 10m), equall
 	echo "$$tests tests, $$each each"; \
 	PEMBA_SIM=$$each PEMBA_SEED=$(SEED) $(GO) test -p 1 -count=1 -timeout 0 -run '$(SIM)' -v ./...
 
+# upgrade-test starts a cluster of the commit FROM. Under load, it upgrades the cluster while it
+# holds the feature level, downgrades it, and upgrades it again.
 .PHONY: upgrade-test
-upgrade-test: ## Upgrade a cluster of an earlier version under load, hold the feature level, go back, and upgrade it again (FROM=COMMIT)
+upgrade-test:
 	@if [ -z "$(FROM)" ]; then echo "usage: make upgrade-test FROM=COMMIT"; exit 2; fi
 	rm -rf bin/from && mkdir -p bin/from && git archive $(FROM) | tar -x -C bin/from
-	CGO_ENABLED=0 $(GO) -C bin/from build -tags faults -o ../pemba-from ./cmd/pemba
+	$(GO) -C bin/from build -tags faults -o ../pemba-from ./cmd/pemba
 	rm -rf bin/from
 	PEMBA_FROM=$(CURDIR)/bin/pemba-from $(GO) test -count=1 -v -timeout 30m -run '^TestUpgrade$$' ./internal/testing/histories
 
@@ -208,8 +216,10 @@ bench: build ## Run the hot-path benchmarks (BENCH= narrows), then check beside 
 	bin/pemba bench --spawn --rounds 10 --cache-size 0 --out bench-cache-off.json
 	bin/pemba bench --spawn --rounds 10 --out bench-cache-on.json
 
+# bench-compare fails if allocations, reads or instructions have grown since the commit REF, which
+# is HEAD by default.
 .PHONY: bench-compare
-bench-compare: ## Compare allocations, reads and instructions with those of a commit (REF=, default HEAD); fail if they have grown
+bench-compare:
 	$(GO) run ./bench/compare -ref $(or $(REF),HEAD)
 
 SETTING  ?= full
@@ -226,20 +236,27 @@ postgres:
 	@command -v pg_ctl >/dev/null || ls /usr/lib/postgresql/*/bin/pg_ctl >/dev/null 2>&1 || test -x $(TOOLS)/postgres/bin/pg_ctl || \
 		micromamba create -y -p $(CURDIR)/$(TOOLS)/postgres -c conda-forge postgresql=15 || { echo "install PostgreSQL or micromamba"; exit 1; }
 
+# bench-peers installs and starts OpenFGA and PostgreSQL, and compares pemba with them. SETTING is
+# full or short. ARGS="--spicedb HOST:PORT --token T --html peers.html" compares with a server that
+# already runs, and ARGS="--adapter spicedb" compares an adapter of pemba with the native API.
 .PHONY: bench-peers
-bench-peers: build bin/peers $(if $(ARGS),,$(TOOLS)/openfga postgres) ## Install and start OpenFGA and PostgreSQL, and compare (SETTING=full or short); or compare servers that run already (ARGS="--spicedb HOST:PORT --token T --html peers.html"), or an API of pemba with its own (ARGS="--adapter spicedb")
+bench-peers: build bin/peers $(if $(ARGS),,$(TOOLS)/openfga postgres)
 	$(PEERS) $(or $(ARGS),$(VERSUS))
 
+# bench-search measures client.Search with 1,000,000 rows in PostgreSQL, which must be installed.
 .PHONY: bench-search
-bench-search: ## Measure client.Search with 1,000,000 rows in PostgreSQL, which must be installed (minutes)
+bench-search:
 	$(GO) -C bench/search run .
 
+# bench-results writes bench/results/latest.md, docs/scale.md and the chart in the README. Run it on
+# a quiet machine. SETTING is full or short.
 .PHONY: bench-results
-bench-results: build bin/peers $(TOOLS)/openfga postgres ## Measure on a quiet machine, and write bench/results/latest.md, docs/scale.md and the README's chart (SETTING=full or short)
+bench-results: build bin/peers $(TOOLS)/openfga postgres
 	$(PEERS) $(VERSUS) --publish
 
+# cover writes cover.html and prints the total coverage.
 .PHONY: cover
-cover: ## Write cover.html and print the total coverage
+cover:
 	$(GO) test -coverpkg=./... -coverprofile=cover.out ./...
 	$(GO) tool cover -html=cover.out -o cover.html
 	$(GO) tool cover -func=cover.out | tail -n 1
@@ -247,7 +264,7 @@ cover: ## Write cover.html and print the total coverage
 .PHONY: fmt
 fmt: $(TOOLS)/buf ## Format Go and proto files
 	$(GOFMT) -w .
-	$(TOOLS)/buf format -w
+	$(TOOLS)/buf format -w proto
 
 .PHONY: demo
 demo: build ## Load 100,000 tuples, ask, kill -9 the node during writes, measure (under 2 minutes)
@@ -257,12 +274,14 @@ demo: build ## Load 100,000 tuples, ask, kill -9 the node during writes, measure
 run: build ## Start a durable node with an example, and show an answer
 	examples/run.sh bin/pemba
 
+# iam shows the IAM in a few seconds: accounts, roles, tokens, and requests that are refused.
 .PHONY: iam
-iam: build ## Show the IAM: accounts, roles, tokens, and what is refused (seconds)
+iam: build
 	examples/iam.sh bin/pemba
 
+# cluster starts three nodes on this machine.
 .PHONY: cluster
-cluster: build ## Start a cluster of three nodes on this machine
+cluster: build
 	examples/cluster.sh bin/pemba
 
 .PHONY: clean
@@ -271,14 +290,14 @@ clean: ## Remove what the targets make
 
 # Tools are rebuilt when their pins change. The generators of messages have the versions
 # in the product's go.mod, so that generated code and libraries always agree.
-$(TOOLS)/staticcheck: tools/go.mod tools/go.sum
-	$(GO) -C tools build -o ../$@ honnef.co/go/tools/cmd/staticcheck
+$(TOOLS)/golangci-lint: tools/lint/go.mod tools/lint/go.sum
+	$(GO) -C tools/lint build -ldflags '-s -w' -o ../../$@ github.com/golangci/golangci-lint/v2/cmd/golangci-lint
 
 $(TOOLS)/release: $(wildcard tools/release/*)
-	CGO_ENABLED=0 $(GO) -C tools/release build -o ../../$@ .
+	$(GO) -C tools/release build -o ../../$@ .
 
 $(TOOLS)/govulncheck: tools/release/go.mod tools/release/go.sum
-	CGO_ENABLED=0 $(GO) -C tools/release build -o ../../$@ golang.org/x/vuln/cmd/govulncheck
+	$(GO) -C tools/release build -o ../../$@ golang.org/x/vuln/cmd/govulncheck
 
 $(TOOLS)/zed:
 	GOBIN=$(CURDIR)/$(@D) $(GO) install github.com/authzed/zed/cmd/zed@v1.2.1

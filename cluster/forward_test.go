@@ -23,7 +23,7 @@ func seeds(t *testing.T, n int) []uint64 {
 	switch {
 	case os.Getenv("PEMBA_SIM") != "":
 		n *= 50
-	case underRace && testing.Short(): // ten times slower
+	case underRace: // ten times slower
 		n = (n + 2) / 3
 	}
 	if s, err := strconv.ParseUint(os.Getenv("PEMBA_SEED"), 10, 64); err == nil {

@@ -2,11 +2,11 @@ package graph
 
 import "testing"
 
-// sequential leaves a test out of runs with -short, as make race makes under the
-// race detector: it has one goroutine and much to do.
+// sequential skips a long test that has only one goroutine, because the race detector would make
+// it slow and could find nothing.
 func sequential(t *testing.T) {
 	t.Helper()
-	if testing.Short() {
+	if racing {
 		t.Skip("one goroutine")
 	}
 }

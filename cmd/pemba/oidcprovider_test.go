@@ -29,7 +29,7 @@ func startOIDCProvider(t *testing.T) *oidcProvider {
 	t.Helper()
 	modules := os.Getenv("NODE_MODULES")
 	if modules == "" {
-		t.Fatal(`NODE_MODULES is not set; run "make signintest"`)
+		t.Fatal(`NODE_MODULES is not set; run "make integration ONLY=signin"`)
 	}
 	script, err := os.ReadFile("testdata/oidcprovider/provider.mjs")
 	if err != nil {

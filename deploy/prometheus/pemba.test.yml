@@ -1,4 +1,4 @@
-# Tests of the alert rules: make alerttest
+# Tests of the alert rules: make integration ONLY=alerts
 rule_files: [pemba.rules.yml]
 evaluation_interval: 15s
 tests:

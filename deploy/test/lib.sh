@@ -1,4 +1,4 @@
-# What the scripts of "make deploy-test" share.
+# What the scripts of "make integration ONLY=deploy" share.
 set -Eeuo pipefail
 trap 'echo "$0:$LINENO: failed: $BASH_COMMAND" >&2; tail -n 20 "$WORK"/*.log >&2' ERR
 

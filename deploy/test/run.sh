@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# "make deploy-test": builds releases for this machine with the program $1, and tests them. PARTS selects tests.
+# "make integration ONLY=deploy": builds releases for this machine with the program $1, and tests them. PARTS selects tests.
 set -euo pipefail
 tool=$(realpath "$1")
 cd "$(dirname "$0")/../.."

@@ -2,6 +2,7 @@ package lint
 
 import (
 	"go/ast"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -31,4 +32,39 @@ func TestMakefile_SkipsOnlyTestsThatExist(t *testing.T) {
 			t.Errorf("Makefile: NOT_RACY has %q, which matches no test", part)
 		}
 	}
+}
+
+// makeCommand matches a quoted make command in a document, a comment or a message. Its groups are
+// the target and the value of ONLY.
+var makeCommand = regexp.MustCompile("[`\"']make ([a-z][a-z0-9-]*)(?: ONLY=([a-z0-9-]+))?(?:[`\"'\\\\]| [A-Z]+=)")
+
+func TestMakefile_HasTheTargetsThatTextsName(t *testing.T) {
+	makefile := read(t, "Makefile")
+	sources(t, func(file string) {
+		// The changelog also names targets that have been removed.
+		if !slices.Contains(texts, path.Ext(file)) || file == "CHANGELOG.md" {
+			return
+		}
+		for _, match := range makeCommand.FindAllStringSubmatch(read(t, file), -1) {
+			target := match[1]
+			if only := match[2]; only != "" {
+				target += "-" + only
+			}
+			if !strings.Contains(makefile, "\n"+target+":") {
+				t.Errorf("%s names the target %q, which the Makefile does not have", file, target)
+			}
+		}
+	})
+}
+
+func TestDependabot_WatchesEveryModuleAndPackage(t *testing.T) {
+	config := read(t, ".github/dependabot.yml")
+	sources(t, func(file string) {
+		if name := path.Base(file); name != "go.mod" && name != "package.json" {
+			return
+		}
+		if dir := path.Join("/", path.Dir(file)); !strings.Contains(config, "- "+dir+"\n") {
+			t.Errorf(".github/dependabot.yml does not list the directory %s", dir)
+		}
+	})
 }

@@ -79,9 +79,15 @@ func sources(t *testing.T, visit func(path string)) {
 	}
 }
 
-// goFiles parses every Go file of the product, generated ones left out.
+// parsedFiles caches the result of goFiles. The tests of this package do not run in parallel.
+var parsedFiles []goFile
+
+// goFiles returns the parsed Go files of the product, except for generated files.
 func goFiles(t *testing.T) []goFile {
 	t.Helper()
+	if parsedFiles != nil {
+		return parsedFiles
+	}
 	var files []goFile
 	sources(t, func(path string) {
 		if !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, ".pb.go") || within(path, otherModules) {
@@ -100,6 +106,7 @@ func goFiles(t *testing.T) []goFile {
 			ast:  parsed,
 		})
 	})
+	parsedFiles = files
 	return files
 }
 

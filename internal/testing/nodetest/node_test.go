@@ -45,7 +45,7 @@ func TestAuthzedNode_CallsTheSpiceDBAPI(t *testing.T) {
 func run(t *testing.T, name string, args ...string) {
 	modules := os.Getenv("NODE_MODULES")
 	if modules == "" {
-		t.Fatal(`NODE_MODULES is not set; run "make nodetest"`)
+		t.Fatal(`NODE_MODULES is not set; run "make integration ONLY=node"`)
 	}
 	script, err := os.Open(name)
 	if err != nil {

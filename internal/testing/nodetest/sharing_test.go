@@ -99,7 +99,7 @@ func startService(t *testing.T, command []string, pemba string) service {
 	})
 	url, err := bufio.NewReader(out).ReadString('\n')
 	if err != nil {
-		t.Fatalf(`%v has not started; run "make nodetest"`, command)
+		t.Fatalf(`%v has not started; run "make integration ONLY=node"`, command)
 	}
 	return service{strings.TrimSpace(url), log.Name()}
 }

@@ -21,7 +21,7 @@ import (
 
 func pathOf(t *testing.T, variable string) string {
 	if os.Getenv(variable) == "" {
-		t.Fatalf(`%s is not set; run "make openfgatest"`, variable)
+		t.Fatalf(`%s is not set; run "make integration ONLY=openfga"`, variable)
 	}
 	return os.Getenv(variable)
 }

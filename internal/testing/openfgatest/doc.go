@@ -1,3 +1,3 @@
 // Package openfgatest tests the OpenFGA and AuthZEN APIs of a whole node. The tests with the build tag
-// "external" run other programs: see "make openfgatest".
+// "external" run other programs: see "make integration ONLY=openfga".
 package openfgatest

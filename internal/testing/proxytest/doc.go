@@ -1,3 +1,3 @@
 // Package proxytest runs pemba behind nginx and HAProxy, with the configurations of docs/operations/proxies.md.
-// "make proxytest" runs it.
+// "make integration ONLY=proxies" runs it.
 package proxytest

@@ -83,7 +83,7 @@ func (s *site) restart(i int) {
 func (s *site) pemba(args ...string) *exec.Cmd {
 	binary := os.Getenv("PEMBA_BINARY")
 	if binary == "" {
-		s.t.Fatal(`PEMBA_BINARY is not set; run "make proxytest"`)
+		s.t.Fatal(`PEMBA_BINARY is not set; run "make integration ONLY=proxies"`)
 	}
 	return exec.Command(binary, args...)
 }

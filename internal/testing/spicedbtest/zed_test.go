@@ -25,7 +25,7 @@ type zed struct {
 func (z zed) command(args ...string) *exec.Cmd {
 	program := os.Getenv("ZED_BINARY")
 	if program == "" {
-		z.t.Fatal(`ZED_BINARY is not set; run "make zedtest"`)
+		z.t.Fatal(`ZED_BINARY is not set; run "make integration ONLY=zed"`)
 	}
 	cmd := exec.CommandContext(z.t.Context(), program, append(args, "--endpoint", z.addr, "--token", z.key, "--insecure")...)
 	cmd.Dir, cmd.Env = z.dir, append(os.Environ(), "HOME="+z.dir, "XDG_CONFIG_HOME="+z.dir, "NO_COLOR=1")

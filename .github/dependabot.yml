@@ -1,0 +1,48 @@
+# Once a week, Dependabot proposes the minor and patch updates of each ecosystem together.
+version: 2
+updates:
+  - package-ecosystem: gomod
+    directories:
+      - /
+      - /bench/peers
+      - /bench/search
+      - /examples/instancegroups
+      - /internal/api/iam/sdktest
+      - /tools
+      - /tools/lint
+      - /tools/release
+    schedule:
+      interval: weekly
+    groups:
+      go:
+        update-types: [minor, patch]
+  - package-ecosystem: npm
+    directories:
+      - /cmd/pemba/testdata/oidcprovider
+      - /examples/sharing
+      - /internal/api/console/web
+      - /internal/testing/nodetest
+      - /internal/testing/openfgatest
+    schedule:
+      interval: weekly
+    groups:
+      npm:
+        update-types: [minor, patch]
+  - package-ecosystem: github-actions
+    directory: /
+    schedule:
+      interval: weekly
+    groups:
+      actions:
+        update-types: [minor, patch]
+  - package-ecosystem: docker
+    directory: /
+    schedule:
+      interval: weekly
+  - package-ecosystem: docker-compose
+    directory: /deploy/compose
+    schedule:
+      interval: weekly
+    groups:
+      compose:
+        update-types: [minor, patch]

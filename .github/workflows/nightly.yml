@@ -1,0 +1,39 @@
+# Runs the checks that take too long for every commit, or whose result changes without a commit.
+name: Nightly
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  nightly:
+    name: make ${{ matrix.target }}
+    runs-on: ubuntu-latest
+    container: golang:1.26-trixie
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        target:
+          - sim TIME=30m
+          - fuzz FUZZTIME=1m
+          - vulncheck
+          - integration ONLY=openfga
+          - integration ONLY=sdk-v1
+          - integration ONLY=zed
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 22
+      - run: make ${{ matrix.target }}
+      # The fuzzer saves an input that fails in the package's test data.
+      - if: failure() && startsWith(matrix.target, 'fuzz')
+        uses: actions/upload-artifact@v6
+        with:
+          name: fuzz-inputs
+          path: "**/testdata/fuzz/"

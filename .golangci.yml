@@ -1,0 +1,27 @@
+# The linters of "make lint". Generated files are not checked.
+version: "2"
+
+linters:
+  default: none
+  enable:
+    - errcheck
+    - errorlint
+    - govet
+    - lll
+    - staticcheck
+    - unused
+  settings:
+    lll:
+      line-length: 160
+      tab-width: 1
+  exclusions:
+    generated: strict
+    rules:
+      # Code that writes a file checks the error of Close. Elsewhere, neither this error nor a
+      # failure to print leaves anything to do.
+      - linters: [errcheck]
+        text: 'Error return value of `(.*\.Close|fmt\.Fprint(f|ln)?)` is not checked'
+
+issues:
+  max-issues-per-linter: 0
+  max-same-issues: 0
