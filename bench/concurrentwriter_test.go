@@ -146,7 +146,7 @@ func benchmarkBesideLatest(b *testing.B) {
 	ask := func(i int) {
 		q := &questions[i%ringSize]
 		r := authz.CheckRequest{Question: authz.Question{Object: q.Object, Permission: q.Permission, Subject: q.Subject},
-			Consistency: authz.Consistency{Level: authz.Latest}}
+			Consistency: authz.Consistency{Mode: authz.Latest}}
 		if _, err := s.Check(ctx, r); err != nil {
 			panic(err)
 		}

@@ -18,7 +18,7 @@ type key struct {
 	graph      uint64 // of all tenants with that schema
 	generation uint64
 	program    int32
-	object     store.Node
+	object     store.ObjectID
 	subject    graph.ResolvedSubject // the first of the set
 	limits     graph.Limits
 	others     int    // subjects in rest
@@ -63,7 +63,7 @@ func (c *Checker) keyOf(g *graph.Graph, v store.View, r *graph.Resolved) (k look
 	for _, s := range subjects[1:] {
 		k.rest = binary.LittleEndian.AppendUint32(k.rest, uint32(s.Type))
 		k.rest = binary.LittleEndian.AppendUint32(k.rest, uint32(s.Program))
-		k.rest = binary.LittleEndian.AppendUint32(k.rest, uint32(s.Node))
+		k.rest = binary.LittleEndian.AppendUint32(k.rest, uint32(s.ID))
 	}
 	if k.context {
 		if k.rest, ok = appendValue(k.rest, r.Context); !ok {
@@ -85,7 +85,7 @@ func (k *lookup) equals(o *key) bool {
 func (c *Checker) hash(k *lookup) uint64 {
 	h := mix(c.seed, k.graph, k.generation)
 	h = mix(h, uint64(uint32(k.program)), uint64(k.object))
-	h = mix(h, uint64(uint32(k.subject.Program)), uint64(k.subject.Node))
+	h = mix(h, uint64(uint32(k.subject.Program)), uint64(k.subject.ID))
 	h = mix(h, uint64(k.limits.Depth), uint64(k.limits.Reads))
 	for rest := k.rest; len(rest) > 0; {
 		var word [8]byte

@@ -65,7 +65,7 @@ type Config struct {
 	AuditKeep time.Duration // how long its records are kept; 90 days
 	AuditSize int64         // its maximum size in bytes; 4 GiB
 
-	HorizonWindow time.Duration // history retention: how far back views are readable; 1 h, negative = for ever
+	HistoryRetention time.Duration // history retention: how far back views are readable; 1 h, negative = for ever
 
 	Now    func() int64 // wall clock in Unix nanoseconds; time.Now
 	Mono   func() int64 // monotonic clock in nanoseconds, to check Now; Go's, or none if Now is set
@@ -133,7 +133,7 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.SnapshotBytes, 64<<20)
 	setDefault(&c.SnapshotEntries, 65_536)
 	setDefault(&c.TrailingBytes, 16<<20)
-	setDefault(&c.HorizonWindow, time.Hour)
+	setDefault(&c.HistoryRetention, time.Hour)
 	setDefault(&c.DeadNonvoterAfter, 72*time.Hour)
 	setDefault(&c.Level, featureLevel)
 	setDefault(&c.CommitTimeout, 50*time.Millisecond)

@@ -294,7 +294,7 @@ func TestOpen_SaysThatALaterVersionWroteTheLog(t *testing.T) {
 	cfg, path, _, _ := dirWithoutSnapshot(t)
 	b := must(openBolt(path))
 	later := write(9)
-	later.Level = store.FeatureLevel + 1
+	later.FeatureLevel = store.FeatureLevel + 1
 	entry := store.Entry{Commands: []store.Command{later}}
 	data := entry.Append(nil)
 	e := &raft.Log{Index: must(b.LastIndex()) + 1, Term: 9, Type: raft.LogCommand, Data: data, Extensions: checksumOf(raft.LogCommand, data)}

@@ -38,7 +38,7 @@ func (n *Node) deleteExpired() {
 // deleteSomeExpired deletes some expired tuples of each tenant, so that none has to wait for a
 // large one. It reports whether it has made progress and there may be more.
 func (n *Node) deleteSomeExpired() (more bool, err error) {
-	before := n.clock.now() - int64(n.memory.retention(n.cfg.HorizonWindow))
+	before := n.clock.now() - int64(n.memory.retention(n.cfg.HistoryRetention))
 	var commands []store.Command
 	var tuples int
 	var isCut, progressed bool

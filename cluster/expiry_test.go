@@ -23,7 +23,7 @@ func TestExpired_AreDeletedAfterTheRetention(t *testing.T) {
 	for _, level := range []int{4, featureLevel} {
 		t.Run(fmt.Sprint("level=", level), func(t *testing.T) {
 			labTest(t, func(t *testing.T, l *lab) {
-				ids := l.startThree(t, func(c *Config) { c.HorizonWindow, c.Level = 20*time.Second, level })
+				ids := l.startThree(t, func(c *Config) { c.HistoryRetention, c.Level = 20*time.Second, level })
 				first := l.leaderOf(t, ids...)
 				n := l.running(first)
 				soon := n.Now().Add(time.Second)

@@ -212,7 +212,7 @@ func (n *Node) start() error {
 	go n.serveReads()
 	go n.retainHistory()
 	go n.compact()
-	if n.cfg.HorizonWindow > 0 {
+	if n.cfg.HistoryRetention > 0 {
 		n.loops.Go(n.deleteExpired)
 	}
 	n.loops.Go(n.watchClock)

@@ -60,20 +60,20 @@ func (h *retention) tick(now int64, rev, current uint64) uint64 {
 // Retention returns how far back views are readable at the moment; negative = for ever. It is
 // shorter than configured while memory is short.
 func (n *Node) Retention() time.Duration {
-	if n.cfg.HorizonWindow < 0 {
-		return n.cfg.HorizonWindow
+	if n.cfg.HistoryRetention < 0 {
+		return n.cfg.HistoryRetention
 	}
-	return n.memory.retention(n.cfg.HorizonWindow)
+	return n.memory.retention(n.cfg.HistoryRetention)
 }
 
 // retainHistory runs until the node stops and advances the horizon. Followers
 // also record revisions, so that they can take over, but only leaders propose.
 func (n *Node) retainHistory() {
 	defer n.loops.Done()
-	if n.cfg.HorizonWindow < 0 {
+	if n.cfg.HistoryRetention < 0 {
 		return
 	}
-	h := &retention{window: n.cfg.HorizonWindow}
+	h := &retention{window: n.cfg.HistoryRetention}
 	tick := time.NewTicker(min(h.step(), maxStep))
 	defer tick.Stop()
 	for {

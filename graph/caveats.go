@@ -24,28 +24,28 @@ const caveatReads = 50
 
 // unfitContext is the value of a stored context that does not fit its caveat under "use openfga". Models
 // change without regard to tuples, so such a tuple is invisible, like others that a model does not allow.
-var unfitContext = value{level: denied, missing: 1}
+var unfitContext = value{truth: denied, missing: 1}
 
 // evalCaveat evaluates a caveat. The tuple's stored context wins over the question's.
-func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject store.Node) value {
+func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject store.ObjectID) value {
 	w.caveats.used = true
 	// A caveat costs as much as many reads, and may cost far more.
 	w.reads += caveatReads - 1
 	if !w.chargeRead() {
-		return value{level: aborted}
+		return value{truth: aborted}
 	}
 	if w.err = w.pause(); w.err == nil { // an evaluation may take long
 		w.err = w.checkCaveatTime()
 	}
 	if w.err != nil {
-		return value{level: aborted}
+		return value{truth: aborted}
 	}
 	begun := time.Now()
 	holds, missing, err := w.evaluate(t, stored)
 	w.caveats.time += time.Since(begun)
 	switch {
 	case w.err != nil:
-		return value{level: aborted}
+		return value{truth: aborted}
 	case err != nil:
 		if values, _ := tuple.DecodeContext([]byte(stored)); values != nil {
 			if mismatch := checkStored(t.caveat, values); mismatch != nil && w.g.Schema().IsOpenFGA() {
@@ -56,11 +56,11 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 		}
 		return w.fail(&CaveatError{t.name, w.tupleOf(object, sh, &rowTuple{subject: subject}).String(), err})
 	case len(missing) > 0:
-		return value{level: conditional, missing: w.missingBits(missing)}
+		return value{truth: conditional, missing: w.missingBits(missing)}
 	case holds:
-		return value{level: allowed}
+		return value{truth: allowed}
 	}
-	return value{level: denied}
+	return value{truth: denied}
 }
 
 // evaluate is t.caveat.Eval, but waits for the scheduler if that takes long.

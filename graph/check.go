@@ -46,7 +46,7 @@ func (g *Graph) Check(ctx context.Context, v store.View, q *Question) (Answer, e
 func (g *Graph) CheckResolved(ctx context.Context, v store.View, r *Resolved) (answer Answer, err error) {
 	w := walks.Get().(*walk)
 	v.Prefetch(r.Object)
-	v.Prefetch(r.Subjects()[0].Node)
+	v.Prefetch(r.Subjects()[0].ID)
 	err = w.check(ctx, g, &v, r, &answer)
 	walks.Put(w)
 	return answer, err
@@ -95,11 +95,11 @@ func (w *walk) end() {
 const maxPooledCaveats = 1024
 
 // answer evaluates a program on an object and stores the answer in out.
-func (w *walk) answer(program int32, object store.Node, out *Answer) error {
+func (w *walk) answer(program int32, object store.ObjectID, out *Answer) error {
 	if w.err = w.ctx.Err(); w.err != nil {
-		return w.toAnswer(value{level: aborted}, program, object, out)
+		return w.toAnswer(value{truth: aborted}, program, object, out)
 	}
-	w.view.PrefetchRows(w.subjects[0].Node)
+	w.view.PrefetchRows(w.subjects[0].ID)
 	if w.reusesMemo || w.contextual != nil || w.locals.n > 0 || isLocal(object) {
 		return w.toAnswer(w.decide(program, object), program, object, out)
 	}
@@ -118,10 +118,10 @@ func (w *walk) answer(program int32, object store.Node, out *Answer) error {
 }
 
 // decide tries the search first. Without it the answer is the same.
-func (w *walk) decide(program int32, object store.Node) value {
+func (w *walk) decide(program int32, object store.ObjectID) value {
 	if s := w.g.programs[program].search; s >= 0 && w.maySearch() {
 		if !w.canGrant(program) {
-			return value{level: denied}
+			return value{truth: denied}
 		}
 		if v, ok := w.search(s, object); ok {
 			return v
@@ -131,13 +131,13 @@ func (w *walk) decide(program int32, object store.Node) value {
 }
 
 // toAnswer turns a value into an answer.
-func (w *walk) toAnswer(v value, program int32, object store.Node, out *Answer) error {
-	if v.level == aborted && w.cycle.level == failed && w.err == nil {
+func (w *walk) toAnswer(v value, program int32, object store.ObjectID, out *Answer) error {
+	if v.truth == aborted && w.cycle.truth == failed && w.err == nil {
 		w.depth = 0
 		v = w.solve(program, object)
 	}
 	*out = Answer{Steps: w.steps, Reads: w.reads}
-	switch v.level {
+	switch v.truth {
 	case allowed:
 		out.Decision = Allowed
 	case conditional:
@@ -174,12 +174,12 @@ func (w *walk) fail(err error) value {
 	if len(w.causes) < limit {
 		w.causes = append(w.causes, err)
 	}
-	return value{level: failed, cause: uint16(len(w.causes) - 1)}
+	return value{truth: failed, cause: uint16(len(w.causes) - 1)}
 }
 
 func (w *walk) tooDeep() value {
 	w.memo.truncated = true
-	if w.deep.level != failed {
+	if w.deep.truth != failed {
 		err := &LimitError{"depth", w.limits.Depth, w.depth}
 		if w.depth <= w.limits.Depth {
 			err = &LimitError{"nesting", maxNested, maxNested + 1}
@@ -191,10 +191,10 @@ func (w *walk) tooDeep() value {
 }
 
 // object returns the name of a node.
-func (w *walk) object(n store.Node) tuple.Object {
+func (w *walk) object(n store.ObjectID) tuple.Object {
 	if isLocal(n) {
 		return w.locals.at(int(n &^ localBit))
 	}
-	typ, id := w.view.NodeName(n)
+	typ, id := w.view.ObjectName(n)
 	return tuple.Object{Type: w.view.Symbols().Name(typ), ID: id}
 }

@@ -10,9 +10,9 @@ import (
 
 // localBit marks local nodes: names in a question that no stored tuple has. They are never
 // interned.
-const localBit store.Node = 1 << 31
+const localBit store.ObjectID = 1 << 31
 
-func isLocal(n store.Node) bool { return n&localBit != 0 }
+func isLocal(n store.ObjectID) bool { return n&localBit != 0 }
 
 // locals are the names of a question's local nodes. Up to two need no allocation.
 type locals struct {
@@ -29,17 +29,17 @@ func (l *locals) at(i int) tuple.Object {
 }
 
 // find returns the local node of o, 0 if it has none.
-func (l *locals) find(o tuple.Object) store.Node {
+func (l *locals) find(o tuple.Object) store.ObjectID {
 	for i := range l.n {
 		if l.at(i) == o {
-			return localBit | store.Node(i)
+			return localBit | store.ObjectID(i)
 		}
 	}
 	return 0
 }
 
 // node returns the local node of o, a new one if o is new.
-func (l *locals) node(o tuple.Object) store.Node {
+func (l *locals) node(o tuple.Object) store.ObjectID {
 	if n := l.find(o); n != 0 {
 		return n
 	}
@@ -49,7 +49,7 @@ func (l *locals) node(o tuple.Object) store.Node {
 		l.overflow = append(l.overflow, o)
 	}
 	l.n++
-	return localBit | store.Node(l.n-1)
+	return localBit | store.ObjectID(l.n-1)
 }
 
 // contextual are a question's contextual tuples by key and by row. They replace stored tuples
@@ -62,27 +62,27 @@ type contextual struct {
 }
 
 type contextualRow struct {
-	object store.Node
+	object store.ObjectID
 	shape  store.ShapeID
 }
 
 type contextualKey struct {
 	contextualRow
-	subject store.Node
+	subject store.ObjectID
 }
 
 type contextualTuple struct {
-	object, subject store.Node
+	object, subject store.ObjectID
 	trait           *trait // nil = no caveat
 	context         string
 	expires         int64
 }
 
-func (g *contextual) find(object store.Node, shape store.ShapeID, subject store.Node) *contextualTuple {
+func (g *contextual) find(object store.ObjectID, shape store.ShapeID, subject store.ObjectID) *contextualTuple {
 	return g.facts[contextualKey{contextualRow{object, shape}, subject}]
 }
 
-func (g *contextual) row(object store.Node, shape store.ShapeID) []contextualTuple {
+func (g *contextual) row(object store.ObjectID, shape store.ShapeID) []contextualTuple {
 	return g.rows[contextualRow{object, shape}]
 }
 
@@ -133,7 +133,7 @@ func (g *Graph) addContextual(v store.View, t tuple.Tuple, hypothetical bool, r 
 	if t.Expires == Assumed {
 		t.Expires = 0
 	}
-	node := func(o tuple.Object) store.Node { return r.node(v, g.types[g.typeIndex[o.Type]].sym, o) }
+	node := func(o tuple.Object) store.ObjectID { return r.node(v, g.types[g.typeIndex[o.Type]].sym, o) }
 	row := contextualRow{node(t.Object), sh.id}
 	subject := node(t.Subject.Object())
 	r.contextual.shapes |= sh.id.Mask()

@@ -201,7 +201,7 @@ func (x *expander) arrow(t *Tree, e *schema.Arrow, a atom, follow bool) {
 }
 
 // read appends the tuples of a row, which lead to a program of their subjects.
-func (x *expander) read(leaves []leaf, n store.Node, sh *shape, program int32) []leaf {
+func (x *expander) read(leaves []leaf, n store.ObjectID, sh *shape, program int32) []leaf {
 	if !x.canContinue() {
 		return leaves
 	}
@@ -232,7 +232,7 @@ func (x *expander) setCaveat(t *Tree, v value) {
 	if t.Tuple.Caveat == "" {
 		return
 	}
-	switch v.level {
+	switch v.truth {
 	case denied:
 		t.Caveat = CaveatFails
 	case conditional:

@@ -11,7 +11,7 @@ import (
 
 // rowTuple is a tuple of a row, with what the question sees of it.
 type rowTuple struct {
-	subject    store.Node
+	subject    store.ObjectID
 	caveat     store.CaveatRef
 	contextual *contextualTuple // nil = the tuple is stored
 	expires    int64
@@ -23,7 +23,7 @@ type rowTuple struct {
 // rowTuples yields the tuples of object n and shape sh, contextual ones first, including
 // those that the question does not see. It ends early if the question has ended; then w.err is
 // set.
-func (w *walk) rowTuples(n store.Node, sh *shape) iter.Seq[rowTuple] {
+func (w *walk) rowTuples(n store.ObjectID, sh *shape) iter.Seq[rowTuple] {
 	return func(yield func(rowTuple) bool) {
 		if w.contextual != nil {
 			facts := w.contextual.row(n, sh.id)
@@ -38,7 +38,7 @@ func (w *walk) rowTuples(n store.Node, sh *shape) iter.Seq[rowTuple] {
 		}
 		it := w.view.Forward(n, sh.id)
 		for w.step(&it) {
-			f := it.Fact()
+			f := it.Version()
 			if w.contextual != nil && w.contextual.find(n, sh.id, f.Subject) != nil {
 				continue
 			}
@@ -50,7 +50,7 @@ func (w *walk) rowTuples(n store.Node, sh *shape) iter.Seq[rowTuple] {
 }
 
 // rowTupleOf returns the tuple (n, shape, subject), if it exists.
-func (w *walk) rowTupleOf(n store.Node, sh *shape, subject store.Node) (rowTuple, bool) {
+func (w *walk) rowTupleOf(n store.ObjectID, sh *shape, subject store.ObjectID) (rowTuple, bool) {
 	if !w.chargeRead() {
 		return rowTuple{}, false
 	}
@@ -69,7 +69,7 @@ func (w *walk) rowTupleOf(n store.Node, sh *shape, subject store.Node) (rowTuple
 	return w.storedRowTuple(sh, &f), true
 }
 
-func (w *walk) storedRowTuple(sh *shape, f *store.Fact) rowTuple {
+func (w *walk) storedRowTuple(sh *shape, f *store.TupleVersion) rowTuple {
 	v, visible := w.evalTuple(sh, f)
 	return w.rowTuple(rowTuple{subject: f.Subject, caveat: f.Caveat, expires: f.Expires, value: v}, visible)
 }
@@ -89,7 +89,7 @@ func (w *walk) rowTuple(s rowTuple, visible bool) rowTuple {
 func (s *rowTuple) isVisible() bool { return !s.notAllowed && !s.expired }
 
 // tupleOf returns the tuple of object n and shape sh.
-func (w *walk) tupleOf(n store.Node, sh *shape, s *rowTuple) *tuple.Tuple {
+func (w *walk) tupleOf(n store.ObjectID, sh *shape, s *rowTuple) *tuple.Tuple {
 	y, subject := w.view.Symbols(), w.object(s.subject)
 	key := y.Shape(sh.id)
 	t := &tuple.Tuple{
@@ -128,7 +128,7 @@ func (w *walk) nameOf(a atom) string {
 // atom is one relation or permission of one object.
 type atom struct {
 	program int32
-	node    store.Node
+	node    store.ObjectID
 }
 
 // describe returns the definition of a program as written: the kinds of subjects of a

@@ -76,13 +76,13 @@ func (x *explainer) absent(a atom, c *chooser) string {
 }
 
 // unnamed returns the subjects of a type that are not in named.
-func (x *explainer) unnamed(typ string, named []store.Node) []string {
+func (x *explainer) unnamed(typ string, named []store.ObjectID) []string {
 	var names []string
 	for _, s := range x.subjects {
 		if s.Type != typ || s.Relation != "" && s.Relation != tuple.Plain {
 			continue
 		}
-		isNamed := slices.ContainsFunc(named, func(n store.Node) bool { return x.w.object(n) == s.Object() })
+		isNamed := slices.ContainsFunc(named, func(n store.ObjectID) bool { return x.w.object(n) == s.Object() })
 		if name := s.Object().String(); !isNamed && !slices.Contains(names, name) {
 			names = append(names, name)
 		}

@@ -65,7 +65,7 @@ func (x *explainer) proveAtom(a atom, depth, hops int) bool {
 	p.tries++
 	p.nesting++
 	p.path[a] = true
-	ok := x.w.member(a.program, a.node).level == allowed || x.provePart(a, x.w.g.programs[a.program].source.Rewrite, depth, hops)
+	ok := x.w.member(a.program, a.node).truth == allowed || x.provePart(a, x.w.g.programs[a.program].source.Rewrite, depth, hops)
 	delete(p.path, a)
 	p.nesting--
 	if ok {
@@ -158,12 +158,12 @@ func (x *explainer) findMember(at part, shape int32, depth, hops int) (out proof
 		out.tuple = x.edgeOf(s, shape, sh.program, depth)
 		return x.proveTuple(out.tuple, hops)
 	}
-	named := func(n store.Node) bool {
+	named := func(n store.ObjectID) bool {
 		s, ok := w.rowTupleOf(at.node, sh, n)
 		return ok && try(&s)
 	}
 	for i := range w.subjects {
-		if s := &w.subjects[i]; s.Program == sh.program && named(s.Node) {
+		if s := &w.subjects[i]; s.Program == sh.program && named(s.ID) {
 			return out, true
 		}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 type rowKey struct {
-	node  store.Node
+	node  store.ObjectID
 	shape int32 // index of graph.shapes
 }
 
@@ -47,7 +47,7 @@ func (x *explainer) eachDirect(a atom, depth int, yield func(f edge)) {
 // type.
 func (x *explainer) eachNamed(a atom, shape int32, yield func(f edge)) {
 	sh := &x.w.g.shapes[shape]
-	asked := map[store.Node]bool{}
+	asked := map[store.ObjectID]bool{}
 	for i := range x.w.subjects {
 		s := &x.w.subjects[i]
 		node := s.named(sh)
@@ -81,7 +81,7 @@ func (x *explainer) eachArrow(a atom, e *schema.Arrow, depth int, yield func(f e
 }
 
 // row returns the tuples of one shape of an object.
-func (x *explainer) row(n store.Node, shape int32) []rowTuple {
+func (x *explainer) row(n store.ObjectID, shape int32) []rowTuple {
 	key := rowKey{n, shape}
 	if row, known := x.rows[key]; known {
 		return row
@@ -99,9 +99,9 @@ func (x *explainer) row(n store.Node, shape int32) []rowTuple {
 func (x *explainer) follow(s *rowTuple, shape, program int32, depth int) edge {
 	f := x.edgeOf(s, shape, program, depth)
 	switch {
-	case s.value.level == denied:
+	case s.value.truth == denied:
 	case program < 0:
-		f.bounds = exactly(value{level: denied})
+		f.bounds = exactly(value{truth: denied})
 	default:
 		f.bounds = f.bounds.and(x.decide(f.to, depth))
 	}
@@ -158,13 +158,13 @@ type chooser struct {
 	n      int
 	best   [aborted + 1][]edge // by the level of their values, up to maxShown each
 	counts [OutcomeAllowed + 1]int
-	shapes []int32      // of the tuples
-	named  []store.Node // by plain tuples
+	shapes []int32          // of the tuples
+	named  []store.ObjectID // by plain tuples
 }
 
 func (c *chooser) add(f edge) {
 	c.n++
-	if l := f.bounds.high.level; len(c.best[l]) < maxShown {
+	if l := f.bounds.high.truth; len(c.best[l]) < maxShown {
 		c.best[l] = append(c.best[l], f)
 	}
 	c.counts[c.x.outcome(f.bounds)]++

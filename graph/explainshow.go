@@ -46,7 +46,7 @@ func (x *explainer) atom(a atom, at position) *Step {
 	if p.source.IsPermission() {
 		s.Kind = StepPermission
 	}
-	if x.w.member(a.program, a.node).level == allowed {
+	if x.w.member(a.program, a.node).truth == allowed {
 		s.Kind, s.Outcome = StepMember, OutcomeAllowed
 		return s
 	}
@@ -129,7 +129,7 @@ func (x *explainer) part(a atom, e schema.Expr, at position) *Step {
 // evaluatePart is evaluate, but first uses what has been proved.
 func (x *explainer) evaluatePart(a atom, e schema.Expr, at position) bounds {
 	if _, proved := x.proof.branches[part{a, e}]; proved {
-		return exactly(value{level: allowed})
+		return exactly(value{truth: allowed})
 	}
 	return x.evaluate(a, e, at.depth)
 }
@@ -222,7 +222,7 @@ func (x *explainer) tuple(a atom, f *edge, at position) *Step {
 		s.Caveat = x.caveat(sh, s.Tuple, f.rowTuple)
 	}
 	switch {
-	case f.rowTuple.value.level == denied:
+	case f.rowTuple.value.truth == denied:
 	case f.to.program >= 0:
 		s.Children = []*Step{x.atom(f.to, position{f.depth, at.level})}
 	case f.isHop:
@@ -242,7 +242,7 @@ func (x *explainer) setOutcome(s *Step, b bounds) {
 	case s.Outcome != OutcomeFailed:
 	case b.isUndecided():
 		s.Err = x.w.causes[b.cycle-1].Error()
-	case b.low.level == conditional:
+	case b.low.truth == conditional:
 		s.Err = x.w.causes[x.w.deep.cause].Error()
 	default:
 		s.Err = reasonOf(x.w.causes[b.low.cause])
@@ -254,8 +254,8 @@ func (x *explainer) outcome(b bounds) Outcome {
 	switch {
 	case !b.isKnown():
 		return OutcomeSkipped
-	case b.isUndecided() || b.low.level == conditional && b.low.limit:
+	case b.isUndecided() || b.low.truth == conditional && b.low.limit:
 		return OutcomeFailed
 	}
-	return [...]Outcome{denied: OutcomeDenied, conditional: OutcomeConditional, failed: OutcomeFailed, allowed: OutcomeAllowed}[b.low.level]
+	return [...]Outcome{denied: OutcomeDenied, conditional: OutcomeConditional, failed: OutcomeFailed, allowed: OutcomeAllowed}[b.low.truth]
 }

@@ -61,29 +61,29 @@ func (b bounds) and(c bounds) bounds {
 // not returns the bounds of the negation.
 func (b bounds) not() bounds {
 	out := bounds{not(b.low), not(b.low), b.cycle}
-	for l := b.low.level + 1; l <= b.high.level; l++ {
+	for l := b.low.truth + 1; l <= b.high.truth; l++ {
 		v := b.high
-		v.level = l
-		if v = not(v); v.level < out.low.level {
+		v.truth = l
+		if v = not(v); v.truth < out.low.truth {
 			out.low = v
-		} else if v.level > out.high.level {
+		} else if v.truth > out.high.truth {
 			out.high = v
 		}
 	}
 	return out
 }
 
-func (b bounds) isUndecided() bool { return b.low.level != b.high.level }
-func (b bounds) isAllowed() bool   { return b.low.level == allowed }
-func (b bounds) isDenied() bool    { return b.high.level == denied }
-func (b bounds) isKnown() bool     { return b.low.level != aborted && b.high.level != aborted }
+func (b bounds) isUndecided() bool { return b.low.truth != b.high.truth }
+func (b bounds) isAllowed() bool   { return b.low.truth == allowed }
+func (b bounds) isDenied() bool    { return b.high.truth == denied }
+func (b bounds) isKnown() bool     { return b.low.truth != aborted && b.high.truth != aborted }
 
 func newExplainer(ctx context.Context, g *Graph, v store.View, r *Resolved, subjects []tuple.Subject) *explainer {
 	w := walks.Get().(*walk)
 	w.begin(ctx, g, &v, r)
 	w.reusesMemo = true
 	return &explainer{w: w, subjects: subjects, values: map[atom]int32{},
-		known: []bounds{exactly(value{level: denied}), exactly(value{level: allowed})}, solved: map[atom]bounds{}, parts: map[part]bounds{},
+		known: []bounds{exactly(value{truth: denied}), exactly(value{truth: allowed})}, solved: map[atom]bounds{}, parts: map[part]bounds{},
 		rows: map[rowKey][]rowTuple{}, tops: map[part]*topEdges{}, inProgress: map[atom]bool{}, shown: map[atom]bool{},
 		proof: proof{proved: map[atom]bool{}, branches: map[part]proofBranch{}, path: map[atom]bool{}, deadEnds: map[atom]int{}}}
 }
@@ -95,7 +95,7 @@ func (x *explainer) end() {
 
 // isPartial reports whether some values may differ from those of Check: because of the limits,
 // or where the depth limit depends on the path.
-func (x *explainer) isPartial() bool { return x.isOverBudget || x.isDeep || x.w.deep.level == failed }
+func (x *explainer) isPartial() bool { return x.isOverBudget || x.isDeep || x.w.deep.truth == failed }
 
 // canContinue reports whether the walk may continue. After the read limit, the rest of the
 // explanation is left out.
@@ -115,19 +115,19 @@ func (x *explainer) decide(a atom, depth int) bounds {
 		return x.known[i]
 	}
 	if !x.canContinue() {
-		return exactly(value{level: aborted})
+		return exactly(value{truth: aborted})
 	}
 	w := x.w
 	w.depth = depth
 	b := exactly(w.call(a.program, a.node))
-	if b.low.level == aborted && w.cycle.level == failed && w.err == nil {
+	if b.low.truth == aborted && w.cycle.truth == failed && w.err == nil {
 		b = x.solve(a, depth)
 		w.solver, w.cycle = nil, value{}
 		w.memo.reset()
 	}
-	if b.low.level == aborted {
+	if b.low.truth == aborted {
 		x.canContinue()
-		return exactly(value{level: aborted})
+		return exactly(value{truth: aborted})
 	}
 	x.remember(a, b)
 	return b
@@ -153,12 +153,12 @@ func (x *explainer) solve(a atom, depth int) bounds {
 		return b
 	}
 	w.depth = depth
-	if v := w.solve(a.program, a.node); v.level == aborted {
+	if v := w.solve(a.program, a.node); v.truth == aborted {
 		return exactly(v)
 	}
 	for i, e := range w.memo.entries {
 		low, high := w.solver.lows[i], w.solver.highs[i]
-		if low.level == high.level {
+		if low.truth == high.truth {
 			low.missing, low.limit = low.missing|high.missing, low.limit || high.limit
 			high = low
 		}
@@ -186,7 +186,7 @@ func (x *explainer) evaluate(a atom, e schema.Expr, depth int) bounds {
 }
 
 func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
-	out := exactly(value{level: denied})
+	out := exactly(value{truth: denied})
 	switch e := e.(type) {
 	case *schema.Nil:
 	case *schema.Self:
@@ -198,7 +198,7 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 			}
 		}
 	case *schema.Intersection:
-		out = exactly(value{level: allowed})
+		out = exactly(value{truth: allowed})
 		for _, c := range e.Children {
 			if out = out.and(x.evaluate(a, c, depth)); out.isDenied() {
 				break
@@ -215,21 +215,21 @@ func (x *explainer) combine(a atom, e schema.Expr, depth int) bounds {
 		x.eachDirect(a, depth, func(f edge) { out = out.or(f.bounds) })
 	}
 	if !x.canContinue() {
-		return exactly(value{level: aborted})
+		return exactly(value{truth: aborted})
 	}
 	return out
 }
 
 func (x *explainer) evaluateArrow(a atom, e *schema.Arrow, depth int) bounds {
 	if !e.All {
-		out := exactly(value{level: denied})
+		out := exactly(value{truth: denied})
 		x.eachArrow(a, e, depth, func(f edge) { out = out.or(f.bounds) })
 		return out
 	}
-	out, some := exactly(value{level: allowed}), false
+	out, some := exactly(value{truth: allowed}), false
 	x.eachArrow(a, e, depth, func(f edge) { out, some = out.and(f.bounds), true })
 	if !some {
-		out = exactly(value{level: denied})
+		out = exactly(value{truth: denied})
 	}
 	return out
 }
@@ -243,7 +243,7 @@ func (x *explainer) resolveRef(a atom, e *schema.Ref) atom {
 // confirm ends the explanation with an error if the parts of a do not combine to its value.
 func (x *explainer) confirm(a atom, sum bounds) {
 	b := x.known[x.values[a]]
-	if same := b.low.level == sum.low.level && b.high.level == sum.high.level; !same && x.err == nil && !x.isPartial() {
-		x.err = fmt.Errorf("%s is %v..%v, its parts are %v..%v", x.w.nameOf(a), b.low.level, b.high.level, sum.low.level, sum.high.level)
+	if same := b.low.truth == sum.low.truth && b.high.truth == sum.high.truth; !same && x.err == nil && !x.isPartial() {
+		x.err = fmt.Errorf("%s is %v..%v, its parts are %v..%v", x.w.nameOf(a), b.low.truth, b.high.truth, sum.low.truth, sum.high.truth)
 	}
 }

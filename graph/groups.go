@@ -19,7 +19,7 @@ const maxGroups = 64
 // group is an object with a relation.
 type group struct {
 	program int32
-	node    store.Node
+	node    store.ObjectID
 }
 
 // closure has the groups of one family that contain a subject.
@@ -38,8 +38,8 @@ type closure struct {
 // membership has the groups that contain the subjects of a question.
 type membership struct {
 	closures []closure
-	all      []group      // of all closures
-	found    []store.Node // scratch of addParents
+	all      []group          // of all closures
+	found    []store.ObjectID // scratch of addParents
 }
 
 // findFamilies marks the group relations. It starts with all candidates and removes those that
@@ -154,8 +154,8 @@ func (w *walk) groupMasks(c *closure) []store.ShapeMask {
 }
 
 // anyGroup allows if a tuple of n names one of the groups.
-func (w *walk) anyGroup(c *closure, n store.Node, sh *shape) value {
-	out, masks := value{level: denied}, w.groupMasks(c)
+func (w *walk) anyGroup(c *closure, n store.ObjectID, sh *shape) value {
+	out, masks := value{truth: denied}, w.groupMasks(c)
 	if !c.mask.Has(sh.id) {
 		return out
 	}
@@ -224,7 +224,7 @@ func (w *walk) addSubjectParents(from int, p int32, s *ResolvedSubject) bool {
 }
 
 // addParents adds the groups of relation p that have a tuple of shape sh about subject.
-func (w *walk) addParents(from int, p int32, sh *shape, subject store.Node) bool {
+func (w *walk) addParents(from int, p int32, sh *shape, subject store.ObjectID) bool {
 	if subject == 0 || isLocal(subject) {
 		return true
 	}
@@ -248,10 +248,10 @@ func (w *walk) addParents(from int, p int32, sh *shape, subject store.Node) bool
 }
 
 // addAllParents is join for rows that are long or contain tuples with traits.
-func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.Node) bool {
+func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.ObjectID) bool {
 	it := w.view.Reverse(subject, sh.id)
 	for w.step(&it) {
-		f := it.Fact()
+		f := it.Version()
 		if !w.chargeRead() {
 			return false
 		}
@@ -275,6 +275,6 @@ func (w *walk) addGroup(from int, m group) bool {
 }
 
 // isIn reports whether the closure that begins at from contains a group.
-func (w *walk) isIn(from int, program int32, n store.Node) bool {
+func (w *walk) isIn(from int, program int32, n store.ObjectID) bool {
 	return slices.Contains(w.groups.all[from:], group{program, n})
 }

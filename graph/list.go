@@ -94,8 +94,8 @@ type selection struct {
 	skip     uint64
 	noIDs    bool
 	progress *Progress
-	only     store.Node    // the only object to look for, 0 = all; see reverseSearch
-	index    *reverseIndex // the edges that a list of objects follows; nil = all that lead to its program
+	only     store.ObjectID // the only object to look for, 0 = all; see reverseSearch
+	index    *reverseIndex  // the edges that a list of objects follows; nil = all that lead to its program
 }
 
 func (l *list) begin(ctx context.Context, g *Graph, v store.View, yield func(Listed) bool, wanted selection) {
@@ -136,7 +136,7 @@ func (l *list) canContinue() bool { return !l.stopped && l.rows.err == nil }
 
 // candidate counts a candidate and reports whether it is wanted. Which candidates there are,
 // and their order, must not depend on Skip.
-func (l *list) candidate(n store.Node) (id string, isRequested bool) {
+func (l *list) candidate(n store.ObjectID) (id string, isRequested bool) {
 	if l.only != 0 {
 		return "", n == l.only
 	}
@@ -150,7 +150,7 @@ func (l *list) candidate(n store.Node) (id string, isRequested bool) {
 	if isLocal(n) {
 		id = l.rows.object(n).ID
 	} else {
-		_, id = l.view.NodeName(n)
+		_, id = l.view.ObjectName(n)
 	}
 	return id, strings.HasPrefix(id, l.prefix)
 }

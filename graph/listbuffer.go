@@ -13,13 +13,13 @@ const maxBuffered = 16
 // resultBuffer holds allowed results that have not been yielded yet, in order.
 type resultBuffer struct {
 	n, capacity int // capacity grows from 1, so that the first results come immediately
-	nodes       [maxBuffered]store.Node
+	nodes       [maxBuffered]store.ObjectID
 	positions   [maxBuffered]uint64
 	ids         [maxBuffered]string
 }
 
 // emitAllowed lists an allowed candidate.
-func (l *list) emitAllowed(n store.Node) {
+func (l *list) emitAllowed(n store.ObjectID) {
 	if l.only != 0 {
 		if n == l.only {
 			l.emit(Listed{Decision: Allowed})
@@ -31,7 +31,7 @@ func (l *list) emitAllowed(n store.Node) {
 	}
 }
 
-func (l *list) emitAllowedNamed(n store.Node) {
+func (l *list) emitAllowedNamed(n store.ObjectID) {
 	if isLocal(n) {
 		if id, isRequested := l.candidate(n); isRequested {
 			l.emit(Listed{ID: id, Decision: Allowed})
@@ -55,7 +55,7 @@ func (l *list) flush() {
 	if w.n == 0 {
 		return
 	}
-	l.view.NodeNames(w.nodes[:w.n], w.ids[:w.n])
+	l.view.ObjectNames(w.nodes[:w.n], w.ids[:w.n])
 	at := l.position
 	for i := 0; i < w.n && !l.stopped; i++ {
 		if l.position = w.positions[i]; strings.HasPrefix(w.ids[i], l.prefix) {

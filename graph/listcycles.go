@@ -137,7 +137,7 @@ func (l *objectList) fromTupleset(w *reverseEdge, hops span) {
 		f := tuple.Filter{Type: y.Name(key.Type), Relation: y.Name(key.Relation)}
 		l.view.Scan(f, nil, func() bool { return l.rows.skip(store.ScanStep) && l.canContinue() }, func(t tuple.Tuple) bool {
 			if l.rows.chargeRead() {
-				l.addState(w, l.view.Node(key.Type, t.Object.ID), origin{})
+				l.addState(w, l.view.FindObject(key.Type, t.Object.ID), origin{})
 			}
 			return l.canContinue()
 		})

@@ -17,7 +17,7 @@ const maxReusedEntries = 1 << 14
 
 // decide answers a question as Check does, starting at that depth. It has the read limit of a
 // question; the list pays for the reads.
-func (l *list) decide(d *decider, program int32, n store.Node, depth int) (a Answer, err error) {
+func (l *list) decide(d *decider, program int32, n store.ObjectID, depth int) (a Answer, err error) {
 	if n == l.only && program == l.r.Program {
 		return Answer{Decision: Conditional}, nil // a walk is evaluating it already; see reverseSearch
 	}

@@ -73,10 +73,10 @@ type objectList struct {
 	contextual map[contextualRow][]*contextualTuple // contextual tuples by subject and shape
 	certain    queue[int32]                         // states to continue from
 	open       queue[int32]
-	undecided  queue[store.Node] // open objects that have no outgoing edges
-	inner      decider           // for programs on the way
-	target     decider           // for objects to list
-	halfDepth  int               // half of the depth limit, for inner
+	undecided  queue[store.ObjectID] // open objects that have no outgoing edges
+	inner      decider               // for programs on the way
+	target     decider               // for objects to list
+	halfDepth  int                   // half of the depth limit, for inner
 }
 
 // Marks of states.
@@ -97,7 +97,7 @@ func (l *objectList) runObjects() {
 	l.indexContextual()
 	subjects := slices.SortedFunc(slices.Values(l.r.Subjects()), func(a, b ResolvedSubject) int { // by ID, because nodes differ between replicas
 		return cmp.Or(cmp.Compare(a.Type, b.Type), cmp.Compare(a.Program, b.Program),
-			cmp.Compare(l.idOf(a.Node), l.idOf(b.Node)))
+			cmp.Compare(l.idOf(a.ID), l.idOf(b.ID)))
 	})
 	for i := range subjects {
 		isFirst := i == 0 || subjects[i-1].Type != subjects[i].Type
@@ -108,7 +108,7 @@ func (l *objectList) runObjects() {
 	l.advance()
 }
 
-func (l *objectList) idOf(n store.Node) string {
+func (l *objectList) idOf(n store.ObjectID) string {
 	if n == 0 {
 		return ""
 	}
@@ -150,9 +150,9 @@ func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 	from := origin{certain: true}
 	if s.Program >= 0 {
 		if n, ok := l.index.numbers[s.Program]; ok {
-			l.addState(&reverseEdge{to: n}, s.Node, from)
+			l.addState(&reverseEdge{to: n}, s.ID, from)
 		}
-		l.follow(l.index.usersets[s.Program], s.Node, from)
+		l.follow(l.index.usersets[s.Program], s.ID, from)
 		return
 	}
 	all := l.index.subjects[s.Type]
@@ -160,7 +160,7 @@ func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 		w := &all[i]
 		switch {
 		case w.shape < 0 || l.g.shapes[w.shape].form == plain:
-			l.step(w, s.Node, from)
+			l.step(w, s.ID, from)
 		case wildcards && s.wildcardNode != 0:
 			l.step(w, s.wildcardNode, from)
 		}
@@ -168,7 +168,7 @@ func (l *objectList) fromSubject(s *ResolvedSubject, wildcards bool) {
 }
 
 // follow follows edges from node n.
-func (l *objectList) follow(ways []reverseEdge, n store.Node, from origin) {
+func (l *objectList) follow(ways []reverseEdge, n store.ObjectID, from origin) {
 	for i := range ways {
 		if !l.canContinue() {
 			return
@@ -178,7 +178,7 @@ func (l *objectList) follow(ways []reverseEdge, n store.Node, from origin) {
 }
 
 // step follows one edge from node n.
-func (l *objectList) step(w *reverseEdge, n store.Node, from origin) {
+func (l *objectList) step(w *reverseEdge, n store.ObjectID, from origin) {
 	if n == 0 { // no tuple names the subject
 		return
 	}
@@ -204,7 +204,7 @@ func (l *objectList) step(w *reverseEdge, n store.Node, from origin) {
 		if !rows.chargeRead() {
 			return
 		}
-		f := it.Fact()
+		f := it.Version()
 		if rows.contextual != nil && rows.contextual.find(f.Object, sh.id, n) != nil {
 			continue
 		}
@@ -215,7 +215,7 @@ func (l *objectList) step(w *reverseEdge, n store.Node, from origin) {
 	}
 }
 
-func (l *objectList) stepContextual(w *reverseEdge, sh *shape, n store.Node, from origin) bool {
+func (l *objectList) stepContextual(w *reverseEdge, sh *shape, n store.ObjectID, from origin) bool {
 	for _, f := range l.contextual[contextualRow{n, sh.id}] {
 		if !l.rows.chargeRead() {
 			return false
@@ -229,20 +229,20 @@ func (l *objectList) stepContextual(w *reverseEdge, sh *shape, n store.Node, fro
 }
 
 // followTuple follows a tuple with value v to its object. It reports whether the list continues.
-func (l *objectList) followTuple(w *reverseEdge, n store.Node, v value, from origin) bool {
-	switch v.level {
+func (l *objectList) followTuple(w *reverseEdge, n store.ObjectID, v value, from origin) bool {
+	switch v.truth {
 	case denied:
 		return true
 	case aborted:
 		return false
 	}
-	from.certain = from.certain && v.level == allowed
+	from.certain = from.certain && v.truth == allowed
 	l.addState(w, n, from)
 	return l.canContinue()
 }
 
 // addState adds the state that an edge leads to.
-func (l *objectList) addState(w *reverseEdge, n store.Node, from origin) {
+func (l *objectList) addState(w *reverseEdge, n store.ObjectID, from origin) {
 	from.certain = from.certain && from.within(&l.r.limits)
 	if w.to == 0 && !l.index.hasEdges(0) {
 		l.addFinal(n, w.guarded, from.certain)
@@ -270,7 +270,7 @@ func (l *objectList) addState(w *reverseEdge, n store.Node, from origin) {
 }
 
 // addFinal lists an object that has no outgoing edges.
-func (l *objectList) addFinal(n store.Node, isGuarded, isCertain bool) {
+func (l *objectList) addFinal(n store.ObjectID, isGuarded, isCertain bool) {
 	switch {
 	case !isGuarded && !isCertain:
 		if !l.listed.has(n) {
@@ -333,7 +333,7 @@ func (l *objectList) processOpen(at int32) {
 	l.follow(l.index.viaTuples[program], n, from)
 }
 
-func (l *objectList) decideObject(n store.Node) {
+func (l *objectList) decideObject(n store.ObjectID) {
 	id, isRequested := l.candidate(n)
 	if !isRequested {
 		return

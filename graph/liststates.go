@@ -4,7 +4,7 @@ import "github.com/pemba-authz/pemba/store"
 
 // state is a program on an object that a list has reached.
 type state struct {
-	node    store.Node
+	node    store.ObjectID
 	program int32 // as the list numbers them
 	steps
 	mark uint8 // what the list knows of it; 0 = nothing yet
@@ -45,7 +45,7 @@ func (t *stateTable) shrink() {
 }
 
 // at returns the index of the state of a program on n, and creates it if necessary.
-func (t *stateTable) at(program int32, n store.Node) int32 {
+func (t *stateTable) at(program int32, n store.ObjectID) int32 {
 	at, isNew := t.table.add(program, n)
 	if isNew {
 		t.all = append(t.all, state{node: n, program: program})
@@ -72,13 +72,13 @@ func (s *nodeSet) shrink() {
 	}
 }
 
-func (s *nodeSet) has(n store.Node) bool {
+func (s *nodeSet) has(n store.ObjectID) bool {
 	at, ok := s.table.find(0, n>>6)
 	return ok && s.words[at]>>(n&63)&1 != 0
 }
 
 // add reports whether n is new.
-func (s *nodeSet) add(n store.Node) bool {
+func (s *nodeSet) add(n store.ObjectID) bool {
 	at, isNew := s.table.add(0, n>>6)
 	if isNew {
 		s.words = append(s.words, 0)

@@ -54,7 +54,7 @@ func (l *subjectList) resolve(g *Graph, v store.View, q *SubjectsQuestion) error
 	if s.Program < 0 {
 		s.wildcardNode = g.wildcardNode(v, s.Type, &r)
 	}
-	s.Node = r.local(tuple.Object{Type: q.Type})
+	s.ID = r.local(tuple.Object{Type: q.Type})
 	r.addSubject(s)
 	l.r, l.typ, l.program = r, s.Type, s.Program
 	return nil
@@ -94,7 +94,7 @@ const (
 type task struct {
 	at      int32 // state; -1 = none
 	rewrite int32 // -1 = a subject
-	node    store.Node
+	node    store.ObjectID
 	steps
 }
 
@@ -142,7 +142,7 @@ func (l *subjectList) runTasks(c certainty) {
 }
 
 // markState marks a state and reports whether it was not known with the same certainty.
-func (l *subjectList) markState(program int32, n store.Node, c certainty) (at int32, isChanged bool) {
+func (l *subjectList) markState(program int32, n store.ObjectID, c certainty) (at int32, isChanged bool) {
 	at = l.states.at(program, n)
 	s := &l.states.all[at]
 	if s.mark != 0 && s.mark <= uint8(c)+1 {
@@ -153,7 +153,7 @@ func (l *subjectList) markState(program int32, n store.Node, c certainty) (at in
 }
 
 // call continues with a program on object n.
-func (l *subjectList) call(program int32, n store.Node, c certainty, s steps) {
+func (l *subjectList) call(program int32, n store.ObjectID, c certainty, s steps) {
 	if program == l.program {
 		l.addCandidate(n, c) // a userset is a member of itself
 	}
@@ -172,7 +172,7 @@ func (l *subjectList) call(program int32, n store.Node, c certainty, s steps) {
 
 // addCandidate adds subject n, which a tuple names. It is listed or evaluated immediately if its
 // level is being processed.
-func (l *subjectList) addCandidate(n store.Node, c certainty) {
+func (l *subjectList) addCandidate(n store.ObjectID, c certainty) {
 	switch {
 	case !l.canContinue() || l.listed.has(n):
 	case c != l.current:
@@ -183,7 +183,7 @@ func (l *subjectList) addCandidate(n store.Node, c certainty) {
 }
 
 // name lists or evaluates a subject.
-func (l *subjectList) name(n store.Node, c certainty) {
+func (l *subjectList) name(n store.ObjectID, c certainty) {
 	if !l.listed.add(n) {
 		return
 	}
@@ -195,7 +195,7 @@ func (l *subjectList) name(n store.Node, c certainty) {
 }
 
 // part continues with rewrite i on object n.
-func (l *subjectList) part(i int32, n store.Node, c certainty, s steps) {
+func (l *subjectList) part(i int32, n store.ObjectID, c certainty, s steps) {
 	r := l.g.rewrites[i]
 	if !l.canContinue() || !l.rows.reaches(i) {
 		return
@@ -232,7 +232,7 @@ func (l *subjectList) part(i int32, n store.Node, c certainty, s steps) {
 // from an unnamed one on an intersection only if it differs on every side that denies the
 // unnamed one, so one such side is enough. On an exclusion whose base denies the unnamed
 // subject, only the base matters.
-func (l *subjectList) guarded(i int32, n store.Node, c certainty, s steps) {
+func (l *subjectList) guarded(i int32, n store.ObjectID, c certainty, s steps) {
 	if c == certain {
 		l.todo[possible].push(task{-1, i, n, s})
 		return
@@ -250,7 +250,7 @@ func (l *subjectList) guarded(i int32, n store.Node, c certainty, s steps) {
 	}
 }
 
-func (l *subjectList) intersection(at span, n store.Node, c certainty, s steps, anySuffices bool) {
+func (l *subjectList) intersection(at span, n store.ObjectID, c certainty, s steps, anySuffices bool) {
 	children := l.g.children[at.from:at.to]
 	for _, k := range children {
 		if !l.rows.reaches(k) {
@@ -269,7 +269,7 @@ func (l *subjectList) intersection(at span, n store.Node, c certainty, s steps, 
 }
 
 // probe adds the subjects that tuples of n name directly.
-func (l *subjectList) probe(shapes span, n store.Node, c certainty) {
+func (l *subjectList) probe(shapes span, n store.ObjectID, c certainty) {
 	for i := shapes.from; i < shapes.to; i++ {
 		sh := &l.g.shapes[i]
 		if sh.typ != l.typ || l.program >= 0 || l.rows.isAbsent(n, sh) {
@@ -277,10 +277,10 @@ func (l *subjectList) probe(shapes span, n store.Node, c certainty) {
 		}
 		for row := l.rows.row(n, sh); l.canContinue() && l.rows.next(&row); {
 			switch {
-			case row.value.level == denied:
+			case row.value.truth == denied:
 			case sh.form == wildcard:
 				l.wildcard = true
-			case row.value.level == allowed:
+			case row.value.truth == allowed:
 				l.addCandidate(row.subject, c)
 			default:
 				l.addCandidate(row.subject, max(c, possible))
@@ -289,7 +289,7 @@ func (l *subjectList) probe(shapes span, n store.Node, c certainty) {
 	}
 }
 
-func (l *subjectList) arrow(hops span, n store.Node, c certainty, s steps) {
+func (l *subjectList) arrow(hops span, n store.ObjectID, c certainty, s steps) {
 	for _, h := range l.g.hops[hops.from:hops.to] {
 		if h.target >= 0 {
 			l.row(h.shape, h.target, n, c, s)
@@ -298,13 +298,13 @@ func (l *subjectList) arrow(hops span, n store.Node, c certainty, s steps) {
 }
 
 // row continues with a program on the subjects of n's tuples of one shape.
-func (l *subjectList) row(shape, program int32, n store.Node, c certainty, s steps) {
+func (l *subjectList) row(shape, program int32, n store.ObjectID, c certainty, s steps) {
 	sh := &l.g.shapes[shape]
 	if !l.rows.canGrant(program) || l.rows.isAbsent(n, sh) {
 		return
 	}
 	for row := l.rows.row(n, sh); l.canContinue() && l.rows.next(&row); {
-		switch row.value.level {
+		switch row.value.truth {
 		case denied:
 		case allowed:
 			l.call(program, row.subject, c, s.deeper(1, 1))
@@ -333,22 +333,22 @@ func (l *subjectList) decideUnnamed() {
 }
 
 // hasUnnamed reports whether rewrite i on n may not deny a subject that no tuple names.
-func (l *subjectList) hasUnnamed(i int32, n store.Node, s steps) bool {
+func (l *subjectList) hasUnnamed(i int32, n store.ObjectID, s steps) bool {
 	w := l.walkFor(&l.unnamed)
 	w.nextDecision(int(s.depth))
 	v := w.eval(i, n)
 	l.release(&l.unnamed)
-	return v.level != denied
+	return v.truth != denied
 }
 
 // decideNamed evaluates the question for subject n and lists it if its decision differs from
 // that of "*", or if a path that can grant access leads to it.
-func (l *subjectList) decideNamed(n store.Node, c certainty) {
+func (l *subjectList) decideNamed(n store.ObjectID, c certainty) {
 	id, isRequested := l.candidate(n)
 	if !isRequested {
 		return
 	}
-	l.r.inline[0].Node = n
+	l.r.inline[0].ID = n
 	l.walkFor(&l.named).begin(l.ctx, l.g, &l.view, &l.r)
 	a, err := l.decide(&l.named, l.r.Program, l.r.Object, 0)
 	got := decisionKey{a.Decision, a.Missing, err}

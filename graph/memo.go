@@ -19,7 +19,7 @@ const (
 type entry struct {
 	value     value // a lower bound unless final
 	program   int32
-	node      store.Node
+	node      store.ObjectID
 	position  int32 // in progress: its index on the stack
 	low       int32 // provisional: lowest position of an entry in progress that it depends on
 	depth     int32 // at which it was evaluated
@@ -63,7 +63,7 @@ func (m *memo) shrink() {
 }
 
 // entry returns the index of the entry of (program, n), and creates it if necessary.
-func (m *memo) entry(program int32, n store.Node) (at int32, isNew bool) {
+func (m *memo) entry(program int32, n store.ObjectID) (at int32, isNew bool) {
 	if at, isNew = m.table.add(program, n); isNew {
 		m.entries = append(m.entries, entry{program: program, node: n})
 	}
@@ -117,7 +117,7 @@ func (w *walk) fixpoint(at int32) value {
 	for again := true; again; {
 		w.steps++
 		m.low, m.truncated, m.entries[at].read = noLow, false, false
-		if v = w.body(program, n); v.level == aborted {
+		if v = w.body(program, n); v.truth == aborted {
 			return v
 		}
 		e = &m.entries[at]
@@ -126,7 +126,7 @@ func (w *walk) fixpoint(at int32) value {
 		e.value = v
 		if again {
 			m.forget(mark)
-			again = v.level != allowed
+			again = v.truth != allowed
 		}
 	}
 	m.stack = m.stack[:len(m.stack)-1]
@@ -136,7 +136,7 @@ func (w *walk) fixpoint(at int32) value {
 }
 
 // body evaluates the expression of a program.
-func (w *walk) body(program int32, n store.Node) value {
+func (w *walk) body(program int32, n store.ObjectID) value {
 	p := &w.g.programs[program]
 	if p.search >= 0 && w.maySearch() {
 		if v, ok := w.search(p.search, n); ok {
@@ -151,10 +151,10 @@ func (w *walk) body(program int32, n store.Node) value {
 // others final; until then they are provisional.
 func (m *memo) complete(at int32, mark int) {
 	e := &m.entries[at]
-	if e.value.level == allowed {
+	if e.value.truth == allowed {
 		m.low = noLow
 	}
-	if e.value.level == allowed || e.value.level == denied && m.low == noLow {
+	if e.value.truth == allowed || e.value.truth == denied && m.low == noLow {
 		m.truncated = false // another value in place of the error would change nothing
 	}
 	e.state, e.truncated = final, m.truncated
@@ -188,11 +188,11 @@ func (m *memo) finalize(at int32, mark int) {
 		case e.low < head.position:
 			waiting = append(waiting, i)
 		default:
-			e.state, e.truncated = final, cut && e.value.level != denied
+			e.state, e.truncated = final, cut && e.value.truth != denied
 		}
 	}
 	m.provisional = waiting
-	if head.value.level == conditional || head.value.level == failed {
+	if head.value.truth == conditional || head.value.truth == failed {
 		head.truncated, m.truncated = cut, cut
 	}
 }

@@ -26,11 +26,11 @@ func (w *walk) abortForSolver(at int32) value {
 		path = append(path, w.nameOf(atom{e.program, e.node}))
 	}
 	w.cycle = w.fail(&NegativeCycleError{path})
-	return value{level: aborted}
+	return value{truth: aborted}
 }
 
 // solve evaluates a program on an object.
-func (w *walk) solve(program int32, n store.Node) value {
+func (w *walk) solve(program int32, n store.ObjectID) value {
 	s := &solver{}
 	w.solver = s
 	w.memo.reset()
@@ -40,13 +40,13 @@ func (w *walk) solve(program int32, n store.Node) value {
 		for _, high := range []bool{false, true} {
 			rose, ok := w.round(high)
 			if !ok {
-				return value{level: aborted}
+				return value{truth: aborted}
 			}
 			changed = changed || rose
 		}
 	}
 	low, high := s.lows[0], s.highs[0]
-	if low.level != high.level {
+	if low.truth != high.truth {
 		return w.cycle
 	}
 	low.missing, low.limit = low.missing|high.missing, low.limit || high.limit
@@ -54,7 +54,7 @@ func (w *walk) solve(program int32, n store.Node) value {
 }
 
 // answerFor answers a call from the tables, and adds an entry if it is new.
-func (w *walk) answerFor(program int32, n store.Node) value {
+func (w *walk) answerFor(program int32, n store.ObjectID) value {
 	s, m := w.solver, &w.memo
 	if _, ok := m.table.find(program, n); !ok {
 		if w.depth > w.limits.Depth {
@@ -62,7 +62,7 @@ func (w *walk) answerFor(program int32, n store.Node) value {
 		}
 		at, _ := m.entry(program, n)
 		m.entries[at].depth = int32(w.depth)
-		s.lows, s.highs = append(s.lows, value{level: denied}), append(s.highs, value{level: allowed})
+		s.lows, s.highs = append(s.lows, value{truth: denied}), append(s.highs, value{truth: allowed})
 	}
 	at, _ := m.entry(program, n)
 	switch {
@@ -81,7 +81,7 @@ func (w *walk) round(high bool) (changed, ok bool) {
 	s.high = high
 	before := len(m.entries)
 	for i := range m.entries {
-		m.entries[i].value = value{level: denied}
+		m.entries[i].value = value{truth: denied}
 	}
 	for rising := true; rising; {
 		rising = false
@@ -93,7 +93,7 @@ func (w *walk) round(high bool) (changed, ok bool) {
 			w.steps++
 			w.depth = int(e.depth)
 			v := w.eval(w.g.programs[e.program].body, e.node)
-			if v.level == aborted {
+			if v.truth == aborted {
 				return false, false
 			}
 			v = or(e.value, v)
@@ -107,7 +107,7 @@ func (w *walk) round(high bool) (changed, ok bool) {
 	}
 	changed = len(m.entries) > before
 	for i := range m.entries {
-		changed = changed || bounds[i].level != m.entries[i].value.level
+		changed = changed || bounds[i].truth != m.entries[i].value.truth
 		bounds[i] = m.entries[i].value
 	}
 	return changed, true
@@ -115,23 +115,23 @@ func (w *walk) round(high bool) (changed, ok bool) {
 
 // negate returns the current bound of "not rewrite i": the smallest or largest negation of
 // the values between the bounds of i.
-func (s *solver) negate(w *walk, i int32, n store.Node) value {
+func (s *solver) negate(w *walk, i int32, n store.ObjectID) value {
 	fixed, high := s.fixed, s.high
 	s.fixed, s.high = true, false
 	low := w.eval(i, n)
 	s.high = true
 	top := w.eval(i, n)
 	s.fixed, s.high = fixed, high
-	if low.level == aborted || top.level == aborted {
-		return value{level: aborted}
+	if low.truth == aborted || top.truth == aborted {
+		return value{truth: aborted}
 	}
 	out := not(low)
-	for l := low.level + 1; l <= top.level; l++ {
+	for l := low.truth + 1; l <= top.truth; l++ {
 		v := top
-		if l != top.level {
+		if l != top.truth {
 			v = value{l, w.cycle.cause, low.missing | top.missing, low.limit || top.limit}
 		}
-		if v = not(v); high == (v.level > out.level) && v.level != out.level {
+		if v = not(v); high == (v.truth > out.truth) && v.truth != out.truth {
 			out = v
 		}
 	}

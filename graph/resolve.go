@@ -61,19 +61,19 @@ type Scheduler interface {
 
 // ResolvedSubject is a subject with numbers instead of names.
 type ResolvedSubject struct {
-	Type    int32      // index of the type in the graph
-	Program int32      // of a userset, -1 = the subject itself
-	Node    store.Node // 0 = no tuple names it, and it is not the object
+	Type    int32          // index of the type in the graph
+	Program int32          // of a userset, -1 = the subject itself
+	ID      store.ObjectID // 0 = no tuple names it, and it is not the object
 
-	wildcardNode store.Node // the wildcard of the type; 0 = no tuple names it
+	wildcardNode store.ObjectID // the wildcard of the type; 0 = no tuple names it
 }
 
 // named returns the node by which tuples of shape sh name s.
-func (s *ResolvedSubject) named(sh *shape) store.Node {
+func (s *ResolvedSubject) named(sh *shape) store.ObjectID {
 	if sh.form == wildcard {
 		return s.wildcardNode
 	}
-	return s.Node
+	return s.ID
 }
 
 // isBefore defines the order of subjects.
@@ -81,7 +81,7 @@ func (s *ResolvedSubject) isBefore(o *ResolvedSubject) bool {
 	if s.Type != o.Type {
 		return s.Type < o.Type
 	}
-	return s.Program < o.Program || s.Program == o.Program && s.Node < o.Node
+	return s.Program < o.Program || s.Program == o.Program && s.ID < o.ID
 }
 
 // maxInline is the number of subjects that a Resolved holds without an allocation.
@@ -91,7 +91,7 @@ const maxInline = 6
 // views of one generation.
 type Resolved struct {
 	Program   int32 // which relation or permission
-	Object    store.Node
+	Object    store.ObjectID
 	n         int32 // of few
 	isSpilled bool  // many, contextual or locals is set
 	inline    [maxInline]ResolvedSubject
@@ -119,20 +119,20 @@ func (r *Resolved) Subjects() []ResolvedSubject {
 func (r *Resolved) IsStored() bool { return !r.isSpilled || r.locals.n == 0 && r.contextual == nil }
 
 // local returns the local node of o.
-func (r *Resolved) local(o tuple.Object) store.Node {
+func (r *Resolved) local(o tuple.Object) store.ObjectID {
 	r.isSpilled = true
 	return r.locals.node(o)
 }
 
 // node returns the node of o, a local one if no stored tuple names o. A name that has become
 // local stays local, because a writer may add it at any time, and a name must have one node.
-func (r *Resolved) node(v store.View, sym store.Sym, o tuple.Object) store.Node {
+func (r *Resolved) node(v store.View, sym store.Sym, o tuple.Object) store.ObjectID {
 	if r.isSpilled {
 		if n := r.locals.find(o); n != 0 {
 			return n
 		}
 	}
-	if n := v.Node(sym, o.ID); n != 0 {
+	if n := v.FindObject(sym, o.ID); n != 0 {
 		return n
 	}
 	return r.local(o)
@@ -141,10 +141,10 @@ func (r *Resolved) node(v store.View, sym store.Sym, o tuple.Object) store.Node 
 // Resolve turns names into numbers. The error is a *schema.UnknownError, a *tuple.FieldError, a
 // *ContextualError or a *LimitError.
 func (g *Graph) Resolve(v store.View, q *Question) (r Resolved, err error) {
-	var keys [1 + maxInline]store.NodeKey
-	var nodes [1 + maxInline]store.Node
+	var keys [1 + maxInline]store.ObjectKey
+	var nodes [1 + maxInline]store.ObjectID
 	n := g.seek(&v, q, &r, keys[:])
-	v.Nodes(keys[:n], nodes[:n])
+	v.FindObjects(keys[:n], nodes[:n])
 	if n == 0 || !g.finishResolve(&v, q, &r, nodes[:n]) {
 		r, err = g.resolve(v, q)
 	}
@@ -171,8 +171,8 @@ func (r *Resolved) Limits() Limits { return r.limits }
 // their number.
 func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs []error) int {
 	var (
-		keys  [resolveBatch]store.NodeKey
-		nodes [resolveBatch]store.Node
+		keys  [resolveBatch]store.ObjectKey
+		nodes [resolveBatch]store.ObjectID
 		ends  [resolveBatch / 2]int // by question: the end of its keys
 		used  int
 		n     int
@@ -182,7 +182,7 @@ func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs 
 		ends[n] = used
 		n++
 	}
-	v.Nodes(keys[:used], nodes[:used])
+	v.FindObjects(keys[:used], nodes[:used])
 	begin := 0
 	for i, end := range ends[:n] {
 		if errs[i] = nil; begin == end || !g.finishResolve(v, &qs[i], &out[i], nodes[begin:end]) {
@@ -197,7 +197,7 @@ func (g *Graph) resolveChunk(v *store.View, qs []Question, out []Resolved, errs 
 // tuples, and types and relations that the schema has. It returns the number of keys: of the
 // object, then of the subjects. For other questions it returns 0, and resolve takes over. r is
 // a zero value or an earlier question.
-func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.NodeKey) int {
+func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.ObjectKey) int {
 	n := len(q.Subjects)
 	if n == 0 || n > min(maxInline, len(keys)-1) || len(q.Contextual) > 0 || q.Object.ID == tuple.Wildcard {
 		return 0
@@ -240,7 +240,7 @@ func (g *Graph) seek(v *store.View, q *Question, r *Resolved, keys []store.NodeK
 // object is not stored. Then the object may be one of the subjects, and the question needs
 // local nodes. A subject that is not stored gets node 0: it is not the object, and no tuple
 // names it.
-func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, nodes []store.Node) bool {
+func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, nodes []store.ObjectID) bool {
 	if nodes[0] == 0 {
 		return false
 	}
@@ -248,7 +248,7 @@ func (g *Graph) finishResolve(v *store.View, q *Question, r *Resolved, nodes []s
 	all, inOrder := r.inline[:r.n], true
 	for i := range all {
 		s := &all[i]
-		if s.Node = nodes[1+i]; s.Node == 0 && (q.Subjects[i].Relation == tuple.Plain || !tuple.ValidID(q.Subjects[i].ID)) {
+		if s.ID = nodes[1+i]; s.ID == 0 && (q.Subjects[i].Relation == tuple.Plain || !tuple.ValidID(q.Subjects[i].ID)) {
 			return false
 		}
 		if s.Program < 0 && g.types[s.Type].wildcards {
@@ -282,7 +282,7 @@ func (g *Graph) resolveObject(v store.View, q *Question, r *Resolved) error {
 	if err != nil {
 		return err
 	}
-	if r.Object = v.Node(g.types[typ].sym, q.Object.ID); r.Object == 0 || q.Object.ID == tuple.Wildcard {
+	if r.Object = v.FindObject(g.types[typ].sym, q.Object.ID); r.Object == 0 || q.Object.ID == tuple.Wildcard {
 		if err := q.Object.Validate("object"); err != nil {
 			return err
 		}
@@ -328,7 +328,7 @@ func (g *Graph) resolveSubject(v store.View, s *tuple.Subject, r *Resolved) (Res
 	if err != nil {
 		return out, err
 	}
-	if out.Node = r.node(v, g.types[out.Type].sym, s.Object()); isLocal(out.Node) {
+	if out.ID = r.node(v, g.types[out.Type].sym, s.Object()); isLocal(out.ID) {
 		if err := s.Validate("subject"); err != nil {
 			return out, err
 		}
@@ -355,7 +355,7 @@ func (g *Graph) resolveKind(typ, relation string) (ResolvedSubject, error) {
 }
 
 // wildcardNode returns the node of the type's wildcard, 0 if no tuple names it.
-func (g *Graph) wildcardNode(v store.View, typ int32, r *Resolved) store.Node {
+func (g *Graph) wildcardNode(v store.View, typ int32, r *Resolved) store.ObjectID {
 	t := &g.types[typ]
 	switch {
 	case !t.wildcards:
@@ -363,7 +363,7 @@ func (g *Graph) wildcardNode(v store.View, typ int32, r *Resolved) store.Node {
 	case r.contextual != nil:
 		return r.node(v, t.sym, tuple.Object{Type: t.name, ID: tuple.Wildcard})
 	}
-	return v.Node(t.sym, tuple.Wildcard)
+	return v.FindObject(t.sym, tuple.Wildcard)
 }
 
 // addSubject inserts s in order, unless it is a duplicate.

@@ -79,8 +79,8 @@ func unnamed(r Resolved) Resolved {
 	subjects := slices.Clone(r.Subjects())
 	out := Resolved{Program: r.Program, Object: r.Object, Context: r.Context, Now: r.Now, limits: r.limits}
 	for _, s := range subjects {
-		if isLocal(s.Node) {
-			s.Node = 0
+		if isLocal(s.ID) {
+			s.ID = 0
 		}
 		out.addSubject(s)
 	}

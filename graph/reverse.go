@@ -25,7 +25,7 @@ type reverseSearch struct {
 	scheduler  Scheduler // of the question; nil = none
 	walk       *walk
 	program    int32
-	object     store.Node
+	object     store.ObjectID
 	more       func() (struct{}, bool) // continues until the next pause; nil = not started
 	stop       func()
 	isDone     bool
@@ -34,7 +34,7 @@ type reverseSearch struct {
 }
 
 // begin lets the walk's question have a reverse search.
-func (s *reverseSearch) begin(w *walk, program int32, object store.Node) {
+func (s *reverseSearch) begin(w *walk, program int32, object store.ObjectID) {
 	s.scheduler, s.walk, s.program, s.object, s.isDone = w.scheduler, w, program, object, false
 	w.scheduler = s
 }
@@ -64,7 +64,7 @@ func (s *reverseSearch) Pause(ctx context.Context) error {
 	} else if ctx.Err() != nil {
 		return ctx.Err()
 	}
-	if s.isDone || s.walk.reads < expensiveWalk || s.walk.cycle.level == failed {
+	if s.isDone || s.walk.reads < expensiveWalk || s.walk.cycle.truth == failed {
 		return nil
 	}
 	return s.next()

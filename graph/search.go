@@ -31,7 +31,7 @@ type search struct {
 // visit is a search to be made on an object.
 type visit struct {
 	search int32
-	node   store.Node
+	node   store.ObjectID
 	depth  int32
 }
 
@@ -103,12 +103,12 @@ func (w *walk) maySearch() bool {
 
 // search decides a program that has a search. It declines, with ok = false, where a subject
 // is in too many groups.
-func (w *walk) search(s int32, n store.Node) (out value, ok bool) {
+func (w *walk) search(s int32, n store.ObjectID) (out value, ok bool) {
 	if faulty.SearchDenies && rand.Uint32()%10_000 == 0 {
-		return value{level: denied}, true
+		return value{truth: denied}, true
 	}
 	depth, q := w.depth, &w.shortcut.visits
-	out = value{level: denied}
+	out = value{truth: denied}
 	q.reset()
 	q.add(visit{s, n, int32(depth)})
 	for i := 0; i < len(q.list) && !out.isSettled(); i++ {
@@ -135,7 +135,7 @@ func (w *walk) search(s int32, n store.Node) (out value, ok bool) {
 // searchObject looks for the subjects in the tuples of an object, and adds the objects to which they
 // lead to the visits. Its ok is that of search.
 func (w *walk) searchObject(at visit) (out value, ok bool) {
-	s, out := &w.g.searches[at.search], value{level: denied}
+	s, out := &w.g.searches[at.search], value{truth: denied}
 	if isLocal(at.node) {
 		return out, true
 	}
@@ -160,11 +160,11 @@ func (w *walk) searchObject(at visit) (out value, ok bool) {
 			}
 		}
 		if r.next >= 0 && w.anyKind(w.g.searches[r.next].reach) && !w.enqueueRow(rows, sh, visit{r.next, 0, at.depth + 1}) {
-			return value{level: aborted}, true
+			return value{truth: aborted}, true
 		}
 	}
 	if !w.chargeReads(rows.Lookups()) {
-		return value{level: aborted}, true
+		return value{truth: aborted}, true
 	}
 	return out, true
 }
@@ -197,14 +197,14 @@ func (w *walk) targetGroups(families []int32) bool {
 // evalHit returns the value of the tuples of object n and shape sh, of which one names a node
 // that is a target. plain says that this tuple has neither caveat nor expiry. If it does not
 // decide by itself, all tuples that could count are looked up.
-func (w *walk) evalHit(n store.Node, sh *shape, found store.Node, plain bool) value {
+func (w *walk) evalHit(n store.ObjectID, sh *shape, found store.ObjectID, plain bool) value {
 	if plain && sh.bare && w.isTarget(sh, found) {
-		return value{level: allowed}
+		return value{truth: allowed}
 	}
 	if sh.form != userset {
 		return w.probeShape(n, sh)
 	}
-	out := value{level: denied}
+	out := value{truth: denied}
 	c, _ := w.groupsOf(sh.program)
 	for _, m := range w.groups.all[c.from:c.to] {
 		if m.program != sh.program {
@@ -219,7 +219,7 @@ func (w *walk) evalHit(n store.Node, sh *shape, found store.Node, plain bool) va
 
 // isTarget reports whether m, which a tuple of shape sh names, is a subject or a group that
 // contains one.
-func (w *walk) isTarget(sh *shape, m store.Node) bool {
+func (w *walk) isTarget(sh *shape, m store.ObjectID) bool {
 	if sh.form == userset {
 		c, _ := w.groupsOf(sh.program)
 		return w.isIn(c.from, sh.program, m)
@@ -244,11 +244,11 @@ func (w *walk) enqueueRow(rows *store.Rows, sh *shape, to visit) bool {
 		return true
 	}
 	for it := rows.Iter(); w.step(&it); {
-		f := it.Fact()
+		f := it.Version()
 		if !w.chargeRead() {
 			return false
 		}
-		if v, visible := w.evalTuple(sh, &f); visible && v.level == allowed {
+		if v, visible := w.evalTuple(sh, &f); visible && v.truth == allowed {
 			to.node = f.Subject
 			w.shortcut.visits.add(to)
 		}

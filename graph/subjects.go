@@ -90,8 +90,8 @@ func (w *walk) targetSubjects() {
 	for i := range w.subjects {
 		s := &w.subjects[i]
 		t := &w.g.types[s.Type]
-		if t.kind >= 0 && s.Node != 0 && !isLocal(s.Node) {
-			w.shortcut.targets.Add(t.kind, s.Node, w.view.SubjectMask(s.Node))
+		if t.kind >= 0 && s.ID != 0 && !isLocal(s.ID) {
+			w.shortcut.targets.Add(t.kind, s.ID, w.view.SubjectMask(s.ID))
 		}
 		if s.wildcardNode != 0 && !isLocal(s.wildcardNode) {
 			w.shortcut.targets.Add(t.wildcardKind, s.wildcardNode, w.view.SubjectMask(s.wildcardNode))

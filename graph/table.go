@@ -14,7 +14,7 @@ type slot struct {
 	epoch   uint32
 	number  int32
 	program int32
-	node    store.Node
+	node    store.ObjectID
 }
 
 func (t *table) reset() {
@@ -26,13 +26,13 @@ func (t *table) reset() {
 }
 
 // find returns the number of a pair. It reports false if there is none.
-func (t *table) find(program int32, n store.Node) (number int32, ok bool) {
+func (t *table) find(program int32, n store.ObjectID) (number int32, ok bool) {
 	s := t.slot(program, n)
 	return s.number, s.epoch == t.epoch
 }
 
 // add returns the number of a pair, a new one if necessary.
-func (t *table) add(program int32, n store.Node) (number int32, isNew bool) {
+func (t *table) add(program int32, n store.ObjectID) (number int32, isNew bool) {
 	s := t.slot(program, n)
 	if s.epoch == t.epoch {
 		return s.number, false
@@ -53,7 +53,7 @@ func (t *table) add(program int32, n store.Node) (number int32, isNew bool) {
 }
 
 // slot returns the slot of a pair, or the empty one where it belongs.
-func (t *table) slot(program int32, n store.Node) *slot {
+func (t *table) slot(program int32, n store.ObjectID) *slot {
 	mask := uint64(len(t.slots) - 1)
 	hash := (uint64(uint32(program))<<32 | uint64(n)) * 0x9e3779b97f4a7c15 >> 32
 	for i := hash & mask; ; i = (i + 1) & mask {

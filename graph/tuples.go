@@ -4,9 +4,9 @@ import "github.com/pemba-authz/pemba/store"
 
 // find returns the value of the tuple (n, shape, subject), denied if there is none that the
 // question can see.
-func (w *walk) find(n store.Node, sh *shape, subject store.Node) value {
+func (w *walk) find(n store.ObjectID, sh *shape, subject store.ObjectID) value {
 	if !w.chargeRead() {
-		return value{level: aborted}
+		return value{truth: aborted}
 	}
 	if w.contextual != nil {
 		if f := w.contextual.find(n, sh.id, subject); f != nil {
@@ -15,14 +15,14 @@ func (w *walk) find(n store.Node, sh *shape, subject store.Node) value {
 		}
 	}
 	if subject == 0 || isLocal(n) || isLocal(subject) {
-		return value{level: denied}
+		return value{truth: denied}
 	}
 	f, ok, passed := w.view.FindCounted(n, sh.id, subject)
 	if passed > 0 && !w.skip(passed) {
-		return value{level: aborted}
+		return value{truth: aborted}
 	}
 	if !ok {
-		return value{level: denied}
+		return value{truth: denied}
 	}
 	v, _ := w.evalTuple(sh, &f)
 	return v
@@ -37,8 +37,8 @@ func (w *walk) shapesOf(s *ResolvedSubject) store.ShapeMask {
 		return every
 	}
 	var mask store.ShapeMask
-	if s.Node != 0 && !isLocal(s.Node) {
-		mask = w.view.SubjectMask(s.Node)
+	if s.ID != 0 && !isLocal(s.ID) {
+		mask = w.view.SubjectMask(s.ID)
 	}
 	if s.wildcardNode != 0 && !isLocal(s.wildcardNode) {
 		mask |= w.view.SubjectMask(s.wildcardNode)
@@ -47,22 +47,22 @@ func (w *walk) shapesOf(s *ResolvedSubject) store.ShapeMask {
 }
 
 // isAbsent reports whether it is known without a read that object n has no tuple of shape sh.
-func (w *walk) isAbsent(n store.Node, sh *shape) bool {
+func (w *walk) isAbsent(n store.ObjectID, sh *shape) bool {
 	return w.contextual == nil && (isLocal(n) || !w.view.MayHave(n, sh.id))
 }
 
 // row iterates over the visible tuples of one object and shape, contextual ones first.
 type row struct {
-	subject store.Node
+	subject store.ObjectID
 	value   value // of the tuple itself; aborted = the question has ended
 
 	shape      *shape
-	object     store.Node
+	object     store.ObjectID
 	contextual []contextualTuple
 	stored     store.Iter
 }
 
-func (w *walk) row(n store.Node, sh *shape) row {
+func (w *walk) row(n store.ObjectID, sh *shape) row {
 	r := row{shape: sh, object: n}
 	if w.contextual != nil {
 		r.contextual = w.contextual.row(n, sh.id)
@@ -87,7 +87,7 @@ func (w *walk) next(r *row) bool {
 			r.subject = f.subject
 			r.value, visible = w.evalContextual(r.shape, f)
 		case w.step(&r.stored):
-			f := r.stored.Fact()
+			f := r.stored.Version()
 			if w.contextual != nil && w.contextual.find(r.object, r.shape.id, f.Subject) != nil {
 				continue
 			}
@@ -97,7 +97,7 @@ func (w *walk) next(r *row) bool {
 			return false
 		}
 		if w.err != nil || !w.chargeRead() {
-			r.value, r.contextual, r.stored = value{level: aborted}, nil, store.Iter{}
+			r.value, r.contextual, r.stored = value{truth: aborted}, nil, store.Iter{}
 			return true
 		}
 		if visible {
@@ -108,7 +108,7 @@ func (w *walk) next(r *row) bool {
 
 // evalTuple returns the value of a stored tuple by itself, and whether the question can see
 // it: the schema must allow its traits, and it must not have expired.
-func (w *walk) evalTuple(sh *shape, f *store.Fact) (v value, visible bool) {
+func (w *walk) evalTuple(sh *shape, f *store.TupleVersion) (v value, visible bool) {
 	switch {
 	case f.Caveat != 0:
 		return w.evalTupleCaveat(sh, f)
@@ -118,12 +118,12 @@ func (w *walk) evalTuple(sh *shape, f *store.Fact) (v value, visible bool) {
 		visible = sh.expiring && w.isUnexpired(f.Expires)
 	}
 	if visible {
-		v.level = allowed
+		v.truth = allowed
 	}
 	return v, visible
 }
 
-func (w *walk) evalTupleCaveat(sh *shape, f *store.Fact) (value, bool) {
+func (w *walk) evalTupleCaveat(sh *shape, f *store.TupleVersion) (value, bool) {
 	name, context := w.view.Caveat(f.Caveat)
 	for i := range sh.caveats {
 		t := &sh.caveats[i]
@@ -154,7 +154,7 @@ func (w *walk) evalContextual(sh *shape, f *contextualTuple) (value, bool) {
 		return value{}, false
 	}
 	if f.trait == nil {
-		return value{level: allowed}, true
+		return value{truth: allowed}, true
 	}
 	return w.evalCaveat(f.trait, f.context, sh, f.object, f.subject), true
 }

@@ -56,11 +56,11 @@ func (w *walk) begin(ctx context.Context, g *Graph, v *store.View, r *Resolved) 
 // allowed, an intersection or exclusion at denied; nothing else may be skipped, so that the
 // decision does not depend on the order of the branches. Branches that cannot reach any of the
 // subjects are denied without reading tuples.
-func (w *walk) eval(i int32, n store.Node) value {
+func (w *walk) eval(i int32, n store.ObjectID) value {
 	r := w.g.rewrites[i]
 	switch r.op {
 	case opNil:
-		return value{level: denied}
+		return value{truth: denied}
 	case opSelf:
 		return w.self(r.from, n)
 	case opMember:
@@ -85,8 +85,8 @@ func (w *walk) eval(i int32, n store.Node) value {
 	panic("graph: eval does not handle an opcode")
 }
 
-func (w *walk) union(at span, n store.Node) value {
-	out := value{level: denied}
+func (w *walk) union(at span, n store.ObjectID) value {
+	out := value{truth: denied}
 	for _, k := range w.g.children[at.from:at.to] {
 		if !w.reaches(k) {
 			continue
@@ -98,16 +98,16 @@ func (w *walk) union(at span, n store.Node) value {
 	return out
 }
 
-func (w *walk) intersection(at span, n store.Node) value {
+func (w *walk) intersection(at span, n store.ObjectID) value {
 	children := w.g.children[at.from:at.to]
 	for _, k := range children {
 		if !w.reaches(k) {
-			return value{level: denied}
+			return value{truth: denied}
 		}
 	}
-	out := value{level: allowed}
+	out := value{truth: allowed}
 	for _, k := range children {
-		if out = and(out, w.eval(k, n)); out.level == denied || out.level == aborted {
+		if out = and(out, w.eval(k, n)); out.truth == denied || out.truth == aborted {
 			return out
 		}
 	}
@@ -115,15 +115,15 @@ func (w *walk) intersection(at span, n store.Node) value {
 }
 
 // exclusion evaluates "base and not minus".
-func (w *walk) exclusion(base, minus int32, n store.Node) value {
+func (w *walk) exclusion(base, minus int32, n store.ObjectID) value {
 	if !w.reaches(minus) {
 		return w.eval(base, n)
 	}
 	if !w.reaches(base) {
-		return value{level: denied}
+		return value{truth: denied}
 	}
 	out := w.eval(base, n)
-	if out.level == denied || out.level == aborted {
+	if out.truth == denied || out.truth == aborted {
 		return out
 	}
 	return and(out, w.negate(minus, n))
@@ -131,7 +131,7 @@ func (w *walk) exclusion(base, minus int32, n store.Node) value {
 
 // negate evaluates "not rewrite i". It must not use entries in progress outside of it,
 // because their values may still rise.
-func (w *walk) negate(i int32, n store.Node) value {
+func (w *walk) negate(i int32, n store.ObjectID) value {
 	if w.solver != nil {
 		return w.solver.negate(w, i, n)
 	}
@@ -142,30 +142,30 @@ func (w *walk) negate(i int32, n store.Node) value {
 }
 
 // self allows the object itself.
-func (w *walk) self(typ int32, n store.Node) value {
+func (w *walk) self(typ int32, n store.ObjectID) value {
 	for i := range w.subjects {
-		if s := &w.subjects[i]; s.Program < 0 && s.Type == typ && s.Node == n {
-			return value{level: allowed}
+		if s := &w.subjects[i]; s.Program < 0 && s.Type == typ && s.ID == n {
+			return value{truth: allowed}
 		}
 	}
-	return value{level: denied}
+	return value{truth: denied}
 }
 
 // member allows the userset n#program itself: a userset is a member of itself.
-func (w *walk) member(program int32, n store.Node) value {
+func (w *walk) member(program int32, n store.ObjectID) value {
 	if w.usersets {
 		for i := range w.subjects {
-			if s := &w.subjects[i]; s.Program == program && s.Node == n {
-				return value{level: allowed}
+			if s := &w.subjects[i]; s.Program == program && s.ID == n {
+				return value{truth: allowed}
 			}
 		}
 	}
-	return value{level: denied}
+	return value{truth: denied}
 }
 
 // probe allows the subjects that tuples of n name, directly or by a wildcard.
-func (w *walk) probe(shapes span, n store.Node) value {
-	out := value{level: denied}
+func (w *walk) probe(shapes span, n store.ObjectID) value {
+	out := value{truth: denied}
 	for i := shapes.from; i < shapes.to; i++ {
 		sh := &w.g.shapes[i]
 		if w.isAbsent(n, sh) {
@@ -178,8 +178,8 @@ func (w *walk) probe(shapes span, n store.Node) value {
 	return out
 }
 
-func (w *walk) probeShape(n store.Node, sh *shape) value {
-	out := value{level: denied}
+func (w *walk) probeShape(n store.ObjectID, sh *shape) value {
+	out := value{truth: denied}
 	w.readMasks()
 	for j := range w.subjects {
 		s := &w.subjects[j]
@@ -194,8 +194,8 @@ func (w *walk) probeShape(n store.Node, sh *shape) value {
 }
 
 // members allows the members of the usersets that tuples of n name.
-func (w *walk) members(shapes span, n store.Node) value {
-	out := value{level: denied}
+func (w *walk) members(shapes span, n store.ObjectID) value {
+	out := value{truth: denied}
 	for i := shapes.from; i < shapes.to; i++ {
 		sh := &w.g.shapes[i]
 		if w.isAbsent(n, sh) {
@@ -223,15 +223,15 @@ func (w *walk) members(shapes span, n store.Node) value {
 }
 
 // named allows subjects that are usersets and that tuples of n name.
-func (w *walk) named(sh *shape, n store.Node) value {
-	out := value{level: denied}
+func (w *walk) named(sh *shape, n store.ObjectID) value {
+	out := value{truth: denied}
 	if !w.usersets {
 		return out
 	}
 	w.readMasks()
 	for i := range w.subjects {
 		if s := &w.subjects[i]; s.Program == sh.program && w.masks[i].Has(sh.id) {
-			if out = or(out, w.find(n, sh, s.Node)); out.isSettled() {
+			if out = or(out, w.find(n, sh, s.ID)); out.isSettled() {
 				return out
 			}
 		}
@@ -240,8 +240,8 @@ func (w *walk) named(sh *shape, n store.Node) value {
 }
 
 // arrow allows subjects that have the target on any object of the tupleset.
-func (w *walk) arrow(hops span, n store.Node) value {
-	out := value{level: denied}
+func (w *walk) arrow(hops span, n store.ObjectID) value {
+	out := value{truth: denied}
 	for _, h := range w.g.hops[hops.from:hops.to] {
 		if h.target < 0 || !w.canGrant(h.target) || w.isAbsent(n, &w.g.shapes[h.shape]) {
 			continue
@@ -258,29 +258,29 @@ func (w *walk) arrow(hops span, n store.Node) value {
 // all allows subjects that have the target on every object of the tupleset, which must not be
 // empty. A further tuple can take access away, so a cycle must not pass through it, as with
 // the right side of an exclusion.
-func (w *walk) all(hops span, n store.Node) value {
-	out, some := value{level: allowed}, false
+func (w *walk) all(hops span, n store.ObjectID) value {
+	out, some := value{truth: allowed}, false
 	for _, h := range w.g.hops[hops.from:hops.to] {
 		for row := w.row(n, &w.g.shapes[h.shape]); w.next(&row); {
 			some = true
 			out = and(out, row.value)
-			if out.level != denied && out.level != aborted {
+			if out.truth != denied && out.truth != aborted {
 				out = and(out, w.allTarget(h.target, row.subject))
 			}
-			if out.level == denied || out.level == aborted {
+			if out.truth == denied || out.truth == aborted {
 				return out
 			}
 		}
 	}
 	if !some {
-		return value{level: denied}
+		return value{truth: denied}
 	}
 	return out
 }
 
-func (w *walk) allTarget(target int32, n store.Node) value {
+func (w *walk) allTarget(target int32, n store.ObjectID) value {
 	if target < 0 || !w.canGrant(target) {
-		return value{level: denied}
+		return value{truth: denied}
 	}
 	if s := w.solver; s != nil {
 		fixed := s.fixed
@@ -298,14 +298,14 @@ func (w *walk) allTarget(target int32, n store.Node) value {
 // evalTarget evaluates a program on the object that row is at. The caveat of the tuple must hold
 // as well.
 func (w *walk) evalTarget(row *row, program int32) value {
-	if row.value.level == denied || row.value.level == aborted {
+	if row.value.truth == denied || row.value.truth == aborted {
 		return row.value
 	}
 	return and(row.value, w.follow(program, row.subject))
 }
 
 // follow evaluates a program on another object, one level deeper.
-func (w *walk) follow(program int32, n store.Node) value {
+func (w *walk) follow(program int32, n store.ObjectID) value {
 	w.depth++
 	v := w.call(program, n)
 	w.depth--
@@ -317,13 +317,13 @@ func (w *walk) follow(program int32, n store.Node) value {
 const maxNested = 2000
 
 // call evaluates a program on object n.
-func (w *walk) call(program int32, n store.Node) value {
-	if w.member(program, n).level == allowed {
-		return value{level: allowed}
+func (w *walk) call(program int32, n store.ObjectID) value {
+	if w.member(program, n).truth == allowed {
+		return value{truth: allowed}
 	}
 	p := &w.g.programs[program]
 	if !w.reaches(p.body) {
-		return value{level: denied}
+		return value{truth: denied}
 	}
 	if p.leaf {
 		if w.depth > w.limits.Depth {

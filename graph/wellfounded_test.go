@@ -150,7 +150,7 @@ func (m *model) expr(o tuple.Object, e schema.Expr, in, against atoms) bool {
 }
 
 // decide returns for each atom allowed, denied, or failed: neither.
-func (m *model) decide(yield func(o tuple.Object, relation string, want level)) {
+func (m *model) decide(yield func(o tuple.Object, relation string, want truth)) {
 	certain, possible := atoms{}, m.follows(atoms{})
 	for {
 		next := m.follows(possible)
@@ -254,7 +254,7 @@ func TestCheck_AgreesWithTheWellFoundedModel(t *testing.T) {
 	if testing.Short() || racing {
 		worlds = 200
 	}
-	asked := map[level]int{}
+	asked := map[truth]int{}
 	for seed := range worlds {
 		r := rand.New(rand.NewPCG(uint64(seed), 1))
 		schema, nodes := randomSchema(r), 2+r.IntN(4)
@@ -277,11 +277,11 @@ func TestCheck_AgreesWithTheWellFoundedModel(t *testing.T) {
 				}
 				return hasBit(w.graph.rewriteRow(w.graph.programs[p].body), kind)
 			}
-			m.decide(func(o tuple.Object, relation string, want level) {
+			m.decide(func(o tuple.Object, relation string, want truth) {
 				asked[want]++
 				a, err := w.ask(&Question{Object: o, Permission: relation, Subjects: []tuple.Subject{s}})
 				var cycle *NegativeCycleError
-				got := map[Decision]level{Denied: denied, Allowed: allowed}[a.Decision]
+				got := map[Decision]truth{Denied: denied, Allowed: allowed}[a.Decision]
 				if errors.As(err, &cycle) {
 					got = failed
 				} else if err != nil {

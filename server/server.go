@@ -214,7 +214,7 @@ func (s *Server) listen() (net.Listener, error) {
 func (s *Server) openNode(ctx context.Context, listener net.Listener, m *monitor) (*cluster.Node, error) {
 	o := &s.config
 	c := cluster.Config{
-		NodeID: o.NodeID, DataDir: o.DataDir, HorizonWindow: o.HistoryRetention, MemoryLimit: o.MemoryLimit,
+		NodeID: o.NodeID, DataDir: o.DataDir, HistoryRetention: o.HistoryRetention, MemoryLimit: o.MemoryLimit,
 		AuditKeep: o.AuditKeep, AuditSize: o.AuditSize,
 		Version: o.Version, MaxDepth: o.MaxDepth, RoleCatalogue: catalogue.Number, Logger: s.log,
 		CheckBootstrap: o.checkBootstrap(), Restores: o.restores(), OnSync: m.observeSync,

@@ -325,7 +325,7 @@ func (g *generation) newestOf(t tuple.Tuple) uint32 {
 }
 
 // parts returns the interned parts of t's key; unknown parts are 0.
-func (g *generation) parts(t tuple.Tuple) (object Node, shape ShapeID, subject Node) {
+func (g *generation) parts(t tuple.Tuple) (object ObjectID, shape ShapeID, subject ObjectID) {
 	y := g.syms
 	if t.Subject.Relation != "" && y.Lookup(t.Subject.Relation) == 0 {
 		return 0, 0, 0 // an unknown relation must not be mistaken for "no relation"

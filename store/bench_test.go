@@ -44,11 +44,11 @@ func BenchmarkView_Find(b *testing.B) {
 	v := must[View](b)(s.View("default", 0))
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
-	var objects, subjects [1024]Node
+	var objects, subjects [1024]ObjectID
 	for i := range objects {
 		t := nth(2*(i*37%5000)*10 + 3)
-		objects[i] = v.Node(y.Lookup("doc"), t.Object.ID)
-		subjects[i] = v.Node(y.Lookup("user"), t.Subject.ID)
+		objects[i] = v.FindObject(y.Lookup("doc"), t.Object.ID)
+		subjects[i] = v.FindObject(y.Lookup("user"), t.Subject.ID)
 	}
 	b.ReportAllocs()
 	found := 0
@@ -72,7 +72,7 @@ func BenchmarkView_Node(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for i := 0; b.Loop(); i++ {
-		v.Node(typ, ids[i&1023])
+		v.FindObject(typ, ids[i&1023])
 	}
 }
 
@@ -81,11 +81,11 @@ func BenchmarkView_Forward(b *testing.B) {
 	v := must[View](b)(s.View("default", 0))
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("parent"), y.Lookup("folder"), 0})
-	object := v.Node(y.Lookup("doc"), "doc-77")
+	object := v.FindObject(y.Lookup("doc"), "doc-77")
 	b.ReportAllocs()
 	for b.Loop() {
 		for it := v.Forward(object, shape); it.Next(); {
-			_ = it.Fact()
+			_ = it.Version()
 		}
 	}
 }
@@ -198,10 +198,10 @@ func BenchmarkView_Random(b *testing.B) {
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
 	doc, user := y.Lookup("doc"), y.Lookup("user")
 	var tuples [1 << 17]tuple.Tuple
-	var objects, subjects [len(tuples)]Node
+	var objects, subjects [len(tuples)]ObjectID
 	for i := range tuples {
 		tuples[i] = nth(i*7919%(n/20)*20 + 3)
-		objects[i], subjects[i] = v.Node(doc, tuples[i].Object.ID), v.Node(user, tuples[i].Subject.ID)
+		objects[i], subjects[i] = v.FindObject(doc, tuples[i].Object.ID), v.FindObject(user, tuples[i].Subject.ID)
 	}
 	b.Run("find", func(b *testing.B) {
 		for i := 0; b.Loop(); i++ {
@@ -217,24 +217,24 @@ func BenchmarkView_Random(b *testing.B) {
 	})
 	b.Run("node", func(b *testing.B) {
 		for i := 0; b.Loop(); i++ {
-			v.Node(doc, tuples[i%len(tuples)].Object.ID)
+			v.FindObject(doc, tuples[i%len(tuples)].Object.ID)
 		}
 	})
 	b.Run("nodes", func(b *testing.B) { // of 16 at a time
-		var keys [16]NodeKey
-		var out [16]Node
+		var keys [16]ObjectKey
+		var out [16]ObjectID
 		for i := 0; b.Loop(); i += len(keys) {
 			for j := range keys {
-				keys[j] = NodeKey{Type: doc, ID: tuples[(i+j)%len(tuples)].Object.ID}
+				keys[j] = ObjectKey{Type: doc, ID: tuples[(i+j)%len(tuples)].Object.ID}
 			}
-			v.Nodes(keys[:], out[:])
+			v.FindObjects(keys[:], out[:])
 		}
 		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(len(keys)), "ns/node")
 	})
 	b.Run("forward", func(b *testing.B) {
 		for i := 0; b.Loop(); i++ {
 			for it := v.Forward(objects[i%len(tuples)], shape); it.Next(); {
-				_ = it.Fact()
+				_ = it.Version()
 			}
 		}
 	})

@@ -50,7 +50,7 @@ type builder struct {
 
 // rowEntry is a posting and the row that it belongs to.
 type rowEntry struct {
-	node Node
+	node ObjectID
 	key  rowKey
 	x    posting
 }

@@ -67,7 +67,7 @@ func (h *compaction) copyFact(horizon uint64) {
 // copiedOlder returns the newest copied version before x. Versions between the
 // two may be missing, because the horizon has moved since the older one was
 // copied.
-func (h *compaction) copiedOlder(x *extra) uint32 {
+func (h *compaction) copiedOlder(x *versionMeta) uint32 {
 	for x.older != 0 && *h.facts.at(x.older) == 0 {
 		x = h.from.extra(h.from.facts.at(x.older))
 	}
@@ -92,7 +92,7 @@ func (h *compaction) createdAt(ref uint32) uint64 {
 }
 
 // node returns the copy of n. It is created when the first fact needs it.
-func (h *compaction) node(n Node) Node {
+func (h *compaction) node(n ObjectID) ObjectID {
 	for h.nodes.len() < uint32(n) {
 		h.nodes.next()
 		h.nodes.publish()
@@ -102,7 +102,7 @@ func (h *compaction) node(n Node) Node {
 		typ, id := h.from.nodeName(n)
 		*as = uint32(h.to.addNode(hashNode(typ, id), typ, id))
 	}
-	return Node(*as)
+	return ObjectID(*as)
 }
 
 // copyRecord copies a record version that a view can see. It also copies

@@ -12,7 +12,7 @@ type counters struct {
 }
 
 // countersOfRow returns the counters and the postings of a node's row.
-func (g *generation) countersOfRow(n Node, key rowKey) (counters, postings) {
+func (g *generation) countersOfRow(n ObjectID, key rowKey) (counters, postings) {
 	p, at := g.nodes.at(n)
 	v := p.value(at, key)
 	r := g.postings(p, v)

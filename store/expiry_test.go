@@ -107,8 +107,8 @@ func TestReplace_DoesNotCountExpiredTuples(t *testing.T) {
 	apply(t, s, 2, write(t, OpTouch, numbered("doc:a#viewer@user:u%d"+past, MaxReplaced)...), write(t, OpTouch, "doc:a#viewer@user:live"+future))
 	c := write(t, OpReplace, "doc:a#viewer@user:x")
 	for i, want := range []Code{CodeTooManyReplaced, OK} {
-		if c.Level = 4 + i; apply(t, s, uint64(3+i), c)[0].Code != want {
-			t.Errorf("at level %d, want %v", c.Level, want)
+		if c.FeatureLevel = 4 + i; apply(t, s, uint64(3+i), c)[0].Code != want {
+			t.Errorf("at level %d, want %v", c.FeatureLevel, want)
 		}
 	}
 	if _, ok := must[View](t)(s.View("default", 0)).Stored(parse(t, "doc:a#viewer@user:live").Key()); ok {

@@ -7,16 +7,16 @@ import "sync/atomic"
 // stores its revision; the change log knows the revisions above the horizon.
 // All fields but extra are set before the first reference is published.
 type fact struct {
-	object  Node
-	subject Node
+	object  ObjectID
+	subject ObjectID
 	shape   ShapeID
 	extra   atomic.Uint32 // 0 = none; set at most once
 }
 
-// extra holds what most facts do not have. The postings of a fact with an extra
+// versionMeta holds what most facts do not have. The postings of a fact with an extra
 // are marked. Facts that have nothing but the revision that deleted them share
 // an extra.
-type extra struct {
+type versionMeta struct {
 	deleted atomic.Uint64 // first revision that does not show the fact; 0 = live; set at most once
 	expires int64
 	caveat  CaveatRef
@@ -24,7 +24,7 @@ type extra struct {
 }
 
 // row returns the node and the key of f's row in one direction.
-func (f *fact) row(dir direction) (n Node, key rowKey) {
+func (f *fact) row(dir direction) (n ObjectID, key rowKey) {
 	if dir == forward {
 		return f.object, keyOf(f.shape, forward)
 	}
@@ -39,10 +39,10 @@ const (
 )
 
 // noExtra is the extra of facts that have none. Read only.
-var noExtra extra
+var noExtra versionMeta
 
 // extra returns f's extra, or noExtra.
-func (g *generation) extra(f *fact) *extra {
+func (g *generation) extra(f *fact) *versionMeta {
 	if ref := f.extra.Load(); ref != 0 {
 		return g.extras.at(ref)
 	}
@@ -60,7 +60,7 @@ func (g *generation) hasEndedBy(f *fact, rev uint64) bool {
 
 // version is the content of a fact before it is stored.
 type version struct {
-	object, subject Node
+	object, subject ObjectID
 	shape           ShapeID
 	caveat          CaveatRef
 	expires         int64
@@ -71,17 +71,17 @@ type version struct {
 // The tuples of longer rows are also in the pair index.
 const maxScanned = 48
 
-func hashPair(object Node, shape ShapeID, subject Node) uint64 {
+func hashPair(object ObjectID, shape ShapeID, subject ObjectID) uint64 {
 	return mix(mixSeed, uint64(object)<<32|uint64(subject), uint64(shape))
 }
 
 // newest returns the newest version of a tuple, 0 if there is none.
-func (g *generation) newest(object Node, shape ShapeID, subject Node) uint32 {
+func (g *generation) newest(object ObjectID, shape ShapeID, subject ObjectID) uint32 {
 	r := g.row(object, keyOf(shape, forward))
 	return g.newestIn(&r, object, shape, subject)
 }
 
-func (g *generation) newestIn(r *postings, object Node, shape ShapeID, subject Node) uint32 {
+func (g *generation) newestIn(r *postings, object ObjectID, shape ShapeID, subject ObjectID) uint32 {
 	if r.n > maxScanned {
 		return g.pair(object, shape, subject)
 	}
@@ -94,7 +94,7 @@ func (g *generation) newestIn(r *postings, object Node, shape ShapeID, subject N
 }
 
 // pair looks up the newest version of a tuple in the pair index.
-func (g *generation) pair(object Node, shape ShapeID, subject Node) uint32 {
+func (g *generation) pair(object ObjectID, shape ShapeID, subject ObjectID) uint32 {
 	p := g.pairs.probe(hashPair(object, shape, subject))
 	for ref := p.next(); ref != 0; ref = p.next() {
 		if f := g.facts.at(ref); f.object == object && f.shape == shape && f.subject == subject {
@@ -118,7 +118,7 @@ func (g *generation) addPair(ref uint32) {
 // find returns the version of a tuple that is visible at rev, among the facts
 // up to limit, and its extra; 0 if none is. later counts the newer versions
 // that it skipped.
-func (g *generation) find(object Node, shape ShapeID, subject Node, limit uint32, rev uint64) (ref uint32, x *extra, later int) {
+func (g *generation) find(object ObjectID, shape ShapeID, subject ObjectID, limit uint32, rev uint64) (ref uint32, x *versionMeta, later int) {
 	if object == 0 || subject == 0 {
 		return 0, nil, 0
 	}
@@ -135,7 +135,7 @@ func (g *generation) find(object Node, shape ShapeID, subject Node, limit uint32
 	return g.findIn(&r, object, shape, subject, limit, rev)
 }
 
-func (g *generation) findIn(r *postings, object Node, shape ShapeID, subject Node, limit uint32, rev uint64) (ref uint32, x *extra, later int) {
+func (g *generation) findIn(r *postings, object ObjectID, shape ShapeID, subject ObjectID, limit uint32, rev uint64) (ref uint32, x *versionMeta, later int) {
 	if r.n > maxScanned {
 		return g.findPair(g.pair(object, shape, subject), limit, rev)
 	}
@@ -162,7 +162,7 @@ func (g *generation) findIn(r *postings, object Node, shape ShapeID, subject Nod
 }
 
 // findPair searches the versions of a tuple from the newest one back.
-func (g *generation) findPair(newest uint32, limit uint32, rev uint64) (ref uint32, x *extra, later int) {
+func (g *generation) findPair(newest uint32, limit uint32, rev uint64) (ref uint32, x *versionMeta, later int) {
 	for ref = newest; ref != 0; ref = x.older {
 		x = g.extra(g.facts.at(ref))
 		if ref > limit {
@@ -177,7 +177,7 @@ func (g *generation) findPair(newest uint32, limit uint32, rev uint64) (ref uint
 	return 0, nil, later
 }
 
-func hasEnded(x *extra, rev uint64) bool {
+func hasEnded(x *versionMeta, rev uint64) bool {
 	d := x.deleted.Load()
 	return d != 0 && d <= rev
 }

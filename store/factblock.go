@@ -24,9 +24,9 @@ type factBlock struct {
 	created uint64   // of the last fact created above the horizon
 
 	n      int
-	size   int    // bytes of the contexts in cavs
-	first  uint32 // nodes numbered in earlier sections
-	nodes  []Node // new in this section
+	size   int        // bytes of the contexts in cavs
+	first  uint32     // nodes numbered in earlier sections
+	nodes  []ObjectID // new in this section
 	names  index[Sym]
 	shapes index[ShapeID]
 	cavs   index[CaveatRef]
@@ -92,7 +92,7 @@ func (b *factBlock) reset() {
 	b.names, b.shapes, b.cavs = index[Sym]{}, index[ShapeID]{}, index[CaveatRef]{}
 }
 
-func (b *factBlock) node(n Node) uint32 {
+func (b *factBlock) node(n ObjectID) uint32 {
 	if b.numbers[n] == 0 {
 		b.known++
 		b.numbers[n] = b.known

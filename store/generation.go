@@ -7,11 +7,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Node is an interned object or subject of one tenant: a type and an ID. 0
+// ObjectID is an interned object or subject of one tenant: a type and an ID. 0
 // means unknown. Nodes are comparable only within one generation
 // (View.Generation). They are below 1<<31; callers may use larger numbers for
 // objects of their own, such as those of contextual tuples.
-type Node uint32
+type ObjectID uint32
 
 const maxNodes = 1<<31 - 1
 
@@ -48,7 +48,7 @@ type generation struct {
 	nodeIndex shardedTable
 
 	facts     slab[fact]
-	extras    slab[extra]
+	extras    slab[versionMeta]
 	sharedEnd uint32 // writer only: result of the last endedAt; 0 = none
 	bigRows   slab[bigRow]
 	expiries  expiryIndex
@@ -112,34 +112,34 @@ func hashTraits(t ShapeTraits) uint64 {
 }
 
 // node returns the node of typ and id, 0 if there is none.
-func (g *generation) node(typ Sym, id string) Node {
+func (g *generation) node(typ Sym, id string) ObjectID {
 	return g.findNode(hashNode(typ, id), typ, id)
 }
 
 // findNode is node for a name whose hash is known.
-func (g *generation) findNode(h uint64, typ Sym, id string) Node {
+func (g *generation) findNode(h uint64, typ Sym, id string) ObjectID {
 	p := g.nodeIndex.probe(h)
 	for ref := p.next(); ref != 0; ref = p.next() {
-		if hasEncodedPrefix(g.nameBytes(Node(ref)), uint32(typ), id) {
-			return Node(ref)
+		if hasEncodedPrefix(g.nameBytes(ObjectID(ref)), uint32(typ), id) {
+			return ObjectID(ref)
 		}
 	}
 	return 0
 }
 
 // nameBytes returns the arena's bytes from n's encoded name on.
-func (g *generation) nameBytes(n Node) []byte {
+func (g *generation) nameBytes(n ObjectID) []byte {
 	p, at := g.nodes.at(n)
 	return g.strings.at(textRef(load(&p.records[at+wordName]) >> (64 - textBits)))
 }
 
 // nodeName returns n's type and ID.
-func (g *generation) nodeName(n Node) (typ Sym, id string) {
+func (g *generation) nodeName(n ObjectID) (typ Sym, id string) {
 	head, id := decodeText(g.nameBytes(n))
 	return Sym(head), id
 }
 
-func (g *generation) internNode(typ Sym, id string) Node {
+func (g *generation) internNode(typ Sym, id string) ObjectID {
 	h := hashNode(typ, id)
 	if n := g.findNode(h, typ, id); n != 0 {
 		return n
@@ -148,14 +148,14 @@ func (g *generation) internNode(typ Sym, id string) Node {
 }
 
 // addNode adds a node that does not exist yet.
-func (g *generation) addNode(h uint64, typ Sym, id string) Node {
+func (g *generation) addNode(h uint64, typ Sym, id string) ObjectID {
 	n := g.nodes.add(g.strings.add(uint32(typ), id))
 	g.nodeIndex.insert(h, uint32(n))
 	return n
 }
 
 // mask returns the shapes of which n may have rows.
-func (g *generation) mask(n Node, dir direction) ShapeMask {
+func (g *generation) mask(n ObjectID, dir direction) ShapeMask {
 	if n == 0 {
 		return 0
 	}
@@ -164,7 +164,7 @@ func (g *generation) mask(n Node, dir direction) ShapeMask {
 }
 
 // mayHave reports whether n may have a row; false is definite.
-func (g *generation) mayHave(n Node, shape ShapeID, dir direction) bool {
+func (g *generation) mayHave(n ObjectID, shape ShapeID, dir direction) bool {
 	if n == 0 {
 		return false
 	}

@@ -21,12 +21,12 @@ func BenchmarkIter_Next(b *testing.B) {
 			v := must[View](b)(s.View("default", 0))
 			y := s.Symbols()
 			shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
-			object := v.Node(y.Lookup("doc"), "a")
+			object := v.FindObject(y.Lookup("doc"), "a")
 			b.ReportAllocs()
 			for b.Loop() {
 				got := 0
 				for it := v.Forward(object, shape); it.Next(); {
-					if f := it.Fact(); f.Subject != 0 {
+					if f := it.Version(); f.Subject != 0 {
 						got++
 					}
 				}

@@ -106,7 +106,7 @@ func (m *model) hasCapacity(c Command, horizon uint64) bool {
 		deletes = deletes || !stays
 	}
 	for _, u := range c.Updates {
-		if u.Op != OpDelete || c.Level < 2 {
+		if u.Op != OpDelete || c.FeatureLevel < 2 {
 			creates++
 		}
 	}
@@ -114,8 +114,8 @@ func (m *model) hasCapacity(c Command, horizon uint64) bool {
 		deletes = deletes || r.Delete && m.record(r.Key, now64).value != nil
 	}
 	switch {
-	case c.Level < 2, deletes:
-		return versions+creates <= modelVersions || c.Level == 2 && creates == 0
+	case c.FeatureLevel < 2, deletes:
+		return versions+creates <= modelVersions || c.FeatureLevel == 2 && creates == 0
 	}
 	return versions+creates <= modelVersions-1 || creates == 0
 }
@@ -202,7 +202,7 @@ func (s *source) tuple() tuple.Tuple {
 
 func (s *source) command(rev uint64) Command {
 	s.now += int64(s.r.IntN(int(2 * time.Second)))
-	c := Command{Kind: KindWrite, Tenant: []string{"default", "other"}[s.r.IntN(2)], Actor: "a", Time: s.now, Level: s.r.IntN(3)}
+	c := Command{Kind: KindWrite, Tenant: []string{"default", "other"}[s.r.IntN(2)], Actor: "a", Time: s.now, FeatureLevel: s.r.IntN(3)}
 	seen := map[tuple.Key]bool{}
 	for range 1 + s.r.IntN(4) {
 		u := Update{Op: Op(1 + s.r.IntN(4)), Tuple: s.tuple()}
@@ -427,7 +427,7 @@ func compareRows(t *testing.T, v View, want []tuple.Tuple) {
 	t.Helper()
 	for _, tp := range want {
 		y := v.Symbols()
-		o, s := v.Node(y.Lookup(tp.Object.Type), tp.Object.ID), v.Node(y.Lookup(tp.Subject.Type), tp.Subject.ID)
+		o, s := v.FindObject(y.Lookup(tp.Object.Type), tp.Object.ID), v.FindObject(y.Lookup(tp.Subject.Type), tp.Subject.ID)
 		f, ok := v.Find(o, y.LookupShape(shapeOf(y.Lookup, tp)), s)
 		if !ok || v.Tuple(f) != tp {
 			t.Fatalf("%s is not found in its view at %d", tp, v.Revision())

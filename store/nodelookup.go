@@ -12,27 +12,27 @@ import (
 // has started.
 const lookupBatch = 32
 
-// NodeKey is the name of an object or subject.
-type NodeKey struct {
+// ObjectKey is the name of an object or subject.
+type ObjectKey struct {
 	Type Sym
 	ID   string
 
-	probe    probe  // zero = the lookup has not started, or has ended
-	name     []byte // of the candidate node, to be compared with the key
-	neighbor Node   // the node in the candidate's first row
+	probe    probe    // zero = the lookup has not started, or has ended
+	name     []byte   // of the candidate node, to be compared with the key
+	neighbor ObjectID // the node in the candidate's first row
 }
 
 // Seek sets k to typ and id and starts to look it up. Nodes, called for the
 // same view, continues the lookup.
-func (v *View) Seek(k *NodeKey, typ Sym, id string) {
+func (v *View) Seek(k *ObjectKey, typ Sym, id string) {
 	k.Type, k.ID = typ, id
 	v.g.seek(k)
 }
 
-// Nodes stores the result of Node for each key in out, which has the same
+// FindObjects stores the result of Node for each key in out, which has the same
 // length. For many keys it takes a fraction of the time. It also prefetches the
 // start of the nodes' rows.
-func (v *View) Nodes(keys []NodeKey, out []Node) {
+func (v *View) FindObjects(keys []ObjectKey, out []ObjectID) {
 	for len(keys) > 0 {
 		n := min(len(keys), lookupBatch)
 		v.g.findBatch(keys[:n], out[:n])
@@ -40,14 +40,14 @@ func (v *View) Nodes(keys []NodeKey, out []Node) {
 	}
 }
 
-func (g *generation) seek(k *NodeKey) {
+func (g *generation) seek(k *ObjectKey) {
 	k.probe = g.nodeIndex.probe(hashNode(k.Type, k.ID))
 	k.probe.prefetch()
 }
 
 // findBatch looks up at most lookupBatch keys. out holds the candidates until their names are
 // compared.
-func (g *generation) findBatch(keys []NodeKey, out []Node) {
+func (g *generation) findBatch(keys []ObjectKey, out []ObjectID) {
 	out = out[:len(keys)]
 	for i := range keys {
 		if keys[i].probe.slots == nil {
@@ -55,7 +55,7 @@ func (g *generation) findBatch(keys []NodeKey, out []Node) {
 		}
 	}
 	for i := range keys {
-		out[i] = Node(keys[i].probe.next())
+		out[i] = ObjectID(keys[i].probe.next())
 		g.prefetch(out[i])
 	}
 	for i := range keys {
@@ -74,7 +74,7 @@ func (g *generation) findBatch(keys []NodeKey, out []Node) {
 
 // prefetchNode prefetches n's name and its rows: the block, if it has one, or
 // else the record of the node in its first row, such as a file's folder.
-func (g *generation) prefetchNode(n Node, k *NodeKey) {
+func (g *generation) prefetchNode(n ObjectID, k *ObjectKey) {
 	p, at := g.nodes.at(n)
 	r := p.records[at : at+recordWords : at+recordWords]
 	k.name = g.strings.at(textRef(load(&r[wordName]) >> (64 - textBits)))
@@ -82,7 +82,7 @@ func (g *generation) prefetchNode(n Node, k *NodeKey) {
 	if second := load(&r[wordSecond]); second>>61 == isBlock>>61 {
 		p.prefetchBlock(second)
 	} else if first := load(&r[wordFirst]); first < isList && rowKey(load(&r[wordKeys])).dir() == forward {
-		if to := posting(first).node(); to <= Node(g.nodes.len()) {
+		if to := posting(first).node(); to <= ObjectID(g.nodes.len()) {
 			k.neighbor = to
 			g.prefetch(to)
 		}
@@ -91,9 +91,9 @@ func (g *generation) prefetchNode(n Node, k *NodeKey) {
 
 // compareName returns the node of key, 0 if there is none: n, if its name
 // matches, or a later candidate.
-func (g *generation) compareName(key *NodeKey, n Node) Node {
+func (g *generation) compareName(key *ObjectKey, n ObjectID) ObjectID {
 	for name := key.name; n != 0 && !hasEncodedPrefix(name, uint32(key.Type), key.ID); {
-		if n = Node(key.probe.next()); n != 0 {
+		if n = ObjectID(key.probe.next()); n != 0 {
 			name = g.nameBytes(n)
 		}
 	}

@@ -6,9 +6,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/prefetch"
 )
 
-// NodeNames stores the IDs of nodes in ids, which has the same length. For many
+// ObjectNames stores the IDs of nodes in ids, which has the same length. For many
 // nodes it takes a fraction of the time of NodeName.
-func (v View) NodeNames(nodes []Node, ids []string) {
+func (v View) ObjectNames(nodes []ObjectID, ids []string) {
 	for len(nodes) > 0 {
 		n := min(len(nodes), lookupBatch)
 		v.g.namesBatch(nodes[:n], ids[:n])
@@ -17,7 +17,7 @@ func (v View) NodeNames(nodes []Node, ids []string) {
 }
 
 // namesBatch reads the names of at most lookupBatch nodes.
-func (g *generation) namesBatch(nodes []Node, ids []string) {
+func (g *generation) namesBatch(nodes []ObjectID, ids []string) {
 	var names [lookupBatch]textRef
 	for i, n := range nodes {
 		p, at := g.nodes.at(n)

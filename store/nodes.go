@@ -18,14 +18,14 @@ const firstRecords = 8 // records in a new page; it doubles as needed
 func (t *nodes) len() uint32 { return t.n.Load() }
 
 // at returns n's page and the index of its record there.
-func (t *nodes) at(n Node) (p *page, at int) {
+func (t *nodes) at(n ObjectID) (p *page, at int) {
 	return (*t.dir.Load())[n>>pageBits].Load(), int(n&(pageNodes-1)) * recordWords
 }
 
 // add adds a node with that name. Readers see it once a published reference
 // leads to it.
-func (t *nodes) add(name textRef) Node {
-	n := Node(t.n.Load() + 1)
+func (t *nodes) add(name textRef) ObjectID {
+	n := ObjectID(t.n.Load() + 1)
 	k, i := int(n>>pageBits), int(n&(pageNodes-1))
 	if p := t.dir.Load(); p == nil || k >= len(*p) {
 		t.growDir(p)

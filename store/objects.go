@@ -10,7 +10,7 @@ import (
 // expired tuples: each once, in the order of the tuples, with the index of its type. Wildcards are
 // no objects. Like Scan, it calls keepGoing every ScanStep versions, and it ends if that returns
 // false.
-func (v View) Objects(types []Sym, keepGoing func() bool, yield func(typ int, n Node)) {
+func (v View) Objects(types []Sym, keepGoing func() bool, yield func(typ int, n ObjectID)) {
 	var sides [][2]int // by shape: the indexes of the types of object and subject, -1 = not wanted
 	for id := range v.g.shapesOf(tuple.Filter{}) {
 		for int(id) >= len(sides) {
@@ -31,7 +31,7 @@ func (v View) Objects(types []Sym, keepGoing func() bool, yield func(typ int, n 
 		if int(f.shape) >= len(sides) || v.g.hasEndedBy(f, v.rev) {
 			continue
 		}
-		for side, n := range [2]Node{f.object, f.subject} {
+		for side, n := range [2]ObjectID{f.object, f.subject} {
 			if typ := sides[f.shape][side]; typ >= 0 && seen[n/64]&(1<<(n%64)) == 0 {
 				seen[n/64] |= 1 << (n % 64)
 				yield(typ, n)

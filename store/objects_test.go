@@ -28,8 +28,8 @@ func TestObjects_AgreeWithTheTuples(t *testing.T) {
 				for typ := range types {
 					syms = append(syms, v.Symbols().Lookup(typ))
 				}
-				v.Objects(syms, func() bool { return true }, func(typ int, n Node) {
-					sym, id := v.NodeName(n)
+				v.Objects(syms, func() bool { return true }, func(typ int, n ObjectID) {
+					sym, id := v.ObjectName(n)
 					if sym != syms[typ] {
 						t.Errorf("the type of %s is %d, not %d", id, sym, syms[typ])
 					}

@@ -72,7 +72,7 @@ type posting uint64
 
 const marked = 1 << 31
 
-func (p posting) node() Node     { return Node(p >> 32) }
+func (p posting) node() ObjectID { return ObjectID(p >> 32) }
 func (p posting) ref() uint32    { return uint32(p) &^ marked }
 func (p posting) isMarked() bool { return p&marked != 0 }
 

@@ -158,7 +158,7 @@ func (g *generation) shapesOf(f tuple.Filter) func(yield func(ShapeID) bool) {
 
 // rowsOf yields the shapes that f allows and of which n has rows. Nodes have
 // few rows, however many relations the schema has. Writer only.
-func (g *generation) rowsOf(n Node, dir direction, f tuple.Filter) func(yield func(ShapeID) bool) {
+func (g *generation) rowsOf(n ObjectID, dir direction, f tuple.Filter) func(yield func(ShapeID) bool) {
 	return func(yield func(ShapeID) bool) {
 		s, ok := g.shapeFilter(f)
 		if !ok {
@@ -179,7 +179,7 @@ func (g *generation) rowsOf(n Node, dir direction, f tuple.Filter) func(yield fu
 // or, without either, the counters of the shapes. It reads all tuples only if
 // the remaining ones expire.
 func (a *applier) matches(g *generation, f tuple.Filter) bool {
-	obj, sub := Node(0), Node(0)
+	obj, sub := ObjectID(0), ObjectID(0)
 	if f.ID != "" {
 		if obj = g.node(g.syms.Lookup(f.Type), f.ID); obj == 0 {
 			return false
@@ -232,14 +232,14 @@ func (g *generation) shapeOfKey(f tuple.Filter) ShapeID {
 	return g.syms.LookupShape(sh)
 }
 
-func (a *applier) tupleMatches(g *generation, obj Node, id ShapeID, sub Node) bool {
+func (a *applier) tupleMatches(g *generation, obj ObjectID, id ShapeID, sub ObjectID) bool {
 	f := g.fact(g.newest(obj, id, sub))
 	return f != nil && g.deleted(f) == 0 && !a.expired(g, f)
 }
 
 // anyLive uses the row's counters. It reads the row only if all live tuples in
 // it expire, and not all of the shape's have expired.
-func (a *applier) anyLive(g *generation, n Node, key rowKey) bool {
+func (a *applier) anyLive(g *generation, n ObjectID, key rowKey) bool {
 	c, r := g.countersOfRow(n, key)
 	if c.live > c.expiring {
 		return true

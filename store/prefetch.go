@@ -7,28 +7,28 @@ import (
 )
 
 // Prefetch starts to load n's record into the processor's cache.
-func (v *View) Prefetch(n Node) {
-	if n <= Node(v.g.nodes.len()) {
+func (v *View) Prefetch(n ObjectID) {
+	if n <= ObjectID(v.g.nodes.len()) {
 		v.g.prefetch(n)
 	}
 }
 
 // PrefetchRows starts to load n's rows. It reads n's record, so call Prefetch
 // some time before.
-func (v *View) PrefetchRows(n Node) {
-	if n <= Node(v.g.nodes.len()) {
+func (v *View) PrefetchRows(n ObjectID) {
+	if n <= ObjectID(v.g.nodes.len()) {
 		v.g.prefetchRows(n)
 	}
 }
 
-func (g *generation) prefetch(n Node) {
+func (g *generation) prefetch(n ObjectID) {
 	if n != 0 {
 		p, at := g.nodes.at(n)
 		prefetch.Line(unsafe.Pointer(&p.records[at]))
 	}
 }
 
-func (g *generation) prefetchRows(n Node) {
+func (g *generation) prefetchRows(n ObjectID) {
 	if n == 0 {
 		return
 	}

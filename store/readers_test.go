@@ -80,7 +80,7 @@ func readOldViews(t *testing.T, s *Store, last uint64) {
 		}
 		h := held{v: v, sum: viewSum(v), it: v.someRow()}
 		for it := h.it; it.Next(); h.rest++ {
-			_, h.name = v.NodeName(it.Fact().Subject)
+			_, h.name = v.ObjectName(it.Version().Subject)
 		}
 		h.copy = strings.Clone(h.name)
 		h.it.Next()
@@ -105,7 +105,7 @@ func readOldViews(t *testing.T, s *Store, last uint64) {
 
 func (v View) someRow() Iter {
 	y := v.Symbols()
-	return v.Forward(v.Node(y.Lookup("doc"), "7"), y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0}))
+	return v.Forward(v.FindObject(y.Lookup("doc"), "7"), y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0}))
 }
 
 var sumSeed = maphash.MakeSeed()
@@ -115,14 +115,14 @@ func viewSum(v View) (sum uint64) {
 	y := v.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
 	for tp := range v.Tuples(tuple.Filter{}) {
-		object := v.Node(y.Lookup("doc"), tp.Object.ID)
-		if _, ok := v.Find(object, shape, v.Node(y.Lookup("user"), tp.Subject.ID)); ok {
+		object := v.FindObject(y.Lookup("doc"), tp.Object.ID)
+		if _, ok := v.Find(object, shape, v.FindObject(y.Lookup("user"), tp.Subject.ID)); ok {
 			sum += maphash.String(sumSeed, tp.String())
 		}
 	}
 	for i := range 20 {
-		for it := v.Forward(v.Node(y.Lookup("doc"), fmt.Sprint(i)), shape); it.Next(); {
-			sum += maphash.String(sumSeed, v.Tuple(it.Fact()).String())
+		for it := v.Forward(v.FindObject(y.Lookup("doc"), fmt.Sprint(i)), shape); it.Next(); {
+			sum += maphash.String(sumSeed, v.Tuple(it.Version()).String())
 		}
 	}
 	return sum

@@ -108,7 +108,7 @@ type nodeKind struct {
 }
 
 type endedKey struct {
-	object, subject Node
+	object, subject ObjectID
 	shape           ShapeID
 }
 
@@ -166,7 +166,7 @@ func (t *tenantLoader) load(d *decodedFacts) error {
 		if f.object >= newest || f.subject >= newest {
 			return fmt.Errorf("reference %d or %d behind the newest of %d objects", f.object, f.subject, newest)
 		}
-		v := version{object: Node(newest - f.object), subject: Node(newest - f.subject), shape: ids[f.shape], caveat: cavs[f.caveat], expires: f.expires}
+		v := version{object: ObjectID(newest - f.object), subject: ObjectID(newest - f.subject), shape: ids[f.shape], caveat: cavs[f.caveat], expires: f.expires}
 		if f.flags&factHasCreated != 0 {
 			v.created = t.created + f.created
 		}

@@ -85,14 +85,14 @@ func (g *generation) postings(p *page, v uint64) postings {
 }
 
 // row returns the postings of a node's row.
-func (g *generation) row(n Node, key rowKey) postings {
+func (g *generation) row(n ObjectID, key rowKey) postings {
 	p, at := g.nodes.at(n)
 	return g.postings(p, p.value(at, key))
 }
 
 // link appends a posting to a row and returns the reference of the row's
 // counters, 0 if it has none.
-func (g *generation) link(n Node, key rowKey, x posting) (counters uint32) {
+func (g *generation) link(n ObjectID, key rowKey, x posting) (counters uint32) {
 	for {
 		p, at := g.nodes.at(n)
 		before := p.unused()
@@ -151,7 +151,7 @@ func (g *generation) convertToBigRow(p *page, value *uint64, x posting) {
 }
 
 // mark marks the posting of ref, because the fact has got an extra.
-func (g *generation) mark(n Node, key rowKey, ref uint32) {
+func (g *generation) mark(n ObjectID, key rowKey, ref uint32) {
 	p, at := g.nodes.at(n)
 	value := p.row(at, key)
 	r := g.postings(p, *value)

@@ -107,7 +107,7 @@ func (w *rowWorld) check(h heldRows) {
 	w.Helper()
 	v, y := h.v, h.v.Symbols()
 	type row struct {
-		n   Node
+		n   ObjectID
 		key rowKey
 	}
 	want := map[row][]tuple.Tuple{}
@@ -130,7 +130,7 @@ func (w *rowWorld) check(h heldRows) {
 		}
 		var got []tuple.Tuple
 		for it.Next() {
-			got = append(got, v.Tuple(it.Fact()))
+			got = append(got, v.Tuple(it.Version()))
 		}
 		slices.Reverse(got)
 		if diff := cmp.Diff(tuples, got); diff != "" {
@@ -147,7 +147,7 @@ func (w *rowWorld) check(h heldRows) {
 	}
 	for range 300 {
 		tp := w.someTuple()
-		o, sh, s := v.Node(y.Lookup("doc"), tp.Object.ID), y.LookupShape(shapeOf(y.Lookup, tp)), v.Node(y.Lookup(tp.Subject.Type), tp.Subject.ID)
+		o, sh, s := v.FindObject(y.Lookup("doc"), tp.Object.ID), y.LookupShape(shapeOf(y.Lookup, tp)), v.FindObject(y.Lookup(tp.Subject.Type), tp.Subject.ID)
 		if _, ok := v.Find(o, sh, s); sh != 0 && ok != there[tp.Key()] {
 			w.Fatalf("seed %d: %s at %d: %v", w.seed, tp, v.Revision(), ok)
 		}

@@ -31,9 +31,9 @@ type Rows struct {
 	lookups int
 	mask    ShapeMask
 	limit   uint32
-	node    Node
+	node    ObjectID
 	shape   ShapeID
-	hit     Node
+	hit     ObjectID
 	plain   bool
 }
 
@@ -42,7 +42,7 @@ type Rows struct {
 const keysPerStep = 64
 
 // Open starts with the rows of object in v.
-func (r *Rows) Open(v *View, object Node) {
+func (r *Rows) Open(v *View, object ObjectID) {
 	r.g, r.rev, r.limit, r.node = v.g, v.rev, v.limit, object
 	r.todo, r.from, r.n, r.lookups, r.mask = 0, -keysPerStep, 0, 0, 0
 	if object == 0 {
@@ -210,7 +210,7 @@ func (r *Rows) Shape() ShapeID { return r.shape }
 // Hit returns a target that the row contains, 0 if it found none or did not
 // look. If plain, the tuple is visible and has neither caveat nor expiry;
 // otherwise use Find. The row may contain other targets, too.
-func (r *Rows) Hit() (n Node, plain bool) { return r.hit, r.plain }
+func (r *Rows) Hit() (n ObjectID, plain bool) { return r.hit, r.plain }
 
 // Lookups returns the number of lookups that Next has made since Open.
 func (r *Rows) Lookups() int { return r.lookups }
@@ -218,7 +218,7 @@ func (r *Rows) Lookups() int { return r.lookups }
 // Only returns the subject of the row's only tuple if the row has just one,
 // which is visible and has neither caveat nor expiry. Otherwise it returns 0;
 // use Iter.
-func (r *Rows) Only() Node {
+func (r *Rows) Only() ObjectID {
 	if y := posting(r.value); r.value < isList && r.isPlain(y) {
 		return y.node()
 	}

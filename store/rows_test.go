@@ -14,7 +14,7 @@ import (
 func (w *rowWorld) checkRows(h heldRows) {
 	w.Helper()
 	v := h.v
-	rows := map[Node]map[ShapeID][]tuple.Tuple{} // by object
+	rows := map[ObjectID]map[ShapeID][]tuple.Tuple{} // by object
 	for _, tp := range h.all {
 		o, sh, _ := v.g.parts(tp)
 		if rows[o] == nil {
@@ -31,21 +31,21 @@ func (w *rowWorld) checkRows(h heldRows) {
 
 // checkPlainObjects compares the results of PlainObjects and Reverse for the
 // subjects of an object.
-func (w *rowWorld) checkPlainObjects(v View, o Node) {
+func (w *rowWorld) checkPlainObjects(v View, o ObjectID) {
 	const maxCount = 5
 	var rows Rows
 	for rows.Open(&v, o); rows.Next(nil, nil, 0, ^ShapeMask(0)); {
 		for all := rows.Iter(); all.Next(); {
-			var want []Node
+			var want []ObjectID
 			plain := true
-			it := v.Reverse(all.Fact().Subject, rows.Shape())
+			it := v.Reverse(all.Version().Subject, rows.Shape())
 			for len(want) <= maxCount && it.Next() {
-				want = append(want, it.Fact().Object)
-				plain = plain && it.Fact().Caveat == 0 && it.Fact().Expires == 0
+				want = append(want, it.Version().Object)
+				plain = plain && it.Version().Caveat == 0 && it.Version().Expires == 0
 			}
-			got, ok := v.PlainObjects(all.Fact().Subject, rows.Shape(), maxCount, nil)
+			got, ok := v.PlainObjects(all.Version().Subject, rows.Shape(), maxCount, nil)
 			if ok && (!plain || len(want) > maxCount || !slices.Equal(got, want)) {
-				w.Fatalf("seed %d: at %d subject %d has plain %v, not %v", w.seed, v.Revision(), all.Fact().Subject, got, want)
+				w.Fatalf("seed %d: at %d subject %d has plain %v, not %v", w.seed, v.Revision(), all.Version().Subject, got, want)
 			}
 		}
 	}
@@ -55,7 +55,7 @@ const every = ^ShapeMask(0)
 
 // checkSeek looks for random subjects. Next must stop at each row that contains
 // one, and tuples reported as plain must be plain.
-func (w *rowWorld) checkSeek(v View, o Node, all map[ShapeID][]tuple.Tuple) {
+func (w *rowWorld) checkSeek(v View, o ObjectID, all map[ShapeID][]tuple.Tuple) {
 	var set Targets
 	r := rand.New(rand.NewPCG(w.seed, uint64(o)))
 	kinds := map[ShapeID]int{}
@@ -110,7 +110,7 @@ func (s *Targets) seeks() (n int) {
 }
 
 // checkAllRows visits all rows of an object.
-func (w *rowWorld) checkAllRows(v View, o Node, all map[ShapeID][]tuple.Tuple) {
+func (w *rowWorld) checkAllRows(v View, o ObjectID, all map[ShapeID][]tuple.Tuple) {
 	var r Rows
 	for r.Open(&v, o); r.Next(nil, nil, 0, ^ShapeMask(0)); {
 		tuples := all[r.Shape()]
@@ -146,7 +146,7 @@ func TestRows_VisitEveryRow(t *testing.T) {
 		apply(t, s, uint64(n)+1, Command{Kind: KindWrite, Tenant: "default", Updates: []Update{{Op: OpCreate, Tuple: tp}}})
 		v := must[View](t)(s.View("default", 0))
 		y := v.Symbols()
-		o, u := v.Node(y.Lookup("doc"), "d"), v.Node(y.Lookup("user"), fmt.Sprint("u", n))
+		o, u := v.FindObject(y.Lookup("doc"), "d"), v.FindObject(y.Lookup("user"), fmt.Sprint("u", n))
 		shape := y.LookupShape(shapeOf(y.Lookup, tp))
 		var set Targets
 		set.Reset(Kinds{0})

@@ -77,9 +77,9 @@ func (v View) Stored(k tuple.Key) (t tuple.Tuple, ok bool) {
 func (v View) scan(f tuple.Filter, after uint32, to *scanSink) {
 	switch y := v.g.syms; {
 	case f.Type != "" && f.ID != "":
-		v.scanRows(v.Node(y.Lookup(f.Type), f.ID), forward, f, after, to)
+		v.scanRows(v.FindObject(y.Lookup(f.Type), f.ID), forward, f, after, to)
 	case f.SubjectType != "" && f.SubjectID != "":
-		v.scanRows(v.Node(y.Lookup(f.SubjectType), f.SubjectID), reverse, f, after, to)
+		v.scanRows(v.FindObject(y.Lookup(f.SubjectType), f.SubjectID), reverse, f, after, to)
 	default:
 		v.scanAll(f, after, to)
 	}
@@ -88,7 +88,7 @@ func (v View) scan(f tuple.Filter, after uint32, to *scanSink) {
 // scanRows reads the rows of one node, ordered by the names of their shapes.
 // This order does not depend on the layout, and a scan can continue at a row
 // without reading those before it.
-func (v View) scanRows(n Node, dir direction, f tuple.Filter, after uint32, to *scanSink) {
+func (v View) scanRows(n ObjectID, dir direction, f tuple.Filter, after uint32, to *scanSink) {
 	shapes := v.rowShapes(n, dir, f)
 	if after != 0 {
 		shape := v.g.facts.at(after).shape
@@ -118,7 +118,7 @@ func (v View) yieldRow(it Iter, f tuple.Filter, to *scanSink) bool {
 		}
 		switch {
 		case found:
-			if t := v.Tuple(it.Fact()); f.Matches(t) && !to.yield(t) {
+			if t := v.Tuple(it.Version()); f.Matches(t) && !to.yield(t) {
 				return false
 			}
 		case !more:
@@ -129,7 +129,7 @@ func (v View) yieldRow(it Iter, f tuple.Filter, to *scanSink) bool {
 
 // rowShapes lists the shapes that f allows and of which n may have rows,
 // ordered by name.
-func (v View) rowShapes(n Node, dir direction, f tuple.Filter) []ShapeID {
+func (v View) rowShapes(n ObjectID, dir direction, f tuple.Filter) []ShapeID {
 	var out []ShapeID
 	if n == 0 {
 		return nil
@@ -181,7 +181,7 @@ func (v View) scanAll(f tuple.Filter, after uint32, to *scanSink) {
 // the index of the first shape that selects it. It shows what prevents a schema change. It reads
 // nothing if the counters say that there are no such tuples, and otherwise all versions once.
 // Like Scan, it calls keepGoing every ScanStep versions, and it ends if that returns false.
-func (v View) ScanShapes(shapes []EmptyShape, keepGoing func() bool, yield func(shape int, f Fact) bool) {
+func (v View) ScanShapes(shapes []EmptyShape, keepGoing func() bool, yield func(shape int, f TupleVersion) bool) {
 	classes := make([]class, len(shapes))
 	var wanted [][]int // by ShapeID: indexes of classes
 	for i, e := range shapes {

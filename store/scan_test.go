@@ -139,7 +139,7 @@ func TestScanShapes_AgreesWithTheScan(t *testing.T) {
 					}
 				}
 				var got []tuple.Tuple
-				v.ScanShapes([]EmptyShape{e}, func() bool { return true }, func(_ int, f Fact) bool {
+				v.ScanShapes([]EmptyShape{e}, func() bool { return true }, func(_ int, f TupleVersion) bool {
 					got = append(got, v.Tuple(f))
 					return true
 				})

@@ -86,18 +86,18 @@ func TestIter_NextWithinAgreesWithNext(t *testing.T) {
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
 	for rev := uint64(1); rev <= s.Revision(); rev++ {
 		v := must[View](t)(s.View("default", rev))
-		a := v.Node(y.Lookup("doc"), "a")
-		var want, got []Fact
+		a := v.FindObject(y.Lookup("doc"), "a")
+		var want, got []TupleVersion
 		skipped := 0
 		it := v.Forward(a, shape)
 		for it.Next() {
-			want = append(want, it.Fact())
+			want = append(want, it.Version())
 		}
 		wantSkipped := it.Skipped()
 		for it, keepGoing := v.Forward(a, shape), true; keepGoing; {
 			var found bool
 			if found, keepGoing = it.NextWithin(7); found {
-				got = append(got, it.Fact())
+				got = append(got, it.Version())
 			}
 			n := it.Skipped()
 			if skipped += n; n > 7 {

@@ -12,7 +12,7 @@ func TestIter_SkippedCountsWhatTheViewDoesNotShow(t *testing.T) {
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
 	v := must[View](t)(s.View("default", 3))
-	it := v.Forward(v.Node(y.Lookup("doc"), "a"), shape)
+	it := v.Forward(v.FindObject(y.Lookup("doc"), "a"), shape)
 	// Newest first: 1[ip] and 4 (both later than the view), 3, 2 (deleted), 1.
 	for _, want := range []struct {
 		next    bool
@@ -37,7 +37,7 @@ func TestFindCounted_CountsVersionsLaterThanTheView(t *testing.T) {
 		skipped int
 	}{{1, false, 8}, {2, true, 7}, {9, true, 0}} {
 		v := must[View](t)(s.View("default", c.rev))
-		o, u := v.Node(y.Lookup("doc"), "a"), v.Node(y.Lookup("user"), "x")
+		o, u := v.FindObject(y.Lookup("doc"), "a"), v.FindObject(y.Lookup("user"), "x")
 		f, ok, skipped := v.FindCounted(o, shape, u)
 		if g, also := v.Find(o, shape, u); ok != c.ok || skipped != c.skipped || g != f || also != ok {
 			t.Errorf("at %d: %v, %d skipped", c.rev, ok, skipped)

@@ -225,7 +225,7 @@ func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
 	rev := uint64(1)
 	try := func(c Command, level int) Code {
 		rev++
-		c.Level = level
+		c.FeatureLevel = level
 		return apply(t, s, rev, c)[0].Code
 	}
 	users := func(from, to int) (texts []string) {
@@ -358,7 +358,7 @@ func TestView_KeepsItsContentWhileTheStoreCollects(t *testing.T) {
 	}
 	y := s.Symbols()
 	shape := y.LookupShape(Shape{y.Lookup("doc"), y.Lookup("viewer"), y.Lookup("user"), 0})
-	if _, ok := old.Find(old.Node(y.Lookup("doc"), "a"), shape, old.Node(y.Lookup("user"), "x")); !ok {
+	if _, ok := old.Find(old.FindObject(y.Lookup("doc"), "a"), shape, old.FindObject(y.Lookup("user"), "x")); !ok {
 		t.Fatal("the old view lost its tuple")
 	}
 	if _, err := s.View("default", 2999); !errors.Is(err, ErrHorizon) {

@@ -83,7 +83,7 @@ func (s *Targets) Reset(kinds Kinds) {
 
 // Add adds a subject to look for in rows whose shape is in mask. It ignores
 // node 0.
-func (s *Targets) Add(kind int, n Node, mask ShapeMask) {
+func (s *Targets) Add(kind int, n ObjectID, mask ShapeMask) {
 	if n == 0 || mask == 0 {
 		return
 	}
@@ -114,12 +114,12 @@ func (s *Targets) kindOf(shape ShapeID) uint8 {
 // nodeSet is a small set of nodes.
 type nodeSet struct {
 	filter uint64 // one bit per node, see Node.bit
-	list   []Node
+	list   []ObjectID
 }
 
-func (s *nodeSet) has(n Node) bool { return s.filter&n.bit() != 0 && s.inList(n) }
+func (s *nodeSet) has(n ObjectID) bool { return s.filter&n.bit() != 0 && s.inList(n) }
 
-func (s *nodeSet) inList(n Node) bool {
+func (s *nodeSet) inList(n ObjectID) bool {
 	for _, m := range s.list {
 		if m == n {
 			return true
@@ -128,4 +128,4 @@ func (s *nodeSet) inList(n Node) bool {
 	return false
 }
 
-func (n Node) bit() uint64 { return 1 << (uint32(n) * 0x9e3779b1 >> 26) }
+func (n ObjectID) bit() uint64 { return 1 << (uint32(n) * 0x9e3779b1 >> 26) }

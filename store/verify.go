@@ -45,8 +45,8 @@ func (v *verifier) run() error {
 
 func (v *verifier) nodes() error {
 	for ref := uint32(1); ref <= v.g.nodes.len(); ref++ {
-		typ, id := v.g.nodeName(Node(ref))
-		if got := v.g.node(typ, id); got != Node(ref) {
+		typ, id := v.g.nodeName(ObjectID(ref))
+		if got := v.g.node(typ, id); got != ObjectID(ref) {
 			return fmt.Errorf("node %d (%q) is found as %d", ref, id, got)
 		}
 	}
@@ -90,7 +90,7 @@ func (v *verifier) facts() error {
 // rows checks that each fact is in exactly two rows, and the rows' counters.
 func (v *verifier) rows() error {
 	inRows := 0
-	for n := Node(1); n <= Node(v.g.nodes.len()); n++ {
+	for n := ObjectID(1); n <= ObjectID(v.g.nodes.len()); n++ {
 		p, at := v.g.nodes.at(n)
 		var errs []error
 		p.rows(at, func(key rowKey, value *uint64) {
@@ -111,7 +111,7 @@ func (v *verifier) rows() error {
 	return nil
 }
 
-func (v *verifier) row(n Node, key rowKey, r postings) error {
+func (v *verifier) row(n ObjectID, key rowKey, r postings) error {
 	last := uint32(0)
 	for i := range r.n {
 		x := r.at(i)

@@ -86,19 +86,19 @@ func (v View) Symbols() *Symbols { return v.g.syms }
 // number is unique in the process.
 func (v View) Generation() uint64 { return v.g.id }
 
-// Node returns the node of an object or subject, 0 if no tuple refers to it.
+// FindObject returns the node of an object or subject, 0 if no tuple refers to it.
 // Wildcard tuples refer to Node(typ, "*").
-func (v View) Node(typ Sym, id string) Node { return v.g.node(typ, id) }
+func (v View) FindObject(typ Sym, id string) ObjectID { return v.g.node(typ, id) }
 
-// NodeName returns n's type and ID. n must be of this view's generation.
-func (v View) NodeName(n Node) (typ Sym, id string) {
+// ObjectName returns n's type and ID. n must be of this view's generation.
+func (v View) ObjectName(n ObjectID) (typ Sym, id string) {
 	return v.g.nodeName(n)
 }
 
-// Fact is a stored tuple with interned parts. It may have expired: it has if
+// TupleVersion is a stored tuple with interned parts. It may have expired: it has if
 // the caller's time is at or after Expires.
-type Fact struct {
-	Object, Subject Node
+type TupleVersion struct {
+	Object, Subject ObjectID
 	Shape           ShapeID
 	Caveat          CaveatRef // 0 = none
 	Expires         int64     // Unix nanoseconds, 0 = never
@@ -106,7 +106,7 @@ type Fact struct {
 
 // Find returns the tuple with that object, shape and subject, if it is visible.
 // The cost does not depend on the length of the object's row.
-func (v View) Find(object Node, shape ShapeID, subject Node) (fact Fact, ok bool) {
+func (v View) Find(object ObjectID, shape ShapeID, subject ObjectID) (fact TupleVersion, ok bool) {
 	fact, ok, _ = v.g.findVisible(object, shape, subject, v.limit, v.rev)
 	return fact, ok
 }
@@ -114,17 +114,17 @@ func (v View) Find(object Node, shape ShapeID, subject Node) (fact Fact, ok bool
 // FindCounted is Find and also returns the number of newer versions that it
 // skipped. This part of the cost grows with the writes after the view's
 // revision.
-func (v View) FindCounted(object Node, shape ShapeID, subject Node) (fact Fact, ok bool, skipped int) {
+func (v View) FindCounted(object ObjectID, shape ShapeID, subject ObjectID) (fact TupleVersion, ok bool, skipped int) {
 	return v.g.findVisible(object, shape, subject, v.limit, v.rev)
 }
 
 // findVisible implements FindCounted. The methods of View that a graph walk calls only
 // forward to functions like this one, so that they are inlined: copying the
 // View would cost as much as the lookup.
-func (g *generation) findVisible(object Node, shape ShapeID, subject Node, limit uint32, rev uint64) (fact Fact, ok bool, skipped int) {
+func (g *generation) findVisible(object ObjectID, shape ShapeID, subject ObjectID, limit uint32, rev uint64) (fact TupleVersion, ok bool, skipped int) {
 	ref, x, skipped := g.find(object, shape, subject, limit, rev)
 	if ref == 0 {
-		return Fact{}, false, skipped
+		return TupleVersion{}, false, skipped
 	}
 	fact.Object, fact.Subject, fact.Shape = object, subject, shape
 	if x != &noExtra {
@@ -133,14 +133,16 @@ func (g *generation) findVisible(object Node, shape ShapeID, subject Node, limit
 	return fact, true, skipped
 }
 
-func (g *generation) value(f *fact) Fact {
+func (g *generation) value(f *fact) TupleVersion {
 	x := g.extra(f)
-	return Fact{f.object, f.subject, f.shape, x.caveat, x.expires}
+	return TupleVersion{f.object, f.subject, f.shape, x.caveat, x.expires}
 }
 
 // MayHave reports whether object may have tuples of that shape; false is
 // definite. It is cheaper than Forward.
-func (v View) MayHave(object Node, shape ShapeID) bool { return v.g.mayHave(object, shape, forward) }
+func (v View) MayHave(object ObjectID, shape ShapeID) bool {
+	return v.g.mayHave(object, shape, forward)
+}
 
 // ShapeMask is a set of shapes that an object or subject may have tuples of.
 // Shapes that are equal modulo 64 share a bit, so only absence is definite. Use
@@ -155,7 +157,7 @@ func (shape ShapeID) Mask() ShapeMask { return 1 << (shape & 63) }
 
 // SubjectMask returns the shapes of the tuples that subject may be the subject
 // of.
-func (v *View) SubjectMask(subject Node) ShapeMask { return v.g.mask(subject, reverse) }
+func (v *View) SubjectMask(subject ObjectID) ShapeMask { return v.g.mask(subject, reverse) }
 
 // Caveat returns a caveat's name and its stored context: a canonical JSON
 // object, or "".
@@ -174,18 +176,18 @@ type Iter struct {
 	row     postings // the first row.n postings remain
 	cur     posting
 	limit   uint32
-	node    Node
+	node    ObjectID
 	key     rowKey
 	skipped uint32
 }
 
 // Forward returns the tuples of that object and shape, newest first.
-func (v View) Forward(object Node, shape ShapeID) Iter {
+func (v View) Forward(object ObjectID, shape ShapeID) Iter {
 	return v.iter(object, keyOf(shape, forward))
 }
 
 // Reverse returns the tuples of that subject and shape, newest first.
-func (v View) Reverse(subject Node, shape ShapeID) Iter {
+func (v View) Reverse(subject ObjectID, shape ShapeID) Iter {
 	return v.iter(subject, keyOf(shape, reverse))
 }
 
@@ -193,7 +195,7 @@ func (v View) Reverse(subject Node, shape ShapeID) Iter {
 // first. ok is false if there are more than maxCount, or if a tuple is not visible
 // or has a caveat or an expiry; the appended nodes are then meaningless, and
 // the caller must use Reverse.
-func (v *View) PlainObjects(subject Node, shape ShapeID, maxCount int, out []Node) (all []Node, ok bool) {
+func (v *View) PlainObjects(subject ObjectID, shape ShapeID, maxCount int, out []ObjectID) (all []ObjectID, ok bool) {
 	p, at := v.g.nodes.at(subject)
 	value := p.value(at, keyOf(shape, reverse))
 	switch {
@@ -220,9 +222,9 @@ func (v *View) PlainObjects(subject Node, shape ShapeID, maxCount int, out []Nod
 	return out, true
 }
 
-func (v View) iter(n Node, key rowKey) Iter { return v.g.iter(n, key, v.limit, v.rev) }
+func (v View) iter(n ObjectID, key rowKey) Iter { return v.g.iter(n, key, v.limit, v.rev) }
 
-func (g *generation) iter(n Node, key rowKey, limit uint32, rev uint64) (it Iter) {
+func (g *generation) iter(n ObjectID, key rowKey, limit uint32, rev uint64) (it Iter) {
 	if n == 0 {
 		return it
 	}
@@ -265,8 +267,8 @@ func (it *Iter) Skipped() int {
 	return int(n)
 }
 
-// Fact returns the current fact.
-func (it *Iter) Fact() (f Fact) {
+// Version returns the current fact.
+func (it *Iter) Version() (f TupleVersion) {
 	if f.Object, f.Subject, f.Shape = it.node, it.cur.node(), it.key.shape(); it.key.dir() == reverse {
 		f.Object, f.Subject = f.Subject, f.Object
 	}
@@ -321,11 +323,11 @@ func (v View) Shapes() iter.Seq2[ShapeTraits, int64] {
 }
 
 // Tuple converts f.
-func (v View) Tuple(f Fact) tuple.Tuple {
+func (v View) Tuple(f TupleVersion) tuple.Tuple {
 	y := v.g.syms
 	sh := y.Shape(f.Shape)
-	_, object := v.NodeName(f.Object)
-	_, subject := v.NodeName(f.Subject)
+	_, object := v.ObjectName(f.Object)
+	_, subject := v.ObjectName(f.Subject)
 	caveat, context := v.g.caveat(f.Caveat)
 	t := tuple.Tuple{
 		Object:   tuple.Object{Type: y.Name(sh.Type), ID: object},

@@ -73,14 +73,14 @@ func (r *Replica) route(tenant string, asked client.Consistency) (d *dataset, at
 	case effective == client.Latest():
 		return nil, at, latest
 	case isExact(effective):
-		at.Level = authz.Exactly
+		at.Mode = authz.Exactly
 	case at.Token != "", effective == client.AtLeast(""): // without a token, it is an error
-		at.Level = authz.AtLeast
+		at.Mode = authz.AtLeast
 	}
 	switch d = r.data.Load(); {
 	case d == nil:
 		return nil, at, notReady
-	case at.Level != authz.Any && d.LastContact() > r.config.MaxStaleness:
+	case at.Mode != authz.Any && d.LastContact() > r.config.MaxStaleness:
 		// A server would still answer from exactly this revision. But a copy that is cut off does not
 		// learn that its tenant was deleted or its key revoked.
 		return nil, at, isStale

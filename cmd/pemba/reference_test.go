@@ -67,7 +67,7 @@ func tableCell(text string) string { return markdown(strings.Join(strings.Fields
 // commandReference returns the help of cmd and of the commands below it.
 func commandReference(cmd *cobra.Command) string {
 	usage, settings := cmd.UsageString(), ""
-	if cmd.Flags().Lookup("horizon") != nil && cmd.Flags().Lookup("config") != nil { // it has the flags of a node
+	if cmd.Flags().Lookup("history-retention") != nil && cmd.Flags().Lookup("config") != nil { // it has the flags of a node
 		usage, settings = "Usage:\n  "+cmd.UseLine(), "Its flags are the [settings](settings.md) of a node.\n\n"
 		if cmd.HasExample() {
 			usage += "\n\nExamples:\n" + cmd.Example

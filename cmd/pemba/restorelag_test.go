@@ -77,7 +77,7 @@ definition doc {
 	})
 	refused()
 	release()
-	view.Consistency.Level = authz.AtLeast
+	view.Consistency.Mode = authz.AtLeast
 	retry(t, func() error {
 		a, err := there.Check(testContext(t), view)
 		if err == nil && a.Decision != authz.Denied {

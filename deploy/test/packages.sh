@@ -31,9 +31,9 @@ for format in deb rpm; do
 	serve --load /tmp/docs.yaml
 	check_node
 
-	echo "horizon: 2h" >>"$root/etc/pemba/pemba.yaml"
+	echo "history-retention: 2h" >>"$root/etc/pemba/pemba.yaml"
 	${format}_install "$DIST"/*.$format >>"$WORK/$format.log" 2>&1
-	grep -q horizon "$root/etc/pemba/pemba.yaml"
+	grep -q history-retention "$root/etc/pemba/pemba.yaml"
 	expect enabled inside systemctl is-enabled pemba
 	inside pemba version | grep -F 'v0.0.2 (commit 0123abc,'
 	kill $! && wait $!

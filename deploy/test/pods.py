@@ -65,7 +65,7 @@ def check_all_features():
               "backup.to=s3://b/p", "backup.encryptTo={age1x}", "backup.credentialsSecret=s", "restore.from=/backups/a", "backup.existingClaim=c",
               "restore.identitySecret=r", "image.pullSecrets={p}", "storage.className=fast", "spread.machines=preferred", "spread.zones=required",
               "nodeSelector.a=b", "tolerations[0].operator=Exists", "priorityClassName=high", "podLabels.a=b", "podAnnotations.a=b", "podSecurityContext=null",
-              "serviceAccount.annotations.a=b", "service.type=LoadBalancer", "networkPolicy.clients[0].podSelector.matchLabels.a=b", "extraArgs={--horizon=2h}",
+              "serviceAccount.annotations.a=b", "service.type=LoadBalancer", "networkPolicy.clients[0].podSelector.matchLabels.a=b", "extraArgs={--history-retention=2h}",
               "extraEnv[0].name=A", "extraVolumes[0].name=x", "extraVolumes[0].configMap.name=x", "extraVolumeMounts[0].name=x", "extraVolumeMounts[0].mountPath=/x"]
     manifests = run("helm", "template", "all", CHART, "-n", "features", "--set", ",".join(values))
     run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f", "-", stdin=manifests)

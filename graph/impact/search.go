@@ -106,8 +106,8 @@ func (s *search) appendAtom(all []*atom, k atomKey) []*atom {
 func (s *search) addCause(c *cause) {
 	switch {
 	case c.relation == "":
-		s.view.Objects([]store.Sym{s.view.Symbols().Lookup(c.member.Type)}, s.keepScanning, func(_ int, n store.Node) {
-			_, id := s.view.NodeName(n)
+		s.view.Objects([]store.Sym{s.view.Symbols().Lookup(c.member.Type)}, s.keepScanning, func(_ int, n store.ObjectID) {
+			_, id := s.view.ObjectName(n)
 			s.addStart(atomKey{tuple.Object{Type: c.member.Type, ID: id}, c.member.Name}, tuple.Subject{Type: c.member.Type, ID: id})
 		})
 	case c.tuples != nil:

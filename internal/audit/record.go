@@ -162,7 +162,7 @@ func appendChange(dst []byte, e *store.Effect) []byte {
 		}
 	}
 	deleted := e.Deleted
-	if c.Level >= 6 { // all nodes must have the same record
+	if c.FeatureLevel >= 6 { // all nodes must have the same record
 		deleted = limitContexts(deleted)
 	}
 	dst = appendTuples(dst, `,"deleted":[`, deleted, slices.ContainsFunc(c.Updates, func(u store.Update) bool { return u.Op == store.OpReplace }))

@@ -163,7 +163,7 @@ func TestCheck_LatestSeesEveryAcknowledgedWrite(t *testing.T) {
 					return
 				}
 				r := ask("doc:a", "view", subject)
-				r.Consistency.Level = Latest
+				r.Consistency.Mode = Latest
 				if got := w.decide(r); got != "allowed" {
 					t.Errorf("%s: %s", subject, got)
 				}
@@ -215,7 +215,7 @@ func TestTokens_EachMisuseIsNamed(t *testing.T) {
 	if got := w.decide(r); got != "TOKEN_TOO_OLD" {
 		t.Error(got)
 	}
-	r.Consistency.Level = AtLeast // an old token is a weak demand, not an error
+	r.Consistency.Mode = AtLeast // an old token is a weak demand, not an error
 	if got := w.decide(r); got != "allowed" {
 		t.Error(got)
 	}

@@ -41,7 +41,7 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 			Message: fmt.Sprintf("%d relations are more than the limit of %d", len(through), maxThrough), Fix: "name only relations that arrows use"}
 	}
 	entry := r.entry("candidates")
-	var p Viewpoint
+	var p Evaluator
 	if err := p.open(ctx, s, r.Tenant, ModelSelector{}, r.Consistency); err != nil {
 		p.recordList(ctx, &entry, err)
 		return nil, err

@@ -31,7 +31,7 @@ type Changes struct {
 // the history and, beyond it, from the audit trail, which needs ScopeAudit. If any are missing, it fails
 // with the reason CHANGES_UNAVAILABLE.
 func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(Changes) error) error {
-	v, err := s.view(ctx, r.Tenant, Consistency{Level: Latest})
+	v, err := s.view(ctx, r.Tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return err
 	}

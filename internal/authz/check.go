@@ -59,7 +59,7 @@ type CheckAnswer struct {
 // Check chooses a view and answers one question. It counts and logs the decision or the failure.
 // Errors have type *Error.
 func (s *Service) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error) {
-	var p Viewpoint
+	var p Evaluator
 	if err := p.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
 		p.recordCheck(ctx, &r.Question, r.Contextual, &Answer{}, err)
 		return CheckAnswer{}, err
@@ -120,7 +120,7 @@ type BatchAnswer struct {
 //
 // The batch is scheduled as a whole. If it gets no slot, its cheap questions are still answered.
 func (s *Service) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
-	var p Viewpoint
+	var p Evaluator
 	if err := p.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
 		p.recordFailures(ctx, &r, 0, err)
 		return BatchAnswer{}, err
@@ -132,7 +132,7 @@ func (s *Service) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, 
 }
 
 // newBatchAnswer returns an answer to r whose results the caller must fill in.
-func (p *Viewpoint) newBatchAnswer(r *BatchRequest) BatchAnswer {
+func (p *Evaluator) newBatchAnswer(r *BatchRequest) BatchAnswer {
 	n := len(r.Questions)
 	return BatchAnswer{Results: slices.Grow(r.Buffer[:0], n)[:n], Token: p.Token, Revision: p.Revision(), Time: p.Time}
 }
@@ -152,7 +152,7 @@ type Trace struct {
 // use with the trace of each question that has no error. Traces show tuples, so the caller needs
 // ScopeRead.
 func (s *Service) TraceBatch(ctx context.Context, r BatchRequest, use func(Trace)) (BatchAnswer, error) {
-	var p Viewpoint
+	var p Evaluator
 	if err := p.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
 		p.recordFailures(ctx, &r, 0, err)
 		return BatchAnswer{}, err

@@ -77,8 +77,8 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 			add(o)
 		}
 	}
-	v.Objects(types, keepGoing, func(typ int, n store.Node) {
-		if _, id := v.NodeName(n); len(id) > len(r.Prefix) && strings.HasPrefix(id, r.Prefix) {
+	v.Objects(types, keepGoing, func(typ int, n store.ObjectID) {
+		if _, id := v.ObjectName(n); len(id) > len(r.Prefix) && strings.HasPrefix(id, r.Prefix) {
 			add(tuple.Object{Type: names[typ], ID: id})
 		}
 	})

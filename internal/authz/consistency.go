@@ -10,13 +10,13 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Level is the required freshness of an answer.
-type Level uint8
+// ConsistencyMode is the required freshness of an answer.
+type ConsistencyMode uint8
 
 const (
 	// Any answers immediately from local data, which may be up to
 	// Options.MaxStaleness old.
-	Any Level = iota
+	Any ConsistencyMode = iota
 	// AtLeast answers from the token's revision or a later one. It waits for the
 	// revision until the request's deadline. Like Any, it refuses data that is older than
 	// Options.MaxStaleness: an old token must not allow older data than no token would.
@@ -32,7 +32,7 @@ const (
 
 // Consistency is a level with a token, which AtLeast and Exactly require.
 type Consistency struct {
-	Level Level
+	Mode  ConsistencyMode
 	Token string
 }
 
@@ -42,7 +42,7 @@ func (s *Service) view(ctx context.Context, tenant string, c Consistency) (store
 	if err != nil {
 		return store.View{}, err
 	}
-	switch c.Level {
+	switch c.Mode {
 	case Any:
 		err = s.checkAge(ctx)
 	case AfterForeign:
@@ -129,13 +129,13 @@ func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency)
 		return store.View{}, malformedToken(tokenField, c.Token)
 	}
 	if err := s.awaitToken(ctx, p, tenant, tokenField, c.Token); err != nil {
-		if c.Level == AtLeast {
+		if c.Mode == AtLeast {
 			return s.viewAfterRestore(ctx, tenant, c.Token, p, err)
 		}
 		return store.View{}, err
 	}
 	at := p.Revision
-	if c.Level == AtLeast {
+	if c.Mode == AtLeast {
 		if err := s.checkAge(ctx); err != nil {
 			return store.View{}, err
 		}

@@ -16,7 +16,7 @@ import (
 // are durable; after the code UnknownOutcome there may be more. An error of tuples is returned as
 // it is.
 func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuples iter.Seq2[tuple.Tuple, error]) (created uint64, err error) {
-	v, err := s.view(ctx, tenant, Consistency{Level: Latest})
+	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return 0, err
 	}

@@ -36,7 +36,7 @@ func TestCursorAfter_ContinuesAfterEveryResult(t *testing.T) {
 		w.touch(fmt.Sprintf("doc:a%d#viewer@user:ann", i), fmt.Sprintf("doc:b%d#banned@user:eve", i), fmt.Sprintf("group:a%d#member@user:ann", i),
 			fmt.Sprintf("doc:c%d#viewer@group:a%d#member", i, i))
 	}
-	latest := Consistency{Level: Latest} // is ignored with a cursor
+	latest := Consistency{Mode: Latest} // is ignored with a cursor
 	for f, want := range map[tuple.Filter]int{
 		{}: 12, {Relation: "viewer"}: 6, {ID: "a1"}: 2, {IDPrefix: "a"}: 6, {Type: "doc", IDPrefix: "a"}: 3, {IDPrefix: "z"}: 0,
 		{SubjectType: "user"}: 9, {SubjectID: "eve"}: 3, {SubjectRelation: "member"}: 3, {SubjectRelation: tuple.Plain}: 9,

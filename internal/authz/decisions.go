@@ -53,7 +53,7 @@ func (s *Service) isRecorded(hasFailed bool) bool {
 }
 
 // recordCheck counts and logs one check.
-func (p *Viewpoint) recordCheck(ctx context.Context, q *Question, contextual []tuple.Tuple, a *Answer, err error) {
+func (p *Evaluator) recordCheck(ctx context.Context, q *Question, contextual []tuple.Tuple, a *Answer, err error) {
 	s, o := p.service, checkOutcome(a.Decision, err)
 	if !s.isRecorded(err != nil) {
 		return
@@ -67,7 +67,7 @@ func (p *Viewpoint) recordCheck(ctx context.Context, q *Question, contextual []t
 }
 
 // recordChecks counts and logs the checks of a batch.
-func (p *Viewpoint) recordChecks(ctx context.Context, batch *BatchRequest, results []BatchResult) {
+func (p *Evaluator) recordChecks(ctx context.Context, batch *BatchRequest, results []BatchResult) {
 	qs := batch.Questions
 	var counts [decisionlog.Listed]int
 	for i := range qs {
@@ -95,14 +95,14 @@ func (p *Viewpoint) recordChecks(ctx context.Context, batch *BatchRequest, resul
 }
 
 // recordFailures counts and logs the questions of r, from index first on, as failed with err.
-func (p *Viewpoint) recordFailures(ctx context.Context, r *BatchRequest, first int, err error) {
+func (p *Evaluator) recordFailures(ctx context.Context, r *BatchRequest, first int, err error) {
 	for i := first; i < len(r.Questions); i++ {
 		p.recordCheck(ctx, &r.Questions[i], r.contextualOf(i), &Answer{}, err)
 	}
 }
 
 // recordList logs a list that has ended. e has its question, count and reads.
-func (p *Viewpoint) recordList(ctx context.Context, e *decisionlog.Entry, err error) {
+func (p *Evaluator) recordList(ctx context.Context, e *decisionlog.Entry, err error) {
 	if e.Outcome = decisionlog.Listed; err != nil {
 		e.Outcome, e.Error = decisionlog.Failed, contextError(err).Reason
 	}
@@ -123,7 +123,7 @@ type ReservedQuestion struct {
 
 // RecordCheck counts and logs a check that the owner has answered for a client. v is zero if there was
 // no view. describe is called only if the check is logged.
-func (l *ReservedTenant) RecordCheck(ctx context.Context, v *ReservedView, level Level, isAllowed bool, err error, describe func() ReservedQuestion) {
+func (l *ReservedTenant) RecordCheck(ctx context.Context, v *ReservedView, level ConsistencyMode, isAllowed bool, err error, describe func() ReservedQuestion) {
 	o := checkOutcome(Denied, err)
 	if isAllowed && err == nil {
 		o = decisionlog.Allowed
@@ -137,15 +137,15 @@ func (l *ReservedTenant) RecordCheck(ctx context.Context, v *ReservedView, level
 	if err != nil {
 		e.Error = contextError(err).Reason
 	}
-	p := Viewpoint{service: l.Service, tenant: l.tenant, level: level, Token: v.Token, Time: v.Time}
+	p := Evaluator{service: l.Service, tenant: l.tenant, mode: level, Token: v.Token, Time: v.Time}
 	lines := p.beginLines(ctx)
 	lines.Add(&e)
 	lines.End()
 }
 
-func (p *Viewpoint) beginLines(ctx context.Context) *decisionlog.Batch {
+func (p *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
 	o := &p.service.opts
-	r := decisionlog.Request{Time: p.Time, Tenant: cmp.Or(p.tenant, DefaultTenant), Token: p.Token, Consistency: levelNames[p.level]}
+	r := decisionlog.Request{Time: p.Time, Tenant: cmp.Or(p.tenant, DefaultTenant), Token: p.Token, Consistency: levelNames[p.mode]}
 	if p.Token == "" { // there is no view
 		r.Time, r.Tenant = o.Now(), strings.TrimPrefix(r.Tenant, hiddenPrefix)
 	} else if p.Model != "" && p.Model != modelIndexAt(p.view).newest {

@@ -74,8 +74,8 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 	}
 	lines := map[string]uint64{}
 	for l, err := range decisionlog.Read(strings.NewReader(out.String()), "log", func(w string) { t.Error(w) }) {
-		at := Consistency{Level: Exactly, Token: l.Token}
-		p, viewErr := w.Viewpoint(t.Context(), l.Tenant, ModelSelector{}, at)
+		at := Consistency{Mode: Exactly, Token: l.Token}
+		p, viewErr := w.Evaluator(t.Context(), l.Tenant, ModelSelector{}, at)
 		if err := cmp.Or(err, viewErr); err != nil {
 			t.Fatal(err)
 		}
@@ -178,7 +178,7 @@ func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 		var results [2][]BatchResult
 		for i, w := range []*world{w, other} {
 			_, writeErr := w.Write(t.Context(), ann, WriteRequest{Updates: update})
-			a, err := w.BatchCheck(t.Context(), BatchRequest{Questions: qs, Consistency: Consistency{Level: Latest}})
+			a, err := w.BatchCheck(t.Context(), BatchRequest{Questions: qs, Consistency: Consistency{Mode: Latest}})
 			if results[i] = a.Results; cmp.Or(writeErr, err) != nil {
 				t.Fatal(writeErr, err)
 			}

@@ -39,7 +39,7 @@ type Expansion struct {
 // error. The question keeps its turn during use, because converting a large tree
 // takes as long as computing it.
 func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
-	p, err := s.Viewpoint(ctx, r.Tenant, ModelSelector{}, r.Consistency)
+	p, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return err
 	}
@@ -47,7 +47,7 @@ func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansi
 }
 
 // Expand is Service.Expand at p. It ignores the request's tenant and consistency.
-func (p *Viewpoint) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
+func (p *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
 	t := &task{scheduler: p.service.scheduler}
 	defer t.release()
 	tree, cost, err := p.graph.Expand(ctx, p.view, &graph.ExpandQuestion{

@@ -68,7 +68,7 @@ func (w *world) tenant(name, schema string) {
 
 func (w *world) graphAt(tenant string) *graph.Graph {
 	w.t.Helper()
-	p, err := w.Viewpoint(w.t.Context(), tenant, ModelSelector{}, Consistency{})
+	p, err := w.Evaluator(w.t.Context(), tenant, ModelSelector{}, Consistency{})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -131,7 +131,7 @@ func TestGraphs_TenantsShareNoAnswers(t *testing.T) {
 		if user == 0 {
 			q.Subjects = append(q.Subjects, tuple.Subject{Type: "user", ID: "u1"})
 		}
-		p, err := w.Viewpoint(t.Context(), tenant, ModelSelector{}, Consistency{})
+		p, err := w.Evaluator(t.Context(), tenant, ModelSelector{}, Consistency{})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -30,7 +30,7 @@ type WritePreview struct {
 // PreviewWrite validates updates like Write, and compares for up to limit who has access with and
 // without them, at the latest view. It writes nothing.
 func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Update, limit time.Duration) (*WritePreview, error) {
-	v, err := s.view(ctx, tenant, Consistency{Level: Latest})
+	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
 	}

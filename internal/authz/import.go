@@ -76,7 +76,7 @@ func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Impo
 		s = s.restoring(name)
 		name = s.own
 	}
-	v, err := s.view(ctx, name, Consistency{Level: Latest})
+	v, err := s.view(ctx, name, Consistency{Mode: Latest})
 	if err != nil {
 		return nil, err
 	}

@@ -59,7 +59,7 @@ func feed(ctx context.Context, t testing.TB, i *Import, from, to int) error {
 
 func (w *world) all() []string {
 	w.t.Helper()
-	r, err := w.Export(w.t.Context(), ann, ReadRequest{Consistency: Consistency{Level: Latest}})
+	r, err := w.Export(w.t.Context(), ann, ReadRequest{Consistency: Consistency{Mode: Latest}})
 	if err != nil {
 		w.t.Fatal(err)
 	}

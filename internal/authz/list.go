@@ -63,7 +63,7 @@ type List struct {
 
 	progress graph.Progress // of walk
 
-	origin Viewpoint // only for the decision log
+	origin Evaluator // only for the decision log
 	entry  decisionlog.Entry
 }
 
@@ -93,7 +93,7 @@ func (r *ListObjectsRequest) entry(list string) decisionlog.Entry {
 }
 
 // ListObjects is Service.ListObjects at p. It ignores tenant, model, consistency and cursor.
-func (p *Viewpoint) ListObjects(r ListObjectsRequest) *List { return p.list().ofObjects(r) }
+func (p *Evaluator) ListObjects(r ListObjectsRequest) *List { return p.list().ofObjects(r) }
 
 func (l *List) ofObjects(r ListObjectsRequest) *List {
 	l.limit, l.entry = r.Limit, r.entry("objects")
@@ -131,7 +131,7 @@ func (r *ListSubjectsRequest) entry() decisionlog.Entry {
 }
 
 // ListSubjects is Service.ListSubjects at p. It ignores tenant, model, consistency and cursor.
-func (p *Viewpoint) ListSubjects(r ListSubjectsRequest) *List { return p.list().ofSubjects(r) }
+func (p *Evaluator) ListSubjects(r ListSubjectsRequest) *List { return p.list().ofSubjects(r) }
 
 func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 	l.limit, l.entry = r.Limit, r.entry()
@@ -146,7 +146,7 @@ func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 	return l
 }
 
-func (p *Viewpoint) list() *List {
+func (p *Evaluator) list() *List {
 	first := &page{service: p.service, view: p.view, graph: p.graph, now: p.Time}
 	return &List{Token: p.Token, Revision: p.Revision(), Time: p.Time, page: first, origin: *p, task: &task{scheduler: p.service.scheduler}}
 }
@@ -161,9 +161,9 @@ func (s *Service) list(ctx context.Context, tenant, model string, c Consistency,
 	if err == nil && model != "" {
 		p.graph, _, err = s.modelGraph(ctx, p.view, model)
 	}
-	origin := Viewpoint{service: s, tenant: tenant, level: c.Level, Model: model}
+	origin := Evaluator{service: s, tenant: tenant, mode: c.Mode, Model: model}
 	if from != "" {
-		origin.level = Exactly
+		origin.mode = Exactly
 	}
 	if err != nil {
 		origin.recordList(ctx, &entry, err)

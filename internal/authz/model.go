@@ -183,16 +183,16 @@ func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte
 
 // openModel is the part of open that selects a view of a store and one of its models. At Any, a
 // node that lacks the store or the model catches up and tries again.
-func (p *Viewpoint) openModel(ctx context.Context, m ModelSelector) error {
+func (p *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
 	s := p.service
-	v, err := s.storeView(ctx, p.tenant, p.level)
+	v, err := s.storeView(ctx, p.tenant, p.mode)
 	if err != nil {
 		return err
 	}
 	g, id, err := s.modelGraph(ctx, v, m.ID)
 	if err != nil {
-		if p.level == Any && (hasReason(err, "UNKNOWN_MODEL") || hasReason(err, "NO_MODEL")) {
-			p.level = Latest
+		if p.mode == Any && (hasReason(err, "UNKNOWN_MODEL") || hasReason(err, "NO_MODEL")) {
+			p.mode = Latest
 			return p.openModel(ctx, m)
 		}
 		return err

@@ -24,7 +24,7 @@ type PermissionsAnswer struct {
 // ListPermissions answers r for every permission of the object's type, or for every relation if
 // it has no permissions. r.Permission is ignored.
 func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*PermissionsAnswer, error) {
-	p, err := s.Viewpoint(ctx, r.Tenant, r.Model, r.Consistency)
+	p, err := s.Evaluator(ctx, r.Tenant, r.Model, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 }
 
 // CheckPermissions answers q for each of the permissions. It is recorded as one list, not as checks.
-func (p *Viewpoint) CheckPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple) []BatchResult {
+func (p *Evaluator) CheckPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple) []BatchResult {
 	questions, results := slices.Repeat([]Question{q}, len(permissions)), make([]BatchResult, len(permissions))
 	for i, name := range permissions {
 		questions[i].Permission = name

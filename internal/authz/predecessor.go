@@ -76,7 +76,7 @@ func (s *Service) viewAfterRestore(ctx context.Context, tenant, token string, p 
 		return store.View{}, otherTenant(tokenField, token)
 	case s.opts.ForeignTokensLatest:
 		s.foreign.latest.Add(1)
-		return s.view(ctx, tenant, Consistency{Level: Latest})
+		return s.view(ctx, tenant, Consistency{Mode: Latest})
 	}
 	s.foreign.refused.Add(1)
 	if from == unrelated {

@@ -23,14 +23,14 @@ type questionBuffer struct {
 var questionBuffers = sync.Pool{New: func() any { return new(questionBuffer) }}
 
 // newQuestionBuffer returns an empty buffer for questions at p. The caller must release it.
-func newQuestionBuffer(p *Viewpoint) *questionBuffer {
+func newQuestionBuffer(p *Evaluator) *questionBuffer {
 	a := questionBuffers.Get().(*questionBuffer)
 	a.task.scheduler = p.service.scheduler
 	return a
 }
 
 // put stores q at index i.
-func (a *questionBuffer) put(i int, p *Viewpoint, q *Question, contextual []tuple.Tuple) *graph.Question {
+func (a *questionBuffer) put(i int, p *Evaluator, q *Question, contextual []tuple.Tuple) *graph.Question {
 	first := len(a.subjects)
 	a.subjects = append(append(a.subjects, q.Subject), q.Implied...)
 	subjects := a.subjects[first:]

@@ -54,7 +54,7 @@ func TestFollow_CompilesBeforeTheFirstQuestion(t *testing.T) {
 	l.writeRoles(t, "slow")
 	<-slow.begun
 	slow.release <- struct{}{}
-	if at, err := l.View(t.Context(), Consistency{Level: Latest}); err != nil || at.decide(t, "slow", "user:bob") != "denied" {
+	if at, err := l.View(t.Context(), Consistency{Mode: Latest}); err != nil || at.decide(t, "slow", "user:bob") != "denied" {
 		t.Error(err)
 	}
 }
@@ -70,15 +70,15 @@ func TestFollow_AnyUsesTheOldViewWhileCompiling(t *testing.T) {
 	if at.Revision() >= l.node.Store().Revision() || at.Revision() < before.Revision() || at.decide(t, "viewer", "user:ann") != "allowed" {
 		t.Errorf("revision %d of %d", at.Revision(), l.node.Store().Revision())
 	}
-	for _, c := range []Consistency{{Level: Latest}, {Level: AtLeast, Token: at.Token}} {
+	for _, c := range []Consistency{{Mode: Latest}, {Mode: AtLeast, Token: at.Token}} {
 		hurry, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		if _, err := l.View(hurry, c); err == nil || reasonOf(t, err) != "DEADLINE_EXCEEDED" {
-			t.Errorf("level %d does not wait: %v", c.Level, err)
+			t.Errorf("level %d does not wait: %v", c.Mode, err)
 		}
 		cancel()
 	}
 	slow.release <- struct{}{}
-	newest, err := l.View(t.Context(), Consistency{Level: Latest})
+	newest, err := l.View(t.Context(), Consistency{Mode: Latest})
 	if err != nil || newest.decide(t, "slow", "user:ann") != "denied" {
 		t.Fatal(err)
 	}

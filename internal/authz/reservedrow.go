@@ -43,7 +43,7 @@ func (r *Row) in(y *store.Symbols) *rowSymbols {
 // does not depend on the number of relations, and it allocates nothing.
 func (v *ReservedView) First(r *Row, id string) (subject string, found, named bool) {
 	k := r.in(v.view.Symbols())
-	object := v.view.Node(k.typ, id)
+	object := v.view.FindObject(k.typ, id)
 	if object == 0 {
 		return "", false, false
 	}
@@ -51,8 +51,8 @@ func (v *ReservedView) First(r *Row, id string) (subject string, found, named bo
 		return "", false, true
 	}
 	for it := v.view.Forward(object, k.shape); it.Next(); {
-		if f := it.Fact(); f.Expires == 0 || f.Expires > v.Time {
-			_, subject = v.view.NodeName(f.Subject)
+		if f := it.Version(); f.Expires == 0 || f.Expires > v.Time {
+			_, subject = v.view.ObjectName(f.Subject)
 			return subject, true, true
 		}
 	}
@@ -75,7 +75,7 @@ func (v *ReservedView) StateID() uint64 {
 func (v *ReservedView) TuplesOf(o tuple.Object, wanted func(relation string) bool) iter.Seq[tuple.Tuple] {
 	return func(yield func(tuple.Tuple) bool) {
 		y := v.view.Symbols()
-		node := v.view.Node(y.Lookup(o.Type), o.ID)
+		node := v.view.FindObject(y.Lookup(o.Type), o.ID)
 		if node == 0 {
 			return
 		}
@@ -85,7 +85,7 @@ func (v *ReservedView) TuplesOf(o tuple.Object, wanted func(relation string) boo
 				continue
 			}
 			for it := rows.Iter(); it.Next(); {
-				f := it.Fact()
+				f := it.Version()
 				if f.Expires != 0 && f.Expires <= v.Time {
 					continue
 				}

@@ -289,8 +289,8 @@ func TestReserved_IsClosedToOthers(t *testing.T) {
 			_, err := w.BatchCheck(ctx, BatchRequest{Tenant: "_test", Questions: []Question{q}})
 			return err
 		},
-		"viewpoint": func(ctx context.Context) error {
-			_, err := w.Viewpoint(ctx, "_test", ModelSelector{}, Consistency{})
+		"evaluator": func(ctx context.Context) error {
+			_, err := w.Evaluator(ctx, "_test", ModelSelector{}, Consistency{})
 			return err
 		},
 		"explain": func(ctx context.Context) error {
@@ -372,7 +372,7 @@ func TestReserved_SchemaIsCompiledAgainAfterARestore(t *testing.T) {
 func TestReserved_ReachesNoOtherReservedTenant(t *testing.T) {
 	w := newWorld(t)
 	l := newReservedTenant(t, w)
-	if _, err := l.Service.Viewpoint(t.Context(), "_other", ModelSelector{}, Consistency{}); err == nil || reasonOf(t, err) != "RESERVED_TENANT" {
+	if _, err := l.Service.Evaluator(t.Context(), "_other", ModelSelector{}, Consistency{}); err == nil || reasonOf(t, err) != "RESERVED_TENANT" {
 		t.Errorf("got %v", err)
 	}
 	defer func() {

@@ -77,7 +77,7 @@ func (w *world) questions(tenant string) map[string]string {
 		},
 		"latest": func() error {
 			r := check
-			r.Consistency.Level = Latest
+			r.Consistency.Mode = Latest
 			_, err := w.Check(ctx, r)
 			return err
 		},
@@ -87,7 +87,7 @@ func (w *world) questions(tenant string) map[string]string {
 			_, err := w.Check(ctx, r)
 			return err
 		},
-		"viewpoint":   func() error { _, err := w.Viewpoint(ctx, tenant, ModelSelector{}, Consistency{}); return err },
+		"evaluator":   func() error { _, err := w.Evaluator(ctx, tenant, ModelSelector{}, Consistency{}); return err },
 		"permissions": func() error { _, err := w.ListPermissions(ctx, check); return err },
 		"read":        func() error { _, err := w.Read(ctx, ReadRequest{Tenant: tenant, Filter: all}); return err },
 		"export":      func() error { _, err := w.Export(ctx, ann, ReadRequest{Tenant: tenant}); return err },

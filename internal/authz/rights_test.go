@@ -66,8 +66,8 @@ func TestRights_ForeignTenantsDoNotExist(t *testing.T) {
 	}
 	for name, call := range map[string]func(ctx context.Context, tenant string) error{
 		"check any":    check(Consistency{}),
-		"check latest": check(Consistency{Level: Latest}),
-		"check token":  check(Consistency{Level: AtLeast, Token: token}),
+		"check latest": check(Consistency{Mode: Latest}),
+		"check token":  check(Consistency{Mode: AtLeast, Token: token}),
 		"write": func(ctx context.Context, tenant string) error {
 			_, err := w.Write(ctx, ann, WriteRequest{Tenant: tenant, Updates: updates(t, Touch, "doc:a#viewer@user:eve")})
 			return err

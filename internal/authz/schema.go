@@ -56,7 +56,7 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 	var caughtUp, raced bool
 	for range maxRevalidations {
 		if r.SkipUnchanged {
-			if source, token, err := s.ReadSchema(ctx, name, Consistency{Level: Latest}); err == nil && source == r.Source {
+			if source, token, err := s.ReadSchema(ctx, name, Consistency{Mode: Latest}); err == nil && source == r.Source {
 				return token, warnings, nil
 			}
 		}

@@ -88,7 +88,7 @@ type core struct {
 	isReader    bool                            // see Reader
 	issued      [64]atomic.Pointer[issuedToken] // by tenant incarnation
 
-	newest     atomic.Pointer[Viewpoint] // without Time; see Reader.Refresh; nil = none is prepared
+	newest     atomic.Pointer[Evaluator] // without Time; see Reader.Refresh; nil = none is prepared
 	watchSlots chan struct{}             // holds one element for each watch that reads changes
 
 	reservedMu sync.RWMutex

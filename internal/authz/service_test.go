@@ -27,7 +27,7 @@ func TestToken_AheadOfTheNodeIsNotAnUnknownTenant(t *testing.T) {
 	later := consistencytoken.Position{Cluster: digest, Incarnation: current, Tenant: ahead, Revision: ahead}
 	reborn := consistencytoken.Position{Cluster: digest, Incarnation: current + 1, Tenant: w.incarnation(), Revision: ahead}
 	r := ask("doc:a", "view", "user:ann")
-	for _, level := range []Level{AtLeast, Exactly} {
+	for _, level := range []ConsistencyMode{AtLeast, Exactly} {
 		r.Tenant, r.Consistency = "new", Consistency{level, later.String()}
 		if got := w.decide(r); got != "TOKEN_AHEAD" {
 			t.Errorf("level %d, a tenant created later: %s", level, got)
@@ -157,7 +157,7 @@ func TestDeleteMatching_KeepsATenantCreatedAgain(t *testing.T) {
 		t.Errorf("the deletion ended with %s", got)
 	}
 	left := 0
-	reading, err := w.Read(t.Context(), ReadRequest{Tenant: "shop", Filter: tuple.Filter{Type: "doc"}, Consistency: Consistency{Level: Latest}})
+	reading, err := w.Read(t.Context(), ReadRequest{Tenant: "shop", Filter: tuple.Filter{Type: "doc"}, Consistency: Consistency{Mode: Latest}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -90,7 +90,7 @@ func (r *Reader) Refresh(ctx context.Context, tenant string) error {
 	}
 	g, _, err := s.graphOf(ctx, v)
 	if err == nil {
-		s.newest.Store(&Viewpoint{service: s, view: v, graph: g, tenant: tenant, Token: s.token(v)})
+		s.newest.Store(&Evaluator{service: s, view: v, graph: g, tenant: tenant, Token: s.token(v)})
 	} else if ctx.Err() == nil {
 		r.refused, r.err = source, err
 	}
@@ -99,7 +99,7 @@ func (r *Reader) Refresh(ctx context.Context, tenant string) error {
 
 // Token returns the consistency token of the view from which a question at c would be answered.
 func (r *Reader) Token(ctx context.Context, tenant string, c Consistency) (string, error) {
-	p, err := r.service.Viewpoint(ctx, tenant, ModelSelector{}, c)
+	p, err := r.service.Evaluator(ctx, tenant, ModelSelector{}, c)
 	if err != nil {
 		return "", err
 	}

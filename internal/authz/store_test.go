@@ -49,7 +49,7 @@ func newStoreWorld(t testing.TB) *storeWorld {
 	clock := new(atomic.Int64)
 	clock.Store(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC).UnixNano())
 	w := newWorldOf(t, cluster.Config{Now: clock.Load})
-	return &storeWorld{w, must[Store](t)(w.CreateStore(t.Context(), ann, "shop")).ID, clock}
+	return &storeWorld{w, must[FGAStore](t)(w.CreateStore(t.Context(), ann, "shop")).ID, clock}
 }
 
 func must[T any](t testing.TB) func(T, error) T {
@@ -126,7 +126,7 @@ func TestStores_AreListedByNameAndRights(t *testing.T) {
 	w, ctx := newStoreWorld(t), t.Context()
 	all := []string{w.id}
 	for i := range 12 {
-		all = append(all, must[Store](t)(w.CreateStore(ctx, ann, fmt.Sprint("name ", i/10))).ID)
+		all = append(all, must[FGAStore](t)(w.CreateStore(ctx, ann, fmt.Sprint("name ", i/10))).ID)
 	}
 	const plain = "01ARZ3NDEKTSV4RRFFQ69G5FAV" // a tenant that only looks like a store
 	must[string](t)(w.CreateTenant(ctx, ann, plain))
@@ -158,7 +158,7 @@ func TestStores_AreListedByNameAndRights(t *testing.T) {
 	w.want("delete a tenant", "UNKNOWN_TENANT tenant", outcomeOf(t, w.DeleteStore(ctx, ann, plain)))
 	_, err = w.WriteStore(limited, ann, StoreWrite{Store: w.id})
 	w.want("write to another's store", "UNKNOWN_TENANT tenant", outcomeOf(t, err))
-	w.want("store", Store{w.id, "shop", time.Unix(0, w.clock.Load()).UTC()}, must[Store](t)(w.Store(ctx, w.id)))
+	w.want("store", FGAStore{w.id, "shop", time.Unix(0, w.clock.Load()).UTC()}, must[FGAStore](t)(w.Store(ctx, w.id)))
 	tenants, _, _ := w.Tenants(ctx, "", 2)
 	w.want("names", []string{"", "shop"}, []string{tenants[0].StoreName, tenants[1].StoreName})
 	w.want("delete", "ok", outcomeOf(t, w.DeleteStore(ctx, ann, w.id)))
@@ -171,7 +171,7 @@ func TestCreateStore_NeedsLevel6(t *testing.T) {
 	if got := outcomeOf(t, err); got != "LEVEL" {
 		t.Error("create:", got)
 	}
-	err = w.BeginRestore(t.Context(), ann, RestoreRequest{Tenant: "shop", Source: "a", Store: &Store{Name: "shop"}})
+	err = w.BeginRestore(t.Context(), ann, RestoreRequest{Tenant: "shop", Source: "a", Store: &FGAStore{Name: "shop"}})
 	if got := outcomeOf(t, err); got != "LEVEL" || len(w.Restoring(t.Context())) > 0 {
 		t.Error("restore:", got)
 	}
@@ -293,7 +293,7 @@ func TestModelSelector_ContextsThatDoNotFitAreInvisible(t *testing.T) {
 	w.put(`doc:a#view@user:ann[near:{"distance":1,"most":9}]`)
 	for id, want := range map[string]string{model("distance int"): "denied", model("distance int, most bool"): "denied", fitting: "allowed"} {
 		w.want("check", want, w.decideBy(id, "doc:a", "user:ann", `{"most":true}`))
-		p := must[Viewpoint](t)(w.Viewpoint(t.Context(), w.id, ModelSelector{ID: id}, Consistency{}))
+		p := must[Evaluator](t)(w.Evaluator(t.Context(), w.id, ModelSelector{ID: id}, Consistency{}))
 		listed := "denied"
 		err := p.ListSubjects(ListSubjectsRequest{Object: tuple.Object{Type: "doc", ID: "a"}, Permission: "view", Type: "user"}).Each(t.Context(), func(Listed) bool {
 			listed = "allowed"

@@ -87,7 +87,7 @@ func TestReadStoreChanges_PagesAddUp(t *testing.T) {
 	_, token = w.changes(StoreChanges{Limit: 1, Type: "doc"})
 	got, _ = w.changes(StoreChanges{Limit: 1, Token: token})
 	w.want("another type", []string{"OTHER_TYPE cursor"}, got)
-	w.id = must[Store](t)(w.CreateStore(t.Context(), ann, "other")).ID
+	w.id = must[FGAStore](t)(w.CreateStore(t.Context(), ann, "other")).ID
 	got, _ = w.changes(StoreChanges{Limit: 1, Type: "doc", Token: token})
 	w.want("another store", []string{"OTHER_REQUEST cursor"}, got)
 }

@@ -34,10 +34,10 @@ func (p *timedPage) isFull() bool { return len(p.tuples) >= p.limit || p.bytes >
 // StoreRead asks for a page of the tuples of a store.
 type StoreRead struct {
 	Store  string
-	Filter tuple.Filter // zero = all
-	Level  Level        // Any or Latest; of the first page, at whose view the others are read
-	Token  string       // next of an earlier call
-	Limit  int          // at least 1
+	Filter tuple.Filter    // zero = all
+	Level  ConsistencyMode // Any or Latest; of the first page, at whose view the others are read
+	Token  string          // next of an earlier call
+	Limit  int             // at least 1
 }
 
 // ReadStore returns stored tuples, whether a model allows them or not. next is "" at the end.

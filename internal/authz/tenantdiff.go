@@ -42,7 +42,7 @@ func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*Tenan
 	}
 	query := newDigest("diff tenants")
 	query.add(r.Old, r.New)
-	p, err := s.page(ctx, r.Old, Consistency{Level: Latest}, r.Cursor, query.sum())
+	p, err := s.page(ctx, r.Old, Consistency{Mode: Latest}, r.Cursor, query.sum())
 	if err != nil {
 		return nil, err
 	}

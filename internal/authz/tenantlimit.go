@@ -67,7 +67,7 @@ func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, 
 		err := s.catchUp(ctx)
 		return s.limitOf(""), err
 	}
-	v, err := s.view(ctx, tenant, Consistency{Level: Latest})
+	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
 	if err != nil {
 		return TenantLimit{}, err
 	}

@@ -85,7 +85,7 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 	_, w.clusterIncarnation = s.clusterIncarnation()
 	w.next = w.at
 	if len(r.AnyOf) > 0 {
-		p, err := s.Viewpoint(ctx, name, ModelSelector{}, Consistency{Level: Exactly, Token: w.Token()})
+		p, err := s.Evaluator(ctx, name, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
 		if err != nil {
 			return nil, err
 		}

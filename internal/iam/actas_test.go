@@ -148,7 +148,7 @@ func TestActAs_NotWithATokenByImpersonation(t *testing.T) {
 			}
 		}
 	}
-	if _, err := w.Authenticate(t.Context(), token, authz.Consistency{Level: authz.Latest}); err != nil {
+	if _, err := w.Authenticate(t.Context(), token, authz.Consistency{Mode: authz.Latest}); err != nil {
 		t.Error("the token is good for nothing else, either:", err)
 	}
 }

@@ -161,7 +161,7 @@ func TestAPIKeyScopes_AreThoseOfTheCatalogue(t *testing.T) {
 func (s *testIAM) with(secret, permission string) (Authorized, error) {
 	s.t.Helper()
 	return s.Authorize(s.t.Context(), &AuthorizeRequest{
-		APIKey: secret, Permission: permission, Path: []Resource{{"compute.instance", "i"}, s.folder()}, Explain: true, Consistency: authz.Consistency{Level: authz.Latest},
+		APIKey: secret, Permission: permission, Path: []Resource{{"compute.instance", "i"}, s.folder()}, Explain: true, Consistency: authz.Consistency{Mode: authz.Latest},
 	})
 }
 

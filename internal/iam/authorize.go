@@ -45,7 +45,7 @@ const maxPath = 128
 func (s *Service) Authorize(ctx context.Context, r *AuthorizeRequest) (out Authorized, err error) {
 	v, err := s.tenant.View(ctx, r.Consistency)
 	defer func() {
-		s.tenant.RecordCheck(ctx, &v, r.Consistency.Level, out.Allowed, err, func() authz.ReservedQuestion {
+		s.tenant.RecordCheck(ctx, &v, r.Consistency.Mode, out.Allowed, err, func() authz.ReservedQuestion {
 			return recorded(out.Caller, r.Subject, Action{r.Permission, r.Path})
 		})
 	}()

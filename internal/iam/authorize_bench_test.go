@@ -45,7 +45,7 @@ func benchmarkAuthorize(b *testing.B, change func(r *AuthorizeRequest)) {
 	r := rand.New(rand.NewPCG(3, 4))
 	var requests []AuthorizeRequest
 	for range 1024 {
-		q := AuthorizeRequest{Token: w.as(one(r, subjects)).Token, Permission: one(r, permissions), Path: one(r, vms), Consistency: authz.Consistency{Level: authz.Any}}
+		q := AuthorizeRequest{Token: w.as(one(r, subjects)).Token, Permission: one(r, permissions), Path: one(r, vms), Consistency: authz.Consistency{Mode: authz.Any}}
 		change(&q)
 		if _, err := w.Authorize(b.Context(), &q); err != nil {
 			b.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-var latest = authz.Consistency{Level: authz.Latest}
+var latest = authz.Consistency{Mode: authz.Latest}
 
 // asks authorizes and returns "yes", "no" or the reason of an error.
 func (w *sampleOrg) asks(r AuthorizeRequest) string {

@@ -64,7 +64,7 @@ func minus(role string, who Subject) BindingDelta { return BindingDelta{true, Bi
 // can asks whether a subject has a permission or role on a resource.
 func (w *sampleOrg) can(who Subject, name string, on Resource) bool {
 	w.t.Helper()
-	a, err := w.Authorize(w.t.Context(), &AuthorizeRequest{Subject: who, Permission: name, Path: []Resource{on}, Consistency: authz.Consistency{Level: authz.Latest}})
+	a, err := w.Authorize(w.t.Context(), &AuthorizeRequest{Subject: who, Permission: name, Path: []Resource{on}, Consistency: authz.Consistency{Mode: authz.Latest}})
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -73,7 +73,7 @@ func (s *Service) BulkAuthorize(ctx context.Context, r *BulkRequest) (_ *BulkAns
 	)
 	defer func() {
 		for i, a := range actions {
-			s.tenant.RecordCheck(ctx, &view, r.Consistency.Level, allowed[i], err, func() authz.ReservedQuestion { return recorded(caller, r.Subject, a) })
+			s.tenant.RecordCheck(ctx, &view, r.Consistency.Mode, allowed[i], err, func() authz.ReservedQuestion { return recorded(caller, r.Subject, a) })
 		}
 	}()
 	v, err := s.view(ctx, r.Consistency)

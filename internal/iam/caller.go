@@ -306,7 +306,7 @@ func (s *Service) Authenticate(ctx context.Context, token string, at authz.Consi
 // TokenSubject returns the subject of a token that is valid by local data, otherwise "", and the
 // organization that has created it, "" for a user account. It is for accounting, never for decisions.
 func (s *Service) TokenSubject(ctx context.Context, token string) (subject, organization string) {
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Any})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Any})
 	if err != nil {
 		return "", ""
 	}

@@ -75,7 +75,7 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 
 // begin reads the latest view and authenticates the caller.
 func (s *Service) begin(ctx context.Context, call *Call) (*change, error) {
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return nil, err
 	}

@@ -54,8 +54,8 @@ func (s *Service) CheckMigrations(ctx context.Context) error {
 	return err
 }
 
-func (s *Service) checkMigrations(ctx context.Context, level authz.Level) error {
-	v, err := s.view(ctx, authz.Consistency{Level: level})
+func (s *Service) checkMigrations(ctx context.Context, level authz.ConsistencyMode) error {
+	v, err := s.view(ctx, authz.Consistency{Mode: level})
 	if isNotInitialized(err) {
 		return nil
 	}

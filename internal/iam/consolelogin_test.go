@@ -94,7 +94,7 @@ func TestRedeem_SendsTheSecretOnlyToItsIssuerAndClient(t *testing.T) {
 		if sent := c.issuer.Secrets(); sent[len(sent)-1] != c.want {
 			t.Errorf("step %d: sent %q, want %q last", i, sent, c.want)
 		}
-		v, err := w.view(t.Context(), authz.Consistency{Level: authz.Latest})
+		v, err := w.view(t.Context(), authz.Consistency{Mode: authz.Latest})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -65,7 +65,7 @@ func TestFacts_1_7_CountersOfCredentials(t *testing.T) {
 		}},
 		{"api_key.authentication_failed_events_count", Authenticated, fmt.Sprint("api_key ", authz.Unauthenticated, " ", robot.ID, " ", apiKey.ID), func() {
 			s.done(s.SuspendAccount(ctx, s.owner, robot.ID))
-			_, err := s.AuthenticateAPIKey(ctx, apiSecret, authz.Consistency{Level: authz.Latest})
+			_, err := s.AuthenticateAPIKey(ctx, apiSecret, authz.Consistency{Mode: authz.Latest})
 			s.refuses("ACCOUNT_SUSPENDED", err)
 		}},
 	} {

@@ -129,7 +129,7 @@ func (s *Service) needDataKey(ctx context.Context, v *authz.ReservedView) (*data
 	if err != nil {
 		return nil, "", err
 	}
-	if v, err = s.view(ctx, authz.Consistency{Level: authz.Latest}); err != nil {
+	if v, err = s.view(ctx, authz.Consistency{Mode: authz.Latest}); err != nil {
 		return nil, "", err
 	}
 	k, err = s.dataKey(v)

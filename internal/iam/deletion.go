@@ -130,7 +130,7 @@ func (s *Service) finish(ctx context.Context, op *Operation, err error, d deleti
 		s.config.Log.Info("a deletion continues in the background", "deletion", d.key(), "error", err)
 		return op, nil
 	}
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return op, nil
 	}
@@ -161,7 +161,7 @@ func (s *Service) runJob(ctx context.Context, key string) error {
 // runJobStep commits one command of a job and reports whether there may be more to
 // do.
 func (s *Service) runJobStep(ctx context.Context, key string) (more bool, err error) {
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return false, err
 	}

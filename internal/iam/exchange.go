@@ -23,7 +23,7 @@ func (s *Service) Exchange(ctx context.Context, call *Call, audience, idToken st
 	if !idPattern.MatchString(audience) {
 		return nil, unknownAudience(audience)
 	}
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 // allows asks like a service that has authenticated the subject itself.
 func (s *testIAM) allows(who Subject, permission string, path ...Resource) bool {
 	s.t.Helper()
-	a, err := s.Authorize(s.t.Context(), &AuthorizeRequest{Subject: who, Permission: permission, Path: path, Consistency: authz.Consistency{Level: authz.Latest}})
+	a, err := s.Authorize(s.t.Context(), &AuthorizeRequest{Subject: who, Permission: permission, Path: path, Consistency: authz.Consistency{Mode: authz.Latest}})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -189,7 +189,7 @@ func TestFacts_1_5_9_ChangesTakeEffectWithTheirToken(t *testing.T) {
 		op := s.done(s.UpdateBindings(t.Context(), s.owner, s.folder(), []BindingDelta{{Remove: remove, Binding: Binding{"viewer", robot}}}))
 		a, err := s.Authorize(t.Context(), &AuthorizeRequest{
 			Subject: robot, Permission: "resource-manager.folders.get", Path: []Resource{s.folder()},
-			Consistency: authz.Consistency{Level: authz.AtLeast, Token: op.Token},
+			Consistency: authz.Consistency{Mode: authz.AtLeast, Token: op.Token},
 		})
 		if err != nil || a.Allowed == remove {
 			t.Errorf("after remove=%v: %v, %v", remove, a.Allowed, err)

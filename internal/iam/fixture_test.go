@@ -73,7 +73,7 @@ func (p *fixture) grant(role string, who Subject, on Resource) {
 // commit writes everything added since the last call.
 func (p *fixture) commit(schema bool) {
 	p.t.Helper()
-	v, err := p.tenant.View(p.t.Context(), authz.Consistency{Level: authz.Latest})
+	v, err := p.tenant.View(p.t.Context(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -126,7 +126,7 @@ func (p *fixture) addGroup(id string, in Resource, members ...Subject) Subject {
 // as returns a call of a subject.
 func (p *fixture) as(who Subject) *Call {
 	p.t.Helper()
-	v, err := p.view(p.t.Context(), authz.Consistency{Level: authz.Latest})
+	v, err := p.view(p.t.Context(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		p.t.Fatal(err)
 	}

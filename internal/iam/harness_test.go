@@ -132,7 +132,7 @@ func (s *testIAM) withKey(keyID, accountID string, k keyPair) *Call {
 // as returns a call of a subject that needs no key.
 func (s *testIAM) as(who Subject) *Call {
 	s.t.Helper()
-	v, err := s.view(s.t.Context(), authz.Consistency{Level: authz.Latest})
+	v, err := s.view(s.t.Context(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		s.t.Fatal(err)
 	}
@@ -245,7 +245,7 @@ func (s *testIAM) can(who Subject, permission string, on Resource) bool {
 // checkQuotaUsage compares the usage of all quotas with the resources that exist.
 func (s *testIAM) checkQuotaUsage() {
 	s.t.Helper()
-	v, err := s.view(context.Background(), authz.Consistency{Level: authz.Latest})
+	v, err := s.view(context.Background(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return // not initialized
 	}
@@ -263,7 +263,7 @@ func (s *testIAM) checkQuotaUsage() {
 // now returns the newest view.
 func (s *testIAM) now() *authz.ReservedView {
 	s.t.Helper()
-	v, err := s.view(s.t.Context(), authz.Consistency{Level: authz.Latest})
+	v, err := s.view(s.t.Context(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		s.t.Fatal(err)
 	}

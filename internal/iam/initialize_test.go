@@ -57,7 +57,7 @@ func TestInitialize_ResumesAfterACrash(t *testing.T) {
 	for name, before := range map[string]func(s *testIAM){
 		"tenant": func(s *testIAM) {},
 		"tenant and schema": func(s *testIAM) {
-			v, err := s.tenant.View(t.Context(), authz.Consistency{Level: authz.Latest})
+			v, err := s.tenant.View(t.Context(), authz.Consistency{Mode: authz.Latest})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -85,7 +85,7 @@ func (s *Service) writeLastUses(ctx context.Context) {
 }
 
 func (s *Service) writeUses(ctx context.Context, used map[string]int64) error {
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return err
 	}

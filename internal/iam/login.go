@@ -127,7 +127,7 @@ type Session struct {
 func (s *Service) login(ctx context.Context, call *Call, federationID, idToken string) (session *Session, err error) {
 	defer func() { s.credentials.count(TokenCreated, ofIDToken, "", "", err) }()
 	for range maxAttempts {
-		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 		if err != nil {
 			return nil, err
 		}
@@ -160,7 +160,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 			return nil, err
 		}
 		// The view must have the login and perhaps the user.
-		if v, err = s.view(ctx, authz.Consistency{Level: authz.AtLeast, Token: token}); err != nil {
+		if v, err = s.view(ctx, authz.Consistency{Mode: authz.AtLeast, Token: token}); err != nil {
 			return nil, err
 		}
 		session, err := s.session(v, call, l)
@@ -386,7 +386,7 @@ func (s *Service) Refresh(ctx context.Context, call *Call, token string) (sessio
 	if !ok {
 		return nil, invalidRefreshToken()
 	}
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return nil, err
 	}

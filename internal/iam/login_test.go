@@ -53,7 +53,7 @@ func (w *staff) signIn(name string) *Session {
 
 // whoIs returns the subject of an IAM token.
 func (w *staff) whoIs(token string) (Subject, error) {
-	c, err := w.Authenticate(w.t.Context(), token, authz.Consistency{Level: authz.Latest})
+	c, err := w.Authenticate(w.t.Context(), token, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return Subject{}, err
 	}

@@ -52,7 +52,7 @@ func (w *twoCompanies) works(token string, c company) bool {
 	w.t.Helper()
 	ctx, call := w.t.Context(), &Call{Token: token}
 	answer, _ := w.Authorize(ctx, &AuthorizeRequest{
-		Token: token, Permission: "viewer", Path: []Resource{{"compute.instance", "unregistered"}, c.folder()}, Consistency: authz.Consistency{Level: authz.Latest},
+		Token: token, Permission: "viewer", Path: []Resource{{"compute.instance", "unregistered"}, c.folder()}, Consistency: authz.Consistency{Mode: authz.Latest},
 	})
 	_, read := w.Folder(ctx, call, c.FolderID)
 	_, changed := w.CreateAccount(ctx, call, c.FolderID, About{Name: fmt.Sprint("a", w.now().Revision())}, 0)

@@ -66,7 +66,7 @@ func (s *Service) limitOperations(ctx context.Context) {
 func (s *Service) deleteOldOperations(ctx context.Context) error {
 	created := s.operations.created.Load()
 	for more := true; more; {
-		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 		if err != nil {
 			return err
 		}

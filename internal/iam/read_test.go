@@ -19,13 +19,13 @@ func TestRead_AtLeastIsNoStalerThanAny(t *testing.T) {
 	if _, err := lost.Folder(t.Context(), &call, seen.ID); err != nil {
 		t.Fatal("latest:", err)
 	}
-	call.Stale, call.Consistency = true, authz.Consistency{Level: authz.AtLeast, Token: v.Token}
+	call.Stale, call.Consistency = true, authz.Consistency{Mode: authz.AtLeast, Token: v.Token}
 	if _, err := s.Folder(t.Context(), &call, seen.ID); err != nil {
 		t.Fatal("where the leader is known:", err)
 	}
 	_, err := lost.Folder(t.Context(), &call, seen.ID)
 	s.refuses("STALE", err)
-	call.Consistency = authz.Consistency{Level: authz.Any}
+	call.Consistency = authz.Consistency{Mode: authz.Any}
 	_, err = lost.Folder(t.Context(), &call, seen.ID)
 	s.refuses("STALE", err)
 }

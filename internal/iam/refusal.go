@@ -16,7 +16,7 @@ func (s *Service) DescribeRefusal(ctx context.Context, call *Call, err error) {
 	if !errors.As(err, &refused) || refused.Code != authz.PermissionDenied && refused.Code != authz.Unauthenticated {
 		return
 	}
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Any})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Any})
 	if err != nil {
 		return // the record has no event
 	}

@@ -132,7 +132,7 @@ func (c *Call) consistency() authz.Consistency {
 	if c.Stale {
 		return c.Consistency
 	}
-	return authz.Consistency{Level: authz.Latest}
+	return authz.Consistency{Mode: authz.Latest}
 }
 
 // view returns the view that a call requests. The IAM must be initialized.

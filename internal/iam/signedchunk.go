@@ -20,7 +20,7 @@ const emptySHA256 = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b785
 // these consecutive chunks of its body. previous is the signature before the first of them. It does
 // not authenticate anybody: an upload may outlast its signature.
 func (s *Service) VerifyChunks(ctx context.Context, g *Signature, previous string, chunks []SignedChunk) error {
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest}) // another node may have authenticated a new key
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest}) // another node may have authenticated a new key
 	if err != nil {
 		return err
 	}

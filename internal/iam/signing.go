@@ -102,7 +102,7 @@ func (c *change) mayDelete(r Resource) error {
 
 // retireKeys deletes signing keys whose last token has expired.
 func (s *Service) retireKeys(ctx context.Context) error {
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return err
 	}
@@ -138,7 +138,7 @@ func (s *Service) Reseal(ctx context.Context, old *credential.MasterKey) error {
 // nothing is left to do or the IAM is not initialized.
 func (s *Service) changeKeys(ctx context.Context, caller, event string, by func(*change) (done bool, err error)) error {
 	for range maxAttempts {
-		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 		if isNotInitialized(err) {
 			return nil
 		}
@@ -164,7 +164,7 @@ func (s *Service) commitAndWait(ctx context.Context, by authz.Caller, c *change)
 	if err != nil {
 		return err
 	}
-	_, err = s.tenant.View(ctx, authz.Consistency{Level: authz.AtLeast, Token: token})
+	_, err = s.tenant.View(ctx, authz.Consistency{Mode: authz.AtLeast, Token: token})
 	return err
 }
 

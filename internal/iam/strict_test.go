@@ -32,7 +32,7 @@ func TestStrict_IsOffUnlessAskedFor(t *testing.T) {
 // What the granter holds must still be true at commit.
 func TestStrict_RequiresTheGrantersRolesAtCommit(t *testing.T) {
 	w := newSampleOrg(t, true)
-	v, err := w.view(t.Context(), authz.Consistency{Level: authz.Latest})
+	v, err := w.view(t.Context(), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		t.Fatal(err)
 	}

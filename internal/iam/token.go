@@ -19,7 +19,7 @@ import (
 func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (token string, expiresAt int64, consistency string, err error) {
 	var claims credential.Claims
 	defer func() { s.credentials.count(TokenCreated, ofAuthorizedKey, claims.SubjectID, claims.KeyID, err) }()
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return "", 0, "", err
 	}
@@ -191,7 +191,7 @@ func (s *Service) setLifetime(v *authz.ReservedView, c *credential.Claims, until
 // revoked token succeeds.
 func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (of Subject, consistency string, err error) {
 	for range maxAttempts {
-		v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+		v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 		if err != nil {
 			return Subject{}, "", err
 		}

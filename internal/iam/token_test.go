@@ -20,7 +20,7 @@ func TestCreateToken_Row1NeedsOnlyAKey(t *testing.T) {
 	if err != nil || expiresAt != s.clock.Load()/1e9+12*3600 {
 		t.Fatal(expiresAt, err)
 	}
-	who, err := s.Authenticate(t.Context(), token, authz.Consistency{Level: authz.AtLeast, Token: consistency})
+	who, err := s.Authenticate(t.Context(), token, authz.Consistency{Mode: authz.AtLeast, Token: consistency})
 	if err != nil || who.Subject != a || who.KeyID != k.ID || who.Impersonator != (Subject{}) {
 		t.Error(who, err)
 	}
@@ -80,7 +80,7 @@ func TestCreateTokenFor_Row12NeedsTokenCreator(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	who, err := s.Authenticate(t.Context(), token, authz.Consistency{Level: authz.AtLeast, Token: consistency})
+	who, err := s.Authenticate(t.Context(), token, authz.Consistency{Mode: authz.AtLeast, Token: consistency})
 	if err != nil || who.Subject != a || who.Impersonator != creator {
 		t.Error(who, err)
 	}

@@ -13,7 +13,7 @@ import (
 // that are granted and permissions that custom roles have are kept. A catalogue that an operator
 // wrote only gets the kinds and permissions that the IAM itself needs.
 func (s *Service) updateCatalogue(ctx context.Context) error {
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return err
 	}

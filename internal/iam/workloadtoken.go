@@ -17,7 +17,7 @@ import (
 func (s *Service) workloadToken(ctx context.Context, call *Call, accountID, idToken string) (token string, expiresAt int64, err error) {
 	k := &FederatedCredential{}
 	defer func() { s.credentials.count(TokenCreated, ofFederatedCredential, k.AccountID, k.ID, err) }()
-	v, err := s.view(ctx, authz.Consistency{Level: authz.Latest})
+	v, err := s.view(ctx, authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return "", 0, err
 	}

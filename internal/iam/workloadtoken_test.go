@@ -70,7 +70,7 @@ func (w *workloads) exchange() string {
 }
 
 func (w *workloads) whoIs(token string) (*Caller, error) {
-	return w.Authenticate(w.t.Context(), token, authz.Consistency{Level: authz.Latest})
+	return w.Authenticate(w.t.Context(), token, authz.Consistency{Mode: authz.Latest})
 }
 
 func TestWorkloadToken_IsForTheLinkedAccount(t *testing.T) {

@@ -60,7 +60,7 @@ restore:
   # A Secret with the identity.txt of age, for an encrypted archive.
   identitySecret: ""
 
-# More arguments of "pemba serve", such as --horizon=2h.
+# More arguments of "pemba serve", such as --history-retention=2h.
 extraArgs: []
 extraEnv: []
 extraVolumes: []

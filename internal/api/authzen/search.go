@@ -88,7 +88,7 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 	if e != nil {
 		return nil, e
 	}
-	p, err := s.Service.Viewpoint(ctx, tenantOf(ctx, r.GetStoreId()), authz.ModelSelector{ID: modelOf(ctx)}, latest)
+	p, err := s.Service.Evaluator(ctx, tenantOf(ctx, r.GetStoreId()), authz.ModelSelector{ID: modelOf(ctx)}, latest)
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +120,7 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 
 // actionsOf returns the actions on a type, sorted: its permissions, or all relations of an OpenFGA model,
 // which does not distinguish the two.
-func actionsOf(p *authz.Viewpoint, typ string) (names []string) {
+func actionsOf(p *authz.Evaluator, typ string) (names []string) {
 	switch definition := p.Schema().Definition(typ); {
 	case definition == nil:
 	case p.Schema().IsOpenFGA():

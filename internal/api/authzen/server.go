@@ -68,7 +68,7 @@ func modelOf(ctx context.Context) string {
 	return cmp.Or(metadata.ValueFromIncomingContext(ctx, openfga.ModelHeader)...)
 }
 
-var latest = authz.Consistency{Level: authz.Latest}
+var latest = authz.Consistency{Mode: authz.Latest}
 
 // GetConfiguration returns the metadata of the decision point. It needs no key, so it does not say whether
 // the store exists.

@@ -116,9 +116,9 @@ func pathOf(field string, path []*pb.Resource) ([]core.Resource, error) {
 func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
 	switch level := c.GetLevel().(type) {
 	case nil, *pembav1.Consistency_Any:
-		return authz.Consistency{Level: authz.Any}, nil
+		return authz.Consistency{Mode: authz.Any}, nil
 	case *pembav1.Consistency_Latest:
-		return authz.Consistency{Level: authz.Latest}, nil
+		return authz.Consistency{Mode: authz.Latest}, nil
 	case *pembav1.Consistency_AtLeast:
 		return withToken(authz.AtLeast, "consistency.at_least", level.AtLeast)
 	case *pembav1.Consistency_Exactly:
@@ -127,14 +127,14 @@ func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
 	return authz.Consistency{}, invalid("consistency", "unknown level", "use any, at_least, exactly or latest")
 }
 
-func withToken(level authz.Level, field, token string) (authz.Consistency, error) {
+func withToken(level authz.ConsistencyMode, field, token string) (authz.Consistency, error) {
 	switch {
 	case token == "":
 		return authz.Consistency{}, missing(field, "send the token of an earlier response")
 	case len(token) > maxConsistencyToken:
 		return authz.Consistency{}, invalid(field, "a token has at most 256 bytes", "send it exactly as you received it")
 	}
-	return authz.Consistency{Level: level, Token: token}, nil
+	return authz.Consistency{Mode: level, Token: token}, nil
 }
 
 // accessError sets the field of an error about a consistency token to the path in the request.
@@ -145,9 +145,9 @@ func accessError(err error, c authz.Consistency) error {
 	}
 	moved := *e
 	switch {
-	case c.Level == authz.AtLeast && aboutToken(e):
+	case c.Mode == authz.AtLeast && aboutToken(e):
 		moved.Field = "consistency.at_least"
-	case c.Level == authz.Exactly && aboutToken(e):
+	case c.Mode == authz.Exactly && aboutToken(e):
 		moved.Field = "consistency.exactly"
 	case strings.HasSuffix(e.Field, "].type"): // of a path
 		moved.Field = strings.TrimSuffix(e.Field, "type") + "kind"

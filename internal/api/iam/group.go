@@ -86,7 +86,7 @@ func (s groupService) updateMembers(ctx context.Context, call *core.Call, r *org
 		if err != nil {
 			return nil, err
 		}
-		lookup.Stale, lookup.Consistency = true, authz.Consistency{Level: authz.AtLeast, Token: lookup.Seen} // one read index for all
+		lookup.Stale, lookup.Consistency = true, authz.Consistency{Mode: authz.AtLeast, Token: lookup.Seen} // one read index for all
 		deltas = append(deltas, core.MemberDelta{Remove: d.GetAction() == orgv1.MemberDelta_REMOVE, Member: member})
 	}
 	op, err := s.iam.UpdateGroupMembers(ctx, call, r.GetGroupId(), deltas)

@@ -100,10 +100,10 @@ func (in *incoming) readConsistency(values []string) error {
 	case level == "latest" && token == "":
 		return nil
 	case level == "any" && token == "":
-		in.call.Stale, in.call.Consistency = true, authz.Consistency{Level: authz.Any}
+		in.call.Stale, in.call.Consistency = true, authz.Consistency{Mode: authz.Any}
 		return nil
 	case level == "at-least" && printable(token):
-		in.call.Stale, in.call.Consistency = true, authz.Consistency{Level: authz.AtLeast, Token: token}
+		in.call.Stale, in.call.Consistency = true, authz.Consistency{Mode: authz.AtLeast, Token: token}
 		return nil
 	}
 	return invalid(consistencyHeader, "invalid consistency", `send "latest", "any" or "at-least TOKEN" with the `+tokenHeader+" of a response")

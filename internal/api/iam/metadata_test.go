@@ -45,7 +45,7 @@ func TestMetadata_Bearer(t *testing.T) {
 
 func TestMetadata_Consistency(t *testing.T) {
 	for text, want := range map[string]authz.Consistency{
-		"any": {Level: authz.Any}, "at-least abc": {Level: authz.AtLeast, Token: "abc"},
+		"any": {Mode: authz.Any}, "at-least abc": {Mode: authz.AtLeast, Token: "abc"},
 	} {
 		if in := with("pemba-consistency", text); in.err != nil || !in.call.Stale || in.call.Consistency != want {
 			t.Errorf("%s: got %+v", text, in)

@@ -5,7 +5,7 @@ import (
 )
 
 // latest is the consistency for decisions.
-var latest = authz.Consistency{Level: authz.Latest}
+var latest = authz.Consistency{Mode: authz.Latest}
 
 // maxRequest bounds requests of the vendor's API: 1,000 bindings have at most 300 KB.
 const maxRequest = 1 << 20

@@ -27,18 +27,18 @@ func consistencyOf(c *pembav1.Consistency) (authz.Consistency, error) {
 	case *pembav1.Consistency_Exactly:
 		return withToken(authz.Exactly, "consistency.exactly", level.Exactly)
 	case *pembav1.Consistency_Latest:
-		return authz.Consistency{Level: authz.Latest}, nil
+		return authz.Consistency{Mode: authz.Latest}, nil
 	}
 	if len(c.ProtoReflect().GetUnknown()) > 0 {
 		// A level of a later version must not pass for the weakest one.
 		return authz.Consistency{}, invalid("consistency", "", "use any, at_least, exactly or latest")
 	}
-	return authz.Consistency{Level: authz.Any}, nil
+	return authz.Consistency{Mode: authz.Any}, nil
 }
 
-func withToken(level authz.Level, field, token string) (authz.Consistency, error) {
+func withToken(level authz.ConsistencyMode, field, token string) (authz.Consistency, error) {
 	token, err := tokenOf(field, token)
-	return authz.Consistency{Level: level, Token: token}, err
+	return authz.Consistency{Mode: level, Token: token}, err
 }
 
 // tokenOf checks that a token is there and not too long; the service reads it.

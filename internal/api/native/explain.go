@@ -149,7 +149,7 @@ func decisionTimeOf(t *timestamppb.Timestamp, c authz.Consistency) (int64, error
 		return 0, nil
 	case !t.IsValid() || t.GetSeconds() <= 0 || t.GetSeconds() >= math.MaxInt64/int64(time.Second):
 		return 0, invalid(field, t.AsTime().Format(time.RFC3339), "use the time of a decision, from 1970 to 2262")
-	case c.Level != authz.Exactly:
+	case c.Mode != authz.Exactly:
 		return 0, invalid(field, t.AsTime().Format(time.RFC3339), "also set check.consistency.exactly to the token of the decision")
 	}
 	return t.AsTime().UnixNano(), nil

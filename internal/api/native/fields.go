@@ -68,7 +68,7 @@ func withFieldPrefix(field string, err error) error {
 // revision that is not readable is such an error: only a token names one.
 func atConsistency(err error, c authz.Consistency) error {
 	var field string
-	switch c.Level {
+	switch c.Mode {
 	case authz.AtLeast:
 		field = "consistency.at_least"
 	case authz.Exactly:

@@ -15,7 +15,7 @@ import (
 func (s *tenantServer) BeginRestore(ctx context.Context, r *pembav1.BeginRestoreRequest) (*pembav1.BeginRestoreResponse, error) {
 	request := authz.RestoreRequest{Tenant: r.GetTenant(), Source: r.GetSource(), Schema: r.GetSchema(), Tokens: r.GetTokens()}
 	if st := r.GetStore(); st != nil {
-		request.Store = &authz.Store{Name: st.GetName(), Created: st.GetCreateTime().AsTime()}
+		request.Store = &authz.FGAStore{Name: st.GetName(), Created: st.GetCreateTime().AsTime()}
 	}
 	if err := s.service.BeginRestore(ctx, guard.Caller(ctx), request); err != nil {
 		return nil, err

@@ -28,7 +28,7 @@ func (s *server) Expand(ctx context.Context, r *fga.ExpandRequest) (*fga.ExpandR
 	if q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys()); e != nil {
 		return nil, e
 	}
-	p, err := s.viewpoint(ctx, r)
+	p, err := s.evaluator(ctx, r)
 	if err != nil {
 		return nil, err
 	}

@@ -86,7 +86,7 @@ func (s *server) listObjects(ctx context.Context, r objectsMessage) (*authz.List
 	if q.Contextual, e = contextualOf(r.GetContextualTuples().GetTupleKeys()); e != nil {
 		return nil, e
 	}
-	p, err := s.viewpoint(ctx, r)
+	p, err := s.evaluator(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (s *server) ListUsers(ctx context.Context, r *fga.ListUsersRequest) (*fga.L
 	if e != nil {
 		return nil, e
 	}
-	p, err := s.viewpoint(ctx, r)
+	p, err := s.evaluator(ctx, r)
 	if err != nil {
 		return nil, err
 	}

@@ -97,7 +97,7 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 		return nil, e
 	}
 	// Models never change, so any view that has the model will do.
-	p, err := s.service.Viewpoint(ctx, r.GetStoreId(), selectModel(r.GetAuthorizationModelId()), authz.Consistency{Level: authz.Any})
+	p, err := s.service.Evaluator(ctx, r.GetStoreId(), selectModel(r.GetAuthorizationModelId()), authz.Consistency{Mode: authz.Any})
 	if err != nil {
 		return nil, err
 	}
@@ -113,7 +113,7 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 	return &fga.WriteAssertionsResponse{}, s.service.WriteAssertions(ctx, guard.Caller(ctx), r.GetStoreId(), p.Model, data)
 }
 
-func checkAssertion(p *authz.Viewpoint, a *fga.Assertion) *authz.Error {
+func checkAssertion(p *authz.Evaluator, a *fga.Assertion) *authz.Error {
 	q, e := questionOf(a.GetTupleKey(), a.GetContext())
 	if e != nil {
 		return e

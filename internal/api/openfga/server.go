@@ -107,7 +107,7 @@ func target(r modelRequest) (authz.ModelSelector, authz.Consistency, error) {
 		return authz.ModelSelector{}, authz.Consistency{}, err
 	}
 	level, err := levelOf(r.GetConsistency())
-	return selectModel(r.GetAuthorizationModelId()), authz.Consistency{Level: level}, err
+	return selectModel(r.GetAuthorizationModelId()), authz.Consistency{Mode: level}, err
 }
 
 // selectModel selects the model with this ID, or the newest model if the ID is empty. The header
@@ -118,16 +118,16 @@ func selectModel(id string) authz.ModelSelector {
 
 func setModelHeader(ctx context.Context, id string) { setHeader(ctx, ModelHeader, id) }
 
-// viewpoint chooses the view and the model for a list or an expansion.
-func (s *server) viewpoint(ctx context.Context, r modelRequest) (authz.Viewpoint, error) {
+// evaluator chooses the view and the model for a list or an expansion.
+func (s *server) evaluator(ctx context.Context, r modelRequest) (authz.Evaluator, error) {
 	model, consistency, err := target(r)
 	if err != nil {
-		return authz.Viewpoint{}, err
+		return authz.Evaluator{}, err
 	}
-	return s.service.Viewpoint(ctx, r.GetStoreId(), model, consistency)
+	return s.service.Evaluator(ctx, r.GetStoreId(), model, consistency)
 }
 
-func levelOf(c fga.ConsistencyPreference) (authz.Level, error) {
+func levelOf(c fga.ConsistencyPreference) (authz.ConsistencyMode, error) {
 	switch c {
 	case fga.ConsistencyPreference_MINIMIZE_LATENCY:
 		return authz.Any, nil

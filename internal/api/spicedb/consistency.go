@@ -14,15 +14,15 @@ import (
 func consistencyOf(c *v1.Consistency) (authz.Consistency, error) {
 	switch c := c.GetRequirement().(type) {
 	case *v1.Consistency_FullyConsistent:
-		return authz.Consistency{Level: authz.Latest}, nil
+		return authz.Consistency{Mode: authz.Latest}, nil
 	case *v1.Consistency_AtLeastAsFresh:
 		if isSpiceDBToken(c.AtLeastAsFresh.GetToken()) {
-			return authz.Consistency{Level: authz.AfterForeign}, nil
+			return authz.Consistency{Mode: authz.AfterForeign}, nil
 		}
-		return authz.Consistency{Level: authz.AtLeast, Token: c.AtLeastAsFresh.GetToken()}, nil
+		return authz.Consistency{Mode: authz.AtLeast, Token: c.AtLeastAsFresh.GetToken()}, nil
 	case *v1.Consistency_AtExactSnapshot:
 		token, err := ownToken(c.AtExactSnapshot)
-		return authz.Consistency{Level: authz.Exactly, Token: token}, err
+		return authz.Consistency{Mode: authz.Exactly, Token: token}, err
 	}
 	return authz.Consistency{}, nil
 }

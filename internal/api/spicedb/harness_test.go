@@ -68,7 +68,7 @@ func open(t *testing.T, now func() int64, limits guard.Config) *fixture {
 	t.Cleanup(cancel)
 	quiet := slog.New(slog.DiscardHandler)
 	f := &fixture{t: t, ctx: metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer all")}
-	f.node = &lossyNode{Node: must(cluster.Open(ctx, cluster.Config{DataDir: t.TempDir(), HeartbeatTimeout: 10 * time.Millisecond, HorizonWindow: -1, Now: now, Logger: quiet}))}
+	f.node = &lossyNode{Node: must(cluster.Open(ctx, cluster.Config{DataDir: t.TempDir(), HeartbeatTimeout: 10 * time.Millisecond, HistoryRetention: -1, Now: now, Logger: quiet}))}
 	t.Cleanup(func() { f.node.Close() })
 	checker := must(check.New(check.Options{}))
 	t.Cleanup(checker.Close)

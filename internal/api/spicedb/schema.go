@@ -20,7 +20,7 @@ type schemaServer struct {
 // ReadSchema has no consistency in its request. It reads the latest schema, because backups export at
 // its token.
 func (s *schemaServer) ReadSchema(ctx context.Context, _ *v1.ReadSchemaRequest) (*v1.ReadSchemaResponse, error) {
-	source, token, err := s.service.ReadSchema(ctx, s.begin(ctx), authz.Consistency{Level: authz.Latest})
+	source, token, err := s.service.ReadSchema(ctx, s.begin(ctx), authz.Consistency{Mode: authz.Latest})
 	if err != nil {
 		return nil, schemaNotFound(err)
 	}
@@ -56,7 +56,7 @@ func (s *schemaServer) ReflectSchema(ctx context.Context, r *v1.ReflectSchemaReq
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.service.Viewpoint(ctx, tenant, authz.ModelSelector{}, consistency)
+	p, err := s.service.Evaluator(ctx, tenant, authz.ModelSelector{}, consistency)
 	if err != nil {
 		return nil, schemaNotFound(err)
 	}

@@ -148,7 +148,7 @@ func (c *cluster) start(n *node) error {
 		args = append(args, "--insecure", "--open", "--insecure-nodes")
 	}
 	if c.horizon > 0 {
-		args = append(args, "--horizon", c.horizon.String())
+		args = append(args, "--history-retention", c.horizon.String())
 	}
 	if len(c.nodes) > 1 {
 		args = append(args, "--raft-addr", n.at(n.raft), "--join", c.addresses())

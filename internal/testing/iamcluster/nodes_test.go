@@ -16,10 +16,10 @@ import (
 func asError(err error, e **authz.Error) bool { return errors.As(err, e) }
 
 func atLeast(token string) authz.Consistency {
-	return authz.Consistency{Level: authz.AtLeast, Token: token}
+	return authz.Consistency{Mode: authz.AtLeast, Token: token}
 }
 
-var latest = authz.Consistency{Level: authz.Latest}
+var latest = authz.Consistency{Mode: authz.Latest}
 
 func TestToken_IsValidOnAllNodes(t *testing.T) {
 	withCluster(t, func(t *testing.T, w *fixture) {
@@ -28,7 +28,7 @@ func TestToken_IsValidOnAllNodes(t *testing.T) {
 			for _, at := range ids {
 				for _, c := range []authz.Consistency{atLeast(r.seen), latest} {
 					if got := w.ask(w.nodes[at], r, c); got != "allowed" {
-						t.Errorf("a token of %s on %s, level %d: %s", from, at, c.Level, got)
+						t.Errorf("a token of %s on %s, level %d: %s", from, at, c.Mode, got)
 					}
 				}
 			}
@@ -77,7 +77,7 @@ func TestRevoked_IsRefusedOnAllNodes(t *testing.T) {
 				for _, m := range w.nodes {
 					for _, c := range []authz.Consistency{latest, atLeast(seen)} {
 						if got := w.ask(m, r, c); got != reported {
-							t.Errorf("%s on %s, asked on %s, level %d: %s, want %s", what, at, m.id, c.Level, got, reported)
+							t.Errorf("%s on %s, asked on %s, level %d: %s, want %s", what, at, m.id, c.Mode, got, reported)
 						}
 					}
 				}
@@ -109,7 +109,7 @@ func TestRevoked_IsRefusedByAPartitionedNodeWithinSeconds(t *testing.T) {
 			for what, r := range accounts {
 				for _, c := range []authz.Consistency{latest, atLeast(seen[what])} {
 					if got := w.ask(cut, r, c); got == "allowed" || got == reported[what] {
-						t.Errorf("%s, %s: level %d answers %s on a node that is cut off", what, when, c.Level, got)
+						t.Errorf("%s, %s: level %d answers %s on a node that is cut off", what, when, c.Mode, got)
 					}
 				}
 			}
@@ -127,7 +127,7 @@ func TestRevoked_IsRefusedByAPartitionedNodeWithinSeconds(t *testing.T) {
 		for what, r := range accounts {
 			for _, c := range []authz.Consistency{latest, atLeast(seen[what]), {}} {
 				if got := w.ask(cut, r, c); got != reported[what] {
-					t.Errorf("%s: level %d answers %s after it is back", what, c.Level, got)
+					t.Errorf("%s: level %d answers %s after it is back", what, c.Mode, got)
 				}
 			}
 		}
@@ -363,14 +363,14 @@ func TestCustomRole_CountsOnAllNodes(t *testing.T) {
 		given := w.done(leader.UpdateBindings(w.requestContext(), call, w.folder(), []iam.BindingDelta{{Binding: iam.Binding{RoleID: op.Resource.ID, Subject: r.subject}}}))
 		for _, c := range []authz.Consistency{latest, atLeast(given.Token)} {
 			if got := w.ask(follower, r, c); got != "allowed" {
-				t.Errorf("level %d: %s", c.Level, got)
+				t.Errorf("level %d: %s", c.Mode, got)
 			}
 		}
 		u := iam.RoleUpdate{ID: op.Resource.ID, Permissions: []string{"compute.instances.get"}, Fields: []string{iam.FieldPermissions}}
 		taken := w.done(leader.UpdateRole(w.requestContext(), call, u))
 		for _, c := range []authz.Consistency{latest, atLeast(taken.Token)} {
 			if got := w.ask(follower, r, c); got != "denied" {
-				t.Errorf("taken away, level %d: %s", c.Level, got)
+				t.Errorf("taken away, level %d: %s", c.Mode, got)
 			}
 		}
 		w.eventually("any follows", func() bool { return w.ask(follower, r, authz.Consistency{}) == "denied" })

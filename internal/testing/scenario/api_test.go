@@ -52,7 +52,7 @@ func openAPI(t *testing.T) *api {
 	a.now.Store(Begin.UnixNano())
 	quiet := slog.New(slog.DiscardHandler)
 	node, err := cluster.Open(ctx, cluster.Config{
-		DataDir: t.TempDir(), HeartbeatTimeout: 10 * time.Millisecond, HorizonWindow: -1, Now: a.now.Load, Logger: quiet,
+		DataDir: t.TempDir(), HeartbeatTimeout: 10 * time.Millisecond, HistoryRetention: -1, Now: a.now.Load, Logger: quiet,
 	})
 	if err != nil {
 		t.Fatal(err)

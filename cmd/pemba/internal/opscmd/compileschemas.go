@@ -60,7 +60,7 @@ func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
 			case strings.HasPrefix(t.Name, "_"):
 				continue
 			default:
-				_, err = service.Viewpoint(ctx, t.Name, authz.ModelSelector{}, authz.Consistency{})
+				_, err = service.Evaluator(ctx, t.Name, authz.ModelSelector{}, authz.Consistency{})
 			}
 			if err != nil {
 				return n, fmt.Errorf("the schema of tenant %s does not compile: %w", t.Name, err)

@@ -9,7 +9,7 @@ import (
 
 func TestServeOptions_RefuseNegativeShutdownTimeout(t *testing.T) {
 	for drain, ok := range map[time.Duration]bool{-1: false, 0: true, time.Second: true} {
-		o := serveOptions{Config: server.Config{Addr: "127.0.0.1:1", AuditKeep: 1}, horizon: 1, auditSize: 64 << 20, shutdownTimeout: drain}
+		o := serveOptions{Config: server.Config{Addr: "127.0.0.1:1", AuditKeep: 1}, historyRetention: 1, auditSize: 64 << 20, shutdownTimeout: drain}
 		if err := o.complete(func(string) bool { return false }); (err == nil) != ok {
 			t.Errorf("%v: %v", drain, err)
 		}
@@ -19,7 +19,7 @@ func TestServeOptions_RefuseNegativeShutdownTimeout(t *testing.T) {
 // The zero value of a flag is often not the default of the configuration.
 func TestServeOptions_ZeroMeansNone(t *testing.T) {
 	for _, given := range []bool{false, true} {
-		o := serveOptions{Config: server.Config{Addr: "127.0.0.1:1", AuditKeep: 1, Telemetry: server.TelemetryConfig{AdminAddr: "off"}}, horizon: 1, auditSize: 64 << 20}
+		o := serveOptions{Config: server.Config{Addr: "127.0.0.1:1", AuditKeep: 1, Telemetry: server.TelemetryConfig{AdminAddr: "off"}}, historyRetention: 1, auditSize: 64 << 20}
 		if err := o.complete(func(string) bool { return given }); err != nil {
 			t.Fatal(err)
 		}

@@ -27,18 +27,18 @@ import (
 // of the configuration. See complete.
 type serveOptions struct {
 	server.Config
-	addrFile        string
-	memory          cli.ByteSize
-	cacheSize       cli.ByteSize
-	schemas         cli.ByteSize
-	auditSize       cli.ByteSize
-	decisionLogSize cli.ByteSize
-	maxDepth        depthLimit
-	horizon         time.Duration
-	shutdownTimeout time.Duration
-	logLevel        LogLevel
-	logFormat       logFormat
-	sources         flagSources
+	addrFile         string
+	memory           cli.ByteSize
+	cacheSize        cli.ByteSize
+	schemas          cli.ByteSize
+	auditSize        cli.ByteSize
+	decisionLogSize  cli.ByteSize
+	maxDepth         depthLimit
+	historyRetention time.Duration
+	shutdownTimeout  time.Duration
+	logLevel         LogLevel
+	logFormat        logFormat
+	sources          flagSources
 }
 
 func NewServeCommand(stdio *cli.IO) *cobra.Command {
@@ -89,8 +89,8 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	switch {
 	case o.Testing && isGiven("data-dir"):
 		return errors.New("--testing keeps its data in a temporary directory, so it excludes --data-dir")
-	case o.horizon <= 0:
-		return fmt.Errorf("--horizon %s: it must be positive, for example 1h", o.horizon)
+	case o.historyRetention <= 0:
+		return fmt.Errorf("--history-retention %s: it must be positive, for example 1h", o.historyRetention)
 	case o.AuditKeep <= 0:
 		return fmt.Errorf("--audit-keep %s: it must be positive, for example 2160h", o.AuditKeep)
 	case o.auditSize < 64<<20:
@@ -104,7 +104,7 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	}
 	// In the configuration, 0 means the default, and a negative number what 0 means in a flag.
 	orNone := func(n int64) int64 { return cmp.Or(n, -1) }
-	o.HistoryRetention, o.ShutdownTimeout = o.horizon, time.Duration(orNone(int64(o.shutdownTimeout)))
+	o.HistoryRetention, o.ShutdownTimeout = o.historyRetention, time.Duration(orNone(int64(o.shutdownTimeout)))
 	o.MemoryLimit, o.MaxDepth = cmp.Or(int64(o.memory), int64(gc.MemoryLimit())), o.maxDepth.steps()
 	if isGiven("schema-cache-size") {
 		o.SchemaCacheSize = max(int64(o.schemas), 1)

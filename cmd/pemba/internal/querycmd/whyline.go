@@ -83,7 +83,7 @@ func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, 
 	switch answer := reply.GetAnswer(); {
 	case failover.Reason(err) == "TOKEN_TOO_OLD":
 		return &cli.HintError{
-			Err: fmt.Errorf("the decision of %s is beyond the history retention (--horizon), so it cannot be explained", line.Time.Format(time.RFC3339)),
+			Err: fmt.Errorf("the decision of %s is beyond the history retention (--history-retention), so it cannot be explained", line.Time.Format(time.RFC3339)),
 			Hint: fmt.Sprintf("the audit trail shows how access has changed: pemba audit --tenant %s --object %s",
 				cli.ShellWord(cmp.Or(line.Tenant, authz.DefaultTenant)), cli.ShellWord(line.Object.String())),
 		}

@@ -9,17 +9,17 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Viewpoint is a view of a tenant with the schema in force and a time. It answers
+// An Evaluator is a view of a tenant with the schema in force and a time. It answers
 // any number of independent questions. It is safe for concurrent use. It keeps its
 // view in memory, so do not hold it for long.
-type Viewpoint struct {
+type Evaluator struct {
 	service *Service
 	view    store.View
 	graph   *graph.Graph
-	task    *task  // shared by all questions; nil = one task per question
-	tenant  string // as requested, for the decision log
-	level   Level  // likewise
-	Model   string // ID of the model in use; empty without a ModelSelector
+	task    *task           // shared by all questions; nil = one task per question
+	tenant  string          // as requested, for the decision log
+	mode    ConsistencyMode // likewise
+	Model   string          // ID of the model in use; empty without a ModelSelector
 	Token   string
 	Time    int64 // the time at which expiries are evaluated, Unix nanoseconds
 }
@@ -39,24 +39,24 @@ type ModelSelector struct {
 	OnSelect func(ctx context.Context, id string)
 }
 
-// Viewpoint returns a Viewpoint for a view of the tenant that satisfies c. Errors have type *Error.
+// Evaluator returns an Evaluator for a view of the tenant that satisfies c. Errors have type *Error.
 // To answer checks, call Check or BatchCheck instead.
-func (s *Service) Viewpoint(ctx context.Context, tenant string, m ModelSelector, c Consistency) (Viewpoint, error) {
-	var p Viewpoint
+func (s *Service) Evaluator(ctx context.Context, tenant string, m ModelSelector, c Consistency) (Evaluator, error) {
+	var p Evaluator
 	if err := p.open(ctx, s, tenant, m, c); err != nil {
-		return Viewpoint{}, err
+		return Evaluator{}, err
 	}
 	return p, nil
 }
 
 // open chooses the view, schema and time of p, which must be the zero value. It first stores what
 // the decision log needs to know about the request, so that p can also record open's own failure.
-func (p *Viewpoint) open(ctx context.Context, s *Service, tenant string, m ModelSelector, c Consistency) error {
-	p.service, p.tenant, p.level = s, tenant, c.Level
+func (p *Evaluator) open(ctx context.Context, s *Service, tenant string, m ModelSelector, c Consistency) error {
+	p.service, p.tenant, p.mode = s, tenant, c.Mode
 	if m.RequireStore || m.ID != "" {
 		return p.openModel(ctx, m)
 	}
-	if newest := s.newest.Load(); newest != nil && c.Level == Any && tenant == newest.view.Tenant() {
+	if newest := s.newest.Load(); newest != nil && c.Mode == Any && tenant == newest.view.Tenant() {
 		// Check the age before the revision, so that the view is at least as new as the age says.
 		if err := s.checkAge(ctx); err != nil {
 			return err
@@ -79,13 +79,13 @@ func (p *Viewpoint) open(ctx context.Context, s *Service, tenant string, m Model
 }
 
 // use makes p answer from view v with graph g, at the current time.
-func (p *Viewpoint) use(v store.View, g *graph.Graph, token string) {
+func (p *Evaluator) use(v store.View, g *graph.Graph, token string) {
 	p.view, p.graph, p.Token = v, g, token
 	p.Time = p.service.timeOf(v)
 }
 
 // taskOr returns the shared task, or own if there is none.
-func (p *Viewpoint) taskOr(own *task) *task {
+func (p *Evaluator) taskOr(own *task) *task {
 	if p.task != nil {
 		return p.task
 	}
@@ -93,13 +93,13 @@ func (p *Viewpoint) taskOr(own *task) *task {
 }
 
 // Revision returns the revision of the view.
-func (p *Viewpoint) Revision() uint64 { return p.view.Revision() }
+func (p *Evaluator) Revision() uint64 { return p.view.Revision() }
 
 // Schema returns the schema in force, which callers must not change.
-func (p *Viewpoint) Schema() *schema.Schema { return p.graph.Schema() }
+func (p *Evaluator) Schema() *schema.Schema { return p.graph.Schema() }
 
 // Validate returns the error that Service.Check would return if the schema does not allow the question or a contextual tuple.
-func (p *Viewpoint) Validate(q *Question, contextual []tuple.Tuple) error {
+func (p *Evaluator) Validate(q *Question, contextual []tuple.Tuple) error {
 	buffer := newQuestionBuffer(p)
 	defer buffer.release(1)
 	if _, err := p.graph.Resolve(p.view, buffer.put(0, p, q, contextual)); err != nil {
@@ -109,7 +109,7 @@ func (p *Viewpoint) Validate(q *Question, contextual []tuple.Tuple) error {
 }
 
 // check answers one question, and counts and logs the result.
-func (p *Viewpoint) check(ctx context.Context, q *Question, contextual []tuple.Tuple) (Answer, error) {
+func (p *Evaluator) check(ctx context.Context, q *Question, contextual []tuple.Tuple) (Answer, error) {
 	buffer := newQuestionBuffer(p)
 	defer buffer.release(1)
 	a, err := p.service.checker.Check(ctx, p.graph, p.view, buffer.put(0, p, q, contextual))
@@ -125,7 +125,7 @@ func (p *Viewpoint) check(ctx context.Context, q *Question, contextual []tuple.T
 
 // decideAll answers the questions of r and stores the results in out, which has the same length.
 // It records nothing.
-func (p *Viewpoint) decideAll(ctx context.Context, r *BatchRequest, out []BatchResult) {
+func (p *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []BatchResult) {
 	qs := r.Questions
 	if len(qs) == 0 {
 		return
@@ -155,7 +155,7 @@ func (p *Viewpoint) decideAll(ctx context.Context, r *BatchRequest, out []BatchR
 }
 
 // trace answers one question without the cache, and also returns the steps of its evaluation.
-func (p *Viewpoint) trace(ctx context.Context, t *task, q *Question, contextual []tuple.Tuple) (Answer, *Step, error) {
+func (p *Evaluator) trace(ctx context.Context, t *task, q *Question, contextual []tuple.Tuple) (Answer, *Step, error) {
 	e, err := p.graph.Explain(ctx, p.view, &graph.Question{
 		Object: q.Object, Permission: q.Permission, Subjects: append([]tuple.Subject{q.Subject}, q.Implied...),
 		Context: q.Context, Contextual: contextual, Now: p.Time, Limits: p.service.opts.Limits, Scheduler: t,
