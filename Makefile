@@ -208,6 +208,7 @@ proto: $(TOOLS)/buf $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-go-grpc $(TOOLS)/
 
 .PHONY: docs
 docs: ## Generate the references of the API, errors, commands, settings and metrics
+	$(GO) $(GOTEST) ./internal/apierr -run '^TestGenerated' -write-docs
 	$(GO) $(GOTEST) ./cmd/pemba -run '^TestReference' -write-docs
 
 .PHONY: bench

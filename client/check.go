@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc/codes"
-
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -97,7 +95,7 @@ func answerFrom(p *pb.CheckResponse) (Answer, error) {
 // check returns an error if there is no decision, or an unknown one of a later version.
 func (d Decision) check() error {
 	if d == NoDecision {
-		return &Error{Code: codes.Internal, Reason: "NO_DECISION", Message: "the server's response has a decision that this client does not know"}
+		return newError(ReasonNoDecision, "the server's response has a decision that this client does not know", "")
 	}
 	return nil
 }
@@ -119,7 +117,7 @@ func (c *Client) withWriteToken(tenant string, asked Consistency, read func(Cons
 // the latest view instead.
 func (c *Client) dropsWriteToken(tenant string, at Consistency, err error) bool {
 	switch reasonOf(err) {
-	case "FOREIGN_TOKEN", "OLD_INCARNATION", "OTHER_TENANT", "TOKEN_AHEAD":
+	case ReasonForeignToken, ReasonOldIncarnation, ReasonOtherTenant, ReasonTokenAhead:
 		c.tokens.forget(tenant, at.token)
 		return true
 	}

@@ -128,7 +128,7 @@ func TestCheck_SendsTheKey(t *testing.T) {
 	node := testserver.Open(t)
 	node.WriteSchema(schema)
 	s := node.Serve(testserver.Config{Keys: func(key string) (string, bool) { return "app", key == "right" }})
-	for key, reason := range map[string]string{"right": "", "wrong": "WRONG_KEY", "": "NO_KEY"} {
+	for key, reason := range map[string]Reason{"right": "", "wrong": "WRONG_KEY", "": "NO_KEY"} {
 		c := dial(t, Config{Addrs: []string{s.Addr}, Key: key})
 		if _, err := c.Check(t.Context(), ask(t, "doc:a#view@user:ann")); reasonOf(err) != reason {
 			t.Errorf("key %q: %v", key, err)

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -31,8 +30,8 @@ type Deletion struct {
 //	c.DeleteMatching(ctx, "", tuple.Filter{SubjectType: "user", SubjectID: "eve"})
 func (c *Client) DeleteMatching(ctx context.Context, tenant string, f tuple.Filter) (Deletion, error) {
 	if f.Validate() == nil && f.IsBroad() { // a server of an earlier version would accept it
-		return Deletion{}, &Error{Code: codes.InvalidArgument, Reason: "BROAD_FILTER",
-			Message: "the filter has a type without an ID, so it matches every ID of that type", Fix: "set the ID, or call DeleteAllMatching"}
+		return Deletion{}, newError(ReasonBroadFilter,
+			"the filter has a type without an ID, so it matches every ID of that type", "set the ID, or call DeleteAllMatching")
 	}
 	return c.DeleteAllMatching(ctx, tenant, f)
 }

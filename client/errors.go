@@ -11,18 +11,20 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// UnknownOutcome is the Reason of the error of a write that may or may not take effect.
-const UnknownOutcome = "UNKNOWN_OUTCOME"
+// A Reason identifies the cause of an Error for programs. Unlike messages, reasons do not change
+// between versions. A server of a later version can send a reason that has no constant here.
+type Reason string
 
 // An Error is an error from a server or from the connection to it. It never means
 // "denied". errors.Is recognizes context.DeadlineExceeded and context.Canceled.
 type Error struct {
 	Code    codes.Code
-	Reason  string        // machine-readable and stable, such as "UNKNOWN_RELATION"; "" = the error is not from a pemba server
+	Reason  Reason        // empty if the error is from the connection rather than from pemba
 	Field   string        // path of the invalid field of the request, "" = none
 	Value   string        // the invalid value, truncated
 	Message string        // what is wrong
@@ -76,7 +78,7 @@ func errorOf(addr string, err error) *Error {
 	for _, d := range st.Details() {
 		switch d := d.(type) {
 		case *errdetails.ErrorInfo:
-			e.Reason = d.GetReason()
+			e.Reason = Reason(d.GetReason())
 			e.Value, e.Fix, e.Token = d.GetMetadata()["value"], d.GetMetadata()["fix"], d.GetMetadata()["token"]
 		case *errdetails.BadRequest:
 			for _, v := range d.GetFieldViolations() {
@@ -95,7 +97,7 @@ func errorOf(addr string, err error) *Error {
 // itemError translates the error of one item of a batch or list.
 func itemError(p *pb.Error) *Error {
 	e := &Error{
-		Code: codes.Code(p.GetCode()), Reason: p.GetReason(), Message: p.GetMessage(),
+		Code: codes.Code(p.GetCode()), Reason: Reason(p.GetReason()), Message: p.GetMessage(),
 		Field: p.GetField(), Value: p.GetValue(), Fix: p.GetFix(), Retry: p.GetRetry().AsDuration(),
 	}
 	if e.Fix != "" {
@@ -106,11 +108,18 @@ func itemError(p *pb.Error) *Error {
 
 // invalidField returns the error for a request that cannot be encoded.
 func invalidField(field string, err error) *Error {
-	return &Error{Code: codes.InvalidArgument, Reason: "INVALID_FIELD", Field: field, Message: err.Error()}
+	e := newError(ReasonInvalidField, err.Error(), "")
+	e.Field = field
+	return e
+}
+
+// newError returns an error that the client reports itself, with the code that belongs to reason.
+func newError(reason Reason, message, fix string) *Error {
+	return &Error{Code: codes.Code(apierr.Reason(reason).Code()), Reason: reason, Message: message, Fix: fix}
 }
 
 // reasonOf returns err's reason.
-func reasonOf(err error) string {
+func reasonOf(err error) Reason {
 	var e *Error
 	if errors.As(err, &e) {
 		return e.Reason

@@ -156,9 +156,9 @@ func allow(context.Context, *pb.CheckRequest) (*pb.CheckResponse, error) {
 }
 
 // refuse is an error as a server makes it.
-func refuse(code codes.Code, reason, fix string) error {
+func refuse(code codes.Code, reason Reason, fix string) error {
 	st, _ := status.New(code, "it is so: "+fix).WithDetails(&errdetails.ErrorInfo{
-		Reason: reason, Domain: "pemba.v1", Metadata: map[string]string{"fix": fix},
+		Reason: string(reason), Domain: "pemba.v1", Metadata: map[string]string{"fix": fix},
 	})
 	return st.Err()
 }

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -148,7 +149,7 @@ func isCheapOnly(ctx context.Context) bool {
 }
 
 func isExpensive(err error) bool {
-	return failover.Reason(err) == "EXPENSIVE" || reasonOf(err) == "EXPENSIVE"
+	return failover.Reason(err) == apierr.Expensive || reasonOf(err) == ReasonExpensive
 }
 
 // expensiveItem returns the error of the first item of a batch that was too expensive, or
@@ -156,7 +157,7 @@ func isExpensive(err error) bool {
 func expensiveItem(reply proto.Message) error {
 	batch, _ := reply.(*pb.BatchCheckResponse)
 	for _, r := range batch.GetResults() {
-		if r.GetError().GetReason() == "EXPENSIVE" {
+		if Reason(r.GetError().GetReason()) == ReasonExpensive {
 			return itemError(r.GetError())
 		}
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/google/uuid"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 
 	"github.com/pemba-authz/pemba/internal/failover"
@@ -88,7 +87,7 @@ type WriteResult struct {
 
 // Write changes tuples. When it returns without an error, the change is durable. If a server
 // fails or the outcome is unknown, Write repeats the request with the same request ID until ctx
-// ends. After an error with the Reason UnknownOutcome, the change may or may not take effect.
+// ends. After an error with ReasonUnknownOutcome, the change may or may not take effect.
 // After any other error it does not.
 func (c *Client) Write(ctx context.Context, r WriteRequest) (WriteResult, error) {
 	message, err := c.writeMessage(&r)
@@ -160,9 +159,9 @@ func (w *write) failed(ctx context.Context, s *failover.Server, err error) error
 	if !w.outcomeUnknown || failover.IsConclusive(err) {
 		return e
 	}
-	return &Error{
-		Code: codes.Unknown, Reason: UnknownOutcome, Addr: e.Addr,
-		Message: "the outcome of the write is unknown; the last attempt failed: " + e.Message,
-		Fix:     "repeat it with the request ID " + w.message.GetRequestId(),
-	}
+	unknown := newError(ReasonUnknownOutcome,
+		"the outcome of the write is unknown; the last attempt failed: "+e.Message,
+		"repeat it with the request ID "+w.message.GetRequestId())
+	unknown.Addr = e.Addr
+	return unknown
 }

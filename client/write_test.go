@@ -139,7 +139,7 @@ func TestWrite_UnknownOutcomeIsSentAgainUnderTheSameID(t *testing.T) {
 		f := w.fake(func(_ context.Context, n int) error {
 			switch n {
 			case 1:
-				return refuse(codes.Unknown, UnknownOutcome, "again")
+				return refuse(codes.Unknown, ReasonUnknownOutcome, "again")
 			case 2:
 				return refuse(codes.Unavailable, "NO_LEADER", "again")
 			}
@@ -160,7 +160,7 @@ func TestWrite_AServerThatHangsLeavesTimeForTheOthers(t *testing.T) {
 		hang := w.fake(func(ctx context.Context, _ int) error { <-ctx.Done(); return ctx.Err() })
 		good := w.fake(func(_ context.Context, n int) error {
 			if n == 1 {
-				return refuse(codes.Unknown, UnknownOutcome, "again")
+				return refuse(codes.Unknown, ReasonUnknownOutcome, "again")
 			}
 			return nil
 		})
@@ -216,7 +216,7 @@ func TestWrite_SaysWhenItMayHaveHappened(t *testing.T) {
 		c := dial(t, Config{Addrs: []string{addr}})
 		_, err := c.Write(within(t, 500*time.Millisecond), one)
 		var e *Error
-		if !errors.As(err, &e) || e.Reason != UnknownOutcome || e.Code != codes.Unknown || !strings.Contains(e.Fix, "request ID") {
+		if !errors.As(err, &e) || e.Reason != ReasonUnknownOutcome || e.Code != codes.Unknown || !strings.Contains(e.Fix, "request ID") {
 			t.Errorf("got %#v", err)
 		}
 	})
@@ -228,7 +228,7 @@ func TestWrite_OutcomeIsKnownIfItWasNeverSent(t *testing.T) {
 		s.Stop()
 		c := dial(t, Config{Addrs: []string{addr, addr}})
 		_, err := c.Write(within(t, 300*time.Millisecond), one)
-		if reasonOf(err) == UnknownOutcome || !errors.Is(err, context.DeadlineExceeded) {
+		if reasonOf(err) == ReasonUnknownOutcome || !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -236,14 +236,14 @@ func TestWrite_OutcomeIsKnownIfItWasNeverSent(t *testing.T) {
 
 func TestWrite_OutcomeStaysUnknownAfterARefusal(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		for reason, want := range map[string]string{
+		for reason, want := range map[Reason]Reason{
 			"PRECONDITION_FAILED": "PRECONDITION_FAILED", // the request id vouches for it
-			"NO_SCHEMA":           UnknownOutcome,        // said before the write is looked for
+			"NO_SCHEMA":           ReasonUnknownOutcome,  // said before the write is looked for
 		} {
 			var w writes
 			f := w.fake(func(_ context.Context, n int) error {
 				if n == 1 {
-					return refuse(codes.Unknown, UnknownOutcome, "again")
+					return refuse(codes.Unknown, ReasonUnknownOutcome, "again")
 				}
 				return refuse(codes.FailedPrecondition, reason, "no")
 			})

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // JoinRequest asks the leader to add a node, or tells it what a member is.
@@ -116,17 +118,17 @@ func (n *Node) checkJoin(r *JoinRequest, cluster string) (known record, has bool
 	generation := n.disk.identity.get().Generation
 	switch {
 	case r.Cluster != "" && r.Cluster != cluster:
-		err = &RefusedError{"OTHER_CLUSTER", fmt.Sprintf("node %s belongs to cluster %s, but this is cluster %s", r.ID, r.Cluster, cluster),
+		err = &RefusedError{apierr.OtherCluster, fmt.Sprintf("node %s belongs to cluster %s, but this is cluster %s", r.ID, r.Cluster, cluster),
 			"set --join to the addresses of its own cluster, or move its data directory aside and start it again"}
 	case r.Cluster != "" && r.Generation != generation:
-		err = &RefusedError{"OTHER_CLUSTER", fmt.Sprintf("the cluster was recovered from a lost majority without the data of node %s", r.ID),
+		err = &RefusedError{apierr.OtherCluster, fmt.Sprintf("the cluster was recovered from a lost majority without the data of node %s", r.ID),
 			"move its data directory aside and start it again"}
 	case n.systemRecord(removedKey+r.Disk) != nil || has && known.Removed && known.Disk == r.Disk:
-		err = &RefusedError{"REMOVED", fmt.Sprintf("node %s was removed from the cluster", r.ID), "to add it again, move its data directory aside and start it"}
+		err = &RefusedError{apierr.Removed, fmt.Sprintf("node %s was removed from the cluster", r.ID), "to add it again, move its data directory aside and start it"}
 	case has && known.Disk != r.Disk, !has && isIn && r.Cluster == "":
 		err = diskMismatchError(r.ID)
 	case r.Level < n.FeatureLevel():
-		err = &RefusedError{"LEVEL", fmt.Sprintf("node %s has feature level %d, but the cluster has %d", r.ID, r.Level, n.FeatureLevel()),
+		err = &RefusedError{apierr.Level, fmt.Sprintf("node %s has feature level %d, but the cluster has %d", r.ID, r.Level, n.FeatureLevel()),
 			"start it with a newer version of pemba"}
 	default:
 		err = n.checkAddress(r)
@@ -135,7 +137,7 @@ func (n *Node) checkJoin(r *JoinRequest, cluster string) (known record, has bool
 }
 
 func diskMismatchError(id string) *RefusedError {
-	return &RefusedError{"OTHER_DISK", fmt.Sprintf("node %s is a member with another data directory", id),
+	return &RefusedError{apierr.OtherDisk, fmt.Sprintf("node %s is a member with another data directory", id),
 		fmt.Sprintf("if this node is a new one, give it another --node-id; otherwise mount the disk with this directory or, if it is lost, run \"pemba cluster remove %s\", and this node can join", id)}
 }
 
@@ -153,7 +155,7 @@ func (n *Node) checkCopy(ctx context.Context, r *JoinRequest, before string) err
 
 // copiedDiskError returns the error for a process whose disk is in use by another one.
 func copiedDiskError(s NodeInfo) *RefusedError {
-	return &RefusedError{"COPIED", fmt.Sprintf("node %s runs at %s with a copy of the same data directory", s.NodeID, s.Addr),
+	return &RefusedError{apierr.Copied, fmt.Sprintf("node %s runs at %s with a copy of the same data directory", s.NodeID, s.Addr),
 		"run only one of them; start additional nodes with a new ID and a new data directory"}
 }
 
@@ -161,7 +163,7 @@ func copiedDiskError(s NodeInfo) *RefusedError {
 func (n *Node) checkAddress(r *JoinRequest) error {
 	for _, m := range n.members() {
 		if n.hasSameAddress(m, r) && n.transport.addresses.current(m.ID, m.Address) == m.Address {
-			return &RefusedError{"ADDRESS_IN_USE", fmt.Sprintf("node %s uses address %s, which belongs to member %s", r.ID, r.Addr, m.ID),
+			return &RefusedError{apierr.AddressInUse, fmt.Sprintf("node %s uses address %s, which belongs to member %s", r.ID, r.Addr, m.ID),
 				fmt.Sprintf("if %s is lost permanently, run \"pemba cluster remove %s\"", m.ID, m.ID)}
 		}
 	}

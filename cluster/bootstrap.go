@@ -9,6 +9,8 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // BootstrapPlan describes a cluster that fresh nodes create together. Each node
@@ -53,7 +55,7 @@ func (p *BootstrapPlan) check(expect int) error {
 		distinct["id "+f.ID], distinct["disk "+f.Disk], distinct["addr "+f.Addr] = true, true, true
 	}
 	if p.Cluster == "" || len(p.Founders) != expect || !ordered || len(distinct) != 3*expect {
-		return &RefusedError{"OTHER_FOUNDERS", fmt.Sprintf("other nodes bootstrap a cluster of %d, but this node expects %d", len(p.Founders), expect),
+		return &RefusedError{apierr.OtherFounders, fmt.Sprintf("other nodes bootstrap a cluster of %d, but this node expects %d", len(p.Founders), expect),
 			"start all nodes with the same --bootstrap-expect"}
 	}
 	return nil
@@ -66,17 +68,17 @@ func (s *Service) Promise(ctx context.Context, p BootstrapPlan) error {
 		return err
 	}
 	if err := n.checkBootstrap(ctx); err != nil {
-		return &RefusedError{"NOT_FRESH", fmt.Sprintf("node %s does not bootstrap an empty cluster", n.cfg.NodeID), "see its log"}
+		return &RefusedError{apierr.NotFresh, fmt.Sprintf("node %s does not bootstrap an empty cluster", n.cfg.NodeID), "see its log"}
 	}
 	return n.noteIdentity(n.disk.identity.change(func(id *identity) error {
 		switch {
 		case !slices.ContainsFunc(p.Founders, func(f Founder) bool { return f.ID == id.NodeID && f.Disk == id.DiskID }):
-			return &RefusedError{"OTHER_DISK", fmt.Sprintf("node %s has another data directory than before", id.NodeID), "try again"}
+			return &RefusedError{apierr.OtherDisk, fmt.Sprintf("node %s has another data directory than before", id.NodeID), "try again"}
 		case id.Plan != nil && id.Plan.equal(&p):
 			return nil
 		case id.Plan != nil && p.replaces(id.Plan) && !n.hasLog():
 		case stageOf(*id, n.hasLog()) != Fresh:
-			return &RefusedError{"NOT_FRESH", fmt.Sprintf("node %s is not new: %s of cluster %s", id.NodeID, stageOf(*id, n.hasLog()), id.cluster()),
+			return &RefusedError{apierr.NotFresh, fmt.Sprintf("node %s is not new: %s of cluster %s", id.NodeID, stageOf(*id, n.hasLog()), id.cluster()),
 				"if this cluster was never bootstrapped, move the data directories of all nodes aside and start again"}
 		}
 		id.Plan = &p

@@ -3,6 +3,7 @@ package cluster
 import (
 	"errors"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -42,7 +43,7 @@ func FailureOf(err error) Failure {
 	f := Failure{Certain: errors.Is(err, ErrNotProposed), Message: err.Error()}
 	var refused *RefusedError
 	if errors.As(err, &refused) {
-		return Failure{true, refused.Reason, refused.Message, refused.Fix}
+		return Failure{true, string(refused.Reason), refused.Message, refused.Fix}
 	}
 	for _, r := range reasons {
 		if errors.Is(err, r.err) {
@@ -57,7 +58,7 @@ func FailureOf(err error) Failure {
 // wraps ErrNotProposed or ErrUnknownOutcome and the original cause.
 func (f Failure) Err() error {
 	if f.Fix != "" {
-		return &RefusedError{f.Reason, f.Message, f.Fix}
+		return &RefusedError{apierr.Reason(f.Reason), f.Message, f.Fix}
 	}
 	e := &remoteError{text: f.Message, is: []error{ErrUnknownOutcome}}
 	if f.Certain {
@@ -83,7 +84,7 @@ func (e *remoteError) Unwrap() []error { return e.is }
 // RefusedError says why a membership operation is not possible now, and what to
 // do about it. Nothing has changed.
 type RefusedError struct {
-	Reason  string // stable, UPPER_SNAKE_CASE
+	Reason  apierr.Reason
 	Message string
 	Fix     string // never empty
 }
@@ -91,4 +92,6 @@ type RefusedError struct {
 func (e *RefusedError) Error() string { return e.Message + ": " + e.Fix }
 
 // Refusal returns the fields, for callers that do not import this package.
-func (e *RefusedError) Refusal() (reason, message, fix string) { return e.Reason, e.Message, e.Fix }
+func (e *RefusedError) Refusal() (reason apierr.Reason, message, fix string) {
+	return e.Reason, e.Message, e.Fix
+}

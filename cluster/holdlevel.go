@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -13,7 +14,7 @@ import (
 // leader has an older version: that does not know of this, but cannot raise the level either.
 func (n *Node) HoldLevel(ctx context.Context, hold bool, caller, address string) (level int, err error) {
 	if hold && !n.hasPeers() {
-		return 0, &RefusedError{"LEVEL", "a node without a cluster always uses the feature level of its own version", "make a backup before you upgrade it"}
+		return 0, &RefusedError{apierr.Level, "a node without a cluster always uses the feature level of its own version", "make a backup before you upgrade it"}
 	}
 	if err := n.needSystemTenant(ctx); err != nil {
 		return 0, err

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 const (
@@ -209,11 +211,11 @@ func (n *Node) announce(ctx context.Context) (done bool, err error) {
 	var refused *RefusedError
 	switch {
 	case !errors.As(err, &refused):
-	case refused.Reason == "REMOVED":
+	case refused.Reason == apierr.Removed:
 		n.fail(fmt.Errorf("%w; %s", ErrRemoved, refused.Fix))
-	case refused.Reason == "COPIED":
+	case refused.Reason == apierr.Copied:
 		n.fail(fmt.Errorf("%w: %w", ErrCopied, refused))
-	case refused.Reason == "LEVEL":
+	case refused.Reason == apierr.Level:
 		n.fail(fmt.Errorf("%w: %w", ErrTooOld, refused))
 	}
 	if errors.Is(err, errNoLeader) {
@@ -390,7 +392,8 @@ func (i *invitations) add(addr string) {
 // Invite asks this node to join the cluster of the member at addr.
 func (s *Service) Invite(_ context.Context, addr string) error {
 	if stage := s.node.stage(); stage != Fresh {
-		return &RefusedError{"NOT_FRESH", fmt.Sprintf("node %s is not new: %s", s.node.cfg.NodeID, stage), "start the node with --join and a new data directory; without --join it bootstraps its own cluster"}
+		return &RefusedError{apierr.NotFresh, fmt.Sprintf("node %s is not new: %s", s.node.cfg.NodeID, stage),
+			"start the node with --join and a new data directory; without --join it bootstraps its own cluster"}
 	}
 	s.node.invitations.add(addr)
 	return nil

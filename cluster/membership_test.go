@@ -11,12 +11,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
 // wantRefusal checks that err is a *RefusedError with that reason.
-func wantRefusal(t *testing.T, err error, reason string) {
+func wantRefusal(t *testing.T, err error, reason apierr.Reason) {
 	t.Helper()
 	var refused *RefusedError
 	if !errors.As(err, &refused) || refused.Reason != reason {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // Operate performs o, on the leader, and returns the new leader of a Transfer. It works on every
@@ -83,7 +85,7 @@ func (s *Service) Operate(ctx context.Context, o Operation) (string, error) {
 }
 
 func unknownNode(id string) error {
-	return &RefusedError{"UNKNOWN_NODE", fmt.Sprintf("there is no member %q", id), "\"pemba cluster status\" shows the members"}
+	return &RefusedError{apierr.UnknownNode, fmt.Sprintf("there is no member %q", id), "\"pemba cluster status\" shows the members"}
 }
 
 // voterContactTimeouts is how many heartbeat timeouts a voter may be silent and still
@@ -112,9 +114,9 @@ func (n *Node) checkQuorumWithout(m raft.Server, force bool) error {
 	}
 	switch {
 	case left == 0:
-		return &RefusedError{"LAST_VOTER", fmt.Sprintf("node %s is the last voter", m.ID), "promote or add another node first"}
+		return &RefusedError{apierr.LastVoter, fmt.Sprintf("node %s is the last voter", m.ID), "promote or add another node first"}
 	case answer < left/2+1 && !force:
-		return &RefusedError{"QUORUM", fmt.Sprintf("without node %s, only %d of %d voters are reachable, which is not a majority", m.ID, answer, left),
+		return &RefusedError{apierr.Quorum, fmt.Sprintf("without node %s, only %d of %d voters are reachable, which is not a majority", m.ID, answer, left),
 			"restart the others first, or use --force"}
 	}
 	return nil
@@ -181,7 +183,7 @@ func (n *Node) promote(ctx context.Context, m raft.Server) error {
 	}
 	st, err := n.peer(m).Status(ctx)
 	if err != nil || !st.Ready || st.Applied+promotionLag < n.store.Revision() {
-		return &RefusedError{"NOT_CAUGHT_UP", fmt.Sprintf("node %s has not caught up", m.ID), "wait until it has; \"pemba cluster status\" shows the progress"}
+		return &RefusedError{apierr.NotCaughtUp, fmt.Sprintf("node %s has not caught up", m.ID), "wait until it has; \"pemba cluster status\" shows the progress"}
 	}
 	if err := n.setVoter(string(m.ID), true); err != nil {
 		return err
@@ -245,16 +247,17 @@ func (n *Node) transfer(ctx context.Context, to string) (string, error) {
 // returns the node's ID once the node is a member.
 func (n *Node) AddNode(ctx context.Context, clientAddr string) (id string, err error) {
 	if n.cfg.Discovery == nil || !n.hasPeers() {
-		return "", &RefusedError{"NO_NODE_PORT", "this node has no port for other nodes", "start it with --raft-addr"}
+		return "", &RefusedError{apierr.NoNodePort, "this node has no port for other nodes", "start it with --raft-addr"}
 	}
 	infos, err := n.cfg.Discovery.Discover(ctx, clientAddr)
 	if len(infos) == 0 && ctx.Err() == nil {
-		return "", &RefusedError{"NO_ANSWER", fmt.Sprintf("no node answers at %s", clientAddr), "start it with --raft-addr and --join, and use its client address"}
+		return "", &RefusedError{apierr.NoAnswer, fmt.Sprintf("no node answers at %s", clientAddr),
+			"start it with --raft-addr and --join, and use its client address"}
 	} else if err != nil && ctx.Err() != nil {
 		return "", notProposed(context.Cause(ctx))
 	}
 	if len(infos) != 1 {
-		return "", &RefusedError{"NOT_FRESH", fmt.Sprintf("%s resolves to %d nodes", clientAddr, len(infos)), "use the address of one node"}
+		return "", &RefusedError{apierr.NotFresh, fmt.Sprintf("%s resolves to %d nodes", clientAddr, len(infos)), "use the address of one node"}
 	}
 	s := infos[0]
 	if err := n.cfg.Peers.Peer(s.Addr).Invite(ctx, n.addr()); err != nil {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // transferState serializes leadership transfers, to avoid a bug of hashicorp/raft
@@ -115,7 +117,7 @@ func isHarmless(err error) bool {
 }
 
 func transferInProgressError() error {
-	return &RefusedError{"TRANSFERRING", "a transfer of leadership is already in progress", "wait a second and check who is the leader"}
+	return &RefusedError{apierr.Transferring, "a transfer of leadership is already in progress", "wait a second and check who is the leader"}
 }
 
 // successor returns the member to transfer leadership to, or a *RefusedError.
@@ -128,11 +130,11 @@ func (n *Node) successor(to string) (raft.Server, error) {
 	case !ok:
 		return m, unknownNode(to)
 	case m.Suffrage != raft.Voter:
-		return m, &RefusedError{"NOT_A_VOTER", fmt.Sprintf("node %s is not a voter", to), "promote it first"}
+		return m, &RefusedError{apierr.NotAVoter, fmt.Sprintf("node %s is not a voter", to), "promote it first"}
 	case !n.isReachable(m.ID, voterContactTimeouts*n.cfg.HeartbeatTimeout):
-		return m, &RefusedError{"SILENT", fmt.Sprintf("node %s does not answer", to), "choose another one"}
+		return m, &RefusedError{apierr.Silent, fmt.Sprintf("node %s does not answer", to), "choose another one"}
 	case n.hasFailedTransfer(m):
-		return m, &RefusedError{"HEIR_FAILED", fmt.Sprintf("an earlier transfer of leadership to node %s failed", to),
+		return m, &RefusedError{apierr.HeirFailed, fmt.Sprintf("an earlier transfer of leadership to node %s failed", to),
 			"choose another node, or restart the leader to try again"}
 	}
 	return m, nil
@@ -142,7 +144,7 @@ func (n *Node) successor(to string) (raft.Server, error) {
 func (n *Node) bestSuccessor() (raft.Server, error) {
 	var best raft.Server
 	if len(n.voters()) < 2 {
-		return best, &RefusedError{"LAST_VOTER", fmt.Sprintf("node %s is the only voter", n.cfg.NodeID), "promote or add another node first"}
+		return best, &RefusedError{apierr.LastVoter, fmt.Sprintf("node %s is the only voter", n.cfg.NodeID), "promote or add another node first"}
 	}
 	hasFailed := false
 	for _, m := range n.members() {
@@ -158,10 +160,10 @@ func (n *Node) bestSuccessor() (raft.Server, error) {
 	case best.ID != "":
 		return best, nil
 	case hasFailed:
-		return best, &RefusedError{"HEIR_FAILED", "earlier transfers of leadership to the reachable voters failed",
+		return best, &RefusedError{apierr.HeirFailed, "earlier transfers of leadership to the reachable voters failed",
 			"check whether they lag behind with \"pemba cluster status\", or restart the leader to try again"}
 	}
-	return best, &RefusedError{"SILENT", "no other voter is reachable", "restart one first"}
+	return best, &RefusedError{apierr.Silent, "no other voter is reachable", "restart one first"}
 }
 
 // hasFailedTransfer reports whether a transfer to m has failed in this term.

@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -61,11 +62,11 @@ func (c *callers) clients() guard.Clients {
 }
 
 var (
-	errExpired = &authz.Error{Code: authz.Unauthenticated, Reason: "EXPIRED_KEY", Message: "the key, or what the keys file allows the caller, has expired",
+	errExpired = &authz.Error{Reason: apierr.ExpiredKey, Message: "the key, or what the keys file allows the caller, has expired",
 		Fix: `use a new key, or change "expires=" in the server's keys file`}
-	errBrokenKeysFile = &authz.Error{Code: authz.PermissionDenied, Reason: "UNLISTED_CALLER", Message: "the server's keys file is broken, and the line for this ID token has changed",
+	errBrokenKeysFile = &authz.Error{Reason: apierr.UnlistedCaller, Message: "the server's keys file is broken, and the line for this ID token has changed",
 		Fix: "fix the line that the server's log names"}
-	errIAMToken = &authz.Error{Code: authz.Unauthenticated, Reason: guard.ErrWrongKey.Reason, Message: "an IAM token is not a key of this server",
+	errIAMToken = &authz.Error{Reason: guard.ErrWrongKey.Reason, Message: "an IAM token is not a key of this server",
 		Fix: `IAM tokens are for the IAM's API; for all others, "pemba key create" creates a key`}
 )
 
@@ -151,6 +152,6 @@ func hasClaim(claim any, value string) bool {
 }
 
 func unlistedCallerError(what, name, line string) *authz.Error {
-	return &authz.Error{Code: authz.PermissionDenied, Reason: "UNLISTED_CALLER", Message: fmt.Sprintf("no line of the server's keys file is for %s %q", what, name),
+	return &authz.Error{Reason: apierr.UnlistedCaller, Message: fmt.Sprintf("no line of the server's keys file is for %s %q", what, name),
 		Fix: fmt.Sprintf("add a line %q to the file, or send a key", line+" may=...")}
 }

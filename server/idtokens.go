@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc"
 	"github.com/pemba-authz/pemba/internal/system"
@@ -116,7 +117,7 @@ func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, erro
 			t.warned = now
 			t.log.Warn("ID tokens cannot be verified", "issuer", t.config.Issuer, "err", err)
 		}
-		return nil, &authz.Error{Code: authz.Unavailable, Reason: "ISSUER_UNAVAILABLE", Message: "the keys of the OpenID issuer are not available", Fix: "try again later", Err: err}
+		return nil, &authz.Error{Reason: apierr.IssuerUnavailable, Message: "the keys of the OpenID issuer are not available", Fix: "try again later", Err: err}
 	}
 	if now.Sub(t.since) >= verifyAfter || len(t.valid) >= maxCachedTokens || t.size >= maxCachedTokenBytes {
 		t.valid, t.size, t.since = map[string]*oidc.Claims{}, 0, now
@@ -127,6 +128,6 @@ func (t *idTokens) verify(ctx context.Context, token string) (*oidc.Claims, erro
 }
 
 func invalidIDToken(why error) *authz.Error {
-	return &authz.Error{Code: authz.Unauthenticated, Reason: "INVALID_ID_TOKEN", Message: "the ID token is not valid on this server: " + why.Error(),
+	return &authz.Error{Reason: apierr.InvalidIDToken, Message: "the ID token is not valid on this server: " + why.Error(),
 		Fix: "get a new one from the server's issuer, for its audience"}
 }

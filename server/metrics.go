@@ -128,7 +128,8 @@ func (e metricWriter) limits(g *guard.Server) {
 		}
 	}
 	for reason, n := range g.Refusals() {
-		e.counter("pemba_limit_refusals_total", "Requests and connections that a limit has refused or ended, by reason.", n, "reason", reason)
+		e.counter("pemba_limit_refusals_total", "Requests and connections that a limit has refused or ended, by reason.", n,
+			"reason", string(reason))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -28,7 +29,7 @@ func (t *testTenants) find(ctx context.Context, key, _ string) (guard.Client, er
 		return client.(guard.Client), nil
 	}
 	_, err := t.service.CreateTenant(ctx, authz.Caller{Name: name, Address: guard.Caller(ctx).Address}, name)
-	if e, ok := errors.AsType[*authz.Error](err); err != nil && (!ok || e.Code != authz.AlreadyExists) {
+	if e, ok := errors.AsType[*authz.Error](err); err != nil && (!ok || e.Code() != apierr.CodeAlreadyExists) {
 		return guard.Client{}, err
 	}
 	client, _ := t.clients.LoadOrStore(name, guard.Client{

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/client"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/system/stripe"
 )
@@ -124,7 +125,7 @@ func (r *Replica) acquireRemote(why reason) error {
 	case r.remote <- struct{}{}:
 		return nil
 	default:
-		return &client.Error{Code: codes.Unavailable, Reason: "TOO_MANY_REMOTE",
+		return &client.Error{Code: codes.Code(apierr.TooManyRemote.Code()), Reason: client.ReasonTooManyRemote,
 			Message: "the replica cannot answer (" + string(reasons[why]) + "), and too many questions are waiting for the cluster", Fix: "try again later"}
 	}
 }

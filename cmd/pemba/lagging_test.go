@@ -16,6 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/api/node"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -136,7 +137,7 @@ func retryValue(ctx context.Context, step func() error) error {
 	for {
 		err := step()
 		var e *authz.Error
-		if ctx.Err() != nil || !errors.As(err, &e) || e.Code != authz.Unavailable && e.Code != authz.UnknownOutcome {
+		if ctx.Err() != nil || !errors.As(err, &e) || e.Code() != apierr.CodeUnavailable && e.Code() != apierr.CodeUnknownOutcome {
 			return err
 		}
 		<-time.After(20 * time.Millisecond)

@@ -31,7 +31,6 @@ func TestReference_IsUpToDate(t *testing.T) {
 	for _, page := range []struct{ file, title, source, body string }{
 		{"api.md", "API: pemba.v1", "[`proto/pemba/v1`](../../proto/pemba/v1)", apiReference(t, "pemba.v1", native)},
 		{"api-iam.md", "API: pemba.iam.v1", "[`proto/pemba/iam/v1`](../../proto/pemba/iam/v1)", apiReference(t, "pemba.iam.v1", iam)},
-		{"errors.md", "Errors", "[`error.proto`](../../proto/pemba/v1/error.proto) and [`iam.Error`](../../internal/iam/errors.go)", errorReference(t, native)},
 		{"commands.md", "Commands", "the help of the commands", commandReference(newRoot(&cli.Env{IO: &cli.IO{}}))},
 		{"settings.md", "Settings", "the flags of `pemba serve`", settingReference(t)},
 		{"metrics.md", "Metrics", "[`server/metrics.go`](../../server/metrics.go) and `server/telemetry.go`", metricReference(t)},

@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -151,50 +150,4 @@ func apiReference(t *testing.T, pkg string, blocks map[string]*protoBlock) strin
 	}
 	return "See also [scopes](../operations/keys.md#restrictions), [errors](errors.md), [JSON over HTTP](../getting-started/http.md) and [OpenAPI](../../internal/api/native/openapi.json).\n\n" +
 		index.String() + "- [Messages and enums](#messages-and-enums)\n" + services.String() + "\n## Messages and enums\n" + types.String()
-}
-
-var (
-	reasonSection = regexp.MustCompile(`^(.+) \(([A-Z_]+)\):$`)
-	reasonItem    = regexp.MustCompile(`^([A-Z_, ]+?)(?: \(([A-Z_]+)\))?: (.+?)[.;]?$`)
-)
-
-// reasonTables turns the lists of a comment into tables. After its first paragraph, each one is "Title (CODE):"
-// and items "- REASON, REASON (CODE): meaning", where the second code is optional.
-func reasonTables(t *testing.T, comment string) (text string) {
-	for _, paragraph := range strings.Split(comment, "\n\n")[1:] {
-		items := strings.Split(paragraph, "\n  - ")
-		section := reasonSection.FindStringSubmatch(items[0])
-		if section == nil {
-			t.Fatalf(`%q is not "Title (CODE):"`, items[0])
-		}
-		text += "\n### " + section[1] + "\n\n| reason | code | meaning |\n|---|---|---|\n"
-		for _, item := range items[1:] {
-			m := reasonItem.FindStringSubmatch(tableCell(item))
-			if m == nil {
-				t.Fatalf(`%q is not "REASON (CODE): meaning"`, item)
-			}
-			text += fmt.Sprintf("| `%s` | %s | %s |\n", strings.ReplaceAll(m[1], ", ", "`, `"), cmp.Or(m[2], section[2]), m[3])
-		}
-	}
-	return text
-}
-
-// errorReference lists the reasons in the comments of pemba.v1.Error.reason and iam.Error.
-func errorReference(t *testing.T, blocks map[string]*protoBlock) string {
-	e := blocks["Error"]
-	native := e.members[slices.IndexFunc(e.members, func(m protoMember) bool { return m.name == "reason" })].comment
-	iam := regexp.MustCompile(`(?m)(^//.*\n)+type Error `).FindString(readSource(t, "../../internal/iam/errors.go"))
-	iam = regexp.MustCompile(`(?m)^// ?|^type Error `).ReplaceAllString(iam, "")
-	return `An error has a gRPC code, a message for people, and a reason. Programs should use the reason: it is stable, and the message is not.
-
-| what failed | where the reason is |
-|---|---|
-| a call over gRPC | in the detail google.rpc.ErrorInfo, with value and fix in its metadata. BadRequest names an invalid field, and RetryInfo says when to try again |
-| a call over [JSON](../getting-started/http.md#errors) | in the same detail, at details[0].debug.reason |
-| one check of a batch, or one row of a list | in its [Error](api.md#error) |
-
-The APIs of [SpiceDB](../spicedb.md#errors) and [OpenFGA](../openfga.md#errors) have codes of their own.
-
-## pemba.v1
-` + reasonTables(t, native) + "\n## The IAM\n\nIts errors have the domain pemba.iam.v1, and these reasons besides those above.\n" + reasonTables(t, iam)
 }

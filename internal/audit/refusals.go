@@ -110,7 +110,7 @@ func (r *refusals) add(c *Refusal) {
 // Anonymous callers have their own limits, so they cannot hide callers with a name. r.mu is held.
 func (r *refusals) limit(c *Refusal) *Refusal {
 	from := c.sender()
-	others := &Refusal{Kind: Refused, Code: c.Code, Reason: "OTHERS", Message: "more calls than can be recorded one by one"}
+	others := &Refusal{Kind: Refused, Code: c.Code, Reason: summaryReason, Message: "more calls than can be recorded one by one"}
 	switch {
 	case from.name != "" && r.named >= maxNamed, from.name == "" && (r.anonymous >= maxRefusals || r.anonymousBytes >= r.maxAnonymousBytes()):
 		return others
@@ -171,3 +171,7 @@ func (r *refusals) run(stop <-chan struct{}) {
 		}
 	}
 }
+
+// summaryReason stands in for the reasons of refused calls that are counted in one record because
+// there are too many different ones. No error has this reason.
+const summaryReason = "OTHERS"

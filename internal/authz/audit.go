@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -20,7 +21,7 @@ import (
 func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	page, err := s.node.Audit(ctx, q)
 	if errors.Is(err, audit.ErrPosition) {
-		return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "from", Value: q.From, Message: err.Error(), Fix: "send what an earlier answer has returned"}
+		return nil, &Error{Reason: apierr.InvalidField, Field: "from", Value: q.From, Message: err.Error(), Fix: "send what an earlier answer has returned"}
 	}
 	if err != nil {
 		return nil, auditError(ctx, err)
@@ -70,9 +71,9 @@ func (s *Service) addTokens(r *audit.Record) {
 func auditError(ctx context.Context, err error) *Error {
 	switch {
 	case errors.Is(err, audit.ErrFilling):
-		return &Error{Code: Unavailable, Reason: "AUDIT_INCOMPLETE", Message: err.Error(), Fix: "ask another node, or try again in a minute"}
+		return &Error{Reason: apierr.AuditIncomplete, Message: err.Error(), Fix: "ask another node, or try again in a minute"}
 	case errors.Is(err, member.ErrNoTrail):
-		return &Error{Code: FailedPrecondition, Reason: "NO_AUDIT_TRAIL", Message: err.Error(), Fix: "start it with a data directory"}
+		return &Error{Reason: apierr.NoAuditTrail, Message: err.Error(), Fix: "start it with a data directory"}
 	case ctx.Err() != nil:
 		return contextError(ctx.Err())
 	}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -125,7 +126,7 @@ func reasonOf(t testing.TB, err error) string {
 	if e.Message == "" || e.Reason == "" || strings.Contains(e.Error(), "\n") {
 		t.Errorf("error without message or reason, or of several lines: %#v", e)
 	}
-	return e.Reason
+	return string(e.Reason)
 }
 
 func TestCheck_EveryConsistency(t *testing.T) {
@@ -329,7 +330,7 @@ func TestWrite_ReplacesNoMoreThanACommandHolds(t *testing.T) {
 	w.touch("doc:a#viewer@group:eng#member")
 	_, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Replace, "doc:b#viewer@user:x", "doc:a#viewer@user:x")})
 	var e *Error
-	if reasonOf(t, err) != "TOO_MANY_REPLACED" || errors.As(err, &e) && (e.Code != FailedPrecondition || e.Field != "updates[1].tuple") {
+	if reasonOf(t, err) != "TOO_MANY_REPLACED" || errors.As(err, &e) && (e.Code() != apierr.CodeFailedPrecondition || e.Field != "updates[1].tuple") {
 		t.Errorf("got %+v", e)
 	}
 }

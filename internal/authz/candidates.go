@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -32,12 +33,12 @@ type Candidates struct {
 func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, through []string) (*Candidates, error) {
 	switch {
 	case r.Cursor != "":
-		return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "cursor", Message: "candidates have no pages", Fix: "omit the cursor, or through"}
+		return nil, &Error{Reason: apierr.InvalidField, Field: "cursor", Message: "candidates have no pages", Fix: "omit the cursor, or through"}
 	case r.Limit > maxCandidates:
-		return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "limit", Value: fmt.Sprint(r.Limit),
+		return nil, &Error{Reason: apierr.InvalidField, Field: "limit", Value: fmt.Sprint(r.Limit),
 			Message: fmt.Sprintf("an answer has at most %d candidates", maxCandidates), Fix: "use a lower limit"}
 	case len(through) > maxThrough:
-		return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "through",
+		return nil, &Error{Reason: apierr.InvalidField, Field: "through",
 			Message: fmt.Sprintf("%d relations are more than the limit of %d", len(through), maxThrough), Fix: "name only relations that arrows use"}
 	}
 	entry := r.entry("candidates")

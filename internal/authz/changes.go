@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -73,7 +74,7 @@ func (s *Service) changesRange(ctx context.Context, v store.View, r ChangesReque
 		return after, max(after, v.Revision()), err
 	}
 	if until, err = s.since(ctx, v.Tenant(), r.To, "to"); err == nil && until < after {
-		err = &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "to", Message: "the second token is older than the first", Fix: "swap them"}
+		err = &Error{Reason: apierr.InvalidField, Field: "to", Message: "the second token is older than the first", Fix: "swap them"}
 	}
 	return after, until, err
 }
@@ -142,7 +143,7 @@ func (s *Service) auditedChanges(ctx context.Context, v store.View, after, until
 }
 
 func changesUnavailable(message string) *Error {
-	return &Error{Code: OutOfRange, Reason: "CHANGES_UNAVAILABLE", Message: message,
+	return &Error{Reason: apierr.ChangesUnavailable, Message: message,
 		Fix: `restore the tenant from a backup under another name, and compare the two with "pemba tenant diff"`}
 }
 

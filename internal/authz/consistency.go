@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
@@ -98,7 +99,7 @@ func (s *Service) checkAge(ctx context.Context) error {
 }
 
 func stale(limit time.Duration) *Error {
-	return &Error{Code: Unavailable, Reason: "STALE",
+	return &Error{Reason: apierr.Stale,
 		Message: fmt.Sprintf("this node has had no contact with a leader for more than %v", limit), Fix: "try another node"}
 }
 
@@ -109,7 +110,7 @@ func (s *Service) freshFor() time.Duration {
 }
 
 func notReady() *Error {
-	return &Error{Code: Unavailable, Reason: "NOT_READY", Message: "this node is still catching up", Fix: "try another node, or try again later"}
+	return &Error{Reason: apierr.NotReady, Message: "this node is still catching up", Fix: "try another node, or try again later"}
 }
 
 // catchUp waits until the store includes every write that was acknowledged before
@@ -176,10 +177,10 @@ func (s *Service) awaitToken(ctx context.Context, p consistencytoken.Position, t
 func (s *Service) checkCluster(p consistencytoken.Position, field, token string) error {
 	switch digest, incarnation := s.clusterIncarnation(); {
 	case p.Cluster != digest:
-		return &Error{Code: Invalid, Reason: "FOREIGN_TOKEN", Field: field, Value: token,
+		return &Error{Reason: apierr.ForeignToken, Field: field, Value: token,
 			Message: "the token belongs to another cluster, or is from before a restore", Fix: "use a token from this cluster"}
 	case p.Incarnation != incarnation:
-		return &Error{Code: Invalid, Reason: "OLD_INCARNATION", Field: field, Value: token,
+		return &Error{Reason: apierr.OldIncarnation, Field: field, Value: token,
 			Message: "the token is from before this cluster was recovered", Fix: "read again and use the token of that response"}
 	}
 	return nil
@@ -200,12 +201,12 @@ func (s *Service) checkTenant(p consistencytoken.Position, tenant, field, token 
 }
 
 func malformedToken(field, token string) *Error {
-	return &Error{Code: Invalid, Reason: "MALFORMED_TOKEN", Field: field, Value: token,
+	return &Error{Reason: apierr.MalformedToken, Field: field, Value: token,
 		Message: "this is not a consistency token", Fix: "send the token exactly as you received it"}
 }
 
 func otherTenant(field, token string) *Error {
-	return &Error{Code: Invalid, Reason: "OTHER_TENANT", Field: field, Value: token,
+	return &Error{Reason: apierr.OtherTenant, Field: field, Value: token,
 		Message: "the token belongs to another tenant, or to one that was deleted and created again", Fix: "use a token of this tenant"}
 }
 

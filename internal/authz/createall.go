@@ -7,6 +7,7 @@ import (
 	"iter"
 	"maps"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -58,8 +59,8 @@ func creationError(err error, durable uint64) error {
 		return err
 	}
 	e := *cause
-	if e.Reason == "DUPLICATE_UPDATE" { // the same error as across writes
-		e.Code, e.Reason, e.Message, e.Fix = AlreadyExists, "TUPLE_EXISTS", "tuple "+truncate(e.Value)+" occurs twice", "send each tuple once"
+	if e.Reason == apierr.DuplicateUpdate { // the same error as across writes
+		e.Reason, e.Message, e.Fix = apierr.TupleExists, "tuple "+truncate(e.Value)+" occurs twice", "send each tuple once"
 	}
 	if durable > 0 {
 		e.Message = fmt.Sprintf("the first %d tuples are durable, then: %s", durable, e.Message)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -46,7 +47,7 @@ func TestCreateAll_IsAtomicUpToOneCommand(t *testing.T) {
 		if created != c.created || (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%d: %d created, %v", i, created, err)
 		}
-		if e := new(Error); errors.As(err, &e) && e.Code != AlreadyExists {
+		if e := new(Error); errors.As(err, &e) && e.Code() != apierr.CodeAlreadyExists {
 			t.Errorf("%d: %#v", i, e)
 		}
 		stored += c.created

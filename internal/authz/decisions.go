@@ -104,7 +104,7 @@ func (p *Evaluator) recordFailures(ctx context.Context, r *BatchRequest, first i
 // recordList logs a list that has ended. e has its question, count and reads.
 func (p *Evaluator) recordList(ctx context.Context, e *decisionlog.Entry, err error) {
 	if e.Outcome = decisionlog.Listed; err != nil {
-		e.Outcome, e.Error = decisionlog.Failed, contextError(err).Reason
+		e.Outcome, e.Error = decisionlog.Failed, string(contextError(err).Reason)
 	}
 	if p.service.isRecorded(err != nil) && p.service.opts.DecisionLog.Samples(e.Outcome) {
 		e.Subject = loggedSubject(e.Subject)
@@ -135,7 +135,7 @@ func (l *ReservedTenant) RecordCheck(ctx context.Context, v *ReservedView, level
 	q := describe()
 	e := decisionlog.Entry{Path: q.Path, Permission: q.Permission, Subject: q.Subject, Outcome: o}
 	if err != nil {
-		e.Error = contextError(err).Reason
+		e.Error = string(contextError(err).Reason)
 	}
 	p := Evaluator{service: l.Service, tenant: l.tenant, mode: level, Token: v.Token, Time: v.Time}
 	lines := p.beginLines(ctx)
@@ -163,7 +163,7 @@ func addCheck(lines *decisionlog.Batch, q *Question, contextual []tuple.Tuple, a
 		Outcome: checkOutcome(a.Decision, err), Missing: a.Missing, Reads: a.Reads,
 	}
 	if err != nil {
-		e.Error = contextError(err).Reason
+		e.Error = string(contextError(err).Reason)
 	}
 	lines.Add(&e)
 }

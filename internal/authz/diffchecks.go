@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -65,7 +66,7 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 			})
 			if reads += results[j].Reads; err != nil {
 				e := questionError(err)
-				if e.Code != Invalid && e.Code != FailedPrecondition { // it says nothing about the schema
+				if e.Code() != apierr.CodeInvalidArgument && e.Code() != apierr.CodeFailedPrecondition { // it says nothing about the schema
 					return nil, e
 				}
 				results[j].Err = e

@@ -9,43 +9,35 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Code classifies an Error. Each front door translates it to its protocol.
-type Code uint8
-
-const (
-	Invalid            Code = iota + 1 // the request is invalid, regardless of stored data
-	NotFound                           // the tenant does not exist
-	AlreadyExists                      // a tuple or tenant that should be created exists
-	FailedPrecondition                 // stored data does not allow the request
-	OutOfRange                         // the revision is not readable
-	PermissionDenied                   // the caller may not do this, or no caller may
-	Unavailable                        // this node cannot answer at the moment
-	ResourceExhausted                  // a limit or the load of the node does not allow it
-	UnknownOutcome                     // the write may or may not take effect
-	DeadlineExceeded
-	Canceled
-	Internal
-	Unauthenticated // the caller could not be authenticated
-	Aborted         // too many conflicts with concurrent changes
-)
-
 // Error is the type of all errors that a Service returns.
 type Error struct {
-	Code     Code
-	Reason   string            // stable, UPPER_SNAKE_CASE
-	Field    string            // path in the request, "" = none
-	Value    string            // the invalid value, as given
-	Message  string            // what is wrong, one line
-	Fix      string            // what to do, "" = unknown
-	Metadata map[string]string // details for programs
-	Retry    time.Duration     // when to retry; 0 = depends on the code
-	Err      error             // cause, not for clients
+	// Reason identifies the error for programs, and determines its status code.
+	Reason apierr.Reason
+	// Field is the path of the field of the request that the error is about, if there is one.
+	Field string
+	// Value is the invalid value, as the caller has sent it.
+	Value string
+	// Message says in one line what is wrong.
+	Message string
+	// Fix says what to do about the error. It may be empty.
+	Fix string
+	// Metadata has further details for programs.
+	Metadata map[string]string
+	// Retry is how long the caller should wait before it repeats the request. Zero selects the
+	// default of the status code, and a negative value means that repeating does not help.
+	Retry time.Duration
+	// Err is the cause of the error. It is never shown to clients.
+	Err error
 }
+
+// Code returns the status code of e's reason. Each front door translates it to its protocol.
+func (e *Error) Code() apierr.Code { return e.Reason.Code() }
 
 // Error returns what is wrong and then what to do, for people.
 func (e *Error) Error() string {
@@ -69,12 +61,12 @@ func (e *Error) at(path string) *Error {
 }
 
 func internal(err error) *Error {
-	return &Error{Code: Internal, Reason: "INTERNAL", Message: "internal error", Err: err}
+	return &Error{Reason: apierr.Internal, Message: "internal error", Err: err}
 }
 
 // fieldError converts an error about one value.
 func fieldError(e *tuple.FieldError) *Error {
-	return &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: e.Field, Value: e.Value,
+	return &Error{Reason: apierr.InvalidField, Field: e.Field, Value: e.Value,
 		Message: fmt.Sprintf("%s %q is not valid", e.Field, truncate(e.Value)), Fix: e.Hint, Err: e}
 }
 
@@ -107,29 +99,29 @@ func questionError(err error) *Error {
 	case errors.As(err, &limit):
 		return limitError(limit)
 	case errors.As(err, &cycle):
-		return &Error{Code: FailedPrecondition, Reason: "NEGATIVE_CYCLE", Message: err.Error(),
+		return &Error{Reason: apierr.NegativeCycle, Message: err.Error(),
 			Fix: "a permission must not depend on its own negation; remove the cycle from the tuples", Err: err}
 	}
 	return contextError(err)
 }
 
 func unknownError(e *schema.UnknownError) *Error {
-	reason := "UNKNOWN_RELATION"
+	reason := apierr.UnknownRelation
 	if strings.HasSuffix(e.Field, "type") {
-		reason = "UNKNOWN_TYPE"
+		reason = apierr.UnknownType
 	}
 	fix := e.Hint
 	if fix == "" {
 		fix = "use a name from the schema, or add it there"
 	}
-	return &Error{Code: Invalid, Reason: reason, Field: e.Field, Value: e.Value,
+	return &Error{Reason: reason, Field: e.Field, Value: e.Value,
 		Message: e.Problem(), Fix: fix, Err: e}
 }
 
 func caveatError(e *graph.CaveatError) *Error {
 	var field *tuple.FieldError
 	if errors.As(e.Err, &field) {
-		return &Error{Code: Invalid, Reason: "INVALID_CONTEXT", Field: "context", Value: field.Value,
+		return &Error{Reason: apierr.InvalidContext, Field: "context", Value: field.Value,
 			Message: fmt.Sprintf("caveat %s cannot use %s %q", e.Caveat, field.Field, truncate(field.Value)), Fix: field.Hint,
 			Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
 	}
@@ -137,12 +129,22 @@ func caveatError(e *graph.CaveatError) *Error {
 	if errors.As(e.Err, new(*graph.StoredContextError)) {
 		fix = "the caveat has changed since the tuple was written; write the tuple again with a context that fits"
 	}
-	return &Error{Code: FailedPrecondition, Reason: "CAVEAT_FAILED", Message: e.Error(), Fix: fix,
+	return &Error{Reason: apierr.CaveatFailed, Message: e.Error(), Fix: fix,
 		Metadata: map[string]string{"caveat": e.Caveat, "tuple": e.Tuple}, Err: e}
 }
 
+// limitReasons has the reason for exceeding each limit of the graph.
+var limitReasons = map[string]apierr.Reason{
+	"depth":      apierr.DepthLimit,
+	"nesting":    apierr.NestingLimit,
+	"reads":      apierr.ReadsLimit,
+	"nodes":      apierr.NodesLimit,
+	"time":       apierr.TimeLimit,
+	"contextual": apierr.TooMany,
+}
+
 func limitError(e *graph.LimitError) *Error {
-	out := &Error{Code: FailedPrecondition, Reason: strings.ToUpper(e.Limit) + "_LIMIT", Message: e.Error(),
+	out := &Error{Reason: limitReasons[e.Limit], Message: e.Error(),
 		Fix: "the check follows too many tuples; look for a long chain or a relation with very many tuples behind this object", Err: e,
 		Metadata: map[string]string{"limit": fmt.Sprint(e.Max)}}
 	switch e.Limit {
@@ -151,7 +153,7 @@ func limitError(e *graph.LimitError) *Error {
 	case "nodes":
 		out.Fix = "use a smaller depth or a higher limit of nodes"
 	case "contextual":
-		out.Code, out.Reason, out.Field = Invalid, "TOO_MANY", "contextual_tuples"
+		out.Field = "contextual_tuples"
 		out.Fix = fmt.Sprintf("send at most %d", e.Max)
 	}
 	return out
@@ -169,7 +171,7 @@ func tupleError(err error) *Error {
 		if fix == "" {
 			fix = "change the tuple or the schema"
 		}
-		return &Error{Code: Invalid, Reason: "NOT_IN_SCHEMA", Field: refused.Field, Value: refused.Value,
+		return &Error{Reason: apierr.NotInSchema, Field: refused.Field, Value: refused.Value,
 			Message: refused.Problem(), Fix: fix, Err: err}
 	case errors.As(err, &field):
 		return fieldError(field)
@@ -186,10 +188,10 @@ func contextError(err error) *Error {
 	case errors.As(err, &known):
 		return known
 	case errors.Is(err, context.DeadlineExceeded):
-		return &Error{Code: DeadlineExceeded, Reason: "DEADLINE_EXCEEDED", Message: "the deadline passed before the request was finished",
+		return &Error{Reason: apierr.DeadlineExceeded, Message: "the deadline passed before the request was finished",
 			Fix: "use a longer deadline", Err: err}
 	case errors.Is(err, context.Canceled):
-		return &Error{Code: Canceled, Reason: "CANCELED", Message: "the client canceled the request", Err: err}
+		return &Error{Reason: apierr.Canceled, Message: "the client canceled the request", Err: err}
 	}
 	return internal(err)
 }
@@ -199,31 +201,31 @@ func nodeError(err error) *Error {
 	is := func(target error) bool { return errors.Is(err, target) }
 	switch {
 	case is(member.ErrUnknownOutcome):
-		return &Error{Code: UnknownOutcome, Reason: "UNKNOWN_OUTCOME", Message: "the outcome of the write is unknown",
+		return &Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown",
 			Fix: "repeat it with the same request ID", Err: err}
 	case is(member.ErrNotLeader):
-		return &Error{Code: Unavailable, Reason: "NO_LEADER", Message: "the cluster has no leader at the moment",
+		return &Error{Reason: apierr.NoLeader, Message: "the cluster has no leader at the moment",
 			Fix: "try again later", Err: err}
 	case is(member.ErrLevel):
-		return &Error{Code: FailedPrecondition, Reason: "LEVEL", Message: "not every member of the cluster supports this yet",
+		return &Error{Reason: apierr.Level, Message: "not every member of the cluster supports this yet",
 			Fix: "upgrade all members", Err: err}
 	case is(member.ErrOverloaded):
-		return &Error{Code: ResourceExhausted, Reason: "OVERLOADED", Message: "too many writes are waiting",
+		return &Error{Reason: apierr.Overloaded, Message: "too many writes are waiting",
 			Fix: "send fewer writes at a time and try again", Err: err}
 	case is(member.ErrTooLarge):
-		return &Error{Code: Invalid, Reason: "TOO_LARGE", Field: "updates", Message: fmt.Sprintf("the write is larger than %d bytes", store.MaxCommandBytes),
+		return &Error{Reason: apierr.TooLarge, Field: "updates", Message: fmt.Sprintf("the write is larger than %d bytes", store.MaxCommandBytes),
 			Fix: "send fewer or smaller tuples at a time", Err: err}
 	case is(member.ErrDiskFull):
-		return &Error{Code: Unavailable, Reason: "DISK_FULL", Message: "the node accepts no writes because its disk is almost full",
+		return &Error{Reason: apierr.DiskFull, Message: "the node accepts no writes because its disk is almost full",
 			Fix: "free space on the disk of the data directory", Err: err}
 	case is(member.ErrStoreFull):
-		return &Error{Code: ResourceExhausted, Reason: "STORE_FULL", Message: "a node's memory is almost full, so the cluster takes no new data",
+		return &Error{Reason: apierr.StoreFull, Message: "a node's memory is almost full, so the cluster takes no new data",
 			Fix: "delete data, or give the nodes more memory", Err: err}
 	case is(member.ErrFuture):
-		return &Error{Code: OutOfRange, Reason: "TOKEN_AHEAD", Message: "the token is ahead of the cluster",
+		return &Error{Reason: apierr.TokenAhead, Message: "the token is ahead of the cluster",
 			Fix: "use a token from this cluster", Err: err}
 	case is(member.ErrClosed), is(member.ErrFailed):
-		return &Error{Code: Unavailable, Reason: "SHUTTING_DOWN", Message: "this node is shutting down", Fix: "try another node", Err: err}
+		return &Error{Reason: apierr.ShuttingDown, Message: "this node is shutting down", Fix: "try another node", Err: err}
 	}
 	return contextError(err)
 }
@@ -237,7 +239,7 @@ func (c *core) viewError(err error) *Error {
 	case errors.Is(err, store.ErrDropped):
 		return notReady()
 	case errors.Is(err, store.ErrHorizon):
-		return &Error{Code: OutOfRange, Reason: "TOKEN_TOO_OLD", Message: "the token's revision is no longer readable",
+		return &Error{Reason: apierr.TokenTooOld, Message: "the token's revision is no longer readable",
 			Fix: "read with a newer token or another consistency", Err: err}
 	}
 	return internal(err)
@@ -245,6 +247,6 @@ func (c *core) viewError(err error) *Error {
 
 func unknownTenant(name string) *Error {
 	name = strings.TrimPrefix(strings.TrimPrefix(name, hiddenPrefix), store.RestoringPrefix)
-	return &Error{Code: NotFound, Reason: "UNKNOWN_TENANT", Field: "tenant", Value: name,
+	return &Error{Reason: apierr.UnknownTenant, Field: "tenant", Value: name,
 		Message: fmt.Sprintf("there is no tenant %q", truncate(name)), Fix: "use an existing tenant; \"pemba whoami\" shows which ones the caller may use"}
 }

@@ -7,29 +7,30 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 )
 
 // Errors in normal operation, such as a lost leader, are never INTERNAL.
 func TestNodeError_HasACode(t *testing.T) {
-	for err, want := range map[error]Code{
-		fmt.Errorf("%w: %w", cluster.ErrUnknownOutcome, cluster.ErrClosed):      UnknownOutcome,
-		fmt.Errorf("%w: %w", cluster.ErrNotProposed, cluster.ErrNotLeader):      Unavailable,
-		fmt.Errorf("%w: leader n1 at x: %v", cluster.ErrNotLeader, "no answer"): Unavailable,
-		cluster.ErrClosed: Unavailable,
-		fmt.Errorf("%w: %w", cluster.ErrFailed, errors.New("the disk hangs")): Unavailable,
-		cluster.ErrDiskFull:                    Unavailable,
-		cluster.ErrStoreFull:                   ResourceExhausted,
-		cluster.ErrOverloaded:                  ResourceExhausted,
-		cluster.ErrTooLarge:                    Invalid,
-		cluster.ErrLevel:                       FailedPrecondition,
-		fmt.Errorf("9: %w", cluster.ErrFuture): OutOfRange,
-		context.DeadlineExceeded:               DeadlineExceeded,
-		context.Canceled:                       Canceled,
-		fmt.Errorf("%w: %w", cluster.ErrNotProposed, &Error{Code: Unavailable, Reason: "SHUTTING_DOWN"}): Unavailable,
+	for err, want := range map[error]apierr.Code{
+		fmt.Errorf("%w: %w", cluster.ErrUnknownOutcome, cluster.ErrClosed):      apierr.CodeUnknownOutcome,
+		fmt.Errorf("%w: %w", cluster.ErrNotProposed, cluster.ErrNotLeader):      apierr.CodeUnavailable,
+		fmt.Errorf("%w: leader n1 at x: %v", cluster.ErrNotLeader, "no answer"): apierr.CodeUnavailable,
+		cluster.ErrClosed: apierr.CodeUnavailable,
+		fmt.Errorf("%w: %w", cluster.ErrFailed, errors.New("the disk hangs")): apierr.CodeUnavailable,
+		cluster.ErrDiskFull:                    apierr.CodeUnavailable,
+		cluster.ErrStoreFull:                   apierr.CodeResourceExhausted,
+		cluster.ErrOverloaded:                  apierr.CodeResourceExhausted,
+		cluster.ErrTooLarge:                    apierr.CodeInvalidArgument,
+		cluster.ErrLevel:                       apierr.CodeFailedPrecondition,
+		fmt.Errorf("9: %w", cluster.ErrFuture): apierr.CodeOutOfRange,
+		context.DeadlineExceeded:               apierr.CodeDeadlineExceeded,
+		context.Canceled:                       apierr.CodeCanceled,
+		fmt.Errorf("%w: %w", cluster.ErrNotProposed, &Error{Reason: "SHUTTING_DOWN"}): apierr.CodeUnavailable,
 	} {
-		if got := nodeError(err); got.Code != want {
-			t.Errorf("%v: code %d, want %d", err, got.Code, want)
+		if got := nodeError(err); got.Code() != want {
+			t.Errorf("%v: got code %v, want %v", err, got.Code(), want)
 		}
 	}
 }
@@ -38,7 +39,7 @@ func TestNodeError_HasACode(t *testing.T) {
 // wait in the node return that error, not an internal one.
 func TestWatch_ReportsWhyItsContextEnded(t *testing.T) {
 	w := newWorld(t)
-	going := &Error{Code: Unavailable, Reason: "SHUTTING_DOWN", Message: "this node is shutting down"}
+	going := &Error{Reason: "SHUTTING_DOWN", Message: "this node is shutting down"}
 	stopping := &world{New(w.node, w.checker, Options{StartSpan: func(ctx context.Context, _ string) (context.Context, func(error)) {
 		ctx, cancel := context.WithCancelCause(ctx)
 		cancel(going)

@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -72,7 +73,7 @@ func recordID(source []byte) *byte { return unsafe.SliceData(source) }
 func (s *Service) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint64, error) {
 	source, rev, ok := v.Record(store.SchemaRecord)
 	if !ok {
-		return nil, 0, &Error{Code: FailedPrecondition, Reason: "NO_SCHEMA",
+		return nil, 0, &Error{Reason: apierr.NoSchema,
 			Message: fmt.Sprintf("tenant %q has no schema", v.Tenant()), Fix: `write one with "pemba schema write" or "pemba import"`}
 	}
 	g, err := s.graphOfText(ctx, v, source)

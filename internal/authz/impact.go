@@ -8,6 +8,7 @@ import (
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/graph/impact"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -46,7 +47,7 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 		t := u.Tuple
 		switch _, exists := liveTuple(v, t.Key(), now); {
 		case u.Op == Replace:
-			return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: fmt.Sprintf("updates[%d].operation", i),
+			return nil, &Error{Reason: apierr.InvalidField, Field: fmt.Sprintf("updates[%d].operation", i),
 				Message: "a replacement has no preview", Fix: "send the new tuple, and deletions of the others"}
 		case u.Op == Create && exists:
 			return nil, outcomeError(store.Outcome{Code: store.CodeAlreadyExists, Index: i, Detail: t.Key().String()}, &store.Command{})

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -86,12 +87,12 @@ func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Impo
 	i := &Import{service: s, by: by, tenant: name, incarnation: v.Incarnation(), inFlight: make(chan *importBatch, importWindow)}
 	if i.resumable = r.ID != ""; !i.resumable {
 		if r.Resume {
-			return nil, &Error{Code: Invalid, Reason: "MISSING_FIELD", Field: "import_id", Message: "import_id is missing", Fix: "set it to the ID of the import to resume"}
+			return nil, &Error{Reason: apierr.MissingField, Field: "import_id", Message: "import_id is missing", Fix: "set it to the ID of the import to resume"}
 		}
 		r.ID = rand.Text()
 	}
 	if !validImportID(r.ID) {
-		return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "import_id", Value: r.ID,
+		return nil, &Error{Reason: apierr.InvalidField, Field: "import_id", Value: r.ID,
 			Message: "invalid import ID", Fix: fmt.Sprintf("use 1 to %d letters, digits, '-', '_', '.' and ':'", maxImportID)}
 	}
 	i.key = importKey + r.ID
@@ -139,7 +140,7 @@ func (i *Import) Counts() WriteCounts { return i.counts }
 // refers to this batch only.
 func (i *Import) Add(ctx context.Context, sequence uint64, tuples []tuple.Tuple) error {
 	if sequence <= i.added {
-		return &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "batch.sequence", Value: fmt.Sprint(sequence),
+		return &Error{Reason: apierr.InvalidField, Field: "batch.sequence", Value: fmt.Sprint(sequence),
 			Message: fmt.Sprintf("sequence %d is not greater than %d, that of the previous batch", sequence, i.added), Fix: "use for example the number of tuples or lines so far"}
 	}
 	if err := RightsOf(ctx).await(ctx); err != nil {
@@ -249,7 +250,7 @@ func (i *Import) awaitOutcome(ctx context.Context, b *importBatch) (rev uint64, 
 			i.counts.Add(out.Counts())
 			return out.Revision, nil
 		case out.Code == store.CodePrecondition:
-			return 0, &Error{Code: FailedPrecondition, Reason: "IMPORT_CONFLICT", Field: "import_id", Value: strings.TrimPrefix(i.key, importKey),
+			return 0, &Error{Reason: apierr.ImportConflict, Field: "import_id", Value: strings.TrimPrefix(i.key, importKey),
 				Message: "another import with this ID has started", Fix: "wait until it is finished, or resume again"}
 		case out.Code != store.CodeSchemaChanged:
 			return 0, inBatch(outcomeError(out, &b.command))

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // MaxLimit is the highest number per second of a Limit.
@@ -106,10 +108,10 @@ func (r *Rights) within(wait func(l *Limit, now int64, n int) time.Duration) *Er
 	}
 	now := sinceStart()
 	if delay := wait(r.Reads, now, 0); delay > 0 { // earlier questions have made it negative
-		return overLimit(readsRateLimit, "tuples read", r.Reads, delay)
+		return overLimit(apierr.ReadsRateLimit, "tuples read", r.Reads, delay)
 	}
 	if delay := wait(r.Rate, now, 1); delay > 0 {
-		return overLimit(rateLimit, "requests", r.Rate, delay)
+		return overLimit(apierr.RateLimit, "requests", r.Rate, delay)
 	}
 	return nil
 }
@@ -130,13 +132,13 @@ func (r *Rights) await(ctx context.Context) error {
 	}
 }
 
-const rateLimit, readsRateLimit = "RATE_LIMIT", "READS_RATE_LIMIT"
-
 // IsOverLimit reports whether an error is one of Admit.
-func IsOverLimit(e *Error) bool { return e.Reason == rateLimit || e.Reason == readsRateLimit }
+func IsOverLimit(e *Error) bool {
+	return e.Reason == apierr.RateLimit || e.Reason == apierr.ReadsRateLimit
+}
 
-func overLimit(reason, what string, l *Limit, wait time.Duration) *Error {
-	return &Error{Code: ResourceExhausted, Reason: reason, Retry: wait,
+func overLimit(reason apierr.Reason, what string, l *Limit, wait time.Duration) *Error {
+	return &Error{Reason: reason, Retry: wait,
 		Message: fmt.Sprintf("the caller is over its limit of %d %s per second on this node", l.perSecond, what),
 		Fix: fmt.Sprintf("try again in %s, send less, or ask the operator for a higher limit in the keys file",
 			(wait + time.Millisecond - 1).Truncate(time.Millisecond))}

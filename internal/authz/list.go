@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -235,7 +236,7 @@ func (l *List) CursorAfter() string {
 // listError converts an error that ended a list.
 func listError(err error) *Error {
 	e := questionError(err)
-	if e.Reason == "READS_LIMIT" {
+	if e.Reason == apierr.ReadsLimit {
 		e.Fix = "the list needs more reads than one call may use; use a narrower type or permission"
 	}
 	return e

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"unicode/utf8"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -17,7 +18,7 @@ func checkMetadata(text string) error {
 		return nil
 	}
 	if len(text) > MaxMetadataBytes {
-		return &Error{Code: Invalid, Reason: "TOO_LONG", Field: "metadata", Message: fmt.Sprintf("the metadata has %d bytes", len(text)),
+		return &Error{Reason: apierr.TooLong, Field: "metadata", Message: fmt.Sprintf("the metadata has %d bytes", len(text)),
 			Fix: fmt.Sprintf("send at most %d", MaxMetadataBytes), Metadata: map[string]string{"limit": fmt.Sprint(MaxMetadataBytes)}}
 	}
 	_, err := tuple.DecodeContext([]byte(text))

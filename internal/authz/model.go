@@ -8,6 +8,7 @@ import (
 	"github.com/oklog/ulid/v2"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -46,7 +47,7 @@ func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m M
 
 func (s *Service) checkModel(ctx context.Context, m Model) error {
 	if len(m.Original) == 0 || len(m.Original) > MaxModelBytes {
-		return &Error{Code: Invalid, Reason: "MODEL_TOO_LARGE", Field: "model",
+		return &Error{Reason: apierr.ModelTooLarge, Field: "model",
 			Message: fmt.Sprintf("the model has %d bytes", len(m.Original)), Fix: fmt.Sprintf("use 1 to %d bytes", MaxModelBytes)}
 	}
 	_, _, err := s.compileStandalone(ctx, m.Schema, schema.MaxSource)
@@ -71,7 +72,7 @@ func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, c
 		if err == nil {
 			_, err = s.propose(ctx, c)
 		}
-		if !hasReason(err, "PRECONDITION_FAILED") && !hasReason(err, "TOKEN_TOO_OLD") {
+		if !hasReason(err, apierr.PreconditionFailed) && !hasReason(err, apierr.TokenTooOld) {
 			return err
 		}
 	}
@@ -82,7 +83,7 @@ func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, c
 // must come in the order of their IDs.
 func (s *Service) importModel(ctx context.Context, by Caller, storeID string, m Model, assertions []byte) error {
 	if !ValidULID(m.ID) {
-		return &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "model.id", Value: m.ID, Message: "invalid model ID", Fix: "use a ULID"}
+		return &Error{Reason: apierr.InvalidField, Field: "model.id", Value: m.ID, Message: "invalid model ID", Fix: "use a ULID"}
 	}
 	if err := checkAssertions(assertions); err != nil {
 		return err
@@ -96,7 +97,7 @@ func (s *Service) importModel(ctx context.Context, by Caller, storeID string, m 
 		case m.ID > c.index.newest:
 			c.addModel(m)
 		case !exists || !bytes.Equal(old.Original, m.Original):
-			return &Error{Code: FailedPrecondition, Reason: "MODEL_CONFLICT", Field: "model.id", Value: m.ID,
+			return &Error{Reason: apierr.ModelConflict, Field: "model.id", Value: m.ID,
 				Message: fmt.Sprintf("the store already has another model with the ID %s or a later one", m.ID),
 				Fix:     "delete the store and import it again; write no models here until the import has ended"}
 		}
@@ -163,7 +164,7 @@ func checkAssertions(data []byte) error {
 	if len(data) <= MaxAssertionBytes {
 		return nil
 	}
-	return &Error{Code: Invalid, Reason: "TOO_LARGE", Field: "assertions",
+	return &Error{Reason: apierr.TooLarge, Field: "assertions",
 		Message: fmt.Sprintf("the assertions have %d bytes", len(data)), Fix: fmt.Sprintf("use at most %d", MaxAssertionBytes)}
 }
 
@@ -191,7 +192,7 @@ func (p *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
 	}
 	g, id, err := s.modelGraph(ctx, v, m.ID)
 	if err != nil {
-		if p.mode == Any && (hasReason(err, "UNKNOWN_MODEL") || hasReason(err, "NO_MODEL")) {
+		if p.mode == Any && (hasReason(err, apierr.UnknownModel) || hasReason(err, apierr.NoModel)) {
 			p.mode = Latest
 			return p.openModel(ctx, m)
 		}
@@ -210,7 +211,7 @@ func (p *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
 func (s *Service) modelGraph(ctx context.Context, v store.View, model string) (g *graph.Graph, id string, err error) {
 	switch newest := modelIndexAt(v).newest; {
 	case model == "" && newest == "":
-		return nil, "", &Error{Code: FailedPrecondition, Reason: "NO_MODEL",
+		return nil, "", &Error{Reason: apierr.NoModel,
 			Message: fmt.Sprintf("store %s has no model", v.Tenant()), Fix: "write one first"}
 	case model == "" || model == newest:
 		g, _, err = s.graphOf(ctx, v)
@@ -225,12 +226,12 @@ func (s *Service) modelGraph(ctx context.Context, v store.View, model string) (g
 }
 
 func unknownModel(id string) *Error {
-	return &Error{Code: NotFound, Reason: "UNKNOWN_MODEL", Field: "model", Value: id,
+	return &Error{Reason: apierr.UnknownModel, Field: "model", Value: id,
 		Message: fmt.Sprintf("the store has no model %q", truncate(id)), Fix: "use the ID of one of its models, or none for the newest"}
 }
 
 func tenantHasModels(tenant string) *Error {
-	return &Error{Code: FailedPrecondition, Reason: "TENANT_HAS_MODELS", Field: "tenant", Value: tenant,
+	return &Error{Reason: apierr.TenantHasModels, Field: "tenant", Value: tenant,
 		Message: fmt.Sprintf("tenant %q is an OpenFGA store, whose schema is its newest model", tenant),
 		Fix:     `write a model with the OpenFGA API, for example with "fga model write"`}
 }

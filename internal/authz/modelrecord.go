@@ -9,6 +9,7 @@ import (
 
 	"github.com/oklog/ulid/v2"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -97,7 +98,7 @@ func (c *modelChange) setAssertions(model string, data []byte) {
 // command returns the command that makes the change, if the models have not changed since its view.
 func (c *modelChange) command(by Caller) (store.Command, error) {
 	if c.index.bytes > maxModelsBytes {
-		return store.Command{}, &Error{Code: FailedPrecondition, Reason: "MODELS_FULL",
+		return store.Command{}, &Error{Reason: apierr.ModelsFull,
 			Message: fmt.Sprintf("the models and assertions of this store would exceed %d MiB", maxModelsBytes>>20),
 			Fix:     "models are never deleted; move the tuples and the models in use to a new store"}
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // NodeInfo is how a node describes itself to nodes that look for a cluster.
@@ -82,14 +83,18 @@ func (s *Service) operate(ctx context.Context, by Caller, o member.Operation) (a
 func operationError(err error) *Error {
 	var refused interface { // a *cluster.RefusedError
 		error
-		Refusal() (reason, message, fix string)
+		Refusal() (reason apierr.Reason, message, fix string)
 	}
 	if errors.As(err, &refused) {
 		reason, message, fix := refused.Refusal()
-		return &Error{Code: FailedPrecondition, Reason: reason, Message: message, Fix: fix, Err: err}
+		if !reason.IsKnown() {
+			// The leader runs a later version.
+			reason = apierr.OperationRefused
+		}
+		return &Error{Reason: reason, Message: message, Fix: fix, Err: err}
 	}
 	e := nodeError(err)
-	if e.Reason == "UNKNOWN_OUTCOME" {
+	if e.Reason == apierr.UnknownOutcome {
 		e.Message, e.Fix = "the outcome of the operation is unknown", "check the members before you try again"
 	}
 	return e

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -54,7 +55,7 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	changes, now, check := make([]schema.TupleChange, len(r.Updates)), s.timeOf(v), updateCheck(v)
 	for i, u := range r.Updates {
 		if u.Op == Replace {
-			return nil, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: fmt.Sprintf("updates[%d].operation", i),
+			return nil, &Error{Reason: apierr.InvalidField, Field: fmt.Sprintf("updates[%d].operation", i),
 				Message: "a replacement cannot be split into several writes", Fix: "send it as one write"}
 		}
 		if err := check(g, &u); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -35,7 +36,7 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 	}
 	names := definition.Permissions()
 	results := p.CheckPermissions(ctx, r.Question, names, r.Contextual)
-	isValid := func(r BatchResult) bool { return r.Err == nil || r.Err.(*Error).Code != Invalid }
+	isValid := func(r BatchResult) bool { return r.Err == nil || r.Err.(*Error).Code() != apierr.CodeInvalidArgument }
 	if len(results) > 0 && !slices.ContainsFunc(results, isValid) {
 		return nil, results[0].Err // the request is wrong, not a permission
 	}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -60,7 +61,7 @@ func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) 
 func (s *Service) viewAfterRestore(ctx context.Context, tenant, token string, p consistencytoken.Position, refused error) (store.View, error) {
 	digest, incarnation := s.clusterIncarnation()
 	isOwn := p.Cluster == digest && p.Incarnation == incarnation
-	if !s.node.Ready() || ctx.Err() != nil || isOwn && !hasReason(refused, "OTHER_TENANT") {
+	if !s.node.Ready() || ctx.Err() != nil || isOwn && !hasReason(refused, apierr.OtherTenant) {
 		return store.View{}, refused
 	}
 	tooOld := s.checkAge(ctx) // before the view, which is then at least as new
@@ -82,11 +83,11 @@ func (s *Service) viewAfterRestore(ctx context.Context, tenant, token string, p 
 	if from == unrelated {
 		return store.View{}, refused
 	}
-	reason := "OLD_INCARNATION"
+	reason := apierr.OldIncarnation
 	if p.Cluster != digest {
-		reason = "FOREIGN_TOKEN"
+		reason = apierr.ForeignToken
 	}
-	return store.View{}, &Error{Code: Invalid, Reason: reason, Field: tokenField, Value: token,
+	return store.View{}, &Error{Reason: reason, Field: tokenField, Value: token,
 		Message: "the token is newer than the data that was restored or recovered, so its write may be lost",
 		Fix:     "repeat the write and store its token, or read with the consistency latest"}
 }
@@ -124,7 +125,7 @@ func NewestTokens(data *store.Store, v store.View) []string {
 // predecessorsOf returns the store.PredecessorsRecord of a tenant that contains tokens.
 func predecessorsOf(tokens []string) (record []byte, err error) {
 	if len(tokens) > store.MaxPredecessors {
-		return nil, &Error{Code: Invalid, Reason: "TOO_MANY", Field: "tokens",
+		return nil, &Error{Reason: apierr.TooMany, Field: "tokens",
 			Message: fmt.Sprintf("%d tokens; the limit is %d", len(tokens), store.MaxPredecessors), Fix: "omit the oldest ones"}
 	}
 	for i, token := range tokens {

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
@@ -180,7 +181,7 @@ func (c *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 		changes, changed, err := c.feed.next(c.at)
 		// After the above: neither changes nor an answer to a ping are from after a restore.
 		if _, current := c.service.clusterIncarnation(); current != c.clusterIncarnation {
-			return ReplicaPart{}, &Error{Code: Invalid, Reason: "OLD_INCARNATION", Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
+			return ReplicaPart{}, &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
 		}
 		if err != nil {
 			return ReplicaPart{}, err

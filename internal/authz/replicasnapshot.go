@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/system/throttle"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -138,7 +139,7 @@ func (c *ReplicaStream) beginSnapshot(ctx context.Context) error {
 			return nil
 		}
 	}
-	return &Error{Code: Unavailable, Reason: "SCHEMA_BUSY", Message: "the schema changes too often", Fix: "try again later"}
+	return &Error{Reason: apierr.SchemaBusy, Message: "the schema changes too often", Fix: "try again later"}
 }
 
 // snapshot returns a recent snapshot, or a new one. It returns nil if the schema has changed.
@@ -314,7 +315,7 @@ func (c *replicas) releaseSlot(stream *ReplicaStream) {
 	c.slotFreed = make(chan struct{})
 }
 
-var errSlowReplica = &Error{Code: ResourceExhausted, Reason: "SLOW_READER",
+var errSlowReplica = &Error{Reason: apierr.SlowReader,
 	Message: fmt.Sprintf("the client reads its snapshot at less than %d MiB per second while others wait", minReadRate>>20), Fix: "read faster, or replicate fewer permissions"}
 
 // isSlow reports whether the client reads its snapshot too slowly for those who wait.

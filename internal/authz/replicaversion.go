@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"golang.org/x/mod/semver"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // checkReplicaVersion refuses replicas with an old version of pemba, which
@@ -13,7 +15,7 @@ func (s *Service) checkReplicaVersion(version string) error {
 	if oldest == "" || semver.Compare(version, oldest) >= 0 {
 		return nil
 	}
-	return &Error{Code: FailedPrecondition, Reason: "OLD_REPLICA", Field: "version", Value: version,
+	return &Error{Reason: apierr.OldReplica, Field: "version", Value: version,
 		Message: fmt.Sprintf("this server accepts only replicas with pemba %s or later, not %q", oldest, truncate(version)),
 		Fix:     "build the program with a newer version; until then, its checks are answered by the servers"}
 }

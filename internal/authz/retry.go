@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -89,7 +90,7 @@ func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (st
 			break
 		}
 	}
-	return store.Outcome{}, &Error{Code: UnknownOutcome, Reason: "UNKNOWN_OUTCOME", Message: "the outcome of the write is unknown",
+	return store.Outcome{}, &Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown",
 		Fix: "read the data to find out whether it took effect", Err: fmt.Errorf("repeat request %q: %s", c.RequestID, unknown)}
 }
 

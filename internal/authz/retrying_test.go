@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/pemba-authz/pemba/cluster/member"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -74,7 +75,7 @@ func TestRetrying_EndsBeforeTheServerDoes(t *testing.T) {
 
 func TestRetrying_SaysWhetherTheOutcomeIsKnown(t *testing.T) {
 	w := newWorld(t)
-	for first, want := range map[error]Code{errNoLeader: Unavailable, member.ErrUnknownOutcome: UnknownOutcome} {
+	for first, want := range map[error]apierr.Code{errNoLeader: apierr.CodeUnavailable, member.ErrUnknownOutcome: apierr.CodeUnknownOutcome} {
 		ctx, cancel := context.WithCancel(t.Context())
 		s := w.hooked(func(attempt int, _ func() (store.Outcome, error)) (store.Outcome, error) {
 			if attempt == 1 {
@@ -84,7 +85,7 @@ func TestRetrying_SaysWhetherTheOutcomeIsKnown(t *testing.T) {
 			return store.Outcome{}, errNoLeader
 		}).Retrying()
 		_, _, err := s.WriteSchema(ctx, ann, WriteSchemaRequest{Source: docs + "\n"})
-		if e := new(Error); !errors.As(err, &e) || e.Code != want {
+		if e := new(Error); !errors.As(err, &e) || e.Code() != want {
 			t.Errorf("after %v: %v", first, err)
 		}
 		cancel()

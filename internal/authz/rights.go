@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -75,7 +76,7 @@ func (r *Rights) Require(need Scopes, what string) error {
 		return nil
 	}
 	missing := strings.Join((need &^ r.Scopes).Names(), ", ")
-	return &Error{Code: PermissionDenied, Reason: "MISSING_SCOPE", Message: fmt.Sprintf("%s requires the scope %s, which the caller does not have", what, missing),
+	return &Error{Reason: apierr.MissingScope, Message: fmt.Sprintf("%s requires the scope %s, which the caller does not have", what, missing),
 		Fix: `use another key, or add the scope to "may=" in the server's keys file`, Metadata: map[string]string{"scope": missing}}
 }
 
@@ -92,7 +93,7 @@ func (r *Rights) Reaches(tenant string) bool {
 
 // ForeignTenant returns the tenant that an error is about if the caller may not use it, otherwise "".
 func (r *Rights) ForeignTenant(e *Error) string {
-	if (e.Reason == "UNKNOWN_TENANT" || e.Reason == "TENANT_OUT_OF_SCOPE") && store.ValidTenant(e.Value) && !r.Reaches(e.Value) {
+	if (e.Reason == apierr.UnknownTenant || e.Reason == apierr.TenantOutOfScope) && store.ValidTenant(e.Value) && !r.Reaches(e.Value) {
 		return e.Value
 	}
 	return ""

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -262,7 +263,7 @@ func TestLimit(t *testing.T) {
 		}
 		expect("at first", admitted(), 100)
 		err := r.Admit().(*Error)
-		if err.Reason != "RATE_LIMIT" || err.Code != ResourceExhausted || err.Retry != 10*time.Millisecond {
+		if err.Reason != "RATE_LIMIT" || err.Code() != apierr.CodeResourceExhausted || err.Retry != 10*time.Millisecond {
 			t.Errorf("got %+v", err)
 		}
 		<-time.After(err.Retry)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 const (
@@ -62,9 +64,9 @@ type task struct {
 }
 
 var (
-	errOverloaded = &Error{Code: ResourceExhausted, Reason: "OVERLOADED", Message: "too many expensive questions are waiting",
+	errOverloaded = &Error{Reason: apierr.Overloaded, Message: "too many expensive questions are waiting",
 		Fix: "send fewer expensive requests at a time, and repeat this one later", Retry: time.Second}
-	errExpensive = &Error{Code: FailedPrecondition, Reason: "EXPENSIVE", Message: "the question is expensive, and the request asks for cheap answers only",
+	errExpensive = &Error{Reason: apierr.Expensive, Message: "the question is expensive, and the request asks for cheap answers only",
 		Fix: "send the request without the header pemba-cheap-only"}
 )
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 )
@@ -78,7 +79,7 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 		out, err := s.replicate(ctx, c)
 		if err != nil {
 			e := proposeError(err)
-			if e.Reason == "TOO_LARGE" {
+			if e.Reason == apierr.TooLarge {
 				e.Field = "schema"
 			}
 			return "", nil, e
@@ -87,7 +88,7 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 		case out.Code == store.OK:
 			return s.tokenAt(c.Incarnation, out.Revision), warnings, nil
 		case out.Code == store.CodePrecondition && !isRace(out, &c) && r.IfUnchangedSince != "":
-			return "", nil, &Error{Code: FailedPrecondition, Reason: "SCHEMA_CHANGED", Field: "if_unchanged_since", Value: r.IfUnchangedSince,
+			return "", nil, &Error{Reason: apierr.SchemaChanged, Field: "if_unchanged_since", Value: r.IfUnchangedSince,
 				Message: "the schema has changed since: " + out.Detail, Fix: "read it again and merge your changes"}
 		case !isRace(out, &c) && out.Code != store.CodeSchemaChanged && out.Code != store.CodePrecondition && out.Code != store.CodeTenantIncarnation:
 			return "", nil, outcomeError(out, &c)

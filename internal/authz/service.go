@@ -15,6 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 	"github.com/pemba-authz/pemba/store"
@@ -149,7 +150,7 @@ func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
 	switch {
 	case name == s.own, strings.HasPrefix(name, hiddenPrefix):
 	case strings.HasPrefix(name, "_"):
-		return "", &Error{Code: PermissionDenied, Reason: "RESERVED_TENANT", Field: "tenant", Value: name,
+		return "", &Error{Reason: apierr.ReservedTenant, Field: "tenant", Value: name,
 			Message: "tenants whose names begin with \"_\" are reserved", Fix: "use another name"}
 	case !store.ValidTenant(name):
 		return "", unknownTenant(name)

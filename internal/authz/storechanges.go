@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -97,14 +98,14 @@ func (c *changeReader) begin(ctx context.Context, r StoreChanges, now time.Time,
 }
 
 func changesTooOld(r StoreChanges) *Error {
-	e := &Error{Code: OutOfRange, Reason: "CURSOR_TOO_OLD", Field: "cursor", Value: r.Token,
+	e := &Error{Reason: apierr.CursorTooOld, Field: "cursor", Value: r.Token,
 		Message: "some of the requested changes are older than the history retention", Fix: "start again without a token and a start time"}
 	switch {
 	case r.Token != "":
 	case r.Start.IsZero(): // the retention has just been shortened
-		e.Code, e.Reason, e.Field, e.Fix = Unavailable, "HISTORY_MOVED", "", "try again"
+		e.Reason, e.Field, e.Fix = apierr.HistoryMoved, "", "try again"
 	default:
-		e.Reason, e.Field, e.Value = "START_TOO_OLD", "start_time", r.Start.UTC().Format(time.RFC3339)
+		e.Reason, e.Field, e.Value = apierr.StartTooOld, "start_time", r.Start.UTC().Format(time.RFC3339)
 	}
 	return e
 }
@@ -132,7 +133,7 @@ func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
 	}
 	position, ok := bytes.CutPrefix(c.page.position, c.typePrefix())
 	if !ok {
-		return cursorError("OTHER_TYPE", r.Token, "the token belongs to a request for another type", "send the type with which you received it")
+		return cursorError(apierr.OtherType, r.Token, "the token belongs to a request for another type", "send the type with which you received it")
 	}
 	skip, n := binary.Uvarint(position)
 	if n <= 0 {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pemba-authz/pemba/graph"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -30,7 +31,7 @@ func (s *Service) WriteStore(ctx context.Context, by Caller, r StoreWrite) (mode
 		c.AcceptEqual, c.RefuseAbsent = r.IgnoreExisting, !r.IgnoreMissing
 		g, id, err := s.modelGraph(ctx, v, r.Model)
 		switch model = id; {
-		case len(r.Writes) == 0 && hasReason(err, "NO_MODEL"):
+		case len(r.Writes) == 0 && hasReason(err, apierr.NoModel):
 		case err != nil:
 			return err
 		case len(r.Writes) > 0:
@@ -99,9 +100,9 @@ func inStoreWrite(err error, deletes int) error {
 	_, subfield, _ := strings.Cut(e.Field, ".tuple")
 	moved.Field = fmt.Sprintf("%s[%d]%s", list, i, subfield)
 	switch e.Reason {
-	case "DUPLICATE_UPDATE":
+	case apierr.DuplicateUpdate:
 		moved.Message = truncate(e.Value) + " occurs twice in the write"
-	case "TUPLE_EXISTS":
+	case apierr.TupleExists:
 		moved.Fix = `delete it first, or set on_duplicate to "ignore"`
 	}
 	return &moved

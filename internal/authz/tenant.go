@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/schema"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -51,7 +52,7 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 	}
 	for _, tenant := range []string{stored, store.RestoringPrefix + stored} {
 		_, err := s.propose(ctx, store.Command{Kind: store.KindDeleteTenant, Tenant: tenant, Actor: by.Name, Address: by.Address})
-		if !hasReason(err, "UNKNOWN_TENANT") {
+		if !hasReason(err, apierr.UnknownTenant) {
 			return err
 		}
 	}
@@ -116,7 +117,7 @@ func (s *Service) propose(ctx context.Context, c store.Command) (store.Outcome, 
 }
 
 func missingTenant() *Error {
-	return &Error{Code: Invalid, Reason: "MISSING_FIELD", Field: "tenant", Message: "tenant is missing", Fix: "set the name of the tenant"}
+	return &Error{Reason: apierr.MissingField, Field: "tenant", Message: "tenant is missing", Fix: "set the name of the tenant"}
 }
 
 // newTenantName validates the name of a new tenant.
@@ -127,10 +128,10 @@ func (s *Service) newTenantName(ctx context.Context, name string) (string, error
 	case strings.HasPrefix(name, "_"):
 		return s.tenantName(ctx, name)
 	case !store.ValidTenant(name):
-		return "", &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "tenant", Value: name,
+		return "", &Error{Reason: apierr.InvalidField, Field: "tenant", Value: name,
 			Message: "invalid tenant name", Fix: "use 1 to 64 letters, digits, '-', '_' and '.', a letter or digit first"}
 	case !RightsOf(ctx).Reaches(name): // whether it exists or not
-		return "", &Error{Code: PermissionDenied, Reason: "TENANT_OUT_OF_SCOPE", Field: "tenant", Value: name,
+		return "", &Error{Reason: apierr.TenantOutOfScope, Field: "tenant", Value: name,
 			Message: fmt.Sprintf("the caller may not create a tenant %q", name), Fix: "use a name that \"pemba whoami\" shows, or another key"}
 	}
 	return name, nil

@@ -136,7 +136,7 @@ func TestDiffTenants_Refuses(t *testing.T) {
 		{DiffTenantsRequest{Old: "old", Cursor: "x"}, "MALFORMED_CURSOR cursor"},
 	} {
 		_, err := w.DiffTenants(t.Context(), c.r)
-		if e, ok := err.(*Error); !ok || e.Reason+" "+e.Field != c.want {
+		if e, ok := err.(*Error); !ok || string(e.Reason)+" "+e.Field != c.want {
 			t.Errorf("%+v: %v, want %s", c.r, err, c.want)
 		}
 	}

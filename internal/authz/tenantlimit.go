@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/store"
 )
 
@@ -37,7 +38,7 @@ type TenantLimit struct {
 // before feature level 5 ignore limits.
 func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, maxSize int64) (TenantLimit, error) {
 	if maxSize < NoLimit || maxSize > DefaultLimit && maxSize < minTenantLimit {
-		return TenantLimit{}, &Error{Code: Invalid, Reason: "INVALID_FIELD", Field: "max_size_bytes",
+		return TenantLimit{}, &Error{Reason: apierr.InvalidField, Field: "max_size_bytes",
 			Message: "the limit is in bytes and too small", Fix: "use at least 64 KiB"}
 	}
 	if _, err := s.TenantLimit(ctx, tenant); err != nil { // a misspelled name must not look like success
@@ -119,7 +120,7 @@ func (s *Service) checkTenantLimit(c *store.Command, mayRevoke bool) error {
 			return nil
 		}
 	}
-	return &Error{Code: ResourceExhausted, Reason: "TENANT_FULL", Field: "tenant", Value: name,
+	return &Error{Reason: apierr.TenantFull, Field: "tenant", Value: name,
 		Message: fmt.Sprintf("tenant %q uses %d KiB, and this write would exceed its limit of %d KiB", name, size>>10, limit>>10),
 		Fix:     `delete tuples, whose space is free once they have left the history, or ask the operator to raise the limit with "pemba tenant limit"`}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -176,7 +177,7 @@ func (w *Watch) read() error {
 	s.watchSlots <- struct{}{}
 	defer func() { <-s.watchSlots }()
 	if _, current := s.clusterIncarnation(); current != w.clusterIncarnation {
-		return &Error{Code: Invalid, Reason: "OLD_INCARNATION", Field: "from", Message: "this cluster was restored", Fix: "read again and watch from the token of that response"}
+		return &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "read again and watch from the token of that response"}
 	}
 	upTo := min(s.node.Store().Revision(), w.at+watchStep)
 	ready, next, err := s.node.Store().Changes(w.tenant, w.incarnation, w.at, upTo, maxWatched)
@@ -189,7 +190,7 @@ func (w *Watch) read() error {
 
 func (c *core) watchError(err error) *Error {
 	e := c.viewError(err)
-	if e.Reason == "TOKEN_TOO_OLD" {
+	if e.Reason == apierr.TokenTooOld {
 		e.Message, e.Fix = "the changes since this token are no longer available", "read again and watch from the token of that response"
 	}
 	return e

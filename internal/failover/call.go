@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/status"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // Pauses between rounds of attempts.
@@ -93,7 +95,7 @@ func (c *Call) record(ctx context.Context, s *Server, err error) {
 	if c.best == nil || errorRank(err) >= errorRank(c.best) && !(ended && isCutOff(err)) {
 		c.best, c.bestBy = err, s
 	}
-	if Reason(err) == "NO_LEADER" {
+	if Reason(err) == apierr.NoLeader {
 		c.leaderless.add(s)
 	}
 	if !ended && IsServerFailure(err) {

@@ -6,10 +6,9 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-)
 
-// UnknownOutcome is the reason with which a server says that a write may or may not take effect.
-const UnknownOutcome = "UNKNOWN_OUTCOME"
+	"github.com/pemba-authz/pemba/internal/apierr"
+)
 
 // Status returns the gRPC status in err with its own message, nil = there is none.
 func Status(err error) *status.Status {
@@ -21,10 +20,10 @@ func Status(err error) *status.Status {
 }
 
 // Reason returns the reason that a server gives for err, "" = none.
-func Reason(err error) string {
+func Reason(err error) apierr.Reason {
 	for _, d := range Status(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
-			return info.GetReason()
+			return apierr.Reason(info.GetReason())
 		}
 	}
 	return ""
@@ -39,10 +38,10 @@ func IsTemporary(err error) bool {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled: // of the attempt, not of the call
 		return true
 	case codes.Unknown:
-		return Reason(err) == UnknownOutcome
+		return Reason(err) == apierr.UnknownOutcome
 	case codes.ResourceExhausted:
 		switch Reason(err) {
-		case "OVERLOADED", "TOO_MANY_READS", "TOO_MANY_STREAMS", "TOO_MANY_REQUESTS", "TOO_MANY_BYTES", "SLOW_READER":
+		case apierr.Overloaded, apierr.TooManyReads, apierr.TooManyStreams, apierr.TooManyRequests, apierr.TooManyBytes, apierr.SlowReader:
 			return true
 		}
 	}
@@ -55,7 +54,7 @@ func IsServerFailure(err error) bool {
 		return isCutOff(err)
 	}
 	reason := Reason(err)
-	return reason != "NO_LEADER" && reason != "SCHEMA_BUSY" && reason != "DISK_FULL"
+	return reason != apierr.NoLeader && reason != apierr.SchemaBusy && reason != apierr.DiskFull
 }
 
 func isCutOff(err error) bool {
@@ -66,7 +65,7 @@ func isCutOff(err error) bool {
 // IsRateLimit reports whether a server refused a request because the caller is over its rate limit.
 func IsRateLimit(err error) bool {
 	reason := Reason(err)
-	return reason == "RATE_LIMIT" || reason == "READS_RATE_LIMIT"
+	return reason == apierr.RateLimit || reason == apierr.ReadsRateLimit
 }
 
 // MayHaveApplied reports whether a request that was sent and failed with err may have taken effect.
@@ -80,7 +79,7 @@ func MayHaveApplied(err error) bool {
 		return true
 	case codes.Unavailable, codes.Unknown:
 		reason := Reason(err)
-		return reason == "" || reason == UnknownOutcome
+		return reason == "" || reason == apierr.UnknownOutcome
 	}
 	return IsReset(err)
 }
@@ -88,7 +87,7 @@ func MayHaveApplied(err error) bool {
 // IsConclusive reports whether err is the result of a write even if an earlier attempt may have taken
 // effect: the server has looked up the request ID, and then tried the write.
 func IsConclusive(err error) bool {
-	return Status(err).Code() == codes.AlreadyExists || Reason(err) == "PRECONDITION_FAILED"
+	return Status(err).Code() == codes.AlreadyExists || Reason(err) == apierr.PreconditionFailed
 }
 
 // errorRank orders errors by how much they say: a server's refusal with a reason, then a timeout, then

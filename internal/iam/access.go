@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -320,6 +321,6 @@ func subjectWithID(v *authz.ReservedView, id string) (Subject, error) {
 	if found, err := load(v, userKey(id), &u); err != nil || found {
 		return u.Subject(), err
 	}
-	return Subject{}, &Error{Code: authz.NotFound, Reason: "SUBJECT_NOT_FOUND", Field: "subject_id", Value: id,
+	return Subject{}, &Error{Reason: apierr.SubjectNotFound, Field: "subject_id", Value: id,
 		Message: "unknown subject " + id, Fix: "check the ID"}
 }

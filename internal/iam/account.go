@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
@@ -200,7 +201,7 @@ func (s *Service) switchAccount(ctx context.Context, call *Call, id string, susp
 			return err
 		}
 		if a.Suspended == suspend {
-			return precondition("ACCOUNT_STATE", "the service account is already in this state", "no change is necessary")
+			return newError(apierr.AccountState, "the service account is already in this state", "no change is necessary")
 		}
 		may := c.mayActAs // the account regains all its access
 		if suspend {

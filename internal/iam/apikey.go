@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
@@ -222,9 +223,9 @@ func (s *Service) newAPIKeyCaller(v *authz.ReservedView, key callerKey, secret s
 	case err != nil:
 		return nil, err
 	case k == nil || !hmac.Equal(k.Hash, hash[:]):
-		return nil, unauthenticated("INVALID_API_KEY", "the API key is unknown or has been deleted", "use another one")
+		return nil, newError(apierr.InvalidAPIKey, "the API key is unknown or has been deleted", "use another one")
 	case k.ExpiresAt != 0 && k.ExpiresAt <= v.Time:
-		return nil, unauthenticated("API_KEY_EXPIRED", "the API key has expired", "extend its expiry or use another one")
+		return nil, newError(apierr.APIKeyExpired, "the API key has expired", "extend its expiry or use another one")
 	}
 	c := &Caller{
 		Subject: Subject{ServiceAccount, k.AccountID}, KeyID: id, ExpiresAt: k.ExpiresAt / 1e9, until: k.ExpiresAt, scoped: true, scopes: k.Scopes,

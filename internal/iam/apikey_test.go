@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
@@ -215,8 +216,8 @@ func TestAuthorize_APIKeysEnd(t *testing.T) {
 	ends := func(secret, reason string) {
 		t.Helper()
 		_, err := s.with(secret, "monitoring.metrics.write")
-		if e := s.refuses(reason, err); e.Code != authz.Unauthenticated {
-			t.Error(e.Code)
+		if e := s.refuses(reason, err); e.Code() != apierr.CodeUnauthenticated {
+			t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeUnauthenticated)
 		}
 	}
 	k, secret := s.newAPIKey(a)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -185,7 +186,7 @@ func (s *Service) decide(ctx context.Context, v *authz.ReservedView, c *Caller, 
 }
 
 func unknownKind(kind string) *Error {
-	return &Error{Code: authz.Invalid, Reason: "UNKNOWN_KIND", Field: "type", Value: kind,
+	return &Error{Reason: apierr.UnknownKind, Field: "type", Value: kind,
 		Message: fmt.Sprintf("unknown resource kind %q", kind), Fix: "use one from \"pemba iam kinds\""}
 }
 
@@ -194,7 +195,7 @@ func unknownKind(kind string) *Error {
 func mustMatchHierarchy(v *authz.ReservedView, path []Resource, i int, parent string) error {
 	for k := i + 1; k < len(path); k++ {
 		if !path[k].is(parent) {
-			return &Error{Code: authz.Invalid, Reason: "PATH_CONTRADICTS", Field: fmt.Sprintf("resource_path[%d]", k), Value: path[k].String(),
+			return &Error{Reason: apierr.PathContradicts, Field: fmt.Sprintf("resource_path[%d]", k), Value: path[k].String(),
 				Message: fmt.Sprintf("the path contradicts the stored resources: %s is not in %s", path[k-1], path[k]),
 				Fix:     "omit the parents of the first stored resource"}
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -64,7 +65,7 @@ func setField(i int) string    { return fmt.Sprintf("access_bindings[%d]", i) }
 func updateField(i int) string { return fmt.Sprintf("access_binding_deltas[%d].access_binding", i) }
 
 func tooManyBindings(has, n int, on Resource) *Error {
-	return &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_BINDINGS", Value: on.String(),
+	return &Error{Reason: apierr.TooManyBindings, Value: on.String(),
 		Message: fmt.Sprintf("%s would have %d access bindings; the limit is %d", on, n, MaxBindings), Fix: "grant roles to groups instead of single subjects",
 		Err: &LimitError{"iam.accessBindings.count", MaxBindings, int64(has), int64(n)}}
 }
@@ -264,7 +265,7 @@ func (b *bindings) role(id string) (*Role, error) {
 		return nil, err
 	}
 	if r == nil || r.OrganizationID != "" && r.OrganizationID != b.organization {
-		return nil, &Error{Code: authz.Invalid, Reason: "ROLE_NOT_FOUND", Field: "role_id", Value: id,
+		return nil, &Error{Reason: apierr.RoleNotFound, Field: "role_id", Value: id,
 			Message: fmt.Sprintf("there is no role %q in this organization", id), Fix: "\"pemba iam roles list\" shows all roles"}
 	}
 	return r, nil
@@ -272,14 +273,14 @@ func (b *bindings) role(id string) (*Role, error) {
 
 func isNoRole(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && e.Reason == "ROLE_NOT_FOUND"
+	return errors.As(err, &e) && e.Reason == apierr.RoleNotFound
 }
 
 // mustApplyTo refuses a role that cannot be granted on this kind of resource or to this
 // type of subject.
 func (r *Role) mustApplyTo(on Resource, who Subject) error {
 	if !r.isFor(on.Kind) {
-		return &Error{Code: authz.Invalid, Reason: "ROLE_NOT_FOR_KIND", Field: "role_id", Value: r.ID,
+		return &Error{Reason: apierr.RoleNotForKind, Field: "role_id", Value: r.ID,
 			Message: fmt.Sprintf("role %s cannot be granted on a %s", r.ID, on.Kind), Fix: "grant it on one of " + strings.Join(r.Kinds, ", ")}
 	}
 	if r.owner && who.Type == System {

@@ -75,7 +75,7 @@ func (w *sampleOrg) can(who Subject, name string, on Resource) bool {
 func reason(err error) string {
 	var e *Error
 	if errors.As(err, &e) {
-		return e.Reason
+		return string(e.Reason)
 	}
 	if err != nil {
 		return err.Error()
@@ -241,10 +241,10 @@ func TestBindings_RefuseForgedPageTokens(t *testing.T) {
 func TestUpdateBindings_FederationsBelongToOneOrganization(t *testing.T) {
 	w := newSampleOrg(t, false)
 	fed := Subject{System, "group:federation:fed:users"}
-	w.refused(w.update(w.admin, w.folder, plus("viewer", fed)), "SUBJECT_NOT_FOUND")
+	w.refused(w.update(w.admin, w.folder, plus("viewer", fed)), "UNKNOWN_SUBJECT")
 	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("fed"), Value: encode(Federation{ID: "fed", OrganizationID: "other"})})
 	w.commit(false)
-	w.refused(w.update(w.admin, w.folder, plus("viewer", fed)), "SUBJECT_NOT_FOUND")
+	w.refused(w.update(w.admin, w.folder, plus("viewer", fed)), "UNKNOWN_SUBJECT")
 	w.records = append(w.records, authz.RecordUpdate{Key: federationKey("fed"), Value: encode(Federation{ID: "fed", OrganizationID: "org"})})
 	joe := w.addUser(User{ID: "joe", Type: FederatedUser, FederationID: "fed", Organizations: []string{"org"}})
 	w.commit(false)
@@ -319,9 +319,9 @@ func TestUpdateBindings_RolesAndSubjectsMustExist(t *testing.T) {
 	}
 	w.commit(false)
 	for _, s := range strangers {
-		w.refused(w.update(w.admin, w.folder, plus("viewer", s)), "SUBJECT_NOT_FOUND")
+		w.refused(w.update(w.admin, w.folder, plus("viewer", s)), "UNKNOWN_SUBJECT")
 		_, err := w.SetBindings(t.Context(), w.as(w.admin), w.folder, []Binding{{"viewer", s}})
-		w.refused(err, "SUBJECT_NOT_FOUND")
+		w.refused(err, "UNKNOWN_SUBJECT")
 	}
 	for _, s := range []Subject{w.ann, w.nobody, w.group, {System, AllUsers}, {System, AllAuthenticatedUsers}, {System, "group:organization:org:users"}} {
 		w.refused(w.update(w.admin, w.folder, plus("viewer", s)), "")

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/tuple"
@@ -118,7 +119,7 @@ func (c *Caller) mustHaveCredential(v *authz.ReservedView, claims *credential.Cl
 		return c.mustHaveLogin(v, c.KeyID)
 	}
 	if _, ok := v.Record(keyKey(c.KeyID)); !ok {
-		return unauthenticated("KEY_DELETED", "the key that was used to create the token has been deleted", "create a token with another key")
+		return newError(apierr.KeyDeleted, "the key that was used to create the token has been deleted", "create a token with another key")
 	}
 	c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: keyKey(c.KeyID)})
 	return nil
@@ -167,13 +168,13 @@ func (s *Service) verifyToken(v *authz.ReservedView, token string) (*credential.
 	}
 	claims, err := s.tokens.Verify(token, ring.public)
 	if err != nil && credential.IsAPIKey(token) {
-		return nil, unauthenticated("INVALID_TOKEN", "The token is an API key", "use an IAM token")
+		return nil, newError(apierr.InvalidToken, "The token is an API key", "use an IAM token")
 	}
 	if err != nil {
-		return nil, unauthenticated("INVALID_TOKEN", "The token is invalid: "+err.Error(), "get a new one")
+		return nil, newError(apierr.InvalidToken, "The token is invalid: "+err.Error(), "get a new one")
 	}
 	if claims.ExpiresAt <= v.Time/1e9 {
-		return nil, unauthenticated("TOKEN_EXPIRED", "The token has expired", "get a new one")
+		return nil, newError(apierr.TokenExpired, "The token has expired", "get a new one")
 	}
 	return claims, nil
 }
@@ -181,7 +182,7 @@ func (s *Service) verifyToken(v *authz.ReservedView, token string) (*credential.
 func (c *Caller) mustNotBeRevoked(v *authz.ReservedView) error {
 	for _, key := range revocations(c.TokenID) {
 		if _, revoked := v.Record(key); revoked {
-			return unauthenticated("TOKEN_REVOKED", "The token has been revoked", "get a new one")
+			return newError(apierr.TokenRevoked, "The token has been revoked", "get a new one")
 		}
 		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordIs, Record: key})
 	}
@@ -210,7 +211,7 @@ func (c *Caller) mustBeUsable(v *authz.ReservedView, who Subject) error {
 		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: federationKey(federation)})
 	}
 	if !found {
-		return unauthenticated("ACCOUNT_DELETED", who.String()+" does not exist", "check the ID, or use another account")
+		return newError(apierr.AccountDeleted, who.String()+" does not exist", "check the ID, or use another account")
 	}
 	expiresAt, err := mustNotBeDisabled(v, who)
 	if err != nil {
@@ -252,9 +253,9 @@ func mustNotBeDisabled(v *authz.ReservedView, who Subject) (expiresAt int64, err
 	case err != nil:
 		return 0, err
 	case o.Suspended:
-		return 0, unauthenticated("ACCOUNT_SUSPENDED", who.String()+" is suspended", "reactivate it first")
+		return 0, newError(apierr.AccountSuspended, who.String()+" is suspended", "reactivate it first")
 	case o.ExpiresAt != 0 && o.ExpiresAt <= v.Time:
-		return 0, unauthenticated("ACCOUNT_EXPIRED", who.String()+" has expired", "extend its expiry")
+		return 0, newError(apierr.AccountExpired, who.String()+" has expired", "extend its expiry")
 	}
 	return o.ExpiresAt, nil
 }
@@ -294,7 +295,7 @@ func (c *Caller) identities() []tuple.Subject {
 // Authenticate returns the caller that a token authenticates.
 func (s *Service) Authenticate(ctx context.Context, token string, at authz.Consistency) (*Caller, error) {
 	if token == "" {
-		return nil, unauthenticated("NO_TOKEN", "the IAM token is missing", "send an IAM token")
+		return nil, newError(apierr.NoToken, "the IAM token is missing", "send an IAM token")
 	}
 	v, err := s.view(ctx, at)
 	if err != nil {
@@ -319,5 +320,5 @@ func (s *Service) TokenSubject(ctx context.Context, token string) (subject, orga
 
 func isUnknownTenant(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && e.Reason == "UNKNOWN_TENANT"
+	return errors.As(err, &e) && e.Reason == apierr.UnknownTenant
 }

@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // CancelOperation cancels a pending deletion of a folder, cloud or organization: the resource
@@ -25,7 +25,7 @@ func (s *Service) CancelOperation(ctx context.Context, call *Call, id string) (*
 			return op, err
 		}
 	}
-	return nil, &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the operation keeps changing", Fix: "try again later"}
+	return nil, &Error{Reason: apierr.TooBusy, Message: "the operation keeps changing", Fix: "try again later"}
 }
 
 func (c *change) cancel(id string) (*Operation, error) {
@@ -44,11 +44,11 @@ func (c *change) cancel(id string) (*Operation, error) {
 		}
 	}
 	if op.Done {
-		return nil, precondition("OPERATION_DONE", "the operation has finished", "it can no longer be canceled")
+		return nil, newError(apierr.OperationDone, "the operation has finished", "it can no longer be canceled")
 	}
 	d := deletion{Resource: op.Resource}
 	if found, err := c.load(d.key(), &d); err != nil || !found || !slices.Contains(d.Operations, id) {
-		return nil, orElse(err, precondition("OPERATION_RUNS", "the operation cannot be canceled", "wait until it has finished"))
+		return nil, orElse(err, newError(apierr.OperationRuns, "the operation cannot be canceled", "wait until it has finished"))
 	}
 	if err := c.cancelDeletion(op.Resource); err != nil {
 		return nil, err
@@ -109,7 +109,7 @@ func (c *change) cancelDeletion(r Resource) error {
 		c.put(organizationKey(r.ID), &o)
 	}
 	if status != PendingDeletion {
-		return precondition("OPERATION_RUNS", "the deletion has started", "wait until it has finished")
+		return newError(apierr.OperationRuns, "the deletion has started", "wait until it has finished")
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package iam
 import (
 	"fmt"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/tuple"
@@ -191,7 +192,7 @@ func (c *change) mustBeUnused(a *Account) error {
 		f := grantedTo(Subject{ServiceAccount, a.ID})
 		f.Relation = relation
 		for by := range c.view.Tuples(f) {
-			e := precondition("ACCOUNT_IN_USE", fmt.Sprintf("%s runs as the service account %s", resourceOf(by.Object.ID), a.ID), "change or delete it first")
+			e := newError(apierr.AccountInUse, fmt.Sprintf("%s runs as the service account %s", resourceOf(by.Object.ID), a.ID), "change or delete it first")
 			e.Metadata = map[string]string{"resource": by.Object.ID}
 			return e
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/tuple"
@@ -70,7 +71,7 @@ func (s *Service) change(ctx context.Context, call *Call, kind, description stri
 			return nil, c.overLimit(last)
 		}
 	}
-	return nil, &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the data that this change depends on keeps changing", Fix: "try again later", Err: last}
+	return nil, &Error{Reason: apierr.TooBusy, Message: "the data that this change depends on keeps changing", Fix: "try again later", Err: last}
 }
 
 // begin reads the latest view and authenticates the caller.
@@ -84,7 +85,7 @@ func (s *Service) begin(ctx context.Context, call *Call) (*change, error) {
 		return nil, err
 	}
 	if caller.IsAnonymous() {
-		return nil, unauthenticated("NO_TOKEN", "changes require authentication", "send an IAM token")
+		return nil, newError(apierr.NoToken, "changes require authentication", "send an IAM token")
 	}
 	c := &change{
 		ctx: ctx, s: s, call: call, view: v, caller: caller, requiredTuples: map[tuple.Key]bool{},
@@ -205,14 +206,14 @@ func (c *change) repeated() (*Operation, error) {
 		return nil, err
 	}
 	if done.Request != c.call.Request {
-		return nil, &Error{Code: authz.Invalid, Reason: "IDEMPOTENCY_KEY_REUSED", Field: "idempotency-key", Value: c.call.Idempotency,
+		return nil, &Error{Reason: apierr.IdempotencyKeyReused, Field: "idempotency-key", Value: c.call.Idempotency,
 			Message: "the idempotency key was already used for another request", Fix: "use a new key for each different request"}
 	}
 	var op Operation
 	if found, err = load(c.view, operationKey(done.Operation), &op); err != nil {
 		return nil, err
 	} else if !found {
-		return nil, &Error{Code: authz.AlreadyExists, Reason: "REQUEST_REPEATED", Field: "idempotency-key", Value: c.call.Idempotency,
+		return nil, &Error{Reason: apierr.RequestRepeated, Field: "idempotency-key", Value: c.call.Idempotency,
 			Message: fmt.Sprintf("this request was already completed, and its operation %s has been deleted", done.Operation), Fix: "read the resource to see the result"}
 	}
 	op.Token = c.view.Token

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -23,7 +24,7 @@ func (s *Service) mustHaveConsoleLevel(what string) error { return s.mustHaveLev
 // mustHaveLevel refuses what older nodes would ignore or lose.
 func (s *Service) mustHaveLevel(needed int, what string) error {
 	if level := s.tenant.FeatureLevel(); int(level) < needed {
-		return precondition("LEVEL", fmt.Sprintf("%s needs feature level %d, but the cluster has %d", what, needed, level), "upgrade all members")
+		return newError(apierr.Level, fmt.Sprintf("%s needs feature level %d, but the cluster has %d", what, needed, level), "upgrade all members")
 	}
 	return nil
 }
@@ -39,7 +40,7 @@ var migrations = []struct{ name, record, done string }{
 // checkFeatureLevel returns an error if a member is too old for the data that Initialize writes.
 func (s *Service) checkFeatureLevel() error {
 	if level := s.tenant.FeatureLevel(); level < minFeatureLevel {
-		return precondition("LEVEL", fmt.Sprintf("the IAM needs feature level %d, but the cluster has %d", minFeatureLevel, level), "upgrade all members")
+		return newError(apierr.Level, fmt.Sprintf("the IAM needs feature level %d, but the cluster has %d", minFeatureLevel, level), "upgrade all members")
 	}
 	return nil
 }
@@ -64,7 +65,7 @@ func (s *Service) checkMigrations(ctx context.Context, level authz.ConsistencyMo
 	}
 	for _, m := range migrations {
 		if state, _ := v.Record(m.record); string(state) != m.done {
-			return precondition("UNFINISHED_MIGRATION", "the IAM data is too old for this version of pemba: it has not finished "+m.name,
+			return newError(apierr.UnfinishedMigration, "the IAM data is too old for this version of pemba: it has not finished "+m.name,
 				fmt.Sprintf("first run all nodes with a version whose feature level is %d, and with the master key, for a minute", minFeatureLevel))
 		}
 	}

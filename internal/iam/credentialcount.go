@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
@@ -52,7 +52,7 @@ const (
 )
 
 const (
-	resultCodes    = authz.Aborted + 1 // 0 = success
+	resultCodes    = apierr.MaxCode + 1 // 0 = success
 	maxCountedKeys = 1000
 	furtherKeys    = "other"
 )
@@ -61,7 +61,7 @@ const (
 type CredentialCount struct {
 	Event      CredentialEvent
 	Credential string
-	Code       authz.Code // 0 = success
+	Code       apierr.Code // 0 = success
 
 	// With Config.CountKeys. "" = not known or not of a service account, "other" = one of
 	// those that were used after the first 1,000.
@@ -87,13 +87,13 @@ type credentialCounts struct {
 
 // count counts an event. key is "" if it is not known.
 func (c *credentialCounts) count(event CredentialEvent, with credentialType, account, key string, err error) {
-	code := authz.Code(0)
+	code := apierr.Code(0)
 	if err != nil {
-		code = authz.Internal
-		if e := (*Error)(nil); errors.As(err, &e) && e.Code < resultCodes {
-			code = e.Code
+		code = apierr.CodeInternal
+		if e := (*Error)(nil); errors.As(err, &e) {
+			code = e.Code()
 		} else if e := (*IDTokenError)(nil); errors.As(err, &e) {
-			code = authz.Unauthenticated
+			code = apierr.CodeUnauthenticated
 		}
 	}
 	of := &c.all
@@ -166,7 +166,7 @@ func (s *Service) CredentialCounts() []CredentialCount {
 			for with := range k.n[event] {
 				for code := range k.n[event][with] {
 					if n := k.n[event][with][code].Load(); n > 0 {
-						out = append(out, CredentialCount{CredentialEvent(event), credentialNames[with], authz.Code(code), k.account, k.key, n})
+						out = append(out, CredentialCount{CredentialEvent(event), credentialNames[with], apierr.Code(code), k.account, k.key, n})
 					}
 				}
 			}

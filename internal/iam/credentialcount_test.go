@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -41,29 +42,29 @@ func TestFacts_1_7_CountersOfCredentials(t *testing.T) {
 		want  string
 		do    func()
 	}{
-		{"authorized_key.create_token_events_count", TokenCreated, fmt.Sprint("authorized_key 0 ", robot.ID, " ", authorized.ID), func() {
+		{"authorized_key.create_token_events_count", TokenCreated, fmt.Sprint("authorized_key OK ", robot.ID, " ", authorized.ID), func() {
 			s.withKey(authorized.ID, robot.ID, otherKeys())
 		}},
-		{"authorized_key.create_token_failed_events_count", TokenCreated, fmt.Sprint("authorized_key ", authz.Unauthenticated, "  "), func() {
+		{"authorized_key.create_token_failed_events_count", TokenCreated, fmt.Sprint("authorized_key ", apierr.CodeUnauthenticated, "  "), func() {
 			_, _, _, err := s.CreateToken(ctx, &Call{}, s.assertion(authorized.ID, robot.ID, rootKeys()))
 			s.refuses("INVALID_ASSERTION", err)
 		}},
-		{"authorized_key.authentication_events_count", Authenticated, fmt.Sprint("authorized_key 0 ", robot.ID, " ", authorized.ID), func() {
+		{"authorized_key.authentication_events_count", Authenticated, fmt.Sprint("authorized_key OK ", robot.ID, " ", authorized.ID), func() {
 			if _, err := s.Authenticate(ctx, s.withKey(authorized.ID, robot.ID, otherKeys()).Token, authz.Consistency{}); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"api_key.authentication_events_count", Authenticated, fmt.Sprint("api_key 0 ", robot.ID, " ", apiKey.ID), func() {
+		{"api_key.authentication_events_count", Authenticated, fmt.Sprint("api_key OK ", robot.ID, " ", apiKey.ID), func() {
 			if _, err := s.AuthenticateAPIKey(ctx, apiSecret, authz.Consistency{}); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"access_key.authentication_events_count", Authenticated, fmt.Sprint("access_key 0 ", robot.ID, " ", accessKey.ID), func() {
+		{"access_key.authentication_events_count", Authenticated, fmt.Sprint("access_key OK ", robot.ID, " ", accessKey.ID), func() {
 			if _, err := s.signer(s.sign(accessKey.KeyID(), accessSecret, "")); err != nil {
 				t.Fatal(err)
 			}
 		}},
-		{"api_key.authentication_failed_events_count", Authenticated, fmt.Sprint("api_key ", authz.Unauthenticated, " ", robot.ID, " ", apiKey.ID), func() {
+		{"api_key.authentication_failed_events_count", Authenticated, fmt.Sprint("api_key ", apierr.CodeUnauthenticated, " ", robot.ID, " ", apiKey.ID), func() {
 			s.done(s.SuspendAccount(ctx, s.owner, robot.ID))
 			_, err := s.AuthenticateAPIKey(ctx, apiSecret, authz.Consistency{Mode: authz.Latest})
 			s.refuses("ACCOUNT_SUSPENDED", err)
@@ -82,13 +83,13 @@ func TestFacts_1_7_CountersOfCredentials(t *testing.T) {
 func TestCredentialCounts_EachCallOnce(t *testing.T) {
 	s := newTestIAM(t)
 	call := *s.owner
-	before := s.counts(Authenticated)["authorized_key 0  "]
+	before := s.counts(Authenticated)["authorized_key OK  "]
 	for range 3 {
 		if _, err := s.begin(t.Context(), &call); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got := s.counts(Authenticated)["authorized_key 0  "]; got != before+1 {
+	if got := s.counts(Authenticated)["authorized_key OK  "]; got != before+1 {
 		t.Errorf("counted %d times", got-before)
 	}
 }

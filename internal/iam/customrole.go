@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
@@ -127,7 +128,8 @@ func (s *Service) DeleteRole(ctx context.Context, call *Call, id string) (*Opera
 		return nil
 	})
 	if isOrphaning(err) {
-		return nil, precondition("ROLE_IN_USE", fmt.Sprintf("role %s still has access bindings", id), "remove its access bindings first; \"pemba iam binding list\" shows those of a resource")
+		return nil, newError(apierr.RoleInUse, fmt.Sprintf("role %s still has access bindings", id),
+			"remove its access bindings first; \"pemba iam binding list\" shows those of a resource")
 	}
 	return op, err
 }
@@ -209,7 +211,7 @@ func (c *change) countRoles(organization string, by int) (n int, err error) {
 }
 
 func tooManyRoles(where string, limit int) *Error {
-	return &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_ROLES",
+	return &Error{Reason: apierr.TooManyRoles,
 		Message: fmt.Sprintf("%s can have at most %d custom roles", where, limit), Fix: "delete unused roles",
 		Err: &LimitError{"iam.roles.count", int64(limit), int64(limit), int64(limit) + 1}}
 }
@@ -272,7 +274,7 @@ func (c *change) checkOrganizationGrants(organization string, added int) error {
 	if n <= maxOrganizationGrants {
 		return nil
 	}
-	return &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_GRANTS",
+	return &Error{Reason: apierr.TooManyGrants,
 		Message: fmt.Sprintf("the custom roles of the organization %s together would have %d permissions; the limit is %d", organization, n, maxOrganizationGrants),
 		Fix:     "delete unused roles, or use predefined roles",
 		Err:     &LimitError{"iam.rolePermissions.count", maxOrganizationGrants, int64(n - added), int64(n)}}
@@ -288,7 +290,7 @@ func (c *change) countGrants(by int) error {
 		return err
 	}
 	if n += by; by > 0 && n > maxAllGrants {
-		return &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_GRANTS",
+		return &Error{Reason: apierr.TooManyGrants,
 			Message: fmt.Sprintf("all custom roles together would have %d permissions; the limit is %d", n, maxAllGrants),
 			Fix:     "delete unused roles, or use predefined roles",
 			Err:     &LimitError{"iam.rolePermissions.count", maxAllGrants, int64(n - by), int64(n)}}
@@ -301,5 +303,5 @@ func (c *change) countGrants(by int) error {
 // removes.
 func isOrphaning(err error) bool {
 	var e *Error
-	return errors.As(err, &e) && e.Reason == "SCHEMA_ORPHANS_TUPLES"
+	return errors.As(err, &e) && e.Reason == apierr.SchemaOrphansTuples
 }

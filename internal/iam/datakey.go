@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"unsafe"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
@@ -82,15 +83,15 @@ func (s *Service) dataKey(v *authz.ReservedView) (*dataKey, error) {
 	return k, nil
 }
 
-// unavailable returns the error that this node has another master key as one that clients
-// react to by asking another node.
+// unavailable replaces the reason OtherMasterKey by WrongMasterKey, whose status code makes clients
+// ask another node. It returns other errors unchanged.
 func unavailable(err error) error {
 	var e *Error
-	if !errors.As(err, &e) || e.Reason != "OTHER_MASTER_KEY" {
+	if !errors.As(err, &e) || e.Reason != apierr.OtherMasterKey {
 		return err
 	}
 	other := *e
-	other.Code = authz.Unavailable
+	other.Reason = apierr.WrongMasterKey
 	return &other
 }
 

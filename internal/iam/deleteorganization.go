@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/tuple"
@@ -22,7 +23,7 @@ func (s *Service) DeleteOrganization(ctx context.Context, call *Call, id string,
 		}
 		first := c.op.Resource
 		if id == first.ID {
-			return precondition("FIRST_ORGANIZATION", "the first organization cannot be deleted", "delete its clouds instead")
+			return newError(apierr.FirstOrganization, "the first organization cannot be deleted", "delete its clouds instead")
 		}
 		var o Organization
 		if found, err := c.load(organizationKey(id), &o); err != nil || !found {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -64,7 +65,7 @@ func (c *change) deleteLater(r Resource, now Status, after int64) (Status, int64
 		return now, 0, err
 	}
 	if len(d.Operations) == maxDeleters {
-		return now, 0, precondition("TOO_MANY_OPERATIONS", "too many operations are waiting for this deletion", "wait until they have finished")
+		return now, 0, newError(apierr.TooManyOperations, "too many operations are waiting for this deletion", "wait until they have finished")
 	}
 	d.Operations, d.DeleteAfter = append(d.Operations, c.op.ID), after
 	c.saveJob(&d)
@@ -112,7 +113,7 @@ func (c *change) keepOtherOwners(of Resource, gone string, isGone func(Subject) 
 			return err
 		}
 		if !slices.ContainsFunc(others, func(who Subject) bool { return c.canOwn(who, of) }) {
-			return precondition("LAST_OWNER", fmt.Sprintf("%s would have no owner without %s", of, gone), "add another owner first")
+			return newError(apierr.LastOwner, fmt.Sprintf("%s would have no owner without %s", of, gone), "add another owner first")
 		}
 	}
 	c.write.Require = append(c.write.Require, c.rowUnmodified(row.Object, row.Relation))

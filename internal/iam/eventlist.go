@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
@@ -92,7 +93,7 @@ func (s *Service) Events(ctx context.Context, call *Call, q EventQuery) (*EventP
 // readTrail reads a page of the audit trail. One call reads at a time: a page can take seconds of
 // CPU, also for callers who may see nothing of it.
 func (s *Service) readTrail(ctx context.Context, q audit.Query) (*audit.Page, error) {
-	busy := &Error{Code: authz.ResourceExhausted, Reason: "AUDIT_BUSY", Message: "this node is busy reading the audit trail for other callers", Fix: "try again later"}
+	busy := &Error{Reason: apierr.AuditBusy, Message: "this node is busy reading the audit trail for other callers", Fix: "try again later"}
 	if err := acquire(ctx, s.trailSlot, busy); err != nil {
 		return nil, err
 	}

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
@@ -313,7 +313,7 @@ func TestEvents_ArePaginated(t *testing.T) {
 		t.Errorf("got %q, want %q", got, all)
 	}
 	for _, p := range []Page{{Size: -1}, {Size: MaxPage + 1}, {Token: "x"}} {
-		if _, err := s.Events(t.Context(), s.owner, EventQuery{Page: p}); err == nil || err.(*Error).Code != authz.Invalid {
+		if _, err := s.Events(t.Context(), s.owner, EventQuery{Page: p}); err == nil || err.(*Error).Code() != apierr.CodeInvalidArgument {
 			t.Errorf("%+v: %v", p, err)
 		}
 	}

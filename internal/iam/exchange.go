@@ -3,6 +3,7 @@ package iam
 import (
 	"context"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc"
 )
@@ -37,11 +38,8 @@ func (s *Service) Exchange(ctx context.Context, call *Call, audience, idToken st
 	return s.login(ctx, call, audience, idToken)
 }
 
-// UnknownAudience is the reason of errors for an audience without users and workloads.
-const UnknownAudience = "UNKNOWN_AUDIENCE"
-
 func unknownAudience(audience string) *Error {
-	e := &Error{Code: authz.NotFound, Reason: UnknownAudience, Field: "audience", Message: "this audience has no users or workloads that can sign in",
+	e := &Error{Reason: apierr.UnknownAudience, Field: "audience", Message: "this audience has no users or workloads that can sign in",
 		Fix: "use the ID of a federation with an identity provider, or of a service account"}
 	if audience == "" {
 		e.Message = "the audience is missing, and user accounts have no identity provider"

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/tuple"
@@ -94,7 +95,8 @@ func (c *change) mustShareOrganization(a *Account, f *WorkloadFederation) error 
 		organizations[i] = cloud.OrganizationID
 	}
 	if organizations[0] != organizations[1] {
-		return precondition("OTHER_ORGANIZATION", fmt.Sprintf("%s and %s belong to different organizations", a.resource(), f.resource()), "create a federation in the organization of the service account")
+		return newError(apierr.OtherOrganization, fmt.Sprintf("%s and %s belong to different organizations", a.resource(), f.resource()),
+			"create a federation in the organization of the service account")
 	}
 	return nil
 }
@@ -118,7 +120,8 @@ func (c *change) checkCredentialLimits(k *FederatedCredential) error {
 		}
 	}
 	if max(n, len(of)) >= maxFederatedCredentials {
-		return precondition("TOO_MANY_CREDENTIALS", fmt.Sprintf("a service account and a workload identity federation can each have at most %d federated credentials", maxFederatedCredentials),
+		return newError(apierr.TooManyCredentials,
+			fmt.Sprintf("a service account and a workload identity federation can each have at most %d federated credentials", maxFederatedCredentials),
 			"delete one, or use another account or another federation with the same issuer")
 	}
 	return nil
@@ -202,9 +205,11 @@ func (c *Caller) mustBeFederated(v *authz.ReservedView, claims *credential.Claim
 	case err != nil:
 		return err
 	case !found:
-		return unauthenticated("KEY_DELETED", "the federated credential that was used to create the token has been deleted", "link the workload to the service account again")
+		return newError(apierr.KeyDeleted, "the federated credential that was used to create the token has been deleted",
+			"link the workload to the service account again")
 	case f.Disabled || claims.IssuedAt <= f.DisabledAt/1e9:
-		return unauthenticated("FEDERATION_DISABLED", "the workload identity federation has been disabled since the token was created", "get a new token once it is enabled")
+		return newError(apierr.FederationDisabled, "the workload identity federation has been disabled since the token was created",
+			"get a new token once it is enabled")
 	}
 	for _, key := range []string{federatedCredentialKey(k.ID), workloadFederationKey(f.ID)} {
 		c.dependsOn = append(c.dependsOn, authz.Requirement{Kind: authz.RecordUnchanged, Record: key})

@@ -8,6 +8,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/tuple"
@@ -248,7 +249,7 @@ func (s *SAMLSettings) update(u *SAMLSettings, fields []string) {
 func (c *change) mustHaveNoUsers(f *Federation) error {
 	c.write.Require = append(c.write.Require, c.rowUnmodified(f.resource().object(), userRelation))
 	for range usersOf(c.view, f) {
-		return precondition("FEDERATION_HAS_USERS", fmt.Sprintf("%s has users, so %s is fixed", f.resource(), FieldIgnoreCase), "create another federation")
+		return newError(apierr.FederationHasUsers, fmt.Sprintf("%s has users, so %s is fixed", f.resource(), FieldIgnoreCase), "create another federation")
 	}
 	return nil
 }

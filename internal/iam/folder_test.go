@@ -7,7 +7,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -51,8 +51,8 @@ func TestFolders_NamesAreUniqueInACloud(t *testing.T) {
 	s := newTestIAM(t)
 	f := s.newFolder("one")
 	_, err := s.CreateFolder(t.Context(), s.owner, s.CloudID, About{Name: "one"})
-	if e := s.refuses("RESOURCE_EXISTS", err); e.Code != authz.AlreadyExists {
-		t.Error(e.Code)
+	if e := s.refuses("RESOURCE_EXISTS", err); e.Code() != apierr.CodeAlreadyExists {
+		t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeAlreadyExists)
 	}
 	s.done(s.UpdateFolder(t.Context(), s.owner, FolderUpdate{ID: f.ID, About: About{Name: "two"}, Fields: []string{FieldName}}))
 	g := s.newFolder("one")

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // While the store is full, access can be revoked but not granted. A revocation also
@@ -34,8 +34,8 @@ func TestFullStore_AcceptsRevocations(t *testing.T) {
 	for i, end := 0, time.Now().Add(time.Minute); err == nil && time.Now().Before(end); i++ {
 		_, err = s.CreateFolder(ctx, s.owner, s.CloudID, About{Name: fmt.Sprint("new-", i)})
 	}
-	if e := s.refuses("STORE_FULL", err); e.Code != authz.ResourceExhausted {
-		t.Error(e.Code)
+	if e := s.refuses("STORE_FULL", err); e.Code() != apierr.CodeResourceExhausted {
+		t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeResourceExhausted)
 	}
 	_, err = s.UpdateBindings(ctx, s.owner, in, []BindingDelta{{Binding: viewer(group.subject())}})
 	s.refuses("STORE_FULL", err)
@@ -88,7 +88,7 @@ func TestFullStore_AcceptsRevocations(t *testing.T) {
 	s.refuses("STORE_FULL", err)
 	s.done(s.DeleteFolder(ctx, s.owner, in.ID, s.clock.Load()))
 	var e *Error
-	if _, err := s.Account(ctx, s.owner, bound.ID); !errors.As(err, &e) || e.Code != authz.NotFound {
+	if _, err := s.Account(ctx, s.owner, bound.ID); !errors.As(err, &e) || e.Code() != apierr.CodeNotFound {
 		t.Errorf("in a folder that was deleted: %v", err)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // mustBeSubject refuses a subject that does not exist or does not belong to the
@@ -25,7 +25,7 @@ func (c *change) mustBelongTo(who Subject, organization string) error {
 	if err != nil || ok {
 		return err
 	}
-	return &Error{Code: authz.Invalid, Reason: "SUBJECT_NOT_FOUND", Field: "subject", Value: who.String(),
+	return &Error{Reason: apierr.UnknownSubject, Field: "subject", Value: who.String(),
 		Message: fmt.Sprintf("there is no %s in organization %s", who, organization), Fix: "check the ID; subjects of other organizations cannot get roles here"}
 }
 

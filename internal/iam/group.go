@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
@@ -200,7 +201,9 @@ func (c *change) mayGrantAllRolesOf(who Subject) error {
 			continue
 		}
 		if n++; n > maxGroupBindings {
-			return precondition("TOO_MANY_BINDINGS", fmt.Sprintf("%s has more than %d access bindings, which is too many to check whether you have the same permissions", who, maxGroupBindings), "distribute them over several groups or accounts")
+			return newError(apierr.TooManyBindingsToCompare,
+				fmt.Sprintf("%s has more than %d access bindings, which is too many to check whether you have the same permissions", who, maxGroupBindings),
+				"distribute them over several groups or accounts")
 		}
 		if err := c.mayGrant(role, b.Resource); err != nil {
 			return err

@@ -182,7 +182,7 @@ func (s *testIAM) refuses(reason string, err error) *Error {
 	if !ok {
 		s.t.Fatalf("error %v, want %s", err, reason)
 	}
-	if e.Reason != reason || e.Message == "" || e.Code == 0 {
+	if string(e.Reason) != reason || e.Message == "" || !e.Reason.IsKnown() {
 		s.t.Fatalf("error %s (%v), want %s", e.Reason, e, reason)
 	}
 	return e

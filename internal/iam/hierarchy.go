@@ -3,6 +3,7 @@ package iam
 import (
 	"fmt"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -134,5 +135,5 @@ func (c *change) rowUnmodified(o tuple.Object, relation string) authz.Requiremen
 }
 
 func beingDeleted(r Resource) *Error {
-	return precondition("BEING_DELETED", fmt.Sprintf("%s is being deleted", r), "use another one, or cancel the deletion before it starts")
+	return newError(apierr.BeingDeleted, fmt.Sprintf("%s is being deleted", r), "use another one, or cancel the deletion before it starts")
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
@@ -39,8 +40,8 @@ func TestInitialize_FailsTheSecondTime(t *testing.T) {
 	again := func(public string) *Error {
 		_, err := s.Initialize(t.Context(), authz.Caller{}, InitializeRequest{PublicPEM: public})
 		e := s.refuses("ALREADY_INITIALIZED", err)
-		if e.Code != authz.FailedPrecondition {
-			t.Error(e.Code)
+		if e.Code() != apierr.CodeFailedPrecondition {
+			t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeFailedPrecondition)
 		}
 		return e
 	}

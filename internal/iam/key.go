@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
@@ -70,7 +71,7 @@ func (s *Service) CreateKey(ctx context.Context, call *Call, accountID, descript
 }
 
 func keyAlreadyCreated(id string) *Error {
-	return &Error{Code: authz.AlreadyExists, Reason: "KEY_MADE_BEFORE", Value: id, Metadata: map[string]string{"key_id": id},
+	return &Error{Reason: apierr.KeyMadeBefore, Value: id, Metadata: map[string]string{"key_id": id},
 		Message: fmt.Sprintf("this call already created key %s, and its secret cannot be returned again", id), Fix: "delete this key and repeat the call with a new idempotency key"}
 }
 
@@ -117,7 +118,7 @@ func acquire(ctx context.Context, semaphore chan struct{}, busy *Error) error {
 		return nil
 	case <-ctx.Done():
 		if errors.Is(ctx.Err(), context.Canceled) {
-			return &Error{Code: authz.Canceled, Reason: "CANCELED", Message: "the call was canceled", Err: ctx.Err()}
+			return &Error{Reason: apierr.Canceled, Message: "the call was canceled", Err: ctx.Err()}
 		}
 		return busy
 	}
@@ -125,7 +126,8 @@ func acquire(ctx context.Context, semaphore chan struct{}, busy *Error) error {
 
 // generateKey generates a key. One call runs at a time.
 func (s *Service) generateKey(ctx context.Context, bits int) (private, public string, err error) {
-	busy := &Error{Code: authz.ResourceExhausted, Reason: "KEY_MAKER_BUSY", Message: "this node is busy creating other keys", Fix: "try again, or create the key yourself and send the public key"}
+	busy := &Error{Reason: apierr.KeyMakerBusy, Message: "this node is busy creating other keys",
+		Fix: "try again, or create the key yourself and send the public key"}
 	if err := acquire(ctx, s.keyGenSlot, busy); err != nil {
 		return "", "", err
 	}

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 func TestCreateKey_ShowsThePrivateHalfOnce(t *testing.T) {
@@ -54,8 +54,8 @@ func TestCreateKey_FailsIfItCannotStartInTime(t *testing.T) {
 	ctx, cancel := context.WithDeadline(t.Context(), time.Unix(0, 0))
 	defer cancel()
 	_, _, err := s.generateKey(ctx, 2048)
-	if e := s.refuses("KEY_MAKER_BUSY", err); e.Code != authz.ResourceExhausted {
-		t.Error(e.Code)
+	if e := s.refuses("KEY_MAKER_BUSY", err); e.Code() != apierr.CodeResourceExhausted {
+		t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeResourceExhausted)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"unsafe"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
@@ -65,7 +66,7 @@ func (s *Service) keyring(v *authz.ReservedView) (*keyring, error) {
 	record, ok := v.Record(signingKey)
 	switch {
 	case !ok && restoredAs(v) != "":
-		return nil, &Error{Code: authz.Unavailable, Reason: "NOT_READY", Message: "the restored cluster has no key for IAM tokens yet", Fix: "try again later"}
+		return nil, &Error{Reason: apierr.NotReady, Message: "the restored cluster has no key for IAM tokens yet", Fix: "try again later"}
 	case !ok:
 		return nil, notInitialized()
 	}
@@ -130,7 +131,7 @@ func (s *Service) masterOf(fingerprint string) (*credential.MasterKey, *Error) {
 			has = append(has, k.Fingerprint())
 		}
 	}
-	return nil, &Error{Code: authz.FailedPrecondition, Reason: "OTHER_MASTER_KEY",
+	return nil, &Error{Reason: apierr.OtherMasterKey,
 		Message: fmt.Sprintf("the IAM secrets are encrypted with master key %s, but this node has %s", fingerprint, strings.Join(has, " and ")),
 		Fix:     "start it with the master key of the other nodes or, after a restore, of the time of the backup"}
 }

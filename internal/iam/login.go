@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/oidc"
@@ -170,7 +171,7 @@ func (s *Service) login(ctx context.Context, call *Call, federationID, idToken s
 		session.RefreshToken = refreshToken
 		return session, nil
 	}
-	return nil, &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the logins of this user keep changing", Fix: "try again later"}
+	return nil, &Error{Reason: apierr.TooBusy, Message: "the logins of this user keep changing", Fix: "try again later"}
 }
 
 // verifyIDToken returns the claims of an ID token that may start a login.
@@ -198,7 +199,7 @@ func unverified(err error) error {
 // so the sender may know the reason.
 func rejected(err error) error {
 	var e *Error
-	if errors.As(err, &e) && (e.Code == authz.NotFound || e.Code == authz.Unauthenticated) {
+	if errors.As(err, &e) && (e.Code() == apierr.CodeNotFound || e.Code() == apierr.CodeUnauthenticated) {
 		return &IDTokenError{IsSigned: true, Err: err}
 	}
 	return err
@@ -310,7 +311,7 @@ func (c *change) userOf(federationID string, p *Provider, claims *oidc.Claims) (
 }
 
 func unknownUser(name string) *Error {
-	return &Error{Code: authz.NotFound, Reason: "USER_NOT_FOUND", Value: name, Message: fmt.Sprintf("there is no user %q", name), Fix: "have an administrator add you"}
+	return &Error{Reason: apierr.UserNotFound, Value: name, Message: fmt.Sprintf("there is no user %q", name), Fix: "have an administrator add you"}
 }
 
 // usableUser returns a user who may authenticate.
@@ -348,7 +349,7 @@ func (s *Service) session(v *authz.ReservedView, call *Call, l *Login) (*Session
 }
 
 func loginEnded() *Error {
-	return unauthenticated("LOGIN_ENDED", "the login has ended", "sign in again")
+	return newError(apierr.LoginEnded, "the login has ended", "sign in again")
 }
 
 // mustHaveLogin refuses a caller whose login has ended, also because the identity provider
@@ -402,5 +403,5 @@ func (s *Service) Refresh(ctx context.Context, call *Call, token string) (sessio
 }
 
 func invalidRefreshToken() *Error {
-	return unauthenticated("INVALID_REFRESH_TOKEN", "the refresh token is invalid, has expired or was revoked", "sign in again")
+	return newError(apierr.InvalidRefreshToken, "the refresh token is invalid, has expired or was revoked", "sign in again")
 }

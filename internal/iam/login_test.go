@@ -179,7 +179,7 @@ func TestExchange_AnotherFederationsTokens(t *testing.T) {
 	without := w.newFederation(Federation{About: About{Name: "without"}})
 	for _, audience := range []string{"", without.ID, "none", "a/b", w.FolderID} {
 		_, err := w.Exchange(t.Context(), &Call{}, audience, guest)
-		w.refuses(UnknownAudience, err)
+		w.refuses("UNKNOWN_AUDIENCE", err)
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"crypto/subtle"
 	"slices"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
@@ -87,7 +87,7 @@ func (s *Service) RevokeLogins(ctx context.Context, call *Call, f LoginFilter) (
 }
 
 func noLogin() *Error {
-	return &Error{Code: authz.NotFound, Reason: "LOGIN_NOT_FOUND", Message: "there is no such refresh token", Fix: "it may have been revoked already"}
+	return &Error{Reason: apierr.LoginNotFound, Message: "there is no such refresh token", Fix: "it may have been revoked already"}
 }
 
 // selectLogins returns the selected logins and their user.

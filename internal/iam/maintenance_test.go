@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 func TestMaintenance_WritesNothingWhenIdle(t *testing.T) {
@@ -178,7 +178,7 @@ func TestCreateCloud_RacesForTheFirst(t *testing.T) {
 	for _, err := range errs {
 		if err == nil {
 			n++
-		} else if e, ok := err.(*Error); !ok || e.Code != authz.PermissionDenied {
+		} else if e, ok := err.(*Error); !ok || e.Code() != apierr.CodePermissionDenied {
 			t.Error(err)
 		}
 	}

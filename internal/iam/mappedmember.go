@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc"
 	"github.com/pemba-authz/pemba/tuple"
@@ -166,7 +167,7 @@ func (c *change) removeMappedMembersLater(job deletion, items []GroupMappingItem
 		return err
 	}
 	if len(job.Operations) == maxDeleters {
-		return precondition("TOO_MANY_OPERATIONS", "too many changes of this mapping are still removing members", "wait until they have finished")
+		return newError(apierr.TooManyOperations, "too many changes of this mapping are still removing members", "wait until they have finished")
 	}
 	for _, item := range items {
 		job.Markers = append(job.Markers, item.marker())

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -184,7 +185,7 @@ func (s *Service) maySeeOperation(ctx context.Context, v *authz.ReservedView, ca
 }
 
 func noOperation(id string) *Error {
-	return &Error{Code: authz.NotFound, Reason: "OPERATION_NOT_FOUND", Field: "operation_id", Value: id,
+	return &Error{Reason: apierr.OperationNotFound, Field: "operation_id", Value: id,
 		Message: fmt.Sprintf("there is no operation %q", id), Fix: "finished operations are deleted after 14 days, or earlier if there are many"}
 }
 

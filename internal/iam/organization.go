@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // Organization is the root of the hierarchy: it contains clouds, groups and users.
@@ -50,7 +50,7 @@ func (s *Service) CreateOrganization(ctx context.Context, call *Call, r Initiali
 			return err
 		}
 		if len(ids) >= maxOrganizations {
-			return &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_ORGANIZATIONS",
+			return &Error{Reason: apierr.TooManyOrganizations,
 				Message: fmt.Sprintf("there are %d organizations, the maximum", len(ids)), Fix: "delete unused organizations",
 				Err: &LimitError{"organization-manager.organizations.count", maxOrganizations, int64(len(ids)), int64(len(ids)) + 1}}
 		}

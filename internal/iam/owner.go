@@ -5,6 +5,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/tuple"
@@ -70,7 +71,7 @@ func (c *change) keepOwner(of Resource, role string, going map[BindingAt]bool) e
 		c.requireTuple(t.Key())
 		return nil
 	}
-	return precondition("LAST_OWNER", fmt.Sprintf("%s would have no owner", of), "grant "+role+" to another subject first")
+	return newError(apierr.LastOwner, fmt.Sprintf("%s would have no owner", of), "grant "+role+" to another subject first")
 }
 
 // canOwn reports whether a subject belongs to the organization of a resource, can authenticate
@@ -158,7 +159,7 @@ func (c *change) mustActDirectly(what string) error {
 	if c.caller.Impersonator == (Subject{}) {
 		return nil
 	}
-	return &Error{Code: authz.PermissionDenied, Reason: "IMPERSONATION_CHAIN", Value: what,
+	return &Error{Reason: apierr.ImpersonationChain, Value: what,
 		Message: fmt.Sprintf("the token for %s was created by %s through impersonation, and such tokens cannot create credentials or act as other accounts", c.caller.Subject, c.caller.Impersonator),
 		Fix:     fmt.Sprintf("use a token that %s created itself", c.caller.Impersonator)}
 }

@@ -224,7 +224,7 @@ func (l *land) setBindings() {
 func (l *land) setEvent(on Resource, op *Operation, err error) {
 	l.t.Helper()
 	if err != nil {
-		if !slices.Contains([]string{"ROLE_NOT_FOR_KIND", "ROLE_NOT_FOUND", "SUBJECT_NOT_FOUND", "LAST_OWNER", "PERMISSION_DENIED", "INVALID_FIELD"}, reason(err)) {
+		if !slices.Contains([]string{"ROLE_NOT_FOR_KIND", "ROLE_NOT_FOUND", "UNKNOWN_SUBJECT", "LAST_OWNER", "PERMISSION_DENIED", "INVALID_FIELD"}, reason(err)) {
 			l.t.Fatal(err)
 		}
 		return

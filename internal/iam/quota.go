@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -296,7 +297,7 @@ func (c *change) overLimit(err error) error {
 	id, scope, _ := strings.Cut(strings.TrimPrefix(n.Limit, "quota-limit/"), "/")
 	q := quotas[slices.IndexFunc(quotas, func(q quota) bool { return q.id == id })]
 	on := Resource{q.scope, scope}
-	return &Error{Code: authz.ResourceExhausted, Reason: "QUOTA_EXCEEDED", Value: id,
+	return &Error{Reason: apierr.QuotaExceeded, Value: id,
 		Message:  fmt.Sprintf("%s has reached its quota %s: %d of %d are in use", on, id, e.Now, e.Limit),
 		Fix:      "delete something, or ask an operator for a higher limit",
 		Metadata: map[string]string{"resource": on.String()},

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // usage returns how much of a quota is in use.
@@ -87,7 +87,7 @@ func TestFacts_1_7_Quotas(t *testing.T) {
 				_, err := row.make()
 				e := s.refuses("QUOTA_EXCEEDED", err)
 				want := LimitError{row.id, limit, at + 1, at + 2}
-				if got := (*LimitError)(nil); e.Code != authz.ResourceExhausted || !errors.As(e, &got) || *got != want {
+				if got := (*LimitError)(nil); e.Code() != apierr.CodeResourceExhausted || !errors.As(e, &got) || *got != want {
 					t.Errorf("%+v, cause %v, want %v", e, e.Err, want)
 				}
 			}

@@ -3,6 +3,7 @@ package iam
 import (
 	"context"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -22,7 +23,7 @@ func (s *Service) readAt(v *authz.ReservedView, call *Call) (*authz.ReservedView
 		return nil, nil, err
 	}
 	if caller.IsAnonymous() {
-		return nil, nil, unauthenticated("NO_TOKEN", "this call requires authentication", "send an IAM token as \"authorization: Bearer TOKEN\"")
+		return nil, nil, newError(apierr.NoToken, "this call requires authentication", "send an IAM token as \"authorization: Bearer TOKEN\"")
 	}
 	return v, caller, nil
 }

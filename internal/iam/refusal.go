@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
@@ -13,7 +14,7 @@ import (
 // means that it was refused.
 func (s *Service) DescribeRefusal(ctx context.Context, call *Call, err error) {
 	var refused *Error
-	if !errors.As(err, &refused) || refused.Code != authz.PermissionDenied && refused.Code != authz.Unauthenticated {
+	if !errors.As(err, &refused) || refused.Code() != apierr.CodePermissionDenied && refused.Code() != apierr.CodeUnauthenticated {
 		return
 	}
 	v, err := s.view(ctx, authz.Consistency{Mode: authz.Any})

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
@@ -60,7 +60,7 @@ func (c *change) mustBeRegistrar(service string) error {
 	if who.Type == ServiceAccount {
 		account = who.String()
 	}
-	return &Error{Code: authz.PermissionDenied, Reason: "NOT_REGISTRAR", Value: service,
+	return &Error{Reason: apierr.NotRegistrar, Value: service,
 		Message:  fmt.Sprintf("%s may not register resources of the service %s", who, service),
 		Fix:      fmt.Sprintf("if this account belongs to that service, have an operator run: pemba iam registrar add %s %s", service, account),
 		Metadata: map[string]string{"service": service, "subject": who.String()}}
@@ -101,7 +101,7 @@ func (s *Service) AddRegistrar(ctx context.Context, call *Call, r Registrar) (*O
 			return ids, nil
 		}
 		if len(ids) == maxRegistrars {
-			return nil, &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_REGISTRARS", Value: r.Service,
+			return nil, &Error{Reason: apierr.TooManyRegistrars, Value: r.Service,
 				Message: fmt.Sprintf("the service %s has %d registrars, the maximum", r.Service, maxRegistrars), Fix: "remove one first",
 				Err: &LimitError{"iam.registrars.count", maxRegistrars, maxRegistrars, maxRegistrars + 1}}
 		}
@@ -115,7 +115,7 @@ func (s *Service) RemoveRegistrar(ctx context.Context, call *Call, r Registrar) 
 		c.write.Reserved = true
 		i := slices.Index(ids, r.AccountID)
 		if i < 0 {
-			return nil, &Error{Code: authz.NotFound, Reason: "REGISTRAR_NOT_FOUND", Value: r.AccountID,
+			return nil, &Error{Reason: apierr.RegistrarNotFound, Value: r.AccountID,
 				Message: fmt.Sprintf("%s is not a registrar of the service %q", Subject{ServiceAccount, r.AccountID}, r.Service), Fix: "\"pemba iam registrar list\" shows all registrars"}
 		}
 		return slices.Delete(ids, i, i+1), nil

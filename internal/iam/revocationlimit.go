@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -44,7 +45,7 @@ func (l *revocationLimit) take(v *authz.ReservedView, who Subject) error {
 	}
 	for owner, limit := range limits {
 		if l.counts[owner] >= limit {
-			return &Error{Code: authz.ResourceExhausted, Reason: "TOO_MANY_REVOCATIONS",
+			return &Error{Reason: apierr.TooManyRevocations,
 				Message: fmt.Sprintf("the token is not revoked, because this node has revoked %d tokens of %s in this hour", limit, owner),
 				Fix:     "delete the key or suspend the account, which ends all its tokens"}
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/tuple"
@@ -118,7 +119,8 @@ func (c *change) mayUse(accountID string, path []Resource) error {
 		return err
 	}
 	if !slices.Contains(path, Resource{FolderKind, a.FolderID}) {
-		return precondition("OTHER_FOLDER", fmt.Sprintf("service account %s is not in the same folder as the resource", a.ID), "use a service account in the same folder")
+		return newError(apierr.OtherFolder, fmt.Sprintf("service account %s is not in the same folder as the resource", a.ID),
+			"use a service account in the same folder")
 	}
 	return nil
 }
@@ -131,7 +133,7 @@ func (c *change) authenticateUser() error {
 	}
 	user, err := c.s.caller(c.view, c.call.UserToken)
 	var e *Error
-	if errors.As(err, &e) && e.Code == authz.Unauthenticated { // not the caller
+	if errors.As(err, &e) && e.Code() == apierr.CodeUnauthenticated { // not the caller
 		of := *e
 		of.Message, of.Metadata = userTokenField+": "+e.Message, map[string]string{"field": userTokenField}
 		return &of

@@ -3,6 +3,7 @@ package iam
 import (
 	"sync/atomic"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
@@ -27,7 +28,7 @@ func (s *Service) schemaName(v *authz.ReservedView, name string) (string, error)
 	if _, custom := v.Record(roleKey(name)); custom {
 		return catalogue.NameOf(name), nil
 	}
-	return "", &Error{Code: authz.Invalid, Reason: "UNKNOWN_PERMISSION", Field: "permission", Value: name,
+	return "", &Error{Reason: apierr.UnknownPermission, Field: "permission", Value: name,
 		Message: "unknown permission or role", Fix: "use a permission or a role from the catalogue"}
 }
 

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/internal/oidc"
@@ -148,5 +149,5 @@ func (s *Service) view(ctx context.Context, c authz.Consistency) (*authz.Reserve
 }
 
 func notInitialized() *Error {
-	return precondition("IAM_NOT_INITIALIZED", "the IAM is not initialized", "run \"pemba iam init\" once")
+	return newError(apierr.IAMNotInitialized, "the IAM is not initialized", "run \"pemba iam init\" once")
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
@@ -124,7 +125,7 @@ func (s *Service) mustCompile(ctx context.Context, next *catalogue.Catalogue, cu
 		return invalid("catalogue", "", fmt.Sprintf("the schema of the catalogue has %d bytes; the limit is %d", n, maxCatalogueSchema), "use fewer roles and permissions, or permissions that more roles share")
 	}
 	err := s.tenant.CheckSchema(ctx, next.Schema(custom))
-	if e := (*Error)(nil); errors.As(err, &e) && e.Code == authz.Invalid {
+	if e := (*Error)(nil); errors.As(err, &e) && e.Code() == apierr.CodeInvalidArgument {
 		return invalid("catalogue", "", "the catalogue does not compile: "+err.Error(), "use fewer roles and permissions")
 	}
 	return err
@@ -197,10 +198,11 @@ func (c *change) customRolesFit(next *catalogue.Catalogue) ([]catalogue.CustomRo
 			return nil, internalError("read a custom role", fmt.Errorf("custom role %s: found %v: %w", id, found, err))
 		}
 		if _, taken := next.Role(id); taken {
-			return nil, precondition("ROLE_TAKEN", fmt.Sprintf("the catalogue has a role %s, but this is the ID of a custom role", id), "use another ID")
+			return nil, newError(apierr.RoleTaken, fmt.Sprintf("the catalogue has a role %s, but this is the ID of a custom role", id), "use another ID")
 		}
 		if i := slices.IndexFunc(r.Permissions, func(p string) bool { return !next.HasPermission(p) }); i >= 0 {
-			return nil, precondition("PERMISSION_IN_USE", fmt.Sprintf("the catalogue lacks permission %s, which custom role %s has", r.Permissions[i], id), "keep it, or remove it from the role first")
+			return nil, newError(apierr.PermissionInUse, fmt.Sprintf("the catalogue lacks permission %s, which custom role %s has", r.Permissions[i], id),
+				"keep it, or remove it from the role first")
 		}
 		all = append(all, catalogue.CustomRole{ID: id, Permissions: r.Permissions})
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
@@ -36,9 +37,10 @@ func (g *Signature) mustBeCurrent(now int64) error {
 	}
 	switch age := now - g.SignedAt; {
 	case age > life && g.ExpiresIn != 0:
-		return unauthenticated("SIGNATURE_EXPIRED", "the presigned URL has expired", "create a new one")
+		return newError(apierr.SignatureExpired, "the presigned URL has expired", "create a new one")
 	case age > life || age < -maxSignatureAge:
-		return unauthenticated("SIGNATURE_EXPIRED", fmt.Sprintf("the time of the signature differs from the server's by %s; the limit is 15m", time.Duration(age)*time.Second),
+		return newError(apierr.SignatureExpired,
+			fmt.Sprintf("the time of the signature differs from the server's by %s; the limit is 15m", time.Duration(age)*time.Second),
 			"set the client's clock, and sign each request when you send it")
 	}
 	return nil
@@ -118,7 +120,7 @@ func (s *Service) AuthenticateSignature(ctx context.Context, g *Signature, at au
 }
 
 func mismatch() *Error {
-	return unauthenticated("SIGNATURE_MISMATCH", "the signature is wrong, or there is no such access key",
+	return newError(apierr.SignatureMismatch, "the signature is wrong, or there is no such access key",
 		"check the key ID, the secret key and the region, and that no proxy changes the request")
 }
 
@@ -165,7 +167,7 @@ func (s *Service) sessionSigner(v *authz.ReservedView, data *dataKey, g *Signatu
 		return nil, mismatch()
 	}
 	if session.ExpiresAt <= v.Time/1e9 {
-		return nil, unauthenticated("TOKEN_EXPIRED", "The session token has expired", "get a new ephemeral key")
+		return nil, newError(apierr.TokenExpired, "The session token has expired", "get a new ephemeral key")
 	}
 	return s.callerWith(v, callerKey{signer: session.AccessKeyID}, &session.Claims, session.Name)
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/authz"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
 
@@ -247,9 +247,9 @@ func TestDataKey_SurvivesAnotherMasterKey(t *testing.T) {
 		}
 	}
 	for _, err := range works(s.open(Config{Master: first})) {
-		e := s.refuses("OTHER_MASTER_KEY", err)
-		if e.Code != authz.Unavailable || !strings.Contains(e.Message, first.Fingerprint()) || !strings.Contains(e.Message, next.Fingerprint()) {
-			t.Error(e.Code, e)
+		e := s.refuses("WRONG_MASTER_KEY", err)
+		if e.Code() != apierr.CodeUnavailable || !strings.Contains(e.Message, first.Fingerprint()) || !strings.Contains(e.Message, next.Fingerprint()) {
+			t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeUnavailable)
 		}
 	}
 	if _, _, err := s.CreateAccessKey(t.Context(), s.owner, "", ""); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/hmac"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
@@ -35,7 +36,7 @@ func (s *Service) VerifyChunks(ctx context.Context, g *Signature, previous strin
 			text = "AWS4-HMAC-SHA256-TRAILER" + scope + previous + "\n" + c.SHA256
 		}
 		if !hmac.Equal([]byte(credential.SignV4(secret, day, g.Region, g.Service, text)), []byte(c.Signature)) {
-			return unauthenticated("SIGNATURE_MISMATCH", "the signature of a chunk is wrong", "check that no proxy changes the body, and upload it again")
+			return newError(apierr.SignatureMismatch, "the signature of a chunk is wrong", "check that no proxy changes the body, and upload it again")
 		}
 		previous = c.Signature
 	}

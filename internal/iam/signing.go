@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
@@ -30,7 +31,7 @@ func (s *Service) RotateSigningKey(ctx context.Context, call *Call) (*Operation,
 			return err
 		}
 		if len(r.Keys) >= maxSigningKeys {
-			return precondition("TOO_MANY_SIGNING_KEYS", "too many keys of the last 12 hours are still needed to verify tokens", "wait until the oldest of them expires")
+			return newError(apierr.TooManySigningKeys, "too many keys of the last 12 hours are still needed to verify tokens", "wait until the oldest of them expires")
 		}
 		master, err := c.master()
 		if err != nil {
@@ -155,7 +156,7 @@ func (s *Service) changeKeys(ctx context.Context, caller, event string, by func(
 			return err
 		}
 	}
-	return &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the signing keys keep changing", Fix: "try again later"}
+	return &Error{Reason: apierr.TooBusy, Message: "the signing keys keep changing", Fix: "try again later"}
 }
 
 // commitAndWait commits a change and waits until this node has applied it.
@@ -176,7 +177,9 @@ func (c *change) reseal(old *credential.MasterKey) (done bool, err error) {
 		return true, nil
 	case old.Fingerprint():
 	default:
-		return false, precondition("OTHER_MASTER_KEY", "the IAM secrets are encrypted with master key "+string(fingerprint)+", but the old key of this node is "+old.Fingerprint(), "use the previous master key of the nodes")
+		return false, newError(apierr.OtherMasterKey,
+			"the IAM secrets are encrypted with master key "+string(fingerprint)+", but the old key of this node is "+old.Fingerprint(),
+			"use the previous master key of the nodes")
 	}
 	var r keyringRecord
 	if _, err := c.load(signingKey, &r); err != nil {
@@ -215,7 +218,8 @@ func (c *change) abandon(fingerprint string) (done bool, err error) {
 		return true, nil
 	case fingerprint:
 	default:
-		return false, precondition("OTHER_MASTER_KEY", "the IAM secrets are encrypted with master key "+string(sealed)+", not "+fingerprint, "use the fingerprint of the key to abandon")
+		return false, newError(apierr.OtherMasterKey, "the IAM secrets are encrypted with master key "+string(sealed)+", not "+fingerprint,
+			"use the fingerprint of the key to abandon")
 	}
 	key, err := newSealedKey(own, c.view.Time)
 	if err != nil {

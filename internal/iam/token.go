@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
@@ -38,7 +39,7 @@ func (s *Service) CreateToken(ctx context.Context, call *Call, jwt string) (toke
 	})
 	var refused *credential.AssertionError
 	if errors.As(err, &refused) {
-		e := unauthenticated("INVALID_ASSERTION", refused.Text, "sign a new one with an authorized key of a service account")
+		e := newError(apierr.InvalidAssertion, refused.Text, "sign a new one with an authorized key of a service account")
 		e.Metadata = map[string]string{"field": refused.Field}
 		return "", 0, "", e
 	}
@@ -116,15 +117,16 @@ func (s *Service) impersonate(ctx context.Context, v *authz.ReservedView, caller
 	}, nil
 }
 
-// orPrecondition returns the error that an account may not authenticate as one that is not
-// about the caller, who may.
+// orPrecondition converts the error that an account cannot authenticate, for requests in which that
+// account is not the caller. The original status code would tell the caller that its own
+// credentials are wrong. Other errors are returned unchanged.
 func orPrecondition(err error) error {
 	var e *Error
-	if !errors.As(err, &e) || e.Code != authz.Unauthenticated {
+	if !errors.As(err, &e) || e.Code() != apierr.CodeUnauthenticated {
 		return err
 	}
 	other := *e
-	other.Code = authz.FailedPrecondition
+	other.Reason = apierr.AccountInactive
 	return &other
 }
 
@@ -180,7 +182,7 @@ func (s *Service) setLifetime(v *authz.ReservedView, c *credential.Claims, until
 		c.ExpiresAt = min(c.ExpiresAt, subject.until/1e9)
 	}
 	if c.ExpiresAt <= c.IssuedAt {
-		return unauthenticated("ACCOUNT_EXPIRED", who.String()+" is about to expire", "extend its expiry")
+		return newError(apierr.AccountExpired, who.String()+" is about to expire", "extend its expiry")
 	}
 	return nil
 }
@@ -224,5 +226,5 @@ func (s *Service) RevokeToken(ctx context.Context, call *Call, token string) (of
 			return of, consistency, err
 		}
 	}
-	return Subject{}, "", &Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "the token is being revoked by another caller", Fix: "try again later"}
+	return Subject{}, "", &Error{Reason: apierr.TooBusy, Message: "the token is being revoked by another caller", Fix: "try again later"}
 }

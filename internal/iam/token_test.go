@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 )
@@ -50,8 +51,8 @@ func TestCreateToken_RefusesAssertions(t *testing.T) {
 	} {
 		t.Log(name)
 		_, _, _, err := s.CreateToken(t.Context(), &Call{}, jwt)
-		if e := s.refuses("INVALID_ASSERTION", err); e.Code != authz.Unauthenticated {
-			t.Error(e.Code)
+		if e := s.refuses("INVALID_ASSERTION", err); e.Code() != apierr.CodeUnauthenticated {
+			t.Errorf("got %v (%v), want %v", e.Code(), e, apierr.CodeUnauthenticated)
 		}
 	}
 	other := s.open(Config{Master: s.config.Master, Audiences: []string{"https://elsewhere.example"}})

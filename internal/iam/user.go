@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/tuple"
@@ -158,7 +159,7 @@ func (c *change) joinOrganization(u *User, in Resource) (joined bool, err error)
 	}
 	leaving := deletion{Resource: in, Subject: old.Subject()}
 	if found, err := c.load(leaving.key(), &leaving); err != nil || found {
-		return false, orElse(err, precondition("BEING_DELETED", fmt.Sprintf("the earlier access of %s is still being removed", old.Subject()), "try again later"))
+		return false, orElse(err, newError(apierr.BeingDeleted, fmt.Sprintf("the earlier access of %s is still being removed", old.Subject()), "try again later"))
 	}
 	old.Organizations = append(old.Organizations, in.ID)
 	if delete(old.OtherEmails, in.ID); u.Email != "" {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/openfga"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -69,7 +70,7 @@ func withDefaults(r *pb.EvaluationsRequest) ([]*pb.EvaluationsItemRequest, error
 		item.Subject, item.Action = cmp.Or(item.GetSubject(), r.GetSubject()), cmp.Or(item.GetAction(), r.GetAction())
 		item.Resource, item.Context = cmp.Or(item.GetResource(), r.GetResource()), cmp.Or(item.GetContext(), r.GetContext())
 		if size += proto.Size(item); size > maxRequestBytes {
-			return nil, &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Field: "evaluations",
+			return nil, &authz.Error{Reason: apierr.TooLong, Field: "evaluations",
 				Message: fmt.Sprintf("with their defaults, the evaluations have more than %d bytes", maxRequestBytes), Fix: "send fewer at a time"}
 		}
 	}

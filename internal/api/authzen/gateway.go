@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/pemba-authz/pemba/internal/api/openfga"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -103,5 +104,5 @@ func checkBody(r *http.Request) *authz.Error {
 var errSemantic = malformed("options.evaluations_semantic must be execute_all, deny_on_first_deny or permit_on_first_permit")
 
 func malformed(message string) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: message}
+	return &authz.Error{Reason: apierr.MalformedRequest, Message: message}
 }

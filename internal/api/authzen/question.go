@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/pemba-authz/pemba/internal/api/openfga"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -70,6 +71,6 @@ func addContext(q *authz.Question, field, prefix string, from *structpb.Struct) 
 // does not or cannot know, or the decision depends on its own negation.
 func isDenial(err error) bool {
 	e, ok := errors.AsType[*authz.Error](err)
-	return ok && (e.Reason == "UNKNOWN_TYPE" || e.Reason == "UNKNOWN_RELATION" || openfga.IsNegativeCycle(e) ||
-		e.Reason == "INVALID_FIELD" && (e.Field == "subject.id" || e.Field == "object.id"))
+	return ok && (e.Reason == apierr.UnknownType || e.Reason == apierr.UnknownRelation || openfga.IsNegativeCycle(e) ||
+		e.Reason == apierr.InvalidField && (e.Field == "subject.id" || e.Field == "object.id"))
 }

@@ -7,6 +7,7 @@ import (
 
 	pb "github.com/openfga/api/proto/authzen/v1"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -96,7 +97,7 @@ func (s *server) ActionSearch(ctx context.Context, r *pb.ActionSearchRequest) (*
 	if token := r.GetPage().GetToken(); token != "" {
 		last := slices.Index(names, token)
 		if last < 0 {
-			return nil, &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_CURSOR", Field: "cursor", Value: token,
+			return nil, &authz.Error{Reason: apierr.MalformedCursor, Field: "cursor", Value: token,
 				Message: "this is not a token of this search", Fix: "start again without a token"}
 		}
 		names = names[last+1:]

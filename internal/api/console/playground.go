@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/validationfile"
 )
@@ -115,12 +116,12 @@ func asDomainError(err error) *authz.Error {
 		return e
 	}
 	if tooLong := (*http.MaxBytesError)(nil); errors.As(err, &tooLong) {
-		return &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Message: "the text is too long", Fix: fmt.Sprintf("the limit is %d bytes", tooLong.Limit)}
+		return &authz.Error{Reason: apierr.TooLong, Message: "the text is too long", Fix: fmt.Sprintf("the limit is %d bytes", tooLong.Limit)}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return &authz.Error{Code: authz.DeadlineExceeded, Reason: "DEADLINE_EXCEEDED", Message: fmt.Sprintf("the assertions take more than %s", maxPlayTime), Fix: "remove some of them"}
+		return &authz.Error{Reason: apierr.DeadlineExceeded, Message: fmt.Sprintf("the assertions take more than %s", maxPlayTime), Fix: "remove some of them"}
 	}
-	return &authz.Error{Code: authz.Internal, Reason: "INTERNAL", Message: err.Error(), Err: err} // the caller owns the server
+	return &authz.Error{Reason: apierr.Internal, Message: err.Error(), Err: err} // the caller owns the server
 }
 
 // load checks a validation file and, if its schema is valid, replaces the default tenant.
@@ -158,7 +159,7 @@ func (p *Playground) replace(ctx context.Context, schema string, r *validationfi
 	ctx = context.WithoutCancel(ctx) // a client that is gone must not leave an empty tenant
 	by := guard.Caller(ctx)
 	err := p.service.DeleteTenant(ctx, by, authz.DefaultTenant)
-	if e := (*authz.Error)(nil); err != nil && (!errors.As(err, &e) || e.Code != authz.NotFound) {
+	if e := (*authz.Error)(nil); err != nil && (!errors.As(err, &e) || e.Code() != apierr.CodeNotFound) {
 		return err
 	}
 	if _, err := p.service.CreateTenant(ctx, by, authz.DefaultTenant); err != nil {

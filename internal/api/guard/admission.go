@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc/metadata"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -91,13 +92,13 @@ func (c *call) findShare() (*pool, callerID) {
 
 var (
 	// ErrNoKey is the error of Clients for a caller without credentials.
-	ErrNoKey = &authz.Error{Code: authz.Unauthenticated, Reason: "NO_KEY", Message: "this server requires a key",
+	ErrNoKey = &authz.Error{Reason: apierr.NoKey, Message: "this server requires a key",
 		Fix: `send "authorization: Bearer KEY"; the pemba command reads the key from --key-file, --key or PEMBA_KEY`}
 	// ErrWrongKey is the error of Clients for an unknown key.
-	ErrWrongKey = &authz.Error{Code: authz.Unauthenticated, Reason: "WRONG_KEY", Message: "the key is not valid on this server",
+	ErrWrongKey = &authz.Error{Reason: apierr.WrongKey, Message: "the key is not valid on this server",
 		Fix: `use a key from the server's keys file; "pemba key create" creates one`}
 
-	errRightsChanged = &authz.Error{Code: authz.Unavailable, Reason: "RIGHTS_CHANGED", Message: "what the caller may do has changed",
+	errRightsChanged = &authz.Error{Reason: apierr.RightsChanged, Message: "what the caller may do has changed",
 		Fix: "open the stream again"}
 )
 

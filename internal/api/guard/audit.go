@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
@@ -11,21 +12,20 @@ import (
 // record logs and counts a call that a limit has refused, and adds a call that the caller may not
 // make to the audit trail. It ignores other errors. A denied Check is an answer, not an error.
 func (c *call) record(ctx context.Context, e *authz.Error) {
-	if e.Code == authz.ResourceExhausted || e.Reason == reasonTooLong || e.Reason == reasonTooMany || e == errArrivalTimeout {
+	if e.Code() == apierr.CodeResourceExhausted || e.Reason == apierr.TooLong || e.Reason == apierr.TooMany || e == errArrivalTimeout {
 		c.server.overLimit.add(c.callerName(), c.method.Name, e)
 	}
-	r := audit.Refusal{Call: audit.CallOf(ctx), Method: c.method.Name, Reason: e.Reason, Message: e.Message}
+	r := audit.Refusal{Call: audit.CallOf(ctx), Method: c.method.Name, Reason: string(e.Reason), Message: e.Message}
 	switch tenant := c.client.Rights.ForeignTenant(e); {
 	case c.server.Refused == nil:
 		return
 	case tenant != "": // the caller is told that it does not exist
-		r.Tenant, r.Code, r.Reason, r.Message = tenant, "PERMISSION_DENIED", "TENANT_OUT_OF_SCOPE", "the caller may not use the tenant "+tenant
-	case e.Code == authz.Unauthenticated:
-		r.Code = "UNAUTHENTICATED"
-	case e.Code == authz.PermissionDenied:
-		r.Code = "PERMISSION_DENIED"
-	case authz.IsOverLimit(e):
-		r.Code = "RESOURCE_EXHAUSTED"
+		r.Tenant = tenant
+		r.Code = apierr.CodePermissionDenied.String()
+		r.Reason = string(apierr.TenantOutOfScope)
+		r.Message = "the caller may not use the tenant " + tenant
+	case e.Code() == apierr.CodeUnauthenticated, e.Code() == apierr.CodePermissionDenied, authz.IsOverLimit(e):
+		r.Code = e.Code().String()
 	default:
 		return
 	}

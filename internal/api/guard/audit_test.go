@@ -19,7 +19,7 @@ import (
 func TestAudit_RecordsRefusedCalls(t *testing.T) {
 	var got []audit.Refusal
 	s := New(Config{Clients: Keys(findKey), Refused: func(r audit.Refusal) { got = append(got, r) }})
-	denied := &authz.Error{Code: authz.PermissionDenied, Reason: "NO_RIGHT", Message: "no"}
+	denied := &authz.Error{Reason: "MISSING_SCOPE", Message: "no"}
 	self := echo("a.Self")
 	self = withAuth(AuthFrontDoor, self)
 	self.Status = func(*authz.Error) error { return status.Error(codes.NotFound, "another protocol's code") }
@@ -52,9 +52,9 @@ func TestAudit_RecordsRefusedCalls(t *testing.T) {
 	}
 	want := []audit.Refusal{
 		{Method: "a.Plain/Do", Code: "UNAUTHENTICATED", Reason: "WRONG_KEY", Message: ErrWrongKey.Message},
-		{Method: "a.Self/Do", Code: "PERMISSION_DENIED", Reason: "NO_RIGHT", Message: "no", Call: audit.Call{Caller: "user:ann", Tenant: "_iam", Event: []byte("e")}},
+		{Method: "a.Self/Do", Code: "PERMISSION_DENIED", Reason: "MISSING_SCOPE", Message: "no", Call: audit.Call{Caller: "user:ann", Tenant: "_iam", Event: []byte("e")}},
 		{Method: "/keyed", Code: "UNAUTHENTICATED", Reason: "NO_KEY", Message: ErrNoKey.Message},
-		{Method: "/self", Code: "PERMISSION_DENIED", Reason: "NO_RIGHT", Message: "no"},
+		{Method: "/self", Code: "PERMISSION_DENIED", Reason: "MISSING_SCOPE", Message: "no"},
 		{Method: "/json/", Code: "UNAUTHENTICATED", Reason: "NO_KEY", Message: ErrNoKey.Message},
 	}
 	for i := range want {

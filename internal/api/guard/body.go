@@ -7,17 +7,18 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // tooLarge is the error for a request of n bytes to a service or handler that takes at most most.
 func tooLarge(n, limit int) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: reasonTooLong,
+	return &authz.Error{Reason: apierr.TooLong,
 		Message: fmt.Sprintf("the request has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", limit)}
 }
 
 func bodyTooLong(e *http.MaxBytesError) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: reasonTooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", e.Limit)}
+	return &authz.Error{Reason: apierr.TooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", e.Limit)}
 }
 
 // maxObjects bounds the objects in one request: 20 for each of 10,000 tuples. Otherwise, a request of
@@ -31,10 +32,8 @@ func maxObjectsIn(maxBytes int) int {
 	return min(maxObjects, maxBytes/size)
 }
 
-const reasonTooMany = "TOO_MANY"
-
 func tooManyObjects(limit int) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: reasonTooMany,
+	return &authz.Error{Reason: apierr.TooMany,
 		Message: fmt.Sprintf("the request has more than %d objects", limit), Fix: "split it"}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -20,7 +21,7 @@ func BufferResponse(ctx context.Context, n int, fix string) *authz.Error {
 	bytes := c.pool.responseBytes
 	limit := min(maxBufferedResponse, bytes.max/4)
 	if c.responseBytes+int64(n) > limit {
-		return &authz.Error{Code: authz.Invalid, Reason: "RESPONSE_TOO_LARGE", Message: fmt.Sprintf("the response has more than %d bytes", limit), Fix: fix}
+		return &authz.Error{Reason: apierr.ResponseTooLarge, Message: fmt.Sprintf("the response has more than %d bytes", limit), Fix: fix}
 	}
 	// Leave room for the messages that fill the buffers, or these would wait for each other.
 	if err := bytes.acquire(c.id, int64(n)+limit); err != nil {

@@ -165,7 +165,7 @@ func (c *call) end(ctx context.Context, code codes.Code, err *authz.Error) {
 	c.release()
 	if err != nil {
 		c.record(ctx, err)
-		c.span.Failed(err.Reason)
+		c.span.Failed(string(err.Reason))
 	} else if code != codes.OK {
 		c.span.Failed(code.String())
 	}

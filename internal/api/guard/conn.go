@@ -14,6 +14,7 @@ import (
 
 	"google.golang.org/grpc/peer"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -136,7 +137,7 @@ type connTable struct {
 	isSweeping bool               // guarded by mu; a timer will call sweep
 }
 
-var connections = resource{"connections", "TOO_MANY_CONNECTIONS", "connections"}
+var connections = resource{"connections", apierr.TooManyConnections, "connections"}
 
 func newConnTable(limit int, refusals *refusalLog) *connTable {
 	anonymous := max(limit/4, 2)
@@ -153,7 +154,7 @@ func (t *connTable) add(raw net.Conn) *conn {
 	if victim := t.insert(c); victim != nil {
 		victim.raw.Close()
 		t.remove(victim)
-		t.refusals.add(victim.address, "", &authz.Error{Code: authz.ResourceExhausted, Reason: connections.reason,
+		t.refusals.add(victim.address, "", &authz.Error{Reason: connections.reason,
 			Message: fmt.Sprintf("closed the oldest connection without credentials; this node's limit is %d, and half of that for one address", t.maxAnonymous)})
 	}
 	return c

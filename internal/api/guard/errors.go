@@ -18,57 +18,52 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 	"google.golang.org/protobuf/types/known/durationpb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 type errorRow struct {
-	domain authz.Code
-	grpc   codes.Code
-	http   int
-	retry  time.Duration // 0 = the same request will not succeed later
+	code  apierr.Code
+	http  int
+	retry time.Duration // 0 = the same request will not succeed later
 }
 
 // errorTable is the default translation of domain errors. HTTP statuses are those of google.rpc.Code.
 // Metrics count a response that has only an HTTP status by the first row with that status.
 var errorTable = []errorRow{
-	{authz.Invalid, codes.InvalidArgument, http.StatusBadRequest, 0},
-	{authz.FailedPrecondition, codes.FailedPrecondition, http.StatusBadRequest, 0},
-	{authz.OutOfRange, codes.OutOfRange, http.StatusBadRequest, 0},
-	{authz.Unauthenticated, codes.Unauthenticated, http.StatusUnauthorized, 0},
-	{authz.PermissionDenied, codes.PermissionDenied, http.StatusForbidden, 0},
-	{authz.NotFound, codes.NotFound, http.StatusNotFound, 0},
-	{authz.AlreadyExists, codes.AlreadyExists, http.StatusConflict, 0},
-	{authz.Aborted, codes.Aborted, http.StatusConflict, 100 * time.Millisecond},
-	{authz.ResourceExhausted, codes.ResourceExhausted, http.StatusTooManyRequests, 100 * time.Millisecond},
-	{authz.Canceled, codes.Canceled, 499, 0}, // nginx's "client closed request"
-	{authz.Internal, codes.Internal, http.StatusInternalServerError, 0},
-	{authz.UnknownOutcome, codes.Unknown, http.StatusInternalServerError, 0}, // clients repeat UNAVAILABLE automatically
-	{authz.Unavailable, codes.Unavailable, http.StatusServiceUnavailable, time.Second},
-	{authz.DeadlineExceeded, codes.DeadlineExceeded, http.StatusGatewayTimeout, 0},
+	{apierr.CodeInvalidArgument, http.StatusBadRequest, 0},
+	{apierr.CodeFailedPrecondition, http.StatusBadRequest, 0},
+	{apierr.CodeOutOfRange, http.StatusBadRequest, 0},
+	{apierr.CodeUnauthenticated, http.StatusUnauthorized, 0},
+	{apierr.CodePermissionDenied, http.StatusForbidden, 0},
+	{apierr.CodeNotFound, http.StatusNotFound, 0},
+	{apierr.CodeAlreadyExists, http.StatusConflict, 0},
+	{apierr.CodeAborted, http.StatusConflict, 100 * time.Millisecond},
+	{apierr.CodeResourceExhausted, http.StatusTooManyRequests, 100 * time.Millisecond},
+	{apierr.CodeCanceled, 499, 0}, // nginx's "client closed request"
+	{apierr.CodeInternal, http.StatusInternalServerError, 0},
+	{apierr.CodeUnknownOutcome, http.StatusInternalServerError, 0}, // clients repeat UNAVAILABLE automatically
+	{apierr.CodeUnavailable, http.StatusServiceUnavailable, time.Second},
+	{apierr.CodeDeadlineExceeded, http.StatusGatewayTimeout, 0},
 }
 
-func rowOf(code authz.Code) errorRow {
+func rowOf(code apierr.Code) errorRow {
 	for _, row := range errorTable {
-		if row.domain == code {
+		if row.code == code {
 			return row
 		}
 	}
-	return rowOf(authz.Internal)
+	return rowOf(apierr.CodeInternal)
 }
 
-// GRPCCode returns the gRPC code of a domain code; 0 is OK.
-func GRPCCode(code authz.Code) codes.Code {
-	if code == 0 {
-		return codes.OK
-	}
-	return rowOf(code).grpc
-}
+// GRPCCode converts a code to the gRPC code with the same number.
+func GRPCCode(code apierr.Code) codes.Code { return codes.Code(code) }
 
 // RetryDelay returns when a client may repeat a request, 0 = that does not help. A negative
 // Error.Retry overrides the default of its code with 0.
-func RetryDelay(e *authz.Error) time.Duration { return max(cmp.Or(e.Retry, rowOf(e.Code).retry), 0) }
+func RetryDelay(e *authz.Error) time.Duration { return max(cmp.Or(e.Retry, rowOf(e.Code()).retry), 0) }
 
-var errCanceled = &authz.Error{Code: authz.Canceled, Reason: "CANCELED", Message: "the client canceled the request"}
+var errCanceled = &authz.Error{Reason: apierr.Canceled, Message: "the client canceled the request"}
 
 func findDomainError(err error) *authz.Error {
 	e, _ := errors.AsType[*authz.Error](err)
@@ -78,15 +73,15 @@ func findDomainError(err error) *authz.Error {
 // DomainError returns err as clients may see it. Internal and unknown errors lose their text.
 func DomainError(err error) *authz.Error {
 	switch e := findDomainError(err); {
-	case e != nil && rowOf(e.Code).domain != authz.Internal:
+	case e != nil && e.Code() != apierr.CodeInternal:
 		return e
 	case e != nil:
 	case errors.Is(err, context.DeadlineExceeded):
-		return &authz.Error{Code: authz.DeadlineExceeded, Reason: "DEADLINE_EXCEEDED", Message: "the deadline passed"}
+		return &authz.Error{Reason: apierr.DeadlineExceeded, Message: "the deadline passed"}
 	case errors.Is(err, context.Canceled):
 		return errCanceled
 	}
-	return &authz.Error{Code: authz.Internal, Reason: "INTERNAL", Message: "internal error; see the server's log for details", Err: err}
+	return &authz.Error{Reason: apierr.Internal, Message: "internal error; see the server's log for details", Err: err}
 }
 
 // PanicError returns the error of a handler that has panicked with p. Its cause has the stack.
@@ -104,7 +99,7 @@ func RootCause(err error) error {
 
 // LogInternal logs err with attrs if DomainError hides its text.
 func LogInternal(log *slog.Logger, err error, attrs ...any) {
-	if DomainError(err).Code == authz.Internal {
+	if DomainError(err).Code() == apierr.CodeInternal {
 		log.Error("request failed", append(attrs, "error", err, "cause", RootCause(err))...)
 	}
 }
@@ -115,7 +110,13 @@ const Domain = "pemba.v1"
 // NewStatus returns the gRPC status of an error of DomainError. Its details are the given ones,
 // ErrorInfo, and BadRequest and RetryInfo where they apply.
 func NewStatus(e *authz.Error, domain string, details ...protoadapt.MessageV1) *status.Status {
-	info := &errdetails.ErrorInfo{Reason: e.Reason, Domain: domain, Metadata: map[string]string{}}
+	return NewForeignStatus(e, GRPCCode(e.Code()), string(e.Reason), domain, details...)
+}
+
+// NewForeignStatus returns a status with the same message and details as NewStatus, but with the
+// code and the reason that another product's protocol prescribes for e.
+func NewForeignStatus(e *authz.Error, code codes.Code, reason, domain string, details ...protoadapt.MessageV1) *status.Status {
+	info := &errdetails.ErrorInfo{Reason: reason, Domain: domain, Metadata: map[string]string{}}
 	maps.Copy(info.Metadata, e.Metadata)
 	for key, value := range map[string]string{"value": Truncate(e.Value, MaxQuoted), "fix": e.Fix} {
 		if value != "" {
@@ -130,7 +131,7 @@ func NewStatus(e *authz.Error, domain string, details ...protoadapt.MessageV1) *
 	if retry := RetryDelay(e); retry > 0 {
 		details = append(details, &errdetails.RetryInfo{RetryDelay: durationpb.New(retry)})
 	}
-	st := status.New(rowOf(e.Code).grpc, e.Error())
+	st := status.New(code, e.Error())
 	if detailed, err := st.WithDetails(details...); err == nil {
 		return detailed
 	}

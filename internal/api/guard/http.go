@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/system"
 )
@@ -146,7 +147,7 @@ func headersOf(r *http.Request) metadata.MD {
 // could make its own name resolve to loopback (DNS rebinding).
 func (s *Server) checkOrigin(r *http.Request) error {
 	if err := s.origins.Check(r); err != nil {
-		return &authz.Error{Code: authz.PermissionDenied, Reason: "FOREIGN_ORIGIN", Message: "the request comes from a web page of another origin",
+		return &authz.Error{Reason: apierr.ForeignOrigin, Message: "the request comes from a web page of another origin",
 			Fix: "send it from a program or from a page of this server, or start the server with --allow-origin; behind a proxy, set --public-url", Err: err}
 	}
 	if s.Clients != nil {
@@ -159,7 +160,7 @@ func (s *Server) checkOrigin(r *http.Request) error {
 	if p, ok := peer.FromContext(r.Context()); !ok || host == "" || system.IsLoopback(host) || !isLoopback(p.LocalAddr) {
 		return nil
 	}
-	return &authz.Error{Code: authz.PermissionDenied, Reason: "FOREIGN_HOST", Message: "the Host header does not name this machine",
+	return &authz.Error{Reason: apierr.ForeignHost, Message: "the Host header does not name this machine",
 		Fix: "without keys, a loopback address answers only as localhost or by its IP address; start the server with --public-url or --keys-file to use other names"}
 }
 
@@ -190,13 +191,13 @@ func SetError(w http.ResponseWriter, err *authz.Error) {
 // code returns the gRPC code of the error, or else of the status.
 func (w *response) code() codes.Code {
 	if w.err != nil {
-		return GRPCCode(w.err.Code)
+		return GRPCCode(w.err.Code())
 	}
 	return codeOf(w.status)
 }
 
 func (w *response) WriteHeader(status int) {
-	if w.err != nil && w.err.Reason == reasonWrongMethod { // the Connect protocol has no code for it
+	if w.err != nil && w.err.Reason == apierr.WrongMethod { // the Connect protocol has no code for it
 		status = http.StatusMethodNotAllowed
 	}
 	if status == http.StatusTooManyRequests && w.Header().Get("Retry-After") == "" {

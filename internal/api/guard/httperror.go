@@ -6,13 +6,14 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // HTTPStatus returns the HTTP status of a gRPC code.
 func HTTPStatus(code codes.Code) int {
 	for _, row := range errorTable {
-		if row.grpc == code {
+		if GRPCCode(row.code) == code {
 			return row.http
 		}
 	}
@@ -26,7 +27,7 @@ func HTTPStatus(code codes.Code) int {
 func codeOf(status int) codes.Code {
 	for _, row := range errorTable {
 		if row.http == status {
-			return row.grpc
+			return GRPCCode(row.code)
 		}
 	}
 	switch {
@@ -38,21 +39,15 @@ func codeOf(status int) codes.Code {
 	return codes.Internal
 }
 
-// Reasons of refusals for which HTTP has a status of its own.
-const (
-	reasonTooLong     = "TOO_LONG"
-	reasonWrongMethod = "WRONG_METHOD"
-)
-
 // statusOf returns the HTTP status of an error.
 func statusOf(e *authz.Error) int {
 	switch e.Reason {
-	case reasonTooLong:
+	case apierr.TooLong, apierr.MessageTooLarge:
 		return http.StatusRequestEntityTooLarge
-	case reasonWrongMethod:
+	case apierr.WrongMethod:
 		return http.StatusMethodNotAllowed
 	}
-	return rowOf(e.Code).http
+	return rowOf(e.Code()).http
 }
 
 // WriteHeader writes the status of an error, for a body with JSON.
@@ -70,10 +65,10 @@ func WriteError(w http.ResponseWriter, e *authz.Error) {
 	SetError(w, e)
 	WriteHeader(w, e)
 	_ = json.NewEncoder(w).Encode(struct { // fails only if the client is gone
-		Reason  string `json:"reason"`
-		Message string `json:"message"`
-		Field   string `json:"field,omitempty"`
-		Fix     string `json:"fix,omitempty"`
+		Reason  apierr.Reason `json:"reason"`
+		Message string        `json:"message"`
+		Field   string        `json:"field,omitempty"`
+		Fix     string        `json:"fix,omitempty"`
 	}{e.Reason, e.Message, e.Field, e.Fix})
 }
 
@@ -83,6 +78,6 @@ var unknownPath = Handler{Pattern: "/", Rule: PublicRoute, Handler: http.Handler
 })}
 
 func unknownPathError(r *http.Request) *authz.Error {
-	return &authz.Error{Code: authz.NotFound, Reason: "UNKNOWN_PATH", Message: "this server has nothing at this path for " + r.Method,
+	return &authz.Error{Reason: apierr.UnknownPath, Message: "this server has nothing at this path for " + r.Method,
 		Fix: "check path and method; some methods are available only over gRPC"}
 }

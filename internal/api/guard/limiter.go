@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -30,7 +31,7 @@ type limiter struct {
 // A resource names what a limiter divides.
 type resource struct {
 	name   string // in metrics
-	reason string // of refusals
+	reason apierr.Reason
 	unit   string // in their messages
 }
 
@@ -190,7 +191,7 @@ func (l *limiter) enqueue(id callerID, n, maxQueued int64) (*waiter, error) {
 
 func (l *limiter) refusalLocked(id callerID) *authz.Error {
 	own := l.usedBy[id]
-	return &authz.Error{Code: authz.ResourceExhausted, Reason: l.reason,
+	return &authz.Error{Reason: l.reason,
 		Message: fmt.Sprintf("the caller has %d %s, and its share is %d of this node's limit of %d for %s",
 			own, l.unit, l.shareLocked(id, own), l.max, l.pool),
 		Fix: "try again later, with fewer at a time", Metadata: map[string]string{"limit": l.name, "pool": l.pool}}

@@ -1,5 +1,7 @@
 package guard
 
+import "github.com/pemba-authz/pemba/internal/apierr"
+
 // A pool has the resources of one class of callers, who cannot use those of another.
 type pool struct {
 	name                      string
@@ -43,12 +45,12 @@ func newPools(c Config) pools {
 func newPool(name string, c Config, share int64) *pool {
 	return &pool{
 		name:          name,
-		requests:      newLimiter(resource{"requests", "TOO_MANY_REQUESTS", "open requests"}, name, c.MaxRequests, share),
-		reads:         newLimiter(resource{LimitReads, "TOO_MANY_READS", "open reads and lists"}, name, c.MaxReads, share),
-		streams:       newLimiter(resource{LimitStreams, "TOO_MANY_STREAMS", "open watches, imports and other long streams"}, name, c.MaxStreams, share),
-		questionBytes: newLimiter(resource{"question_bytes", "TOO_MANY_BYTES", "bytes in open questions"}, name, c.MaxBytes, share),
-		writeBytes:    newLimiter(resource{"write_bytes", "TOO_MANY_BYTES", "bytes in open writes"}, name, c.MaxBytes, share),
-		responseBytes: newLimiter(resource{"response_bytes", "TOO_MANY_BYTES", "bytes in unread responses"}, name, c.MaxBytes, share),
+		requests:      newLimiter(resource{"requests", apierr.TooManyRequests, "open requests"}, name, c.MaxRequests, share),
+		reads:         newLimiter(resource{LimitReads, apierr.TooManyReads, "open reads and lists"}, name, c.MaxReads, share),
+		streams:       newLimiter(resource{LimitStreams, apierr.TooManyStreams, "open watches, imports and other long streams"}, name, c.MaxStreams, share),
+		questionBytes: newLimiter(resource{"question_bytes", apierr.TooManyBytes, "bytes in open questions"}, name, c.MaxBytes, share),
+		writeBytes:    newLimiter(resource{"write_bytes", apierr.TooManyBytes, "bytes in open writes"}, name, c.MaxBytes, share),
+		responseBytes: newLimiter(resource{"response_bytes", apierr.TooManyBytes, "bytes in unread responses"}, name, c.MaxBytes, share),
 	}
 }
 

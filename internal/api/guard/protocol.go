@@ -13,14 +13,15 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
 // A proxy with one backend for the port sends some requests on the wrong protocol.
 var (
-	errGRPCOverHTTP1 = &authz.Error{Code: authz.Invalid, Reason: "WRONG_PROTOCOL", Message: "this gRPC request arrived over HTTP/1",
+	errGRPCOverHTTP1 = &authz.Error{Reason: apierr.WrongProtocol, Message: "this gRPC request arrived over HTTP/1",
 		Fix: `give the proxy a backend for gRPC that uses only HTTP/2 (nginx: grpc_pass; HAProxy: "alpn h2" or "proto h2" on the server line)`}
-	errHTTPOverHTTP2 = &authz.Error{Code: authz.Invalid, Reason: "WRONG_PROTOCOL", Message: "this request arrived over HTTP/2, which is only for gRPC",
+	errHTTPOverHTTP2 = &authz.Error{Reason: apierr.WrongProtocol, Message: "this request arrived over HTTP/2, which is only for gRPC",
 		Fix: `use HTTP/1.1; give a proxy a second backend for it (nginx: proxy_pass; HAProxy: "alpn http/1.1" and no "proto h2" on the server line)`}
 )
 
@@ -45,8 +46,8 @@ func (p *port) refuseGRPC(next http.Handler) http.Handler {
 			return
 		}
 		h.Set("Content-Type", "application/grpc")
-		h.Set("Grpc-Status", strconv.Itoa(int(GRPCCode(e.Code))))
-		h.Set("Grpc-Message", e.Reason+": "+e.Message+": "+e.Fix)
+		h.Set("Grpc-Status", strconv.Itoa(int(GRPCCode(e.Code()))))
+		h.Set("Grpc-Message", string(e.Reason)+": "+e.Message+": "+e.Fix)
 	})
 }
 

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/proto/codec"
 )
@@ -31,7 +32,7 @@ type transportStream interface {
 	WriteStatus(*status.Status) error
 }
 
-var errArrivalTimeout = &authz.Error{Code: authz.DeadlineExceeded, Reason: "DEADLINE_EXCEEDED", Message: "the request did not arrive in time",
+var errArrivalTimeout = &authz.Error{Reason: apierr.DeadlineExceeded, Message: "the request did not arrive in time",
 	Fix: "send the whole request without pauses"}
 
 // receiveOnly reads the request of a method that takes one. Its bytes count until the handler returns.
@@ -125,7 +126,9 @@ func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 	switch m := c.method; {
 	case size > c.server.MaxRequestBytes && !m.IsRoute:
 		e := tooLarge(size, m.MaxRequestBytes)
-		e.Code, e.Retry = authz.ResourceExhausted, -1 // the code that clients expect of any gRPC server
+		// This reason has the status code that clients expect of any gRPC server.
+		e.Reason = apierr.MessageTooLarge
+		e.Retry = -1
 		return 0, e
 	case size > m.MaxRequestBytes:
 		return 0, tooLarge(size, m.MaxRequestBytes)
@@ -169,7 +172,7 @@ func (c *call) decode(data mem.BufferSlice, into any) error {
 	}
 	err := codec.Codec{RefuseUnknown: true}.Unmarshal(data, into)
 	if unknown, ok := err.(*codec.UnknownFieldError); ok {
-		return &authz.Error{Code: authz.Invalid, Reason: "UNKNOWN_FIELD", Message: unknown.Error(), Fix: "omit the field, or upgrade the server"}
+		return &authz.Error{Reason: apierr.UnknownField, Message: unknown.Error(), Fix: "omit the field, or upgrade the server"}
 	}
 	if err != nil {
 		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err) // as gRPC specifies
@@ -227,6 +230,6 @@ func gunzip(data mem.BufferSlice, size int) ([]byte, error) {
 }
 
 func malformed(why string) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: "the request cannot be read: " + why,
+	return &authz.Error{Reason: apierr.MalformedRequest, Message: "the request cannot be read: " + why,
 		Fix: "compare the request with the API reference"}
 }

@@ -17,6 +17,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // A request that never ends must not hold memory. Anonymous callers can send as many as they like.
@@ -61,7 +63,7 @@ func TestReceive_Gzip(t *testing.T) {
 			t.Errorf("%d bytes: got %v, want %v", size, err, want)
 		}
 	}
-	if got := s.Refusals()[reasonTooLong]; got != 1 {
+	if got := s.Refusals()[apierr.TooLong]; got != 1 {
 		t.Errorf("%d refusals are counted, want 1", got)
 	}
 }

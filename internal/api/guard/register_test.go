@@ -20,7 +20,7 @@ import (
 )
 
 // reasonStatus is a front door's Status.
-func reasonStatus(e *authz.Error) error { return status.Error(GRPCCode(e.Code), e.Reason) }
+func reasonStatus(e *authz.Error) error { return status.Error(GRPCCode(e.Code()), string(e.Reason)) }
 
 // withAuth returns s with other credentials for all methods.
 func withAuth(auth Auth, s Service) Service {

@@ -369,7 +369,7 @@ func TestHTTP_PanicInTheMiddleBreaksTheAnswer(t *testing.T) {
 func TestHTTP_FrontDoorWritesRefusals(t *testing.T) {
 	withAndWithoutTLS(t, Config{Clients: Keys(findKey)}, func(s *Server) {
 		s.Handle(Handler{Pattern: "/own", Rule: writeRule, Handler: http.NotFoundHandler(), Refuse: func(w http.ResponseWriter, e *authz.Error) {
-			http.Error(w, e.Reason, http.StatusTeapot)
+			http.Error(w, string(e.Reason), http.StatusTeapot)
 		}})
 	}, func(t *testing.T, s *fixture) {
 		r, err := s.http.Get(s.url + "/own")

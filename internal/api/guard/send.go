@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/proto/codec"
 )
@@ -73,7 +74,7 @@ func (c *call) acquireResponse(size int) (held int64, err error) {
 	case c.method.IsStream: // a response that waits is in memory, too
 		err = bytes.await(c, c.id, held, bytes.max/2, c.method.maxStall)
 		if e := (*authz.Error)(nil); errors.As(err, &e) && e.Reason == bytes.reason {
-			e.Reason, e.Fix = reasonSlowReader, "read faster or request less"
+			e.Reason, e.Fix = apierr.SlowReader, "read faster or request less"
 		}
 	case c.method.Kind == KindWrite: // the change has happened
 		bytes.force(c.id, held)

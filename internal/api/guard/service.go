@@ -157,7 +157,7 @@ func (c *call) endRPC(ctx context.Context, err error) error {
 	if c.http != nil {
 		c.http.retry.Store(int64(e.Retry))
 	}
-	c.end(ctx, GRPCCode(e.Code), e)
+	c.end(ctx, GRPCCode(e.Code()), e)
 	if isOwnStatus {
 		return err
 	}

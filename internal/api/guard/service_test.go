@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/emptypb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/telemetry"
 )
@@ -34,7 +35,7 @@ func TestService_HidesAndLogsInternalErrors(t *testing.T) {
 		func(context.Context) error { panic("secret detail") },
 		func(context.Context) error { return errors.New("secret detail") },
 		func(context.Context) error {
-			return &authz.Error{Code: authz.Internal, Message: "secret", Err: errors.New("secret detail")}
+			return &authz.Error{Reason: "INTERNAL", Message: "secret", Err: errors.New("secret detail")}
 		},
 	} {
 		var log bytes.Buffer
@@ -91,7 +92,7 @@ func TestService_StartsNoTimerUnlessTheHandlerWaits(t *testing.T) {
 
 func TestErrorTable_CoversEveryCode(t *testing.T) {
 	seen := map[codes.Code]bool{codes.OK: true}
-	for code := authz.Invalid; code <= authz.Aborted; code++ {
+	for code := apierr.CodeInvalidArgument; code <= apierr.CodeAborted; code++ {
 		if seen[GRPCCode(code)] {
 			t.Errorf("code %d has no gRPC code of its own", code)
 		}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -96,9 +97,7 @@ func (s *serverStream) releaseAnswered() {
 	s.hasLarge.Store(len(s.large) > 0)
 }
 
-const reasonSlowReader = "SLOW_READER"
-
-var errShuttingDown = &authz.Error{Code: authz.Unavailable, Reason: "SHUTTING_DOWN", Message: "this node is shutting down", Fix: "try another node"}
+var errShuttingDown = &authz.Error{Reason: apierr.ShuttingDown, Message: "this node is shutting down", Fix: "try another node"}
 
 // startWatchdog aborts a stream when its client stops reading, its credentials change, or the server
 // shuts down. It uses no goroutine between two looks.
@@ -128,7 +127,7 @@ func (c *call) startWatchdog() (stop func()) {
 		if send := c.sends.Load(); send%2 == 0 || send != lastSend {
 			lastSend, stalled = send, 0
 		} else if stalled += interval; stalled >= m.maxStall {
-			c.abort(&authz.Error{Code: authz.ResourceExhausted, Reason: reasonSlowReader,
+			c.abort(&authz.Error{Reason: apierr.SlowReader,
 				Message: fmt.Sprintf("the client received nothing for %v", m.maxStall), Fix: "read faster or request less"})
 		}
 		if timer != nil {
@@ -153,8 +152,8 @@ const abortGrace = 50 * time.Millisecond
 
 // abort ends a call with err, regardless of what its handler returns.
 func (c *call) abort(err *authz.Error) {
-	if c.method.isUpload && err.Code == authz.Unavailable { // which would say that nothing was written
-		err = &authz.Error{Code: authz.UnknownOutcome, Reason: "UNKNOWN_OUTCOME", Message: "the outcome of the write is unknown, because " + err.Message}
+	if c.method.isUpload && err.Code() == apierr.CodeUnavailable { // which would say that nothing was written
+		err = &authz.Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown, because " + err.Message}
 	}
 	if !c.aborted.CompareAndSwap(nil, err) {
 		return
@@ -182,7 +181,7 @@ func SetResumeToken(ctx context.Context, token string) { callOf(ctx).resumeToken
 
 func (c *call) withResumeToken(err *authz.Error) *authz.Error {
 	token := c.resumeToken.Load()
-	if token == nil || err.Code != authz.ResourceExhausted && err.Code != authz.Unavailable {
+	if token == nil || err.Code() != apierr.CodeResourceExhausted && err.Code() != apierr.CodeUnavailable {
 		return err
 	}
 	e := *err

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -88,7 +89,7 @@ func (s *Server) Transcode(t Transcoding) {
 	}
 }
 
-var errQuery = &authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: "this path takes no query parameters", Fix: "send all fields in the body"}
+var errQuery = &authz.Error{Reason: apierr.MalformedRequest, Message: "this path takes no query parameters", Fix: "send all fields in the body"}
 
 // strictJSON rejects unknown fields, since a misspelled one would be ignored, and writes fields
 // with default values, which scripts look for.
@@ -254,9 +255,9 @@ func (t *translation) refusal(r *http.Request) error {
 	case http.StatusNotFound:
 		return unknownPathError(r)
 	case http.StatusHTTPVersionNotSupported:
-		return &authz.Error{Code: authz.Invalid, Reason: "GRPC_ONLY", Message: "clients of this method send a stream, which is possible only over gRPC", Fix: "use a gRPC client"}
+		return &authz.Error{Reason: apierr.GRPCOnly, Message: "clients of this method send a stream, which is possible only over gRPC", Fix: "use a gRPC client"}
 	case http.StatusMethodNotAllowed:
-		return &authz.Error{Code: authz.Invalid, Reason: reasonWrongMethod, Message: "this path does not support the HTTP method " + r.Method, Fix: "use " + t.Header().Get("Allow")}
+		return &authz.Error{Reason: apierr.WrongMethod, Message: "this path does not support the HTTP method " + r.Method, Fix: "use " + t.Header().Get("Allow")}
 	}
 	e := malformed(t.errorText())
 	e.Err = t.err

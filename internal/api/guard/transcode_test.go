@@ -189,7 +189,7 @@ func TestTranscode_AnswersPlainJSONLikeOthers(t *testing.T) {
 			if err := grpc.SetHeader(ctx, metadata.Pairs("x-answer", host+"!")); err != nil || host == "why" {
 				return err
 			}
-			return &authz.Error{Code: authz.NotFound, Reason: "NONE", Message: "there is none"}
+			return &authz.Error{Reason: "UNKNOWN_TENANT", Message: "there is none"}
 		}))
 		s.Transcode(toMethod)
 	}, func(t *testing.T, s *fixture) {

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -84,7 +85,7 @@ func noIdentity() error {
 
 // missing says that a required field is absent.
 func missing(field, fix string) error {
-	return &authz.Error{Code: authz.Invalid, Reason: "MISSING_FIELD", Field: field, Message: field + " is missing", Fix: fix}
+	return &authz.Error{Reason: apierr.MissingField, Field: field, Message: field + " is missing", Fix: fix}
 }
 
 // at names one element of a repeated field.
@@ -160,5 +161,5 @@ func accessError(err error, c authz.Consistency) error {
 // aboutToken reports whether an error is about a consistency token. This includes an unreadable
 // revision, because only a token can name one.
 func aboutToken(e *authz.Error) bool {
-	return strings.HasPrefix(e.Field, "consistency") || e.Code == authz.OutOfRange && e.Field == ""
+	return strings.HasPrefix(e.Field, "consistency") || e.Code() == apierr.CodeOutOfRange && e.Field == ""
 }

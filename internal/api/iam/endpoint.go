@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
@@ -23,7 +24,7 @@ func (d *door) endpoints(public string) Mounted {
 		opened(rpc("Get", func(ctx context.Context, _ *core.Call, r *endpoint.GetApiEndpointRequest) (*endpoint.ApiEndpoint, error) {
 			id := r.GetApiEndpointId()
 			if !slices.Contains(ids, id) {
-				return nil, &authz.Error{Code: authz.NotFound, Reason: "ENDPOINT_NOT_FOUND", Field: "api_endpoint_id", Value: id,
+				return nil, &authz.Error{Reason: apierr.EndpointNotFound, Field: "api_endpoint_id", Value: id,
 					Message: "this server has no service with this ID", Fix: "list the endpoints to see the supported services"}
 			}
 			address, err := discover(ctx, public)

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/protoadapt"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
@@ -43,12 +44,12 @@ func (d *door) failed(method, requestID string, err error) error {
 // statusOf is the guard's default with the differences of the vendor's API.
 func statusOf(err error, details ...protoadapt.MessageV1) *status.Status {
 	e := *guard.DomainError(err)
-	if e.Code != authz.Invalid {
+	if e.Code() != apierr.CodeInvalidArgument {
 		e.Field = ""
 	}
 	if over := (*core.LimitError)(nil); errors.As(err, &over) {
 		details, e.Retry = append(details, quotaFailure(over)), -1 // repeating does not help
-	} else if e.Code == authz.ResourceExhausted {
+	} else if e.Code() == apierr.CodeResourceExhausted {
 		e.Retry = cmp.Or(e.Retry, time.Second)
 	}
 	return guard.NewStatus(&e, domain, details...)
@@ -72,7 +73,7 @@ func shorten(s string) string { return guard.Truncate(s, guard.MaxQuoted) }
 // invalid returns the error for an invalid field. It does not quote the value, which may be a
 // secret.
 func invalid(field, message, fix string) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: "INVALID_FIELD", Field: field, Message: field + ": " + message, Fix: fix}
+	return &authz.Error{Reason: apierr.InvalidField, Field: field, Message: field + ": " + message, Fix: fix}
 }
 
 // unimplemented returns the error of a method, or a part of one, that is not implemented.

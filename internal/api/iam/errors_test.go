@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -35,16 +36,19 @@ func detail[T any](st *status.Status) (found T) {
 }
 
 func TestErrors_HaveTheirCodes(t *testing.T) {
-	want := map[authz.Code]codes.Code{
-		authz.Invalid: codes.InvalidArgument, authz.NotFound: codes.NotFound, authz.AlreadyExists: codes.AlreadyExists,
-		authz.FailedPrecondition: codes.FailedPrecondition, authz.OutOfRange: codes.OutOfRange, authz.PermissionDenied: codes.PermissionDenied,
-		authz.Unavailable: codes.Unavailable, authz.ResourceExhausted: codes.ResourceExhausted, authz.UnknownOutcome: codes.Unknown,
-		authz.DeadlineExceeded: codes.DeadlineExceeded, authz.Canceled: codes.Canceled, authz.Internal: codes.Internal,
-		authz.Unauthenticated: codes.Unauthenticated, authz.Aborted: codes.Aborted,
+	want := map[apierr.Code]codes.Code{
+		apierr.CodeInvalidArgument: codes.InvalidArgument, apierr.CodeNotFound: codes.NotFound, apierr.CodeAlreadyExists: codes.AlreadyExists,
+		apierr.CodeFailedPrecondition: codes.FailedPrecondition, apierr.CodeOutOfRange: codes.OutOfRange, apierr.CodePermissionDenied: codes.PermissionDenied,
+		apierr.CodeUnavailable: codes.Unavailable, apierr.CodeResourceExhausted: codes.ResourceExhausted, apierr.CodeUnknownOutcome: codes.Unknown,
+		apierr.CodeDeadlineExceeded: codes.DeadlineExceeded, apierr.CodeCanceled: codes.Canceled, apierr.CodeInternal: codes.Internal,
+		apierr.CodeUnauthenticated: codes.Unauthenticated, apierr.CodeAborted: codes.Aborted,
 	}
-	for code, grpcCode := range want {
-		if st, _ := failing(fmt.Errorf("wrapped: %w", &authz.Error{Code: code, Reason: "WHY", Message: "m"})); st.Code() != grpcCode {
-			t.Errorf("%v: got %v, want %v", code, st.Code(), grpcCode)
+	for _, section := range apierr.Sections() {
+		for _, entry := range section.Entries {
+			st, _ := failing(fmt.Errorf("wrapped: %w", &authz.Error{Reason: entry.Reason, Message: "m"}))
+			if st.Code() != want[entry.Code] {
+				t.Errorf("%s: got %v, want %v", entry.Reason, st.Code(), want[entry.Code])
+			}
 		}
 	}
 	for err, code := range map[error]codes.Code{context.DeadlineExceeded: codes.DeadlineExceeded, context.Canceled: codes.Canceled} {
@@ -56,7 +60,7 @@ func TestErrors_HaveTheirCodes(t *testing.T) {
 
 func TestErrors_CarryDetails(t *testing.T) {
 	st, _ := failing(&authz.Error{
-		Code: authz.Invalid, Reason: "INVALID_FIELD", Field: "name", Value: strings.Repeat("v", 1000), Message: "no name", Fix: "set it",
+		Reason: "INVALID_FIELD", Field: "name", Value: strings.Repeat("v", 1000), Message: "no name", Fix: "set it",
 		Metadata: map[string]string{"resource": "r"},
 	})
 	if got := detail[*errdetails.RequestInfo](st).GetRequestId(); got != "request-1" {
@@ -69,7 +73,7 @@ func TestErrors_CarryDetails(t *testing.T) {
 	if v := detail[*errdetails.BadRequest](st).GetFieldViolations(); len(v) != 1 || v[0].GetField() != "name" {
 		t.Errorf("got %v", v)
 	}
-	if st, _ := failing(&authz.Error{Code: authz.Aborted, Reason: "TOO_BUSY", Message: "m"}); detail[*errdetails.RetryInfo](st) == nil {
+	if st, _ := failing(&authz.Error{Reason: "TOO_BUSY", Message: "m"}); detail[*errdetails.RetryInfo](st) == nil {
 		t.Errorf("got %v, want when to try again", st)
 	}
 }
@@ -77,7 +81,7 @@ func TestErrors_CarryDetails(t *testing.T) {
 func TestErrors_InternalOnesLeakNothing(t *testing.T) {
 	for _, err := range []error{
 		errors.New("secret detail"),
-		&authz.Error{Code: authz.Internal, Reason: "INTERNAL", Message: "internal error", Err: errors.New("secret detail")},
+		&authz.Error{Reason: "INTERNAL", Message: "internal error", Err: errors.New("secret detail")},
 	} {
 		st, log := failing(err)
 		if st.Code() != codes.Internal || strings.Contains(st.String(), "secret") {
@@ -92,7 +96,7 @@ func TestErrors_InternalOnesLeakNothing(t *testing.T) {
 func TestErrors_KeepTheirCauseForTraces(t *testing.T) {
 	d := &door{log: discard}
 	var e *authz.Error
-	if err := d.failed("/s/M", "r", &authz.Error{Code: authz.NotFound, Reason: "WHY"}); !errors.As(err, &e) || e.Reason != "WHY" {
+	if err := d.failed("/s/M", "r", &authz.Error{Reason: "RESOURCE_NOT_FOUND"}); !errors.As(err, &e) || e.Reason != "RESOURCE_NOT_FOUND" {
 		t.Errorf("got %v", err)
 	}
 }

@@ -29,11 +29,11 @@ func TestEscalation_AcrossOrganizations(t *testing.T) {
 		}
 	}
 	for _, b := range [][4]string{
-		{"viewer", "serviceAccount", there.account, "SUBJECT_NOT_FOUND"},
-		{"viewer", "userAccount", there.user, "SUBJECT_NOT_FOUND"},
-		{"viewer", "group", there.group, "SUBJECT_NOT_FOUND"},
-		{"viewer", "system", "group:organization:" + there.organization + ":users", "SUBJECT_NOT_FOUND"},
-		{"viewer", "system", "group:federation:fed2:users", "SUBJECT_NOT_FOUND"},
+		{"viewer", "serviceAccount", there.account, "UNKNOWN_SUBJECT"},
+		{"viewer", "userAccount", there.user, "UNKNOWN_SUBJECT"},
+		{"viewer", "group", there.group, "UNKNOWN_SUBJECT"},
+		{"viewer", "system", "group:organization:" + there.organization + ":users", "UNKNOWN_SUBJECT"},
+		{"viewer", "system", "group:federation:fed2:users", "UNKNOWN_SUBJECT"},
 		{there.role, "serviceAccount", w.robot, "ROLE_NOT_FOUND"},
 	} {
 		for _, on := range []*pb.Resource{w.folder(), w.cloud(), w.organization(), accountResource(w.robot)} {
@@ -44,7 +44,7 @@ func TestEscalation_AcrossOrganizations(t *testing.T) {
 		refused(t, err, "InvalidArgument "+b[3])
 	}
 	for _, member := range []string{there.account, there.user} {
-		refused(t, w.join(w.ctx, group, member), "InvalidArgument SUBJECT_NOT_FOUND")
+		refused(t, w.join(w.ctx, group, member), "InvalidArgument UNKNOWN_SUBJECT")
 	}
 	folder2, account2 := resource(core.FolderKind, there.folder), accountResource(there.account)
 	lacks(t, only(w.bind(w.ctx, folder2, plusBinding("admin", "serviceAccount", w.AccountID))), folders+updateOfBindings, folder2)

@@ -7,6 +7,7 @@ import (
 	"github.com/yandex-cloud/go-genproto/yandex/cloud/operation"
 	orgv1 "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
@@ -101,7 +102,7 @@ func (s groupService) memberOf(ctx context.Context, call *core.Call, id string) 
 	switch {
 	case err == nil:
 		return u.Subject(), nil
-	case errors.As(err, &e) && e.Code == authz.NotFound:
+	case errors.As(err, &e) && e.Code() == apierr.CodeNotFound:
 		return core.Subject{Type: core.ServiceAccount, ID: id}, nil
 	}
 	return core.Subject{}, err

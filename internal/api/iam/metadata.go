@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
@@ -34,7 +35,7 @@ type incoming struct {
 // unauthenticated reports whether the only error is about the caller's authentication.
 func (in *incoming) unauthenticated() bool {
 	var e *authz.Error
-	return errors.As(in.err, &e) && e.Code == authz.Unauthenticated
+	return errors.As(in.err, &e) && e.Code() == apierr.CodeUnauthenticated
 }
 
 // readMetadata reads the metadata of a request. The call has a request ID even after an error.
@@ -83,7 +84,7 @@ func bearer(values []string) (string, error) {
 	}
 	const scheme = "Bearer "
 	if len(values) > 1 || len(values[0]) <= len(scheme) || !strings.EqualFold(values[0][:len(scheme)], scheme) {
-		return "", &authz.Error{Code: authz.Unauthenticated, Reason: "INVALID_AUTHORIZATION",
+		return "", &authz.Error{Reason: apierr.InvalidAuthorization,
 			Message: "the authorization header does not contain exactly one bearer token", Fix: `send "authorization: Bearer TOKEN" with an IAM token`}
 	}
 	return values[0][len(scheme):], nil

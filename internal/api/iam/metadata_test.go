@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -57,7 +58,7 @@ func TestMetadata_Consistency(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "ANY", "any x", "at-least", "at-least ", "exactly x", "at-least a b"} {
-		if in := with("pemba-consistency", text); in.err == nil || guard.DomainError(in.err).Code != authz.Invalid {
+		if in := with("pemba-consistency", text); in.err == nil || guard.DomainError(in.err).Code() != apierr.CodeInvalidArgument {
 			t.Errorf("%q: got %+v, want an error", text, in)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
@@ -102,13 +103,13 @@ func (d *door) serveToken(w http.ResponseWriter, r *http.Request) {
 // refusedLogin returns the error of a request without a valid ID token or refresh token, for the
 // audit trail; nil = it failed for another reason. Its readers learn as much as the client.
 func refusedLogin(err error, said *oauthError) *authz.Error {
-	refused := &authz.Error{Code: authz.Unauthenticated, Message: said.Description}
+	refused := &authz.Error{Message: said.Description}
 	if grant := (*grantError)(nil); errors.As(err, &grant) {
 		refused.Reason = guard.DomainError(grant).Reason
 	} else if token := (*core.IDTokenError)(nil); errors.As(err, &token) {
-		refused.Reason = "INVALID_ID_TOKEN"
+		refused.Reason = apierr.InvalidIDToken
 	} else if code := (*core.CodeError)(nil); errors.As(err, &code) {
-		refused.Reason = "INVALID_CODE"
+		refused.Reason = apierr.InvalidCode
 	} else {
 		return nil
 	}
@@ -235,7 +236,7 @@ func (e *grantError) Unwrap() error { return e.error }
 
 func isUnauthenticated(err error) bool {
 	var e *authz.Error
-	return errors.As(err, &e) && e.Code == authz.Unauthenticated
+	return errors.As(err, &e) && e.Code() == apierr.CodeUnauthenticated
 }
 
 // unsignedText describes every error that is found before the signature of an ID token is
@@ -265,14 +266,14 @@ func tokenError(err error) *oauthError {
 	case token != nil:
 		return badRequest(invalidRequest, unsignedText)
 	}
-	switch e := guard.DomainError(err); e.Code {
-	case authz.Internal:
+	switch e := guard.DomainError(err); e.Code() {
+	case apierr.CodeInternal:
 		return &oauthError{http.StatusInternalServerError, "server_error", "see the server's log for details"}
-	case authz.Unavailable, authz.ResourceExhausted, authz.Aborted, authz.DeadlineExceeded, authz.Canceled, authz.UnknownOutcome:
+	case apierr.CodeUnavailable, apierr.CodeResourceExhausted, apierr.CodeAborted, apierr.CodeDeadlineExceeded, apierr.CodeCanceled, apierr.CodeUnknownOutcome:
 		return plain(&oauthError{http.StatusServiceUnavailable, "temporarily_unavailable", e.Error()})
 	default:
 		code := invalidRequest
-		if e.Reason == core.UnknownAudience {
+		if e.Reason == apierr.UnknownAudience {
 			code = invalidTarget
 		}
 		return plain(badRequest(code, e.Error()))

@@ -232,9 +232,9 @@ func TestRefuseToken_WritesOAuthErrors(t *testing.T) {
 		status int
 		code   string
 	}{
-		{&authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Message: "too long"}, http.StatusBadRequest, invalidRequest},
-		{&authz.Error{Code: authz.ResourceExhausted, Message: "busy"}, http.StatusServiceUnavailable, "temporarily_unavailable"},
-		{&authz.Error{Code: authz.Internal, Message: "secret"}, http.StatusInternalServerError, "server_error"},
+		{&authz.Error{Reason: "TOO_LONG", Message: "too long"}, http.StatusBadRequest, invalidRequest},
+		{&authz.Error{Reason: "TOO_MANY_SIGN_INS", Message: "busy"}, http.StatusServiceUnavailable, "temporarily_unavailable"},
+		{&authz.Error{Reason: "INTERNAL", Message: "secret"}, http.StatusInternalServerError, "server_error"},
 	} {
 		w := httptest.NewRecorder()
 		refuseToken(w, c.err)

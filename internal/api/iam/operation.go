@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
@@ -124,5 +125,5 @@ func timeOf(t *timestamppb.Timestamp) int64 {
 }
 
 func internal(what string, err error) *authz.Error {
-	return &authz.Error{Code: authz.Internal, Reason: "INTERNAL", Message: what, Err: err}
+	return &authz.Error{Reason: apierr.Internal, Message: what, Err: err}
 }

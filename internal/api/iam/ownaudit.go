@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/audit"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -75,7 +76,7 @@ func refuse(out *pb.AuditEvent, r *audit.Record) {
 	if out.Authentication == nil {
 		out.Authentication = &pb.AuditAuthentication{}
 	}
-	isKnown := r.Code == "PERMISSION_DENIED"
+	isKnown := r.Code == apierr.CodePermissionDenied.String()
 	out.Authentication.Authenticated, out.Authorization = proto.Bool(isKnown), nil
 	if isKnown {
 		code, out.Authorization = codes.PermissionDenied, &pb.AuditAuthorization{Authorized: proto.Bool(false)}

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	core "github.com/pemba-authz/pemba/internal/iam"
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -26,7 +27,7 @@ func (d *door) setupService() Mounted {
 // Initialize creates the first organization with everything that it needs.
 func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (*pb.InitializeResponse, error) {
 	if s.door.iam == nil {
-		return nil, &authz.Error{Code: authz.FailedPrecondition, Reason: "NO_MASTER_KEY", Message: "this node does not serve the IAM because it has no master key",
+		return nil, &authz.Error{Reason: apierr.NoMasterKey, Message: "this node does not serve the IAM because it has no master key",
 			Fix: `create one with "pemba iam master-key" and start every node with --iam-master-key-file`}
 	}
 	f, err := s.door.iam.Initialize(ctx, authz.Caller{Name: "setup", Address: addressOf(ctx)}, core.InitializeRequest{
@@ -45,7 +46,7 @@ func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (
 // before returns the answer to an earlier, equal request if err says that there was one.
 func before(err error) (*pb.InitializeResponse, error) {
 	var e *authz.Error
-	if !errors.As(err, &e) || e.Reason != "ALREADY_INITIALIZED" || e.Metadata["key_id"] == "" {
+	if !errors.As(err, &e) || e.Reason != apierr.AlreadyInitialized || e.Metadata["key_id"] == "" {
 		return nil, err
 	}
 	return &pb.InitializeResponse{

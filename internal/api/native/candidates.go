@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -13,7 +14,7 @@ import (
 // listCandidates answers ListObjects with through.
 func (s *permissionServer) listCandidates(r *pembav1.ListObjectsRequest, request authz.ListObjectsRequest, stream grpc.ServerStreamingServer[pembav1.ListObjectsResponse]) error {
 	if r.GetCountOnly() {
-		return &authz.Error{Code: authz.Invalid, Reason: "INVALID_FIELD", Field: "count_only",
+		return &authz.Error{Reason: apierr.InvalidField, Field: "count_only",
 			Message: "the number of candidates is not the number of objects", Fix: "omit count_only, or through"}
 	}
 	found, err := s.service.ListCandidates(stream.Context(), request, r.GetThrough())

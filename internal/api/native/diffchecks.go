@@ -28,10 +28,10 @@ func (s *schemaServer) DiffChecks(ctx context.Context, r *pembav1.DiffChecksRequ
 	for _, d := range diff.Differences {
 		m := &pembav1.DiffChecksResponse_Difference{Index: uint32(d.Index), Before: decisionOf(d.Before.Decision), After: decisionOf(d.After.Decision)}
 		if d.Before.Err != nil {
-			m.Before, m.Reason = pembav1.Decision_DECISION_UNSPECIFIED, guard.DomainError(d.Before.Err).Reason
+			m.Before, m.Reason = pembav1.Decision_DECISION_UNSPECIFIED, string(guard.DomainError(d.Before.Err).Reason)
 		}
 		if d.After.Err != nil {
-			m.After, m.Reason = pembav1.Decision_DECISION_UNSPECIFIED, guard.DomainError(d.After.Err).Reason
+			m.After, m.Reason = pembav1.Decision_DECISION_UNSPECIFIED, string(guard.DomainError(d.After.Err).Reason)
 		}
 		reply.Differences = append(reply.Differences, m)
 	}

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -32,8 +33,8 @@ func (b base) itemError(field string, err error) *pembav1.Error {
 		field += "." + protoPath(e.Field)
 	}
 	item := &pembav1.Error{
-		Code:    int32(guard.GRPCCode(e.Code)),
-		Reason:  e.Reason,
+		Code:    int32(guard.GRPCCode(e.Code())),
+		Reason:  string(e.Reason),
 		Message: e.Error(),
 		Field:   field,
 		Value:   truncate(e.Value),
@@ -50,20 +51,20 @@ func truncate(s string) string { return guard.Truncate(s, guard.MaxQuoted) }
 // invalid says that a field's value cannot be used.
 func invalid(field, value, fix string) error {
 	return &authz.Error{
-		Code: authz.Invalid, Reason: "INVALID_FIELD", Field: field, Value: value,
+		Reason: apierr.InvalidField, Field: field, Value: value,
 		Message: fmt.Sprintf("%s %q is not valid", field, truncate(value)), Fix: fix,
 	}
 }
 
 // missing says that a required field is absent.
 func missing(field, fix string) error {
-	return &authz.Error{Code: authz.Invalid, Reason: "MISSING_FIELD", Field: field, Message: field + " is missing", Fix: fix}
+	return &authz.Error{Reason: apierr.MissingField, Field: field, Message: field + " is missing", Fix: fix}
 }
 
 // tooMany says that a repeated field holds more than limit elements.
 func tooMany(field string, n, limit int) error {
 	return &authz.Error{
-		Code: authz.Invalid, Reason: "TOO_MANY", Field: field, Value: fmt.Sprint(n),
+		Reason: apierr.TooMany, Field: field, Value: fmt.Sprint(n),
 		Message: fmt.Sprintf("%s has %d elements", field, n), Fix: fmt.Sprintf("send at most %d at a time", limit),
 	}
 }
@@ -71,7 +72,7 @@ func tooMany(field string, n, limit int) error {
 // tooLong says that a text holds more than limit bytes.
 func tooLong(field string, n, limit int) error {
 	return &authz.Error{
-		Code: authz.Invalid, Reason: "TOO_LONG", Field: field, Value: fmt.Sprint(n),
+		Reason: apierr.TooLong, Field: field, Value: fmt.Sprint(n),
 		Message: fmt.Sprintf("%s has %d bytes", field, n), Fix: fmt.Sprintf("the limit is %d bytes", limit),
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 func TestStatus_CarriesTheDetails(t *testing.T) {
 	err := statusOf(&authz.Error{
-		Code: authz.Unavailable, Reason: "NO_LEADER", Field: "consistency", Value: strings.Repeat("v", 1000),
+		Reason: "NO_LEADER", Field: "consistency", Value: strings.Repeat("v", 1000),
 		Message: "no leader", Fix: "try again", Metadata: map[string]string{"node": "n1"},
 	})
 	var info *errdetails.ErrorInfo

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
@@ -77,7 +78,7 @@ func atConsistency(err error, c authz.Consistency) error {
 		return err
 	}
 	var e *authz.Error
-	if errors.As(err, &e) && e.Code == authz.OutOfRange && e.Field == "" {
+	if errors.As(err, &e) && e.Code() == apierr.CodeOutOfRange && e.Field == "" {
 		moved := *e
 		moved.Field, moved.Value = field, c.Token
 		return &moved

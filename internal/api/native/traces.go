@@ -12,7 +12,7 @@ import (
 func traceCheck(span telemetry.Span, a *authz.CheckAnswer, err error) {
 	defer span.End()
 	if err != nil {
-		span.Failed(guard.DomainError(err).Reason)
+		span.Failed(string(guard.DomainError(err).Reason))
 		return
 	}
 	span.Text("pemba.decision", decisionText(a.Decision))
@@ -24,7 +24,7 @@ func traceCheck(span telemetry.Span, a *authz.CheckAnswer, err error) {
 func traceBatch(span telemetry.Span, a *authz.BatchAnswer, err error) {
 	defer span.End()
 	if err != nil {
-		span.Failed(guard.DomainError(err).Reason)
+		span.Failed(string(guard.DomainError(err).Reason))
 		return
 	}
 	results := a.Results

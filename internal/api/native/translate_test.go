@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -67,7 +68,7 @@ func TestTuple_NamesTheInvalidField(t *testing.T) {
 			t.Errorf("%s: got %v, want a domain error", field, err)
 			continue
 		}
-		if e.Code != authz.Invalid || e.Field != field || e.Fix == "" {
+		if e.Code() != apierr.CodeInvalidArgument || e.Field != field || e.Fix == "" {
 			t.Errorf("%s: got code %v, field %q, fix %q", field, e.Code, e.Field, e.Fix)
 		}
 	}
@@ -168,7 +169,7 @@ func requireTranslation(t *testing.T, err error, tuples []tuple.Tuple) {
 	t.Helper()
 	if err != nil {
 		var e *authz.Error
-		if !errors.As(err, &e) || e.Code != authz.Invalid || e.Field == "" || e.Reason == "" || e.Fix == "" {
+		if !errors.As(err, &e) || e.Code() != apierr.CodeInvalidArgument || e.Field == "" || e.Reason == "" || e.Fix == "" {
 			t.Errorf("refused without field, reason or fix: %#v", err)
 		}
 		return

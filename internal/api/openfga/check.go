@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -59,7 +60,7 @@ func isAllowed(d authz.Decision, missing []string, err error) (bool, error) {
 	case err != nil:
 		return false, err
 	case d == authz.Conditional:
-		return false, &authz.Error{Code: authz.Invalid, Reason: "MISSING_CONTEXT", Field: "context",
+		return false, &authz.Error{Reason: apierr.MissingContext, Field: "context",
 			Message: fmt.Sprintf("a condition is missing context parameters '%v'", missing), Fix: "add them to the context of the request"}
 	}
 	return d == authz.Allowed, nil

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -33,11 +34,11 @@ func decodeContext(field string, context *structpb.Struct, isValid func(string) 
 		return nil, nil
 	}
 	if n := proto.Size(context); n > maxContextBytes {
-		return nil, &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Field: field,
+		return nil, &authz.Error{Reason: apierr.TooLong, Field: field,
 			Message: fmt.Sprintf("%s has %d bytes", field, n), Fix: fmt.Sprintf("the limit is %d", maxContextBytes)}
 	}
 	if err := checkValue(structpb.NewStructValue(context), 0, isValid); err != nil {
-		return nil, &authz.Error{Code: authz.Invalid, Reason: "INVALID_CONTEXT", Field: field, Message: field + " " + err.Error()}
+		return nil, &authz.Error{Reason: apierr.InvalidContext, Field: field, Message: field + " " + err.Error()}
 	}
 	return context.AsMap(), nil
 }

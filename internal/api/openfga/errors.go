@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -50,40 +51,41 @@ const (
 // byReason and byCode are the error table. An error that is in neither is an internalError. SDKs repeat
 // requests that end with status 429 or 5xx, so an unknown outcome must have another one.
 var (
-	byReason = map[string]number{
-		"NO_KEY":           noKey,
-		"CAVEAT_FAILED":    malformed,
-		"UNKNOWN_MODEL":    unknownModel,
-		"NO_MODEL":         noModel,
-		"NO_SCHEMA":        noModel,
-		"DEPTH_LIMIT":      tooComplex,
-		"NESTING_LIMIT":    tooComplex,
-		"READS_LIMIT":      tooComplex,
-		"NODES_LIMIT":      tooComplex,
-		"TIME_LIMIT":       tooComplex,
-		"DUPLICATE_UPDATE": duplicateTuple,
-		"TUPLE_EXISTS":     writeFailed,
-		"TUPLE_MISSING":    writeFailed,
-		"TUPLE_DIFFERS":    conflict,
-		"OTHER_TYPE":       tokenOfOtherType,
-		"START_TOO_OLD":    invalidStartTime,
-		"TOO_MANY":         overLimit,
-		"TOO_LONG":         overLimit,
-		"TOO_LARGE":        overLimit,
-		"MODEL_TOO_LARGE":  overLimit,
-		"MODELS_FULL":      overLimit,
-		"INVALID_SCHEMA":   invalidModel,
+	byReason = map[apierr.Reason]number{
+		apierr.NoKey:           noKey,
+		apierr.CaveatFailed:    malformed,
+		apierr.UnknownModel:    unknownModel,
+		apierr.NoModel:         noModel,
+		apierr.NoSchema:        noModel,
+		apierr.DepthLimit:      tooComplex,
+		apierr.NestingLimit:    tooComplex,
+		apierr.ReadsLimit:      tooComplex,
+		apierr.NodesLimit:      tooComplex,
+		apierr.TimeLimit:       tooComplex,
+		apierr.DuplicateUpdate: duplicateTuple,
+		apierr.TupleExists:     writeFailed,
+		apierr.TupleMissing:    writeFailed,
+		apierr.TupleDiffers:    conflict,
+		apierr.OtherType:       tokenOfOtherType,
+		apierr.StartTooOld:     invalidStartTime,
+		apierr.TooMany:         overLimit,
+		apierr.TooLong:         overLimit,
+		apierr.MessageTooLarge: overLimit,
+		apierr.TooLarge:        overLimit,
+		apierr.ModelTooLarge:   overLimit,
+		apierr.ModelsFull:      overLimit,
+		apierr.InvalidSchema:   invalidModel,
 	}
-	byCode = map[authz.Code]number{
-		authz.Unauthenticated:   wrongKey,
-		authz.PermissionDenied:  forbidden,
-		authz.Invalid:           malformed,
-		authz.NotFound:          unknownStore,
-		authz.Aborted:           conflict,
-		authz.UnknownOutcome:    conflict,
-		authz.ResourceExhausted: exhausted,
-		authz.Canceled:          canceled,
-		authz.DeadlineExceeded:  timeout,
+	byCode = map[apierr.Code]number{
+		apierr.CodeUnauthenticated:   wrongKey,
+		apierr.CodePermissionDenied:  forbidden,
+		apierr.CodeInvalidArgument:   malformed,
+		apierr.CodeNotFound:          unknownStore,
+		apierr.CodeAborted:           conflict,
+		apierr.CodeUnknownOutcome:    conflict,
+		apierr.CodeResourceExhausted: exhausted,
+		apierr.CodeCanceled:          canceled,
+		apierr.CodeDeadlineExceeded:  timeout,
 	}
 )
 
@@ -97,7 +99,7 @@ func numberOf(e *authz.Error) number {
 	if e.Field == "cursor" {
 		return invalidToken
 	}
-	return cmp.Or(byCode[e.Code], internalError)
+	return cmp.Or(byCode[e.Code()], internalError)
 }
 
 // withNumber returns e with a number other than that of the table, for errors that OpenFGA numbers by
@@ -144,17 +146,17 @@ const MaxErrorText = 800
 // about tuples.
 func messageOf(e *authz.Error) string {
 	switch e = guard.Shorten(e, MaxErrorText); e.Reason {
-	case "UNKNOWN_TENANT":
+	case apierr.UnknownTenant:
 		return fmt.Sprintf("there is no store %q, or the caller may not use it", guard.Truncate(e.Value, guard.MaxQuoted))
-	case "TUPLE_EXISTS":
+	case apierr.TupleExists:
 		return "cannot write a tuple which already exists: " + describeKey(e.Value)
-	case "TUPLE_MISSING":
+	case apierr.TupleMissing:
 		return "cannot delete a tuple which does not exist: " + describeKey(e.Value)
-	case "TUPLE_DIFFERS":
+	case apierr.TupleDiffers:
 		return "attempted to write a tuple which already exists with a different condition: " + describeKey(e.Value)
-	case "UNKNOWN_OUTCOME":
+	case apierr.UnknownOutcome:
 		return e.Message + ": read to find out whether it has taken effect"
-	case "NOT_IN_SCHEMA", "INVALID_FIELD":
+	case apierr.NotInSchema, apierr.InvalidField:
 		if item, _, ok := strings.Cut(e.Field, "]"); ok && !strings.HasPrefix(e.Message, item) {
 			return item + "]: " + e.Error()
 		}
@@ -185,22 +187,22 @@ func (n number) httpStatus() int { return guard.HTTPStatus(n.standardCode()) }
 // answers false then.
 func IsNegativeCycle(err error) bool {
 	e, ok := errors.AsType[*authz.Error](err)
-	return ok && e.Reason == "NEGATIVE_CYCLE"
+	return ok && e.Reason == apierr.NegativeCycle
 }
 
 func invalid(field, value, fix string) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: "INVALID_FIELD", Field: field, Value: value,
+	return &authz.Error{Reason: apierr.InvalidField, Field: field, Value: value,
 		Message: fmt.Sprintf("%s %q is not valid", field, guard.Truncate(value, guard.MaxQuoted)), Fix: fix}
 }
 
 // Missing returns the error for a required field that a request does not have.
 func Missing(field string) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: "MISSING_FIELD", Field: field, Message: field + " is required"}
+	return &authz.Error{Reason: apierr.MissingField, Field: field, Message: field + " is required"}
 }
 
 // TooMany returns the error for a list with more items than its limit.
 func TooMany(field string, n, limit int) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: "TOO_MANY", Field: field,
+	return &authz.Error{Reason: apierr.TooMany, Field: field,
 		Message: fmt.Sprintf("%s has %d items", field, n), Fix: fmt.Sprintf("send at most %d", limit)}
 }
 
@@ -213,5 +215,5 @@ func inItem(e *authz.Error, field string, i int) *authz.Error {
 
 // UnknownPath returns the error for an endpoint that the server does not offer.
 func UnknownPath(message, fix string) *authz.Error {
-	return &authz.Error{Code: authz.NotFound, Reason: "UNKNOWN_PATH", Message: message, Fix: fix, Err: unknownPath}
+	return &authz.Error{Reason: apierr.UnknownPath, Message: message, Fix: fix, Err: unknownPath}
 }

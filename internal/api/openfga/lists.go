@@ -7,6 +7,7 @@ import (
 	fga "github.com/openfga/api/proto/openfga/v1"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -170,9 +171,9 @@ func listError(err error) error {
 	switch {
 	case !ok:
 		return err
-	case e.Reason == "UNKNOWN_TYPE":
+	case e.Reason == apierr.UnknownType:
 		return withNumber(e, unknownType)
-	case e.Reason == "UNKNOWN_RELATION":
+	case e.Reason == apierr.UnknownRelation:
 		return withNumber(e, unknownRelation)
 	case strings.Contains(e.Field, "].caveat"):
 		return e

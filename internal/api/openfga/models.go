@@ -10,6 +10,7 @@ import (
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/openfga/model"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/schema"
 )
@@ -25,12 +26,12 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 		return nil, fmt.Errorf("encode model: %w", err)
 	}
 	if len(original) > authz.MaxModelBytes {
-		return nil, &authz.Error{Code: authz.Invalid, Reason: "MODEL_TOO_LARGE", Message: fmt.Sprintf("the model has %d bytes", len(original)),
+		return nil, &authz.Error{Reason: apierr.ModelTooLarge, Message: fmt.Sprintf("the model has %d bytes", len(original)),
 			Fix: fmt.Sprintf("the limit is %d", authz.MaxModelBytes)}
 	}
 	if e := validate(r); e != nil {
-		if e.Reason != "TOO_MANY" {
-			e.Reason = "INVALID_SCHEMA"
+		if e.Reason != apierr.TooMany {
+			e.Reason = apierr.InvalidSchema
 		}
 		return nil, e
 	}
@@ -46,7 +47,7 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 }
 
 func modelError(message string) *authz.Error {
-	return &authz.Error{Code: authz.Invalid, Reason: "INVALID_SCHEMA", Message: message}
+	return &authz.Error{Reason: apierr.InvalidSchema, Message: message}
 }
 
 // ReadAuthorizationModel returns a model as it was written.

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/wrapperspb"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -46,14 +47,14 @@ func validate(r interface{ Validate() error }) *authz.Error {
 		return nil
 	}
 	field := guard.Truncate(strings.Join(path, "."), 2*guard.MaxQuoted)
-	e := &authz.Error{Code: authz.Invalid, Reason: "INVALID_FIELD", Field: field, Message: field + ": " + last.Reason()}
+	e := &authz.Error{Reason: apierr.InvalidField, Field: field, Message: field + ": " + last.Reason()}
 	switch {
 	case field == "ContinuationToken":
 		return withNumber(e, invalidToken)
 	case field == "PageSize":
 		return withNumber(e, invalidPageSize)
 	case strings.Contains(last.Reason(), "no more than"):
-		e.Reason = "TOO_MANY"
+		e.Reason = apierr.TooMany
 	}
 	return e
 }

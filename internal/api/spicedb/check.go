@@ -100,7 +100,7 @@ func (s *permissionServer) CheckBulkPermissions(ctx context.Context, r *v1.Check
 func (s *permissionServer) checkBulk(ctx context.Context, r *v1.CheckBulkPermissionsRequest, withTraces bool) (*v1.CheckBulkPermissionsResponse, error) {
 	items := r.GetItems()
 	if len(items) > maxChecks {
-		return nil, tooMany("check", len(items), maxChecks)
+		return nil, tooMany(tooManyChecks, "check", len(items), maxChecks)
 	}
 	questions := make([]authz.Question, len(items))
 	for i, item := range items {

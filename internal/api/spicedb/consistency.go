@@ -7,6 +7,7 @@ import (
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
 	"google.golang.org/protobuf/encoding/protowire"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -39,7 +40,7 @@ func startOf(c *v1.Consistency, cursor *v1.Cursor) (authz.Consistency, string, e
 // ownToken returns a token that must name a revision of this cluster.
 func ownToken(t *v1.ZedToken) (string, error) {
 	if isSpiceDBToken(t.GetToken()) {
-		return "", &authz.Error{Code: authz.Invalid, Reason: "FOREIGN_TOKEN", Message: "the token was issued by SpiceDB, whose revisions pemba does not have",
+		return "", &authz.Error{Reason: apierr.ForeignToken, Message: "the token was issued by SpiceDB, whose revisions pemba does not have",
 			Fix: "use a token from pemba; those from SpiceDB work only with at_least_as_fresh"}
 	}
 	return t.GetToken(), nil

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/structpb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -26,7 +27,7 @@ func contextOf(s *structpb.Struct) (map[string]any, error) {
 		return nil, nil
 	}
 	if n := proto.Size(s); n > maxContextBytes {
-		return nil, &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Message: fmt.Sprintf("the context has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", maxContextBytes)}
+		return nil, &authz.Error{Reason: apierr.TooLong, Message: fmt.Sprintf("the context has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", maxContextBytes)}
 	}
 	if depthOf(structpb.NewStructValue(s)) > maxContextDepth {
 		return nil, invalid("context", "the context is nested too deeply", fmt.Sprintf("the limit is %d levels", maxContextDepth))
@@ -64,7 +65,7 @@ func jsonOf(s *structpb.Struct) string {
 func storedContextOf(field string, i int, t tuple.Tuple, s *structpb.Struct) (string, error) {
 	text := jsonOf(s)
 	if len(text) > tuple.MaxContextLen {
-		return "", &authz.Error{Code: authz.Invalid, Reason: "TOO_LONG", Field: at(field, i), Err: errorCase("long_context"),
+		return "", &authz.Error{Reason: apierr.TooLong, Field: at(field, i), Err: contextTooLong,
 			Message: fmt.Sprintf("the caveat's context has %d bytes", len(text)), Fix: fmt.Sprintf("the limit is %d", tuple.MaxContextLen),
 			Metadata: map[string]string{"relationship": t.Key().String(), "context_size": strconv.Itoa(len(text)), "max_allowed_size": strconv.Itoa(tuple.MaxContextLen)}}
 	}

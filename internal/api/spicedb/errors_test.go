@@ -2,7 +2,6 @@ package spicedb
 
 import (
 	"context"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -22,17 +22,18 @@ import (
 var unreachable = strings.Fields(`TENANT_EXISTS NO_AUDIT_TRAIL AUDIT_INCOMPLETE OLD_REPLICA IMPORT_CONFLICT TOO_MANY_IMPORTS RESTORE_CONFLICT
 	RESTORE_INCOMPLETE CHANGES_UNAVAILABLE UNKNOWN_NODE NO_ANSWER NOT_FRESH OTHER_DISK OTHER_CLUSTER OTHER_FOUNDERS ADDRESS_IN_USE NO_NODE_PORT
 	NOT_CAUGHT_UP NOT_A_VOTER LAST_VOTER HEIR_FAILED MODEL_TOO_LARGE MODEL_CONFLICT MODELS_FULL NO_MODEL UNKNOWN_MODEL TUPLE_DIFFERS TUPLE_MISSING
-	OTHER_TYPE START_TOO_OLD HISTORY_MOVED GRPC_ONLY WRONG_PROTOCOL WRONG_METHOD UNKNOWN_PATH`)
+	OTHER_TYPE START_TOO_OLD HISTORY_MOVED GRPC_ONLY WRONG_PROTOCOL WRONG_METHOD UNKNOWN_PATH COPIED REMOVED QUORUM TRANSFERRING SILENT
+	OPERATION_REFUSED MISSING_CONTEXT`)
 
 func TestErrorTable_HasEveryReason(t *testing.T) {
-	codeNames := strings.Fields("INVALID_ARGUMENT PERMISSION_DENIED NOT_FOUND FAILED_PRECONDITION ALREADY_EXISTS OUT_OF_RANGE RESOURCE_EXHAUSTED")
-	documented := regexp.MustCompile(`\b[A-Z]+(_[A-Z]+)+\b`).FindAllString(string(must(os.ReadFile("../../../proto/pemba/v1/error.proto"))), -1)
-	if len(documented) < 80 {
-		t.Fatalf("error.proto has only %d reasons", len(documented))
-	}
-	for _, reason := range documented {
-		if _, ok := errorTable[reason]; ok == slices.Contains(unreachable, reason) && !slices.Contains(codeNames, reason) {
-			t.Errorf("%s must be either in errorTable or unreachable", reason)
+	for _, section := range apierr.Sections() {
+		if section.Source != apierr.SourceServer {
+			continue
+		}
+		for _, entry := range section.Entries {
+			if _, ok := errorTable[entry.Reason]; ok == slices.Contains(unreachable, string(entry.Reason)) {
+				t.Errorf("%s must be either in errorTable or unreachable", entry.Reason)
+			}
 		}
 	}
 }
@@ -40,19 +41,18 @@ func TestErrorTable_HasEveryReason(t *testing.T) {
 // The rows that no short sequence of requests produces.
 func TestErrorTable_Codes(t *testing.T) {
 	for _, c := range []struct {
-		domain authz.Code
-		reason string
+		reason apierr.Reason
 		want   codes.Code
 	}{
-		{authz.OutOfRange, "TOKEN_TOO_OLD", codes.OutOfRange},
-		{authz.ResourceExhausted, "OVERLOADED", codes.ResourceExhausted},
-		{authz.Unauthenticated, "EXPIRED_KEY", codes.PermissionDenied},
-		{authz.UnknownOutcome, "UNKNOWN_OUTCOME", codes.DeadlineExceeded},
-		{authz.FailedPrecondition, "REQUEST_ID_TOO_OLD", codes.DeadlineExceeded},
-		{authz.Unavailable, "NO_LEADER", codes.Unavailable},
-		{authz.NotFound, "OF_A_LATER_VERSION", codes.NotFound},
+		{"TOKEN_TOO_OLD", codes.OutOfRange},
+		{"OVERLOADED", codes.ResourceExhausted},
+		{"EXPIRED_KEY", codes.PermissionDenied},
+		{"UNKNOWN_OUTCOME", codes.DeadlineExceeded},
+		{"REQUEST_ID_TOO_OLD", codes.DeadlineExceeded},
+		{"NO_LEADER", codes.Unavailable},
+		{"UNKNOWN_MODEL", codes.NotFound}, // not in errorTable
 	} {
-		wantError(t, statusOf(&authz.Error{Code: c.domain, Reason: c.reason}), c.want, "UNSPECIFIED")
+		wantError(t, statusOf(&authz.Error{Reason: c.reason}), c.want, "UNSPECIFIED")
 	}
 }
 

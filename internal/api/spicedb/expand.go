@@ -8,6 +8,7 @@ import (
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -106,7 +107,7 @@ func (x *expander) add(of *authz.Tree, level int, node *v1.PermissionRelationshi
 	x.bytesLeft -= proto.Size(node) + nesting
 	switch {
 	case level > maxLevels:
-		x.err = &authz.Error{Code: authz.FailedPrecondition, Reason: "DEPTH_LIMIT", Metadata: map[string]string{"limit": strconv.Itoa(maxLevels)},
+		x.err = &authz.Error{Reason: apierr.DepthLimit, Metadata: map[string]string{"limit": strconv.Itoa(maxLevels)},
 			Message: fmt.Sprintf("the tree has a cycle or more than %d levels at %s", maxLevels, usersetOf(of)), Fix: `expand that separately, or use "pemba expand"`}
 	case x.bytesLeft < 0:
 		x.err = responseTooLarge("the tree", "use LookupSubjects, or expand its parts")

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
@@ -78,7 +79,7 @@ func (codec) NewDecoder(r io.Reader) runtime.Decoder {
 // writeError writes an error of a method, or of the gateway itself, which has no details.
 func writeError(ctx context.Context, mux *runtime.ServeMux, m runtime.Marshaler, w http.ResponseWriter, r *http.Request, err error) {
 	if st := status.Convert(err); st.Code() == codes.InvalidArgument && len(st.Proto().GetDetails()) == 0 {
-		err = statusOf(&authz.Error{Code: authz.Invalid, Reason: "MALFORMED_REQUEST", Message: "the request cannot be read: " + st.Message()})
+		err = statusOf(&authz.Error{Reason: apierr.MalformedRequest, Message: "the request cannot be read: " + st.Message()})
 	}
 	runtime.DefaultHTTPErrorHandler(ctx, mux, m, w, r, err)
 }

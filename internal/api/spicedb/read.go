@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -54,7 +55,7 @@ const defaultPage = 1000
 // export sends all selected tuples in the messages that response makes. The limit is that of one message.
 func (s *permissionServer) export(r exportMessage, stream grpc.ServerStream, response func([]*v1.Relationship, *v1.Cursor) any) error {
 	reading, err := s.openExport(r, stream)
-	if domainError(err, "NO_SCHEMA") != nil && r.GetOptionalRelationshipFilter() == nil {
+	if domainError(err, apierr.NoSchema) != nil && r.GetOptionalRelationshipFilter() == nil {
 		return nil // there are no tuples
 	} else if err != nil {
 		return err

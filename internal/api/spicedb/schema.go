@@ -8,6 +8,7 @@ import (
 	v1 "github.com/authzed/authzed-go/proto/authzed/api/v1"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/schema"
 )
@@ -29,8 +30,8 @@ func (s *schemaServer) ReadSchema(ctx context.Context, _ *v1.ReadSchemaRequest) 
 
 // schemaNotFound returns the error of a request that reads the schema.
 func schemaNotFound(err error) error {
-	if e := domainError(err, "NO_SCHEMA"); e != nil {
-		return withCase(e, "no_schema_to_read")
+	if e := domainError(err, apierr.NoSchema); e != nil {
+		return withRow(e, noSchemaToRead)
 	}
 	return err
 }
@@ -88,7 +89,7 @@ const maxSchemaFilters = 100
 
 func (fs schemaFilters) validate() error {
 	if len(fs) > maxSchemaFilters {
-		return tooMany("filter", len(fs), maxSchemaFilters)
+		return tooMany(tooManyFilters, "filter", len(fs), maxSchemaFilters)
 	}
 	for i, f := range fs {
 		hasDefinition, hasRelation, hasPermission := f.GetOptionalDefinitionNameFilter() != "", f.GetOptionalRelationNameFilter() != "", f.GetOptionalPermissionNameFilter() != ""

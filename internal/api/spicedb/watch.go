@@ -66,7 +66,7 @@ func (s *watchServer) requestOf(ctx context.Context, r *v1.WatchRequest) (reques
 		return request, invalid("optional_object_types", "the request has both object types and filters", "send only one of them")
 	}
 	if n := len(request.Types) + len(filters); n > maxWatchFilters {
-		return request, tooMany("filter", n, maxWatchFilters)
+		return request, tooMany(tooManyFilters, "filter", n, maxWatchFilters)
 	}
 	for i, typ := range request.Types {
 		if err := (tuple.Filter{Type: typ}).Validate(); err != nil {

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/internal/api/guard"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -40,7 +41,7 @@ func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRe
 
 func updatesOf(in []*v1.RelationshipUpdate) (updates []authz.Update, err error) {
 	if len(in) > maxUpdates {
-		return nil, tooMany("update", len(in), maxUpdates)
+		return nil, tooMany(tooManyUpdates, "update", len(in), maxUpdates)
 	}
 	updates = make([]authz.Update, len(in))
 	for i, u := range in {
@@ -69,14 +70,14 @@ var preconditionKinds = map[v1.Precondition_Operation]authz.PreconditionKind{
 
 func preconditionsOf(in []*v1.Precondition) (preconditions []authz.Precondition, err error) {
 	if len(in) > maxPreconditions {
-		return nil, tooMany("precondition", len(in), maxPreconditions)
+		return nil, tooMany(tooManyPreconditions, "precondition", len(in), maxPreconditions)
 	}
 	for i, p := range in {
 		field := at("preconditions", i)
 		kind, ok := preconditionKinds[p.GetOperation()]
 		switch {
 		case p.GetFilter() == nil:
-			return nil, withCase(invalid(field, "the precondition has no filter", "set it, or omit the precondition"), "empty_precondition")
+			return nil, withRow(invalid(field, "the precondition has no filter", "set it, or omit the precondition"), emptyPrecondition)
 		case !ok:
 			return nil, invalid(field, "the operation is missing or unknown", "use MUST_MATCH or MUST_NOT_MATCH")
 		}
@@ -91,7 +92,7 @@ func preconditionsOf(in []*v1.Precondition) (preconditions []authz.Precondition,
 
 // withPrecondition describes the precondition that has failed, if that is the error, in its metadata.
 func withPrecondition(err error, preconditions []authz.Precondition) error {
-	e := domainError(err, "PRECONDITION_FAILED")
+	e := domainError(err, apierr.PreconditionFailed)
 	if e == nil {
 		return err
 	}
@@ -143,7 +144,7 @@ func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.Delete
 		last = d
 		return nil
 	})
-	if e := domainError(err, "TOO_MANY_MATCHES"); e != nil {
+	if e := domainError(err, apierr.TooManyMatches); e != nil {
 		e = withFilter(e, "filter_", request.Filter)
 		e.Fix = "raise optional_limit, or set optional_allow_partial_deletions"
 		return nil, e

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -351,7 +352,7 @@ func (m *nemesis) removeMember(ctx context.Context, n *node) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	_, err := pb.NewClusterServiceClient(m.cluster.conns[other]).RemoveNode(ctx, &pb.RemoveNodeRequest{Id: n.name()})
-	if reasonOf(err) == "UNKNOWN_NODE" {
+	if reasonOf(err) == apierr.UnknownNode {
 		return nil // an earlier attempt has succeeded
 	}
 	return err

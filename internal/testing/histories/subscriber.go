@@ -30,7 +30,7 @@ func (c *client) subscribe(ctx context.Context, home *node) {
 		if !ended {
 			continue
 		}
-		if e := (*pemba.Error)(nil); c.cluster.horizon == 0 || !errors.As(err, &e) || e.Reason != "TOKEN_TOO_OLD" {
+		if e := (*pemba.Error)(nil); c.cluster.horizon == 0 || !errors.As(err, &e) || e.Reason != pemba.ReasonTokenTooOld {
 			c.history.violation("subscriber at %s: the watch ended: %v", home.grpc, err)
 		}
 		return

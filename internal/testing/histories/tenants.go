@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -101,7 +102,7 @@ func (c *client) runLifecycle(ctx context.Context, e *ownTenant) {
 func (c *client) deleteTenant(ctx context.Context, e *ownTenant) {
 	gone := c.retryChange(ctx, "delete tenant", func(ctx context.Context, conn *grpc.ClientConn, maybeApplied bool) error {
 		_, err := pb.NewTenantServiceClient(conn).DeleteTenant(ctx, &pb.DeleteTenantRequest{Name: e.name})
-		if maybeApplied && reasonOf(err) == "UNKNOWN_TENANT" {
+		if maybeApplied && reasonOf(err) == apierr.UnknownTenant {
 			return nil
 		}
 		return err
@@ -204,7 +205,7 @@ func (c *client) checkOwnTenant(ctx context.Context, n *node, e *ownTenant) erro
 	switch {
 	case e.exists == refused && err == nil:
 		c.history.violation("tenant %s: node %s answers at revision %d, but there is no such tenant", e.name, n.name(), rev)
-	case e.exists == refused && reasonOf(err) == "UNKNOWN_TENANT":
+	case e.exists == refused && reasonOf(err) == apierr.UnknownTenant:
 		return nil
 	case err == nil && has != e.has:
 		c.history.violation("tenant %s: node %s says %v at revision %d, want %v", e.name, n.name(), has, rev, e.has)

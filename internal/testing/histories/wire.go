@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/consistencytoken"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -39,10 +40,10 @@ func consistency(l level, token string) *pb.Consistency {
 }
 
 // reasonOf returns the reason in an error of the server, "" = none.
-func reasonOf(err error) string {
+func reasonOf(err error) apierr.Reason {
 	for _, d := range status.Convert(err).Details() {
 		if info, ok := d.(*errdetails.ErrorInfo); ok {
-			return info.GetReason()
+			return apierr.Reason(info.GetReason())
 		}
 	}
 	return ""
@@ -55,9 +56,9 @@ func outcomeOf(err error) (o outcome, decided bool) {
 		return done, true
 	}
 	switch reasonOf(err) {
-	case "", "UNKNOWN_OUTCOME", "DEADLINE_EXCEEDED", "CANCELED", "INTERNAL":
+	case "", apierr.UnknownOutcome, apierr.DeadlineExceeded, apierr.Canceled, apierr.Internal:
 		return unknown, false
-	case "TUPLE_EXISTS", "PRECONDITION_FAILED":
+	case apierr.TupleExists, apierr.PreconditionFailed:
 		return refused, true
 	}
 	return refused, false
@@ -71,11 +72,11 @@ func unexpectedError(err error) string {
 	case codes.OK, codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Unknown, codes.ResourceExhausted:
 		return ""
 	case codes.AlreadyExists:
-		if reasonOf(err) == "TUPLE_EXISTS" {
+		if reasonOf(err) == apierr.TupleExists {
 			return ""
 		}
 	case codes.OutOfRange:
-		if reasonOf(err) == "TOKEN_TOO_OLD" {
+		if reasonOf(err) == apierr.TokenTooOld {
 			return "" // expected with short history retention
 		}
 	}

@@ -310,7 +310,7 @@ func (w *fixture) ask(m *member, r *serviceAccount, c authz.Consistency) string 
 	case err == nil:
 		return "denied"
 	case asError(err, &e):
-		return e.Reason
+		return string(e.Reason)
 	}
 	return fmt.Sprint(err)
 }

@@ -45,7 +45,7 @@ func (w *fixture) create(call iam.Call, members []*member, i int) string {
 		case err == nil:
 			return "created"
 		case asError(err, &e) && e.Reason == "QUOTA_EXCEEDED":
-			return e.Reason
+			return string(e.Reason)
 		}
 		<-time.After(10 * time.Millisecond)
 	}

@@ -28,7 +28,7 @@ func TestMaxStaleness_IsForAnswersOfTenantsOnly(t *testing.T) {
 				if !asError(err, &e) {
 					t.Fatal(err)
 				}
-				return e.Reason
+				return string(e.Reason)
 			}
 			return "answered"
 		}

@@ -61,6 +61,7 @@ var plan = []row{
 	{"client", 1, []string{"proto", "tuple", "internal/failover", "internal/consistencytoken", "internal/system"}},
 	{"internal/failover", 1, []string{"proto"}},
 	{"proto", 0, nil},
+	{"internal/apierr", 0, nil}, // every package may import it
 	{"internal/telemetry", 0, nil},
 	{"internal/consistencytoken", 0, nil},
 	{"internal/oidc", 0, nil},
@@ -173,7 +174,7 @@ func TestImports_KeepLibrariesAtHome(t *testing.T) {
 // mayImport applies the plan. Product code follows its row; tests may also use
 // every lower floor and internal/testing.
 func mayImport(f goFile, from row, dir string) bool {
-	if within(dir, []string{f.dir, from.dir}) || dir == "internal/system/faulty" {
+	if within(dir, []string{f.dir, from.dir}) || dir == "internal/system/faulty" || dir == "internal/apierr" {
 		return true
 	}
 	to, ok := rowOf(dir)

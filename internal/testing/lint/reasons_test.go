@@ -6,28 +6,66 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// reason looks like an error's reason: upper snake case with at least one "_".
-var reason = regexp.MustCompile(`^[A-Z]+(_[A-Z]+)+$`)
+// literalsAllowed lists the files with strings that are spelled like reasons.
+var literalsAllowed = []string{
+	"client/reasons.go",                  // generated from the table
+	"cluster/failure.go",                 // the protocol between members
+	"cmd/pemba/internal/opscmd/serve.go", // the placeholder of --log-level
+}
 
-func TestReasons_AreDocumented(t *testing.T) {
-	documented := regexp.MustCompile(`[A-Z_]+`).FindAllString(read(t, "docs/reference/errors.md"), -1)
+// Go converts a string literal to a Reason silently, so the compiler would accept a misspelled one.
+func TestReasons_AreNotLiterals(t *testing.T) {
+	upperSnakeCase := regexp.MustCompile(`^[A-Z]+(_[A-Z]+)+$`)
+	reportsErrors := []string{"internal/authz", "internal/api/guard", "internal/api/native", "internal/api/openfga", "internal/api/spicedb", "client"}
 	for _, f := range goFiles(t) {
-		if f.test || f.dir != "internal/iam" && !within(f.dir, []string{"internal/authz", "internal/api/native", "internal/api/guard"}) {
+		if f.test || within(f.dir, []string{"internal/apierr", "examples", "proto"}) || slices.Contains(literalsAllowed, f.path) {
 			continue
 		}
+		isStrict := f.dir == "internal/iam" || within(f.dir, reportsErrors)
 		ast.Inspect(f.ast, func(n ast.Node) bool {
-			lit, ok := n.(*ast.BasicLit)
-			if !ok || lit.Kind != token.STRING {
-				return true
-			}
-			text, _ := strconv.Unquote(lit.Value)
-			if reason.MatchString(text) && !slices.Contains(documented, text) {
-				t.Errorf("%s: reason %s is not documented: add it to error.proto or iam.Error, and run 'make proto docs'", f.line(lit), text)
+			if lit, ok := n.(*ast.BasicLit); ok && lit.Kind == token.STRING {
+				text, _ := strconv.Unquote(lit.Value)
+				if apierr.Reason(text).IsKnown() || isStrict && upperSnakeCase.MatchString(text) {
+					t.Errorf("%s: got the literal %s, want a constant from internal/apierr/table.go", f.line(lit), lit.Value)
+				}
 			}
 			return true
 		})
+	}
+}
+
+// The reference must not describe errors that no longer exist.
+func TestReasons_AreUsed(t *testing.T) {
+	used := map[string]bool{}
+	for _, f := range goFiles(t) {
+		if f.test || f.path == "client/reasons.go" {
+			continue
+		}
+		ast.Inspect(f.ast, func(n ast.Node) bool {
+			switch n := n.(type) {
+			case *ast.SelectorExpr:
+				if pkg, ok := n.X.(*ast.Ident); ok && pkg.Name == "apierr" {
+					used[strings.ToUpper(n.Sel.Name)] = true
+				}
+			case *ast.Ident:
+				if name, ok := strings.CutPrefix(n.Name, "Reason"); ok && within(f.dir, []string{"client"}) {
+					used[strings.ToUpper(name)] = true
+				}
+			}
+			return true
+		})
+	}
+	for _, section := range apierr.Sections() {
+		for _, entry := range section.Entries {
+			if !used[strings.ReplaceAll(string(entry.Reason), "_", "")] {
+				t.Errorf("no code uses the reason %s: delete it from internal/apierr/table.go and run 'make docs'", entry.Reason)
+			}
+		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 )
 
@@ -92,7 +93,7 @@ func (e *RemoteError) withDetails(text string) string {
 		text = strings.TrimSuffix(text, ": "+fix)
 	}
 	text, field = e.locateInput(text, field)
-	if value != "" && !containsValue(text, value) && failover.Reason(e) != "SCHEMA_ORPHANS_TUPLES" { // whose message tells more
+	if value != "" && !containsValue(text, value) && failover.Reason(e) != apierr.SchemaOrphansTuples { // whose message tells more
 		text += ": " + strconv.QuoteToGraphic(value)
 	}
 	if field != "" && !strings.Contains(text, field) {

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/peer"
 
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 )
 
@@ -111,7 +112,7 @@ func (s *Servers) invoke(ctx context.Context, policy failover.Policy, attempt at
 		if conn.peer.Addr != nil && failover.MayHaveApplied(err) {
 			s.OutcomeUnknown = true
 		}
-		if policy.FailFast && failover.Reason(err) == failover.UnknownOutcome {
+		if policy.FailFast && failover.Reason(err) == apierr.UnknownOutcome {
 			call.Stop() // the server has answered, and the request has no ID
 		}
 		return server, err

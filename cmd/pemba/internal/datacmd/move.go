@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -148,9 +149,9 @@ func (m *move) begin(ctx context.Context, request *pb.BeginRestoreRequest) error
 	switch reason := failover.Reason(err); {
 	case err == nil:
 		return fmt.Errorf("tenant %q is not empty; choose a new one with --tenant, or delete it with: %s", m.tenant(), m.deleteCommand())
-	case reason == "UNKNOWN_TENANT":
+	case reason == apierr.UnknownTenant:
 		return begin()
-	case reason != "NO_SCHEMA" && reason != "TENANT_RESTORING":
+	case reason != apierr.NoSchema && reason != apierr.TenantRestoring:
 		return err
 	}
 	// This refuses an invalid schema and the restore of other data before anything is deleted.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/schema"
@@ -48,7 +49,7 @@ func (m *move) compare(ctx context.Context, source *moveSnapshot) (*comparison, 
 		}
 	}
 	text, token, err := m.export(ctx, cli.Latest(), func(t tuple.Tuple) { unmatched[maphash.Comparable(hashSeed, t)]++ })
-	if err != nil && failover.Reason(err) != "NO_SCHEMA" {
+	if err != nil && failover.Reason(err) != apierr.NoSchema {
 		return nil, err
 	}
 	if !isSameSchema(ctx, text, source.begin.GetSchema()) {

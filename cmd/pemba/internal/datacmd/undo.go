@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/tuple"
@@ -225,7 +226,7 @@ func (u *undo) write(ctx context.Context, w *writer, b *updateBatch) error {
 		}
 		w.options.since = u.token
 		err := w.send(ctx, remaining)
-		if reason := failover.Reason(err); reason != "PRECONDITION_FAILED" && reason != "TOKEN_TOO_OLD" || attempt == maxConflicts {
+		if reason := failover.Reason(err); reason != apierr.PreconditionFailed && reason != apierr.TokenTooOld || attempt == maxConflicts {
 			return err
 		}
 		if err := u.catchUp(ctx, w.servers); err != nil {

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/iam"
 	"github.com/pemba-authz/pemba/internal/iam/iamfile"
@@ -216,7 +217,7 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 		n.Now["issuer"], n.Now["client_ids"], n.Now["name_claim"] = p.GetIssuer(), p.GetClientIds(), p.GetNameClaim()
 		n.Now["groups_claim"], n.Now["trust_email"] = p.GetGroupsClaim(), p.GetTrustEmail()
 		n.Now["console_client_id"], n.Now["console_client_secret"] = p.GetConsoleClientId(), r.GetHasConsoleClientSecret()
-		if failover.Reason(err) == "NO_IDENTITY_PROVIDER" {
+		if failover.Reason(err) == apierr.NoIdentityProvider {
 			return nil
 		}
 		return missingPermission(err)

@@ -9,6 +9,7 @@ import (
 	ompb "github.com/yandex-cloud/go-genproto/yandex/cloud/organizationmanager/v1"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 )
 
@@ -27,7 +28,7 @@ func newGroupMappingCommand(env *cli.Env) *cobra.Command {
 // groupMappingOf returns the mapping of a federation, nil = it has none.
 func groupMappingOf(ctx context.Context, s *cli.Servers, federation string) (*ompb.GroupMapping, error) {
 	r, err := cli.Call(ctx, s.Once, newGroupMappings, ompb.GroupMappingServiceClient.Get, &ompb.GetGroupMappingRequest{FederationId: federation})
-	if failover.Reason(err) == "NO_GROUP_MAPPING" {
+	if failover.Reason(err) == apierr.NoGroupMapping {
 		return nil, nil
 	}
 	return r.GetGroupMapping(), err
@@ -37,7 +38,7 @@ func groupMappingItems(ctx context.Context, s *cli.Servers, federation string) f
 	return func(token string) ([]*ompb.GroupMappingItem, string, error) {
 		r, err := cli.Call(ctx, s.Once, newGroupMappings, ompb.GroupMappingServiceClient.ListItems,
 			&ompb.ListGroupMappingItemsRequest{FederationId: federation, PageSize: pageSize, PageToken: token})
-		if failover.Reason(err) == "NO_GROUP_MAPPING" {
+		if failover.Reason(err) == apierr.NoGroupMapping {
 			return nil, "", nil
 		}
 		return r.GetGroupMappingItems(), r.GetNextPageToken(), err

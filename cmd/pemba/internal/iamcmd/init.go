@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/failover"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
@@ -111,7 +112,7 @@ func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create fu
 // handleFailure removes the key file if no server has accepted the key. It keeps the file if that is
 // unknown, perhaps from an earlier attempt.
 func (f *keyFile) handleFailure(s *cli.Servers, err error) error {
-	if failover.Reason(err) != "ALREADY_INITIALIZED" && (f.existed || s.OutcomeUnknown || errors.Is(err, context.Canceled)) {
+	if failover.Reason(err) != apierr.AlreadyInitialized && (f.existed || s.OutcomeUnknown || errors.Is(err, context.Canceled)) {
 		return &cli.HintError{Err: err, OnSignal: true,
 			Hint: fmt.Sprintf("the outcome is unknown; repeat the same command, which continues with the key in %s", f.name)}
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 	"github.com/pemba-authz/pemba/internal/failover"
@@ -81,7 +82,7 @@ func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, 
 	request := &pb.ExplainRequest{Check: check, Remedies: true, Audit: audit, DecisionTime: timestamppb.New(line.Time), Model: line.Model}
 	reply, err := cli.Call(ctx, s.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.Explain, request)
 	switch answer := reply.GetAnswer(); {
-	case failover.Reason(err) == "TOKEN_TOO_OLD":
+	case failover.Reason(err) == apierr.TokenTooOld:
 		return &cli.HintError{
 			Err: fmt.Errorf("the decision of %s is beyond the history retention (--history-retention), so it cannot be explained", line.Time.Format(time.RFC3339)),
 			Hint: fmt.Sprintf("the audit trail shows how access has changed: pemba audit --tenant %s --object %s",

@@ -1,0 +1,68 @@
+// Package apierr defines the reasons of the errors that pemba reports to its callers.
+//
+// A reason, such as UNKNOWN_TENANT, is the stable identifier that programs branch on. One table
+// (table.go) gives each reason its status code and its description. An error stores only its
+// reason, so two errors with the same reason cannot have different codes. The constants of this
+// package, those of package client, and docs/reference/errors.md are generated from the table.
+//
+// The package imports nothing, so that every layer can use it.
+package apierr
+
+// A Reason identifies the cause of an error for programs. It is sent to clients as it is, and does
+// not change between versions.
+type Reason string
+
+// Code returns the status code of errors with the reason r. It returns CodeInternal if the table
+// does not have r.
+func (r Reason) Code() Code {
+	if code, ok := codeByReason[r]; ok {
+		return code
+	}
+	return CodeInternal
+}
+
+// IsKnown reports whether the table has r. A node of a later version can send reasons that this
+// version does not know.
+func (r Reason) IsKnown() bool {
+	_, ok := codeByReason[r]
+	return ok
+}
+
+var codeByReason = func() map[Reason]Code {
+	codes := map[Reason]Code{}
+	for _, section := range sections {
+		for _, entry := range section.Entries {
+			codes[entry.Reason] = entry.Code
+		}
+	}
+	return codes
+}()
+
+// An Entry is one row of the table of reasons.
+type Entry struct {
+	Reason      Reason
+	Code        Code
+	Description string
+}
+
+// A Section is a group of related reasons, which the reference lists under one heading.
+type Section struct {
+	Source  Source
+	Title   string
+	Entries []Entry
+}
+
+// A Source is the part of pemba that reports a reason.
+type Source int
+
+const (
+	// SourceServer marks the reasons that any API of a server can report.
+	SourceServer Source = iota
+	// SourceIAM marks the reasons that only the IAM reports.
+	SourceIAM
+	// SourceClient marks the reasons that the Go client reports itself, and no server sends.
+	SourceClient
+)
+
+// Sections returns the table of all reasons. The caller must not modify it.
+func Sections() []Section { return sections }

@@ -1,0 +1,62 @@
+package apierr
+
+// A Code is the class of an error. Its values are those of google.rpc.Code, so it converts directly
+// to a gRPC status code. The zero value means success.
+type Code uint8
+
+// These are the codes that reasons can have.
+const (
+	// CodeCanceled means that the caller has canceled the request.
+	CodeCanceled Code = 1
+	// CodeUnknownOutcome means that a write may or may not take effect. It is gRPC's UNKNOWN rather
+	// than UNAVAILABLE, which tells clients that nothing was written.
+	CodeUnknownOutcome Code = 2
+	// CodeInvalidArgument means that the request is wrong and must be changed.
+	CodeInvalidArgument Code = 3
+	// CodeDeadlineExceeded means that the request took too long.
+	CodeDeadlineExceeded Code = 4
+	// CodeNotFound means that something that the request names does not exist.
+	CodeNotFound Code = 5
+	// CodeAlreadyExists means that something that the request creates exists already.
+	CodeAlreadyExists Code = 6
+	// CodePermissionDenied means that the caller may not make the request.
+	CodePermissionDenied Code = 7
+	// CodeResourceExhausted means that a limit or the load of the node does not allow the request.
+	CodeResourceExhausted Code = 8
+	// CodeFailedPrecondition means that the stored data does not allow the request.
+	CodeFailedPrecondition Code = 9
+	// CodeAborted means that the request conflicts with other changes.
+	CodeAborted Code = 10
+	// CodeOutOfRange means that the requested revision is not readable.
+	CodeOutOfRange Code = 11
+	// CodeInternal means that pemba has a fault.
+	CodeInternal Code = 13
+	// CodeUnavailable means that this node cannot answer at the moment.
+	CodeUnavailable Code = 14
+	// CodeUnauthenticated means that the caller could not be identified.
+	CodeUnauthenticated Code = 16
+
+	// MaxCode is the greatest Code.
+	MaxCode = CodeUnauthenticated
+)
+
+var codeNames = map[Code]string{
+	0:                      "OK",
+	CodeCanceled:           "CANCELLED",
+	CodeUnknownOutcome:     "UNKNOWN",
+	CodeInvalidArgument:    "INVALID_ARGUMENT",
+	CodeDeadlineExceeded:   "DEADLINE_EXCEEDED",
+	CodeNotFound:           "NOT_FOUND",
+	CodeAlreadyExists:      "ALREADY_EXISTS",
+	CodePermissionDenied:   "PERMISSION_DENIED",
+	CodeResourceExhausted:  "RESOURCE_EXHAUSTED",
+	CodeFailedPrecondition: "FAILED_PRECONDITION",
+	CodeAborted:            "ABORTED",
+	CodeOutOfRange:         "OUT_OF_RANGE",
+	CodeInternal:           "INTERNAL",
+	CodeUnavailable:        "UNAVAILABLE",
+	CodeUnauthenticated:    "UNAUTHENTICATED",
+}
+
+// String returns the name that c has in google.rpc.Code, such as "NOT_FOUND".
+func (c Code) String() string { return codeNames[c] }
