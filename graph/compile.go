@@ -23,23 +23,59 @@ const (
 // Compile turns a validated schema into a graph. It interns the names and shapes of the schema
 // in y.
 func Compile(s *schema.Schema, y *store.Symbols) (*Graph, error) {
-	c := &compiler{
-		g: &Graph{
-			id: graphCount.Add(1), schema: s, syms: y, typeIndex: map[string]int32{}, caveats: map[string]*schema.CompiledCaveat{},
-		},
-		arrows: map[arrowID]span{},
-		shared: map[sharedRewrite]int32{},
+	c, err := newCompiler(s, y)
+	if err != nil {
+		return nil, err
 	}
-	c.g.depends.Store(&map[dependsKey]dependsOn{})
-	c.g.reverseIndexes.Store(&map[int32]*reverseIndex{})
+	return c.compile()
+}
+
+// Recompile compiles the schema of g for another symbol table. The result is equivalent to that
+// of Compile. If y gives the names and shapes of the schema the numbers that they have in g, the
+// two graphs share their memory, and Recompile skips most of the work.
+func (g *Graph) Recompile(y *store.Symbols) (*Graph, error) {
+	c, err := newCompiler(g.schema, y)
+	if err != nil {
+		return nil, err
+	}
+	if !c.g.hasSameSymbols(g) {
+		return c.compile()
+	}
+	c.g.tables = g.tables
+	return c.g, nil
+}
+
+// hasSameSymbols reports whether two graphs of one schema have the same numbers for their types,
+// shapes and caveats.
+func (g *Graph) hasSameSymbols(other *Graph) bool {
+	sameType := func(a, b typeInfo) bool { return a.sym == b.sym }
+	sameTrait := func(a, b trait) bool { return a.sym == b.sym }
+	sameShape := func(a, b shape) bool { return a.id == b.id && slices.EqualFunc(a.caveats, b.caveats, sameTrait) }
+	return slices.EqualFunc(g.types, other.types, sameType) && slices.EqualFunc(g.shapes, other.shapes, sameShape)
+}
+
+// newCompiler declares the types, relations and shapes of s. This is the only step of the
+// compilation that uses the symbol table.
+func newCompiler(s *schema.Schema, y *store.Symbols) (*compiler, error) {
+	g := &Graph{id: graphCount.Add(1), schema: s, syms: y}
+	g.typeIndex = map[string]int32{}
+	g.caveats = map[string]*schema.CompiledCaveat{}
+	g.depends.Store(&map[dependsKey]dependsOn{})
+	g.reverseIndexes.Store(&map[int32]*reverseIndex{})
+	c := &compiler{g: g, arrows: map[arrowID]span{}, shared: map[sharedRewrite]int32{}}
 	if err := c.declare(); err != nil {
 		return nil, err
 	}
-	for p := range c.g.programs {
+	for p := range g.programs {
 		if err := c.declareShapes(int32(p)); err != nil {
 			return nil, err
 		}
 	}
+	return c, nil
+}
+
+// compile compiles the expressions of the declared programs and returns the finished graph.
+func (c *compiler) compile() (*Graph, error) {
 	c.stored = make([]storedTerms, len(c.g.programs))
 	c.inlined, c.inclusion = make([]int32, len(c.g.programs)), make([][]int32, len(c.g.programs))
 	for p := range c.g.programs {

@@ -18,7 +18,19 @@ type Graph struct {
 	id     uint64
 	schema *schema.Schema
 	syms   *store.Symbols
+	tables
 
+	// Computed when first needed.
+	depends        atomic.Pointer[map[dependsKey]dependsOn]
+	reverseIndexes atomic.Pointer[map[int32]*reverseIndex]
+	polarities     atomic.Pointer[schema.Dependencies]
+
+	searchMode atomic.Int32
+}
+
+// tables holds the output of the compiler. It does not change after compilation, and depends only
+// on the schema and on the numbers that the symbol table has given to its names and shapes.
+type tables struct {
 	types        []typeInfo
 	typeIndex    map[string]int32
 	programs     []program
@@ -38,13 +50,6 @@ type Graph struct {
 	programReach []uint64
 
 	cyclic []bool // by rewrite: see computeCycles
-
-	// Computed when first needed.
-	depends        atomic.Pointer[map[dependsKey]dependsOn]
-	reverseIndexes atomic.Pointer[map[int32]*reverseIndex]
-	polarities     atomic.Pointer[schema.Dependencies]
-
-	searchMode atomic.Int32
 }
 
 type typeInfo struct {

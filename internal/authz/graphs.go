@@ -126,15 +126,15 @@ func (s *Service) isCurrentSchema(v store.View, source []byte) bool {
 // compileAt compiles the schema with the record source at v and returns the size of
 // its text.
 func compileAt(v store.View, l *ReservedTenant, source []byte) (*graph.Graph, int, error) {
-	text, maxSource := string(source), schema.MaxSource
-	if l != nil {
-		var err error
-		if text, err = l.schema(l.at(v)); err != nil {
-			return nil, 0, err
-		}
-		maxSource = maxReservedSchema
+	if l == nil {
+		g, err := compile(string(source), schema.MaxSource, v.Symbols(), schema.ValidateStored)
+		return g, len(source), err
 	}
-	g, err := compile(text, maxSource, v.Symbols(), schema.ValidateStored)
+	text, err := l.schema(l.at(v))
+	if err != nil {
+		return nil, 0, err
+	}
+	g, err := compileGenerated(text, v.Symbols())
 	return g, len(text), err
 }
 

@@ -2,11 +2,40 @@ package authz
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
+	"sync/atomic"
 
 	"github.com/pemba-authz/pemba/graph"
 	"github.com/pemba-authz/pemba/schema"
+	"github.com/pemba-authz/pemba/store"
 )
+
+// generatedSchema is the compiled schema of a reserved tenant, with the SHA-256 of its text.
+type generatedSchema struct {
+	digest [sha256.Size]byte
+	graph  *graph.Graph
+}
+
+// lastGenerated is the generated schema that this process has compiled most recently. Such a
+// schema is large, and its text is usually the same after a restore and on all nodes that run in
+// one process, as they do in tests.
+var lastGenerated atomic.Pointer[generatedSchema]
+
+// compileGenerated compiles the schema of a reserved tenant. If the previous call had the same
+// text, compileGenerated reuses its work.
+func compileGenerated(text string, syms *store.Symbols) (*graph.Graph, error) {
+	digest := sha256.Sum256([]byte(text))
+	if last := lastGenerated.Load(); last != nil && last.digest == digest {
+		return last.graph.Recompile(syms)
+	}
+	g, err := compile(text, maxReservedSchema, syms, schema.ValidateStored)
+	if err != nil {
+		return nil, err
+	}
+	lastGenerated.Store(&generatedSchema{digest, g})
+	return g, nil
+}
 
 // CheckSchema returns an error if text cannot be the tenant's schema. Call it before
 // a write that may produce an invalid schema, because a tenant with an invalid

@@ -8,7 +8,6 @@ import (
 	"github.com/pemba-authz/pemba/check"
 	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/authz"
-	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 	"github.com/pemba-authz/pemba/internal/iam/credential"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -53,7 +52,7 @@ func newFixture(t testing.TB, strict bool) *fixture {
 		t.Fatal(err)
 	}
 	p.put(signingKey, keyringRecord{key.ID, []sealedKey{key}})
-	p.records = append(p.records, authz.RecordUpdate{Key: catalogueKey, Value: zip(catalogue.ShippedSource())})
+	p.records = append(p.records, authz.RecordUpdate{Key: catalogueKey, Value: shippedRecord()})
 	p.commit(true)
 	return p
 }
