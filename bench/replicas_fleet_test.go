@@ -80,7 +80,7 @@ func (f *fleet) startIn(dir, name, addr string, args ...string) *process {
 	}
 	defer log.Close()
 	s.cmd = exec.Command(f.program, append([]string{
-		"serve", "--node-id", name, "--data-dir", filepath.Join(dir, "data"), "--grpc-addr", addr, "--log-level", "warn",
+		"serve", "--node-id", name, "--data-dir", filepath.Join(dir, "data"), "--listen", addr, "--log-level", "warn",
 	}, args...)...)
 	s.cmd.Stdout, s.cmd.Stderr = log, log
 	s.cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}

@@ -20,8 +20,7 @@ func spawn(ctx context.Context, binary string, flags ...string) (*spawned, error
 	if err != nil {
 		return nil, err
 	}
-	// Earlier versions know --listen only by its old name.
-	node, err := bench.StartNode(ctx, binary, append([]string{"--grpc-addr", "127.0.0.1:0", "--admin-addr", admin, "--log-level", "warn"}, flags...)...)
+	node, err := bench.StartNode(ctx, binary, append([]string{"--listen", "127.0.0.1:0", "--admin-addr", admin, "--log-level", "warn"}, flags...)...)
 	if err != nil {
 		return nil, err
 	}

@@ -143,7 +143,7 @@ func (c *cluster) reach(ctx context.Context, addr string) (net.Conn, error) {
 
 // start starts the process of n with its existing data.
 func (c *cluster) start(n *node) error {
-	args := []string{"serve", "--node-id", n.name(), "--data-dir", n.dataDir(), "--grpc-addr", n.at(n.grpc), "--admin-addr", "off"}
+	args := []string{"serve", "--node-id", n.name(), "--data-dir", n.dataDir(), "--listen", n.at(n.grpc), "--admin-addr", "off"}
 	if c.net.canCut() {
 		args = append(args, "--insecure", "--open", "--insecure-nodes")
 	}

@@ -100,18 +100,11 @@ func (l *login) remove() error {
 	return nil
 }
 
-// refreshLogin gets an IAM token for the login, and stores a new refresh token if there is one:
-// servers of earlier versions replace it.
+// refreshLogin exchanges the refresh token of a login for an IAM token.
 func refreshLogin(ctx context.Context, env *cli.Env, s *cli.Servers, l *login) (*iampb.CreateIamTokenResponse, error) {
 	reply, err := requestToken(ctx, env, s, url.Values{"grant_type": {"refresh_token"}, "refresh_token": {l.RefreshToken}})
 	if err != nil {
 		return nil, err
-	}
-	if reply.RefreshToken != "" {
-		l.RefreshToken = reply.RefreshToken
-		if err := l.write(); err != nil {
-			return nil, err
-		}
 	}
 	return &iampb.CreateIamTokenResponse{IamToken: reply.AccessToken, ExpiresAt: timestamppb.New(time.Now().Add(time.Duration(reply.ExpiresIn) * time.Second))}, nil
 }

@@ -172,7 +172,7 @@ func depthsDiffer(nodes []*pb.NodeStatus) bool {
 	return slices.ContainsFunc(reported, func(n *pb.NodeStatus) bool { return depthOf(n) != depthOf(reported[0]) })
 }
 
-// depthOf returns a node's depth limit. Versions that do not report it have the default.
+// depthOf returns a node's depth limit. A node that reports 0 has the default limit.
 func depthOf(n *pb.NodeStatus) int { return cmp.Or(int(n.GetMaxDepth()), graph.DefaultDepth) }
 
 // contactText formats the time since the last contact with a leader. A node that has had none reports

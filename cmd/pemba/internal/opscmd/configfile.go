@@ -44,7 +44,11 @@ func addConfig(cmd *cobra.Command, from flagSources) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
 			if f.Changed {
 				from[f.Name] = "--" + f.Name
-			} else if name, _, _ := cli.Variable(f); name != "" { // before has returned its error
+				return
+			}
+			// The call of before has already returned any error of the variable.
+			name := cli.EnvName(f.Name)
+			if value, _ := cli.LookupEnv(name); value != "" {
 				from[f.Name] = "$" + name
 			}
 		})
@@ -72,7 +76,7 @@ func applyConfig(flags *pflag.FlagSet, from flagSources, file string) error {
 		if err := s.set(known.Flags()); err != nil {
 			return err
 		}
-		f := flags.Lookup(s.name) // which can be an old name
+		f := flags.Lookup(s.name)
 		if f == nil || from.has(f.Name) {
 			continue
 		}

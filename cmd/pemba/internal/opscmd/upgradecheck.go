@@ -24,12 +24,15 @@ type upgradeCheck struct {
 	backups string
 	cli.ArchiveFlags
 
+	// supported is the highest feature level that this program supports.
+	supported int
+
 	lines  [][2]string
 	failed bool
 }
 
 func newUpgradeCheckCommand(env *cli.Env) *cobra.Command {
-	u := &upgradeCheck{env: env}
+	u := &upgradeCheck{env: env, supported: store.FeatureLevel}
 	cmd := env.ClusterCommand(&cobra.Command{
 		Use:   "upgrade-check",
 		Short: "Check whether a running cluster can be upgraded to this version",
@@ -56,10 +59,10 @@ func (u *upgradeCheck) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	if err != nil {
 		return err
 	}
-	level := u.compareVersions(status)
+	u.compareVersions(status)
 	u.checkConfig(ctx)
 	u.checkArchive(ctx, status.GetClusterId())
-	u.report("way back", "%s", rollbackText(status, level))
+	u.report("way back", "%s", u.rollbackText(status))
 	return u.print()
 }
 
@@ -96,20 +99,13 @@ func (u *upgradeCheck) print() error {
 	return nil
 }
 
-// compareVersions returns the cluster's feature level, 0 = unknown.
-func (u *upgradeCheck) compareVersions(r *pb.StatusResponse) (level int) {
+// compareVersions reports the versions of the nodes, the health of the cluster and its feature level.
+func (u *upgradeCheck) compareVersions(r *pb.StatusResponse) {
 	var versions []string
 	for _, n := range r.GetNodes() {
-		if n.GetProblem() != "" {
-			continue
+		if n.GetProblem() == "" {
+			versions = append(versions, n.GetVersion())
 		}
-		versions = append(versions, n.GetVersion())
-		if level == 0 || int(n.GetLevel()) < level {
-			level = int(n.GetLevel())
-		}
-	}
-	if r.GetLevel() > 0 { // versions before this one do not report it
-		level = int(r.GetLevel())
 	}
 	slices.Sort(versions)
 	u.report("versions", "%s; this program is %s", strings.Join(slices.Compact(versions), ", "), cli.VersionText())
@@ -118,18 +114,17 @@ func (u *upgradeCheck) compareVersions(r *pb.StatusResponse) (level int) {
 	} else {
 		u.report("cluster", "healthy (nodes: %d)", len(r.GetNodes()))
 	}
-	if level > store.FeatureLevel {
-		u.fail("level", "the cluster has feature level %d, and this program supports only %d: it is older", level, store.FeatureLevel)
+	if level := int(r.GetLevel()); level > u.supported {
+		u.fail("level", "the cluster has feature level %d, and this program supports only %d: it is older", level, u.supported)
 	} else {
-		u.report("level", "%d, this program supports %d", level, store.FeatureLevel)
+		u.report("level", "%d, this program supports %d", level, u.supported)
 	}
-	return level
 }
 
-// rollbackText says until when an upgrade of a cluster with this level can be reverted.
-func rollbackText(r *pb.StatusResponse, level int) string {
+// rollbackText says until when an upgrade of the cluster can be reverted.
+func (u *upgradeCheck) rollbackText(r *pb.StatusResponse) string {
 	switch {
-	case level >= store.FeatureLevel:
+	case int(r.GetLevel()) >= u.supported:
 		return "open: the feature level does not change"
 	case len(r.GetNodes()) < 2:
 		return "none: a single node cannot return to the previous version after it has started with this one; make a backup first"
@@ -137,7 +132,7 @@ func rollbackText(r *pb.StatusResponse, level int) string {
 		return "open until you run \"pemba cluster hold-level --release\""
 	}
 	return fmt.Sprintf("open until all nodes are upgraded; then the feature level rises to %d within seconds. To keep the way back open, "+
-		"run \"pemba cluster hold-level\" when the first node is upgraded", store.FeatureLevel)
+		"run \"pemba cluster hold-level\" when the first node is upgraded", u.supported)
 }
 
 // checkConfig does what "pemba config check" does.

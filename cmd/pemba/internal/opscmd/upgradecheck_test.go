@@ -5,32 +5,30 @@ import (
 	"testing"
 
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
-	"github.com/pemba-authz/pemba/store"
 )
 
 func TestUpgradeCheck_SaysUntilWhenRollbackIsPossible(t *testing.T) {
 	nodes := func(n int) []*pb.NodeStatus { return make([]*pb.NodeStatus, n) }
-	for want, c := range map[string]struct {
-		status *pb.StatusResponse
-		level  int
-	}{
-		"the feature level does not change": {&pb.StatusResponse{Nodes: nodes(3)}, store.FeatureLevel},
-		"none: a single node":               {&pb.StatusResponse{Nodes: nodes(1)}, store.FeatureLevel - 1},
-		"--release":                         {&pb.StatusResponse{Nodes: nodes(3), LevelHeld: true}, store.FeatureLevel - 1},
-		"until all nodes are upgraded":      {&pb.StatusResponse{Nodes: nodes(3)}, store.FeatureLevel - 1},
+	u := &upgradeCheck{supported: 2}
+	for want, status := range map[string]*pb.StatusResponse{
+		"the feature level does not change": {Nodes: nodes(3), Level: 2},
+		"none: a single node":               {Nodes: nodes(1), Level: 1},
+		"--release":                         {Nodes: nodes(3), Level: 1, LevelHeld: true},
+		"the feature level rises to 2":      {Nodes: nodes(3), Level: 1},
 	} {
-		if got := rollbackText(c.status, c.level); !strings.Contains(got, want) {
+		if got := u.rollbackText(status); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }
 
 func TestUpgradeCheck_RefusesAnOlderProgram(t *testing.T) {
-	for level, fails := range map[int32]bool{store.FeatureLevel - 1: false, store.FeatureLevel: false, store.FeatureLevel + 1: true} {
-		u := &upgradeCheck{}
+	for level, wantFailed := range map[int32]bool{1: false, 2: false, 3: true} {
+		u := &upgradeCheck{supported: 2}
 		n := &pb.NodeStatus{Id: "n1", Ready: true, Level: level, Version: "v1"}
-		if got := u.compareVersions(&pb.StatusResponse{Ready: true, LeaderId: "n1", Nodes: []*pb.NodeStatus{n}}); got != int(level) || u.failed != fails {
-			t.Errorf("level %d: got %d, %v", level, got, u.lines)
+		u.compareVersions(&pb.StatusResponse{Ready: true, LeaderId: "n1", Level: level, Nodes: []*pb.NodeStatus{n}})
+		if u.failed != wantFailed {
+			t.Errorf("a cluster of level %d: failed = %v, want %v; report: %v", level, u.failed, wantFailed, u.lines)
 		}
 	}
 }
