@@ -186,12 +186,11 @@ sim: ## Run oracle, histories and crashes for TIME minutes (default 10m), equall
 	echo "$$tests tests, $$each each"; \
 	PEMBA_SIM=$$each PEMBA_SEED=$(SEED) $(GO) test -p 1 -count=1 -timeout 0 -run '$(SIM)' -v ./...
 
-# upgrade-test starts a cluster of the commit FROM. Under load, it upgrades the cluster while it
+# upgrade-test starts a cluster of the commit FROM, or of HEAD. Under load, it upgrades the cluster while it
 # holds the feature level, downgrades it, and upgrades it again.
 .PHONY: upgrade-test
 upgrade-test:
-	@if [ -z "$(FROM)" ]; then echo "usage: make upgrade-test FROM=COMMIT"; exit 2; fi
-	rm -rf bin/from && mkdir -p bin/from && git archive $(FROM) | tar -x -C bin/from
+	rm -rf bin/from && mkdir -p bin/from && git archive $(or $(FROM),HEAD) | tar -x -C bin/from
 	$(GO) -C bin/from build -tags faults -o ../pemba-from ./cmd/pemba
 	rm -rf bin/from
 	PEMBA_FROM=$(CURDIR)/bin/pemba-from $(GO) test -count=1 -v -timeout 30m -run '^TestUpgrade$$' ./internal/testing/histories

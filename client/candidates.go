@@ -61,7 +61,7 @@ func (c *Client) ListCandidates(ctx context.Context, r CandidatesRequest) (found
 		return pb.NewPermissionServiceClient(conn).ListObjects(ctx, request)
 	}
 	stream.Handle = func(m *pb.ListObjectsResponse) error {
-		// Without Through, and from older servers, the answer is a list of objects. Its last cursor says that there are more.
+		// Without Through, the answer is a list of objects. Its last cursor says that there are more.
 		found.Token, found.TooMany = m.GetToken(), m.GetTooManyCandidates() || m.GetCursor() != ""
 		for _, o := range m.GetObjects() {
 			found.IDs = append(found.IDs, o.GetId())

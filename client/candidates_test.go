@@ -9,7 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Without Through, the server lists objects, as older servers always do.
+// Without Through, the server lists objects.
 func TestListCandidates_AcceptsAListOfObjects(t *testing.T) {
 	node := testserver.Open(t)
 	node.WriteSchema(schema)

@@ -29,7 +29,7 @@ type Deletion struct {
 //
 //	c.DeleteMatching(ctx, "", tuple.Filter{SubjectType: "user", SubjectID: "eve"})
 func (c *Client) DeleteMatching(ctx context.Context, tenant string, f tuple.Filter) (Deletion, error) {
-	if f.Validate() == nil && f.IsBroad() { // a server of an earlier version would accept it
+	if f.Validate() == nil && f.IsBroad() {
 		return Deletion{}, newError(ReasonBroadFilter,
 			"the filter has a type without an ID, so it matches every ID of that type", "set the ID, or call DeleteAllMatching")
 	}

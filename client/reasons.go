@@ -572,9 +572,6 @@ const (
 	// configuration of the identity provider. Try again in a minute, or look for the cause in the
 	// server's log.
 	ReasonProviderUnreachable Reason = "PROVIDER_UNREACHABLE"
-	// ReasonUnfinishedMigration has the code FAILED_PRECONDITION. The IAM data is too old for this
-	// version of pemba. Do what the message says.
-	ReasonUnfinishedMigration Reason = "UNFINISHED_MIGRATION"
 	// ReasonAccountState has the code FAILED_PRECONDITION. The service account is already in this
 	// state. No change is necessary.
 	ReasonAccountState Reason = "ACCOUNT_STATE"

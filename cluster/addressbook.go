@@ -82,11 +82,11 @@ func (n *Node) diskOf(id string) string {
 
 // noteDisks adds to disks what a log entry says about the disks of members. It
 // ignores entries that it cannot decode; Apply will reject them.
-func noteDisks(disks map[string]string, e *raft.Log) {
+func noteDisks(disks map[string]string, s *store.Store, e *raft.Log) {
 	if e.Type != raft.LogCommand || !bytes.Contains(e.Data, []byte(systemTenant)) {
 		return
 	}
-	entry, _ := store.DecodeEntry(e.Data)
+	entry, _ := s.DecodeEntry(e.Data)
 	for _, c := range entry.Commands {
 		for _, u := range c.Records {
 			id, ok := strings.CutPrefix(u.Key, memberKey)

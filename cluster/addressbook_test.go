@@ -54,7 +54,6 @@ func TestAddressBook_AllAddressesChange(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			labTest(t, func(t *testing.T, l *lab) {
-				l.old = map[string]bool{"n3": true}
 				ids := l.startThree(t, nil)
 				for round := 1; round <= 3; round++ {
 					if round == 3 { // the disks are then known from a snapshot

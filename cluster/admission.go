@@ -22,7 +22,7 @@ type JoinRequest struct {
 	Generation uint64 // of Cluster; see identity.Generation
 	Ready      bool   // the node has caught up with Cluster and saved that it is a member
 	Revision   uint64 // of its store
-	Process    string // see newProcessID; "" = an older version
+	Process    string // see newProcessID
 }
 
 // Joined is the leader's answer.

@@ -103,7 +103,7 @@ func (n *Node) checkBootstrap(ctx context.Context) error {
 // plan that this node has promised, if any.
 func (n *Node) planBootstrap(infos []NodeInfo, q *BootstrapPlan) *BootstrapPlan {
 	self := n.Info()
-	all := []Founder{{self.NodeID, self.DiskID, self.Addr, n.cfg.Level}}
+	all := []Founder{{self.NodeID, self.DiskID, self.Addr, n.cfg.level}}
 	for _, s := range infos {
 		ours := s.Stage == Fresh || s.Stage == Promised && q != nil && s.ClusterID == q.Cluster
 		if ours && s.Expect == n.cfg.BootstrapExpect {
@@ -277,7 +277,7 @@ func (n *Node) recordFounders() error {
 		return nil
 	}
 	e := recordEdit{node: n}
-	level := n.cfg.Level
+	level := n.cfg.level
 	for _, f := range id.Plan.Founders {
 		e.set(memberKey+f.ID, (&record{Disk: f.Disk, Addr: f.Addr, Voter: true, Level: f.Level}).value())
 		level = min(level, f.Level)

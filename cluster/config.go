@@ -84,8 +84,12 @@ type Config struct {
 	FreeDisk   func() (free, size int64, err error)         // replaces statfs of DataDir
 	MemoryUsed func(collect bool) int64                     // replaces the sizes of the live heap and of the state; collect = after a garbage collection
 	stateSize  func(*store.Store) int64
-	Level      int           // replaces the program's feature level
 	Store      store.Options // must be the same on all members
+
+	// level and requiredLevel replace store.FeatureLevel and the function requiredLevel, so that
+	// tests can simulate a later version with a feature of its own.
+	level         int
+	requiredLevel func(*store.Command) int
 
 	CommitTimeout time.Duration // interval of messages without entries; see pipeline; 50 ms
 }
@@ -135,7 +139,11 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.TrailingBytes, 16<<20)
 	setDefault(&c.HistoryRetention, time.Hour)
 	setDefault(&c.DeadNonvoterAfter, 72*time.Hour)
-	setDefault(&c.Level, featureLevel)
+	setDefault(&c.level, store.FeatureLevel)
+	c.Store.FeatureLevel = c.level
+	if c.requiredLevel == nil {
+		c.requiredLevel = requiredLevel
+	}
 	setDefault(&c.CommitTimeout, 50*time.Millisecond)
 	if c.Probe == nil && c.Transport == nil {
 		c.Probe = probeTCP

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -9,14 +8,6 @@ import (
 
 	"github.com/hashicorp/raft"
 )
-
-// awaitLevel waits until all nodes have applied a feature level.
-func (l *lab) awaitLevel(t *testing.T, level int) {
-	t.Helper()
-	for id, n := range l.nodes {
-		eventually(t, fmt.Sprint("level ", level, " on ", id), func() bool { return n.FeatureLevel() == level })
-	}
-}
 
 func TestConfirm_DoesNotWaitForTheDisk(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
@@ -26,7 +17,6 @@ func TestConfirm_DoesNotWaitForTheDisk(t *testing.T) {
 			gates[c.NodeID] = g
 			c.WrapLog = func(log raft.LogStore) raft.LogStore { g.LogStore = log; return g }
 		})
-		l.awaitLevel(t, featureLevel)
 		leader := l.leaderOf(t, ids...)
 		want := propose(t, l.nodes[leader].Node, write(1)).Revision
 		release := gates[leader].block()
@@ -104,7 +94,6 @@ func TestConfirm_NodesThatMayNotVoteReportNothing(t *testing.T) {
 func TestConfirm_OldEvidenceDoesNotConfirmAReplacedLeader(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
-		l.awaitLevel(t, featureLevel)
 		old := l.nodes[l.leaderOf(t, ids...)]
 		rest := followers(old.cfg.NodeID, ids)
 		next := l.nodes[rest[0]]
@@ -139,7 +128,6 @@ func TestConfirm_OldEvidenceDoesNotConfirmAReplacedLeader(t *testing.T) {
 func TestConfirm_LeaderAndCallerAreNoMajorityOfFive(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startFive(t)
-		l.awaitLevel(t, featureLevel)
 		old := l.leaderOf(t, ids...)
 		rest := followers(old, ids)
 		l.partition([]string{old, rest[0]}, rest[1:])
@@ -158,7 +146,6 @@ func TestConfirm_LeaderAndCallerAreNoMajorityOfFive(t *testing.T) {
 func TestConfirm_SlowVoterGetsOneRequestAtATime(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		ids := l.startThree(t, nil)
-		l.awaitLevel(t, featureLevel)
 		leader := l.leaderOf(t, ids...)
 		l.delay(100*time.Millisecond, followers(leader, ids)[0])
 		const rounds = 50
@@ -170,25 +157,6 @@ func TestConfirm_SlowVoterGetsOneRequestAtATime(t *testing.T) {
 		}
 		if got := l.termRequests.Load() - before; got > rounds+3 {
 			t.Errorf("%d requests for %d rounds", got, rounds)
-		}
-	})
-}
-
-func TestConfirm_UsesHeartbeatsWhileAMemberIsOlder(t *testing.T) {
-	labTest(t, func(t *testing.T, l *lab) {
-		ids := l.startThree(t, func(c *Config) {
-			if c.NodeID == "n3" {
-				c.Level = termReportLevel - 1
-			}
-		})
-		l.awaitLevel(t, termReportLevel-1)
-		leader := l.nodes[l.leaderOf(t, ids...)]
-		want, began := propose(t, leader.Node, write(1)).Revision, time.Now()
-		if rev, err := leader.ReadIndex(t.Context()); err != nil || rev < want || time.Since(began) > 0 {
-			t.Errorf("read index %d, %v after %v; want %d at once", rev, err, time.Since(began), want)
-		}
-		if got := l.termRequests.Load(); got > 0 {
-			t.Errorf("%d requests that the older member does not know", got)
 		}
 	})
 }

@@ -26,8 +26,26 @@ type dataDir struct {
 
 func (d *dataDir) file(name string) string { return filepath.Join(d.path, name) }
 
+// CheckFormat returns an error if path is a data directory of another format. The error wraps
+// store.ErrOlderVersion or store.ErrNewerVersion. CheckFormat only reads and takes no lock, so the
+// version that wrote the directory can still use it. Other problems of the directory are reported
+// when it is opened.
+func CheckFormat(path string) error {
+	text, err := (&dataDir{path: path}).Load()
+	if err != nil {
+		return nil
+	}
+	if err := checkIdentityFormat(text); err != nil {
+		return fmt.Errorf("the data directory %s cannot be used: %w", path, err)
+	}
+	return nil
+}
+
 // openDir creates and locks the directory and checks that it belongs to nodeID.
 func openDir(path, nodeID string) (*dataDir, error) {
+	if err := CheckFormat(path); err != nil {
+		return nil, err
+	}
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, fmt.Errorf("open data dir: %w", err)
 	}

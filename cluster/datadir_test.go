@@ -17,7 +17,7 @@ func TestDataDir_OtherUsersCannotReadIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	closed(t, n)
-	for _, dir := range []string{cfg.DataDir, filepath.Join(cfg.DataDir, "snapshots")} { // as older versions created them
+	for _, dir := range []string{cfg.DataDir, filepath.Join(cfg.DataDir, "snapshots")} { // as a careless copy would leave them
 		if err := os.Chmod(dir, 0o755); err != nil {
 			t.Fatal(err)
 		}

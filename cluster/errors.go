@@ -45,9 +45,8 @@ var (
 
 // Errors of opening a data directory.
 var (
-	ErrLocked       = errors.New("the data directory is in use by another process")
-	ErrForeignDir   = errors.New("the data directory belongs to another node")
-	ErrIncompatible = errors.New("the data directory was written by another version")
+	ErrLocked     = errors.New("the data directory is in use by another process")
+	ErrForeignDir = errors.New("the data directory belongs to another node")
 )
 
 // CorruptError says that a file of the data directory is damaged, or was written by a later

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -20,35 +19,31 @@ func expiring(tenant string, from, to int, at time.Time) store.Command {
 }
 
 func TestExpired_AreDeletedAfterTheRetention(t *testing.T) {
-	for _, level := range []int{4, featureLevel} {
-		t.Run(fmt.Sprint("level=", level), func(t *testing.T) {
-			labTest(t, func(t *testing.T, l *lab) {
-				ids := l.startThree(t, func(c *Config) { c.HistoryRetention, c.Level = 20*time.Second, level })
-				first := l.leaderOf(t, ids...)
-				n := l.running(first)
-				soon := n.Now().Add(time.Second)
-				for _, tenant := range []string{"_reserved", store.RestoringPrefix + "x"} {
-					propose(t, n, store.Command{Kind: store.KindCreateTenant, Tenant: tenant})
-					propose(t, n, expiring(tenant, 0, 1, soon))
+	labTest(t, func(t *testing.T, l *lab) {
+		ids := l.startThree(t, func(c *Config) { c.HistoryRetention = 20 * time.Second })
+		first := l.leaderOf(t, ids...)
+		n := l.running(first)
+		soon := n.Now().Add(time.Second)
+		for _, tenant := range []string{"_reserved", store.RestoringPrefix + "x"} {
+			propose(t, n, store.Command{Kind: store.KindCreateTenant, Tenant: tenant})
+			propose(t, n, expiring(tenant, 0, 1, soon))
+		}
+		const many = 2*maxExpiredTuples + 500
+		propose(t, n, expiring(DefaultTenant, 0, many, soon))
+		stored := func(want int64) {
+			t.Helper()
+			for _, id := range ids {
+				if n := l.running(id); n != nil && n.Store().Stats().Tuples != want {
+					t.Fatalf("%s stores %d tuples, want %d", id, n.Store().Stats().Tuples, want)
 				}
-				const many = 2*maxExpiredTuples + 500
-				propose(t, n, expiring(DefaultTenant, 0, many, soon))
-				stored := func(want int64) {
-					t.Helper()
-					for _, id := range ids {
-						if n := l.running(id); n != nil && n.Store().Stats().Tuples != want {
-							t.Fatalf("%s stores %d tuples, want %d", id, n.Store().Stats().Tuples, want)
-						}
-					}
-				}
-				<-time.After(19 * time.Second)
-				stored(many + 2)
-				propose(t, n, write(7))
-				propose(t, n, expiring(DefaultTenant, 8, 9, soon.Add(time.Hour)))
-				l.stop(first) // the next leader continues
-				<-time.After(3 * expiryInterval)
-				stored(3) // the renewed ones, and that of the restore
-			})
-		})
-	}
+			}
+		}
+		<-time.After(19 * time.Second)
+		stored(many + 2)
+		propose(t, n, write(7))
+		propose(t, n, expiring(DefaultTenant, 8, 9, soon.Add(time.Hour)))
+		l.stop(first) // the next leader continues
+		<-time.After(3 * expiryInterval)
+		stored(3) // the renewed ones, and that of the restore
+	})
 }

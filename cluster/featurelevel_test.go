@@ -2,95 +2,205 @@ package cluster
 
 import (
 	"errors"
-	"slices"
-	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/pemba-authz/pemba/store"
-	"github.com/pemba-authz/pemba/tuple"
 )
 
-func recordWrite(tenant, key string, size int) store.Command {
-	return store.Command{Kind: store.KindWrite, Tenant: tenant, Records: []store.RecordUpdate{{Key: key, Value: make([]byte, size)}}}
+// level2Actor marks the writes that stand for a new feature of level 2. That level exists only in
+// these tests.
+const level2Actor = "level 2"
+
+func level2Write() store.Command {
+	c := write(1)
+	c.Actor = level2Actor
+	return c
 }
 
-func TestPropose_HigherLimitsNeedLevel6(t *testing.T) {
-	touch := func(text string) store.Command {
-		tp, err := tuple.ParseTuple(text)
-		if err != nil {
-			t.Fatal(err)
+// setVersion makes a node behave like a version of pemba that supports level 1 or 2.
+func setVersion(c *Config, level int) {
+	c.level = level
+	c.requiredLevel = func(command *store.Command) int {
+		if command.Actor == level2Actor {
+			return 2
 		}
-		return store.Command{Kind: store.KindWrite, Tenant: DefaultTenant, Updates: []store.Update{{Op: store.OpTouch, Tuple: tp}}}
+		return requiredLevel(command)
 	}
-	require := func(p store.Precondition) store.Command {
-		return store.Command{Kind: store.KindWrite, Tenant: DefaultTenant, Preconditions: []store.Precondition{p}}
-	}
-	// over is 0 for commands at the old limits, and 1 for those just above.
-	commands := func(over int) []store.Command {
-		name := strings.Repeat("n", 64+over)
-		return []store.Command{
-			touch(name + ":a#viewer@user:ann"), touch("doc:a#viewer@" + name + ":ann"), touch("doc:a#viewer@user:ann[" + name + "]"),
-			touch(`doc:a#viewer@user:ann[c:{"a":"` + strings.Repeat("x", 8184+over) + `"}]`),
-			touch("doc:a#viewer@user:ann[expiration:" + []string{"2261", "2262"}[over] + "-01-01T00:00:00Z]"),
-			touch("doc:a#viewer@user:a" + []string{"ä", "\u00a0"}[over] + "b"),
-			touch("doc:a#viewer@user:ann[" + []string{"expires", "expiration"}[over] + "]"),
-			require(store.Precondition{Kind: store.PreTuplesAbsent, Filter: tuple.Filter{Type: name, ID: "b"}}),
-			require(store.Precondition{Kind: []store.PreconditionKind{store.PreTuplesAbsent, store.PreNoneWritten}[over], Filter: tuple.Filter{Type: "none"}}),
-			recordWrite(DefaultTenant, store.SchemaRecord, 512<<10+over),
-			recordWrite(DefaultTenant, "large", 1<<20-100+over<<20),
-			recordWrite(DefaultTenant, []string{"other", store.MetadataRecord}[over], 2),
-		}
-	}
-	for _, level := range []int{5, 6} {
-		n, _ := gated(t, func(c *Config) { c.Level = level })
-		for over := range 2 {
-			for i, c := range commands(over) {
-				out, err := n.Propose(t.Context(), c)
-				if isRefused := level == 5 && over == 1; errors.Is(err, ErrLevel) != isRefused || !isRefused && (err != nil || out.Code != store.OK) {
-					t.Errorf("command %d, over %d, at level %d: %v, %v", i, over, level, out, err)
+}
+
+func atLevel1(c *Config) { setVersion(c, 1) }
+
+func TestLevel_RisesWithTheLastMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		ids := l.startThree(t, atLevel1)
+		for i, id := range ids {
+			if got := l.nodes[id].FeatureLevel(); got != 1 {
+				t.Errorf("level %d with %d members of level 2", got, i)
+			}
+			for _, c := range []store.Command{withKind(200), level2Write()} {
+				if _, err := l.nodes[id].Propose(t.Context(), c); !errors.Is(err, ErrLevel) || !errors.Is(err, ErrNotProposed) {
+					t.Errorf("got %v", err)
 				}
 			}
+			cfg := l.nodes[id].cfg
+			l.kill(id)
+			setVersion(&cfg, 2)
+			l.start(t, cfg)
+			l.awaitReady(t, id)
+			<-time.After(10 * time.Second)
 		}
-	}
+		eventually(t, "level 2", func() bool { return l.nodes["n1"].FeatureLevel() == 2 })
+		if out, err := l.nodes["n1"].Propose(t.Context(), level2Write()); err != nil || out.Code != store.OK {
+			t.Errorf("got %v, %v", out, err)
+		}
+		old := l.config("n4", "n1")
+		l.start(t, old)
+		<-time.After(10 * time.Second)
+		if stage := l.nodes["n4"].stage(); stage != Fresh {
+			t.Errorf("a node of level 1 is %s", stage)
+		}
+		l.kill("n4")
+		back := l.nodes["n3"].cfg
+		l.kill("n3")
+		setVersion(&back, 1)
+		if _, err := Start(back); !errors.Is(err, store.ErrNewerVersion) {
+			t.Errorf("a member with commands of level 2 goes back to level 1: got %v, want %v", err, store.ErrNewerVersion)
+		}
+		l.end(t)
+	})
 }
 
-func TestSubmit_MetadataSharesNoRevisionInItsTenant(t *testing.T) {
-	n, log := gated(t, nil)
-	if _, err := n.Propose(t.Context(), store.Command{Kind: store.KindCreateTenant, Tenant: "other"}); err != nil {
-		t.Fatal(err)
-	}
-	open := log.block()
-	defer open()
-	var commands []store.Command
-	var pending []Pending
-	for i := range 60 {
-		c := recordWrite([]string{DefaultTenant, "other"}[i%2], "plain", 1)
-		if i%10 == 0 || i%14 == 0 {
-			c.Records[0].Key = store.MetadataRecord
+// While the level is held, all members can go back to the previous version.
+func TestLevel_IsHeldUntilItIsReleased(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		ids := l.startThree(t, atLevel1)
+		restart := func(id string, level int) {
+			cfg := l.nodes[id].cfg
+			l.kill(id)
+			setVersion(&cfg, level)
+			l.start(t, cfg)
+			l.awaitReady(t, id)
+			<-time.After(10 * time.Second)
 		}
-		p, err := n.Submit(t.Context(), c)
+		for i, id := range ids {
+			restart(id, 2)
+			if i > 0 {
+				continue
+			}
+			if level, err := l.nodes[id].HoldLevel(t.Context(), true, "ann", "10.0.0.1"); level != 1 || err != nil {
+				t.Fatalf("hold: level %d, %v", level, err)
+			}
+		}
+		for _, id := range ids {
+			if s := l.nodes[id].Status(); s.Level != 1 || !s.LevelHeld {
+				t.Errorf("%s: level %d, held: %v", id, s.Level, s.LevelHeld)
+			}
+			if _, err := l.nodes[id].Propose(t.Context(), level2Write()); !errors.Is(err, ErrLevel) {
+				t.Errorf("%s: got %v", id, err)
+			}
+		}
+		restart("n2", 1)
+		restart("n2", 2)
+		if level, err := l.nodes["n3"].HoldLevel(t.Context(), false, "ann", "10.0.0.1"); level != 1 || err != nil {
+			t.Fatalf("release: level %d, %v", level, err)
+		}
+		eventually(t, "level 2", func() bool { return l.nodes["n1"].FeatureLevel() == 2 && !l.nodes["n1"].Status().LevelHeld })
+		l.end(t)
+	})
+}
+
+// A single node uses its own feature level, so nodes that join later must
+// support it.
+func TestLevel_OfANodeAloneHoldsWhenOthersMayJoin(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		cfg := l.config("n1")
+		setVersion(&cfg, 2)
+		alone, err := Open(t.Context(), cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		commands, pending = append(commands, c), append(pending, p)
-	}
-	open()
-	keys := map[uint64][]string{} // of the default tenant, by revision
-	for i, p := range pending {
-		out, err := p.Wait(t.Context())
+		if out, err := alone.Propose(t.Context(), level2Write()); err != nil || out.Code != store.OK {
+			t.Errorf("got %v, %v", out, err)
+		}
+		var refused *RefusedError
+		if _, err := alone.HoldLevel(t.Context(), true, "ann", "10.0.0.1"); !errors.As(err, &refused) {
+			t.Errorf("it holds its level: %v", err)
+		}
+		if err := alone.Close(); err != nil {
+			t.Fatal(err)
+		}
+		l.start(t, cfg)
+		l.awaitReady(t, "n1")
+		if got := l.nodes["n1"].FeatureLevel(); got != 2 {
+			t.Errorf("others may join a cluster of level %d", got)
+		}
+	})
+}
+
+// A held level also holds while a member runs alone: members of the previous version may join
+// it again.
+func TestLevel_IsHeldWhileANodeIsAlone(t *testing.T) {
+	labTest(t, func(t *testing.T, l *lab) {
+		cfg := l.config("n1")
+		l.start(t, cfg)
+		l.awaitReady(t, "n1")
+		if level, err := l.nodes["n1"].HoldLevel(t.Context(), true, "ann", "10.0.0.1"); level != 1 || err != nil {
+			t.Fatalf("hold: level %d, %v", level, err)
+		}
+		l.kill("n1")
+		setVersion(&cfg, 2)
+		alone, err := Open(t.Context(), cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if commands[i].Tenant == DefaultTenant {
-			keys[out.Revision] = append(keys[out.Revision], commands[i].Records[0].Key)
+		if _, err := alone.Propose(t.Context(), level2Write()); !errors.Is(err, ErrLevel) {
+			t.Errorf("got %v", err)
 		}
-	}
-	for rev, written := range keys {
-		if len(written) > 1 && slices.Contains(written, store.MetadataRecord) {
-			t.Errorf("revision %d has %v", rev, written)
+		if level, err := alone.HoldLevel(t.Context(), false, "ann", "10.0.0.1"); level != 2 || err != nil {
+			t.Errorf("release: level %d, %v", level, err)
 		}
-	}
-	if len(keys) == len(commands)/2 {
-		t.Error("no commands were grouped")
-	}
+		if err := alone.Close(); err != nil {
+			t.Fatal(err)
+		}
+		l.start(t, cfg)
+		l.awaitReady(t, "n1")
+	})
+}
+
+// A member goes back to the previous version while it is down, and the level rises meanwhile.
+func TestLevel_EndsAMemberThatGoesBackTooLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLab(t)
+		ids := l.startThree(t, func(c *Config) {
+			if c.NodeID != "n1" {
+				setVersion(c, 2)
+			}
+		})
+		if _, err := l.nodes["n2"].HoldLevel(t.Context(), true, "ann", "10.0.0.1"); err != nil {
+			t.Fatal(err)
+		}
+		cfg := l.nodes["n1"].cfg
+		l.kill("n1")
+		setVersion(&cfg, 2)
+		l.start(t, cfg)
+		l.awaitReady(t, ids...)
+		<-time.After(10 * time.Second)
+		l.kill("n1")
+		if _, err := l.nodes[l.leaderOf(t, "n2", "n3")].HoldLevel(t.Context(), false, "ann", "10.0.0.1"); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "level 2", func() bool { return l.nodes["n2"].FeatureLevel() == 2 })
+		setVersion(&cfg, 1)
+		l.start(t, cfg)
+		<-time.After(10 * time.Second)
+		if err := l.nodes["n1"].Err(); !errors.Is(err, ErrTooOld) {
+			t.Errorf("got %v, want %v", err, ErrTooOld)
+		}
+		l.kill("n1")
+		l.end(t)
+	})
 }

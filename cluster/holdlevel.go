@@ -10,8 +10,7 @@ import (
 
 // HoldLevel keeps the cluster's feature level as it is, or lets it rise again. While it is
 // held, members can go back to the previous version, because the log and snapshots contain
-// nothing that it could not read. It returns the level. It works on every node, also if the
-// leader has an older version: that does not know of this, but cannot raise the level either.
+// nothing that it could not read. It returns the level. It works on every node.
 func (n *Node) HoldLevel(ctx context.Context, hold bool, caller, address string) (level int, err error) {
 	if hold && !n.hasPeers() {
 		return 0, &RefusedError{apierr.Level, "a node without a cluster always uses the feature level of its own version", "make a backup before you upgrade it"}

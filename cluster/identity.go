@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/pemba-authz/pemba/store"
 )
 
 // identity is the content of node.json: what a node must remember besides its
@@ -36,13 +38,10 @@ type identity struct {
 	Recovery *recovery `json:"recovery,omitempty"`
 }
 
-// identityFormat increases when programs that know only the previous format
-// would misread a data directory: 2 added checksums of configurations, 3 added
-// bootstrap plans.
-const identityFormat = 3
-
-// oldestFormat is the oldest format that can be read.
-const oldestFormat = 2
+// identityFormat is the format version of the whole data directory, including the log, the
+// snapshots and the audit trail. A node opens only directories of exactly this format. Raise it
+// whenever the format of one of these files changes without a feature level.
+const identityFormat = 4
 
 // IdentityStore stores a node's identity: node.json, or a replacement for
 // tests. Save must be durable when it returns.
@@ -59,14 +58,26 @@ func (m *memoryIdentity) Save(text []byte) error { m.text = text; return nil }
 
 var errNoIdentity = errors.New("it is not a node's identity")
 
+// checkIdentityFormat returns an error if text is an identity of another format. It returns nil
+// if text names no format, and leaves it to readIdentity to report the damage.
+func checkIdentityFormat(text []byte) error {
+	var id struct {
+		Format int `json:"format"`
+	}
+	if json.Unmarshal(text, &id) != nil || id.Format == 0 {
+		return nil
+	}
+	return store.CheckFormat(id.Format, identityFormat)
+}
+
 // readIdentity decodes and checks the identity of nodeID.
 func readIdentity(text []byte, nodeID string) (identity, error) {
 	var id identity
-	if err := json.Unmarshal(text, &id); err != nil || id.NodeID == "" || id.DiskID == "" {
-		return id, errNoIdentity
+	if err := checkIdentityFormat(text); err != nil {
+		return id, err
 	}
-	if id.Format < oldestFormat || id.Format > identityFormat {
-		return id, fmt.Errorf("identity has format %d: %w", id.Format, ErrIncompatible)
+	if err := json.Unmarshal(text, &id); err != nil || id.Format == 0 || id.NodeID == "" || id.DiskID == "" {
+		return id, errNoIdentity
 	}
 	if id.NodeID != nodeID {
 		return id, fmt.Errorf("it belongs to node %q, not to %q: %w", id.NodeID, nodeID, ErrForeignDir)
@@ -164,7 +175,7 @@ func stageOf(id identity, hasState bool) Stage {
 	case id.Plan != nil:
 		return Promised
 	case hasState:
-		return InCluster // the only member, or a node from before bootstrap plans existed
+		return InCluster // the only member, which has not saved its cluster's ID yet
 	}
 	return Fresh
 }

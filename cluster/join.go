@@ -195,7 +195,7 @@ func (n *Node) joinRequest() JoinRequest {
 	id := n.disk.identity.get()
 	return JoinRequest{
 		ID: id.NodeID, Disk: id.DiskID, Addr: n.addr(), ClientAddr: n.cfg.ClientAddr, Voter: !n.cfg.Nonvoter,
-		Level: n.cfg.Level, Cluster: id.cluster(), Generation: id.Generation,
+		Level: n.cfg.level, Cluster: id.cluster(), Generation: id.Generation,
 		Ready: n.Ready(), Revision: n.store.Revision(), Process: n.process,
 	}
 }

@@ -28,7 +28,6 @@ type lab struct {
 	raftBlocked  map[string]bool                 // pairs of addresses between which Raft messages are lost
 	blocked      map[string]bool                 // pairs of addresses (from, to) between which everything is lost
 	hangs        map[string]chan struct{}        // by address of the leader; see hang
-	old          map[string]bool                 // IDs of nodes that report only what older versions do
 	delays       map[string]time.Duration        // by address: how long heartbeats and requests for its term take
 	linksChanged chan struct{}                   // closed and replaced when links change
 

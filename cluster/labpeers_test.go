@@ -116,11 +116,7 @@ func (p *labPeer) Term(ctx context.Context) (TermReport, error) {
 
 func (p *labPeer) Info(ctx context.Context) (NodeInfo, error) {
 	return call(ctx, p, func(_ context.Context, s *Service) (NodeInfo, error) {
-		seen := s.Info()
-		if p.lab.old[seen.NodeID] && p.from != p.to {
-			seen.Generation, seen.Starting, seen.Process = 0, false, ""
-		}
-		return seen, nil
+		return s.Info(), nil
 	})
 }
 

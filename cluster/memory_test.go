@@ -79,7 +79,7 @@ func TestMemory_WhoseMemoryCounts(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}
 		ids := l.startThree(t, func(c *Config) {
-			if c.NodeID != "n1" { // n1 is an older version that does not report its use
+			if c.NodeID != "n1" { // n1 has no limit
 				used.limited(c)
 			}
 		})
@@ -154,7 +154,6 @@ func TestMemory_HasAReserveForRevocations(t *testing.T) {
 	labTest(t, func(t *testing.T, l *lab) {
 		used := memories{}
 		ids := l.startThree(t, used.limited)
-		eventually(t, "the newest level", func() bool { return l.nodes[l.leaderOf(t, ids...)].FeatureLevel() == featureLevel })
 		ban := write(1)
 		ban.Revokes = true
 		for percent, want := range map[int64]error{66: nil, 71: ErrStoreFull} {

@@ -185,7 +185,7 @@ func newNode(cfg Config, d *disk) *Node {
 // start verifies the data on disk and starts Raft and the node's goroutines.
 func (n *Node) start() error {
 	stable := stableStore{n.disk.stable, n.logs.watchdog}
-	s := &scanner{log: n.logs, stable: stable, nodeID: n.cfg.NodeID, file: n.disk.logName(), alone: !n.hasPeers()}
+	s := &scanner{log: n.logs, stable: stable, store: n.store, nodeID: n.cfg.NodeID, file: n.disk.logName(), alone: !n.hasPeers()}
 	if err := s.scan(n.disk.snaps); err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ func (s *Service) Status(context.Context) (NodeStatus, error) { return s.node.ow
 
 func (n *Node) ownStatus() NodeStatus {
 	return NodeStatus{
-		ID: n.cfg.NodeID, Addr: n.addr(), ClientAddr: n.cfg.ClientAddr, State: n.raft.State().String(), Version: n.cfg.Version, Level: n.cfg.Level,
+		ID: n.cfg.NodeID, Addr: n.addr(), ClientAddr: n.cfg.ClientAddr, State: n.raft.State().String(), Version: n.cfg.Version, Level: n.cfg.level,
 		Ready: n.Ready() && !n.memory.isLoading.Load(), Term: n.raft.CurrentTerm(), Applied: n.store.Revision(), CommitIndex: n.raft.CommitIndex(),
 		LastLogIndex: n.raft.LastIndex(), LastContact: n.LastContact(), Clock: n.cfg.Now(), DiskFull: n.checkDisk(0, n.cfg.MinFreeDisk) != nil, MaxDepth: n.cfg.MaxDepth,
 		RoleCatalogue: n.cfg.RoleCatalogue, Memory: n.memoryUse(),

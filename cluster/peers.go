@@ -32,7 +32,7 @@ type Peer interface {
 	// an error, nothing has been sent.
 	Propose(ctx context.Context) (Proposals, error)
 	ReadIndex(ctx context.Context, caller TermReport) (uint64, error)
-	// Term calls Service.Term, which members have from feature level 5.
+	// Term calls Service.Term.
 	Term(ctx context.Context) (TermReport, error)
 	Info(ctx context.Context) (NodeInfo, error)
 	// Promise calls Service.Promise. ErrNotProposed means that the node

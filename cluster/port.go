@@ -8,23 +8,32 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/system/descriptors"
+	"github.com/pemba-authz/pemba/store"
 )
 
 // port is the single port for connections between members. Inside TLS, if
-// enabled, the first byte selects Raft or the service of package internal/api/node. So
-// the address in Raft's configuration is sufficient to reach both.
+// enabled, a connection begins with the protocol version and a byte that selects Raft or the
+// service of package internal/api/node. So the
+// address in Raft's configuration is sufficient to reach both.
 type port struct {
 	net.Listener
 	advertised string
 	tls        *NodeTLS // nil = plaintext
 	lineage    func() lineage
+	log        *slog.Logger
+
+	// lastWarning is when the port last logged a peer of another version, in Unix nanoseconds.
+	lastWarning atomic.Int64
 
 	raft, node *virtualListener
 }
@@ -33,7 +42,8 @@ type port struct {
 // verify that the other node may be a member; there is no further check.
 type NodeTLS struct{ Server, Client *tls.Config }
 
-// First byte of a connection, and the answer to it.
+// The kinds of connections, and the answers to a handshake. A node that does not speak the
+// caller's protocol answers with its own version instead; see member.Protocol.
 const (
 	connRaft byte = 'R'
 	connNode byte = 'N'
@@ -41,6 +51,9 @@ const (
 	helloAccepted byte = '+'
 	helloRejected byte = '-'
 )
+
+// warningInterval is the minimum time between two warnings about peers of another version.
+const warningInterval = time.Minute
 
 // handshakeTimeout is how long a new connection may take to send its first bytes.
 const handshakeTimeout = 10 * time.Second
@@ -78,7 +91,7 @@ func listen(cfg *Config, lineage func() lineage) (*port, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &port{Listener: descriptors.Limit(l, descriptors.Peers, cfg.Logger), advertised: cfg.AdvertiseAddr, tls: cfg.NodeTLS, lineage: lineage}
+	p := &port{Listener: descriptors.Limit(l, descriptors.Peers, cfg.Logger), advertised: cfg.AdvertiseAddr, tls: cfg.NodeTLS, lineage: lineage, log: cfg.Logger}
 	if p.advertised == "" {
 		p.advertised = l.Addr().String()
 	}
@@ -127,8 +140,11 @@ func (p *port) route(conn net.Conn) {
 	to.deliver(conn)
 }
 
-// acceptHandshake handles the start of an incoming connection; see introduce.
+// acceptHandshake handles the start of an incoming connection; see sendHandshake.
 func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
+	if err := p.acceptProtocol(conn); err != nil {
+		return nil, err
+	}
 	var kind [1]byte
 	if _, err := io.ReadFull(conn, kind[:]); err != nil {
 		return nil, err
@@ -155,6 +171,37 @@ func (p *port) acceptHandshake(conn net.Conn) (*virtualListener, error) {
 		return nil, errOtherLineage
 	}
 	return to, nil
+}
+
+// maxProtocol is the highest byte that is read as a protocol version. The higher ones include the
+// answers to a handshake, and the first bytes of TLS and HTTP.
+const maxProtocol = 20
+
+// acceptProtocol reads the protocol version of an incoming connection. If this node speaks another
+// version, it answers with that version, logs a warning and returns an error.
+func (p *port) acceptProtocol(conn net.Conn) error {
+	var first [1]byte
+	if _, err := io.ReadFull(conn, first[:]); err != nil {
+		return err
+	}
+	version := int(first[0])
+	switch {
+	case first[0] == connRaft || first[0] == connNode:
+		// The first protocol sent no version.
+		version = 1
+	case version > maxProtocol:
+		return fmt.Errorf("the connection begins with %q, which is no protocol version", first[0])
+	}
+	err := store.CheckFormat(version, member.Protocol)
+	if err == nil {
+		return nil
+	}
+	now := time.Now().UnixNano()
+	if last := p.lastWarning.Load(); now-last >= int64(warningInterval) && p.lastWarning.CompareAndSwap(last, now) {
+		p.log.Warn("refusing a connection from another node", "from", conn.RemoteAddr().String(), "err", err)
+	}
+	_, writeErr := conn.Write([]byte{member.Protocol})
+	return errors.Join(err, writeErr)
 }
 
 var errOtherLineage = errors.New("the other node belongs to another cluster or to this cluster before its recovery")
@@ -193,7 +240,7 @@ func (p *port) dial(ctx context.Context, addr string, kind byte) (net.Conn, erro
 // sendHandshake tells the other side what conn is for and waits for the answer. A
 // positive answer also means that it has accepted this node's certificate.
 func (p *port) sendHandshake(conn net.Conn, kind byte) error {
-	hello := []byte{kind}
+	hello := []byte{member.Protocol, kind}
 	if kind == connRaft {
 		hello = p.lineage().append(hello)
 	}
@@ -204,10 +251,13 @@ func (p *port) sendHandshake(conn net.Conn, kind byte) error {
 	if _, err := io.ReadFull(conn, answer[:]); err != nil {
 		return err
 	}
-	if answer[0] != helloAccepted {
-		return errOtherLineage
+	switch version := int(answer[0]); {
+	case answer[0] == helloAccepted:
+		return nil
+	case version <= maxProtocol && version != member.Protocol:
+		return fmt.Errorf("the other node's answer cannot be used: %w", store.CheckFormat(version, member.Protocol))
 	}
-	return nil
+	return errOtherLineage
 }
 
 // dialNode connects to the service of package internal/api/node at addr.

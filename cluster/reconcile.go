@@ -84,7 +84,7 @@ func (n *Node) isDead(m raft.Server) bool {
 // uses its own level, unless the level is held.
 func (n *Node) FeatureLevel() int {
 	if !n.hasPeers() && !n.isLevelHeld() {
-		return n.cfg.Level
+		return n.cfg.level
 	}
 	level, err := strconv.Atoi(string(n.systemRecord(levelKey)))
 	if err != nil {
@@ -96,7 +96,7 @@ func (n *Node) FeatureLevel() int {
 // raiseLevel raises the cluster's feature level to the lowest level of its
 // members, unless it is held.
 func (n *Node) raiseLevel() error {
-	level := n.cfg.Level
+	level := n.cfg.level
 	for _, m := range n.members() {
 		if string(m.ID) == n.cfg.NodeID {
 			continue

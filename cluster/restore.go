@@ -132,6 +132,9 @@ func removeFresh(cfg Config) error {
 
 // removeInterrupted deletes what an interrupted Restore has left in path, if there is nothing else.
 func removeInterrupted(path string) (err error) {
+	if err := CheckFormat(path); err != nil {
+		return err
+	}
 	dir := &dataDir{path: path}
 	if _, err := os.Stat(dir.file(stagingDir)); err != nil {
 		return nil

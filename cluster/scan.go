@@ -16,6 +16,7 @@ import (
 type scanner struct {
 	log    *logStore
 	stable raft.StableStore
+	store  *store.Store // only decodes entries
 	nodeID string
 	file   string // name of the log in errors
 	alone  bool   // no other node can add this one to the configuration
@@ -83,7 +84,7 @@ func (s *scanner) entries(first, last uint64) error {
 			continue
 		}
 		s.log.count(&e)
-		noteDisks(s.disks, &e)
+		noteDisks(s.disks, s.store, &e)
 		if e.Type == raft.LogCommand {
 			newest = e.Data
 		}
@@ -93,7 +94,7 @@ func (s *scanner) entries(first, last uint64) error {
 	}
 	s.term = max(s.term, term)
 	// Once the feature level has risen, each command has the new one, and Apply would panic.
-	if _, err := store.DecodeEntry(newest); errors.Is(err, store.ErrNewerVersion) {
+	if _, err := s.store.DecodeEntry(newest); errors.Is(err, store.ErrNewerVersion) {
 		return err
 	}
 	return nil

@@ -3,8 +3,6 @@ package cluster
 import (
 	"context"
 	"slices"
-
-	"github.com/pemba-authz/pemba/store"
 )
 
 // Service answers other members; see Peers.Serve. Its methods may be called
@@ -14,7 +12,7 @@ type Service struct{ node *Node }
 // Submit queues the commands of a group, in order, without blocking. The
 // returned function waits for the results, one per command.
 func (s *Service) Submit(ctx context.Context, g Group) (results func() []Result) {
-	e, err := store.DecodeEntry(g.Entry)
+	e, err := s.node.store.DecodeEntry(g.Entry)
 	if err != nil {
 		// The caller notices that the number of results is wrong.
 		return func() []Result { return nil }
@@ -55,7 +53,7 @@ func (n *Node) Info() NodeInfo {
 	id := n.disk.identity.get()
 	s := NodeInfo{
 		NodeID: id.NodeID, DiskID: id.DiskID, Addr: n.addr(), Stage: stageOf(id, n.hasLog()), ClusterID: id.cluster(),
-		Expect: n.cfg.BootstrapExpect, Level: n.cfg.Level, Generation: id.Generation, Starting: voteStatus(n.voteStatus.Load()) == unverified, Process: n.process,
+		Expect: n.cfg.BootstrapExpect, Level: n.cfg.level, Generation: id.Generation, Starting: voteStatus(n.voteStatus.Load()) == unverified, Process: n.process,
 	}
 	if s.ClusterID == "" && s.Stage == InCluster {
 		s.ClusterID, _ = n.store.Cluster()

@@ -22,9 +22,6 @@ type Schema struct {
 	Imports     []*Import
 	Order       []Decl   // the four lists above in source order, for the printer
 	Trailing    []string // comments after the last declaration
-
-	// Joined is the position of a statement that follows a use directive on its line without ";".
-	Joined Pos
 }
 
 // IsOpenFGA reports whether s has "use openfga", which enables This, all names that tuples can

@@ -54,7 +54,7 @@ func TestValidate_AcceptsLargeOrdinaryCaveats(t *testing.T) {
 	}
 }
 
-// Schemas that an earlier version has accepted must stay readable.
+// A stored schema must stay readable, even if a later version estimates its work differently.
 func TestValidateStored_HasNoLimitOfWork(t *testing.T) {
 	s, err := Parse("caveat c(a int) { " + joined("{a: a}.size() > 0", "||", 40) + " }")
 	if err != nil {

@@ -232,9 +232,8 @@ func (p *parser) use() {
 		return
 	}
 	p.advance()
-	if p.tok.kind == tokenWord && !p.tok.newline {
-		p.schema.Joined = p.tok.pos
-	} else {
+	// Another statement may follow on the same line without ";".
+	if p.tok.kind != tokenWord || p.tok.newline {
 		p.endStatement()
 	}
 	p.flags[flag] = true

@@ -15,7 +15,8 @@ import (
 // and those at the root of a disk. Package cluster decides whether a node can start with them.
 var nodeFiles = []string{"LOCK", "node.json.tmp", "raft.db", "snapshots", "restore.tmp", "lost+found"}
 
-// checkDataDir refuses a directory with other files, because it was probably named by mistake.
+// checkDataDir refuses a directory with other files, because it was probably named by mistake,
+// and a data directory of another format.
 func checkDataDir(dir string) error {
 	if dir == "" {
 		return errors.New("--data-dir is empty; use for example /var/lib/pemba")
@@ -31,7 +32,7 @@ func checkDataDir(dir string) error {
 	for _, e := range entries {
 		switch {
 		case e.Name() == "node.json":
-			return nil
+			return cluster.CheckFormat(dir)
 		case other == "" && !slices.Contains(nodeFiles, e.Name()):
 			other = e.Name()
 		}

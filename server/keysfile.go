@@ -135,7 +135,7 @@ func escapeName(name string) string {
 	return strings.NewReplacer("%", "%25", " ", "%20", "#", "%23").Replace(name)
 }
 
-// unescapeName is the inverse of escapeName. Other uses of "%" stay as they are, as in files of earlier versions.
+// unescapeName is the inverse of escapeName. Other uses of "%" stay as they are.
 func unescapeName(word string) string {
 	return strings.NewReplacer("%25", "%", "%20", " ", "%23", "#").Replace(word)
 }

@@ -93,7 +93,7 @@ func TestCallers_NameTheMissingLineAsAFileHasIt(t *testing.T) {
 	}
 }
 
-// Files of earlier versions have names of certificates with "%", such as URIs.
+// The name of a certificate, such as a URI, may contain "%".
 func TestKeysFile_KeepsOtherUsesOfPercent(t *testing.T) {
 	for _, name := range []string{"100%", "https://example.com/caf%C3%A9"} {
 		table, err := (&keysFile{name: "keys", hasClientCA: true}).parse([]byte("cert:"+name+" may=check"), nil)

@@ -7,7 +7,7 @@ func TestApply_CountsUpToALimit(t *testing.T) {
 	rev := uint64(1)
 	count := func(add int64) Outcome {
 		rev++
-		return apply(t, s, rev, Command{Kind: KindWrite, Tenant: "default", FeatureLevel: 4, Counts: []Count{{"free", add, "no-limit"}, {"used", add, "limit"}}})[0]
+		return apply(t, s, rev, Command{Kind: KindWrite, Tenant: "default", Counts: []Count{{"free", add, "no-limit"}, {"used", add, "limit"}}})[0]
 	}
 	want := func(code Code, used string) {
 		t.Helper()

@@ -1,7 +1,6 @@
 package store
 
 import (
-	"errors"
 	"strings"
 	"testing"
 
@@ -19,14 +18,6 @@ func TestDecodeEntry_SharesNothingWithItsData(t *testing.T) {
 	}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Fatal(diff)
-	}
-}
-
-// A node that goes back to an earlier version must not call its log damaged.
-func TestDecodeEntry_RefusesANewerVersion(t *testing.T) {
-	e := Entry{Commands: []Command{{Kind: 200}}}
-	if _, err := DecodeEntry(e.Append(nil)); !errors.Is(err, ErrNewerVersion) {
-		t.Errorf("got %v", err)
 	}
 }
 

@@ -106,10 +106,8 @@ func TestReplace_DoesNotCountExpiredTuples(t *testing.T) {
 	s := ready(t)
 	apply(t, s, 2, write(t, OpTouch, numbered("doc:a#viewer@user:u%d"+past, MaxReplaced)...), write(t, OpTouch, "doc:a#viewer@user:live"+future))
 	c := write(t, OpReplace, "doc:a#viewer@user:x")
-	for i, want := range []Code{CodeTooManyReplaced, OK} {
-		if c.FeatureLevel = 4 + i; apply(t, s, uint64(3+i), c)[0].Code != want {
-			t.Errorf("at level %d, want %v", c.FeatureLevel, want)
-		}
+	if got := apply(t, s, 3, c)[0].Code; got != OK {
+		t.Errorf("got %v, want OK", got)
 	}
 	if _, ok := must[View](t)(s.View("default", 0)).Stored(parse(t, "doc:a#viewer@user:live").Key()); ok {
 		t.Error("the tuple that has not expired was not replaced")

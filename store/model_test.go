@@ -106,16 +106,15 @@ func (m *model) hasCapacity(c Command, horizon uint64) bool {
 		deletes = deletes || !stays
 	}
 	for _, u := range c.Updates {
-		if u.Op != OpDelete || c.FeatureLevel < 2 {
+		if u.Op != OpDelete {
 			creates++
 		}
 	}
 	for _, r := range c.Records {
 		deletes = deletes || r.Delete && m.record(r.Key, now64).value != nil
 	}
-	switch {
-	case c.FeatureLevel < 2, deletes:
-		return versions+creates <= modelVersions || c.FeatureLevel == 2 && creates == 0
+	if deletes {
+		return versions+creates <= modelVersions || creates == 0
 	}
 	return versions+creates <= modelVersions-1 || creates == 0
 }
@@ -202,7 +201,7 @@ func (s *source) tuple() tuple.Tuple {
 
 func (s *source) command(rev uint64) Command {
 	s.now += int64(s.r.IntN(int(2 * time.Second)))
-	c := Command{Kind: KindWrite, Tenant: []string{"default", "other"}[s.r.IntN(2)], Actor: "a", Time: s.now, FeatureLevel: s.r.IntN(3)}
+	c := Command{Kind: KindWrite, Tenant: []string{"default", "other"}[s.r.IntN(2)], Actor: "a", Time: s.now}
 	seen := map[tuple.Key]bool{}
 	for range 1 + s.r.IntN(4) {
 		u := Update{Op: Op(1 + s.r.IntN(4)), Tuple: s.tuple()}

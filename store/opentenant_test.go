@@ -40,7 +40,7 @@ func TestOpenTenant_RenamesARestoredTenant(t *testing.T) {
 	var hashes []string
 	for name, s := range restoringTenant(t) {
 		want := content(t, s, restoring, 13)
-		if outs := apply(t, s, 14, Command{Kind: KindOpenTenant, Tenant: "old", Incarnation: 2, FeatureLevel: 4}); outs[0].Code != OK {
+		if outs := apply(t, s, 14, Command{Kind: KindOpenTenant, Tenant: "old", Incarnation: 2}); outs[0].Code != OK {
 			t.Fatal(name, outs[0].Err())
 		}
 		c := write(t, OpDelete, "doc:3#viewer@user:x")
@@ -77,7 +77,7 @@ func TestOpenTenant_RenamesARestoredTenant(t *testing.T) {
 // A view of a restored tenant from before it was complete would lack tuples.
 func TestOpenTenant_HasNoViewsFromBefore(t *testing.T) {
 	s := restoringTenant(t)["plain"]
-	apply(t, s, 14, Command{Kind: KindOpenTenant, Tenant: "old", FeatureLevel: 4})
+	apply(t, s, 14, Command{Kind: KindOpenTenant, Tenant: "old"})
 	for name, s := range map[string]*Store{"same": s, "restored": restored(t, s)} {
 		for rev := uint64(8); rev < 14; rev++ {
 			if _, err := s.View("old", rev); !errors.Is(err, ErrHorizon) {
@@ -94,10 +94,10 @@ func TestOpenTenant_Refuses(t *testing.T) {
 	s := restoringTenant(t)["plain"]
 	apply(t, s, 14, Command{Kind: KindCreateTenant, Tenant: "taken"}, Command{Kind: KindCreateTenant, Tenant: RestoringPrefix + "taken"})
 	outs := apply(t, s, 15,
-		Command{Kind: KindOpenTenant, Tenant: "taken", FeatureLevel: 4},
-		Command{Kind: KindOpenTenant, Tenant: "none", FeatureLevel: 4},
-		Command{Kind: KindOpenTenant, Tenant: "old", Incarnation: 3, FeatureLevel: 4},
-		Command{Kind: KindOpenTenant, Tenant: "", FeatureLevel: 4})
+		Command{Kind: KindOpenTenant, Tenant: "taken"},
+		Command{Kind: KindOpenTenant, Tenant: "none"},
+		Command{Kind: KindOpenTenant, Tenant: "old", Incarnation: 3},
+		Command{Kind: KindOpenTenant, Tenant: ""})
 	if diff := cmp.Diff([]Code{CodeTenantExists, CodeTenantUnknown, CodeTenantIncarnation, CodeInvalid}, codes(outs)); diff != "" {
 		t.Error(diff)
 	}
@@ -120,7 +120,7 @@ func TestValidTenant_AllowsLongNamesWhileRestoring(t *testing.T) {
 
 func TestRestoreTenant_OmitsOthers(t *testing.T) {
 	s := restoringTenant(t)["plain"]
-	apply(t, s, 14, write(t, OpTouch, "doc:b#viewer@user:y"), Command{Kind: KindOpenTenant, Tenant: "old", FeatureLevel: 4},
+	apply(t, s, 14, write(t, OpTouch, "doc:b#viewer@user:y"), Command{Kind: KindOpenTenant, Tenant: "old"},
 		Command{Kind: KindWrite, Tenant: "old", Records: []RecordUpdate{{Key: SchemaRecord, Value: []byte("text")}}})
 	var file bytes.Buffer
 	if _, err := s.Capture().WriteTo(&file); err != nil {

@@ -22,6 +22,9 @@ type CorruptError struct {
 }
 
 func (e *CorruptError) Error() string {
+	if IsOtherVersion(e.Err) {
+		return "the snapshot cannot be read: " + e.Err.Error()
+	}
 	return fmt.Sprintf("snapshot is damaged: section %d (%s) at byte %d: %v", e.Section, e.Kind, e.Offset, e.Err)
 }
 
@@ -165,12 +168,7 @@ func (l *loader) loadSections(order <-chan *section) error {
 // on as a section.
 func readSections(r io.Reader, jobs, order chan<- *section, stop <-chan struct{}) {
 	in := bufio.NewReaderSize(r, 1<<20)
-	magic := make([]byte, len(snapshotMagic))
-	offset := int64(len(magic))
-	_, err := io.ReadFull(in, magic)
-	if err == nil && string(magic) != snapshotMagic {
-		err = errors.New("not a snapshot of this version")
-	}
+	offset, err := readFormatLine(in)
 	for number := 0; ; number++ {
 		s := &section{number: number, offset: offset, done: make(chan struct{})}
 		if err == nil {
@@ -199,6 +197,19 @@ func readSections(r io.Reader, jobs, order chan<- *section, stop <-chan struct{}
 		}
 		offset += int64(frameBytes + len(s.packed))
 	}
+}
+
+// readFormatLine reads and checks the first line of a snapshot, and returns its length in bytes.
+func readFormatLine(in *bufio.Reader) (int64, error) {
+	line, err := in.ReadSlice('\n')
+	if err != nil && err != io.EOF && err != bufio.ErrBufferFull {
+		return 0, err
+	}
+	format, ok := ParseFormatLine(line, snapshotPrefix)
+	if !ok {
+		return 0, errors.New("it does not begin like a snapshot")
+	}
+	return int64(len(line)), CheckFormat(format, snapshotFormat)
 }
 
 // read reads one section and verifies its checksum. io.EOF means that there are
@@ -273,7 +284,7 @@ func (l *loader) loadSection(s *section) error {
 	case sectionEnd:
 		return l.loadEnd(&s.body)
 	}
-	return fmt.Errorf("unknown kind; %w", ErrNewerVersion)
+	return fmt.Errorf("unknown kind of section; %w", ErrNewerVersion)
 }
 
 func (l *loader) loadMeta(r *reader) error {

@@ -13,14 +13,16 @@ import (
 	"github.com/pemba-authz/pemba/internal/system/faulty"
 )
 
-// Format of the snapshot file: a magic line, then sections. Each section starts
+// Format of the snapshot file: a line with snapshotPrefix and snapshotFormat, then sections.
+// Each section starts
 // with its kind, its compressed and uncompressed length, and a CRC-32C of these
 // and the compressed payload (deflate). Sections are decompressed and decoded
 // in parallel, and then resolved in order. A tenant's tuples are in the order
 // of their creation; an object's name is in the section that first uses it. The
 // last section contains the number of sections.
 const (
-	snapshotMagic = "pemba snapshot 3\n"
+	snapshotPrefix = "pemba snapshot "
+	snapshotFormat = 4
 
 	frameBytes      = 13
 	maxSectionBytes = 64 << 20
@@ -40,7 +42,7 @@ const (
 	sectionRecords
 	sectionRequests
 	sectionEnd
-	sectionTimeline // needs level 6
+	sectionTimeline
 )
 
 func (k sectionKind) String() string {
@@ -282,7 +284,7 @@ func newSectionWriter(w io.Writer, yield func()) *sectionWriter {
 		sw.yield = func() {}
 	}
 	sw.deflate, _ = flate.NewWriter(nil, flate.BestSpeed) // cannot fail: the level is valid
-	sw.write([]byte(snapshotMagic))
+	sw.write(fmt.Appendf(nil, "%s%d\n", snapshotPrefix, snapshotFormat))
 	return sw
 }
 

@@ -28,6 +28,9 @@ type Options struct {
 	// MaxRestored is the memory, in bytes, above which Restore fails with ErrTooLarge. 0 = no
 	// limit.
 	MaxRestored int64
+	// FeatureLevel is the highest feature level of the commands that the store decodes and applies.
+	// It is never below the constant FeatureLevel. Only tests raise it, to simulate a later version.
+	FeatureLevel int
 
 	copyStep int // for tests: compact synchronously, this many elements per Apply; 0 = in the background
 }
@@ -108,8 +111,8 @@ func (s *Store) Cluster() (id string, incarnation uint64) {
 // Secret returns the random bytes that were generated when the cluster was
 // created. They are the same on every node and never change, so every node can
 // authenticate data that another has issued. The slice is shared and must not
-// be changed. It is nil before KindInit, and in clusters of old versions
-// without a secret: then nothing can be authenticated.
+// be changed. It is nil before KindInit, and in a store without a secret, such
+// as a replica. Such a store cannot authenticate anything.
 func (s *Store) Secret() []byte { return s.state.Load().secret }
 
 // Tenant returns the tenant called name.
@@ -153,7 +156,7 @@ func (st *state) sortedTenants() []*tenantState { return st.tenants.sorted() }
 // entry cannot be decoded or is out of order, because replicas would diverge
 // otherwise.
 func (s *Store) Apply(rev uint64, entry []byte) []Outcome {
-	e, err := DecodeEntry(entry)
+	e, err := s.DecodeEntry(entry)
 	if err != nil {
 		panic(fmt.Sprintf("apply revision %d: %v", rev, err))
 	}

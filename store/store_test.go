@@ -223,9 +223,8 @@ func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
 	s := New(Options{MaxVersions: 2 * reservedShare}) // the last 2 are reserved
 	apply(t, s, 1, Command{Kind: KindInit, ClusterID: "c", Tenant: "default"})
 	rev := uint64(1)
-	try := func(c Command, level int) Code {
+	try := func(c Command) Code {
 		rev++
-		c.FeatureLevel = level
 		return apply(t, s, rev, c)[0].Code
 	}
 	users := func(from, to int) (texts []string) {
@@ -239,25 +238,23 @@ func TestApply_FullTenantAcceptsDeletions(t *testing.T) {
 	swap.Updates = append(swap.Updates, write(t, OpTouch, "doc:b#viewer@user:y").Updates...)
 	drop.Records = []RecordUpdate{{Key: "k", Delete: true}}
 	for i, step := range []struct {
-		c     Command
-		level int
-		want  Code
+		c    Command
+		want Code
 	}{
-		{Command{Kind: KindWrite, Tenant: "default", Records: []RecordUpdate{{Key: "k"}}}, 2, OK},
-		{write(t, OpTouch, users(0, room)...), 2, OK},
-		{plain, 2, CodeExhausted},
-		{swap, 2, OK},
-		{swap, 2, CodeExhausted}, // no tuple is left to delete
-		{drop, 2, OK},
-		{drop, 2, CodeExhausted},
-		{write(t, OpReplace, "doc:a#viewer@user:x"), 2, CodeExhausted}, // the reserve is used up
-		{write(t, OpDelete, users(1, 3)...), 1, CodeExhausted},
-		{write(t, OpDelete, users(1, 3)...), 2, OK},
-		{plain, 2, CodeExhausted}, // views can still see the deleted tuples
-		{Command{Kind: KindHorizon, Horizon: 100}, 2, OK},
-		{plain, 2, OK},
+		{Command{Kind: KindWrite, Tenant: "default", Records: []RecordUpdate{{Key: "k"}}}, OK},
+		{write(t, OpTouch, users(0, room)...), OK},
+		{plain, CodeExhausted},
+		{swap, OK},
+		{swap, CodeExhausted}, // no tuple is left to delete
+		{drop, OK},
+		{drop, CodeExhausted},
+		{write(t, OpReplace, "doc:a#viewer@user:x"), CodeExhausted}, // the reserve is used up
+		{write(t, OpDelete, users(1, 3)...), OK},
+		{plain, CodeExhausted}, // views can still see the deleted tuples
+		{Command{Kind: KindHorizon, Horizon: 100}, OK},
+		{plain, OK},
 	} {
-		if got := try(step.c, step.level); got != step.want {
+		if got := try(step.c); got != step.want {
 			t.Errorf("step %d: %q, want %q", i, got, step.want)
 		}
 	}

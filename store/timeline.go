@@ -11,7 +11,7 @@ import (
 )
 
 // StoreRecord is the key of the record that makes a tenant a store of the OpenFGA API. Such a
-// tenant has a timeline. Needs level 6.
+// tenant has a timeline.
 const StoreRecord = "openfga/store"
 
 // timeline tells when the tuples of a tenant changed: to the second above the horizon, to the
@@ -116,8 +116,7 @@ func (v View) RevisionBefore(at time.Time) (rev uint64, ok bool) {
 	return max(rev, v.horizon), rev >= v.horizon
 }
 
-// writeTimeline writes the marks of t, each as its kind and two numbers. Other tenants than
-// stores have none, so programs below level 6 can read their snapshots.
+// writeTimeline writes the marks of t, each as its kind and two numbers.
 func writeTimeline(sw *sectionWriter, t *timeline) {
 	var b []byte
 	add := func(isHour bool, position, at uint64) {

@@ -12,12 +12,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-var newStore = Command{Kind: KindCreateTenant, Tenant: "s", FeatureLevel: 6, Records: []RecordUpdate{{Key: StoreRecord, Value: []byte("{}")}}}
+var newStore = Command{Kind: KindCreateTenant, Tenant: "s", Records: []RecordUpdate{{Key: StoreRecord, Value: []byte("{}")}}}
 
 func TestApply_DecidesAboutEqualAndAbsentTuples(t *testing.T) {
 	s := ready(t)
 	with := func(c Command, acceptEqual, refuseAbsent bool) Command {
-		c.FeatureLevel, c.AcceptEqual, c.RefuseAbsent = 6, acceptEqual, refuseAbsent
+		c.AcceptEqual, c.RefuseAbsent = acceptEqual, refuseAbsent
 		return c
 	}
 	const a, b = `doc:a#viewer@user:x[ip:{"n":1}]`, "doc:b#viewer@user:x"

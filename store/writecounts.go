@@ -25,8 +25,8 @@ func (n *WriteCounts) fields() [4]*int {
 	return [4]*int{&n.Created, &n.Changed, &n.Deleted, &n.Unchanged}
 }
 
-// detail encodes n as Outcome.Detail. All versions keep that field in snapshots, forward it between
-// members, and leave it out of the state hash, so counts need no feature level.
+// detail encodes n as Outcome.Detail. That field is kept in snapshots and forwarded between
+// members, so a repeated or forwarded request gets its counts, too.
 func (n WriteCounts) detail() string {
 	if n == (WriteCounts{}) {
 		return ""
@@ -38,8 +38,7 @@ func (n WriteCounts) detail() string {
 	return string(b[:len(b)-1])
 }
 
-// Counts returns what a successful write did. All are 0 if it had no updates, or if a member of an
-// earlier version applied it.
+// Counts returns what a successful write did. All are 0 if it had no updates.
 func (o Outcome) Counts() WriteCounts {
 	var n WriteCounts
 	if o.Code != OK {

@@ -94,6 +94,10 @@ type StateHash struct {
 // String returns the hash in hexadecimal.
 func (h StateHash) String() string { return hex.EncodeToString(h.Sum[:]) }
 
+// Protocol is the version of the messages between nodes. Nodes of different protocols refuse each
+// other. Raise it whenever these messages, log entries or snapshots change without a feature level.
+const Protocol = 2
+
 // NodeInfo is how a node describes itself to anyone who asks.
 type NodeInfo struct {
 	NodeID string
@@ -106,8 +110,6 @@ type NodeInfo struct {
 	Expect    int    // its BootstrapExpect
 	Level     int    // feature level
 	Leader    string // node port of the leader, "" = unknown
-
-	// Not reported by older versions:
 
 	Generation uint64 // of the cluster; increases with each recovery
 	Starting   bool   // it has not checked yet whether it may vote

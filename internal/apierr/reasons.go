@@ -565,9 +565,6 @@ const (
 	// configuration of the identity provider. Try again in a minute, or look for the cause in the
 	// server's log.
 	ProviderUnreachable Reason = "PROVIDER_UNREACHABLE"
-	// UnfinishedMigration has the code FAILED_PRECONDITION. The IAM data is too old for this
-	// version of pemba. Do what the message says.
-	UnfinishedMigration Reason = "UNFINISHED_MIGRATION"
 	// AccountState has the code FAILED_PRECONDITION. The service account is already in this state.
 	// No change is necessary.
 	AccountState Reason = "ACCOUNT_STATE"

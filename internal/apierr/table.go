@@ -376,8 +376,6 @@ var sections = []Section{
 			"The client secret was encrypted with a master key that has been abandoned. Have an administrator set the secret again."},
 		{"PROVIDER_UNREACHABLE", CodeFailedPrecondition,
 			"The server cannot read the configuration of the identity provider. Try again in a minute, or look for the cause in the server's log."},
-		{"UNFINISHED_MIGRATION", CodeFailedPrecondition,
-			"The IAM data is too old for this version of pemba. Do what the message says."},
 		{"ACCOUNT_STATE", CodeFailedPrecondition,
 			"The service account is already in this state. No change is necessary."},
 		{"ACCOUNT_INACTIVE", CodeFailedPrecondition,

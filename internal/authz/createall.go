@@ -23,7 +23,7 @@ func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuple
 	}
 	incarnation := v.Incarnation()
 	var batch []Update
-	size, maxBytes := 0, s.updateBytes(nil)
+	size, maxBytes := 0, updateBytes(nil)
 	flush := func() error {
 		if _, err := s.write(ctx, by, WriteRequest{Tenant: tenant, Updates: batch}, incarnation); err != nil {
 			return creationError(err, created)

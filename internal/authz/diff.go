@@ -63,7 +63,7 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 		if current, _, err = s.graphOf(ctx, v); err != nil {
 			return nil, err
 		}
-		old, change = current.Schema(), s.schemaChangeOf(current, next)
+		old, change = current.Schema(), schemaChangeOf(current, next)
 	}
 	t, err := s.acquireSlot(ctx)
 	if err != nil {

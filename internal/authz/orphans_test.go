@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
 )
@@ -84,11 +83,9 @@ func (w *world) race(texts ...string) {
 }
 
 func TestWriteSchema_NoticesARacingWrite(t *testing.T) {
-	for _, level := range []int{paramsLevel - 1, paramsLevel} {
-		w := newWorldOf(t, cluster.Config{Level: level})
-		w.race(nearTuple)
-		w.wantOrphans(w.trySchema(withCaveat(renamedNear)), nearTuple, "not a parameter")
-	}
+	w := newWorld(t)
+	w.race(nearTuple)
+	w.wantOrphans(w.trySchema(withCaveat(renamedNear)), nearTuple, "not a parameter")
 }
 
 func TestWriteSchema_IgnoresRacingWritesThatFit(t *testing.T) {
@@ -101,14 +98,7 @@ func TestWriteSchema_IgnoresRacingWritesThatFit(t *testing.T) {
 	}
 }
 
-func TestWriteSchema_WithOlderMembersChangesOnlyUnusedCaveats(t *testing.T) {
-	w := newWorldOf(t, cluster.Config{Level: paramsLevel - 1})
-	w.schema(withCaveat(renamedNear))
-	w.touch("doc:a#viewer@user:ann[near]")
-	w.wantOrphans(w.trySchema(docs), "upgrade all members")
-}
-
-// TestCheck_FailsForValuesThatDoNotFit writes the schema as older versions did.
+// TestCheck_FailsForValuesThatDoNotFit writes the schema without checking the stored tuples.
 func TestCheck_FailsForValuesThatDoNotFit(t *testing.T) {
 	for _, caveat := range []string{renamedNear, "caveat near(distance int, most string) { string(distance) <= most }"} {
 		w := newWorld(t)
@@ -136,24 +126,22 @@ func TestCheck_FailsForValuesThatDoNotFit(t *testing.T) {
 func TestWriteSchema_DeletesExpiredOrphans(t *testing.T) {
 	both := strings.Replace(docs, "user with near |", "user with near | user with near and expiration |", 1)
 	next := strings.NewReplacer(" | user with expiration", "", nearCaveat, renamedNear).Replace(both)
-	for _, level := range []int{paramsLevel - 1, paramsLevel} {
-		w := newWorldOf(t, cluster.Config{Level: level})
-		w.schema(both)
-		texts := []string{nearTuple + longAgo, "doc:kept#viewer@user:ann"}
-		for i := range store.MaxPreconditions + 1 {
-			texts = append(texts, fmt.Sprintf("doc:d%d#viewer@user:ann%s", i, longAgo))
-		}
-		w.touch(texts...)
-		if d, err := w.DiffSchema(t.Context(), DiffSchemaRequest{Source: next}); err != nil || len(d.Orphans) > 0 {
-			t.Fatalf("%+v, %v", d, err)
-		}
-		const renewed = "doc:d1#viewer@user:ann[expiration:2099-01-01T00:00:00Z]"
-		w.race(renewed)
-		w.wantOrphans(w.trySchema(next), "1 stored tuple", renewed)
-		w.touch("doc:d1#viewer@user:ann" + longAgo)
-		w.schema(next)
-		if n := w.node.Store().Stats().Tuples; n != 1 {
-			t.Errorf("level %d: %d tuples are left", level, n)
-		}
+	w := newWorld(t)
+	w.schema(both)
+	texts := []string{nearTuple + longAgo, "doc:kept#viewer@user:ann"}
+	for i := range store.MaxPreconditions + 1 {
+		texts = append(texts, fmt.Sprintf("doc:d%d#viewer@user:ann%s", i, longAgo))
+	}
+	w.touch(texts...)
+	if d, err := w.DiffSchema(t.Context(), DiffSchemaRequest{Source: next}); err != nil || len(d.Orphans) > 0 {
+		t.Fatalf("%+v, %v", d, err)
+	}
+	const renewed = "doc:d1#viewer@user:ann[expiration:2099-01-01T00:00:00Z]"
+	w.race(renewed)
+	w.wantOrphans(w.trySchema(next), "1 stored tuple", renewed)
+	w.touch("doc:d1#viewer@user:ann" + longAgo)
+	w.schema(next)
+	if n := w.node.Store().Stats().Tuples; n != 1 {
+		t.Errorf("%d tuples are left, want 1", n)
 	}
 }

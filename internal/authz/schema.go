@@ -153,7 +153,7 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 	if c.SchemaRevision = rev; rev > since {
 		return c, nil // the precondition fails, and the caller must hear of that first
 	}
-	change := s.schemaChangeOf(old, next)
+	change := schemaChangeOf(old, next)
 	change.require(&c, v.Revision())
 	hadExpired, err := s.clearOrphans(ctx, by, v, change)
 	if err == nil && hadExpired {

@@ -165,18 +165,6 @@ func TestStores_AreListedByNameAndRights(t *testing.T) {
 	w.want("rest", all[1:], list(ctx, "", 100))
 }
 
-func TestCreateStore_NeedsLevel6(t *testing.T) {
-	w := newWorldOf(t, cluster.Config{Level: 5})
-	_, err := w.CreateStore(t.Context(), ann, "shop")
-	if got := outcomeOf(t, err); got != "LEVEL" {
-		t.Error("create:", got)
-	}
-	err = w.BeginRestore(t.Context(), ann, RestoreRequest{Tenant: "shop", Source: "a", Store: &FGAStore{Name: "shop"}})
-	if got := outcomeOf(t, err); got != "LEVEL" || len(w.Restoring(t.Context())) > 0 {
-		t.Error("restore:", got)
-	}
-}
-
 func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	w, ctx := newStoreWorld(t), t.Context()
 	w.want("no model", "NO_MODEL", w.decideBy("", "doc:a", "user:ann", ""))

@@ -34,8 +34,7 @@ type TenantLimit struct {
 }
 
 // SetTenantLimit sets the maximum size of a tenant, or for the name "" that of all tenants without their own.
-// maxSize is in bytes, NoLimit or DefaultLimit. It returns the limit that applies then. Nodes of versions
-// before feature level 5 ignore limits.
+// maxSize is in bytes, NoLimit or DefaultLimit. It returns the limit that applies then.
 func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, maxSize int64) (TenantLimit, error) {
 	if maxSize < NoLimit || maxSize > DefaultLimit && maxSize < minTenantLimit {
 		return TenantLimit{}, &Error{Reason: apierr.InvalidField, Field: "max_size_bytes",

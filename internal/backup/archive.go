@@ -63,8 +63,8 @@ type Archive struct {
 }
 
 // Open opens the archive at location, a file or s3://BUCKET/NAME, and verifies all of it. If it
-// is damaged, the error is ErrDamaged. It refuses archives of later versions. ctx also applies to
-// later reads.
+// is damaged, the error is ErrDamaged. It refuses archives of another format or a higher feature
+// level. ctx also applies to later reads.
 func Open(ctx context.Context, location string, o Options) (*Archive, error) {
 	dir, name := Split(location)
 	storage, err := OpenStorage(dir, o)

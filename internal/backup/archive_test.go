@@ -31,7 +31,7 @@ func example(t testing.TB) (*store.Store, Manifest) {
 			}
 		}
 	}
-	return s, Manifest{Cluster: "c1", Incarnation: 1, Revision: 2, Time: time.Unix(1e9, 0).UTC(), Level: 4, Version: "v1", Tuples: map[string]int64{"shop": 0}}
+	return s, Manifest{Cluster: "c1", Incarnation: 1, Revision: 2, Time: time.Unix(1e9, 0).UTC(), Level: store.FeatureLevel, Version: "v1", Tuples: map[string]int64{"shop": 0}}
 }
 
 // archived returns an archive of the example.
@@ -86,7 +86,7 @@ func TestArchive_RestoresTheStore(t *testing.T) {
 			}
 			want, m := example(t)
 			if !a.Manifest.isSameArchive(&Manifest{
-				Cluster: "c1", Incarnation: 1, Revision: 2, Time: m.Time, Level: 4, Version: "v1", Encrypted: to != nil, Tuples: m.Tuples,
+				Cluster: "c1", Incarnation: 1, Revision: 2, Time: m.Time, Level: store.FeatureLevel, Version: "v1", Encrypted: to != nil, Tuples: m.Tuples,
 			}) || !maps.Equal(a.Manifest.Tuples, m.Tuples) {
 				t.Errorf("manifest %+v", a.Manifest)
 			}

@@ -14,6 +14,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/pemba-authz/pemba/internal/system/throttle"
+	"github.com/pemba-authz/pemba/store"
 )
 
 var (
@@ -71,14 +72,16 @@ func NewReader(r io.Reader, identities ...age.Identity) (*Reader, error) {
 	return a, nil
 }
 
-// checkMagic returns why in does not begin like an archive.
+// checkMagic returns an error unless in begins like an archive of the current format.
 func checkMagic(in *bufio.Reader) error {
-	first, err := in.Peek(len(magic))
+	// A later format may have a longer number.
+	head, err := in.Peek(len(magic) + 8)
+	found, isArchive := store.ParseFormatLine(head, magicStart)
 	switch {
-	case string(first) == magic:
-		return nil
-	case bytes.HasPrefix(first, []byte(magicStart)):
-		return errors.New("the archive was written by a later version of pemba")
+	case isArchive:
+		return store.CheckFormat(found, format)
+	case bytes.HasPrefix(head, []byte(magicStart)):
+		return corruptionError("its first line has no format version")
 	case err != nil && err != io.EOF:
 		return err
 	}

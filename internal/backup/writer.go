@@ -13,7 +13,7 @@ import (
 
 // Format of an archive:
 //
-//	pemba backup 1
+//	pemba backup 2
 //	MANIFEST              JSON in one line
 //	SHA-256               of both lines, in hexadecimal
 //	BODY                  the manifest again, in one line, and a snapshot as of store.Capture
@@ -23,12 +23,15 @@ import (
 // the tenants.
 const (
 	magicStart  = "pemba backup "
-	magic       = magicStart + "1\n"
+	format      = 2
 	trailer     = "pemba end "
 	hexSize     = 2 * sha256.Size
 	trailerSize = len(trailer) + hexSize + 1
 	maxManifest = 256 << 20 // bytes; 100 for each of 2.5 million tenants
 )
+
+// magic is the first line of an archive.
+var magic = fmt.Sprintf("%s%d\n", magicStart, format)
 
 // A Writer writes an archive. What is written to it is the snapshot.
 type Writer struct {

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/google/go-cmp/cmp"
-
-	"github.com/pemba-authz/pemba/tuple"
 )
 
 // Row 1.4/6: creating an account requires iam.serviceAccounts.admin on the folder.
@@ -234,18 +232,5 @@ func TestOperation_IsShownToItsCreatorAndToWhoMaySeeTheResource(t *testing.T) {
 	s.refuses("OPERATION_NOT_FOUND", err)
 	if l, _, err := s.Operations(t.Context(), s.owner, op.Resource, Page{}); err != nil || len(l) != 0 {
 		t.Error(l, err)
-	}
-}
-
-// Earlier versions let services register credentials.
-func TestDeleteAccount_DeletesRegisteredChildren(t *testing.T) {
-	s := newTestIAM(t)
-	robot := s.newAccount("robot", s.folder())
-	in, key := Resource{ServiceAccountKind, robot.ID}, Resource{"iam.apiKey", "k1"}
-	s.registerAsBefore(key, in)
-	s.give("viewer", robot, key)
-	s.done(s.DeleteAccount(t.Context(), s.owner, robot.ID))
-	for b := range s.now().Tuples(tuple.Filter{Type: resourceType, ID: key.String()}) {
-		t.Errorf("left: %v", b)
 	}
 }

@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
@@ -145,13 +144,4 @@ func TestRedemptionLimits_AreByNetworkAndFederation(t *testing.T) {
 	if !slices.ContainsFunc([]string{"b", "c", "d"}, func(id string) bool { return r.allow("2001:db8::1", id) }) {
 		t.Error("other federations are refused")
 	}
-}
-
-func TestRedeem_NeedsTheLevel(t *testing.T) {
-	old := newEmptyIAMWith(t, cluster.Config{Level: consoleLevel - 1})
-	old.found()
-	_, err := old.SetProvider(t.Context(), old.owner, "", Provider{Issuer: "https://example.com", ClientIDs: []string{"pemba"}, ConsoleClientID: "web"})
-	old.refuses("LEVEL", err)
-	_, err = old.Redeem(t.Context(), &Call{}, "", oidc.Code{})
-	old.refuses("LEVEL", err)
 }

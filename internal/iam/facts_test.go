@@ -110,8 +110,8 @@ func TestFacts_1_2_ResourceKinds(t *testing.T) {
 		case WorkloadFederationKind:
 			r = federation
 		default:
-			if _, is := credentialRecords[row.kind]; is {
-				s.registerAsBefore(r, row.below)
+			if row.kind == FederationKind {
+				s.registerUnchecked(r, row.below)
 				break
 			}
 			as := map[string]RunsAs{"compute.instanceGroup": {AccountID: robot.ID}, "k8s.cluster": {AccountID: robot.ID, NodeAccountID: robot.ID}}

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/pemba-authz/pemba/cluster"
 )
 
 // newMappedStaff returns a federation with an enabled mapping without items.
@@ -207,9 +205,4 @@ func TestGroupMapping_Limits(t *testing.T) {
 	w.isIn(ann)
 	_, err = w.GroupMapping(ctx, w.owner, w.ID)
 	w.refuses("NO_GROUP_MAPPING", err)
-
-	old := newEmptyIAMWith(t, cluster.Config{Level: signInLevel - 1})
-	old.found()
-	_, err = old.CreateGroupMapping(ctx, old.owner, old.newFederation(Federation{}).ID, true)
-	old.refuses("LEVEL", err)
 }

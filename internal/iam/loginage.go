@@ -28,8 +28,8 @@ func (p *Provider) endOldLogins(from, to time.Duration, now int64) {
 }
 
 // end returns when the login ends, in Unix nanoseconds. The current maximum age applies also to
-// logins that began with a higher one, and to those that earlier versions have extended. It is 0
-// if the ID token of the login might no longer be accepted.
+// logins that began with a higher one. The result is 0 if
+// the ID token of the login might no longer be accepted.
 func (l *Login) end(v *authz.ReservedView) (int64, error) {
 	p, err := providerAt(v, l.FederationID)
 	if err != nil || p.Issuer != l.Issuer || p.Restricted != l.Restricted || l.CreatedAt <= p.LoginsSince || l.Restored != restoredAs(v) {

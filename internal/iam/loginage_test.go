@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/tuple"
 )
 
@@ -73,25 +72,6 @@ func TestLogin_EndsAtTheMaximumAge(t *testing.T) {
 		_, err := w.SetProvider(t.Context(), w.owner, federation, p)
 		w.refuses("INVALID_FIELD", err)
 	}
-}
-
-// Earlier versions store 31 days, and extend them.
-func TestLogin_OfAnEarlierVersionEndsAtTheMaximumAge(t *testing.T) {
-	w := newStaff(t, Federation{CreateUsers: true}, "")
-	token := w.signIn("ann").RefreshToken
-	c := w.systemChange(t.Context(), w.now())
-	var l Login
-	if _, err := c.load(loginKey(loginOf(token)), &l); err != nil {
-		t.Fatal(err)
-	}
-	l.ExpiresAt = l.CreatedAt + int64(31*24*time.Hour)
-	c.put(loginKey(l.ID), l)
-	if _, err := w.tenant.Commit(t.Context(), authz.Caller{Name: "test"}, c.write); err != nil {
-		t.Fatal(err)
-	}
-	w.pass(DefaultLoginAge)
-	_, err := w.refresh(token)
-	w.refuses("LOGIN_ENDED", err)
 }
 
 func isUsedIDToken(err error) bool {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/internal/authz"
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 )
@@ -27,9 +26,9 @@ type twoCompanies struct {
 	a, b company
 }
 
-func newTwoCompanies(t *testing.T, c cluster.Config) *twoCompanies {
+func newTwoCompanies(t *testing.T) *twoCompanies {
 	t.Helper()
-	s := newEmptyIAMWith(t, c)
+	s := newEmptyIAM(t)
 	s.found()
 	w := &twoCompanies{staff: &staff{testIAM: s, issuer: oidctest.NewProvider(t)}}
 	w.Federation = &Federation{} // signIn is for user accounts
@@ -93,7 +92,7 @@ func (w *twoCompanies) seenByA(ann Subject) string {
 
 func TestTwoOrganizations_OneChangesNothingInTheOther(t *testing.T) {
 	for _, bIsFirst := range []bool{false, true} {
-		w := newTwoCompanies(t, cluster.Config{})
+		w := newTwoCompanies(t)
 		ctx, b := t.Context(), w.b
 		if bIsFirst {
 			w.hire(b, "ann@evil.test")
@@ -134,7 +133,7 @@ func TestTwoOrganizations_OneChangesNothingInTheOther(t *testing.T) {
 }
 
 func TestRevokeLogins_InOneOrganization(t *testing.T) {
-	w := newTwoCompanies(t, cluster.Config{})
+	w := newTwoCompanies(t)
 	ctx := t.Context()
 	w.hire(w.b, "")
 	ann := w.hire(w.a, "")
@@ -190,15 +189,4 @@ func TestRevokeLogins_InOneOrganization(t *testing.T) {
 	}
 	must(w.Operation(ctx, w.a.owner, op.ID))(t)
 	w.seenByA(ann)
-}
-
-func TestRevokeLogins_EverywhereWhileNodesAreOlder(t *testing.T) {
-	w := newTwoCompanies(t, cluster.Config{Level: signInLevel - 1})
-	w.hire(w.b, "")
-	ann := w.hire(w.a, "")
-	session := w.signIn("ann")
-	w.done(w.RevokeLogins(t.Context(), w.a.owner, LoginFilter{UserID: ann.ID}))
-	if !w.hasEnded(session) {
-		t.Error("older nodes would accept the login")
-	}
 }

@@ -99,8 +99,8 @@ func TestUnregister_DeletesItsBindings(t *testing.T) {
 	}
 }
 
-// registerAsBefore registers a resource without the checks of Register, like an earlier version.
-func (s *testIAM) registerAsBefore(r, parent Resource) {
+// registerUnchecked registers a resource without the checks of Register.
+func (s *testIAM) registerUnchecked(r, parent Resource) {
 	s.t.Helper()
 	c := s.systemChange(s.t.Context(), s.now())
 	c.add(r.below(parent))
@@ -122,18 +122,9 @@ func TestRegister_RefusesCredentials(t *testing.T) {
 		if e := s.refuses("INVALID_FIELD", err); e.Field != "resource.kind" {
 			t.Error(kind, e)
 		}
-		s.registerAsBefore(r, parent)
+		s.registerUnchecked(r, parent)
 		_, err = s.UpdateResource(t.Context(), s.owner, r, RunsAs{AccountID: registrar.ID}, []string{FieldAccount})
 		s.refuses("INVALID_FIELD", err)
-		s.done(s.Unregister(t.Context(), s.owner, r))
-
-		// A real one has a record, and its own method deletes it.
-		s.registerAsBefore(r, parent)
-		c := s.systemChange(t.Context(), s.now())
-		c.put(credentialRecords[kind](r.ID), struct{}{})
-		if _, err := s.tenant.Commit(t.Context(), maintenance, c.write); err != nil {
-			t.Fatal(err)
-		}
 		_, err = s.Unregister(t.Context(), s.owner, r)
 		s.refuses("INVALID_FIELD", err)
 	}

@@ -56,12 +56,12 @@ func TestUpdateResource_KeepsBindings(t *testing.T) {
 	s.refuses("RESOURCE_NOT_FOUND", err)
 }
 
-// Earlier versions register instance groups without an account. They keep working until their
-// next update.
+// A new catalogue may require an account that registered resources lack. They keep working until
+// their next update.
 func TestUpdateResource_OfAGroupWithoutAccount(t *testing.T) {
 	s := newTestIAM(t)
 	g, ann := Resource{"compute.instanceGroup", "g"}, s.newUser("ann")
-	s.registerAsBefore(g, s.folder())
+	s.registerUnchecked(g, s.folder())
 	s.give("compute.viewer", ann, g)
 	if got, err := s.Resource(t.Context(), s.as(ann), g); err != nil || got.RunsAs != (RunsAs{}) {
 		t.Errorf("got %+v, %v", got, err)
@@ -72,7 +72,7 @@ func TestUpdateResource_OfAGroupWithoutAccount(t *testing.T) {
 	}
 	s.done(s.UpdateResource(t.Context(), s.owner, g, RunsAs{AccountID: s.newAccount("a", s.folder()).ID}, []string{FieldAccount}))
 	other := Resource{"compute.instanceGroup", "other"}
-	s.registerAsBefore(other, s.folder())
+	s.registerUnchecked(other, s.folder())
 	s.done(s.Unregister(t.Context(), s.owner, other))
 }
 

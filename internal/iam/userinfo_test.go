@@ -3,8 +3,6 @@ package iam
 import (
 	"errors"
 	"testing"
-
-	"github.com/pemba-authz/pemba/cluster"
 )
 
 func TestExchange_EmailFromTheIDTokenOrUserInfo(t *testing.T) {
@@ -50,7 +48,7 @@ func TestExchange_EmailFromTheIDTokenOrUserInfo(t *testing.T) {
 	}
 }
 
-func TestTrustEmail_EndsLoginsWhenRemovedAndNeedsTheLevel(t *testing.T) {
+func TestTrustEmail_EndsLoginsWhenRemoved(t *testing.T) {
 	w := newStaff(t, Federation{CreateUsers: true}, "")
 	p := w.provider("")
 	p.TrustEmail = true
@@ -60,8 +58,4 @@ func TestTrustEmail_EndsLoginsWhenRemovedAndNeedsTheLevel(t *testing.T) {
 	if !w.hasEnded(session) {
 		t.Error("the login is still valid")
 	}
-	old := newEmptyIAMWith(t, cluster.Config{Level: signInLevel - 1})
-	old.found()
-	_, err := old.SetProvider(t.Context(), old.owner, "", p)
-	old.refuses("LEVEL", err)
 }

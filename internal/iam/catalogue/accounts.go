@@ -1,6 +1,6 @@
 package catalogue
 
-// accountsSection is missing in catalogues of earlier versions.
+// accountsSection names the section that says which kinds run as service accounts. It is optional.
 const accountsSection = "accounts"
 
 // AccountUse says whether a resource runs as a service account.

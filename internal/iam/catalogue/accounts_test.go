@@ -16,7 +16,7 @@ func TestAccounts_SayWhichAKindTakes(t *testing.T) {
 	if part.Account != RequiredAccount || part.NodeAccount != OptionalAccount || thing.Account != OptionalAccount || thing.NodeAccount != NoAccount {
 		t.Errorf("part %+v, thing %+v", part, thing)
 	}
-	before, err := Parse([]byte(small)) // a catalogue of an earlier version
+	before, err := Parse([]byte(small))
 	if err != nil {
 		t.Fatal(err)
 	}

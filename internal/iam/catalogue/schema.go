@@ -14,7 +14,7 @@ const MaxCustomGrants = 200_000
 
 // head is the schema before the resources: subjects and groups. Members of system
 // groups are never stored; callers pass them as additional subjects. No role or permission can
-// begin with "c.", so catalogues of earlier versions have none with the name of a newer relation.
+// begin with "c.", so their names never collide with a relation that has this prefix.
 const head = `definition iam.userAccount {}
 definition iam.serviceAccount {}
 definition iam.federatedUser {}

@@ -28,7 +28,7 @@ func TestScopes_LimitWhatKeysAreFor(t *testing.T) {
 	}
 }
 
-// Catalogues of an earlier version, and those that operators wrote for it, have no scopes.
+// A catalogue that an operator writes may have no scopes.
 func TestScopes_WithoutSectionAllServicesAreInScope(t *testing.T) {
 	c, err := Parse([]byte(strings.Replace(small, "[roles]\n", "iam\tkeys\tedit\tcreate\n[roles]\n", 1)))
 	if err != nil {

@@ -66,7 +66,7 @@ func TestFingerprint_StaysTheSame(t *testing.T) {
 	}
 }
 
-func TestOpen_ReadsWhatOlderVersionsSealed(t *testing.T) {
+func TestOpen_ReadsAStoredCiphertext(t *testing.T) {
 	sealed, _ := hex.DecodeString("01943d70f7d09c3fe37b597716d425d85f232d959b2ae4e2e7109ae954130b0a15e8220177dc396031a6879ef8")
 	got, err := fixedMasterKey(t).Open(sealed, "signing-key/1")
 	if err != nil || string(got) != "a secret" {

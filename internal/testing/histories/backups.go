@@ -13,9 +13,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/pemba-authz/pemba/internal/backup"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
@@ -34,9 +31,6 @@ func (c *client) backUp(ctx context.Context) {
 		n := c.anyNode()
 		a := &backupContent{operation: operation{client: c.number, node: n.name(), call: c.history.now()}}
 		data, err := c.receiveBackup(ctx, n)
-		if status.Code(err) == codes.Unimplemented {
-			continue // a node of an earlier version
-		}
 		c.expect("backup", n, err)
 		if err != nil {
 			continue

@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -30,7 +31,6 @@ type setup struct {
 	cut     bool          // give each node its own network, if this process may
 	disk    int64         // size of a separate disk for each node in bytes, if this process may mount one; 0 = shared
 	horizon time.Duration // history retention; 0 = default
-	mixed   bool          // some nodes run an earlier version, which may not serve copies
 	env     []string      // of all nodes
 }
 
@@ -156,7 +156,7 @@ func (c *cluster) start(n *node) error {
 			args = append(args, "--bootstrap-expect", fmt.Sprint(cmp.Or(c.expect, len(c.nodes))))
 		}
 	}
-	return n.start(cmp.Or(n.program, c.program.path), args, append([]string{"PEMBA_FAULT_DIR=" + n.control()}, c.env...))
+	return n.start(cmp.Or(n.program, c.program.path), args, slices.Concat([]string{"PEMBA_FAULT_DIR=" + n.control()}, c.env, n.env))
 }
 
 // addresses returns the current client addresses of all nodes.

@@ -29,7 +29,10 @@ type node struct {
 	dir     string       // directory of data, log and control files, as the node sees it
 	moves   atomic.Int64 // number of address changes
 
-	program string // path; "" = the cluster's
+	// program is the path of the node's binary, if it differs from that of the cluster.
+	program string
+	// env holds environment variables in addition to those of the cluster.
+	env []string
 
 	mu      sync.Mutex // guards the fields below
 	id      string

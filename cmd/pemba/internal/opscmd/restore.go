@@ -38,8 +38,8 @@ and refuses cursors, IAM tokens and logins from before. Consistency tokens of th
 the archive stay valid for "at least". What was deleted after the backup exists again,
 including keys and access bindings of the IAM.
 
-The directory must be new or empty. Nothing is written if the archive is damaged or needs a
-later version of pemba.`,
+The directory must be new or empty. Nothing is written if the archive is damaged or needs
+another version of pemba.`,
 		Example: `  pemba restore nightly.backup --data-dir /var/lib/pemba --node-id n1
   pemba restore s3://backups/pemba/NAME --data-dir drill --identity age.key`,
 		Args: cli.ExactArgs(1),

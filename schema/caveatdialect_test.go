@@ -35,42 +35,6 @@ func TestCaveat_Dialects(t *testing.T) {
 	}
 }
 
-func TestIsExtended(t *testing.T) {
-	for source, want := range map[string]bool{
-		"use expiration; definition user {}":                       false,
-		"caveat office.openHours/c(n uint) { n < 100u }":           false,
-		"use expiration definition user {}":                        true,
-		"use openfga":                                              true,
-		"caveat officeHours(n int) { n < 100 }":                    true,
-		"caveat c(n uint) { n < 100 }":                             true,
-		"caveat c(m map<int>) { m.?n.hasValue() }":                 true,
-		"caveat c(n int) { optional.of(n).hasValue() }":            true,
-		"definition " + strings.Repeat("a", maxPlainName) + " {}":  false,
-		"definition a" + strings.Repeat("a", maxPlainName) + " {}": true,
-	} {
-		s := mustParse(t, source)
-		got := s.IsExtended()
-		for _, c := range s.Caveats {
-			compiled, err := CompileCaveat(c)
-			if err != nil {
-				t.Fatal(err)
-			}
-			got = got || compiled.IsExtended()
-		}
-		if got != want {
-			t.Errorf("%s: extended = %v", source, got)
-		}
-	}
-	c := compileCaveat(t, "i list<int>, d double", "true")
-	for args, want := range map[string]bool{`{"i": [1, "2", 3.0]}`: false, `{"d": 1}`: false, `{"i": [1, "2.0"]}`: true, `{"d": "1"}`: true} {
-		for name, v := range caveatArgs(t, args) {
-			if got := c.IsExtendedArg(name, v); got != want {
-				t.Errorf("%s: extended = %v", args, got)
-			}
-		}
-	}
-}
-
 func TestError_TellsSyntaxFromTypes(t *testing.T) {
 	for source, want := range map[string]bool{
 		"definition {}":                  true,
@@ -85,6 +49,21 @@ func TestError_TellsSyntaxFromTypes(t *testing.T) {
 		}
 		if e := new(Error); !errors.As(err, &e) || e.Syntax != want {
 			t.Errorf("%q: %#v", source, e)
+		}
+	}
+}
+
+func TestValidate_AcceptsTheSyntaxOfSpiceDBAndOpenFGA(t *testing.T) {
+	for _, source := range []string{
+		"use expiration definition user {}",
+		"use openfga",
+		"caveat office.openHours/c(n uint) { n < 100u }",
+		"caveat officeHours(n int) { n < 100 }",
+		"caveat c(n int) { optional.of(n).hasValue() }",
+		"definition " + strings.Repeat("a", 65) + " {}",
+	} {
+		if _, err := Validate(mustParse(t, source)); err != nil {
+			t.Errorf("%s: got %v, want no error", source, err)
 		}
 	}
 }
