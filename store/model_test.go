@@ -82,7 +82,7 @@ func (m *model) expect(c Command, horizon uint64, now int64) Code {
 			return CodeAlreadyExists
 		}
 	}
-	if !m.hasCapacity(c, horizon) {
+	if !m.hasCapacity(c, horizon, now) {
 		return CodeExhausted
 	}
 	return OK
@@ -92,7 +92,7 @@ func (m *model) expect(c Command, horizon uint64, now int64) Code {
 // time.
 const modelVersions = reservedShare
 
-func (m *model) hasCapacity(c Command, horizon uint64) bool {
+func (m *model) hasCapacity(c Command, horizon uint64, now int64) bool {
 	versions, creates, deletes := m.created, 0, false
 	for _, rev := range m.ended {
 		if rev <= horizon {
@@ -100,7 +100,7 @@ func (m *model) hasCapacity(c Command, horizon uint64) bool {
 		}
 	}
 	after := maps.Clone(m.now)
-	updateAll(after, c.Updates)
+	updateAll(after, c.Updates, now)
 	for k := range m.now {
 		_, stays := after[k]
 		deletes = deletes || !stays
@@ -119,24 +119,27 @@ func (m *model) hasCapacity(c Command, horizon uint64) bool {
 	return versions+creates <= modelVersions-1 || creates == 0
 }
 
-func updateAll(now map[tuple.Key]tuple.Tuple, updates []Update) {
+// updateAll applies updates to tuples at the time now. OpReplace leaves expired tuples alone.
+func updateAll(tuples map[tuple.Key]tuple.Tuple, updates []Update, now int64) {
 	for _, u := range updates {
 		if u.Op == OpReplace {
-			maps.DeleteFunc(now, func(k tuple.Key, _ tuple.Tuple) bool { return rowOf(k) == rowOf(u.Tuple.Key()) })
+			maps.DeleteFunc(tuples, func(k tuple.Key, t tuple.Tuple) bool {
+				return rowOf(k) == rowOf(u.Tuple.Key()) && (t.Expires == 0 || t.Expires > now)
+			})
 		}
 	}
 	for _, u := range updates {
 		if u.Op == OpDelete {
-			delete(now, u.Tuple.Key())
+			delete(tuples, u.Tuple.Key())
 		} else {
-			now[u.Tuple.Key()] = u.Tuple
+			tuples[u.Tuple.Key()] = u.Tuple
 		}
 	}
 }
 
-func (m *model) apply(rev uint64, c Command) {
+func (m *model) apply(rev uint64, c Command, now int64) {
 	before := maps.Clone(m.now)
-	updateAll(m.now, c.Updates)
+	updateAll(m.now, c.Updates, now)
 	for k, t := range before {
 		if m.now[k] != t {
 			m.rows[rowOf(k)] = rev
@@ -342,7 +345,7 @@ func runModel(t *testing.T, seed uint64, entries int, seen map[Code]int) (collec
 				t.Fatalf("revision %d, command %d: %q, want %q", rev, i, out.Code, want)
 			}
 			if out.Code == OK && !out.Replayed {
-				mo.apply(rev, c)
+				mo.apply(rev, c, c.Time)
 			}
 		}
 		for _, mo := range m {

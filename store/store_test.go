@@ -543,13 +543,14 @@ func TestApply_ReplaceLeavesWhatTheCommandWrites(t *testing.T) {
 		t.Fatal(out.Err())
 	}
 	want := []string{
-		"folder:f#owner@user:x", "folder:f#parent@folder:b[ip]", "folder:f#parent@folder:c", "folder:f#parent@folder:d", "folder:g#parent@folder:a",
+		"folder:f#owner@user:x", "folder:f#parent@folder:b[ip]", "folder:f#parent@folder:c", "folder:f#parent@folder:d",
+		"folder:f#parent@folder:old[expiration:1970-01-01T00:30:00Z]", "folder:g#parent@folder:a",
 	}
 	if diff := cmp.Diff(want, texts(t, s, 3)); diff != "" {
 		t.Fatal(diff)
 	}
 	rs, _, err := s.Changes("default", 0, 2, 0, 100)
-	if err != nil || len(rs) != 1 || len(rs[0].Tuples) != 6 { // b has not changed
+	if err != nil || len(rs) != 1 || len(rs[0].Tuples) != 5 { // b and the expired tuple have not changed
 		t.Errorf("%+v, %v", rs, err)
 	}
 }
