@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -10,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
 // The disk must never be full, because a failed write of the log ends the
@@ -69,12 +72,21 @@ func (n *Node) admitEntries(rpc raft.RPC) error {
 	switch r := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
 		if len(r.Entries) > 0 {
-			return n.checkDisk(0, n.cfg.MinFreeDisk/2)
+			return withDiskFullReason(n.checkDisk(0, n.cfg.MinFreeDisk/2))
 		}
 	case *raft.InstallSnapshotRequest:
-		return n.checkDisk(r.Size, n.cfg.MinFreeDisk/2)
+		return withDiskFullReason(n.checkDisk(r.Size, n.cfg.MinFreeDisk/2))
 	}
 	return nil
+}
+
+// withDiskFullReason puts the reason DISK_FULL before an error that wraps ErrDiskFull. Raft's
+// transport sends errors only as text, and the leader must recognize this one whatever its wording.
+func withDiskFullReason(err error) error {
+	if errors.Is(err, ErrDiskFull) {
+		return fmt.Errorf("%s: %w", apierr.DiskFull, err)
+	}
+	return err
 }
 
 func (n *Node) freeDisk() (free, size int64, err error) {
@@ -119,14 +131,14 @@ type fullDisks struct {
 const diskFullTTL = 15 * time.Second
 
 // note records the result of sending entries to id. Errors of remote nodes are
-// only text, so it searches that.
+// only text, so it searches for the reason that withDiskFullReason adds.
 func (f *fullDisks) note(id raft.ServerID, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
 	case err == nil:
 		delete(f.last, id)
-	case strings.Contains(err.Error(), ErrDiskFull.Error()):
+	case strings.Contains(err.Error(), string(apierr.DiskFull)):
 		if f.last == nil {
 			f.last = map[raft.ServerID]time.Time{}
 		}

@@ -40,7 +40,7 @@ func (b *budget) pause() error {
 // checkLimits looks at the limit and pauses.
 func (b *budget) checkLimits() bool {
 	if reads := b.reads + b.skipped/skippedPerRead; reads > b.limits.Reads && b.err == nil {
-		b.err = &LimitError{"reads", b.limits.Reads, reads}
+		b.err = &LimitError{LimitReads, b.limits.Reads, reads}
 	} else if b.err == nil {
 		b.err = b.pause()
 	}

@@ -105,7 +105,7 @@ var maxListCaveatTime = 30 * time.Second // a variable for tests
 
 func (w *walk) checkCaveatTime() error {
 	if w.caveats.time > w.caveats.maxTime {
-		return &LimitError{"time", int(w.caveats.maxTime.Milliseconds()), int(w.caveats.time.Milliseconds())}
+		return &LimitError{LimitTime, int(w.caveats.maxTime.Milliseconds()), int(w.caveats.time.Milliseconds())}
 	}
 	return nil
 }

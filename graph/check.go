@@ -180,9 +180,9 @@ func (w *walk) fail(err error) value {
 func (w *walk) tooDeep() value {
 	w.memo.truncated = true
 	if w.deep.truth != failed {
-		err := &LimitError{"depth", w.limits.Depth, w.depth}
+		err := &LimitError{LimitDepth, w.limits.Depth, w.depth}
 		if w.depth <= w.limits.Depth {
-			err = &LimitError{"nesting", maxNested, maxNested + 1}
+			err = &LimitError{LimitNesting, maxNested, maxNested + 1}
 		}
 		w.deep = w.fail(err)
 		w.deep.limit = true

@@ -96,14 +96,14 @@ const (
 // resolveContextual validates and resolves the question's contextual tuples.
 func (g *Graph) resolveContextual(v store.View, q *Question, r *Resolved) error {
 	if limit := r.limits.Contextual; len(q.Contextual) > limit {
-		return &LimitError{"contextual", limit, len(q.Contextual)}
+		return &LimitError{LimitContextual, limit, len(q.Contextual)}
 	}
 	r.isSpilled = true
 	r.contextual = &contextual{facts: map[contextualKey]*contextualTuple{}, rows: map[contextualRow][]contextualTuple{}}
 	seen := map[tuple.Key]bool{}
 	for i, t := range q.Contextual {
 		if seen[t.Key()] {
-			err := &schema.NotAllowedError{Field: "tuple", Value: t.Key().String(), Message: "is a duplicate contextual tuple"}
+			err := &schema.NotAllowedError{Kind: schema.DuplicateTuple, Field: "tuple", Value: t.Key().String(), Message: "is a duplicate contextual tuple"}
 			return &ContextualError{i, err}
 		}
 		seen[t.Key()] = true

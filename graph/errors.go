@@ -7,9 +7,27 @@ import (
 
 // LimitError means that a question exceeds one of its limits.
 type LimitError struct {
-	Limit     string // "depth", "nesting", "reads", "nodes", "time" (of caveats, in ms) or "contextual"
+	Limit     LimitKind
 	Max, Used int
 }
+
+// A LimitKind names one of the limits of a question.
+type LimitKind string
+
+const (
+	// LimitDepth counts the steps from object to object along one path.
+	LimitDepth LimitKind = "depth"
+	// LimitNesting counts the operators that are in progress along one path.
+	LimitNesting LimitKind = "nesting"
+	// LimitReads counts lookups and the tuples that they return.
+	LimitReads LimitKind = "reads"
+	// LimitNodes counts the nodes in the tree of an expansion.
+	LimitNodes LimitKind = "nodes"
+	// LimitTime counts the milliseconds that caveats take.
+	LimitTime LimitKind = "time"
+	// LimitContextual counts contextual tuples.
+	LimitContextual LimitKind = "contextual"
+)
 
 func (e *LimitError) Error() string {
 	return fmt.Sprintf("the %s limit of %d is exceeded (%d)", e.Limit, e.Max, e.Used)

@@ -102,7 +102,7 @@ func (x *expander) canContinue() bool {
 // add counts a node.
 func (x *expander) add(t *Tree) *Tree {
 	if x.nodes++; x.nodes > x.maxNodes && x.err == nil {
-		x.err = &LimitError{"nodes", x.maxNodes, x.nodes}
+		x.err = &LimitError{LimitNodes, x.maxNodes, x.nodes}
 	}
 	return t
 }

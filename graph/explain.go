@@ -78,7 +78,7 @@ const maxExplained = 500_000
 func hasReasons(err error) bool {
 	var limit *LimitError
 	return errors.As(err, new(*CaveatError)) || errors.As(err, new(*NegativeCycleError)) ||
-		errors.As(err, &limit) && (limit.Limit == "depth" || limit.Limit == "nesting")
+		errors.As(err, &limit) && (limit.Limit == LimitDepth || limit.Limit == LimitNesting)
 }
 
 // run explains the root, whose outcome is that of e.

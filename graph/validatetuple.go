@@ -71,11 +71,11 @@ func checkContext(tr *trait, context string) error {
 	}
 	values, err := tuple.DecodeContext([]byte(context))
 	if err != nil {
-		return &schema.NotAllowedError{Field: "caveat.context", Value: context, Message: err.Error()}
+		return &schema.NotAllowedError{Kind: schema.InvalidContext, Field: "caveat.context", Value: context, Message: err.Error()}
 	}
 	for name, value := range values {
 		if err := tr.caveat.Check(name, value); err != nil {
-			return &schema.NotAllowedError{Field: "caveat.context", Value: name, Message: err.Error()}
+			return &schema.NotAllowedError{Kind: schema.InvalidContext, Field: "caveat.context", Value: name, Message: err.Error()}
 		}
 	}
 	return nil

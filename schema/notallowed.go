@@ -10,11 +10,42 @@ import (
 
 // NotAllowedError says why a schema does not allow a tuple.
 type NotAllowedError struct {
-	Field   string // "object.type", "relation", "subject", "caveat.context", ...
-	Value   string
+	// Kind classifies the error for programs.
+	Kind NotAllowedKind
+	// Field names the part of the tuple that is wrong, such as "object.type" or "caveat.context".
+	Field string
+	// Value is the text of that part.
+	Value string
+	// Type is the type that lacks the relation, if Kind is UnknownRelation.
+	Type string
+	// Message says what is wrong. Problem combines it with Field and Value.
 	Message string
-	Hint    string // "" = none
+	// Hint suggests a correction. It may be empty.
+	Hint string
 }
+
+// A NotAllowedKind is a cause of a NotAllowedError.
+type NotAllowedKind int
+
+const (
+	// UnknownType means that the schema lacks the type of the object or of the subject.
+	UnknownType NotAllowedKind = iota + 1
+	// UnknownRelation means that a type lacks the relation of the tuple or of its subject.
+	UnknownRelation
+	// UnknownCaveat means that the schema lacks the caveat of the tuple.
+	UnknownCaveat
+	// TupleOnPermission means that the tuple names a permission, which cannot have tuples.
+	TupleOnPermission
+	// SubjectNotAccepted means that the relation does not accept this kind of subject.
+	SubjectNotAccepted
+	// TraitsNotAccepted means that the relation accepts the subject, but not with the tuple's
+	// combination of caveat and expiry.
+	TraitsNotAccepted
+	// InvalidContext means that the caveat cannot use the context that the tuple stores.
+	InvalidContext
+	// DuplicateTuple means that a question has the same contextual tuple twice.
+	DuplicateTuple
+)
 
 func (e *NotAllowedError) Error() string {
 	return e.Problem() + inParentheses(e.Hint)
@@ -25,10 +56,11 @@ func (e *NotAllowedError) Problem() string {
 	switch {
 	case e.Value == "" && e.Field == "caveat":
 		return e.Message // a value is missing
-	case strings.HasPrefix(e.Message, "is "):
-		return fmt.Sprintf("%s %s %s", e.Field, QuoteWord(e.Value), e.Message)
+	case e.Kind == TraitsNotAccepted || e.Kind == InvalidContext:
+		// These messages are sentences of their own. The others continue the field and its value.
+		return fmt.Sprintf("%s %s: %s", e.Field, QuoteWord(e.Value), e.Message)
 	}
-	return fmt.Sprintf("%s %s: %s", e.Field, QuoteWord(e.Value), e.Message)
+	return fmt.Sprintf("%s %s %s", e.Field, QuoteWord(e.Value), e.Message)
 }
 
 // ExplainNotAllowed says why the schema does not allow t. It does not decide that: the caller knows that
@@ -36,21 +68,36 @@ func (e *NotAllowedError) Problem() string {
 func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
 	object := s.Definition(t.Object.Type)
 	if object == nil {
-		return &NotAllowedError{"object.type", t.Object.Type, "is not a type of the schema", s.SuggestType(t.Object.Type)}
+		return &NotAllowedError{
+			Kind: UnknownType, Field: "object.type", Value: t.Object.Type,
+			Message: "is not a type of the schema", Hint: s.SuggestType(t.Object.Type),
+		}
 	}
 	r := object.Relation(t.Relation)
 	if r == nil {
-		return &NotAllowedError{"relation", t.Relation, "is not a relation of " + object.Name, object.SuggestRelation(t.Relation)}
+		return &NotAllowedError{
+			Kind: UnknownRelation, Field: "relation", Value: t.Relation, Type: object.Name,
+			Message: "is not a relation of " + object.Name, Hint: object.SuggestRelation(t.Relation),
+		}
 	}
 	if r.IsPermission() {
-		return &NotAllowedError{"relation", t.Relation, "is a permission and cannot have tuples", "write to one of its relations"}
+		return &NotAllowedError{
+			Kind: TupleOnPermission, Field: "relation", Value: t.Relation,
+			Message: "is a permission and cannot have tuples", Hint: "write to one of its relations",
+		}
 	}
 	subject := s.Definition(t.Subject.Type)
 	if subject == nil {
-		return &NotAllowedError{"subject.type", t.Subject.Type, "is not a type of the schema", s.SuggestType(t.Subject.Type)}
+		return &NotAllowedError{
+			Kind: UnknownType, Field: "subject.type", Value: t.Subject.Type,
+			Message: "is not a type of the schema", Hint: s.SuggestType(t.Subject.Type),
+		}
 	}
 	if name := t.Subject.Relation; name != "" && subject.Relation(name) == nil {
-		return &NotAllowedError{"subject.relation", name, "is not a relation of " + subject.Name, subject.SuggestRelation(name)}
+		return &NotAllowedError{
+			Kind: UnknownRelation, Field: "subject.relation", Value: name, Type: subject.Name,
+			Message: "is not a relation of " + subject.Name, Hint: subject.SuggestRelation(name),
+		}
 	}
 	return s.subjectNotAllowed(object.Name+"#"+r.Name, r.Types, t)
 }
@@ -67,7 +114,10 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 	}
 	accepts := "accepts " + strings.Join(accepted, " | ")
 	if len(same) == 0 {
-		return &NotAllowedError{"subject", t.Subject.String(), "is not a subject that " + relation + " accepts", "it " + accepts}
+		return &NotAllowedError{
+			Kind: SubjectNotAccepted, Field: "subject", Value: t.Subject.String(),
+			Message: "is not a subject that " + relation + " accepts", Hint: "it " + accepts,
+		}
 	}
 	if t.Caveat != "" && !slices.ContainsFunc(s.Caveats, func(c *Caveat) bool { return c.Name == t.Caveat }) {
 		names := make([]string, len(s.Caveats))
@@ -79,9 +129,15 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 		if hint == "" {
 			hint = relation + " " + accepts
 		}
-		return &NotAllowedError{"caveat", t.Caveat, "is not a caveat of the schema", hint}
+		return &NotAllowedError{
+			Kind: UnknownCaveat, Field: "caveat", Value: t.Caveat,
+			Message: "is not a caveat of the schema", Hint: hint,
+		}
 	}
-	err := &NotAllowedError{"caveat", t.Caveat, relation + " " + traitsNotAllowed(same, t), "it " + accepts}
+	err := &NotAllowedError{
+		Kind: TraitsNotAccepted, Field: "caveat", Value: t.Caveat,
+		Message: relation + " " + traitsNotAllowed(same, t), Hint: "it " + accepts,
+	}
 	if t.Caveat == "" && t.Expires != 0 {
 		err.Field, err.Value = "expiration", tuple.FormatTime(t.Expires)
 	}

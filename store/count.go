@@ -5,9 +5,19 @@ import (
 	"strconv"
 )
 
-// CountDetail is the format of Outcome.Detail for CodeCount: the current number and the
-// limit.
-const CountDetail = "%d of %d"
+// countDetail is the format of Outcome.Detail for CodeCount. Its numbers are the value of the
+// counter and its limit.
+const countDetail = "%d of %d"
+
+// ExceededCount returns the value and the limit of the counter that a command would have taken
+// beyond its limit. It returns an error unless o has CodeCount.
+func (o Outcome) ExceededCount() (value, limit int64, err error) {
+	if o.Code != CodeCount {
+		return 0, 0, fmt.Errorf("the outcome %q is not about a counter", o.Code)
+	}
+	_, err = fmt.Sscanf(o.Detail, countDetail, &value, &limit)
+	return value, limit, err
+}
 
 // updateCounts returns the new values of the counters in counts, or a failure if one
 // exceeds its limit.
@@ -18,7 +28,7 @@ func (a *applier) updateCounts(g *generation, counts []Count) ([]RecordUpdate, O
 		sum := now + n.Add
 		if n.Add > 0 && n.Limit != "" {
 			if limit, ok := a.readCount(g, n.Limit); ok && sum > limit {
-				return nil, a.fail(CodeCount, i, fmt.Sprintf(CountDetail, now, limit))
+				return nil, a.fail(CodeCount, i, fmt.Sprintf(countDetail, now, limit))
 			}
 		}
 		out = append(out, RecordUpdate{Key: n.Record, Value: strconv.AppendInt(nil, sum, 10), Delete: sum == 0})

@@ -20,7 +20,7 @@ const (
 	CodeHorizon           // Since of precondition Index is below the horizon
 	CodeExhausted         // the tenant has too many tuple versions
 	CodeTooManyReplaced   // OpReplace would delete more than MaxReplaced tuples, up to update Index
-	CodeCount             // Counts[Index] would exceed its limit; Detail: see CountDetail
+	CodeCount             // Counts[Index] would exceed its limit; see Outcome.ExceededCount
 	CodeAbsent            // update Index deletes a tuple that does not exist; see Command.RefuseAbsent
 	CodeDiffers           // update Index creates a tuple that exists in another form; see Command.AcceptEqual
 )

@@ -127,7 +127,7 @@ func (e *evaluator) outcomeOf(d graph.Decision, err error) (graph.Outcome, bool)
 	var limit *graph.LimitError
 	switch {
 	case errors.As(err, &limit):
-		if limit.Limit == "depth" || limit.Limit == "nesting" {
+		if limit.Limit == graph.LimitDepth || limit.Limit == graph.LimitNesting {
 			return graph.OutcomeFailed, true
 		}
 	case errors.As(err, new(*graph.CaveatError)), errors.As(err, new(*graph.NegativeCycleError)):

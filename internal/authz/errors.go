@@ -134,13 +134,13 @@ func caveatError(e *graph.CaveatError) *Error {
 }
 
 // limitReasons has the reason for exceeding each limit of the graph.
-var limitReasons = map[string]apierr.Reason{
-	"depth":      apierr.DepthLimit,
-	"nesting":    apierr.NestingLimit,
-	"reads":      apierr.ReadsLimit,
-	"nodes":      apierr.NodesLimit,
-	"time":       apierr.TimeLimit,
-	"contextual": apierr.TooMany,
+var limitReasons = map[graph.LimitKind]apierr.Reason{
+	graph.LimitDepth:      apierr.DepthLimit,
+	graph.LimitNesting:    apierr.NestingLimit,
+	graph.LimitReads:      apierr.ReadsLimit,
+	graph.LimitNodes:      apierr.NodesLimit,
+	graph.LimitTime:       apierr.TimeLimit,
+	graph.LimitContextual: apierr.TooMany,
 }
 
 func limitError(e *graph.LimitError) *Error {
@@ -148,11 +148,11 @@ func limitError(e *graph.LimitError) *Error {
 		Fix: "the check follows too many tuples; look for a long chain or a relation with very many tuples behind this object", Err: e,
 		Metadata: map[string]string{"limit": fmt.Sprint(e.Max)}}
 	switch e.Limit {
-	case "depth":
+	case graph.LimitDepth:
 		out.Fix = "look for a long chain of tuples behind this object, or start all nodes with a higher --max-depth"
-	case "nodes":
+	case graph.LimitNodes:
 		out.Fix = "use a smaller depth or a higher limit of nodes"
-	case "contextual":
+	case graph.LimitContextual:
 		out.Field = "contextual_tuples"
 		out.Fix = fmt.Sprintf("send at most %d", e.Max)
 	}

@@ -208,19 +208,18 @@ func refineUnknown(reason apierr.Reason, name, ofType string, metadata map[strin
 
 // refineNotAllowed is refine for a tuple that the schema does not allow.
 func refineNotAllowed(e *schema.NotAllowedError, metadata map[string]string) row {
-	ofType, isUnknown := strings.CutPrefix(e.Message, "is not a relation of ")
-	switch {
-	case strings.HasSuffix(e.Field, ".type"):
+	switch e.Kind {
+	case schema.UnknownType:
 		return refineUnknown(apierr.UnknownType, e.Value, "", metadata)
-	case isUnknown:
-		return refineUnknown(apierr.UnknownRelation, e.Value, ofType, metadata)
-	case e.Field == "relation":
+	case schema.UnknownRelation:
+		return refineUnknown(apierr.UnknownRelation, e.Value, e.Type, metadata)
+	case schema.TupleOnPermission:
 		metadata["permission_name"] = e.Value
 		return permissionUpdated
-	case e.Field == "caveat.context":
+	case schema.InvalidContext:
 		metadata["parameter_name"] = e.Value
 		return rowOf(apierr.InvalidContext)
-	case strings.HasPrefix(e.Message, "is not a caveat"):
+	case schema.UnknownCaveat:
 		metadata["caveat_name"] = e.Value
 		return unknownCaveat
 	}
