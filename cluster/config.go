@@ -114,6 +114,9 @@ const (
 	minTrailingLogs  = 64 // entries; with fewer, even followers that keep up would need snapshots
 )
 
+// DefaultHistoryRetention is the default of Config.HistoryRetention.
+const DefaultHistoryRetention = time.Hour
+
 // MaxFounders is the largest Config.BootstrapExpect.
 const MaxFounders = 9
 
@@ -137,7 +140,7 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.SnapshotBytes, 64<<20)
 	setDefault(&c.SnapshotEntries, 65_536)
 	setDefault(&c.TrailingBytes, 16<<20)
-	setDefault(&c.HistoryRetention, time.Hour)
+	setDefault(&c.HistoryRetention, DefaultHistoryRetention)
 	setDefault(&c.DeadNonvoterAfter, 72*time.Hour)
 	setDefault(&c.level, store.FeatureLevel)
 	c.Store.FeatureLevel = c.level

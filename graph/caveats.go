@@ -101,7 +101,10 @@ func (w *walk) evaluate(t *trait, stored string) (holds bool, missing []string, 
 const maxCaveatTime = 5 * time.Second
 
 // maxListCaveatTime is maxCaveatTime for a whole list, with all that it decides.
-var maxListCaveatTime = 30 * time.Second // a variable for tests
+// It is a variable so that tests can lower it.
+var maxListCaveatTime = defaultListCaveatTime
+
+const defaultListCaveatTime = 30 * time.Second
 
 func (w *walk) checkCaveatTime() error {
 	if w.caveats.time > w.caveats.maxTime {

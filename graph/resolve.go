@@ -25,7 +25,13 @@ const (
 	MaxDepth = 500
 )
 
-var defaultLimits = Limits{Depth: DefaultDepth, Reads: 1_000_000, Contextual: 100, List: 20_000_000}
+// These are the defaults of Limits.Reads and Limits.List.
+const (
+	defaultReads     = 1_000_000
+	defaultListReads = 20_000_000
+)
+
+var defaultLimits = Limits{Depth: DefaultDepth, Reads: defaultReads, Contextual: 100, List: defaultListReads}
 
 func (l Limits) withDefaults() Limits {
 	if l == (Limits{}) {

@@ -29,6 +29,9 @@ func TestApply_CountsUpToALimit(t *testing.T) {
 			apply(t, s, rev, Command{Kind: KindWrite, Tenant: "default", Records: []RecordUpdate{{Key: "limit", Value: []byte("4")}}})
 		}
 		out := count(step.add)
+		if value, limit, err := out.ExceededCount(); (err == nil) != (out.Code == CodeCount) || err == nil && (value != 3 || limit != 4) {
+			t.Errorf("%v: got %d of %d and the error %v, want 3 of 4 for CodeCount and an error otherwise", out.Code, value, limit, err)
+		}
 		if out.Code != step.code || out.Code == CodeCount && (out.Index != 1 || out.Detail != "3 of 4") {
 			t.Fatalf("add %d: %+v", step.add, out)
 		}

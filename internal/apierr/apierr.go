@@ -4,6 +4,7 @@
 // (table.go) gives each reason its status code and its description. An error stores only its
 // reason, so two errors with the same reason cannot have different codes. The constants of this
 // package, those of package client, and docs/reference/errors.md are generated from the table.
+// The tests also generate docs/reference/limits.md, which lists the limits and their reasons.
 //
 // The package imports nothing, so that every layer can use it.
 package apierr

@@ -9,28 +9,34 @@ import (
 	"testing"
 )
 
-var writeDocs = flag.Bool("write-docs", false, "rewrite the files that are generated from the table of reasons")
+var writeDocs = flag.Bool("write-docs", false, "rewrite the files that are generated from the tables of reasons and limits")
 
 // TestGenerated_IsUpToDate compares the generated files with the table. "make docs" rewrites them.
 func TestGenerated_IsUpToDate(t *testing.T) {
-	for name, want := range map[string]string{
-		"internal/apierr/reasons.go": constants(t, "apierr", ""),
-		"client/reasons.go":          constants(t, "client", "Reason"),
-		"docs/reference/errors.md":   reference(),
-	} {
-		path := "../../" + name
-		if *writeDocs {
-			if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
-				t.Fatal(err)
-			}
-		}
-		got, err := os.ReadFile(path)
-		if err != nil {
+	checkGenerated(t, "internal/apierr/reasons.go", constants(t, "apierr", ""))
+	checkGenerated(t, "client/reasons.go", constants(t, "client", "Reason"))
+	checkGenerated(t, "docs/reference/errors.md", reference())
+}
+
+// root is the repository, seen from this package.
+const root = "../.."
+
+// checkGenerated checks that a file of the repository has the content want. With -write-docs, it
+// writes the file first.
+func checkGenerated(t *testing.T, name, want string) {
+	t.Helper()
+	path := root + "/" + name
+	if *writeDocs {
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
 			t.Fatal(err)
 		}
-		if string(got) != want {
-			t.Errorf("%s differs from the table of reasons: run 'make docs'", name)
-		}
+	}
+	got, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if string(got) != want {
+		t.Errorf("%s is out of date: run 'make docs'", name)
 	}
 }
 
@@ -102,7 +108,7 @@ Each reason has exactly one code. The Go client has a constant for each reason, 
 | a call over [JSON](../getting-started/http.md#errors) | in the same detail, at details[0].debug.reason |
 | one check of a batch, or one row of a list | in its [Error](api.md#error) |
 
-The APIs of [SpiceDB](../spicedb.md#errors) and [OpenFGA](../openfga.md#errors) have codes of their own.
+The APIs of [SpiceDB](../spicedb.md#errors) and [OpenFGA](../openfga.md#errors) have codes of their own. [Limits](limits.md) lists the limits and their reasons.
 `
 
 // reference returns the page docs/reference/errors.md.

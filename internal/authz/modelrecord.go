@@ -27,8 +27,11 @@ const (
 	recordOverhead = 200
 )
 
+const defaultModelsBytes = 128 << 20
+
 // maxModelsBytes is the maximum size of all models and assertions of a store.
-var maxModelsBytes int64 = 128 << 20 // a variable for tests
+// It is a variable so that tests can lower it.
+var maxModelsBytes int64 = defaultModelsBytes
 
 // A Model is one version of a store's schema. It never changes.
 type Model struct {

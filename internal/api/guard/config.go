@@ -97,26 +97,44 @@ type Config struct {
 // WithMemory returns c with limits that suit a process with this much memory, in bytes.
 func (c Config) WithMemory(limit int64) Config {
 	fit := func(cost, floor, ceiling int64) int { return int(min(max(limit/cost, floor), ceiling)) }
-	c.MaxRequests = fit(64<<10, 2048, defaultRequests)
-	c.MaxStreams = fit(256<<10, 256, defaultStreams)
-	c.MaxBytes = fit(16, 8<<20, defaultBytes)
-	c.MaxConnections = fit(256<<10, 512, defaultConnections)
+	c.MaxRequests = fit(memoryPerRequest, 2048, defaultRequests)
+	c.MaxStreams = fit(memoryPerStream, 256, defaultStreams)
+	c.MaxBytes = fit(memoryPerByte, 8<<20, defaultBytes)
+	c.MaxConnections = fit(memoryPerConnection, 512, defaultConnections)
 	return c
 }
 
-const defaultRequests, defaultStreams, defaultBytes, defaultConnections = 1 << 16, 4096, 64 << 20, 1 << 16
+// These are the defaults of the limits in Config.
+const (
+	defaultRequestBytes = 16 << 20
+	defaultRequests     = 1 << 16
+	defaultReads        = 96
+	defaultStreams      = 4096
+	defaultBytes        = 64 << 20
+	defaultConnections  = 1 << 16
+	defaultWait         = 30 * time.Second
+	defaultStall        = 30 * time.Second
+)
+
+// WithMemory requires this many bytes of memory for each unit of a limit.
+const (
+	memoryPerRequest    = 64 << 10
+	memoryPerStream     = 256 << 10
+	memoryPerByte       = 16
+	memoryPerConnection = 256 << 10
+)
 
 // withDefaults returns c with every limit set.
 func (c Config) withDefaults() Config {
 	c.Log = cmp.Or(c.Log, slog.Default())
 	c.Recheck = cmp.Or(c.Recheck, time.Second)
-	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, 16<<20)
+	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, defaultRequestBytes)
 	c.MaxRequests = cmp.Or(c.MaxRequests, defaultRequests)
-	c.MaxReads = cmp.Or(c.MaxReads, 96)
+	c.MaxReads = cmp.Or(c.MaxReads, defaultReads)
 	c.MaxStreams = cmp.Or(c.MaxStreams, defaultStreams)
 	c.MaxBytes = cmp.Or(c.MaxBytes, defaultBytes)
 	c.MaxConnections = cmp.Or(c.MaxConnections, defaultConnections)
-	c.MaxWait = cmp.Or(c.MaxWait, 30*time.Second)
-	c.MaxStall = cmp.Or(c.MaxStall, 30*time.Second)
+	c.MaxWait = cmp.Or(c.MaxWait, defaultWait)
+	c.MaxStall = cmp.Or(c.MaxStall, defaultStall)
 	return c
 }

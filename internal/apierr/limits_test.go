@@ -1,0 +1,177 @@
+package apierr
+
+import (
+	"fmt"
+	"go/ast"
+	"go/build"
+	"go/constant"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// TestGenerated_LimitsAreUpToDate compares docs/reference/limits.md with the constants that the
+// code enforces. "make docs" rewrites the page.
+func TestGenerated_LimitsAreUpToDate(t *testing.T) {
+	settings, err := os.ReadFile(filepath.Join(root, "docs/reference/settings.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	source := newSourceTree()
+	var page strings.Builder
+	page.WriteString(limitsIntroduction)
+	for _, section := range limitSections {
+		fmt.Fprintf(&page, "\n## %s\n\n", section.title)
+		if section.text != "" {
+			page.WriteString(section.text + "\n\n")
+		}
+		page.WriteString("| what | limit | set by | reason |\n|---|---|---|---|\n")
+		for _, l := range section.limits {
+			for _, flag := range flagName.FindAllString(l.setBy, -1) {
+				if !regexp.MustCompile("(?m)^\\| `" + flag + "[ `]").Match(settings) {
+					t.Errorf("%s: got the flag %s, want a flag of docs/reference/settings.md", l.what, flag)
+				}
+			}
+			value, err := source.expand(l.value)
+			if err != nil {
+				t.Fatalf("%s: %v; correct the row in limittable_test.go", l.what, err)
+			}
+			reason := "no error"
+			if l.reason != "" {
+				reason = "`" + string(l.reason) + "`"
+			}
+			fmt.Fprintf(&page, "| %s | %s | %s | %s |\n", l.what, value, l.setBy, reason)
+		}
+	}
+	checkGenerated(t, "docs/reference/limits.md", page.String())
+}
+
+var (
+	flagName    = regexp.MustCompile(`--[a-z-]+`)
+	placeholder = regexp.MustCompile(`\{(?:(bytes|percent) )?([\w/]+)\.(\w+)\}`)
+)
+
+// A sourceTree evaluates the constants of the module's packages from their source. Most limits are
+// not exported, and this package may not import the packages that declare them.
+type sourceTree struct {
+	files    *token.FileSet
+	packages map[string]*types.Package
+}
+
+func newSourceTree() *sourceTree {
+	return &sourceTree{files: token.NewFileSet(), packages: map[string]*types.Package{"time": timePackage()}}
+}
+
+// timePackage returns the part of package time that constants use. The importers of the standard
+// library cannot find the real package in a test that was built with -trimpath.
+func timePackage() *types.Package {
+	pkg := types.NewPackage("time", "time")
+	duration := types.NewNamed(types.NewTypeName(token.NoPos, pkg, "Duration", nil), types.Typ[types.Int64], nil)
+	pkg.Scope().Insert(duration.Obj())
+	for name, d := range map[string]time.Duration{"Millisecond": time.Millisecond, "Second": time.Second, "Minute": time.Minute, "Hour": time.Hour} {
+		pkg.Scope().Insert(types.NewConst(token.NoPos, pkg, name, duration, constant.MakeInt64(int64(d))))
+	}
+	pkg.MarkComplete()
+	return pkg
+}
+
+const module = "github.com/pemba-authz/pemba/"
+
+// Import implements types.Importer. It loads only package time and the hand-written packages of the
+// module, because the limits depend on no others. The type errors that result are ignored.
+func (s *sourceTree) Import(path string) (*types.Package, error) {
+	if pkg, ok := s.packages[path]; ok {
+		return pkg, nil
+	}
+	dir, ok := strings.CutPrefix(path, module)
+	if !ok || strings.HasPrefix(dir, "proto/") {
+		return nil, fmt.Errorf("package %s declares no limits", path)
+	}
+	found, err := build.ImportDir(filepath.Join(root, dir), 0)
+	if err != nil {
+		return nil, err
+	}
+	var files []*ast.File
+	for _, name := range found.GoFiles {
+		file, err := parser.ParseFile(s.files, filepath.Join(found.Dir, name), nil, parser.SkipObjectResolution)
+		if err != nil {
+			return nil, err
+		}
+		files = append(files, file)
+	}
+	config := types.Config{Importer: s, IgnoreFuncBodies: true, Error: func(error) {}}
+	s.packages[path], _ = config.Check(path, s.files, files, nil)
+	return s.packages[path], nil
+}
+
+// expand replaces the placeholders in text by the values of the constants that they name.
+func (s *sourceTree) expand(text string) (string, error) {
+	for _, match := range placeholder.FindAllStringSubmatch(text, -1) {
+		unit, dir, name := match[1], match[2], match[3]
+		pkg, err := s.Import(module + dir)
+		if err != nil {
+			return "", err
+		}
+		c, ok := pkg.Scope().Lookup(name).(*types.Const)
+		if !ok || c.Val().Kind() == constant.Unknown {
+			return "", fmt.Errorf("package %s has no constant %s with a known value", dir, name)
+		}
+		text = strings.Replace(text, match[0], formatConstant(c, unit), 1)
+	}
+	if strings.Contains(text, "{") {
+		return "", fmt.Errorf("%q has a malformed placeholder", text)
+	}
+	return text, nil
+}
+
+// A scale is a unit in which a number can be written.
+type scale struct {
+	size             int64
+	singular, plural string
+}
+
+var (
+	byteScales = []scale{{1 << 30, "GiB", "GiB"}, {1 << 20, "MiB", "MiB"}, {1 << 10, "KiB", "KiB"}, {1, "byte", "bytes"}}
+	timeScales = []scale{
+		{int64(24 * time.Hour), "day", "days"}, {int64(time.Hour), "hour", "hours"}, {int64(time.Minute), "minute", "minutes"},
+		{int64(time.Second), "second", "seconds"}, {1, "ns", "ns"},
+	}
+)
+
+// formatConstant writes a number with the greatest unit that divides it.
+func formatConstant(c *types.Const, unit string) string {
+	if unit == "percent" {
+		share, _ := constant.Float64Val(c.Val())
+		return fmt.Sprintf("%.0f %%", 100*share)
+	}
+	n, _ := constant.Int64Val(c.Val())
+	var scales []scale
+	switch {
+	case unit == "bytes":
+		scales = byteScales
+	case c.Type().String() == "time.Duration":
+		scales = timeScales
+	default:
+		return withCommas(n)
+	}
+	s := scales[slices.IndexFunc(scales, func(s scale) bool { return n%s.size == 0 })]
+	if n == s.size {
+		return "1 " + s.singular
+	}
+	return withCommas(n/s.size) + " " + s.plural
+}
+
+func withCommas(n int64) string {
+	if n < 1000 {
+		return strconv.FormatInt(n, 10)
+	}
+	return fmt.Sprintf("%s,%03d", withCommas(n/1000), n%1000)
+}

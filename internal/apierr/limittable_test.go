@@ -1,0 +1,167 @@
+package apierr
+
+// A limit is one row of docs/reference/limits.md.
+type limit struct {
+	what string
+	// value is a text with placeholders for constants. {store.MaxUpdates} stands for a number or a
+	// duration, {bytes store.MaxCommandBytes} for a size, and {percent cluster.fullMemory} for a
+	// share. The part before the dot is the directory of the package.
+	value string
+	// setBy says how to change the limit.
+	setBy string
+	// reason belongs to the error of a request that exceeds the limit. It is empty if such a request
+	// does not fail.
+	reason Reason
+}
+
+// fixed marks a limit that cannot be changed.
+const fixed = "fixed"
+
+const limitsIntroduction = "# Limits\n\n" +
+	"*`make docs` generates this page from the constants that [`internal/apierr/limittable_test.go`](../../internal/apierr/limittable_test.go) names. " +
+	"Do not edit it.*\n" + `
+A request that exceeds a limit fails with the [reason](errors.md) in the last column. A limit never turns into the decision "denied".
+Where a [flag](settings.md) sets a limit, the table shows its default.
+`
+
+var limitSections = []struct {
+	title, text string
+	limits      []limit
+}{
+	{"Tuples and tenants", "", []limit{
+		{"the ID of an object or subject", "{tuple.MaxIDLen} bytes", fixed, InvalidField},
+		{"the name of a type or caveat", "{bytes tuple.MaxTypeLen}", fixed, InvalidField},
+		{"the name of a relation or permission", "{bytes tuple.MaxNameLen}", fixed, InvalidField},
+		{"the context that a tuple stores", "{bytes tuple.MaxContextLen}", fixed, InvalidField},
+		{"the name of a tenant", "{bytes store.MaxTenantName}", fixed, InvalidField},
+		{"the size of a tenant", "none by default", "`pemba tenant limit`", TenantFull},
+		{"tuple versions of a tenant, including deleted ones that are still in the history",
+			"{store.maxVersions}, of which 1/{store.reservedShare} is reserved for writes that also delete", fixed, StoreFull},
+		{"memory that a voter may use before the cluster takes no new data", "{percent cluster.fullMemory} of its memory limit", "`--memory-limit`", StoreFull},
+		{"how long old revisions stay readable", "{cluster.DefaultHistoryRetention}", "`--history-retention`", TokenTooOld},
+	}},
+	{"Schemas", "", []limit{
+		{"the text of a schema", "{bytes internal/api/native.maxSchemaBytes}", fixed, TooLong},
+		{"nested parentheses, or exclusions in a row", "{schema.maxDepth}", fixed, InvalidSchema},
+		{"relations, subject types and parts of expressions that partials add", "{schema.maxIncluded}", fixed, InvalidSchema},
+		{"the expression of a caveat",
+			"{schema.maxCaveatLen} characters, {schema.maxBrackets} nested brackets, {schema.maxCaveatDepth} levels, {schema.maxCaveatNodes} nodes",
+			fixed, InvalidSchema},
+		{"the expressions of all caveats", "{bytes schema.maxCaveatText}, and a bound on the work to compile them", fixed, InvalidSchema},
+	}},
+	{"Checks and lists", "", []limit{
+		{"checks in a batch", "{internal/api/native.maxItems}", fixed, TooMany},
+		{"contextual tuples of a request", "{internal/api/native.maxContextual}", fixed, TooMany},
+		{"the context of a request", "{bytes internal/api/native.maxContextBytes}", fixed, TooLong},
+		{"steps from object to object", "{graph.DefaultDepth} by default, at most {graph.MaxDepth}", "`--max-depth`", DepthLimit},
+		{"operators that are nested along a chain of tuples", "{graph.maxNested}", fixed, NestingLimit},
+		{"lookups and tuples that one check reads", "{graph.defaultReads}", fixed, ReadsLimit},
+		{"lookups and tuples that one list reads", "{graph.defaultListReads}", fixed, ReadsLimit},
+		{"one evaluation of a caveat", "a cost of {schema.maxCaveatCost}, which counts operations and the elements and tens of bytes that they process",
+			fixed, CaveatFailed},
+		{"time for caveats", "{graph.maxCaveatTime} in a check, {graph.defaultListCaveatTime} in a list", fixed, TimeLimit},
+		{"nodes in the tree of an expansion", "{graph.defaultNodes} by default, at most {internal/api/native.maxNodes}", "the field `max_nodes`", NodesLimit},
+		{"candidates of a search that a request may ask for", "{internal/authz.maxCandidates}", fixed, InvalidField},
+		{"checks that are compared between two schemas in one request", "{internal/api/native.maxDiffChecks}", fixed, TooMany},
+		{"expensive requests that wait for a processor", "{internal/authz.maxWaiting}", fixed, Overloaded},
+		{"how long a node without a leader answers", "{internal/authz.DefaultMaxStaleness}", "`--max-staleness`", Stale},
+	}},
+	{"Writes and watches", "", []limit{
+		{"updates in a write, or tuples in a batch of an import", "{internal/api/native.maxUpdates}", fixed, TooMany},
+		{"the encoded size of a write", "{bytes store.MaxCommandBytes}", fixed, TooLarge},
+		{"preconditions of a write", "{internal/api/native.maxPreconditions}", fixed, TooMany},
+		{"different preconditions without the ID of an object", "{store.MaxWideFilters}", fixed, InvalidWrite},
+		{"tuples that a write replaces", "{store.MaxReplaced}", fixed, TooManyReplaced},
+		{"the metadata of a write", "{bytes internal/authz.MaxMetadataBytes}", fixed, TooLong},
+		{"how long a write can be repeated with its request ID", "{store.RequestWindow}", fixed, RequestIDTooOld},
+		{"updates in the preview of a write", "{internal/api/native.maxPreviewUpdates}", fixed, TooMany},
+		{"unfinished imports of a tenant", "{internal/authz.maxImports}", fixed, TooManyImports},
+		{"types that a watch selects", "{internal/api/native.maxWatchTypes}", fixed, TooMany},
+	}},
+	{"Requests and connections",
+		"These limits apply to each node. Callers get [shares](../operations/keys.md#limits) of the open requests, reads, streams, bytes and connections.\n" +
+			"Where a row gives two values, the lower one applies. A node with little memory also returns smaller JSON documents.",
+		[]limit{
+			{"a request, after decompression", "{bytes internal/api/guard.defaultRequestBytes}", fixed, MessageTooLarge},
+			{"messages or JSON objects in a request", "{internal/api/guard.maxObjects}", fixed, TooMany},
+			{"a list that is returned as one JSON document", "{bytes internal/api/guard.maxBufferedResponse}", "`--memory-limit`", ResponseTooLarge},
+			{"time for a unary call that has no deadline", "{internal/api/guard.defaultWait}", "the deadline of the call", DeadlineExceeded},
+			{"time for a client to read one message of a stream", "{internal/api/guard.defaultStall}", fixed, SlowReader},
+			{"requests per second of a caller", "none by default", "`rate=` in `--keys-file`", RateLimit},
+			{"tuples that a caller reads per second", "none by default", "`reads=` in `--keys-file`", ReadsRateLimit},
+			{"open requests, until their responses are sent",
+				"{internal/api/guard.defaultRequests}, or one for each {bytes internal/api/guard.memoryPerRequest} of memory", "`--memory-limit`", TooManyRequests},
+			{"open reads and lists", "{internal/api/guard.defaultReads}", fixed, TooManyReads},
+			{"watches and other long streams",
+				"{internal/api/guard.defaultStreams}, or one for each {bytes internal/api/guard.memoryPerStream} of memory", "`--memory-limit`", TooManyStreams},
+			{"bytes in large messages, separately for questions, writes and unread responses",
+				"{bytes internal/api/guard.defaultBytes}, or 1/{internal/api/guard.memoryPerByte} of the memory", "`--memory-limit`", TooManyBytes},
+			{"connections", "{internal/api/guard.defaultConnections}, or one for each {bytes internal/api/guard.memoryPerConnection} of memory",
+				"`--memory-limit`, `ulimit -n`", TooManyConnections},
+		}},
+	{"SpiceDB's API", "The reason is in the metadata `pemba_reason` of the [error](../spicedb.md#errors).", []limit{
+		{"updates in a write", "{internal/api/spicedb.maxUpdates}", fixed, TooMany},
+		{"preconditions of a write", "{internal/api/spicedb.maxPreconditions}", fixed, TooMany},
+		{"checks in a bulk request", "{internal/api/spicedb.maxChecks}", fixed, TooMany},
+		{"a context", "{bytes internal/api/spicedb.maxContextBytes}", fixed, TooLong},
+		{"transaction metadata", "{bytes internal/authz.MaxMetadataBytes}", fixed, TooLong},
+		{"types or filters in a watch", "{internal/api/spicedb.maxWatchFilters}", fixed, TooMany},
+		{"levels in the tree of an expansion", "{internal/api/spicedb.maxLevels}", fixed, DepthLimit},
+	}},
+	{"OpenFGA's API and AuthZEN", "Clients see OpenFGA's [error codes](../openfga.md#errors). Over gRPC, the details have the reason.", []limit{
+		{"tuples in a write, or checks in a batch", "{internal/api/openfga.maxItems}", fixed, TooMany},
+		{"evaluations in a request of AuthZEN", "{internal/api/authzen.maxItems}", fixed, TooMany},
+		{"contextual tuples", "{internal/api/openfga.maxContextual}", fixed, TooMany},
+		{"the size of a page", "{internal/api/openfga.maxPageSize}", fixed, InvalidField},
+		{"a request", "{bytes internal/api/openfga.maxRequestBytes}", fixed, TooLong},
+		{"the context of a request", "{bytes internal/api/openfga.maxContextBytes}", fixed, TooLong},
+		{"a model", "{bytes internal/authz.MaxModelBytes}", fixed, ModelTooLarge},
+		{"all models of a store, where equal ones count once", "{bytes internal/authz.defaultModelsBytes}", fixed, ModelsFull},
+		{"the assertions of a model", "{bytes internal/authz.MaxAssertionBytes}", fixed, TooLarge},
+		{"tuples and operators in the answer of Expand", "{internal/api/openfga.maxExpandNodes}", fixed, NodesLimit},
+		{"results of ListObjects and ListUsers; further ones are omitted", "{internal/api/openfga.DefaultListLimit}", "`--openfga-list-limit`", ""},
+	}},
+	{"The IAM", "", []limit{
+		{"organizations", "{internal/iam.maxOrganizations}", fixed, TooManyOrganizations},
+		{"clouds of an organization; folders, accounts, keys and workload federations of a cloud", "none by default", "`pemba iam quota`", QuotaExceeded},
+		{"levels of the resource tree", "{internal/iam.maxLevels}", fixed, InvalidField},
+		{"resources in the path of a request", "{internal/iam.maxPath}", fixed, InvalidField},
+		{"the ID of a resource in a request", "{bytes internal/iam.maxResourceID}", fixed, InvalidField},
+		{"a description", "{internal/iam.maxDescription} characters", fixed, InvalidField},
+		{"labels of a resource", "{internal/iam.maxLabels}", fixed, InvalidField},
+		{"access bindings of a resource", "{internal/iam.MaxBindings}", fixed, TooManyBindings},
+		{"changes of access bindings in a call", "{internal/iam.MaxBindingDeltas}", fixed, InvalidField},
+		{"access bindings of a group or account that are compared with the caller's", "{internal/iam.maxGroupBindings}", fixed, TooManyBindingsToCompare},
+		{"changes of group members in a call", "{internal/iam.MaxMemberDeltas}", fixed, InvalidField},
+		{"questions in a call of `BulkAuthorize`", "{internal/iam.MaxActions}", fixed, InvalidField},
+		{"results on a page", "{internal/iam.DefaultPage} by default, at most {internal/iam.MaxPage}", "the field `page_size`", InvalidField},
+		{"a request to the vendor's API", "{bytes internal/api/iam.maxRequest}", fixed, TooLong},
+		{"custom roles", "{internal/iam.MaxCustomRoles} in an organization, {internal/iam.maxAllCustomRoles} in total", fixed, TooManyRoles},
+		{"permissions of a custom role", "{internal/iam.MaxRolePermissions}", fixed, InvalidField},
+		{"permissions of all custom roles", "{internal/iam.maxOrganizationGrants} in an organization, {internal/iam.maxAllGrants} in total", fixed, TooManyGrants},
+		{"the catalogue",
+			"{bytes internal/iam/catalogue.maxSource} of text, {internal/iam/catalogue.maxRoles} roles, {internal/iam/catalogue.maxKinds} kinds, " +
+				"{internal/iam/catalogue.maxPermissions} permissions, {internal/iam/catalogue.maxScopes} scopes",
+			fixed, InvalidField},
+		{"registrars of a service", "{internal/iam.maxRegistrars}", fixed, TooManyRegistrars},
+		{"scopes of an API key", "{internal/iam.maxScopes}", fixed, InvalidField},
+		{"federated credentials of a service account, or of a workload identity federation", "{internal/iam.maxFederatedCredentials}", fixed, TooManyCredentials},
+		{"audiences of a workload identity federation", "{internal/iam.maxAudiences}, with {internal/iam.maxAudience} characters each", fixed, InvalidField},
+		{"the subject of a workload", "{internal/iam.maxWorkload} characters", fixed, InvalidField},
+		{"users of a federation in a call", "{internal/iam.MaxFederationUsers}", fixed, InvalidField},
+		{"client IDs of an identity provider", "{internal/iam.maxClientIDs}", fixed, InvalidField},
+		{"items of a group mapping", "{internal/iam.maxMappingItems}, with {bytes internal/iam.maxMappingBytes} together", fixed, TooManyItems},
+		{"the name of an external group", "{bytes internal/iam.maxExternalGroup}", fixed, InvalidField},
+		{"the lifetime of an IAM token", "{internal/iam/credential.MaxTokenLife}", fixed, TokenExpired},
+		{"the lifetime of an assertion", "{internal/iam/credential.MaxAssertionLife}", fixed, InvalidAssertion},
+		{"the lifetime of a login", "{internal/iam.DefaultLoginAge}",
+			"[the federation or provider](../guides/iam-sign-in.md#how-long-a-login-lasts)", InvalidRefreshToken},
+		{"logins of a user; the oldest ends first", "{internal/iam.maxLogins}, and as many in the web console", fixed, ""},
+		{"tokens that a node revokes in an hour",
+			"{internal/iam.maxSubjectRevocations} of an account, {internal/iam.maxOrganizationRevocations} of an organization", fixed, TooManyRevocations},
+		{"the delay of a deletion", "{internal/iam.defaultDeleteDelay} by default, at most {internal/iam.maxDeleteDelay}", "the field `delete_after`", InvalidField},
+		{"how long finished operations are kept", "{internal/iam.operationTTL}, or less if they exceed {bytes internal/iam.maxOperationBytes}",
+			fixed, OperationNotFound},
+		{"how long idempotency keys are remembered", "{internal/iam.idempotencyTTL}", fixed, ""},
+	}},
+}
