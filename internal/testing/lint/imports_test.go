@@ -30,6 +30,7 @@ var plan = []row{
 	{"cmd", 9, []string{everything}},
 	{"bench", 9, []string{everything, "internal/oracle"}}, // the reference that answers are verified with
 	{"examples", 9, []string{everything}},
+	{"internal/clusterconfig", 9, []string{"server", "cluster", "internal/system"}},
 	{"server", 8, []string{everything}},
 	{"internal/api/guard", 6, []string{"internal/audit", "internal/authz", "proto", "internal/telemetry", "internal/system"}},
 	{"internal/api/spicedb", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard"}},
@@ -119,7 +120,7 @@ var homes = []home{
 	{"github.com/minio/minio-go", []string{"internal/backup", "internal/api/iam"}}, // archives in S3 buckets; in tests, a client that signs chunks
 	{"github.com/spf13/cobra", []string{"cmd"}},
 	{"github.com/spf13/pflag", []string{"cmd"}},
-	{"go.yaml.in/yaml", []string{"cmd", "bench", "internal/validationfile", "internal/iam/iamfile", "internal/testing"}},
+	{"go.yaml.in/yaml", []string{"cmd", "bench", "internal/clusterconfig", "internal/validationfile", "internal/iam/iamfile", "internal/testing"}},
 	{"github.com/HdrHistogram/hdrhistogram-go", []string{"bench", "cmd"}},
 	{"github.com/lib/pq", []string{"bench/search"}}, // a module of its own, which measures with a real database
 	{"golang.org/x/mod/semver", []string{"internal/authz"}},

@@ -5,74 +5,34 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// AtomicFile is a file that a flag names and a command writes. A regular file is replaced atomically when
-// it is complete: it is written under another name and then renamed. Links, pipes and devices are not
-// replaced but written, from the beginning.
+// An AtomicFile is an output file that a flag names. A regular file is replaced atomically by
+// Commit, as [system.OutputFile] describes. If the file is a terminal, as /dev/stdout may be,
+// control characters are escaped.
 type AtomicFile struct {
-	*os.File
-	out         io.Writer // to File; nil = nothing was written yet
-	name        string
-	IsTemporary bool // Commit renames File to name
+	*system.OutputFile
+	out io.Writer
 }
 
-// NewAtomicFile begins a file. The caller commits or discards it. One that replaces another
-// has its mode; a new one is for its owner only.
+// NewAtomicFile opens an AtomicFile. The caller must call Commit or Discard.
 func NewAtomicFile(name string) (*AtomicFile, error) {
-	f := &AtomicFile{name: name}
-	old, err := os.Lstat(name)
-	if err == nil && !old.Mode().IsRegular() {
-		// Do not resolve links here: the kernel refuses links and pipes that other users have put into
-		// /tmp, but only if it follows them itself.
-		f.File, err = os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
-		return f, f.WrapError(err)
+	f, err := system.CreateOutputFile(name)
+	if err != nil {
+		return nil, err
 	}
-	f.IsTemporary = true
-	if f.File, err = os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*"); err == nil && old != nil {
-		_ = f.Chmod(old.Mode().Perm()) // some file systems have no modes
-	}
-	return f, f.WrapError(err)
+	return &AtomicFile{OutputFile: f, out: EscapeIfTerminal(f.File)}, nil
 }
 
-// Write escapes what goes to a terminal, such as /dev/stdout.
-func (f *AtomicFile) Write(p []byte) (int, error) {
-	if f.out == nil {
-		f.out = EscapeIfTerminal(f.File)
-	}
-	return f.out.Write(p)
-}
+// Write writes p to the file. It escapes control characters if the file is a terminal.
+func (f *AtomicFile) Write(p []byte) (int, error) { return f.out.Write(p) }
 
-// WriteString is like Write.
+// WriteString writes s to the file. It escapes control characters if the file is a terminal.
 func (f *AtomicFile) WriteString(s string) (int, error) { return f.Write([]byte(s)) }
 
-// Commit closes the file. It flushes a regular file to disk and renames it.
-func (f *AtomicFile) Commit() error {
-	if f.IsTemporary {
-		return f.WrapError(system.CommitFile(f.File, f.name))
-	}
-	return f.WrapError(f.Close())
-}
-
-// Discard removes what was written to a regular file, unless it was committed.
-func (f *AtomicFile) Discard() {
-	f.Close()
-	if f.IsTemporary {
-		os.Remove(f.File.Name())
-	}
-}
-
-func (f *AtomicFile) WrapError(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("write %s: %w", f.name, system.RootCause(err))
-}
-
-// ReplaceFile writes text to a AtomicFile.
+// ReplaceFile creates or replaces the named file through an AtomicFile.
 func ReplaceFile(name, text string) error {
 	f, err := NewAtomicFile(name)
 	if err != nil {
@@ -85,7 +45,7 @@ func ReplaceFile(name, text string) error {
 	return f.Commit()
 }
 
-// CreateSecret creates a file that only its owner may read. It must not exist yet.
+// CreateSecret creates a file that only its owner may read. It fails if the file exists.
 func CreateSecret(name string) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if errors.Is(err, os.ErrExist) {

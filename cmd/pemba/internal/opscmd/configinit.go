@@ -1,23 +1,19 @@
 package opscmd
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"path"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/pemba-authz/pemba/cluster"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
+	"github.com/pemba-authz/pemba/internal/clusterconfig"
 )
 
 func newConfigInitCommand(stdio *cli.IO) *cobra.Command {
-	d := &clusterDir{plan: &clusterPlan{}}
-	var nodes []string
+	var config clusterconfig.Config
 	cmd := &cobra.Command{
 		Use:   "init --nodes HOST,HOST,HOST --out DIR",
 		Short: "Write the certificates, keys and configurations of a new cluster",
@@ -34,35 +30,29 @@ machine, from their directories. "pemba config update" renews certificates and a
   pemba config init --nodes 127.0.0.1:50051,127.0.0.1:50061,127.0.0.1:50071 --out cluster`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if len(nodes) == 0 || d.name == "" {
+			if len(config.Nodes) == 0 || config.Dir == "" {
 				return cli.UsageError(cmd, "--nodes and --out are required")
 			}
-			if len(nodes) > cluster.MaxFounders {
-				return fmt.Errorf(`--nodes: at most %d nodes can form a cluster; add the others with "pemba config update"`, cluster.MaxFounders)
-			}
-			if err := checkDays(d.days); err != nil {
+			d, err := clusterconfig.Create(config)
+			if err != nil {
 				return err
 			}
-			if _, err := d.plan.add(nodes); err != nil {
-				return err
-			}
-			if err := d.create(); err != nil {
-				return err
-			}
-			printNotes(stdio.Err, d.plan, d.plan.Nodes)
-			printCreated(stdio.Out, d)
+			printPlanWarnings(stdio.Err, d.Plan(), d.Plan().Nodes)
+			printCreated(stdio.Out, d, config.Dir)
 			return nil
 		},
 	}
-	cmd.Flags().StringSliceVar(&nodes, "nodes", nil, "DNS names or IP addresses of the nodes, `HOST[:PORT],...`")
-	cmd.Flags().StringVar(&d.name, "out", "", "write the files into this `DIR`")
-	cmd.Flags().StringSliceVar(&d.plan.Names, "names", nil, "further `NAMES` or addresses under which clients reach the nodes, such as that of a load balancer")
-	addDaysFlag(cmd, d)
+	cmd.Flags().StringSliceVar(&config.Nodes, "nodes", nil, "DNS names or IP addresses of the nodes, `HOST[:PORT],...`")
+	cmd.Flags().StringVar(&config.Dir, "out", "", "write the files into this `DIR`")
+	cmd.Flags().StringSliceVar(&config.Names, "names", nil,
+		"further `NAMES` or addresses under which clients reach the nodes, such as that of a load balancer")
+	addDaysFlag(cmd, &config.Days)
 	return cmd
 }
 
 func newConfigUpdateCommand(stdio *cli.IO) *cobra.Command {
-	d := &clusterDir{}
+	var dir string
+	var days int
 	var renew bool
 	var add []string
 	cmd := &cobra.Command{
@@ -78,123 +68,110 @@ a copy of DIR/keys.txt. Both take hosts and names from DIR/cluster.yaml.`,
   pemba config update --dir cluster --add pemba4.example.com,pemba5.example.com`,
 		Args: cli.ExactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if d.name == "" || renew == (len(add) > 0) {
+			if dir == "" || renew == (len(add) > 0) {
 				return cli.UsageError(cmd, "--dir is required, and either --renew or --add")
 			}
-			if err := checkDays(d.days); err != nil {
-				return err
-			}
-			if err := d.open(); err != nil {
+			d, err := clusterconfig.Open(dir, days)
+			if err != nil {
 				return err
 			}
 			if renew {
-				err := d.renew()
-				if err == nil {
-					printRenewed(stdio.Out, d)
+				if err := d.Renew(); err != nil {
+					return err
 				}
+				printRenewed(stdio.Out, d)
+				return nil
+			}
+			added, err := d.Add(add)
+			if err != nil {
 				return err
 			}
-			nodes, err := d.add(add)
-			if err == nil {
-				printNotes(stdio.Err, d.plan, nodes)
-				printAdded(stdio.Out, d, nodes)
-			}
-			return err
+			printPlanWarnings(stdio.Err, d.Plan(), added)
+			printAdded(stdio.Out, d, added)
+			return nil
 		},
 	}
-	cmd.Flags().StringVar(&d.name, "dir", "", "`DIR` that \"pemba config init\" has written")
+	cmd.Flags().StringVar(&dir, "dir", "", "`DIR` that \"pemba config init\" has written")
 	cmd.Flags().BoolVar(&renew, "renew", false, "replace the certificates of all nodes")
 	cmd.Flags().StringSliceVar(&add, "add", nil, "DNS names or IP addresses of further nodes, `HOST[:PORT],...`")
-	addDaysFlag(cmd, d)
+	addDaysFlag(cmd, &days)
 	return cmd
 }
 
-func addDaysFlag(cmd *cobra.Command, d *clusterDir) {
-	cmd.Flags().IntVar(&d.days, "days", 365, "`NUMBER` of days for which the certificates of nodes are valid")
+func addDaysFlag(cmd *cobra.Command, days *int) {
+	cmd.Flags().IntVar(days, "days", 365, "`NUMBER` of days for which the certificates of nodes are valid")
 }
 
-func checkDays(days int) error {
-	if days < 1 || days > authorityDays {
-		return errors.New("--days must be between 1 and 3650")
-	}
-	return nil
-}
+// shellPath returns a path in the cluster's directory, quoted for a shell if necessary.
+func shellPath(d *clusterconfig.Dir, elems ...string) string { return cli.ShellWord(d.Path(elems...)) }
 
-// word returns a path in d for a shell.
-func (d *clusterDir) word(parts ...string) string { return cli.ShellWord(d.path(parts...)) }
+func expiryDate(d *clusterconfig.Dir) string { return d.Expiry().UTC().Format(time.DateOnly) }
 
-func (d *clusterDir) expiryText() string { return d.ca.expiry(d.days).UTC().Format(time.DateOnly) }
-
-// printNotes warns of what is valid in a plan and its new nodes, but probably not wanted.
-func printNotes(w io.Writer, p *clusterPlan, added []plannedNode) {
-	if n := len(p.Nodes); n%2 == 0 {
-		fmt.Fprintf(w, "note: %d nodes tolerate no more failures than %d\n", n, n-1)
-	}
-	for i, n := range p.Nodes {
-		if p.isLocal() || !slices.Contains(added, n) {
-			continue
-		}
-		if n.ports()[0] < 1024 {
-			fmt.Fprintf(w, "note: %s needs a privilege for port %d, which the package's unit does not have\n", n.ID, n.Port)
-		}
-		if other := slices.IndexFunc(p.Nodes, func(o plannedNode) bool { return o.Host == n.Host }); other < i {
-			fmt.Fprintf(w, "note: %s and %s would share %s and %s on %s; change the paths in %s\n",
-				p.Nodes[other].ID, n.ID, installedConfig, installedData, n.Host, path.Join(n.ID, configName))
-		}
+func printPlanWarnings(w io.Writer, plan clusterconfig.Plan, added []clusterconfig.Node) {
+	for _, warning := range plan.Warnings(added) {
+		fmt.Fprintf(w, "note: %s\n", warning)
 	}
 }
 
-func printCreated(w io.Writer, d *clusterDir) {
-	fmt.Fprintf(w, "Wrote %s. Keep it safe and off the nodes: %s signs their certificates, and %s may do everything.\n", d.name, authorityKeyName, adminKeyName)
-	printStart(w, d, d.plan.Nodes)
-	if !d.plan.isLocal() {
-		fmt.Fprintf(w, "\nWhen the cluster exists, run on each node:\n  sudo sed -i /bootstrap-expect/d %s/%s\n", installedConfig, configName)
+// printCreated prints the steps that follow "config init". name is the directory as the user spelled it.
+func printCreated(w io.Writer, d *clusterconfig.Dir, name string) {
+	fmt.Fprintf(w, "Wrote %s. Keep it safe and off the nodes: %s signs their certificates, and %s may do everything.\n",
+		name, clusterconfig.AuthorityKeyFile, clusterconfig.AdminKeyFile)
+	printStart(w, d, d.Plan().Nodes)
+	if !d.Plan().IsLocal() {
+		fmt.Fprintf(w, "\nWhen the cluster exists, run on each node:\n  sudo sed -i /bootstrap-expect/d %s/%s\n",
+			clusterconfig.InstalledConfigDir, clusterconfig.ConfigFile)
 	}
-	fmt.Fprintf(w, "\nThe certificates expire on %s. Before that, run \"pemba config update --dir %s --renew\".\n", d.expiryText(), d.word())
+	fmt.Fprintf(w, "\nThe certificates expire on %s. Before that, run \"pemba config update --dir %s --renew\".\n", expiryDate(d), shellPath(d))
 }
 
-func printAdded(w io.Writer, d *clusterDir, nodes []plannedNode) {
+func printAdded(w io.Writer, d *clusterconfig.Dir, nodes []clusterconfig.Node) {
 	for _, n := range nodes {
-		fmt.Fprintf(w, "Wrote %s.\n", d.path(n.ID))
+		fmt.Fprintf(w, "Wrote %s.\n", d.Path(n.ID))
 	}
-	if !d.plan.isLocal() {
-		fmt.Fprintf(w, "If you have changed %s only on the nodes, replace the new copy with theirs: it may have keys that you have revoked.\n", keysName)
+	if !d.Plan().IsLocal() {
+		fmt.Fprintf(w, "If you have changed %s only on the nodes, replace the new copy with theirs: it may have keys that you have revoked.\n",
+			clusterconfig.KeysFile)
 	}
 	printStart(w, d, nodes)
 }
 
-// printStart prints how to start nodes and to wait for them.
-func printStart(w io.Writer, d *clusterDir, nodes []plannedNode) {
-	if d.plan.isLocal() {
+// printStart prints the commands that start the nodes and wait until they have joined.
+func printStart(w io.Writer, d *clusterconfig.Dir, nodes []clusterconfig.Node) {
+	if d.Plan().IsLocal() {
 		fmt.Fprintln(w, "\nStart the nodes:")
 		for _, n := range nodes {
-			fmt.Fprintf(w, "  pemba serve --config %s &\n", d.word(n.ID, configName))
+			fmt.Fprintf(w, "  pemba serve --config %s &\n", shellPath(d, n.ID, clusterconfig.ConfigFile))
 		}
 	} else {
 		fmt.Fprintln(w, "\nCopy the files:")
 		for _, n := range nodes {
-			fmt.Fprintf(w, "  scp -r %s %s\n", d.word(n.ID), scpTarget(n, "pemba-config"))
+			fmt.Fprintf(w, "  scp -r %s %s\n", shellPath(d, n.ID), scpTarget(n, "pemba-config"))
 		}
 		fmt.Fprintf(w, "\nOn each of these machines, install the package of pemba, and run:\n"+
-			"  sudo install -m 640 -g pemba pemba-config/* %s && rm -r pemba-config\n  sudo systemctl enable --now pemba\n", installedConfig)
+			"  sudo install -m 640 -g pemba pemba-config/* %s && rm -r pemba-config\n  sudo systemctl enable --now pemba\n",
+			clusterconfig.InstalledConfigDir)
 	}
 	fmt.Fprintf(w, "\nWait for the cluster:\n  export PEMBA_ADDR=%s PEMBA_TLS_CA=%s PEMBA_KEY_FILE=%s\n  pemba cluster status --wait --voters %d --timeout 1m\n",
-		cli.ShellWord(strings.Join(d.plan.addrs(), ",")), d.word(authorityCertName), d.word(adminKeyName), len(d.plan.Nodes))
+		cli.ShellWord(strings.Join(d.Plan().ClientAddrs(), ",")),
+		shellPath(d, clusterconfig.AuthorityCertFile), shellPath(d, clusterconfig.AdminKeyFile), len(d.Plan().Nodes))
 }
 
-func printRenewed(w io.Writer, d *clusterDir) {
-	fmt.Fprintf(w, "The new certificates expire on %s. Nodes load them within seconds.\n", d.expiryText())
-	if d.plan.isLocal() {
+func printRenewed(w io.Writer, d *clusterconfig.Dir) {
+	fmt.Fprintf(w, "The new certificates expire on %s. Nodes load them within seconds.\n", expiryDate(d))
+	if d.Plan().IsLocal() {
 		return
 	}
 	fmt.Fprintln(w, "\nCopy the files:")
-	for _, n := range d.plan.Nodes {
-		fmt.Fprintf(w, "  scp %s %s\n", d.word(n.ID, nodeCertName), scpTarget(n, nodeCertName))
+	for _, n := range d.Plan().Nodes {
+		fmt.Fprintf(w, "  scp %s %s\n", shellPath(d, n.ID, clusterconfig.NodeCertFile), scpTarget(n, clusterconfig.NodeCertFile))
 	}
-	fmt.Fprintf(w, "\nOn each of these machines, run:\n  sudo install -m 640 -g pemba %s %s && rm %[1]s\n", nodeCertName, installedConfig)
+	fmt.Fprintf(w, "\nOn each of these machines, run:\n  sudo install -m 640 -g pemba %s %s && rm %[1]s\n",
+		clusterconfig.NodeCertFile, clusterconfig.InstalledConfigDir)
 }
 
-func scpTarget(n plannedNode, file string) string {
+// scpTarget returns the argument of scp that names a file on a node. An IPv6 address needs brackets.
+func scpTarget(n clusterconfig.Node, file string) string {
 	if strings.Contains(n.Host, ":") {
 		return "'[" + n.Host + "]:" + file + "'"
 	}
