@@ -8,8 +8,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Check returns all tuples of the file and the warnings of its schema. It fails if the schema is invalid or does not
-// allow a tuple.
+// Check validates the file's schema and tuples, without running its assertions. It returns the
+// tuples and the warnings about the schema. It fails if the schema is invalid, or if a tuple is
+// invalid or duplicated.
 func (f *File) Check() (tuples []tuple.Tuple, warnings Errors, err error) {
 	parsed, warnings, errs := f.Schema.Check()
 	if len(errs) > 0 {
@@ -26,23 +27,23 @@ func (f *File) Check() (tuples []tuple.Tuple, warnings Errors, err error) {
 	return tuples, warnings, nil
 }
 
-// CheckTuples returns the tuples that the schema behind g allows, and what is wrong with the
-// others.
+// CheckTuples checks the file's tuples against the compiled schema g. It returns the valid tuples,
+// and an error for each invalid or duplicate tuple.
 func (f *File) CheckTuples(g *graph.Graph) (tuples []tuple.Tuple, errs Errors) {
-	seen := make(map[tuple.Key]int) // the line
+	lineOf := make(map[tuple.Key]int)
 	for _, at := range f.Tuples {
 		t, err := tuple.ParseTuple(at.Text)
 		if err == nil {
 			err = g.CheckTuple(t)
 		}
-		if line, isDuplicate := seen[t.Key()]; err == nil && isDuplicate {
+		if line, isDuplicate := lineOf[t.Key()]; err == nil && isDuplicate {
 			err = fmt.Errorf("%s is a duplicate of line %d", t.Key(), line)
 		}
 		if err != nil {
 			errs = append(errs, &Error{Name: f.Name, Line: at.Line, Text: err.Error()})
 			continue
 		}
-		seen[t.Key()] = at.Line
+		lineOf[t.Key()] = at.Line
 		tuples = append(tuples, t)
 	}
 	return tuples, errs

@@ -14,15 +14,16 @@ import (
 
 const evaluatorTenant = "default"
 
-// evaluator is a schema and tuples in the memory of this process, to be asked
-// without a server.
+// An evaluator answers questions about a schema and its tuples in this process, without a server.
 type evaluator struct {
 	graph *graph.Graph
 	view  store.View
-	now   int64
+	// now is the time at which all questions are evaluated, in Unix nanoseconds.
+	now int64
 }
 
-// newEvaluator loads tuples that g allows. The symbols of g are those of s, which is empty.
+// newEvaluator writes the tuples to the empty store s. The graph g must have been compiled with the
+// symbols of s, and must allow the tuples.
 func newEvaluator(s *store.Store, g *graph.Graph, tuples []tuple.Tuple) (*evaluator, error) {
 	w := &evaluator{graph: g, now: time.Now().UnixNano()}
 	load := loader{store: s, now: w.now}
@@ -39,8 +40,8 @@ func newEvaluator(s *store.Store, g *graph.Graph, tuples []tuple.Tuple) (*evalua
 	return w, err
 }
 
-// ask answers one question with the caveat context of an assertion.
-func (w *evaluator) ask(ctx context.Context, q tuple.Key, caveatContext map[string]any) (graph.Answer, error) {
+// check evaluates the question q with the given caveat context.
+func (w *evaluator) check(ctx context.Context, q tuple.Key, caveatContext map[string]any) (graph.Answer, error) {
 	if q.Subject.IsWildcard() {
 		return graph.Answer{}, errors.New("a wildcard cannot be the subject of a check")
 	}
@@ -65,7 +66,8 @@ func (w *evaluator) tuples(o tuple.Object, relation string) func(yield func(tupl
 	}
 }
 
-// loader applies commands to a fresh store; the first error stays.
+// A loader applies commands to a new store. It keeps the first error in err, and ignores all
+// commands after that.
 type loader struct {
 	store    *store.Store
 	now      int64
@@ -75,7 +77,8 @@ type loader struct {
 }
 
 func (l *loader) add(t tuple.Tuple) {
-	const batch = 100 // keeps a command below its limit even with the largest contexts
+	// This many tuples fit into one command even if each has the largest possible context.
+	const batch = 100
 	l.updates = append(l.updates, store.Update{Op: store.OpTouch, Tuple: t})
 	if len(l.updates) == batch {
 		l.flush()
@@ -94,7 +97,8 @@ func (l *loader) apply(c store.Command) {
 		return
 	}
 	c.Time = l.now
-	if l.err = c.Validate(); l.err != nil {
+	l.err = c.Validate()
+	if l.err != nil {
 		return
 	}
 	l.revision++

@@ -12,23 +12,25 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// member is a subject that has a permission: text is "user:ann",
-// "user:ann[...]" if a caveat is on its path, "user:* - {user:rex}" for a
-// wildcard; via are the relations in which the subject itself is written.
+// A member is one line of the section "validation": a subject that has a permission.
 type member struct {
+	// text is the subject, such as "user:ann". It is "user:ann[...]" if the permission depends on a
+	// caveat, and "user:* - {user:rex}" for a wildcard with exceptions.
 	text string
-	via  []string // "<object#relation>", sorted
+
+	// via lists the relations whose tuples name the subject, sorted, each as "<object#relation>".
+	via []string
 }
 
 var (
-	memberForm = regexp.MustCompile(`^\[(.+)\] is (<[^>]+>(?:/<[^>]+>)*)$`)
-	memberFix  = `an expected subject looks like "[user:ann] is <doc:readme#viewer>", with several relations as <a>/<b>`
+	memberForm       = regexp.MustCompile(`^\[(.+)\] is (<[^>]+>(?:/<[^>]+>)*)$`)
+	memberSyntaxHint = `an expected subject looks like "[user:ann] is <doc:readme#viewer>", with several relations as <a>/<b>`
 )
 
 func parseMember(text string) (member, error) {
 	m := memberForm.FindStringSubmatch(strings.TrimSpace(text))
 	if m == nil {
-		return member{}, errors.New(memberFix)
+		return member{}, errors.New(memberSyntaxHint)
 	}
 	via := strings.Split(m[2], "/<")
 	for i := range via[1:] {
@@ -38,7 +40,7 @@ func parseMember(text string) (member, error) {
 	return member{normalMember(m[1]), via}, nil
 }
 
-// normalMember orders the subjects that a wildcard leaves out.
+// normalMember sorts the exceptions of a wildcard, so that subjects can be compared as text.
 func normalMember(text string) string {
 	base, except, ok := strings.Cut(text, " - {")
 	if !ok {
@@ -51,6 +53,7 @@ func normalMember(text string) string {
 	return wildcardText(base, names)
 }
 
+// wildcardText formats a wildcard with its exceptions, as in "user:* - {user:rex}". It sorts except.
 func wildcardText(base string, except []string) string {
 	if len(except) == 0 {
 		return base
@@ -59,7 +62,7 @@ func wildcardText(base string, except []string) string {
 	return base + " - {" + strings.Join(except, ", ") + "}"
 }
 
-// expect compares the subjects of one permission with those listed.
+// expect compares the subjects that have a permission with the subjects that e lists.
 func (w *evaluator) expect(ctx context.Context, file string, e Expectation) (errs Errors) {
 	fail := func(line int, format string, args ...any) {
 		errs = append(errs, &Error{Name: file, Line: line, Text: e.Target.Text + ": " + fmt.Sprintf(format, args...)})
@@ -90,7 +93,8 @@ func (w *evaluator) expect(ctx context.Context, file string, e Expectation) (err
 	return errs
 }
 
-// members finds everyone who has a permission, by the text of a member.
+// members finds the subjects that have the permission target, which is "object#permission". The
+// result maps member.text to member.via.
 func (w *evaluator) members(ctx context.Context, target string) (map[string][]string, error) {
 	object, permission, ok := strings.Cut(target, "#")
 	if !ok {

@@ -1,6 +1,8 @@
-// Package validationfile reads validation files in SpiceDB's format: a schema, tuples, and what
-// must follow from them. "pemba validate", "pemba import", "pemba serve --load" and "pemba play"
-// use it. It also runs the tests of OpenFGA's store files.
+// Package validationfile reads and runs validation files in SpiceDB's format. Such a file has a
+// schema, tuples, and assertions about the permissions that result from them. The package also runs
+// the tests in OpenFGA's store files.
+//
+// It is used by "pemba validate", "pemba import", "pemba serve --load" and "pemba play".
 package validationfile
 
 import (
@@ -17,7 +19,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// A File is a parsed validation file. Its tuples and assertions are not checked yet.
+// A File is a parsed validation file. Parsing does not check the schema, the tuples or the
+// assertions. Call Check or Validate for that.
 type File struct {
 	Name       string
 	Schema     Schema
@@ -25,7 +28,8 @@ type File struct {
 	Assertions []Assertion
 	Expected   []Expectation
 
-	isText bool // see ParseText
+	// isText is set by ParseText. It forbids reading other files.
+	isText bool
 }
 
 // A Part is a piece of text and the line of the file on which it begins.
@@ -34,8 +38,8 @@ type Part struct {
 	Line int
 }
 
-// An Assertion says how a question must be answered. Kind is assertTrue, assertCaveated or
-// assertFalse.
+// An Assertion is a check with its expected decision. Kind is "assertTrue", "assertCaveated" or
+// "assertFalse".
 type Assertion struct {
 	Part
 	Kind string
@@ -44,17 +48,21 @@ type Assertion struct {
 // An Expectation lists the subjects that have a permission, each in the form
 // "[subject] is <object#relation>/...".
 type Expectation struct {
-	Target   Part // object#permission
+	// Target has the form object#permission.
+	Target   Part
 	Subjects []Part
 }
 
 // An Error is a mistake in a line of a file.
 type Error struct {
-	Name   string
-	Line   int
-	Column int // 0 = unknown
+	// Name is the name of the file.
+	Name string
+	Line int
+	// Column is 0 if the column is not known.
+	Column int
 	Text   string
-	Reason string // of a failed assertion: why the decision is another one, in several lines
+	// Reason is set for a failed assertion. It explains the actual decision, in several lines.
+	Reason string
 }
 
 func (e *Error) Error() string {
@@ -64,7 +72,7 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s:%d: %s", e.Name, e.Line, e.Text)
 }
 
-// Errors are several mistakes in a file.
+// Errors is a list of mistakes in files.
 type Errors []*Error
 
 func (e Errors) Error() string {
@@ -77,7 +85,7 @@ func (e Errors) Error() string {
 
 var yamlLine = regexp.MustCompile(`^(?:yaml: )?line (\d+): `)
 
-// yamlError converts a message of the YAML decoder.
+// yamlError converts a message of the YAML decoder to an Error at the line that the message names.
 func yamlError(name, prefix, message string) *Error {
 	line := 1
 	if m := yamlLine.FindStringSubmatch(message); m != nil {
@@ -86,10 +94,12 @@ func yamlError(name, prefix, message string) *Error {
 	return &Error{Name: name, Line: line, Text: prefix + yamlLine.ReplaceAllString(strings.ReplaceAll(strings.TrimSpace(message), "\n", "; "), "")}
 }
 
-// Parse reads the parts of a file with a name, which errors begin with. A mistake is an *Error.
+// Parse parses the content of the named file. It also reads the schema files that the content refers
+// to, relative to name. If the file is wrong, the error is an *Error.
 func Parse(name string, data []byte) (*File, error) { return parse(&File{Name: name}, data) }
 
-// ParseText is Parse for a text from elsewhere, which cannot name files to read.
+// ParseText parses a validation file that does not come from the file system, such as one in a
+// request. It never reads other files, so it refuses schemaFile and does not resolve imports.
 func ParseText(data []byte) (*File, error) { return parse(&File{isText: true}, data) }
 
 func parse(f *File, data []byte) (*File, error) {
@@ -98,7 +108,8 @@ func parse(f *File, data []byte) (*File, error) {
 	err := documents.Decode(&root)
 	for err == nil {
 		var next yaml.Node
-		if err = documents.Decode(&next); err == nil && next.Content[0].Tag != "!!null" {
+		err = documents.Decode(&next)
+		if err == nil && next.Content[0].Tag != "!!null" {
 			return nil, f.errorAt(&next, "there is more than one YAML document; use a file for each")
 		}
 	}
@@ -116,10 +127,11 @@ func parse(f *File, data []byte) (*File, error) {
 		if first := seen[key.Value]; first > 0 {
 			return nil, f.errorAt(key, "duplicate key %q; the first is in line %d", key.Value, first)
 		}
-		if seen[key.Value] = key.Line; seen["schema"] > 0 && seen["schemaFile"] > 0 {
+		seen[key.Value] = key.Line
+		if seen["schema"] > 0 && seen["schemaFile"] > 0 {
 			return nil, f.errorAt(key, "use only one of schema and schemaFile")
 		}
-		if err := f.part(key, value); err != nil {
+		if err := f.parseSection(key, value); err != nil {
 			return nil, err
 		}
 	}
@@ -140,7 +152,8 @@ func pairs(n *yaml.Node) func(yield func(key, value *yaml.Node) bool) {
 	}
 }
 
-func (f *File) part(key, value *yaml.Node) error {
+// parseSection parses one top-level key of the file.
+func (f *File) parseSection(key, value *yaml.Node) error {
 	switch key.Value {
 	case "schema":
 		return f.schema(value)
@@ -160,7 +173,8 @@ func (f *File) errorAt(at *yaml.Node, format string, args ...any) error {
 	return &Error{Name: f.Name, Line: at.Line, Text: fmt.Sprintf(format, args...)}
 }
 
-// text reads a scalar; the text of a block begins on the line after its "|".
+// text stores the YAML scalar n in to, together with its first line. The text of a block scalar
+// begins on the line after its "|".
 func (f *File) text(n *yaml.Node, to *Part) error {
 	if n.Kind != yaml.ScalarNode {
 		return f.errorAt(n, "expected text here")
@@ -174,9 +188,12 @@ func (f *File) text(n *yaml.Node, to *Part) error {
 
 func (f *File) schema(n *yaml.Node) error {
 	var text Part
-	err := f.text(n, &text)
-	if f.Schema = NewSchema(f.Name, text.Text, text.Line); err != nil || f.isText {
+	if err := f.text(n, &text); err != nil {
 		return err
+	}
+	f.Schema = NewSchema(f.Name, text.Text, text.Line)
+	if f.isText {
+		return nil
 	}
 	return f.Schema.ResolveImports()
 }
@@ -197,7 +214,8 @@ func (f *File) schemaFile(n *yaml.Node) error {
 	return f.Schema.ResolveImports()
 }
 
-// readBeside reads the file at a path that is relative to the file from. The error omits the name.
+// readBeside reads a file whose path is relative to the directory of the file from. The error does
+// not contain the file's name, so that callers can report the path as the user wrote it.
 func readBeside(from, path string) (name string, data []byte, err error) {
 	name = filepath.Join(filepath.Dir(from), path)
 	data, err = os.ReadFile(name)
@@ -255,7 +273,7 @@ func (f *File) validation(n *yaml.Node) error {
 	return nil
 }
 
-// list reads a list of texts; nothing at all is an empty one.
+// list parses a list of strings. A null value counts as an empty list.
 func (f *File) list(n *yaml.Node) ([]Part, error) {
 	if n.Tag == "!!null" {
 		return nil, nil

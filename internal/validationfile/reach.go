@@ -10,44 +10,61 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// row is one relation or permission of one object.
+// A row is one relation or permission of one object.
 type row struct {
 	object tuple.Object
 	name   string
 }
 
-// Limits on computing the subjects of one permission.
+// These limits bound the computation of the subjects of one permission.
 const (
-	maxReachWork  = 5_000_000 // entries of all sets, with their relations
+	// maxReachWork limits the work that reach.spend counts.
+	maxReachWork = 5_000_000
+	// maxReachDepth limits the number of rows that are open at the same time.
 	maxReachDepth = 10_000
 )
 
-// reach computes the subjects of rows. The rows of a cycle begin with empty sets, and are computed
-// until none changes, before any other row uses them.
+// A reach computes which subjects each row reaches, by a depth-first search.
+//
+// It finds cycles in the way of Tarjan's algorithm for strongly connected components. The rows of a
+// cycle begin with empty sets. The first row of the cycle recomputes them until no set changes. Only
+// then are the sets final, and rows outside the cycle can use them.
 type reach struct {
 	ctx       context.Context
 	evaluator *evaluator
 	sets      map[row]subjectSet
-	index     map[row]int // in open, from 1; done = the set is final
-	open      []row       // computed or being computed, but not final
-	low       int         // the smallest index that the current row depends on
-	changes   int         // of sets
-	work      int
-	err       error
+
+	// open is the stack of the rows that have been visited and whose sets are not final yet.
+	open []row
+
+	// index is the position of a row in open, counted from 1. It is 0 for a row that has yet to be
+	// computed, and done for a row whose set is final.
+	index map[row]int
+
+	// low is the smallest index of an open row on which the current row depends.
+	low int
+
+	// changes counts how often any set has changed.
+	changes int
+
+	work int
+	err  error
 }
 
+// done is the value of reach.index for a row whose set is final.
 const done = -1
 
-// reach returns the subjects of a relation or permission that must exist.
+// reach returns the subjects of a row. It fails if the schema has no such relation or permission.
 func (w *evaluator) reach(ctx context.Context, at row) (subjectSet, error) {
 	if w.relation(at) == nil {
 		return nil, fmt.Errorf("type %q has no relation or permission %q", at.object.Type, at.name)
 	}
 	r := &reach{ctx: ctx, evaluator: w, sets: map[row]subjectSet{}, index: map[row]int{}}
-	return r.row(at), r.err
+	subjects := r.row(at)
+	return subjects, r.err
 }
 
-// relation returns the relation or permission of a row, nil if its type has none.
+// relation returns the definition of a row's relation or permission, or nil if the schema has none.
 func (w *evaluator) relation(at row) *schema.Relation {
 	if d := w.graph.Schema().Definition(at.object.Type); d != nil {
 		return d.Relation(at.name)
@@ -55,6 +72,7 @@ func (w *evaluator) relation(at row) *schema.Relation {
 	return nil
 }
 
+// row returns the subjects of a row. Inside a cycle, the result may still be incomplete.
 func (r *reach) row(at row) subjectSet {
 	if i := r.index[at]; i != 0 {
 		if i != done {
@@ -78,19 +96,22 @@ func (r *reach) row(at row) subjectSet {
 			r.changes++
 		}
 		switch {
-		case r.low < i: // an earlier row of the cycle repeats this one
+		case r.low < i:
+			// The row belongs to a cycle that began at an earlier row, which will recompute it.
 			r.low = min(r.low, outer)
 			return r.sets[at]
 		case r.low > i || r.changes == before || r.err != nil:
+			// The row is not in a cycle, or the sets of its cycle have stopped changing.
 			r.close(i-1, done)
 			r.low = outer
 			return r.sets[at]
 		}
+		// The row begins a cycle whose sets have changed. Compute the cycle again.
 		r.close(i, 0)
 	}
 }
 
-// close removes all but the first n open rows, and sets their index.
+// close removes all but the first n rows from open, and sets the index of the removed rows.
 func (r *reach) close(n, index int) {
 	for _, at := range r.open[n:] {
 		r.index[at] = index
@@ -114,6 +135,7 @@ func (r *reach) spend(set subjectSet) bool {
 	return r.err == nil
 }
 
+// expr returns the subjects of the expression e, evaluated for the object of the row at.
 func (r *reach) expr(at row, e schema.Expr) subjectSet {
 	via := []string{"<" + at.object.String() + "#" + at.name + ">"}
 	var operands []subjectSet
@@ -138,14 +160,14 @@ func (r *reach) expr(at row, e schema.Expr) subjectSet {
 		needsAll = true
 	case *schema.This:
 		for t := range r.evaluator.tuples(at.object, at.name) {
-			add(subjectSet{t.Subject: {via: via}}.behind(t))
+			add(subjectSet{t.Subject: {via: via}}.through(t))
 			if t.Subject.Relation != "" {
-				add(r.row(row{t.Subject.Object(), t.Subject.Relation}).behind(t))
+				add(r.row(row{t.Subject.Object(), t.Subject.Relation}).through(t))
 			}
 		}
 	case *schema.Arrow:
 		for t := range r.evaluator.tuples(at.object, e.Tupleset) {
-			add(r.row(row{t.Subject.Object(), e.Target}).behind(t))
+			add(r.row(row{t.Subject.Object(), e.Target}).through(t))
 		}
 		needsAll = e.All
 	}

@@ -12,7 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Without caveats, a user is among the expected subjects exactly if a check allows it.
+// Without caveats, reach finds a user if and only if a check allows that user.
 func TestReach_AgreesWithChecks(t *testing.T) {
 	for seed := range uint64(150) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -44,7 +44,7 @@ func compareWithChecks(t *testing.T, w *evaluator, at row) error {
 	}
 	for _, o := range append(random.Objects("user"), tuple.Object{Type: "user", ID: unnamedID}) {
 		user := tuple.Subject{Type: o.Type, ID: o.ID}
-		answer, err := w.ask(t.Context(), tuple.Key{Object: at.object, Relation: at.name, Subject: user}, nil)
+		answer, err := w.check(t.Context(), tuple.Key{Object: at.object, Relation: at.name, Subject: user}, nil)
 		if err != nil {
 			return err
 		}

@@ -12,20 +12,24 @@ import (
 	"github.com/pemba-authz/pemba/schema"
 )
 
-// A Schema is the text of a schema, and the files that it comes from.
+// A Schema is the text of a schema. It remembers which file each line comes from, so that errors
+// can point there.
 type Schema struct {
-	Text    string
-	origins []origin // in the order of Text; at least one
+	Text string
+
+	// origins has at least one element, and is sorted by textLine.
+	origins []origin
 }
 
-// An origin says that the text continues, from its line at, with a line of a file.
+// An origin says that the lines of Schema.Text from textLine on come from the file name, starting
+// at the given line of that file.
 type origin struct {
-	at   int
-	name string
-	line int
+	textLine int
+	name     string
+	line     int
 }
 
-// NewSchema returns a schema whose first line is line first of the named file.
+// NewSchema returns a schema whose source begins at line first of the named file.
 func NewSchema(name, source string, first int) Schema {
 	return Schema{source, []origin{{1, name, first}}}
 }
@@ -33,20 +37,22 @@ func NewSchema(name, source string, first int) Schema {
 // IsCombined reports whether ResolveImports has changed the text.
 func (s Schema) IsCombined() bool { return len(s.origins) > 1 }
 
-// locate returns the file and the line of a line of the text.
+// locate converts a line of s.Text to the name of a file and a line in that file.
 func (s Schema) locate(line int) (string, int) {
 	o := s.origins[0]
 	for _, next := range s.origins[1:] {
-		if next.at <= line {
+		if next.textLine <= line {
 			o = next
 		}
 	}
-	return o.name, o.line + max(line, 1) - o.at
+	return o.name, o.line + max(line, 1) - o.textLine
 }
 
-// otherLine matches the mention of a second position in a message of package schema.
+// otherLine matches a reference to another line in an error message of package schema.
 var otherLine = regexp.MustCompile(`\b(on|from) line \d+`)
 
+// errorAt returns an Error for a position in s.Text. It converts that position, and line numbers
+// within the message, to positions in the original files.
 func (s Schema) errorAt(line, column int, text string) *Error {
 	e := &Error{Column: column}
 	e.Name, e.Line = s.locate(line)
@@ -54,7 +60,8 @@ func (s Schema) errorAt(line, column int, text string) *Error {
 		words := strings.Fields(mention)
 		other, _ := strconv.Atoi(words[2])
 		name, other := s.locate(other)
-		if mention = fmt.Sprintf("%s line %d", words[0], other); name != e.Name {
+		mention = fmt.Sprintf("%s line %d", words[0], other)
+		if name != e.Name {
 			mention += " of " + name
 		}
 		return mention
@@ -62,7 +69,8 @@ func (s Schema) errorAt(line, column int, text string) *Error {
 	return e
 }
 
-// Errors converts an error of package schema about the text.
+// Errors converts an error that package schema has returned for s.Text to errors with positions in
+// the original files.
 func (s Schema) Errors(err error) (errs Errors) {
 	var list schema.Errors
 	if !errors.As(err, &list) {
@@ -92,9 +100,12 @@ func (s Schema) Check() (parsed *schema.Schema, warnings, errs Errors) {
 	return parsed, warnings, nil
 }
 
-// ResolveImports replaces a schema with "use import" by the flags of all its files, followed by each
-// file once, after those that it imports. Paths are relative to the importing file. The error is an
-// *Error. Syntax errors in s itself are left to Check.
+// ResolveImports combines a schema that has "use import" with the files that it imports. The new
+// text begins with the "use" flags of all files. Each file then follows once, after the files that
+// it imports. Paths are relative to the importing file.
+//
+// The error is an *Error. If s itself has a syntax error, ResolveImports does nothing and leaves it
+// to Check to report.
 func (s *Schema) ResolveImports() error {
 	parsed, err := schema.Parse(s.Text)
 	if err != nil || !slices.ContainsFunc(parsed.Uses, func(u schema.Use) bool { return u.Flag == "import" }) {
@@ -117,12 +128,20 @@ func (s *Schema) ResolveImports() error {
 	return nil
 }
 
+// An importResolver collects a schema and all files that it imports, directly or not.
 type importResolver struct {
-	flags  []string        // lines
-	files  []Schema        // without directives
-	isDone map[string]bool // by name; false = it imports the current file
+	// flags holds the distinct "use" lines of all files, except "use import".
+	flags []string
+
+	// files holds the text of each file without its "use" and "import" lines.
+	files []Schema
+
+	// isDone has an entry for the name of each visited file. The value is false while the imports of
+	// the file are being resolved, so meeting such a file again means a cycle.
+	isDone map[string]bool
 }
 
+// add adds the files that s imports, and then s itself.
 func (r *importResolver) add(s Schema) *Error {
 	parsed, rest, err := schema.CutDirectives(s.Text)
 	if err != nil {
@@ -142,9 +161,11 @@ func (r *importResolver) add(s Schema) *Error {
 		if !filepath.IsLocal(i.Path) {
 			return fail("the file must be in the directory of this one, or below it")
 		}
-		if isDone, isKnown := r.isDone[filepath.Join(filepath.Dir(name), i.Path)]; isDone {
+		isDone, isKnown := r.isDone[filepath.Join(filepath.Dir(name), i.Path)]
+		if isDone {
 			continue
-		} else if isKnown {
+		}
+		if isKnown {
 			return fail("the files import each other")
 		}
 		next, data, err := readBeside(name, i.Path)

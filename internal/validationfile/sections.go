@@ -6,23 +6,30 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Sections are the parts of a validation file that people edit side by side.
+// Sections holds the parts of a validation file that the playground shows in separate editors.
 type Sections struct {
-	Name   string `json:"name"`   // for people
-	Head   string `json:"head"`   // comments before schema and tuples
-	Schema string `json:"schema"` // the text itself, as that of Tuples
+	// Name is the name of the file, for display.
+	Name string `json:"name"`
+
+	// Head holds the comments that precede the keys of the schema and the tuples.
+	Head string `json:"head"`
+
+	// Schema and Tuples are plain text, without YAML's keys and indentation.
+	Schema string `json:"schema"`
 	Tuples string `json:"tuples"`
-	Rest   string `json:"rest"` // the other keys, as they are in the file
+
+	// Rest holds the other keys, such as the assertions, exactly as the file has them.
+	Rest string `json:"rest"`
 }
 
-// Cut returns the sections of a file.
+// Cut parses a validation file and divides it into sections.
 func Cut(name string, data []byte) (*Sections, error) {
 	f, err := Parse(name, data)
 	if err != nil {
 		return nil, err
 	}
 	var root yaml.Node
-	if err := yaml.Unmarshal(data, &root); err != nil { // Parse has read it
+	if err := yaml.Unmarshal(data, &root); err != nil {
 		return nil, err
 	}
 	if root.Content[0].Style&yaml.FlowStyle != 0 {
@@ -30,7 +37,8 @@ func Cut(name string, data []byte) (*Sections, error) {
 	}
 	s := &Sections{Name: name, Schema: f.Schema.Text}
 	lines := strings.SplitAfter(strings.ReplaceAll(string(data), "\r\n", "\n"), "\n")
-	begin := func(key *yaml.Node) int { // the index of the first line, comments included
+	// begin returns the index of a key's first line, including the comments and empty lines above it.
+	begin := func(key *yaml.Node) int {
 		at := key.Line - 1
 		for at > 0 && (strings.TrimSpace(lines[at-1]) == "" || lines[at-1][0] == '#') {
 			at--
@@ -53,6 +61,7 @@ func Cut(name string, data []byte) (*Sections, error) {
 			s.Rest += strings.Join(lines[from:to], "")
 		}
 	}
-	s.Head, s.Rest = strings.TrimLeft(s.Head, "\n"), strings.Trim(s.Rest, "\n")
+	s.Head = strings.TrimLeft(s.Head, "\n")
+	s.Rest = strings.Trim(s.Rest, "\n")
 	return s, nil
 }

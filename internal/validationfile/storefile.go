@@ -11,7 +11,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// storeFile is the format of OpenFGA's *.fga.yaml: openfga.dev/docs/modeling/store-file-format.
+// A storeFile is an OpenFGA store file (*.fga.yaml), which has a model, tuples and tests. The format
+// is described at openfga.dev/docs/modeling/store-file-format.
 type storeFile struct {
 	Name       string
 	Model      located[string]
@@ -51,24 +52,26 @@ type usersTest struct {
 	Assertions map[string]located[struct{ Users []string }]
 }
 
-// located is a value with its position. An absent or null value has the line 0.
+// A located is a value with its position in a file. The line of an absent or null value is 0.
 type located[T any] struct {
 	value T
 	position
 }
 
 type position struct {
-	line    int
-	isBlock bool // a text that begins on the next line
+	line int
+	// isBlock is set for a block scalar, whose text begins on the following line.
+	isBlock bool
 }
 
-// UnmarshalYAML ignores the value.
+// UnmarshalYAML records the position of n and ignores its value.
 func (p *position) UnmarshalYAML(n *yaml.Node) error {
 	*p = position{n.Line, n.Style&(yaml.LiteralStyle|yaml.FoldedStyle) != 0}
 	return nil
 }
 
-// UnmarshalYAML has the older signature, with which the decoder still refuses unknown keys.
+// UnmarshalYAML decodes the value and its position. It has the YAML library's older signature,
+// because only with that signature does the decoder keep refusing unknown keys.
 func (l *located[T]) UnmarshalYAML(decode func(any) error) error {
 	if err := decode(&l.position); err != nil {
 		return err
@@ -83,20 +86,22 @@ func IsStoreFile(name string, data []byte) bool {
 	return strings.HasSuffix(name, ".fga.yaml") || strings.HasSuffix(name, ".fga.yml") || storeKey.Match(data)
 }
 
-// Parts of the decoder's messages that name Go types.
+// These patterns match the parts of the decoder's messages that name Go types, which mean nothing to
+// users.
 var (
 	unknownField = regexp.MustCompile(`field (\S+) not found in type .*`)
 	wrongType    = regexp.MustCompile(`cannot unmarshal !!(\w+)(.*?) into .*`)
 )
 
-// decodeStrictly decodes the one YAML or JSON document of a file. Unknown keys are errors.
+// decodeStrictly decodes a file that has a single YAML or JSON document. It refuses unknown keys.
 func decodeStrictly(name string, data []byte, to any) *Error {
 	decoder := yaml.NewDecoder(bytes.NewReader(data))
 	decoder.KnownFields(true)
 	err := decoder.Decode(to)
 	for err == nil {
 		var next yaml.Node
-		if err = decoder.Decode(&next); err == nil && next.Content[0].Tag != "!!null" {
+		err = decoder.Decode(&next)
+		if err == nil && next.Content[0].Tag != "!!null" {
 			return &Error{Name: name, Line: next.Line, Text: "there is more than one YAML document; use a file for each"}
 		}
 	}
@@ -110,11 +115,11 @@ func decodeStrictly(name string, data []byte, to any) *Error {
 	return nil
 }
 
-// A ModelReader returns the schema text of an OpenFGA model that begins at line first of the named
-// file.
+// A ModelReader converts an OpenFGA model to the text of a pemba schema. For the positions of errors,
+// it is told that data begins at line first of the named file.
 type ModelReader func(name string, data []byte, first int) (string, *Error)
 
-// schemaText returns the schema of the file's model.
+// schemaText converts the model of the store file, which may be inline or in another file.
 func (f *storeFile) schemaText(name string, read ModelReader) (string, *Error) {
 	switch model, file := f.Model, f.ModelFile; {
 	case model.value != "" && file.value != "":

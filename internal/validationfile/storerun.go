@@ -18,13 +18,19 @@ import (
 
 // A StoreResult is the outcome of the tests of a store file.
 type StoreResult struct {
-	Schema                       *schema.Schema // nil = the model is invalid or the file unreadable
+	// Schema is nil if the store file cannot be parsed, a file that it names cannot be read, or its
+	// model is invalid.
+	Schema *schema.Schema
+
+	// These fields count the tuples and tests in the file, and the assertions that were run.
 	Tuples, Tests, Checks, Lists int
-	Errors                       Errors
+
+	Errors Errors
 }
 
-// ValidateStore runs the tests of one of OpenFGA's store files, with the answers that the OpenFGA API
-// would give. Its error is not the file's fault.
+// ValidateStore runs the tests of an OpenFGA store file. It gives the same answers as pemba's OpenFGA
+// API. Mistakes in the file and failed tests are reported in the result. The error reports other
+// failures, such as the cancellation of ctx.
 func ValidateStore(ctx context.Context, name string, data []byte, read ModelReader) (*StoreResult, error) {
 	var f storeFile
 	var text string
@@ -51,15 +57,21 @@ func ValidateStore(ctx context.Context, name string, data []byte, read ModelRead
 	return &r.StoreResult, cmp.Or(err, context.Cause(ctx))
 }
 
+// A storeRun holds the state of ValidateStore.
 type storeRun struct {
 	StoreResult
 	ctx  context.Context
 	file string
-	name string     // of the current test
-	w    *evaluator // with its tuples
+
+	// testName is the name of the current test.
+	testName string
+
+	// evaluator holds the shared tuples and the tuples of the current test.
+	evaluator *evaluator
 }
 
-// load returns an evaluator with tuples, or reports the invalid ones and returns nil.
+// load returns an evaluator for the tuples. If any tuple is invalid, it records the mistakes and
+// returns a nil evaluator and a nil error.
 func (r *storeRun) load(all []located[storeTuple]) (*evaluator, error) {
 	s := store.New(store.Options{})
 	g, err := graph.Compile(r.Schema, s.Symbols())
@@ -80,7 +92,8 @@ func (r *storeRun) load(all []located[storeTuple]) (*evaluator, error) {
 			r.Errors = append(r.Errors, &Error{Name: at.value.file, Line: at.line, Text: err.Error()})
 			continue
 		}
-		seen[t.Key()], tuples = at, append(tuples, t)
+		seen[t.Key()] = at
+		tuples = append(tuples, t)
 	}
 	if len(tuples) < len(all) {
 		return nil, nil
@@ -88,15 +101,19 @@ func (r *storeRun) load(all []located[storeTuple]) (*evaluator, error) {
 	return newEvaluator(s, g, tuples)
 }
 
+// test runs one test. base holds the shared tuples, and is used if the test adds none.
 func (r *storeRun) test(base *evaluator, shared []located[storeTuple], t *storeTest) (err error) {
-	own, invalid := readTuples(r.file, t.Tuples, t.TupleFile)
+	testTuples, invalid := readTuples(r.file, t.Tuples, t.TupleFile)
 	if invalid != nil {
 		r.Errors = append(r.Errors, invalid)
 		return nil
 	}
-	r.name, r.w, r.Tuples = t.Name, base, r.Tuples+len(own)
-	if len(own) > 0 {
-		if r.w, err = r.load(slices.Concat(shared, own)); r.w == nil || err != nil {
+	r.testName = t.Name
+	r.evaluator = base
+	r.Tuples += len(testTuples)
+	if len(testTuples) > 0 {
+		r.evaluator, err = r.load(slices.Concat(shared, testTuples))
+		if r.evaluator == nil || err != nil {
 			return err
 		}
 	}
@@ -119,19 +136,20 @@ type wrongAnswer struct{ text, reason string }
 
 func (e *wrongAnswer) Error() string { return e.text }
 
-// report records the failure of a question, if there is one.
+// report records err as the failure of a question. It does nothing if err is nil.
 func (r *storeRun) report(line int, question string, err error) {
 	if err == nil {
 		return
 	}
-	e := &Error{Name: r.file, Line: line, Text: fmt.Sprintf("test %q: %s: %v", r.name, question, err)}
+	e := &Error{Name: r.file, Line: line, Text: fmt.Sprintf("test %q: %s: %v", r.testName, question, err)}
 	if wrong := new(wrongAnswer); errors.As(err, &wrong) {
 		e.Reason = wrong.reason
 	}
 	r.Errors = append(r.Errors, e)
 }
 
-// checks runs the assertions of c. Its error says what is wrong with c as a whole.
+// checks runs the assertions of c and records those that fail. It returns an error if c itself is
+// malformed.
 func (r *storeRun) checks(c checkTest, line int) error {
 	if (c.User == "") == (len(c.Users) == 0) || (c.Object == "") == (len(c.Objects) == 0) {
 		return errors.New("use exactly one of user and users, and one of object and objects")
@@ -166,7 +184,7 @@ func (r *storeRun) check(object, relation, user string, values map[string]any, w
 	if err != nil {
 		return err
 	}
-	answer, err := r.w.graph.Check(r.ctx, r.w.view, q)
+	answer, err := r.evaluator.graph.Check(r.ctx, r.evaluator.view, q)
 	got, err := isAllowed(answer.Decision, answer.Missing, err)
 	if err != nil || got == want.value {
 		return err
@@ -180,13 +198,15 @@ func (r *storeRun) question(object, relation, user string, values map[string]any
 		return nil, err
 	}
 	s, err := parseUser(user)
-	return r.w.question(tuple.Key{Object: o, Relation: relation, Subject: s}, values), err
+	return r.evaluator.question(tuple.Key{Object: o, Relation: relation, Subject: s}, values), err
 }
 
-// unnamedID is an ID that no tuple has: its permissions come from wildcards.
+// unnamedID is an ID that appears in no tuple. A subject with this ID has only the permissions that
+// wildcards give.
 const unnamedID = "\u2400nobody"
 
-// parseUser parses the subject of a question, where a wildcard means a subject that no tuple names.
+// parseUser parses the subject of a question. It replaces a wildcard by unnamedID, because OpenFGA
+// treats a question about "user:*" as one about a user whom no tuple names.
 func parseUser(user string) (tuple.Subject, error) {
 	s, err := tuple.ParseSubject(user)
 	if s.IsWildcard() {
@@ -195,16 +215,17 @@ func parseUser(user string) (tuple.Subject, error) {
 	return s, err
 }
 
+// explain returns the reason for the decision on q, or "" if it cannot be explained.
 func (r *storeRun) explain(q *graph.Question) string {
-	why, _ := reason.Explain(r.ctx, r.w.graph, r.w.view, q)
+	why, _ := reason.Explain(r.ctx, r.evaluator.graph, r.evaluator.view, q)
 	if why.Root == nil {
 		return ""
 	}
 	return strings.ReplaceAll(why.String(), unnamedID, tuple.Wildcard)
 }
 
-// isAllowed converts a decision as the OpenFGA API does: missing context is an error, and a decision
-// that depends on its own negation is false.
+// isAllowed converts a decision to a boolean in the same way as the OpenFGA API. Missing context is
+// an error, and a decision that depends on its own negation is false.
 func isAllowed(d graph.Decision, missing []string, err error) (bool, error) {
 	switch cycle := new(graph.NegativeCycleError); {
 	case errors.As(err, &cycle):
@@ -215,7 +236,7 @@ func isAllowed(d graph.Decision, missing []string, err error) (bool, error) {
 	return err == nil && d == graph.Allowed, err
 }
 
-// contextValues converts a context from YAML to the values of JSON.
+// contextValues converts a context that was decoded from YAML to the types that JSON decodes to.
 func contextValues(values map[string]any) (map[string]any, error) {
 	text, err := contextText(values)
 	if text == "" {
@@ -234,10 +255,11 @@ func (r *storeRun) listObjects(l objectsTest, line int) error {
 		return err
 	}
 	for _, relation := range slices.Sorted(maps.Keys(l.Assertions)) {
-		want, got := l.Assertions[relation], &listed{prefix: l.Type + ":"}
-		q := &graph.ObjectsQuestion{Type: l.Type, Permission: relation, Subjects: []tuple.Subject{subject}, Context: values, Now: r.w.now}
-		_, err := r.w.graph.ListObjects(r.ctx, r.w.view, q, got.add)
-		if err = cmp.Or(err, got.err); err == nil {
+		want, got := l.Assertions[relation], &listCollector{prefix: l.Type + ":"}
+		q := &graph.ObjectsQuestion{Type: l.Type, Permission: relation, Subjects: []tuple.Subject{subject}, Context: values, Now: r.evaluator.now}
+		_, err := r.evaluator.graph.ListObjects(r.ctx, r.evaluator.view, q, got.add)
+		err = cmp.Or(err, got.err)
+		if err == nil {
 			err = r.compare(got.all, want.value, func(object string) (*graph.Question, error) { return r.question(object, relation, l.User, values) })
 		}
 		r.Lists++
@@ -263,10 +285,11 @@ func (r *storeRun) listUsers(l usersTest, line int) error {
 		suffix = "#" + filter.Relation
 	}
 	for _, relation := range slices.Sorted(maps.Keys(l.Assertions)) {
-		want, got := l.Assertions[relation], &listed{prefix: filter.Type + ":", suffix: suffix}
-		q := &graph.SubjectsQuestion{Object: object, Permission: relation, Type: filter.Type, Relation: filter.Relation, Context: values, Now: r.w.now}
-		_, err := r.w.graph.ListSubjects(r.ctx, r.w.view, q, got.add)
-		if err = cmp.Or(err, got.err); err == nil {
+		want, got := l.Assertions[relation], &listCollector{prefix: filter.Type + ":", suffix: suffix}
+		q := &graph.SubjectsQuestion{Object: object, Permission: relation, Type: filter.Type, Relation: filter.Relation, Context: values, Now: r.evaluator.now}
+		_, err := r.evaluator.graph.ListSubjects(r.ctx, r.evaluator.view, q, got.add)
+		err = cmp.Or(err, got.err)
+		if err == nil {
 			err = r.compare(got.all, want.value.Users, func(user string) (*graph.Question, error) { return r.question(l.Object, relation, user, values) })
 		}
 		r.Lists++
@@ -275,14 +298,16 @@ func (r *storeRun) listUsers(l usersTest, line int) error {
 	return nil
 }
 
-// listed collects the allowed results of a list, up to the first without a decision.
-type listed struct {
-	prefix, suffix string // of each ID
+// A listCollector collects the allowed results of a list. It stops at the first result that is an
+// error or lacks context.
+type listCollector struct {
+	// prefix and suffix are put around each ID, to form an object or a subject.
+	prefix, suffix string
 	all            []string
 	err            error
 }
 
-func (l *listed) add(result graph.Listed) bool {
+func (l *listCollector) add(result graph.Listed) bool {
 	allowed, err := isAllowed(result.Decision, result.Missing, result.Err)
 	if allowed {
 		l.all = append(l.all, l.prefix+result.ID+l.suffix)
@@ -291,7 +316,8 @@ func (l *listed) add(result graph.Listed) bool {
 	return err == nil
 }
 
-// compare fails if two lists differ, except in order. It explains the check of the first difference.
+// compare returns a *wrongAnswer if the two lists differ in more than their order. Its reason
+// explains the first differing item, for which question returns the matching check.
 func (r *storeRun) compare(got, want []string, question func(string) (*graph.Question, error)) error {
 	missing, extra := difference(want, got), difference(got, want)
 	var parts []string

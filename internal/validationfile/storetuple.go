@@ -14,13 +14,14 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// storeTuple is a tuple of a store file.
+// A storeTuple is a tuple in the form that OpenFGA's files use.
 type storeTuple struct {
 	User, Relation, Object string
 	Condition              struct {
 		Name    string
 		Context map[string]any
 	}
+	// file is the name of the file that contains the tuple.
 	file string
 }
 
@@ -38,7 +39,7 @@ func (s storeTuple) tuple() (t tuple.Tuple, err error) {
 	return t, t.Validate()
 }
 
-// contextText returns a context as canonical JSON, "" if it is empty.
+// contextText returns a context as canonical JSON. It returns "" for an empty context.
 func contextText(values map[string]any) (string, error) {
 	if len(values) == 0 {
 		return "", nil
@@ -50,8 +51,9 @@ func contextText(values map[string]any) (string, error) {
 	return tuple.CanonicalContext(text)
 }
 
-// readTuples returns the tuples of the store file name, followed by those of files that it names.
-func readTuples(name string, own []located[storeTuple], files ...located[string]) ([]located[storeTuple], *Error) {
+// readTuples returns the inline tuples of the store file name, followed by the tuples in the given
+// files. It records in each tuple which file it comes from.
+func readTuples(name string, inline []located[storeTuple], files ...located[string]) ([]located[storeTuple], *Error) {
 	var all []located[storeTuple]
 	add := func(file string, tuples []located[storeTuple]) {
 		for _, t := range tuples {
@@ -59,7 +61,7 @@ func readTuples(name string, own []located[storeTuple], files ...located[string]
 			all = append(all, t)
 		}
 	}
-	add(name, own)
+	add(name, inline)
 	for _, file := range files {
 		if file.value == "" {
 			continue
@@ -81,12 +83,14 @@ func readTuples(name string, own []located[storeTuple], files ...located[string]
 	return all, nil
 }
 
+// tupleFormats maps the extension of a tuple file to its parser.
 var tupleFormats = map[string]func(name string, data []byte) ([]located[storeTuple], *Error){
 	".yaml": parseTupleList, ".yml": parseTupleList, ".json": parseTupleList, ".jsonl": parseTupleLines, ".csv": parseTupleTable,
 }
 
 func parseTupleList(name string, data []byte) (tuples []located[storeTuple], err *Error) {
-	if err = decodeStrictly(name, data, &tuples); err == nil && len(tuples) == 0 {
+	err = decodeStrictly(name, data, &tuples)
+	if err == nil && len(tuples) == 0 {
 		err = &Error{Name: name, Line: 1, Text: "the file has no tuples"}
 	}
 	return tuples, err
@@ -120,7 +124,8 @@ func parseTupleTable(name string, data []byte) (tuples []located[storeTuple], _ 
 		return nil, &Error{Name: name, Line: 1, Text: "the first line must name the columns: " + strings.Join(tupleColumns, ",")}
 	}
 	for i, column := range header {
-		if header[i] = strings.TrimSpace(column); !slices.Contains(tupleColumns, header[i]) || slices.Contains(header[:i], header[i]) {
+		header[i] = strings.TrimSpace(column)
+		if !slices.Contains(tupleColumns, header[i]) || slices.Contains(header[:i], header[i]) {
 			return nil, &Error{Name: name, Line: 1, Text: fmt.Sprintf("unknown or repeated column %q; the columns are %s", column, strings.Join(tupleColumns, ","))}
 		}
 	}
@@ -129,7 +134,8 @@ func parseTupleTable(name string, data []byte) (tuples []located[storeTuple], _ 
 		if errors.Is(err, io.EOF) {
 			return tuples, nil
 		}
-		if e := new(csv.ParseError); errors.As(err, &e) { // data in memory has no other errors
+		// The data is in memory, so Read cannot fail in any other way.
+		if e := new(csv.ParseError); errors.As(err, &e) {
 			return nil, &Error{Name: name, Line: e.Line, Text: "not CSV: " + e.Err.Error()}
 		}
 		cell := map[string]string{}
@@ -141,7 +147,8 @@ func parseTupleTable(name string, data []byte) (tuples []located[storeTuple], _ 
 			t.User += "#" + cell["user_relation"]
 		}
 		line, _ := r.FieldPos(0)
-		if t.Condition.Name = cell["condition_name"]; cell["condition_context"] != "" {
+		t.Condition.Name = cell["condition_name"]
+		if cell["condition_context"] != "" {
 			if t.Condition.Context, err = tuple.DecodeContext([]byte(cell["condition_context"])); err != nil {
 				return nil, &Error{Name: name, Line: line, Text: err.Error()}
 			}

@@ -7,15 +7,23 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A subjectSet holds the subjects that SpiceDB's validation files list for a permission. Caveats are
-// not evaluated, so a set can contain subjects that a check denies. Usersets are subjects like others.
+// A subjectSet holds the subjects that have a permission, as SpiceDB's validation files define them.
+// Caveats are not evaluated, so a set can contain subjects that a check would deny. A userset is an
+// element like any other subject.
 type subjectSet map[tuple.Subject]entry
 
-// An entry says how a subject got into a set. Its parts are shared and never modified.
+// An entry says how a subject got into a set. Its slice and map are shared between entries and must
+// not be modified.
 type entry struct {
+	// isCaveated is set if the subject's membership depends on a caveat.
 	isCaveated bool
-	via        []string   // "<object#relation>" of the tuples that count, sorted
-	except     subjectSet // of a wildcard
+
+	// via lists the relations whose tuples put the subject into the set, sorted, each as
+	// "<object#relation>".
+	via []string
+
+	// except is set only for a wildcard. It holds the subjects that the wildcard does not cover.
+	except subjectSet
 }
 
 func (e entry) text(s tuple.Subject) string {
@@ -29,7 +37,7 @@ func (e entry) equal(other entry) bool {
 	return e.isCaveated == other.isCaveated && slices.Equal(e.via, other.via) && maps.EqualFunc(e.except, other.except, entry.equal)
 }
 
-// and returns the entry of a subject that needs both e and other.
+// and returns the entry of a subject whose membership depends on both e and other.
 func (e entry) and(other entry) entry {
 	e.isCaveated = e.isCaveated || other.isCaveated
 	if len(other.via) > 0 {
@@ -40,14 +48,14 @@ func (e entry) and(other entry) entry {
 	return e
 }
 
-// caveat is an entry that only makes others conditional.
+// caveat is an entry that adds no relation. Combining an entry with it marks that entry as caveated.
 var caveat = entry{isCaveated: true}
 
 func wildcardOf(s tuple.Subject) tuple.Subject {
 	return tuple.Subject{Type: s.Type, ID: tuple.Wildcard, Relation: s.Relation}
 }
 
-// add adds an alternative for one subject.
+// add puts s into the set. If s is already there, e is merged in as another way to be a member.
 func (a subjectSet) add(s tuple.Subject, e entry) {
 	if old, ok := a[s]; ok {
 		isCaveated, except := old.isCaveated && e.isCaveated, old.except.intersect(e.except)
@@ -57,7 +65,7 @@ func (a subjectSet) add(s tuple.Subject, e entry) {
 	a[s] = e
 }
 
-// union returns the subjects of all sets.
+// union returns the subjects that are in any of the sets.
 func union(sets ...subjectSet) subjectSet {
 	out := subjectSet{}
 	for _, set := range sets {
@@ -95,7 +103,8 @@ func (a subjectSet) intersect(b subjectSet) subjectSet {
 	return out
 }
 
-// addCovered adds the named subjects of named that a wildcard of wild covers.
+// addCovered adds each subject of named that is covered by a wildcard in wild. It skips the wildcards
+// of named.
 func (a subjectSet) addCovered(named, wild subjectSet) {
 	for s, e := range named {
 		w, ok := wild[wildcardOf(s)]
@@ -113,7 +122,8 @@ func (a subjectSet) addCovered(named, wild subjectSet) {
 	}
 }
 
-// subtractNamed returns a without the subjects that b names. It ignores the wildcards of b.
+// subtractNamed returns a without the subjects that b names. A subject that b has only under a caveat
+// stays, and becomes caveated. The wildcards of b are ignored.
 func (a subjectSet) subtractNamed(b subjectSet) subjectSet {
 	out := subjectSet{}
 	for s, e := range a {
@@ -155,8 +165,9 @@ func (a subjectSet) subtract(b subjectSet) subjectSet {
 	return out
 }
 
-// behind returns the subjects that a tuple leads to.
-func (a subjectSet) behind(t tuple.Tuple) subjectSet {
+// through returns the set as it is reached through the tuple t. If t has a caveat, all subjects
+// become caveated.
+func (a subjectSet) through(t tuple.Tuple) subjectSet {
 	if t.Caveat == "" {
 		return a
 	}

@@ -15,15 +15,25 @@ import (
 
 // A Result is the outcome of validating a file.
 type Result struct {
-	IsSchemaValid bool          // otherwise nothing else was checked
-	Tuples        []tuple.Tuple // that the schema allows
-	Errors        Errors        // in the order of the file
-	Warnings      Errors        // about IDs that appear in no tuple, where that is not an error yet
-	Passed        []int         // the lines of assertions and expected subjects without an error
+	// IsSchemaValid is false if the schema has errors. Nothing else is checked in that case.
+	IsSchemaValid bool
+
+	// Tuples holds the valid tuples of the file.
+	Tuples []tuple.Tuple
+
+	// Errors holds the mistakes and the failed assertions, sorted by line.
+	Errors Errors
+
+	// Warnings reports IDs that an assertion uses but that appear in no tuple.
+	Warnings Errors
+
+	// Passed lists the lines of the assertions and expected subjects that hold.
+	Passed []int
 }
 
-// Validate checks schema and tuples, and what must follow from them. Its error is not the
-// file's fault.
+// Validate checks the schema and the tuples, and runs the assertions and expectations. Mistakes in
+// the file and failed assertions are reported in the result. The error reports other failures, such
+// as the cancellation of ctx.
 func (f *File) Validate(ctx context.Context) (*Result, error) {
 	parsed, _, errs := f.Schema.Check()
 	if len(errs) > 0 {
@@ -43,8 +53,9 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 	var lines []int
 	for _, a := range f.Assertions {
 		errs := w.assert(ctx, f.Name, a)
-		if q, _, err := a.Question(); err == nil && errs == nil { // otherwise the reason says it
-			r.Warnings = append(r.Warnings, w.unknown(ctx, f.Name, a.Line, w.question(q, nil))...)
+		// A failed assertion needs no warning, because its reason already names unknown IDs.
+		if q, _, err := a.Question(); err == nil && errs == nil {
+			r.Warnings = append(r.Warnings, w.warnOfUnknownIDs(ctx, f.Name, a.Line, w.question(q, nil))...)
 		}
 		r.Errors = append(r.Errors, errs...)
 		lines = append(lines, a.Line)
@@ -53,7 +64,7 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 		r.Errors = append(r.Errors, w.expect(ctx, f.Name, e)...)
 		object, _, _ := strings.Cut(e.Target.Text, "#")
 		if o, err := tuple.ParseObject(object); err == nil {
-			r.Warnings = append(r.Warnings, w.unknown(ctx, f.Name, e.Target.Line, &graph.Question{Object: o})...)
+			r.Warnings = append(r.Warnings, w.warnOfUnknownIDs(ctx, f.Name, e.Target.Line, &graph.Question{Object: o})...)
 		}
 		for _, subject := range e.Subjects {
 			lines = append(lines, subject.Line)
@@ -63,8 +74,9 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	slices.SortStableFunc(r.Errors, func(a, b *Error) int { return a.Line - b.Line })
+	// Warn only once about each ID.
 	warned := map[string]bool{}
-	r.Warnings = slices.DeleteFunc(r.Warnings, func(w *Error) bool { // once for each ID
+	r.Warnings = slices.DeleteFunc(r.Warnings, func(w *Error) bool {
 		isDuplicate := warned[w.Text]
 		warned[w.Text] = true
 		return isDuplicate
@@ -77,19 +89,21 @@ func (f *File) Validate(ctx context.Context) (*Result, error) {
 	return r, nil
 }
 
-// unknown warns of IDs that appear in no tuple: with a misspelled one, an assertFalse tests nothing.
-func (w *evaluator) unknown(ctx context.Context, file string, line int, q *graph.Question) (warnings Errors) {
+// warnOfUnknownIDs returns a warning for each ID in q that appears in no tuple. With a misspelled ID,
+// an assertFalse would pass without testing anything.
+func (w *evaluator) warnOfUnknownIDs(ctx context.Context, file string, line int, q *graph.Question) (warnings Errors) {
 	for _, u := range reason.FindUnknown(ctx, w.view, q) {
 		warnings = append(warnings, &Error{Name: file, Line: line, Text: "warning: " + u.String()})
 	}
 	return warnings
 }
 
-var asserted = map[string]graph.Decision{
+// expectedDecisions maps each kind of assertion to the decision that it expects.
+var expectedDecisions = map[string]graph.Decision{
 	"assertTrue": graph.Allowed, "assertCaveated": graph.Conditional, "assertFalse": graph.Denied,
 }
 
-// assert returns nothing when the assertion holds.
+// assert evaluates an assertion. It returns nil if the assertion holds.
 func (w *evaluator) assert(ctx context.Context, file string, a Assertion) Errors {
 	failure := func(format string, args ...any) Errors {
 		return Errors{{Name: file, Line: a.Line, Text: fmt.Sprintf("%s %s: ", a.Kind, a.Text) + fmt.Sprintf(format, args...)}}
@@ -98,11 +112,11 @@ func (w *evaluator) assert(ctx context.Context, file string, a Assertion) Errors
 	if err != nil {
 		return failure("%v", err)
 	}
-	answer, err := w.ask(ctx, q, caveatContext)
+	answer, err := w.check(ctx, q, caveatContext)
 	if err != nil {
 		return failure("%v", err)
 	}
-	if want := asserted[a.Kind]; answer.Decision != want {
+	if want := expectedDecisions[a.Kind]; answer.Decision != want {
 		missing := ""
 		if len(answer.Missing) > 0 {
 			missing = " on " + strings.Join(answer.Missing, ", ")
@@ -116,7 +130,8 @@ func (w *evaluator) assert(ctx context.Context, file string, a Assertion) Errors
 	return nil
 }
 
-// Question reads object#permission@subject, optionally "with {json}".
+// Question parses the assertion's text, which is object#permission@subject, optionally followed by
+// "with" and a caveat context in JSON.
 func (a Assertion) Question() (q tuple.Key, caveatContext map[string]any, err error) {
 	question, withContext, ok := strings.Cut(a.Text, " with ")
 	if ok {
