@@ -8,12 +8,13 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam"
 )
 
-// resolve finds the subject that a declaration of a node mentions.
-func (p *planner) resolve(ctx context.Context, at *Node, m Reference) (Subject, bool) {
+// resolveSubject finds the subject that m names in the declaration of the node at. If there is no
+// such subject, it records an error and returns false.
+func (p *planner) resolveSubject(ctx context.Context, at *Node, m Reference) (Subject, bool) {
 	typ, name, _ := strings.Cut(m.Text, ":")
 	who := Subject{Type: typ}
-	organization := at.above(Organization)
-	before, after, two := strings.Cut(name, "/")
+	organization := at.enclosing(Organization)
+	before, after, qualified := strings.Cut(name, "/")
 	switch typ {
 	case "userAccount":
 		who.Node = p.find(ctx, organization, User, name)
@@ -24,22 +25,23 @@ func (p *planner) resolve(ctx context.Context, at *Node, m Reference) (Subject, 
 	case "group":
 		who.Node = p.find(ctx, organization, Group, name)
 	case "serviceAccount":
-		cloud := at.above(Cloud)
-		if two {
-			cloud, name = p.find(ctx, organization, Cloud, before), after
+		cloud := at.enclosing(Cloud)
+		if qualified {
+			cloud = p.find(ctx, organization, Cloud, before)
+			name = after
 		}
 		if cloud != nil {
 			who.Node = p.account(ctx, cloud, name)
 		}
 	case systemType:
-		return p.resolveGroup(ctx, organization, m)
+		return p.resolveSystemGroup(ctx, organization, m)
 	default:
 		p.errorAt(m.Position, "%q: expected userAccount:LOGIN, federatedUser:FEDERATION/NAME, serviceAccount:NAME, group:NAME or system:allUsers", m.Text)
 		return who, false
 	}
 	if who.Node == nil {
 		hint := ""
-		if typ == "serviceAccount" && !two {
+		if typ == "serviceAccount" && !qualified {
 			hint = "; write serviceAccount:CLOUD/NAME if it is in another cloud"
 		}
 		p.errorAt(m.Position, "there is no %s in %s; correct the name or declare it%s", m.Text, organization, hint)
@@ -49,10 +51,12 @@ func (p *planner) resolve(ctx context.Context, at *Node, m Reference) (Subject, 
 	return who, true
 }
 
-// resolveGroup finds a system group.
-func (p *planner) resolveGroup(ctx context.Context, organization *Node, m Reference) (Subject, bool) {
+// resolveSystemGroup finds the system group that m names, such as system:allUsers. If there is no
+// such group, it records an error and returns false.
+func (p *planner) resolveSystemGroup(ctx context.Context, organization *Node, m Reference) (Subject, bool) {
 	who := Subject{Type: systemType}
-	part := strings.Split(m.Text, ":") // system:group:KIND:NAME:users
+	// The group of an organization's or a federation's users is system:group:KIND:NAME:users.
+	part := strings.Split(m.Text, ":")
 	switch {
 	case m.Text == "system:"+iam.AllUsers || m.Text == "system:"+iam.AllAuthenticatedUsers:
 		who.Raw = part[1]
@@ -63,72 +67,78 @@ func (p *planner) resolveGroup(ctx context.Context, organization *Node, m Refere
 		who.Node = p.find(ctx, organization, Federation, part[3])
 	}
 	if who.Node == nil {
-		p.errorAt(m.Position, "unknown system group %q; use system:allUsers, system:allAuthenticatedUsers, system:group:organization:%s:users or system:group:federation:NAME:users", m.Text, organization.Name)
+		p.errorAt(m.Position, "unknown system group %q; use system:allUsers, system:allAuthenticatedUsers, "+
+			"system:group:organization:%s:users or system:group:federation:NAME:users", m.Text, organization.Name)
 	}
 	return who, who.Node != nil
 }
 
-// role finds a role that a declaration of a node mentions.
-func (p *planner) role(ctx context.Context, at *Node, m Reference) (GrantedRole, bool) {
+// resolveRole finds the predefined or custom role that m names in the declaration of the node at,
+// and reports whether it exists. It records an error if the role is unknown or cannot be granted on
+// that node.
+func (p *planner) resolveRole(ctx context.Context, at *Node, m Reference) (GrantedRole, bool) {
 	if r, ok := p.Catalogue.Role(m.Text); ok {
 		if at.Kind.Resource != "" && r.Kinds != nil && !slices.Contains(r.Kinds, at.Kind.Resource) {
 			p.errorAt(m.Position, "role %s cannot be granted on %s, only on %s", r.ID, at, strings.Join(r.Kinds, ", "))
 		}
 		return GrantedRole{ID: r.ID}, true
 	}
-	n := p.find(ctx, at.above(Organization), Role, m.Text)
+	n := p.find(ctx, at.enclosing(Organization), Role, m.Text)
 	if n == nil {
 		p.errorAt(m.Position, "unknown role %q; \"pemba iam role list\" shows the predefined roles", m.Text)
 	}
 	return GrantedRole{Node: n}, n != nil
 }
 
-// isOwner reports whether only owners may grant and revoke a role.
-func (p *planner) isOwner(r GrantedRole) bool {
+// isOwnerRole reports whether r is one of the roles that make their holder an owner. Only owners
+// may grant and revoke these roles.
+func (p *planner) isOwnerRole(r GrantedRole) bool {
 	known, ok := p.Catalogue.Role(r.ID)
 	return ok && known.Owner
 }
 
-// changeBindings plans to change the access bindings of a node.
+// changeBindings returns the steps that grant the declared access bindings of n, and revoke the
+// undeclared bindings of its authoritative roles.
 func (p *planner) changeBindings(ctx context.Context, n *Node) []*Step {
-	d := n.Want
+	d := n.Declared
 	if len(d.Bindings)+len(d.Authoritative) == 0 && !d.AllAuthoritative {
 		return nil
 	}
-	is, want, all := map[string]bool{}, map[string]bool{}, map[string]bool{}
-	now := p.bindingsOn(ctx, n)
-	for _, g := range now {
-		is[g.key()] = true
+	exists, want, authoritative := map[string]bool{}, map[string]bool{}, map[string]bool{}
+	current := p.bindingsOn(ctx, n)
+	for _, g := range current {
+		exists[g.key()] = true
 	}
 	var grant, revoke []Grant
 	for _, b := range d.Bindings {
-		role, ok := p.role(ctx, n, b.Role)
-		who, known := p.resolve(ctx, n, b.Subject)
+		role, ok := p.resolveRole(ctx, n, b.Role)
+		who, known := p.resolveSubject(ctx, n, b.Subject)
 		if !ok || !known {
 			continue
 		}
-		if who.Type == systemType && p.isOwner(role) {
+		if who.Type == systemType && p.isOwnerRole(role) {
 			p.errorAt(b.Subject.Position, "only users, service accounts and groups can be owners")
 		}
 		g := Grant{role, who}
-		if !is[g.key()] && !want[g.key()] {
+		if !exists[g.key()] && !want[g.key()] {
 			grant = append(grant, g)
 		}
 		want[g.key()] = true
 	}
 	for _, m := range d.Authoritative {
-		if role, ok := p.role(ctx, n, m); ok {
-			all[role.RoleID()] = true
+		if role, ok := p.resolveRole(ctx, n, m); ok {
+			authoritative[role.RoleID()] = true
 		}
 	}
-	p.grantOwners(ctx, n, grant)
-	for _, g := range now {
-		if want[g.key()] || !d.AllAuthoritative && !all[g.Role.RoleID()] {
+	p.recordOwners(ctx, n, grant)
+	for _, g := range current {
+		if want[g.key()] || !d.AllAuthoritative && !authoritative[g.Role.RoleID()] {
 			continue
 		}
-		if g.Subject = p.named(ctx, n, g.Subject); p.mayRevoke(ctx, n, g) {
+		g.Subject = p.loadSubject(ctx, n, g.Subject)
+		if p.allowRevocation(ctx, n, g) {
 			revoke = append(revoke, g)
 		}
 	}
-	return chunks(n, Bind, grant, revoke, func(s *Step) (*[]Grant, *[]Grant) { return &s.Grant, &s.Revoke })
+	return splitIntoSteps(n, Bind, grant, revoke, func(s *Step) (*[]Grant, *[]Grant) { return &s.Grant, &s.Revoke })
 }

@@ -7,26 +7,31 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam"
 )
 
-// Credential lets a workload of a workload identity federation act as a service account.
+// A Credential is a federated credential. It lets one workload of a workload identity federation
+// act as a service account.
 type Credential struct {
-	ID         string // "" = it does not exist yet
+	// ID is empty if the credential does not exist on the server yet.
+	ID         string
 	Federation *Node
-	Workload   string // as the issuer names it
+	// Workload is the subject that the federation's issuer puts into the workload's tokens.
+	Workload string
 }
 
-// textIn writes the credential as a file does for an account: FEDERATION SUBJECT.
+// textIn formats the credential as "FEDERATION SUBJECT", the form that it has in the declaration of
+// account. The federation is qualified by its folder and cloud if they differ from the account's.
 func (c *Credential) textIn(account *Node) string {
 	name := c.Federation.Name
 	if folder := c.Federation.Parent; folder != account.Parent {
 		name = folder.Name + "/" + name
-		if cloud := folder.Parent; cloud != account.above(Cloud) {
+		if cloud := folder.Parent; cloud != account.enclosing(Cloud) {
 			name = cloud.Name + "/" + name
 		}
 	}
 	return name + " " + c.Workload
 }
 
-// credentials returns those of an account whose federations the caller may see.
+// credentials reads the federated credentials of an account. It leaves out a credential if the
+// caller may not see its federation.
 func (t *tree) credentials(ctx context.Context, account *Node) []*Credential {
 	if account.ID == "" || t.err != nil {
 		return nil
@@ -38,18 +43,21 @@ func (t *tree) credentials(ctx context.Context, account *Node) []*Credential {
 	var out []*Credential
 	for _, c := range all {
 		if t.byID[c.Federation.ID] == nil {
+			// The federation may be in any folder. It is no error if the caller cannot read some of them.
 			denied := t.denied
-			t.loadAll(ctx, account.above(Organization), WorkloadFederation)
+			t.loadAll(ctx, account.enclosing(Organization), WorkloadFederation)
 			t.denied = denied
 		}
-		if c.Federation = t.byID[c.Federation.ID]; c.Federation != nil {
+		c.Federation = t.byID[c.Federation.ID]
+		if c.Federation != nil {
 			out = append(out, c)
 		}
 	}
 	return out
 }
 
-// resolveCredential finds the federation of a credential that a file lists.
+// resolveCredential parses a credential in the declaration of account and finds its federation. If
+// it fails, it records an error and returns nil.
 func (p *planner) resolveCredential(ctx context.Context, account *Node, m Reference) *Credential {
 	name, workload, ok := strings.Cut(m.Text, " ")
 	path := strings.Split(name, "/")
@@ -59,9 +67,9 @@ func (p *planner) resolveCredential(ctx context.Context, account *Node, m Refere
 	}
 	in := account.Parent
 	if len(path) == 3 {
-		in = p.find(ctx, account.above(Organization), Cloud, path[0])
+		in = p.find(ctx, account.enclosing(Organization), Cloud, path[0])
 	} else if len(path) == 2 {
-		in = account.above(Cloud)
+		in = account.enclosing(Cloud)
 	}
 	if in != nil && len(path) > 1 {
 		in = p.find(ctx, in, Folder, path[len(path)-2])
@@ -78,9 +86,9 @@ func (p *planner) resolveCredential(ctx context.Context, account *Node, m Refere
 	return &Credential{Federation: f, Workload: workload}
 }
 
-// changeCredentials plans to change the federated credentials of an account.
+// changeCredentials returns the steps that add and remove the federated credentials of the account n.
 func (p *planner) changeCredentials(ctx context.Context, n *Node) []*Step {
-	if n.Want.Credentials == nil {
+	if n.Declared.Credentials == nil {
 		return nil
 	}
 	now, want := map[string]*Credential{}, map[string]bool{}
@@ -88,7 +96,7 @@ func (p *planner) changeCredentials(ctx context.Context, n *Node) []*Step {
 		now[c.textIn(n)] = c
 	}
 	var steps []*Step
-	for _, m := range n.Want.Credentials {
+	for _, m := range n.Declared.Credentials {
 		c := p.resolveCredential(ctx, n, m)
 		if c == nil {
 			continue
@@ -114,7 +122,8 @@ func (p *planner) changeCredentials(ctx context.Context, n *Node) []*Step {
 	return steps
 }
 
-// signsInCaller reports whether the account that runs the command may use a federation.
+// signsInCaller reports whether the caller is a service account that can sign in through the given
+// workload identity federation.
 func (p *planner) signsInCaller(ctx context.Context, federation *Node) bool {
 	if p.Caller.Type != iam.ServiceAccount {
 		return false

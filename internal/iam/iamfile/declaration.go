@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Position is a line of a file.
+// A Position identifies a line in a file.
 type Position struct {
 	File string
 	Line int
@@ -15,7 +15,7 @@ func (p Position) String() string { return fmt.Sprintf("%s:%d", p.File, p.Line) 
 
 func (p Position) compare(q Position) int { return cmp.Or(cmp.Compare(p.File, q.File), p.Line-q.Line) }
 
-// Error is something in a file that is wrong.
+// An Error is a mistake in a file.
 type Error struct {
 	Position
 	Text string
@@ -23,45 +23,60 @@ type Error struct {
 
 func (m Error) Error() string { return m.Position.String() + ": " + m.Text }
 
-// Declaration is what a file says about one thing.
+// A Declaration is the entry of a file that describes one resource, user or role.
 type Declaration struct {
 	Kind *Kind
 	Position
-	Path   []string // names of its parents from the organization on, then its own; just its own below another declaration
-	Fields Fields   // those that the file has
-	Below  map[*Kind][]*Declaration
 
-	// Members of a group; nil = the file does not list them.
+	// Path ends with the declared name. For an entry at the top of a file, it begins with the names of
+	// the ancestors, starting at the organization. A nested entry has only its own name.
+	Path []string
+
+	// Fields holds only the fields that the file sets.
+	Fields Fields
+
+	// Children holds the nested declarations. A kind is missing if the file has no section for it.
+	Children map[*Kind][]*Declaration
+
+	// Members lists the members of a group. It is nil if the file does not manage them.
 	Members []Reference
 
-	// Credentials of a service account, "FEDERATION SUBJECT"; nil = the file does not list them.
+	// Credentials lists the federated credentials of a service account, each as "FEDERATION SUBJECT".
+	// It is nil if the file does not manage them.
 	Credentials []Reference
 
-	// GroupMapping of a federation; nil = the file does not list it.
-	GroupMapping    []MappingItem
-	MappingDisabled *bool // nil = the file does not say
+	// GroupMapping is the group mapping of a federation. It is nil if the file does not manage it.
+	GroupMapping []MappingItem
+
+	// MappingDisabled says whether the group mapping is disabled. It is nil if the file does not say.
+	MappingDisabled *bool
 
 	Bindings []Binding
 
-	// Other access bindings of these roles are revoked, or those of all roles.
-	Authoritative    []Reference
+	// Authoritative lists the roles for which Bindings is complete. Other access bindings of these
+	// roles are revoked.
+	Authoritative []Reference
+
+	// AllAuthoritative makes every role authoritative.
 	AllAuthoritative bool
 }
 
-// Name returns the name of what is declared.
+// Name returns the declared name, without the names of its ancestors.
 func (d *Declaration) Name() string { return d.Path[len(d.Path)-1] }
 
-// Fields are fields by name. See Field for their types.
+// Fields maps the names of fields to their values. Field lists the possible types.
 type Fields map[string]any
 
-// Reference is a name and where it is.
+// A Reference is a name in a file, with the position at which it appears.
 type Reference struct {
 	Text string
 	Position
 }
 
-// Binding grants a role, written as its ID or as the name of a custom role.
+// A Binding is an access binding as a file declares it.
 type Binding struct {
-	Role    Reference
-	Subject Reference // TYPE:NAME
+	// Role is the ID of a predefined role or the name of a custom role.
+	Role Reference
+	// Subject has the form TYPE:NAME.
+	Subject Reference
 }

@@ -1,3 +1,4 @@
-// Package iamfile compares YAML files that declare the data of the IAM with the data itself,
-// and plans the changes that make them equal. It also writes such files. See DESIGN.md.
+// Package iamfile manages the IAM declaratively. It compares YAML files with the data on a server,
+// and plans the changes that make the server match the files. It also exports the server's data as
+// such a file. See DESIGN.md.
 package iamfile

@@ -15,11 +15,12 @@ import (
 
 const header = `# Written by "pemba iam export". "pemba iam apply" reads it.` + "\n"
 
-// Export writes a file that declares organizations with everything in them: those with these names,
-// or all that the caller may view. left describes what a file cannot declare.
-func Export(ctx context.Context, server Server, c *catalogue.Catalogue, names []string) (file []byte, left []string, err error) {
-	w := &writer{tree: newTree(server), catalogue: c}
-	found := w.below(ctx, w.root, Organization)
+// Export returns a file that declares the named organizations and everything in them. Without
+// names, it exports all organizations that the caller may view. skipped describes the data that a
+// file cannot express, one sentence for each item.
+func Export(ctx context.Context, server Server, c *catalogue.Catalogue, names []string) (file []byte, skipped []string, err error) {
+	w := &exporter{tree: newTree(server), catalogue: c}
+	found := w.children(ctx, w.root, Organization)
 	for _, name := range names {
 		if w.find(ctx, w.root, Organization, name) == nil && w.err == nil {
 			return nil, nil, fmt.Errorf("there is no organization %q that you may view", name)
@@ -39,36 +40,40 @@ func Export(ctx context.Context, server Server, c *catalogue.Catalogue, names []
 	out := bytes.NewBufferString(header)
 	e := yaml.NewEncoder(out)
 	e.SetIndent(2)
-	if err := e.Encode(mapping(Organization.Section, top)); err != nil {
+	document := mapping()
+	add(document, Organization.Section, top)
+	if err := e.Encode(document); err != nil {
 		return nil, nil, err
 	}
-	return out.Bytes(), w.left, e.Close()
+	return out.Bytes(), w.skipped, e.Close()
 }
 
-type writer struct {
+// An exporter converts the server's data to YAML nodes.
+type exporter struct {
 	*tree
 	catalogue *catalogue.Catalogue
-	left      []string
+	skipped   []string
 }
 
-func (w *writer) skip(format string, args ...any) {
-	w.left = append(w.left, fmt.Sprintf(format, args...))
+func (w *exporter) skip(format string, args ...any) {
+	w.skipped = append(w.skipped, fmt.Sprintf(format, args...))
 }
 
-// load reads everything below a node, so that all subjects have names.
-func (w *writer) load(ctx context.Context, n *Node) {
+// load reads everything below n, so that the names of all subjects are known before any is written.
+func (w *exporter) load(ctx context.Context, n *Node) {
 	if len(n.Kind.Fields) > 0 {
 		w.complete(ctx, n)
 	}
-	for _, k := range n.Kind.Below {
-		for _, c := range w.below(ctx, n, k) {
+	for _, k := range n.Kind.Children {
+		for _, c := range w.children(ctx, n, k) {
 			w.load(ctx, c)
 		}
 	}
 }
 
-// section writes the nodes of a kind by name, nil = there are none.
-func (w *writer) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.Node {
+// section returns the YAML section that declares the nodes, sorted by name. It returns nil if the
+// section would be empty.
+func (w *exporter) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.Node {
 	if k.IsList {
 		var names []string
 		for _, n := range sorted(nodes) {
@@ -83,16 +88,17 @@ func (w *writer) section(ctx context.Context, k *Kind, nodes []*Node) *yaml.Node
 		} else if n.Deleting {
 			w.skip("%s: it will be deleted", n)
 		} else {
-			out.Content = append(out.Content, scalar(n.Name), w.node(ctx, n))
+			out.Content = append(out.Content, scalar(n.Name), w.declaration(ctx, n))
 		}
 	}
 	return orNil(out)
 }
 
-func (w *writer) node(ctx context.Context, n *Node) *yaml.Node {
+// declaration returns the YAML mapping that declares n and everything below it.
+func (w *exporter) declaration(ctx context.Context, n *Node) *yaml.Node {
 	out := mapping()
 	for _, f := range n.Kind.Fields {
-		add(out, f.Name, fieldNode(n.Now[f.Name]))
+		add(out, f.Name, fieldNode(n.Current[f.Name]))
 	}
 	if n.Kind == Account {
 		var texts []string
@@ -107,7 +113,7 @@ func (w *writer) node(ctx context.Context, n *Node) *yaml.Node {
 	if n.Kind == Group {
 		var names []string
 		for _, who := range w.unmappedMembers(ctx, n) {
-			if w.isKnown(who) {
+			if w.canName(who) {
 				names = append(names, who.textIn(n))
 			} else {
 				w.skip("the member %s:%s of %s", who.Type, who.Raw, n)
@@ -115,22 +121,23 @@ func (w *writer) node(ctx context.Context, n *Node) *yaml.Node {
 		}
 		add(out, "members", list(slices.Sorted(slices.Values(names))))
 	}
-	if n.Kind.Binds {
-		granted := w.granted(ctx, n)
+	if n.Kind.HasBindings {
+		granted := w.bindingsSection(ctx, n)
 		add(out, "bindings", granted)
 		if n.Kind == Cloud && granted != nil {
-			// Otherwise the account that creates it from the file would stay an owner, too.
+			// Without this, the account that creates the cloud from the file would remain an owner too.
 			add(out, "authoritative_roles", list([]string{iam.CloudOwner}))
 		}
 	}
-	for _, k := range n.Kind.Below {
-		add(out, k.Section, w.section(ctx, k, w.below(ctx, n, k)))
+	for _, k := range n.Kind.Children {
+		add(out, k.Section, w.section(ctx, k, w.children(ctx, n, k)))
 	}
 	return out
 }
 
-// isKnown reports whether a file can name a subject.
-func (w *writer) isKnown(who Subject) bool {
+// canName reports whether a file can refer to the subject. It cannot if the caller may not see the
+// subject, or if the subject is being deleted.
+func (w *exporter) canName(who Subject) bool {
 	for n := who.Node; n != nil; n = n.Parent {
 		if n.Deleting {
 			return false
@@ -139,11 +146,13 @@ func (w *writer) isKnown(who Subject) bool {
 	return who.Node != nil || who.Raw == iam.AllUsers || who.Raw == iam.AllAuthenticatedUsers
 }
 
-func (w *writer) granted(ctx context.Context, n *Node) *yaml.Node {
+// bindingsSection returns the access bindings of n as a mapping from roles to subjects, or nil if
+// there are none.
+func (w *exporter) bindingsSection(ctx context.Context, n *Node) *yaml.Node {
 	byRole := map[string][]string{}
 	for _, g := range w.bindings(ctx, n) {
 		_, predefined := w.catalogue.Role(g.Role.String())
-		if !w.isKnown(g.Subject) || predefined == (g.Role.Node != nil) {
+		if !w.canName(g.Subject) || predefined == (g.Role.Node != nil) {
 			w.skip("the access binding %s on %s for %s", g.Role, n, g.Subject.textIn(n))
 			continue
 		}
@@ -162,14 +171,7 @@ func scalar(text string) *yaml.Node {
 	return n
 }
 
-// mapping returns a mapping, with one entry if there are arguments.
-func mapping(entry ...any) *yaml.Node {
-	n := &yaml.Node{Kind: yaml.MappingNode}
-	if len(entry) == 2 {
-		add(n, entry[0].(string), entry[1].(*yaml.Node))
-	}
-	return n
-}
+func mapping() *yaml.Node { return &yaml.Node{Kind: yaml.MappingNode} }
 
 // add adds an entry to a mapping, unless the value is nil.
 func add(to *yaml.Node, key string, value *yaml.Node) {
@@ -178,6 +180,7 @@ func add(to *yaml.Node, key string, value *yaml.Node) {
 	}
 }
 
+// orNil returns n, or nil if n has no content.
 func orNil(n *yaml.Node) *yaml.Node {
 	if len(n.Content) == 0 {
 		return nil
@@ -185,6 +188,7 @@ func orNil(n *yaml.Node) *yaml.Node {
 	return n
 }
 
+// list returns a YAML sequence of the texts, or nil if there are none.
 func list(texts []string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.SequenceNode}
 	for _, text := range texts {
@@ -193,7 +197,7 @@ func list(texts []string) *yaml.Node {
 	return orNil(n)
 }
 
-// fieldNode writes the value of a field, nil = it is empty.
+// fieldNode converts the value of a field to YAML. It returns nil if the value is empty or false.
 func fieldNode(v any) *yaml.Node {
 	switch v := v.(type) {
 	case string:

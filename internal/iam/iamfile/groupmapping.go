@@ -8,34 +8,42 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// MappingItem is what a file says about one item of a group mapping.
+// A MappingItem is one item of a group mapping as a file declares it.
 type MappingItem struct {
-	Group    Reference // its name
+	// Group is the name of a group of the organization.
+	Group Reference
+	// External is the name of a group of the identity provider.
 	External string
 }
 
-// GroupMapping is the mapping of a federation on the server.
+// A GroupMapping is the group mapping of a federation as it exists on the server. It makes users
+// members of the organization's groups according to their groups at the identity provider.
 type GroupMapping struct {
 	Disabled bool
 	Items    []MappedGroup
 }
 
-// MappedGroup maps a group of the identity provider to one of the organization.
+// A MappedGroup maps the identity provider's group External to a group of the organization.
 type MappedGroup struct {
 	Group    *Node
 	External string
 }
 
-// MappingChange changes the mapping of a federation.
+// A MappingChange is a planned change to the group mapping of a federation.
 type MappingChange struct {
-	Create, Enable, Disable bool // a new mapping is enabled unless Disable is set
-	Add, Remove             []MappedGroup
+	// Create is set if the federation has no mapping yet. A new mapping is enabled unless Disable is set.
+	Create bool
 
-	affected []MappedGroup // whose members may change
+	Enable, Disable bool
+	Add, Remove     []MappedGroup
+
+	// affected lists the items whose groups may gain or lose members through the change.
+	affected []MappedGroup
 }
 
 func (p *parser) groupMapping(n *yaml.Node) []MappingItem {
-	items := []MappingItem{} // not nil: an empty mapping is one, too
+	// The result is never nil, because an empty mapping differs from an absent one.
+	items := []MappingItem{}
 	p.keys(n, func(group, externals *yaml.Node) {
 		if externals.Tag == "!!null" {
 			p.errorAt(group.Line, "%s has no value; list groups of the identity provider, or write []", group.Value)
@@ -47,7 +55,8 @@ func (p *parser) groupMapping(n *yaml.Node) []MappingItem {
 	return items
 }
 
-// groupMapping returns the mapping of a federation with the nodes of its groups, nil = it has none.
+// groupMapping reads the group mapping of a federation and looks up the nodes of its groups. It
+// returns nil if the federation has no mapping.
 func (t *tree) groupMapping(ctx context.Context, federation *Node) *GroupMapping {
 	if federation.ID == "" || t.err != nil {
 		return nil
@@ -56,16 +65,17 @@ func (t *tree) groupMapping(ctx context.Context, federation *Node) *GroupMapping
 	if t.failed(federation, err) || m == nil {
 		return nil
 	}
-	t.below(ctx, federation.Parent, Group)
+	t.children(ctx, federation.Parent, Group)
 	for i, item := range m.Items {
 		m.Items[i].Group = t.byID[item.Group.ID]
 	}
-	// Groups are unknown if the caller may not list them, which ends the plan.
+	// A group is unknown if the caller may not list groups. The plan then fails for lack of permission.
 	m.Items = slices.DeleteFunc(m.Items, func(item MappedGroup) bool { return item.Group == nil })
 	return m
 }
 
-// unmappedMembers returns the members of a group that files manage.
+// unmappedMembers returns the members of a group that were not added by a group mapping. Files
+// manage only these members.
 func (t *tree) unmappedMembers(ctx context.Context, group *Node) []Subject {
 	all := t.members(ctx, group)
 	if !slices.ContainsFunc(all, func(s Subject) bool { return s.Type == subjectTypes[FederatedUser] }) {
@@ -82,9 +92,9 @@ func (t *tree) unmappedMembers(ctx context.Context, group *Node) []Subject {
 	})
 }
 
-// changeGroupMapping plans to change the mapping of a federation.
+// changeGroupMapping returns the step that changes the group mapping of the federation n, if any.
 func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
-	d := n.Want
+	d := n.Declared
 	if d.GroupMapping == nil && d.MappingDisabled == nil {
 		return nil
 	}
@@ -94,15 +104,20 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 		now = &GroupMapping{}
 	}
 	if d.MappingDisabled != nil && *d.MappingDisabled != now.Disabled {
-		c.Enable, c.Disable, c.affected = now.Disabled, !now.Disabled, now.Items
+		c.Enable = now.Disabled
+		c.Disable = !now.Disabled
+		c.affected = now.Items
 	}
 	var want []MappedGroup
 	for _, item := range d.GroupMapping {
-		who, ok := p.resolve(ctx, n, Reference{"group:" + item.Group.Text, item.Group.Position})
-		if m := (MappedGroup{who.Node, item.External}); ok {
-			if want = append(want, m); !slices.Contains(now.Items, m) {
-				c.Add = append(c.Add, m)
-			}
+		who, ok := p.resolveSubject(ctx, n, Reference{"group:" + item.Group.Text, item.Group.Position})
+		if !ok {
+			continue
+		}
+		m := MappedGroup{who.Node, item.External}
+		want = append(want, m)
+		if !slices.Contains(now.Items, m) {
+			c.Add = append(c.Add, m)
 		}
 	}
 	for _, m := range now.Items {
@@ -116,12 +131,14 @@ func (p *planner) changeGroupMapping(ctx context.Context, n *Node) []*Step {
 			c.Remove = append(c.Remove, m)
 		}
 	}
-	if c.affected = slices.Concat(c.affected, c.Add, c.Remove); len(c.affected) == 0 && !c.Enable && !c.Disable {
+	c.affected = slices.Concat(c.affected, c.Add, c.Remove)
+	if len(c.affected) == 0 && !c.Enable && !c.Disable {
 		return nil
 	}
 	return []*Step{{Action: MapGroups, Node: n, Mapping: c}}
 }
 
+// lines describes the change to the user, one line for each part.
 func (c *MappingChange) lines(federation *Node) []string {
 	var out []string
 	if c.Disable {
@@ -139,25 +156,26 @@ func (c *MappingChange) lines(federation *Node) []string {
 	return out
 }
 
-func (c *MappingChange) needs(federation *Node) []need {
+// requirements returns the permissions that the caller needs for the change.
+func (c *MappingChange) requirements(federation *Node) []requirement {
 	const permissions = "organization-manager.groupMappings."
-	var all []need
+	var all []requirement
 	if c.Create {
-		all = append(all, need{permissions + "create", federation})
+		all = append(all, requirement{permissions + "create", federation})
 	} else if c.Enable || c.Disable {
-		all = append(all, need{permissions + "update", federation})
+		all = append(all, requirement{permissions + "update", federation})
 	}
 	if len(c.Add)+len(c.Remove) > 0 {
-		all = append(all, need{permissions + "updateItems", federation})
+		all = append(all, requirement{permissions + "updateItems", federation})
 	}
 	for _, m := range c.affected {
-		all = append(all, need{"organization-manager.groups.updateMembers", m.Group})
+		all = append(all, requirement{"organization-manager.groups.updateMembers", m.Group})
 	}
 	return all
 }
 
-// addGroupMapping adds the mapping of a federation to its declaration.
-func (w *writer) addGroupMapping(ctx context.Context, to *yaml.Node, federation *Node) {
+// addGroupMapping adds the group mapping of a federation to the YAML mapping that declares it.
+func (w *exporter) addGroupMapping(ctx context.Context, to *yaml.Node, federation *Node) {
 	m := w.groupMapping(ctx, federation)
 	if m == nil {
 		return

@@ -6,45 +6,60 @@ import (
 	"strings"
 )
 
-// Node is one thing of the IAM: on the server, or only declared by a file.
+// A Node is a resource, user or role in the tree of the IAM. It exists on the server, is declared by
+// a file, or both.
 type Node struct {
-	Kind   *Kind // nil = the root, which contains the organizations
+	// Kind is nil for the root of the tree, whose children are the organizations.
+	Kind   *Kind
 	Name   string
 	Parent *Node
-	ID     string       // "" = it does not exist yet
-	Now    Fields       // its fields on the server; those that are not set may be missing
-	Want   *Declaration // nil = no file declares it
 
-	// Deleting says that its deletion is scheduled.
+	// ID is empty if the node does not exist on the server yet.
+	ID string
+
+	// Current holds the node's fields on the server. A field that is not set may be missing.
+	Current Fields
+
+	// Declared is the node's entry in a file, or nil if no file declares the node.
+	Declared *Declaration
+
+	// Deleting is set if the server has scheduled the node for deletion.
 	Deleting bool
 
-	below map[*Kind][]*Node          // read from the server, and those that are only declared
-	read  map[*Kind]bool             // whether the server's nodes are in below
-	names map[*Kind]map[string]*Node // the same by name
+	// children holds the nodes that were read from the server, and those that are only declared.
+	children map[*Kind][]*Node
+
+	// childByName indexes children by their normalized names.
+	childByName map[*Kind]map[string]*Node
+
+	// loaded records the kinds of children that have been read from the server.
+	loaded map[*Kind]bool
 }
 
-// add adds a node below n.
+// add makes c a child of n.
 func (n *Node) add(c *Node) {
-	if n.names == nil {
-		n.below, n.names = map[*Kind][]*Node{}, map[*Kind]map[string]*Node{}
+	if n.childByName == nil {
+		n.children = map[*Kind][]*Node{}
+		n.childByName = map[*Kind]map[string]*Node{}
 	}
-	if n.names[c.Kind] == nil {
-		n.names[c.Kind] = map[string]*Node{}
+	if n.childByName[c.Kind] == nil {
+		n.childByName[c.Kind] = map[string]*Node{}
 	}
 	c.Parent = n
-	n.below[c.Kind] = append(n.below[c.Kind], c)
-	n.names[c.Kind][n.comparable(c.Kind, c.Name)] = c
+	n.children[c.Kind] = append(n.children[c.Kind], c)
+	n.childByName[c.Kind][n.normalize(c.Kind, c.Name)] = c
 }
 
-// comparable returns the form of a name in n that is compared.
-func (n *Node) comparable(k *Kind, name string) string {
-	if k == FederatedUser && n.Is("ignore_case") {
+// normalize returns the form in which the name of a child of n is compared. A federation can be set
+// to ignore the case of its users' names.
+func (n *Node) normalize(k *Kind, name string) string {
+	if k == FederatedUser && n.Bool("ignore_case") {
 		return strings.ToLower(name)
 	}
 	return name
 }
 
-// Path returns the names of its parents and its own, separated by "/".
+// Path returns the names from the organization down to n, separated by slashes.
 func (n *Node) Path() string {
 	if n.Parent == nil || n.Parent.Kind == nil {
 		return n.Name
@@ -54,15 +69,15 @@ func (n *Node) Path() string {
 
 func (n *Node) String() string { return n.Kind.Noun + " " + n.Path() }
 
-// above returns the node or the nearest parent that is of a kind, nil = none.
-func (n *Node) above(k *Kind) *Node {
+// enclosing returns the nearest node of kind k among n and its ancestors, or nil if there is none.
+func (n *Node) enclosing(k *Kind) *Node {
 	for n != nil && n.Kind != k {
 		n = n.Parent
 	}
 	return n
 }
 
-// isIn reports whether n is top or below it.
+// isIn reports whether n is top or a descendant of top.
 func (n *Node) isIn(top *Node) bool {
 	for n != nil && n != top {
 		n = n.Parent
@@ -70,37 +85,44 @@ func (n *Node) isIn(top *Node) bool {
 	return n != nil
 }
 
-// Text returns the value that a text field will have: that of the file or, if it has none, the
-// present one.
+// Text returns the value that a string field will have once the plan is carried out. That is the
+// declared value or, if no file sets the field, the value on the server.
 func (n *Node) Text(field string) string { return value[string](n, field) }
 
-// Is is Text for a field that is true or false.
-func (n *Node) Is(field string) bool { return value[bool](n, field) }
+// Bool returns the value that a boolean field will have once the plan is carried out.
+func (n *Node) Bool(field string) bool { return value[bool](n, field) }
 
-// List is Text for a list.
+// List returns the value that a list field will have once the plan is carried out.
 func (n *Node) List(field string) []string { return value[[]string](n, field) }
 
-// Map is Text for labels and the like.
+// Map returns the declared value of a mapping field, such as labels. If no file sets the field, it
+// returns the value on the server.
 func (n *Node) Map(field string) map[string]string { return value[map[string]string](n, field) }
 
 func value[T any](n *Node, field string) T {
-	if n.Want != nil {
-		if v, ok := n.Want.Fields[field].(T); ok {
+	if n.Declared != nil {
+		if v, ok := n.Declared.Fields[field].(T); ok {
 			return v
 		}
 	}
-	v, _ := n.Now[field].(T)
+	v, _ := n.Current[field].(T)
 	return v
 }
 
-// Subject is a subject of access bindings or a member of a group.
+// A Subject is the holder of an access binding, or a member of a group.
 type Subject struct {
 	Type string
-	Node *Node  // the user, account or group; of type system: the organization or federation
-	Raw  string // ID, if Node is nil: a public group, or a subject that the caller does not see
+
+	// Node is the user, service account or group. For a system group, it is the organization or the
+	// federation whose users form the group.
+	Node *Node
+
+	// Raw is the subject's ID if Node is nil. That is the case for allUsers and allAuthenticatedUsers,
+	// and for subjects that have not been read or that the caller may not see.
+	Raw string
 }
 
-// ID returns the subject's ID, "" = it does not exist yet.
+// ID returns the subject's ID. It is empty if the subject does not exist on the server yet.
 func (s Subject) ID() string {
 	switch {
 	case s.Node == nil || s.Node.ID == "":
@@ -111,7 +133,7 @@ func (s Subject) ID() string {
 	return s.Node.ID
 }
 
-// key returns TYPE:ID, or TYPE:PATH if there is no ID yet.
+// key identifies the subject in maps. It is TYPE:ID, or TYPE:PATH if the subject has no ID yet.
 func (s Subject) key() string {
 	if id := s.ID(); id != "" {
 		return s.Type + ":" + id
@@ -123,7 +145,8 @@ const systemType = "system"
 
 var subjectTypes = map[*Kind]string{User: "userAccount", FederatedUser: "federatedUser", Account: "serviceAccount", Group: "group"}
 
-// textIn writes the subject as a file does in declarations below a node.
+// textIn formats the subject as it is written in the declaration of the node at. A service account
+// of another cloud is qualified by the name of that cloud.
 func (s Subject) textIn(at *Node) string {
 	n := s.Node
 	if n == nil {
@@ -135,19 +158,22 @@ func (s Subject) textIn(at *Node) string {
 		return "system:group:" + n.Kind.Noun + ":" + name + ":users"
 	case n.Kind == FederatedUser:
 		name = n.Parent.Name + "/" + name
-	case n.Kind == Account && n.above(Cloud) != at.above(Cloud):
-		name = n.above(Cloud).Name + "/" + name
+	case n.Kind == Account && n.enclosing(Cloud) != at.enclosing(Cloud):
+		name = n.enclosing(Cloud).Name + "/" + name
 	}
 	return s.Type + ":" + name
 }
 
-// GrantedRole is a predefined role or a custom one.
+// A GrantedRole is the role of an access binding. It is predefined or custom.
 type GrantedRole struct {
-	ID   string // of a predefined role, or one that the caller does not see
-	Node *Node  // the custom role
+	// ID identifies the role if Node is nil.
+	ID string
+
+	// Node is the custom role. It is nil if the role is predefined or the caller may not see it.
+	Node *Node
 }
 
-// RoleID returns the role's ID, "" = it does not exist yet.
+// RoleID returns the role's ID. It is empty if the role does not exist on the server yet.
 func (r GrantedRole) RoleID() string {
 	if r.Node != nil {
 		return r.Node.ID
@@ -162,7 +188,7 @@ func (r GrantedRole) String() string {
 	return r.ID
 }
 
-// Grant is an access binding.
+// A Grant is an access binding whose role and subject have been looked up in the tree.
 type Grant struct {
 	Role    GrantedRole
 	Subject Subject

@@ -17,29 +17,34 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam"
 )
 
-// maxFile bounds a file, in bytes.
-const maxFile = 16 << 20
+// maxFileBytes is the size of the largest file that Parse accepts.
+const maxFileBytes = 16 << 20
 
-// Parse reads a file and returns its declarations, or everything that is wrong with it.
+// Parse parses the content of a file, which may have several YAML documents. It returns the
+// declarations and all mistakes that it finds. name is used only in positions.
 func Parse(name string, data []byte) ([]*Declaration, []Error) {
 	p := parser{file: name}
-	if len(data) > maxFile {
-		p.errorAt(1, "the file has %d bytes, the limit is %d; divide it", len(data), maxFile)
+	if len(data) > maxFileBytes {
+		p.errorAt(1, "the file has %d bytes, the limit is %d; divide it", len(data), maxFileBytes)
 		return nil, p.errs
 	}
 	var all []*Declaration
-	for documents := yaml.NewDecoder(bytes.NewReader(data)); ; {
+	documents := yaml.NewDecoder(bytes.NewReader(data))
+	for {
 		var root yaml.Node
-		if err := documents.Decode(&root); errors.Is(err, io.EOF) {
+		err := documents.Decode(&root)
+		if errors.Is(err, io.EOF) {
 			return all, p.errs
-		} else if err != nil {
-			p.notYAML(err)
+		}
+		if err != nil {
+			p.syntaxError(err)
 			return nil, p.errs
 		}
 		all = append(all, p.document(root.Content[0])...)
 	}
 }
 
+// A parser converts YAML nodes to declarations. Its methods record mistakes in errs and continue.
 type parser struct {
 	file string
 	errs []Error
@@ -51,7 +56,8 @@ func (p *parser) errorAt(line int, format string, args ...any) {
 
 var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
 
-func (p *parser) notYAML(err error) {
+// syntaxError records an error of the YAML library at the line that its message names.
+func (p *parser) syntaxError(err error) {
 	text, line := err.Error(), 1
 	if m := yamlLine.FindStringSubmatch(text); m != nil {
 		text = text[len(m[0]):]
@@ -75,13 +81,14 @@ func (p *parser) document(n *yaml.Node) []*Declaration {
 	return all
 }
 
-// keys visits a mapping. It reports duplicate keys and what is no mapping.
+// keys calls visit for each entry of the mapping n. It records an error if n is not a mapping, and
+// for each duplicate key. A null value counts as an empty mapping.
 func (p *parser) keys(n *yaml.Node, visit func(key, value *yaml.Node)) {
 	if n.Tag == "!!null" {
 		return
 	}
 	if n.Kind != yaml.MappingNode {
-		p.errorAt(n.Line, "expected names or fields here, each followed by a colon%s", noAlias(n))
+		p.errorAt(n.Line, "expected names or fields here, each followed by a colon%s", aliasHint(n))
 		return
 	}
 	seen := map[string]int{}
@@ -96,26 +103,28 @@ func (p *parser) keys(n *yaml.Node, visit func(key, value *yaml.Node)) {
 	}
 }
 
-func noAlias(n *yaml.Node) string {
+// aliasHint returns a suffix for an error message if n is a YAML alias, and otherwise "".
+func aliasHint(n *yaml.Node) string {
 	if n.Kind == yaml.AliasNode {
 		return "; aliases are not supported"
 	}
 	return ""
 }
 
-// section reads declarations of one kind. Their names consist of this number of parts.
+// section parses the declarations of one kind. Each name must be a path with the given number of parts.
 func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
-	all := []*Declaration{} // not nil: an empty section is one, too
+	// The result is never nil, because an empty section differs from an absent one.
+	all := []*Declaration{}
 	if k.IsList {
 		for _, m := range p.list(n) {
-			if p.name(k, m.Text, m.Line) {
+			if p.checkName(k, m.Text, m.Line) {
 				all = append(all, &Declaration{Kind: k, Position: m.Position, Path: []string{m.Text}})
 			}
 		}
 		return all
 	}
 	p.keys(n, func(key, value *yaml.Node) {
-		d := &Declaration{Kind: k, Position: Position{p.file, key.Line}, Path: strings.Split(key.Value, "/"), Fields: Fields{}, Below: map[*Kind][]*Declaration{}}
+		d := &Declaration{Kind: k, Position: Position{p.file, key.Line}, Path: strings.Split(key.Value, "/"), Fields: Fields{}, Children: map[*Kind][]*Declaration{}}
 		if len(d.Path) != parts {
 			p.errorAt(key.Line, "%q: write the name of the %s here as %s", key.Value, k.Noun, []string{"NAME", "ORGANIZATION/NAME", "ORGANIZATION/CLOUD/NAME"}[parts-1])
 			return
@@ -125,21 +134,23 @@ func (p *parser) section(k *Kind, parts int, n *yaml.Node) []*Declaration {
 			if parts > 1 {
 				of = levels[i]
 			}
-			if !p.name(of, name, key.Line) {
+			if !p.checkName(of, name, key.Line) {
 				return
 			}
 		}
 		p.keys(value, func(key, value *yaml.Node) { p.field(d, key, value) })
-		p.about(d)
+		p.checkFields(d)
 		all = append(all, d)
 	})
 	return all
 }
 
-func (p *parser) name(k *Kind, name string, line int) bool {
+// checkName reports whether name is valid for the kind. If not, it records an error.
+func (p *parser) checkName(k *Kind, name string, line int) bool {
 	kind := cmp.Or(k.Resource, iam.RoleKind)
 	if k.IsList {
-		kind = "" // a login
+		// Users are named by logins, for which CheckName expects an empty kind.
+		kind = ""
 	}
 	err := iam.CheckName(kind, name)
 	if err != nil {
@@ -148,9 +159,10 @@ func (p *parser) name(k *Kind, name string, line int) bool {
 	return err == nil
 }
 
-// field reads one field of a declaration.
+// field parses one key of a declaration, which may be a field or a nested section.
 func (p *parser) field(d *Declaration, key, value *yaml.Node) {
-	if value.Tag == "!!null" && slices.Contains(d.Kind.fieldNames(), key.Value) { // often a variable of a template that was not set
+	// A missing value often comes from a template variable that was not set, so it must not mean "empty".
+	if value.Tag == "!!null" && slices.Contains(d.Kind.fieldNames(), key.Value) {
 		p.errorAt(key.Line, `%s has no value; give one, write "", [] or {} to empty it, or delete the line to leave it as it is`, key.Value)
 		return
 	}
@@ -158,9 +170,9 @@ func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 		p.value(d, f, value)
 		return
 	}
-	for _, below := range d.Kind.Below {
+	for _, below := range d.Kind.Children {
 		if below.Section == key.Value {
-			d.Below[below] = p.section(below, 1, value)
+			d.Children[below] = p.section(below, 1, value)
 			return
 		}
 	}
@@ -174,14 +186,15 @@ func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 		d.MappingDisabled = &disabled
 	case key.Value == "federated_credentials" && d.Kind == Account:
 		d.Credentials = p.list(value)
-	case key.Value == "bindings" && d.Kind.Binds:
+	case key.Value == "bindings" && d.Kind.HasBindings:
 		p.keys(value, func(role, subjects *yaml.Node) {
 			for _, m := range p.list(subjects) {
 				d.Bindings = append(d.Bindings, Binding{Reference{role.Value, Position{p.file, role.Line}}, m})
 			}
 		})
-	case key.Value == "authoritative_roles" && d.Kind.Binds:
-		if d.AllAuthoritative = value.Kind == yaml.ScalarNode && value.Value == "all"; !d.AllAuthoritative {
+	case key.Value == "authoritative_roles" && d.Kind.HasBindings:
+		d.AllAuthoritative = value.Kind == yaml.ScalarNode && value.Value == "all"
+		if !d.AllAuthoritative {
 			d.Authoritative = p.list(value)
 		}
 	default:
@@ -189,12 +202,13 @@ func (p *parser) field(d *Declaration, key, value *yaml.Node) {
 	}
 }
 
+// fieldNames returns all keys that a declaration of the kind may have.
 func (k *Kind) fieldNames() []string {
 	var names []string
 	for _, f := range k.Fields {
 		names = append(names, f.Name)
 	}
-	for _, below := range k.Below {
+	for _, below := range k.Children {
 		names = append(names, below.Section)
 	}
 	switch k {
@@ -205,13 +219,13 @@ func (k *Kind) fieldNames() []string {
 	case Account:
 		names = append(names, "federated_credentials")
 	}
-	if k.Binds {
+	if k.HasBindings {
 		names = append(names, "bindings", "authoritative_roles")
 	}
 	return names
 }
 
-// value reads the value of a field.
+// value parses n as the value of the field f, and stores it in d.
 func (p *parser) value(d *Declaration, f Field, n *yaml.Node) {
 	switch f.Empty.(type) {
 	case string:
@@ -243,7 +257,7 @@ func (p *parser) boolean(field string, n *yaml.Node) bool {
 
 func (p *parser) text(n *yaml.Node) (text string, ok bool) {
 	if n.Kind != yaml.ScalarNode {
-		p.errorAt(n.Line, "expected text here%s", noAlias(n))
+		p.errorAt(n.Line, "expected text here%s", aliasHint(n))
 		return "", false
 	}
 	if n.Tag == "!!null" {
@@ -252,14 +266,15 @@ func (p *parser) text(n *yaml.Node) (text string, ok bool) {
 	return n.Value, true
 }
 
-// list reads a list of texts. It reports duplicates.
+// list parses a list of strings. It records an error for each empty or duplicate item.
 func (p *parser) list(n *yaml.Node) []Reference {
-	out := []Reference{} // not nil: an empty list is one, too
+	// The result is never nil, because an empty list differs from an absent one.
+	out := []Reference{}
 	if n.Tag == "!!null" {
 		return out
 	}
 	if n.Kind != yaml.SequenceNode {
-		p.errorAt(n.Line, "expected a list here, for example [a, b]%s", noAlias(n))
+		p.errorAt(n.Line, "expected a list here, for example [a, b]%s", aliasHint(n))
 		return out
 	}
 	seen := map[string]bool{}
@@ -279,8 +294,9 @@ func (p *parser) list(n *yaml.Node) []Reference {
 	return out
 }
 
-// about checks the fields that the server would refuse later.
-func (p *parser) about(d *Declaration) {
+// checkFields records errors for values that the server would refuse. It also normalizes durations
+// and times, so that they can be compared with the server's values.
+func (p *parser) checkFields(d *Declaration) {
 	text, _ := d.Fields["description"].(string)
 	labels, _ := d.Fields["labels"].(map[string]string)
 	if err := iam.CheckAbout(text, labels); err != nil {

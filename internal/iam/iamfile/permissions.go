@@ -7,20 +7,21 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
-// need is a permission, or an owner's role, that a step takes.
-type need struct {
+// A requirement is a permission or an owner's role that the caller must have on a node.
+type requirement struct {
 	name string
 	on   *Node
 }
 
-// missing returns the permissions that the caller lacks for the steps of the plan. The server has
-// further rules for some changes, such as those of strict mode.
+// missing returns the permissions that the caller lacks for the steps of the plan. The server may
+// still refuse a step for other reasons, such as the rules of strict mode.
 func (p *planner) missing(ctx context.Context) (MissingPermissions, error) {
-	known, seen := map[need]bool{}, map[need]bool{}
+	known, seen := map[requirement]bool{}, map[requirement]bool{}
 	var missing MissingPermissions
 	for _, s := range p.Steps {
-		for _, n := range s.needs(p.Catalogue) {
-			if n.on = existing(n.on); n.on == nil || seen[n] {
+		for _, n := range s.requirements(p.Catalogue) {
+			n.on = nearestExisting(n.on)
+			if n.on == nil || seen[n] {
 				continue
 			}
 			seen[n] = true
@@ -36,7 +37,8 @@ func (p *planner) missing(ctx context.Context) (MissingPermissions, error) {
 	return missing, nil
 }
 
-// withoutCovered leaves out what a parent's permission would give.
+// withoutCovered leaves out each permission that is also missing on an ancestor, because granting it
+// there is enough.
 func (m MissingPermissions) withoutCovered() MissingPermissions {
 	return slices.DeleteFunc(slices.Clone(m), func(d *Denied) bool {
 		return slices.ContainsFunc(m, func(other *Denied) bool {
@@ -45,16 +47,16 @@ func (m MissingPermissions) withoutCovered() MissingPermissions {
 	})
 }
 
-// allows asks about the parents first: a caller who has a permission there needs one question
-// for everything below.
-func allows(ctx context.Context, server Server, known map[need]bool, n need) (bool, error) {
+// allows reports whether the caller meets a requirement, and caches the answers in known. It asks
+// about the ancestors first, so that one question can settle a permission for a whole subtree.
+func allows(ctx context.Context, server Server, known map[requirement]bool, n requirement) (bool, error) {
 	if n.on.Kind == nil {
 		return false, nil
 	}
 	if ok, asked := known[n]; asked {
 		return ok, nil
 	}
-	ok, err := allows(ctx, server, known, need{n.name, n.on.Parent})
+	ok, err := allows(ctx, server, known, requirement{n.name, n.on.Parent})
 	if err == nil && !ok && n.on.Kind.Resource != "" {
 		ok, err = server.Allows(ctx, n.name, n.on)
 	}
@@ -62,9 +64,9 @@ func allows(ctx context.Context, server Server, known map[need]bool, n need) (bo
 	return ok, err
 }
 
-// existing returns the node or its nearest parent that exists. It returns nil below a cloud that the
-// plan creates, because its creator owns it.
-func existing(n *Node) *Node {
+// nearestExisting returns n, or its nearest ancestor that exists on the server. It returns nil for a
+// cloud that the plan creates and for everything in it, because the caller will own that cloud.
+func nearestExisting(n *Node) *Node {
 	for n.ID == "" {
 		if n.Kind == Cloud {
 			return nil
@@ -74,7 +76,8 @@ func existing(n *Node) *Node {
 	return n
 }
 
-func (s *Step) needs(c *catalogue.Catalogue) []need {
+// requirements returns the permissions and roles that the caller needs for the step.
+func (s *Step) requirements(c *catalogue.Catalogue) []requirement {
 	n := s.Node
 	at := n
 	if n.Kind.OnParent {
@@ -82,54 +85,55 @@ func (s *Step) needs(c *catalogue.Catalogue) []need {
 	}
 	switch s.Action {
 	case Create:
-		all := []need{{n.Kind.Create, n.Parent}}
+		all := []requirement{{n.Kind.Create, n.Parent}}
 		if n.Kind == Federation && n.Text("issuer") != "" {
-			all = append(all, need{n.Kind.Update, n})
+			all = append(all, requirement{n.Kind.Update, n})
 		}
 		if len(n.Map("quotas")) > 0 {
-			all = append(all, need{Operator, n.Parent})
+			all = append(all, requirement{Operator, n.Parent})
 		}
-		return append(all, s.roleNeeds()...)
+		return append(all, s.roleRequirements()...)
 	case Update:
-		all := s.roleNeeds()
+		all := s.roleRequirements()
 		if slices.Contains(s.Fields, "quotas") {
-			all = append(all, need{Operator, n})
+			all = append(all, requirement{Operator, n})
 		}
 		if !slices.Equal(s.Fields, []string{"quotas"}) {
-			all = append(all, need{n.Kind.Update, at})
+			all = append(all, requirement{n.Kind.Update, at})
 		}
 		return all
 	case Delete:
-		return []need{{n.Kind.Delete, at}}
+		return []requirement{{n.Kind.Delete, at}}
 	case Link:
-		return []need{{"iam.federatedCredentials.create", n}, {"iam.workloadIdentityFederations.use", s.Credential.Federation}}
+		return []requirement{{"iam.federatedCredentials.create", n}, {"iam.workloadIdentityFederations.use", s.Credential.Federation}}
 	case Unlink:
-		return []need{{"iam.federatedCredentials.delete", n}}
+		return []requirement{{"iam.federatedCredentials.delete", n}}
 	case MapGroups:
-		return s.Mapping.needs(n)
+		return s.Mapping.requirements(n)
 	case Members:
-		return []need{{"organization-manager.groups.updateMembers", n}}
+		return []requirement{{"organization-manager.groups.updateMembers", n}}
 	}
 	kind, _ := c.Kind(n.Kind.Resource)
-	all := []need{{kind.Permissions + ".updateAccessBindings", n}}
+	all := []requirement{{kind.Permissions + ".updateAccessBindings", n}}
 	for _, g := range slices.Concat(s.Grant, s.Revoke) {
 		if r, ok := c.Role(g.Role.ID); ok && r.Owner {
-			all = append(all, need{r.ID, n})
+			all = append(all, requirement{r.ID, n})
 		}
 	}
 	return all
 }
 
-// roleNeeds are the permissions that a custom role gets: its author must have them.
-func (s *Step) roleNeeds() []need {
+// roleRequirements returns the permissions that the step adds to a custom role. The caller can put
+// only permissions into a role that they have themselves.
+func (s *Step) roleRequirements() []requirement {
 	if s.Node.Kind != Role {
 		return nil
 	}
-	var all []need
-	had, _ := s.Node.Now["permissions"].([]string)
+	var all []requirement
+	had, _ := s.Node.Current["permissions"].([]string)
 	for _, permission := range s.Node.List("permissions") {
 		if !slices.Contains(had, permission) {
-			all = append(all, need{permission, s.Node.Parent})
+			all = append(all, requirement{permission, s.Node.Parent})
 		}
 	}
 	return all

@@ -11,26 +11,33 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/catalogue"
 )
 
-// Options of a plan.
+// Options configure NewPlan.
 type Options struct {
 	Catalogue *catalogue.Catalogue
-	Caller    iam.Subject // who will make the changes
-	Prune     bool        // delete what the files do not list, in the sections that they have
-	DryRun    bool        // the caller may lack permissions for the changes
+
+	// Caller is the subject that will carry out the plan.
+	Caller iam.Subject
+
+	// Prune deletes entries that the files do not list. It applies only to the sections that they have.
+	Prune bool
+
+	// DryRun skips the check that the caller has the permissions for the changes.
+	DryRun bool
 }
 
-// Plan has the changes after which the server has what the files declare.
+// A Plan lists the changes that make the server match the files.
 type Plan struct {
 	Steps []*Step
 
-	// Kept says what is not removed, and why.
+	// Kept has a sentence for each removal that was left out for safety, with the reason.
 	Kept []string
 
-	// Unlisted is the number of things that Prune would delete.
+	// Unlisted counts the entries that are on the server but not in the files. It is set only without
+	// Options.Prune.
 	Unlisted int
 }
 
-// Errors are all mistakes in files.
+// Errors is a list of mistakes in files.
 type Errors []Error
 
 func (m Errors) Error() string {
@@ -41,21 +48,30 @@ func (m Errors) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// planner makes a plan.
+// A planner holds the state of NewPlan.
 type planner struct {
 	*tree
 	Options
 	Plan
-	errs       Errors
-	declared   []*Node            // parents before what they contain
-	referenced map[*Node]Position // by an access binding or as a member
-	owners     map[*Node]map[string]bool
-	granted    map[*Node]bool // custom roles, nil = not known yet
+	errs Errors
+
+	// declared lists the nodes that files declare, each before its children.
+	declared []*Node
+
+	// referenced holds the nodes that a binding, a member list, a mapping or a credential refers to,
+	// with the position of one such reference.
+	referenced map[*Node]Position
+
+	// owners caches the results of ownersOf. The planner updates it as it grants and revokes roles.
+	owners map[*Node]map[string]bool
+
+	// granted holds the custom roles that remain granted. It is nil until it is first needed.
+	granted map[*Node]bool
 }
 
-// NewPlan compares declarations with the data of a server. Its error is of type Mistakes if the
-// files are wrong, and of type MissingPermissions if the caller may not read what they declare
-// or make the changes.
+// NewPlan compares declarations with the data on a server, and returns the steps that remove the
+// differences. The error has the type Errors if the files are wrong. It has the type
+// MissingPermissions if the caller may not read the declared data or make the changes.
 func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options) (*Plan, error) {
 	p := &planner{tree: newTree(server), Options: o, referenced: map[*Node]Position{}, owners: map[*Node]map[string]bool{}}
 	slices.SortStableFunc(files, func(a, b *Declaration) int { return cmp.Compare(len(a.Path), len(b.Path)) })
@@ -64,7 +80,8 @@ func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options
 			p.declare(ctx, parent, d)
 		}
 	}
-	var last []*Step // members and access bindings, when everything exists
+	// These steps can refer to any node, so they come after all nodes have been created.
+	var last []*Step
 	for _, n := range p.declared {
 		p.change(ctx, n)
 		last = append(last, p.changeMembers(ctx, n)...)
@@ -79,8 +96,9 @@ func NewPlan(ctx context.Context, server Server, files []*Declaration, o Options
 	return &p.Plan, p.problem(ctx)
 }
 
-// problem returns why the plan cannot be carried out. If the caller cannot read something, mistakes
-// do not count: they may only follow from that.
+// problem returns the reason why the plan cannot be carried out, or nil. If the caller was not
+// allowed to read something, it ignores mistakes in the files, because a name may be unknown only
+// for that reason.
 func (p *planner) problem(ctx context.Context) error {
 	if p.err != nil {
 		return p.err
@@ -107,12 +125,13 @@ func (p *planner) errorAt(at Position, format string, args ...any) {
 	p.errs = append(p.errs, Error{at, fmt.Sprintf(format, args...)})
 }
 
-// parentOf finds the parent of something that a file declares by its path.
+// parentOf finds the parent of a declaration at the top of a file by following its path. If an
+// ancestor does not exist, it records an error and returns nil.
 func (p *planner) parentOf(ctx context.Context, d *Declaration) *Node {
 	n := p.root
 	for i, name := range d.Path[:len(d.Path)-1] {
-		in := n
-		if n = p.find(ctx, in, levels[i], name); n == nil {
+		n = p.find(ctx, n, levels[i], name)
+		if n == nil {
 			p.errorAt(d.Position, "there is no %s %s that you may view; correct the name or declare it", levels[i].Noun, strings.Join(d.Path[:i+1], "/"))
 			return nil
 		}
@@ -120,35 +139,37 @@ func (p *planner) parentOf(ctx context.Context, d *Declaration) *Node {
 	return n
 }
 
-// declare adds a declaration to the tree.
+// declare attaches d and its nested declarations to the matching nodes below in. It adds a node for
+// each declaration that has no match on the server.
 func (p *planner) declare(ctx context.Context, in *Node, d *Declaration) {
 	n := p.find(ctx, in, d.Kind, d.Name())
 	switch {
 	case n == nil && d.Kind == Organization:
 		if p.err == nil {
-			p.errorAt(d.Position, "there is no organization %s that you may view; an operator can create it: pemba iam organization create %s --key-file FILE", d.Name(), d.Name())
+			p.errorAt(d.Position, "there is no organization %s that you may view; "+
+				"an operator can create it: pemba iam organization create %s --key-file FILE", d.Name(), d.Name())
 		}
 		return
 	case n == nil:
 		n = &Node{Kind: d.Kind, Name: d.Name()}
 		in.add(n)
-	case n.Want != nil:
-		p.errorAt(d.Position, "duplicate %s; it is already declared in %s", n, n.Want.Position)
+	case n.Declared != nil:
+		p.errorAt(d.Position, "duplicate %s; it is already declared in %s", n, n.Declared.Position)
 		return
 	case n.Deleting:
 		p.errorAt(d.Position, "%s will be deleted; cancel that first (pemba iam operation list, pemba iam operation cancel)", n)
 		return
 	}
-	n.Want = d
+	n.Declared = d
 	p.declared = append(p.declared, n)
-	for _, k := range d.Kind.Below {
-		for _, below := range d.Below[k] {
+	for _, k := range d.Kind.Children {
+		for _, below := range d.Children[k] {
 			p.declare(ctx, n, below)
 		}
 	}
 }
 
-// change plans to create or update a node.
+// change adds the step that creates n or updates its fields, if one is needed.
 func (p *planner) change(ctx context.Context, n *Node) {
 	if len(n.Kind.Fields) > 0 {
 		p.complete(ctx, n)
@@ -157,8 +178,8 @@ func (p *planner) change(ctx context.Context, n *Node) {
 	p.checkAccount(ctx, n)
 	if n.ID == "" {
 		for _, f := range n.Kind.Fields {
-			if f.Needed && len(items(n.Want.Fields[f.Name])) == 0 {
-				p.errorAt(n.Want.Position, "%s needs the field %s", n, f.Name)
+			if f.Required && len(items(n.Declared.Fields[f.Name])) == 0 {
+				p.errorAt(n.Declared.Position, "%s needs the field %s", n, f.Name)
 			}
 		}
 		p.Steps = append(p.Steps, &Step{Action: Create, Node: n})
@@ -166,11 +187,11 @@ func (p *planner) change(ctx context.Context, n *Node) {
 	}
 	s := &Step{Action: Update, Node: n}
 	for _, f := range n.Kind.Fields {
-		next, set := n.Want.Fields[f.Name]
+		next, set := n.Declared.Fields[f.Name]
 		switch {
-		case !set || f.isSame(f.before(n, next), next):
-		case f.Fixed:
-			p.errorAt(n.Want.Position, "the %s of %s cannot change from %v to %v; declare it under another name", f.Name, n, n.Now[f.Name], next)
+		case !set || f.isSame(f.currentValue(n, next), next):
+		case f.Immutable:
+			p.errorAt(n.Declared.Position, "the %s of %s cannot change from %v to %v; declare it under another name", f.Name, n, n.Current[f.Name], next)
 		default:
 			s.Fields = append(s.Fields, f.Name)
 		}
@@ -180,63 +201,66 @@ func (p *planner) change(ctx context.Context, n *Node) {
 	}
 }
 
-// checkAccount refuses a new service account whose name another folder of the cloud has.
+// checkAccount records an error if n is a new service account whose name is taken in another folder
+// of the same cloud.
 func (p *planner) checkAccount(ctx context.Context, n *Node) {
 	if n.Kind != Account || n.ID != "" {
 		return
 	}
-	denied := p.denied // the server knows the other folders in any case
-	for _, f := range p.below(ctx, n.above(Cloud), Folder) {
+	// It is no error if the caller cannot read the other folders. The server checks the name anyway.
+	denied := p.denied
+	for _, f := range p.children(ctx, n.enclosing(Cloud), Folder) {
 		if other := p.find(ctx, f, Account, n.Name); f != n.Parent && other != nil {
-			p.errorAt(n.Want.Position, "there is already a %s; the names of service accounts are unique in a cloud", other)
+			p.errorAt(n.Declared.Position, "there is already a %s; the names of service accounts are unique in a cloud", other)
 			break
 		}
 	}
 	p.denied = denied
 }
 
-// checkRole checks a custom role against the catalogue.
+// checkRole records an error if n is a custom role that has an unknown permission, or the name of a
+// predefined role.
 func (p *planner) checkRole(n *Node) {
 	if n.Kind != Role {
 		return
 	}
 	if _, ok := p.Catalogue.Role(n.Name); ok {
-		p.errorAt(n.Want.Position, "there is a predefined role %s; use another name", n.Name)
+		p.errorAt(n.Declared.Position, "there is a predefined role %s; use another name", n.Name)
 	}
 	for _, permission := range n.List("permissions") {
 		if !p.Catalogue.HasPermission(permission) {
-			p.errorAt(n.Want.Position, "role %s: unknown permission %q; \"pemba iam role get\" shows the permissions of a role", n.Name, permission)
+			p.errorAt(n.Declared.Position, "role %s: unknown permission %q; \"pemba iam role get\" shows the permissions of a role", n.Name, permission)
 		}
 	}
 }
 
-// changeMembers plans to change the members of a group.
+// changeMembers returns the steps that add and remove members of the group n.
 func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
-	if n.Want.Members == nil {
+	if n.Declared.Members == nil {
 		return nil
 	}
-	is, want := map[string]bool{}, map[string]bool{}
+	isMember, want := map[string]bool{}, map[string]bool{}
 	now := p.unmappedMembers(ctx, n)
 	for _, who := range now {
-		is[who.key()] = true
+		isMember[who.key()] = true
 	}
 	var add, remove []Subject
-	for _, m := range n.Want.Members {
-		who, ok := p.resolve(ctx, n, m)
+	for _, m := range n.Declared.Members {
+		who, ok := p.resolveSubject(ctx, n, m)
 		if !ok {
 			continue
 		}
 		switch {
 		case who.Type == "group" || who.Type == systemType:
 			p.errorAt(m.Position, "%s: only users and service accounts can be members of a group", m.Text)
-		case !is[who.key()] && !want[who.key()]:
+		case !isMember[who.key()] && !want[who.key()]:
 			add = append(add, who)
 		}
 		want[who.key()] = true
 	}
 	for _, who := range now {
 		if !want[who.key()] {
-			who = p.named(ctx, n, who)
+			who = p.loadSubject(ctx, n, who)
 		}
 		switch {
 		case want[who.key()]:
@@ -248,15 +272,17 @@ func (p *planner) changeMembers(ctx context.Context, n *Node) []*Step {
 			remove = append(remove, who)
 		}
 	}
-	return chunks(n, Members, add, remove, func(s *Step) (*[]Subject, *[]Subject) { return &s.AddMembers, &s.RemoveMembers })
+	return splitIntoSteps(n, Members, add, remove, func(s *Step) (*[]Subject, *[]Subject) { return &s.AddMembers, &s.RemoveMembers })
 }
 
+// keep records why something is not removed.
 func (p *planner) keep(format string, args ...any) {
 	p.Kept = append(p.Kept, "keep "+fmt.Sprintf(format, args...))
 }
 
-// chunks divides changes into steps of at most maxDeltas.
-func chunks[T any](n *Node, action Action, add, remove []T, fields func(*Step) (*[]T, *[]T)) []*Step {
+// splitIntoSteps divides additions and removals into steps of at most maxDeltas changes, with the
+// additions first. fields returns the two fields of a step that receive them.
+func splitIntoSteps[T any](n *Node, action Action, add, remove []T, fields func(*Step) (*[]T, *[]T)) []*Step {
 	var steps []*Step
 	for len(add)+len(remove) > 0 {
 		s := &Step{Action: action, Node: n}

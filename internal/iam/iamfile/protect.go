@@ -7,8 +7,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam"
 )
 
-// ownersOf returns the keys of the users and accounts that are owners of an organization or a
-// cloud according to the plan so far. Groups do not count, as on the server.
+// ownersOf returns the keys of the users and service accounts that own an organization or a cloud
+// after the steps planned so far. Like the server, it does not count groups. Callers update the
+// returned map.
 func (p *planner) ownersOf(ctx context.Context, n *Node) map[string]bool {
 	if known, ok := p.owners[n]; ok {
 		return known
@@ -16,24 +17,24 @@ func (p *planner) ownersOf(ctx context.Context, n *Node) map[string]bool {
 	owners := map[string]bool{}
 	p.owners[n] = owners
 	for _, g := range p.bindingsOn(ctx, n) {
-		if p.isOwner(g.Role) && g.Subject.Type != "group" {
+		if p.isOwnerRole(g.Role) && g.Subject.Type != "group" {
 			owners[g.Subject.key()] = true
 		}
 	}
 	return owners
 }
 
-// grantOwners notes the owners that the plan adds.
-func (p *planner) grantOwners(ctx context.Context, n *Node, grant []Grant) {
+// recordOwners adds the owners that the given grants create to the owners of n.
+func (p *planner) recordOwners(ctx context.Context, n *Node, grant []Grant) {
 	for _, g := range grant {
-		if p.isOwner(g.Role) && g.Subject.Type != "group" {
+		if p.isOwnerRole(g.Role) && g.Subject.Type != "group" {
 			p.ownersOf(ctx, n)[g.Subject.key()] = true
 		}
 	}
 }
 
-// bindingsOn returns the access bindings of a node. The server will make the caller an owner of a cloud
-// that the plan creates.
+// bindingsOn returns the access bindings of n. For a cloud that the plan creates, it returns the
+// binding that the server will add to make the caller the owner.
 func (p *planner) bindingsOn(ctx context.Context, n *Node) []Grant {
 	if n.Kind == Cloud && n.ID == "" {
 		return []Grant{{GrantedRole{ID: iam.CloudOwner}, p.subject(p.Caller)}}
@@ -41,15 +42,16 @@ func (p *planner) bindingsOn(ctx context.Context, n *Node) []Grant {
 	return p.bindings(ctx, n)
 }
 
-// mayRevoke reports whether an access binding may go. It keeps those of the caller and of the last
-// owner. Owners of the organization can do without owning its clouds.
-func (p *planner) mayRevoke(ctx context.Context, n *Node, g Grant) bool {
-	hasOtherOwner := n.Kind == Cloud && g.Role.ID == iam.CloudOwner && p.ownersOf(ctx, n.Parent)[p.Caller.String()]
-	if p.isCaller(g.Subject) && !hasOtherOwner {
+// allowRevocation reports whether the plan can revoke an access binding, and updates the owners of n
+// if so. It refuses to revoke the bindings of the caller and of the last owner. As an exception, a
+// caller who owns the organization can give up the ownership of a cloud.
+func (p *planner) allowRevocation(ctx context.Context, n *Node, g Grant) bool {
+	ownsThroughOrganization := n.Kind == Cloud && g.Role.ID == iam.CloudOwner && p.ownersOf(ctx, n.Parent)[p.Caller.String()]
+	if p.isCaller(g.Subject) && !ownsThroughOrganization {
 		p.keep("%s on %s for %s: it runs this command", g.Role, n, g.Subject.textIn(n))
 		return false
 	}
-	if !p.isOwner(g.Role) || g.Subject.Type == "group" {
+	if !p.isOwnerRole(g.Role) || g.Subject.Type == "group" {
 		return true
 	}
 	owners := p.ownersOf(ctx, n)
@@ -61,14 +63,14 @@ func (p *planner) mayRevoke(ctx context.Context, n *Node, g Grant) bool {
 	return true
 }
 
-// subjectsIn returns the keys of the users, accounts and groups that go with a node.
+// subjectsIn returns the keys of the users, service accounts and groups that deleting n would delete.
 func (p *planner) subjectsIn(ctx context.Context, n *Node) map[string]bool {
 	all := map[string]bool{}
 	if typ, ok := subjectTypes[n.Kind]; ok {
 		all[Subject{Type: typ, Node: n}.key()] = true
 	}
-	for _, k := range n.Kind.Below {
-		for _, c := range p.below(ctx, n, k) {
+	for _, k := range n.Kind.Children {
+		for _, c := range p.children(ctx, n, k) {
 			for key := range p.subjectsIn(ctx, c) {
 				all[key] = true
 			}
@@ -77,9 +79,14 @@ func (p *planner) subjectsIn(ctx context.Context, n *Node) map[string]bool {
 	return all
 }
 
-// mayDelete reports whether a node may go. It keeps roles that are granted, what contains the caller,
-// the caller's groups, and the last owner of an organization or a cloud.
-func (p *planner) mayDelete(ctx context.Context, n *Node) bool {
+// allowDeletion reports whether the plan can delete n. If not, it records the reason. It refuses to
+// delete:
+//   - a node that a file refers to
+//   - the caller, a node that contains the caller, and the caller's groups
+//   - a workload identity federation through which the caller can sign in
+//   - a role that is still granted
+//   - the last owner of an organization or a cloud
+func (p *planner) allowDeletion(ctx context.Context, n *Node) bool {
 	var needed []Position
 	for who, at := range p.referenced {
 		if who.isIn(n) {
@@ -108,21 +115,21 @@ func (p *planner) mayDelete(ctx context.Context, n *Node) bool {
 		}
 		return !p.granted[n]
 	}
-	return p.mayLose(ctx, n, gone)
+	return p.allowOwnerLoss(ctx, n, gone)
 }
 
 func (p *planner) isCaller(who Subject) bool { return who.key() == p.Caller.String() }
 
-// mayLose reports whether all organizations and clouds keep an owner when these subjects go with a
-// node.
-func (p *planner) mayLose(ctx context.Context, n *Node, gone map[string]bool) bool {
+// allowOwnerLoss reports whether the organization and its clouds each keep an owner if n is deleted
+// together with the subjects in gone. If so, it removes these subjects from the recorded owners.
+func (p *planner) allowOwnerLoss(ctx context.Context, n *Node, gone map[string]bool) bool {
 	if len(gone) == 0 || n.Kind == Group {
 		return true
 	}
-	organization := n.above(Organization)
-	owned := append([]*Node{organization}, p.below(ctx, organization, Cloud)...)
+	organization := n.enclosing(Organization)
+	owned := append([]*Node{organization}, p.children(ctx, organization, Cloud)...)
 	for _, r := range owned {
-		if !r.isIn(n) && !r.Deleting && !p.hasOwnerOutside(ctx, r, gone) {
+		if !r.isIn(n) && !r.Deleting && !p.keepsAnOwner(ctx, r, gone) {
 			p.keep("%s: it is or contains the last owner of %s", n, r)
 			return false
 		}
@@ -135,9 +142,9 @@ func (p *planner) mayLose(ctx context.Context, n *Node, gone map[string]bool) bo
 	return true
 }
 
-// hasOwnerOutside reports whether an organization or a cloud has an owner who is not gone, or had none
-// among these.
-func (p *planner) hasOwnerOutside(ctx context.Context, r *Node, gone map[string]bool) bool {
+// keepsAnOwner reports whether the organization or cloud r has an owner who is not in gone. It also
+// returns true if r has no owners to lose.
+func (p *planner) keepsAnOwner(ctx context.Context, r *Node, gone map[string]bool) bool {
 	lost := false
 	for key := range p.ownersOf(ctx, r) {
 		if !gone[key] {

@@ -5,23 +5,23 @@ import (
 	"slices"
 )
 
-// prune plans to delete what the sections of the files do not list. What contains something that a
-// file declares by its path stays.
+// prune adds the steps that delete the nodes that are missing from a section of a file. It keeps a
+// node if another declaration lies within it. Without Options.Prune, it only counts these nodes.
 func (p *planner) prune(ctx context.Context) {
-	holds := map[*Node]bool{}
+	hasDeclaredDescendant := map[*Node]bool{}
 	for _, n := range p.declared {
 		for above := n.Parent; above != nil; above = above.Parent {
-			holds[above] = true
+			hasDeclaredDescendant[above] = true
 		}
 	}
 	var unlisted []*Node
 	for _, n := range p.declared {
-		for _, k := range n.Kind.Below {
-			if n.Want.Below[k] == nil {
+		for _, k := range n.Kind.Children {
+			if n.Declared.Children[k] == nil {
 				continue
 			}
-			for _, c := range sorted(p.below(ctx, n, k)) {
-				if c.Want == nil && !c.Deleting && !holds[c] {
+			for _, c := range sorted(p.children(ctx, n, k)) {
+				if c.Declared == nil && !c.Deleting && !hasDeclaredDescendant[c] {
 					unlisted = append(unlisted, c)
 				}
 			}
@@ -31,10 +31,11 @@ func (p *planner) prune(ctx context.Context) {
 		p.Unlisted += len(unlisted)
 		return
 	}
-	// Parents after what they contain, and roles last: they cannot go while they are granted.
+	// Delete children before their parents. Delete roles last, because a role cannot be deleted while
+	// it is granted.
 	slices.SortStableFunc(unlisted, func(a, b *Node) int { return deletionRank(a) - deletionRank(b) })
 	for _, n := range unlisted {
-		if p.mayDelete(ctx, n) {
+		if p.allowDeletion(ctx, n) {
 			p.Steps = append(p.Steps, &Step{Action: Delete, Node: n})
 		}
 	}
@@ -44,17 +45,18 @@ func deletionRank(n *Node) int {
 	return slices.Index([]*Kind{Group, Account, WorkloadFederation, Folder, Cloud, FederatedUser, Federation, User, Role}, n.Kind)
 }
 
-// isDeleted reports whether the plan so far deletes a node or a parent of it.
+// isDeleted reports whether a step planned so far deletes n or one of its ancestors.
 func (p *planner) isDeleted(n *Node) bool {
 	return slices.ContainsFunc(p.Steps, func(s *Step) bool { return s.Action == Delete && n.isIn(s.Node) })
 }
 
-// grantedRoles returns the custom roles that are granted below a node after the plan so far.
+// grantedRoles adds to found the custom roles that are still granted on n or its descendants after
+// the steps planned so far. It returns found.
 func (p *planner) grantedRoles(ctx context.Context, n *Node, found map[*Node]bool) map[*Node]bool {
 	if p.isDeleted(n) {
 		return found
 	}
-	if n.Kind.Binds {
+	if n.Kind.HasBindings {
 		revoked := map[string]bool{}
 		for _, s := range p.Steps {
 			for _, g := range s.Revoke {
@@ -67,8 +69,8 @@ func (p *planner) grantedRoles(ctx context.Context, n *Node, found map[*Node]boo
 			}
 		}
 	}
-	for _, k := range n.Kind.Below {
-		for _, c := range p.below(ctx, n, k) {
+	for _, k := range n.Kind.Children {
+		for _, c := range p.children(ctx, n, k) {
 			p.grantedRoles(ctx, c, found)
 		}
 	}

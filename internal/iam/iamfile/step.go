@@ -9,38 +9,52 @@ import (
 	"strings"
 )
 
-// Action is what a step does.
+// An Action is the kind of change that a Step makes.
 type Action string
 
-// The actions, in the order in which a plan has them.
+// These are the actions. A plan first creates and updates nodes, then changes members, credentials
+// and mappings, then changes access bindings, and finally deletes nodes.
 const (
-	Create    Action = "create"
-	Update    Action = "update"
-	Members   Action = "members" // of a group
-	Link      Action = "link"    // a workload to a service account
-	Unlink    Action = "unlink"
-	MapGroups Action = "group_mapping" // of a federation
-	Bind      Action = "bindings"
-	Delete    Action = "delete"
+	Create Action = "create"
+	Update Action = "update"
+	// Members adds and removes members of a group.
+	Members Action = "members"
+	// Link creates a federated credential, which links a workload to a service account.
+	Link Action = "link"
+	// Unlink deletes a federated credential.
+	Unlink Action = "unlink"
+	// MapGroups changes the group mapping of a federation.
+	MapGroups Action = "group_mapping"
+	// Bind grants and revokes roles.
+	Bind   Action = "bindings"
+	Delete Action = "delete"
 )
 
-// Step is one request that changes a node.
+// A Step is one change to a node. Action determines which of the other fields are set.
 type Step struct {
 	Action Action
 	Node   *Node
-	Fields []string // to update
 
+	// Fields names the fields that Update changes.
+	Fields []string
+
+	// AddMembers and RemoveMembers are set for the action Members.
 	AddMembers, RemoveMembers []Subject
-	Grant, Revoke             []Grant
 
-	Credential *Credential // to link or unlink
-	Mapping    *MappingChange
+	// Grant and Revoke are set for the action Bind.
+	Grant, Revoke []Grant
+
+	// Credential is set for the actions Link and Unlink.
+	Credential *Credential
+
+	// Mapping is set for the action MapGroups.
+	Mapping *MappingChange
 }
 
-// maxDeltas is how many members or access bindings one request may change.
+// maxDeltas is the largest number of members or access bindings that one request may change.
 const maxDeltas = 1000
 
-// Lines describe the step, one change each.
+// Lines describes the step to the user, with one line for each change.
 func (s *Step) Lines() []string {
 	var out []string
 	line := func(format string, args ...any) { out = append(out, fmt.Sprintf(format, args...)) }
@@ -52,8 +66,8 @@ func (s *Step) Lines() []string {
 	case Update:
 		for _, name := range s.Fields {
 			f, _ := s.Node.Kind.field(name)
-			next := s.Node.Want.Fields[name]
-			line("update %s: %s", s.Node, changeText(name, f.before(s.Node, next), next))
+			next := s.Node.Declared.Fields[name]
+			line("update %s: %s", s.Node, changeText(name, f.currentValue(s.Node, next), next))
 		}
 	case Members:
 		for _, who := range s.AddMembers {
@@ -79,7 +93,8 @@ func (s *Step) Lines() []string {
 	return out
 }
 
-// changeText describes the change of a field: the old and the new text, or what comes and goes.
+// changeText describes the change of a field. It shows the old and the new value of a string or a
+// boolean, and the added and removed items of a list or a mapping.
 func changeText(name string, old, next any) string {
 	before, after := items(old), items(next)
 	switch next := next.(type) {
@@ -105,7 +120,7 @@ func changeText(name string, old, next any) string {
 	return text
 }
 
-// items returns the parts of a field's value.
+// items converts the value of a field to a list of strings, so that all types compare alike.
 func items(v any) []string {
 	switch v := v.(type) {
 	case string:
@@ -124,15 +139,16 @@ func items(v any) []string {
 	return nil
 }
 
-// NoLimit is the limit of a quota without one.
+// NoLimit is the value in a file for a quota that is unlimited.
 const NoLimit = "none"
 
-// before returns the present value of a field, as far as a new one is about it.
-func (f *Field) before(n *Node, next any) any {
+// currentValue returns the value of the field on the server, for comparison with the declared value
+// next. Of a Partial field, it returns only the keys that next has.
+func (f *Field) currentValue(n *Node, next any) any {
 	if !f.Partial {
-		return n.Now[f.Name]
+		return n.Current[f.Name]
 	}
-	now, _ := n.Now[f.Name].(map[string]string)
+	now, _ := n.Current[f.Name].(map[string]string)
 	part := map[string]string{}
 	for key := range next.(map[string]string) {
 		part[key] = cmp.Or(now[key], NoLimit)
@@ -140,7 +156,7 @@ func (f *Field) before(n *Node, next any) any {
 	return part
 }
 
-// isSame reports whether two values of a field are equal; nil = it is not set.
+// isSame reports whether a and b are equal values of the field. If a is nil, it counts as empty.
 func (f *Field) isSame(a, b any) bool {
 	if a == nil {
 		a = f.Empty

@@ -10,41 +10,48 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam"
 )
 
-// Server reads the data of the IAM as the caller sees it. An error can be a *Denied.
+// A Server reads the data of the IAM with the caller's permissions. Its methods return a *Denied if
+// the caller lacks a permission.
 type Server interface {
-	// Below returns what a node contains of a kind; the root contains the organizations that
-	// the caller may view. Fields that lists do not show may be missing.
-	Below(ctx context.Context, n *Node, k *Kind) ([]*Node, error)
+	// Children returns the children of n that are of kind k. The children of the root are the
+	// organizations that the caller may view. Fields that the API omits from lists may be missing.
+	Children(ctx context.Context, n *Node, k *Kind) ([]*Node, error)
 
-	// Complete adds the fields that Below omits.
+	// Complete reads the fields of n that Children omits.
 	Complete(ctx context.Context, n *Node) error
 
+	// Members returns all members of a group.
 	Members(ctx context.Context, group *Node) ([]iam.Subject, error)
+
+	// Bindings returns the access bindings on a node, without inherited ones.
 	Bindings(ctx context.Context, on *Node) ([]iam.Binding, error)
 
-	// GroupMapping returns the mapping of a federation, nil = it has none. Of its groups, only the
-	// ID is set.
+	// GroupMapping returns the group mapping of a federation, or nil if it has none. In the nodes of
+	// the groups, only ID is set.
 	GroupMapping(ctx context.Context, federation *Node) (*GroupMapping, error)
 
-	// MappedMembers returns the IDs of the members of a group that come from a mapping.
+	// MappedMembers returns the IDs of the members that a group mapping has added to a group.
 	MappedMembers(ctx context.Context, group *Node) ([]string, error)
 
-	// Credentials returns the federated credentials of a service account. Of their federations, only
-	// the ID is set.
+	// Credentials returns the federated credentials of a service account. In the nodes of their
+	// federations, only ID is set.
 	Credentials(ctx context.Context, account *Node) ([]*Credential, error)
 
-	// Allows reports whether the caller has a permission or a role on a node.
+	// Allows reports whether the caller has the named permission or role on a node.
 	Allows(ctx context.Context, name string, on *Node) (bool, error)
 }
 
-// Denied says which permission a caller lacks.
+// Denied is the error for a permission that the caller lacks.
 type Denied struct {
 	Permission string
-	On         *Node // nil: the node that the request was about
+
+	// On is the node on which the permission is missing. A Server may leave it nil, which means the
+	// node that it was asked about.
+	On *Node
 }
 
-// Operator is a right that Server.Allows knows beside permissions: the owners of the first
-// organization have it.
+// Operator is a pseudo-permission that Server.Allows must accept. It stands for being an operator,
+// that is, an owner of the first organization.
 const Operator = "operator"
 
 func (d *Denied) Error() string {
@@ -54,7 +61,7 @@ func (d *Denied) Error() string {
 	return fmt.Sprintf("%s on %s", d.Permission, d.On)
 }
 
-// MissingPermissions are all permissions that the caller lacks.
+// MissingPermissions is an error that lists all permissions that the caller lacks.
 type MissingPermissions []*Denied
 
 func (m MissingPermissions) Error() string {
@@ -65,8 +72,10 @@ func (m MissingPermissions) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// tree is the part of the server's data that has been read. Its methods do not return errors:
-// they read nothing after the first one, which is in err.
+// A tree holds the part of the server's data that has been read so far, and reads more on demand.
+//
+// Its methods do not return errors. They collect missing permissions in denied and continue. They
+// store the first other error in err, and read nothing after that.
 type tree struct {
 	server Server
 	root   *Node
@@ -79,7 +88,7 @@ func newTree(server Server) *tree {
 	return &tree{server: server, root: &Node{}, byID: map[string]*Node{}}
 }
 
-// failed notes an error of a request about a node.
+// failed records the error of a request about n, and reports whether there was one.
 func (t *tree) failed(n *Node, err error) bool {
 	var d *Denied
 	switch {
@@ -97,40 +106,41 @@ func (t *tree) deny(permission string, on *Node) {
 	}
 }
 
-// below returns what a node contains of a kind, also what is only declared.
-func (t *tree) below(ctx context.Context, n *Node, k *Kind) []*Node {
-	if n.read[k] || n.ID == "" && n.Kind != nil || t.err != nil {
-		return n.below[k]
+// children returns the children of n that are of kind k, including those that are only declared. It
+// reads them from the server on first use.
+func (t *tree) children(ctx context.Context, n *Node, k *Kind) []*Node {
+	if n.loaded[k] || n.ID == "" && n.Kind != nil || t.err != nil {
+		return n.children[k]
 	}
-	nodes, err := t.server.Below(ctx, n, k)
+	nodes, err := t.server.Children(ctx, n, k)
 	if t.failed(n, err) {
-		return n.below[k]
+		return n.children[k]
 	}
-	if n.read == nil {
-		n.read = map[*Kind]bool{}
+	if n.loaded == nil {
+		n.loaded = map[*Kind]bool{}
 	}
-	n.read[k] = true
+	n.loaded[k] = true
 	for _, c := range nodes {
 		c.Kind = k
 		n.add(c)
 		t.byID[c.ID] = c
 	}
-	return n.below[k]
+	return n.children[k]
 }
 
-// find returns the thing of a kind with this name in a node, nil = there is none.
+// find returns the child of in that has the given kind and name, or nil if there is none.
 func (t *tree) find(ctx context.Context, in *Node, k *Kind, name string) *Node {
-	t.below(ctx, in, k)
-	return in.names[k][in.comparable(k, name)]
+	t.children(ctx, in, k)
+	return in.childByName[k][in.normalize(k, name)]
 }
 
-// account returns a service account of a cloud, nil = there is none. It looks into the folders
-// that files declare first, because the caller may not see the others.
+// account returns the named service account of a cloud, or nil if there is none. It searches the
+// declared folders first, because the caller may not be allowed to read the others.
 func (t *tree) account(ctx context.Context, cloud *Node, name string) *Node {
-	folders := t.below(ctx, cloud, Folder)
+	folders := t.children(ctx, cloud, Folder)
 	for _, declared := range []bool{true, false} {
 		for _, f := range folders {
-			if (f.Want != nil) != declared {
+			if (f.Declared != nil) != declared {
 				continue
 			}
 			if n := t.find(ctx, f, Account, name); n != nil {
@@ -141,7 +151,7 @@ func (t *tree) account(ctx context.Context, cloud *Node, name string) *Node {
 	return nil
 }
 
-// subject returns a subject that the server names by its ID.
+// subject looks up a subject by its ID among the nodes that have been read.
 func (t *tree) subject(s iam.Subject) Subject {
 	id := s.ID
 	if part := strings.Split(id, ":"); s.Type == iam.System && len(part) == 4 {
@@ -153,33 +163,35 @@ func (t *tree) subject(s iam.Subject) Subject {
 	return Subject{Type: string(s.Type), Raw: s.ID}
 }
 
-// named returns a subject of an organization with its name, if the caller may see that.
-func (t *tree) named(ctx context.Context, in *Node, s Subject) Subject {
+// loadSubject returns s with its node, reading the organization that encloses in if necessary. If the
+// caller may not see the subject, the node stays nil, and that is no error.
+func (t *tree) loadSubject(ctx context.Context, in *Node, s Subject) Subject {
 	if s.Node != nil || s.Type == systemType {
 		return s
 	}
 	denied := t.denied
 	for k, typ := range subjectTypes {
 		if typ == s.Type {
-			t.loadAll(ctx, in.above(Organization), k)
+			t.loadAll(ctx, in.enclosing(Organization), k)
 		}
 	}
 	t.denied = denied
 	return t.subject(iam.Subject{Type: iam.SubjectType(s.Type), ID: s.Raw})
 }
 
-// loadAll reads all things of a kind below a node.
+// loadAll reads all descendants of n that are of kind k.
 func (t *tree) loadAll(ctx context.Context, n *Node, k *Kind) {
-	for _, below := range n.Kind.Below {
+	for _, below := range n.Kind.Children {
 		if !below.contains(k) {
 			continue
 		}
-		for _, c := range t.below(ctx, n, below) {
+		for _, c := range t.children(ctx, n, below) {
 			t.loadAll(ctx, c, k)
 		}
 	}
 }
 
+// bindings reads the access bindings on a node.
 func (t *tree) bindings(ctx context.Context, on *Node) []Grant {
 	if on.ID == "" || t.err != nil {
 		return nil
@@ -188,7 +200,8 @@ func (t *tree) bindings(ctx context.Context, on *Node) []Grant {
 	if t.failed(on, err) {
 		return nil
 	}
-	t.below(ctx, on.above(Organization), Role) // for their names
+	// Read the custom roles, so that their names are known.
+	t.children(ctx, on.enclosing(Organization), Role)
 	var out []Grant
 	for _, b := range raw {
 		role := GrantedRole{ID: b.RoleID, Node: t.byID[b.RoleID]}
@@ -197,6 +210,7 @@ func (t *tree) bindings(ctx context.Context, on *Node) []Grant {
 	return out
 }
 
+// members reads all members of a group.
 func (t *tree) members(ctx context.Context, group *Node) []Subject {
 	if group.ID == "" || t.err != nil {
 		return nil
@@ -212,6 +226,7 @@ func (t *tree) members(ctx context.Context, group *Node) []Subject {
 	return out
 }
 
+// complete reads the fields of n that lists omit.
 func (t *tree) complete(ctx context.Context, n *Node) {
 	if n.ID != "" && t.err == nil {
 		t.failed(n, t.server.Complete(ctx, n))

@@ -197,7 +197,7 @@ func applyChanges(ctx context.Context, stdio *cli.IO, f fileServer, plan *iamfil
 		}
 		if err != nil {
 			where := step.Lines()[0]
-			if d := step.Node.Want; d != nil {
+			if d := step.Node.Declared; d != nil {
 				where = d.Position.String() + ": " + where
 			}
 			return &cli.HintError{Err: fmt.Errorf("%s: %w", where, err), OnSignal: true,

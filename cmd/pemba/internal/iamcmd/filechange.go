@@ -88,7 +88,7 @@ func (f fileServer) create(ctx context.Context, n *iamfile.Node) (string, error)
 	case iamfile.WorkloadFederation:
 		op, err := callOperation(ctx, f.Servers, what, newWorkloadFederations, oidcpb.FederationServiceClient.Create, &oidcpb.CreateFederationRequest{
 			FolderId: in, Name: n.Name, Description: description, Labels: labels,
-			Issuer: n.Text("issuer"), JwksUrl: n.Text("jwks_url"), Audiences: n.List("audiences"), Disabled: n.Is("disabled"),
+			Issuer: n.Text("issuer"), JwksUrl: n.Text("jwks_url"), Audiences: n.List("audiences"), Disabled: n.Bool("disabled"),
 		})
 		return idOf(op, err, &oidcpb.Federation{})
 	}
@@ -112,7 +112,7 @@ func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, w
 	case iamfile.Federation:
 		op, err := callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.Create, &samlpb.CreateFederationRequest{
 			OrganizationId: in, Name: n.Name, Description: description, Labels: labels,
-			AutoCreateAccountOnLogin: n.Is("create_users"), CaseInsensitiveNameIds: n.Is("ignore_case"), CookieMaxAge: loginAgeOf(n),
+			AutoCreateAccountOnLogin: n.Bool("create_users"), CaseInsensitiveNameIds: n.Bool("ignore_case"), CookieMaxAge: loginAgeOf(n),
 			// The vendor's API requires SAML settings. They have no effect.
 			Issuer: cmp.Or(n.Text("issuer"), "none"), SsoUrl: cmp.Or(n.Text("issuer"), "none"), SsoBinding: samlpb.BindingType_REDIRECT,
 		})
@@ -151,8 +151,8 @@ func loginAgeOf(n *iamfile.Node) *durationpb.Duration {
 
 // setQuotas sets the limits that differ from those of the file.
 func (f fileServer) setQuotas(ctx context.Context, n *iamfile.Node) error {
-	want, _ := n.Want.Fields["quotas"].(map[string]string)
-	now, _ := n.Now["quotas"].(map[string]string)
+	want, _ := n.Declared.Fields["quotas"].(map[string]string)
+	now, _ := n.Current["quotas"].(map[string]string)
 	for _, id := range slices.Sorted(maps.Keys(want)) {
 		if want[id] == cmp.Or(now[id], iamfile.NoLimit) {
 			continue
@@ -196,7 +196,7 @@ func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string
 	case iamfile.WorkloadFederation:
 		_, err = callOperation(ctx, f.Servers, what, newWorkloadFederations, oidcpb.FederationServiceClient.Update, &oidcpb.UpdateFederationRequest{
 			FederationId: n.ID, UpdateMask: mask, Description: description, Labels: labels,
-			JwksUrl: n.Text("jwks_url"), Audiences: n.List("audiences"), Disabled: n.Is("disabled"),
+			JwksUrl: n.Text("jwks_url"), Audiences: n.List("audiences"), Disabled: n.Bool("disabled"),
 		})
 	case iamfile.Federation:
 		err = f.updateFederation(ctx, n, fields)
@@ -221,7 +221,7 @@ func (f fileServer) updateFederation(ctx context.Context, n *iamfile.Node, field
 	if len(mask.Paths) > 0 {
 		if _, err := callOperation(ctx, f.Servers, "updating "+n.String(), newFederations, samlpb.FederationServiceClient.Update, &samlpb.UpdateFederationRequest{
 			FederationId: n.ID, UpdateMask: mask, Description: n.Text("description"), Labels: n.Map("labels"),
-			AutoCreateAccountOnLogin: n.Is("create_users"), CaseInsensitiveNameIds: n.Is("ignore_case"), CookieMaxAge: loginAgeOf(n),
+			AutoCreateAccountOnLogin: n.Bool("create_users"), CaseInsensitiveNameIds: n.Bool("ignore_case"), CookieMaxAge: loginAgeOf(n),
 		}); err != nil {
 			return err
 		}

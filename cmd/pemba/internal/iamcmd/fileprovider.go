@@ -35,9 +35,9 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 	}
 	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: &iamv1.IdentityProvider{
 		Issuer: n.Text("issuer"), ClientIds: n.List("client_ids"), NameClaim: n.Text("name_claim"), GroupsClaim: n.Text("groups_claim"),
-		TrustEmail: n.Is("trust_email"), ConsoleClientId: n.Text("console_client_id"),
+		TrustEmail: n.Bool("trust_email"), ConsoleClientId: n.Text("console_client_id"),
 	}}
-	hasSecret, isListed := n.Want.Fields["console_client_secret"].(bool)
+	hasSecret, isListed := n.Declared.Fields["console_client_secret"].(bool)
 	switch {
 	case isListed && !hasSecret:
 		r.ConsoleClientSecret = new(string)
@@ -46,7 +46,7 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 		name := "PEMBA_CONSOLE_CLIENT_SECRET_" + strings.ToUpper(strings.NewReplacer("/", "_", "-", "_").Replace(n.Path()))
 		secret := strings.TrimSpace(os.Getenv(name))
 		if secret == "" {
-			return nil, fmt.Errorf("%s: %s needs the secret of the console's client; set the variable %s", n.Want.Position, n, name)
+			return nil, fmt.Errorf("%s: %s needs the secret of the console's client; set the variable %s", n.Declared.Position, n, name)
 		}
 		r.ConsoleClientSecret = &secret
 	}

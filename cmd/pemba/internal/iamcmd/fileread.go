@@ -75,11 +75,11 @@ type metadataOf interface {
 }
 
 func nodeOf(m metadataOf) *iamfile.Node {
-	return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Now: iamfile.Fields{"description": m.GetDescription(), "labels": m.GetLabels()}}
+	return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Current: iamfile.Fields{"description": m.GetDescription(), "labels": m.GetLabels()}}
 }
 
-// Below implements iamfile.Server.
-func (f fileServer) Below(ctx context.Context, n *iamfile.Node, k *iamfile.Kind) ([]*iamfile.Node, error) {
+// Children implements iamfile.Server.
+func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Kind) ([]*iamfile.Node, error) {
 	switch k {
 	case iamfile.Organization:
 		return nodes(func(token string) ([]*ompb.Organization, string, error) {
@@ -87,7 +87,7 @@ func (f fileServer) Below(ctx context.Context, n *iamfile.Node, k *iamfile.Kind)
 			return r.GetOrganizations(), r.GetNextPageToken(), err
 		}, func(m *ompb.Organization) *iamfile.Node {
 			out := nodeOf(m)
-			out.Now["title"] = m.GetTitle()
+			out.Current["title"] = m.GetTitle()
 			return out
 		})
 	case iamfile.Cloud:
@@ -107,7 +107,7 @@ func (f fileServer) Below(ctx context.Context, n *iamfile.Node, k *iamfile.Kind)
 			return r.GetServiceAccounts(), r.GetNextPageToken(), err
 		}, func(m *iampb.ServiceAccount) *iamfile.Node {
 			out := nodeOf(m)
-			out.Now["expires_at"] = timeText(m.GetExpiresAt())
+			out.Current["expires_at"] = timeText(m.GetExpiresAt())
 			return out
 		})
 	case iamfile.WorkloadFederation:
@@ -116,7 +116,7 @@ func (f fileServer) Below(ctx context.Context, n *iamfile.Node, k *iamfile.Kind)
 			return r.GetFederations(), r.GetNextPageToken(), err
 		}, func(m *oidcpb.Federation) *iamfile.Node {
 			out := nodeOf(m)
-			out.Now["issuer"], out.Now["jwks_url"], out.Now["audiences"], out.Now["disabled"] = m.GetIssuer(), m.GetJwksUrl(), m.GetAudiences(), !m.GetEnabled()
+			out.Current["issuer"], out.Current["jwks_url"], out.Current["audiences"], out.Current["disabled"] = m.GetIssuer(), m.GetJwksUrl(), m.GetAudiences(), !m.GetEnabled()
 			return out
 		})
 	}
@@ -135,7 +135,7 @@ func (f fileServer) belowOrganization(ctx context.Context, id string, k *iamfile
 			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListRoles, &iamv1.ListRolesRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetRoles(), r.GetNextPageToken(), err
 		}, func(m *iamv1.Role) *iamfile.Node {
-			return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Now: iamfile.Fields{"description": m.GetDescription()}}
+			return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Current: iamfile.Fields{"description": m.GetDescription()}}
 		})
 	case iamfile.User:
 		return nodes(func(token string) ([]*iamv1.User, string, error) {
@@ -153,8 +153,8 @@ func (f fileServer) belowOrganization(ctx context.Context, id string, k *iamfile
 			return r.GetFederations(), r.GetNextPageToken(), err
 		}, func(m *samlpb.Federation) *iamfile.Node {
 			out := nodeOf(m)
-			out.Now["create_users"], out.Now["ignore_case"] = m.GetAutoCreateAccountOnLogin(), m.GetCaseInsensitiveNameIds()
-			out.Now["max_login_age"] = loginAgeText(m.GetCookieMaxAge())
+			out.Current["create_users"], out.Current["ignore_case"] = m.GetAutoCreateAccountOnLogin(), m.GetCaseInsensitiveNameIds()
+			out.Current["max_login_age"] = loginAgeText(m.GetCookieMaxAge())
 			return out
 		})
 	case iamfile.FederatedUser:
@@ -195,11 +195,11 @@ func (f fileServer) clouds(ctx context.Context, organization string) ([]*iamfile
 func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 	switch n.Kind {
 	case iamfile.Organization, iamfile.Cloud:
-		if n.Want != nil && n.Want.Fields["quotas"] == nil {
+		if n.Declared != nil && n.Declared.Fields["quotas"] == nil {
 			return nil
 		}
 		limits := map[string]string{}
-		n.Now["quotas"] = limits
+		n.Current["quotas"] = limits
 		all, err := quotasOf(ctx, f.Servers, resourceOfNode(n))
 		for _, q := range all {
 			if q.GetLimit() != nil {
@@ -209,14 +209,14 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 		return missingPermission(err)
 	case iamfile.Role:
 		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.GetRole, &iamv1.GetRoleRequest{RoleId: n.ID})
-		n.Now["permissions"] = r.GetRole().GetPermissions()
+		n.Current["permissions"] = r.GetRole().GetPermissions()
 		return missingPermission(err)
 	case iamfile.Federation:
 		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.GetIdentityProvider, &iamv1.GetIdentityProviderRequest{FederationId: n.ID})
 		p := r.GetIdentityProvider()
-		n.Now["issuer"], n.Now["client_ids"], n.Now["name_claim"] = p.GetIssuer(), p.GetClientIds(), p.GetNameClaim()
-		n.Now["groups_claim"], n.Now["trust_email"] = p.GetGroupsClaim(), p.GetTrustEmail()
-		n.Now["console_client_id"], n.Now["console_client_secret"] = p.GetConsoleClientId(), r.GetHasConsoleClientSecret()
+		n.Current["issuer"], n.Current["client_ids"], n.Current["name_claim"] = p.GetIssuer(), p.GetClientIds(), p.GetNameClaim()
+		n.Current["groups_claim"], n.Current["trust_email"] = p.GetGroupsClaim(), p.GetTrustEmail()
+		n.Current["console_client_id"], n.Current["console_client_secret"] = p.GetConsoleClientId(), r.GetHasConsoleClientSecret()
 		if failover.Reason(err) == apierr.NoIdentityProvider {
 			return nil
 		}
