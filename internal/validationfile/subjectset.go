@@ -37,8 +37,8 @@ func (e entry) equal(other entry) bool {
 	return e.isCaveated == other.isCaveated && slices.Equal(e.via, other.via) && maps.EqualFunc(e.except, other.except, entry.equal)
 }
 
-// and returns the entry of a subject whose membership depends on both e and other.
-func (e entry) and(other entry) entry {
+// combine returns the entry of a subject whose membership depends on both e and other.
+func (e entry) combine(other entry) entry {
 	e.isCaveated = e.isCaveated || other.isCaveated
 	if len(other.via) > 0 {
 		e.via = slices.Concat(e.via, other.via)
@@ -59,7 +59,7 @@ func wildcardOf(s tuple.Subject) tuple.Subject {
 func (a subjectSet) add(s tuple.Subject, e entry) {
 	if old, ok := a[s]; ok {
 		isCaveated, except := old.isCaveated && e.isCaveated, old.except.intersect(e.except)
-		e = old.and(e)
+		e = old.combine(e)
 		e.isCaveated, e.except = isCaveated, except
 	}
 	a[s] = e
@@ -91,7 +91,7 @@ func (a subjectSet) intersect(b subjectSet) subjectSet {
 	out := subjectSet{}
 	for s, e := range a {
 		if other, ok := b[s]; ok {
-			e = e.and(other)
+			e = e.combine(other)
 			if s.IsWildcard() {
 				e.except = union(e.except, other.except)
 			}
@@ -112,10 +112,10 @@ func (a subjectSet) addCovered(named, wild subjectSet) {
 		switch {
 		case !ok || s.IsWildcard():
 		case exception.isCaveated:
-			a.add(s, e.and(w).and(exception))
+			a.add(s, e.combine(w).combine(exception))
 		case isException:
 		case w.isCaveated:
-			a.add(s, e.and(w))
+			a.add(s, e.combine(w))
 		default:
 			a.add(s, e)
 		}
@@ -130,7 +130,7 @@ func (a subjectSet) subtractNamed(b subjectSet) subjectSet {
 		if other, ok := b[s]; !ok || s.IsWildcard() {
 			out[s] = e
 		} else if other.isCaveated {
-			out[s] = e.and(other)
+			out[s] = e.combine(other)
 		}
 	}
 	return out
@@ -152,13 +152,13 @@ func (a subjectSet) subtract(b subjectSet) subjectSet {
 			out[s] = e
 		case s.IsWildcard():
 			for named, exception := range w.except.subtractNamed(e.except) {
-				spared[named] = exception.and(entry{isCaveated: e.isCaveated || w.isCaveated})
+				spared[named] = exception.combine(entry{isCaveated: e.isCaveated || w.isCaveated})
 			}
 			if w.isCaveated {
-				out[s] = e.and(w)
+				out[s] = e.combine(w)
 			}
 		case isException || w.isCaveated:
-			out[s] = e.and(caveat)
+			out[s] = e.combine(caveat)
 		}
 	}
 	maps.Copy(out, spared)
@@ -173,7 +173,7 @@ func (a subjectSet) through(t tuple.Tuple) subjectSet {
 	}
 	out := make(subjectSet, len(a))
 	for s, e := range a {
-		out[s] = e.and(caveat)
+		out[s] = e.combine(caveat)
 	}
 	return out
 }

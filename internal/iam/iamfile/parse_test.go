@@ -43,7 +43,8 @@ func TestParse_NamesEveryErrorWithItsLine(t *testing.T) {
 				"the quota resource-manager.clouds.count belongs to another kind of resource: use a organization-manager.organization"},
 		{"second document", "clouds: {}\n---\nfolder: {}", `f:3: unknown field "folder"; a file begins with organizations, clouds or folders`},
 		{"all of them", "clouds:\n  a/b: {x: 1}\n  c: {}",
-			`f:2: unknown field "x"; use description, labels, quotas, folders, bindings, authoritative_roles` + "\n" + `f:3: "c": write the name of the cloud here as ORGANIZATION/NAME`},
+			`f:2: unknown field "x"; use description, labels, quotas, folders, bindings, authoritative_roles` + "\n" +
+				`f:3: "c": write the name of the cloud here as ORGANIZATION/NAME`},
 		{"too long", strings.Repeat("#", maxFileBytes+1), "f:1: the file has 16777217 bytes, the limit is 16777216; divide it"},
 		{"empty", "", ""},
 		{"empty sections", "organizations:\n  acme:\n    clouds: {}\n    users: []", ""},
