@@ -11,18 +11,19 @@ import (
 	"github.com/pemba-authz/pemba/internal/backup"
 )
 
-// ArchiveFlags say how to read archives.
+// ArchiveFlags holds the flags of commands that read backup archives.
 type ArchiveFlags struct {
 	options  backup.Options
 	identity string
 }
 
+// Add adds the flags to cmd.
 func (f *ArchiveFlags) Add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&f.identity, "identity", "", "`FILE` with the age identity to decrypt archives with")
 	AddEndpoint(cmd, &f.options)
 }
 
-// Read returns the options, with the identities of the file.
+// Read returns the options for package backup, including the identities in the file of --identity.
 func (f *ArchiveFlags) Read() (backup.Options, error) {
 	if f.identity == "" {
 		return f.options, nil
@@ -34,7 +35,8 @@ func (f *ArchiveFlags) Read() (backup.Options, error) {
 	return f.options, err
 }
 
-// Open verifies an archive, and that this program can restore it.
+// Open opens and verifies the archive at location. It fails if the archive is encrypted and cannot be
+// decrypted with --identity.
 func (f *ArchiveFlags) Open(ctx context.Context, location string) (*backup.Archive, error) {
 	o, err := f.Read()
 	if err != nil {
@@ -50,9 +52,10 @@ func (f *ArchiveFlags) Open(ctx context.Context, location string) (*backup.Archi
 	return a, nil
 }
 
-// ArchiveTime is the time of an archive, for people.
+// ArchiveTime formats the time at which an archive was made.
 func ArchiveTime(m *backup.Manifest) string { return m.Time.UTC().Format(time.DateTime) + " UTC" }
 
+// AddEndpoint adds the flag --s3-endpoint, which sets o.Endpoint.
 func AddEndpoint(cmd *cobra.Command, o *backup.Options) {
 	cmd.Flags().StringVar(&o.Endpoint, "s3-endpoint", "", "`URL` of an S3 server other than that of AWS [$AWS_ENDPOINT_URL]")
 }

@@ -7,22 +7,26 @@ import (
 	"google.golang.org/grpc"
 )
 
-// RunFunc is the function of a client command. s is connected.
+// A RunFunc does the work of a command that talks to servers. s is closed when it returns.
 type RunFunc func(ctx context.Context, s *Servers, args []string) error
 
-// TenantCommand completes a command that sends requests about a tenant.
-func (env *Env) TenantCommand(cmd *cobra.Command, w RunFunc) *cobra.Command {
-	cmd.RunE = env.WithServers(w)
+// TenantCommand makes cmd a command that sends requests about one tenant. It adds the flags for the
+// connection and the tenant, sets run as the command's function, and returns cmd.
+func (env *Env) TenantCommand(cmd *cobra.Command, run RunFunc) *cobra.Command {
+	cmd.RunE = env.WithServers(run)
 	return env.AddTenantFlags(cmd)
 }
 
-// ClusterCommand completes a command whose requests are not about one tenant.
-func (env *Env) ClusterCommand(cmd *cobra.Command, w RunFunc) *cobra.Command {
-	cmd.RunE = env.WithServers(w)
+// ClusterCommand makes cmd a command whose requests are not about one tenant. It adds the flags for
+// the connection, sets run as the command's function, and returns cmd.
+func (env *Env) ClusterCommand(cmd *cobra.Command, run RunFunc) *cobra.Command {
+	cmd.RunE = env.WithServers(run)
 	return env.AddClientFlags(cmd)
 }
 
-func (env *Env) WithServers(w RunFunc) func(*cobra.Command, []string) error {
+// WithServers returns a function for cobra's RunE that dials the servers, calls run, and closes the
+// connections. It prints a note if an answer came from stale data.
+func (env *Env) WithServers(run RunFunc) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		s, err := env.Dial()
 		if err != nil {
@@ -30,19 +34,22 @@ func (env *Env) WithServers(w RunFunc) func(*cobra.Command, []string) error {
 		}
 		defer s.Close()
 		defer s.age.note(env.Err)
-		return w(cmd.Context(), s, args)
+		return run(cmd.Context(), s, args)
 	}
 }
 
-// Invoker sends a request: servers.call or servers.persist.
+// An Invoker decides where and how often a request is attempted. It is one of the methods
+// [Servers.Once], [Servers.Retrying] and [Servers.RetryingRateLimited].
 type Invoker func(context.Context, attemptFunc) error
 
-// Call calls a unary method, given as the constructor of a generated client and
-// one of its methods, and returns the reply.
-func Call[C, Q, R any](ctx context.Context, options Invoker, client func(grpc.ClientConnInterface) C,
+// Call calls a unary gRPC method through invoke and returns the reply. The method is given as the
+// constructor of a generated client and a method expression:
+//
+//	reply, err := Call(ctx, s.Once, pb.NewSchemaServiceClient, pb.SchemaServiceClient.WriteSchema, request)
+func Call[C, Q, R any](ctx context.Context, invoke Invoker, client func(grpc.ClientConnInterface) C,
 	method func(C, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
 	var reply *R
-	err := options(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
+	err := invoke(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		reply, err = method(client(conn), ctx, request)
 		return err
 	})

@@ -9,14 +9,15 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Group is a command that only holds others.
+// Group returns a command that does nothing but hold subcommands.
 func Group(use, short string) *cobra.Command {
 	cmd := &cobra.Command{Use: use, Short: short}
 	MakeGroup(cmd)
 	return cmd
 }
 
-// MakeGroup prints help for no arguments, and refuses a word that names no command.
+// MakeGroup makes cmd print its help if it has no arguments, and fail if its argument is not one of
+// its subcommands.
 func MakeGroup(cmd *cobra.Command) {
 	cmd.Args = cobra.ArbitraryArgs
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -33,12 +34,12 @@ func MakeGroup(cmd *cobra.Command) {
 	cmd.DisableFlagsInUseLine = true
 }
 
-// UsageError is a mistake on the command line, with where to read on.
+// UsageError returns an error about a mistake on the command line. It points to the command's help.
 func UsageError(cmd *cobra.Command, message string) error {
 	return fmt.Errorf("%s (see %s --help)", message, cmd.CommandPath())
 }
 
-// FlagErrorText says what is wrong with a flag, and what would be right.
+// FlagErrorText formats an error from parsing flags. For an invalid value, it says what is expected.
 func FlagErrorText(err error) string {
 	var invalid *pflag.InvalidValueError
 	if !errors.As(err, &invalid) {
@@ -48,7 +49,8 @@ func FlagErrorText(err error) string {
 	return fmt.Sprintf("--%s %q: %s", f.Name, invalid.GetValue(), ValueErrorText(f, invalid.Unwrap()))
 }
 
-// ValueErrorText says what f takes. The flags of pemba's own types say it in err.
+// ValueErrorText explains why f has refused a value with the error err. It replaces the errors of
+// pflag's types, which name Go functions. The errors of pemba's own types are already meant for users.
 func ValueErrorText(f *pflag.Flag, err error) string {
 	if errors.As(err, new(strictError)) {
 		return err.Error()
@@ -68,7 +70,7 @@ func ValueErrorText(f *pflag.Flag, err error) string {
 	return err.Error()
 }
 
-// ExactArgs, MaxArgs and MinArgs say in one line what is missing or too much.
+// ExactArgs requires exactly n arguments. Its error shows the command's synopsis.
 func ExactArgs(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {
@@ -78,6 +80,7 @@ func ExactArgs(n int) cobra.PositionalArgs {
 	}
 }
 
+// MaxArgs allows at most n arguments. Its error shows the command's synopsis.
 func MaxArgs(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > n {
@@ -97,6 +100,7 @@ func argumentsText(n int) string {
 	return fmt.Sprintf("%d arguments", n)
 }
 
+// MinArgs requires at least n arguments. Its error shows the command's synopsis.
 func MinArgs(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < n {
@@ -109,11 +113,12 @@ func MinArgs(n int) cobra.PositionalArgs {
 	}
 }
 
+// Synopsis returns the usage line of cmd without its "[flags]".
 func Synopsis(cmd *cobra.Command) string {
 	return strings.TrimSuffix(cmd.UseLine(), " [flags]")
 }
 
-// OneStdin refuses a second "-" among args: standard input is read once.
+// OneStdin returns an error if "-" appears twice in args, because standard input can be read only once.
 func OneStdin(cmd *cobra.Command, args []string) error {
 	seen := false
 	for _, arg := range args {

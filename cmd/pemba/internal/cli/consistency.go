@@ -8,12 +8,13 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// ConsistencyFlags select the consistency of a request. Without any of them, it is "any".
+// ConsistencyFlags holds the flags that select the consistency of a request. The default is "any".
 type ConsistencyFlags struct {
 	atLeast, at string
 	latest      bool
 }
 
+// Add adds the flags to cmd.
 func (c *ConsistencyFlags) Add(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&c.atLeast, "at-least", "", "read data at least as new as this consistency `TOKEN`")
@@ -21,6 +22,7 @@ func (c *ConsistencyFlags) Add(cmd *cobra.Command) {
 	f.BoolVar(&c.latest, "latest", false, "read data that includes every write acknowledged before")
 }
 
+// Message returns the selected consistency, or nil for "any". It fails if several flags were given.
 func (c *ConsistencyFlags) Message() (*pb.Consistency, error) {
 	switch {
 	case c.latest && (c.at != "" || c.atLeast != "") || c.at != "" && c.atLeast != "":
@@ -35,19 +37,22 @@ func (c *ConsistencyFlags) Message() (*pb.Consistency, error) {
 	return nil, nil
 }
 
-// PageFlags ask for a part of a long answer.
+// PageFlags holds the flags of commands that can print a long result one page at a time.
 type PageFlags struct {
 	ConsistencyFlags
 	Limit  uint32
 	Cursor string
 }
 
+// Add adds the flags to cmd, including those for consistency.
 func (p *PageFlags) Add(cmd *cobra.Command) {
 	cmd.Flags().Uint32Var(&p.Limit, "limit", 0, "print at most this number of results; the cursor for the next ones is printed to standard error")
 	cmd.Flags().StringVar(&p.Cursor, "cursor", "", "continue after the results that ended with this cursor, at the same revision")
 	p.ConsistencyFlags.Add(cmd)
 }
 
+// Message returns the selected consistency, or nil for "any". It fails if a consistency was given
+// together with a cursor.
 func (p *PageFlags) Message() (*pb.Consistency, error) {
 	c, err := p.ConsistencyFlags.Message()
 	if err == nil && c != nil && p.Cursor != "" {
@@ -56,15 +61,18 @@ func (p *PageFlags) Message() (*pb.Consistency, error) {
 	return c, err
 }
 
+// Latest returns the consistency that includes every acknowledged write.
 func Latest() *pb.Consistency {
 	return &pb.Consistency{Level: &pb.Consistency_Latest{Latest: &pb.Consistency_LatestLevel{}}}
 }
 
+// Exactly returns the consistency that reads at the revision of a consistency token.
 func Exactly(token string) *pb.Consistency {
 	return &pb.Consistency{Level: &pb.Consistency_Exactly{Exactly: token}}
 }
 
-// WithCursor adds to err the cursor with which a command can print the remaining results.
+// WithCursor adds a hint to err that says how to print the remaining results. It returns err
+// unchanged if the output has not started or there is no cursor.
 func WithCursor(err error, started bool, cursor string) error {
 	if !started || cursor == "" {
 		return err

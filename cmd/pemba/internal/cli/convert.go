@@ -14,12 +14,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// ObjectMessage converts an object to its message in the native API.
 func ObjectMessage(o tuple.Object) *pb.Object { return &pb.Object{Type: o.Type, Id: o.ID} }
 
+// SubjectMessage converts a subject to its message in the native API.
 func SubjectMessage(s tuple.Subject) *pb.Subject {
 	return &pb.Subject{Type: s.Type, Id: s.ID, Relation: s.Relation}
 }
 
+// TupleMessage converts a tuple to its message in the native API.
 func TupleMessage(t tuple.Tuple) *pb.Tuple {
 	m := &pb.Tuple{Object: ObjectMessage(t.Object), Relation: t.Relation, Subject: SubjectMessage(t.Subject)}
 	if t.Caveat != "" {
@@ -31,6 +34,7 @@ func TupleMessage(t tuple.Tuple) *pb.Tuple {
 	return m
 }
 
+// TupleFrom converts a message that a server has sent to a tuple. It does not validate the tuple.
 func TupleFrom(m *pb.Tuple) tuple.Tuple {
 	t := tuple.Tuple{
 		Object:   tuple.Object{Type: m.GetObject().GetType(), ID: m.GetObject().GetId()},
@@ -42,11 +46,13 @@ func TupleFrom(m *pb.Tuple) tuple.Tuple {
 		Context: m.GetCaveat().GetContextJson(),
 	}
 	if m.GetExpires() != nil {
-		t.Expires, _ = tuple.ExpiryOf(m.GetExpires().AsTime()) // the server has checked it
+		// The server has already checked that the time is in range.
+		t.Expires, _ = tuple.ExpiryOf(m.GetExpires().AsTime())
 	}
 	return t
 }
 
+// FilterMessage converts a filter to its message in the native API.
 func FilterMessage(f tuple.Filter) *pb.TupleFilter {
 	m := &pb.TupleFilter{Type: f.Type, Id: f.ID, IdPrefix: f.IDPrefix, Relation: f.Relation}
 	if f.SubjectType != "" || f.SubjectID != "" || f.SubjectRelation != "" {
@@ -55,7 +61,7 @@ func FilterMessage(f tuple.Filter) *pb.TupleFilter {
 	return m
 }
 
-// OptionalFilter reads a filter that a flag gives, "" = none.
+// OptionalFilter parses the filter in the value of a flag. It returns nil if text is empty.
 func OptionalFilter(text string) (*pb.TupleFilter, error) {
 	if text == "" {
 		return nil, nil
@@ -64,7 +70,7 @@ func OptionalFilter(text string) (*pb.TupleFilter, error) {
 	return FilterMessage(f), err
 }
 
-// TupleJSON is a tuple as commands print it with --json.
+// A TupleJSON is a tuple in the form that commands print with --json.
 type TupleJSON struct {
 	Object   string          `json:"object"`
 	Relation string          `json:"relation"`
@@ -74,6 +80,7 @@ type TupleJSON struct {
 	Expires  string          `json:"expires,omitempty"`
 }
 
+// TupleToJSON converts a tuple to the form that commands print with --json.
 func TupleToJSON(t tuple.Tuple) TupleJSON {
 	j := TupleJSON{
 		Object: t.Object.String(), Relation: t.Relation, Subject: t.Subject.String(),
@@ -85,20 +92,20 @@ func TupleToJSON(t tuple.Tuple) TupleJSON {
 	return j
 }
 
-// PrintJSON writes v as one line.
+// PrintJSON writes v as one line of JSON.
 func PrintJSON(w io.Writer, v any) error {
 	enc := json.NewEncoder(w)
 	enc.SetEscapeHTML(false)
 	return enc.Encode(v)
 }
 
-// PrintText writes text that people read.
+// PrintText writes text, and adds a final newline if it is missing.
 func PrintText(w io.Writer, text string) error {
 	_, err := io.WriteString(w, WithFinalNewline(text))
 	return err
 }
 
-// WithFinalNewline ends the last line of text.
+// WithFinalNewline appends a newline to text, unless text is empty or already ends with one.
 func WithFinalNewline(text string) string {
 	if text == "" || strings.HasSuffix(text, "\n") {
 		return text
@@ -106,17 +113,18 @@ func WithFinalNewline(text string) string {
 	return text + "\n"
 }
 
-// PrintMessage writes m, with the fields that are not set, as one line of JSON.
+// PrintMessage writes m as one line of JSON, including the fields that are not set.
 func PrintMessage(w io.Writer, m proto.Message) error {
 	return printProto(w, m, protojson.MarshalOptions{UseProtoNames: true, EmitUnpopulated: true})
 }
 
-// PrintSparseMessage writes m, without the fields that are not set, as one line of JSON.
+// PrintSparseMessage writes m as one line of JSON, leaving out the fields that are not set.
 func PrintSparseMessage(w io.Writer, m proto.Message) error {
 	return printProto(w, m, protojson.MarshalOptions{UseProtoNames: true})
 }
 
-// printProto is for both; protojson's own spacing varies.
+// printProto writes m as one line of JSON. It compacts the output of protojson, which deliberately
+// varies its spacing.
 func printProto(w io.Writer, m proto.Message, options protojson.MarshalOptions) error {
 	data, err := options.Marshal(m)
 	if err != nil {

@@ -16,12 +16,14 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// CredentialFlags say how a client authenticates, and how it verifies servers.
+// CredentialFlags holds the flags that say how a client authenticates and how it verifies servers.
 type CredentialFlags struct {
 	Key, KeyFile string
-	keyGiven     bool // on the command line
 	TLS          TLSFlags
 	insecure     bool
+
+	// keyGiven is set if Key comes from the command line and not from an environment variable.
+	keyGiven bool
 }
 
 func (o *CredentialFlags) addFlags(cmd *cobra.Command) {
@@ -37,13 +39,14 @@ func (o *CredentialFlags) addFlags(cmd *cobra.Command) {
 			return err
 		}
 		if o.keyGiven && !f.Changed("key-file") {
-			o.KeyFile = "" // a flag overrides the variables
+			// The flag --key overrides a key file that an environment variable names.
+			o.KeyFile = ""
 		}
 		return nil
 	}
 }
 
-// AddTLSFlags adds the flags of how a client connects, without those of the key.
+// AddTLSFlags adds the flags for TLS and --insecure, but not the flags for the key.
 func (o *CredentialFlags) AddTLSFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.BoolVar(&o.TLS.use, "tls", false, "use TLS and trust the system's certificate authorities")
@@ -54,7 +57,8 @@ func (o *CredentialFlags) AddTLSFlags(cmd *cobra.Command) {
 	MarkConnectionFlags(cmd, "tls", "tls-ca", "tls-cert", "tls-key", "insecure")
 }
 
-// dialOptions returns what every connection to addrs needs.
+// dialOptions returns the gRPC options for TLS and the key. It fails if the key would be sent to one
+// of addrs in plaintext, as CheckTransport describes.
 func (o *CredentialFlags) dialOptions(addrs []string) ([]grpc.DialOption, error) {
 	key, err := o.readKey()
 	if err != nil {
@@ -78,8 +82,8 @@ func (o *CredentialFlags) dialOptions(addrs []string) ([]grpc.DialOption, error)
 	return append(options, grpc.WithPerRPCCredentials(Bearer(key))), nil
 }
 
-// CheckTransport refuses to send a secret in plaintext to an address that is not loopback, unless
-// --insecure allows it.
+// CheckTransport returns an error if a secret would be sent in plaintext to an address that is not
+// loopback, unless --insecure allows it. secret names the kind of secret for the message.
 func (o *CredentialFlags) CheckTransport(secret string, addrs []string) error {
 	for _, addr := range addrs {
 		if host, _, _ := net.SplitHostPort(addr); !o.TLS.isEnabled() && !o.insecure && !system.IsLoopback(host) {
@@ -89,7 +93,8 @@ func (o *CredentialFlags) CheckTransport(secret string, addrs []string) error {
 	return nil
 }
 
-// readKey returns the key, "" = none. A file takes precedence over a variable.
+// readKey returns the key, or "" if there is none. A key file takes precedence over a key in an
+// environment variable.
 func (o *CredentialFlags) readKey() (string, error) {
 	if o.KeyFile == "" {
 		return CheckKey("the key", strings.TrimSpace(o.Key))
@@ -108,8 +113,9 @@ func (o *CredentialFlags) readKey() (string, error) {
 	return CheckKey(o.KeyFile, key)
 }
 
-// CheckKey refuses text that cannot be sent in a header, such as a file with several lines. Its error
-// does not contain the key.
+// CheckKey returns key if it can be sent in a header. It refuses spaces and other characters that
+// are not printable ASCII, such as the newlines of a wrong file. The error names from as the source
+// of the key, and never contains the key.
 func CheckKey(from, key string) (string, error) {
 	for _, c := range []byte(key) {
 		if c <= ' ' || c > '~' {
@@ -119,26 +125,34 @@ func CheckKey(from, key string) (string, error) {
 	return key, nil
 }
 
-// Bearer sends a key with each call. CheckTransport has checked the connection.
+// A Bearer is a gRPC credential that sends a key or token with each call. It does not insist on TLS,
+// so call CheckTransport before using it.
 type Bearer string
 
+// GetRequestMetadata implements credentials.PerRPCCredentials.
 func (b Bearer) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
 	return map[string]string{"authorization": "Bearer " + string(b)}, nil
 }
 
+// RequireTransportSecurity implements credentials.PerRPCCredentials.
 func (Bearer) RequireTransportSecurity() bool { return false }
 
-// TLSFlags are the flags with which a client uses TLS.
+// TLSFlags holds the flags that configure TLS for a client.
 type TLSFlags struct {
-	use       bool   // with the system's authorities, unless ca
-	CA        string // file of the authorities of servers
-	Cert, Key string // files of the client's own certificate
+	// use enables TLS even if no file is given.
+	use bool
+
+	// CA names the file with the authorities to trust. If it is empty, the system's are trusted.
+	CA string
+
+	// Cert and Key name the files of the client's certificate.
+	Cert, Key string
 }
 
-// isEnabled reports whether connections are secured.
+// isEnabled reports whether connections use TLS.
 func (c TLSFlags) isEnabled() bool { return c.use || c.CA != "" || c.Cert != "" }
 
-// Config returns nil for plaintext.
+// Config reads the files and returns the TLS configuration. It returns nil if TLS is not enabled.
 func (c TLSFlags) Config() (*tls.Config, error) {
 	if (c.Cert == "") != (c.Key == "") {
 		return nil, errors.New("--tls-cert and --tls-key must be used together")

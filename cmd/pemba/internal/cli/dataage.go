@@ -11,14 +11,18 @@ import (
 	"google.golang.org/grpc/stats"
 )
 
-// dataAge is a stats.Handler that finds out whether answers come from old data: a node with
-// --max-staleness that has lost its leader says so.
-type dataAge struct{ seconds atomic.Int64 } // of the latest such answer, 0 = there was none
+// A dataAge is a gRPC stats.Handler that notices answers from stale data. A node that has lost its
+// leader can keep answering within --max-staleness. It then reports the age of its data in a header.
+type dataAge struct {
+	// seconds is the age that the latest stale answer reported, or 0 if there was none.
+	seconds atomic.Int64
+}
 
 func (d *dataAge) HandleRPC(_ context.Context, s stats.RPCStats) {
 	if h, ok := s.(*stats.InHeader); ok {
 		for _, text := range h.Header.Get("pemba-data-age") {
-			seconds, _ := strconv.ParseInt(text, 10, 64) // 0 = it cannot be read
+			// A value that cannot be parsed counts as 0.
+			seconds, _ := strconv.ParseInt(text, 10, 64)
 			d.seconds.Store(seconds)
 		}
 	}
@@ -30,7 +34,7 @@ func (d *dataAge) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Con
 
 func (d *dataAge) HandleConn(context.Context, stats.ConnStats) {}
 
-// note warns of old data.
+// note prints a warning if an answer came from stale data.
 func (d *dataAge) note(w io.Writer) {
 	if age := time.Duration(d.seconds.Load()) * time.Second; age > 0 {
 		fmt.Fprintf(w, "note: the answer is from data that is %v old, because the node has no contact with a leader; it can miss later changes\n", age)

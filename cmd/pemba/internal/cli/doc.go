@@ -1,3 +1,3 @@
-// Package cli is what all commands share: streams, common flags, connections to servers, and the
-// formats of output and errors.
+// Package cli holds what all of pemba's commands share: the standard streams, common flags,
+// connections to servers, and the formats of output and errors.
 package cli

@@ -8,33 +8,34 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Env is what a client command receives: the streams, and the values of the flags that all client
-// commands share. The flags have their values when the command runs.
+// An Env is passed to every command that talks to servers. It holds the standard streams and the
+// flags that these commands share. The fields for flags are set only once the command runs.
 type Env struct {
 	*IO
 	Addrs   string
 	Tenant  string
 	Timeout time.Duration
-	Dialer  func(context.Context, string) (net.Conn, error) // nil = TCP; tests use another one
+	// Dialer replaces TCP if it is not nil. Tests use it.
+	Dialer func(context.Context, string) (net.Conn, error)
+
 	CredentialFlags
 }
 
-// AddTenantFlags adds the flags of a command that asks a server about a tenant.
+// AddTenantFlags adds --tenant and the flags of AddClientFlags. It returns cmd.
 func (env *Env) AddTenantFlags(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().StringVar(&env.Tenant, "tenant", "", "name of the tenant (default: the default tenant)")
 	FromEnv(cmd, "tenant")
 	return env.AddClientFlags(cmd)
 }
 
-// AddClientFlags adds the flags of a command that asks a server.
+// AddClientFlags adds the flags of AddConnectionFlags, and those for the key and TLS. It returns cmd.
 func (env *Env) AddClientFlags(cmd *cobra.Command) *cobra.Command {
 	env.AddConnectionFlags(cmd)
 	env.CredentialFlags.addFlags(cmd)
 	return cmd
 }
 
-// AddConnectionFlags adds the flags of a command that sends requests to servers, without those for
-// authentication.
+// AddConnectionFlags adds --addr, --timeout and --json.
 func (env *Env) AddConnectionFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&env.Addrs, "addr", "127.0.0.1:50051", "addresses of servers, `HOST:PORT[,HOST:PORT...]`; the client fails over between them")

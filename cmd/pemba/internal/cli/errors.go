@@ -15,8 +15,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/failover"
 )
 
-// FormatError formats an error in one line. For an error of a server, that is its message with the field,
-// the value and what to do.
+// FormatError formats an error as one line for the user. For an error from a server, the line has the
+// server's message, the field and value that it is about, and advice on what to do.
 func FormatError(err error) string {
 	var remote *RemoteError
 	if !errors.As(err, &remote) {
@@ -33,19 +33,23 @@ func FormatError(err error) string {
 	return line
 }
 
-// transportText formats an error of gRPC itself, not of a server.
+// transportText explains an error that comes from gRPC or a proxy and not from pemba's server. gRPC
+// has no types for these failures, so they are recognized by their messages.
 func transportText(e *RemoteError) string {
 	text := e.Status.Message()
 	switch code := e.Status.Code(); {
 	case failover.ProxyFix(e) != "":
-		text, _, _ = strings.Cut(strings.ReplaceAll(text, ". ", "; "), "; ") // the rest is gRPC's advice, or about an error page
+		// Keep only the first sentence. The rest is gRPC's own advice, or describes an error page.
+		text, _, _ = strings.Cut(strings.ReplaceAll(text, ". ", "; "), "; ")
 		return fmt.Sprintf("the request to %s failed (%s); %s", e.Addr, LastClause(text), failover.ProxyFix(e))
 	case code == codes.Unavailable && e.usesTLS && strings.Contains(text, "certificate has expired or is not yet valid"):
 		return fmt.Sprintf("no TLS connection to %s (%s); renew the server's certificate or correct the clock", e.Addr, LastClause(text))
-	case code == codes.Unavailable && e.usesTLS && (strings.Contains(text, "certificate is valid for ") || strings.Contains(text, "cannot validate certificate for ")):
-		return fmt.Sprintf("no TLS connection to %s (%s); use a name from the server's certificate in --addr, or issue a certificate for this name", e.Addr, LastClause(text))
+	case code == codes.Unavailable && e.usesTLS && isNameMismatch(text):
+		return fmt.Sprintf("no TLS connection to %s (%s); "+
+			"use a name from the server's certificate in --addr, or issue a certificate for this name", e.Addr, LastClause(text))
 	case code == codes.Unavailable && e.usesTLS && handshakeFailed(text):
-		return fmt.Sprintf("no TLS connection to %s (%s); set --tls-ca to the authority of the server's certificate, and --tls-cert and --tls-key if the server requires a client certificate", e.Addr, LastClause(text))
+		return fmt.Sprintf("no TLS connection to %s (%s); set --tls-ca to the authority of the server's certificate, "+
+			"and --tls-cert and --tls-key if the server requires a client certificate", e.Addr, LastClause(text))
 	case code == codes.Unavailable && !e.usesTLS && strings.Contains(text, "reading server preface"):
 		return fmt.Sprintf("%s does not accept plaintext (%s); use --tls or --tls-ca if it requires TLS", e.Addr, LastClause(text))
 	case code == codes.Unavailable:
@@ -64,8 +68,14 @@ func transportText(e *RemoteError) string {
 	return text
 }
 
-// handshakeFailed reports whether the TLS handshake of a connection failed. If a server refuses the
-// client's certificate, the client may notice that only when it writes, and without the reason.
+// isNameMismatch reports whether gRPC's message says that the server's certificate is for another name.
+func isNameMismatch(text string) bool {
+	return strings.Contains(text, "certificate is valid for ") || strings.Contains(text, "cannot validate certificate for ")
+}
+
+// handshakeFailed reports whether gRPC's message indicates a failed TLS handshake. Broken connections
+// count too. If a server refuses the client's certificate, the client may notice only at its next
+// write, and never learn the reason.
 func handshakeFailed(text string) bool {
 	for _, sign := range []string{"handshake failed", "tls: ", "reading server preface", "broken pipe", "connection reset"} {
 		if strings.Contains(text, sign) {
@@ -75,8 +85,8 @@ func handshakeFailed(text string) bool {
 	return false
 }
 
-// withDetails adds the value, the field and what to do to text, the message of the error, unless text
-// already contains them.
+// withDetails appends the value, the field and the advice from the error's details to the message
+// text. It leaves out each part that text already contains.
 func (e *RemoteError) withDetails(text string) string {
 	field, value, fix := "", "", ""
 	for _, d := range e.Status.Details() {
@@ -93,7 +103,8 @@ func (e *RemoteError) withDetails(text string) string {
 		text = strings.TrimSuffix(text, ": "+fix)
 	}
 	text, field = e.locateInput(text, field)
-	if value != "" && !containsValue(text, value) && failover.Reason(e) != apierr.SchemaOrphansTuples { // whose message tells more
+	// The message of SchemaOrphansTuples already says more than its value does.
+	if value != "" && !containsValue(text, value) && failover.Reason(e) != apierr.SchemaOrphansTuples {
 		text += ": " + strconv.QuoteToGraphic(value)
 	}
 	if field != "" && !strings.Contains(text, field) {
@@ -105,19 +116,20 @@ func (e *RemoteError) withDetails(text string) string {
 	return text
 }
 
-// updateIndex matches the path of an element of a request: an update of a write, a tuple of an import,
-// or an access binding or member of a change.
+// updateIndex matches the path by which a server names an element of a request, such as "updates[3]".
+// The element is an update, an imported tuple, an access binding or a member.
 var updateIndex = regexp.MustCompile(`(?:updates|batch\.tuples|access_bindings|access_binding_deltas|member_deltas)\[(\d+)\]`)
 
-// locateInput puts the place of the update that field names before text, and replaces the paths of other
-// updates in text by their places. It returns the new text and the field, "" = text names it.
+// locateInput translates paths such as "updates[3]" to locations in the user's input. It replaces the
+// paths in text. If field is such a path, it puts its location before text where that helps, and
+// returns an empty field. Otherwise it returns field unchanged.
 func (e *RemoteError) locateInput(text, field string) (string, string) {
 	if len(e.Updates) == 0 {
 		return text, field
 	}
 	original := text
 	text = updateIndex.ReplaceAllStringFunc(text, func(index string) string {
-		in, ok := e.update(index)
+		in, ok := e.inputAt(index)
 		switch {
 		case !ok:
 			return index
@@ -126,7 +138,7 @@ func (e *RemoteError) locateInput(text, field string) (string, string) {
 		}
 		return in.location()
 	})
-	in, ok := e.update(field)
+	in, ok := e.inputAt(field)
 	if !ok {
 		return text, field
 	}
@@ -136,8 +148,8 @@ func (e *RemoteError) locateInput(text, field string) (string, string) {
 	return text, ""
 }
 
-// update returns the update that a server names.
-func (e *RemoteError) update(name string) (in Input, ok bool) {
+// inputAt returns the input that a path such as "updates[3]" refers to.
+func (e *RemoteError) inputAt(name string) (in Input, ok bool) {
 	at := updateIndex.FindStringSubmatch(name)
 	if at == nil {
 		return in, false
@@ -149,8 +161,8 @@ func (e *RemoteError) update(name string) (in Input, ok bool) {
 	return e.Updates[i], true
 }
 
-// WithInputs lets err name the updates of a write by their places in the input. Do not change updates
-// afterwards.
+// WithInputs attaches the inputs of a request to its error, so that FormatError can name a refused
+// element by its line. updates must be in the order of the request, and must not be modified afterwards.
 func WithInputs(err error, updates []Input) error {
 	var remote *RemoteError
 	if errors.As(err, &remote) {
@@ -159,7 +171,8 @@ func WithInputs(err error, updates []Input) error {
 	return err
 }
 
-// containsValue reports whether text shows value, or the beginning of a long one.
+// containsValue reports whether text contains value, plain or escaped. For a long value, its first 64
+// bytes are enough.
 func containsValue(text, value string) bool {
 	const limit = 64
 	if len(value) > limit {
@@ -171,7 +184,8 @@ func containsValue(text, value string) bool {
 // LastClause returns the last part of a nested message, such as "connection refused".
 func LastClause(s string) string {
 	if _, why, ok := strings.Cut(s, "x509: "); ok {
-		return strings.Trim(why, `"`) // which may contain ": "
+		// Keep the whole reason of a certificate error, which may itself contain a colon.
+		return strings.Trim(why, `"`)
 	}
 	if i := strings.LastIndex(s, ": "); i >= 0 {
 		s = s[i+2:]
@@ -179,16 +193,21 @@ func LastClause(s string) string {
 	return strings.Trim(s, `"`)
 }
 
+// OneLine joins the lines of s with semicolons.
 func OneLine(s string) string {
 	return strings.ReplaceAll(strings.TrimSpace(s), "\n", "; ")
 }
 
-// RemoteError is the error of a request to a server.
+// A RemoteError is the error of a request to a server. FormatError explains it to the user.
 type RemoteError struct {
-	Addr    string
-	Status  *status.Status
-	Updates []Input // of the write that was refused, nil = another request
-	usesTLS bool    // the client uses TLS
+	Addr   string
+	Status *status.Status
+
+	// Updates holds the inputs of the refused request, if WithInputs has attached them.
+	Updates []Input
+
+	// usesTLS is set if the client tried to connect with TLS.
+	usesTLS bool
 }
 
 func (e *RemoteError) Error() string {

@@ -6,17 +6,28 @@ import (
 	"io"
 )
 
-// Exit statuses.
+// These are the exit statuses of pemba.
 const (
-	ExitOK           = 0
-	ExitNo           = 1   // denied, conditional, or a failed validation
-	ExitError        = 2   // wrong usage, bad input, or a server that does not answer
-	ExitFailed       = 3   // serve: the node cannot continue
-	ExitInconclusive = 4   // schema diff --impact: the comparison was cut short
-	ExitSignals      = 128 // plus the number of the signal
+	ExitOK = 0
+
+	// ExitNo is a negative answer, such as a denied or conditional check or a failed validation.
+	ExitNo = 1
+
+	// ExitError means wrong usage, bad input, or a failed request.
+	ExitError = 2
+
+	// ExitFailed means that the node of "pemba serve" cannot continue.
+	ExitFailed = 3
+
+	// ExitInconclusive means that a comparison, such as "pemba schema diff --impact", stopped early.
+	ExitInconclusive = 4
+
+	// ExitSignals plus the number of a signal is the status of a command that the signal interrupted.
+	ExitSignals = 128
 )
 
-// PrintInterrupted prints what a user must know after interrupting a command.
+// PrintInterrupted prints the parts of err that still matter after a signal has interrupted a
+// command: that the outcome of a write is unknown, and how to resume.
 func PrintInterrupted(stderr io.Writer, err error) {
 	var unknown *unknownOutcomeError
 	if errors.As(err, &unknown) {
@@ -28,23 +39,26 @@ func PrintInterrupted(stderr io.Writer, err error) {
 	}
 }
 
-// ExitStatus is an error that ends the process with a status and prints nothing.
+// An ExitStatus is an error that makes the process exit with this status without printing a message.
 type ExitStatus int
 
 func (e ExitStatus) Error() string { return fmt.Sprintf("exit status %d", int(e)) }
 
-// HintError is an error with a hint, on a line of its own, how to continue.
+// A HintError adds advice on how to continue to an error. The hint is printed on a line of its own.
 type HintError struct {
-	Err      error
-	Hint     string
-	OnSignal bool // say it also when a signal ended the command
+	Err  error
+	Hint string
+
+	// OnSignal prints the hint even if the command was interrupted by a signal.
+	OnSignal bool
 }
 
 func (h *HintError) Error() string { return h.Err.Error() }
 func (h *HintError) Unwrap() error { return h.Err }
 
-// AfterSignal marks the result of a command that treats a signal as a request to finish. Its error is
-// reported like any other, and not as an interruption. err may be nil.
+// AfterSignal wraps the error of a command that treats a signal as a normal request to finish. Such
+// an error is printed like any other, and does not count as an interruption. If err is nil,
+// AfterSignal returns nil.
 func AfterSignal(err error) error {
 	if err == nil {
 		return nil

@@ -8,19 +8,20 @@ import (
 	"strings"
 )
 
-// The first and the last line of an export in text form are comments, so that an import can refuse a
-// truncated file. Versions without this check skip them.
+// An export in text form begins and ends with a comment. The last line has the number of tuples and
+// their hash, so that an import can refuse a truncated or damaged file.
 const (
 	ExportBegin = "// pemba export; delete this line if you edit the file"
 	exportEnd   = "// end of pemba export: "
 )
 
-// exportSum counts and hashes the tuples that are written to it, one per line.
+// An exportSum counts and hashes the tuples that are written to it, one on each line.
 type exportSum struct {
 	tuples int
 	hash   hash.Hash
 }
 
+// NewExportSum returns a writer that computes the last line of an export from its tuples.
 func NewExportSum() *exportSum { return &exportSum{hash: sha256.New()} }
 
 func (s *exportSum) Write(lines []byte) (int, error) {
@@ -33,13 +34,19 @@ func (s *exportSum) End() string {
 	return fmt.Sprintf("%s%s, sha256 %x", exportEnd, TuplesText(s.tuples), s.hash.Sum(nil))
 }
 
-// exportCheck verifies the exports among the lines of an input.
+// An exportCheck verifies the exports in an input, which may have several of them among other lines.
 type exportCheck struct {
-	sum   *exportSum // of the export that is being read, nil = none
-	begin int        // the line that it began with
-	line  []byte     // scratch
+	// sum is the checksum of the export that is being read. It is nil outside of an export.
+	sum *exportSum
+
+	// begin is the number of that export's first line.
+	begin int
+
+	// line is a buffer that is reused for each tuple.
+	line []byte
 }
 
+// tuple adds a line that is not a comment to the checksum of the current export.
 func (c *exportCheck) tuple(text string) {
 	if c.sum != nil {
 		c.line = append(append(c.line[:0], text...), '\n')
@@ -47,13 +54,15 @@ func (c *exportCheck) tuple(text string) {
 	}
 }
 
+// comment handles a comment, which may begin or end an export.
 func (c *exportCheck) comment(text string, line int) error {
 	switch {
 	case text == ExportBegin:
 		if err := c.finish(); err != nil {
 			return err
 		}
-		c.sum, c.begin = NewExportSum(), line
+		c.sum = NewExportSum()
+		c.begin = line
 	case c.sum != nil && strings.HasPrefix(text, exportEnd):
 		if text != c.sum.End() {
 			return c.errorf("the export was damaged or edited: its last line does not match its tuples")

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-// TimeFlag is the flag of a time, absolute or before now.
+// A TimeFlag is the value of a flag that takes a time in RFC 3339 format, or a duration before now.
 type TimeFlag struct{ time.Time }
 
 func (m *TimeFlag) Type() string { return "TIME" }
@@ -36,6 +36,7 @@ func (m *TimeFlag) Set(s string) error {
 	return nil
 }
 
+// Proto returns the time as a message, or nil if the flag was not set.
 func (m *TimeFlag) Proto() *timestamppb.Timestamp {
 	if m.IsZero() {
 		return nil
@@ -43,7 +44,7 @@ func (m *TimeFlag) Proto() *timestamppb.Timestamp {
 	return timestamppb.New(m.Time)
 }
 
-// ByteSize is a flag such as 64MiB, 1GB or 4096.
+// A ByteSize is the value of a flag that takes a number of bytes, such as 64MiB, 1GB or 4096.
 type ByteSize int64
 
 var byteUnits = []struct {
@@ -54,7 +55,7 @@ var byteUnits = []struct {
 	{"KB", 1e3}, {"MB", 1e6}, {"GB", 1e9}, {"TB", 1e12}, {"B", 1},
 }
 
-// String returns the size so that Set reads the same one.
+// String formats the size with a unit if that is exact, and otherwise as a number of bytes.
 func (b *ByteSize) String() string {
 	text := strings.ReplaceAll(BytesText(int64(*b)), " ", "")
 	var read ByteSize
@@ -70,7 +71,8 @@ func (b *ByteSize) Set(s string) error {
 	number, unit := strings.TrimSpace(s), 1.0
 	for _, u := range byteUnits {
 		if rest, ok := strings.CutSuffix(number, u.suffix); ok {
-			number, unit = strings.TrimSpace(rest), u.size
+			number = strings.TrimSpace(rest)
+			unit = u.size
 			break
 		}
 	}

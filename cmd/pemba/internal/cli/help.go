@@ -10,13 +10,15 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// groupAnnotation marks a flag with the title of its group in the help, and the group's position.
+// groupAnnotation is the key of a flag's annotation that holds the title and the position of the
+// flag's group in the help.
 const groupAnnotation = "pemba-group"
 
-// connectionGroup has the flags that the help of the root describes for all commands.
+// connectionGroup is the title of the flags that many commands share. Only the help of the root
+// command describes them. The help of other commands just lists their names.
 const connectionGroup = "Connection flags"
 
-// GroupFlags lets the help list the named flags under a title. Groups appear in the order of the calls.
+// GroupFlags makes the help list the named flags under a title. Groups appear in the order of the calls.
 func GroupFlags(cmd *cobra.Command, title string, names ...string) {
 	position := 0
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
@@ -29,9 +31,10 @@ func GroupFlags(cmd *cobra.Command, title string, names ...string) {
 	}
 }
 
+// annotate sets an annotation of a flag. It panics if cmd has no such flag.
 func annotate(cmd *cobra.Command, flag, key string, values ...string) {
 	if err := cmd.Flags().SetAnnotation(flag, key, values); err != nil {
-		panic(err) // the command has no such flag
+		panic(err)
 	}
 }
 
@@ -45,7 +48,8 @@ func groupOf(f *pflag.Flag) (title string, position int) {
 	return group[0], position
 }
 
-// PrintUsage prints the part of a command's help that follows its description. Aliases are not listed.
+// PrintUsage prints the part of a command's help that follows its description: usage, examples,
+// subcommands and flags.
 func PrintUsage(cmd *cobra.Command) error {
 	var b strings.Builder
 	if cmd.HasAvailableSubCommands() {
@@ -95,7 +99,9 @@ func writeFlags(b *strings.Builder, cmd *cobra.Command) {
 			return
 		}
 		if groups[title] == nil {
-			titles, groups[title], positions[title] = append(titles, title), &pflag.FlagSet{SortFlags: true}, position
+			titles = append(titles, title)
+			groups[title] = &pflag.FlagSet{SortFlags: true}
+			positions[title] = position
 		}
 		groups[title].AddFlag(f)
 	})
@@ -120,7 +126,8 @@ func collectConnectionFlags(cmd *cobra.Command, flags *pflag.FlagSet) {
 	}
 }
 
-// MarkConnectionFlags lets variables set the named flags, and describes them only in the help of the root.
+// MarkConnectionFlags puts the named flags into the group of connection flags, which only the help of
+// the root command describes. It also lets environment variables set them.
 func MarkConnectionFlags(cmd *cobra.Command, names ...string) {
 	FromEnv(cmd, names...)
 	GroupFlags(cmd, connectionGroup, names...)

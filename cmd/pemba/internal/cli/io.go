@@ -10,18 +10,21 @@ import (
 	"strings"
 )
 
-// IO is the standard streams of a command, and the format of its output.
+// IO holds the standard streams of a command and the format of its output.
 type IO struct {
 	In       io.Reader
 	Out, Err io.Writer
-	JSON     bool // --json
+	// JSON is the value of --json.
+	JSON bool
 }
 
-// Confirm asks a question. Another answer than yes ends the command.
+// Confirm asks a question on standard error and reads the answer from standard input. It returns nil
+// only if the answer is "y" or "yes". The caller should return any error without making changes.
 func (stdio *IO) Confirm(ctx context.Context, question string) error {
 	fmt.Fprint(stdio.Err, question)
 	answer := make(chan string, 1)
-	go func() { // it ends with the process if there is no answer
+	// A read of standard input cannot be canceled. Without an answer, this goroutine ends with the process.
+	go func() {
 		line, _ := bufio.NewReader(stdio.In).ReadString('\n')
 		answer <- line
 	}()
@@ -31,7 +34,8 @@ func (stdio *IO) Confirm(ctx context.Context, question string) error {
 		case "y", "yes":
 			return nil
 		}
-		if line == "" { // the end of the input
+		if line == "" {
+			// The input has ended without an answer.
 			fmt.Fprintln(stdio.Err)
 			return errors.New("nothing was changed, because there was no answer; use --yes")
 		}

@@ -14,17 +14,22 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// MaxLine bounds one line of input.
+// MaxLine is the maximum length of a line of input, in bytes.
 const MaxLine = 1 << 20
 
-// Input is an argument or a line of input, with its place.
+// An Input is a command-line argument or a line of input, with its location.
 type Input struct {
 	Text string
-	File string // "" = the command line or standard input
-	Line int    // 0 = an argument
+
+	// File is empty for an argument and for standard input.
+	File string
+
+	// Line counts from 1. It is 0 for an argument.
+	Line int
 }
 
-// location names the input in an error: by its line, or an argument by its text.
+// location identifies the input in an error message. It gives the file and number of a line, and the
+// quoted text of an argument.
 func (i Input) location() string {
 	switch {
 	case i.Line == 0:
@@ -35,7 +40,8 @@ func (i Input) location() string {
 	return fmt.Sprintf("%s:%d", i.File, i.Line)
 }
 
-// WrapError adds the line to err. An argument has none.
+// WrapError puts the location of the line before err. It returns err unchanged if err is nil or the
+// input is an argument.
 func (i Input) WrapError(err error) error {
 	if err == nil || i.Line == 0 {
 		return err
@@ -43,8 +49,8 @@ func (i Input) WrapError(err error) error {
 	return fmt.Errorf("%s: %w", i.location(), err)
 }
 
-// Lines yields the lines of r without blanks around them, blank lines and
-// comments ("//"). It ends when ctx does, even while r waits for input.
+// Lines yields the lines of r by the rules of ReadLines. It stops with an error when ctx is done,
+// even if r is blocked waiting for input.
 func Lines(ctx context.Context, r io.Reader) iter.Seq2[Input, error] {
 	return func(yield func(Input, error) bool) {
 		read := make(chan Input)
@@ -82,16 +88,20 @@ func Lines(ctx context.Context, r io.Reader) iter.Seq2[Input, error] {
 	}
 }
 
-// ErrNoFinalNewline is about a last line without a newline.
+// ErrNoFinalNewline reports that the last line of an input does not end with a newline.
 var ErrNoFinalNewline = errors.New("the last line does not end with a newline and may be truncated; if it is complete, add a newline")
 
-// ReadLines visits lines until r ends or visit returns false. Errors begin with the name of the file,
-// "" = standard input. Truncated input is an error, if that can be detected: an export must be
-// complete, and the last line must end with a newline, because user:bobby may have become user:bob.
+// ReadLines calls visit for each line of r, until r ends or visit returns false. It trims white space,
+// and skips empty lines and comments that begin with "//". file is the name for errors, and is empty
+// for standard input.
+//
+// ReadLines refuses input that looks truncated. An export must have its last line, and the input must
+// end with a newline, because a truncated "user:bobby" would be the valid "user:bob".
 func ReadLines(r io.Reader, file string, visit func(Input) bool) error {
 	scanner := bufio.NewScanner(r)
 	scanner.Buffer(nil, MaxLine)
-	unfinished := false // the line has no newline
+	// unfinished is set if the current line does not end with a newline.
+	unfinished := false
 	scanner.Split(func(data []byte, atEOF bool) (int, []byte, error) {
 		unfinished = atEOF && bytes.IndexByte(data, '\n') < 0
 		return bufio.ScanLines(data, atEOF)

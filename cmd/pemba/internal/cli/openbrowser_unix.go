@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// OpenBrowser opens a page if this machine has a desktop. Without one, xdg-open would start a
-// browser in this terminal.
+// OpenBrowser tries to open url in the default browser. It ignores failures. It does nothing on a
+// machine without a desktop, where xdg-open would start a text browser in this terminal.
 func OpenBrowser(url string) {
 	program := "xdg-open"
 	if runtime.GOOS == "darwin" {
@@ -19,7 +19,8 @@ func OpenBrowser(url string) {
 		return
 	}
 	cmd := exec.Command(program, url)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C must not end the browser
+	// The browser gets its own process group, so that Ctrl-C does not end it.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if cmd.Start() == nil {
 		_ = cmd.Process.Release()
 	}

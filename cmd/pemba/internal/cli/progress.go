@@ -6,36 +6,43 @@ import (
 	"time"
 )
 
-// Progress rewrites one line on a terminal during long work. Nil prints nothing.
+// A Progress shows a count on a terminal during long work, by rewriting one line. The methods of a
+// nil *Progress do nothing.
 type Progress struct {
-	to          io.Writer
-	what        string
+	to   io.Writer
+	noun string
+
+	// start is when the work began, and last is when the line was last written.
 	start, last time.Time
-	from        int64 // count at the start
-	shown       bool
+
+	// from is the count at the start.
+	from int64
+
+	shown bool
 }
 
-// progressInterval is the least time between two lines.
+// progressInterval is the minimum time between two updates of the line.
 const progressInterval = 200 * time.Millisecond
 
-// NewProgress counts what on standard error, if that is a terminal.
-func (stdio *IO) NewProgress(what string) *Progress {
+// NewProgress returns a Progress that writes to standard error, or nil if that is not a terminal.
+// noun says what is counted, in the plural.
+func (stdio *IO) NewProgress(noun string) *Progress {
 	t, ok := stdio.Err.(*Terminal)
 	if !ok {
 		return nil
 	}
 	now := time.Now()
-	return &Progress{to: t.Raw, what: what, start: now, last: now}
+	return &Progress{to: t.Raw, noun: noun, start: now, last: now}
 }
 
-// Begin sets the count from before this command, which does not count for the rate.
+// Begin sets the initial count, such as that of a resumed import. It is left out of the rate.
 func (p *Progress) Begin(count int64) {
 	if p != nil {
 		p.from = count
 	}
 }
 
-// Show prints the current count.
+// Show prints the current count, unless the line was updated very recently.
 func (p *Progress) Show(count int64) {
 	if p == nil || time.Since(p.last) < progressInterval {
 		return
@@ -55,5 +62,5 @@ func (p *Progress) write(count int64, end string) {
 	p.shown = true
 	elapsed := time.Since(p.start)
 	rate := float64(count-p.from) / max(elapsed.Seconds(), 1e-3)
-	fmt.Fprintf(p.to, "\r%d %s, %.0f/s, %s\x1b[K%s", count, p.what, rate, elapsed.Round(100*time.Millisecond), end)
+	fmt.Fprintf(p.to, "\r%d %s, %.0f/s, %s\x1b[K%s", count, p.noun, rate, elapsed.Round(100*time.Millisecond), end)
 }

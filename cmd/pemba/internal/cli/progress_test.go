@@ -13,7 +13,8 @@ func TestProgress_RewritesOneLine(t *testing.T) {
 	synctest.Test(t, func(*testing.T) {
 		p := &Progress{to: &out, what: "tuples", start: time.Now().Add(-2 * time.Second), from: 10}
 		p.Show(30)
-		p.Show(40) // too soon
+		// This update comes too soon after the last one to be shown.
+		p.Show(40)
 		p.Done(50)
 	})
 	want := regexp.MustCompile(`^\r30 tuples, 10/s, 2s\x1b\[K\r50 tuples, 20/s, 2s\x1b\[K\n$`)

@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// Open opens a file, or standard input for "-". A read that waits for input ends with ctx.
+// Open opens a file, or standard input for "-". A read that is waiting for input fails when ctx is done.
 func (stdio *IO) Open(ctx context.Context, name string) (_ io.ReadCloser, err error) {
 	in := io.NopCloser(stdio.In)
 	if name != "-" {
@@ -21,7 +21,8 @@ func (stdio *IO) Open(ctx context.Context, name string) (_ io.ReadCloser, err er
 	}
 	r, w := io.Pipe()
 	stop := context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
-	go func() { // it ends with the process if the input never ends
+	// A read of the input cannot be canceled. If it never returns, this goroutine ends with the process.
+	go func() {
 		defer in.Close()
 		defer stop()
 		_, err := io.Copy(w, in)
@@ -30,7 +31,7 @@ func (stdio *IO) Open(ctx context.Context, name string) (_ io.ReadCloser, err er
 	return r, nil
 }
 
-// InputName returns the name of a file for messages.
+// InputName returns the name of a file for messages. It turns "-" into "standard input".
 func InputName(name string) string {
 	if name == "-" {
 		return "standard input"
@@ -38,7 +39,8 @@ func InputName(name string) string {
 	return name
 }
 
-// Questions yields the lines of the file of --questions. An error ends them.
+// Questions yields the questions in a file, which is a decision log or has lines as for
+// "pemba check -". It stops after the first error, and prints warnings to standard error.
 func (stdio *IO) Questions(ctx context.Context, name string) iter.Seq2[decisionlog.Line, error] {
 	return func(yield func(decisionlog.Line, error) bool) {
 		in, err := stdio.Open(ctx, name)

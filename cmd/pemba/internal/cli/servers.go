@@ -15,21 +15,34 @@ import (
 	"github.com/pemba-authz/pemba/internal/failover"
 )
 
-// Servers are the servers in --addr. Requests go to the one that answered last, and to the next ones if
-// it does not answer. One goroutine uses it.
+// Servers sends requests to the servers in --addr. A request goes first to the current server, which
+// is the one that answered last. If that server does not answer, the request fails over to the
+// following ones. Servers is not safe for concurrent use.
 type Servers struct {
-	Addrs          []string
-	Options        []grpc.DialOption // with the credentials
-	Timeout        time.Duration
-	OutcomeUnknown bool // an attempt at the last request may have succeeded without an answer
+	Addrs []string
 
-	pool    *failover.Pool
-	current int  // index in Addrs
-	tls     bool // Options secure connections
-	age     dataAge
+	// Options are the options for dialing, including the credentials.
+	Options []grpc.DialOption
+
+	Timeout time.Duration
+
+	// OutcomeUnknown is set if an attempt at the latest unary request got no answer but may have
+	// taken effect.
+	OutcomeUnknown bool
+
+	pool *failover.Pool
+
+	// current is the index of the current server in Addrs.
+	current int
+
+	// tls is set if the connections use TLS.
+	tls bool
+
+	age dataAge
 }
 
-// Dial takes the addresses of --addr; connections are made when they are needed.
+// Dial validates the connection flags and returns the servers in --addr. It does not connect yet, so
+// it succeeds even if no server is running. The caller must call Close.
 func (env *Env) Dial() (*Servers, error) {
 	if env.Timeout <= 0 {
 		return nil, fmt.Errorf("--timeout %s: it must be greater than 0, for example 10s", env.Timeout)
@@ -66,15 +79,17 @@ func (s *Servers) Addr() string { return s.Addrs[s.current] }
 // Advance makes the next server the current one.
 func (s *Servers) Advance() { s.current = (s.current + 1) % len(s.Addrs) }
 
-// NewCall returns a call that ends after --timeout without progress. Pass its results to Finish.
+// NewCall returns a call that starts at the current server, and fails after --timeout without
+// progress. Pass the results of running it to Finish.
 func (s *Servers) NewCall(policy failover.Policy) *failover.Call {
-	policy.Timeout, policy.SplitTimeout = s.Timeout, true
+	policy.Timeout = s.Timeout
+	policy.SplitTimeout = true
 	call := s.pool.NewCall(s.current, policy)
 	return &call
 }
 
-// Finish makes the server that has ended a call the current one, and returns the error as WrapError
-// does.
+// Finish takes the results of a call. It makes the server that ended the call the current server, and
+// converts the error with WrapError.
 func (s *Servers) Finish(by *failover.Server, err error) error {
 	if by != nil {
 		s.current = by.Index
@@ -82,21 +97,22 @@ func (s *Servers) Finish(by *failover.Server, err error) error {
 	return s.WrapError(err)
 }
 
-// attemptFunc makes one attempt at a unary call.
+// An attemptFunc makes one attempt at a unary call on the given connection.
 type attemptFunc func(context.Context, grpc.ClientConnInterface) error
 
-// Once sends a request to one server after the other, to each once, until one answers.
+// Once tries each server at most once, until one of them answers.
 func (s *Servers) Once(ctx context.Context, attempt attemptFunc) error {
 	return s.invoke(ctx, failover.Policy{FailFast: true}, attempt)
 }
 
-// Retrying is Once for requests that are safe to repeat, such as writes with a request ID. It tries all
-// servers again until the timeout.
+// Retrying tries the servers in turn, again and again, until one answers or the timeout expires. Use
+// it only for requests that are safe to repeat, such as writes with a request ID.
 func (s *Servers) Retrying(ctx context.Context, attempt attemptFunc) error {
 	return s.invoke(ctx, failover.Policy{}, attempt)
 }
 
-// RetryingRateLimited is like Retrying, and also waits while the caller is over its rate limit.
+// RetryingRateLimited retries in the same way as Retrying. It also waits and retries if a server
+// refuses the request because the caller is over its rate limit.
 func (s *Servers) RetryingRateLimited(ctx context.Context, attempt attemptFunc) error {
 	return s.invoke(ctx, failover.Policy{WaitForRateLimit: true}, attempt)
 }
@@ -113,13 +129,15 @@ func (s *Servers) invoke(ctx context.Context, policy failover.Policy, attempt at
 			s.OutcomeUnknown = true
 		}
 		if policy.FailFast && failover.Reason(err) == apierr.UnknownOutcome {
-			call.Stop() // the server has answered, and the request has no ID
+			// The server has said that the outcome is unknown. A request that is sent with Once may have no
+			// request ID, so another server could apply it a second time.
+			call.Stop()
 		}
 		return server, err
 	}))
 }
 
-// peerRecorder shows whether a unary call was sent on a connection: then peer.Addr is set.
+// A peerRecorder is a connection that records whether a unary call was sent. If so, peer.Addr is set.
 type peerRecorder struct {
 	*grpc.ClientConn
 	peer peer.Peer
@@ -129,8 +147,9 @@ func (t *peerRecorder) Invoke(ctx context.Context, method string, args, reply an
 	return t.ClientConn.Invoke(ctx, method, args, reply, append(opts, grpc.Peer(&t.peer))...)
 }
 
-// WrapUnknownOutcome returns the error of a write that failed with err. If an attempt may have succeeded,
-// the error begins with message, unless err says what the server found when it tried to write.
+// WrapUnknownOutcome takes the error of a failed write. If an attempt may have taken effect, it puts
+// message before the error, to tell the user so. It returns err unchanged if no attempt can have taken
+// effect, or if err settles the outcome because a server has evaluated the write.
 func (s *Servers) WrapUnknownOutcome(err error, message string) error {
 	if !s.OutcomeUnknown || failover.IsConclusive(err) {
 		return err
@@ -138,7 +157,7 @@ func (s *Servers) WrapUnknownOutcome(err error, message string) error {
 	return &unknownOutcomeError{message, err}
 }
 
-// unknownOutcomeError is an error after which the outcome of a write is unknown.
+// An unknownOutcomeError reports that a write has failed but may have taken effect.
 type unknownOutcomeError struct {
 	message string
 	err     error
@@ -148,7 +167,8 @@ func (e *unknownOutcomeError) Error() string { return e.message + ": " + e.err.E
 
 func (e *unknownOutcomeError) Unwrap() error { return e.err }
 
-// WrapError converts a gRPC error to a *RemoteError of the current server.
+// WrapError converts a gRPC error to a *RemoteError that names the current server. It returns other
+// errors unchanged.
 func (s *Servers) WrapError(err error) error {
 	if st := failover.Status(err); st != nil {
 		return &RemoteError{Addr: s.Addr(), Status: st, usesTLS: s.tls}
@@ -156,10 +176,10 @@ func (s *Servers) WrapError(err error) error {
 	return err
 }
 
-// CodeOf returns the code of a server's error, OK = err is another error.
+// CodeOf returns the gRPC code of err. It returns codes.OK if err is nil or is not a gRPC error.
 func CodeOf(err error) codes.Code { return failover.Status(err).Code() }
 
-// IsUnreachable reports whether another server may answer although this one did not.
+// IsUnreachable reports whether err means that a server did not answer, so that another one might.
 func IsUnreachable(err error) bool {
 	code := CodeOf(err)
 	return code == codes.Unavailable || code == codes.DeadlineExceeded || failover.IsReset(err)

@@ -12,14 +12,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// SourceFlags say how to connect to the server that a command copies from. They have no variables
-// and no defaults, so pemba's own key is never sent there.
+// SourceFlags holds the flags for connecting to the server that a command copies data from. They are
+// not read from environment variables and have no defaults, so pemba's own key is never sent there.
 type SourceFlags struct{ credentials CredentialFlags }
 
-// SourceFlagNames are the names of the SourceFlags.
+// SourceFlagNames lists the flags that SourceFlags.Add adds.
 var SourceFlagNames = []string{"from-key-file", "from-tls", "from-tls-ca", "from-insecure"}
 
-// Add adds the flags.
+// Add adds the flags to cmd.
 func (o *SourceFlags) Add(cmd *cobra.Command) {
 	f, c := cmd.Flags(), &o.credentials
 	f.StringVar(&c.KeyFile, "from-key-file", "", "`FILE` with the key of the source")
@@ -28,8 +28,8 @@ func (o *SourceFlags) Add(cmd *cobra.Command) {
 	f.BoolVar(&c.insecure, "from-insecure", false, "allow sending the source's key without TLS to a non-loopback address")
 }
 
-// Credentials returns the key for the source at HOST:PORT, "" = none, and its TLS configuration, nil =
-// plaintext.
+// Credentials returns the key and the TLS configuration for the source at addr, which is HOST:PORT.
+// The key is empty if none was given, and the configuration is nil for plaintext.
 func (o *SourceFlags) Credentials(addr string) (key string, config *tls.Config, err error) {
 	c := &o.credentials
 	if _, port, err := net.SplitHostPort(addr); err != nil || port == "" {
@@ -37,7 +37,8 @@ func (o *SourceFlags) Credentials(addr string) (key string, config *tls.Config, 
 	}
 	if c.KeyFile != "" {
 		if c.CheckTransport("key", []string{addr}) != nil {
-			return "", nil, fmt.Errorf("refusing to send the key to %s without TLS; use --from-tls, --from-tls-ca or an https URL, or --from-insecure to send it in plaintext", addr)
+			return "", nil, fmt.Errorf("refusing to send the key to %s without TLS; "+
+				"use --from-tls, --from-tls-ca or an https URL, or --from-insecure to send it in plaintext", addr)
 		}
 		if key, err = c.readKey(); err != nil {
 			return "", nil, fmt.Errorf("key of the source: %w", err)
@@ -47,7 +48,8 @@ func (o *SourceFlags) Credentials(addr string) (key string, config *tls.Config, 
 	return key, config, err
 }
 
-// Dial returns the gRPC server at HOST:PORT, with the timeout of env.
+// Dial returns the gRPC source at addr, which is HOST:PORT. It uses the timeout of env, but not its
+// credentials.
 func (o *SourceFlags) Dial(env *Env, addr string) (*Servers, error) {
 	if _, _, err := o.Credentials(addr); err != nil {
 		return nil, err
@@ -55,18 +57,21 @@ func (o *SourceFlags) Dial(env *Env, addr string) (*Servers, error) {
 	return (&Env{IO: env.IO, Addrs: addr, Timeout: env.Timeout, Dialer: env.Dialer, CredentialFlags: o.credentials}).Dial()
 }
 
-// HTTPClient returns a client for the HTTP server at a URL, whose scheme says whether to use TLS, and
-// its key, "" = none. The client follows no redirects.
+// HTTPClient returns a client for the HTTP source at the URL base, and the key to send, which is
+// empty if none was given. The scheme of the URL decides whether TLS is used. The client does not
+// follow redirects.
 func (o *SourceFlags) HTTPClient(base string) (client *http.Client, key string, err error) {
 	u, err := url.Parse(base)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
 		return nil, "", errors.New("the source must be a URL without a user and a query, for example http://openfga.example.com:8080")
 	}
-	if o.credentials.TLS.use = u.Scheme == "https"; !o.credentials.TLS.use && o.credentials.TLS.CA != "" {
+	o.credentials.TLS.use = u.Scheme == "https"
+	if !o.credentials.TLS.use && o.credentials.TLS.CA != "" {
 		return nil, "", errors.New("--from-tls-ca needs an https URL")
 	}
 	key, config, err := o.Credentials(net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme)))
-	const maxConns = 16 // also with thousands of stores
+	// Limit the connections, because a command may read thousands of stores at the same time.
+	const maxConns = 16
 	return &http.Client{
 		Transport:     &http.Transport{Proxy: http.ProxyFromEnvironment, TLSClientConfig: config, MaxConnsPerHost: maxConns, MaxIdleConnsPerHost: maxConns},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

@@ -17,32 +17,55 @@ import (
 type RetryMode uint8
 
 const (
-	RetryOnceBegun     RetryMode = iota // once on each server and, after a message, until --timeout
-	RetryUntilTimeout                   // also before the first message
-	RetryForever                        // like RetryOnceBegun, without an end after a message; for watches
-	RetryUntilSent                      // once on each server, until one has got the request
-	RetryUntilReceived                  // once on each server, until one has sent a message
+	// RetryOnceBegun tries each server once. After the first message has arrived, it keeps retrying
+	// until --timeout passes without progress.
+	RetryOnceBegun RetryMode = iota
+
+	// RetryUntilTimeout keeps retrying until --timeout, even before the first message.
+	RetryUntilTimeout
+
+	// RetryForever tries each server once. After the first message has arrived, it never gives up.
+	// Watches use it.
+	RetryForever
+
+	// RetryUntilSent tries each server once, and stops as soon as the request has been sent to one.
+	RetryUntilSent
+
+	// RetryUntilReceived tries each server once, and stops as soon as one has sent a message.
+	RetryUntilReceived
 )
 
-// Stream reads the messages of a streaming method. If the stream breaks, it opens another one, which
-// continues.
+// A Stream reads the messages of a server-streaming gRPC method. If the stream breaks, it opens a new
+// one with a request that continues after the last message.
 type Stream[C, Q, R any] struct {
+	// Client and Method name the gRPC method, in the same way as the arguments of Call.
 	Client func(grpc.ClientConnInterface) C
 	Method func(C, context.Context, *Q, ...grpc.CallOption) (grpc.ServerStreamingClient[R], error)
 
-	NextRequest func() *Q      // returns the request of the next stream, nil = everything was received
-	Handle      func(*R) error // processes each message; its error ends the stream
+	// NextRequest returns the request for each new stream, or nil if everything has been received.
+	NextRequest func() *Q
 
-	LargeMessages bool // a message may have up to 1 GiB, because it contains a whole transaction
-	Retry         RetryMode
-	IdleTimeout   time.Duration // maximum time between two messages, 0 = --timeout
-	OnDisconnect  func(error)   // called when a stream has broken, with nil if the server ended it; may be nil
+	// Handle processes one message. If it returns an error, Run stops.
+	Handle func(*R) error
+
+	// LargeMessages allows messages of up to 1 GiB, for methods that send a whole transaction in one.
+	LargeMessages bool
+
+	Retry RetryMode
+
+	// IdleTimeout is the maximum time between two messages. The default is --timeout.
+	IdleTimeout time.Duration
+
+	// OnDisconnect, if it is not nil, is called when a stream breaks after it has delivered a message.
+	// Its argument is nil if the server has ended the stream.
+	OnDisconnect func(error)
 }
 
-// Run returns when a stream ends, or with an error after which another attempt is useless.
+// Run reads messages until the stream is complete, or until an error occurs that Retry does not cover.
 func (f *Stream[C, Q, R]) Run(ctx context.Context, s *Servers) error {
 	call := s.NewCall(failover.Policy{FailFast: f.Retry != RetryUntilTimeout, Endless: f.Retry == RetryForever, WaitForRateLimit: true})
-	var sentTo *peer.Peer // of the current attempt
+	// sentTo.Addr is set once the request of the current attempt has been sent.
+	var sentTo *peer.Peer
 	stream := failover.Stream[R]{Handle: f.Handle, IdleTimeout: cmp.Or(f.IdleTimeout, s.Timeout)}
 	stream.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[R], error) {
 		request := f.NextRequest()
@@ -70,12 +93,12 @@ func (f *Stream[C, Q, R]) Run(ctx context.Context, s *Servers) error {
 	return s.Finish(stream.Run(ctx, call))
 }
 
-// WatchIdleTimeout is the maximum time between two messages of a watch. Without changes, a server sends
-// tokens.
+// WatchIdleTimeout is the maximum time between two messages of a watch. A healthy server stays below
+// it, because it sends a token from time to time even if nothing changes.
 const WatchIdleTimeout = 30 * time.Second
 
-// ResumeFrom adds the token with which the command can resume to err, unless there is none or it cannot
-// be used.
+// ResumeFrom adds a hint to err that says how to resume from token. It returns err unchanged if token
+// is empty, or if the server has refused the request in a way that resuming would not fix.
 func ResumeFrom(token string, err error) error {
 	if code := CodeOf(err); token == "" || code != codes.OK && code != codes.Unauthenticated && !failover.IsTemporary(err) {
 		return err

@@ -12,14 +12,15 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Strict makes cmd and all commands below it refuse input that is empty or would be ignored. An unset
-// shell variable must not select a default, which is often more than the user meant. The rules:
+// Strict makes cmd and its subcommands refuse input that is empty or would be ignored. Otherwise an
+// unset shell variable could select a default, which often covers more than the user meant. The rules
+// are:
 //
-//   - Arguments, values of flags and items of lists are not empty. A description, a title and a flag
-//     whose help says "empty = " can be.
-//   - A value is not one of the command's flags, as in "--out $unset --may=check".
-//   - A flag with one value is given once.
-//   - A flag whose help begins with "with --FLAG:" or "with --FLAG VALUE:" requires that flag.
+//   - Arguments, values of flags and items of lists must not be empty. The exceptions are
+//     --description, --title, and flags whose help contains "empty = ".
+//   - A value must not be one of the command's flags, as happens in "--out $unset --may=check".
+//   - A flag that takes one value must not be repeated.
+//   - A flag whose help begins with "with --FLAG:" or "with --FLAG VALUE:" requires that other flag.
 func Strict(cmd *cobra.Command) {
 	StrictFlags(cmd.Flags())
 	StrictFlags(cmd.PersistentFlags())
@@ -39,12 +40,13 @@ func Strict(cmd *cobra.Command) {
 	}
 }
 
-// PrintsFlags annotates a command that prints its flags, and so ignores none.
+// PrintsFlags is the key of an annotation for commands that print their flags. No flag is ever ignored
+// there, so Strict does not enforce the requirements between flags.
 const PrintsFlags = "prints flags"
 
 func isBlank(text string) bool { return strings.TrimSpace(text) == "" }
 
-// StrictFlags gives each flag a StrictValue.
+// StrictFlags wraps the value of each flag in a StrictValue.
 func StrictFlags(flags *pflag.FlagSet) {
 	flags.VisitAll(func(f *pflag.Flag) {
 		if _, done := f.Value.(*StrictValue); done {
@@ -53,12 +55,14 @@ func StrictFlags(flags *pflag.FlagSet) {
 		mayBeEmpty := f.Name == "description" || f.Name == "title" || strings.Contains(f.Usage, "empty = ")
 		f.Value = &StrictValue{Value: f.Value, flags: flags, mayBeEmpty: mayBeEmpty}
 		if f.DefValue == "0s" || f.DefValue == "[]" {
-			f.DefValue = "0" // which help omits for all types
+			// pflag omits a default from the help if it is the zero value. It no longer recognizes the type of
+			// a wrapped value, but it omits "0" for all types.
+			f.DefValue = "0"
 		}
 	})
 }
 
-// strictError is a violation of the rules of strict, as opposed to a value of the wrong type.
+// A strictError reports a violation of the rules of Strict, as opposed to a value of the wrong type.
 type strictError string
 
 func (e strictError) Error() string { return string(e) }
@@ -70,16 +74,22 @@ const (
 	errNoValue   strictError = "the value is missing, because this is the next flag"
 )
 
-// StrictValue applies the rules of strict to a flag, whether its value comes from the command line, a
-// variable or a file.
+// A StrictValue applies the rules of Strict to a flag. They apply whether the value comes from the
+// command line, an environment variable or a configuration file.
 type StrictValue struct {
 	pflag.Value
-	flags      *pflag.FlagSet // of the command
+
+	// flags holds all flags of the command.
+	flags *pflag.FlagSet
+
 	mayBeEmpty bool
 	isSet      bool
-	labels     []string // the keys so far, if the flag takes KEY=VALUE,...
+
+	// labels holds the keys that have been set, if the flag takes KEY=VALUE pairs.
+	labels []string
 }
 
+// Set sets the wrapped value. It returns an error if text breaks a rule.
 func (v *StrictValue) Set(text string) error {
 	name, _, _ := strings.Cut(text, "=")
 	switch {
@@ -105,20 +115,22 @@ func (v *StrictValue) Set(text string) error {
 	return nil
 }
 
-// addLabels refuses a second value for a key.
+// addLabels records the keys of the KEY=VALUE pairs in text. It fails if a key is repeated.
 func (v *StrictValue) addLabels(text string) error {
 	for pair := range strings.SplitSeq(text, ",") {
 		key, _, isPair := strings.Cut(pair, "=")
-		if isPair && slices.Contains(v.labels, key) {
-			return strictError(fmt.Sprintf("the key %q is repeated", key))
-		} else if isPair {
-			v.labels = append(v.labels, key)
+		if !isPair {
+			continue
 		}
+		if slices.Contains(v.labels, key) {
+			return strictError(fmt.Sprintf("the key %q is repeated", key))
+		}
+		v.labels = append(v.labels, key)
 	}
 	return nil
 }
 
-// Replace sets all items of a list.
+// Replace replaces all items of a list. The flag must take a list, which ListOf reports.
 func (v *StrictValue) Replace(items []string) error {
 	switch {
 	case len(items) == 0:
@@ -130,7 +142,7 @@ func (v *StrictValue) Replace(items []string) error {
 	return v.Value.(pflag.SliceValue).Replace(items)
 }
 
-// ListOf returns the items of a flag that takes a list.
+// ListOf reports whether a flag takes a list, and returns its items if so.
 func ListOf(f *pflag.Flag) (items []string, isList bool) {
 	value := f.Value
 	if v, ok := value.(*StrictValue); ok {
@@ -142,15 +154,16 @@ func ListOf(f *pflag.Flag) (items []string, isList bool) {
 	return nil, false
 }
 
-// isOn reports whether a flag is set, and not to false.
+// isOn reports whether a flag has been set. A boolean flag must have been set to true.
 func isOn(f *pflag.Flag) bool {
 	v, ok := f.Value.(*StrictValue)
 	return ok && v.isSet && (v.Type() != "bool" || v.String() == "true")
 }
 
+// requirement matches the beginning of a help text that makes a flag depend on another flag.
 var requirement = regexp.MustCompile(`^with --([a-z0-9-]+)(?: (\S+))?:`)
 
-// checkRequirements refuses a flag that has no effect without another one.
+// checkRequirements returns an error if a flag is set without the flag that its help says it needs.
 func checkRequirements(cmd *cobra.Command) (err error) {
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
 		m := requirement.FindStringSubmatch(f.Usage)
@@ -165,8 +178,8 @@ func checkRequirements(cmd *cobra.Command) (err error) {
 	return err
 }
 
-// RefuseFlags returns an error if the command line has one of the named flags, which have no effect in
-// this mode of the command.
+// RefuseFlags returns an error if one of the named flags is on the command line. mode completes the
+// sentence "--FLAG has no effect", for example with "without --spawn".
 func RefuseFlags(cmd *cobra.Command, mode string, names ...string) error {
 	for _, name := range names {
 		if cmd.Flags().Changed(name) {
@@ -176,12 +189,13 @@ func RefuseFlags(cmd *cobra.Command, mode string, names ...string) error {
 	return nil
 }
 
-// ConnectionFlags say which server to ask, and as whom.
+// ConnectionFlags lists the flags that choose a server and the credentials for it.
 var ConnectionFlags = []string{
 	"addr", "tls", "tls-ca", "tls-cert", "tls-key", "insecure", "key", "key-file", "iam-key-file", "iam-token", "iam-login-file",
 }
 
-// LookupEnv returns an environment variable, "" = it is not set. An empty one is an error.
+// LookupEnv returns the value of an environment variable, or "" if it is not set. A variable that is
+// set but empty is an error.
 func LookupEnv(name string) (string, error) {
 	value, ok := os.LookupEnv(name)
 	if ok && isBlank(value) {

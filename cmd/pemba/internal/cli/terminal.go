@@ -10,17 +10,21 @@ import (
 	"unicode/utf8"
 )
 
-// Terminal escapes control and direction characters in what is written to it. Commands print text of
-// other people, which could otherwise erase or reorder what a terminal shows. It is safe for
-// concurrent use.
+// A Terminal is a writer that escapes control characters and characters that change the direction of
+// text. Commands print text that other people have written, which could otherwise erase or reorder
+// what the terminal shows. A Terminal is safe for concurrent use.
 type Terminal struct {
+	// Raw is the underlying terminal. Writes to it are not escaped.
 	Raw io.Writer
 
-	mu          sync.Mutex
-	partialRune []byte // guarded by mu; the beginning of a character whose end has not been written yet
+	mu sync.Mutex
+
+	// partialRune holds the first bytes of a character that a later Write will complete. Guarded by mu.
+	partialRune []byte
 }
 
-// EscapeIfTerminal returns a terminal if w is one, and otherwise w: files and pipes get the exact text.
+// EscapeIfTerminal wraps w in a Terminal if w is a terminal. Otherwise it returns w, so that files and
+// pipes receive the exact text.
 func EscapeIfTerminal(w io.Writer) io.Writer {
 	if _, done := w.(*Terminal); done || !IsTerminal(w) {
 		return w
@@ -28,6 +32,7 @@ func EscapeIfTerminal(w io.Writer) io.Writer {
 	return &Terminal{Raw: w}
 }
 
+// IsTerminal reports whether stream is a *Terminal, or a file that is a character device.
 func IsTerminal(stream any) bool {
 	switch s := stream.(type) {
 	case *Terminal:
@@ -39,6 +44,7 @@ func IsTerminal(stream any) bool {
 	return false
 }
 
+// Write writes p with everything escaped but printable text, newlines and tabs.
 func (t *Terminal) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -75,7 +81,8 @@ func Escape(text, keep string) string {
 	return b.String()
 }
 
-// Cell returns a value for a table. On a terminal, it cannot begin another row or column.
+// Cell prepares text for a cell of a table. On a terminal it also escapes newlines and tabs, so that
+// the text cannot fake another row or column.
 func (stdio *IO) Cell(text string) string {
 	if IsTerminal(stdio.Out) {
 		return Escape(text, "")

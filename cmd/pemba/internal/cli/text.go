@@ -9,11 +9,12 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// DecisionName returns the name of a decision as commands print it, such as "allowed".
 func DecisionName(d pb.Decision) string {
 	return strings.ToLower(strings.TrimPrefix(d.String(), "DECISION_"))
 }
 
-// BytesText writes a size in the largest binary unit that leaves at least 1.
+// BytesText formats a size with a binary unit, such as "1.5 MiB".
 func BytesText(n int64) string {
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
 	size, i := float64(n), 0
@@ -27,6 +28,7 @@ func BytesText(n int64) string {
 	return strings.TrimSuffix(strconv.FormatFloat(size, 'f', 1, 64), ".0") + " " + units[i]
 }
 
+// TuplesText returns "1 tuple" or "N tuples".
 func TuplesText(n int) string {
 	if n == 1 {
 		return "1 tuple"
@@ -36,7 +38,7 @@ func TuplesText(n int) string {
 
 var plainWord = regexp.MustCompile(`^[A-Za-z0-9_./:,@%+=-]+$`)
 
-// ShellWord quotes a word for a POSIX shell if it needs that.
+// ShellWord quotes s for a POSIX shell, unless it is safe without quotes.
 func ShellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s

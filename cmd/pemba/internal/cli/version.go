@@ -4,10 +4,11 @@ import (
 	"runtime/debug"
 )
 
-// Release is the version of a release build, "" = another build. Package main sets it.
+// Release is the version of a release build, and is empty in other builds. Package main sets it.
 var Release string
 
-// VersionText is the release, else the module's version, else "devel".
+// VersionText returns the version of this program. That is Release if it is set, or else the version
+// of the Go module, or else "devel".
 func VersionText() string {
 	if Release != "" {
 		return Release
