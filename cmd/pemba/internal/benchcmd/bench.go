@@ -16,7 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// benchOptions say what is measured.
+// benchOptions holds the flags of "pemba bench". The help texts in addFlags describe them.
 type benchOptions struct {
 	ops      []string
 	compare  bool
@@ -31,9 +31,11 @@ type benchOptions struct {
 
 	connections int
 	consistency string
-	bound       bench.Bound // P99 0 = no search
+	// bound is the target of a capacity search. There is no search if bound.P99 is 0.
+	bound bench.Bound
 
-	questions   string // file
+	// questions is the name of a file with checks.
+	questions   string
 	permissions []string
 
 	plan     bench.Plan
@@ -44,12 +46,13 @@ type benchOptions struct {
 	loadOnly bool
 
 	spawn      bool
-	cacheSize  cli.ByteSize // of a spawned server
+	cacheSize  cli.ByteSize
 	nodes      int
 	killLeader bool
 	out, html  string
 }
 
+// NewBenchCommand returns the command "pemba bench".
 func NewBenchCommand(env *cli.Env) *cobra.Command {
 	o := &benchOptions{cacheSize: 64 << 20}
 	cmd := env.AddTenantFlags(&cobra.Command{
@@ -120,13 +123,14 @@ With --nodes 3 it starts a cluster, and --kill-leader shows what a failover cost
 	return cmd
 }
 
-// refuseIgnored refuses flags that have no effect with the others.
+// refuseIgnored returns an error if a flag was given that the other flags would make ineffective.
 func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
 	if o.spawn {
 		err = cli.RefuseFlags(cmd, "with --spawn, which starts its own server", cli.ConnectionFlags...)
 	}
 	if o.loadOnly {
-		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --load-only", "op", "compare", "callers", "rate", "duration", "rounds", "batch", "in-flight", "mix", "order", "dist", "verify", "out",
+		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --load-only",
+			"op", "compare", "callers", "rate", "duration", "rounds", "batch", "in-flight", "mix", "order", "dist", "verify", "out",
 			"html", "p99", "kill-leader", "consistency"))
 	}
 	if !slices.Contains(o.ops, "mixed") {
@@ -135,7 +139,7 @@ func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
 	if !o.spawn {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "without --spawn", "nodes", "kill-leader"))
 	}
-	if o.hasOwnData() {
+	if o.usesExistingData() {
 		err = cmp.Or(err, cli.RefuseFlags(cmd, "with --questions or --permission, which ask about the data of an existing tenant", "spawn", "load", "load-only",
 			"workload", "tuples", "seed", "organizations", "depth", "width", "members", "skew", "dist", "zipf", "verify"))
 	}
@@ -156,7 +160,9 @@ func (o *benchOptions) refuseIgnored(cmd *cobra.Command) (err error) {
 	return err
 }
 
-func (o *benchOptions) hasOwnData() bool { return o.questions != "" || len(o.permissions) > 0 }
+// usesExistingData reports whether the questions are about the user's data, not about a generated
+// workload.
+func (o *benchOptions) usesExistingData() bool { return o.questions != "" || len(o.permissions) > 0 }
 
 // setDefaults sets the defaults that depend on other flags.
 func (o *benchOptions) setDefaults(changed func(flag string) bool) {
@@ -169,13 +175,15 @@ func (o *benchOptions) setDefaults(changed func(flag string) bool) {
 			o.duration = 6 * time.Second
 		}
 	}
-	if !changed("duration") { // an overload shows only when its queue has grown beyond the bound
+	// A capacity search needs long runs. An overload becomes visible only when the queue has grown
+	// enough to delay requests beyond the bound.
+	if !changed("duration") {
 		o.duration = max(o.duration, 20*min(o.bound.P99, 3*time.Second))
 	}
-	if o.hasOwnData() && !changed("mix") {
+	if o.usesExistingData() && !changed("mix") {
 		o.mix = "check=96,list=4"
 	}
-	if o.hasOwnData() && !changed("allowed") {
+	if o.usesExistingData() && !changed("allowed") {
 		o.plan.Allowed = 0.3
 	}
 }
@@ -244,7 +252,7 @@ func (o *benchOptions) validate() error {
 	return o.validateMode()
 }
 
-// validateMode validates the flags for clusters, searches, own data and reports.
+// validateMode validates the flags for clusters, capacity searches, existing data and report files.
 func (o *benchOptions) validateMode() error {
 	switch {
 	case !slices.Contains([]string{"any", "at-least", "latest"}, o.consistency):
@@ -259,7 +267,7 @@ func (o *benchOptions) validateMode() error {
 		return fmt.Errorf("--kill-leader cannot measure --op %s, because a stream ends with its node; use check or batch", o.ops[0])
 	case !(o.bound.MaxErrors >= 0 && o.bound.MaxErrors < 1):
 		return fmt.Errorf("--max-errors %g: expected a share below 1, for example 0.001", o.bound.MaxErrors)
-	case o.hasOwnData() && !(o.plan.Allowed >= 0 && o.plan.Allowed <= 1):
+	case o.usesExistingData() && !(o.plan.Allowed >= 0 && o.plan.Allowed <= 1):
 		return fmt.Errorf("--allowed %g: expected a share between 0 and 1", o.plan.Allowed)
 	}
 	for _, p := range o.permissions {
@@ -267,8 +275,9 @@ func (o *benchOptions) validateMode() error {
 			return fmt.Errorf("--permission %q: expected TYPE#PERMISSION, for example document#view", p)
 		}
 	}
+	// Check the directories now, so that a mistake does not waste a whole measurement.
 	for _, file := range []string{o.out, o.html} {
-		if _, err := os.Stat(filepath.Dir(file)); err != nil { // not only after the measurement
+		if _, err := os.Stat(filepath.Dir(file)); err != nil {
 			return fmt.Errorf("write %s: %w", file, system.RootCause(err))
 		}
 	}
@@ -283,7 +292,7 @@ func joinOps(ops []bench.Op) string {
 	return strings.Join(names, ", ")
 }
 
-// skew is the exponent of the questions' distribution, 0 = uniform.
+// skew returns the exponent of the questions' Zipf distribution, or 0 for a uniform distribution.
 func (o *benchOptions) skew() float64 {
 	if o.dist == "zipf" {
 		return o.zipf
@@ -291,7 +300,8 @@ func (o *benchOptions) skew() float64 {
 	return 0
 }
 
-// operations are those to measure, each once, with what they are compared to.
+// operations returns the operations to measure, without duplicates. With --compare, each is preceded
+// by its baseline.
 func (o *benchOptions) operations() []bench.Op {
 	var ops []bench.Op
 	add := func(op bench.Op) {

@@ -9,7 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-// printSteps prints the runs of a search.
+// printSteps prints a table with one row for each run of a capacity search.
 func printSteps(out io.Writer, c *bench.Capacity) {
 	fmt.Fprintln(out)
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
@@ -18,7 +18,7 @@ func printSteps(out io.Writer, c *bench.Capacity) {
 		fmt.Fprintf(w, "%.0f\t%.0f\t%d\t%s\t%s\t%s\t%d\t%s\t\n", s.Offered, s.PerSecond, s.Callers,
 			timeText(float64(s.P50)), timeText(float64(s.P99)), timeText(float64(s.Max)), s.Refused+s.Failed, cmp.Or(s.Exceeded, "-"))
 	}
-	_ = w.Flush() // as for the other lines
+	_ = w.Flush()
 }
 
 func stallText(s *bench.Stall) string {

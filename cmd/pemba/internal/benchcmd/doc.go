@@ -1,2 +1,3 @@
-// Package benchcmd has the command "pemba bench".
+// Package benchcmd implements the command "pemba bench". It parses flags and prints reports. Package
+// bench generates the load and measures it.
 package benchcmd

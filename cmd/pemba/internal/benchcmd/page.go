@@ -26,7 +26,7 @@ Load generator: commit {{.Commit}}, {{.Machine.CPUs}} processors ({{.Machine.CPU
 <pre>{{.Text}}</pre></body></html>
 `
 
-// writePage writes the report as a web page that needs no other file.
+// writePage writes the report as a self-contained HTML page.
 func writePage(file string, report *bench.Report) error {
 	var text, page strings.Builder
 	if err := printText(&text, report); err != nil {
@@ -34,7 +34,8 @@ func writePage(file string, report *bench.Report) error {
 	}
 	var drawings []template.HTML
 	for _, c := range charts(report) {
-		drawings = append(drawings, template.HTML(c.SVG())) // package chart has escaped it
+		// Package chart escapes the text in its SVG, so it is safe to embed.
+		drawings = append(drawings, template.HTML(c.SVG()))
 	}
 	err := template.Must(template.New("page").Parse(pageTemplate)).Execute(&page, struct {
 		*bench.Report
@@ -48,8 +49,12 @@ func writePage(file string, report *bench.Report) error {
 	return cli.ReplaceFile(file, page.String())
 }
 
+// milliseconds converts microseconds for a chart. The result is never 0, which a logarithmic axis
+// cannot show.
 func milliseconds(us int64) float64 { return float64(max(us, 1)) / 1000 }
 
+// charts returns the charts of a report: latency against rate for each operation, the percentiles of
+// all series, and throughput and latency over time for each series.
 func charts(report *bench.Report) []chart.Chart {
 	percentiles := chart.Chart{Title: "Percentiles", X: chart.Percentiles(), Y: chart.Axis{Label: "ms"}}
 	var overRate, overTime []chart.Chart
@@ -78,14 +83,15 @@ func charts(report *bench.Report) []chart.Chart {
 	return slices.Concat(overRate, []chart.Chart{percentiles}, overTime)
 }
 
-// rateChart draws the latencies of runs against their rates. c may be nil.
+// rateChart plots the latency of each run against its rate. c is nil if there was no capacity search.
 func rateChart(runs []bench.Result, c *bench.Capacity) chart.Chart {
 	rate := func(r bench.Result) float64 { return cmp.Or(r.Offered, r.PerSecond) }
 	slices.SortStableFunc(runs, func(a, b bench.Result) int { return cmp.Compare(rate(a), rate(b)) })
 	lines := []chart.Line{{Name: "p50"}, {Name: "p99"}, {Name: "bound"}}
 	for i, r := range runs {
 		if c != nil && (r.Callers != c.Best.Callers || i+1 < len(runs) && runs[i+1].Offered == r.Offered) {
-			continue // the last run at each rate has decided
+			// A search may repeat a rate. Plot only the last run, with the number of callers that was best.
+			continue
 		}
 		lines[0].Points = append(lines[0].Points, [2]float64{rate(r), milliseconds(r.P50)})
 		lines[1].Points = append(lines[1].Points, [2]float64{rate(r), milliseconds(r.P99)})
@@ -94,20 +100,29 @@ func rateChart(runs []bench.Result, c *bench.Capacity) chart.Chart {
 		bound := milliseconds(c.P99.Microseconds())
 		lines[2].Points = [][2]float64{{0, bound}, {rate(runs[len(runs)-1]), bound}}
 	}
-	return chart.Chart{Title: "Latency against rate: " + string(runs[0].Op), X: chart.Axis{Label: "requests/s", IsLinear: true}, Y: chart.Axis{Label: "ms"}, Lines: lines}
+	return chart.Chart{
+		Title: "Latency against rate: " + string(runs[0].Op),
+		X:     chart.Axis{Label: "requests/s", IsLinear: true},
+		Y:     chart.Axis{Label: "ms"},
+		Lines: lines,
+	}
 }
 
-// timeCharts draw runs one after another. killedAt is the time of a failure, 0 = none.
+// timeCharts plots throughput and latency over time, with the runs placed one after another. killedAt
+// is the time in seconds at which the leader was killed, or 0 if it was not.
 func timeCharts(name string, runs []bench.Result, killedAt float64) []chart.Chart {
 	answered, offered, slowest := chart.Line{Name: "answered"}, chart.Line{Name: "offered"}, chart.Line{Name: "slowest answer"}
 	start, peak := 0.0, 0.0
 	for _, r := range runs {
-		for part := range slices.Chunk(r.Timeline, (len(runs)+1)/2) { // at most 200 points in all
+		// Merge neighboring intervals, so that all runs together have at most 200 points.
+		for part := range slices.Chunk(r.Timeline, (len(runs)+1)/2) {
 			i := bench.Interval{End: part[len(part)-1].End}
 			for _, p := range part {
-				i.PerSecond, i.Max = i.PerSecond+p.PerSecond/float64(len(part)), max(i.Max, p.Max)
+				i.PerSecond += p.PerSecond / float64(len(part))
+				i.Max = max(i.Max, p.Max)
 			}
-			answered.Points, peak = append(answered.Points, [2]float64{start + i.End, i.PerSecond}), max(peak, i.PerSecond)
+			answered.Points = append(answered.Points, [2]float64{start + i.End, i.PerSecond})
+			peak = max(peak, i.PerSecond)
 			slowest.Points = append(slowest.Points, [2]float64{start + i.End, float64(i.Max) / 1000})
 			if r.Offered > 0 {
 				offered.Points = append(offered.Points, [2]float64{start + i.End, r.Offered})

@@ -8,7 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-// addPlanFlags adds the flags that say what a population looks like.
+// addPlanFlags adds the flags that set the size and the shape of the generated data.
 func addPlanFlags(f *pflag.FlagSet, p *bench.Plan) {
 	f.StringVar(&p.Workload, "workload", bench.IAM, "kind of generated data: "+strings.Join(bench.Workloads, ", "))
 	f.IntVar(&p.Tuples, "tuples", 100_000, "number of generated tuples")

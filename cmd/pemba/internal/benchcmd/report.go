@@ -12,8 +12,8 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
-// printReport prints report as a table or as JSON, and writes it to --out and --html. A failure of
-// one does not lose the others.
+// printReport prints the report as a table or as JSON, and writes it to the files of --out and
+// --html. It attempts all three outputs even if one of them fails.
 func printReport(stdio *cli.IO, o *benchOptions, report *bench.Report) error {
 	var outErr, pageErr error
 	if o.out != "" {
@@ -60,8 +60,8 @@ func printText(out io.Writer, report *bench.Report) error {
 	return nil
 }
 
-// printSeries prints one row for each series and, below a mixed one, for each of
-// its operations.
+// printSeries prints a table with one row for each series. A mixed series is followed by one row for
+// each of its operations.
 func printSeries(out io.Writer, all []bench.Series) error {
 	lists, ratios := false, false
 	for _, s := range all {
@@ -80,15 +80,16 @@ func printSeries(out io.Writer, all []bench.Series) error {
 	}
 	fmt.Fprintln(w, header)
 	for i := range all {
-		printOne(w, &all[i], "", lists, ratios)
+		printSeriesRow(w, &all[i], "", lists, ratios)
 		for k := range all[i].Parts {
-			printOne(w, &all[i].Parts[k], "of it ", lists, ratios)
+			printSeriesRow(w, &all[i].Parts[k], "of it ", lists, ratios)
 		}
 	}
 	return w.Flush()
 }
 
-func printOne(w io.Writer, s *bench.Series, prefix string, lists, ratios bool) {
+// printSeriesRow prints one row of the table. lists and ratios say which optional columns it has.
+func printSeriesRow(w io.Writer, s *bench.Series, prefix string, lists, ratios bool) {
 	allowed := ""
 	if s.AllowedShare > 0 {
 		allowed = fmt.Sprintf("%.0f %%", 100*s.AllowedShare)
@@ -110,7 +111,7 @@ func printOne(w io.Writer, s *bench.Series, prefix string, lists, ratios bool) {
 	fmt.Fprintln(w)
 }
 
-// timeText writes a number of microseconds.
+// timeText formats a duration that is given in microseconds.
 func timeText(us float64) string {
 	if us < 10_000 {
 		return fmt.Sprintf("%.0f µs", us)
@@ -118,7 +119,8 @@ func timeText(us float64) string {
 	return fmt.Sprintf("%.1f ms", us/1000)
 }
 
-// seriesNote says in a line what the numbers of s do not.
+// seriesNote returns a line about what the table does not show, such as a rate that was not reached
+// or refused requests. It returns "" if there is nothing to add.
 func seriesNote(s *bench.Series, rate float64) string {
 	var notes []string
 	if s.Behind && rate > 0 {

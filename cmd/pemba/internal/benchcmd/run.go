@@ -19,18 +19,31 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// benchRun is a measurement under way.
+// A benchRun holds the state of one invocation of "pemba bench".
 type benchRun struct {
-	env        *cli.Env
-	options    *benchOptions
-	population *bench.Population // nil = the user's own data
-	mix        bench.Mix
-	server     string
-	spawned    spawnedCluster // empty = the servers are not this program's
-	addrs      []string
-	conns      []*grpc.ClientConn // conns[i] leads to addrs[i%len(addrs)]
-	merging    []*client.Client   // as many; none unless they are measured
-	installed  *bench.Installed
+	env     *cli.Env
+	options *benchOptions
+	mix     bench.Mix
+
+	// population is the generated data. It is nil if the questions are about existing data.
+	population *bench.Population
+
+	// server describes the measured server in the report.
+	server string
+
+	// spawned is empty unless --spawn was given.
+	spawned spawnedCluster
+
+	addrs []string
+
+	// conns has --connections connections to each address. conns[i] leads to addrs[i%len(addrs)].
+	conns []*grpc.ClientConn
+
+	// merging has a client for each element of conns if the operation "merged" is measured.
+	merging []*client.Client
+
+	// installed describes the loading of the population. It is nil if this run has not loaded it.
+	installed *bench.Installed
 }
 
 func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
@@ -41,8 +54,9 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	if b.mix, err = bench.ParseMix(o.mix); err != nil {
 		return fmt.Errorf("--mix: %w", err)
 	}
-	gc.Tune(gc.MemoryLimit()) // the load generator's garbage is not what is measured
-	if !o.hasOwnData() {
+	// Collect garbage rarely, so that the load generator's own collector does not distort the results.
+	gc.Tune(gc.MemoryLimit())
+	if !o.usesExistingData() {
 		if b.population, err = o.plan.Population(); err != nil {
 			return fmt.Errorf("plan the population: %w", err)
 		}
@@ -66,7 +80,8 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 		}
 	}
 	report, err := b.measure(ctx)
-	if refused := (*cli.RemoteError)(nil); b.population != nil && b.installed == nil && errors.As(err, &refused) && refused.Status.Code() != codes.Unavailable {
+	var refused *cli.RemoteError
+	if b.population != nil && b.installed == nil && errors.As(err, &refused) && refused.Status.Code() != codes.Unavailable {
 		return &cli.HintError{Err: err, Hint: "the server needs the schema and tuples of the workload: add --load, or --spawn to measure a temporary server"}
 	}
 	if err != nil {
@@ -75,7 +90,7 @@ func runBench(ctx context.Context, env *cli.Env, o *benchOptions) (err error) {
 	return printReport(env.IO, o, report)
 }
 
-// uses reports whether op is measured, also as a part of a mix.
+// uses reports whether op is measured, alone or as part of a mix.
 func (b *benchRun) uses(op bench.Op) bool {
 	ops := b.options.ops
 	return slices.Contains(ops, string(op)) || slices.Contains(ops, string(bench.Mixed)) && b.mix.Has(op)
@@ -126,14 +141,15 @@ func (b *benchRun) close() {
 	b.spawned.stop()
 }
 
-// install writes the workload's schema and the population.
+// install writes the workload's schema and tuples, and prints how long that took.
 func (b *benchRun) install(ctx context.Context) error {
 	before := b.spawned.resident()
 	installed, err := b.population.Install(ctx, b.conns[0], b.env.Tenant)
 	if err != nil {
-		return remote(b.addrs[0], err)
+		return remoteError(b.addrs[0], err)
 	}
-	installed.MemoryBefore, installed.MemoryAfter = before, b.spawned.resident()
+	installed.MemoryBefore = before
+	installed.MemoryAfter = b.spawned.resident()
 	b.installed = &installed
 	fmt.Fprintf(b.env.Err, "loaded %d tuples in %.2f s, %.0f per second", installed.Tuples, installed.Seconds, installed.PerSecond)
 	if grown := installed.MemoryAfter - before; grown > 0 {
@@ -143,6 +159,7 @@ func (b *benchRun) install(ctx context.Context) error {
 	return nil
 }
 
+// measure prepares the questions, runs the measurements, and returns the report.
 func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	o := b.options
 	report := &bench.Report{
@@ -158,9 +175,13 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 		Tenant: b.env.Tenant, Verify: o.verify, Timeout: b.env.Timeout,
 	}
 	if b.population != nil {
-		report.Population, load.Questions = b.population.Plan(), b.population.Questions(report.Order, o.skew())
-	} else if load.Questions, err = b.traffic(ctx, report.Order); err != nil {
-		return nil, err
+		report.Population = b.population.Plan()
+		load.Questions = b.population.Questions(report.Order, o.skew())
+	} else {
+		load.Questions, err = b.traffic(ctx, report.Order)
+		if err != nil {
+			return nil, err
+		}
 	}
 	if o.loadOnly {
 		return report, nil
@@ -170,28 +191,34 @@ func (b *benchRun) measure(ctx context.Context) (_ *bench.Report, err error) {
 	}
 	showProgress(b.env.IO, &load)
 	if err := b.run(ctx, load, report); err != nil {
-		return nil, remote(strings.Join(b.addrs, ","), err)
+		return nil, remoteError(strings.Join(b.addrs, ","), err)
 	}
 	report.AddTraffic(ctx, &load)
 	return report, requireDecisions(report.Series)
 }
 
-// run adds the measurements to report.
+// run runs the capacity search or the series that the flags select, and adds the results to report.
 func (b *benchRun) run(ctx context.Context, load bench.Load, report *bench.Report) (err error) {
 	o := b.options
 	if o.bound.P99 > 0 {
-		load.Op, load.Callers = bench.Op(o.ops[0]), o.callers[0]
-		if report.Capacity, err = bench.FindCapacity(ctx, load, o.bound); err == nil {
-			report.Series, report.Rate = []bench.Series{report.Capacity.Best}, 0
+		load.Op = bench.Op(o.ops[0])
+		load.Callers = o.callers[0]
+		report.Capacity, err = bench.FindCapacity(ctx, load, o.bound)
+		if err != nil {
+			return err
 		}
-		return err
+		report.Series = []bench.Series{report.Capacity.Best}
+		report.Rate = 0
+		return nil
 	}
 	if o.killLeader {
-		load.Retry, load.FaultAfter = true, o.duration/3
+		load.Retry = true
+		load.FaultAfter = o.duration / 3
 		load.Fault = func(ctx context.Context) error { return b.spawned.killLeader(ctx, b.conns) }
 		report.KilledAt = load.FaultAfter.Seconds()
 	}
-	for _, load.Callers = range o.callers {
+	for _, callers := range o.callers {
+		load.Callers = callers
 		series, err := bench.Measure(ctx, load, o.operations(), o.rounds)
 		if err != nil {
 			return err
@@ -201,21 +228,27 @@ func (b *benchRun) run(ctx context.Context, load bench.Load, report *bench.Repor
 	return nil
 }
 
-// consistency returns the level of --consistency. With several nodes, it waits until each has the
-// newest revision, so that none is measured while it catches up.
+// consistency returns the message for --consistency. With several nodes, it first waits until each
+// has the newest revision, so that no node is measured while it catches up.
 func (b *benchRun) consistency(ctx context.Context, questions *bench.Questions) (*pb.Consistency, error) {
 	level, token := b.options.consistency, ""
-	if level == "at-least" || len(b.addrs) > 1 || b.options.bound.P99 > 0 { // a search would retry an address that is wrong
+	// Probe the servers before a capacity search too, because the search would keep retrying a wrong
+	// address.
+	if level == "at-least" || len(b.addrs) > 1 || b.options.bound.P99 > 0 {
 		q := questions.Source().Next()
 		m := q.Request(b.env.Tenant)
-		// A batch has a token even if its check fails.
-		probe := &pb.BatchCheckRequest{Tenant: m.Tenant, Consistency: cli.Latest(), Items: []*pb.BatchCheckItem{{Object: m.Object, Permission: m.Permission, Subject: m.Subject}}}
+		// The answer to a batch has a token even if its only check fails.
+		probe := &pb.BatchCheckRequest{
+			Tenant:      m.Tenant,
+			Consistency: cli.Latest(),
+			Items:       []*pb.BatchCheckItem{{Object: m.Object, Permission: m.Permission, Subject: m.Subject}},
+		}
 		for i, addr := range b.addrs {
 			ctx, cancel := context.WithTimeout(ctx, b.env.Timeout)
 			answer, err := pb.NewPermissionServiceClient(b.conns[i]).BatchCheck(ctx, probe)
 			cancel()
 			if err != nil {
-				return nil, remote(addr, err)
+				return nil, remoteError(addr, err)
 			}
 			token = answer.GetToken()
 		}
@@ -229,16 +262,18 @@ func (b *benchRun) consistency(ctx context.Context, questions *bench.Questions) 
 	return nil, nil
 }
 
-// showProgress prints a line after each run. During a run, it counts the answers: on a terminal in
-// place, otherwise with a line every few seconds.
+// showProgress makes load print a line after each run, and the number of answers during a run. On a
+// terminal, that number is updated in place. Otherwise it is printed every few seconds.
 func showProgress(stdio *cli.IO, load *bench.Load) {
 	const lineEvery = 3 * time.Second
 	var counter *cli.Progress
-	var lastLine time.Time // zero = the run has just begun
+	// lastLine is zero at the beginning of each run.
+	var lastLine time.Time
 	load.OnProgress = func(answered int64) {
 		switch {
 		case lastLine.IsZero():
-			lastLine, counter = time.Now(), stdio.NewProgress("answers")
+			lastLine = time.Now()
+			counter = stdio.NewProgress("answers")
 			counter.Begin(answered)
 		case counter != nil:
 			counter.Show(answered)
@@ -249,9 +284,11 @@ func showProgress(stdio *cli.IO, load *bench.Load) {
 	}
 	load.OnResult = func(r *bench.Result) {
 		if counter != nil {
+			// Erase the counter. NewProgress returns a counter only if Err is a terminal.
 			fmt.Fprint(stdio.Err.(*cli.Terminal).Raw, "\r\x1b[K")
 		}
-		counter, lastLine = nil, time.Time{}
+		counter = nil
+		lastLine = time.Time{}
 		offered := ""
 		if r.Offered > 0 {
 			offered = fmt.Sprintf(" of %.0f/s", r.Offered)
@@ -260,8 +297,9 @@ func showProgress(stdio *cli.IO, load *bench.Load) {
 	}
 }
 
-// remote lets a failed call be explained as that of any other command.
-func remote(addr string, err error) error {
+// remoteError converts a gRPC error to a *cli.RemoteError, so that it is printed in the same way as
+// the errors of other commands.
+func remoteError(addr string, err error) error {
 	if st := failover.Status(err); st != nil {
 		return &cli.RemoteError{Addr: addr, Status: st}
 	}

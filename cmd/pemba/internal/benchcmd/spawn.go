@@ -18,18 +18,21 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// spawnedCluster has the nodes that this program has started.
+// A spawnedCluster lists the server processes that --spawn has started.
 type spawnedCluster []*bench.Node
 
-// start starts n nodes, and returns when all are voters. The caller calls stop, also after an error.
+// start starts n nodes and waits until all of them are voters. The caller must call stop, even if
+// start fails.
 func (c *spawnedCluster) start(ctx context.Context, n int, flags ...string) error {
 	self, err := os.Executable()
 	if err != nil {
 		return fmt.Errorf("find the server program: %w", err)
 	}
-	signal.Ignore(syscall.SIGPIPE) // otherwise "| head" would end this program, and leave the nodes running
+	// Without this, piping the output to head would kill this process and leave the nodes running.
+	signal.Ignore(syscall.SIGPIPE)
 	level := "warn"
-	if n > 1 { // nodes warn of each other when they stop
+	if n > 1 {
+		// Nodes log warnings about each other when they are stopped.
 		level = "error"
 	}
 	for i := range n {
@@ -81,7 +84,7 @@ func (c spawnedCluster) awaitVoters(ctx context.Context) error {
 	}
 }
 
-// addrs returns the client addresses as for --addr.
+// addrs returns the nodes' client addresses in the format of --addr.
 func (c spawnedCluster) addrs() string {
 	var all []string
 	for _, node := range c {
@@ -90,12 +93,13 @@ func (c spawnedCluster) addrs() string {
 	return strings.Join(all, ",")
 }
 
-// killLeader ends the leader as kill -9 does. conns[i] leads to node i.
+// killLeader finds the leader and kills its process. conns[i] must lead to node i.
 func (c spawnedCluster) killLeader(ctx context.Context, conns []*grpc.ClientConn) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	for i := 0; ctx.Err() == nil; i = (i + 1) % len(c) {
-		status, _ := pb.NewClusterServiceClient(conns[i]).Status(ctx, &pb.StatusRequest{}) // another node may answer
+		// An error is ignored, because the leader may be another node.
+		status, _ := pb.NewClusterServiceClient(conns[i]).Status(ctx, &pb.StatusRequest{})
 		if status.GetState() == pb.NodeState_NODE_STATE_LEADER {
 			return c[i].Process().Kill()
 		}
@@ -103,7 +107,7 @@ func (c spawnedCluster) killLeader(ctx context.Context, conns []*grpc.ClientConn
 	return errors.New("the cluster has no leader to kill")
 }
 
-// resident is the memory of the first node, in bytes; 0 = not known.
+// resident returns the resident memory of the first node in bytes, or 0 if it is not known.
 func (c spawnedCluster) resident() int64 {
 	if len(c) == 0 {
 		return 0

@@ -15,10 +15,12 @@ import (
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 )
 
-// maxQuestions limits the memory for --questions to a few GiB. A full decision log has fewer lines.
+// maxQuestions limits the number of checks in --questions, and so their memory to a few GiB. A
+// decision log of the maximum size has fewer lines.
 const maxQuestions = 5_000_000
 
-// traffic returns the questions of --questions or --permission.
+// traffic returns the questions about existing data. It reads them from the file of --questions, or
+// draws them from the stored tuples for each --permission.
 func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, error) {
 	o := b.options
 	if o.questions != "" {
@@ -39,13 +41,15 @@ func (b *benchRun) traffic(ctx context.Context, seed uint64) (*bench.Questions, 
 		d.Type, d.Permission, _ = strings.Cut(p, "#")
 		lines, isMixed, err := d.Lines(ctx)
 		if err != nil {
-			return nil, remote(b.addrs[0], fmt.Errorf("--permission %s: %w", p, err))
+			return nil, remoteError(b.addrs[0], fmt.Errorf("--permission %s: %w", p, err))
 		}
 		if !isMixed {
 			b.warn(fmt.Sprintf("%s: either all or none of the questions are allowed, so --allowed has no effect", p))
 		}
-		drawn, longest = append(drawn, lines), max(longest, len(lines))
+		drawn = append(drawn, lines)
+		longest = max(longest, len(lines))
 	}
+	// Interleave the permissions, so that each gets an equal share.
 	var all []decisionlog.Line
 	for i := range longest {
 		for _, lines := range drawn {
@@ -76,11 +80,13 @@ func (b *benchRun) readChecks(ctx context.Context) (lines []decisionlog.Line, er
 	return lines, nil
 }
 
-// selectChecks returns the lines to send, and warns of what makes them differ from the real traffic.
+// selectChecks drops the lines that cannot be sent with the chosen flags. It warns about each way in
+// which the result differs from the recorded traffic.
 func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, error) {
 	drop := func(why string, match func(decisionlog.Line) bool) {
 		before := len(lines)
-		if lines = slices.DeleteFunc(lines, match); len(lines) < before {
+		lines = slices.DeleteFunc(lines, match)
+		if len(lines) < before {
 			b.warn(fmt.Sprintf("skipped checks %s: %d", why, before-len(lines)))
 		}
 	}
@@ -116,7 +122,8 @@ func (b *benchRun) selectChecks(lines []decisionlog.Line) ([]decisionlog.Line, e
 	return lines, nil
 }
 
-// requireDecisions returns an error if all checks of a series have failed: it has measured nothing.
+// requireDecisions returns an error if all checks of a series have failed, because such a series has
+// measured nothing.
 func requireDecisions(all []bench.Series) error {
 	for _, s := range all {
 		if len(s.Costs) > 0 && !slices.ContainsFunc(s.Costs, func(c bench.Cost) bool { return c.Errors < c.Checks }) {
@@ -143,7 +150,7 @@ func printTraffic(out io.Writer, report *bench.Report) {
 			fmt.Fprintf(w, "%s\t%d\t%s\t%d\t%s\t%s\t%s\t%s\t%.1f\t%d\t\n", c.Permission, c.Checks, percent(c.Allowed, c.Checks), c.Errors, percent(c.Cached, c.Checks),
 				timeText(float64(c.P50)), timeText(float64(c.P99)), timeText(float64(c.Max)), c.MeanReads, c.MaxReads)
 		}
-		_ = w.Flush() // as for the other lines
+		_ = w.Flush()
 		for _, c := range s.Costs {
 			if c.Errors > 0 {
 				fmt.Fprintf(out, "%d checks failed, such as %s\n", c.Errors, c.Error)
