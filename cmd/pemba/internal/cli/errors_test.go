@@ -10,7 +10,8 @@ import (
 
 func TestTransportText_ExpiredCertificate(t *testing.T) {
 	e := &RemoteError{Addr: "10.0.0.1:50051", usesTLS: true, Status: status.New(codes.Unavailable,
-		`connection error: desc = "transport: authentication handshake failed: tls: failed to verify certificate: x509: certificate has expired or is not yet valid: current time 2026-11-22T01:30:36Z is after 2026-11-21T01:30:26Z"`)}
+		`connection error: desc = "transport: authentication handshake failed: tls: failed to verify certificate: `+
+			`x509: certificate has expired or is not yet valid: current time 2026-11-22T01:30:36Z is after 2026-11-21T01:30:26Z"`)}
 	want := "no TLS connection to 10.0.0.1:50051 (certificate has expired or is not yet valid: " +
 		"current time 2026-11-22T01:30:36Z is after 2026-11-21T01:30:26Z); " +
 		"renew the server's certificate or correct the clock"
@@ -23,7 +24,8 @@ func TestTransportText_ExpiredCertificate(t *testing.T) {
 // authority.
 func TestTransportText_TLSNameMismatch(t *testing.T) {
 	e := &RemoteError{Addr: "10.0.0.1:50051", usesTLS: true, Status: status.New(codes.Unavailable,
-		`connection error: desc = "transport: authentication handshake failed: tls: failed to verify certificate: x509: certificate is valid for 127.0.0.1, not 10.0.0.1"`)}
+		`connection error: desc = "transport: authentication handshake failed: tls: failed to verify certificate: `+
+			`x509: certificate is valid for 127.0.0.1, not 10.0.0.1"`)}
 	text := transportText(e)
 	if !strings.Contains(text, "(certificate is valid for 127.0.0.1, not 10.0.0.1)") || strings.Contains(text, "--tls-ca") {
 		t.Error(text)

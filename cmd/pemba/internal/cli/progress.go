@@ -15,8 +15,8 @@ type Progress struct {
 	// start is when the work began, and last is when the line was last written.
 	start, last time.Time
 
-	// from is the count at the start.
-	from int64
+	// initialCount is the count at the start.
+	initialCount int64
 
 	shown bool
 }
@@ -38,7 +38,7 @@ func (stdio *IO) NewProgress(noun string) *Progress {
 // Begin sets the initial count, such as that of a resumed import. It is left out of the rate.
 func (p *Progress) Begin(count int64) {
 	if p != nil {
-		p.from = count
+		p.initialCount = count
 	}
 }
 
@@ -61,6 +61,6 @@ func (p *Progress) Done(count int64) {
 func (p *Progress) write(count int64, end string) {
 	p.shown = true
 	elapsed := time.Since(p.start)
-	rate := float64(count-p.from) / max(elapsed.Seconds(), 1e-3)
+	rate := float64(count-p.initialCount) / max(elapsed.Seconds(), 1e-3)
 	fmt.Fprintf(p.to, "\r%d %s, %.0f/s, %s\x1b[K%s", count, p.noun, rate, elapsed.Round(100*time.Millisecond), end)
 }
