@@ -23,16 +23,19 @@ var newAccessKeys = awspb.NewAccessKeyServiceClient
 
 func newAccessKeyListCommand(env *cli.Env) *cobra.Command {
 	var account string
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "list", Short: "List the static keys of a service account, by default of the caller", Args: cli.ExactArgs(0)},
-		func(ctx context.Context, s *cli.Servers, _ []string) error {
-			return printRows(env.IO, "ID KEY_ID CREATED LAST_USED DESCRIPTION", func(token string) ([]*awspb.AccessKey, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAccessKeys, awspb.AccessKeyServiceClient.List,
-					&awspb.ListAccessKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
-				return r.GetAccessKeys(), r.GetNextPageToken(), err
-			}, func(k *awspb.AccessKey) []string {
-				return []string{k.GetId(), k.GetKeyId(), timeText(k.GetCreatedAt()), timeText(k.GetLastUsedAt()), k.GetDescription()}
-			})
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use:   "list",
+		Short: "List the static keys of a service account, by default of the caller",
+		Args:  cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return printRows(env.IO, "ID KEY_ID CREATED LAST_USED DESCRIPTION", func(token string) ([]*awspb.AccessKey, string, error) {
+			r, err := cli.Call(ctx, s.Once, newAccessKeys, awspb.AccessKeyServiceClient.List,
+				&awspb.ListAccessKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
+			return r.GetAccessKeys(), r.GetNextPageToken(), err
+		}, func(k *awspb.AccessKey) []string {
+			return []string{k.GetId(), k.GetKeyId(), timeText(k.GetCreatedAt()), timeText(k.GetLastUsedAt()), k.GetDescription()}
 		})
+	})
 	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account")
 	return cmd
 }
@@ -69,7 +72,8 @@ func newAccessKeyCreateCommand(env *cli.Env) *cobra.Command {
 	return cmd
 }
 
-// printCredentials prints a key as the AWS tools read it.
+// printCredentials prints a key in the format of ~/.aws/credentials, or the whole reply with --json.
+// session is empty for a static key.
 func printCredentials(stdio *cli.IO, reply proto.Message, comment, id, secret, session string) error {
 	if stdio.JSON {
 		return cli.PrintSparseMessage(stdio.Out, reply)
@@ -83,28 +87,32 @@ func printCredentials(stdio *cli.IO, reply proto.Message, comment, id, secret, s
 }
 
 func newAccessKeyUpdateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Change the description of a static key", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			mask, err := about.mask()
+			mask, err := meta.mask()
 			if err != nil {
 				return err
 			}
 			op, err := callOperation(ctx, s, "changing the access key", newAccessKeys, awspb.AccessKeyServiceClient.Update,
-				&awspb.UpdateAccessKeyRequest{AccessKeyId: args[0], UpdateMask: mask, Description: about.description})
+				&awspb.UpdateAccessKeyRequest{AccessKeyId: args[0], UpdateMask: mask, Description: meta.description})
 			return printOperation(env.IO, op, err)
 		})
-	about.cmd = cmd
-	cmd.Flags().StringVar(&about.description, "description", "", "description, up to 256 characters")
+	meta.cmd = cmd
+	cmd.Flags().StringVar(&meta.description, "description", "", "description, up to 256 characters")
 	return cmd
 }
 
 func newAccessKeyDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "delete ID", Short: "Delete a static key; signatures with it are refused from then on", Args: cli.ExactArgs(1)},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			op, err := callOperation(ctx, s, "deleting the access key", newAccessKeys, awspb.AccessKeyServiceClient.Delete, &awspb.DeleteAccessKeyRequest{AccessKeyId: args[0]})
-			return printOperation(env.IO, op, err)
-		})
+	return authenticatedCommand(env, &cobra.Command{
+		Use:   "delete ID",
+		Short: "Delete a static key; signatures with it are refused from then on",
+		Args:  cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		op, err := callOperation(ctx, s, "deleting the access key", newAccessKeys, awspb.AccessKeyServiceClient.Delete,
+			&awspb.DeleteAccessKeyRequest{AccessKeyId: args[0]})
+		return printOperation(env.IO, op, err)
+	})
 }
 
 func newAccessKeyEphemeralCommand(env *cli.Env) *cobra.Command {
@@ -125,7 +133,8 @@ service account, which requires the permission iam.serviceAccounts.createToken o
 		if err != nil {
 			return err
 		}
-		return printCredentials(env.IO, created, "# until "+timeText(created.GetExpiresAt()), created.GetAccessKeyId(), created.GetSecret(), created.GetSessionToken())
+		return printCredentials(env.IO, created, "# until "+timeText(created.GetExpiresAt()),
+			created.GetAccessKeyId(), created.GetSecret(), created.GetSessionToken())
 	})
 	cmd.Flags().StringVar(&r.SubjectId, "for", "", "`ID` of the service account that gets the key (default: the caller)")
 	cmd.Flags().StringVar(&r.SessionName, "session", "pemba", "`NAME` of the session, which services can log")

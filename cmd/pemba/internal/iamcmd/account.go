@@ -48,76 +48,81 @@ func newAccountGetCommand(env *cli.Env) *cobra.Command {
 }
 
 func newAccountCreateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	var folder string
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "create NAME --folder FOLDER", Short: "Create a service account; print its ID",
 		Example: "  pemba iam account create ci --folder b1g0123456789abcdefg --expires-at 2030-01-31T00:00:00Z",
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		expires, err := about.expiry()
+		expires, err := meta.expiry()
 		if err != nil {
 			return err
 		}
 		op, err := callOperation(ctx, s, "creating the account", newAccounts, iampb.ServiceAccountServiceClient.Create, &iampb.CreateServiceAccountRequest{
-			FolderId: folder, Name: args[0], Description: about.description, Labels: about.labels, ExpiresAt: expires,
+			FolderId: folder, Name: args[0], Description: meta.description, Labels: meta.labels, ExpiresAt: expires,
 		})
 		return printCreated(env.IO, op, err, &iampb.ServiceAccount{})
 	})
-	about.add(cmd)
-	about.addExpiry(cmd)
+	meta.add(cmd)
+	meta.addExpiry(cmd)
 	cmd.Flags().StringVar(&folder, "folder", "", "`ID` of its folder")
 	return requireFlags(cmd, "folder")
 }
 
 func newAccountUpdateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a service account", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			mask, err := about.mask()
+			mask, err := meta.mask()
 			if err != nil {
 				return err
 			}
-			expires, err := about.expiry()
+			expires, err := meta.expiry()
 			if err != nil {
 				return err
 			}
 			op, err := callOperation(ctx, s, "updating the account", newAccounts, iampb.ServiceAccountServiceClient.Update, &iampb.UpdateServiceAccountRequest{
-				ServiceAccountId: args[0], UpdateMask: mask, Name: about.name, Description: about.description, Labels: about.labels, ExpiresAt: expires,
+				ServiceAccountId: args[0], UpdateMask: mask, Name: meta.name, Description: meta.description, Labels: meta.labels, ExpiresAt: expires,
 			})
 			return printOperation(env.IO, op, err)
 		})
-	about.addUpdate(cmd)
-	about.addExpiry(cmd)
+	meta.addUpdate(cmd)
+	meta.addExpiry(cmd)
 	return cmd
 }
 
 func newAccountSuspendCommand(env *cli.Env) *cobra.Command {
 	var reason string
-	cmd := accountChange(env, "suspend ID", "Suspend a service account, so that it cannot authenticate", func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
-		return callOperation(ctx, s, "suspending the account", newAccounts, iampb.ServiceAccountServiceClient.Suspend,
-			&iampb.SuspendServiceAccountRequest{ServiceAccountId: id, Reason: reason})
-	})
+	cmd := newAccountChangeCommand(env, "suspend ID", "Suspend a service account, so that it cannot authenticate",
+		func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
+			return callOperation(ctx, s, "suspending the account", newAccounts, iampb.ServiceAccountServiceClient.Suspend,
+				&iampb.SuspendServiceAccountRequest{ServiceAccountId: id, Reason: reason})
+		})
 	cmd.Flags().StringVar(&reason, "reason", "", "why")
 	return cmd
 }
 
 func newAccountReactivateCommand(env *cli.Env) *cobra.Command {
-	return accountChange(env, "reactivate ID", "Reactivate a suspended service account", func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
-		return callOperation(ctx, s, "reactivating the account", newAccounts, iampb.ServiceAccountServiceClient.Reactivate,
-			&iampb.ReactivateServiceAccountRequest{ServiceAccountId: id})
-	})
+	return newAccountChangeCommand(env, "reactivate ID", "Reactivate a suspended service account",
+		func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
+			return callOperation(ctx, s, "reactivating the account", newAccounts, iampb.ServiceAccountServiceClient.Reactivate,
+				&iampb.ReactivateServiceAccountRequest{ServiceAccountId: id})
+		})
 }
 
 func newAccountDeleteCommand(env *cli.Env) *cobra.Command {
-	return accountChange(env, "delete ID", "Delete a service account with its keys and access bindings", func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
-		return callOperation(ctx, s, "deleting the account", newAccounts, iampb.ServiceAccountServiceClient.Delete,
-			&iampb.DeleteServiceAccountRequest{ServiceAccountId: id})
-	})
+	return newAccountChangeCommand(env, "delete ID", "Delete a service account with its keys and access bindings",
+		func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error) {
+			return callOperation(ctx, s, "deleting the account", newAccounts, iampb.ServiceAccountServiceClient.Delete,
+				&iampb.DeleteServiceAccountRequest{ServiceAccountId: id})
+		})
 }
 
-// accountChange is a command that does something to one account.
-func accountChange(env *cli.Env, use, short string, do func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error)) *cobra.Command {
+// newAccountChangeCommand returns a command that calls do for the service account in its argument,
+// and prints the operation.
+func newAccountChangeCommand(env *cli.Env, use, short string,
+	do func(ctx context.Context, s *cli.Servers, id string) (*operationpb.Operation, error)) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{Use: use, Short: short, Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := do(ctx, s, args[0])

@@ -14,23 +14,27 @@ import (
 
 func newAPIKeyCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("api-key", "Manage API keys, fixed secrets with which service accounts call services",
-		newAPIKeyListCommand(env), newAPIKeyGetCommand(env), newAPIKeyCreateCommand(env), newAPIKeyUpdateCommand(env), newAPIKeyDeleteCommand(env), newAPIKeyScopesCommand(env))
+		newAPIKeyListCommand(env), newAPIKeyGetCommand(env), newAPIKeyCreateCommand(env),
+		newAPIKeyUpdateCommand(env), newAPIKeyDeleteCommand(env), newAPIKeyScopesCommand(env))
 }
 
 var newAPIKeys = iampb.NewApiKeyServiceClient
 
 func newAPIKeyListCommand(env *cli.Env) *cobra.Command {
 	var account string
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "list", Short: "List the API keys of a service account, by default of the caller", Args: cli.ExactArgs(0)},
-		func(ctx context.Context, s *cli.Servers, _ []string) error {
-			return printRows(env.IO, "ID SECRET SCOPES LAST-USED DESCRIPTION", func(token string) ([]*iampb.ApiKey, string, error) {
-				r, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.List,
-					&iampb.ListApiKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
-				return r.GetApiKeys(), r.GetNextPageToken(), err
-			}, func(k *iampb.ApiKey) []string {
-				return []string{k.GetId(), k.GetMaskedSecret(), scopesText(k), cmp.Or(timeText(k.GetLastUsedAt()), "never"), k.GetDescription()}
-			})
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use:   "list",
+		Short: "List the API keys of a service account, by default of the caller",
+		Args:  cli.ExactArgs(0),
+	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
+		return printRows(env.IO, "ID SECRET SCOPES LAST-USED DESCRIPTION", func(token string) ([]*iampb.ApiKey, string, error) {
+			r, err := cli.Call(ctx, s.Once, newAPIKeys, iampb.ApiKeyServiceClient.List,
+				&iampb.ListApiKeysRequest{ServiceAccountId: account, PageSize: pageSize, PageToken: token})
+			return r.GetApiKeys(), r.GetNextPageToken(), err
+		}, func(k *iampb.ApiKey) []string {
+			return []string{k.GetId(), k.GetMaskedSecret(), scopesText(k), cmp.Or(timeText(k.GetLastUsedAt()), "never"), k.GetDescription()}
 		})
+	})
 	cmd.Flags().StringVar(&account, "account", "", "`ID` of the service account")
 	return cmd
 }
@@ -42,6 +46,7 @@ func scopesText(k *iampb.ApiKey) string {
 	return strings.Join(k.GetScopes(), ",")
 }
 
+// apiKeyFields returns the names and values that printFields shows for an API key.
 func apiKeyFields(k *iampb.ApiKey) []string {
 	return []string{
 		"id", k.GetId(), "account", k.GetServiceAccountId(), "scopes", scopesText(k), "expires", timeText(k.GetExpiresAt()),
@@ -60,7 +65,7 @@ func newAPIKeyGetCommand(env *cli.Env) *cobra.Command {
 		})
 }
 
-// apiKeyFlags are the flags that describe an API key.
+// apiKeyFlags holds the flags for creating and updating an API key.
 type apiKeyFlags struct {
 	metadataFlags
 	scopes []string

@@ -17,7 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/iam/iamfile"
 )
 
-// applyOptions are the flags of apply.
+// applyOptions holds the flags of "pemba iam apply".
 type applyOptions struct {
 	yes, dryRun, prune bool
 }
@@ -43,6 +43,7 @@ bindings and the last owners always stay.`,
 	}, func(ctx context.Context, s *cli.Servers, _ []string) error {
 		return runApply(ctx, env.IO, fileServer{s}, files, o)
 	})
+	// Parse the files before connecting, so that mistakes are reported even without a server.
 	onServer := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if slices.Contains(args, "-") && !o.yes && !o.dryRun {
@@ -60,7 +61,7 @@ bindings and the last owners always stay.`,
 	return cmd
 }
 
-// readDeclarations reads all files, and prints everything that is wrong with them.
+// readDeclarations parses the named files. If they have mistakes, it prints all of them and fails.
 func readDeclarations(stdio *cli.IO, names []string) ([]*iamfile.Declaration, error) {
 	var all []*iamfile.Declaration
 	var mistakes iamfile.Errors
@@ -70,7 +71,8 @@ func readDeclarations(stdio *cli.IO, names []string) ([]*iamfile.Declaration, er
 			return nil, err
 		}
 		found, invalid := iamfile.Parse(name, data)
-		all, mistakes = append(all, found...), append(mistakes, invalid...)
+		all = append(all, found...)
+		mistakes = append(mistakes, invalid...)
 	}
 	if len(mistakes) > 0 {
 		return nil, reportErrors(stdio, mistakes)
@@ -78,7 +80,8 @@ func readDeclarations(stdio *cli.IO, names []string) ([]*iamfile.Declaration, er
 	return all, nil
 }
 
-// reportErrors prints all mistakes or missing permissions, one a line.
+// reportErrors prints a list of mistakes or missing permissions, one on each line, and returns an
+// error that only sets the exit status. It returns other errors unchanged.
 func reportErrors(stdio *cli.IO, err error) error {
 	var mistakes iamfile.Errors
 	var missing iamfile.MissingPermissions
@@ -95,7 +98,8 @@ func reportErrors(stdio *cli.IO, err error) error {
 	return cli.ExitStatus(cli.ExitError)
 }
 
-// callerIn returns the subject of the token that requests with ctx have.
+// callerIn returns the subject of the IAM token in the outgoing metadata of ctx. The subject is empty
+// if the token cannot be read.
 func callerIn(ctx context.Context) iam.Subject {
 	md, _ := metadata.FromOutgoingContext(ctx)
 	claims, _ := credential.ReadClaims(strings.TrimPrefix(strings.Join(md.Get("authorization"), ""), "Bearer "))
@@ -110,6 +114,7 @@ func parsedCatalogue(ctx context.Context, s *cli.Servers) (*catalogue.Catalogue,
 	return catalogue.Parse(source)
 }
 
+// runApply plans the changes, prints them, asks for confirmation, and makes them.
 func runApply(ctx context.Context, stdio *cli.IO, f fileServer, files []*iamfile.Declaration, o *applyOptions) error {
 	roles, err := parsedCatalogue(ctx, f.Servers)
 	if err != nil {
@@ -130,7 +135,8 @@ func runApply(ctx context.Context, stdio *cli.IO, f fileServer, files []*iamfile
 	case o.dryRun:
 		return cli.ExitStatus(cli.ExitNo)
 	}
-	for _, step := range plan.Steps { // a secret may be missing
+	// Find out now whether a secret is missing, so that the plan does not fail halfway.
+	for _, step := range plan.Steps {
 		if _, err := providerRequest(step); err != nil {
 			return fmt.Errorf("nothing was done: %w", err)
 		}
@@ -143,7 +149,8 @@ func runApply(ctx context.Context, stdio *cli.IO, f fileServer, files []*iamfile
 	return applyChanges(ctx, stdio, f, plan, changes)
 }
 
-// plannedJSON is a change with --json. It is printed when it is planned and when it is done.
+// A plannedJSON is a change in the output of --json. Each change is printed twice, when it is planned
+// and when it is done.
 type plannedJSON struct {
 	Change string `json:"change"`
 	Done   bool   `json:"done"`
@@ -187,13 +194,14 @@ func printPlan(stdio *cli.IO, plan *iamfile.Plan) (changes int, err error) {
 	return changes, err
 }
 
-// applyChanges carries out a plan and prints what is done.
+// applyChanges carries out the steps of a plan and prints each when it is done. changes is their total
+// number of changes, for the message after a failure.
 func applyChanges(ctx context.Context, stdio *cli.IO, f fileServer, plan *iamfile.Plan, changes int) error {
 	done := 0
 	for _, step := range plan.Steps {
 		err := ctx.Err()
 		if err == nil {
-			err = f.do(ctx, step)
+			err = f.applyStep(ctx, step)
 		}
 		if err != nil {
 			where := step.Lines()[0]

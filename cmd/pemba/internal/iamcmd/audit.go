@@ -58,6 +58,7 @@ have the permission audit-trails.events.list, for example with the role auditor.
 	return cmd
 }
 
+// eventCells returns the row of the table for an audit event.
 func eventCells(e *iamv1.AuditEvent) []string {
 	by := "system"
 	if who := e.GetAuthentication(); who != nil {

@@ -15,7 +15,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// authorizeOptions are the flags of "pemba iam authorize".
+// authorizeOptions holds the flags of "pemba iam authorize".
 type authorizeOptions struct {
 	cli.ConsistencyFlags
 	token     string
@@ -56,7 +56,7 @@ status is 0 if allowed, 1 if denied, and 2 on an error, such as a revoked token.
 	return cmd
 }
 
-// request is the question in args.
+// request builds the request from the flags and the arguments RESOURCE[,PARENT...] PERMISSION [SUBJECT].
 func (o *authorizeOptions) request(args []string) (*iamv1.AuthorizeRequest, error) {
 	r := &iamv1.AuthorizeRequest{Permission: args[1], Explain: o.explain}
 	var err error
@@ -88,6 +88,8 @@ func (o *authorizeOptions) request(args []string) (*iamv1.AuthorizeRequest, erro
 	return nil, errors.New("the caller is missing or ambiguous; use exactly one of a subject, --token and --anonymous")
 }
 
+// printAuthorized prints the decision and any explanation. Unless the decision is "allowed", it
+// returns an error that sets the exit status to 1.
 func printAuthorized(stdio *cli.IO, r *iamv1.AuthorizeResponse) error {
 	var err error
 	if stdio.JSON {
@@ -110,7 +112,7 @@ func printAuthorized(stdio *cli.IO, r *iamv1.AuthorizeResponse) error {
 	return err
 }
 
-// missingScopeText says which scope would let an API key be used.
+// missingScopeText explains a denial that is due to the scopes of an API key.
 func missingScopeText(m *iamv1.MissingScope) string {
 	if len(m.GetAnyOf()) == 0 {
 		return "API keys cannot be used for it; use an IAM token"
@@ -118,8 +120,8 @@ func missingScopeText(m *iamv1.MissingScope) string {
 	return "the API key lacks the scope " + strings.Join(m.GetAnyOf(), " or ")
 }
 
-// noGrantText says why no subject has the permission on a path: there is no access binding, or the
-// last resource of the path is unknown.
+// noGrantText explains a denial for which no access binding on the path grants the permission. If the
+// path does not reach an organization, it adds that the last resource is unknown.
 func noGrantText(path []*iamv1.Resource) string {
 	var names []string
 	for _, on := range path {
@@ -132,18 +134,19 @@ func noGrantText(path []*iamv1.Resource) string {
 	return text
 }
 
-// authorizedJSON is the answer to authorize with --json.
+// An authorizedJSON is the output of "pemba iam authorize --json".
 type authorizedJSON struct {
 	Decision     string     `json:"decision"`
 	Subject      string     `json:"subject,omitempty"`
 	Impersonator string     `json:"impersonator,omitempty"`
 	Grant        *grantJSON `json:"grant,omitempty"`
 	Path         []string   `json:"resource_path,omitempty"`
-	Scopes       *[]string  `json:"missing_scope,omitempty"` // the API key needs one of them
-	Token        string     `json:"token"`
+	// Scopes is set if an API key lacks a scope. Any one of the listed scopes would do.
+	Scopes *[]string `json:"missing_scope,omitempty"`
+	Token  string    `json:"token"`
 }
 
-// grantJSON is an access binding with its resource.
+// A grantJSON is an access binding with the resource that it is on.
 type grantJSON struct {
 	Role     string `json:"role_id"`
 	Subject  string `json:"subject"`
@@ -152,8 +155,8 @@ type grantJSON struct {
 
 func jsonAuthorized(r *iamv1.AuthorizeResponse) authorizedJSON {
 	j := authorizedJSON{
-		Decision: cli.DecisionName(r.GetDecision()), Subject: subjectOrNil(r.GetCaller().GetSubject()),
-		Impersonator: subjectOrNil(r.GetCaller().GetImpersonator()), Token: r.GetToken(),
+		Decision: cli.DecisionName(r.GetDecision()), Subject: optionalSubjectText(r.GetCaller().GetSubject()),
+		Impersonator: optionalSubjectText(r.GetCaller().GetImpersonator()), Token: r.GetToken(),
 	}
 	if g := r.GetGrant(); g != nil {
 		cells := grantCells(g)
@@ -169,8 +172,8 @@ func jsonAuthorized(r *iamv1.AuthorizeResponse) authorizedJSON {
 	return j
 }
 
-// subjectOrNil is subjectText, or "" without a subject.
-func subjectOrNil(s *iamv1.Subject) string {
+// optionalSubjectText formats a subject as TYPE:ID. It returns "" if s is nil.
+func optionalSubjectText(s *iamv1.Subject) string {
 	if s == nil {
 		return ""
 	}
@@ -195,7 +198,8 @@ server requires keys, the command needs one, like "pemba check".`,
 		}
 		request := &iamv1.AuthenticateRequest{IamToken: token, Consistency: consistency}
 		if credential.IsAPIKey(token) {
-			request.IamToken, request.ApiKey = "", token
+			request.IamToken = ""
+			request.ApiKey = token
 		}
 		r, err := cli.Call(ctx, s.Once, iamv1.NewAccessServiceClient, iamv1.AccessServiceClient.Authenticate, request)
 		if err != nil {
@@ -208,6 +212,6 @@ server requires keys, the command needs one, like "pemba check".`,
 }
 
 func printCaller(stdio *cli.IO, c *iamv1.Caller) error {
-	return printFields(stdio, c, "subject", subjectOrNil(c.GetSubject()), "impersonated by", subjectOrNil(c.GetImpersonator()), "key", c.GetKeyId(),
+	return printFields(stdio, c, "subject", optionalSubjectText(c.GetSubject()), "impersonated by", optionalSubjectText(c.GetImpersonator()), "key", c.GetKeyId(),
 		"token", c.GetTokenId(), "expires", unixText(c.GetExpiresAt()))
 }

@@ -43,6 +43,7 @@ shows them.`,
 	})
 }
 
+// newBindingDeltaCommand returns "binding add" or "binding remove".
 func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.AccessBindingDelta_Action) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
 		Use: verb + " RESOURCE ROLE SUBJECT...", Short: short,
@@ -62,7 +63,8 @@ func newBindingDeltaCommand(env *cli.Env, verb, short string, action iamv1.Acces
 			if err != nil {
 				return err
 			}
-			r.AccessBindingDeltas = append(r.AccessBindingDeltas, &iamv1.AccessBindingDelta{Action: action, AccessBinding: &iamv1.AccessBinding{RoleId: args[1], Subject: who}})
+			binding := &iamv1.AccessBinding{RoleId: args[1], Subject: who}
+			r.AccessBindingDeltas = append(r.AccessBindingDeltas, &iamv1.AccessBindingDelta{Action: action, AccessBinding: binding})
 		}
 		reply, err := callMutation(ctx, s, "the change", newAdmin, iamv1.AdminServiceClient.UpdateAccessBindings, r)
 		if err != nil {
@@ -105,7 +107,8 @@ unless --empty is set.`,
 	return cmd
 }
 
-// readBindings reads one "ROLE SUBJECT" a line, and says where each stands.
+// readBindings reads a file with one "ROLE SUBJECT" on each line. It also returns the line of each
+// binding, for error messages.
 func readBindings(stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Input, error) {
 	data, err := stdio.ReadFile(file)
 	if err != nil {
@@ -128,7 +131,8 @@ func readBindings(stdio *cli.IO, file string) ([]*iamv1.AccessBinding, []cli.Inp
 			invalid = in.WrapError(err)
 			return false
 		}
-		out, from = append(out, &iamv1.AccessBinding{RoleId: words[0], Subject: who}), append(from, in)
+		out = append(out, &iamv1.AccessBinding{RoleId: words[0], Subject: who})
+		from = append(from, in)
 		return true
 	})
 	return out, from, errors.Join(err, invalid)

@@ -22,11 +22,12 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// pageSize is how many results a list asks for at a time.
+// pageSize is the number of results that a request for a list asks for.
 const pageSize = 1000
 
-// callMutation is ask for a change to the IAM layer. It may be repeated, as an
-// idempotency key makes that safe. what names the change in doubt.
+// callMutation calls a method that changes the IAM. It attaches an idempotency key, so the request can
+// be retried safely. If the outcome remains unknown, the error says so and begins with what, which
+// describes the change, such as "creating the role".
 func callMutation[C, Q, R any](ctx context.Context, s *cli.Servers, what string, client func(grpc.ClientConnInterface) C,
 	method func(C, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
 	ctx = metadata.AppendToOutgoingContext(ctx, "idempotency-key", uuid.NewString())
@@ -37,8 +38,8 @@ func callMutation[C, Q, R any](ctx context.Context, s *cli.Servers, what string,
 	return reply, nil
 }
 
-// callOperation is callMutation for a method that returns an operation. It returns an error if the operation
-// has failed.
+// callOperation calls a method that changes the IAM and returns an operation. It retries in the same
+// way as callMutation. It also returns an error if the operation has failed.
 func callOperation[C, Q any](ctx context.Context, s *cli.Servers, what string, client func(grpc.ClientConnInterface) C,
 	method func(C, context.Context, *Q, ...grpc.CallOption) (*operationpb.Operation, error), request *Q) (*operationpb.Operation, error) {
 	op, err := callMutation(ctx, s, what, client, method, request)
@@ -51,8 +52,8 @@ func callOperation[C, Q any](ctx context.Context, s *cli.Servers, what string, c
 	return op, nil
 }
 
-// printOperation prints the operation of a change. Without --json, it prints nothing if the operation is
-// done.
+// printOperation takes the results of callOperation. If err is not nil, it returns err. Otherwise it
+// prints the operation as JSON with --json, or a line if the operation is still in progress.
 func printOperation(stdio *cli.IO, op *operationpb.Operation, err error) error {
 	switch {
 	case err != nil:
@@ -65,7 +66,8 @@ func printOperation(stdio *cli.IO, op *operationpb.Operation, err error) error {
 	return err
 }
 
-// idOf returns the ID of what an operation has created, and sets m to all of it.
+// idOf takes the results of callOperation. It unmarshals the resource that the operation has created
+// into m, and returns its ID.
 func idOf[M interface {
 	proto.Message
 	GetId() string
@@ -79,7 +81,8 @@ func idOf[M interface {
 	return m.GetId(), nil
 }
 
-// printCreated prints the ID of what an operation has created, or all of it as JSON.
+// printCreated takes the results of callOperation, and prints the ID of the created resource. With
+// --json, it prints the whole resource. m is an empty message of the resource's type.
 func printCreated[M interface {
 	proto.Message
 	GetId() string
@@ -91,15 +94,17 @@ func printCreated[M interface {
 	return printCreatedID(stdio, m, id)
 }
 
-// printRows asks for one page after the other, and prints them as a table with these
-// columns, or one JSON object a line.
+// printRows fetches all pages of a list and prints them as a table, or with --json as one object on
+// each line. columns has the headings, separated by spaces, and may be empty. cells returns the row
+// for one result.
 func printRows[R proto.Message](stdio *cli.IO, columns string, fetch func(token string) (page []R, next string, err error), cells func(R) []string) error {
 	var table bytes.Buffer
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	for token, first := "", true; first || token != ""; first = false {
 		page, next, err := fetch(token)
 		if err != nil {
-			_ = printTable(stdio, w, &table) // err says more
+			// Print the rows so far. The error of the request matters more than one from printing.
+			_ = printTable(stdio, w, &table)
 			return err
 		}
 		if first && columns != "" && len(page) > 0 && !stdio.JSON {
@@ -123,8 +128,9 @@ func printRows[R proto.Message](stdio *cli.IO, columns string, fetch func(token 
 	return printTable(stdio, w, &table)
 }
 
-// printTable prints what w has written to table, without blanks at the ends of lines. Empty
-// cells at the end of a row must be written: tabwriter aligns a column only as far as it has cells.
+// printTable flushes w into table and prints the table without spaces at the ends of its lines. These
+// spaces come from empty cells, which rows must have because tabwriter aligns a column only across
+// rows that contain it.
 func printTable(stdio *cli.IO, w *tabwriter.Writer, table *bytes.Buffer) error {
 	if err := w.Flush(); err != nil {
 		return err
@@ -137,8 +143,8 @@ func printTable(stdio *cli.IO, w *tabwriter.Writer, table *bytes.Buffer) error {
 	return nil
 }
 
-// printFields prints one thing: JSON, or a line for each pair of name and value that
-// has a value.
+// printFields prints m as JSON with --json. Otherwise it prints pairs, in which names and values
+// alternate, as a table of two columns. It leaves out the pairs whose value is empty.
 func printFields(stdio *cli.IO, m proto.Message, pairs ...string) error {
 	if stdio.JSON {
 		return cli.PrintSparseMessage(stdio.Out, m)
@@ -152,7 +158,7 @@ func printFields(stdio *cli.IO, m proto.Message, pairs ...string) error {
 	return w.Flush()
 }
 
-// timeText writes a time for people; an absent one is "".
+// timeText formats a time in UTC. It returns "" if t is nil.
 func timeText(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return ""
@@ -160,13 +166,13 @@ func timeText(t *timestamppb.Timestamp) string {
 	return t.AsTime().UTC().Format(time.RFC3339)
 }
 
-// shortKinds are the kinds that have a short name here.
+// shortKinds maps the abbreviations that the command line accepts to the full names of resource kinds.
 var shortKinds = map[string]string{
 	"organization": iam.OrganizationKind, "cloud": iam.CloudKind, "folder": iam.FolderKind,
 	"account": iam.ServiceAccountKind, "group": iam.GroupKind,
 }
 
-// parseResource reads KIND/ID.
+// parseResource parses KIND/ID. The kind may be one of shortKinds.
 func parseResource(text string) (*iamv1.Resource, error) {
 	r, err := iam.ParseResource(text)
 	if err != nil {
@@ -178,7 +184,7 @@ func parseResource(text string) (*iamv1.Resource, error) {
 	return &iamv1.Resource{Kind: r.Kind, Id: r.ID}, nil
 }
 
-// parseSubjectID reads TYPE:ID.
+// parseSubjectID parses TYPE:ID.
 func parseSubjectID(text string) (*iamv1.Subject, error) {
 	s, err := iam.ParseSubject(text)
 	if err != nil {
@@ -191,7 +197,7 @@ func resourceText(r *iamv1.Resource) string { return r.GetKind() + "/" + r.GetId
 
 func subjectText(s *iamv1.Subject) string { return s.GetType() + ":" + s.GetId() }
 
-// requireFlags makes flags of a command required.
+// requireFlags makes cmd fail unless each of the named flags has a value. It returns cmd.
 func requireFlags(cmd *cobra.Command, flags ...string) *cobra.Command {
 	before := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
@@ -208,7 +214,7 @@ func requireFlags(cmd *cobra.Command, flags ...string) *cobra.Command {
 	return cmd
 }
 
-// printCreatedID prints what was made: its id, or all of it as JSON.
+// printCreatedID prints the ID of a new resource, or the whole message m with --json.
 func printCreatedID(stdio *cli.IO, m proto.Message, id string) error {
 	if stdio.JSON {
 		return cli.PrintSparseMessage(stdio.Out, m)
@@ -217,7 +223,8 @@ func printCreatedID(stdio *cli.IO, m proto.Message, id string) error {
 	return err
 }
 
-// printChange prints the reply to a change as JSON, and nothing for people.
+// printChange takes the results of callMutation. If err is not nil, it returns err. Otherwise it prints
+// the reply with --json, and nothing without it.
 func printChange(stdio *cli.IO, reply proto.Message, err error) error {
 	if err != nil || !stdio.JSON {
 		return err

@@ -43,6 +43,7 @@ func newCatalogueReadCommand(env *cli.Env) *cobra.Command {
 	return cmd
 }
 
+// readCatalogue returns the source text of the cluster's catalogue.
 func readCatalogue(ctx context.Context, s *cli.Servers) ([]byte, error) {
 	r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetCatalogue, &iamv1.GetCatalogueRequest{})
 	return r.GetSource(), err

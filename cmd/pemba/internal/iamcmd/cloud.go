@@ -45,36 +45,36 @@ func newCloudGetCommand(env *cli.Env) *cobra.Command {
 }
 
 func newCloudCreateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	var organization string
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "create NAME --organization ORGANIZATION", Short: "Create a cloud owned by the caller; print its ID",
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "creating the cloud", newClouds, rmpb.CloudServiceClient.Create, &rmpb.CreateCloudRequest{
-			OrganizationId: organization, Name: args[0], Description: about.description, Labels: about.labels,
+			OrganizationId: organization, Name: args[0], Description: meta.description, Labels: meta.labels,
 		})
 		return printCreated(env.IO, op, err, &rmpb.Cloud{})
 	})
-	about.add(cmd)
+	meta.add(cmd)
 	cmd.Flags().StringVar(&organization, "organization", "", "`ID` of its organization")
 	return requireFlags(cmd, "organization")
 }
 
 func newCloudUpdateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a cloud", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			mask, err := about.mask()
+			mask, err := meta.mask()
 			if err != nil {
 				return err
 			}
 			op, err := callOperation(ctx, s, "updating the cloud", newClouds, rmpb.CloudServiceClient.Update, &rmpb.UpdateCloudRequest{
-				CloudId: args[0], UpdateMask: mask, Name: about.name, Description: about.description, Labels: about.labels,
+				CloudId: args[0], UpdateMask: mask, Name: meta.name, Description: meta.description, Labels: meta.labels,
 			})
 			return printOperation(env.IO, op, err)
 		})
-	about.addUpdate(cmd)
+	meta.addUpdate(cmd)
 	return cmd
 }
 

@@ -60,11 +60,14 @@ and those that it inherits, nearest first.`,
 	})
 }
 
+// namedGrantCells returns the row of the table for an access binding. The path of its resource is
+// printed from the organization down.
 func namedGrantCells(g *iamv1.NamedGrant) []string {
 	var on *iamv1.Resource
 	var names []string
 	for _, r := range slices.Backward(g.GetResourcePath()) {
-		on, names = r.GetResource(), append(names, cmp.Or(r.GetName(), r.GetResource().GetId()))
+		on = r.GetResource()
+		names = append(names, cmp.Or(r.GetName(), on.GetId()))
 	}
 	role := g.GetRoleId()
 	if g.GetRoleName() != "" {
@@ -85,13 +88,15 @@ func newPermissionsCommand(env *cli.Env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		request, all := &iamv1.ListCallerPermissionsRequest{Resource: on, Prefix: prefix, PageSize: pageSize}, &iamv1.ListCallerPermissionsResponse{}
+		request := &iamv1.ListCallerPermissionsRequest{Resource: on, Prefix: prefix, PageSize: pageSize}
+		all := &iamv1.ListCallerPermissionsResponse{}
 		for more := true; more; more = request.GetPageToken() != "" {
 			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.ListCallerPermissions, request)
 			if err != nil {
 				return err
 			}
-			all.Permissions, request.PageToken = append(all.Permissions, r.GetPermissions()...), r.GetNextPageToken()
+			all.Permissions = append(all.Permissions, r.GetPermissions()...)
+			request.PageToken = r.GetNextPageToken()
 		}
 		switch {
 		case env.IO.JSON:

@@ -22,11 +22,11 @@ your services, so it is no backup. What it cannot declare is listed on standard 
 		if err != nil {
 			return err
 		}
-		file, left, err := iamfile.Export(ctx, fileServer{s}, roles, args)
+		file, skipped, err := iamfile.Export(ctx, fileServer{s}, roles, args)
 		if err != nil {
 			return reportErrors(env.IO, err)
 		}
-		for _, text := range left {
+		for _, text := range skipped {
 			fmt.Fprintln(env.Err, "not in the file: "+text)
 		}
 		_, err = env.Out.Write(file)

@@ -11,7 +11,8 @@ import (
 
 func newFederatedCredentialCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("federated-credential", "Manage federated credentials, which let workloads act as service accounts",
-		newFederatedCredentialListCommand(env), newFederatedCredentialGetCommand(env), newFederatedCredentialCreateCommand(env), newFederatedCredentialDeleteCommand(env))
+		newFederatedCredentialListCommand(env), newFederatedCredentialGetCommand(env),
+		newFederatedCredentialCreateCommand(env), newFederatedCredentialDeleteCommand(env))
 }
 
 var newFederatedCredentials = workloadpb.NewFederatedCredentialServiceClient

@@ -16,17 +16,12 @@ import (
 
 func newFederationCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("federation", "Manage federations: users whom an identity provider authenticates",
-		newFederationListCommand(env), newFederationGetCommand(env), newFederationCreateCommand(env), newFederationUpdateCommand(env), newFederationDeleteCommand(env),
+		newFederationListCommand(env), newFederationGetCommand(env), newFederationCreateCommand(env),
+		newFederationUpdateCommand(env), newFederationDeleteCommand(env),
 		newFederationUsersCommand(env), newFederationAddCommand(env),
-		newFederationUserCommand(env, "remove", "Remove users from a federation, with their access bindings", func(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
-			return callOperation(ctx, s, "removing the users", newFederations, samlpb.FederationServiceClient.DeleteUserAccounts, &samlpb.DeleteFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
-		}),
-		newFederationUserCommand(env, "suspend", "Stop users from signing in and using their tokens", func(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
-			return callOperation(ctx, s, "suspending the users", newFederations, samlpb.FederationServiceClient.SuspendUserAccounts, &samlpb.SuspendFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
-		}),
-		newFederationUserCommand(env, "reactivate", "Reverse \"suspend\"", func(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
-			return callOperation(ctx, s, "reactivating the users", newFederations, samlpb.FederationServiceClient.ReactivateUserAccounts, &samlpb.ReactivateFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
-		}))
+		newFederationUserCommand(env, "remove", "Remove users from a federation, with their access bindings", removeFederatedUsers),
+		newFederationUserCommand(env, "suspend", "Stop users from signing in and using their tokens", suspendFederatedUsers),
+		newFederationUserCommand(env, "reactivate", "Reverse \"suspend\"", reactivateFederatedUsers))
 }
 
 var newFederations = samlpb.NewFederationServiceClient
@@ -43,20 +38,24 @@ func newFederationListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newFederationGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get ID", Short: "Print a federation; \"pemba iam provider get\" shows how its users sign in", Args: cli.ExactArgs(1)},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			f, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.Get, &samlpb.GetFederationRequest{FederationId: args[0]})
-			if err != nil {
-				return err
-			}
-			return printFields(env.IO, f, "id", f.GetId(), "name", f.GetName(), "organization", f.GetOrganizationId(), "description", f.GetDescription(),
-				"labels", labelsText(f.GetLabels()), "create_users", yesNo(f.GetAutoCreateAccountOnLogin()), "ignore_case", yesNo(f.GetCaseInsensitiveNameIds()),
-				"max_login_age", loginAgeText(f.GetCookieMaxAge()), "created", timeText(f.GetCreatedAt()))
-		})
+	return authenticatedCommand(env, &cobra.Command{
+		Use:   "get ID",
+		Short: "Print a federation; \"pemba iam provider get\" shows how its users sign in",
+		Args:  cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		f, err := cli.Call(ctx, s.Once, newFederations, samlpb.FederationServiceClient.Get, &samlpb.GetFederationRequest{FederationId: args[0]})
+		if err != nil {
+			return err
+		}
+		return printFields(env.IO, f, "id", f.GetId(), "name", f.GetName(), "organization", f.GetOrganizationId(), "description", f.GetDescription(),
+			"labels", labelsText(f.GetLabels()), "create_users", yesIfSet(f.GetAutoCreateAccountOnLogin()), "ignore_case", yesIfSet(f.GetCaseInsensitiveNameIds()),
+			"max_login_age", loginAgeText(f.GetCookieMaxAge()), "created", timeText(f.GetCreatedAt()))
+	})
 }
 
-// yesNo is the text of a setting that is on; "" = it is off.
-func yesNo(on bool) string {
+// yesIfSet returns "yes" for a setting that is on. It returns "" for one that is off, so that
+// printFields leaves the setting out.
+func yesIfSet(on bool) string {
 	if on {
 		return "yes"
 	}
@@ -64,7 +63,7 @@ func yesNo(on bool) string {
 }
 
 func newFederationCreateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	var provider providerFlags
 	var maxAge time.Duration
 	r := &samlpb.CreateFederationRequest{}
@@ -72,17 +71,22 @@ func newFederationCreateCommand(env *cli.Env) *cobra.Command {
 		Use: "create NAME --organization ORGANIZATION --issuer URL --client-id ID", Short: "Create a federation; print its ID",
 		Long: `Create a federation whose users sign in with an OpenID Connect issuer. Register pemba there
 as a public client with PKCE and the redirect URI http://127.0.0.1/callback, with any port.`,
-		Example: "  pemba iam federation create staff --organization bpf0123456789abcdefg --issuer https://sso.example.com/realms/acme --client-id pemba --name-claim email",
-		Args:    cli.ExactArgs(1),
+		Example: "  pemba iam federation create staff --organization bpf0123456789abcdefg " +
+			"--issuer https://sso.example.com/realms/acme --client-id pemba --name-claim email",
+		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		set, err := provider.request(env.IO)
 		if err != nil {
 			return err
 		}
 		r.CookieMaxAge = loginAge(maxAge)
+		r.Name = args[0]
+		r.Description = meta.description
+		r.Labels = meta.labels
 		// The vendor's API requires SAML settings. They have no effect.
-		r.Name, r.Description, r.Labels = args[0], about.description, about.labels
-		r.Issuer, r.SsoUrl, r.SsoBinding = provider.issuer, provider.issuer, samlpb.BindingType_REDIRECT
+		r.Issuer = provider.issuer
+		r.SsoUrl = provider.issuer
+		r.SsoBinding = samlpb.BindingType_REDIRECT
 		created := &samlpb.Federation{}
 		op, err := callOperation(ctx, s, "creating the federation", newFederations, samlpb.FederationServiceClient.Create, r)
 		id, err := idOf(op, err, created)
@@ -94,7 +98,7 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 		}
 		return printCreatedID(env.IO, created, id)
 	})
-	about.add(cmd)
+	meta.add(cmd)
 	provider.add(cmd)
 	addMaxLoginAge(cmd, &maxAge, "10m to 12h")
 	cmd.Flags().StringVar(&r.OrganizationId, "organization", "", "`ID` of its organization")
@@ -104,35 +108,46 @@ as a public client with PKCE and the redirect URI http://127.0.0.1/callback, wit
 }
 
 func newFederationUpdateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	var maxAge time.Duration
 	r := &samlpb.UpdateFederationRequest{}
-	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a federation; \"pemba iam provider set\" changes how its users sign in", Args: cli.ExactArgs(1)},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			mask, err := about.mask("create-users", "max-login-age")
-			if err != nil {
-				return err
-			}
-			for i, path := range mask.Paths {
-				mask.Paths[i] = cmp.Or(federationFields[path], path)
-			}
-			r.CookieMaxAge = loginAge(maxAge)
-			r.FederationId, r.UpdateMask, r.Name, r.Description, r.Labels = args[0], mask, about.name, about.description, about.labels
-			op, err := callOperation(ctx, s, "updating the federation", newFederations, samlpb.FederationServiceClient.Update, r)
-			return printOperation(env.IO, op, err)
-		})
-	about.addUpdate(cmd)
+	cmd := authenticatedCommand(env, &cobra.Command{
+		Use:   "update ID",
+		Short: "Update a federation; \"pemba iam provider set\" changes how its users sign in",
+		Args:  cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		mask, err := meta.mask("create-users", "max-login-age")
+		if err != nil {
+			return err
+		}
+		for i, path := range mask.Paths {
+			mask.Paths[i] = cmp.Or(federationFields[path], path)
+		}
+		r.CookieMaxAge = loginAge(maxAge)
+		r.FederationId = args[0]
+		r.UpdateMask = mask
+		r.Name = meta.name
+		r.Description = meta.description
+		r.Labels = meta.labels
+		op, err := callOperation(ctx, s, "updating the federation", newFederations, samlpb.FederationServiceClient.Update, r)
+		return printOperation(env.IO, op, err)
+	})
+	meta.addUpdate(cmd)
 	addMaxLoginAge(cmd, &maxAge, "10m to 12h")
 	cmd.Flags().BoolVar(&r.AutoCreateAccountOnLogin, "create-users", false, "add everybody whom the issuer authenticates at their first login")
 	return cmd
 }
 
 func newFederationDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "delete ID", Short: "Delete a federation with its users and their access bindings", Args: cli.ExactArgs(1)},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			op, err := callOperation(ctx, s, "deleting the federation", newFederations, samlpb.FederationServiceClient.Delete, &samlpb.DeleteFederationRequest{FederationId: args[0]})
-			return printOperation(env.IO, op, err)
-		})
+	return authenticatedCommand(env, &cobra.Command{
+		Use:   "delete ID",
+		Short: "Delete a federation with its users and their access bindings",
+		Args:  cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		op, err := callOperation(ctx, s, "deleting the federation", newFederations, samlpb.FederationServiceClient.Delete,
+			&samlpb.DeleteFederationRequest{FederationId: args[0]})
+		return printOperation(env.IO, op, err)
+	})
 }
 
 func newFederationUsersCommand(env *cli.Env) *cobra.Command {
@@ -169,8 +184,26 @@ func newFederationAddCommand(env *cli.Env) *cobra.Command {
 	})
 }
 
-// newFederationUserCommand makes a command that changes users of a federation.
-func newFederationUserCommand(env *cli.Env, verb, short string, do func(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error)) *cobra.Command {
+// A federatedUserChange changes the given users of the federation with the given ID.
+type federatedUserChange func(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error)
+
+func removeFederatedUsers(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
+	return callOperation(ctx, s, "removing the users", newFederations, samlpb.FederationServiceClient.DeleteUserAccounts,
+		&samlpb.DeleteFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
+}
+
+func suspendFederatedUsers(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
+	return callOperation(ctx, s, "suspending the users", newFederations, samlpb.FederationServiceClient.SuspendUserAccounts,
+		&samlpb.SuspendFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
+}
+
+func reactivateFederatedUsers(ctx context.Context, s *cli.Servers, id string, users []string) (*operationpb.Operation, error) {
+	return callOperation(ctx, s, "reactivating the users", newFederations, samlpb.FederationServiceClient.ReactivateUserAccounts,
+		&samlpb.ReactivateFederatedUserAccountsRequest{FederationId: id, SubjectIds: users})
+}
+
+// newFederationUserCommand returns a command that calls do for the users in its arguments.
+func newFederationUserCommand(env *cli.Env, verb, short string, do federatedUserChange) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{Use: verb + " FEDERATION USER...", Short: short, Args: cli.MinArgs(2)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			var users []string

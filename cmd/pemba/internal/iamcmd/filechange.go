@@ -25,8 +25,9 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// do makes the changes of one step.
-func (f fileServer) do(ctx context.Context, step *iamfile.Step) error {
+// applyStep sends the requests for one step of a plan. After creating a node it stores the node's new
+// ID, which later steps may need.
+func (f fileServer) applyStep(ctx context.Context, step *iamfile.Step) error {
 	n := step.Node
 	var err error
 	switch step.Action {
@@ -40,7 +41,8 @@ func (f fileServer) do(ctx context.Context, step *iamfile.Step) error {
 		}
 	case iamfile.Update:
 		fields := slices.DeleteFunc(slices.Clone(step.Fields), func(field string) bool { return field == "quotas" })
-		if err = f.setQuotas(ctx, n); err == nil && len(fields) > 0 {
+		err = f.setQuotas(ctx, n)
+		if err == nil && len(fields) > 0 {
 			err = f.update(ctx, n, fields)
 		}
 		if err == nil {
@@ -53,9 +55,10 @@ func (f fileServer) do(ctx context.Context, step *iamfile.Step) error {
 	case iamfile.MapGroups:
 		err = f.changeGroupMapping(ctx, n.ID, step.Mapping)
 	case iamfile.Link:
-		_, err = callOperation(ctx, f.Servers, step.Lines()[0], newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Create, &workloadpb.CreateFederatedCredentialRequest{
-			ServiceAccountId: n.ID, FederationId: step.Credential.Federation.ID, ExternalSubjectId: step.Credential.Workload,
-		})
+		_, err = callOperation(ctx, f.Servers, step.Lines()[0], newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Create,
+			&workloadpb.CreateFederatedCredentialRequest{
+				ServiceAccountId: n.ID, FederationId: step.Credential.Federation.ID, ExternalSubjectId: step.Credential.Workload,
+			})
 	case iamfile.Unlink:
 		_, err = callOperation(ctx, f.Servers, step.Lines()[0], newFederatedCredentials, workloadpb.FederatedCredentialServiceClient.Delete,
 			&workloadpb.DeleteFederatedCredentialRequest{FederatedCredentialId: step.Credential.ID})
@@ -65,6 +68,7 @@ func (f fileServer) do(ctx context.Context, step *iamfile.Step) error {
 	return err
 }
 
+// create creates the resource, user or role that n declares, and returns its ID.
 func (f fileServer) create(ctx context.Context, n *iamfile.Node) (string, error) {
 	what, in := "creating "+n.String(), n.Parent.ID
 	description, labels := n.Text("description"), n.Map("labels")
@@ -95,6 +99,7 @@ func (f fileServer) create(ctx context.Context, n *iamfile.Node) (string, error)
 	return f.createInOrganization(ctx, n, what)
 }
 
+// createInOrganization handles the kinds that create leaves out: groups, roles, users and federations.
 func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, what string) (string, error) {
 	in, description, labels := n.Parent.ID, n.Text("description"), n.Map("labels")
 	switch n.Kind {
@@ -135,7 +140,7 @@ func (f fileServer) createInOrganization(ctx context.Context, n *iamfile.Node, w
 	return "", fmt.Errorf("%s cannot be created", n)
 }
 
-// expiryOf returns when an account expires, nil = never.
+// expiryOf returns when a service account expires, or nil if it never does.
 func expiryOf(n *iamfile.Node) (*timestamppb.Timestamp, error) {
 	if n.Text("expires_at") == "" {
 		return nil, nil
@@ -143,13 +148,14 @@ func expiryOf(n *iamfile.Node) (*timestamppb.Timestamp, error) {
 	return parseTime("expires_at", n.Text("expires_at"))
 }
 
-// loginAgeOf returns the maximum age of a federation's logins, nil = the default.
+// loginAgeOf returns the maximum age of a federation's logins, or nil for the default.
 func loginAgeOf(n *iamfile.Node) *durationpb.Duration {
-	age, _ := time.ParseDuration(n.Text("max_login_age")) // the parser has checked it; "" is 0
+	// The parser has checked the value. An empty value fails to parse and gives 0, the default.
+	age, _ := time.ParseDuration(n.Text("max_login_age"))
 	return loginAge(age)
 }
 
-// setQuotas sets the limits that differ from those of the file.
+// setQuotas sets each declared quota of n whose limit differs from the one on the server.
 func (f fileServer) setQuotas(ctx context.Context, n *iamfile.Node) error {
 	want, _ := n.Declared.Fields["quotas"].(map[string]string)
 	now, _ := n.Current["quotas"].(map[string]string)
@@ -168,6 +174,7 @@ func (f fileServer) setQuotas(ctx context.Context, n *iamfile.Node) error {
 	return nil
 }
 
+// update changes the given fields of n to their declared values.
 func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string) error {
 	what, mask := "updating "+n.String(), &fieldmaskpb.FieldMask{Paths: fields}
 	description, labels := n.Text("description"), n.Map("labels")
@@ -190,7 +197,8 @@ func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string
 			&iamv1.UpdateRoleRequest{RoleId: n.ID, Fields: fields, Description: description, Permissions: n.List("permissions")})
 	case iamfile.Account:
 		r := &iampb.UpdateServiceAccountRequest{ServiceAccountId: n.ID, UpdateMask: mask, Description: description, Labels: labels}
-		if r.ExpiresAt, err = expiryOf(n); err == nil {
+		r.ExpiresAt, err = expiryOf(n)
+		if err == nil {
 			_, err = callOperation(ctx, f.Servers, what, newAccounts, iampb.ServiceAccountServiceClient.Update, r)
 		}
 	case iamfile.WorkloadFederation:
@@ -204,8 +212,8 @@ func (f fileServer) update(ctx context.Context, n *iamfile.Node, fields []string
 	return err
 }
 
-// federationFields are the names of a federation's fields in the vendor's API. The others belong to
-// its identity provider.
+// federationFields maps the fields of a federation in a file to their names in the vendor's API. The
+// fields that are missing here belong to the federation's identity provider.
 var federationFields = map[string]string{
 	"description": "description", "labels": "labels", "create_users": "auto_create_account_on_login", "ignore_case": "case_insensitive_name_ids",
 	"max_login_age": "cookie_max_age",
@@ -218,15 +226,14 @@ func (f fileServer) updateFederation(ctx context.Context, n *iamfile.Node, field
 			mask.Paths = append(mask.Paths, path)
 		}
 	}
-	if len(mask.Paths) > 0 {
-		if _, err := callOperation(ctx, f.Servers, "updating "+n.String(), newFederations, samlpb.FederationServiceClient.Update, &samlpb.UpdateFederationRequest{
-			FederationId: n.ID, UpdateMask: mask, Description: n.Text("description"), Labels: n.Map("labels"),
-			AutoCreateAccountOnLogin: n.Bool("create_users"), CaseInsensitiveNameIds: n.Bool("ignore_case"), CookieMaxAge: loginAgeOf(n),
-		}); err != nil {
-			return err
-		}
+	if len(mask.Paths) == 0 {
+		return nil
 	}
-	return nil
+	_, err := callOperation(ctx, f.Servers, "updating "+n.String(), newFederations, samlpb.FederationServiceClient.Update, &samlpb.UpdateFederationRequest{
+		FederationId: n.ID, UpdateMask: mask, Description: n.Text("description"), Labels: n.Map("labels"),
+		AutoCreateAccountOnLogin: n.Bool("create_users"), CaseInsensitiveNameIds: n.Bool("ignore_case"), CookieMaxAge: loginAgeOf(n),
+	})
+	return err
 }
 
 func (f fileServer) delete(ctx context.Context, n *iamfile.Node) error {
@@ -238,9 +245,11 @@ func (f fileServer) delete(ctx context.Context, n *iamfile.Node) error {
 	case iamfile.Folder:
 		_, err = callOperation(ctx, f.Servers, what, newFolders, rmpb.FolderServiceClient.Delete, &rmpb.DeleteFolderRequest{FolderId: n.ID})
 	case iamfile.Account:
-		_, err = callOperation(ctx, f.Servers, what, newAccounts, iampb.ServiceAccountServiceClient.Delete, &iampb.DeleteServiceAccountRequest{ServiceAccountId: n.ID})
+		_, err = callOperation(ctx, f.Servers, what, newAccounts, iampb.ServiceAccountServiceClient.Delete,
+			&iampb.DeleteServiceAccountRequest{ServiceAccountId: n.ID})
 	case iamfile.WorkloadFederation:
-		_, err = callOperation(ctx, f.Servers, what, newWorkloadFederations, oidcpb.FederationServiceClient.Delete, &oidcpb.DeleteFederationRequest{FederationId: n.ID})
+		_, err = callOperation(ctx, f.Servers, what, newWorkloadFederations, oidcpb.FederationServiceClient.Delete,
+			&oidcpb.DeleteFederationRequest{FederationId: n.ID})
 	case iamfile.Group:
 		_, err = callOperation(ctx, f.Servers, what, newGroups, ompb.GroupServiceClient.Delete, &ompb.DeleteGroupRequest{GroupId: n.ID})
 	case iamfile.Federation:
@@ -249,7 +258,8 @@ func (f fileServer) delete(ctx context.Context, n *iamfile.Node) error {
 		_, err = callOperation(ctx, f.Servers, what, newFederations, samlpb.FederationServiceClient.DeleteUserAccounts,
 			&samlpb.DeleteFederatedUserAccountsRequest{FederationId: n.Parent.ID, SubjectIds: []string{n.ID}})
 	case iamfile.User:
-		_, err = callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.RemoveUser, &iamv1.RemoveUserRequest{OrganizationId: n.Parent.ID, UserId: n.ID})
+		_, err = callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.RemoveUser,
+			&iamv1.RemoveUserRequest{OrganizationId: n.Parent.ID, UserId: n.ID})
 	case iamfile.Role:
 		_, err = callMutation(ctx, f.Servers, what, newAdmin, iamv1.AdminServiceClient.DeleteRole, &iamv1.DeleteRoleRequest{RoleId: n.ID})
 	}
@@ -285,7 +295,8 @@ func (f fileServer) changeBindings(ctx context.Context, step *iamfile.Step) erro
 	return cli.WithInputs(err, stepInput(step))
 }
 
-// stepInput lets errors name a change of a step by its text.
+// stepInput returns the changes of a step as inputs, in the order of its request. An error can then
+// quote the change that the server has refused.
 func stepInput(step *iamfile.Step) []cli.Input {
 	var out []cli.Input
 	for _, line := range step.Lines() {

@@ -11,7 +11,7 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// setProvider changes how the users of a federation sign in, if a step does.
+// setProvider sets the identity provider of a federation, if the step changes it.
 func (f fileServer) setProvider(ctx context.Context, step *iamfile.Step) error {
 	r, err := providerRequest(step)
 	if r != nil {
@@ -20,7 +20,9 @@ func (f fileServer) setProvider(ctx context.Context, step *iamfile.Step) error {
 	return err
 }
 
-// providerRequest returns the request for the identity provider that a step needs, nil = none.
+// providerRequest returns the request that sets the identity provider of the step's federation, or nil
+// if the step does not change a provider. It fails if a required client secret is not in the
+// environment.
 func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, error) {
 	n := step.Node
 	if n.Kind != iamfile.Federation {
@@ -42,7 +44,8 @@ func providerRequest(step *iamfile.Step) (*iamv1.SetIdentityProviderRequest, err
 	case isListed && !hasSecret:
 		r.ConsoleClientSecret = new(string)
 	case isListed && (changes("issuer", "console_client_id", "console_client_secret") || changes("client_ids") && n.Text("console_client_id") == ""):
-		// The file cannot name the variable: it could have any secret of the CI job sent to its issuer.
+		// The name of the variable is derived from the federation. If a file could choose the name, its
+		// author could have any secret of a CI job sent to an issuer that they control.
 		name := "PEMBA_CONSOLE_CLIENT_SECRET_" + strings.ToUpper(strings.NewReplacer("/", "_", "-", "_").Replace(n.Path()))
 		secret := strings.TrimSpace(os.Getenv(name))
 		if secret == "" {

@@ -24,10 +24,12 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// fileServer reads and changes for "apply" and "export" what files declare.
+// A fileServer sends the requests of "pemba iam apply" and "pemba iam export". It implements
+// iamfile.Server for reading, and applies the steps of a plan.
 type fileServer struct{ *cli.Servers }
 
-// missingPermission turns the server's refusal into a *iamfile.Denied.
+// missingPermission converts an error that names a missing permission to an *iamfile.Denied. It
+// returns other errors unchanged.
 func missingPermission(err error) error {
 	if cli.CodeOf(err) != codes.PermissionDenied {
 		return err
@@ -41,7 +43,7 @@ func missingPermission(err error) error {
 	return err
 }
 
-// allPages reads a list to its end.
+// allPages fetches all pages of a list. It converts the error with missingPermission.
 func allPages[R any](fetch func(token string) (page []R, next string, err error)) ([]R, error) {
 	var all []R
 	for token := ""; ; {
@@ -54,7 +56,8 @@ func allPages[R any](fetch func(token string) (page []R, next string, err error)
 	}
 }
 
-// nodes reads a list to its end and turns each result into a node, nil = it is left out.
+// nodes fetches all pages of a list, and converts each result with node. It leaves out the results for
+// which node returns nil.
 func nodes[R any](fetch func(token string) (page []R, next string, err error), node func(R) *iamfile.Node) ([]*iamfile.Node, error) {
 	all, err := allPages(fetch)
 	var out []*iamfile.Node
@@ -66,15 +69,15 @@ func nodes[R any](fetch func(token string) (page []R, next string, err error), n
 	return out, err
 }
 
-// metadataOf is what most messages of resources have.
-type metadataOf interface {
+// A resourceMessage has the fields that the messages of most resources share.
+type resourceMessage interface {
 	GetId() string
 	GetName() string
 	GetDescription() string
 	GetLabels() map[string]string
 }
 
-func nodeOf(m metadataOf) *iamfile.Node {
+func nodeOf(m resourceMessage) *iamfile.Node {
 	return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Current: iamfile.Fields{"description": m.GetDescription(), "labels": m.GetLabels()}}
 }
 
@@ -103,7 +106,8 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 		})
 	case iamfile.Account:
 		return nodes(func(token string) ([]*iampb.ServiceAccount, string, error) {
-			r, err := cli.Call(ctx, f.Once, newAccounts, iampb.ServiceAccountServiceClient.List, &iampb.ListServiceAccountsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
+			r, err := cli.Call(ctx, f.Once, newAccounts, iampb.ServiceAccountServiceClient.List,
+				&iampb.ListServiceAccountsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
 			return r.GetServiceAccounts(), r.GetNextPageToken(), err
 		}, func(m *iampb.ServiceAccount) *iamfile.Node {
 			out := nodeOf(m)
@@ -112,18 +116,24 @@ func (f fileServer) Children(ctx context.Context, n *iamfile.Node, k *iamfile.Ki
 		})
 	case iamfile.WorkloadFederation:
 		return nodes(func(token string) ([]*oidcpb.Federation, string, error) {
-			r, err := cli.Call(ctx, f.Once, newWorkloadFederations, oidcpb.FederationServiceClient.List, &oidcpb.ListFederationsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
+			r, err := cli.Call(ctx, f.Once, newWorkloadFederations, oidcpb.FederationServiceClient.List,
+				&oidcpb.ListFederationsRequest{FolderId: n.ID, PageSize: pageSize, PageToken: token})
 			return r.GetFederations(), r.GetNextPageToken(), err
 		}, func(m *oidcpb.Federation) *iamfile.Node {
 			out := nodeOf(m)
-			out.Current["issuer"], out.Current["jwks_url"], out.Current["audiences"], out.Current["disabled"] = m.GetIssuer(), m.GetJwksUrl(), m.GetAudiences(), !m.GetEnabled()
+			out.Current["issuer"] = m.GetIssuer()
+			out.Current["jwks_url"] = m.GetJwksUrl()
+			out.Current["audiences"] = m.GetAudiences()
+			out.Current["disabled"] = !m.GetEnabled()
 			return out
 		})
 	}
-	return f.belowOrganization(ctx, n.ID, k)
+	return f.subjectsAndRoles(ctx, n.ID, k)
 }
 
-func (f fileServer) belowOrganization(ctx context.Context, id string, k *iamfile.Kind) ([]*iamfile.Node, error) {
+// subjectsAndRoles handles the kinds that Children leaves out: groups, roles, users and federations.
+// id is the ID of their parent.
+func (f fileServer) subjectsAndRoles(ctx context.Context, id string, k *iamfile.Kind) ([]*iamfile.Node, error) {
 	switch k {
 	case iamfile.Group:
 		return nodes(func(token string) ([]*ompb.Group, string, error) {
@@ -132,14 +142,16 @@ func (f fileServer) belowOrganization(ctx context.Context, id string, k *iamfile
 		}, func(m *ompb.Group) *iamfile.Node { return nodeOf(m) })
 	case iamfile.Role:
 		return nodes(func(token string) ([]*iamv1.Role, string, error) {
-			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListRoles, &iamv1.ListRolesRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListRoles,
+				&iamv1.ListRolesRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetRoles(), r.GetNextPageToken(), err
 		}, func(m *iamv1.Role) *iamfile.Node {
 			return &iamfile.Node{ID: m.GetId(), Name: m.GetName(), Current: iamfile.Fields{"description": m.GetDescription()}}
 		})
 	case iamfile.User:
 		return nodes(func(token string) ([]*iamv1.User, string, error) {
-			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListUsers, &iamv1.ListUsersRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListUsers,
+				&iamv1.ListUsersRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetUsers(), r.GetNextPageToken(), err
 		}, func(m *iamv1.User) *iamfile.Node {
 			if m.GetType() != string(iam.UserAccount) {
@@ -149,17 +161,20 @@ func (f fileServer) belowOrganization(ctx context.Context, id string, k *iamfile
 		})
 	case iamfile.Federation:
 		return nodes(func(token string) ([]*samlpb.Federation, string, error) {
-			r, err := cli.Call(ctx, f.Once, newFederations, samlpb.FederationServiceClient.List, &samlpb.ListFederationsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
+			r, err := cli.Call(ctx, f.Once, newFederations, samlpb.FederationServiceClient.List,
+				&samlpb.ListFederationsRequest{OrganizationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetFederations(), r.GetNextPageToken(), err
 		}, func(m *samlpb.Federation) *iamfile.Node {
 			out := nodeOf(m)
-			out.Current["create_users"], out.Current["ignore_case"] = m.GetAutoCreateAccountOnLogin(), m.GetCaseInsensitiveNameIds()
+			out.Current["create_users"] = m.GetAutoCreateAccountOnLogin()
+			out.Current["ignore_case"] = m.GetCaseInsensitiveNameIds()
 			out.Current["max_login_age"] = loginAgeText(m.GetCookieMaxAge())
 			return out
 		})
 	case iamfile.FederatedUser:
 		return nodes(func(token string) ([]*ompb.UserAccount, string, error) {
-			r, err := cli.Call(ctx, f.Once, newFederations, samlpb.FederationServiceClient.ListUserAccounts, &samlpb.ListFederatedUserAccountsRequest{FederationId: id, PageSize: pageSize, PageToken: token})
+			r, err := cli.Call(ctx, f.Once, newFederations, samlpb.FederationServiceClient.ListUserAccounts,
+				&samlpb.ListFederatedUserAccountsRequest{FederationId: id, PageSize: pageSize, PageToken: token})
 			return r.GetUserAccounts(), r.GetNextPageToken(), err
 		}, func(m *ompb.UserAccount) *iamfile.Node {
 			return &iamfile.Node{ID: m.GetId(), Name: m.GetSamlUserAccount().GetNameId()}
@@ -168,20 +183,23 @@ func (f fileServer) belowOrganization(ctx context.Context, id string, k *iamfile
 	return nil, fmt.Errorf("unknown section %s", k.Section)
 }
 
-// clouds reads the clouds of an organization. The vendor's API does not say that a cloud will be
-// deleted; its operations do.
+// clouds reads the clouds of an organization. A cloud's message does not show a scheduled deletion, so
+// clouds looks for one among the cloud's operations.
 func (f fileServer) clouds(ctx context.Context, organization string) ([]*iamfile.Node, error) {
 	all, err := nodes(func(token string) ([]*rmpb.Cloud, string, error) {
-		r, err := cli.Call(ctx, f.Once, newClouds, rmpb.CloudServiceClient.List, &rmpb.ListCloudsRequest{OrganizationId: organization, PageSize: pageSize, PageToken: token})
+		r, err := cli.Call(ctx, f.Once, newClouds, rmpb.CloudServiceClient.List,
+			&rmpb.ListCloudsRequest{OrganizationId: organization, PageSize: pageSize, PageToken: token})
 		return r.GetClouds(), r.GetNextPageToken(), err
 	}, func(m *rmpb.Cloud) *iamfile.Node { return nodeOf(m) })
 	for _, n := range all {
 		operations, err := allPages(func(token string) ([]*operationpb.Operation, string, error) {
 			return operationPages[iam.CloudKind](ctx, f.Servers, n.ID, token)
 		})
-		if denied := (*iamfile.Denied)(nil); errors.As(err, &denied) { // the caller does not manage this cloud
+		if errors.As(err, new(*iamfile.Denied)) {
+			// The caller can see this cloud but does not manage it.
 			continue
-		} else if err != nil {
+		}
+		if err != nil {
 			return nil, err
 		}
 		n.Deleting = slices.ContainsFunc(operations, func(op *operationpb.Operation) bool {
@@ -214,9 +232,13 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 	case iamfile.Federation:
 		r, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.GetIdentityProvider, &iamv1.GetIdentityProviderRequest{FederationId: n.ID})
 		p := r.GetIdentityProvider()
-		n.Current["issuer"], n.Current["client_ids"], n.Current["name_claim"] = p.GetIssuer(), p.GetClientIds(), p.GetNameClaim()
-		n.Current["groups_claim"], n.Current["trust_email"] = p.GetGroupsClaim(), p.GetTrustEmail()
-		n.Current["console_client_id"], n.Current["console_client_secret"] = p.GetConsoleClientId(), r.GetHasConsoleClientSecret()
+		n.Current["issuer"] = p.GetIssuer()
+		n.Current["client_ids"] = p.GetClientIds()
+		n.Current["name_claim"] = p.GetNameClaim()
+		n.Current["groups_claim"] = p.GetGroupsClaim()
+		n.Current["trust_email"] = p.GetTrustEmail()
+		n.Current["console_client_id"] = p.GetConsoleClientId()
+		n.Current["console_client_secret"] = r.GetHasConsoleClientSecret()
 		if failover.Reason(err) == apierr.NoIdentityProvider {
 			return nil
 		}
@@ -228,7 +250,8 @@ func (f fileServer) Complete(ctx context.Context, n *iamfile.Node) error {
 // Members implements iamfile.Server.
 func (f fileServer) Members(ctx context.Context, group *iamfile.Node) ([]iam.Subject, error) {
 	all, err := allPages(func(token string) ([]*ompb.GroupMember, string, error) {
-		r, err := cli.Call(ctx, f.Once, newGroups, ompb.GroupServiceClient.ListMembers, &ompb.ListGroupMembersRequest{GroupId: group.ID, PageSize: pageSize, PageToken: token})
+		r, err := cli.Call(ctx, f.Once, newGroups, ompb.GroupServiceClient.ListMembers,
+			&ompb.ListGroupMembersRequest{GroupId: group.ID, PageSize: pageSize, PageToken: token})
 		return r.GetMembers(), r.GetNextPageToken(), err
 	})
 	var out []iam.Subject
@@ -272,7 +295,8 @@ func (f fileServer) Bindings(ctx context.Context, on *iamfile.Node) ([]iam.Bindi
 
 // Allows implements iamfile.Server.
 func (f fileServer) Allows(ctx context.Context, name string, on *iamfile.Node) (bool, error) {
-	if name == iamfile.Operator { // the right to list registrars, too
+	if name == iamfile.Operator {
+		// Only operators may list registrars, so this harmless request shows whether the caller is one.
 		_, err := cli.Call(ctx, f.Once, newAdmin, iamv1.AdminServiceClient.ListRegistrars, &iamv1.ListRegistrarsRequest{})
 		if cli.CodeOf(err) == codes.PermissionDenied {
 			return false, nil

@@ -49,7 +49,7 @@ func newFolderGetCommand(env *cli.Env) *cobra.Command {
 }
 
 func newFolderCreateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	var cloud string
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "create NAME --cloud CLOUD", Short: "Create a folder; print its ID",
@@ -57,29 +57,29 @@ func newFolderCreateCommand(env *cli.Env) *cobra.Command {
 		Args:    cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "creating the folder", newFolders, rmpb.FolderServiceClient.Create, &rmpb.CreateFolderRequest{
-			CloudId: cloud, Name: args[0], Description: about.description, Labels: about.labels,
+			CloudId: cloud, Name: args[0], Description: meta.description, Labels: meta.labels,
 		})
 		return printCreated(env.IO, op, err, &rmpb.Folder{})
 	})
-	about.add(cmd)
+	meta.add(cmd)
 	cmd.Flags().StringVar(&cloud, "cloud", "", "`ID` of its cloud")
 	return requireFlags(cmd, "cloud")
 }
 
 func newFolderUpdateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a folder", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			mask, err := about.mask()
+			mask, err := meta.mask()
 			if err != nil {
 				return err
 			}
 			op, err := callOperation(ctx, s, "updating the folder", newFolders, rmpb.FolderServiceClient.Update, &rmpb.UpdateFolderRequest{
-				FolderId: args[0], UpdateMask: mask, Name: about.name, Description: about.description, Labels: about.labels,
+				FolderId: args[0], UpdateMask: mask, Name: meta.name, Description: meta.description, Labels: meta.labels,
 			})
 			return printOperation(env.IO, op, err)
 		})
-	about.addUpdate(cmd)
+	meta.addUpdate(cmd)
 	return cmd
 }
 
@@ -104,7 +104,7 @@ cancels the deletion.`,
 	return cmd
 }
 
-// deletionFlags has the flags of a deletion that can be scheduled.
+// deletionFlags holds the flags that say when a folder, cloud or organization is deleted.
 type deletionFlags struct {
 	at  string
 	now bool
@@ -115,13 +115,14 @@ func (d *deletionFlags) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&d.now, "now", false, "delete it immediately")
 }
 
-// after returns the time for the request, nil = the server's default.
+// after returns the time of the deletion for the request, or nil for the server's default.
 func (d *deletionFlags) after() (*timestamppb.Timestamp, error) {
 	switch {
 	case d.now && d.at != "":
 		return nil, errors.New("use only one of --after and --now")
 	case d.now:
-		return &timestamppb.Timestamp{}, nil // long past
+		// Any time in the past means "immediately".
+		return &timestamppb.Timestamp{}, nil
 	case d.at == "":
 		return nil, nil
 	}

@@ -45,35 +45,35 @@ func newGroupGetCommand(env *cli.Env) *cobra.Command {
 }
 
 func newGroupCreateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	var organization string
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "create NAME --organization ORGANIZATION", Short: "Create a group; print its ID", Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "creating the group", newGroups, ompb.GroupServiceClient.Create, &ompb.CreateGroupRequest{
-			OrganizationId: organization, Name: args[0], Description: about.description, Labels: about.labels,
+			OrganizationId: organization, Name: args[0], Description: meta.description, Labels: meta.labels,
 		})
 		return printCreated(env.IO, op, err, &ompb.Group{})
 	})
-	about.add(cmd)
+	meta.add(cmd)
 	cmd.Flags().StringVar(&organization, "organization", "", "`ID` of its organization")
 	return requireFlags(cmd, "organization")
 }
 
 func newGroupUpdateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update a group", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			mask, err := about.mask()
+			mask, err := meta.mask()
 			if err != nil {
 				return err
 			}
 			op, err := callOperation(ctx, s, "updating the group", newGroups, ompb.GroupServiceClient.Update, &ompb.UpdateGroupRequest{
-				GroupId: args[0], UpdateMask: mask, Name: about.name, Description: about.description, Labels: about.labels,
+				GroupId: args[0], UpdateMask: mask, Name: meta.name, Description: meta.description, Labels: meta.labels,
 			})
 			return printOperation(env.IO, op, err)
 		})
-	about.addUpdate(cmd)
+	meta.addUpdate(cmd)
 	return cmd
 }
 
@@ -96,6 +96,7 @@ func newGroupMembersCommand(env *cli.Env) *cobra.Command {
 		})
 }
 
+// newGroupMemberCommand returns "group add" or "group remove".
 func newGroupMemberCommand(env *cli.Env, verb, short string, action ompb.MemberDelta_MemberAction) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
 		Use: verb + " GROUP SUBJECT...", Short: short,
@@ -118,8 +119,8 @@ func newGroupMemberCommand(env *cli.Env, verb, short string, action ompb.MemberD
 	})
 }
 
-// memberID is the id of a member, which is written ID or TYPE:ID: the cloud's API
-// takes members without their types.
+// memberID returns the ID of a member that is written as ID or TYPE:ID. The vendor's API takes
+// members without their types.
 func memberID(text string) (string, error) {
 	kind, id, ok := strings.Cut(text, ":")
 	switch {

@@ -19,13 +19,14 @@ func newGroupMappingCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("group-mapping", "Manage the groups that users of a federation get from its identity provider",
 		newGroupMappingListCommand(env),
 		newGroupMappingItemCommand(env, "add", "Map groups of the identity provider to a group, from each user's next sign-in", ompb.GroupMappingItemDelta_ADD),
-		newGroupMappingItemCommand(env, "remove", "Stop mapping groups of the identity provider to a group, and remove their members", ompb.GroupMappingItemDelta_REMOVE),
+		newGroupMappingItemCommand(env, "remove", "Stop mapping groups of the identity provider to a group, and remove their members",
+			ompb.GroupMappingItemDelta_REMOVE),
 		newGroupMappingEnableCommand(env, "disable", "Disable the mapping of a federation, and remove the members that it has added", false),
 		newGroupMappingEnableCommand(env, "enable", "Reverse \"disable\", from each user's next sign-in", true),
 		newGroupMappingDeleteCommand(env))
 }
 
-// groupMappingOf returns the mapping of a federation, nil = it has none.
+// groupMappingOf returns the group mapping of a federation, or nil if it has none.
 func groupMappingOf(ctx context.Context, s *cli.Servers, federation string) (*ompb.GroupMapping, error) {
 	r, err := cli.Call(ctx, s.Once, newGroupMappings, ompb.GroupMappingServiceClient.Get, &ompb.GetGroupMappingRequest{FederationId: federation})
 	if failover.Reason(err) == apierr.NoGroupMapping {
@@ -34,6 +35,8 @@ func groupMappingOf(ctx context.Context, s *cli.Servers, federation string) (*om
 	return r.GetGroupMapping(), err
 }
 
+// groupMappingItems returns a function that fetches one page of a federation's mapped groups. A
+// federation without a mapping has an empty list.
 func groupMappingItems(ctx context.Context, s *cli.Servers, federation string) func(token string) ([]*ompb.GroupMappingItem, string, error) {
 	return func(token string) ([]*ompb.GroupMappingItem, string, error) {
 		r, err := cli.Call(ctx, s.Once, newGroupMappings, ompb.GroupMappingServiceClient.ListItems,
@@ -114,9 +117,13 @@ func newGroupMappingEnableCommand(env *cli.Env, verb, short string, enabled bool
 }
 
 func newGroupMappingDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "delete FEDERATION", Short: "Delete the mapping of a federation, and remove the members that it has added", Args: cli.ExactArgs(1)},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			op, err := callOperation(ctx, s, "deleting the group mapping", newGroupMappings, ompb.GroupMappingServiceClient.Delete, &ompb.DeleteGroupMappingRequest{FederationId: args[0]})
-			return printOperation(env.IO, op, err)
-		})
+	return authenticatedCommand(env, &cobra.Command{
+		Use:   "delete FEDERATION",
+		Short: "Delete the mapping of a federation, and remove the members that it has added",
+		Args:  cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		op, err := callOperation(ctx, s, "deleting the group mapping", newGroupMappings, ompb.GroupMappingServiceClient.Delete,
+			&ompb.DeleteGroupMappingRequest{FederationId: args[0]})
+		return printOperation(env.IO, op, err)
+	})
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
+// NewIAMCommand returns the command "pemba iam" with all its subcommands.
 func NewIAMCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("iam", "Manage the built-in IAM: resources, service accounts, roles, access bindings")
 	cmd.Long = `Manage the built-in IAM: organizations, clouds, folders and their resources, service
@@ -54,7 +55,7 @@ federatedUser:ID, group:ID, system:allUsers.`
 	return cmd
 }
 
-// resourceGroup is a group that also answers to its plural.
+// resourceGroup returns a group of commands. Its name can also be written in the plural.
 func resourceGroup(use, short string, commands ...*cobra.Command) *cobra.Command {
 	cmd := cli.Group(use, short)
 	cmd.Aliases = []string{use + "s"}
@@ -62,20 +63,21 @@ func resourceGroup(use, short string, commands ...*cobra.Command) *cobra.Command
 	return cmd
 }
 
-// authenticatedCommand is a command that sends an IAM token of its caller.
-func authenticatedCommand(env *cli.Env, cmd *cobra.Command, w cli.RunFunc) *cobra.Command {
+// authenticatedCommand makes cmd a command that acts as a user or a service account, and returns cmd.
+// The command first gets an IAM token. It then calls run with a context that sends this token.
+func authenticatedCommand(env *cli.Env, cmd *cobra.Command, run cli.RunFunc) *cobra.Command {
 	id := addIdentityFlags(env, cmd)
 	cmd.RunE = env.WithServers(func(ctx context.Context, s *cli.Servers, args []string) error {
 		created, err := authenticate(ctx, env, s, id)
 		if err != nil {
 			return explainMissingIAM(err)
 		}
-		return explainMissingIAM(w(withIAMToken(ctx, created.GetIamToken()), s, args))
+		return explainMissingIAM(run(withIAMToken(ctx, created.GetIamToken()), s, args))
 	})
 	return cmd
 }
 
-// addIdentityFlags adds the flags of such a command.
+// addIdentityFlags adds the flags for the connection, for TLS, and for the caller's identity in the IAM.
 func addIdentityFlags(env *cli.Env, cmd *cobra.Command) *identityOptions {
 	env.AddConnectionFlags(cmd)
 	env.CredentialFlags.AddTLSFlags(cmd)
@@ -84,10 +86,11 @@ func addIdentityFlags(env *cli.Env, cmd *cobra.Command) *identityOptions {
 	return id
 }
 
-// serverKeyCommand is a command that the server's keys admit.
-func serverKeyCommand(env *cli.Env, cmd *cobra.Command, w cli.RunFunc) *cobra.Command {
+// serverKeyCommand makes cmd a command that authenticates with a key of the server (--key) instead of
+// an IAM token, and returns cmd.
+func serverKeyCommand(env *cli.Env, cmd *cobra.Command, run cli.RunFunc) *cobra.Command {
 	env.ClusterCommand(cmd, func(ctx context.Context, s *cli.Servers, args []string) error {
-		return explainMissingIAM(w(ctx, s, args))
+		return explainMissingIAM(run(ctx, s, args))
 	})
 	before := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
@@ -99,10 +102,12 @@ func serverKeyCommand(env *cli.Env, cmd *cobra.Command, w cli.RunFunc) *cobra.Co
 	return cmd
 }
 
-// refuseAccountKey returns an error if a file that should contain a server's key is the key file of a
-// service account. It ignores other errors, because CredentialFlags.readKey returns them.
+// refuseAccountKey returns an error if the file, which should contain a key of the server, is the key
+// file of a service account. It ignores errors from reading, because they are reported when the key is
+// used.
 func refuseAccountKey(file string) error {
-	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() { // a pipe is read once
+	// Do not read a pipe here, because it can be read only once.
+	if info, err := os.Stat(file); err != nil || !info.Mode().IsRegular() {
 		return nil
 	}
 	data, err := system.ReadFile(file)
@@ -119,7 +124,8 @@ func withIAMToken(ctx context.Context, token string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+token)
 }
 
-// explainMissingIAM explains the error of a server that does not serve the IAM.
+// explainMissingIAM replaces the error of a server that does not serve the IAM with one that says how
+// to enable the IAM. It returns other errors unchanged.
 func explainMissingIAM(err error) error {
 	var remote *cli.RemoteError
 	if !errors.As(err, &remote) || remote.Status.Code() != codes.Unimplemented || !strings.Contains(remote.Status.Message(), "unknown service") {

@@ -15,14 +15,17 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// identityOptions say who a client of the IAM layer is.
+// identityOptions holds the flags that say as whom a command authenticates to the IAM.
 type identityOptions struct {
 	iamKeyFile, iamTokenText string
-	keyFileGiven, tokenGiven bool // on the command line
 	loginFile                string
+
+	// keyFileGiven and tokenGiven are set if the value comes from the command line and not from an
+	// environment variable.
+	keyFileGiven, tokenGiven bool
 }
 
-// addLogin adds the flag of the file of "pemba iam login".
+// addLogin adds the flag --iam-login-file.
 func (o *identityOptions) addLogin(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.loginFile, "iam-login-file", "", "`FILE` of \"pemba iam login\" (default: pemba/login.json in your configuration directory)")
 	cli.MarkConnectionFlags(cmd, "iam-login-file")
@@ -34,7 +37,7 @@ func (o *identityOptions) add(cmd *cobra.Command) {
 	f.StringVar(&o.iamTokenText, "iam-token", "", "IAM `TOKEN` to authenticate with; other users of this machine can see it here, so prefer the variable")
 	cli.MarkConnectionFlags(cmd, "iam-key-file", "iam-token")
 	o.addLogin(cmd)
-	// These commands need no key of the server, so --key-file can only mean this file.
+	// These commands take no key of the server, so --key-file can be short for --iam-key-file.
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "key-file" {
 			name = "iam-key-file"
@@ -43,7 +46,8 @@ func (o *identityOptions) add(cmd *cobra.Command) {
 	})
 	before := cmd.PreRunE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
-		o.keyFileGiven, o.tokenGiven = f.Changed("iam-key-file"), f.Changed("iam-token")
+		o.keyFileGiven = f.Changed("iam-key-file")
+		o.tokenGiven = f.Changed("iam-token")
 		if o.keyFileGiven || o.tokenGiven {
 			if err := cli.RefuseFlags(cmd, "with --iam-key-file or --iam-token", "iam-login-file"); err != nil {
 				return err
@@ -53,9 +57,9 @@ func (o *identityOptions) add(cmd *cobra.Command) {
 	}
 }
 
-// authenticate returns the IAM token for a command: the given one, or a new one for the account of the key
-// file or for the user who is signed in. Flags take precedence over variables, and a token over a key
-// file.
+// authenticate returns the IAM token for a command. It uses the first of these that is available: a
+// given token, a key file, and the login of "pemba iam login". A key file on the command line takes
+// precedence over a token in an environment variable.
 func authenticate(ctx context.Context, env *cli.Env, s *cli.Servers, id *identityOptions) (*iampb.CreateIamTokenResponse, error) {
 	if err := env.CheckTransport("IAM token", s.Addrs); err != nil {
 		return nil, err
@@ -69,7 +73,9 @@ func authenticate(ctx context.Context, env *cli.Env, s *cli.Servers, id *identit
 	case id.iamKeyFile == "":
 		l, err := id.readLogin(s)
 		if errors.Is(err, errNoLogin) {
-			return nil, errors.New("authentication is required: sign in with \"pemba iam login\", set the key file of a service account with --iam-key-file or PEMBA_IAM_KEY_FILE, or an IAM token with --iam-token or PEMBA_IAM_TOKEN")
+			return nil, errors.New("authentication is required: sign in with \"pemba iam login\", " +
+				"set the key file of a service account with --iam-key-file or PEMBA_IAM_KEY_FILE, " +
+				"or an IAM token with --iam-token or PEMBA_IAM_TOKEN")
 		}
 		if err != nil {
 			return nil, err
@@ -79,7 +85,7 @@ func authenticate(ctx context.Context, env *cli.Env, s *cli.Servers, id *identit
 	return exchangeKey(ctx, s, id.iamKeyFile)
 }
 
-// exchangeKey gets a token for the account of a key file.
+// exchangeKey signs an assertion with the key in a key file, and exchanges it for an IAM token.
 func exchangeKey(ctx context.Context, s *cli.Servers, file string) (*iampb.CreateIamTokenResponse, error) {
 	data, err := system.ReadFile(file)
 	if err != nil {

@@ -53,7 +53,9 @@ If the server requires keys, the command needs one: $PEMBA_KEY_FILE or $PEMBA_KE
 	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
 		if !cmd.Flags().Changed("key") {
 			var err error
-			if env.KeyFile, err = cli.LookupEnv(cli.EnvName("key-file")); err != nil { // the flag of that name is the file to make
+			// Here the flag --key-file names the file to create, so the server's key file can come only from
+			// the variable.
+			if env.KeyFile, err = cli.LookupEnv(cli.EnvName("key-file")); err != nil {
 				return err
 			}
 		}
@@ -77,7 +79,7 @@ func runInit(ctx context.Context, stdio *cli.IO, s *cli.Servers, file string, bi
 	})
 }
 
-// createdOwner is the reply to a call that creates an organization.
+// A createdOwner is the reply to a call that creates an organization and the account that owns it.
 type createdOwner interface {
 	proto.Message
 	GetOrganizationId() string
@@ -87,10 +89,11 @@ type createdOwner interface {
 	GetKeyId() string
 }
 
-// createOwner creates an organization, and the key of the account that owns it in a new file.
-// create must be safe to repeat with the same key.
+// createOwner generates a key in a new file, calls create to make an organization whose owner has that
+// key, and prints the new IDs. If an earlier run has left an incomplete key file, it reuses that key.
+// So create must be safe to repeat with the same key.
 func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create func(publicKey string) (createdOwner, error)) error {
-	f := incompleteError(file)
+	f := readIncompleteKeyFile(file)
 	if f == nil {
 		var err error
 		if f, err = newKeyFile(file, bits); err != nil {
@@ -101,7 +104,9 @@ func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create fu
 	if err != nil {
 		return f.handleFailure(s, err)
 	}
-	f.key.ID, f.key.ServiceAccountID, f.key.CreatedAt = reply.GetKeyId(), reply.GetServiceAccountId(), time.Now()
+	f.key.ID = reply.GetKeyId()
+	f.key.ServiceAccountID = reply.GetServiceAccountId()
+	f.key.CreatedAt = time.Now()
 	if err := f.complete(); err != nil {
 		return err
 	}
@@ -109,8 +114,8 @@ func createOwner(stdio *cli.IO, s *cli.Servers, file string, bits int, create fu
 		"folder_id", reply.GetFolderId(), "service_account_id", reply.GetServiceAccountId())
 }
 
-// handleFailure removes the key file if no server has accepted the key. It keeps the file if that is
-// unknown, perhaps from an earlier attempt.
+// handleFailure returns the error to report after the request with the key has failed. It keeps the
+// key file if this attempt or an earlier one may have succeeded. Otherwise it removes the file.
 func (f *keyFile) handleFailure(s *cli.Servers, err error) error {
 	if failover.Reason(err) != apierr.AlreadyInitialized && (f.existed || s.OutcomeUnknown || errors.Is(err, context.Canceled)) {
 		return &cli.HintError{Err: err, OnSignal: true,

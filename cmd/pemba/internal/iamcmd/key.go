@@ -73,7 +73,9 @@ this key file.`,
 			f.discard()
 			return err
 		}
-		f.key.ID, f.key.ServiceAccountID, f.key.CreatedAt = r.GetKeyId(), r.GetServiceAccountId(), r.GetCreatedAt().AsTime()
+		f.key.ID = r.GetKeyId()
+		f.key.ServiceAccountID = r.GetServiceAccountId()
+		f.key.CreatedAt = r.GetCreatedAt().AsTime()
 		if err := f.complete(); err != nil {
 			return err
 		}
@@ -87,14 +89,17 @@ this key file.`,
 }
 
 func newKeyDeleteCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "delete ID", Short: "Delete a key and invalidate the tokens that were created with it", Args: cli.ExactArgs(1)},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			op, err := callOperation(ctx, s, "deleting the key", newKeys, iampb.KeyServiceClient.Delete, &iampb.DeleteKeyRequest{KeyId: args[0]})
-			return printOperation(env.IO, op, err)
-		})
+	return authenticatedCommand(env, &cobra.Command{
+		Use:   "delete ID",
+		Short: "Delete a key and invalidate the tokens that were created with it",
+		Args:  cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		op, err := callOperation(ctx, s, "deleting the key", newKeys, iampb.KeyServiceClient.Delete, &iampb.DeleteKeyRequest{KeyId: args[0]})
+		return printOperation(env.IO, op, err)
+	})
 }
 
-// keyBits is the flag of a key's size.
+// keyBits is the value of the flag for the size of an RSA key.
 type keyBits int
 
 func (b *keyBits) String() string { return fmt.Sprint(int(*b)) }

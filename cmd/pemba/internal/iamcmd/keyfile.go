@@ -10,15 +10,17 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// KeyFile is a key file that is being created. The key is written before the server gets its public half,
-// so that it cannot be lost. The IDs, which the server assigns, are added afterwards.
+// A keyFile is the key file of a service account while it is being created. The private key is written
+// before the server receives the public key, so that it cannot be lost. The IDs that the server assigns
+// are added afterwards.
 type keyFile struct {
-	name    string
-	key     *credential.KeyFile
-	existed bool // from an earlier attempt
+	name string
+	key  *credential.KeyFile
+	// existed is set if the file was left by an earlier attempt.
+	existed bool
 }
 
-// incompleteKeyFile is the content of the file until it is complete.
+// An incompleteKeyFile is the content of a key file before the server has assigned the IDs.
 type incompleteKeyFile struct {
 	Incomplete bool   `json:"incomplete"`
 	Algorithm  string `json:"key_algorithm"`
@@ -26,7 +28,8 @@ type incompleteKeyFile struct {
 	PrivateKey string `json:"private_key"`
 }
 
-// newKeyFile creates a key and a file for it, which must not exist yet. Only its owner may read it.
+// newKeyFile generates a key and writes it to an incomplete key file that only its owner may read. It
+// fails if the file exists.
 func newKeyFile(name string, bits int) (*keyFile, error) {
 	out, err := cli.CreateSecret(name)
 	if err != nil {
@@ -50,8 +53,9 @@ func newKeyFile(name string, bits int) (*keyFile, error) {
 	return f, nil
 }
 
-// incompleteError returns the key file of an attempt with an unknown outcome; nil = there is none.
-func incompleteError(name string) *keyFile {
+// readIncompleteKeyFile returns the key file that an attempt with an unknown outcome has left behind. It
+// returns nil if the file is missing or is not an incomplete key file.
+func readIncompleteKeyFile(name string) *keyFile {
 	data, err := os.ReadFile(name)
 	var half incompleteKeyFile
 	if err != nil || json.Unmarshal(data, &half) != nil || !half.Incomplete {
@@ -60,10 +64,10 @@ func incompleteError(name string) *keyFile {
 	return &keyFile{name: name, existed: true, key: &credential.KeyFile{KeyAlgorithm: half.Algorithm, PublicKey: half.PublicKey, PrivateKey: half.PrivateKey}}
 }
 
-// complete writes the file with the key's ids.
+// complete replaces the incomplete file with the final one, which has the IDs.
 func (f *keyFile) complete() error {
 	return cli.ReplaceFile(f.name, string(f.key.Marshal()))
 }
 
-// discard removes the file of a key that no server knows.
+// discard removes the file.
 func (f *keyFile) discard() { os.Remove(f.name) }

@@ -21,8 +21,8 @@ func newKeyFileForTest(t *testing.T) *keyFile {
 	return f
 }
 
-// The server may have accepted the key. Without its private half, the result would be
-// unusable.
+// The server may have accepted the public key. If the private key were deleted, nobody could use the
+// new organization.
 func TestKeyFile_StaysWhenTheOutcomeIsUnknown(t *testing.T) {
 	f := newKeyFileForTest(t)
 	lost := &cli.RemoteError{Addr: "here", Status: status.New(codes.DeadlineExceeded, "no answer")}
@@ -31,7 +31,7 @@ func TestKeyFile_StaysWhenTheOutcomeIsUnknown(t *testing.T) {
 	if !errors.As(err, &hint) || !hint.OnSignal {
 		t.Errorf("%v", err)
 	}
-	left := incompleteError(f.name)
+	left := readIncompleteKeyFile(f.name)
 	if left == nil || left.key.PrivateKey != f.key.PrivateKey || left.key.PublicKey != f.key.PublicKey || left.key.KeyAlgorithm != "RSA_2048" {
 		t.Error("the key is lost")
 	}
@@ -39,9 +39,9 @@ func TestKeyFile_StaysWhenTheOutcomeIsUnknown(t *testing.T) {
 
 // An earlier attempt may have succeeded, although this one failed.
 func TestKeyFile_StaysWhenALaterAttemptIsRefused(t *testing.T) {
-	f := incompleteError(newKeyFileForTest(t).name)
+	f := readIncompleteKeyFile(newKeyFileForTest(t).name)
 	refusal := &cli.RemoteError{Addr: "here", Status: status.New(codes.Unauthenticated, "this server requires a key")}
-	if err := f.handleFailure(&cli.Servers{}, refusal); !errors.Is(err, refusal) || incompleteError(f.name) == nil {
+	if err := f.handleFailure(&cli.Servers{}, refusal); !errors.Is(err, refusal) || readIncompleteKeyFile(f.name) == nil {
 		t.Error(err)
 	}
 }
@@ -67,7 +67,7 @@ func TestKeyFile_IsForItsOwnerOnly(t *testing.T) {
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Error(info.Mode(), err)
 	}
-	if incompleteError(f.name) != nil {
+	if readIncompleteKeyFile(f.name) != nil {
 		t.Error("a complete file counts as incomplete")
 	}
 	if _, err := newKeyFile(f.name, 2048); err == nil {

@@ -22,13 +22,15 @@ import (
 )
 
 const (
-	signInTimeout = 10 * time.Minute // for the person
-	issuerTimeout = 20 * time.Second // for one request to the issuer
+	// signInTimeout is how long the person has to sign in.
+	signInTimeout = 10 * time.Minute
+	// issuerTimeout limits one request to the issuer.
+	issuerTimeout = 20 * time.Second
 )
 
 var errSignInTimeout = fmt.Errorf("no sign-in within %s; try again", signInTimeout)
 
-// loginOptions say how a person signs in.
+// loginOptions holds the flags of "pemba iam login".
 type loginOptions struct {
 	federation   string
 	device       bool
@@ -57,8 +59,10 @@ browser, use --device. The login is stored in a file that only you can read. It 
 	})
 	cmd.Flags().StringVar(&o.federation, "federation", "", "`ID` of your federation (default: user accounts)")
 	cmd.Flags().BoolVar(&o.device, "device", false, "sign in with a browser on another device")
-	cmd.Flags().StringVar(&o.clientSecret, "client-secret", "", "`SECRET` of the client, for issuers that require one of installed programs, such as Google; prefer the variable")
-	cmd.Flags().Uint16Var(&o.callbackPort, "callback-port", 0, "`PORT` of the redirect URI http://127.0.0.1:PORT/callback, for issuers that require a fixed one (default: a free port)")
+	cmd.Flags().StringVar(&o.clientSecret, "client-secret", "",
+		"`SECRET` of the client, for issuers that require one of installed programs, such as Google; prefer the variable")
+	cmd.Flags().Uint16Var(&o.callbackPort, "callback-port", 0,
+		"`PORT` of the redirect URI http://127.0.0.1:PORT/callback, for issuers that require a fixed one (default: a free port)")
 	cmd.Flags().StringSliceVar(&o.scopes, "scope", nil, "`SCOPES` to request besides openid (default: email, profile, and groups if the issuer offers it)")
 	cli.FromEnv(cmd, "client-secret", "callback-port")
 	return cmd
@@ -80,7 +84,10 @@ func newLogoutCommand(env *cli.Env) *cobra.Command {
 			_, err = cli.Call(withIAMToken(ctx, created.GetIamToken()), s.Retrying, iampb.NewRefreshTokenServiceClient, iampb.RefreshTokenServiceClient.Revoke,
 				&iampb.RevokeRefreshTokenRequest{Filter: &iampb.RevokeRefreshTokenRequest_RefreshToken{RefreshToken: l.RefreshToken}})
 		}
-		if refused := (*tokenError)(nil); err != nil && !(errors.As(err, &refused) && refused.Code == "invalid_grant") {
+		// The error invalid_grant means that the login has already ended.
+		var refused *tokenError
+		hasEnded := errors.As(err, &refused) && refused.Code == "invalid_grant"
+		if err != nil && !hasEnded {
 			return fmt.Errorf("the login is still valid: %w", err)
 		}
 		return l.remove()
@@ -88,7 +95,8 @@ func newLogoutCommand(env *cli.Env) *cobra.Command {
 	return cmd
 }
 
-// runLogin signs a person in and stores the refresh token.
+// runLogin lets a person sign in at the identity provider, exchanges the ID token for a refresh token
+// of pemba, and stores that token in the login file.
 func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions) error {
 	if err := env.CheckTransport("ID token", s.Addrs); err != nil {
 		return err
@@ -121,8 +129,13 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 		return fmt.Errorf("sign in at %s: %w", p.GetIssuer(), err)
 	}
 	idToken, _ := token.Extra("id_token").(string)
-	form := url.Values{"grant_type": {"urn:ietf:params:oauth:grant-type:token-exchange"}, "subject_token": {idToken}, "subject_token_type": {"urn:ietf:params:oauth:token-type:id_token"}}
-	form.Set("access_token", token.AccessToken) // for claims that only UserInfo has
+	form := url.Values{
+		"grant_type":         {"urn:ietf:params:oauth:grant-type:token-exchange"},
+		"subject_token":      {idToken},
+		"subject_token_type": {"urn:ietf:params:oauth:token-type:id_token"},
+		// The server needs the access token for claims that only the issuer's UserInfo endpoint returns.
+		"access_token": {token.AccessToken},
+	}
 	if o.federation != "" {
 		form.Set("audience", o.federation)
 	}
@@ -145,7 +158,7 @@ func runLogin(ctx context.Context, env *cli.Env, s *cli.Servers, o *loginOptions
 	return nil
 }
 
-// scopesAt returns the scopes to request.
+// scopesAt returns the scopes to request from the issuer.
 func (o *loginOptions) scopesAt(issuer oidc.Metadata) []string {
 	if o.scopes != nil {
 		return append([]string{"openid"}, o.scopes...)
@@ -153,18 +166,21 @@ func (o *loginOptions) scopesAt(issuer oidc.Metadata) []string {
 	return issuer.DefaultScopes()
 }
 
-// signInWithBrowser uses the authorization code flow with PKCE (RFC 7636) and a redirect to this
-// process (RFC 8252, 7.3).
+// signInWithBrowser runs the authorization code flow with PKCE (RFC 7636). The issuer redirects the
+// browser to a loopback port of this process (RFC 8252, section 7.3).
 func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config, port uint16) (*oauth2.Token, error) {
 	listener, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
 		return nil, fmt.Errorf("%w; use another --callback-port, or --device", err)
 	}
 	config.RedirectURL = "http://" + listener.Addr().String() + "/callback"
-	verifier, state, answers := oauth2.GenerateVerifier(), rand.Text(), make(chan url.Values, 1)
+	verifier := oauth2.GenerateVerifier()
+	state := rand.Text()
+	answers := make(chan url.Values, 1)
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /callback", func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Query().Get("state") != state { // not an answer to our request
+		// A request with another state is not the answer to this sign-in.
+		if r.URL.Query().Get("state") != state {
 			http.Error(w, "This address is only for the identity provider.", http.StatusBadRequest)
 			return
 		}
@@ -175,13 +191,15 @@ func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config
 		fmt.Fprintln(w, "Close this page and return to the terminal.")
 	})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: issuerTimeout}
-	go server.Serve(listener) //nolint:errcheck // ends with Close
+	go func() { _ = server.Serve(listener) }()
 	defer func() {
 		end, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = server.Shutdown(end) // after the last page was sent
+		// Shutdown, unlike Close, lets the browser receive the final page.
+		_ = server.Shutdown(end)
 	}()
-	nonce := oauth2.SetAuthURLParam("nonce", rand.Text()) // makes the ID token unique: each starts only one login
+	// The nonce makes the ID token unique. The server accepts each ID token for only one login.
+	nonce := oauth2.SetAuthURLParam("nonce", rand.Text())
 	fmt.Fprintf(stdio.Err, "Open this page to sign in:\n%s\n", config.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier), nonce))
 	select {
 	case answer := <-answers:
@@ -194,12 +212,13 @@ func signInWithBrowser(ctx context.Context, stdio *cli.IO, config *oauth2.Config
 	}
 }
 
-// signInWithDevice uses the device flow (RFC 8628).
+// signInWithDevice runs the device authorization flow (RFC 8628).
 func signInWithDevice(ctx context.Context, stdio *cli.IO, config *oauth2.Config) (*oauth2.Token, error) {
 	if config.Endpoint.DeviceAuthURL == "" {
 		return nil, errors.New("it does not support the device flow; sign in without --device")
 	}
-	var secret []oauth2.AuthCodeOption // DeviceAuth does not send it, but RFC 8628, 3.1 requires it
+	// RFC 8628, section 3.1, requires the client secret, but DeviceAuth does not send it.
+	var secret []oauth2.AuthCodeOption
 	if config.ClientSecret != "" {
 		secret = append(secret, oauth2.SetAuthURLParam("client_secret", config.ClientSecret))
 	}

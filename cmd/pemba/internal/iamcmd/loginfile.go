@@ -22,14 +22,17 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// login is the file that "pemba iam login" writes.
+// A login is the content of the file that "pemba iam login" writes.
 type login struct {
-	file         string
-	Servers      []string `json:"servers"` // that may see the token
-	RefreshToken string   `json:"refresh_token"`
+	file string
+
+	// Servers lists the addresses to which the refresh token may be sent.
+	Servers []string `json:"servers"`
+
+	RefreshToken string `json:"refresh_token"`
 }
 
-// loginPath returns the name of the login's file.
+// loginPath returns the name of the login file.
 func (o *identityOptions) loginPath() (string, error) {
 	if o.loginFile != "" {
 		return o.loginFile, nil
@@ -41,11 +44,11 @@ func (o *identityOptions) loginPath() (string, error) {
 	return filepath.Join(dir, "pemba", "login.json"), nil
 }
 
-// errNoLogin says that there is no login file.
+// errNoLogin reports that there is no login file.
 var errNoLogin = errors.New("you are not signed in; use \"pemba iam login\"")
 
-// readLogin reads the login, which must be one at these servers: another server must not get
-// the token.
+// readLogin reads the login file. It fails unless the login was made for all of the servers in s,
+// because no other server may receive the refresh token.
 func (o *identityOptions) readLogin(s *cli.Servers) (*login, error) {
 	file, err := o.loginPath()
 	if err != nil {
@@ -106,17 +109,18 @@ func refreshLogin(ctx context.Context, env *cli.Env, s *cli.Servers, l *login) (
 	if err != nil {
 		return nil, err
 	}
-	return &iampb.CreateIamTokenResponse{IamToken: reply.AccessToken, ExpiresAt: timestamppb.New(time.Now().Add(time.Duration(reply.ExpiresIn) * time.Second))}, nil
+	expiry := time.Now().Add(time.Duration(reply.ExpiresIn) * time.Second)
+	return &iampb.CreateIamTokenResponse{IamToken: reply.AccessToken, ExpiresAt: timestamppb.New(expiry)}, nil
 }
 
-// tokenReply is a reply of /oauth/token.
+// A tokenReply is a successful reply of /oauth/token.
 type tokenReply struct {
 	AccessToken  string `json:"access_token"`
 	ExpiresIn    int64  `json:"expires_in"`
 	RefreshToken string `json:"refresh_token"`
 }
 
-// tokenError is an error of /oauth/token.
+// A tokenError is an error reply of /oauth/token.
 type tokenError struct {
 	addr, request string
 	Code          string `json:"error"`
@@ -130,7 +134,8 @@ func (e *tokenError) Error() string {
 	return fmt.Sprintf("%s refuses the login (request %s): %s", e.addr, e.request, e.Description)
 }
 
-// requestToken asks one server after the other for a token, until one answers.
+// requestToken posts the form to /oauth/token. It tries each server once, until one grants the request
+// or refuses it for good.
 func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Values) (*tokenReply, error) {
 	config, err := env.TLS.Config()
 	if err != nil {
@@ -142,12 +147,14 @@ func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Va
 	}
 	client := &http.Client{
 		Timeout: s.Timeout, Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // no other server may see the token
+		// Do not follow redirects, because no other server may receive the token.
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	for range s.Addrs {
 		var reply *tokenReply
 		reply, err = postToken(ctx, client, scheme, s.Addr(), form)
-		if refused := (*tokenError)(nil); err == nil || errors.As(err, &refused) && refused.Code != "temporarily_unavailable" {
+		var refused *tokenError
+		if err == nil || errors.As(err, &refused) && refused.Code != "temporarily_unavailable" {
 			return reply, err
 		}
 		s.Advance()
@@ -155,6 +162,7 @@ func requestToken(ctx context.Context, env *cli.Env, s *cli.Servers, form url.Va
 	return nil, err
 }
 
+// postToken posts the form to /oauth/token of one server. A refusal is a *tokenError.
 func postToken(ctx context.Context, client *http.Client, scheme, addr string, form url.Values) (*tokenReply, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodPost, scheme+"://"+addr+"/oauth/token", strings.NewReader(form.Encode()))
 	if err != nil {

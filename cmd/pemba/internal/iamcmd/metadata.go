@@ -14,22 +14,24 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
-// metadataFlags are the flags that describe a resource.
+// metadataFlags holds the flags for the fields that most resources have, such as the description.
 type metadataFlags struct {
 	name, title, description string
 	labels                   map[string]string
-	expires                  string // a time or "never"; "" = the flag is not set
+	// expires is a time or "never". It is empty if the flag was not given.
+	expires string
 
 	cmd *cobra.Command
 }
 
+// add adds --description and --labels.
 func (o *metadataFlags) add(cmd *cobra.Command) {
 	o.cmd = cmd
 	cmd.Flags().StringVar(&o.description, "description", "", "description, up to 256 characters")
 	cmd.Flags().StringToStringVar(&o.labels, "labels", nil, "labels, `KEY=VALUE,...`; they replace all existing labels")
 }
 
-// addUpdate is add for a command that updates a resource.
+// addUpdate adds the flags of a command that updates a resource: --description, --labels and --name.
 func (o *metadataFlags) addUpdate(cmd *cobra.Command) {
 	o.add(cmd)
 	cmd.Flags().StringVar(&o.name, "name", "", "new name")
@@ -39,8 +41,8 @@ func (o *metadataFlags) addExpiry(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.expires, "expires-at", "", "expiry `TIME`, for example 2030-01-31T00:00:00Z, or \"never\"; then it can no longer authenticate")
 }
 
-// mask names the fields whose flags are set, including the additional flags more. It is an error
-// if there are none.
+// mask returns the update mask with the fields whose flags were given. more names further flags of the
+// command that are fields. It fails if none of the flags was given.
 func (o *metadataFlags) mask(more ...string) (*fieldmaskpb.FieldMask, error) {
 	m := &fieldmaskpb.FieldMask{}
 	for _, name := range append([]string{"name", "title", "description", "labels", "expires-at"}, more...) {
@@ -54,7 +56,7 @@ func (o *metadataFlags) mask(more ...string) (*fieldmaskpb.FieldMask, error) {
 	return m, nil
 }
 
-// expiry reads --expires-at; nil = never.
+// expiry returns the time in --expires-at, or nil if there is no expiry.
 func (o *metadataFlags) expiry() (*timestamppb.Timestamp, error) {
 	if o.expires == "" || o.expires == "never" {
 		return nil, nil
@@ -70,7 +72,7 @@ func parseTime(flag, text string) (*timestamppb.Timestamp, error) {
 	return timestamppb.New(t), nil
 }
 
-// labelsText writes labels for people.
+// labelsText formats labels as KEY=VALUE,... in the order of their keys.
 func labelsText(labels map[string]string) string {
 	var out []string
 	for _, k := range slices.Sorted(maps.Keys(labels)) {

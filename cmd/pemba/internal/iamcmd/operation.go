@@ -46,7 +46,8 @@ account, key or group, newest first.`,
 	})
 }
 
-// operationPages ask for a page of the operations on a resource, by its kind.
+// operationPages maps each kind of resource to a function that fetches one page of the operations on
+// such a resource.
 var operationPages = map[string]func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error){
 	iam.OrganizationKind: func(ctx context.Context, s *cli.Servers, id, token string) ([]*operationpb.Operation, string, error) {
 		r, err := cli.Call(ctx, s.Once, newOrganizations, ompb.OrganizationServiceClient.ListOperations,
@@ -90,7 +91,7 @@ var operationPages = map[string]func(ctx context.Context, s *cli.Servers, id, to
 	},
 }
 
-// operationState says what became of an operation.
+// operationState describes whether an operation has failed, is done, or is still in progress.
 func operationState(op *operationpb.Operation) string {
 	switch {
 	case op.GetError() != nil:
@@ -101,8 +102,8 @@ func operationState(op *operationpb.Operation) string {
 	return "in progress" + dueText(op)
 }
 
-// dueText says when an operation that waits begins: a deletion of a folder or
-// cloud; "" = another one.
+// dueText returns ", starts at TIME" for a deletion that is scheduled for later, and "" for any other
+// operation.
 func dueText(op *operationpb.Operation) string {
 	var due interface{ GetDeleteAfter() *timestamppb.Timestamp }
 	if m, err := op.GetMetadata().UnmarshalNew(); err == nil {
@@ -132,7 +133,9 @@ func newOperationCancelCommand(env *cli.Env) *cobra.Command {
 		func(ctx context.Context, s *cli.Servers, args []string) error {
 			op, err := callMutation(ctx, s, "the cancellation", operationpb.NewOperationServiceClient, operationpb.OperationServiceClient.Cancel,
 				&operationpb.CancelOperationRequest{OperationId: args[0]})
-			return printChange(env.IO, op, err) // which says that it failed: it was canceled
+			// A canceled operation counts as failed, so callOperation would report a successful cancellation
+			// as an error.
+			return printChange(env.IO, op, err)
 		})
 }
 

@@ -62,12 +62,14 @@ owners of the first organization, may do this.`,
 		r.Name = args[0]
 		return createOwner(env.IO, s, file, int(bits), func(publicKey string) (createdOwner, error) {
 			r.PublicKey = publicKey
-			// The idempotency key follows from the key, so that another run can continue with it.
+			// The idempotency key is derived from the public key, so that a later run with the same key file
+			// repeats the same request.
 			ctx := metadata.AppendToOutgoingContext(ctx, "idempotency-key", uuid.NewSHA1(uuid.Nil, []byte(publicKey)).String())
 			return cli.Call(ctx, s.Retrying, newAdmin, iamv1.AdminServiceClient.CreateOrganization, r)
 		})
 	})
-	cmd.Flags().SetNormalizeFunc(nil) // here, --key-file is not short for --iam-key-file
+	// In this command --key-file names the file to create, so it is not short for --iam-key-file.
+	cmd.Flags().SetNormalizeFunc(nil)
 	cmd.Flags().StringVar(&file, "key-file", "", "new `FILE` for the key of the service account")
 	cmd.Flags().StringVar(&r.CloudName, "cloud", "", "`NAME` of the cloud")
 	cmd.Flags().StringVar(&r.FolderName, "folder", "", "`NAME` of the folder")
@@ -77,20 +79,20 @@ owners of the first organization, may do this.`,
 }
 
 func newOrganizationUpdateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	cmd := authenticatedCommand(env, &cobra.Command{Use: "update ID", Short: "Update an organization", Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
-			mask, err := about.mask()
+			mask, err := meta.mask()
 			if err != nil {
 				return err
 			}
 			op, err := callOperation(ctx, s, "updating the organization", newOrganizations, ompb.OrganizationServiceClient.Update, &ompb.UpdateOrganizationRequest{
-				OrganizationId: args[0], UpdateMask: mask, Name: about.name, Title: about.title, Description: about.description, Labels: about.labels,
+				OrganizationId: args[0], UpdateMask: mask, Name: meta.name, Title: meta.title, Description: meta.description, Labels: meta.labels,
 			})
 			return printOperation(env.IO, op, err)
 		})
-	about.addUpdate(cmd)
-	cmd.Flags().StringVar(&about.title, "title", "", "new title")
+	meta.addUpdate(cmd)
+	cmd.Flags().StringVar(&meta.title, "title", "", "new title")
 	return cmd
 }
 

@@ -18,7 +18,7 @@ func newProviderCommand(env *cli.Env) *cobra.Command {
 		newProviderGetCommand(env), newProviderSetCommand(env), newProviderRemoveCommand(env))
 }
 
-func addFederation(cmd *cobra.Command, id *string) *cobra.Command {
+func addFederationFlag(cmd *cobra.Command, id *string) *cobra.Command {
 	cmd.Flags().StringVar(id, "federation", "", "`ID` of the federation (default: user accounts)")
 	return cmd
 }
@@ -35,10 +35,10 @@ func newProviderGetCommand(env *cli.Env) *cobra.Command {
 		}
 		p := reply.GetIdentityProvider()
 		return printFields(env.IO, p, "issuer", p.GetIssuer(), "client_ids", strings.Join(p.GetClientIds(), " "), "name_claim", p.GetNameClaim(),
-			"groups_claim", p.GetGroupsClaim(), "trust_email", yesNo(p.GetTrustEmail()), "max_login_age", loginAgeText(p.GetMaxLoginAge()),
-			"console_client_id", p.GetConsoleClientId(), "console_client_secret", yesNo(reply.GetHasConsoleClientSecret()))
+			"groups_claim", p.GetGroupsClaim(), "trust_email", yesIfSet(p.GetTrustEmail()), "max_login_age", loginAgeText(p.GetMaxLoginAge()),
+			"console_client_id", p.GetConsoleClientId(), "console_client_secret", yesIfSet(reply.GetHasConsoleClientSecret()))
 	})
-	return addFederation(cmd, &r.FederationId)
+	return addFederationFlag(cmd, &r.FederationId)
 }
 
 func providerOf(ctx context.Context, s *cli.Servers, r *iamv1.GetIdentityProviderRequest) (*iamv1.GetIdentityProviderResponse, error) {
@@ -70,7 +70,7 @@ issuer end. The console's client secret stays unless the issuer or that client c
 	cmd.Flags().BoolVar(&provider.noSecret, "no-console-client-secret", false, "remove the secret of the console's client")
 	cmd.MarkFlagsMutuallyExclusive("console-client-secret-file", "no-console-client-secret")
 	addMaxLoginAge(cmd, &maxAge, "10m to 744h; only for user accounts")
-	return requireFlags(addFederation(cmd, &federation), "issuer", "client-id")
+	return requireFlags(addFederationFlag(cmd, &federation), "issuer", "client-id")
 }
 
 func newProviderRemoveCommand(env *cli.Env) *cobra.Command {
@@ -81,14 +81,14 @@ func newProviderRemoveCommand(env *cli.Env) *cobra.Command {
 		reply, err := setProvider(ctx, s, federation, &iamv1.SetIdentityProviderRequest{})
 		return printChange(env.IO, reply, err)
 	})
-	return addFederation(cmd, &federation)
+	return addFederationFlag(cmd, &federation)
 }
 
 func addMaxLoginAge(cmd *cobra.Command, age *time.Duration, limits string) {
 	cmd.Flags().DurationVar(age, "max-login-age", 0, "`DURATION` after which users must sign in again, "+limits+" (default: 12h)")
 }
 
-// loginAge returns the maximum age of logins for a request; 0 = the default.
+// loginAge converts the maximum age of logins for a request. It returns nil for 0, the default.
 func loginAge(age time.Duration) *durationpb.Duration {
 	if age == 0 {
 		return nil
@@ -96,7 +96,7 @@ func loginAge(age time.Duration) *durationpb.Duration {
 	return durationpb.New(age)
 }
 
-// loginAgeText returns "" for the default.
+// loginAgeText formats the maximum age of logins. It returns "" for the default.
 func loginAgeText(age *durationpb.Duration) string {
 	if age.AsDuration() == 0 {
 		return ""
@@ -104,7 +104,7 @@ func loginAgeText(age *durationpb.Duration) string {
 	return age.AsDuration().String()
 }
 
-// providerFlags describe an identity provider.
+// providerFlags holds the flags that describe an identity provider.
 type providerFlags struct {
 	issuer      string
 	clients     []string
@@ -120,14 +120,17 @@ type providerFlags struct {
 func (o *providerFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&o.issuer, "issuer", "", "address of the OpenID Connect issuer, exactly as it names itself")
 	cmd.Flags().StringSliceVar(&o.clients, "client-id", nil, "`IDS` of clients at the issuer whose ID tokens are accepted; \"pemba iam login\" uses the first")
-	cmd.Flags().StringVar(&o.nameClaim, "name-claim", "", "`CLAIM` of ID tokens with the user's name (default: sub); email counts only if the issuer has verified it")
+	cmd.Flags().StringVar(&o.nameClaim, "name-claim", "",
+		"`CLAIM` of ID tokens with the user's name (default: sub); email counts only if the issuer has verified it")
 	cmd.Flags().StringVar(&o.groupsClaim, "groups-claim", "", "`CLAIM` with the user's groups, for \"pemba iam group-mapping\" (default: groups)")
 	cmd.Flags().BoolVar(&o.trustEmail, "trust-email", false, "accept email addresses without the claim email_verified; only if users cannot choose theirs")
-	cmd.Flags().StringVar(&o.consoleClient, "console-client-id", "", "`ID` of the client as which the web console signs people in (default: the first --client-id)")
-	cmd.Flags().StringVar(&o.secretFile, "console-client-secret-file", "", "`FILE` with the secret of that client, - for standard input; the server stores it encrypted")
+	cmd.Flags().StringVar(&o.consoleClient, "console-client-id", "",
+		"`ID` of the client as which the web console signs people in (default: the first --client-id)")
+	cmd.Flags().StringVar(&o.secretFile, "console-client-secret-file", "",
+		"`FILE` with the secret of that client, - for standard input; the server stores it encrypted")
 }
 
-// request returns the request that sets the provider, without its federation.
+// request returns the request that sets the provider. The caller fills in the federation.
 func (o *providerFlags) request(stdio *cli.IO) (*iamv1.SetIdentityProviderRequest, error) {
 	r := &iamv1.SetIdentityProviderRequest{IdentityProvider: &iamv1.IdentityProvider{
 		Issuer: o.issuer, ClientIds: o.clients, NameClaim: o.nameClaim, GroupsClaim: o.groupsClaim, TrustEmail: o.trustEmail, ConsoleClientId: o.consoleClient,
@@ -150,6 +153,7 @@ func (o *providerFlags) request(stdio *cli.IO) (*iamv1.SetIdentityProviderReques
 	return r, nil
 }
 
+// setProvider sends r for the given federation. An empty federation stands for user accounts.
 func setProvider(ctx context.Context, s *cli.Servers, federation string, r *iamv1.SetIdentityProviderRequest) (*iamv1.SetIdentityProviderResponse, error) {
 	r.FederationId = federation
 	return callMutation(ctx, s, "changing how users sign in", newAdmin, iamv1.AdminServiceClient.SetIdentityProvider, r)

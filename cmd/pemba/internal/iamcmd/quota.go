@@ -44,10 +44,11 @@ func newQuotaListCommand(env *cli.Env) *cobra.Command {
 	})
 }
 
-// quotasOf returns the quotas of all services. If the caller may read only some, it returns those
-// and the error of another.
+// quotasOf returns the quotas of all services for a resource. If the caller may not read those of some
+// services, it returns the other quotas together with the first PermissionDenied error.
 func quotasOf(ctx context.Context, s *cli.Servers, on *iamv1.Resource) ([]*quotapb.QuotaLimit, error) {
-	services, err := cli.Call(ctx, s.Once, newQuotas, quotapb.QuotaLimitServiceClient.ListServices, &quotapb.ListServicesRequest{ResourceType: on.GetKind(), PageSize: pageSize})
+	services, err := cli.Call(ctx, s.Once, newQuotas, quotapb.QuotaLimitServiceClient.ListServices,
+		&quotapb.ListServicesRequest{ResourceType: on.GetKind(), PageSize: pageSize})
 	if err != nil {
 		return nil, err
 	}
@@ -67,6 +68,7 @@ func quotasOf(ctx context.Context, s *cli.Servers, on *iamv1.Resource) ([]*quota
 	return all, denied
 }
 
+// numberText formats n. It returns absent if n is nil.
 func numberText(n *wrapperspb.DoubleValue, absent string) string {
 	if n == nil {
 		return absent

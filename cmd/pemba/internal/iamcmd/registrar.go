@@ -14,14 +14,17 @@ import (
 func newRegistrarCommand(env *cli.Env) *cobra.Command {
 	return resourceGroup("registrar", "Manage registrars, the service accounts that may register resources of a service",
 		newRegistrarListCommand(env),
-		newRegistrarChangeCommand(env, "add", "Let a service account register the resources of a service", func(ctx context.Context, s *cli.Servers, r *iamv1.Registrar) error {
-			reply, err := callMutation(ctx, s, "adding the registrar", newAdmin, iamv1.AdminServiceClient.AddRegistrar, &iamv1.AddRegistrarRequest{Registrar: r})
-			return printChange(env.IO, reply, err)
-		}),
-		newRegistrarChangeCommand(env, "remove", "Stop a service account from registering the resources of a service", func(ctx context.Context, s *cli.Servers, r *iamv1.Registrar) error {
-			reply, err := callMutation(ctx, s, "removing the registrar", newAdmin, iamv1.AdminServiceClient.RemoveRegistrar, &iamv1.RemoveRegistrarRequest{Registrar: r})
-			return printChange(env.IO, reply, err)
-		}))
+		newRegistrarChangeCommand(env, "add", "Let a service account register the resources of a service",
+			func(ctx context.Context, s *cli.Servers, r *iamv1.Registrar) error {
+				reply, err := callMutation(ctx, s, "adding the registrar", newAdmin, iamv1.AdminServiceClient.AddRegistrar, &iamv1.AddRegistrarRequest{Registrar: r})
+				return printChange(env.IO, reply, err)
+			}),
+		newRegistrarChangeCommand(env, "remove", "Stop a service account from registering the resources of a service",
+			func(ctx context.Context, s *cli.Servers, r *iamv1.Registrar) error {
+				reply, err := callMutation(ctx, s, "removing the registrar", newAdmin, iamv1.AdminServiceClient.RemoveRegistrar,
+					&iamv1.RemoveRegistrarRequest{Registrar: r})
+				return printChange(env.IO, reply, err)
+			}))
 }
 
 func newRegistrarListCommand(env *cli.Env) *cobra.Command {

@@ -37,19 +37,23 @@ func newResourceListCommand(env *cli.Env) *cobra.Command {
 }
 
 func newResourceGetCommand(env *cli.Env) *cobra.Command {
-	return authenticatedCommand(env, &cobra.Command{Use: "get RESOURCE", Short: "Print the parent and the service account of a registered resource", Args: cli.ExactArgs(1)},
-		func(ctx context.Context, s *cli.Servers, args []string) error {
-			on, err := parseResource(args[0])
-			if err != nil {
-				return err
-			}
-			r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetResource, &iamv1.GetResourceRequest{Resource: on})
-			if err != nil {
-				return err
-			}
-			p := r.GetResource()
-			return printFields(env.IO, p, "resource", resourceText(p.GetResource()), "in", resourceText(p.GetParent()), "account", p.GetServiceAccountId(), "node_account", p.GetNodeServiceAccountId())
-		})
+	return authenticatedCommand(env, &cobra.Command{
+		Use:   "get RESOURCE",
+		Short: "Print the parent and the service account of a registered resource",
+		Args:  cli.ExactArgs(1),
+	}, func(ctx context.Context, s *cli.Servers, args []string) error {
+		on, err := parseResource(args[0])
+		if err != nil {
+			return err
+		}
+		r, err := cli.Call(ctx, s.Once, newAdmin, iamv1.AdminServiceClient.GetResource, &iamv1.GetResourceRequest{Resource: on})
+		if err != nil {
+			return err
+		}
+		p := r.GetResource()
+		return printFields(env.IO, p, "resource", resourceText(p.GetResource()), "in", resourceText(p.GetParent()),
+			"account", p.GetServiceAccountId(), "node_account", p.GetNodeServiceAccountId())
+	})
 }
 
 func newResourceRegisterCommand(env *cli.Env) *cobra.Command {
@@ -137,8 +141,8 @@ func newKindsCommand(env *cli.Env) *cobra.Command {
 		})
 }
 
-// accountsText names the flags for the service accounts that a kind takes; those in brackets are
-// optional.
+// accountsText lists the flags for the service accounts that a kind of resource takes. Optional flags
+// are in brackets.
 func accountsText(k *iamv1.Kind) string {
 	var flags []string
 	for _, f := range []struct {

@@ -74,7 +74,8 @@ needed besides the token itself.`,
 	return cmd
 }
 
-// tokenArgument returns the token in an argument; "-" reads it from standard input.
+// tokenArgument returns the token in an argument. If the argument is "-", it reads the token from
+// standard input.
 func tokenArgument(stdio *cli.IO, arg string) (string, error) {
 	if arg != "-" {
 		return checkToken(arg)
@@ -86,7 +87,7 @@ func tokenArgument(stdio *cli.IO, arg string) (string, error) {
 	return checkToken(string(data))
 }
 
-// checkToken is CheckKey for an IAM token, without the blanks around it.
+// checkToken trims the white space around an IAM token, and checks that it can be sent in a header.
 func checkToken(text string) (string, error) {
 	token := strings.TrimSpace(text)
 	if _, err := cli.CheckKey("", token); err != nil || token == "" {
@@ -95,7 +96,7 @@ func checkToken(text string) (string, error) {
 	return token, nil
 }
 
-// readToken is tokenArgument for an optional flag.
+// readToken replaces the value of a flag with the result of tokenArgument, unless the value is empty.
 func readToken(stdio *cli.IO, flag *string) (err error) {
 	if *flag != "" {
 		*flag, err = tokenArgument(stdio, *flag)
@@ -103,7 +104,7 @@ func readToken(stdio *cli.IO, flag *string) (err error) {
 	return err
 }
 
-// unixText writes Unix seconds for people; 0 is "".
+// unixText formats a time in Unix seconds. It returns "" for 0.
 func unixText(s int64) string {
 	if s == 0 {
 		return ""

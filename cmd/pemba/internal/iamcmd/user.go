@@ -9,7 +9,7 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// newAdmin makes a client of what the vendor's API has no methods for.
+// newAdmin creates a client of pemba's own service, which has the methods that the vendor's API lacks.
 var newAdmin = iamv1.NewAdminServiceClient
 
 func newUserCommand(env *cli.Env) *cobra.Command {

@@ -11,7 +11,7 @@ import (
 	iamv1 "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-// optionalSubject reads the subject that args may name; nil = the caller.
+// optionalSubject parses the subject in args. It returns nil, which means the caller, if args is empty.
 func optionalSubject(args []string) (*iamv1.Subject, error) {
 	if len(args) == 0 {
 		return nil, nil
@@ -19,6 +19,7 @@ func optionalSubject(args []string) (*iamv1.Subject, error) {
 	return parseSubjectID(args[0])
 }
 
+// grantCells returns the role, the subject and the resource of an access binding.
 func grantCells(g *iamv1.Grant) []string {
 	return []string{g.GetAccessBinding().GetRoleId(), subjectText(g.GetAccessBinding().GetSubject()), resourceText(g.GetResource())}
 }
@@ -48,6 +49,8 @@ is the caller. The exit status is 1 if there is none.`,
 	})
 }
 
+// printWhy prints the access bindings that grant a permission. If there are none, it returns an error
+// that sets the exit status to 1.
 func printWhy(stdio *cli.IO, r *iamv1.WhyResponse) error {
 	var err error
 	switch {
@@ -114,7 +117,7 @@ the subject and the resource of the binding. Without SUBJECT, it is the caller.`
 	})
 }
 
-// betweenArgs says in one line what is missing or too much.
+// betweenArgs requires from minimum to limit arguments. Its error shows the command's synopsis.
 func betweenArgs(minimum, limit int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) < minimum || len(args) > limit {

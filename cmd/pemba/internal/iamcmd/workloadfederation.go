@@ -55,7 +55,7 @@ func newWorkloadFederationGetCommand(env *cli.Env) *cobra.Command {
 }
 
 func newWorkloadFederationCreateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	var r oidcpb.CreateFederationRequest
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use:   "create NAME --folder FOLDER --issuer URL --jwks-url URL --audiences AUDIENCE,...",
@@ -68,11 +68,13 @@ federated-credential create" links a workload to a service account.`,
     --jwks-url https://token.actions.githubusercontent.com/.well-known/jwks`,
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
-		r.Name, r.Description, r.Labels = args[0], about.description, about.labels
+		r.Name = args[0]
+		r.Description = meta.description
+		r.Labels = meta.labels
 		op, err := callOperation(ctx, s, "creating the federation", newWorkloadFederations, oidcpb.FederationServiceClient.Create, &r)
 		return printCreated(env.IO, op, err, &oidcpb.Federation{})
 	})
-	about.add(cmd)
+	meta.add(cmd)
 	cmd.Flags().StringVar(&r.FolderId, "folder", "", "`ID` of its folder")
 	cmd.Flags().StringVar(&r.Issuer, "issuer", "", "`URL` of the issuer, exactly as in the claim \"iss\" of its tokens")
 	addKeysAndAudiences(cmd, &r.JwksUrl, &r.Audiences)
@@ -85,7 +87,7 @@ func addKeysAndAudiences(cmd *cobra.Command, keys *string, audiences *[]string) 
 }
 
 func newWorkloadFederationUpdateCommand(env *cli.Env) *cobra.Command {
-	var about metadataFlags
+	var meta metadataFlags
 	var r oidcpb.UpdateFederationRequest
 	cmd := authenticatedCommand(env, &cobra.Command{
 		Use: "update ID", Short: "Update a workload identity federation",
@@ -93,18 +95,22 @@ func newWorkloadFederationUpdateCommand(env *cli.Env) *cobra.Command {
 be allowed to act as every service account that is linked to it.`,
 		Args: cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) (err error) {
-		if r.UpdateMask, err = about.mask("jwks-url", "audiences"); err != nil {
+		if r.UpdateMask, err = meta.mask("jwks-url", "audiences"); err != nil {
 			return err
 		}
-		r.FederationId, r.Name, r.Description, r.Labels = args[0], about.name, about.description, about.labels
+		r.FederationId = args[0]
+		r.Name = meta.name
+		r.Description = meta.description
+		r.Labels = meta.labels
 		op, err := callOperation(ctx, s, "updating the federation", newWorkloadFederations, oidcpb.FederationServiceClient.Update, &r)
 		return printOperation(env.IO, op, err)
 	})
-	about.addUpdate(cmd)
+	meta.addUpdate(cmd)
 	addKeysAndAudiences(cmd, &r.JwksUrl, &r.Audiences)
 	return cmd
 }
 
+// newWorkloadFederationSwitchCommand returns "workload-federation enable" or "workload-federation disable".
 func newWorkloadFederationSwitchCommand(env *cli.Env, verb, short string, disabled bool) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{Use: verb + " ID", Short: short, Args: cli.ExactArgs(1)},
 		func(ctx context.Context, s *cli.Servers, args []string) error {
@@ -116,7 +122,9 @@ func newWorkloadFederationSwitchCommand(env *cli.Env, verb, short string, disabl
 
 func newWorkloadFederationDeleteCommand(env *cli.Env) *cobra.Command {
 	return authenticatedCommand(env, &cobra.Command{
-		Use: "delete ID", Short: "Delete a workload identity federation with its federated credentials, and invalidate the tokens that were created with them", Args: cli.ExactArgs(1),
+		Use:   "delete ID",
+		Short: "Delete a workload identity federation with its federated credentials, and invalidate the tokens that were created with them",
+		Args:  cli.ExactArgs(1),
 	}, func(ctx context.Context, s *cli.Servers, args []string) error {
 		op, err := callOperation(ctx, s, "deleting the federation", newWorkloadFederations, oidcpb.FederationServiceClient.Delete,
 			&oidcpb.DeleteFederationRequest{FederationId: args[0]})
