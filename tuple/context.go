@@ -6,8 +6,9 @@ import (
 	"errors"
 )
 
-// OmittedContext replaces contexts that would make an audit record, an expansion or an explanation too
-// large. No caveat can have its parameter, so a tuple with it cannot be written back.
+// OmittedContext stands in for a caveat context that would make an audit record, an expansion or an
+// explanation too large. "(omitted)" is not a valid parameter name, so a tuple that carries this
+// placeholder cannot be written back by accident.
 const OmittedContext = `{"(omitted)":"too large"}`
 
 // maxContextDepth is the maximum nesting depth of a caveat context.
@@ -22,7 +23,9 @@ func CanonicalContext(data []byte) (string, error) {
 	bad := func(fix string) (string, error) {
 		return "", &FieldError{"caveat.context", string(data), fix}
 	}
-	if len(data) > len(`\u0026`)*MaxContextLen { // encoders may escape every character
+	// The limit applies to the canonical text. The input may be six times as long, because an
+	// encoder may escape every character.
+	if len(data) > len(`\u0026`)*MaxContextLen {
 		return bad("a stored context can have at most 65,536 bytes")
 	}
 	m, err := DecodeContext(data)

@@ -5,12 +5,12 @@ import (
 	"time"
 )
 
-// Forever is the stored expiry for every time after the year 2261, which Unix nanoseconds
-// cannot express. People write such times for "never".
+// Forever is the stored expiry for every time after the year 2261, where Unix nanoseconds
+// overflow an int64. People write such distant dates when they mean "never".
 const Forever = math.MaxInt64
 
-// ExpiryOf returns the value of Tuple.Expires for a time. ok is false unless the time is after
-// the beginning of 1970.
+// ExpiryOf converts a time to a value for Tuple.Expires. ok is false if the time is not after the
+// Unix epoch.
 func ExpiryOf(at time.Time) (expires int64, ok bool) {
 	switch {
 	case !at.After(time.Unix(0, 0)):
@@ -21,7 +21,8 @@ func ExpiryOf(at time.Time) (expires int64, ok bool) {
 	return at.UnixNano(), true
 }
 
-// ExpiryTime is the inverse of ExpiryOf, in UTC. Forever is 9999-12-31T23:59:59Z.
+// ExpiryTime converts a value of Tuple.Expires to a time in UTC. Forever becomes
+// 9999-12-31T23:59:59Z.
 func ExpiryTime(expires int64) time.Time {
 	if expires == Forever {
 		return time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
@@ -29,5 +30,5 @@ func ExpiryTime(expires int64) time.Time {
 	return time.Unix(0, expires).UTC()
 }
 
-// FormatTime writes Unix nanoseconds, or Forever, as RFC 3339 in UTC.
+// FormatTime formats Unix nanoseconds, or Forever, as an RFC 3339 time in UTC.
 func FormatTime(ns int64) string { return ExpiryTime(ns).Format(time.RFC3339Nano) }

@@ -9,9 +9,10 @@ func TestParseTuple_ReadsLateExpiriesAsForever(t *testing.T) {
 		"2261-12-31T23:59:59.999999999Z": "2261-12-31T23:59:59.999999999Z",
 		"2262-01-01T00:30:00+01:00":      "2261-12-31T23:30:00Z",
 		"2262-01-01T00:00:00Z":           forever,
-		"2600-01-01T00:00:00Z":           forever, // its nanoseconds wrap around to 2015
-		"9999-12-31T23:59:59-08:00":      forever,
-		forever:                          forever,
+		// In Unix nanoseconds, this time wraps around to the year 2015.
+		"2600-01-01T00:00:00Z":      forever,
+		"9999-12-31T23:59:59-08:00": forever,
+		forever:                     forever,
 	} {
 		got, err := ParseTuple("doc:a#viewer@user:x[expiration:" + at + "]")
 		if err != nil || FormatTime(got.Expires) != want || (got.Expires == Forever) != (want == forever) {

@@ -2,23 +2,27 @@ package tuple
 
 import "strings"
 
-// Filter selects tuples. Empty fields match everything. A valid filter has at least one
-// field, so it never selects a whole tenant by accident. SubjectRelation Plain selects
-// subjects that are not usersets.
+// A Filter selects tuples. An empty field matches everything. A valid filter has at least one
+// non-empty field, so it never selects a whole tenant by accident.
 type Filter struct {
 	Type, ID, Relation string
-	IDPrefix           string // the object's ID begins with it; excludes ID
+	// IDPrefix selects objects whose ID begins with this text. It cannot be combined with ID.
+	IDPrefix string
 
-	SubjectType, SubjectID, SubjectRelation string
+	SubjectType, SubjectID string
+	// SubjectRelation selects usersets with this relation. The special value Plain selects
+	// subjects that are not usersets.
+	SubjectRelation string
 }
 
-// ParseFilter parses [type[:id]][#relation][@type[:id][#relation]]: "doc#viewer" selects all
-// viewers of docs, "@user:eve" all tuples with the subject user:eve. A part that is announced
-// but empty, as in "doc:", is an error.
+// ParseFilter parses a filter of the form [type[:id]][#relation][@type[:id][#relation]]. For
+// example, "doc#viewer" selects all viewers of docs, and "@user:eve" selects all tuples with the
+// subject user:eve. A separator with nothing after it, as in "doc:", is an error.
 //
-// An object's ID may contain "@". It is read as part of the ID if a mail domain or no type name
-// follows it, as in "crew:night@shop.example". Every ID can be written if relation and subject
-// follow it, for which "*" means any: "repo:git@example.com:api#*@*".
+// An object's ID may contain "@". The "@" counts as part of the ID if the text after it looks like
+// a mail domain, as in "crew:night@shop.example", or is not a type name. To avoid all ambiguity,
+// write both the relation and the subject after the ID, using "*" to match any:
+// "repo:git@example.com:api#*@*".
 func ParseFilter(s string) (Filter, error) {
 	var f Filter
 	object, subject, hasSubject := cutFilterSubject(s)
@@ -67,13 +71,14 @@ func cutFilterSubject(s string) (object, subject string, found bool) {
 	return s, "", false
 }
 
-// IsBroad reports whether f has no ID, or only one of type and ID for the object or the subject. A
-// program that forgets to set a field produces such a filter, so deletions must confirm it.
+// IsBroad reports whether f may select far more than intended. A filter is broad if it names no ID
+// at all, or if its object or subject has a type without an ID or an ID without a type. A program
+// that forgets to set a field produces such a filter, so deleting by one requires confirmation.
 func (f Filter) IsBroad() bool {
 	return (f.Type == "") != (f.ID == "") || (f.SubjectType == "") != (f.SubjectID == "") || f.ID == "" && f.SubjectID == ""
 }
 
-// Validate checks names and IDs, and that f has at least one field.
+// Validate checks that the names and IDs in f are valid and that at least one field is set.
 func (f Filter) Validate() error {
 	switch {
 	case f == Filter{}:
@@ -98,8 +103,8 @@ func (f Filter) Validate() error {
 	return nil
 }
 
-// ValidatePrecondition is like Validate for the filter of a precondition. Writes wait while it is
-// evaluated, so it must have a form that needs no scan.
+// ValidatePrecondition checks that f is valid and can serve as the precondition of a write. Other
+// writes wait while a precondition is evaluated, so only filters that need no scan are allowed.
 func (f Filter) ValidatePrecondition() error {
 	switch {
 	case f.Type == "" && (f.SubjectType == "" || f.SubjectID == ""):

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestHash_DistinguishesNames: names of all lengths that differ in one byte or in their
-// kind have different hashes, in both the upper and the lower half.
+// Names that differ in one byte or in their kind must have hashes that differ in both the upper
+// and the lower half, whatever the length of the names.
 func TestHash_DistinguishesNames(t *testing.T) {
 	upper, lower, n := map[uint32]bool{}, map[uint32]bool{}, 0
 	add := func(of uint32, name string) {
@@ -31,8 +31,7 @@ func TestHash_DistinguishesNames(t *testing.T) {
 	for i := range 100_000 {
 		add(7, fmt.Sprintf("user-%08d", i))
 	}
-	// among n random 32-bit numbers, n*n/2^33 collisions are expected: one or two
-	// here
+	// Among n random 32-bit numbers, n*n/2^33 collisions are expected, which is one or two here.
 	if len(upper) < n-12 || len(lower) < n-12 {
 		t.Errorf("of %d names, %d and %d halves of hashes", n, len(upper), len(lower))
 	}

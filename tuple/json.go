@@ -6,14 +6,17 @@ import (
 	"unicode/utf8"
 )
 
-// A jsonReader builds the values of a text that json.Valid has accepted, as a json.Decoder with UseNumber
-// does. That takes more than twice as long, which is most of a check with a caveat.
+// A jsonReader decodes a text that json.Valid has accepted. It produces the same values as a
+// json.Decoder with UseNumber, in less than half the time. This matters because decoding the
+// context is the largest cost of a check with a caveat.
 type jsonReader struct {
-	rest      string
-	isTooDeep bool // a value has more than maxContextDepth levels; it was not read
+	rest string // the unread input
+	// isTooDeep is set, and reading stops, when the nesting exceeds maxContextDepth.
+	isTooDeep bool
 }
 
-// peek skips spaces and separators, and returns the first byte of the next value, or a closing bracket.
+// peek skips white space and separators and returns the next byte, which either begins a value or
+// is a closing bracket.
 func (r *jsonReader) peek() byte {
 	for r.rest[0] <= ' ' || r.rest[0] == ',' || r.rest[0] == ':' {
 		r.rest = r.rest[1:]
@@ -21,7 +24,8 @@ func (r *jsonReader) peek() byte {
 	return r.rest[0]
 }
 
-// next reports whether an object or a list has another element, and otherwise skips its closing bracket.
+// next reports whether the current object or list has another element. If it has none, next
+// consumes the closing bracket.
 func (r *jsonReader) next() bool {
 	if r.isTooDeep {
 		return false
@@ -33,7 +37,7 @@ func (r *jsonReader) next() bool {
 	return false
 }
 
-// value reads a value inside depth objects and lists.
+// value reads the next value. depth is the number of objects and lists that enclose it.
 func (r *jsonReader) value(depth int) any {
 	c := r.peek()
 	if c == '"' {
@@ -42,7 +46,8 @@ func (r *jsonReader) value(depth int) any {
 	if c != '{' && c != '[' {
 		return r.literal()
 	}
-	r.rest, r.isTooDeep = r.rest[1:], depth == maxContextDepth
+	r.rest = r.rest[1:]
+	r.isTooDeep = depth == maxContextDepth
 	if c == '[' {
 		list := []any{}
 		for r.next() {
@@ -58,6 +63,7 @@ func (r *jsonReader) value(depth int) any {
 	return object
 }
 
+// text reads a string and resolves its escape sequences.
 func (r *jsonReader) text() string {
 	end := 1
 	for ; r.rest[end] != '"'; end++ {
@@ -71,7 +77,7 @@ func (r *jsonReader) text() string {
 		return quoted[1:end]
 	}
 	var text string
-	_ = json.Unmarshal([]byte(quoted), &text) // it is valid
+	_ = json.Unmarshal([]byte(quoted), &text) // cannot fail: json.Valid accepted the input
 	return text
 }
 

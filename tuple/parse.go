@@ -47,10 +47,11 @@ func ParseTuple(s string) (Tuple, error) {
 	if !ok {
 		return bad()
 	}
-	var err error
-	if t.Object, err = ParseObject(obj); err != nil {
+	object, err := ParseObject(obj)
+	if err != nil {
 		return Tuple{}, err
 	}
+	t.Object = object
 	t.Relation = rel
 	if err := t.parseSubjectAndTraits(sub); err != nil {
 		return Tuple{}, err
@@ -58,9 +59,9 @@ func ParseTuple(s string) (Tuple, error) {
 	return t, t.Validate()
 }
 
-// parseSubjectAndTraits parses subject[caveat][expiration]. An ID may contain "[",
-// so traits begin at the first "[" after "#relation", or at the first "[" if there
-// is no relation.
+// parseSubjectAndTraits parses a subject followed by its optional traits, the caveat and the
+// expiration in square brackets. An ID may itself contain "[", so the traits begin at the first "["
+// after "#relation". If the subject has no relation, they begin at the first "[".
 func (t *Tuple) parseSubjectAndTraits(s string) error {
 	if hash := strings.IndexByte(s, '#'); hash >= 0 {
 		end := hash + 1
@@ -90,7 +91,7 @@ func (t *Tuple) parseSubjectAndTraits(s string) error {
 
 const traitHint = "after the subject, only a caveat, [name] or [name:{json}], and then [expiration:2030-01-02T15:04:05Z] are allowed"
 
-// parseTraits parses "", "[caveat:{json}]", "[expiration:time]" or both.
+// parseTraits parses an optional "[caveat:{json}]" followed by an optional "[expiration:time]".
 func (t *Tuple) parseTraits(s string) error {
 	t.Caveat, t.Context, t.Expires = "", "", 0
 	bad := &FieldError{"tuple", s, traitHint}
@@ -112,7 +113,8 @@ func (t *Tuple) parseTraits(s string) error {
 		return bad
 	}
 	name, ctx, hasCtx := strings.Cut(body[1:len(body)-1], ":")
-	if !ValidType(name) || name == "expiration" && hasCtx && !strings.HasPrefix(ctx, "{") { // an invalid time
+	// An "[expiration:...]" that is still here and holds no JSON object has an invalid time.
+	if !ValidType(name) || name == "expiration" && hasCtx && !strings.HasPrefix(ctx, "{") {
 		return bad
 	}
 	t.Caveat = name

@@ -10,35 +10,40 @@ import (
 
 // Limits on names and values. Lengths are in bytes.
 const (
-	MaxIDLen      = 1024     // object and subject IDs
-	MaxNameLen    = 64       // names of relations and permissions
-	MaxTypeLen    = 254      // names of types and caveats, with their prefixes
-	MaxContextLen = 64 << 10 // canonical JSON of a caveat context stored with a tuple
+	// MaxIDLen limits the IDs of objects and subjects.
+	MaxIDLen = 1024
+	// MaxNameLen limits the names of relations and permissions.
+	MaxNameLen = 64
+	// MaxTypeLen limits the names of types and caveats, including any prefix such as "acme/".
+	MaxTypeLen = 254
+	// MaxContextLen limits the canonical JSON of a caveat context that is stored with a tuple.
+	MaxContextLen = 64 << 10
 )
 
 // Wildcard is the subject ID that matches every subject of its type.
 const Wildcard = "*"
 
-// Plain as a subject relation means "no relation". In text it may follow any plain
-// subject ("user:ann#..."); in a filter it selects subjects that are not usersets.
+// Plain is the subject relation that means "no relation". In the text form it may follow any
+// subject that is not a userset, as in "user:ann#...". In a Filter it selects such subjects.
 const Plain = "..."
 
-// Object is a resource: "type:id".
+// An Object is a resource. Its text form is "type:id".
 type Object struct {
 	Type, ID string
 }
 
-// Subject is a plain subject ("user:ann"), a userset ("group:eng#member", with
-// Relation) or, only in stored tuples, a wildcard ("user:*", ID == Wildcard).
+// A Subject is whoever has a relation on an object. It is a plain subject ("user:ann"), a userset
+// ("group:eng#member") or a wildcard ("user:*"). Only stored tuples may have a wildcard.
 type Subject struct {
 	Type, ID string
-	Relation string // "" = the subject itself
+	// Relation is empty unless the subject is a userset.
+	Relation string
 }
 
 // IsWildcard reports whether s matches every subject of its type.
 func (s Subject) IsWildcard() bool { return s.ID == Wildcard }
 
-// Object returns the object of s, or of its userset.
+// Object returns the type and ID of s, without its relation.
 func (s Subject) Object() Object { return Object{s.Type, s.ID} }
 
 // Key identifies a tuple. At each revision a tenant has at most one tuple per key.
@@ -55,19 +60,25 @@ type Tuple struct {
 	Object   Object
 	Relation string
 	Subject  Subject
-	Caveat   string // name of the caveat, "" = unconditional
-	Context  string // canonical JSON object (see CanonicalContext), "" = none
-	Expires  int64  // Unix nanoseconds at which the tuple expires, 0 = never; see ExpiryOf
+	// Caveat is the name of the condition under which the tuple applies, or empty if it has none.
+	Caveat string
+	// Context holds values for the caveat's parameters as a JSON object in canonical form (see
+	// CanonicalContext). It is empty if the tuple supplies no values.
+	Context string
+	// Expires is the time at which the tuple expires, in Unix nanoseconds (see ExpiryOf). Zero
+	// means that it never expires.
+	Expires int64
 }
 
+// Key returns the key that identifies t.
 func (t Tuple) Key() Key { return Key{t.Object, t.Relation, t.Subject} }
 
 // String returns "type:id".
 func (o Object) String() string { return o.Type + ":" + o.ID }
 
-// String returns "type:id" or "type:id#relation". If the ID of a plain subject
-// contains "[" or ends with a Unicode space, it appends "#...", so that the text can be parsed
-// and trimmed.
+// String returns "type:id" or "type:id#relation". If the ID of a plain subject contains "[" or ends
+// with a Unicode space, String appends "#..." to mark the end of the ID. The text then still parses
+// correctly when a caveat follows it or when white space is trimmed from it.
 func (s Subject) String() string { return string(s.appendTo(nil)) }
 
 func (s Subject) appendTo(dst []byte) []byte {

@@ -9,16 +9,19 @@ import (
 
 // A FieldError says which part of a value is invalid and how to fix it.
 type FieldError struct {
-	Field string // "object.type", "subject.id", ...
-	Value string // the invalid text, as given
-	Hint  string // what a valid value looks like
+	// Field is the path of the invalid part, such as "object.type" or "subject.id".
+	Field string
+	// Value is the invalid text as it was given.
+	Value string
+	// Hint describes what a valid value looks like.
+	Hint string
 }
 
 func (e *FieldError) Error() string {
 	return fmt.Sprintf("%s %s: %s", e.Field, quote(e.Value), e.Hint)
 }
 
-// quote shortens long values to keep errors readable.
+// quote quotes s for an error message. It truncates long values to keep the message readable.
 func quote(s string) string {
 	const maxLen = 80
 	if len(s) > maxLen {
@@ -49,14 +52,16 @@ func ValidType(s string) bool {
 	return true
 }
 
-// ValidID reports whether s is a valid object ID. The wildcard is not: only stored
-// subjects may use it.
+// ValidID reports whether s is a valid object ID. The wildcard "*" is not a valid ID, because only
+// the subject of a stored tuple may use it.
 func ValidID(s string) bool {
 	if len(s) == 0 || len(s) > MaxIDLen || s == Wildcard {
 		return false
 	}
 	for i := 0; i < len(s); i++ {
-		if c := s[i]; c-'$' >= 0x7f-'$' && c != '!' && c != '"' { // fast path: most characters are in $ to ~
+		// Nearly all characters lie between '$' and '~'. The subtraction wraps around, so one
+		// comparison tests for that range.
+		if c := s[i]; c-'$' >= 0x7f-'$' && c != '!' && c != '"' {
 			if c >= utf8.RuneSelf {
 				return validRunes(s[i:])
 			}
@@ -66,6 +71,7 @@ func ValidID(s string) bool {
 	return true
 }
 
+// validRunes is the slow path of ValidID, for text that is not ASCII.
 func validRunes(s string) bool {
 	if !utf8.ValidString(s) {
 		return false
@@ -78,7 +84,7 @@ func validRunes(s string) bool {
 	return true
 }
 
-// Validate checks names, IDs and lengths. field is the prefix of the error's field.
+// Validate checks the type and ID of o. An error names its field as field+".type" or field+".id".
 func (o Object) Validate(field string) error {
 	if !ValidType(o.Type) {
 		return &FieldError{field + ".type", o.Type, nameHint}
@@ -89,8 +95,8 @@ func (o Object) Validate(field string) error {
 	return nil
 }
 
-// Validate checks s as the subject of a stored tuple: a wildcard is allowed, a
-// userset of a wildcard is not.
+// Validate checks s as the subject of a stored tuple. A wildcard is allowed, but it cannot have a
+// relation. The Field of an error begins with field.
 func (s Subject) Validate(field string) error {
 	if !ValidType(s.Type) {
 		return &FieldError{field + ".type", s.Type, nameHint}

@@ -8,28 +8,30 @@ import (
 	"time"
 )
 
-// Claims are the verified claims of an ID token. Read them only through these methods, which
-// apply the rules that the IAM and the keys file share.
+// Claims are the verified claims of an ID token. Claims that have no field here can be read only
+// through the methods, so that the IAM and the server's keys file apply the same rules to them.
 type Claims struct {
 	Subject  string
 	Audience []string
 	Expiry   time.Time
 
-	// Digest identifies the token by its claims. Its text would not do: anybody can derive other
-	// texts with a valid signature from it.
+	// Digest is the SHA-256 of the token's payload, and identifies the token. A hash of the whole
+	// token would not do, because anybody can alter a signature in ways that keep it valid.
 	Digest [sha256.Size]byte
 
 	// TrustEmail makes Lookup accept an email address without the claim email_verified.
 	TrustEmail bool
 
-	all map[string]any // as JSON
+	// all holds every claim, as decoded from JSON.
+	all map[string]any
 }
 
-// Lookup returns the value of a claim, nil if there is none. Dots in name lead into nested
-// objects, as in realm_access.roles, unless a claim has the whole name.
+// Lookup returns the value of a claim, or nil if the token has no such claim. Dots in name select
+// fields of nested objects, as in realm_access.roles, unless a claim has exactly that name.
 //
-// With many issuers, users can enter any email address or phone number. If the issuer has not
-// verified one, Lookup returns it with an *Error, and it must not grant anything.
+// Many issuers let users enter any email address or phone number. If the issuer has not verified
+// the address or number, Lookup returns both the value and an *Error. Such a value must not be used
+// to grant access.
 func (c *Claims) Lookup(name string) (any, error) {
 	parent, key := locate(c.all, name)
 	value := parent[key]
@@ -40,6 +42,8 @@ func (c *Claims) Lookup(name string) (any, error) {
 	return value, nil
 }
 
+// unverified lists the claims that an issuer must verify, each with the error message to use if the
+// issuer has not.
 var unverified = map[string]string{
 	"email":        "it has no verified email address",
 	"phone_number": "it has no verified phone number",
@@ -64,8 +68,9 @@ func locate(object map[string]any, name string) (parent map[string]any, key stri
 	return nil, name
 }
 
-// ClientClaim returns the name of the claim that says which client the token was issued to: azp
-// (OpenID Connect Core 1.0, section 2), or else client_id (RFC 9068). "" = it has neither.
+// ClientClaim returns the name of the claim that says which client the token was issued to. That is
+// "azp" (OpenID Connect Core 1.0, section 2) or else "client_id" (RFC 9068). If the token has
+// neither claim, the result is empty.
 func (c *Claims) ClientClaim() string {
 	for _, name := range []string{"azp", "client_id"} {
 		if _, ok := c.all[name]; ok {
@@ -75,9 +80,9 @@ func (c *Claims) ClientClaim() string {
 	return ""
 }
 
-// CheckClient returns an *Error if the token was issued to another client than these (OpenID
-// Connect Core 1.0, 3.1.3.7). The audience is not enough, because with some issuers third parties can
-// choose it: every Google service account gets ID tokens for any.
+// CheckClient returns an *Error if the token was issued to a client that is not in clients (OpenID
+// Connect Core 1.0, 3.1.3.7). Checking the audience is not enough, because some issuers let third
+// parties choose it. For example, any Google service account can get an ID token for any audience.
 func (c *Claims) CheckClient(clients []string) error {
 	name := c.ClientClaim()
 	if client, _ := c.all[name].(string); name != "" && (client == "" || !slices.Contains(clients, client)) {

@@ -11,22 +11,26 @@ import (
 	"golang.org/x/oauth2"
 )
 
-// Code is an authorization code with what redeems it (RFC 6749, 4.1.3; RFC 7636, 4.5).
+// Code is an authorization code, together with the values that are needed to redeem it (RFC 6749,
+// 4.1.3; RFC 7636, 4.5).
 type Code struct {
 	Value       string
 	Verifier    string
 	RedirectURI string
-	Issuer      string // parameter iss of the authorization response (RFC 9207), "" = it had none
+	// Issuer is the iss parameter of the authorization response (RFC 9207), or empty if the
+	// response had none.
+	Issuer string
 }
 
 // Client is an application that is registered at an issuer.
 type Client struct {
-	ID     string
-	Secret string // "" = a public client
+	ID string
+	// Secret is empty for a public client.
+	Secret string
 }
 
-// Metadata returns the cached configuration of an issuer at which browsers can sign in. Its
-// authorization and token endpoints are allowed URLs.
+// Metadata returns the configuration of an issuer, from the cache if possible. It fails unless the
+// issuer supports browser sign-in, with authorization and token endpoints that pass CheckURL.
 func (v *Verifier) Metadata(ctx context.Context, issuer string) (Metadata, error) {
 	m, err := v.keys.metadata(ctx, issuer)
 	if err == nil {
@@ -38,13 +42,14 @@ func (v *Verifier) Metadata(ctx context.Context, issuer string) (Metadata, error
 	return m, nil
 }
 
-// Redeem exchanges a code at the token endpoint of an issuer. The ID token is not verified yet.
+// Redeem exchanges a code for tokens at the issuer's token endpoint. It does not verify the ID token.
 func (v *Verifier) Redeem(ctx context.Context, issuer string, client Client, code Code) (idToken, accessToken string, err error) {
 	m, err := v.Metadata(ctx, issuer)
 	if err != nil {
 		return "", "", err
 	}
-	if code.Issuer != issuer && (code.Issuer != "" || m.SendsIssuer) { // one issuer must not get the code of another
+	// Never send one issuer's code to another issuer.
+	if code.Issuer != issuer && (code.Issuer != "" || m.SendsIssuer) {
 		return "", "", fmt.Errorf("the code is from issuer %q, expected %q", code.Issuer, issuer)
 	}
 	config := oauth2.Config{ClientID: client.ID, ClientSecret: client.Secret, RedirectURL: code.RedirectURI,
@@ -52,10 +57,12 @@ func (v *Verifier) Redeem(ctx context.Context, issuer string, client Client, cod
 	if client.Secret != "" && (m.AuthMethods == nil || slices.Contains(m.AuthMethods, "client_secret_basic")) {
 		config.Endpoint.AuthStyle = oauth2.AuthStyleInHeader
 	}
-	direct := *v.keys.client // a redirect would take the secret and the code elsewhere
+	// Do not follow redirects, which would send the secret and the code to another address.
+	direct := *v.keys.client
 	direct.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	token, err := config.Exchange(context.WithValue(ctx, oauth2.HTTPClient, &direct), code.Value, oauth2.VerifierOption(code.Verifier))
-	if refused := (*oauth2.RetrieveError)(nil); errors.As(err, &refused) { // its text has the body, which may repeat the secret
+	// The library's error quotes the response body, which may echo the secret.
+	if refused := (*oauth2.RetrieveError)(nil); errors.As(err, &refused) {
 		err = fmt.Errorf("%s, error %q", refused.Response.Status, refused.ErrorCode)
 	}
 	if err != nil {
@@ -65,9 +72,9 @@ func (v *Verifier) Redeem(ctx context.Context, issuer string, client Client, cod
 	return idToken, token.AccessToken, nil
 }
 
-// CheckNonce returns an *Error unless the nonce of the token is the code challenge of a verifier.
-// This binds a code to the browser that has requested it, also if the issuer ignores PKCE
-// (RFC 9700, 4.5.3.2).
+// CheckNonce returns an *Error unless the token's nonce equals the PKCE code challenge of verifier.
+// This binds a code to the browser that requested it, even if the issuer ignores PKCE (RFC 9700,
+// 4.5.3.2).
 func (c *Claims) CheckNonce(verifier string) error {
 	if nonce, _ := c.all["nonce"].(string); nonce != oauth2.S256ChallengeFromVerifier(verifier) {
 		return &Error{IsSigned: true, Err: errors.New("its nonce is not the code challenge of this sign-in")}

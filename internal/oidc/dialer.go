@@ -20,15 +20,15 @@ const (
 	maxRedirects = 3
 )
 
-// newClient returns a client for the URLs of issuers. It reaches public addresses only,
-// except for allowed hosts and with anyAddress. The address is checked after name resolution, for every
-// connection, so neither DNS nor a redirect is a way around it. Proxy variables are ignored,
-// because a proxy would resolve the names.
+// newClient returns an HTTP client for requests to issuers. The client connects only to public
+// addresses, unless the host is in allowed or anyAddress is set. It checks the address of every
+// connection after name resolution, so neither DNS nor a redirect can get around the rule. It
+// ignores proxy environment variables, because a proxy would resolve names itself.
 func newClient(allowed []string, anyAddress bool) *http.Client {
 	public := &net.Dialer{Timeout: fetchTimeout, Control: func(_, address string, _ syscall.RawConn) error {
-		return mustBePublic(address)
+		return requirePublic(address)
 	}}
-	any := &net.Dialer{Timeout: fetchTimeout}
+	unrestricted := &net.Dialer{Timeout: fetchTimeout}
 	return &http.Client{
 		Timeout: fetchTimeout,
 		Transport: &http.Transport{
@@ -39,7 +39,7 @@ func newClient(allowed []string, anyAddress bool) *http.Client {
 					return nil, err
 				}
 				if anyAddress || isAllowed(allowed, host, port) {
-					return any.DialContext(ctx, network, address)
+					return unrestricted.DialContext(ctx, network, address)
 				}
 				return public.DialContext(ctx, network, address)
 			},
@@ -55,7 +55,7 @@ func newClient(allowed []string, anyAddress bool) *http.Client {
 	}
 }
 
-// checkURL refuses plaintext, except for allowed hosts.
+// checkURL returns an error unless r uses HTTPS. Hosts in allowed may also use plain HTTP.
 func checkURL(r *http.Request, allowed []string) error {
 	if r.URL.Hostname() == "" {
 		return fmt.Errorf("%q has no host", r.URL.Redacted())
@@ -66,7 +66,7 @@ func checkURL(r *http.Request, allowed []string) error {
 	return fmt.Errorf("%s: only HTTPS is allowed", r.URL.Redacted())
 }
 
-// isAllowed reports whether allowed has the host, alone or with this port.
+// isAllowed reports whether allowed contains either host or host:port.
 func isAllowed(allowed []string, host, port string) bool {
 	return slices.ContainsFunc(allowed, func(a string) bool {
 		return strings.EqualFold(a, host) || strings.EqualFold(a, net.JoinHostPort(host, port))
@@ -84,8 +84,9 @@ var specialPurposeRanges = []netip.Prefix{
 	netip.MustParsePrefix("3fff::/20"), netip.MustParsePrefix("5f00::/16"), netip.MustParsePrefix("fec0::/10"),
 }
 
-// mustBePublic refuses addresses that are not on the public Internet.
-func mustBePublic(address string) error {
+// requirePublic returns an error unless address, an IP address with a port, is on the public
+// Internet.
+func requirePublic(address string) error {
 	at, err := netip.ParseAddrPort(address)
 	if err != nil {
 		return err

@@ -24,8 +24,8 @@ type Metadata struct {
 	SendsIssuer bool     `json:"authorization_response_iss_parameter_supported"`
 }
 
-// DefaultScopes returns the scopes that a sign-in requests. Some issuers refuse those that they do
-// not know.
+// DefaultScopes returns the scopes that a sign-in requests. It includes "groups" only if the issuer
+// advertises that scope, because some issuers refuse requests with unknown scopes.
 func (m *Metadata) DefaultScopes() []string {
 	if slices.Contains(m.Scopes, "groups") {
 		return []string{"openid", "email", "profile", "groups"}
@@ -33,8 +33,8 @@ func (m *Metadata) DefaultScopes() []string {
 	return []string{"openid", "email", "profile"}
 }
 
-// Discover reads the configuration of an issuer (OpenID Connect Discovery 1.0, section 4). It is
-// for clients: unlike a Verifier, it connects to any address.
+// Discover reads the configuration of an issuer (OpenID Connect Discovery 1.0, section 4). Unlike a
+// Verifier, it connects to any address, so it is meant for client programs and not for servers.
 func Discover(ctx context.Context, client *http.Client, issuer string) (Metadata, error) {
 	return discover(ctx, client, func(*http.Request) error { return nil }, issuer)
 }
@@ -50,8 +50,8 @@ func discover(ctx context.Context, client *http.Client, check func(*http.Request
 	return m, nil
 }
 
-// getJSON reads a JSON document of limited size, unless check refuses the request.
-// accessToken authenticates it, "" = none.
+// getJSON fetches a JSON document of at most maxReply bytes and decodes it. It first passes the
+// request to check, which may refuse it. A non-empty accessToken is sent as a bearer token.
 func getJSON(ctx context.Context, client *http.Client, check func(*http.Request) error, url, accessToken string, into any) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

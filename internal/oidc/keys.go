@@ -15,14 +15,22 @@ import (
 )
 
 const (
-	maxIssuers   = 1000
-	maxKeys      = 100            // of one issuer
-	maxRSABits   = 8192           // the time to verify a token grows with the square
-	maxKeyText   = 1024           // bytes of a key's ID, algorithm and use
-	maxMetadata  = 16 << 10       // bytes of the fields of an issuer's configuration that are kept
-	refreshAfter = time.Hour      // age of keys at which they are fetched again
-	maxAge       = 24 * time.Hour // age up to which keys are used while the issuer is down
-	retryAfter   = time.Minute    // between two fetches for an unknown key or after an error
+	// maxIssuers limits the number of issuers in the cache.
+	maxIssuers = 1000
+	// maxKeys limits the number of keys of one issuer.
+	maxKeys = 100
+	// maxRSABits limits the size of RSA keys. The time to verify a token grows with its square.
+	maxRSABits = 8192
+	// maxKeyText limits the total length of a key's ID, algorithm and use, in bytes.
+	maxKeyText = 1024
+	// maxMetadata limits the cached part of an issuer's configuration, in bytes.
+	maxMetadata = 16 << 10
+	// refreshAfter is the age at which keys are fetched again.
+	refreshAfter = time.Hour
+	// maxAge is the age up to which cached keys are still used while the issuer is down.
+	maxAge = 24 * time.Hour
+	// retryAfter is the minimum time between two fetches from the same source.
+	retryAfter = time.Minute
 )
 
 // keyCache caches the keys of issuers.
@@ -37,30 +45,35 @@ type keyCache struct {
 
 // source says where keys come from.
 type source struct {
-	url      string
-	isKeySet bool // url is a key set, not an issuer whose configuration names one
+	url string
+	// isKeySet says that url points directly at a key set. Otherwise url is an issuer, whose
+	// configuration names the key set.
+	isKeySet bool
 }
 
-// issuer has the keys of one issuer.
+// An issuer is the cache entry for one source of keys.
 type issuer struct {
 	source
 
-	mu       sync.Mutex // guards the rest
-	used     time.Time
-	keys     []jose.JSONWebKey // nil = none yet
-	config   Metadata          // fetched with keys
-	fetched  time.Time         // when keys were fetched
-	tried    time.Time         // when the last fetch began
-	err      error             // of the last fetch
-	fetching chan struct{}     // closed at the end of the fetch under way; nil = there is none
+	mu   sync.Mutex // guards the fields below
+	used time.Time  // when the entry was last used
+	// keys is nil until a fetch succeeds, and again once the keys are older than maxAge.
+	keys []jose.JSONWebKey
+	// config is the configuration that was fetched together with keys.
+	config  Metadata
+	fetched time.Time // when keys were fetched
+	tried   time.Time // when the last fetch began
+	err     error     // the result of the last fetch
+	// fetching is closed when the running fetch ends. It is nil if no fetch is running.
+	fetching chan struct{}
 }
 
 func newKeyCache(client *http.Client, allowed []string, now func() time.Time) *keyCache {
 	return &keyCache{client: client, allowed: allowed, now: now, issuers: map[source]*issuer{}}
 }
 
-// find returns the key with that ID for an algorithm. A token without a key ID needs an
-// issuer with a single key.
+// find returns the public key with the given ID and algorithm, fetching the keys if necessary. An
+// empty ID is accepted only if exactly one key fits the algorithm.
 func (c *keyCache) find(ctx context.Context, from source, id, algorithm string) (any, error) {
 	i := c.issuer(from)
 	if err := c.refresh(ctx, i, func() bool { return i.key(id, algorithm) != nil }); err != nil {
@@ -91,8 +104,10 @@ func (c *keyCache) metadata(ctx context.Context, url string) (Metadata, error) {
 	return i.config, nil
 }
 
-// refresh waits for a fetch, unless the issuer has what the caller needs and it is recent, or the
-// last attempt is. It calls has with i.mu held.
+// refresh brings the entry i up to date. It returns immediately if the keys are recent and has
+// reports that they include what the caller needs. Otherwise it waits for a fetch, starting one
+// unless the last attempt began less than retryAfter ago. It calls has with i.mu held. A failed
+// fetch is recorded in i.err, so refresh itself fails only if ctx ends.
 func (c *keyCache) refresh(ctx context.Context, i *issuer, has func() bool) error {
 	i.mu.Lock()
 	now := c.now()
@@ -105,12 +120,14 @@ func (c *keyCache) refresh(ctx context.Context, i *issuer, has func() bool) erro
 		return nil
 	}
 	if i.fetching == nil && (i.tried.IsZero() || now.Sub(i.tried) >= retryAfter) {
-		i.tried, i.fetching = now, make(chan struct{})
+		i.tried = now
+		i.fetching = make(chan struct{})
 		go c.fetch(i)
 	}
 	fetching := i.fetching
 	i.mu.Unlock()
-	if fetching != nil { // also for an old key: the issuer may have removed it since, because it was stolen
+	// Wait even if an old copy of the key is cached. The key may have been stolen and withdrawn.
+	if fetching != nil {
 		select {
 		case <-fetching:
 		case <-ctx.Done():
@@ -120,7 +137,8 @@ func (c *keyCache) refresh(ctx context.Context, i *issuer, has func() bool) erro
 	return nil
 }
 
-// key returns a key, nil if there is none. i.mu is held.
+// key returns the only signing key that matches id and algorithm. It returns nil if no key or more
+// than one key matches. The caller must hold i.mu.
 func (i *issuer) key(id, algorithm string) any {
 	var found any
 	for _, k := range i.keys {
@@ -135,8 +153,8 @@ func (i *issuer) key(id, algorithm string) any {
 	return found
 }
 
-// issuer returns the entry of an issuer, in the place of the least recently used one if
-// there are too many.
+// issuer returns the cache entry for a source, creating it if necessary. If the cache is full, it
+// evicts the least recently used entry.
 func (c *keyCache) issuer(from source) *issuer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -160,30 +178,35 @@ func (c *keyCache) issuer(from source) *issuer {
 	return i
 }
 
-// fetch updates the keys of an issuer. It does not depend on the request that started it,
-// because others wait for it, too.
+// fetch updates the keys of an issuer. It does not use the context of the request that started it,
+// because other requests may be waiting for the same fetch.
 func (c *keyCache) fetch(i *issuer) {
 	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
 	defer cancel()
 	keys, config, err := c.download(ctx, i.source)
 	i.mu.Lock()
 	defer i.mu.Unlock()
-	if i.err = err; err == nil {
-		i.keys, i.config, i.fetched = keys, config, c.now()
+	i.err = err
+	if err == nil {
+		i.keys = keys
+		i.config = config
+		i.fetched = c.now()
 	}
 	close(i.fetching)
 	i.fetching = nil
 }
 
-// download reads a key set, and before that the configuration of the issuer unless the
-// address of its key set is known (OpenID Connect Discovery 1.0, section 4).
+// download fetches the keys of a source. If the source is an issuer, download first fetches its
+// configuration to learn the URL of the key set (OpenID Connect Discovery 1.0, section 4).
 func (c *keyCache) download(ctx context.Context, from source) (keys []jose.JSONWebKey, config Metadata, err error) {
 	config = Metadata{KeySetURL: from.url}
 	if !from.isKeySet {
-		if config, err = discover(ctx, c.client, c.checkURL, from.url); err != nil {
+		config, err = discover(ctx, c.client, c.checkURL, from.url)
+		if err != nil {
 			return nil, config, err
 		}
-		if text, _ := json.Marshal(config); len(text) > maxMetadata { // strings can always be encoded
+		// Marshal cannot fail, because Metadata holds only strings and booleans.
+		if text, _ := json.Marshal(config); len(text) > maxMetadata {
 			return nil, Metadata{}, fmt.Errorf("its configuration has more than %d bytes", maxMetadata)
 		}
 	}
@@ -191,6 +214,7 @@ func (c *keyCache) download(ctx context.Context, from source) (keys []jose.JSONW
 	return keys, config, err
 }
 
+// downloadKeySet fetches the key set at a URL and returns the public keys that we can use.
 func (c *keyCache) downloadKeySet(ctx context.Context, keySet string) ([]jose.JSONWebKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
@@ -206,7 +230,8 @@ func (c *keyCache) downloadKeySet(ctx context.Context, keySet string) ([]jose.JS
 		// A key of an unknown type does not make the others unusable (RFC 7517, section 5).
 		var k jose.JSONWebKey
 		if json.Unmarshal(data, &k) == nil && k.IsPublic() && k.Valid() && isSmall(&k) {
-			keys = append(keys, jose.JSONWebKey{Key: k.Key, KeyID: k.KeyID, Algorithm: k.Algorithm, Use: k.Use}) // without certificates
+			// Copy only the fields that we use, so that certificates do not stay in the cache.
+			keys = append(keys, jose.JSONWebKey{Key: k.Key, KeyID: k.KeyID, Algorithm: k.Algorithm, Use: k.Use})
 		}
 	}
 	if len(keys) == 0 {
@@ -215,7 +240,8 @@ func (c *keyCache) downloadKeySet(ctx context.Context, keySet string) ([]jose.JS
 	return keys, nil
 }
 
-// isSmall reports whether a key is cheap to keep and to use. Users choose issuers, and so their keys.
+// isSmall reports whether a key is cheap to cache and to use. Users can choose the issuer, so an
+// attacker may control its keys.
 func isSmall(k *jose.JSONWebKey) bool {
 	public, isRSA := k.Key.(*rsa.PublicKey)
 	return len(k.KeyID)+len(k.Algorithm)+len(k.Use) <= maxKeyText && (!isRSA || public.N.BitLen() <= maxRSABits)

@@ -6,15 +6,17 @@ import (
 	"fmt"
 )
 
-// Lacks reports whether a claim is missing, or the claim that says whether it is verified.
+// Lacks reports whether the named claim is missing. An email address or phone number also counts as
+// missing if no claim says whether it is verified.
 func (c *Claims) Lacks(name string) bool {
 	parent, key := locate(c.all, name)
 	return parent[key] == nil || unverified[key] != "" && parent[key+"_verified"] == nil
 }
 
-// AddUserInfo adds the claims that c lacks from the UserInfo endpoint of the issuer that has
-// signed c, if it has one (OpenID Connect Core 1.0, 5.3). An access token of another user is an
-// *Error. Other errors mean that the endpoint has not answered.
+// AddUserInfo fills in missing claims of c from the UserInfo endpoint of the issuer that signed c
+// (OpenID Connect Core 1.0, 5.3). It does nothing if the issuer has no such endpoint. It returns an
+// *Error if the access token belongs to another user. Any other error means that the endpoint did
+// not answer properly.
 func (v *Verifier) AddUserInfo(ctx context.Context, issuer string, c *Claims, accessToken string) error {
 	i := v.keys.issuer(source{url: issuer})
 	i.mu.Lock()
@@ -34,14 +36,15 @@ func (v *Verifier) AddUserInfo(ctx context.Context, issuer string, c *Claims, ac
 	return nil
 }
 
-// addMissing adds claims that an object lacks. An address and the claim that it is verified count
-// only together: one source must not vouch for another address in the other.
+// addMissing copies the claims that to lacks from the object from, including nested claims. An email
+// address or phone number stays paired with its "_verified" claim, so that one source cannot vouch
+// for a different address from the other source.
 func addMissing(to, from map[string]any) {
 	for key := range unverified {
-		own, _ := to[key].(string)
-		other, _ := from[key].(string)
+		existing, _ := to[key].(string)
+		offered, _ := from[key].(string)
 		switch verified := key + "_verified"; {
-		case to[key] != nil && own != other:
+		case to[key] != nil && existing != offered:
 			delete(from, verified)
 		case to[key] == nil && to[verified] == true:
 			delete(to, verified)

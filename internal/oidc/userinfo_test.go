@@ -21,7 +21,8 @@ func TestAllowHosts_WithAPort(t *testing.T) {
 	}
 }
 
-// The issuer names the endpoint, and the owner of any organization can name the issuer.
+// The owner of any organization can choose an issuer, and the issuer chooses the UserInfo endpoint.
+// So the endpoint's address cannot be trusted.
 func TestAddUserInfo_ReachesOnlyAllowedAddresses(t *testing.T) {
 	v := New(Config{AllowHosts: []string{"localhost:1"}})
 	for endpoint, want := range map[string]string{"https://localhost:2/me": "not a public address", "http://localhost:2/me": "only HTTPS"} {

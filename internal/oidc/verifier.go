@@ -1,7 +1,7 @@
 // Package oidc verifies ID tokens of OpenID Connect issuers (OpenID Connect Core 1.0).
 //
-// Users of a server can enter the URLs of issuers. The server must not be misused to reach
-// addresses behind its firewall: see dialer.go.
+// The users of a server can enter the URLs of issuers. So that they cannot use the server to reach
+// hosts behind its firewall, a Verifier connects only to public addresses by default.
 package oidc
 
 import (
@@ -18,18 +18,19 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// algorithms are the signature algorithms that are accepted: asymmetric ones only.
+// algorithms lists the accepted signature algorithms, all of which are asymmetric.
 var algorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }
 
-// MaxToken is the size of the largest token in bytes: enough for 1,000 groups with names of 90 bytes.
+// MaxToken is the maximum size of a token in bytes. It leaves room for 1,000 groups with names of
+// 90 bytes each.
 const MaxToken = 128 << 10
 
 // Error says why a token is rejected.
 type Error struct {
-	// IsSigned says that the signature is valid. Otherwise the reason is for logs only:
-	// the sender of the token may be anybody.
+	// IsSigned says that the token's signature is valid. If it is not, anybody may have sent the
+	// token, so the reason should be logged but not revealed to the sender.
 	IsSigned bool
 	Err      error
 }
@@ -47,18 +48,19 @@ type Verifier struct {
 
 // Config configures a Verifier. The zero value is the default.
 type Config struct {
-	// AllowHosts are issuers that may have any address and may use HTTP, as for one in the same
-	// network: HOST:PORT, or HOST for all ports.
+	// AllowHosts lists hosts that may have a private address and may use plain HTTP, such as an
+	// issuer in the local network. Each entry is HOST:PORT, or HOST to allow all ports.
 	AllowHosts []string
 
-	// AnyAddress lets all issuers have private addresses, because users cannot name them.
+	// AnyAddress lets every issuer have a private address. Set it only if users cannot choose the
+	// issuers.
 	AnyAddress bool
 
-	// ClientAsSubject gives a token without a subject that of its client. Some issuers omit it for
-	// client credentials.
+	// ClientAsSubject uses the client's ID as the subject of a token that has no subject. Some
+	// issuers omit the subject in the client credentials flow.
 	ClientAsSubject bool
 
-	// Now is the clock; nil = time.Now.
+	// Now returns the current time. The default is time.Now.
 	Now func() time.Time
 }
 
@@ -70,15 +72,15 @@ func New(c Config) *Verifier {
 	return &Verifier{now: c.Now, keys: newKeyCache(newClient(c.AllowHosts, c.AnyAddress), c.AllowHosts, c.Now), clientAsSubject: c.ClientAsSubject}
 }
 
-// Verify returns the claims of a token if the issuer has signed it for one of the
-// audiences and it is valid now. A rejected token is an *Error. Other errors mean that
-// the keys of the issuer are not available.
+// Verify returns the claims of a token if the issuer has signed it for one of the audiences and it
+// is valid now. If the token is rejected, the error is an *Error. Any other error means that the
+// issuer's keys are not available.
 func (v *Verifier) Verify(ctx context.Context, issuer string, audiences []string, token string) (*Claims, error) {
 	return v.verify(ctx, source{url: issuer}, issuer, audiences, token)
 }
 
-// VerifyWithKeys is like Verify for an issuer whose key set is at a known URL. Nothing is
-// fetched from the issuer's own URL, which may be unreachable.
+// VerifyWithKeys verifies a token as Verify does, but fetches the keys from keySetURL. It never
+// contacts the issuer's own URL, which therefore need not be reachable.
 func (v *Verifier) VerifyWithKeys(ctx context.Context, issuer, keySetURL string, audiences []string, token string) (*Claims, error) {
 	return v.verify(ctx, source{url: keySetURL, isKeySet: true}, issuer, audiences, token)
 }
@@ -112,8 +114,8 @@ func (v *Verifier) verify(ctx context.Context, from source, issuer string, audie
 	return c, nil
 }
 
-// UnverifiedIssuer returns the issuer that a token names, "" if it is not a token. Anybody
-// can name any issuer: use it only to select what to verify the token with.
+// UnverifiedIssuer returns the issuer that a token names, or "" if the token cannot be parsed.
+// Anybody can name any issuer, so use the result only to choose how to verify the token.
 func UnverifiedIssuer(token string) string {
 	if len(token) > MaxToken {
 		return ""
@@ -161,5 +163,5 @@ func (v *Verifier) check(c *jwt.Claims, issuer string, audiences []string) error
 	return nil
 }
 
-// leeway is how much the clocks of issuers may differ from this one.
+// leeway is how far an issuer's clock may differ from ours.
 const leeway = time.Minute

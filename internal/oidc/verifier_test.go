@@ -25,11 +25,13 @@ type provider struct {
 	*httptest.Server
 	fetches atomic.Int64
 
-	mu     sync.Mutex // guards the rest
+	mu     sync.Mutex // guards the fields below
 	keys   jose.JSONWebKeySet
 	signer map[string]*ecdsa.PrivateKey
-	broken http.HandlerFunc // replaces the key set; nil = it works
-	name   string           // in the configuration; "" = the URL
+	// broken, if not nil, handles requests for the key set.
+	broken http.HandlerFunc
+	// name is the issuer that the configuration names. The default is the provider's URL.
+	name string
 }
 
 func newProvider(t *testing.T) *provider {
@@ -111,7 +113,7 @@ func sign(t *testing.T, algorithm jose.SignatureAlgorithm, key any, id string, c
 	return token
 }
 
-// clock is a time that tests move.
+// clock is a fake clock that tests advance.
 type clock struct{ offset atomic.Int64 }
 
 func (c *clock) now() time.Time           { return noon.Add(time.Duration(c.offset.Load())) }
@@ -169,7 +171,8 @@ func TestVerify_FollowsRotation(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.rotate(t, "k2")
-	for range 3 { // an unknown key causes one fetch a minute at most
+	// An unknown key causes at most one fetch a minute.
+	for range 3 {
 		if verify("k2") == nil {
 			t.Fatal("the key was fetched again within a minute")
 		}
@@ -192,7 +195,8 @@ func TestVerify_FollowsRotation(t *testing.T) {
 	}
 }
 
-// An issuer removes a key that was stolen. After a quiet time, the cached keys are old.
+// When an issuer withdraws a stolen key, a stale copy in the cache must not be used, even for the
+// first request after an idle period.
 func TestVerify_OldKeysEndUnlessTheIssuerIsDown(t *testing.T) {
 	c := new(clock)
 	p, v := newProvider(t), newVerifier(c)
@@ -254,7 +258,7 @@ func TestVerify_SurvivesBadIssuers(t *testing.T) {
 	}
 }
 
-// A caller leaves an issuer that hangs, and others are not held up.
+// A caller can stop waiting for an issuer that hangs, and other callers are not delayed.
 func TestVerify_LeavesAnIssuerThatHangs(t *testing.T) {
 	hanging, good, v := newProvider(t), newProvider(t), newVerifier(new(clock))
 	begun, end := make(chan struct{}), make(chan struct{})
@@ -276,7 +280,7 @@ func TestVerify_LeavesAnIssuerThatHangs(t *testing.T) {
 	}
 }
 
-// The issuer itself need not be reachable, and its keys are not those of another source.
+// The issuer's own URL need not be reachable, and keys from different sources are kept apart.
 func TestVerifyWithKeys_FetchesTheKeySetOnly(t *testing.T) {
 	const issuer = "https://kubernetes.default.svc"
 	p, v := newProvider(t), newVerifier(new(clock))
@@ -333,7 +337,7 @@ func TestMustBePublic(t *testing.T) {
 		"[::1]:443": false, "[::]:443": false, "[fe80::1]:443": false, "[fd00::1]:443": false, "[ff02::1]:443": false,
 		"[::ffff:127.0.0.1]:443": false, "[64:ff9b::7f00:1]:443": false, "[2002:7f00:1::]:443": false,
 	} {
-		if err := mustBePublic(address); (err == nil) != want {
+		if err := requirePublic(address); (err == nil) != want {
 			t.Errorf("%s: %v", address, err)
 		}
 	}

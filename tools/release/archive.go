@@ -15,13 +15,14 @@ import (
 
 // An entry is a file of a tar archive, or a directory if its name ends with a slash.
 type entry struct {
-	name  string
-	mode  int64
-	data  []byte
-	owner int // user and group
+	name string
+	mode int64
+	data []byte
+	// owner is the numeric ID of both the owning user and the owning group.
+	owner int
 }
 
-// tar returns an archive of the entries.
+// tar returns a tar archive of the entries, all stamped with the time of the release.
 func (r *release) tar(entries []entry) ([]byte, error) {
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)
@@ -37,15 +38,18 @@ func (r *release) tar(entries []entry) ([]byte, error) {
 	return out.Bytes(), err
 }
 
+// compress returns data in gzip format.
 func compress(data []byte) []byte {
-	var out bytes.Buffer // accepts every write
+	// Errors are ignored, because writes to a bytes.Buffer cannot fail.
+	var out bytes.Buffer
 	w := gzip.NewWriter(&out)
 	_, _ = w.Write(data)
 	_ = w.Close()
 	return out.Bytes()
 }
 
-// addArchive adds the archive of one platform.
+// addArchive adds the .tar.gz file for one platform, with the program, the third-party notices and
+// the shell completions.
 func (r *release) addArchive(p program, notices []byte, completions map[string][]byte) error {
 	name := fmt.Sprintf("pemba_%s_%s_%s", r.version, p.os, p.arch)
 	entries := []entry{{name: name + "/pemba", mode: 0o755, data: p.data}, {name: name + "/" + noticesName, mode: 0o644, data: notices}}
@@ -57,6 +61,7 @@ func (r *release) addArchive(p program, notices []byte, completions map[string][
 	return err
 }
 
+// chartVersions matches the lines of Chart.yaml that state a version.
 var chartVersions = regexp.MustCompile(`(?m)^(version: |appVersion: v).*$`)
 
 // addChart adds the Helm chart, with the version of the release.

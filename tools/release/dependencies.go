@@ -20,13 +20,15 @@ const (
 	consoleLicences = "internal/api/console/static/licenses.txt"
 )
 
-// A module is a Go module, or the standard library, of which a program contains packages.
+// A module is a Go module, or the standard library, that contributes packages to a program.
 type module struct {
 	version, dir string
-	dirs         map[string]bool // of those packages and their parents, relative to dir
+	// dirs holds the directories of the contributed packages and all their parents, relative to
+	// dir. These are the places to look for licence files.
+	dirs map[string]bool
 }
 
-// dependencies are modules by path.
+// dependencies maps module paths to modules.
 type dependencies map[string]*module
 
 // findDependencies returns the modules that any of the programs contains.
@@ -52,7 +54,8 @@ func findDependencies(programs []program) (dependencies, error) {
 			}
 		}
 	}
-	// The Go of Debian and of Homebrew has no licence in GOROOT. The Go project's modules have the same files.
+	// Debian and Homebrew install Go without a licence file in GOROOT. The modules of the Go project
+	// carry the same licence, so take it from one of them.
 	sys := deps["golang.org/x/sys"]
 	if sys == nil {
 		return nil, errors.New("golang.org/x/sys is no dependency; take the licence of the standard library from another module")
@@ -63,7 +66,8 @@ func findDependencies(programs []program) (dependencies, error) {
 
 var noticeFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)([-_.].*)?$`)
 
-// notices returns the licences and notices of all modules and of the console's npm packages. A module without any is an error.
+// notices returns the licences and notices of all modules and of the console's npm packages. It
+// fails if a module has no such file.
 func (deps dependencies) notices() ([]byte, error) {
 	out := []byte("pemba contains the following software of others, unchanged.\nTo get the source code of a Go module, run \"go mod download MODULE@VERSION\".\n")
 	section := func(title, file string) error {
@@ -72,7 +76,8 @@ func (deps dependencies) notices() ([]byte, error) {
 		return err
 	}
 	for _, path := range slices.Sorted(maps.Keys(deps)) {
-		m, before := deps[path], len(out)
+		m := deps[path]
+		before := len(out)
 		for _, dir := range slices.Sorted(maps.Keys(m.dirs)) {
 			files, err := os.ReadDir(filepath.Join(m.dir, dir))
 			if err != nil {
@@ -99,7 +104,8 @@ func (deps dependencies) notices() ([]byte, error) {
 // npmPackage matches a heading of consoleLicences.
 var npmPackage = regexp.MustCompile(`(?m)^## (\S+) - (\d\S+)`)
 
-// sbom returns a CycloneDX document with the modules and the console's npm packages.
+// sbom returns the software bill of materials, a CycloneDX document that lists the modules and the
+// console's npm packages.
 func (r *release) sbom(deps dependencies) ([]byte, error) {
 	byURL := map[string]cdx.Component{}
 	add := func(kind, name, version string) {

@@ -12,7 +12,8 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 )
 
-// imageConfig must agree with the last stage of the Dockerfile; deploy/test/image.sh compares them.
+// imageConfig says how the container runs. It must agree with the last stage of the Dockerfile,
+// which deploy/test/image.sh verifies.
 var imageConfig = oci.ImageConfig{
 	User:         "10001:10001",
 	Env:          []string{"PATH=/usr/bin", "PEMBA_DATA_DIR=/data/pemba"},
@@ -23,16 +24,17 @@ var imageConfig = oci.ImageConfig{
 	ExposedPorts: map[string]struct{}{"50051/tcp": {}, "7070/tcp": {}, "9464/tcp": {}},
 }
 
-// blobs are the contents of an image layout, by digest.
+// blobs holds the contents of an OCI image layout, indexed by digest.
 type blobs map[digest.Digest][]byte
 
+// add stores data and returns the descriptor that refers to it.
 func (b blobs) add(mediaType string, data []byte) oci.Descriptor {
 	d := digest.FromBytes(data)
 	b[d] = data
 	return oci.Descriptor{MediaType: mediaType, Digest: d, Size: int64(len(data))}
 }
 
-// mustJSON encodes a value of a type that always can be encoded.
+// mustJSON encodes v as JSON. It panics if the type of v cannot be encoded.
 func mustJSON(v any) []byte {
 	data, err := json.Marshal(v)
 	if err != nil {
@@ -41,9 +43,11 @@ func mustJSON(v any) []byte {
 	return data
 }
 
-// addImage adds one image for all programs, as an archive of an OCI image layout.
+// addImage adds a multi-platform container image of the programs, as a tar archive of an OCI image
+// layout.
 func (r *release) addImage(programs []program, notices []byte) error {
-	b, v2 := blobs{}, specs.Versioned{SchemaVersion: 2}
+	b := blobs{}
+	v2 := specs.Versioned{SchemaVersion: 2}
 	index := oci.Index{Versioned: v2, MediaType: oci.MediaTypeImageIndex}
 	for _, p := range programs {
 		layer, err := r.tar([]entry{
@@ -85,7 +89,8 @@ func (r *release) addImage(programs []program, notices []byte) error {
 	return err
 }
 
-// rootCertificates returns Mozilla's authorities as PEM, which cannot express constraints: it omits those that have any.
+// rootCertificates returns Mozilla's root certificates as PEM. It omits roots that are trusted only
+// under constraints, because PEM cannot express those.
 func rootCertificates() (out []byte) {
 	for root := range bundle.Roots() {
 		if root.Constraint == nil {

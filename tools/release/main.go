@@ -1,6 +1,7 @@
-// Command release writes everything that a release consists of to a directory. Run it with "make release".
+// Command release writes all the files of a release to a directory. Run it with "make release".
 //
-// Its output depends only on the sources, the version of Go and the flags: all times are -time, and all lists are sorted.
+// The output is reproducible: it depends only on the sources, the version of Go and the flags. All
+// timestamps come from the -time flag, and all lists are sorted.
 package main
 
 import (
@@ -19,15 +20,16 @@ import (
 	"time"
 )
 
-// versionPattern matches the semantic versions that are also valid for deb, rpm and tags of images.
+// versionPattern matches the semantic versions that are also valid in deb and rpm packages and as
+// image tags.
 var versionPattern = regexp.MustCompile(`^v\d+\.\d+\.\d+(-[0-9A-Za-z]+(\.[0-9A-Za-z]+)*)?$`)
 
 // A release collects the files to publish.
 type release struct {
-	version string // without "v"
-	commit  string // "" = unknown
+	version string // such as "1.2.3", without the leading "v"
+	commit  string // empty if unknown
 	time    time.Time
-	files   map[string][]byte // by name
+	files   map[string][]byte // contents, indexed by file name
 }
 
 func main() {
@@ -74,9 +76,11 @@ func (r *release) assemble(platforms []string) error {
 		return err
 	}
 	r.files[noticesName] = notices
-	if r.files["pemba_"+r.version+".cdx.json"], err = r.sbom(deps); err != nil {
+	sbom, err := r.sbom(deps)
+	if err != nil {
 		return err
 	}
+	r.files["pemba_"+r.version+".cdx.json"] = sbom
 	completions, err := generateCompletions()
 	if err != nil {
 		return err
@@ -101,7 +105,8 @@ func (r *release) assemble(platforms []string) error {
 	return cmp.Or(err, r.addChart())
 }
 
-// write creates dir with all files. SHA256SUMS comes last: without it, the release is incomplete.
+// write creates dir and writes all files into it. It writes SHA256SUMS last, so a directory without
+// that file is known to be incomplete.
 func (r *release) write(dir string) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err

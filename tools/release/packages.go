@@ -15,7 +15,8 @@ import (
 	_ "github.com/goreleaser/nfpm/v2/rpm" // registers the format
 )
 
-// addPackages adds a deb and an rpm, as deploy/linux/nfpm.yaml describes them, with the generated files.
+// addPackages adds the deb and rpm packages of a program. They contain the files that
+// deploy/linux/nfpm.yaml lists, plus the program, the notices and the shell completions.
 func (r *release) addPackages(p program, notices []byte, completions map[string][]byte) error {
 	dir, err := os.MkdirTemp("", "pemba-release-")
 	if err != nil {
@@ -54,7 +55,8 @@ func (r *release) addPackages(p program, notices []byte, completions map[string]
 		if err := packager.Package(info, &out); err != nil {
 			return fmt.Errorf("pack %s for %s: %w", format, p.arch, err)
 		}
-		// The usual names have a "~" before a prerelease, which hosts of downloads replace.
+		// The conventional file names have a "~" before a prerelease suffix. Download sites replace
+		// that character, so we use names of our own.
 		r.files[fmt.Sprintf("pemba_%s_linux_%s.%s", r.version, p.arch, format)] = out.Bytes()
 	}
 	return nil

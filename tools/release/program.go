@@ -20,10 +20,11 @@ type program struct {
 	data     []byte
 }
 
-// goCommand runs go in the repository for p's platform, without the caller's settings that would change the result.
+// goCommand runs the go command for p's platform and returns its output. It overrides the
+// environment variables that could make the result differ between machines.
 func (p program) goCommand(args ...string) ([]byte, error) {
 	cmd := exec.Command("go", args...)
-	// An empty variable would not override "go env -w".
+	// Spell out the default values, because an empty variable does not override "go env -w".
 	cmd.Env = append(os.Environ(), "GOOS="+p.os, "GOARCH="+p.arch, "CGO_ENABLED=0", "GOFLAGS=-trimpath -buildvcs=false",
 		"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=off")
 	cmd.Stderr = os.Stderr
@@ -34,9 +35,10 @@ func (p program) goCommand(args ...string) ([]byte, error) {
 	return out, nil
 }
 
-// build compiles the program for a platform, OS/ARCH.
+// build compiles the program for a platform that is given as OS/ARCH.
 func (r *release) build(platform string) (p program, err error) {
-	if p.os, p.arch, _ = strings.Cut(platform, "/"); p.os == "" || p.arch == "" {
+	p.os, p.arch, _ = strings.Cut(platform, "/")
+	if p.os == "" || p.arch == "" {
 		return p, fmt.Errorf("platform %q: expected one such as linux/amd64", platform)
 	}
 	dir, err := os.MkdirTemp("", "pemba-release-")
@@ -52,9 +54,10 @@ func (r *release) build(platform string) (p program, err error) {
 	return p, err
 }
 
-// generateCompletions returns the completion scripts by shell.
+// generateCompletions returns pemba's completion scripts, indexed by the name of the shell.
 func generateCompletions() (map[string][]byte, error) {
-	host, scripts := program{os: runtime.GOOS, arch: runtime.GOARCH}, map[string][]byte{}
+	host := program{os: runtime.GOOS, arch: runtime.GOARCH}
+	scripts := map[string][]byte{}
 	for _, shell := range []string{"bash", "fish", "zsh"} {
 		script, err := host.goCommand("run", mainPackage, "completion", shell)
 		if err != nil {

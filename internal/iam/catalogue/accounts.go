@@ -6,6 +6,7 @@ const accountsSection = "accounts"
 // AccountUse says whether a resource runs as a service account.
 type AccountUse uint8
 
+// A resource either cannot, may or must have a service account.
 const (
 	NoAccount AccountUse = iota
 	OptionalAccount
@@ -14,9 +15,10 @@ const (
 
 var accountUses = map[string]AccountUse{"-": NoAccount, "optional": OptionalAccount, "required": RequiredAccount}
 
+// String returns the words that precede "account" in a sentence, such as "an optional".
 func (u AccountUse) String() string { return [...]string{"no", "an optional", "a required"}[u] }
 
-// accounts parses which service accounts each kind takes.
+// accounts parses the section that says which kinds of resources run as a service account.
 func (p *parser) accounts() error {
 	c := p.cat
 	seen := map[string]bool{}

@@ -11,49 +11,66 @@ import (
 	"sync"
 )
 
-// A Catalogue is immutable and safe for concurrent use. Callers must not change the
-// values that its methods return.
+// A Catalogue holds the parsed kinds, permissions, roles and scopes. It is immutable and safe for
+// concurrent use. Callers must not change the values that its methods return.
 type Catalogue struct {
 	number      int
-	roles       []*Role // by ID
+	roles       []*Role // sorted by ID
 	roleOf      map[string]*Role
-	kinds       []*Kind // by ID
+	kinds       []*Kind // sorted by ID
 	kindOf      map[string]*Kind
-	permissions []string // sorted
-	indexOf     map[string]int
+	permissions []string       // sorted
+	indexOf     map[string]int // maps a permission to its index in permissions
 	ownersOnly  []string
-	scopes      []*Scope // by ID
+	scopes      []*Scope // sorted by ID
 	scopeOf     map[string]*Scope
-	defaults    bits  // permissions of the default scopes
-	base        *base // the part of the schema that does not depend on custom roles
+	// defaults holds the permissions of all default scopes.
+	defaults bits
+	// base is the part of the schema that does not depend on custom roles.
+	base *base
 }
 
 // A Role is a named set of permissions.
 type Role struct {
 	ID          string
 	Description string
-	Includes    []string // IDs of directly included roles, in source order
-	Kinds       []string // kinds of resources on which it can be granted, sorted; nil = any
-	Permissions []string // all that it grants, including those of included roles, sorted
-	Owner       bool     // only subjects with the same role on the resource may grant and revoke it
-	Known       bool     // false: the vendor does not document its permissions, so it grants nothing
+	// Includes lists the IDs of the directly included roles, in the order of the source.
+	Includes []string
+	// Kinds lists the kinds of resources on which the role can be granted, sorted. If it is nil,
+	// the role can be granted on any resource.
+	Kinds []string
+	// Permissions lists everything that the role grants, directly or through included roles, sorted.
+	Permissions []string
+	// Owner says that only subjects who have this role on a resource may grant or revoke it there.
+	Owner bool
+	// Known is false if Yandex Cloud does not document the role's permissions. Such a role grants
+	// nothing.
+	Known bool
 
-	holders bits // the role itself and all roles that include it
+	// holders is the set of this role and all roles that include it, as indexes into
+	// Catalogue.roles.
+	holders bits
 }
 
-// A Kind is a kind of resource, SERVICE.RESOURCE in the singular.
+// A Kind is a kind of resource. Its ID has the form SERVICE.RESOURCE, such as "compute.instance".
 type Kind struct {
-	ID          string
-	Permissions string   // prefix of its permissions: SERVICE.RESOURCES
-	Parents     []string // kinds of possible parents, in source order; nil = none
-	Account     AccountUse
-	NodeAccount AccountUse // of a cluster's nodes
+	ID string
+	// Permissions is the common prefix of the kind's permissions, such as "compute.instances".
+	Permissions string
+	// Parents lists the kinds of resources that can contain this one, in the order of the source.
+	Parents []string
+	// Account says whether the resource runs as a service account.
+	Account AccountUse
+	// NodeAccount says whether the resource's nodes run as a separate service account, as those of
+	// a Kubernetes cluster do.
+	NodeAccount AccountUse
 }
 
 // A CustomRole is a role that an organization defines.
 type CustomRole struct {
-	ID          string
-	Permissions []string // in any order; permissions that the catalogue lacks grant nothing
+	ID string
+	// Permissions may be in any order. Entries that are not in the catalogue grant nothing.
+	Permissions []string
 }
 
 // Shipped returns the built-in catalogue.
@@ -62,12 +79,12 @@ func Shipped() *Catalogue { return shipped() }
 var shipped = sync.OnceValue(func() *Catalogue {
 	c, err := Parse(ShippedSource())
 	if err != nil {
-		panic("the shipped " + err.Error()) // a test parses it
+		panic("the shipped " + err.Error()) // a test ensures that this cannot happen
 	}
 	return c
 })
 
-// Number returns the number of a built-in catalogue, and 0 for one that an operator wrote.
+// Number returns the version number of a built-in catalogue, or 0 if an operator wrote the catalogue.
 func (c *Catalogue) Number() int { return c.number }
 
 // digestOf returns the SHA-256 of a text, in hex.
@@ -76,6 +93,7 @@ func digestOf(source []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
+// Role returns the role with the given ID and reports whether it exists.
 func (c *Catalogue) Role(id string) (*Role, bool) {
 	r, ok := c.roleOf[id]
 	return r, ok
@@ -93,6 +111,7 @@ func (c *Catalogue) HasPermission(p string) bool {
 // Permissions returns all permissions, sorted.
 func (c *Catalogue) Permissions() []string { return c.permissions }
 
+// Kind returns the kind with the given ID and reports whether it exists.
 func (c *Catalogue) Kind(id string) (*Kind, bool) {
 	k, ok := c.kindOf[id]
 	return k, ok
@@ -116,7 +135,7 @@ func (r *Role) AllowedOn(kind string) bool {
 	return ok
 }
 
-// OwnersOnly returns the permissions that only owners' roles have, sorted.
+// OwnersOnly returns the permissions that are granted only by roles with the Owner flag, sorted.
 func (c *Catalogue) OwnersOnly() []string { return c.ownersOnly }
 
 // findOwnersOnly computes the result of OwnersOnly.

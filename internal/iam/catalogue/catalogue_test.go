@@ -74,7 +74,7 @@ func TestShipped_NamesDoNotCollide(t *testing.T) {
 		}
 		seen[name] = what
 	}
-	for _, name := range taken {
+	for _, name := range reservedWords {
 		declare(name, "a word of the schema")
 	}
 	for _, r := range c.Roles() {
@@ -110,7 +110,7 @@ func TestShipped_IsSorted(t *testing.T) {
 	}
 }
 
-// The permissions that package iam checks, by kind or by name.
+// The catalogue must contain every permission that package iam checks.
 func TestShipped_HasWhatTheLayerAsksFor(t *testing.T) {
 	c := Shipped()
 	for _, k := range c.Kinds() {

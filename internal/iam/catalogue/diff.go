@@ -5,27 +5,27 @@ import (
 	"strings"
 )
 
-// Diff returns what next removes ("- ...") and adds ("+ ..."): kinds, permissions, roles, what
-// roles grant, and scopes. Equal catalogues have no differences.
+// Diff describes how next differs from c in its kinds, permissions, roles, grants and scopes. Each
+// line begins with "- " for a removal or "+ " for an addition. It returns nil if nothing differs.
 func (c *Catalogue) Diff(next *Catalogue) []string {
-	was, is := c.lines(), next.lines()
+	before, after := c.lines(), next.lines()
 	var out []string
-	for _, f := range was {
-		if _, kept := slices.BinarySearch(is, f); !kept {
-			out = append(out, "- "+f)
+	for _, line := range before {
+		if _, found := slices.BinarySearch(after, line); !found {
+			out = append(out, "- "+line)
 		}
 	}
-	for _, f := range is {
-		if _, known := slices.BinarySearch(was, f); !known {
-			out = append(out, "+ "+f)
+	for _, line := range after {
+		if _, found := slices.BinarySearch(before, line); !found {
+			out = append(out, "+ "+line)
 		}
 	}
 	slices.SortStableFunc(out, func(a, b string) int { return strings.Compare(a[2:], b[2:]) })
 	return out
 }
 
-// lines returns one sorted line for each kind, permission, role, scope, and permission of a role
-// or scope.
+// lines describes c as a sorted list of facts. There is a line for each kind, permission, role and
+// scope, and for each permission of a role or scope.
 func (c *Catalogue) lines() []string {
 	var out []string
 	for _, k := range c.kinds {

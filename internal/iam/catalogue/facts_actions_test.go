@@ -9,14 +9,16 @@ import (
 // A need is a row of the vendor's table "what roles do I need": the permissions for
 // an action, and the smallest roles that suffice.
 type need struct {
-	row    string
-	asks   string
-	enough string // each of them grants all permissions
-	not    string // each of them lacks at least one
+	row  string
+	asks string
+	// enough lists roles of which each grants all the permissions.
+	enough string
+	// not lists roles of which each lacks at least one of the permissions.
+	not string
 }
 
-// Section 1.4. Rows 1 and 2 require no role. Row 10 requires a role instead of a
-// permission: see TestFacts15_2.
+// facts14 holds the rows of that table, under the vendor's row numbers. Rows 1 and 2 require no role.
+// Row 10 requires a role instead of a permission, and TestFacts15_2_OnlyOwnersOwn covers it.
 var facts14 = []need{
 	{"3 view a service account", "iam.serviceAccounts.get iam.serviceAccounts.list iam.serviceAccounts.listOperations",
 		"iam.serviceAccounts.user viewer", "iam.serviceAccounts.tokenCreator compute.editor resource-manager.admin"},
@@ -92,7 +94,7 @@ func TestFacts15_1_WhoMayAssignRoles(t *testing.T) {
 	}
 }
 
-// Ownership is a question about the role itself: no other role includes it.
+// Ownership is checked as the role itself, so no other role may include an owner's role.
 func TestFacts15_2_OnlyOwnersOwn(t *testing.T) {
 	owners := []string{"organization-manager.organizations.owner", "resource-manager.clouds.owner"}
 	for _, r := range Shipped().Roles() {
@@ -107,8 +109,8 @@ func TestFacts15_2_OnlyOwnersOwn(t *testing.T) {
 	}
 }
 
-// Section 1.5.5: setting the account of an instance group requires permission to use
-// the account. Permission to create groups does not include that.
+// Setting the account of an instance group requires permission to use the account. The permission to
+// create groups does not include that.
 func TestFacts15_5_GroupAndItsAccountAreApart(t *testing.T) {
 	for _, id := range strings.Fields("compute.editor compute.admin load-balancer.editor alb.editor vpc.user") {
 		expect(t, role(t, id), "", "iam.serviceAccounts.use")

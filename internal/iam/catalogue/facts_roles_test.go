@@ -15,7 +15,7 @@ type fact struct {
 	hasNot   string
 }
 
-// The rows of section 1.3 of the facts, in order.
+// facts13 holds the documented facts about the most important roles.
 var facts13 = []fact{
 	{"auditor", "",
 		"compute.instances.get compute.instances.list compute.instances.listOperations iam.keys.list resource-manager.folders.get",
@@ -136,7 +136,7 @@ func expect(t *testing.T, r *Role, has, hasNot string) {
 	}
 }
 
-// An auditor cannot read the data of services: no permission above the tier audit.
+// An auditor cannot read the data of services, so it has no permission above the audit tier.
 func TestFacts13_AuditorHasTheFirstTierOnly(t *testing.T) {
 	v := tableOf(t)
 	for _, p := range role(t, "auditor").Permissions {
@@ -148,7 +148,7 @@ func TestFacts13_AuditorHasTheFirstTierOnly(t *testing.T) {
 
 func tableOf(t testing.TB) *verbs {
 	t.Helper()
-	rows, err := cut(ShippedSource())
+	rows, err := splitSections(ShippedSource())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,21 +2,24 @@ package catalogue
 
 import "strings"
 
-// grants computes what each role grants itself: from its row, or else from its name.
+// grants computes the permissions that each role grants directly. They come from the role's row in
+// [grants] or, if it has no such row, from its name.
 func (p *parser) grants() error {
 	roles := p.cat.roles
-	p.own, p.not = make([]bits, len(roles)), make([]bits, len(roles))
+	p.direct = make([]bits, len(roles))
+	p.excluded = make([]bits, len(roles))
 	selectors := 0
 	for _, r := range p.rows["grants"] {
 		i, known := p.index[r.fields[0]]
 		switch {
 		case !known:
 			return r.errorf("%.100q is not a role in [roles]", r.fields[0])
-		case p.own[i] != nil:
+		case p.direct[i] != nil:
 			return r.errorf("the role %s is a duplicate; write its grants in one row", r.fields[0])
 		}
 		words := r.list(1)
-		if selectors += len(words); selectors > maxSelectors {
+		selectors += len(words)
+		if selectors > maxSelectors {
 			return r.errorf("more than %d words of grants; use tiers and \"*\"", maxSelectors)
 		}
 		roles[i].Known = true
@@ -25,22 +28,23 @@ func (p *parser) grants() error {
 		}
 	}
 	for i, role := range roles {
-		if p.own[i] == nil {
-			p.own[i] = newBits(len(p.verb.names))
-			p.byName(i, role.ID)
+		if p.direct[i] == nil {
+			p.direct[i] = newBits(len(p.verb.names))
+			p.grantByName(i, role.ID)
 		}
 	}
 	return nil
 }
 
+// grant records the permissions that words grant to, and exclude from, the role with index i.
 func (p *parser) grant(i int, words []string, r row) (err error) {
-	p.own[i], p.not[i], err = p.selectAll(words, r)
+	p.direct[i], p.excluded[i], err = p.selectAll(words, r)
 	return err
 }
 
-// selectAll returns the permissions that the words of a row select, without those that words
-// with "-" take away. It also returns the latter, nil = there are no such words.
-func (p *parser) selectAll(words []string, r row) (has, not bits, err error) {
+// selectAll evaluates the selectors of a row. A selector that begins with "-" is an exclusion. has is
+// the set of selected permissions minus the excluded ones. excluded is nil if there is no exclusion.
+func (p *parser) selectAll(words []string, r row) (has, excluded bits, err error) {
 	has = newBits(len(p.verb.names))
 	for _, w := range words {
 		if strings.HasPrefix(w, "-") {
@@ -51,33 +55,33 @@ func (p *parser) selectAll(words []string, r row) (has, not bits, err error) {
 		}
 	}
 	for _, w := range words {
-		away, isAway := strings.CutPrefix(w, "-")
-		if !isAway {
+		selector, isExclusion := strings.CutPrefix(w, "-")
+		if !isExclusion {
 			continue
 		}
-		if not == nil {
-			not = newBits(len(p.verb.names))
+		if excluded == nil {
+			excluded = newBits(len(p.verb.names))
 		}
-		if !p.verb.selected(away, true, not.add) {
+		if !p.verb.selected(selector, true, excluded.add) {
 			return nil, nil, r.errorf("%.100q takes no permission away", w)
 		}
 	}
-	for v := range not.all() {
+	for v := range excluded.all() {
 		has.remove(v)
 	}
-	return has, not, nil
+	return has, excluded, nil
 }
 
-// byName grants SERVICE.viewer the tier "read" of SERVICE, and
-// SERVICE.RESOURCES.viewer that of the resource; likewise for auditor, editor and
-// admin. Other names grant nothing.
-func (p *parser) byName(i int, id string) {
+// grantByName derives the permissions of the role with index i from its ID. SERVICE.viewer gets the
+// read tier of the service, and SERVICE.RESOURCES.viewer gets the read tier of those resources. The
+// suffixes auditor, editor and admin select the other tiers. Any other name grants nothing.
+func (p *parser) grantByName(i int, id string) {
 	at := strings.LastIndexByte(id, '.')
 	if at < 0 {
 		return
 	}
 	names := map[string]tier{"auditor": audit, "viewer": read, "editor": edit, "admin": admin}
 	if t, known := names[id[at+1:]]; known {
-		p.cat.roles[i].Known = p.verb.upTo(id[:at], t, p.own[i].add)
+		p.cat.roles[i].Known = p.verb.upTo(id[:at], t, p.direct[i].add)
 	}
 }

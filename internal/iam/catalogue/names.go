@@ -6,30 +6,33 @@ import (
 )
 
 const (
-	// MaxName is the maximum length of permissions and kinds, in bytes. Names in a
-	// schema have at most 64.
+	// MaxName is the maximum length of permissions and kinds, in bytes. It equals the limit for
+	// names in a schema.
 	MaxName = 64
-	// MaxRoleID is the maximum length of role IDs, in bytes: the relation of a role
-	// is "r." and the ID.
+	// MaxRoleID is the maximum length of role IDs, in bytes. It leaves room for the prefix "r." in
+	// the name of the role's relation.
 	MaxRoleID = MaxName - len(rolePrefix)
 
-	rolePrefix   = "r." // relations that store access bindings
-	classPrefix  = "c." // classes: permissions that several names share
-	customPrefix = "k." // classes that include custom roles
+	// rolePrefix begins the names of the relations that store access bindings.
+	rolePrefix = "r."
+	// classPrefix begins the names of classes. A class is an expression in the schema that all
+	// permissions with the same set of roles share.
+	classPrefix = "c."
+	// customPrefix begins the names of classes that include custom roles.
+	customPrefix = "k."
 )
 
-// taken are words that cannot be role IDs: relations of the resource, and current or
-// possible keywords of the schema language.
-var taken = []string{
+// reservedWords cannot be role IDs. They are the relations of iam.resource and the words that are,
+// or may become, keywords of the schema language.
+var reservedWords = []string{
 	"parent", "user", "account",
 	"all", "and", "any", "caveat", "definition", "expiration", "import", "nil", "not", "or",
 	"partial", "permission", "relation", "self", "this", "use", "with",
 }
 
-// ValidRoleID reports whether id is a valid role ID: words of letters, digits and
-// '-', separated by dots. Each begins with a lower-case letter and ends with a
-// letter or digit; a single word has no capitals. Names that the schema itself uses
-// are refused.
+// ValidRoleID reports whether id is a valid role ID. An ID consists of words separated by dots. Each
+// word has letters, digits and '-', begins with a lower-case letter, and does not end with '-'. An
+// ID of only one word must be all lower case. Names that the schema itself uses are not valid.
 func ValidRoleID(id string) bool {
 	if len(id) > MaxRoleID || !validWords(id) {
 		return false
@@ -37,7 +40,7 @@ func ValidRoleID(id string) bool {
 	if !strings.Contains(id, ".") && strings.ToLower(id) != id {
 		return false
 	}
-	return !slices.Contains(taken, id) && !isReserved(id)
+	return !slices.Contains(reservedWords, id) && !isReserved(id)
 }
 
 // validPermission reports whether p has the form SERVICE.RESOURCES.ACTION.
@@ -45,8 +48,7 @@ func validPermission(p string) bool {
 	return len(p) <= MaxName && strings.Count(p, ".") == 2 && validWords(p) && !isReserved(p)
 }
 
-// validKind reports whether k has the form SERVICE.RESOURCE, which is also that of
-// permission prefixes.
+// validKind reports whether k has the form SERVICE.RESOURCE.
 func validKind(k string) bool {
 	return len(k) <= MaxName && strings.Count(k, ".") == 1 && validWords(k) && !isReserved(k)
 }

@@ -7,15 +7,15 @@ import (
 	"unicode/utf8"
 )
 
-// Limits of a source. They allow ten times the shipped catalogue and bound the cost
-// of parsing.
+// These limits bound the cost of parsing a source. They allow for a catalogue ten times the size of
+// the built-in one.
 const (
 	maxSource      = 4 << 20 // bytes
 	maxRoles       = 4_000
 	maxKinds       = 4_000
 	maxPermissions = 20_000
 	maxIncludes    = 100       // direct inclusions per role
-	maxSelectors   = 10_000    // in all grants
+	maxSelectors   = 10_000    // selectors in the whole [grants] or [scopes] section
 	maxDescription = 1_000     // bytes
 	maxGranted     = 2_000_000 // sum of the permissions of all roles
 	maxBase        = 6 << 20   // bytes of the schema without custom roles
@@ -23,9 +23,10 @@ const (
 	maxScopeID     = 256 // bytes
 )
 
-// Parse parses a source: the line "catalogue 1", then the sections [kinds], [verbs],
-// [roles], [grants] and, optionally, [scopes] and [accounts] in any order. The comments in the shipped sections describe
-// their rows (see ShippedSource). Errors name the line and say what to do.
+// Parse parses the text of a catalogue. The text begins with the line "catalogue 1". The sections
+// [kinds], [verbs], [roles] and [grants], and optionally [scopes] and [accounts], follow in any
+// order. The comments in ShippedSource describe the rows of each section. Errors name the line and
+// say how to fix it.
 func Parse(source []byte) (*Catalogue, error) {
 	if len(source) > maxSource {
 		return nil, fmt.Errorf("catalogue: %d bytes, the limit is %d", len(source), maxSource)
@@ -33,7 +34,7 @@ func Parse(source []byte) (*Catalogue, error) {
 	if !utf8.Valid(source) {
 		return nil, fmt.Errorf("catalogue: the text is not UTF-8")
 	}
-	rows, err := cut(source)
+	rows, err := splitSections(source)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +44,8 @@ func Parse(source []byte) (*Catalogue, error) {
 			return nil, err
 		}
 	}
-	if p.cat.base, err = newBase(p.cat); err != nil {
+	p.cat.base, err = newBase(p.cat)
+	if err != nil {
 		return nil, err
 	}
 	p.cat.findOwnersOnly()
@@ -52,28 +54,36 @@ func Parse(source []byte) (*Catalogue, error) {
 
 // A parser turns rows into a catalogue, one section after the other.
 type parser struct {
-	rows  map[string][]row
-	cat   *Catalogue
-	verb  *verbs
-	index map[string]int // role -> index in cat.roles
-	line  []int          // of each role
-	own   []bits         // permissions that each role grants itself
-	not   []bits         // permissions that each role must not have, nil = none
+	rows map[string][]row
+	cat  *Catalogue
+	verb *verbs
+
+	// index maps a role's ID to its index in cat.roles. The slices below use the same indexes.
+	index map[string]int
+	// line holds the number of the line that declares each role.
+	line []int
+	// direct holds the permissions that each role grants without its included roles.
+	direct []bits
+	// excluded holds the permissions that each role must not have. An entry may be nil.
+	excluded []bits
 }
 
 // verbs parses the permissions.
 func (p *parser) verbs() error {
-	var err error
-	if p.verb, err = newVerbs(p.rows["verbs"]); err != nil {
+	table, err := newVerbs(p.rows["verbs"])
+	if err != nil {
 		return err
 	}
-	p.cat.permissions, p.cat.indexOf = p.verb.names, p.verb.index
+	p.verb = table
+	p.cat.permissions = table.names
+	p.cat.indexOf = table.index
 	return nil
 }
 
 // everyKind lists the actions that every kind has.
 var everyKind = []string{"get", "list", "listOperations", "create", "update", "delete", "use", "listAccessBindings", "updateAccessBindings"}
 
+// kinds parses the kinds of resources. The permissions must have been parsed already.
 func (p *parser) kinds() error {
 	rows := p.rows["kinds"]
 	if len(rows) > maxKinds {

@@ -9,7 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// small is a minimal catalogue that uses every feature; %s inserts more rows.
+// small is a minimal catalogue that uses every feature of the required sections.
 const small = `catalogue 1
 # a comment
 [kinds]

@@ -82,7 +82,8 @@ func (p *parser) kindsOf(role *Role, r row) error {
 	return nil
 }
 
-// inclusions adds the permissions of included roles and computes holders.
+// inclusions completes each role with the permissions of the roles that it includes, and computes
+// Role.holders.
 func (p *parser) inclusions() error {
 	roles := p.cat.roles
 	order, err := p.inclusionOrder()
@@ -91,18 +92,20 @@ func (p *parser) inclusions() error {
 	}
 	all := make([]bits, len(roles))
 	granted := 0
-	for _, i := range order { // included roles first
-		all[i] = slices.Clone(p.own[i])
+	// In this order, a role's included roles are complete before the role itself is visited.
+	for _, i := range order {
+		all[i] = slices.Clone(p.direct[i])
 		for _, id := range roles[i].Includes {
 			all[i].addAll(all[p.index[id]])
 		}
 		roles[i].Known = roles[i].Known || all[i].len() > 0
-		for v := range p.not[i].all() {
+		for v := range p.excluded[i].all() {
 			if all[i].has(v) {
 				return row{line: p.line[i]}.errorf("%s must not have %s, which a role that it includes brings back", roles[i].ID, p.verb.names[v])
 			}
 		}
-		if granted += all[i].len(); granted > maxGranted {
+		granted += all[i].len()
+		if granted > maxGranted {
 			return row{line: p.line[i]}.errorf("the roles grant more than %d permissions taken together", maxGranted)
 		}
 		roles[i].Permissions = make([]string, 0, all[i].len())
@@ -113,7 +116,8 @@ func (p *parser) inclusions() error {
 	for _, r := range roles {
 		r.holders = newBits(len(roles))
 	}
-	for k := len(order) - 1; k >= 0; k-- { // including roles before included ones
+	// Holders propagate in the opposite direction, from a role to the roles that it includes.
+	for k := len(order) - 1; k >= 0; k-- {
 		i := order[k]
 		roles[i].holders.add(i)
 		for _, id := range roles[i].Includes {
@@ -123,8 +127,8 @@ func (p *parser) inclusions() error {
 	return nil
 }
 
-// inclusionOrder sorts the roles so that each follows all roles that it includes. A
-// cycle is an error.
+// inclusionOrder returns the indexes of the roles, ordered so that each role follows all roles that
+// it includes. A cycle is an error.
 func (p *parser) inclusionOrder() ([]int, error) {
 	roles := p.cat.roles
 	order := make([]int, 0, len(roles))
@@ -135,7 +139,8 @@ func (p *parser) inclusionOrder() ([]int, error) {
 	)
 	state := make([]uint8, len(roles))
 	var visit func(i int) error
-	visit = func(i int) error { // recursion depth is at most the number of roles
+	// The depth of the recursion is at most the number of roles.
+	visit = func(i int) error {
 		state[i] = open
 		for _, id := range roles[i].Includes {
 			j, known := p.index[id]

@@ -7,14 +7,14 @@ import (
 	"strings"
 )
 
-// MaxCustomGrants is the maximum sum of the permissions of all custom roles. The
-// resulting schema has about 7 MB and compiles in half a second. Schema does not
-// check this limit; its callers must.
+// MaxCustomGrants limits the total number of permissions in all custom roles. At the limit, the
+// schema has about 7 MB and compiles in half a second. Schema does not check the limit, so its
+// callers must.
 const MaxCustomGrants = 200_000
 
-// head is the schema before the resources: subjects and groups. Members of system
-// groups are never stored; callers pass them as additional subjects. No role or permission can
-// begin with "c.", so their names never collide with a relation that has this prefix.
+// head begins the schema. It defines the subjects and groups, and opens the definition of
+// iam.resource. Members of system groups are never stored, so callers pass these groups as additional
+// subjects. The relation c.node_account has a reserved prefix so that it cannot collide with a role.
 const head = `definition iam.userAccount {}
 definition iam.serviceAccount {}
 definition iam.federatedUser {}
@@ -29,7 +29,8 @@ definition iam.resource {
 	relation c.node_account: iam.serviceAccount
 `
 
-// tail follows the resources: it records the operations on each.
+// tail ends the schema. It closes iam.resource and defines the types that index a resource's
+// operations and the expiry of records.
 const tail = `}
 definition iam.operation {
 	relation on: iam.resource
@@ -40,17 +41,22 @@ definition iam.expiry {
 }
 `
 
-// holder is the type of every role relation: one tuple is one access binding.
+// holder ends the declaration of every role's relation with the types of subjects that can hold a
+// role. Each tuple of such a relation is one access binding.
 const holder = ": iam.userAccount | iam.serviceAccount | iam.federatedUser | iam.group#member | iam.system\n"
 
-// A base is the part of a schema that does not depend on custom roles. Many
-// permissions are held by the same set of roles; they share a class, so the size of
-// the schema depends on the number of classes.
+// A base is the part of a schema that does not depend on custom roles. Permissions that are granted
+// by the same set of roles share one expression, called a class. The size of the schema therefore
+// depends mostly on the number of classes.
 type base struct {
+	// relations is the text that declares the relation of each role.
 	relations string
-	classes   []bits // the roles that hold it, as indexes into cat.roles
-	names     string // permission declarations of all roles and permissions
-	classOf   []int  // permission -> class, -1 = no role has it
+	// classes holds the roles of each class, as indexes into Catalogue.roles.
+	classes []bits
+	// names is the text that declares the schema permissions for all classes and roles.
+	names string
+	// classOf holds the class of each permission, or -1 if no role grants the permission.
+	classOf []int
 }
 
 // newBase computes the classes of c's roles and permissions.
@@ -96,7 +102,8 @@ func newBase(c *Catalogue) (*base, error) {
 	return b, nil
 }
 
-// holdersOf returns the roles that hold each permission, nil if there are none.
+// holdersOf returns, for each permission, the set of roles that grant it. The set is nil if no role
+// does.
 func (c *Catalogue) holdersOf() []bits {
 	holders := make([]bits, len(c.permissions))
 	for i, r := range c.roles {
@@ -111,8 +118,8 @@ func (c *Catalogue) holdersOf() []bits {
 	return holders
 }
 
-// writeClass writes the permission of a class: a binding of one of its roles on the
-// resource, or the same class on the parent.
+// writeClass declares class n. The class holds if one of its roles is bound on the resource, or if
+// the class holds on the resource's parent.
 func writeClass(w *strings.Builder, c *Catalogue, n int, holders bits) {
 	name := className(classPrefix, n)
 	w.WriteString("\tpermission " + name + " = ")
@@ -122,20 +129,21 @@ func writeClass(w *strings.Builder, c *Catalogue, n int, holders bits) {
 	w.WriteString("parent->" + name + "\n")
 }
 
+// writeAlias declares a role or permission as another name for a class.
 func writeAlias(w *strings.Builder, name, prefix string, class int) {
 	w.WriteString("\tpermission " + NameOf(name) + " = " + className(prefix, class) + "\n")
 }
 
 func className(prefix string, n int) string { return prefix + "x" + strconv.Itoa(n) }
 
-// Schema returns the schema for c's roles and the custom ones. Equal input gives
-// equal text, regardless of the order of custom. Each role has a relation
-// (RelationOf) and a permission (NameOf); each permission has a permission.
+// Schema returns the schema for the roles of c and the custom roles. The text is deterministic and
+// does not depend on the order of custom. Each role becomes a relation (see RelationOf) and a schema
+// permission (see NameOf). Each IAM permission becomes a schema permission.
 //
 // A custom role with an invalid ID, or one that is already used, is omitted and
 // grants nothing. If several have the same ID, the first one counts.
 func (c *Catalogue) Schema(custom []CustomRole) string {
-	custom = c.fit(custom)
+	custom = c.validCustomRoles(custom)
 	var w strings.Builder
 	w.Grow(len(head) + len(c.base.relations) + len(c.base.names) + 64*len(c.permissions) + 256*len(custom))
 	w.WriteString(head)
@@ -153,8 +161,8 @@ func (c *Catalogue) Schema(custom []CustomRole) string {
 	return w.String()
 }
 
-// fit returns the valid custom roles, sorted by ID.
-func (c *Catalogue) fit(custom []CustomRole) []CustomRole {
+// validCustomRoles returns the custom roles whose IDs are valid and unused, sorted by ID.
+func (c *Catalogue) validCustomRoles(custom []CustomRole) []CustomRole {
 	sorted := slices.Clone(custom)
 	slices.SortStableFunc(sorted, func(a, b CustomRole) int { return strings.Compare(a.ID, b.ID) })
 	sorted = slices.CompactFunc(sorted, func(a, b CustomRole) bool { return a.ID == b.ID })
@@ -163,15 +171,17 @@ func (c *Catalogue) fit(custom []CustomRole) []CustomRole {
 	})
 }
 
-// A mix is a distinct set of holders of a permission: a class and custom roles.
+// A mix identifies the roles that grant a permission when custom roles are among them. It combines a
+// class of the catalogue with a set of custom roles.
 type mix struct {
 	class int
 	roles string // indexes of the custom roles, as text
 }
 
-// writePermissions writes every named permission, and a class for each mix.
+// writePermissions declares every IAM permission, and an additional class for each distinct mix.
 func (c *Catalogue) writePermissions(w *strings.Builder, custom []CustomRole) {
-	holders := make([][]int, len(c.permissions)) // indexes of the custom roles that have the permission, ascending
+	// For each permission, collect the ascending indexes of the custom roles that grant it.
+	holders := make([][]int, len(c.permissions))
 	for i, r := range custom {
 		for _, p := range r.Permissions {
 			v, known := c.indexOf[p]
@@ -201,6 +211,8 @@ func (c *Catalogue) writePermissions(w *strings.Builder, custom []CustomRole) {
 	}
 }
 
+// writeMix declares custom class n as the union of a class of the catalogue, if there is one, and of
+// the custom roles whose indexes are in holders.
 func writeMix(w *strings.Builder, n, class int, custom []CustomRole, holders []int) {
 	name := className(customPrefix, n)
 	w.WriteString("\tpermission " + name + " = ")

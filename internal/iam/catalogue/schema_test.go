@@ -104,8 +104,8 @@ func TestSchema_CustomRoleGrantsItsPermissionsOnly(t *testing.T) {
 	}
 }
 
-// A role includes the roles that it lists, so a question about an owner's role is
-// answered like one about a permission.
+// A role can be checked like a permission. The check also succeeds for holders of a role that
+// includes it.
 func TestSchema_RoleIsAskedLikeAPermission(t *testing.T) {
 	w := newWorld(t, Shipped().Schema(nil))
 	w.write("iam.resource:resource-manager.folder/f", "parent", "iam.resource:resource-manager.cloud/c")
@@ -147,7 +147,7 @@ func TestSchema_TakesSystemAndPublicGroupsAsSubjects(t *testing.T) {
 	}
 }
 
-// A binding in the reference model: a role of a holder on a resource.
+// A binding gives a holder a role on a resource in the reference model.
 type binding struct{ role, on, holder string }
 
 // The engine agrees with the catalogue: a subject has a permission if it, or a group

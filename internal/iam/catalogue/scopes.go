@@ -8,15 +8,16 @@ import (
 const (
 	scopesSection = "scopes"
 
-	// servicesScope is the only scope of a catalogue without [scopes]. It has all
-	// permissions of services that do not manage access.
+	// servicesScope is the only scope of a catalogue that has no [scopes] section. It contains the
+	// permissions of all services except those that manage access.
 	servicesScope = "pemba.services"
 )
 
 // A Scope is a set of permissions for which API keys can be used.
 type Scope struct {
-	ID      string
-	Default bool // keys without scopes have it
+	ID string
+	// Default says that the scope applies to API keys that list no scopes.
+	Default bool
 
 	permissions bits
 }
@@ -27,8 +28,8 @@ func (c *Catalogue) Scopes() []*Scope { return c.scopes }
 // HasScope reports whether the catalogue has a scope.
 func (c *Catalogue) HasScope(id string) bool { return c.scopeOf[id] != nil }
 
-// InScope reports whether an API key with these scopes (none = the default ones) can be used
-// for a permission. It cannot be used for roles, nor with scopes that the catalogue lacks.
+// InScope reports whether an API key with these scopes can be used for a permission. An empty list
+// stands for the default scopes. Unknown scopes allow nothing, and the ID of a role is never in scope.
 func (c *Catalogue) InScope(scopes []string, permission string) bool {
 	i, ok := c.indexOf[permission]
 	if !ok {
@@ -55,8 +56,8 @@ func (c *Catalogue) ScopesWith(permission string) []string {
 	return ids
 }
 
-// isManaging reports whether a permission belongs to a service that manages access. No scope
-// has it, because API keys must not create credentials or grant roles.
+// isManaging reports whether a permission belongs to a service that manages access. No scope may
+// contain such a permission, because API keys must not create credentials or grant roles.
 func isManaging(permission string) bool {
 	service, _, _ := strings.Cut(permission, ".")
 	return service == "iam" || service == "resource-manager" || service == "organization-manager"
@@ -64,8 +65,10 @@ func isManaging(permission string) bool {
 
 // scopes parses the scopes of API keys.
 func (p *parser) scopes() error {
-	c, words := p.cat, 0
-	c.scopeOf, c.defaults = map[string]*Scope{}, newBits(len(c.permissions))
+	c := p.cat
+	c.scopeOf = map[string]*Scope{}
+	c.defaults = newBits(len(c.permissions))
+	words := 0
 	if p.rows[scopesSection] == nil {
 		p.addScope(&Scope{ID: servicesScope, Default: true, permissions: p.allServices()})
 	}
@@ -82,10 +85,11 @@ func (p *parser) scopes() error {
 		case !scope.Default && r.fields[1] != "-":
 			return r.errorf(`%.100q is not a flag; use "default" or "-"`, r.fields[1])
 		}
-		var err error
-		if scope.permissions, _, err = p.selectAll(r.list(2), r); err != nil {
+		permissions, _, err := p.selectAll(r.list(2), r)
+		if err != nil {
 			return err
 		}
+		scope.permissions = permissions
 		for i := range scope.permissions.all() {
 			if isManaging(c.permissions[i]) {
 				return r.errorf("the scope %s has %s, but API keys cannot be used for iam, resource-manager and organization-manager", scope.ID, c.permissions[i])

@@ -9,15 +9,16 @@ import (
 	"sync"
 )
 
-// Number is the number of the built-in catalogue. Increase it with every change of a file
-// in data: then clusters replace the stored catalogue once all members are upgraded.
+// Number is the version number of the built-in catalogue. Increase it whenever a file in the data
+// directory changes. Clusters then replace their stored catalogue once all members are upgraded.
 const Number = 4
 
 // digestOfFirst is the digest of the built-in catalogue 1, which had no mark.
 const digestOfFirst = "d9d82999f4928581cc4ea65f1680012590ab44b2baba7cff5df5e5dce7446ed4"
 
-// markPrefix begins the second line of a built-in catalogue: its number, and the digest of
-// everything after this line. An edited copy keeps the line, but has another digest.
+// markPrefix begins the second line of a built-in catalogue. The line goes on with the catalogue's
+// number and the digest of all later lines. In a copy that an operator has edited, the digest no
+// longer matches.
 const markPrefix = "# shipped "
 
 // ShippedSource returns the source of the built-in catalogue. Callers must not modify it.
@@ -27,19 +28,20 @@ var shippedSource = sync.OnceValue(func() []byte { return marked(Number, shipped
 
 var shippedSections = sync.OnceValue(func() []byte { return sectionsOf("kinds", "verbs", "roles", "grants", scopesSection, accountsSection) })
 
+// sectionsOf concatenates the embedded data files of the named sections, each under its heading.
 func sectionsOf(names ...string) []byte {
 	var b bytes.Buffer
 	for _, name := range names {
 		text, err := data.ReadFile("data/" + name + ".tsv")
 		if err != nil {
-			panic(err) // embedded
+			panic(err) // the files are embedded, so the name is wrong
 		}
 		fmt.Fprintf(&b, "[%s]\n%s", name, text)
 	}
 	return b.Bytes()
 }
 
-// marked returns a source that numberOf recognizes.
+// marked prepends the two lines that mark sections as the built-in catalogue with this number.
 func marked(number int, sections []byte) []byte {
 	return fmt.Appendf(nil, "%s\n%s%d %s\n%s", firstLine, markPrefix, number, digestOf(sections), sections)
 }
@@ -62,9 +64,9 @@ func numberOf(source []byte) int {
 	return n
 }
 
-// Update returns the source of the built-in catalogue with roles and permissions of c that
-// are still in use. Those that the built-in catalogue lacks are added: a role grants exactly
-// what it grants in c, and no other role gets an added permission.
+// Update returns the source of the built-in catalogue, extended by the given roles and permissions
+// of c, which are still in use. Only those that the built-in catalogue lacks are added. An added role
+// grants exactly what it grants in c, and no built-in role grants an added permission.
 func (c *Catalogue) Update(roles, permissions []string) []byte {
 	next := Shipped()
 	var add rowsToAdd
@@ -86,11 +88,11 @@ func (c *Catalogue) Update(roles, permissions []string) []byte {
 		permissions = append(permissions, r.Permissions...)
 	}
 	add.permissions(next, permissions)
-	return marked(Number, add.to(shippedSections()))
+	return marked(Number, add.insertInto(shippedSections()))
 }
 
-// Complete returns a source with the kinds and permissions of the built-in catalogue that
-// it lacks. Roles get none of these permissions.
+// Complete extends source by those of the given kinds and permissions that it lacks. The kinds are
+// copied from the built-in catalogue. The added permissions belong to no tier, so no role grants them.
 func Complete(source []byte, kinds, permissions []string) ([]byte, error) {
 	c, err := Parse(source)
 	if err != nil {
@@ -103,12 +105,13 @@ func Complete(source []byte, kinds, permissions []string) ([]byte, error) {
 		}
 	}
 	add.permissions(c, permissions)
-	return add.to(source), nil
+	return add.insertInto(source), nil
 }
 
-// rowsToAdd are the texts of further rows, by section.
+// rowsToAdd collects the text of rows to insert into a source, indexed by the name of the section.
 type rowsToAdd map[string]*strings.Builder
 
+// row adds a row to a section. Empty fields are written as "-".
 func (s *rowsToAdd) row(section string, fields ...string) {
 	if *s == nil {
 		*s = rowsToAdd{}
@@ -122,7 +125,7 @@ func (s *rowsToAdd) row(section string, fields ...string) {
 	fmt.Fprintln((*s)[section], strings.Join(fields, "\t"))
 }
 
-// permissions adds those that c lacks, in no tier.
+// permissions adds a row for each of the permissions that c lacks. They belong to no tier.
 func (s *rowsToAdd) permissions(c *Catalogue, all []string) {
 	slices.Sort(all)
 	for _, p := range slices.Compact(all) {
@@ -132,8 +135,8 @@ func (s *rowsToAdd) permissions(c *Catalogue, all []string) {
 	}
 }
 
-// to returns source with the rows at the beginning of their sections.
-func (s rowsToAdd) to(source []byte) []byte {
+// insertInto returns source with the collected rows inserted at the start of their sections.
+func (s rowsToAdd) insertInto(source []byte) []byte {
 	if len(s) == 0 {
 		return source
 	}
@@ -149,6 +152,7 @@ func (s rowsToAdd) to(source []byte) []byte {
 	return out.Bytes()
 }
 
+// orDash formats words as a field of a row, in which "-" stands for the empty list.
 func orDash(words []string) string {
 	if len(words) == 0 {
 		return "-"

@@ -11,7 +11,7 @@ import (
 // firstLine marks a text as a catalogue.
 const firstLine = "catalogue 1"
 
-// The sections of a source and the number of fields in their rows.
+// sections maps the name of each section to the number of fields in its rows.
 var sections = map[string]int{"kinds": 3, "verbs": 4, "roles": 5, "grants": 2, scopesSection: 3, accountsSection: 3}
 
 //go:embed data/*.tsv
@@ -23,7 +23,7 @@ type row struct {
 	fields []string
 }
 
-// list splits a field at spaces; "-" is the empty list.
+// list splits field i at spaces. The field "-" stands for the empty list.
 func (r row) list(i int) []string {
 	if r.fields[i] == "-" {
 		return nil
@@ -35,8 +35,8 @@ func (r row) errorf(format string, args ...any) error {
 	return fmt.Errorf("catalogue, line %d: %s", r.line, fmt.Sprintf(format, args...))
 }
 
-// cut returns the rows of each section, without empty lines and comments ('#').
-func cut(source []byte) (map[string][]row, error) {
+// splitSections returns the rows of each section. It skips empty lines and lines that begin with '#'.
+func splitSections(source []byte) (map[string][]row, error) {
 	rows := map[string][]row{}
 	section, n := "", 0
 	for line := range strings.Lines(string(source)) {

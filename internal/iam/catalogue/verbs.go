@@ -6,16 +6,16 @@ import (
 	"strings"
 )
 
-// A tier is the level of trust that an action requires. Each tier includes the ones
-// before it, except apart, which no tier includes.
+// A tier is the level of trust that an action requires. Each tier includes the earlier tiers. The
+// exception is apart, which stands outside this order.
 type tier uint8
 
 const (
-	audit tier = iota // configuration and metadata
-	read              // data
-	edit              // create, change, delete, use
+	audit tier = iota // read configuration and metadata
+	read              // read data
+	edit              // create, change, delete and use resources
 	admin             // manage access
-	apart             // only for roles that name the permission explicitly
+	apart             // granted only to roles that name the permission explicitly
 )
 
 var tiers = map[string]tier{"audit": audit, "read": read, "edit": edit, "admin": admin, "apart": apart}
@@ -23,7 +23,8 @@ var tiers = map[string]tier{"audit": audit, "read": read, "edit": edit, "admin":
 // verbs is the table of all permissions. Permissions are identified by their index
 // in names.
 type verbs struct {
-	names    []string // sorted, so permissions of a service or resource are adjacent
+	// names is sorted, so the permissions of a service or resource are adjacent.
+	names    []string
 	tiers    []tier
 	index    map[string]int
 	byAction map[string][]int
@@ -63,8 +64,8 @@ func newVerbs(rows []row) (*verbs, error) {
 	return v, nil
 }
 
-// under returns the range [from, to) of the permissions under "SERVICE" or
-// "SERVICE.RESOURCES", or all for "".
+// under returns the range [from, to) of the permissions that begin with scope, which is "SERVICE" or
+// "SERVICE.RESOURCES". An empty scope covers all permissions.
 func (v *verbs) under(scope string) (from, to int) {
 	if scope == "" {
 		return 0, len(v.names)
@@ -74,7 +75,8 @@ func (v *verbs) under(scope string) (from, to int) {
 	return from, to
 }
 
-// upTo calls f for each permission under scope in tier t or a lower one.
+// upTo calls f for each permission that begins with scope and is in tier t or a lower tier. It
+// reports whether there was such a permission.
 func (v *verbs) upTo(scope string, t tier, f func(int)) (found bool) {
 	from, to := v.under(scope)
 	for i := from; i < to; i++ {
@@ -86,13 +88,14 @@ func (v *verbs) upTo(scope string, t tier, f func(int)) (found bool) {
 	return found
 }
 
-// selected calls f for each permission that the selector s matches and reports
-// whether there is one. Patterns match permissions of the tier apart only if
-// takeAway is set; otherwise those must be named in full.
+// selected calls f for each permission that the selector s matches, and reports whether there was
+// any. A selector names a tier, a single permission or a pattern:
 //
 //	@edit  compute@edit  compute.disks@edit
 //	compute.disks.use  compute.*.use  *.*.use  compute.disks.*
-func (v *verbs) selected(s string, takeAway bool, f func(int)) (found bool) {
+//
+// A pattern matches permissions of the tier apart only if the selector is an exclusion.
+func (v *verbs) selected(s string, isExclusion bool, f func(int)) (found bool) {
 	if scope, level, isTier := strings.Cut(s, "@"); isTier {
 		t, known := tiers[level]
 		return known && t != apart && v.upTo(scope, t, f)
@@ -117,7 +120,7 @@ func (v *verbs) selected(s string, takeAway bool, f func(int)) (found bool) {
 	}
 	from, to := v.under(scope)
 	take := func(i int) {
-		if takeAway || v.tiers[i] != apart {
+		if isExclusion || v.tiers[i] != apart {
 			f(i)
 			found = true
 		}

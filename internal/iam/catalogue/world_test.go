@@ -56,7 +56,7 @@ func (w *world) apply(c store.Command) {
 // resource returns "KIND/ID" as an object.
 func resource(id string) tuple.Object { return tuple.Object{Type: "iam.resource", ID: id} }
 
-// write stores object#relation@subject; subjects are written as in tuples.
+// write stores the tuple object#relation@subject. The subject is in its text form.
 func (w *world) write(object, relation, subject string) {
 	w.t.Helper()
 	s, err := tuple.ParseSubject(subject)
@@ -74,7 +74,7 @@ func (w *world) write(object, relation, subject string) {
 	w.apply(store.Command{Kind: store.KindWrite, Tenant: "default", Updates: []store.Update{{Op: store.OpTouch, Tuple: t}}})
 }
 
-// bind is an access binding of role on the resource "KIND/ID".
+// bind grants subject a role on the resource "KIND/ID".
 func (w *world) bind(role, on, subject string) {
 	w.t.Helper()
 	w.write("iam.resource:"+on, RelationOf(role), subject)
@@ -111,7 +111,7 @@ func role(t testing.TB, id string) *Role {
 	return r
 }
 
-// includes reports whether a role is other or includes it, directly or indirectly.
+// includes reports whether r is the role named other or includes it, directly or indirectly.
 func includes(t testing.TB, r *Role, other string) bool {
 	t.Helper()
 	return r.ID == other || slices.ContainsFunc(r.Includes, func(id string) bool { return includes(t, role(t, id), other) })

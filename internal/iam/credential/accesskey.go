@@ -10,11 +10,17 @@ import (
 )
 
 const (
-	accessKeyIDPrefix     = "YCAJE" // of a static key; the ID of its resource follows
-	accessSecretPrefix    = "YC"
-	accessSecretChars     = 38 // of a static key, after the prefix
-	ephemeralSecretChars  = 41
-	accessKeyRandom       = 29 // bytes
+	// accessKeyIDPrefix precedes the resource ID of a static access key in its AWS-compatible ID.
+	accessKeyIDPrefix = "YCAJE"
+	// accessSecretPrefix begins the secret of every access key.
+	accessSecretPrefix = "YC"
+	// accessSecretChars and ephemeralSecretChars are the lengths of static and ephemeral secrets,
+	// without the prefix.
+	accessSecretChars    = 38
+	ephemeralSecretChars = 41
+	// accessKeyRandom is the number of random bytes from which a static secret is made.
+	accessKeyRandom = 29
+
 	signatureV4Prefix     = "AWS4"
 	signatureV4Terminator = "aws4_request"
 )
@@ -22,8 +28,8 @@ const (
 // AccessKeyID returns the AWS-compatible ID of a static access key.
 func AccessKeyID(id string) string { return accessKeyIDPrefix + id }
 
-// ParseAccessKeyID is the inverse of AccessKeyID. It returns "" if keyID does not belong to a
-// static key.
+// ParseAccessKeyID returns the resource ID within the AWS-compatible ID of a static access key. It
+// returns "" if keyID does not belong to a static key.
 func ParseAccessKeyID(keyID string) string {
 	id, ok := strings.CutPrefix(keyID, accessKeyIDPrefix)
 	if !ok {
@@ -39,8 +45,8 @@ func NewAccessSecret() string {
 	return accessSecretPrefix + base64.RawURLEncoding.EncodeToString(random[:])[:accessSecretChars]
 }
 
-// SignV4 returns the AWS Signature Version 4 of a string to sign, in hexadecimal digits. day
-// is the date of the credential scope, such as 20260314.
+// SignV4 returns the AWS Signature Version 4 of text, which AWS calls the "string to sign", in
+// hexadecimal. day is the date of the credential scope, such as 20260314.
 func SignV4(secret, day, region, service, text string) string {
 	key := []byte(signatureV4Prefix + secret)
 	for _, part := range [...]string{day, region, service, signatureV4Terminator, text} {
@@ -49,6 +55,7 @@ func SignV4(secret, day, region, service, text string) string {
 	return hex.EncodeToString(key)
 }
 
+// macOf returns the HMAC-SHA256 of data.
 func macOf(key, data []byte) []byte {
 	h := hmac.New(sha256.New, key)
 	h.Write(data)

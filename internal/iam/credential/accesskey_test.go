@@ -66,7 +66,8 @@ func TestOpenSession_RefusesOtherTokens(t *testing.T) {
 	if _, _, ok := NewDataKey().OpenSession(token); ok {
 		t.Error("a token of another data key")
 	}
-	for i := range len(token) - 1 { // the last letter has unused bits
+	// Skip the last character, some of whose bits are unused.
+	for i := range len(token) - 1 {
 		changed := token[:i] + string(token[i]^1) + token[i+1:]
 		if _, _, ok := k.OpenSession(changed); ok {
 			t.Errorf("byte %d changed: %s", i, changed)

@@ -8,9 +8,12 @@ import (
 )
 
 const (
-	apiKeyPrefix = "AQVN" // secret scanners search for it
-	apiKeyRandom = 28     // bytes
-	maskedChars  = 6
+	// apiKeyPrefix begins every API key. Scanners for leaked secrets search for it.
+	apiKeyPrefix = "AQVN"
+	// apiKeyRandom is the number of random bytes in an API key.
+	apiKeyRandom = 28
+	// maskedChars is the number of characters that MaskSecret leaves visible.
+	maskedChars = 6
 )
 
 // NewAPIKey returns the secret of a new API key: a prefix and 224 random bits.
@@ -23,15 +26,15 @@ func NewAPIKey() string {
 // IsAPIKey reports whether a secret looks like an API key and not like an IAM token.
 func IsAPIKey(secret string) bool { return strings.HasPrefix(secret, apiKeyPrefix) }
 
-// HashedID returns the SHA-256 of a secret and the ID that follows from it. So one record,
-// stored under the ID, can be found by the ID and by the secret. The ID alone proves nothing:
-// compare the hash, too.
+// HashedID returns the SHA-256 of a secret and an ID that is derived from this hash. A record that
+// is stored under the ID can thus also be found from the secret. A matching ID does not prove that
+// the secret is right, so callers must compare the full hash as well.
 func HashedID(prefix, secret string) (id string, hash [sha256.Size]byte) {
 	hash = sha256.Sum256([]byte(secret))
 	return idOf(prefix, [idRandomLen]byte(hash[:])), hash
 }
 
-// MaskSecret returns the last characters of a secret, by which its owner recognizes it.
+// MaskSecret hides all but the last few characters of a secret, which let its owner recognize it.
 func MaskSecret(secret string) string {
 	return "****" + secret[max(0, len(secret)-maskedChars):]
 }

@@ -14,8 +14,8 @@ import (
 )
 
 const (
-	// VendorAudience is the audience that the cloud's SDKs put into every assertion,
-	// regardless of the server.
+	// VendorAudience is the audience that Yandex Cloud's SDKs put into every assertion, whichever
+	// server they talk to.
 	VendorAudience = "https://iam.api.cloud.yandex.net/iam/v1/tokens"
 	// MaxAssertionLife is the maximum lifetime of an assertion.
 	MaxAssertionLife = time.Hour
@@ -24,42 +24,51 @@ const (
 	// MaxClockSkew is how far in the future an assertion may have been issued.
 	MaxClockSkew = time.Minute
 
-	maxUnixSeconds = 1 << 36 // later than every valid date, and exact as a float64
+	// maxUnixSeconds bounds the times in an assertion. It is later than any valid date, and small
+	// enough for a float64 to represent exactly.
+	maxUnixSeconds = 1 << 36
 )
 
 // An AssertionError says why an assertion was refused.
 type AssertionError struct {
-	Field string // invalid header or claim; "signature", or "jwt" for the whole text
-	Text  string // a sentence for the author of the assertion
+	// Field names the invalid header field or claim. It is "signature" for a wrong signature, and
+	// "jwt" if the text as a whole is invalid.
+	Field string
+	// Text explains the problem to the author of the assertion.
+	Text string
 }
 
 func (e *AssertionError) Error() string { return e.Text }
 
-// An Assertion is a verified assertion: its author holds an authorized key of the
-// account.
+// An Assertion is the content of a verified JWT. It proves that the sender holds an authorized key
+// of the account.
 type Assertion struct {
 	KeyID     string
 	AccountID string
-	ExpiresAt int64 // expiry of the assertion itself, Unix seconds
+	// ExpiresAt is when the assertion itself expires, in Unix seconds.
+	ExpiresAt int64
 }
 
 var assertionParser = jwt.NewParser(
 	jwt.WithValidMethods([]string{jwt.SigningMethodPS256.Alg()}), // checked before keyOf is called
 	jwt.WithStrictDecoding(),
-	jwt.WithoutClaimsValidation(), // judge validates them
+	jwt.WithoutClaimsValidation(), // assertionClaims.validate does this
 )
 
-// VerifyAssertion verifies a JWT that was signed with an authorized key. It accepts
-// only PS256, the account of the key kid as issuer, one of audiences, and a lifetime
-// of at most an hour that includes now. keyOf returns the public key and the account
-// of a key ID; its errors are returned unchanged. Every refusal is an
-// *AssertionError. The caller checks whether the account may authenticate.
+// VerifyAssertion verifies a JWT that was signed with an authorized key. The JWT must be signed with
+// PS256, name the key's account as its issuer, and name one of audiences. It must be valid at the
+// time now, and for at most an hour in all.
+//
+// keyOf returns the public key and the account for a key ID. Its errors are returned unchanged, and
+// all other errors are of type *AssertionError. The caller must still check whether the account is
+// allowed to authenticate.
 func VerifyAssertion(text string, now time.Time, audiences []string,
 	keyOf func(kid string) (*rsa.PublicKey, string, error)) (Assertion, error) {
 	if len(text) > MaxAssertionLen {
 		return Assertion{}, refuse("jwt", "The JWT is longer than %d bytes", MaxAssertionLen)
 	}
-	if strings.ContainsAny(text, "\r\n") { // base64 decoding would ignore them
+	// The base64 decoder would silently skip line breaks.
+	if strings.ContainsAny(text, "\r\n") {
 		return Assertion{}, refuse("jwt", "The JWT is malformed")
 	}
 	var a Assertion
@@ -79,16 +88,18 @@ func VerifyAssertion(text string, now time.Time, audiences []string,
 	case err != nil:
 		return Assertion{}, refuse("signature", "The JWT is not signed by the key that its header names")
 	}
-	if err := claims.judge(a.AccountID, now, audiences); err != nil {
+	if err := claims.validate(a.AccountID, now, audiences); err != nil {
 		return Assertion{}, err
 	}
 	a.ExpiresAt = int64(math.Floor(float64(*claims.ExpiresAt)))
 	return a, nil
 }
 
-// assertionKey returns the key that the header names.
+// assertionKey looks up the public key that the token's header names. The Assertion that it returns
+// has only the IDs of the key and of its account.
 func assertionKey(token *jwt.Token, keyOf func(string) (*rsa.PublicKey, string, error)) (*rsa.PublicKey, Assertion, error) {
-	if _, ok := token.Header["crit"]; ok { // RFC 7515 4.1.11: refuse extensions that we do not implement
+	// The field lists extensions that must be understood, and we implement none (RFC 7515, 4.1.11).
+	if _, ok := token.Header["crit"]; ok {
 		return nil, Assertion{}, refuse("crit", "The field 'crit' in the JWT header is not supported")
 	}
 	kid, _ := token.Header["kid"].(string)
@@ -107,7 +118,8 @@ func assertionKey(token *jwt.Token, keyOf func(string) (*rsa.PublicKey, string, 
 
 // assertionClaims holds the claims that are checked.
 type assertionClaims struct {
-	jwt.RegisteredClaims `json:"-"` // only to implement jwt.Claims; not decoded
+	// RegisteredClaims is embedded only to implement jwt.Claims. It is never decoded.
+	jwt.RegisteredClaims `json:"-"`
 
 	Issuer    string           `json:"iss"`
 	Audience  jwt.ClaimStrings `json:"aud"` // one string or several
@@ -133,8 +145,8 @@ func (s *unixSeconds) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// judge validates the claims. The signature has been verified.
-func (c *assertionClaims) judge(account string, at time.Time, audiences []string) error {
+// validate checks the issuer, the audience and the times of a JWT whose signature has been verified.
+func (c *assertionClaims) validate(account string, at time.Time, audiences []string) error {
 	now := unixSeconds(at.UnixNano()) / 1e9
 	skewed := now + unixSeconds(MaxClockSkew.Seconds())
 	switch {

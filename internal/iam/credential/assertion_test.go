@@ -22,7 +22,7 @@ var audiences = []string{ownAudience, VendorAudience}
 
 var errNoSuchKey = errors.New("no such key")
 
-// belongTo returns a keyOf for these keys.
+// belongTo returns a key lookup function for VerifyAssertion that knows the keys in files.
 func belongTo(t testing.TB, files ...*KeyFile) func(string) (*rsa.PublicKey, string, error) {
 	t.Helper()
 	known := make(map[string]*rsa.PublicKey)
@@ -42,8 +42,8 @@ func belongTo(t testing.TB, files ...*KeyFile) func(string) (*rsa.PublicKey, str
 	}
 }
 
-// neverAsked is a keyOf that must not be called, for assertions that are refused
-// earlier.
+// neverAsked returns a key lookup function that fails the test if it is called. Tests use it for
+// assertions that must be refused before the lookup.
 func neverAsked(t *testing.T) func(string) (*rsa.PublicKey, string, error) {
 	return func(kid string) (*rsa.PublicKey, string, error) {
 		t.Errorf("key %q was asked for", kid)
@@ -53,7 +53,7 @@ func neverAsked(t *testing.T) func(string) (*rsa.PublicKey, string, error) {
 
 type object map[string]any
 
-// with returns o with some members changed; nil leaves one out.
+// with returns o with some members changed. A nil value removes the member.
 func (o object) with(changes object) object {
 	o = maps.Clone(o)
 	for name, value := range changes {
@@ -164,7 +164,8 @@ func TestVerifyAssertion_RefusesOtherAlgorithms(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	hs256 := hmac.New(sha256.New, []byte(f.PublicKey)) // the classic attack: the public key as HMAC secret
+	// This is the classic attack, which uses the public key as an HMAC secret.
+	hs256 := hmac.New(sha256.New, []byte(f.PublicKey))
 	hs256.Write([]byte(headerOf("HS256") + "." + payload))
 	pss := signJWT(t, f, headerOf("PS256"), payload, 32)
 	signature := pss[strings.LastIndexByte(pss, '.')+1:]

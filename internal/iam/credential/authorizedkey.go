@@ -32,9 +32,9 @@ const (
 	keyLabel = "PLEASE DO NOT REMOVE THIS LINE! Yandex.Cloud SA Key ID <%s>\n"
 )
 
-// GenerateKey generates an authorized key of 2048 or 4096 bits as two PEM texts. It
-// takes between 0.1 and several seconds of CPU. Store only the public half. The
-// error is ErrKeyBits.
+// GenerateKey generates an authorized key of 2048 or 4096 bits and returns both halves as PEM. It
+// takes between 0.1 and several seconds of CPU time. Callers should store only the public half. For
+// any other size, it returns ErrKeyBits.
 func GenerateKey(bits int) (privatePEM, publicPEM string, err error) {
 	if bits != minKeyBits && bits != maxKeyBits {
 		return "", "", ErrKeyBits
@@ -58,14 +58,14 @@ func pemText(kind string, der []byte) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der}))
 }
 
-// LabelPrivateKey prepends a line that names the key to its PEM text. The cloud
-// delivers private keys in this form and its tools expect it.
+// LabelPrivateKey prepends a line with the key's ID to its PEM text. Yandex Cloud delivers private
+// keys in this form, and its tools expect the line.
 func LabelPrivateKey(keyID, privatePEM string) string {
 	return fmt.Sprintf(keyLabel, keyID) + privatePEM
 }
 
-// ParsePublicKey parses the public half of an authorized key. The error is
-// ErrPublicKey.
+// ParsePublicKey parses the public half of an authorized key. It returns ErrPublicKey if the text
+// is not an acceptable key.
 func ParsePublicKey(text string) (*rsa.PublicKey, error) {
 	der, ok := pemBytes(text, publicPEMType)
 	if !ok {
@@ -73,14 +73,14 @@ func ParsePublicKey(text string) (*rsa.PublicKey, error) {
 	}
 	parsed, err := x509.ParsePKIXPublicKey(der)
 	key, isRSA := parsed.(*rsa.PublicKey)
-	if err != nil || !isRSA || !accepted(key) {
+	if err != nil || !isRSA || !isAcceptable(key) {
 		return nil, ErrPublicKey
 	}
 	return key, nil
 }
 
-// parsePrivateKey parses a private key with or without a label. The error is
-// ErrPrivateKey.
+// parsePrivateKey parses a private key, with or without the line that LabelPrivateKey adds. It
+// returns ErrPrivateKey if the text is not an acceptable key.
 func parsePrivateKey(text string) (*rsa.PrivateKey, error) {
 	der, ok := pemBytes(text, privatePEMType)
 	if !ok {
@@ -88,7 +88,7 @@ func parsePrivateKey(text string) (*rsa.PrivateKey, error) {
 	}
 	parsed, err := x509.ParsePKCS8PrivateKey(der)
 	key, isRSA := parsed.(*rsa.PrivateKey)
-	if err != nil || !isRSA || !accepted(&key.PublicKey) || key.Validate() != nil {
+	if err != nil || !isRSA || !isAcceptable(&key.PublicKey) || key.Validate() != nil {
 		return nil, ErrPrivateKey
 	}
 	return key, nil
@@ -107,9 +107,9 @@ func pemBytes(text, kind string) (der []byte, ok bool) {
 	return block.Bytes, true
 }
 
-// accepted refuses keys that are weak or too expensive to use. With an exponent of
-// 1, every signature would be valid.
-func accepted(key *rsa.PublicKey) bool {
+// isAcceptable reports whether a key is neither weak nor too expensive to use. The exponent matters
+// too: with an exponent of 1, anybody could forge a signature.
+func isAcceptable(key *rsa.PublicKey) bool {
 	bits := key.N.BitLen()
 	return bits >= minKeyBits && bits <= maxKeyBits && key.N.Bit(0) == 1 && key.E >= minKeyExp && key.E%2 == 1
 }

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// Verifying cached tokens: always the same one, and one of many.
+// BenchmarkVerify_Remembered measures cache hits, both for a single token and for many tokens.
 func BenchmarkVerify_Remembered(b *testing.B) {
 	key := newSigningKey(b)
 	for _, n := range []int{1, 1000, 20_000} {

@@ -57,7 +57,7 @@ func newSigningKey(t testing.TB) *SigningKey {
 	return key
 }
 
-// knows returns a keyOf for these keys.
+// knows returns a key lookup function for Tokens.Verify that knows these keys.
 func knows(keys ...*SigningKey) func(string) (ed25519.PublicKey, bool) {
 	known := make(map[string]ed25519.PublicKey)
 	for _, k := range keys {
@@ -81,7 +81,7 @@ func TestNewID_HasPrefixAndRandomCharacters(t *testing.T) {
 	}
 }
 
-// wrapped holds secrets in fields, like values of other packages.
+// wrapped holds secrets in its fields, as structs in other packages do.
 type wrapped struct {
 	Master, master *MasterKey
 	Sign, sign     *SigningKey

@@ -2,7 +2,7 @@
 // the assertions that authorized keys sign, and the keys themselves. It also seals
 // replicated secrets.
 //
-// Its only state is a cache. Callers know the time, which subjects exist, their
-// keys, and what is revoked, suspended or deleted; functions that need a key take a
-// function to look it up. Errors say what is wrong but never contain secrets.
+// The package's only state is a cache of verified tokens. Callers supply the time, and they know
+// which subjects and keys exist and which are revoked or suspended. Functions that need a key take a
+// callback to look it up. Errors say what is wrong but never contain secrets.
 package credential

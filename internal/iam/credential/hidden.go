@@ -1,8 +1,8 @@
 package credential
 
-// A hidden value cannot be printed by fmt, with any verb and inside any struct. fmt
-// prints unexported fields without calling their methods, and follows pointers if
-// the verb does not match, but it never calls functions.
+// A hidden wraps a secret in a function so that fmt cannot print it, with any verb or inside any
+// struct. A String method or a pointer would not be enough: fmt ignores the methods of unexported
+// fields, and it follows pointers when the verb does not match. But fmt never calls a function value.
 type hidden[T any] func() T
 
 func hide[T any](v T) hidden[T] { return func() T { return v } }

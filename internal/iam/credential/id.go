@@ -7,8 +7,8 @@ const (
 	idRandomLen = 17
 )
 
-// NewID returns a random ID: a prefix of three letters for the kind, and 17
-// characters of [0-9a-v], which are 85 bits.
+// NewID returns a random ID. It consists of prefix, which is three letters that identify the kind of
+// resource, and 17 characters from [0-9a-v], which carry 85 random bits.
 func NewID(prefix string) string {
 	var random [idRandomLen]byte
 	rand.Read(random[:])

@@ -19,8 +19,8 @@ var ErrKeyFile = errors.New("not the key file of a service account")
 
 const maxKeyFileLen = 64 << 10
 
-// A KeyFile is an authorized key with its private half, in the format of the cloud's
-// tools. Printing it omits the private half.
+// A KeyFile is an authorized key including its private half, in the format that Yandex Cloud's tools
+// use. Printing or logging a KeyFile omits the private half.
 type KeyFile struct {
 	ID               string
 	ServiceAccountID string
@@ -40,8 +40,8 @@ type keyFileJSON struct {
 	PrivateKey       string `json:"private_key"`
 }
 
-// Marshal returns the file's content: indented JSON with a final newline. The
-// private key begins with the line that names it.
+// Marshal returns the file's content, which is indented JSON with a final newline. It adds the line
+// of LabelPrivateKey to the private key if that line is missing.
 func (f *KeyFile) Marshal() []byte {
 	private := f.PrivateKey
 	if strings.HasPrefix(private, "-----BEGIN") {
@@ -49,7 +49,8 @@ func (f *KeyFile) Marshal() []byte {
 	}
 	var text bytes.Buffer
 	out := json.NewEncoder(&text)
-	out.SetEscapeHTML(false) // scanners for leaked keys look for the line with <>
+	// Scanners for leaked keys search for the key's first line, which contains "<" and ">".
+	out.SetEscapeHTML(false)
 	out.SetIndent("", "  ")
 	err := out.Encode(keyFileJSON{
 		ID:               f.ID,
@@ -60,12 +61,12 @@ func (f *KeyFile) Marshal() []byte {
 		PrivateKey:       private,
 	})
 	if err != nil {
-		panic(err) // it contains only strings
+		panic(err) // strings can always be encoded
 	}
 	return text.Bytes()
 }
 
-// ParseKeyFile parses a key file of the cloud or of pemba. It ignores unknown
+// ParseKeyFile parses a key file written by Yandex Cloud or by pemba. It ignores unknown
 // fields. The IDs and the private key are required; if there is a public key, it
 // must match. The error wraps ErrKeyFile.
 func ParseKeyFile(text []byte) (*KeyFile, error) {
@@ -73,7 +74,8 @@ func ParseKeyFile(text []byte) (*KeyFile, error) {
 		return nil, keyFileError("longer than %d bytes", maxKeyFileLen)
 	}
 	var raw keyFileJSON
-	if json.Unmarshal(text, &raw) != nil { // its text may repeat what it read
+	// Drop the decoder's error, because it may quote the private key.
+	if json.Unmarshal(text, &raw) != nil {
 		return nil, keyFileError("invalid JSON")
 	}
 	f := &KeyFile{
@@ -114,8 +116,8 @@ func keyFileError(format string, args ...any) error {
 	return fmt.Errorf("%w: %s", ErrKeyFile, fmt.Sprintf(format, args...))
 }
 
-// Assertion signs a JWT that is valid for an hour from now and can be exchanged for
-// an IAM token at audience. The error is ErrPrivateKey or comes from signing.
+// Assertion signs a JWT that is valid for an hour from now and can be exchanged for an IAM token at
+// audience. It returns ErrPrivateKey if f does not hold an acceptable private key.
 func (f *KeyFile) Assertion(now time.Time, audience string) (string, error) {
 	private, err := parsePrivateKey(f.PrivateKey)
 	if err != nil {
@@ -140,7 +142,8 @@ func (f KeyFile) String() string {
 	return fmt.Sprintf("key file of key %s of service account %s", f.ID, f.ServiceAccountID)
 }
 
-// Format writes String for every verb.
+// Format prints the result of String for every verb, so that no verb reveals the private key.
 func (f KeyFile) Format(s fmt.State, _ rune) { io.WriteString(s, f.String()) }
 
+// LogValue keeps the private key out of logs. It implements slog.LogValuer.
 func (f KeyFile) LogValue() slog.Value { return slog.StringValue(f.String()) }

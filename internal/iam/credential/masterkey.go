@@ -34,13 +34,14 @@ const (
 	sealHeaderLen  = 1 + fingerprintLen
 )
 
-// A MasterKey seals secrets before they are replicated and written to disk.
-// Operators configure it on every node; pemba never stores or prints it. Safe for
-// concurrent use.
+// A MasterKey seals (encrypts and authenticates) secrets before they are replicated and written to
+// disk. Operators configure it on every node, and pemba never stores or prints it. A MasterKey is
+// safe for concurrent use.
 type MasterKey struct {
 	secret hidden[[masterKeyLen]byte]
 	aead   hidden[cipher.AEAD]
-	header [sealHeaderLen]byte // prefix of everything that it seals: version, fingerprint
+	// header begins all data that the key seals. It holds the format version and the fingerprint.
+	header [sealHeaderLen]byte
 }
 
 // NewMasterKey returns a random key.
@@ -50,8 +51,8 @@ func NewMasterKey() *MasterKey {
 	return masterKey(secret)
 }
 
-// ParseMasterKey parses a key in base64 (either alphabet, with or without padding)
-// or hexadecimal. It ignores surrounding white space. The error is ErrMasterKeyText.
+// ParseMasterKey parses a key in base64 (either alphabet, with or without padding) or hexadecimal.
+// It ignores surrounding white space. It returns ErrMasterKeyText for any other text.
 func ParseMasterKey(text string) (*MasterKey, error) {
 	text = strings.TrimSpace(text)
 	var raw []byte
@@ -59,7 +60,8 @@ func ParseMasterKey(text string) (*MasterKey, error) {
 	switch {
 	case len(text) == hex.EncodedLen(masterKeyLen):
 		raw, err = hex.DecodeString(text)
-	case strings.ContainsAny(text, "\r\n"): // base64 decoding would ignore them
+	case strings.ContainsAny(text, "\r\n"):
+		// The base64 decoder would silently skip line breaks.
 		return nil, ErrMasterKeyText
 	default:
 		text = strings.TrimSuffix(text, "=")
@@ -114,11 +116,11 @@ func (k *MasterKey) Fingerprint() string { return hex.EncodeToString(k.header[1:
 func (k *MasterKey) Seal(plaintext []byte, context string) []byte {
 	sealed := make([]byte, 0, sealHeaderLen+k.aead().Overhead()+len(plaintext))
 	sealed = append(sealed, k.header[:]...)
-	return k.aead().Seal(sealed, nil, plaintext, k.bound(context))
+	return k.aead().Seal(sealed, nil, plaintext, k.additionalData(context))
 }
 
-// Open is the inverse of Seal. The error is, or wraps, ErrOtherMasterKey or
-// ErrSealed.
+// Open decrypts the result of Seal. Its error wraps ErrOtherMasterKey if another key sealed the
+// data, and is ErrSealed if the data is damaged or the context differs.
 func (k *MasterKey) Open(sealed []byte, context string) ([]byte, error) {
 	fingerprint, ok := SealedUnder(sealed)
 	switch {
@@ -127,15 +129,15 @@ func (k *MasterKey) Open(sealed []byte, context string) ([]byte, error) {
 	case fingerprint != k.Fingerprint():
 		return nil, fmt.Errorf("%w: needs %s, this is %s", ErrOtherMasterKey, fingerprint, k.Fingerprint())
 	}
-	plaintext, err := k.aead().Open(nil, nil, sealed[sealHeaderLen:], k.bound(context))
+	plaintext, err := k.aead().Open(nil, nil, sealed[sealHeaderLen:], k.additionalData(context))
 	if err != nil {
 		return nil, ErrSealed
 	}
 	return plaintext, nil
 }
 
-// SealedUnder returns the fingerprint of the master key that is needed to open
-// sealed. ok is false if Seal did not produce it.
+// SealedUnder returns the fingerprint of the key that is needed to open sealed. ok is false if the
+// data does not begin with the header that Seal writes.
 func SealedUnder(sealed []byte) (fingerprint string, ok bool) {
 	if len(sealed) < sealHeaderLen || sealed[0] != sealVersion {
 		return "", false
@@ -143,15 +145,16 @@ func SealedUnder(sealed []byte) (fingerprint string, ok bool) {
 	return hex.EncodeToString(sealed[1:sealHeaderLen]), true
 }
 
-// bound returns the additional authenticated data.
-func (k *MasterKey) bound(context string) []byte {
+// additionalData returns the bytes that AES-GCM authenticates but does not encrypt.
+func (k *MasterKey) additionalData(context string) []byte {
 	return bytes.Join([][]byte{k.header[:], []byte(context)}, nil)
 }
 
 // String names the key without revealing it.
 func (k *MasterKey) String() string { return "master key " + k.Fingerprint() }
 
-// Format writes String for every verb.
+// Format prints the result of String for every verb, so that no verb reveals the key.
 func (k *MasterKey) Format(s fmt.State, _ rune) { io.WriteString(s, k.String()) }
 
+// LogValue keeps the key out of logs. It implements slog.LogValuer.
 func (k *MasterKey) LogValue() slog.Value { return slog.StringValue(k.String()) }

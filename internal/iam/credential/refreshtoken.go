@@ -9,15 +9,15 @@ import (
 
 const refreshPrefix = "rt1."
 
-// NewRefreshToken returns a random refresh token of a login: "rt1.", the ID of the login,
-// ".", and 43 characters that are secret.
+// NewRefreshToken returns a random refresh token for a login. It has the form "rt1.LOGIN.SECRET",
+// where the secret has 43 characters.
 func NewRefreshToken(loginID string) string {
 	var secret [sha256.Size]byte
 	rand.Read(secret[:])
 	return refreshPrefix + loginID + "." + base64.RawURLEncoding.EncodeToString(secret[:])
 }
 
-// LoginOf returns the login of a refresh token. It does not verify the token.
+// LoginOf returns the ID of the login that a refresh token names. It does not verify the token.
 func LoginOf(token string) (loginID string, ok bool) {
 	rest, ok := strings.CutPrefix(token, refreshPrefix)
 	if !ok || len(token) > MaxTokenLen {
@@ -27,8 +27,8 @@ func LoginOf(token string) (loginID string, ok bool) {
 	return loginID, ok
 }
 
-// HashRefreshToken returns what is stored of a refresh token. A fast hash is sufficient,
-// because the secret has 256 random bits.
+// HashRefreshToken returns the hash that is stored in place of a refresh token. A fast hash is
+// sufficient, because the secret has 256 random bits.
 func HashRefreshToken(token string) []byte {
 	sum := sha256.Sum256([]byte(token))
 	return sum[:]

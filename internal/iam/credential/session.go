@@ -12,36 +12,41 @@ const (
 	sessionVersion = 1
 )
 
-// A Session is the content of a session token: an ephemeral access key, and the IAM token that
-// requested it. Texts have at most MaxClaimLen bytes.
+// A Session is the content of a session token. It describes an ephemeral access key and the IAM
+// token that requested the key. Each string may have at most MaxClaimLen bytes.
 type Session struct {
 	AccessKeyID string
-	Name        string // that the client chose, for logs
+	// Name is chosen by the client and appears in logs.
+	Name string
 
-	// Claims are those of the IAM token, but the key can be for another subject and end
-	// earlier. SigningKeyID is empty.
+	// Claims are copied from the IAM token, except that the access key may be for another subject
+	// and may expire earlier. SigningKeyID is empty.
 	Claims
 }
 
+// texts lists the string fields of s in encoding order.
 func (s *Session) texts() []*string {
 	claims := s.Claims.texts()
-	return append([]*string{&s.AccessKeyID, &s.Name}, claims[1:]...) // the first is SigningKeyID
+	// Skip claims[0], which is SigningKeyID.
+	return append([]*string{&s.AccessKeyID, &s.Name}, claims[1:]...)
 }
 
-// SignSession returns a session token, and the secret of its access key, which only this data
-// key can derive from the token.
+// SignSession returns a session token for s and the secret of its access key. The secret need not be
+// stored, because the holder of this data key, and nobody else, can derive it from the token.
 func (k *DataKey) SignSession(s *Session) (token, secret string) {
 	raw := encodeTexts(sessionVersion, s.IssuedAt, s.ExpiresAt, s.texts())
-	return sessionPrefix + base64.RawURLEncoding.EncodeToString(append(raw, macOf(k.tokens(), raw)...)), k.sessionSecret(raw)
+	signed := append(raw, macOf(k.tokens(), raw)...)
+	return sessionPrefix + base64.RawURLEncoding.EncodeToString(signed), k.sessionSecret(raw)
 }
 
+// sessionSecret derives the secret of an ephemeral access key from its encoded session.
 func (k *DataKey) sessionSecret(raw []byte) string {
 	return accessSecretPrefix + base64.RawURLEncoding.EncodeToString(macOf(k.secrets(), raw))[:ephemeralSecretChars]
 }
 
-// OpenSession returns the content of a session token and the secret of its access key. It does
-// not check expiry. If the token is not one that this key has signed, ok is false. secret is
-// set then, too, so that callers can take the same time.
+// OpenSession returns the content of a session token and the secret of its access key. It does not
+// check expiry. ok is false if this key did not sign the token. A well-formed token yields a secret
+// even then, so that callers can take the same time for genuine and for forged tokens.
 func (k *DataKey) OpenSession(token string) (s Session, secret string, ok bool) {
 	text, ok := strings.CutPrefix(token, sessionPrefix)
 	raw, err := base64.RawURLEncoding.DecodeString(text)

@@ -14,16 +14,18 @@ import (
 // ErrSigningKey says that a private half has the wrong length.
 var ErrSigningKey = errors.New("not the bytes of a signing key")
 
-// A SigningKey signs IAM tokens (Ed25519). Safe for concurrent use.
+// A SigningKey is an Ed25519 key that signs IAM tokens. It is safe for concurrent use.
 type SigningKey struct {
-	ID     string            // derived from Public, so it is unique per key
-	Public ed25519.PublicKey // for Tokens.Verify; not secret
+	// ID is derived from Public, so no two keys have the same ID.
+	ID string
+	// Public is the public half, which Tokens.Verify needs.
+	Public ed25519.PublicKey
 
 	private hidden[ed25519.PrivateKey]
 }
 
-// NewSigningKey generates a key from 32 bytes of random; nil = the system's source,
-// which never fails. Errors come from the reader.
+// NewSigningKey generates a key from 32 bytes that it reads from random. It fails only if that read
+// fails. If random is nil, it uses crypto/rand, which never fails.
 func NewSigningKey(random io.Reader) (*SigningKey, error) {
 	if random == nil {
 		random = rand.Reader
@@ -35,7 +37,8 @@ func NewSigningKey(random io.Reader) (*SigningKey, error) {
 	return ParseSigningKey(seed)
 }
 
-// ParseSigningKey is the inverse of MarshalPrivate. The error is ErrSigningKey.
+// ParseSigningKey restores a key from the result of MarshalPrivate. It returns ErrSigningKey if seed
+// has the wrong length.
 func ParseSigningKey(seed []byte) (*SigningKey, error) {
 	if len(seed) != ed25519.SeedSize {
 		return nil, ErrSigningKey
@@ -58,7 +61,8 @@ func (k *SigningKey) MarshalPrivate() []byte { return k.private().Seed() }
 // String names the key without revealing its private half.
 func (k *SigningKey) String() string { return "signing key " + k.ID }
 
-// Format writes String for every verb.
+// Format prints the result of String for every verb, so that no verb reveals the private half.
 func (k *SigningKey) Format(s fmt.State, _ rune) { io.WriteString(s, k.String()) }
 
+// LogValue keeps the private half out of logs. It implements slog.LogValuer.
 func (k *SigningKey) LogValue() slog.Value { return slog.StringValue(k.String()) }

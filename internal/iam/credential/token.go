@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Reasons to refuse a token.
+// Tokens.Verify returns one of these errors when it refuses a token.
 var (
 	ErrTokenMalformed  = errors.New("the token is malformed")
 	ErrTokenSigningKey = errors.New("the token's signing key is unknown")
@@ -23,7 +23,7 @@ const (
 	// MaxTokenLen is the maximum length of a token, in bytes. Typical tokens have
 	// about 250.
 	MaxTokenLen = 4096
-	// MaxClaimLen is the longest text in Claims, in bytes.
+	// MaxClaimLen is the maximum length of each string in Claims, in bytes.
 	MaxClaimLen = 255
 
 	tokenPrefix    = "t1."
@@ -32,19 +32,21 @@ const (
 	claimTexts     = 7
 )
 
-// strictBase64 accepts one spelling per value, but ignores newlines, which isBase64
-// refuses.
+// strictBase64 accepts only one spelling of each value, except that it skips newlines. Callers rule
+// those out with isBase64.
 var strictBase64 = base64.RawURLEncoding.Strict()
 
-// Claims are the content of a token. Texts have at most MaxClaimLen bytes.
+// Claims are the content of an IAM token. Each string may have at most MaxClaimLen bytes.
 type Claims struct {
-	ID          string // of the token, for revocation
+	// ID identifies the token, so that it can be revoked.
+	ID          string
 	SubjectType string
 	SubjectID   string
-	KeyID       string // the authorized key that the token was issued for, or ""
+	// KeyID is the authorized key that was used to obtain the token, if any.
+	KeyID string
 
-	// The subject that requested a token for another subject; both fields or
-	// neither.
+	// ImpersonatorType and ImpersonatorID name the subject that requested this token on behalf of
+	// another subject. Either both are set or neither is.
 	ImpersonatorType string
 	ImpersonatorID   string
 
@@ -56,10 +58,9 @@ type Claims struct {
 // Expired reports whether the token has expired at now.
 func (c *Claims) Expired(now time.Time) bool { return c.ExpiresAt <= now.Unix() }
 
-// Sign returns a token with the claims c: "t1.", the encoded claims, ".", and a
-// signature of 86 characters over everything before that dot. It sets SigningKeyID
-// to the ID of k. It panics on invalid claims, because only this program creates
-// them.
+// Sign returns a token of the form "t1.CLAIMS.SIGNATURE". The signature has 86 characters and covers
+// everything before the second dot. The token's SigningKeyID is the ID of k, whatever c says. Sign
+// panics on invalid claims, because they can only result from a bug in this program.
 func (k *SigningKey) Sign(c *Claims) string {
 	signed := *c
 	signed.SigningKeyID = k.ID
@@ -92,7 +93,7 @@ func (c *Claims) problem() string {
 	return ""
 }
 
-// texts lists the text fields of c in encoding order.
+// texts lists the string fields of c in encoding order.
 func (c *Claims) texts() [claimTexts]*string {
 	return [claimTexts]*string{
 		&c.SigningKeyID, &c.ID, &c.SubjectType, &c.SubjectID, &c.KeyID, &c.ImpersonatorType, &c.ImpersonatorID,
@@ -106,8 +107,8 @@ func (c *Claims) encode() []byte {
 	return encodeTexts(tokenVersion, c.IssuedAt, c.ExpiresAt, texts[:])
 }
 
-// encodeTexts writes a version byte, two times, and texts, each prefixed with its length in
-// one byte.
+// encodeTexts encodes a version byte, two times and a list of strings. Each string is preceded by
+// one byte that holds its length.
 func encodeTexts(version byte, issuedAt, expiresAt int64, texts []*string) []byte {
 	raw := append(make([]byte, 0, 256), version)
 	raw = binary.BigEndian.AppendUint64(raw, uint64(issuedAt))
@@ -119,7 +120,8 @@ func encodeTexts(version byte, issuedAt, expiresAt int64, texts []*string) []byt
 	return raw
 }
 
-// decodeClaims is the inverse of encode. It accepts only what encode can produce.
+// decodeClaims decodes the result of Claims.encode. ok is false for any other input and for invalid
+// claims.
 func decodeClaims(raw []byte) (c Claims, ok bool) {
 	texts := c.texts()
 	if !decodeTexts(raw, tokenVersion, &c.IssuedAt, &c.ExpiresAt, texts[:]) {
@@ -128,7 +130,8 @@ func decodeClaims(raw []byte) (c Claims, ok bool) {
 	return c, c.problem() == ""
 }
 
-// decodeTexts is the inverse of encodeTexts.
+// decodeTexts decodes the result of encodeTexts into issuedAt, expiresAt and texts. It reports
+// whether raw has the expected version and exactly the expected fields.
 func decodeTexts(raw []byte, version byte, issuedAt, expiresAt *int64, texts []*string) bool {
 	if len(raw) < 17 || raw[0] != version {
 		return false
@@ -149,16 +152,15 @@ func decodeTexts(raw []byte, version byte, issuedAt, expiresAt *int64, texts []*
 	return rest == ""
 }
 
-// ReadClaims returns the claims of a token without verifying it. It is for clients that want to know
-// who they are; a server must use Tokens.Verify.
+// ReadClaims returns the claims of a token without verifying it. Clients use it to learn their own
+// identity. A server must use Tokens.Verify instead.
 func ReadClaims(token string) (c Claims, ok bool) {
 	c, _, _, ok = parseToken(token)
 	return c, ok
 }
 
-// parseToken splits a token into its claims, the signed text and the signature,
-// without verifying it. Each token has one spelling and all others are refused, so
-// different texts are different tokens.
+// parseToken splits a token into its claims, the signed text and the signature, without verifying
+// it. It accepts only the canonical spelling, so two different texts are never the same token.
 func parseToken(token string) (c Claims, signed string, signature []byte, ok bool) {
 	if len(token) > MaxTokenLen || !strings.HasPrefix(token, tokenPrefix) {
 		return c, "", nil, false

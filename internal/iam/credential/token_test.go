@@ -161,7 +161,7 @@ func TestVerify_RefusesOtherPayloads(t *testing.T) {
 	}
 }
 
-// Also with the genuine token in the cache.
+// Other spellings must be refused even while the genuine token is in the cache.
 func TestVerify_RefusesEveryOtherSpelling(t *testing.T) {
 	key := newSigningKey(t)
 	tokens := NewTokens(100)
@@ -188,7 +188,8 @@ func TestVerify_RefusesEveryOtherSpelling(t *testing.T) {
 		}
 		refused("left out", i, good[:i]+good[i+1:])
 	}
-	for _, letter := range alphabet { // four of its six bits are unused
+	// Four of the six bits of the last character are unused.
+	for _, letter := range alphabet {
 		if token := good[:len(good)-1] + string(letter); token != good {
 			refused("last letter", len(good)-1, token)
 		}

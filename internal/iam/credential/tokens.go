@@ -10,13 +10,15 @@ import (
 )
 
 const (
+	// defaultTokens is the default capacity of the cache.
 	defaultTokens = 65_536
-	tokenWays     = 8
+	// tokenWays is the number of slots in a tokenSet.
+	tokenWays = 8
 )
 
-// Tokens verifies IAM tokens and caches the valid ones: verifying a signature takes
-// a thousand times as long as a lookup. Its size is bounded. Safe for concurrent use
-// without a lock.
+// Tokens verifies IAM tokens. It keeps valid tokens in a set-associative cache of fixed size, because
+// verifying a signature takes a thousand times as long as a lookup. It is safe for concurrent use
+// and takes no locks.
 type Tokens struct {
 	seed maphash.Seed
 	sets []tokenSet
@@ -25,30 +27,34 @@ type Tokens struct {
 	refused  atomic.Uint64
 }
 
-// A tokenSet holds tokens with the same upper hash bits. A slot's tag and entry are
-// written separately, so a reader may see a tag with the wrong entry. That is
-// harmless, because readers compare the whole token.
+// A tokenSet holds cached tokens whose hashes have the same upper bits. Each slot has an entry and a
+// tag, which is the lower half of the token's hash. The two are written separately, so a reader may
+// see a tag with the wrong entry. That is harmless, because readers compare the whole token.
 type tokenSet struct {
 	tags    [tokenWays]atomic.Uint32
 	entries [tokenWays]atomic.Pointer[tokenEntry]
 }
 
-// A tokenEntry is a valid token. Only asked is mutable.
+// A tokenEntry is a verified token in the cache. All fields except referenced are immutable.
 type tokenEntry struct {
-	token      string
-	claims     Claims
-	public     [ed25519.PublicKeySize]byte // the key that verified the signature
-	referenced atomic.Bool                 // used since the last search for a free slot
+	token  string
+	claims Claims
+	// public is the key that verified the signature.
+	public [ed25519.PublicKeySize]byte
+	// referenced is set by a cache hit and protects the entry from eviction.
+	referenced atomic.Bool
 }
 
-// TokenStats are counters since the start.
+// TokenStats holds the counters of a Tokens since its creation.
 type TokenStats struct {
-	Verified uint64 // verified signatures: valid tokens that were not cached
-	Refused  uint64
+	// Verified counts the valid tokens that were not in the cache and needed a signature check.
+	Verified uint64
+	// Refused counts the tokens that were refused for any reason.
+	Refused uint64
 }
 
-// NewTokens returns a verifier that caches at most this many tokens, rounded up to a
-// multiple of eight; 0 = 65,536. A token takes about 700 bytes.
+// NewTokens returns a verifier that caches up to capacity tokens, rounded up to a multiple of eight.
+// A capacity of zero selects the default of 65,536. Each cached token takes about 700 bytes.
 func NewTokens(capacity int) *Tokens {
 	if capacity <= 0 {
 		capacity = defaultTokens
@@ -56,11 +62,12 @@ func NewTokens(capacity int) *Tokens {
 	return &Tokens{seed: maphash.MakeSeed(), sets: make([]tokenSet, (capacity+tokenWays-1)/tokenWays)}
 }
 
-// Verify returns the claims of a token if a key that keyOf returns has signed it. It
-// does not check expiry or revocation. The result is shared: do not change it. keyOf
-// is called for cached tokens, too: if it no longer returns the key, the token is
-// refused; if it returns a different key for the ID, the signature is verified
-// again. The error is ErrTokenMalformed, ErrTokenSigningKey or ErrTokenSignature.
+// Verify returns the claims of a token if its signature is valid. It does not check expiry or
+// revocation. The claims are shared between callers and must not be changed. The error is
+// ErrTokenMalformed, ErrTokenSigningKey or ErrTokenSignature.
+//
+// keyOf looks up a signing key by its ID, and is called even for cached tokens. If the key no longer
+// exists, the token is refused. If the key has changed, the signature is verified again.
 func (t *Tokens) Verify(token string, keyOf func(id string) (ed25519.PublicKey, bool)) (*Claims, error) {
 	if len(token) > MaxTokenLen {
 		return nil, t.refuse(ErrTokenMalformed)
@@ -81,11 +88,11 @@ func (t *Tokens) Verify(token string, keyOf func(id string) (ed25519.PublicKey, 
 		return nil, t.refuse(err)
 	}
 	t.verified.Add(1)
-	set.keep(hash, e)
+	set.insert(hash, e)
 	return &e.claims, nil
 }
 
-// verify verifies the signature.
+// verify parses a token, checks its signature and returns a new cache entry for it.
 func verify(token string, keyOf func(id string) (ed25519.PublicKey, bool)) (*tokenEntry, error) {
 	claims, signed, signature, ok := parseToken(token)
 	if !ok {
@@ -107,6 +114,7 @@ func (t *Tokens) refuse(err error) error {
 	return err
 }
 
+// Stats returns the current values of the counters.
 func (t *Tokens) Stats() TokenStats {
 	return TokenStats{Verified: t.verified.Load(), Refused: t.refused.Load()}
 }
@@ -117,16 +125,17 @@ func (t *Tokens) set(hash uint64) *tokenSet {
 	return &t.sets[i]
 }
 
-// find compares the whole token. The comparison is not constant-time, but reveals
-// nothing: a different text reaches it only if the tags collide, which has a
-// probability of 2^-32 under a secret seed.
+// find returns the entry for token, or nil if the token is not cached. The comparison of tokens does
+// not run in constant time, but it leaks nothing. A wrong guess reaches it only if the tags collide,
+// which has a probability of 2^-32 because the hash seed is secret.
 func (s *tokenSet) find(tag uint32, token string) *tokenEntry {
 	for i := range s.tags {
 		if s.tags[i].Load() != tag {
 			continue
 		}
 		if e := s.entries[i].Load(); e != nil && e.token == token {
-			if !e.referenced.Load() { // written once, so that readers can share the cache line
+			// Avoid needless writes, so that cores can keep sharing the cache line.
+			if !e.referenced.Load() {
 				e.referenced.Store(true)
 			}
 			return e
@@ -135,9 +144,10 @@ func (s *tokenSet) find(tag uint32, token string) *tokenEntry {
 	return nil
 }
 
-// keep stores e in the slot of the same token, a free slot, or one that was not used
-// since the set was last full.
-func (s *tokenSet) keep(hash uint64, e *tokenEntry) {
+// insert stores e in the set. It prefers a slot that is free or holds the same token, and otherwise
+// evicts an unreferenced entry. If all entries are referenced, it clears their marks and evicts an
+// arbitrary one.
+func (s *tokenSet) insert(hash uint64, e *tokenEntry) {
 	victim := -1
 	for i := range s.entries {
 		old := s.entries[i].Load()

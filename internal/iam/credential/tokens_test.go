@@ -78,7 +78,7 @@ func TestTokens_KeepWhatIsAskedForAmongWhatIsNot(t *testing.T) {
 		}
 		tokens.Verify(once, knows(key))
 	}
-	// 4 + 100 first uses; allow a few more, but not one per round.
+	// The first uses account for 4 + 100 verifications. Allow a few more, but not one per round.
 	if got := tokens.Stats().Verified; got > 110 {
 		t.Errorf("%d signatures looked at", got)
 	}
@@ -116,7 +116,7 @@ func TestTokens_CompareTheTokenWhenTagsAgree(t *testing.T) {
 	many := signMany(key, 2)
 	set := &tokens.sets[0]
 	c, _, _, _ := parseToken(many[0])
-	set.keep(7, &tokenEntry{token: many[0], claims: c})
+	set.insert(7, &tokenEntry{token: many[0], claims: c})
 	if set.find(7, many[1]) != nil || set.find(7, many[0]) == nil || set.find(8, many[0]) != nil {
 		t.Error("found another")
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// Issuer serves its configuration and its keys on the loopback interface. Its URL is the
-// name of the issuer.
+// Issuer is a minimal issuer that serves its configuration and its keys on the loopback interface.
+// Its URL is also its issuer identifier.
 type Issuer struct {
 	*httptest.Server
 	t   testing.TB
@@ -49,7 +49,7 @@ func New(t testing.TB) *Issuer {
 // KeySetURL returns the URL of the issuer's keys.
 func (i *Issuer) KeySetURL() string { return i.URL + "/keys" }
 
-// Token signs an ID token with these claims. Without "iss", it is from this issuer.
+// Token signs an ID token with these claims. The claim "iss" defaults to the URL of i.
 func (i *Issuer) Token(claims map[string]any) string {
 	i.t.Helper()
 	all := map[string]any{"iss": i.URL}

@@ -20,22 +20,29 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 )
 
-// Provider is an issuer at which people sign in: with the authorization code flow and PKCE,
-// and with the device flow. It runs on the loopback interface and over HTTP, as localhost: then
-// 127.0.0.1 is another host. Its URL is the name of the issuer.
+// Provider is an issuer at which people can sign in, either with the authorization code flow and
+// PKCE or with the device flow. It serves plain HTTP on the loopback interface. Its URL, which is
+// also its issuer identifier, uses the name localhost, so tests can use 127.0.0.1 as another host.
 type Provider struct {
 	*httptest.Server
 	t testing.TB
 
-	mu      sync.Mutex // guards the rest
-	id      string     // of the current key
-	key     *ecdsa.PrivateKey
-	keys    http.HandlerFunc // replaces the key set; nil = it is served
-	person  map[string]any   // claims of everybody who signs in
-	grants  map[string]url.Values
-	info    map[string]map[string]any // claims of UserInfo, by access token
-	secrets []string                  // of token requests
-	polls   int                       // for the device flow
+	mu sync.Mutex // guards the fields below
+	// key signs ID tokens, and id is its key ID.
+	id  string
+	key *ecdsa.PrivateKey
+	// keys, if not nil, handles requests for the key set.
+	keys http.HandlerFunc
+	// person holds the claims that SignIn has set.
+	person map[string]any
+	// grants maps each unredeemed code to the request that it was issued for.
+	grants map[string]url.Values
+	// info maps access tokens to the claims that the UserInfo endpoint returns.
+	info map[string]map[string]any
+	// secrets records the client secret of each token request.
+	secrets []string
+	// polls counts the token requests of devices that were told to wait.
+	polls int
 }
 
 // NewProvider starts a provider that ends with the test.
@@ -56,7 +63,8 @@ func NewProvider(t testing.TB) *Provider {
 	p.Server = httptest.NewServer(mux)
 	p.URL = strings.Replace(p.URL, "127.0.0.1", "localhost", 1)
 	t.Cleanup(func() {
-		p.CloseClientConnections() // of handlers that hang
+		// Close would wait forever for handlers that hang on purpose.
+		p.CloseClientConnections()
 		p.Close()
 	})
 	return p
@@ -82,7 +90,7 @@ func (p *Provider) Rotate() {
 	p.id, p.key = rand.Text(), key
 }
 
-// ServeKeys replaces what is served instead of the key set; nil = the key set.
+// ServeKeys makes h handle requests for the key set. A nil h restores the normal behaviour.
 func (p *Provider) ServeKeys(h http.HandlerFunc) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -91,23 +99,24 @@ func (p *Provider) ServeKeys(h http.HandlerFunc) {
 
 func (p *Provider) serveKeys(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
-	other, set := p.keys, jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: p.key.Public(), KeyID: p.id, Use: "sig", Algorithm: "ES256"}}}
+	override := p.keys
+	set := jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: p.key.Public(), KeyID: p.id, Use: "sig", Algorithm: "ES256"}}}
 	p.mu.Unlock()
-	if other != nil {
-		other(w, r)
+	if override != nil {
+		override(w, r)
 		return
 	}
 	p.reply(w, http.StatusOK, set)
 }
 
-// SignIn says who signs in from now on, as claims of the ID token.
+// SignIn sets the claims of the person who signs in from now on.
 func (p *Provider) SignIn(claims map[string]any) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.person = claims
 }
 
-// Token returns a unique ID token with these claims. Without "iss", it is from this provider.
+// Token returns a unique ID token with these claims. The claim "iss" defaults to the URL of p.
 func (p *Provider) Token(claims map[string]any) string {
 	p.t.Helper()
 	all := map[string]any{"iss": p.URL, "jti": rand.Text()}
@@ -161,19 +170,21 @@ func (p *Provider) grant(r url.Values) string {
 	return code
 }
 
-// Code returns a code of a client for the person of SignIn. Its nonce is the code challenge.
+// Code returns an authorization code that client can redeem with verifier. The resulting ID token
+// has the claims given to SignIn, and the code challenge as its nonce.
 func (p *Provider) Code(client, verifier string) string {
 	return p.grant(url.Values{"client_id": {client}, "code_challenge": {challenge(verifier)}, "nonce": {challenge(verifier)}})
 }
 
-// Secrets returns the client secret of each token request so far, "" = it had none.
+// Secrets returns the client secret of each token request so far. A request without a secret
+// contributes an empty string.
 func (p *Provider) Secrets() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.secrets)
 }
 
-// authorize is the page on which a person signs in, who does so at once.
+// authorize serves the sign-in page. It asks nothing and immediately redirects back with a code.
 func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	if q.Get("response_type") != "code" || q.Get("client_id") == "" || q.Get("code_challenge_method") != "S256" || q.Get("code_challenge") == "" || q.Get("state") == "" {
@@ -190,7 +201,8 @@ func (p *Provider) authorizeDevice(w http.ResponseWriter, r *http.Request) {
 	p.reply(w, http.StatusOK, map[string]any{"device_code": p.grant(r.PostForm), "user_code": "ABCD-EFGH", "verification_uri": p.URL + "/activate", "expires_in": 60, "interval": 1})
 }
 
-// token exchanges a code for an ID token. The first request of a device comes too early.
+// token exchanges a code for an ID token. It answers the first request of the device flow with
+// authorization_pending, so that the client has to poll.
 func (p *Provider) token(w http.ResponseWriter, r *http.Request) {
 	if err := r.ParseForm(); err != nil {
 		p.t.Error(err)
