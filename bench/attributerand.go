@@ -7,7 +7,8 @@ import "math/bits"
 // generated in any order.
 type attributeRand struct{ state uint64 }
 
-// newAttributeRand returns the generator for an attribute that seed and numbers identify.
+// newAttributeRand returns the generator for one attribute. The numbers identify the attribute, and
+// the same seed and numbers always give the same sequence.
 func newAttributeRand(seed uint64, numbers ...int) attributeRand {
 	d := attributeRand{mix(seed)}
 	for _, n := range numbers {

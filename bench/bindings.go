@@ -15,8 +15,8 @@ func (o *org) organizationBindings(e *emitter) {
 	e.add(all, "compute_viewer", plain(e.account(0)))
 }
 
-// cloudBindings grants a division view access to its clouds, a department operation,
-// and a team editing.
+// cloudBindings grants roles on each cloud. Larger groups get weaker roles: a division may view the
+// cloud, a department may operate its instances, and a team may edit it.
 func (o *org) cloudBindings(e *emitter) {
 	for c := range o.clouds {
 		cloud := e.cloud(c)
@@ -32,8 +32,8 @@ func (o *org) cloudBindings(e *emitter) {
 	}
 }
 
-// folderRoles are granted on each folder to the members of a group on this level, or
-// to one user if level < 0.
+// folderRoles lists the roles that are granted on each folder. Each role goes to a random group of
+// the given level (see groupLevels), or to a random user if the level is negative.
 var folderRoles = [...]struct {
 	role  string
 	level int
@@ -77,11 +77,11 @@ func (o *org) serviceAccounts(e *emitter) {
 	}
 }
 
-// fillInstances uses the rest of the budget for instances, some with their own
-// bindings, and returns their number.
+// fillInstances spends the rest of the tuple budget on instances and returns their number. Some
+// instances get bindings of their own.
 func (o *org) fillInstances(e *emitter) int {
 	n := 0
-	for ; e.left > 0; n++ {
+	for ; e.remaining > 0; n++ {
 		instance := tuple.Object{Type: "instance", ID: e.id('i', n)}
 		f := e.IntN(o.folders)
 		e.add(instance, "folder", plain(e.folder(f)))

@@ -11,34 +11,36 @@ import (
 	"github.com/pemba-authz/pemba/internal/failover"
 )
 
-// request makes requests for one caller, one after another.
+// A request prepares and sends the requests of one operation for one caller, one after another.
 type request interface {
-	// prepare chooses the next question. It is not measured.
+	// prepare chooses the next question. Its time is not measured.
 	prepare()
-	// do makes the request that was due at due, and records the result in t.
+	// do sends the prepared request and records the result in t. The latency counts from due.
 	do(ctx context.Context, due time.Time, t *stats) error
-	// String describes the request for an error.
+	// String describes the request in error messages.
 	String() string
 }
 
-// writer is a request that creates tuples. cleanUp deletes them.
+// A writer is a request that creates tuples, which cleanUp deletes after the run.
 type writer interface {
 	cleanUp(ctx context.Context) error
 }
 
-// singleCaller has one request in flight at a time.
+// A singleCaller is a caller that has one request in flight at a time.
 type singleCaller struct {
-	load     *Load
-	route    *route
-	random   *rand.Rand
-	mix      Mix
-	total    float64
-	requests []request // of each share of the mix
+	load   *Load
+	route  *route
+	random *rand.Rand
+	mix    Mix
+	total  float64 // the sum of the weights in mix
+
+	// requests and tally have one element for each share of mix.
+	requests []request
 	tally    []*stats
 }
 
-// refusedPause is how long a caller waits after the server refused a request for
-// lack of capacity, and before it repeats one.
+// refusedPause is how long a caller waits after the server has refused a request for lack of
+// capacity. A caller also waits this long before it retries a failed request.
 const refusedPause = 5 * time.Millisecond
 
 func (c *singleCaller) run(ctx context.Context, p *schedule) error {
@@ -90,6 +92,7 @@ func (c *singleCaller) cleanUp(ctx context.Context) error {
 	return nil
 }
 
+// request returns a request that performs op with pemba's native API.
 func (l *Load) request(op Op, conn grpc.ClientConnInterface, source *Source, random *rand.Rand) request {
 	batch := l.batchOf(op)
 	switch op {

@@ -8,36 +8,47 @@ import (
 	"time"
 )
 
-// A Bound says when a rate holds.
+// A Bound sets the limits on latency and errors that a server must meet. A request rate "holds" if a
+// run at this rate stays within the bound.
 type Bound struct {
-	P99       time.Duration `json:"p99_ns"`
-	MaxErrors float64       `json:"max_errors"` // share of the requests that may be refused or fail
+	P99 time.Duration `json:"p99_ns"`
+	// MaxErrors is the share of requests that may be refused or fail, from 0 to 1.
+	MaxErrors float64 `json:"max_errors"`
 }
 
 // Capacity is the result of a search for the highest rate within a Bound.
 type Capacity struct {
 	Bound
-	Rate  float64 `json:"rate"`                      // requests per second; 0 = no rate held
-	Limit string  `json:"generator_limit,omitempty"` // why the load generator was the limit, "" = it was not
-	Steps []Step  `json:"steps"`                     // in the order of the runs
-	Best  Series  `json:"-"`                         // the run at Rate, else the last one
+	// Rate is the highest rate that held, in requests per second. It is zero if no rate held.
+	Rate float64 `json:"rate"`
+	// Limit explains why the load generator was the bottleneck. It is empty if the server was.
+	Limit string `json:"generator_limit,omitempty"`
+	// Steps lists all runs of the search in order.
+	Steps []Step `json:"steps"`
+	// Best is the run at Rate or, if no rate held, the last run.
+	Best Series `json:"-"`
 }
 
 // A Step is one run of a search.
 type Step struct {
 	Result
-	Exceeded string `json:"exceeded,omitempty"` // "latency", "errors" or "rate"; "" = the rate held
+	// Exceeded is "latency", "errors" or "rate" if the run missed the bound, and empty otherwise.
+	Exceeded string `json:"exceeded,omitempty"`
 }
 
-// Parameters of the search.
 const (
-	firstRate   = 500
-	MaxRate     = 1e7  // of any load
-	minArrivals = 20   // a run with fewer requests says nothing
-	resolution  = 1.05 // the search ends when the rates that held and failed are this close
+	// firstRate is the default rate at which the search starts, in requests per second.
+	firstRate = 500
+	// MaxRate is the highest rate that any load may have, in requests per second.
+	MaxRate = 1e7
+	// minArrivals is the smallest number of requests that makes a run meaningful.
+	minArrivals = 20
+	// resolution ends the search once the lowest failed rate is within this factor of the highest
+	// rate that held.
+	resolution = 1.05
 )
 
-// exceeded returns what r exceeds, "" = nothing.
+// exceeded returns the value of Step.Exceeded for a run with the result r.
 func (b Bound) exceeded(r *Result) string {
 	errors := float64(r.Refused + r.Failed)
 	switch {
@@ -51,16 +62,18 @@ func (b Bound) exceeded(r *Result) string {
 	return ""
 }
 
-// FindCapacity doubles the rate of load, from load.Rate or a default, until it exceeds the bound, and
-// then bisects. A rate has to fail twice, so that a single stall does not end the search. The result
-// has to hold twice, because a server may allow a burst that lasts for one run.
+// FindCapacity searches for the highest request rate that stays within bound. It starts at load.Rate
+// or a default, doubles the rate until a run misses the bound, and then bisects. A rate must fail
+// twice, so that a single stall does not end the search. The final rate must hold twice, because a
+// server may allow a burst that lasts for one run.
 func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error) {
 	c := &Capacity{Bound: bound}
 	minRate := minArrivals / load.Duration.Seconds()
 	if load.Rate == 0 {
 		load.Rate = max(firstRate, math.Ceil(minRate))
 	}
-	load.Retry, load.lateAfter = true, bound.P99/2
+	load.Retry = true
+	load.lateAfter = bound.P99 / 2
 	if err := warmUp(ctx, load, []Op{load.Op}); err != nil {
 		return nil, err
 	}
@@ -89,11 +102,15 @@ func FindCapacity(ctx context.Context, load Load, bound Bound) (*Capacity, error
 
 // A rateSearch chooses the rates of FindCapacity.
 type rateSearch struct {
-	held        []Step // by ascending rate, all below that of failed
-	failed      Step   // at the lowest rate; zero = none has failed
-	isConfirmed bool   // the last of held has held twice
+	// held lists the runs that held, by ascending rate. All their rates are below that of failed.
+	held []Step
+	// failed is the failed run with the lowest rate. It is the zero Step if no run has failed.
+	failed Step
+	// isConfirmed says that the highest rate in held has held twice.
+	isConfirmed bool
 }
 
+// add records the outcome of a run. A repeated run replaces the earlier run at the same rate.
 func (s *rateSearch) add(step Step) {
 	isRepeated := len(s.held) > 0 && s.held[len(s.held)-1].Offered == step.Offered
 	if isRepeated {
@@ -103,7 +120,8 @@ func (s *rateSearch) add(step Step) {
 		s.failed = step
 		return
 	}
-	s.held, s.isConfirmed = append(s.held, step), isRepeated
+	s.held = append(s.held, step)
+	s.isConfirmed = isRepeated
 }
 
 // next returns the rate of the next run. ok is false at the end of the search.
@@ -129,7 +147,7 @@ func (c *Capacity) run(ctx context.Context, load Load) (Step, error) {
 	return step, err
 }
 
-// findLimit sets c.Limit if the run failed because of the load generator.
+// findLimit sets c.Limit if the load generator, and not the server, caused the failed run.
 func (c *Capacity) findLimit(ctx context.Context, load Load, failed *Step) error {
 	switch busy := failed.GeneratorCores / float64(runtime.GOMAXPROCS(0)); {
 	case failed.Offered == 0:
@@ -140,8 +158,10 @@ func (c *Capacity) findLimit(ctx context.Context, load Load, failed *Step) error
 	case failed.late*100 > failed.Requests+failed.Unsent:
 		c.Limit = "it started more than 1 % of the requests late by half of the bound; give it a machine of its own"
 	case c.Rate > 0:
-		// A saturated server also keeps all callers busy. Only a run with more of them shows which it is.
-		load.Callers, load.Rate = 4*load.Callers, 1.25*c.Rate
+		// All callers may have been busy because the server was saturated, or because there were too
+		// few of them. Only a run with more callers can tell.
+		load.Callers *= 4
+		load.Rate = 1.25 * c.Rate
 		step, err := c.run(ctx, load)
 		if err == nil && step.Exceeded == "" {
 			c.Limit = fmt.Sprintf("%d callers reached %.0f/s; use more callers", load.Callers, load.Rate)

@@ -60,9 +60,9 @@ func BenchmarkNestedDenied(b *testing.B) {
 	w := worldOf(b, Plan{Workload: Nested, Tuples: benchTuples(b)})
 	s := w.population.shape.(*nested)
 	questions := graphQuestions(w.draw(ringSize, 0, func(q *Question) bool {
-		tree, _, document, _ := number(q.Object.ID)
+		tree, _, document, _ := parseID(q.Object.ID)
 		_, group, _ := s.sharedWith(document)
-		asks, _, _, _ := number(q.Subject.ID)
+		asks, _, _, _ := parseID(q.Subject.ID)
 		return group == 0 && asks != tree
 	}))
 	b.Logf("%d members below a group, levels of %v groups", s.users, s.groups.sizes)

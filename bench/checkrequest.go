@@ -92,7 +92,7 @@ func (l *Load) batchMessage(questions []Question) *pb.BatchCheckRequest {
 	return m
 }
 
-// batchMessage returns a batch as a message of the protobuf library.
+// batchMessage returns the BatchCheck request that asks the questions.
 func batchMessage(questions []Question, tenant string) *pb.BatchCheckRequest {
 	m := &pb.BatchCheckRequest{Tenant: tenant, Items: make([]*pb.BatchCheckItem, len(questions))}
 	for i := range questions {
@@ -101,8 +101,8 @@ func batchMessage(questions []Question, tenant string) *pb.BatchCheckRequest {
 	return m
 }
 
-// batch records the answer to a batch, and samples one of its decisions. After an error it has
-// recorded nothing.
+// batch records the answer to a batch and offers one of its decisions to the sample. If it returns
+// an error, it has recorded nothing.
 func (t *stats) batch(questions []Question, due time.Time, results []*pb.BatchCheckResult) error {
 	if len(results) != len(questions) {
 		return fmt.Errorf("%d results for a batch of %d", len(results), len(questions))

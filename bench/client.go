@@ -10,9 +10,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Client makes requests with the API of another system, so that a Load can measure
-// it. Each method prepares a request, which is not measured, and returns a function
-// that makes the request once. A Client is used by several callers concurrently.
+// A Client makes requests with the API of another system, so that a Load can measure that system.
+// Each method prepares a request and returns a function that sends it once. Only that function is
+// timed. A Client must be safe for concurrent use.
 //
 // An error with the status RESOURCE_EXHAUSTED means that the server lacked capacity.
 type Client interface {
@@ -53,6 +53,7 @@ type foreignRequest struct {
 
 func (r *foreignRequest) String() string { return r.questions[0].String() }
 
+// foreignCheck asks one question through a Client.
 type foreignCheck struct {
 	*foreignRequest
 	call func(context.Context) (bool, error)
@@ -74,6 +75,7 @@ func (r *foreignCheck) do(ctx context.Context, due time.Time, t *stats) error {
 	return nil
 }
 
+// foreignBatch asks a batch of questions through a Client.
 type foreignBatch struct {
 	*foreignRequest
 	call func(context.Context) ([]bool, error)
@@ -103,6 +105,7 @@ func (r *foreignBatch) do(ctx context.Context, due time.Time, t *stats) error {
 	return nil
 }
 
+// foreignList lists objects or subjects through a Client.
 type foreignList struct {
 	*foreignRequest
 	call func(context.Context, func(string)) error
@@ -126,20 +129,24 @@ func (r *foreignList) do(ctx context.Context, due time.Time, t *stats) error {
 	return r.list.end(due, slot, t)
 }
 
-// foreignWrite is like writeRequest, with a Client.
+// foreignWrite writes tuples through a Client and deletes them again in later requests. The tuples
+// affect no question.
 type foreignWrite struct {
 	*foreignRequest
-	prefix           string
-	batch            int
-	touched, deleted int // number of requests
-	removes          bool
-	call             func(context.Context) error
+	prefix string
+	batch  int
+	// touched and deleted count the requests that have written and deleted tuples.
+	touched, deleted int
+	// removes says that the prepared request deletes tuples.
+	removes bool
+	call    func(context.Context) error
 }
 
 func (r *foreignWrite) String() string { return fmt.Sprintf("write of %d tuples", r.batch) }
 
 func (r *foreignWrite) prepare() {
-	if r.removes = r.touched-r.deleted > liveWrites; r.removes {
+	r.removes = r.touched-r.deleted > liveWrites
+	if r.removes {
 		r.call = r.client.Write(nil, r.tuples(r.deleted))
 	} else {
 		r.call = r.client.Write(r.tuples(r.touched), nil)
@@ -157,7 +164,9 @@ func (r *foreignWrite) tuples(n int) []tuple.Tuple {
 }
 
 func (r *foreignWrite) do(ctx context.Context, due time.Time, t *stats) error {
-	if r.removes { // counted before the result is known, because cleanUp must delete everything that may exist
+	// Count the request before its outcome is known, because cleanUp must delete every tuple that
+	// may exist.
+	if r.removes {
 		r.deleted++
 	} else {
 		r.touched++

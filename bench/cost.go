@@ -11,26 +11,30 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Cost describes the checks of one permission. A check in a batch has the latency of the batch.
+// Cost summarizes the checks of one permission. A check in a batch is counted with the latency of
+// the whole batch.
 type Cost struct {
 	Permission string `json:"permission"` // "type#permission"
 	Checks     int64  `json:"checks"`
 	Allowed    int64  `json:"allowed"`
-	Cached     int64  `json:"cached"` // answered from the server's cache
-	Errors     int64  `json:"errors,omitempty"`
-	Error      string `json:"error,omitempty"` // an example
+	// Cached counts the checks that the server answered from its cache.
+	Cached int64 `json:"cached"`
+	Errors int64 `json:"errors,omitempty"`
+	// Error is one example of the failed checks.
+	Error string `json:"error,omitempty"`
 	Latency
 
-	// Of the questions, without the cache. Report.AddTraffic sets them.
+	// MeanReads and MaxReads are the reads that a question takes without the cache. They are set by
+	// Report.AddTraffic.
 	MeanReads float64 `json:"mean_reads"`
 	MaxReads  int64   `json:"max_reads"`
 }
 
-// costs collects the Cost of each permission of traffic in one run. All callers share it.
+// costs collects the Cost of each permission during one run of traffic. All callers share it.
 type costs []struct {
-	mu sync.Mutex // guards the rest
+	mu sync.Mutex // guards the fields below
 	Cost
-	times *hdrhistogram.Histogram // nil = no checks
+	times *hdrhistogram.Histogram // nil until the first check
 }
 
 func newCosts(t *traffic) costs {
@@ -44,12 +48,13 @@ func newCosts(t *traffic) costs {
 	return all
 }
 
-// newCoarseTimes is like newTimes, with a tenth of the precision and of the memory.
+// newCoarseTimes returns a latency histogram with only two significant digits. It needs a tenth of
+// the memory of a full one, which matters when there are thousands of permissions.
 func newCoarseTimes() *hdrhistogram.Histogram {
 	return hdrhistogram.New(1, maxLatency.Microseconds(), 2)
 }
 
-// record adds a check. failure is the message of its error, "" = none.
+// record adds a check. failure is its error message, or empty if the check succeeded.
 func (all costs) record(q *Question, latency time.Duration, d pb.Decision, isCached bool, failure string) {
 	c := &all[q.detail.permission]
 	c.mu.Lock()
@@ -66,7 +71,8 @@ func (all costs) record(q *Question, latency time.Duration, d pb.Decision, isCac
 		c.Allowed++
 	}
 	if failure != "" {
-		if c.Errors++; c.Error == "" {
+		c.Errors++
+		if c.Error == "" {
 			c.Error = q.String() + ": " + failure
 		}
 	}
@@ -75,12 +81,16 @@ func (all costs) record(q *Question, latency time.Duration, d pb.Decision, isCac
 // sumCosts returns the costs of several runs, the most frequent permission first.
 func sumCosts(rounds []Result) (all []Cost) {
 	for i := range rounds[0].costs {
-		sum, times := Cost{Permission: rounds[0].costs[i].Permission}, newCoarseTimes()
+		sum := Cost{Permission: rounds[0].costs[i].Permission}
+		times := newCoarseTimes()
 		for _, r := range rounds {
 			if c := &r.costs[i]; c.times != nil {
 				times.Merge(c.times)
-				sum.Checks, sum.Allowed, sum.Cached = sum.Checks+c.Checks, sum.Allowed+c.Allowed, sum.Cached+c.Cached
-				sum.Errors, sum.Error = sum.Errors+c.Errors, cmp.Or(sum.Error, c.Error)
+				sum.Checks += c.Checks
+				sum.Allowed += c.Allowed
+				sum.Cached += c.Cached
+				sum.Errors += c.Errors
+				sum.Error = cmp.Or(sum.Error, c.Error)
 			}
 		}
 		if sum.Checks > 0 {

@@ -35,11 +35,12 @@ definition document {
 }
 `
 
-// docs are companies that share documents. Each company has users in nested groups,
-// a tree of folders, and documents in folders. The last quarter of the groups has no
-// access to anything, but its users are in as many groups as all others. IDs are
-// "c<company>-<letter><number>", with the letters u user, g group, f folder, d
-// document.
+// docs is the workload of companies that share documents. Each company has users in nested groups, a
+// tree of folders, and documents in those folders. A quarter of the innermost groups have no access
+// to anything, although their users are in as many groups as all other users.
+//
+// IDs have the form "c<company>-<letter><number>". The letter is u for a user, g for a group, f for
+// a folder and d for a document.
 type docs struct {
 	seed      uint64
 	allowed   float64
@@ -47,37 +48,45 @@ type docs struct {
 	all       uint64 // number of questions
 }
 
+// A company holds the sizes of one part of the docs workload.
 type company struct {
-	users, folders   int
-	groups           groupTree
-	documents        int
-	last             int // number of tuples of the last document
-	granted          int // the first groups of the last level; only these have access to anything
-	wide, wideGroups int // level of the groups with access to an outermost folder; number of those that contain only groups with access
+	users, folders int
+	groups         groupTree
+	documents      int
+	// last is the number of tuples of the last document, which the budget may cut short.
+	last int
+	// granted is the number of innermost groups that have access to anything. They come first.
+	granted int
+	// The outermost folder is shared with a large group. wide is the level of that group, and
+	// wideGroups is the number of groups on that level whose users all have access.
+	wide, wideGroups int
 }
 
 const (
-	foldersInFolder = 4 // folders per folder
-	minLeaves       = 8 // minimum number of groups on the last level
+	// foldersInFolder is the number of subfolders of each folder.
+	foldersInFolder = 4
+	// minLeaves is the minimum number of groups on the last level.
+	minLeaves = 8
 )
 
 func newDocs(p Plan) *docs {
 	s := &docs{seed: p.Seed, allowed: p.Allowed, companies: make([]company, p.Parts)}
-	left := p.Tuples
+	remaining := p.Tuples
 	for i := range s.companies {
-		budget := left / (len(s.companies) - i)
-		left -= budget
+		budget := remaining / (len(s.companies) - i)
+		remaining -= budget
 		s.plan(i, budget, p)
 	}
-	per := s.companies[0]
-	s.all = uint64(len(s.companies)) * uint64(per.documents) * uint64(per.users) * uint64(len(docsPermissions))
+	first := s.companies[0]
+	s.all = uint64(len(s.companies)) * uint64(first.documents) * uint64(first.users) * uint64(len(docsPermissions))
 	return s
 }
 
 // plan sizes the i-th company to exactly budget tuples.
 func (s *docs) plan(i, budget int, p Plan) {
 	c := &s.companies[i]
-	c.users, c.folders = max(50, budget*6/100), max(10, budget/50)
+	c.users = max(50, budget*6/100)
+	c.folders = max(10, budget/50)
 	c.groups = newGroupTree(p.Depth, p.Width, c.users/10)
 	c.groups.widen(minLeaves)
 	c.granted = c.groups.leaves() * 3 / 4
@@ -106,7 +115,7 @@ func (s *docs) planDocuments(i, budget int) {
 	for f := range c.folders {
 		budget -= len(s.folder(i, f))
 	}
-	c.documents, c.last = fill(budget, func(d int) int { return len(s.allTuples(i, d)) })
+	c.documents, c.last = fillBudget(budget, func(d int) int { return len(s.allTuples(i, d)) })
 }
 
 func (s *docs) schema() (string, error) { return docsSchema, nil }
@@ -121,7 +130,7 @@ func (s *docs) object(c int, typ string, letter byte, n int) tuple.Object {
 	return tuple.Object{Type: typ, ID: s.id(c, letter, n)}
 }
 
-// grantee is a user, or the members of a group; n = -1 means none.
+// A grantee is user number n, or the members of group number n. If n is negative, it is nobody.
 type grantee struct {
 	group bool
 	n     int
@@ -129,7 +138,7 @@ type grantee struct {
 
 var noGrantee = grantee{n: -1}
 
-// add adds a tuple for w, unless w is the zero subject or already has the relation.
+// add adds a tuple that gives w the relation, unless w is nobody or already has it.
 func (s *docs) add(p *objectTuples, c int, relation string, w grantee) {
 	switch {
 	case w.n < 0:
@@ -140,51 +149,52 @@ func (s *docs) add(p *objectTuples, c int, relation string, w grantee) {
 	}
 }
 
-// user returns a random user of the n-th group of the last level, excluding second
-// memberships.
+// user returns a random user whose primary group is the n-th group of the last level.
 func (c *company) user(n int, d *attributeRand) int {
 	leaves := c.groups.leaves()
 	return n + leaves*d.intN((c.users-n+leaves-1)/leaves)
 }
 
-// grantedUser returns a random user with access to something, outsider one without.
+// grantedUser returns a random user from the groups that have access to something.
 func (c *company) grantedUser(d *attributeRand) grantee {
 	return grantee{n: c.user(d.intN(c.granted), d)}
 }
+
+// ungrantedUser returns a random user from the groups that have no access.
 func (c *company) ungrantedUser(d *attributeRand) int {
 	return c.user(c.granted+d.intN(c.groups.leaves()-c.granted), d)
 }
 
-// team returns a random group that contains only users.
+// team returns a random innermost group that has access to something.
 func (c *company) team(d *attributeRand) grantee {
 	return grantee{true, c.groups.starts[c.groups.last()] + d.intN(c.granted)}
 }
 
-// group returns the tuples of a group. Every user is in one group of the last level,
-// some are in a second one.
+// group returns the tuples of group g of company c. Every user has a primary group on the last
+// level, and some users are also in a second group.
 func (s *docs) group(c, g int) []tuple.Tuple {
-	of := &s.companies[c]
+	company := &s.companies[c]
 	p := objectTuples{object: s.object(c, "group", 'g', g)}
-	of.groups.below(g, func(g int) { p.add("member", userset(s.object(c, "group", 'g', g))) })
-	level, n := of.groups.locate(g)
-	if level < of.groups.last() {
+	company.groups.below(g, func(g int) { p.add("member", userset(s.object(c, "group", 'g', g))) })
+	level, n := company.groups.locate(g)
+	if level < company.groups.last() {
 		return p.tuples
 	}
-	for u := n; u < of.users; u += of.groups.leaves() {
+	for u := n; u < company.users; u += company.groups.leaves() {
 		p.add("member", s.user(c, u))
 	}
 	d := newAttributeRand(s.seed, c, 'g', g)
 	for range len(p.tuples) / 4 {
-		u := of.ungrantedUser(&d)
-		if n < of.granted {
-			u = of.grantedUser(&d).n
+		u := company.ungrantedUser(&d)
+		if n < company.granted {
+			u = company.grantedUser(&d).n
 		}
 		p.addNew("member", s.user(c, u))
 	}
 	return p.tuples
 }
 
-// parent returns the parent of folder f, -1 for the outermost folder.
+// parent returns the parent of folder f, or -1 if f is the outermost folder.
 func parent(f int) int {
 	if f == 0 {
 		return -1
@@ -194,14 +204,16 @@ func parent(f int) int {
 
 // folderGrants returns the subjects with a relation on a folder.
 func (s *docs) folderGrants(c, f int) (owner, editor, viewer grantee) {
-	of := &s.companies[c]
+	company := &s.companies[c]
 	d := newAttributeRand(s.seed, c, 'f', f)
-	owner, editor, viewer = of.grantedUser(&d), of.team(&d), of.grantedUser(&d)
+	owner = company.grantedUser(&d)
+	editor = company.team(&d)
+	viewer = company.grantedUser(&d)
 	switch {
 	case parent(f) < 0:
-		viewer = grantee{true, of.groups.starts[of.wide] + d.intN(of.wideGroups)}
+		viewer = grantee{true, company.groups.starts[company.wide] + d.intN(company.wideGroups)}
 	case d.oneIn(2):
-		viewer = of.team(&d)
+		viewer = company.team(&d)
 	}
 	return owner, editor, viewer
 }
@@ -220,19 +232,21 @@ func (s *docs) folder(c, f int) []tuple.Tuple {
 
 // documentGrants returns a document's folder and the subjects with a relation on it.
 func (s *docs) documentGrants(c, n int) (folder int, owner grantee, editors, viewers [2]grantee, banned grantee) {
-	of := &s.companies[c]
+	company := &s.companies[c]
 	d := newAttributeRand(s.seed, c, 'd', n)
-	folder, owner = d.intN(of.folders), of.grantedUser(&d)
+	folder = d.intN(company.folders)
+	owner = company.grantedUser(&d)
 	sometimes := func(chance int, draw func(*attributeRand) grantee) grantee {
 		if w := draw(&d); d.oneIn(chance) {
 			return w
 		}
 		return noGrantee
 	}
-	editors = [2]grantee{sometimes(3, of.grantedUser), sometimes(3, of.team)}
-	viewers = [2]grantee{sometimes(2, of.grantedUser), sometimes(3, of.team)}
-	if banned = sometimes(20, of.grantedUser); banned == noGrantee {
-		banned = sometimes(40, of.team)
+	editors = [2]grantee{sometimes(3, company.grantedUser), sometimes(3, company.team)}
+	viewers = [2]grantee{sometimes(2, company.grantedUser), sometimes(3, company.team)}
+	banned = sometimes(20, company.grantedUser)
+	if banned == noGrantee {
+		banned = sometimes(40, company.team)
 	}
 	return folder, owner, editors, viewers, banned
 }
@@ -251,24 +265,25 @@ func (s *docs) allTuples(c, n int) []tuple.Tuple {
 	return p.tuples
 }
 
+// document returns the tuples of a document that fit into the budget.
 func (s *docs) document(c, n int) []tuple.Tuple {
-	of := &s.companies[c]
-	if n >= of.documents {
+	company := &s.companies[c]
+	if n >= company.documents {
 		return nil
 	}
 	tuples := s.allTuples(c, n)
-	if n == of.documents-1 {
-		tuples = tuples[:of.last]
+	if n == company.documents-1 {
+		tuples = tuples[:company.last]
 	}
 	return tuples
 }
 
 func (s *docs) tuples(yield func(tuple.Tuple) bool) {
 	for c := range s.companies {
-		of := &s.companies[c]
-		if !yieldPages(of.groups.groups, func(g int) []tuple.Tuple { return s.group(c, g) }, yield) ||
-			!yieldPages(of.folders, func(f int) []tuple.Tuple { return s.folder(c, f) }, yield) ||
-			!yieldPages(of.documents, func(d int) []tuple.Tuple { return s.document(c, d) }, yield) {
+		company := &s.companies[c]
+		if !yieldObjects(company.groups.groups, func(g int) []tuple.Tuple { return s.group(c, g) }, yield) ||
+			!yieldObjects(company.folders, func(f int) []tuple.Tuple { return s.folder(c, f) }, yield) ||
+			!yieldObjects(company.documents, func(d int) []tuple.Tuple { return s.document(c, d) }, yield) {
 			return
 		}
 	}
@@ -276,14 +291,14 @@ func (s *docs) tuples(yield func(tuple.Tuple) bool) {
 
 func (s *docs) tupleSource(int) func(tuple.Object) []tuple.Tuple {
 	return func(o tuple.Object) []tuple.Tuple {
-		c, letter, n, ok := number(o.ID)
+		c, letter, n, ok := parseID(o.ID)
 		if !ok || c >= len(s.companies) {
 			return nil
 		}
-		switch of := &s.companies[c]; {
-		case letter == 'g' && n < of.groups.groups:
+		switch company := &s.companies[c]; {
+		case letter == 'g' && n < company.groups.groups:
 			return s.group(c, n)
-		case letter == 'f' && n < of.folders:
+		case letter == 'f' && n < company.folders:
 			return s.folder(c, n)
 		case letter == 'd':
 			return s.document(c, n)

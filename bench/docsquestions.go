@@ -6,27 +6,29 @@ var docsPermissions = []struct {
 	chance float64
 }{{"view", 0.6}, {"edit", 0.3}, {"share", 0.1}}
 
-// bannedShare is the approximate share of the chosen users who are banned, or who
-// lack access because the budget cuts the document's tuples.
+// bannedShare is the approximate share of users who are chosen for an allowed question but are
+// denied after all, because they are banned or the budget has cut the document's tuples short.
 const bannedShare = 0.04
 
 func (s *docs) total() uint64 { return s.all }
 
-// question returns a question about a document and a user of the same company,
-// either with access or from the groups without any.
+// question returns a question about a document and a user of the same company. The user either has
+// been granted access or comes from the groups that have no access at all.
 func (s *docs) question(n uint64) Question {
 	d := newAttributeRand(s.seed, int(n))
 	c := d.intN(len(s.companies))
-	of := &s.companies[c]
-	document, x := d.intN(of.documents), d.float()
+	company := &s.companies[c]
+	document := d.intN(company.documents)
+	x := d.float()
 	permission := docsPermissions[0].name
 	for _, p := range docsPermissions {
-		if permission = p.name; x < p.chance {
+		permission = p.name
+		if x < p.chance {
 			break
 		}
 		x -= p.chance
 	}
-	user := of.ungrantedUser(&d)
+	user := company.ungrantedUser(&d)
 	if d.float() < s.allowed/(1-bannedShare) {
 		user = s.member(c, s.grantee(c, document, permission, &d), &d)
 	}
@@ -35,8 +37,8 @@ func (s *docs) question(n uint64) Question {
 	}
 }
 
-// grantee returns a random subject with a permission on a document, granted on the
-// document, its folder or an ancestor. It may still be banned.
+// grantee returns a random subject that was granted a permission on a document, either directly or
+// on one of the folders above it. The subject may still be banned.
 func (s *docs) grantee(c, document int, permission string, d *attributeRand) grantee {
 	folder, owner, editors, viewers, _ := s.documentGrants(c, document)
 	if permission == "share" || d.oneIn(2) {
@@ -65,19 +67,19 @@ func (s *docs) folderGrantee(c, f int, view bool, d *attributeRand) grantee {
 	return among[d.intN(len(among))]
 }
 
-// member returns w, or a random member if w is a group.
+// member returns the number of the user w or, if w is a group, of a random member.
 func (s *docs) member(c int, w grantee, d *attributeRand) int {
 	if !w.group {
 		return w.n
 	}
-	of := &s.companies[c]
-	return of.user(of.groups.leafBelow(w.n, d), d)
+	company := &s.companies[c]
+	return company.user(company.groups.leafBelow(w.n, d), d)
 }
 
 func (s *docs) listed(q *Question, op Op) (int, func(int) string) {
-	of := &s.companies[q.part]
+	company := &s.companies[q.part]
 	if op == ListObjects {
-		return of.documents, func(i int) string { return s.id(q.part, 'd', i) }
+		return company.documents, func(i int) string { return s.id(q.part, 'd', i) }
 	}
-	return of.users, func(i int) string { return s.id(q.part, 'u', i) }
+	return company.users, func(i int) string { return s.id(q.part, 'u', i) }
 }

@@ -16,26 +16,34 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Limits of a Draw.
 const (
-	drawTuples    = 1_000_000 // read for the objects, and for each type of subjects
-	drawLists     = 2000      // objects whose subjects are listed
-	drawProbes    = 100       // of these, objects that are listed with every type of subjects
-	drawSubjects  = 100       // of each list
+	// drawTuples limits the tuples that a Draw reads to find objects, and again for each type of
+	// subject.
+	drawTuples = 1_000_000
+	// drawLists limits the number of objects whose subjects are listed.
+	drawLists = 2000
+	// drawProbes is the number of objects for which every type of subject is tried. Later lists use
+	// only the types that have had results.
+	drawProbes = 100
+	// drawSubjects limits the subjects that are taken from each list.
+	drawSubjects = 100
+	// drawQuestions limits the number of questions.
 	drawQuestions = 100_000
 )
 
-// A Draw makes questions about one permission from the tuples of a tenant. It only reads.
+// A Draw generates questions about one permission from the tuples of a tenant. It writes nothing.
 type Draw struct {
 	Conn             grpc.ClientConnInterface
 	Tenant           string
 	Type, Permission string
-	Allowed          float64 // share of allowed questions, 0 to 1
-	Seed             uint64
+	// Allowed is the desired share of allowed questions, from 0 to 1.
+	Allowed float64
+	Seed    uint64
 }
 
-// Lines returns the questions in random order. Allowed ones come from ListSubjects, the others are
-// random pairs, and the server confirms both. If it finds only one kind, isMixed is false.
+// Lines returns the questions in random order. Candidates come from ListSubjects and from random
+// pairs of object and subject, and a batch check sorts them into allowed and other questions.
+// isMixed is false if the desired share cannot be met, because all questions are of one kind.
 func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool, err error) {
 	random := newRandom(d.Seed)
 	candidates, err := d.candidates(ctx, random)
@@ -59,7 +67,8 @@ func (d Draw) Lines(ctx context.Context) (lines []decisionlog.Line, isMixed bool
 	if share < 1 {
 		n = min(n, float64(len(others))/(1-share))
 	}
-	n = math.Floor(max(n, 100)) // in a small tenant questions repeat, so that the share is right
+	// In a small tenant, repeat questions so that the share can still be met.
+	n = math.Floor(max(n, 100))
 	for i := range int(n) {
 		from := others
 		if float64(i) < math.Round(n*share) {
@@ -89,8 +98,10 @@ func (d Draw) candidates(ctx context.Context, random *rand.Rand) ([]Question, er
 	var all []Question
 	seen := map[Question]bool{}
 	add := func(object string, subject tuple.Subject) {
-		if q := (Question{Object: tuple.Object{Type: d.Type, ID: object}, Permission: d.Permission, Subject: subject}); !seen[q] {
-			seen[q], all = true, append(all, q)
+		q := Question{Object: tuple.Object{Type: d.Type, ID: object}, Permission: d.Permission, Subject: subject}
+		if !seen[q] {
+			seen[q] = true
+			all = append(all, q)
 		}
 	}
 	types, err := d.listSubjects(ctx, objects[:min(len(objects), drawLists)], add)
@@ -117,8 +128,9 @@ func (d Draw) candidates(ctx context.Context, random *rand.Rand) ([]Question, er
 	return all, nil
 }
 
-// listSubjects calls add for subjects that may have the permission, and returns their types. If
-// there are none, it returns all types that can be subjects.
+// listSubjects calls add for subjects that may have the permission on one of the objects, and returns
+// the types of these subjects. If it finds no subject, it returns every type that the schema allows
+// as a subject.
 func (d Draw) listSubjects(ctx context.Context, objects []string, add func(string, tuple.Subject)) ([]string, error) {
 	described, err := pb.NewSchemaServiceClient(d.Conn).DescribeSchema(ctx, &pb.DescribeSchemaRequest{Tenant: d.Tenant})
 	if err != nil {
@@ -170,18 +182,21 @@ func (d Draw) readIDs(ctx context.Context, filter *pb.TupleFilter, idOf func(*pb
 	err = receiveAll(stream, err, func(m *pb.ReadResponse) {
 		for _, t := range m.GetTuples() {
 			if id := idOf(t); !seen[id] {
-				seen[id], ids = true, append(ids, id)
+				seen[id] = true
+				ids = append(ids, id)
 			}
 		}
 	})
 	return ids, err
 }
 
-// receiveAll reads a stream that was opened with the result err.
+// receiveAll calls visit for each message of a stream. err is the error from opening the stream, and
+// is returned if it is not nil.
 func receiveAll[M any](stream grpc.ServerStreamingClient[M], err error, visit func(*M)) error {
 	for err == nil {
 		var m *M
-		if m, err = stream.Recv(); err == nil {
+		m, err = stream.Recv()
+		if err == nil {
 			visit(m)
 		}
 	}
@@ -191,6 +206,7 @@ func receiveAll[M any](stream grpc.ServerStreamingClient[M], err error, visit fu
 	return err
 }
 
+// classify asks the server and splits the questions into the allowed ones and all others.
 func (d Draw) classify(ctx context.Context, questions []Question) (allowed, others []Question, err error) {
 	for batch := range slices.Chunk(questions, 500) {
 		answer, err := pb.NewPermissionServiceClient(d.Conn).BatchCheck(ctx, batchMessage(batch, d.Tenant))

@@ -1,15 +1,15 @@
 package bench
 
-// groupTree is a tree of nested groups with one outermost group, number 0. Groups are
-// numbered level by level.
+// A groupTree is a tree of nested groups. Groups are numbered level by level, starting with 0 for the
+// single outermost group.
 type groupTree struct {
-	sizes  []int // number of groups per level
-	starts []int // number of the first group of each level
-	groups int
+	sizes  []int // the number of groups on each level
+	starts []int // the ID number of the first group on each level
+	groups int   // the total number of groups
 }
 
-// newGroupTree returns depth levels. Each has width times as many groups as the
-// previous one, as long as that is at most most.
+// newGroupTree returns a tree with depth levels. Each level has width times as many groups as the
+// level above it, but no more than limit.
 func newGroupTree(depth, width, limit int) groupTree {
 	l := groupTree{}
 	for size := 1; len(l.sizes) < depth; size = max(size, min(size*width, limit)) {
@@ -20,14 +20,14 @@ func newGroupTree(depth, width, limit int) groupTree {
 	return l
 }
 
-// widen increases the last level to at least this many groups.
+// widen adds groups to the last level until it has at least minimum groups.
 func (l *groupTree) widen(minimum int) {
 	more := max(0, minimum-l.sizes[l.last()])
 	l.sizes[l.last()] += more
 	l.groups += more
 }
 
-// last returns the level whose groups contain users.
+// last returns the innermost level, whose groups contain the users.
 func (l *groupTree) last() int { return len(l.sizes) - 1 }
 
 // leaves returns the number of groups on the last level.

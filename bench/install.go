@@ -16,11 +16,12 @@ import (
 
 // Installed describes the import of a population.
 type Installed struct {
-	Tuples    int     `json:"tuples"`
-	Seconds   float64 `json:"seconds"` // of the import
+	Tuples int `json:"tuples"`
+	// Seconds is how long the import took.
+	Seconds   float64 `json:"seconds"`
 	PerSecond float64 `json:"per_second"`
 
-	// Resident memory of the server in bytes, 0 = unknown.
+	// MemoryBefore and MemoryAfter are the server's resident memory in bytes, or zero if unknown.
 	MemoryBefore int64 `json:"memory_before,omitempty"`
 	MemoryAfter  int64 `json:"memory_after,omitempty"`
 }
@@ -51,8 +52,8 @@ func (p *Population) writeSchema(ctx context.Context, conn grpc.ClientConnInterf
 	return nil
 }
 
-// importBatch is the number of tuples per atomic write: a few hundred KiB, well
-// below the limit.
+// importBatch is the number of tuples in each atomic write. They take a few hundred KiB, which is
+// well below the server's limit.
 const importBatch = 4000
 
 // send imports the tuples and returns when all are durable.
@@ -65,9 +66,10 @@ func (p *Population) send(ctx context.Context, conn grpc.ClientConnInterface, te
 	}
 	answered := make(chan error, 1)
 	go func() { answered <- awaitImport(stream) }()
+	// If sending fails, the stream has ended and awaitImport returns the reason.
 	if p.sendAll(stream, tenant) == nil {
 		_ = stream.CloseSend()
-	} // otherwise the stream has ended, and the answer contains the reason
+	}
 	return <-answered
 }
 

@@ -9,21 +9,25 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// listing is a list in progress: its length, the time of its first result and, if it
-// is sampled, whether it contains some chosen IDs.
+// A listing follows one list request while its results arrive. It counts the results and notes when
+// the first one came. If the list is sampled for verification, it also watches for some random IDs.
 type listing struct {
 	population *Population
 	op         Op
 	random     *rand.Rand
 	question   Question
 	results    int
-	first      time.Time      // of the first result
-	watched    map[string]int // number of occurrences of each chosen ID; nil = not sampled
+	first      time.Time // when the first result arrived
+	// watched counts how often each watched ID has occurred. It is nil if the list is not sampled.
+	watched map[string]int
 }
 
-// begin starts a list for q and returns its index in the sample, -1 = not sampled.
+// begin starts a list for q. It returns the list's slot in the sample, or -1 if it is not sampled.
 func (l *listing) begin(q Question, t *stats) int {
-	l.question, l.results, l.first, l.watched = q, 0, time.Time{}, nil
+	l.question = q
+	l.results = 0
+	l.first = time.Time{}
+	l.watched = nil
 	slot := t.sample.offer()
 	if slot < 0 {
 		return slot
@@ -50,7 +54,8 @@ func (l *listing) add(id string) {
 	}
 }
 
-// end records the complete list, which was due at due, in t.
+// end records the finished list in t. due is when the request was due, and slot is the result of
+// begin.
 func (l *listing) end(due time.Time, slot int, t *stats) error {
 	if l.results == 0 {
 		l.first = time.Now()
@@ -65,7 +70,8 @@ func (l *listing) end(due time.Time, slot int, t *stats) error {
 	return err
 }
 
-// sampled returns the decisions that the list implies for the chosen IDs.
+// sampled returns the decision that the list implies for each watched ID. An ID that was listed more
+// than once is an error.
 func (l *listing) sampled() ([]Answered, error) {
 	var all []Answered
 	for id, times := range l.watched {

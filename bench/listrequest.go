@@ -13,9 +13,9 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// listRequest lists the objects of the question's type on which its subject has the
-// permission, or the subjects of the subject's type that have it on the object. It
-// reads the whole list.
+// listRequest turns a question into a ListObjects or ListSubjects call and reads the whole list.
+// ListObjects keeps only the type of the question's object, and ListSubjects only the type of its
+// subject.
 type listRequest struct {
 	op       Op
 	client   pb.PermissionServiceClient
@@ -67,21 +67,21 @@ func (r *listRequest) read(ctx context.Context) error {
 	return readList(&r.list, stream, (*pb.ListSubjectsResponse).GetSubjects)
 }
 
-// listed is a result of either list.
+// listed is one result of ListObjects or ListSubjects.
 type listed interface {
 	GetId() string
 	GetDecision() pb.Decision
 	GetError() *pb.Error
 }
 
-// counted is a message of either list.
+// counted is a pointer to a response message of ListObjects or ListSubjects.
 type counted[M any] interface {
 	*M
 	GetCount() int64
 }
 
-// readList reads a whole list. Populations contain neither caveats nor wildcards, so
-// every result about them must be allowed.
+// readList reads a whole list into l. Generated populations contain neither caveats nor wildcards, so
+// for them it is an error if any result is not "allowed".
 func readList[M any, P counted[M], R listed](l *listing, stream grpc.ServerStreamingClient[M], results func(*M) []R) error {
 	count := int64(0)
 	for {

@@ -17,41 +17,64 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Load describes the requests to a server. It is a value: it can be modified and run
-// again, but not concurrently.
+// A Load describes the requests to send to a server. It can be copied, modified and run again, but
+// its runs must not overlap.
 type Load struct {
-	Conns     []*grpc.ClientConn // distributed over the callers; at least one, unless there are Clients
-	Merging   []*client.Client   // for Merged, in addition to Conns; distributed over the callers
-	Clients   []Client           // for other systems, instead of Conns; distributed over the callers
-	Op        Op
-	Mix       Mix // for Mixed; nil = DefaultMix
-	Callers   int
-	Duration  time.Duration // how long to run; 0 = until Requests are made
-	Requests  int64         // maximum number of requests; 0 = unlimited
-	Rate      float64       // requests per second of all callers at fixed times; 0 = each caller sends its next request after an answer
-	Batch     int           // checks or tuples per request; 0 = 100 for batches, else 1
-	InFlight  int           // concurrent requests per stream; 0 = 64
-	Questions *Questions    // continues in later runs where the last one ended
-	Tenant    string        // "" = the default tenant
-	Verify    int           // number of answers per run that Measure compares with the reference; 0 = none
+	// Conns are the connections to pemba, which are distributed over the callers. A load needs at
+	// least one, unless it has Clients.
+	Conns []*grpc.ClientConn
+	// Merging holds the clients that the operation Merged uses. Conns must be set as well.
+	Merging []*client.Client
+	// Clients replace Conns when the load measures another system.
+	Clients []Client
 
-	Consistency *pb.Consistency // of checks and lists, except with Clients; nil = any
-	Timeout     time.Duration   // a run fails if answers are missing this long after Duration; 0 = it waits
+	// Op is the operation to measure.
+	Op Op
+	// Mix sets the shares of the operations if Op is Mixed. The default is DefaultMix.
+	Mix Mix
+	// Callers is the number of concurrent callers.
+	Callers int
+	// Duration limits the length of a run. If it is zero, only Requests ends the run.
+	Duration time.Duration
+	// Requests limits the number of requests in a run. Zero means no limit.
+	Requests int64
+	// Rate is the number of requests per second that all callers together send, at fixed times. If
+	// it is zero, each caller sends its next request as soon as it has an answer.
+	Rate float64
+	// Batch is the number of checks or tuples per request. The default is 100 for batch operations
+	// and 1 for all others.
+	Batch int
+	// InFlight is the number of concurrent requests on each stream. The default is 64.
+	InFlight int
+	// Questions supplies the questions. Each run continues where the previous one ended.
+	Questions *Questions
+	// Tenant is the tenant to ask. If it is empty, the server uses its default tenant.
+	Tenant string
+	// Verify is the number of answers that are sampled for comparison with the reference evaluator.
+	Verify int
 
-	// Retry repeats a request on the next connection after a temporary failure, as a client would.
-	// Its latency includes all attempts. A failure of a stream of checks still ends the run.
+	// Consistency applies to checks and lists, except with Clients. The default is "any".
+	Consistency *pb.Consistency
+	// Timeout fails a run whose answers are still missing this long after Duration has passed. If it
+	// is zero, the run waits indefinitely.
+	Timeout time.Duration
+
+	// Retry repeats a request on the next connection after a temporary failure, as a real client
+	// would. The latency includes all attempts. A failed stream of checks still ends the run.
 	Retry bool
 
-	// Fault is called FaultAfter the start of a run, except a warm-up. Its error ends the run. nil = none.
+	// Fault, if not nil, is called once in each run, when FaultAfter has passed. If it returns an
+	// error, the run ends. Warm-up runs do not call it.
 	Fault      func(context.Context) error
 	FaultAfter time.Duration
 
-	// OnProgress gets the number of answers several times a second, and OnResult the result of each
-	// run. They are never called concurrently. nil = nothing.
+	// OnProgress receives the number of answers so far, several times a second. OnResult receives
+	// the result of each run. Both are optional, and they are never called concurrently.
 	OnProgress func(answered int64)
 	OnResult   func(*Result)
 
-	lateAfter time.Duration // the schedule counts requests that it releases later than this
+	// lateAfter is the delay beyond which the schedule counts a request as released late.
+	lateAfter time.Duration
 }
 
 func (l *Load) validate() error {
@@ -96,7 +119,8 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 		return Result{}, err
 	}
 	callers := make([]runner, l.Callers)
-	line, costs := new(timeline), newCosts(l.Questions.traffic)
+	line := new(timeline)
+	costs := newCosts(l.Questions.traffic)
 	for i := range callers {
 		callers[i] = l.caller(i)
 		for _, t := range callers[i].allStats() {
@@ -129,7 +153,8 @@ func (l *Load) Run(ctx context.Context) (Result, error) {
 		allStats[i] = c.allStats()
 	}
 	r := l.summarize(p, allStats, line)
-	r.costs, r.GeneratorCores = costs, cpu.Seconds()/max(r.Seconds, 1e-6)
+	r.costs = costs
+	r.GeneratorCores = cpu.Seconds() / max(r.Seconds, 1e-6)
 	l.Questions.resumeAfter(&r)
 	if l.OnResult != nil {
 		l.OnResult(&r)
@@ -167,13 +192,19 @@ func (l *Load) supervise(ctx context.Context, line *timeline, fail func(error)) 
 			}
 		}
 	})
-	return func() { close(done); wg.Wait() }
+	return func() {
+		close(done)
+		wg.Wait()
+	}
 }
 
-// runner is one caller. run returns the error of the request that failed.
+// A runner is one of the concurrent callers of a Load.
 type runner interface {
+	// run sends requests until the schedule ends or a request fails, and returns that failure.
 	run(ctx context.Context, p *schedule) error
-	allStats() []*stats // not while run runs
+	// allStats returns the statistics for each operation. It must not be called during run.
+	allStats() []*stats
+	// cleanUp deletes the tuples that the caller has written.
 	cleanUp(ctx context.Context) error
 }
 
@@ -195,7 +226,8 @@ func (l *Load) caller(i int) runner {
 	source := l.Questions.Source()
 	share := (l.Verify + l.Callers - 1) / l.Callers
 	if l.Questions.traffic != nil {
-		share = 0 // no reference knows the answers
+		// The reference evaluator does not know the user's data, so sample nothing.
+		share = 0
 	}
 	if l.Op.streams() {
 		return newStreamCaller(l, l.Conns[i%len(l.Conns)], source, newStats(l.Op, newSample(l.Op, share, random)))

@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// mergedRequest asks one question with Check of package client, which merges the
-// questions of concurrent callers.
+// mergedRequest asks one question through client.Client.Check, which merges the questions of
+// concurrent callers into batches.
 type mergedRequest struct {
 	client   *client.Client
 	load     *Load
@@ -24,7 +24,8 @@ func (r *mergedRequest) prepare() {
 	q := &r.question
 	r.request = client.CheckRequest{Tenant: r.load.Tenant, Object: q.Object, Permission: q.Permission, Subject: q.Subject}
 	if text := q.context(); text != "" {
-		r.request.Context, _ = tuple.DecodeContext([]byte(text)) // the reader of the file has decoded it before
+		// This cannot fail, because the context was decoded once when its file was read.
+		r.request.Context, _ = tuple.DecodeContext([]byte(text))
 	}
 	if q.detail != nil {
 		r.request.Contextual = q.detail.contextual

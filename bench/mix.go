@@ -18,13 +18,13 @@ type Share struct {
 	Weight float64
 }
 
-// DefaultMix resembles most services: many checks, some lists, few writes.
+// DefaultMix returns a mix that resembles most services, with many checks, some lists and few writes.
 func DefaultMix() Mix {
 	return Mix{{Check, 95}, {ListObjects, 2}, {ListSubjects, 2}, {Write, 1}}
 }
 
-// ParseMix parses "check=95,list=4,write=1". "list" means both lists in equal parts.
-// Streams, merged checks and mixed itself cannot be part of a mix.
+// ParseMix parses a text such as "check=95,list=4,write=1". The name "list" stands for ListObjects
+// and ListSubjects in equal parts. Streams, Merged and Mixed cannot be part of a mix.
 func ParseMix(text string) (Mix, error) {
 	var m Mix
 	for part := range strings.SplitSeq(text, ",") {
@@ -81,11 +81,13 @@ func (m Mix) String() string {
 	return strings.Join(parts, ",")
 }
 
-// draw returns the index of a random share, by weight.
+// draw returns the index of a share that is chosen at random, in proportion to its weight. total is
+// the sum of the weights.
 func (m Mix) draw(r *rand.Rand, total float64) int {
 	x := r.Float64() * total
 	for i, s := range m {
-		if x -= s.Weight; x < 0 {
+		x -= s.Weight
+		if x < 0 {
 			return i
 		}
 	}

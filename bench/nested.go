@@ -19,18 +19,21 @@ definition document {
 }
 `
 
-// nested consists of equal trees of nested groups with users on the last level, and
-// documents, most of which are shared with a whole tree. Some groups belong to two
-// groups of the level above. Each user is in one tree. IDs are
-// "t<tree>-<letter><number>", with the letters u user, g group, d document.
+// nested is the workload of deeply nested groups. It has several trees of groups, all of the same
+// size, with users on the last level. Each user is in one tree, and some groups have two parents.
+// Most documents are shared with a whole tree.
+//
+// IDs have the form "t<tree>-<letter><number>". The letter is u for a user, g for a group and d for
+// a document.
 type nested struct {
 	seed      uint64
 	allowed   float64
 	trees     int
-	users     int // per tree
+	users     int // the number of users in each tree
 	groups    groupTree
 	documents int
-	last      int // number of tuples of the last document
+	// last is the number of tuples of the last document, which the budget may cut short.
+	last int
 }
 
 func newNested(p Plan) *nested {
@@ -46,7 +49,7 @@ func newNested(p Plan) *nested {
 			}
 		}
 	}
-	s.documents, s.last = fill(budget, func(n int) int { return len(s.allTuples(n)) })
+	s.documents, s.last = fillBudget(budget, func(n int) int { return len(s.allTuples(n)) })
 	return s
 }
 
@@ -60,8 +63,7 @@ func (s *nested) user(tree, n int) tuple.Subject {
 	return tuple.Subject{Type: "user", ID: id("t"+strconv.Itoa(tree), 'u', n)}
 }
 
-// second returns a group of the next level that group g contains in addition to its
-// own, -1 = none.
+// second returns a group of the next level that has g as its second parent, or -1 if there is none.
 func (s *nested) second(tree, g int) int {
 	d := newAttributeRand(s.seed, tree, 'g', g)
 	level, n := s.groups.locate(g)
@@ -90,11 +92,12 @@ func (s *nested) group(tree, g int) []tuple.Tuple {
 	return p.tuples
 }
 
-// sharedWith returns a document's tree, the group with access, usually the outermost
-// one, and a single user with access, -1 = none.
+// sharedWith returns who can view document n. tree and group identify a group, which is usually the
+// outermost one. user is an additional single viewer, or -1 if there is none.
 func (s *nested) sharedWith(n int) (tree, group, user int) {
 	d := newAttributeRand(s.seed, 'd', n)
-	tree, user = d.intN(s.trees), -1
+	tree = d.intN(s.trees)
+	user = -1
 	if d.oneIn(4) {
 		group = d.intN(s.groups.groups)
 	}
@@ -115,6 +118,7 @@ func (s *nested) allTuples(n int) []tuple.Tuple {
 	return p.tuples
 }
 
+// document returns the tuples of a document that fit into the budget.
 func (s *nested) document(n int) []tuple.Tuple {
 	tuples := s.allTuples(n)
 	if n == s.documents-1 {
@@ -125,24 +129,25 @@ func (s *nested) document(n int) []tuple.Tuple {
 
 func (s *nested) tuples(yield func(tuple.Tuple) bool) {
 	for t := range s.trees {
-		if !yieldPages(s.groups.groups, func(g int) []tuple.Tuple { return s.group(t, g) }, yield) {
+		if !yieldObjects(s.groups.groups, func(g int) []tuple.Tuple { return s.group(t, g) }, yield) {
 			return
 		}
 	}
-	yieldPages(s.documents, s.document, yield)
+	yieldObjects(s.documents, s.document, yield)
 }
 
 func (s *nested) total() uint64 { return uint64(s.documents) * uint64(s.users) * 2 }
 
-// question returns a question about a document and a user of its group, or of
-// another tree. Both are in equally many groups.
+// question returns a question about a document and a user. The user is either in the group that can
+// view the document or in another tree. Users of both kinds are in equally many groups.
 func (s *nested) question(n uint64) Question {
 	d := newAttributeRand(s.seed, int(n))
 	document := d.intN(s.documents)
 	tree, group, _ := s.sharedWith(document)
 	q := Question{Object: s.object(tree, "document", 'd', document), Permission: "view"}
 	if d.float() < s.allowed {
-		leaf, leaves := s.groups.leafBelow(group, &d), s.groups.leaves()
+		leaf := s.groups.leafBelow(group, &d)
+		leaves := s.groups.leaves()
 		q.Subject = s.user(tree, leaf+leaves*d.intN((s.users-leaf+leaves-1)/leaves))
 	} else {
 		other := (tree + 1 + d.intN(s.trees-1)) % s.trees
@@ -160,13 +165,13 @@ func (s *nested) listed(q *Question, op Op) (int, func(int) string) {
 			return s.object(tree, "document", 'd', i).ID
 		}
 	}
-	tree, _, _, _ := number(q.Object.ID)
+	tree, _, _, _ := parseID(q.Object.ID)
 	return s.users, func(i int) string { return s.user(tree, i).ID }
 }
 
 func (s *nested) tupleSource(int) func(tuple.Object) []tuple.Tuple {
-	return cachedPages(func(o tuple.Object) []tuple.Tuple {
-		tree, letter, n, ok := number(o.ID)
+	return cacheTuples(func(o tuple.Object) []tuple.Tuple {
+		tree, letter, n, ok := parseID(o.ID)
 		switch {
 		case !ok || tree >= s.trees:
 		case letter == 'g' && n < s.groups.groups:

@@ -18,16 +18,19 @@ import (
 
 // A Node is a "pemba serve" process with a temporary data directory.
 type Node struct {
-	Addr string // of the client port
+	// Addr is the address on which the node serves clients.
+	Addr string
 
 	binary, dir string
 	flags       []string
 	cmd         *exec.Cmd
 }
 
+// readyLine matches the line that a node prints when it is ready, and captures its address.
 var readyLine = regexp.MustCompile(`serves gRPC on (\S+),`)
 
-// StartNode returns when the node is ready. It is killed when ctx ends. The caller must call Close.
+// StartNode starts a node and waits until it is ready. The node is killed when ctx ends. The caller
+// must call Close.
 func StartNode(ctx context.Context, binary string, flags ...string) (*Node, error) {
 	dir, err := os.MkdirTemp("", "pemba-bench-*")
 	if err != nil {
@@ -41,7 +44,7 @@ func StartNode(ctx context.Context, binary string, flags ...string) (*Node, erro
 	return n, nil
 }
 
-// Start starts a node again after Stop, and returns when it is ready. Addr may change.
+// Start restarts the node after Stop and waits until it is ready. Addr may change.
 func (n *Node) Start(ctx context.Context) error {
 	n.cmd = exec.CommandContext(ctx, n.binary, append([]string{"serve", "--data-dir", n.dir}, n.flags...)...)
 	// The user's settings could make the node join a real cluster, or write to its backups.
@@ -64,7 +67,8 @@ func (n *Node) Start(ctx context.Context) error {
 	return nil
 }
 
-// nodeLog passes a node's log to standard error, without Raft's lines about nodes that were stopped on purpose.
+// nodeLog copies a node's log to standard error. It drops Raft's lines, which would complain about
+// nodes that the benchmark has stopped on purpose.
 type nodeLog struct{}
 
 func (nodeLog) Write(text []byte) (int, error) {
@@ -89,7 +93,8 @@ func (n *Node) Close() {
 }
 
 func (n *Node) end(signal os.Signal) {
-	if n.cmd.Process != nil { // errors mean that it has ended before
+	// Errors only mean that the process has already ended.
+	if n.cmd.Process != nil {
 		_ = n.cmd.Process.Signal(signal)
 		_ = n.cmd.Wait()
 	}

@@ -12,12 +12,12 @@ type objectTuples struct {
 	tuples []tuple.Tuple
 }
 
-// add adds a tuple that does not exist yet.
+// add adds a tuple. The caller must know that it is not a duplicate.
 func (p *objectTuples) add(relation string, subject tuple.Subject) {
 	p.tuples = append(p.tuples, tuple.Tuple{Object: p.object, Relation: relation, Subject: subject})
 }
 
-// addNew adds a tuple unless it exists.
+// addNew adds a tuple unless it is a duplicate.
 func (p *objectTuples) addNew(relation string, subject tuple.Subject) {
 	for i := range p.tuples {
 		if p.tuples[i].Relation == relation && p.tuples[i].Subject == subject {
@@ -27,9 +27,9 @@ func (p *objectTuples) addNew(relation string, subject tuple.Subject) {
 	p.add(relation, subject)
 }
 
-// number parses the last number in an ID such as "c12-d345", the letter before it,
-// and the preceding number: 12, 'd', 345. ok is false for other IDs.
-func number(id string) (part int, letter byte, n int, ok bool) {
+// parseID splits a generated ID into its part, its letter and its number. For "c12-d345" it returns
+// 12, 'd' and 345. ok is false if id has another form.
+func parseID(id string) (part int, letter byte, n int, ok bool) {
 	if len(id) < 5 {
 		return 0, 0, 0, false
 	}
@@ -50,9 +50,9 @@ func number(id string) (part int, letter byte, n int, ok bool) {
 	return part, letter, n, true
 }
 
-// fill returns the number of objects that use up a budget, if the i-th one has
-// count(i) tuples, and the number of tuples that remain for the last one.
-func fill(budget int, count func(i int) int) (objects, last int) {
+// fillBudget returns how many objects it takes to use up a budget of tuples, if object i has count(i)
+// tuples. last is the number of tuples that the budget leaves for the last object.
+func fillBudget(budget int, count func(i int) int) (objects, last int) {
 	for budget > 0 {
 		last = min(count(objects), budget)
 		budget -= last
@@ -61,10 +61,10 @@ func fill(budget int, count func(i int) int) (objects, last int) {
 	return objects, last
 }
 
-// yieldPages yields the tuples of n pages. It returns false if yield does.
-func yieldPages(n int, page func(i int) []tuple.Tuple, yield func(tuple.Tuple) bool) bool {
+// yieldObjects yields the tuples of the objects 0 to n-1. It returns false as soon as yield does.
+func yieldObjects(n int, tuplesOf func(i int) []tuple.Tuple, yield func(tuple.Tuple) bool) bool {
 	for i := range n {
-		for _, t := range page(i) {
+		for _, t := range tuplesOf(i) {
 			if !yield(t) {
 				return false
 			}
@@ -73,30 +73,29 @@ func yieldPages(n int, page func(i int) []tuple.Tuple, yield func(tuple.Tuple) b
 	return true
 }
 
-// maxCachedTuples is the maximum number of tuples that remembered keeps, at about
-// 100 bytes each.
+// maxCachedTuples limits the tuples that cacheTuples keeps. Each takes about 100 bytes.
 const maxCachedTuples = 2_000_000
 
-// cachedPages caches the pages that f returns, up to a limit: large groups are
-// requested often.
-func cachedPages(f func(tuple.Object) []tuple.Tuple) func(tuple.Object) []tuple.Tuple {
+// cacheTuples wraps f, which generates the tuples of an object, in a cache of limited size. Large
+// groups are expensive to generate and are requested often. The result is safe for concurrent use.
+func cacheTuples(f func(tuple.Object) []tuple.Tuple) func(tuple.Object) []tuple.Tuple {
 	var mu sync.Mutex
-	pages := make(map[tuple.Object][]tuple.Tuple)
+	cache := make(map[tuple.Object][]tuple.Tuple)
 	capacity := maxCachedTuples
 	return func(o tuple.Object) []tuple.Tuple {
 		mu.Lock()
-		known, ok := pages[o]
+		known, ok := cache[o]
 		mu.Unlock()
 		if ok {
 			return known
 		}
-		made := f(o)
+		generated := f(o)
 		mu.Lock()
 		defer mu.Unlock()
-		if _, again := pages[o]; !again && len(made) <= capacity {
-			pages[o] = made
-			capacity -= len(made)
+		if _, isCached := cache[o]; !isCached && len(generated) <= capacity {
+			cache[o] = generated
+			capacity -= len(generated)
 		}
-		return made
+		return generated
 	}
 }

@@ -5,20 +5,23 @@ import "slices"
 // Op is an operation that a load measures.
 type Op string
 
-// The operations. An echo transfers the same bytes as the following operation but
-// does nothing, which shows the cost of gRPC on that server.
+// These are the operations. Each echo transfers the same bytes as the operation after it, but the
+// server decides nothing. An echo thus measures the cost of gRPC alone.
 const (
-	Echo         Op = "echo"
-	Check        Op = "check"
-	BatchEcho    Op = "batch-echo"
-	Batch        Op = "batch"
-	StreamEcho   Op = "stream-echo"
-	Stream       Op = "stream" // one stream per caller with many checks in flight
-	Merged       Op = "merged" // checks with package client, which merges concurrent ones
+	Echo       Op = "echo"
+	Check      Op = "check"
+	BatchEcho  Op = "batch-echo"
+	Batch      Op = "batch"
+	StreamEcho Op = "stream-echo"
+	// Stream gives each caller one stream with many checks in flight.
+	Stream Op = "stream"
+	// Merged checks through package client, which merges concurrent checks into batches.
+	Merged       Op = "merged"
 	ListObjects  Op = "list-objects"
 	ListSubjects Op = "list-subjects"
 	Write        Op = "write"
-	Mixed        Op = "mixed" // random operations of a Mix
+	// Mixed chooses each request at random from the operations of a Mix.
+	Mixed Op = "mixed"
 )
 
 // Ops are all operations, in the order of the constants.
@@ -27,8 +30,8 @@ var Ops = []Op{Echo, Check, BatchEcho, Batch, StreamEcho, Stream, Merged, ListOb
 // Valid reports whether o is one of Ops.
 func (o Op) Valid() bool { return slices.Contains(Ops, o) }
 
-// Echo returns the operation that transfers the same bytes as o without a decision,
-// "" = none.
+// Echo returns the operation that transfers the same bytes as o without making a decision. It
+// returns "" if o has no echo.
 func (o Op) Echo() Op {
 	switch o {
 	case Check:
@@ -41,8 +44,8 @@ func (o Op) Echo() Op {
 	return ""
 }
 
-// Against returns the operation that o is compared with: its echo, or the one that
-// it improves on; "" = none.
+// Against returns the baseline that o is compared with. That is Check for Merged, and otherwise the
+// echo of o. It returns "" if o has no baseline.
 func (o Op) Against() Op {
 	if o == Merged {
 		return Check
@@ -56,7 +59,7 @@ func (o Op) IsEcho() bool { return o == Echo || o == BatchEcho || o == StreamEch
 // streams reports whether the callers of o use a stream.
 func (o Op) streams() bool { return o == Stream || o == StreamEcho }
 
-// defaultBatch is the default number of checks or tuples per request.
+// defaultBatch returns the default number of checks or tuples per request.
 func (o Op) defaultBatch() int {
 	if o == Batch || o == BatchEcho {
 		return 100

@@ -7,25 +7,30 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// groupLevels are the numbers of user groups per level of an organization, from the
-// company to its squads. Each group contains the groups below it, so a user is at
-// most five memberships away from the company's group.
+// groupLevels holds the number of user groups on each level of an organization. The levels are the
+// company, divisions, departments, teams and squads. Each group contains the groups below it, so a
+// user is at most five memberships away from the company's group.
 var groupLevels = [...]int{1, 3, 9, 18, 36}
 
-// org is one organization of a population. IDs are "o<org>-<letter><number>",
-// numbered within the organization, so that questions can name objects without a
-// table. The letters are: u user, g group, c cloud, f folder, s service account, n
-// instance group, i instance, m image.
+// An org is one organization of the iam workload. Its IDs have the form "o<org>-<letter><number>" and
+// are numbered within the organization, so questions can name objects without a lookup table. The
+// letter is u for a user, g for a group, c for a cloud, f for a folder, s for a service account, n
+// for an instance group and i for an instance.
 type org struct {
-	index, budget int
-	prefix        string // of all IDs
+	index  int
+	budget int    // the number of tuples
+	prefix string // "o<org>"
 
-	users, clouds, folders, accounts, groups int // groups: instance groups
-	instances                                int // filled from the rest of the budget
+	users, clouds, folders, accounts int
+	// groups is the number of instance groups. The number of user groups is fixed.
+	groups int
+	// instances is the number of instances that the rest of the budget allows.
+	instances int
 }
 
+// planOrg sizes an organization in proportion to its budget of tuples.
 func planOrg(index, budget int) org {
-	share := func(of int) int { return of * budget / partTuples }
+	share := func(perPart int) int { return perPart * budget / partTuples }
 	o := org{index: index, budget: budget, prefix: "o" + strconv.Itoa(index)}
 	o.users = max(36, share(600))
 	o.clouds = max(2, share(6))
@@ -38,21 +43,21 @@ func planOrg(index, budget int) org {
 // emitter yields tuples until the budget is used or the consumer stops.
 type emitter struct {
 	*rand.Rand
-	prefix string
-	left   int
-	yield  func(tuple.Tuple) bool
-	seen   map[tuple.Key]struct{}
+	prefix    string
+	remaining int
+	yield     func(tuple.Tuple) bool
+	seen      map[tuple.Key]struct{}
 }
 
 // generate yields exactly o.budget tuples and returns the number of instances. The
 // last instance may lack some of its tuples.
 func (o *org) generate(seed uint64, yield func(tuple.Tuple) bool) int {
 	e := &emitter{
-		Rand:   rand.New(rand.NewPCG(seed, uint64(o.index))),
-		prefix: o.prefix,
-		left:   o.budget,
-		yield:  yield,
-		seen:   make(map[tuple.Key]struct{}, o.budget),
+		Rand:      rand.New(rand.NewPCG(seed, uint64(o.index))),
+		prefix:    o.prefix,
+		remaining: o.budget,
+		yield:     yield,
+		seen:      make(map[tuple.Key]struct{}, o.budget),
 	}
 	o.hierarchy(e)
 	o.userGroups(e)
@@ -65,6 +70,7 @@ func (o *org) generate(seed uint64, yield func(tuple.Tuple) bool) int {
 
 func (e *emitter) id(letter byte, n int) string { return id(e.prefix, letter, n) }
 
+// id returns "<prefix>-<letter><n>".
 func id(prefix string, letter byte, n int) string {
 	b := make([]byte, 0, 24)
 	b = append(append(b, prefix...), '-', letter)
@@ -74,13 +80,13 @@ func id(prefix string, letter byte, n int) string {
 // add yields a tuple, unless it was yielded before.
 func (e *emitter) add(object tuple.Object, relation string, subject tuple.Subject) {
 	t := tuple.Tuple{Object: object, Relation: relation, Subject: subject}
-	if _, again := e.seen[t.Key()]; again || e.left == 0 {
+	if _, again := e.seen[t.Key()]; again || e.remaining == 0 {
 		return
 	}
 	e.seen[t.Key()] = struct{}{}
-	e.left--
+	e.remaining--
 	if !e.yield(t) {
-		e.left = 0
+		e.remaining = 0
 	}
 }
 

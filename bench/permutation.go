@@ -2,8 +2,8 @@ package bench
 
 import "math/bits"
 
-// permutation is a pseudo-random permutation of [0, size): a Feistel network over an
-// even number of bits, repeated until the result is below size.
+// A permutation is a pseudo-random permutation of [0, size) that needs no table. It is a Feistel
+// network over an even number of bits, which is applied repeatedly until the result is below size.
 type permutation struct {
 	size, mask uint64
 	half       uint
@@ -26,13 +26,14 @@ func (p *permutation) at(n uint64) uint64 {
 		for _, k := range p.keys {
 			left, right = right, left^mix(right^k)&p.mask
 		}
-		if n = left<<p.half | right; n < p.size {
+		n = left<<p.half | right
+		if n < p.size {
 			return n
 		}
 	}
 }
 
-// mix is the finalizer of SplitMix64.
+// mix scrambles the bits of x with the output function of SplitMix64.
 func mix(x uint64) uint64 {
 	x += 0x9e3779b97f4a7c15
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9

@@ -6,33 +6,51 @@ import (
 	"strings"
 )
 
-// The workloads.
+// These are the names of the workloads.
 const (
-	IAM    = "iam"    // the cloud example: inherited roles, nested groups
-	Docs   = "docs"   // shared documents in nested folders, with banned users
-	Social = "social" // profiles with followers, a few of them with very many, and posts
-	Nested = "nested" // documents that are shared with large, deeply nested groups
+	// IAM is the cloud example, with inherited roles and nested groups.
+	IAM = "iam"
+	// Docs has shared documents in nested folders, and banned users.
+	Docs = "docs"
+	// Social has posts and profiles with followers. A few profiles have very many followers.
+	Social = "social"
+	// Nested has documents that are shared with large, deeply nested groups.
+	Nested = "nested"
 )
 
 // Workloads lists all workloads.
 var Workloads = []string{IAM, Docs, Social, Nested}
 
-// Plan describes a population. Zero fields mean the workload's default. Setting a
-// field that the workload does not have is an error.
+// A Plan describes a population. A zero field selects the workload's default. It is an error to set a
+// field that does not apply to the workload.
 type Plan struct {
-	Workload string  `json:"workload"`          // "" = IAM
-	Tuples   int     `json:"tuples"`            // at least MinTuples
-	Seed     uint64  `json:"seed"`              // of all random numbers
-	Parts    int     `json:"parts,omitempty"`   // iam: organizations, docs: companies; default one per 10,000 tuples
-	Depth    int     `json:"depth,omitempty"`   // docs, nested: levels of groups, 1 = flat; default 4 and 10
-	Width    int     `json:"width,omitempty"`   // docs, nested: groups per group; default 3 and 2
-	Members  int     `json:"members,omitempty"` // nested: users below an outermost group; default 100,000, at most a quarter of the tuples
-	Skew     float64 `json:"skew,omitempty"`    // social: skew of the numbers of followers, 0 < Skew < 1: the i-th profile has a share proportional to i^-Skew; default 0.8
-	Allowed  float64 `json:"allowed,omitempty"` // all but iam: share of allowed questions, 0 < Allowed < 1; default 0.3. iam: about 0.4
+	// Workload is one of Workloads. The default is IAM.
+	Workload string `json:"workload"`
+	// Tuples is the size of the population. It must be at least MinTuples.
+	Tuples int `json:"tuples"`
+	// Seed determines all random choices.
+	Seed uint64 `json:"seed"`
+	// Parts is the number of organizations in IAM or of companies in Docs. The default is one for
+	// every 10,000 tuples.
+	Parts int `json:"parts,omitempty"`
+	// Depth is the number of levels of groups, where 1 means no nesting. The default is 4 for Docs
+	// and 10 for Nested.
+	Depth int `json:"depth,omitempty"`
+	// Width is the number of subgroups of each group. The default is 3 for Docs and 2 for Nested.
+	Width int `json:"width,omitempty"`
+	// Members is the number of users in each tree of groups in Nested. The default is 100,000. It is
+	// reduced to at most a fifth of Tuples.
+	Members int `json:"members,omitempty"`
+	// Skew says how unevenly followers are distributed in Social. The i-th profile gets a share that
+	// is proportional to i^-Skew. It must be between 0 and 1, and the default is 0.8.
+	Skew float64 `json:"skew,omitempty"`
+	// Allowed is the share of questions that are allowed. It must be between 0 and 1, and the default
+	// is 0.3. It cannot be set for IAM, where the share is about 0.4.
+	Allowed float64 `json:"allowed,omitempty"`
 }
 
-// Population returns the population. Parameters that are too large for the number of
-// tuples are reduced, so that small populations are possible.
+// Population returns the population that p describes. It reduces parameters that are too large for
+// the number of tuples, so that small populations are possible.
 func (p Plan) Population() (*Population, error) {
 	p, err := p.complete()
 	if err != nil {
@@ -52,7 +70,7 @@ func (p Plan) Population() (*Population, error) {
 	return population, nil
 }
 
-// complete returns p with defaults.
+// complete validates p and returns it with the defaults filled in.
 func (p Plan) complete() (Plan, error) {
 	if p.Workload == "" {
 		p.Workload = IAM
@@ -80,17 +98,17 @@ func (p *Plan) validateParts() error {
 // validates them.
 func (p *Plan) completeShape() error {
 	for _, f := range []struct {
-		name  string
-		value *int
-		limit int
-		of    map[string]int // default for each workload with this field
+		name     string
+		value    *int
+		limit    int
+		defaults map[string]int // has an entry for each workload that has this field
 	}{
 		{"parts", &p.Parts, p.Tuples, map[string]int{IAM: max(1, p.Tuples/partTuples), Docs: max(1, p.Tuples/partTuples)}},
 		{"depth", &p.Depth, 30, map[string]int{Docs: 4, Nested: 10}},
 		{"width", &p.Width, 1000, map[string]int{Docs: 3, Nested: 2}},
 		{"members", &p.Members, p.Tuples, map[string]int{Nested: 100_000}},
 	} {
-		standard, has := f.of[p.Workload]
+		standard, has := f.defaults[p.Workload]
 		switch {
 		case *f.value == 0:
 			*f.value = standard
@@ -106,7 +124,8 @@ func (p *Plan) completeShape() error {
 	return p.completeRatio("share of allowed questions", &p.Allowed, 0.3, p.Workload != IAM)
 }
 
-// completeRatio sets and validates a field between 0 and 1.
+// completeRatio validates a field that must be between 0 and 1, and sets it to standard if it is
+// zero. has says whether the field applies to the workload.
 func (p *Plan) completeRatio(name string, value *float64, standard float64, has bool) error {
 	switch {
 	case *value == 0 && has:

@@ -10,21 +10,21 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// MinTuples is the minimum size of a population and of each part of it. Smaller ones
-// would have groups and bindings but no resources.
+// MinTuples is the minimum size of a population and of each of its parts. A smaller one would have
+// groups and bindings but no resources.
 const MinTuples = 1000
 
-// partTuples is the default size of an organization or company.
+// partTuples is the default number of tuples in an organization or company.
 const partTuples = 10_000
 
-// Population is a set of tuples with questions about them. Equal Plans give equal
-// populations. It is immutable. Tuples are generated on every pass and not stored.
+// A Population is a set of tuples with questions about them. Equal Plans give equal populations. A
+// Population is immutable, and generates its tuples on every pass instead of storing them.
 type Population struct {
-	plan  Plan // with defaults
+	plan  Plan // with the defaults filled in
 	shape shape
 }
 
-// shape implements a workload. It is immutable and safe for concurrent use.
+// A shape generates the data of one workload. It is immutable and safe for concurrent use.
 type shape interface {
 	schema() (string, error)
 
@@ -32,37 +32,39 @@ type shape interface {
 	// yield returns false.
 	tuples(yield func(tuple.Tuple) bool)
 
-	// total is the number of questions; question returns the n-th, n < total.
+	// total returns the number of questions.
 	total() uint64
+
+	// question returns the n-th question. n must be less than total.
 	question(n uint64) Question
 
-	// listed returns the number of possible results of a list for q, and their IDs.
+	// listed returns the number of possible results when op lists objects or subjects for q, and a
+	// function that returns the ID of the i-th.
 	listed(q *Question, op Op) (n int, id func(i int) string)
 
-	// tupleSource returns a function that returns the tuples of an object in a part, in
-	// any order. Callers must not modify them.
+	// tupleSource returns a function that looks up the tuples of any object in the given part. The
+	// tuples are in no particular order, and callers must not modify them.
 	tupleSource(part int) func(tuple.Object) []tuple.Tuple
 
-	// scratch returns a tuple that affects no question. The names of object and
-	// subject must not occur elsewhere.
+	// scratch returns a tuple that affects no question. object and subject are IDs that must not
+	// occur in the population.
 	scratch(object, subject string) tuple.Tuple
 }
 
-// NewPopulation returns a population of the cloud example with n tuples, at least
-// MinTuples. organizations = 0 means one per 10,000 tuples. With fewer
-// organizations, lists are longer.
+// NewPopulation returns a population of the IAM workload with n tuples, where n is at least MinTuples.
+// If organizations is zero, there is one for every 10,000 tuples. Fewer organizations make lists
+// longer.
 func NewPopulation(n, organizations int, seed uint64) (*Population, error) {
 	return Plan{Workload: IAM, Tuples: n, Parts: max(0, organizations), Seed: seed}.Population()
 }
 
-// Plan returns the plan of p with defaults.
+// Plan returns the plan of p, with the defaults filled in.
 func (p *Population) Plan() Plan { return p.plan }
 
 // Size returns the number of tuples.
 func (p *Population) Size() int { return p.plan.Tuples }
 
-// Organizations returns the number of organizations or companies, 0 for workloads
-// without them.
+// Organizations returns the number of organizations or companies, or 0 if the workload has neither.
 func (p *Population) Organizations() int { return p.plan.Parts }
 
 // Tuples yields the tuples in a fixed order. Their keys are distinct.
@@ -71,8 +73,8 @@ func (p *Population) Tuples() iter.Seq[tuple.Tuple] { return p.shape.tuples }
 // Schema returns the schema in the schema language.
 func (p *Population) Schema() (string, error) { return p.shape.schema() }
 
-// Scratch returns a tuple for writers that affects no question. Object and subject
-// need IDs that the population does not have, for example with the prefix "bench-".
+// Scratch returns a tuple that writers can add without affecting any question. object and subject
+// must be IDs that do not occur in the population, such as IDs that begin with "bench-".
 func (p *Population) Scratch(object, subject string) tuple.Tuple {
 	return p.shape.scratch(object, subject)
 }

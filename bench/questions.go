@@ -10,15 +10,18 @@ type Question struct {
 	Object     tuple.Object
 	Permission string
 	Subject    tuple.Subject
-	part       int     // the part that contains both, 0 if the population has no parts
-	detail     *detail // nil = about a population
+	// part is the index of the organization or company of both object and subject. It is 0 if the
+	// population has no parts.
+	part int
+	// detail is set only for questions about a user's own data.
+	detail *detail
 }
 
 func (q Question) String() string {
 	return q.Object.String() + " " + q.Permission + " " + q.Subject.String()
 }
 
-// Request returns q as a Check request at consistency any.
+// Request returns q as a Check request with the default consistency, "any".
 func (q *Question) Request(tenant string) *pb.CheckRequest {
 	return &pb.CheckRequest{
 		Tenant:     tenant,
@@ -40,10 +43,14 @@ func (q *Question) item() *pb.BatchCheckItem {
 	}
 }
 
-// fill sets an existing item of a batch to q.
+// fill overwrites an existing batch item with q, which avoids allocating a new message.
 func (q *Question) fill(item *pb.BatchCheckItem) {
-	item.Object.Type, item.Object.Id, item.Permission = q.Object.Type, q.Object.ID, q.Permission
-	item.Subject.Type, item.Subject.Id, item.Subject.Relation = q.Subject.Type, q.Subject.ID, q.Subject.Relation
+	item.Object.Type = q.Object.Type
+	item.Object.Id = q.Object.ID
+	item.Permission = q.Permission
+	item.Subject.Type = q.Subject.Type
+	item.Subject.Id = q.Subject.ID
+	item.Subject.Relation = q.Subject.Relation
 	item.ContextJson = q.context()
 }
 
@@ -51,7 +58,7 @@ func subjectMessage(s tuple.Subject) *pb.Subject {
 	return &pb.Subject{Type: s.Type, Id: s.ID, Relation: s.Relation}
 }
 
-// kinds lists the permissions that are checked on each type.
+// kinds lists the types that the iam workload asks about, each with the permissions to check.
 var kinds = [...]struct {
 	typ         string
 	letter      byte
@@ -68,8 +75,8 @@ var kinds = [...]struct {
 		[]string{"get", "start", "update"}},
 }
 
-// questions returns the number of different questions about o: subjects times
-// permissions times objects.
+// questions returns the number of different questions about o. There is one for each combination of
+// subject, permission and object.
 func (o *org) questions() uint64 {
 	n := 0
 	for i := range kinds {
@@ -78,7 +85,7 @@ func (o *org) questions() uint64 {
 	return uint64(n) * uint64(o.users+o.accounts)
 }
 
-// question returns the n-th question about o, n < o.questions().
+// question returns the n-th question about o. n must be less than o.questions().
 func (o *org) question(n uint64) Question {
 	subjects := uint64(o.users + o.accounts)
 	s, rest := int(n%subjects), int(n/subjects)
@@ -96,7 +103,7 @@ func (o *org) question(n uint64) Question {
 	return q
 }
 
-// subject returns the n-th subject: first the users, then the service accounts.
+// subject returns the n-th subject. The users are numbered first, then the service accounts.
 func (o *org) subject(n int) tuple.Subject {
 	if n < o.users {
 		return tuple.Subject{Type: "user", ID: id(o.prefix, 'u', n)}

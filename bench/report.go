@@ -10,27 +10,34 @@ import (
 	"time"
 )
 
-// Report is the result of a measurement with the conditions under which it was made.
+// A Report holds the results of a measurement and the conditions under which it was made.
 type Report struct {
-	Time        time.Time  `json:"time"`
-	Commit      string     `json:"commit"` // of the load generator; "+" marks uncommitted changes
-	Machine     Machine    `json:"machine"`
-	Server      string     `json:"server"` // how the server was run
-	Population  Plan       `json:"population,omitzero"`
-	Order       uint64     `json:"order"`          // seed for the order of the questions
-	Skew        float64    `json:"skew,omitempty"` // exponent of the Zipf distribution of the questions; 0 = uniform
-	Connections int        `json:"connections"`
-	Rate        float64    `json:"rate,omitempty"` // requested rate per second; 0 = closed loop
+	Time time.Time `json:"time"`
+	// Commit identifies the build of the load generator. A trailing "+" marks uncommitted changes.
+	Commit  string  `json:"commit"`
+	Machine Machine `json:"machine"`
+	// Server describes how the server was run.
+	Server     string `json:"server"`
+	Population Plan   `json:"population,omitzero"`
+	// Order is the seed that determines the order of the questions.
+	Order uint64 `json:"order"`
+	// Skew is the exponent of the questions' Zipf distribution, or zero if they are uniform.
+	Skew        float64 `json:"skew,omitempty"`
+	Connections int     `json:"connections"`
+	// Rate is the requested number of requests per second, or zero for a closed loop.
+	Rate        float64    `json:"rate,omitempty"`
 	Batch       int        `json:"batch,omitempty"`
 	InFlight    int        `json:"in_flight,omitempty"`
 	Mix         string     `json:"mix,omitempty"`
 	Installed   *Installed `json:"installed,omitempty"`
 	Addrs       []string   `json:"addresses"`
 	Consistency string     `json:"consistency"`
-	Traffic     *Traffic   `json:"traffic,omitempty"` // instead of Population
-	Capacity    *Capacity  `json:"capacity,omitempty"`
-	KilledAt    float64    `json:"leader_killed_at_s,omitempty"` // after the start of the only run
-	Series      []Series   `json:"series,omitempty"`
+	// Traffic is set instead of Population if the questions are about a user's own data.
+	Traffic  *Traffic  `json:"traffic,omitempty"`
+	Capacity *Capacity `json:"capacity,omitempty"`
+	// KilledAt is when the leader was killed, in seconds after the start of the run.
+	KilledAt float64  `json:"leader_killed_at_s,omitempty"`
+	Series   []Series `json:"series,omitempty"`
 }
 
 // Machine describes the machine of a measurement.
@@ -51,7 +58,7 @@ func ThisMachine() Machine {
 	return m
 }
 
-// ResidentMemory returns the resident memory of a process in bytes, 0 = unknown.
+// ResidentMemory returns the resident memory of a process in bytes, or 0 if it is unknown.
 func ResidentMemory(pid int) int64 {
 	return procKilobytes("/proc/"+strconv.Itoa(pid)+"/status", "VmRSS") * 1024
 }
@@ -63,8 +70,8 @@ func procKilobytes(path, name string) int64 {
 	return n
 }
 
-// procField returns the value of the first line "name : value" of a file in /proc,
-// "" = none.
+// procField returns the value from the first line of the form "name : value" in a file under /proc.
+// It returns "" if there is no such line.
 func procField(path, name string) string {
 	f, err := os.Open(path)
 	if err != nil {
@@ -80,7 +87,8 @@ func procField(path, name string) string {
 	return ""
 }
 
-// releaseCommit is set by the linker for a release, whose build information does not depend on the state of git.
+// releaseCommit is set by the linker in release builds. To be reproducible, those builds carry no
+// version control information of their own.
 var releaseCommit string
 
 // Commit returns the commit from which the binary was built, or "unknown".

@@ -27,37 +27,52 @@ func latencyOf(h *hdrhistogram.Histogram) Latency {
 	}
 }
 
-// Result is the result of one run of a Load. Latency is the time from when a request
-// was due to the end of its answer. In an open loop it includes waiting for a free
-// caller.
+// A Result describes one run of a Load. The latency of a request is the time from when it was due to
+// the end of its answer. In an open loop, this includes the wait for a free caller.
 type Result struct {
-	Op             Op      `json:"op"`
-	Callers        int     `json:"callers"`
-	Requests       int64   `json:"requests"` // answered requests
-	Items          int64   `json:"items"`    // checks, results of lists, or written tuples
+	Op      Op  `json:"op"`
+	Callers int `json:"callers"`
+	// Requests counts the answered requests.
+	Requests int64 `json:"requests"`
+	// Items counts the checks, list results or written tuples in those requests.
+	Items          int64   `json:"items"`
 	Seconds        float64 `json:"seconds"`
 	PerSecond      float64 `json:"per_second"`
 	ItemsPerSecond float64 `json:"items_per_second"`
 	Latency
 
-	First        *Latency `json:"first_result,omitempty"` // lists only: time to the first result, or to the end of an empty list
+	// First is set for lists only. It summarizes the time until the first result, or until the end
+	// of an empty list.
+	First        *Latency `json:"first_result,omitempty"`
 	AllowedShare float64  `json:"allowed_share,omitempty"`
-	Refused      int64    `json:"refused,omitempty"` // refused for lack of capacity; not part of the latencies
+	// Refused counts the requests that the server refused for lack of capacity. They have no latency.
+	Refused int64 `json:"refused,omitempty"`
 
-	Offered float64 `json:"offered_per_second,omitempty"` // open loop only
-	Unsent  int64   `json:"unsent,omitempty"`             // not started before the end; their waiting times are part of the latencies
-	Behind  bool    `json:"behind,omitempty"`             // the requested rate was not reached
+	// Offered is the requested rate of an open loop, and zero for a closed loop.
+	Offered float64 `json:"offered_per_second,omitempty"`
+	// Unsent counts the requests that were due but not started before the run ended. The time that
+	// they waited counts as their latency.
+	Unsent int64 `json:"unsent,omitempty"`
+	// Behind says that the run did not reach the requested rate.
+	Behind bool `json:"behind,omitempty"`
 
-	Failed         int64      `json:"failed,omitempty"` // attempts that Load.Retry repeated
-	Stall          *Stall     `json:"stall,omitempty"`  // the longest, if it is much longer than a request takes
-	Timeline       []Interval `json:"timeline,omitempty"`
-	GeneratorCores float64    `json:"generator_cores,omitempty"` // processors that this process kept busy; 0 = unknown
+	// Failed counts the attempts that failed and were repeated because of Load.Retry.
+	Failed int64 `json:"failed,omitempty"`
+	// Stall is the longest stall. It is nil unless the stall was much longer than a normal request.
+	Stall    *Stall     `json:"stall,omitempty"`
+	Timeline []Interval `json:"timeline,omitempty"`
+	// GeneratorCores is the number of processors that this process kept busy, or zero if unknown.
+	GeneratorCores float64 `json:"generator_cores,omitempty"`
 
-	asked   int64 // questions, without those of echoes
-	late    int64 // see schedule.late
-	costs   costs
-	parts   []Result   // of a mixed run, by operation
-	answers []Answered // sampled
+	// asked counts the questions that were answered, not including echoes.
+	asked int64
+	// late counts the requests that the schedule released more than Load.lateAfter too late.
+	late  int64
+	costs costs
+	// parts holds the result of each operation of a mixed run.
+	parts []Result
+	// answers is the sample for verification.
+	answers []Answered
 	times   *hdrhistogram.Histogram
 }
 
@@ -85,12 +100,13 @@ func (t *stats) result(callers int, took time.Duration) Result {
 	return r
 }
 
-// summarize merges the stats of all callers into the result of a run. Each caller
-// has one tally per part.
+// summarize merges the statistics of all callers into the result of a run. callers[i][k] holds the
+// statistics of caller i for the k-th operation of the mix.
 func (l *Load) summarize(p *schedule, callers [][]*stats, line *timeline) Result {
 	took := time.Since(p.start)
 	if p.due != nil {
-		// The last request is due before the end of its interval.
+		// Each request stands for an interval of 1/rate and is due at its start. Count the whole of the
+		// last interval, or the measured rate would be too high.
 		took = max(took, time.Duration(l.at(l.arrivals())))
 	}
 	all := newStats(l.Op, sample{})
@@ -105,12 +121,15 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, line *timeline) Result
 	unsent := p.unsent(all)
 	r := all.result(l.Callers, took)
 	r.answers = all.sample.answers()
-	r.Timeline, r.late, r.asked = line.intervals(took), p.late.Load(), all.decided
+	r.Timeline = line.intervals(took)
+	r.late = p.late.Load()
+	r.asked = all.decided
 	if s := line.stall.Load(); s != nil && s.Seconds*1e6 > 10*float64(all.times.ValueAtQuantile(10)) {
 		r.Stall = s
 	}
 	for _, part := range parts {
-		if part.first != nil { // a list
+		// Each list request has used one question. Only lists record a time to the first result.
+		if part.first != nil {
 			r.asked += part.requests
 		}
 	}
@@ -120,7 +139,9 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, line *timeline) Result
 		}
 	}
 	if l.Rate > 0 {
-		r.Offered, r.Unsent, r.Behind = l.Rate, unsent, p.behind(unsent)
+		r.Offered = l.Rate
+		r.Unsent = unsent
+		r.Behind = p.behind(unsent)
 	}
 	return r
 }

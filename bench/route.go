@@ -6,7 +6,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// route is the connection of one caller. It moves to the next one after a failure.
+// A route sends one caller's requests over one of several connections. The caller increments index
+// to switch to the next connection after a failure.
 type route struct {
 	conns []*grpc.ClientConn
 	index int

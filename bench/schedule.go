@@ -8,32 +8,42 @@ import (
 
 // schedule determines when requests are due and when a run ends. All callers share it.
 //
-// Without a rate it is a closed loop: a request is due when its caller is free. With
-// a rate it is an open loop: request i is due i/rate after the start, even if no
-// caller is free. So a server that pauses is charged for every request that becomes
-// due during the pause.
+// Without a rate, the schedule is a closed loop, in which a request is due as soon as its caller is
+// free. With a rate, it is an open loop, in which request i is due i/rate after the start even if no
+// caller is free. A server that pauses is then charged for every request that is due during the pause.
 type schedule struct {
-	load    Load // a copy, because goroutines may briefly outlive the run
-	start   time.Time
-	end     chan struct{} // closed at the end of the duration
-	left    atomic.Int64  // closed loop with a limit: requests not yet started
-	due     chan int64    // open loop: due times in nanoseconds after the start; closed at the end
-	started atomic.Int64  // open loop: started requests
-	lag     atomic.Int64  // open loop: delay of the last started request, nanoseconds
-	late    atomic.Int64  // open loop: requests that were released more than Load.lateAfter late
+	// load is a copy, because the schedule's goroutines may briefly outlive the run.
+	load  Load
+	start time.Time
+	// end is closed when Load.Duration has passed.
+	end chan struct{}
+	// remaining counts the requests that a closed loop may still start, if Load.Requests is set.
+	remaining atomic.Int64
+
+	// The fields below are used only by an open loop.
+
+	// due delivers the due times, in nanoseconds after start. It is closed after the last one.
+	due chan int64
+	// started counts the requests that callers have started.
+	started atomic.Int64
+	// lag is how late the most recent request was started, in nanoseconds.
+	lag atomic.Int64
+	// late counts the requests that feed released more than Load.lateAfter after their due time.
+	late atomic.Int64
 }
 
-// Tests in virtual time replace these functions, which use the kernel's clocks.
+// newSleep and usedCPU rely on the kernel's clocks. They are variables so that tests that run in
+// virtual time can replace them.
 var newSleep, usedCPU = preciseSleep, processCPU
 
-// dueQueueSize is the capacity of the channel of due requests. Requests that do not fit
-// keep their due times.
+// dueQueueSize is the capacity of schedule.due. A request that has to wait for room in the channel
+// keeps its original due time.
 const dueQueueSize = 1 << 12
 
-// begin starts the clock. Everything that it starts ends with ctx.
+// begin starts the clock and returns the schedule of a run. Its timer and goroutine end with ctx.
 func (l *Load) begin(ctx context.Context) *schedule {
 	p := &schedule{load: *l, start: time.Now(), end: make(chan struct{})}
-	p.left.Store(l.Requests)
+	p.remaining.Store(l.Requests)
 	if l.Duration > 0 {
 		timer := time.AfterFunc(l.Duration, func() { close(p.end) })
 		context.AfterFunc(ctx, func() { timer.Stop() })
@@ -57,11 +67,12 @@ func (l *Load) arrivals() int64 {
 // at returns the due time of the i-th request, in nanoseconds after the start.
 func (l *Load) at(i int64) int64 { return int64(float64(i) / l.Rate * 1e9) }
 
-// feed sends the due times of n requests. If there is a duration, requests that no
-// caller has started by then are dropped.
+// feed sends the due times of n requests to p.due, each when its time has come. It stops early if the
+// duration ends.
 func (p *schedule) feed(ctx context.Context, n int64) {
 	defer close(p.due)
-	sleep, wasFull := newSleep(), false
+	sleep := newSleep()
+	wasFull := false
 	for i := range n {
 		at := p.load.at(i)
 		for ctx.Err() == nil && !p.isDone() {
@@ -71,7 +82,7 @@ func (p *schedule) feed(ctx context.Context, n int64) {
 			}
 			sleep(wait)
 		}
-		// Once the queue is full, the callers delay this goroutine.
+		// Once the queue has been full, any lateness is the fault of the callers and is not counted.
 		wasFull = wasFull || len(p.due) == cap(p.due)
 		if !wasFull && time.Since(p.start)-time.Duration(at) > p.load.lateAfter {
 			p.late.Add(1)
@@ -90,7 +101,7 @@ func (p *schedule) feed(ctx context.Context, n int64) {
 // end of the run.
 func (p *schedule) next(ctx context.Context) (time.Time, bool) {
 	if p.due == nil {
-		if p.isDone() || ctx.Err() != nil || p.load.Requests > 0 && p.left.Add(-1) < 0 {
+		if p.isDone() || ctx.Err() != nil || p.load.Requests > 0 && p.remaining.Add(-1) < 0 {
 			return time.Time{}, false
 		}
 		return time.Now(), true
@@ -117,9 +128,8 @@ func (p *schedule) isDone() bool {
 	}
 }
 
-// unsent adds the waiting times of requests that no caller has started to t and
-// returns their number. Omitting them would improve the result of a server that
-// pauses.
+// unsent returns the number of requests that were due but never started, and records the time that
+// they waited as latencies in t. Leaving them out would flatter a server that pauses.
 func (p *schedule) unsent(t *stats) int64 {
 	if p.due == nil {
 		return 0
@@ -131,9 +141,9 @@ func (p *schedule) unsent(t *stats) int64 {
 	return n - p.started.Load()
 }
 
-// behind reports whether the load was below the requested rate: more than a hundredth of the
-// requests were not sent, or the last ones were late by more than a hundredth of the run. The very
-// last request may miss the end by chance.
+// behind reports whether the run fell short of the requested rate. It did if more than 1 % of the
+// requests were not sent, or if the last request was late by more than 1 % of the run's length. One
+// unsent request is always tolerated, because the last one may miss the end by chance.
 func (p *schedule) behind(unsent int64) bool {
 	const allowed = 100
 	return unsent > max(1, p.load.arrivals()/allowed) || p.lag.Load() > p.load.at(p.load.arrivals())/allowed

@@ -7,17 +7,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// preciseSleep returns a sleep function for one goroutine. It is late by less than 0.1 ms; Go's
-// timers can be 1 ms late in a mostly idle process. It may end early, after a second. Unlike
-// nanosleep, it does not keep one of Go's processors from a server in the same process.
+// preciseSleep returns a sleep function for use by one goroutine. The function oversleeps by less
+// than 0.1 ms, whereas Go's timers can be 1 ms late in a mostly idle process. It sleeps for at most a
+// second, so callers must loop. Unlike nanosleep, it does not block one of Go's processors, which a
+// server in the same process may need.
 func preciseSleep() func(time.Duration) {
 	fd, err := unix.TimerfdCreate(unix.CLOCK_MONOTONIC, unix.TFD_NONBLOCK|unix.TFD_CLOEXEC)
 	if err != nil {
 		return time.Sleep
 	}
-	timer := os.NewFile(uintptr(fd), "timer") // closed when the function is garbage
+	// The garbage collector closes the file when the returned function is no longer used.
+	timer := os.NewFile(uintptr(fd), "timer")
 	return func(d time.Duration) {
-		// Zero would stop the timer. The limit lets the goroutine of a canceled run end soon.
+		// Sleep at least 1 ns, because zero would disarm the timer. Sleep at most a second, so that a
+		// canceled run ends soon.
 		at := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(min(max(d, 1), time.Second)))}
 		if unix.TimerfdSettime(fd, 0, &at, nil) == nil {
 			_, _ = timer.Read(make([]byte, 8))

@@ -14,7 +14,7 @@ type Series struct {
 	Op      Op  `json:"op"`
 	Callers int `json:"callers"`
 
-	// Medians over the rounds.
+	// The following fields are medians over the rounds.
 	PerSecond      float64 `json:"per_second"`
 	ItemsPerSecond float64 `json:"items_per_second"`
 	P50            float64 `json:"p50_us"`
@@ -26,30 +26,37 @@ type Series struct {
 	FirstP99       float64 `json:"first_result_p99_us,omitempty"`
 	AllowedShare   float64 `json:"allowed_share,omitempty"`
 
-	Against  Op      `json:"against,omitempty"` // the operation with which it is compared, "" = none
-	Ratio    float64 `json:"ratio,omitempty"`   // of items per second
+	// Against is the baseline operation of the two ratios, or empty if there is none.
+	Against Op `json:"against,omitempty"`
+	// Ratio is ItemsPerSecond divided by that of the baseline, and P99Ratio is the same for P99.
+	Ratio    float64 `json:"ratio,omitempty"`
 	P99Ratio float64 `json:"p99_ratio,omitempty"`
 
-	Refused  int64    `json:"refused,omitempty"`
-	Unsent   int64    `json:"unsent,omitempty"`
-	Behind   bool     `json:"behind,omitempty"` // the requested rate was not reached in some round
-	Verified int      `json:"verified"`         // number of answers that the reference has confirmed
+	Refused int64 `json:"refused,omitempty"`
+	Unsent  int64 `json:"unsent,omitempty"`
+	// Behind says that at least one round did not reach the requested rate.
+	Behind bool `json:"behind,omitempty"`
+	// Verified counts the answers that were compared with the reference evaluator.
+	Verified int      `json:"verified"`
 	Rounds   []Result `json:"rounds"`
-	Parts    []Series `json:"parts,omitempty"` // of a mixed load, by operation
+	// Parts holds a series for each operation of a mixed load.
+	Parts []Series `json:"parts,omitempty"`
 
-	Costs []Cost `json:"permissions,omitempty"` // of traffic, over all rounds
+	// Costs sums up the checks of each permission over all rounds. It is set only for questions about
+	// a user's own data.
+	Costs []Cost `json:"permissions,omitempty"`
 }
 
-// Summarize summarizes at least one round of the same load.
+// Summarize combines rounds of the same load into a Series. There must be at least one round.
 func Summarize(rounds []Result) Series {
 	s := Series{Rounds: rounds}
 	s.summarize()
 	return s
 }
 
-// Quantile returns the latency in microseconds that this share of all requests did
-// not exceed, 0 <= share <= 1. It is available only in the process that has
-// measured.
+// Quantile returns the latency, in microseconds, that the given share of all requests did not exceed.
+// share is between 0 and 1. The histograms are not part of the JSON form, so Quantile works only in
+// the process that made the measurement.
 func (s *Series) Quantile(share float64) float64 {
 	all := newTimes()
 	for i := range s.Rounds {
@@ -60,9 +67,10 @@ func (s *Series) Quantile(share float64) float64 {
 	return float64(all.ValueAtQuantile(100 * share))
 }
 
-// Measure runs load with each of ops in turn, for a number of rounds, in reverse
-// order every other round. A shorter warm-up run is not counted. Then the reference
-// checks the sampled answers; a difference is a *WrongAnswerError.
+// Measure runs load with each of ops and returns one Series per operation. After a short warm-up, each
+// round runs every operation once, and every other round reverses their order. Finally, Measure
+// compares the sampled answers with the reference evaluator. If any differ, the error wraps a
+// *WrongAnswerError.
 func Measure(ctx context.Context, load Load, ops []Op, rounds int) ([]Series, error) {
 	if err := warmUp(ctx, load, ops); err != nil {
 		return nil, err
@@ -92,8 +100,10 @@ func Measure(ctx context.Context, load Load, ops []Op, rounds int) ([]Series, er
 
 // warmUp makes a short run of each operation.
 func warmUp(ctx context.Context, load Load, ops []Op) error {
-	load.Verify, load.Fault, load.OnProgress, load.OnResult = 0, nil, nil, nil
-	load.Duration, load.Requests = min(load.Duration, time.Second), load.Requests/4
+	load.Verify = 0
+	load.Fault, load.OnProgress, load.OnResult = nil, nil, nil
+	load.Duration = min(load.Duration, time.Second)
+	load.Requests /= 4
 	if load.Duration <= 0 {
 		load.Requests = max(1, load.Requests)
 	}
@@ -116,7 +126,8 @@ func runEach(ctx context.Context, load Load, ops []Op) (map[Op]Result, error) {
 	return results, nil
 }
 
-// verify checks the sampled answers of all rounds and releases them. p is nil for traffic.
+// verify checks the sampled answers of all rounds and then frees them. It does nothing if p is nil,
+// which is the case for questions about a user's own data.
 func (s *Series) verify(p *Population) error {
 	if p == nil {
 		return nil
@@ -142,7 +153,9 @@ func (s *Series) summarize() {
 		}
 		return median(values)
 	}
-	s.Op, s.Callers, s.Costs = s.Rounds[0].Op, s.Rounds[0].Callers, sumCosts(s.Rounds)
+	s.Op = s.Rounds[0].Op
+	s.Callers = s.Rounds[0].Callers
+	s.Costs = sumCosts(s.Rounds)
 	s.PerSecond = over(func(r *Result) float64 { return r.PerSecond })
 	s.ItemsPerSecond = over(func(r *Result) float64 { return r.ItemsPerSecond })
 	s.P50 = over(func(r *Result) float64 { return float64(r.P50) })
@@ -157,7 +170,9 @@ func (s *Series) summarize() {
 	}
 	for i := range s.Rounds {
 		r := &s.Rounds[i]
-		s.Refused, s.Unsent, s.Behind = s.Refused+r.Refused, s.Unsent+r.Unsent, s.Behind || r.Behind
+		s.Refused += r.Refused
+		s.Unsent += r.Unsent
+		s.Behind = s.Behind || r.Behind
 	}
 	for i := range s.Rounds[0].parts {
 		part := Series{}
@@ -169,8 +184,8 @@ func (s *Series) summarize() {
 	}
 }
 
-// compare computes the ratios, to the operation that belongs to s if it is in all,
-// else to the first of all.
+// compare computes the ratios of s to its baseline. The baseline is s.Op.Against() if that operation
+// is in all, and otherwise the first series. Echoes and the first series need no baseline.
 func (s *Series) compare(all []Series) {
 	against := slices.IndexFunc(all, func(o Series) bool { return o.Rounds[0].Op == s.Op.Against() })
 	switch {

@@ -30,31 +30,36 @@ definition post {
 }
 `
 
-// social is a network of users with one profile each. Profiles and circles are
-// sorted by size, and profiles with more followers write more posts. There are
-// several separate communities: user n, profile n and circle n belong to community n
-// % communities. IDs are "n0-<letter><number>", with the letters u user, r profile,
-// c circle, p post.
+// social is the workload of a social network in which each user has one profile. Profiles and circles
+// are numbered from the largest to the smallest, and profiles with more followers write more posts.
+// The network is split into separate communities. User n, profile n and circle n belong to community
+// n % communities.
+//
+// IDs have the form "n0-<letter><number>". The letter is u for a user, r for a profile, c for a circle
+// and p for a post.
 type social struct {
 	seed           uint64
 	allowed, skew  float64
 	users, circles int
 	followers      widths
 	members        widths
-	posts, last    int // last: number of tuples of the last post
+	posts          int
+	// last is the number of tuples of the last post, which the budget may cut short.
+	last int
 }
 
 const communities = 4
 
-// widths returns the sizes of groups that are sorted by size.
+// widths is a power-law distribution of group sizes, in which group 0 is the largest.
 type widths struct {
 	scale, skew float64
 	maxWidth    int
 }
 
-// newWidths distributes about all members over groups.
-func newWidths(all, groups, limit int, skew float64) widths {
-	return widths{float64(all) * (1 - skew) / math.Pow(float64(groups), 1-skew), skew, limit}
+// newWidths distributes approximately the given number of members over groups. No group gets more
+// than limit.
+func newWidths(members, groups, limit int, skew float64) widths {
+	return widths{float64(members) * (1 - skew) / math.Pow(float64(groups), 1-skew), skew, limit}
 }
 
 // of returns the size of the i-th group, at least 1.
@@ -79,7 +84,7 @@ func newSocial(p Plan) *social {
 	for i := range s.users {
 		budget -= 1 + s.followers.of(i) + s.blocked(i)
 	}
-	s.posts, s.last = fill(budget, func(n int) int { return len(s.allTuples(n)) })
+	s.posts, s.last = fillBudget(budget, func(n int) int { return len(s.allTuples(n)) })
 	return s
 }
 
@@ -93,8 +98,8 @@ func (s *social) user(n int) tuple.Subject {
 	return tuple.Subject{Type: "user", ID: id("n0", 'u', n)}
 }
 
-// audience is a permutation of a community's users for one profile or circle. Its
-// followers or members are the first users.
+// An audience is a random order of a community's users that belongs to one profile or circle. The
+// first users in this order are the profile's followers or the circle's members.
 type audience struct {
 	order     permutation
 	community int
@@ -112,11 +117,10 @@ func (s *social) follower(profile, i int) int {
 	return c.at(i)
 }
 
-// blocked returns the number of blocked followers of a profile; they are the first
-// ones.
+// blocked returns the number of followers that a profile has blocked. They are its first followers.
 func (s *social) blocked(profile int) int { return min(s.followers.of(profile)/40, 10) }
 
-// outer returns the larger circle that contains circle n, -1 = none.
+// outer returns the larger circle that contains circle n, or -1 if there is none.
 func (s *social) outer(n int) int {
 	d := newAttributeRand(s.seed, 'o', n)
 	if n < communities || !d.oneIn(3) {
@@ -154,13 +158,13 @@ func (s *social) profile(n int) []tuple.Tuple {
 	return p.tuples
 }
 
-// skewed returns a random number below n; small numbers are more likely.
+// skewed returns a random number below n. Small numbers are more likely than large ones.
 func (s *social) skewed(n int, d *attributeRand) int {
 	return int(float64(n) * math.Pow(d.float(), 1/(1-s.skew)))
 }
 
-// postGrants returns a post's author, up to two tagged followers of the author, and
-// the circle that can read it, -1 = none.
+// postGrants returns a post's author, one or two tagged followers of the author, and the circle that
+// can read the post. A missing second follower or circle is -1.
 func (s *social) postGrants(n int) (author int, tagged [2]int, audience int) {
 	d := newAttributeRand(s.seed, 'p', n)
 	author = s.skewed(s.users, &d)
@@ -193,6 +197,7 @@ func (s *social) allTuples(n int) []tuple.Tuple {
 	return p.tuples
 }
 
+// post returns the tuples of a post that fit into the budget.
 func (s *social) post(n int) []tuple.Tuple {
 	tuples := s.allTuples(n)
 	if n == s.posts-1 {
@@ -202,12 +207,12 @@ func (s *social) post(n int) []tuple.Tuple {
 }
 
 func (s *social) tuples(yield func(tuple.Tuple) bool) {
-	_ = yieldPages(s.circles, s.circle, yield) && yieldPages(s.users, s.profile, yield) && yieldPages(s.posts, s.post, yield)
+	_ = yieldObjects(s.circles, s.circle, yield) && yieldObjects(s.users, s.profile, yield) && yieldObjects(s.posts, s.post, yield)
 }
 
 func (s *social) tupleSource(int) func(tuple.Object) []tuple.Tuple {
-	return cachedPages(func(o tuple.Object) []tuple.Tuple {
-		_, letter, n, ok := number(o.ID)
+	return cacheTuples(func(o tuple.Object) []tuple.Tuple {
+		_, letter, n, ok := parseID(o.ID)
 		switch {
 		case !ok:
 		case letter == 'c' && n < s.circles:

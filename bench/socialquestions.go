@@ -1,10 +1,10 @@
 package bench
 
-// total counts each user with each post and each of two permissions.
+// total counts one question for each combination of a user, a post and one of two permissions.
 func (s *social) total() uint64 { return uint64(s.users) * uint64(s.posts) * 2 }
 
-// question returns a question about a post and a user, either one with access or one
-// of another community.
+// question returns a question about a post and a user. The user either has been granted access or
+// belongs to another community.
 func (s *social) question(n uint64) Question {
 	d := newAttributeRand(s.seed, int(n))
 	post := d.intN(s.posts)
@@ -21,8 +21,8 @@ func (s *social) question(n uint64) Question {
 	return Question{Object: s.object("post", 'p', post), Permission: permission, Subject: s.user(user)}
 }
 
-// reader returns a random user with a permission on a post, usually a follower of
-// the author. They may still be blocked.
+// reader returns a random user who was granted a permission on a post, usually as a follower of the
+// author. The user may still be blocked.
 func (s *social) reader(post int, permission string, d *attributeRand) int {
 	author, tagged, audience := s.postGrants(post)
 	switch {

@@ -5,26 +5,27 @@ import (
 	"sync/atomic"
 )
 
-// Questions yields the questions about a population in random order. If the
-// population has parts, subject and object of a question belong to the same part.
+// Questions yields the questions about a population in random order, or recorded questions in their
+// own order (see NewTraffic). If the population has parts, the subject and the object of a question
+// belong to the same part.
 //
-// With a uniform distribution, no question repeats before all have been asked; for
-// workloads other than iam, questions are generated randomly, so a few repeat. With
-// a skew, questions are drawn from a Zipf distribution in which the first question
-// of the order is the most frequent.
+// By default, the distribution is uniform. In the iam workload, no question then repeats before all
+// have been asked. The other workloads generate questions at random, so a few repeat. With a skew,
+// questions follow a Zipf distribution, in which the first question is the most frequent.
 type Questions struct {
-	population *Population // nil = traffic
+	// Exactly one of population and traffic is set.
+	population *Population
 	traffic    *traffic
 	total      uint64
 	seed       uint64
-	skew       float64 // 0 = uniform
+	skew       float64 // zero for a uniform distribution
 	order      permutation
-	next       atomic.Uint64 // uniform: position of the next question
-	sources    atomic.Uint64 // number of sources so far
+	next       atomic.Uint64 // the position of the next question in a uniform distribution
+	sources    atomic.Uint64 // the number of sources created so far
 }
 
-// Questions returns the questions about p in an order that depends on seed. skew is
-// the exponent of a Zipf distribution, greater than 1; 0 = uniform.
+// Questions returns the questions about p in an order that depends on seed. skew is the exponent of a
+// Zipf distribution and must be greater than 1, or zero for a uniform distribution.
 func (p *Population) Questions(seed uint64, skew float64) *Questions {
 	q := &Questions{population: p, total: p.shape.total(), seed: seed, skew: skew}
 	q.order = newPermutation(q.total, seed)
@@ -44,11 +45,11 @@ func (q *Questions) Total() uint64 { return q.total }
 // concurrently.
 type Source struct {
 	*Questions
-	zipf *rand.Zipf // nil = uniform
+	zipf *rand.Zipf // nil for a uniform distribution
 }
 
-// Source returns a new source. Uniform sources share one order; those with a skew
-// have their own seeds.
+// Source returns a new source. With a uniform distribution, all sources take turns from one sequence.
+// With a skew, each source draws independently.
 func (q *Questions) Source() *Source {
 	s := &Source{Questions: q}
 	if n := q.sources.Add(1); q.skew != 0 {

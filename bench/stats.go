@@ -11,8 +11,10 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// maxLatency is the largest latency that a histogram can hold. Longer ones are recorded as this.
 const maxLatency = time.Minute
 
+// newTimes returns a histogram of latencies in microseconds, with three significant digits.
 func newTimes() *hdrhistogram.Histogram {
 	return hdrhistogram.New(1, maxLatency.Microseconds(), 3)
 }
@@ -21,23 +23,29 @@ func record(h *hdrhistogram.Histogram, d time.Duration) {
 	_ = h.RecordValue(min(d, maxLatency).Microseconds())
 }
 
-// stats holds the statistics of one caller for one operation. During a run only its
-// caller uses it.
+// stats holds the statistics of one caller for one operation. It needs no lock, because only that
+// caller uses it during a run.
 type stats struct {
-	op       Op
-	times    *hdrhistogram.Histogram // from the due time of a request to the end of its answer
-	first    *hdrhistogram.Histogram // lists only: time to the first result
-	requests int64                   // answered requests
-	items    int64                   // checks, results or tuples
-	decided  int64
-	allowed  int64
-	refused  int64 // refused for lack of capacity
+	op Op
+	// times records how long requests took, from their due time to the end of their answer.
+	times *hdrhistogram.Histogram
+	// first records the time until the first result of a list. It is nil for other operations.
+	first *hdrhistogram.Histogram
+
+	requests int64 // answered requests
+	items    int64 // checks, list results or written tuples
+	decided  int64 // checks, not including echoes
+	allowed  int64 // checks that were allowed
+	refused  int64 // requests refused for lack of capacity
 	failed   int64 // attempts that were repeated on another connection
 	sample   sample
 
-	latency  time.Duration // of the last answer
-	timeline *timeline     // shared; nil = none
-	costs    costs         // shared; nil = the questions are not traffic
+	// latency is the latency of the most recent answer.
+	latency time.Duration
+	// timeline is shared by all callers. It may be nil.
+	timeline *timeline
+	// costs is shared by all callers. It is nil unless the questions are about a user's own data.
+	costs costs
 }
 
 func newStats(op Op, sample sample) *stats {
@@ -48,7 +56,7 @@ func newStats(op Op, sample sample) *stats {
 	return t
 }
 
-// answered records a request with n items that was due at due.
+// answered records that a request with n items has just been answered. Its latency counts from due.
 func (t *stats) answered(due time.Time, n int) {
 	t.latency = time.Since(due)
 	record(t.times, t.latency)
@@ -67,7 +75,7 @@ func (t *stats) decision(d pb.Decision) {
 	}
 }
 
-// checked records the decision of a question of the last answer.
+// checked records the decision for one question of the most recent answer.
 func (t *stats) checked(q *Question, d pb.Decision, work *pb.Work) {
 	t.decision(d)
 	if t.costs != nil && !t.op.IsEcho() {
@@ -75,18 +83,20 @@ func (t *stats) checked(q *Question, d pb.Decision, work *pb.Work) {
 	}
 }
 
-// tolerates reports whether an error is an answer. Real traffic has questions that fail.
+// tolerates reports whether an error with this code counts as an answer instead of ending the run.
+// Recorded traffic may contain invalid questions, but generated questions never fail.
 func (t *stats) tolerates(code codes.Code) bool {
 	return t.costs != nil && (code == codes.InvalidArgument || code == codes.FailedPrecondition)
 }
 
-// rejected records a question of the last answer whose error t tolerates.
+// rejected records that one question of the most recent answer failed with a tolerated error.
 func (t *stats) rejected(q *Question, message string) {
 	t.decision(pb.Decision_DECISION_UNSPECIFIED)
 	t.costs.record(q, t.latency, pb.Decision_DECISION_UNSPECIFIED, false, message)
 }
 
-// checkFailed records the error of a single check as its answer if t tolerates it, else returns it.
+// checkFailed handles the error of a single check. It records a tolerated error as an answer and
+// returns nil. It returns any other error unchanged.
 func (t *stats) checkFailed(q *Question, due time.Time, err error) error {
 	s := failover.Status(err)
 	if !t.tolerates(s.Code()) {
@@ -103,9 +113,12 @@ func (t *stats) merge(o *stats) {
 	if o.first != nil && t.first != nil {
 		t.first.Merge(o.first)
 	}
-	t.requests, t.items = t.requests+o.requests, t.items+o.items
-	t.decided, t.allowed = t.decided+o.decided, t.allowed+o.allowed
-	t.refused, t.failed = t.refused+o.refused, t.failed+o.failed
+	t.requests += o.requests
+	t.items += o.items
+	t.decided += o.decided
+	t.allowed += o.allowed
+	t.refused += o.refused
+	t.failed += o.failed
 	t.sample.groups = append(t.sample.groups, o.sample.groups...)
 }
 
@@ -116,8 +129,8 @@ type Answered struct {
 	Decision pb.Decision
 }
 
-// sample is a random sample of the answers of a run. Every request has the same
-// probability. A request contributes one group of answers.
+// A sample is a reservoir sample of the answers of a run, in which every request has the same chance
+// to be included. Each included request contributes one group of answers.
 type sample struct {
 	groups    [][]Answered
 	maxGroups int // maximum number of groups
@@ -140,8 +153,8 @@ func newSample(op Op, n int, random *rand.Rand) sample {
 	return s
 }
 
-// offer returns the index in s.groups for the next request's answers, -1 = not
-// sampled.
+// offer decides whether to sample the next request. It returns the index in s.groups at which to
+// store the request's answers, or -1 if the request is not sampled.
 func (s *sample) offer() int {
 	s.offered++
 	if len(s.groups) < s.maxGroups {
@@ -157,7 +170,7 @@ func (s *sample) offer() int {
 	return -1
 }
 
-// keep is like offer, for a request with one answer.
+// keep offers a request that has a single answer, and stores the answer if the request is sampled.
 func (s *sample) keep(a Answered) {
 	if i := s.offer(); i >= 0 {
 		s.groups[i] = append(s.groups[i][:0], a)

@@ -14,22 +14,25 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// streamCaller uses one stream with many requests in flight. The goroutine of run
-// sends. A second one receives; it ends before run returns.
+// A streamCaller is a caller that has many requests in flight on one stream. The goroutine that calls
+// run sends the requests. A second goroutine receives the answers and ends before run returns.
 type streamCaller struct {
 	load   *Load
 	open   func(context.Context, ...grpc.CallOption) (checkStream, error)
 	source *Source
 	tally  *stats
-	free   chan int // slots without a request in flight; a slot belongs to the goroutine that took it
-	mu     sync.Mutex
+	// free holds the indexes of the slots that have no request in flight. A slot's questions belong
+	// to the goroutine that took its index.
+	free chan int
+
+	mu     sync.Mutex // guards closed, and busy and due in each slot
 	slots  []slot
-	closed bool // the sender has closed its side
+	closed bool // whether the sender has closed its side of the stream
 }
 
 type checkStream = grpc.BidiStreamingClient[pb.StreamCheckRequest, pb.StreamCheckResponse]
 
-// slot is a request in flight. Its index is the request's ID.
+// A slot holds a request while it is in flight. The slot's index serves as the request's ID.
 type slot struct {
 	busy      bool
 	due       time.Time
@@ -60,7 +63,8 @@ func (c *streamCaller) run(ctx context.Context, p *schedule) error {
 	var receiver sync.WaitGroup
 	var failed error
 	receiver.Go(func() {
-		if failed = c.receive(stream); failed != nil {
+		failed = c.receive(stream)
+		if failed != nil {
 			cancel(failed) // the sender may be waiting for a slot
 		}
 	})
@@ -69,7 +73,8 @@ func (c *streamCaller) run(ctx context.Context, p *schedule) error {
 	return failed
 }
 
-// send sends requests until the run ends. The receiver returns its errors.
+// send sends requests until the run ends. If the stream fails, send just stops, and receive reports
+// the error.
 func (c *streamCaller) send(ctx context.Context, stream checkStream, p *schedule) {
 	for {
 		var i int
@@ -85,7 +90,9 @@ func (c *streamCaller) send(ctx context.Context, stream checkStream, p *schedule
 		message := c.message(uint64(i), s)
 		due, ok := p.next(ctx)
 		c.mu.Lock()
-		s.due, s.busy, c.closed = due, ok, !ok
+		s.due = due
+		s.busy = ok
+		c.closed = !ok
 		c.mu.Unlock()
 		if !ok {
 			_ = stream.CloseSend()
@@ -130,7 +137,8 @@ func (c *streamCaller) receive(stream checkStream) error {
 	}
 }
 
-// ended returns the error for a stream that the server has closed without one.
+// ended is called when the server has closed the stream with status OK. It returns an error if the
+// server did so too early.
 func (c *streamCaller) ended() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,7 +154,8 @@ func (c *streamCaller) ended() error {
 	return nil
 }
 
-// answered removes a request from the stream and returns its due time.
+// answered marks a request as no longer in flight and returns its due time. ok is false if no request
+// with this ID was in flight.
 func (c *streamCaller) answered(id uint64) (due time.Time, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,6 +166,7 @@ func (c *streamCaller) answered(id uint64) (due time.Time, ok bool) {
 	return c.slots[id].due, true
 }
 
+// count records an answer in the statistics, or returns the error that the answer contains.
 func (c *streamCaller) count(answer *pb.StreamCheckResponse, due time.Time) error {
 	questions := c.slots[answer.GetId()].questions
 	if e := answer.GetError(); e != nil {

@@ -5,16 +5,19 @@ import (
 	"time"
 )
 
-// An Interval is a part of a run.
+// An Interval describes one slice of a run's duration.
 type Interval struct {
-	End       float64 `json:"end_s"` // after the start of the run
+	// End is when the interval ended, in seconds after the start of the run.
+	End       float64 `json:"end_s"`
 	PerSecond float64 `json:"per_second"`
-	Max       int64   `json:"max_us"` // the highest latency of its answers
+	// Max is the highest latency of the answers in the interval, in microseconds.
+	Max int64 `json:"max_us"`
 }
 
-// A Stall is a time in which a request was due and no caller got an answer.
+// A Stall is a period in which a request was due but no caller got an answer.
 type Stall struct {
-	At      float64 `json:"at_s"` // after the start of the run
+	// At is when the stall began, in seconds after the start of the run.
+	At      float64 `json:"at_s"`
 	Seconds float64 `json:"seconds"`
 }
 
@@ -27,13 +30,14 @@ type timeline struct {
 	interval time.Duration
 	buckets  [100]struct{ answered, maxLatency atomic.Int64 }
 	answered atomic.Int64
-	last     atomic.Int64          // time of the last answer, nanoseconds after start
-	stall    atomic.Pointer[Stall] // the longest
+	last     atomic.Int64          // the time of the last answer, in nanoseconds after start
+	stall    atomic.Pointer[Stall] // the longest stall so far
 }
 
-// begin starts the clock for a run of a duration, 0 = unknown.
+// begin starts the clock for a run. duration is the planned length of the run, or zero if unknown.
 func (t *timeline) begin(start time.Time, duration time.Duration) {
-	t.start, t.interval = start, max(duration/time.Duration(len(t.buckets)), 10*time.Millisecond)
+	t.start = start
+	t.interval = max(duration/time.Duration(len(t.buckets)), 10*time.Millisecond)
 }
 
 // record adds an answer. A nil timeline ignores it.
@@ -47,7 +51,8 @@ func (t *timeline) record(due time.Time, latency time.Duration) {
 		t.buckets[i].answered.Add(1)
 		raise(&t.buckets[i].maxLatency, latency.Microseconds())
 	}
-	gap := min(latency, now-time.Duration(raise(&t.last, int64(now))))
+	previous := time.Duration(raise(&t.last, int64(now)))
+	gap := min(latency, now-previous)
 	if longest := t.stall.Load(); gap >= minStall && (longest == nil || gap.Seconds() > longest.Seconds) {
 		t.stall.Store(&Stall{At: (now - gap).Seconds(), Seconds: gap.Seconds()})
 	}

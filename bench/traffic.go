@@ -11,27 +11,30 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// maxPermissions limits the histograms of a run.
+// maxPermissions limits the different permissions in traffic, because each needs a histogram.
 const maxPermissions = 10_000
 
-// traffic holds questions about a user's own data. No reference knows their answers, and nothing
-// may be written beside them.
+// traffic holds questions about a user's own data. Their answers cannot be verified, and a load that
+// asks them must not write.
 type traffic struct {
 	questions   []Question
 	permissions []string // "type#permission"
-	distinct    int
-	asked       uint64 // in all runs so far, without echoes
+	// distinct is the number of different questions.
+	distinct int
+	// asked counts the questions of all runs so far, not including echoes.
+	asked uint64
 }
 
-// detail is the part of a Question that only traffic has. Equal questions share it.
+// A detail holds the fields of a Question that only traffic needs. Equal questions share one detail.
 type detail struct {
 	permission int // index in traffic.permissions
 	context    string
 	contextual []tuple.Tuple
-	reads      atomic.Int64 // the most of any answer, or else notAnswered or onlyCached
+	// reads is the highest number of reads that any answer reported, or notAnswered or onlyCached.
+	reads atomic.Int64
 }
 
-// Values of detail.reads.
+// detail.reads has one of these values until an answer that was not cached arrives.
 const (
 	notAnswered = -2
 	onlyCached  = -1
@@ -47,17 +50,21 @@ func (d *detail) recordWork(w *pb.Work) (isCached bool) {
 	return reads == onlyCached
 }
 
-// NewTraffic returns the checks of lines as questions, which repeat in this order.
+// NewTraffic turns the checks of a decision log into questions. They are asked in the order of lines,
+// starting over after the last.
 func NewTraffic(lines []decisionlog.Line) (*Questions, error) {
 	if len(lines) == 0 {
 		return nil, errors.New("there are no checks")
 	}
 	t := &traffic{questions: make([]Question, len(lines))}
-	permissions, details, seed := map[string]int{}, map[uint64]*detail{}, maphash.MakeSeed()
+	permissions := map[string]int{}
+	details := map[uint64]*detail{}
+	seed := maphash.MakeSeed()
 	for i, l := range lines {
 		name := l.Object.Type + "#" + l.Permission
 		if _, ok := permissions[name]; !ok {
-			permissions[name], t.permissions = len(t.permissions), append(t.permissions, name)
+			permissions[name] = len(t.permissions)
+			t.permissions = append(t.permissions, name)
 		}
 		if len(t.permissions) > maxPermissions {
 			return nil, fmt.Errorf("the checks have more than %d permissions; use fewer lines", maxPermissions)
@@ -75,7 +82,7 @@ func NewTraffic(lines []decisionlog.Line) (*Questions, error) {
 	return &Questions{traffic: t, total: uint64(len(lines))}, nil
 }
 
-// context returns the context of q as JSON, "" = none.
+// context returns the caveat context of q as JSON, or "" if it has none.
 func (q *Question) context() string {
 	if q.detail == nil {
 		return ""
@@ -92,8 +99,8 @@ func (q *Question) contextualTuples() (all []*pb.Tuple) {
 	return all
 }
 
-// resumeAfter makes the next run continue after the questions that r has asked. Callers also take
-// questions that they never send, and echoes take some, too.
+// resumeAfter makes the next run continue with the first question that the run r did not ask. Without
+// it, traffic would be skipped, because callers take questions that they never send or only echo.
 func (q *Questions) resumeAfter(r *Result) {
 	if q.traffic != nil {
 		q.traffic.asked += uint64(r.asked)

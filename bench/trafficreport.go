@@ -10,30 +10,34 @@ import (
 )
 
 const (
-	maxExpensive   = 10
+	// maxExpensive is the number of questions in Traffic.Expensive.
+	maxExpensive = 10
+	// maxExplainTime limits the total time that explainCached takes.
 	maxExplainTime = 10 * time.Second
 )
 
-// Traffic describes how questions about a user's data were used.
+// Traffic summarizes the questions about a user's own data that a measurement has asked.
 type Traffic struct {
-	Questions int         `json:"questions"`
-	Distinct  int         `json:"distinct"`
-	Passes    float64     `json:"passes"`         // how often all questions were sent, including warm-ups
-	Expensive []Expensive `json:"most_expensive"` // by reads
+	Questions int `json:"questions"`
+	Distinct  int `json:"distinct"`
+	// Passes is the number of times that the whole list of questions was sent, including warm-ups.
+	Passes float64 `json:"passes"`
+	// Expensive lists the questions with the most reads, in descending order.
+	Expensive []Expensive `json:"most_expensive"`
 
-	// UnknownReads is the number of questions that only the cache has answered, and that could not be
-	// explained. They are missing in Expensive and in the reads of each Cost.
+	// UnknownReads counts the questions that were answered only from the cache and could not be
+	// explained. They are left out of Expensive and of the reads in each Cost.
 	UnknownReads int `json:"unknown_reads,omitempty"`
 }
 
-// Expensive is a question with the most reads that one of its checks took.
+// Expensive names a question and the highest number of reads that any of its checks took.
 type Expensive struct {
 	Question string `json:"question"`
 	Reads    int64  `json:"reads"`
 }
 
-// AddTraffic sets r.Traffic and the reads in r.Series after the runs of load, if that has asked about
-// a user's data.
+// AddTraffic sets r.Traffic and fills in the reads of each Cost in r.Series. Call it after all runs of
+// load. It does nothing unless the load's questions are about a user's own data.
 func (r *Report) AddTraffic(ctx context.Context, load *Load) {
 	t := load.Questions.traffic
 	if t == nil {
@@ -54,13 +58,15 @@ func (r *Report) AddTraffic(ctx context.Context, load *Load) {
 	for _, s := range r.Series {
 		for i, c := range s.Costs {
 			sum := totals[c.Permission]
-			s.Costs[i].MeanReads, s.Costs[i].MaxReads = float64(sum.reads)/float64(max(sum.questions, 1)), sum.maxReads
+			s.Costs[i].MeanReads = float64(sum.reads) / float64(max(sum.questions, 1))
+			s.Costs[i].MaxReads = sum.maxReads
 		}
 	}
 }
 
-// explainCached gets the reads of questions that only the cache has answered from Explain, which does
-// not use the cache. These are the expensive ones. It stops at the first error, such as a missing scope.
+// explainCached finds the reads of the questions that were answered only from the cache. These tend
+// to be the expensive questions. It calls Explain, which bypasses the cache, and stops at the first
+// error, such as a missing scope.
 func (t *traffic) explainCached(ctx context.Context, load *Load) {
 	ctx, cancel := context.WithTimeout(ctx, maxExplainTime)
 	defer cancel()

@@ -17,10 +17,12 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// WrongAnswerError says that answers of a server differ from the reference.
+// A WrongAnswerError reports answers of a server that differ from those of the reference evaluator.
 type WrongAnswerError struct {
-	Verified int      // number of compared answers
-	Wrong    []string // the differences, with both decisions
+	// Verified is the number of answers that were compared.
+	Verified int
+	// Wrong describes each difference, with both decisions.
+	Wrong []string
 }
 
 func (e *WrongAnswerError) Error() string {
@@ -29,9 +31,8 @@ func (e *WrongAnswerError) Error() string {
 		len(e.Wrong), e.Verified, strings.Join(e.Wrong[:min(shown, len(e.Wrong))], "; "))
 }
 
-// Verify compares answers about p with a reference that shares no code with the
-// evaluator: the oracle, applied to newly generated tuples. A difference is a
-// *WrongAnswerError.
+// Verify compares a server's answers about p with those of the reference evaluator in internal/oracle,
+// which works on newly generated tuples. If any differ, it returns a *WrongAnswerError.
 func (p *Population) Verify(answers []Answered) error {
 	byPart := make(map[int][]Answered)
 	for _, a := range answers {
@@ -62,9 +63,9 @@ func decisionText(d pb.Decision) string {
 
 // reference decides questions about one part of a population.
 type reference struct {
-	world  *oracle.World // without tuples
+	world  *oracle.World // holds only the schema, since decide supplies the tuples
 	tuples func(tuple.Object) []tuple.Tuple
-	leaf   map[string]bool // types without relations
+	leaf   map[string]bool // true for types that have no relations
 }
 
 func (p *Population) reference(part int) (*reference, error) {
@@ -84,7 +85,7 @@ func (p *Population) reference(part int) (*reference, error) {
 	return r, err
 }
 
-// decideAll decides the questions of answers on all processors.
+// decideAll returns the correct decision for each answer's question. It uses all processors.
 func (r *reference) decideAll(answers []Answered) []pb.Decision {
 	decisions := make([]pb.Decision, len(answers))
 	var next atomic.Int64
@@ -118,9 +119,9 @@ func (r *reference) decide(q *Question) pb.Decision {
 	return pb.Decision_DECISION_UNSPECIFIED
 }
 
-// reachable returns the tuples that the answer to q can depend on: those of q's
-// object, of the objects of their subjects, and so on. It omits subjects other than
-// q's whose type has no relations.
+// reachable returns the tuples that the answer to q can depend on. It starts at q's object and follows
+// each tuple to the object of its subject. It skips subjects that cannot lead anywhere because their
+// type has no relations, unless they are q's subject or a wildcard.
 func (r *reference) reachable(q *Question) []tuple.Tuple {
 	var out []tuple.Tuple
 	seen := map[tuple.Object]bool{q.Object: true}

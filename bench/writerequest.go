@@ -15,11 +15,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// liveWrites is the number of writes whose tuples a caller keeps in the store. After
-// that, it deletes the oldest after each write.
+// liveWrites is the number of writes whose tuples a caller keeps in the store. Beyond it, the caller
+// alternates between writing new tuples and deleting its oldest ones.
 const liveWrites = 32
 
-// writeRequest touches tuples and deletes them later. Their objects and users do not
+// writeRequest writes tuples and deletes them again in later requests. Their objects and users do not
 // occur in the population, so they affect no question.
 type writeRequest struct {
 	client  pb.TupleServiceClient
@@ -27,10 +27,11 @@ type writeRequest struct {
 	tenant  string
 	prefix  string
 	batch   int
-	touched int // number of requests
-	deleted int
-	message *pb.WriteRequest
-	isSent  bool // message is counted, also if it is sent again
+	// touched and deleted count the requests that have written and deleted tuples.
+	touched, deleted int
+	message          *pb.WriteRequest
+	// isSent says that message has been counted, so that a retry does not count it again.
+	isSent bool
 }
 
 // writers numbers the writing callers, so that they do not share tuples.
@@ -57,7 +58,7 @@ func (r *writeRequest) prepare() {
 	}
 }
 
-// write returns the n-th request of an operation, with a new request ID.
+// write returns a request that applies op to the n-th batch of tuples. It has a new request ID.
 func (r *writeRequest) write(op pb.Update_Operation, n int) *pb.WriteRequest {
 	m := &pb.WriteRequest{Tenant: r.tenant, Updates: make([]*pb.Update, r.batch), RequestId: uuid.Must(uuid.NewV7()).String()}
 	for i := range m.Updates {
@@ -69,8 +70,8 @@ func (r *writeRequest) write(op pb.Update_Operation, n int) *pb.WriteRequest {
 }
 
 func (r *writeRequest) do(ctx context.Context, due time.Time, t *stats) error {
-	// Counted before the result is known, because cleanUp must delete everything
-	// that may exist.
+	// Count the request before its outcome is known, because cleanUp must delete every tuple that may
+	// exist.
 	switch {
 	case r.isSent:
 	case r.message.Updates[0].Operation == pb.Update_OPERATION_DELETE:

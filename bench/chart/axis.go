@@ -5,6 +5,7 @@ import (
 	"slices"
 )
 
+// scale applies the axis's transformation to v.
 func (a Axis) scale(v float64) float64 {
 	switch {
 	case a.Scale != nil:
@@ -15,7 +16,8 @@ func (a Axis) scale(v float64) float64 {
 	return math.Log10(v)
 }
 
-// fit returns a function that maps values to the coordinates between from and to, and the ticks there.
+// fit fits the axis to values. It returns a function that maps a value to a coordinate between from
+// and to, and the ticks to draw.
 func (a Axis) fit(values []float64, from, to float64) (func(float64) float64, []Tick) {
 	low, high := slices.Min(values), slices.Max(values)
 	ticks := slices.DeleteFunc(slices.Clone(a.Ticks), func(t Tick) bool { return t.At < low || t.At > high })
@@ -35,7 +37,8 @@ func (a Axis) fit(values []float64, from, to float64) (func(float64) float64, []
 
 // roundNumbers returns at least two ascending numbers that enclose low and high.
 func (a Axis) roundNumbers(low, high float64) []float64 {
-	first, next := math.Pow(10, math.Floor(math.Log10(low))), func(v float64) float64 { return 10 * v }
+	first := math.Pow(10, math.Floor(math.Log10(low)))
+	next := func(v float64) float64 { return 10 * v }
 	if a.IsLinear {
 		step := 1.0
 		if high > 0 {
@@ -46,7 +49,8 @@ func (a Axis) roundNumbers(low, high float64) []float64 {
 				step *= factor
 			}
 		}
-		first, next = 0, func(v float64) float64 { return v + step }
+		first = 0
+		next = func(v float64) float64 { return v + step }
 	}
 	all := []float64{first, next(first)}
 	for last := all[1]; last < high; last = next(last) {

@@ -1,12 +1,13 @@
 package chart
 
-// A Group has one value for each name of a bar chart.
+// A Group is a labelled set of bars. It has one value for each of the names given to Bars.
 type Group struct {
 	Name   string
 	Values []float64
 }
 
-// Bars draws groups of horizontal bars on a logarithmic axis that starts at 1.
+// Bars returns an SVG chart with groups of horizontal bars, on a logarithmic axis that starts at 1.
+// names labels the bars within each group.
 func Bars(title string, names []string, groups []Group) string {
 	const width, left, right, top, bar, gap = 760.0, 130.0, 60.0, 56.0, 15.0, 10.0
 	values := []float64{1}

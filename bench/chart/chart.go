@@ -10,19 +10,22 @@ import (
 	"strings"
 )
 
-// A Chart has lines over two axes.
+// A Chart is a line chart.
 type Chart struct {
 	Title string
 	X, Y  Axis
 	Lines []Line
 }
 
-// An Axis is logarithmic by default.
+// An Axis describes the scale and labels of one axis. The default scale is logarithmic.
 type Axis struct {
-	Label    string
-	IsLinear bool                  // it starts at 0
-	Scale    func(float64) float64 // replaces the logarithm; needs Ticks
-	Ticks    []Tick                // nil = round numbers, to which the axis is extended
+	Label string
+	// IsLinear selects a linear scale that starts at 0.
+	IsLinear bool
+	// Scale, if not nil, replaces the logarithm. Ticks must then be set too.
+	Scale func(float64) float64
+	// Ticks are the labels. If Ticks is nil, the axis gets round numbers and extends to them.
+	Ticks []Tick
 }
 
 // A Tick is a label on an axis.
@@ -31,7 +34,8 @@ type Tick struct {
 	Text string
 }
 
-// A Line connects points. Those that an axis cannot show, such as 0 on a logarithmic one, are left out.
+// A Line connects points. It leaves out points that an axis cannot show, such as 0 on a logarithmic
+// axis.
 type Line struct {
 	Name   string
 	Points [][2]float64
@@ -40,17 +44,18 @@ type Line struct {
 const (
 	width, height            = 560.0, 320.0
 	left, right, top, bottom = 60.0, 24.0, 48.0, 62.0
-	maxMarkers               = 40 // a line with more points has none
+	// maxMarkers is the largest number of points for which a line marks each with a circle.
+	maxMarkers = 40
 )
 
-// Readers who are color-blind can distinguish these colors, and the dashes.
+// The colors and dash patterns are chosen so that color-blind readers can tell lines apart.
 var (
 	colors = []string{"#0072b2", "#d55e00", "#009e73", "#cc79a7"}
 	dashes = []string{"none", "6 3", "2 3", "8 3 2 3"}
 )
 
-// Percentiles returns an axis for shares of requests that stretches the tail: 90 %, 99 % and 99.9 %
-// are equally spaced.
+// Percentiles returns an axis for latency percentiles. It stretches the tail, so that 90 %, 99 % and
+// 99.9 % are equally spaced.
 func Percentiles() Axis {
 	return Axis{
 		Label: "share of the requests", Scale: func(share float64) float64 { return -math.Log10(1 - share) },
@@ -65,7 +70,9 @@ func (c Chart) SVG() string {
 	for i, l := range c.Lines {
 		for _, p := range l.Points {
 			if sum := c.X.scale(p[0]) + c.Y.scale(p[1]); !math.IsInf(sum, 0) && !math.IsNaN(sum) {
-				xs, ys, lines[i] = append(xs, p[0]), append(ys, p[1]), append(lines[i], p)
+				xs = append(xs, p[0])
+				ys = append(ys, p[1])
+				lines[i] = append(lines[i], p)
 			}
 		}
 	}
@@ -107,7 +114,7 @@ func (c Chart) SVG() string {
 	return b.end()
 }
 
-// Short formats a number in few characters.
+// Short formats a number with three significant digits and a suffix, such as "1.23k" or "45M".
 func Short(v float64) string {
 	switch {
 	case v >= 999_500:

@@ -9,8 +9,8 @@ import (
 	"text/tabwriter"
 )
 
-// bounds are the allowed increases of a figure by its unit: a ratio and an absolute
-// amount. The first matching prefix applies.
+// bounds says by how much a figure may grow, as a share of its old value plus an absolute amount. The
+// first entry whose unit is a prefix of the figure's unit applies.
 var bounds = []struct {
 	unit          string
 	share, amount float64
@@ -19,11 +19,12 @@ var bounds = []struct {
 	{"bytes", 0.02, 8},
 	{"reads", 0.01, 0.005},
 	{"steps", 0.01, 0.005},
-	{"allowed", 0, 0.0001}, // not a cost: any change of the answers is an error
+	// This figure is not a cost. Any change in it means that the answers have changed.
+	{"allowed", 0, 0.0001},
 	{"instructions", 0.03, 20},
 }
 
-// change is a figure before and after.
+// A change holds the values of one figure at the commit and in the working tree.
 type change struct {
 	name                string
 	before, after       float64
@@ -31,7 +32,7 @@ type change struct {
 	worse               bool
 }
 
-// compare pairs figures by name, keeping their order.
+// compare pairs the figures by name and marks those that got worse. The result is sorted by name.
 func compare(before, after figures) []change {
 	names := make(map[string]bool)
 	for _, f := range []figures{before, after} {

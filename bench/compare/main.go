@@ -1,11 +1,11 @@
-// Command compare compares the cost of two source trees in reproducible figures, and
-// fails if the working tree is worse than a commit.
+// Command compare fails if the working tree performs worse than a given commit. It compares only
+// reproducible figures, such as reads and allocations, and never times.
 //
 // Example: go run ./bench/compare -ref HEAD~5
 //
-// Run it in the root of the repository. It unpacks the commit into a temporary
-// directory and runs the benchmarks of bench/gate, taken from the working tree, in
-// both. If perf or valgrind is installed, it also counts instructions.
+// Run it in the root of the repository. It unpacks the commit into a temporary directory and runs the
+// working tree's version of the benchmarks in bench/gate against both trees. If perf or valgrind is
+// installed, it also counts instructions.
 package main
 
 import (
@@ -64,14 +64,13 @@ func run(ctx context.Context, ref string, instructions bool) (worse int, err err
 	return printChanges(os.Stdout, ref, changes), nil
 }
 
-// unpack writes the commit's files to dir, but with the working tree's bench, so
-// that both trees use the same data and questions.
+// unpack writes the commit's files to dir. It replaces their package bench with that of the working
+// tree, so that both trees use the same data and questions.
 func unpack(ctx context.Context, ref, dir string) error {
 	if err := shell(ctx, `git archive --format=tar "$1" | tar -x -C "$2"`, ref, dir); err != nil {
 		return fmt.Errorf("unpack %s: %w", ref, err)
 	}
-	own := filepath.Join(dir, "bench")
-	if err := os.RemoveAll(own); err != nil {
+	if err := os.RemoveAll(filepath.Join(dir, "bench")); err != nil {
 		return err
 	}
 	for _, from := range []string{"bench", "bench/gate"} {

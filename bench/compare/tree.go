@@ -14,7 +14,7 @@ import (
 // figures maps names to measured values.
 type figures map[string]float64
 
-// tree is a source tree with the compiled benchmarks.
+// A tree is a source tree and the test binary that holds its compiled benchmarks.
 type tree struct{ dir, binary string }
 
 func (t *tree) build(ctx context.Context) error {
@@ -38,11 +38,13 @@ func (t *tree) measure(ctx context.Context, instructions bool) (figures, error) 
 	return f, t.countInstructions(ctx, f)
 }
 
-// run runs benchmarks, below a tool if there is one, and returns what was printed.
+// run runs each matching benchmark n times and returns the output. tool, if not empty, is a command
+// that wraps the binary, such as perf.
 func (t *tree) run(ctx context.Context, tool []string, benchmarks string, n int) (string, error) {
 	args := append(tool, t.binary, "-test.run=^$", "-test.bench="+benchmarks, "-test.benchtime="+strconv.Itoa(n)+"x", "-test.cpu=1")
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Env = append(os.Environ(), "GOGC=off", "GODEBUG=") // garbage collection is not reproducible
+	// The garbage collector would make instruction counts vary.
+	cmd.Env = append(os.Environ(), "GOGC=off", "GODEBUG=")
 	if len(tool) == 0 {
 		cmd.Env = os.Environ()
 	}
@@ -53,8 +55,9 @@ func (t *tree) run(ctx context.Context, tool []string, benchmarks string, n int)
 	return string(out), nil
 }
 
-// parse reads the metrics of benchmarks: "BenchmarkCheck/iam-2 1 23 reads/check" is
-// "Check/iam reads/check". It omits metrics that are not reproducible.
+// parse extracts the metrics from benchmark output. For example, the line
+// "BenchmarkCheck/iam-2 1 23 reads/check" yields the figure "Check/iam reads/check" with the value 23.
+// Times are left out, because they are not reproducible.
 func parse(out string) figures {
 	f := make(figures)
 	for lines := bufio.NewScanner(strings.NewReader(out)); lines.Scan(); {
@@ -78,8 +81,8 @@ func parse(out string) figures {
 	return f
 }
 
-// counters are the tools that count instructions, best first, with the format of
-// their output.
+// counters lists the tools that can count instructions, in order of preference. Each has a pattern
+// that finds the count in its output.
 var counters = []struct {
 	command []string
 	count   *regexp.Regexp
@@ -88,8 +91,8 @@ var counters = []struct {
 	{[]string{"valgrind", "--tool=cachegrind", "--cache-sim=no", "--cachegrind-out-file=/dev/null"}, regexp.MustCompile(`I +refs: +([0-9,]+)`)},
 }
 
-// Numbers of questions in two runs. The difference gives the cost of a question
-// without the cost of loading tuples.
+// Instructions are counted in two runs with these numbers of questions. The difference between the
+// runs gives the cost of a question without the cost of loading the tuples.
 const (
 	fewQuestions  = 20_000
 	manyQuestions = 120_000
@@ -113,6 +116,7 @@ func (t *tree) countInstructions(ctx context.Context, f figures) error {
 	return nil
 }
 
+// instructions counts the instructions of a run with n questions. It reports false if no tool works.
 func (t *tree) instructions(ctx context.Context, workload string, n int) (float64, bool) {
 	for _, c := range counters {
 		if _, err := exec.LookPath(c.command[0]); err != nil {

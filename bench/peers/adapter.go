@@ -10,32 +10,37 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-// A goal is what an adapter, pemba's implementation of another system's API, should reach: the ratio
-// of its throughput to that of a baseline.
+// A goal is a performance target for an adapter, which is pemba's implementation of another system's
+// API. The target is a ratio between the adapter's throughput and that of a baseline.
 type goal struct {
+	// name describes the measurement, and against describes the baseline.
 	name, against string
-	goal, floor   float64 // 0 = the ratio is only reported
-	point         point
-	batch         int
-	workload      string // replaces the population, also for the following goals; "" = keep it
+	// goal is the desired ratio. A ratio below floor fails the run. If both are zero, the ratio is
+	// only reported.
+	goal, floor float64
+	point       point
+	batch       int
+	// workload, if not empty, replaces the installed population for this and all later goals.
+	workload string
 
-	// systems returns the measured system and the baseline; nil = the goal is not measured. The
-	// comparison's systems are pemba's own API and the adapter, with the same population.
+	// systems returns the system to measure and its baseline, or nil to skip the goal. On entry,
+	// c.systems holds pemba's native API and the adapter, both with the same population.
 	systems func(ctx context.Context, c *comparison) ([]*system, error)
 
-	// ownData means that the systems do not answer the population's questions.
+	// ownData says that the systems use data of their own, so their answers cannot be verified
+	// against the population.
 	ownData bool
 }
 
-// adapters has the goals by the value of --adapter.
+// adapters maps each value of --adapter to its goals.
 var adapters = map[string][]goal{"spicedb": spiceGoals, "openfga": fgaGoals}
 
 func adapterAndNative(_ context.Context, c *comparison) ([]*system, error) {
 	return []*system{c.systems[1], c.systems[0]}, nil
 }
 
-// nativeGoal checks that adapters have not made pemba's own API slower. It starts both versions, so that
-// neither has the data and the history of the other goals.
+// nativeGoal checks that pemba's native API is no slower than in the binary given by --before. It
+// starts fresh processes of both binaries, so that neither holds the data of the other goals.
 var nativeGoal = goal{name: "native Check", against: "--before", goal: 1, floor: 0.95, point: point{Op: bench.Check, Callers: 64},
 	systems: func(ctx context.Context, c *comparison) (systems []*system, err error) {
 		if c.before == "" {
@@ -55,7 +60,7 @@ var nativeGoal = goal{name: "native Check", against: "--before", goal: 1, floor:
 				return nil, err
 			}
 			c.cleanups = append(c.cleanups, b.close)
-			if _, err = b.install(ctx, c.current.population); err != nil {
+			if _, err := b.install(ctx, c.current.population); err != nil {
 				return nil, err
 			}
 			systems = append(systems, &system{name: []string{"now", "before"}[i], backend: b})
@@ -63,7 +68,7 @@ var nativeGoal = goal{name: "native Check", against: "--before", goal: 1, floor:
 		return systems, nil
 	}}
 
-// withClients is a backend that has other clients.
+// withClients wraps a backend and replaces its clients.
 type withClients struct {
 	backend
 	all []bench.Client
@@ -71,7 +76,7 @@ type withClients struct {
 
 func (b withClients) clients() []bench.Client { return b.all }
 
-// measureGoals prints the ratios of an adapter. It fails if one is below its floor.
+// measureGoals measures and prints the ratios of an adapter. It fails if any is below its floor.
 func (c *comparison) measureGoals(ctx context.Context, out io.Writer) error {
 	c.report = &report{Systems: make(map[string]*installation)}
 	if _, err := c.prepare(ctx, c.plan); err != nil {
@@ -88,7 +93,8 @@ func (c *comparison) measureGoals(ctx context.Context, out io.Writer) error {
 		figures := "-\t-\t-"
 		if rates != nil {
 			ratio := rates[0] / rates[1]
-			if figures = fmt.Sprintf("%.1f\t%.1f\t%.2f", rates[0], rates[1], ratio); ratio < g.floor {
+			figures = fmt.Sprintf("%.1f\t%.1f\t%.2f", rates[0], rates[1], ratio)
+			if ratio < g.floor {
 				missed = append(missed, fmt.Errorf("%s: %.2f is %w of %.2f", g.name, ratio, errBelowFloor, g.floor))
 			}
 			fmt.Fprintln(c.log, "measured", g.name)
@@ -100,7 +106,8 @@ func (c *comparison) measureGoals(ctx context.Context, out io.Writer) error {
 
 var errBelowFloor = errors.New("below the floor")
 
-// measureGoal returns the requests per second of the goal's systems.
+// measureGoal returns the requests per second of the measured system and of its baseline, or nil if
+// the goal is skipped.
 func (c *comparison) measureGoal(ctx context.Context, g goal) (rates []float64, err error) {
 	if g.workload != "" {
 		if _, err := c.prepare(ctx, bench.Plan{Workload: g.workload, Tuples: c.plan.Tuples, Seed: c.plan.Seed}); err != nil {
@@ -108,10 +115,12 @@ func (c *comparison) measureGoal(ctx context.Context, g goal) (rates []float64, 
 		}
 	}
 	m := *c.current
-	if m.systems, err = g.systems(ctx, c); err != nil || m.systems == nil {
+	m.systems, err = g.systems(ctx, c)
+	if err != nil || m.systems == nil {
 		return nil, err
 	}
-	if m.batch = g.batch; g.ownData {
+	m.batch = g.batch
+	if g.ownData {
 		m.verify = 0
 	} else if _, err := agree(ctx, m.systems, m.population, c.questions, 0, 0); err != nil {
 		return nil, err

@@ -25,9 +25,10 @@ func (d *disagreement) Error() string {
 		strings.Join(d.differences[:min(shown, len(d.differences))], "\n  "))
 }
 
-// agree asks all systems the same questions and lists and compares the answers with
-// each other, and the first judged ones with the reference. A difference is a
-// *disagreement. It returns the number of questions and lists.
+// agree checks that all systems give the same answers. It compares the given number of checks, and
+// both lists for the first lists questions. It also verifies the first judged questions against the
+// reference evaluator. It returns the number of checks and lists that it compared. If any answers
+// differ, the error is a *disagreement.
 func agree(ctx context.Context, systems []*system, p *bench.Population, questions, lists, judged int) (int, error) {
 	source := p.Questions(agreeOrder, 0).Source()
 	all := make([]bench.Question, questions)
@@ -52,14 +53,14 @@ func agree(ctx context.Context, systems []*system, p *bench.Population, question
 	return d.asked, nil
 }
 
-// agreeOrder is the seed for the order of these questions. It differs from that of
-// the measurement.
+// agreeOrder is the seed for the order of agree's questions. Measurements use another order, so that
+// they do not find these answers in a cache.
 const agreeOrder = 0x5eed
 
 // agreeCallers is the number of concurrent questions to a system.
 const agreeCallers = 16
 
-// decide asks a system all questions.
+// decide asks a system all the questions and reports for each whether it is allowed.
 func decide(ctx context.Context, s *system, questions []bench.Question) ([]bool, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -70,8 +71,9 @@ func decide(ctx context.Context, s *system, questions []bench.Question) ([]bool,
 	for k := range agreeCallers {
 		wg.Go(func() {
 			for i := next.Add(1) - 1; i < int64(len(questions)) && ctx.Err() == nil; i = next.Add(1) - 1 {
-				var err error
-				if answers[i], err = clients[k%len(clients)].Check(questions[i])(ctx); err != nil {
+				allowed, err := clients[k%len(clients)].Check(questions[i])(ctx)
+				answers[i] = allowed
+				if err != nil {
 					cancel(fmt.Errorf("%s: %s: %w", s.name, questions[i], err))
 				}
 			}
@@ -109,7 +111,7 @@ func decisionText(allowed bool) string {
 	return "denied"
 }
 
-// compareLists compares both lists of a question.
+// compareLists compares the systems' results of ListObjects and ListSubjects for q.
 func (d *disagreement) compareLists(ctx context.Context, systems []*system, q bench.Question) error {
 	for _, op := range []bench.Op{bench.ListObjects, bench.ListSubjects} {
 		var first []string
@@ -142,7 +144,7 @@ func list(ctx context.Context, s *system, op bench.Op, q bench.Question) ([]stri
 	return ids, err
 }
 
-// firstDifference returns an ID whose numbers of occurrences in two sorted lists differ.
+// firstDifference describes the first ID at which two sorted lists differ.
 func firstDifference(a, b []string) string {
 	for i := range max(len(a), len(b)) {
 		switch {
@@ -155,8 +157,8 @@ func firstDifference(a, b []string) string {
 	return "the same"
 }
 
-// verify compares answers of the first system with the reference. Those of the other
-// systems have already been compared with the first.
+// verify compares the first system's answers with the reference evaluator. That is enough, because
+// the other systems have already been compared with the first.
 func (d *disagreement) verify(ctx context.Context, systems []*system, p *bench.Population, questions []bench.Question) error {
 	answers, err := decide(ctx, systems[0], questions)
 	if err != nil {

@@ -16,8 +16,8 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-// A backend is a server with one of the APIs. Its methods must not be called
-// concurrently; its clients are safe for concurrent use.
+// A backend is a server that is reached through one of the three APIs. Its methods must not be called
+// concurrently, but its clients are safe for concurrent use.
 type backend interface {
 	// install replaces the previous schema and tuples with those of p and returns
 	// the duration of the import. Afterwards, clients see all these tuples.
@@ -36,12 +36,15 @@ type backend interface {
 type consistency string
 
 const (
-	fast consistency = "fast" // pemba any, authzed minimize_latency, openfga MINIMIZE_LATENCY
-	full consistency = "full" // pemba latest, authzed fully_consistent, openfga HIGHER_CONSISTENCY
+	// fast selects "any" in pemba, MINIMIZE_LATENCY in OpenFGA, and data that is at least as fresh as
+	// the import in SpiceDB.
+	fast consistency = "fast"
+	// full selects "latest" in pemba, HIGHER_CONSISTENCY in OpenFGA and fully_consistent in SpiceDB.
+	full consistency = "full"
 )
 
-// dial opens n connections to an address; "tls://host:port" uses TLS with the
-// system's certificate authorities. A non-empty token is sent with each call.
+// dial opens n connections to an address. An address of the form "tls://host:port" uses TLS with the
+// system's certificate authorities. If token is not empty, it is sent with each call.
 func dial(addr, token string, n int) ([]*grpc.ClientConn, error) {
 	name, secure := strings.CutPrefix(addr, "tls://")
 	options := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}

@@ -13,6 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// fgaClient implements bench.Client with OpenFGA's API.
 type fgaClient struct {
 	*openFGA
 	api fga.OpenFGAServiceClient
@@ -55,7 +56,7 @@ func (c *fgaClient) Batch(questions []bench.Question) func(context.Context) ([]b
 	}
 }
 
-// ListObjects streams, because the server limits the results of the unary list.
+// ListObjects uses the streaming call, because the server limits the results of the unary call.
 func (c *fgaClient) ListObjects(q bench.Question) func(context.Context, func(string)) error {
 	request := &fga.StreamedListObjectsRequest{
 		StoreId: c.store, AuthorizationModelId: c.model, Type: q.Object.Type, Relation: q.Permission,
@@ -97,14 +98,16 @@ func (c *fgaClient) ListSubjects(q bench.Question) func(context.Context, func(st
 func (c *fgaClient) Write(touch, remove []tuple.Tuple) func(context.Context) error {
 	request := &fga.WriteRequest{StoreId: c.store, AuthorizationModelId: c.model}
 	if len(touch) > 0 {
-		request.Writes = &fga.WriteRequestWrites{OnDuplicate: "ignore"} // touch instead of create
+		// Writing a tuple that already exists must succeed, as it does in the other APIs.
+		request.Writes = &fga.WriteRequestWrites{OnDuplicate: "ignore"}
 	}
 	for _, t := range touch {
 		request.Writes.TupleKeys = append(request.Writes.TupleKeys,
 			&fga.TupleKey{User: t.Subject.String(), Relation: t.Relation, Object: t.Object.String()})
 	}
 	if len(remove) > 0 {
-		request.Deletes = &fga.WriteRequestDeletes{OnMissing: "ignore"} // tuples to clean up may not exist
+		// The clean-up after a run may delete tuples that were never written.
+		request.Deletes = &fga.WriteRequestDeletes{OnMissing: "ignore"}
 	}
 	for _, t := range remove {
 		request.Deletes.TupleKeys = append(request.Deletes.TupleKeys,

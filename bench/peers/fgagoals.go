@@ -23,7 +23,7 @@ var fgaGoals = []goal{
 	{name: "Check over HTTP", against: "native JSON", goal: 0.8, floor: 0.5, point: point{Op: bench.Check, Callers: 64}, systems: fgaOverHTTP},
 	{name: "Check, alternating between two models", against: "one model", goal: 0.95, floor: 0.7, point: point{Op: bench.Check, Callers: 64}, systems: fgaTwoModels},
 	nativeGoal,
-	// The index of groups skips relations that have an expression.
+	// This goal shows the cost of losing the group index, which skips relations with an expression.
 	{name: `nested, "member: [...] or owner"`, against: `"member: [...]"`, point: point{Op: bench.Check, Callers: 64}, workload: bench.Nested, systems: fgaGroupOwners},
 }
 
@@ -48,6 +48,7 @@ func (s *openFGA) withModel(ctx context.Context, change func([]*fga.TypeDefiniti
 	return &changed, err
 }
 
+// fgaTwoModels compares clients that alternate between two models with clients that use only one.
 func fgaTwoModels(ctx context.Context, c *comparison) ([]*system, error) {
 	older := c.systems[1].backend.(*openFGA)
 	newest, err := older.withModel(ctx, func(types []*fga.TypeDefinition) []*fga.TypeDefinition {
@@ -77,11 +78,13 @@ func (c *alternatingClient) Check(q bench.Question) func(context.Context) (bool,
 	return c.Client.Check(q)
 }
 
-// fgaGroupOwners makes the owners of a group members. There are none, so the answers stay the same.
+// fgaGroupOwners compares the normal model with one in which a group's owners count as members. No
+// group has an owner, so the answers stay the same.
 func fgaGroupOwners(ctx context.Context, c *comparison) ([]*system, error) {
 	owners, err := c.systems[1].backend.(*openFGA).withModel(ctx, func(types []*fga.TypeDefinition) []*fga.TypeDefinition {
 		group := types[slices.IndexFunc(types, func(t *fga.TypeDefinition) bool { return t.GetType() == "group" })]
-		direct, owner := group.Relations["member"], &fga.Userset{Userset: &fga.Userset_ComputedUserset{ComputedUserset: &fga.ObjectRelation{Relation: "owner"}}}
+		direct := group.Relations["member"]
+		owner := &fga.Userset{Userset: &fga.Userset_ComputedUserset{ComputedUserset: &fga.ObjectRelation{Relation: "owner"}}}
 		group.Relations["owner"] = direct
 		group.Metadata.Relations["owner"] = &fga.RelationMetadata{DirectlyRelatedUserTypes: []*fga.RelationReference{{Type: "user"}}}
 		group.Relations["member"] = &fga.Userset{Userset: &fga.Userset_Union{Union: &fga.Usersets{Child: []*fga.Userset{direct, owner}}}}
@@ -94,9 +97,11 @@ const listResults = 1000
 
 var listQuestion = bench.Question{Object: tuple.Object{Type: "doc"}, Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}}
 
-// fgaLists returns both APIs with a store in which listQuestion has listResults results.
+// fgaLists creates a store in which listQuestion has listResults results. It returns two systems that
+// list them, one through the adapter and one through the native API.
 func fgaLists(ctx context.Context, c *comparison) ([]*system, error) {
-	adapter, native := *c.systems[1].backend.(*openFGA), *c.systems[0].backend.(*pembaServer)
+	adapter := *c.systems[1].backend.(*openFGA)
+	native := *c.systems[0].backend.(*pembaServer)
 	if err := adapter.create(ctx, "definition user {}\ndefinition doc {\n relation viewer: user\n permission view = viewer\n}"); err != nil {
 		return nil, err
 	}
@@ -124,7 +129,7 @@ func fgaLists(ctx context.Context, c *comparison) ([]*system, error) {
 	return systems, nil
 }
 
-// A fixedListClient asks listQuestion for every list of objects.
+// A fixedListClient ignores the question of every ListObjects call and asks listQuestion instead.
 type fixedListClient struct{ bench.Client }
 
 func (c fixedListClient) ListObjects(bench.Question) func(context.Context, func(string)) error {

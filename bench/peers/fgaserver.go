@@ -15,7 +15,8 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-// Flags of OpenFGA. Lists have no maximum length, and connections to the database stay open.
+// These are the settings of OpenFGA and its database. They lift the limit on the length of lists and
+// keep database connections open.
 const (
 	fgaFlags = "--http-enabled=false --metrics-enabled=false --playground-enabled=false --log-level error --request-timeout 15s " +
 		"--listUsers-max-results 0 --listUsers-deadline 15s --listObjects-deadline 15s --datastore-max-open-conns 90 --datastore-max-idle-conns 90"
@@ -24,8 +25,8 @@ const (
 	postgresSettings = "shared_buffers=1GB max_connections=400 jit=off"
 )
 
-// fgaConfigs are measured side by side, because the best one depends on the workload. The first has
-// no caches.
+// fgaConfigs lists configurations of OpenFGA. All are measured, because which is fastest depends on
+// the workload. The first has no caches.
 var fgaConfigs = []struct{ name, flags string }{
 	{"OpenFGA, no caches", ""},
 	{"OpenFGA, caches", fgaCaches},
@@ -37,7 +38,7 @@ func fgaDatastore(uri string) []string {
 	return []string{"--datastore-engine", "postgres", "--datastore-uri", uri}
 }
 
-// startOpenFGA starts a server and returns when it answers. c.end stops it.
+// startOpenFGA starts a server and waits until it answers. comparison.end stops it.
 func (c *comparison) startOpenFGA(ctx context.Context, uri, flags string) (s *openFGA, pid int, err error) {
 	addr, err := bench.FreeAddress()
 	if err != nil {
@@ -48,8 +49,12 @@ func (c *comparison) startOpenFGA(ctx context.Context, uri, flags string) (s *op
 	if err := cmd.Start(); err != nil {
 		return nil, 0, err
 	}
-	c.cleanups = append(c.cleanups, func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
-	if s, err = openOpenFGA(addr, "", c.connections, fast); err != nil {
+	c.cleanups = append(c.cleanups, func() {
+		_ = cmd.Process.Kill()
+		_ = cmd.Wait()
+	})
+	s, err = openOpenFGA(addr, "", c.connections, fast)
+	if err != nil {
 		return nil, 0, err
 	}
 	c.cleanups = append(c.cleanups, s.close)

@@ -8,8 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/bench/chart"
 )
 
-// page is the data of the HTML report. It contains only SVG that this program has
-// generated.
+// A page holds the data for the template of the HTML report. Drawing is inserted without escaping, so
+// it must contain only SVG that this program has generated.
 type page struct {
 	*report
 	Names   []string
@@ -61,7 +61,7 @@ func (r *report) html(out io.Writer) error {
 
 func (p *page) draw(c chart.Chart) {
 	if svg := c.SVG(); svg != "" {
-		p.Drawing = append(p.Drawing, template.HTML(svg)) // chart has escaped it
+		p.Drawing = append(p.Drawing, template.HTML(svg)) // package chart escapes all text
 	}
 }
 
@@ -75,7 +75,8 @@ func (r *row) table(title string) table {
 func latencies(r *row) chart.Chart {
 	c := chart.Chart{Title: "latency: " + r.point.String(), X: chart.Percentiles(), Y: chart.Axis{Label: "µs"}}
 	for _, name := range systemNames {
-		f := cmp.Or(r.Systems[name], &figures{}) // a system keeps its color without points
+		// Add a line even for a system without results, so that each system keeps its color.
+		f := cmp.Or(r.Systems[name], &figures{})
 		l := chart.Line{Name: name}
 		for _, q := range f.Distribution {
 			l.Points = append(l.Points, [2]float64{q.Share, max(q.Time, 1)})
@@ -85,8 +86,8 @@ func latencies(r *row) chart.Chart {
 	return c
 }
 
-// curve draws a figure against the parameter of the sweep. The value 0 is drawn at
-// 1, because it has no logarithm.
+// curve draws a figure against the parameter of the sweep. The value 0 is drawn at 1, because the
+// axis is logarithmic.
 func (s *sweep) curve(y string, figure func(*figures) float64) chart.Chart {
 	c := chart.Chart{Title: y + " over " + s.Parameter, X: chart.Axis{Label: s.Parameter}, Y: chart.Axis{Label: y}}
 	for _, name := range systemNames {

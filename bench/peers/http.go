@@ -14,7 +14,8 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-// An httpClient sends checks as JSON over HTTP/1.1. Its other operations are those of the embedded client.
+// An httpClient sends checks as JSON over HTTP/1.1. It leaves all other operations to the embedded
+// client.
 type httpClient struct {
 	bench.Client
 	http    *http.Client
@@ -22,7 +23,7 @@ type httpClient struct {
 	request func(bench.Question) proto.Message
 }
 
-// overHTTP returns a system that sends the checks of s to a path of the spawned pemba.
+// overHTTP returns a variant of s that posts its checks to the given path of the spawned pemba.
 func (c *comparison) overHTTP(s *system, path string, request func(bench.Question) proto.Message) *system {
 	transport := &http.Transport{MaxIdleConnsPerHost: 1024}
 	c.cleanups = append(c.cleanups, transport.CloseIdleConnections)
@@ -30,7 +31,7 @@ func (c *comparison) overHTTP(s *system, path string, request func(bench.Questio
 	return &system{name: s.name + " over HTTP", backend: withClients{s.backend, []bench.Client{client}}}
 }
 
-// nativeJSON returns pemba's own API over HTTP.
+// nativeJSON returns a system that uses pemba's native API over HTTP.
 func (c *comparison) nativeJSON() *system {
 	native := c.systems[0].backend.(*pembaServer)
 	return c.overHTTP(c.systems[0], "/pemba.v1.PermissionService/Check", func(q bench.Question) proto.Message {
@@ -50,7 +51,8 @@ func (c *httpClient) Check(q bench.Question) func(context.Context) (bool, error)
 		if err != nil {
 			return false, err
 		}
-		var answer struct { // of all APIs
+		// Each API puts the decision in a different field.
+		var answer struct {
 			Decision, Permissionship string
 			Allowed                  bool
 		}

@@ -9,17 +9,21 @@ import (
 
 // machineLoad is the load on the machine from other programs.
 type machineLoad struct {
-	LoadBefore string  `json:"load_before,omitempty"` // load averages before the run
-	Others     float64 `json:"others_share"`          // share of processor time that neither this program nor a measured server has used; -1 = unknown
+	// LoadBefore holds the load averages before the run.
+	LoadBefore string `json:"load_before,omitempty"`
+	// Others is the share of processor time that went neither to this program nor to a measured
+	// server. It is -1 if unknown.
+	Others float64 `json:"others_share"`
 }
 
-// cpuTimes holds the accumulated processor times.
+// cpuTimes holds accumulated processor times: the machine's total, the part in which it was busy,
+// and the part that the measured processes used.
 type cpuTimes struct {
 	all, busy, measured time.Duration
 	known               bool
 }
 
-// loadAverages returns the averages over 1, 5 and 15 minutes, "" = unknown.
+// loadAverages returns the load averages over 1, 5 and 15 minutes, or "" if they are unknown.
 func loadAverages() string {
 	text, err := os.ReadFile("/proc/loadavg")
 	if err != nil {
@@ -29,7 +33,7 @@ func loadAverages() string {
 	return strings.Join(fields[:min(3, len(fields))], " ")
 }
 
-// readCPUTimes returns the processor times of the machine and of some processes.
+// readCPUTimes returns the processor times of the machine and of the given processes.
 func readCPUTimes(pids []int) cpuTimes {
 	text, err := os.ReadFile("/proc/stat")
 	if err != nil {
@@ -41,7 +45,8 @@ func readCPUTimes(pids []int) cpuTimes {
 		return cpuTimes{}
 	}
 	u := cpuTimes{known: true}
-	for i, f := range fields[1:9] { // user nice system idle iowait irq softirq steal
+	// The fields are user, nice, system, idle, iowait, irq, softirq and steal.
+	for i, f := range fields[1:9] {
 		ticks, err := strconv.ParseInt(f, 10, 64)
 		if err != nil {
 			return cpuTimes{}
@@ -51,14 +56,16 @@ func readCPUTimes(pids []int) cpuTimes {
 			u.busy += time.Duration(ticks) * clockTick
 		}
 	}
-	if u.measured, err = processorTime(pids...); err != nil {
+	measured, err := processorTime(pids...)
+	if err != nil {
 		return cpuTimes{}
 	}
+	u.measured = measured
 	return u
 }
 
-// otherShareSince returns the share of processor time that other programs have used
-// since before, -1 = unknown.
+// otherShareSince returns the share of processor time that other programs have used since the reading
+// before, or -1 if it is unknown.
 func (u cpuTimes) otherShareSince(before cpuTimes) float64 {
 	all := u.all - before.all
 	if !u.known || !before.known || all <= 0 {

@@ -33,18 +33,20 @@ func main() {
 	}
 }
 
-// comparison is a running comparison.
+// A comparison holds the state of one run of this program.
 type comparison struct {
 	*options
 	systems []*system
 	spawned *spawned
-	profile *profile // nil = no profile
+	profile *profile // nil without --cpuprofile
 	log     io.Writer
 	report  *report
 	order   uint64 // seed for the order of the questions
-	current *meter // for the installed population, nil = none
+	// current measures the installed population. It is nil until a population is installed.
+	current *meter
 
-	cleanups []func() // of what only some goals need
+	// cleanups release additional servers and connections. end calls them in reverse order.
+	cleanups []func()
 }
 
 // run compares the systems in o and writes the report to out.
@@ -77,13 +79,17 @@ func (c *comparison) open(ctx context.Context) error {
 	var err error
 	if c.spawn != "" {
 		var flags []string
-		if c.adapter == "openfga" { // whole lists are compared
+		// Lift the limit on lists, because whole lists are compared.
+		if c.adapter == "openfga" {
 			flags = []string{"--openfga-list-limit", "100000000"}
 		}
-		if c.spawned, err = spawn(ctx, c.spawn, flags...); err != nil {
+		c.spawned, err = spawn(ctx, c.spawn, flags...)
+		if err != nil {
 			return err
 		}
-		c.pemba, c.pembaAdmin, c.pids["pemba"] = c.spawned.Addr, c.spawned.admin, []int{c.spawned.Process().Pid}
+		c.pemba = c.spawned.Addr
+		c.pembaAdmin = c.spawned.admin
+		c.pids["pemba"] = []int{c.spawned.Process().Pid}
 	}
 	switch c.adapter {
 	case "spicedb":
@@ -115,7 +121,7 @@ func (c *comparison) open(ctx context.Context) error {
 	return nil
 }
 
-// end removes the installed data. It tries all systems even after errors.
+// end removes the installed data and stops what the comparison has started. It continues after errors.
 func (c *comparison) end(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Minute)
 	defer cancel()
@@ -169,11 +175,14 @@ func (c *comparison) measure(ctx context.Context) error {
 
 // watchMachine measures other load on the machine until stop is called.
 func (c *comparison) watchMachine() (stop func()) {
-	pids, known := []int{os.Getpid()}, true
+	pids := []int{os.Getpid()}
+	known := true
 	for _, s := range c.systems {
-		pids, known = append(pids, s.pids...), known && len(s.pids) > 0
+		pids = append(pids, s.pids...)
+		known = known && len(s.pids) > 0
 	}
-	c.report.LoadBefore, c.report.Others = loadAverages(), -1
+	c.report.LoadBefore = loadAverages()
+	c.report.Others = -1
 	before := readCPUTimes(pids)
 	return func() {
 		if known {
@@ -214,7 +223,7 @@ func (c *comparison) prepare(ctx context.Context, plan bench.Plan) (*meter, erro
 	return c.current, nil
 }
 
-// programsOf returns the programs of a system's processes.
+// programsOf describes the program that each of a system's processes runs.
 func (c *comparison) programsOf(s *system) []program {
 	var all []program
 	for _, pid := range s.pids {

@@ -18,24 +18,32 @@ import (
 )
 
 const (
+	// These are the names of the two columns for pemba. The first uses the same OpenFGA client as
+	// OpenFGA itself.
 	sameClient, nativeClient = "pemba", "pemba, native API"
-	matchupCallers           = 16
-	repeatedQuestions        = 200
+
+	matchupCallers = 16
+	// repeatedQuestions is the number of different questions in the rows that measure caches.
+	repeatedQuestions = 200
 )
 
 // A matchup compares pemba with each of fgaConfigs, through the same OpenFGA client.
 type matchup struct {
-	versions string // of OpenFGA and PostgreSQL
+	// versions names the versions of OpenFGA and PostgreSQL.
+	versions string
 	rows     []matchupRow
-	imports  []string // lines of a table
+	// imports holds the Markdown lines of the table of import rates.
+	imports []string
 }
 
 type matchupRow struct {
-	workload, questions string // questions: "unique", "repeating", or "" for other operations than checks
+	workload string
+	// questions is "unique" or "repeating" for checks, and empty for other operations.
+	questions string
 	row
 }
 
-// best returns the figures of OpenFGA's fastest configuration, nil = all have failed.
+// best returns the figures of OpenFGA's fastest configuration, or nil if all of them failed.
 func (r *matchupRow) best() (best *figures) {
 	for _, config := range fgaConfigs {
 		if f := r.Systems[config.name]; f != nil && (best == nil || f.PerSecond > best.PerSecond) {
@@ -45,7 +53,7 @@ func (r *matchupRow) best() (best *figures) {
 	return best
 }
 
-// measure adds a workload. All its servers and the database are new.
+// measure adds the rows for one workload. It starts new servers and a new database for them.
 func (m *matchup) measure(ctx context.Context, o *options, s setting, workload string, log io.Writer) (err error) {
 	population, err := bench.Plan{Workload: workload, Tuples: s.peerTuples, Seed: 1}.Population()
 	if err != nil {
@@ -76,14 +84,17 @@ func (m *matchup) measure(ctx context.Context, o *options, s setting, workload s
 	}
 	for _, step := range steps {
 		meter := meter{population: population, systems: systems, duration: s.duration, rounds: s.rounds, verify: 100, order: 1}
-		if step.questions == "unique" { // caches of tuples and partial answers fill slowly
+		// Warm up for longer, because the caches of tuples and partial answers fill slowly.
+		if step.questions == "unique" {
 			meter.warmUp = 3 * s.duration
 		}
-		if step.questions == "repeating" { // without caches, repetition changes nothing
+		// Leave out the configuration without caches, for which repetition changes nothing.
+		if step.questions == "repeating" {
 			meter.repeat = repeatedQuestions
 			meter.systems = slices.DeleteFunc(slices.Clone(systems), func(s *system) bool { return s.name == fgaConfigs[0].name })
 		}
-		if step.row, err = meter.measure(ctx, point{Op: step.Op, Callers: matchupCallers}); err != nil {
+		step.row, err = meter.measure(ctx, point{Op: step.Op, Callers: matchupCallers})
+		if err != nil {
 			return err
 		}
 		if step.Systems[sameClient] == nil || step.Op == bench.Check && step.best() == nil {
@@ -106,7 +117,8 @@ func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population)
 	if err != nil {
 		return nil, err
 	}
-	if c.spawned, err = spawn(ctx, c.spawn); err != nil {
+	c.spawned, err = spawn(ctx, c.spawn)
+	if err != nil {
 		return nil, err
 	}
 	adapter, err := openOpenFGA(c.spawned.Addr, "", c.connections, fast)
@@ -123,7 +135,8 @@ func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population)
 		if err != nil {
 			return nil, err
 		}
-		servers, systems = append(servers, server), append(systems, &system{name: config.name, backend: server, pids: []int{pid, dbPID}, isOptional: true})
+		servers = append(servers, server)
+		systems = append(systems, &system{name: config.name, backend: server, pids: []int{pid, dbPID}, isOptional: true})
 	}
 	line := "| " + p.Plan().Workload + " |"
 	for _, s := range systems[:3] {
@@ -137,7 +150,8 @@ func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population)
 	for _, s := range servers[1:] {
 		s.store, s.model = servers[0].store, servers[0].model
 	}
-	if _, err := db.Query("VACUUM ANALYZE"); err != nil { // without statistics, PostgreSQL chooses bad plans
+	// Without statistics, PostgreSQL chooses bad query plans.
+	if _, err := db.Query("VACUUM ANALYZE"); err != nil {
 		return nil, err
 	}
 	version, err := db.Query("SHOW server_version")
@@ -148,14 +162,15 @@ func (m *matchup) start(ctx context.Context, c *comparison, p *bench.Population)
 	return systems, err
 }
 
-// startPostgres starts a server with OpenFGA's tables. c.end stops it.
+// startPostgres starts a server and creates OpenFGA's tables in it. comparison.end stops it.
 func (c *comparison) startPostgres(ctx context.Context) (db *postgres.Server, pid int, err error) {
 	dir, err := os.MkdirTemp("", "pemba-peers-*")
 	if err != nil {
 		return nil, 0, err
 	}
 	c.cleanups = append(c.cleanups, func() { os.RemoveAll(dir) })
-	if db, err = postgres.Start(dir, strings.Fields(postgresSettings)...); err != nil {
+	db, err = postgres.Start(dir, strings.Fields(postgresSettings)...)
+	if err != nil {
 		return nil, 0, err
 	}
 	c.cleanups = append(c.cleanups, db.Stop)
@@ -169,7 +184,7 @@ func (c *comparison) startPostgres(ctx context.Context) (db *postgres.Server, pi
 	return db, pid, err
 }
 
-// markdown returns the tables and how to read them.
+// markdown returns the result tables together with an explanation of how to read them.
 func (m *matchup) markdown(s setting) string {
 	names := []string{sameClient, nativeClient}
 	for _, config := range fgaConfigs {
@@ -211,13 +226,14 @@ func (r *matchupRow) cell(name string) string {
 	return strings.Join(slices.DeleteFunc([]string{rate, duration(f.P99), duration(f.CPU)}, func(s string) bool { return s == "" }), " / ")
 }
 
-// chart returns the README's chart of the checks, and the same as text.
+// chart returns the README's chart of checks per second, and a text alternative for it.
 func (m *matchup) chart() (svg, text string) {
 	var groups []chart.Group
 	for _, r := range m.rows {
 		if r.Op == bench.Check {
 			g := chart.Group{Name: r.workload + ", " + r.questions, Values: []float64{r.Systems[sameClient].PerSecond, r.best().PerSecond}}
-			groups, text = append(groups, g), text+fmt.Sprintf(" %s: %s and %s.", g.Name, grouped(g.Values[0]), grouped(g.Values[1]))
+			groups = append(groups, g)
+			text += fmt.Sprintf(" %s: %s and %s.", g.Name, grouped(g.Values[0]), grouped(g.Values[1]))
 		}
 	}
 	return chart.Bars("Checks per second with the same OpenFGA client (logarithmic scale)", []string{"pemba", "OpenFGA on PostgreSQL, best configuration"}, groups),

@@ -8,9 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/schema"
 )
 
-// modelOf converts a schema to an equivalent model of OpenFGA. It omits subject
-// types with a caveat or an expiry, because no workload uses them. Features without
-// an equivalent are an error.
+// modelOf converts a schema to an equivalent OpenFGA model. It omits subject types with a caveat or an
+// expiry, because no workload uses them. It fails on features that OpenFGA lacks.
 func modelOf(s *schema.Schema) ([]*fga.TypeDefinition, error) {
 	var types []*fga.TypeDefinition
 	for _, d := range s.Definitions {

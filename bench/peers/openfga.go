@@ -16,11 +16,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// openFGA is a server that implements openfga.v1. Each installation creates a store.
+// openFGA is the backend for a server that implements openfga.v1. Each call of install creates a store.
 type openFGA struct {
 	conns        []*grpc.ClientConn
 	level        fga.ConsistencyPreference
-	store, model string // "" = none installed
+	store, model string // empty until a population is installed
 }
 
 func openOpenFGA(addr, token string, connections int, c consistency) (*openFGA, error) {
@@ -76,8 +76,8 @@ func (s *openFGA) create(ctx context.Context, source string) error {
 	return nil
 }
 
-// The default limit of this API is 100 tuples per write, and there is no import, so
-// concurrent writes are the fastest way.
+// OpenFGA has no bulk import and by default accepts 100 tuples per write, so concurrent writes are
+// the fastest way to load it.
 const (
 	fgaBatch   = 100
 	fgaWriters = 16

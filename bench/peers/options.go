@@ -70,7 +70,7 @@ and load.
 Flags:
 `
 
-// parseOptions parses the command line. Its errors are shown to the user.
+// parseOptions parses and validates the command line. It writes the usage text to out if necessary.
 func parseOptions(args []string, out io.Writer) (*options, error) {
 	o := &options{pids: make(map[string][]int)}
 	f := flag.NewFlagSet("peers", flag.ContinueOnError)
@@ -181,20 +181,22 @@ func (o *options) addLoadFlags(f *flag.FlagSet) {
 
 // operation is an operation to measure.
 type operation struct {
-	op      bench.Op
-	callers int // 0 = with each number in --callers
+	op bench.Op
+	// callers is the number of callers. If it is zero, every number in --callers is measured.
+	callers int
 }
 
 func parseOperation(text string) (operation, error) {
 	name, callers, ok := strings.Cut(text, ":")
 	o := operation{op: bench.Op(name)}
-	can := []bench.Op{bench.Check, bench.Batch, bench.ListObjects, bench.ListSubjects, bench.Write}
-	if !slices.Contains(can, o.op) {
+	supported := []bench.Op{bench.Check, bench.Batch, bench.ListObjects, bench.ListSubjects, bench.Write}
+	if !slices.Contains(supported, o.op) {
 		return o, fmt.Errorf("%q: not every API has it", name)
 	}
 	if ok {
 		var err error
-		if o.callers, err = strconv.Atoi(callers); err != nil || o.callers < 1 {
+		o.callers, err = strconv.Atoi(callers)
+		if err != nil || o.callers < 1 {
 			return o, fmt.Errorf("%q is not a number of callers", callers)
 		}
 	}

@@ -17,11 +17,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// pembaServer stores a population in its own tenant.
+// pembaServer is the backend for pemba's native API. Each call of install creates a tenant.
 type pembaServer struct {
 	conns  []*grpc.ClientConn
 	level  *pb.Consistency
-	tenant string // "" = none installed
+	tenant string // empty until a population is installed
 }
 
 func openPemba(addr, token string, connections int, c consistency) (*pembaServer, error) {
@@ -71,6 +71,7 @@ func (s *pembaServer) clients() []bench.Client {
 	return all
 }
 
+// pembaClient implements bench.Client with pemba's native API.
 type pembaClient struct {
 	*pembaServer
 	permissions pb.PermissionServiceClient

@@ -11,7 +11,7 @@ import (
 // clockTick is the unit of processor times in proc(5) on all Linux systems.
 const clockTick = 10 * time.Millisecond
 
-// process describes a process according to the kernel.
+// A process holds what /proc reports about one process.
 type process struct {
 	parent int
 	used   time.Duration // processor time, including children that have ended
@@ -22,17 +22,19 @@ func processOf(pid int) (process, error) {
 	if err != nil {
 		return process{}, err
 	}
-	// The second field is the program's name in parentheses and can contain any
-	// character.
+	// Skip the first two fields. The second is the program's name in parentheses, which can contain
+	// spaces.
 	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
 	if len(fields) < 15 {
 		return process{}, fmt.Errorf("process %d: its statistics have %d fields", pid, len(fields))
 	}
 	var p process
-	if p.parent, err = strconv.Atoi(fields[1]); err != nil {
+	p.parent, err = strconv.Atoi(fields[1])
+	if err != nil {
 		return p, err
 	}
-	for _, f := range fields[11:15] { // user and kernel time, of the process and of ended children
+	// These fields are the user and kernel times of the process and of its ended children.
+	for _, f := range fields[11:15] {
 		ticks, err := strconv.ParseInt(f, 10, 64)
 		if err != nil {
 			return p, err
@@ -42,8 +44,7 @@ func processOf(pid int) (process, error) {
 	return p, nil
 }
 
-// processorTime returns the total processor time of processes and all their
-// descendants.
+// processorTime returns the total processor time of the given processes and all their descendants.
 func processorTime(roots ...int) (time.Duration, error) {
 	all, err := processes()
 	if err != nil {
@@ -61,7 +62,8 @@ func processorTime(roots ...int) (time.Duration, error) {
 		more = false
 		for pid, p := range all {
 			if !counted[pid] && counted[p.parent] {
-				counted[pid], more = true, true
+				counted[pid] = true
+				more = true
 			}
 		}
 	}
@@ -83,7 +85,8 @@ func processes() (map[int]process, error) {
 		if err != nil {
 			continue
 		}
-		if p, err := processOf(pid); err == nil { // otherwise it has ended, and its parent's time includes it
+		// An error means that the process has just ended, and its time now counts for its parent.
+		if p, err := processOf(pid); err == nil {
 			all[pid] = p
 		}
 	}

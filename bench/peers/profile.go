@@ -17,7 +17,7 @@ type profile struct {
 	err      error
 }
 
-// record runs in parallel to each run of a point.
+// record takes the profile during pemba's first measured run, and does nothing during all other runs.
 func (p *profile) record(ctx context.Context, s *system, length time.Duration) {
 	if p.recorded || s.name != "pemba" {
 		return
@@ -30,8 +30,8 @@ func (p *profile) record(ctx context.Context, s *system, length time.Duration) {
 	}
 }
 
-// fetch uses its own timeout, because the answer arrives shortly after the end of
-// the run.
+// fetch downloads url to a file. It ignores the cancellation of ctx and uses its own timeout, because
+// the profile arrives shortly after the run has ended.
 func fetch(ctx context.Context, url, file string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Minute)
 	defer cancel()

@@ -14,11 +14,13 @@ import (
 
 // program describes a local server. Unknown fields are empty.
 type program struct {
-	Version string `json:"version,omitempty"` // from its build information
-	Command string `json:"command,omitempty"` // without secrets and paths
+	// Version comes from the binary's build information.
+	Version string `json:"version,omitempty"`
+	// Command is the command line, without secrets and directories.
+	Command string `json:"command,omitempty"`
 }
 
-// programOf reads the description of a process from the kernel.
+// programOf describes the program of a process, using /proc.
 func programOf(pid int) program {
 	var p program
 	if info, err := buildinfo.ReadFile(fmt.Sprintf("/proc/%d/exe", pid)); err == nil {
@@ -34,8 +36,8 @@ func programOf(pid int) program {
 	return p
 }
 
-// versionOf runs a binary to get its version, "" = unknown. The build information of
-// a working tree has no version, but pemba's is set by the linker.
+// versionOf runs a pemba binary to get its version, and returns "" if that fails. pemba's version is
+// set by the linker, so it is known even if the build information has none.
 func versionOf(ctx context.Context, binary string) string {
 	out, err := exec.CommandContext(ctx, binary, "--version").Output()
 	if err != nil {
@@ -47,7 +49,8 @@ func versionOf(ctx context.Context, binary string) string {
 // secrets are substrings of flag names whose values must not appear in a report.
 var secrets = []string{"key", "token", "password", "secret", "uri"}
 
-// redacted returns a command line without secrets and paths.
+// redacted formats a command line for a report. It hides secrets and shortens absolute paths to their
+// last element.
 func redacted(args []string) string {
 	if len(args) == 0 {
 		return ""

@@ -13,25 +13,30 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-// A setting says how much a run of published figures measures.
+// A setting determines the size and length of the measurements that are published.
 type setting struct {
-	peerTuples, tuples int // beside OpenFGA; for "pemba bench"
-	sizes              []int
-	duration           time.Duration
-	rounds             int
-	agreed             int        // questions whose answers are compared first
-	otherOps           []bench.Op // beside OpenFGA, in addition to checks
+	// peerTuples is the size of the population for the comparison with OpenFGA. tuples is its size
+	// for the runs of "pemba bench".
+	peerTuples, tuples int
+	// sizes lists the numbers of tuples at which scaling is measured.
+	sizes    []int
+	duration time.Duration
+	rounds   int
+	// agreed is the number of questions whose answers are compared before measuring.
+	agreed int
+	// otherOps lists the operations, besides checks, that are compared with OpenFGA.
+	otherOps []bench.Op
 }
 
-// settings has the values of --setting. On two cores, full takes about half an hour and short a
-// quarter of that. smoke only shows that everything runs.
+// settings maps the values of --setting to their settings. On two cores, "full" takes about half an
+// hour and "short" a quarter of that. "smoke" only shows that everything runs.
 var settings = map[string]setting{
 	"full":  {100_000, 1_000_000, []int{1e5, 1e6, 1e7, largestScale}, 3 * time.Second, 3, 100, []bench.Op{bench.ListObjects, bench.Write}},
 	"short": {20_000, 1_000_000, []int{1e5, 1e6, 1e7}, time.Second, 3, 16, nil},
 	"smoke": {2000, 2000, []int{2000, 20_000}, 200 * time.Millisecond, 1, 4, []bench.Op{bench.ListObjects, bench.Write}},
 }
 
-// commands returns titles and flags of the measurements with "pemba bench".
+// commands returns the title and the flags of each measurement with "pemba bench".
 func (s setting) commands() [][2]string {
 	rounds := fmt.Sprintf("--duration %s --rounds %d ", s.duration, s.rounds)
 	return [][2]string{
@@ -43,7 +48,8 @@ func (s setting) commands() [][2]string {
 	}
 }
 
-// The generated files, from the root of the repository.
+// These are the files that --publish changes, relative to the root of the repository, and the lines
+// that enclose the generated part of a file.
 const (
 	resultsPage, scalePage, readme = "bench/results/latest.md", "docs/scale.md", "README.md"
 	blockStart, blockEnd           = "<!-- make bench-results writes this part -->\n", "<!-- end of the generated part -->\n"
@@ -54,17 +60,18 @@ var pseudoVersion = regexp.MustCompile(`^v.*\d{14}-`)
 
 // results holds the figures of one commit.
 type results struct {
-	name     string // of the setting
+	name     string // the value of --setting
 	setting  setting
 	commit   string
 	start    time.Time
-	load     string // of the machine, before the run
+	load     string // the machine's load averages before the run
 	matchup  matchup
-	commands string // Markdown
+	commands string // the output of "pemba bench", as Markdown
 	scale    []scalePoint
 }
 
-// runSetting compares pemba with OpenFGA. With --publish it measures the rest and writes the pages.
+// runSetting compares pemba with OpenFGA. With --publish, it also measures pemba alone and writes the
+// generated pages and charts.
 func runSetting(ctx context.Context, o *options, out, log io.Writer) error {
 	r := &results{name: o.setting, setting: settings[o.setting], start: time.Now().UTC(), load: loadAverages()}
 	if o.publish {
@@ -100,7 +107,9 @@ func (r *results) measureAlone(ctx context.Context, binary string, log io.Writer
 		args := fmt.Sprintf("bench --spawn --tuples %d %s", r.setting.tuples, c[1])
 		fmt.Fprintln(log, "pemba", args)
 		cmd := exec.CommandContext(ctx, binary, strings.Fields(args)...)
-		cmd.Stderr, cmd.Cancel = log, func() error { return cmd.Process.Signal(os.Interrupt) } // it stops its servers
+		cmd.Stderr = log
+		// Interrupt the command instead of killing it, so that it can stop its servers.
+		cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
 		text, err := cmd.Output()
 		if err != nil {
 			return fmt.Errorf("pemba %s: %w", args, err)
@@ -132,7 +141,8 @@ func (r *results) files() (map[string]string, error) {
 	scale := origin + "\n\n" + scaleTable(r.scale)
 	for _, c := range scaleCharts(r.scale) {
 		image := "images/scale-" + strings.ToLower(strings.ReplaceAll(c.Title, " ", "-")) + ".svg"
-		files["docs/"+image], scale = c.SVG(), scale+fmt.Sprintf("\n![%s against the number of tuples, as in the table](%s)\n", c.Title, image)
+		files["docs/"+image] = c.SVG()
+		scale += fmt.Sprintf("\n![%s against the number of tuples, as in the table](%s)\n", c.Title, image)
 	}
 	for name, block := range map[string]string{
 		scalePage: scale,

@@ -14,25 +14,31 @@ import (
 
 // report holds the results of a run and its conditions.
 type report struct {
-	Time    time.Time     `json:"time"`
-	Note    string        `json:"note,omitempty"` // from the user
+	Time time.Time `json:"time"`
+	// Note is the value of --note.
+	Note    string        `json:"note,omitempty"`
 	Commit  string        `json:"commit"`
 	Machine bench.Machine `json:"machine"`
-	Command string        `json:"command"` // of this program
+	// Command is the command line of this program.
+	Command string `json:"command"`
 	machineLoad
-	Population  bench.Plan               `json:"population"`
-	Consistency consistency              `json:"consistency"`
-	Connections int                      `json:"connections"`
-	Skew        float64                  `json:"skew,omitempty"` // exponent of the Zipf distribution of the questions; 0 = uniform
-	Seconds     float64                  `json:"seconds"`        // duration of one run
-	Rounds      int                      `json:"rounds"`
-	Systems     map[string]*installation `json:"systems"` // that took part
-	Agreed      int                      `json:"agreed"`  // number of questions and lists with equal answers
-	Rows        []row                    `json:"rows"`
-	Sweeps      []sweep                  `json:"sweeps,omitempty"`
+	Population  bench.Plan  `json:"population"`
+	Consistency consistency `json:"consistency"`
+	Connections int         `json:"connections"`
+	// Skew is the exponent of the questions' Zipf distribution, or zero if they are uniform.
+	Skew float64 `json:"skew,omitempty"`
+	// Seconds is the duration of one run.
+	Seconds float64 `json:"seconds"`
+	Rounds  int     `json:"rounds"`
+	// Systems has an entry for each system that took part.
+	Systems map[string]*installation `json:"systems"`
+	// Agreed counts the checks and lists that all systems answered alike.
+	Agreed int     `json:"agreed"`
+	Rows   []row   `json:"rows"`
+	Sweeps []sweep `json:"sweeps,omitempty"`
 }
 
-// installation describes the import of a population.
+// An installation describes a server and how long it took to import the population.
 type installation struct {
 	Programs  []program `json:"programs,omitempty"` // empty if its processes are unknown
 	Address   string    `json:"address"`
@@ -67,7 +73,7 @@ var figureRows = []struct {
 	{"refused", func(f *figures) string { return count(float64(f.Refused)) }},
 }
 
-// itemRate returns 0 if every item is a request.
+// itemRate returns the items per second, or 0 if that would only repeat the requests per second.
 func (f *figures) itemRate() float64 {
 	if f.Items == f.PerSecond {
 		return 0
@@ -107,16 +113,17 @@ func percent(share float64) string {
 	return fmt.Sprintf("%.0f %%", 100*share)
 }
 
-// cells returns a figure's text for all columns, or nil if all are empty.
+// cells returns the text of one figure for each system, or nil if no system has the figure.
 func (r *row) cells(text func(*figures) string) []string {
-	cells, any := make([]string, len(systemNames)), false
+	cells := make([]string, len(systemNames))
+	hasText := false
 	for i, name := range systemNames {
 		if f := r.Systems[name]; f != nil {
 			cells[i] = text(f)
-			any = any || cells[i] != ""
+			hasText = hasText || cells[i] != ""
 		}
 	}
-	if !any {
+	if !hasText {
 		return nil
 	}
 	return cells
@@ -142,7 +149,7 @@ func (r *report) print(out io.Writer) error {
 	return w.Flush()
 }
 
-// imported returns the import rates for all columns.
+// imported returns the import rate of each system as a row of cells.
 func (r *report) imported() []string {
 	cells := make([]string, len(systemNames))
 	for i, name := range systemNames {
@@ -169,8 +176,8 @@ func (r *row) each(line func(name string, cells []string)) {
 	}
 }
 
-// write writes the report as JSON, Markdown (appended) and HTML. Empty names are
-// skipped.
+// write writes the report to a JSON file and an HTML file, and appends it to a Markdown file. It skips
+// each format whose file name is empty.
 func (r *report) write(jsonFile, markdownFile, htmlFile string) error {
 	if jsonFile != "" {
 		data, err := json.MarshalIndent(r, "", "  ")

@@ -9,30 +9,35 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-// runner runs one system at one point.
+// A runner performs the rounds of one system at one point and collects their results.
 type runner struct {
 	*meter
 	system *system
 	point  point
 	load   bench.Load
 	rounds []bench.Result
-	used   time.Duration // processor time of the server
-	timed  bool          // used is known
+	// used is the processor time that the server has used. It is valid only if timed is set.
+	used  time.Duration
+	timed bool
+	// behind says that the background writes did not reach their rate.
 	behind bool
-	failed error // the first error; no further runs follow
+	// failed is the first error. No more rounds run after it.
+	failed error
 }
 
 // warm makes a run that is not counted.
 func (r *runner) warm(ctx context.Context) {
 	load := r.load
-	load.Duration, load.Verify = cmp.Or(r.warmUp, min(r.duration, time.Second)), 0
+	load.Duration = cmp.Or(r.warmUp, min(r.duration, time.Second))
+	load.Verify = 0
 	if r.repeat > 0 {
-		load.Duration, load.Requests = 0, 2*int64(r.repeat)
+		load.Duration = 0
+		load.Requests = 2 * int64(r.repeat)
 	}
 	_, r.failed = load.Run(ctx)
 }
 
-// run makes one run with background writes and other parallel work.
+// run measures one round. The point's background writes and meter.during run at the same time.
 func (r *runner) run(ctx context.Context) {
 	if r.failed != nil {
 		return
@@ -59,7 +64,8 @@ func (r *runner) run(ctx context.Context) {
 		r.failed = err
 		return
 	}
-	r.used, r.timed = r.used+after-before, timed
+	r.used += after - before
+	r.timed = timed
 	r.rounds = append(r.rounds, result)
 }
 
@@ -69,12 +75,18 @@ func (r *runner) write(ctx context.Context) error {
 		return nil
 	}
 	load := r.load
-	load.Op, load.Rate, load.Callers, load.Batch, load.Verify = bench.Write, r.point.WriteRate, 32, 1, 0
+	load.Op = bench.Write
+	load.Rate = r.point.WriteRate
+	load.Callers = 32
+	load.Batch = 1
+	load.Verify = 0
 	result, err := load.Run(ctx)
 	r.behind = r.behind || result.Behind
 	return err
 }
 
+// processor returns the processor time that the system's processes have used so far, and whether that
+// time is known.
 func (r *runner) processor() (time.Duration, bool) {
 	if len(r.system.pids) == 0 {
 		return 0, false

@@ -12,19 +12,25 @@ import (
 )
 
 const (
-	largestScale = 50_000_000 // tuples; extrapolated if it was not measured
-	scaleRate    = 5000       // checks per second at which latency is measured
+	// largestScale is the largest number of tuples in the published table. Its figures are
+	// extrapolated if it was not measured.
+	largestScale = 50_000_000
+	// scaleRate is the number of checks per second at which latency is measured.
+	scaleRate = 5000
 )
 
-// A scalePoint describes one node with a number of tuples.
+// A scalePoint holds the figures of one node at one number of tuples.
 type scalePoint struct {
-	tuples         float64
-	p50, p99       float64 // µs
-	memory         float64 // resident after the import and the checks, MiB
-	restart        float64 // seconds from the start of the process to its first decision
+	tuples   float64
+	p50, p99 float64 // µs
+	// memory is the resident memory in MiB, after the import or after the checks, whichever is higher.
+	memory float64
+	// restart is the time in seconds from the start of the process to its first decision.
+	restart        float64
 	isExtrapolated bool
 }
 
+// measureScale imports a population into a new node, restarts the node, and measures its checks.
 func measureScale(ctx context.Context, binary string, s setting, tuples int) (scalePoint, error) {
 	p := scalePoint{tuples: float64(tuples)}
 	population, err := bench.Plan{Tuples: tuples, Seed: 1}.Population()
@@ -37,7 +43,8 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 	}
 	defer node.Close()
 	load := bench.Load{Op: bench.Check, Callers: 64, Rate: scaleRate, Duration: s.duration, Questions: population.Questions(1, 0), Verify: 100}
-	if load.Conns, err = dial(node.Addr, "", 1); err != nil {
+	load.Conns, err = dial(node.Addr, "", 1)
+	if err != nil {
 		return p, err
 	}
 	defer closeAll(load.Conns)
@@ -50,7 +57,8 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 	if err := node.Start(ctx); err != nil {
 		return p, err
 	}
-	if load.Conns, err = dial(node.Addr, "", 1); err != nil {
+	load.Conns, err = dial(node.Addr, "", 1)
+	if err != nil {
 		return p, err
 	}
 	defer closeAll(load.Conns)
@@ -63,18 +71,21 @@ func measureScale(ctx context.Context, binary string, s setting, tuples int) (sc
 	if err != nil {
 		return p, err
 	}
-	p.p50, p.p99, p.memory = series[0].P50, series[0].P99, float64(max(memory, bench.ResidentMemory(node.Process().Pid)))/(1<<20)
+	p.p50, p.p99 = series[0].P50, series[0].P99
+	p.memory = float64(max(memory, bench.ResidentMemory(node.Process().Pid))) / (1 << 20)
 	return p, nil
 }
 
-// extrapolate adds largestScale to at least two ascending points. It continues the last two: memory
-// and restart time linearly, latency with the logarithm of the size. No figure falls.
+// extrapolate appends an estimate for largestScale to points, of which there must be at least two, in
+// ascending order. It continues the trend of the last two points. Memory and restart time grow
+// linearly, latency grows with the logarithm of the size, and no figure ever decreases.
 func extrapolate(points []scalePoint) []scalePoint {
 	a, b := points[len(points)-2], points[len(points)-1]
 	if b.tuples >= largestScale {
 		return points
 	}
-	linear, logarithmic := (largestScale-b.tuples)/(b.tuples-a.tuples), math.Log(largestScale/b.tuples)/math.Log(b.tuples/a.tuples)
+	linear := (largestScale - b.tuples) / (b.tuples - a.tuples)
+	logarithmic := math.Log(largestScale/b.tuples) / math.Log(b.tuples/a.tuples)
 	next := func(a, b, steps float64) float64 { return b + max(b-a, 0)*steps }
 	return append(points, scalePoint{
 		largestScale, next(a.p50, b.p50, logarithmic), next(a.p99, b.p99, logarithmic), next(a.memory, b.memory, linear), next(a.restart, b.restart, linear), true,

@@ -10,7 +10,7 @@ import (
 type spawned struct {
 	*bench.Node
 	admin   string
-	version string // "" = unknown
+	version string // empty if unknown
 }
 
 // spawn starts a pemba binary on free loopback ports and waits until it is ready. The caller must

@@ -11,6 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// spiceClient implements bench.Client with SpiceDB's API.
 type spiceClient struct {
 	*spiceDB
 	permissions v1.PermissionsServiceClient
@@ -65,8 +66,8 @@ func (c *spiceClient) Check(q bench.Question) func(context.Context) (bool, error
 	}
 }
 
-// Batch assigns answers to questions by content, not by position, because a server
-// answers duplicate questions once.
+// Batch matches answers to questions by content and not by position, because a server answers
+// duplicate questions only once.
 func (c *spiceClient) Batch(questions []bench.Question) func(context.Context) ([]bool, error) {
 	request := &v1.CheckBulkPermissionsRequest{Consistency: c.level}
 	for _, q := range questions {
@@ -90,6 +91,7 @@ func keyOf(i *v1.CheckBulkPermissionsRequestItem) spiceKey {
 		i.GetSubject().GetObject().GetObjectType(), i.GetSubject().GetObject().GetObjectId(), i.GetSubject().GetOptionalRelation()}
 }
 
+// matchPairs returns the decision for each item, which it finds among the pairs of a response.
 func matchPairs(items []*v1.CheckBulkPermissionsRequestItem, pairs []*v1.CheckBulkPermissionsPair) ([]bool, error) {
 	answers := make(map[spiceKey]bool, len(pairs))
 	for _, p := range pairs {
@@ -113,7 +115,7 @@ func matchPairs(items []*v1.CheckBulkPermissionsRequestItem, pairs []*v1.CheckBu
 	return all, nil
 }
 
-// found returns an error for conditional results of a list.
+// found returns an error unless a result of a list is unconditionally allowed.
 func found(id string, p v1.LookupPermissionship) error {
 	if p != v1.LookupPermissionship_LOOKUP_PERMISSIONSHIP_HAS_PERMISSION {
 		return fmt.Errorf("%s is listed with %s", id, p)

@@ -17,15 +17,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// spiceDB is a server that implements authzed.api.v1. It has a single schema and a
-// single set of tuples, which an installation replaces.
+// spiceDB is the backend for a server that implements authzed.api.v1. Such a server has only one
+// schema and one set of tuples, which install replaces.
 type spiceDB struct {
 	conns      []*grpc.ClientConn
 	level      consistency
-	replace    bool // allowed to replace existing data
-	ownsSchema bool // this program has written the schema
+	replace    bool // whether --replace allows deleting existing data
+	ownsSchema bool // whether this program wrote the current schema
 	lastWrite  *v1.ZedToken
-	types      []string // installed types
+	types      []string // the types whose tuples remove deletes
 }
 
 func openSpiceDB(addr, token string, connections int, c consistency, replace bool) (*spiceDB, error) {
@@ -50,7 +50,8 @@ func (s *spiceDB) install(ctx context.Context, p *bench.Population) (time.Durati
 	if _, err := v1.NewSchemaServiceClient(s.conns[0]).WriteSchema(ctx, &v1.WriteSchemaRequest{Schema: source}); err != nil {
 		return 0, fmt.Errorf("write the schema: %w", err)
 	}
-	s.ownsSchema, s.types = true, storedTypes(parsed)
+	s.ownsSchema = true
+	s.types = storedTypes(parsed)
 	start := time.Now()
 	if err := s.load(ctx, p); err != nil {
 		return 0, fmt.Errorf("import the tuples: %w", err)
@@ -110,8 +111,8 @@ func (s *spiceDB) remove(ctx context.Context) error {
 	return nil
 }
 
-// refresh gets a token that includes the import. Without it, a server may answer
-// from older data for some seconds.
+// refresh makes a write to obtain a consistency token that is newer than the import. Without such a
+// token, a server may answer from older data for several seconds.
 func (s *spiceDB) refresh(ctx context.Context, p *bench.Population) error {
 	scratch := []tuple.Tuple{p.Scratch("bench-fresh", "bench-fresh")}
 	client := v1.NewPermissionsServiceClient(s.conns[0])
@@ -135,8 +136,8 @@ func (s *spiceDB) clients() []bench.Client {
 	return all
 }
 
-// consistency returns the level for all questions: the revision that the server
-// prefers for minimal latency, but not older than the import.
+// consistency returns the requirement to send with every question. At the level fast, the server may
+// choose any revision that includes the import.
 func (s *spiceDB) consistency() *v1.Consistency {
 	if s.level == full {
 		return &v1.Consistency{Requirement: &v1.Consistency_FullyConsistent{FullyConsistent: true}}

@@ -40,8 +40,8 @@ func inLookupTenant(ctx context.Context) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "pemba-tenant", lookupTenant)
 }
 
-// spiceLookups returns a long list of the spawned pemba, and a server in this process that only sends the
-// same messages.
+// spiceLookups returns two systems that stream the same long list. One is the spawned pemba. The other
+// is a server in this process that only replays recorded messages.
 func spiceLookups(ctx context.Context, c *comparison) ([]*system, error) {
 	adapter := c.systems[1].backend.(*spiceDB)
 	bare, err := recordLookup(inLookupTenant(ctx), adapter.conns[0])
@@ -56,7 +56,8 @@ func spiceLookups(ctx context.Context, c *comparison) ([]*system, error) {
 	v1.RegisterPermissionsServiceServer(server, bare)
 	go server.Serve(listener)
 	conns, err := dial(listener.Addr().String(), "", 1)
-	if c.cleanups = append(c.cleanups, server.Stop, func() { closeAll(conns) }); err != nil {
+	c.cleanups = append(c.cleanups, server.Stop, func() { closeAll(conns) })
+	if err != nil {
 		return nil, err
 	}
 	lookups := func(name string, conn *grpc.ClientConn) *system {
@@ -65,7 +66,7 @@ func spiceLookups(ctx context.Context, c *comparison) ([]*system, error) {
 	return []*system{lookups("spicedb", adapter.conns[0]), lookups("bare", conns[0])}, nil
 }
 
-// recordLookup fills lookupTenant, and records its answer to lookupRequest.
+// recordLookup creates and fills the tenant lookupTenant, and records its answer to lookupRequest.
 func recordLookup(ctx context.Context, conn *grpc.ClientConn) (*bareLookup, error) {
 	if _, err := pb.NewTenantServiceClient(conn).CreateTenant(ctx, &pb.CreateTenantRequest{Name: lookupTenant}); err != nil {
 		return nil, err
@@ -74,12 +75,14 @@ func recordLookup(ctx context.Context, conn *grpc.ClientConn) (*bareLookup, erro
 	if _, err := v1.NewSchemaServiceClient(conn).WriteSchema(ctx, &v1.WriteSchemaRequest{Schema: source}); err != nil {
 		return nil, err
 	}
-	client, unlisted := v1.NewPermissionsServiceClient(conn), map[string]bool{}
+	client := v1.NewPermissionsServiceClient(conn)
+	unlisted := map[string]bool{}
 	for len(unlisted) < lookupResults {
 		batch := make([]tuple.Tuple, importBatch)
 		for i := range batch {
 			id := strconv.Itoa(len(unlisted))
-			batch[i], unlisted[id] = tuple.Tuple{Object: tuple.Object{Type: "doc", ID: id}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"}}, true
+			batch[i] = tuple.Tuple{Object: tuple.Object{Type: "doc", ID: id}, Relation: "viewer", Subject: tuple.Subject{Type: "user", ID: "ann"}}
+			unlisted[id] = true
 		}
 		if _, err := client.WriteRelationships(ctx, &v1.WriteRelationshipsRequest{Updates: spiceUpdates(batch, nil)}); err != nil {
 			return nil, err
@@ -116,7 +119,8 @@ func (b *bareLookup) LookupResources(_ *v1.LookupResourcesRequest, stream grpc.S
 	return nil
 }
 
-// A lookupClient sends lookupRequest for every list of objects, and can do nothing else.
+// A lookupClient ignores the question of every ListObjects call and sends lookupRequest instead. It
+// supports no other operation.
 type lookupClient struct {
 	bench.Client
 	permissions v1.PermissionsServiceClient

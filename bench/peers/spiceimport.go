@@ -13,11 +13,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// importBatch is the number of tuples per message of an import, writeBatch the
-// number per write on servers without an import.
 const (
+	// importBatch is the number of tuples in each message of a bulk import.
 	importBatch = 1000
-	writeBatch  = 500
+	// writeBatch is the number of tuples in each write, for servers that have no bulk import.
+	writeBatch = 500
 )
 
 // load imports the tuples with the best API that the server supports.
@@ -66,19 +66,20 @@ func sendAll[Q, A any](stream grpc.ClientStreamingClient[Q, A], p *bench.Populat
 			all[i] = spiceTuple(t)
 		}
 		if stream.Send(request(all)) != nil {
-			break // the stream has ended, and the answer contains the reason
+			break // CloseAndRecv returns the reason
 		}
 	}
 	_, err := stream.CloseAndRecv()
 	return err
 }
 
-// batches splits tuples into slices of n. The slice is reused.
+// batches yields the tuples in slices of up to n. It reuses the slice, so callers must not keep it.
 func batches(tuples iter.Seq[tuple.Tuple], n int) iter.Seq[[]tuple.Tuple] {
 	return func(yield func([]tuple.Tuple) bool) {
 		batch := make([]tuple.Tuple, 0, n)
 		for t := range tuples {
-			if batch = append(batch, t); len(batch) == n {
+			batch = append(batch, t)
+			if len(batch) == n {
 				if !yield(batch) {
 					return
 				}

@@ -23,7 +23,7 @@ type sweepStep struct {
 	row
 }
 
-// parameters can be varied. Depth and members always use the workload nested.
+// parameters lists what a sweep can vary. Sweeps over depth or members always use the nested workload.
 var parameters = []string{"callers", "tuples", "depth", "members", "writes"}
 
 // parseSweep parses "callers=1,4,16" or "tuples=100k,1M".
@@ -58,7 +58,8 @@ func parseNumber(text string) (int, error) {
 	return n * factor, nil
 }
 
-// plan returns the population for a value, and whether it differs from base.
+// plan returns the population to use at one value of the parameter. It also reports whether the
+// population depends on the value.
 func (s *sweep) plan(base bench.Plan, value int) (bench.Plan, bool) {
 	nested := bench.Plan{Workload: bench.Nested, Tuples: base.Tuples, Seed: base.Seed, Allowed: base.Allowed}
 	if base.Workload == bench.Nested {
@@ -97,14 +98,15 @@ func (s *sweep) at(base point, value int) point {
 	return base
 }
 
-// run measures the sweep. prepare installs a population.
+// run measures each value of the sweep. It calls prepare whenever it needs another population.
 func (s *sweep) run(ctx context.Context, base bench.Plan, at point, prepare func(context.Context, bench.Plan) (*meter, error)) error {
 	var m *meter
 	for _, value := range s.values {
-		plan, another := s.plan(base, value)
-		if m == nil || another {
+		plan, isNew := s.plan(base, value)
+		if m == nil || isNew {
 			var err error
-			if m, err = prepare(ctx, plan); err != nil {
+			m, err = prepare(ctx, plan)
+			if err != nil {
 				return fmt.Errorf("%s = %d: %w", s.Parameter, value, err)
 			}
 		}

@@ -9,45 +9,51 @@ import (
 	"github.com/pemba-authz/pemba/bench"
 )
 
-// systemNames are the columns of every table in order. Columns of systems that do
-// not take part are empty.
+// systemNames lists the columns of every table. The column of a system that does not take part stays
+// empty.
 var systemNames = []string{"pemba", "spicedb", "openfga"}
 
 // A system is a server that takes part in the comparison.
 type system struct {
 	name    string
 	backend backend
-	pids    []int // IDs of its local processes, without children; empty = unknown
+	// pids lists the system's local processes, not including their children. It is empty if unknown.
+	pids []int
 
-	// isOptional means that a wrong answer under load fails only the system's point, not the whole run.
-	// OpenFGA ends a list at its deadline without an error.
+	// isOptional says that a wrong answer under load only marks this system as failed at that point,
+	// instead of ending the run. OpenFGA needs this, because it silently truncates lists at a deadline.
 	isOptional bool
 }
 
 // figures are the results of a system at one point. Times are in microseconds.
 type figures struct {
-	PerSecond float64 `json:"per_second"` // requests
+	PerSecond float64 `json:"per_second"` // requests per second
 	Items     float64 `json:"items_per_second"`
-	Requests  int64   `json:"requests"`         // total of all rounds
-	P50       float64 `json:"p50_us,omitempty"` // over all rounds; 0 = too few requests; the same applies to the next fields
-	P95       float64 `json:"p95_us,omitempty"`
-	P99       float64 `json:"p99_us,omitempty"`
-	P999      float64 `json:"p999_us,omitempty"`
-	FirstP50  float64 `json:"first_result_p50_us,omitempty"` // lists only, median over the rounds
-	CPU       float64 `json:"cpu_us_per_request,omitempty"`  // of the server's processes, if known
-	Allowed   float64 `json:"allowed_share,omitempty"`
-	Refused   int64   `json:"refused,omitempty"`
-	Behind    bool    `json:"behind,omitempty"` // the background writes did not reach their rate
-	Verified  int     `json:"verified,omitempty"`
+	Requests  int64   `json:"requests"` // the total of all rounds
+	// The percentiles are taken over all rounds. Each is zero if there were too few requests for it.
+	P50  float64 `json:"p50_us,omitempty"`
+	P95  float64 `json:"p95_us,omitempty"`
+	P99  float64 `json:"p99_us,omitempty"`
+	P999 float64 `json:"p999_us,omitempty"`
+	// FirstP50 is the median time to the first result of a list.
+	FirstP50 float64 `json:"first_result_p50_us,omitempty"`
+	// CPU is the processor time that the server's processes used per request, or zero if unknown.
+	CPU     float64 `json:"cpu_us_per_request,omitempty"`
+	Allowed float64 `json:"allowed_share,omitempty"`
+	Refused int64   `json:"refused,omitempty"`
+	// Behind says that the background writes did not reach their rate.
+	Behind   bool `json:"behind,omitempty"`
+	Verified int  `json:"verified,omitempty"`
 
-	Distribution []quantile `json:"distribution"` // latencies of all rounds
+	// Distribution holds the latencies of all rounds at each of chartQuantiles.
+	Distribution []quantile `json:"distribution"`
 }
 
 // minTailRequests is the minimum number of requests above a quantile. With fewer, the
 // quantile is not meaningful and is omitted.
 const minTailRequests = 2
 
-// quantile is the latency that this share of the requests did not exceed.
+// A quantile is the latency that a given share of the requests did not exceed.
 type quantile struct {
 	Share float64 `json:"share"`
 	Time  float64 `json:"time_us"`
@@ -55,11 +61,12 @@ type quantile struct {
 
 var chartQuantiles = []float64{0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.99, 0.995, 0.999, 0.9995, 0.9999}
 
-// point is a set of conditions to measure.
+// A point is one combination of conditions under which all systems are measured.
 type point struct {
-	Op        bench.Op `json:"op"`
-	Callers   int      `json:"callers"`
-	WriteRate float64  `json:"writes_per_second,omitempty"` // background writes
+	Op      bench.Op `json:"op"`
+	Callers int      `json:"callers"`
+	// WriteRate is the number of background writes per second.
+	WriteRate float64 `json:"writes_per_second,omitempty"`
 }
 
 func (p point) String() string {
@@ -77,10 +84,11 @@ func (p point) String() string {
 type row struct {
 	point
 	Systems map[string]*figures `json:"systems"`
-	Failed  map[string]string   `json:"failed,omitempty"` // error of each failed system; it has no figures
+	// Failed holds the error of each system that failed. Such a system is missing from Systems.
+	Failed map[string]string `json:"failed,omitempty"`
 }
 
-// meter measures points for one population.
+// A meter measures points while one population is installed.
 type meter struct {
 	population *bench.Population
 	systems    []*system
@@ -88,17 +96,20 @@ type meter struct {
 	rounds     int
 	batch      int
 	skew       float64
-	warmUp     time.Duration // 0 = at most a second
-	repeat     uint64        // number of questions, all of which the warm-up asks; 0 = no limit
-	verify     int           // number of sampled answers per point and system
-	order      uint64
-	during     func(ctx context.Context, s *system, p point) // runs in parallel to each measured run, nil = nothing
+	// warmUp is the length of the warm-up run. The default is duration, but at most a second.
+	warmUp time.Duration
+	// repeat, if not zero, limits the number of different questions. The warm-up then asks them all.
+	repeat uint64
+	// verify is the number of answers to verify for each point and system.
+	verify int
+	order  uint64
+	// during, if not nil, runs concurrently with each measured run.
+	during func(ctx context.Context, s *system, p point)
 }
 
-// measure measures one point. After a warm-up, all systems take turns, in reverse
-// order every other round, with the same questions in the same order. A system with
-// a failed request is skipped for the rest of this point. A wrong answer is an
-// error.
+// measure measures one point. After a warm-up, the systems take turns, in reverse order every other
+// round. All get the same questions in the same order. A system whose request fails is skipped for
+// the rest of the point. A wrong answer is an error, unless the system is optional.
 func (m *meter) measure(ctx context.Context, p point) (row, error) {
 	runs := make([]*runner, len(m.systems))
 	for i, s := range m.systems {
@@ -122,7 +133,8 @@ func (m *meter) measure(ctx context.Context, p point) (row, error) {
 		if err != nil && !run.system.isOptional {
 			return row{}, err
 		}
-		if run.failed = cmp.Or(run.failed, err); run.failed != nil {
+		run.failed = cmp.Or(run.failed, err)
+		if run.failed != nil {
 			r.Failed[run.system.name] = run.failed.Error()
 		} else {
 			r.Systems[run.system.name] = run.figures(verified)

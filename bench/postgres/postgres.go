@@ -15,7 +15,7 @@ import (
 	"syscall"
 )
 
-// A Server listens on a Unix socket in its directory.
+// A Server is a running PostgreSQL server. It listens only on a Unix socket in its directory.
 type Server struct{ dir, bin string }
 
 // Start creates a database in dir and starts a server with settings such as "fsync=off". The caller
@@ -27,7 +27,9 @@ func Start(dir string, settings ...string) (*Server, error) {
 	} else if err != nil {
 		return nil, errors.New("pg_ctl is not in the PATH; install PostgreSQL")
 	}
-	if ctl, err = filepath.EvalSymlinks(ctl); err != nil { // psql is beside it
+	// Follow symbolic links to the directory that also holds psql.
+	ctl, err = filepath.EvalSymlinks(ctl)
+	if err != nil {
 		return nil, err
 	}
 	if os.Geteuid() == 0 {
@@ -46,7 +48,8 @@ func Start(dir string, settings ...string) (*Server, error) {
 	return s, nil
 }
 
-// unprivileged is the ID of the user who runs the programs instead of root, whom PostgreSQL refuses.
+// unprivileged is the user and group ID of "nobody". PostgreSQL refuses to run as root, so root runs
+// its programs under this ID.
 const unprivileged = 65534
 
 func (s *Server) run(program string, args ...string) (string, error) {

@@ -26,8 +26,10 @@ definition document {
   permission view = (viewer + folder->view) - banned
 }`
 
-// The folders are a tree with ten children each: f, f0 to f9, and so on to f9999, which have the
-// documents. The oldest tenth of the documents is below f0; the others are spread at random.
+// users lists the users to measure, each with the folder that they can view. The folders form a tree
+// in which each has ten children: f contains f0 to f9, and so on down to f9999. Only the innermost
+// folders hold documents. The oldest tenth of the documents is below f0, and the rest are spread at
+// random over the other folders.
 var users = []struct{ sees, id, folder string }{
 	{"20 documents", "guest", ""},
 	{"0.1 %", "member", "f123"},
@@ -58,7 +60,8 @@ func load(ctx context.Context, db *sql.DB, pemba *client.Client, documents int) 
 		if i < documents/10 {
 			leaf = r.IntN(1000)
 		}
-		ids[i], folders[i] = fmt.Sprint("d", i), fmt.Sprintf("f%04d", leaf)
+		ids[i] = fmt.Sprint("d", i)
+		folders[i] = fmt.Sprintf("f%04d", leaf)
 		add("document", ids[i], "folder", "folder", folders[i])
 		if i%200 == 0 {
 			add("document", ids[i], "banned", "user", users[1+r.IntN(len(users)-1)].id)

@@ -74,7 +74,7 @@ func run(ctx context.Context, documents int) error {
 	return nil
 }
 
-// measure returns a method's page and the median of its times.
+// measure calls method repeatedly and returns its page and its median time.
 func measure(ctx context.Context, method func(context.Context) ([]row, error)) (page []row, median time.Duration, err error) {
 	var times []time.Duration
 	for begin := time.Now(); err == nil && len(times) < 21 && (len(times) < 3 || time.Since(begin) < time.Second); {
@@ -91,16 +91,20 @@ type row struct {
 	created int
 }
 
-// An application shows a page to one user, and counts what the last search has asked.
+// An application fetches a page of documents for one user. It wraps the client to count the calls,
+// checks and candidates of the most recent search.
 type application struct {
 	*client.Client
 	db   *sql.DB
 	user tuple.Subject
 
 	calls, checks, candidates int
-	isUnfiltered              bool // there are always too many candidates
+	// isUnfiltered makes ListCandidates report too many candidates, which forces Search to check
+	// every row.
+	isUnfiltered bool
 }
 
+// listAll lists every document that the user can view and lets the database pick the page.
 func (a *application) listAll(ctx context.Context) ([]row, error) {
 	all := &client.Candidates{}
 	for o, err := range a.ListObjects(ctx, client.ListObjectsRequest{Type: "document", Permission: "view", Subject: a.user}) {
@@ -112,12 +116,14 @@ func (a *application) listAll(ctx context.Context) ([]row, error) {
 	return a.rows(ctx, client.RowQuery[row]{Limit: pageSize, Candidates: all})
 }
 
+// checkAll reads rows in order and checks each until the page is full.
 func (a *application) checkAll(ctx context.Context) ([]row, error) {
 	a.isUnfiltered = true
 	defer func() { a.isUnfiltered = false }()
 	return a.search(ctx)
 }
 
+// search uses client.Search, which narrows the query to candidates before it checks rows.
 func (a *application) search(ctx context.Context) ([]row, error) {
 	a.calls, a.checks, a.candidates = 0, 0, 0
 	page, err := client.Search(ctx, a, client.SearchRequest[row]{
@@ -153,7 +159,8 @@ func (a *application) rows(ctx context.Context, q client.RowQuery[row]) (found [
 }
 
 func (a *application) BatchCheck(ctx context.Context, r client.BatchRequest) (client.BatchAnswer, error) {
-	a.calls, a.checks = a.calls+1, a.checks+len(r.Questions)
+	a.calls++
+	a.checks += len(r.Questions)
 	return a.Client.BatchCheck(ctx, r)
 }
 
@@ -162,6 +169,7 @@ func (a *application) ListCandidates(ctx context.Context, r client.CandidatesReq
 		return client.Candidates{TooMany: true}, nil
 	}
 	found, err := a.Client.ListCandidates(ctx, r)
-	a.calls, a.candidates = a.calls+1, len(found.IDs)+len(found.Subjects["folder"])
+	a.calls++
+	a.candidates = len(found.IDs) + len(found.Subjects["folder"])
 	return found, err
 }

@@ -23,7 +23,8 @@ func startPostgres(ctx context.Context, dir string) (db *sql.DB, stop func(), er
 		return nil, nil, err
 	}
 	stop = server.Stop
-	if db, err = sql.Open("postgres", server.URI()); err == nil {
+	db, err = sql.Open("postgres", server.URI())
+	if err == nil {
 		err = db.PingContext(ctx)
 	}
 	if err != nil {
