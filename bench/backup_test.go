@@ -13,9 +13,10 @@ import (
 	"github.com/pemba-authz/pemba/internal/backup"
 )
 
-// BenchmarkBackup measures backups of a population to a file, and Raft snapshots of it, in turns. It
-// also reports the additional memory during a backup, and the latency of 2,000 checks per second, with
-// 200 writes of 10 tuples, with and without a running backup. Node and clients share the process.
+// BenchmarkBackup alternately backs up a population to a file and takes a Raft snapshot of it, and
+// times both. It also reports how much extra memory a backup needs. Finally, it sends 2,000 checks and
+// 200 writes of 10 tuples per second, and reports their latency with and without a running backup.
+// The node and the clients share one process.
 //
 //	PEMBA_BENCH_TUPLES=10000000 go test -run '^$' -bench 'Backup$' -benchtime 1x -timeout 1h ./bench
 func BenchmarkBackup(b *testing.B) {
@@ -55,7 +56,7 @@ func BenchmarkBackup(b *testing.B) {
 // backupLoad is how long the load runs with and without backups.
 const backupLoad = 5 * time.Second
 
-// backupsUntil takes one backup after the other.
+// backupsUntil takes one backup after another until stop is closed.
 func backupsUntil(b *testing.B, node *cluster.Node, stop <-chan struct{}) {
 	for {
 		select {
@@ -67,7 +68,7 @@ func backupsUntil(b *testing.B, node *cluster.Node, stop <-chan struct{}) {
 	}
 }
 
-// backupOf does what a scheduled backup does.
+// backupOf backs up a node in the same way as a scheduled backup, and returns how long that took.
 func backupOf(b *testing.B, node *cluster.Node) time.Duration {
 	b.Helper()
 	start := time.Now()
@@ -83,7 +84,7 @@ func backupOf(b *testing.B, node *cluster.Node) time.Duration {
 	return time.Since(start)
 }
 
-// growth returns by how many bytes the resident memory of this process grows while f runs, at most.
+// growth returns the peak growth of this process's resident memory while f runs, in bytes.
 func growth(f func()) int64 {
 	before := anonymous()
 	limit := before

@@ -8,8 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 )
 
-// BenchmarkBatch measures the cost of a question in process, from strings to the
-// decision, as a single question and in a batch.
+// BenchmarkBatch measures the in-process cost of a question, including the resolution of its names.
+// It compares single questions with questions in a batch.
 func BenchmarkBatch(b *testing.B) {
 	w := worldOf(b, Plan{Workload: IAM, Tuples: benchTuples(b)})
 	view, ctx := w.view(b), b.Context()
@@ -24,11 +24,13 @@ func BenchmarkBatch(b *testing.B) {
 			}
 			at, spent := 0, time.Duration(0)
 			for b.Loop() {
-				if at++; at%n != 0 { // b.Loop counts questions, not batches
+				// Each iteration counts as one question, so only every n-th iteration asks a batch.
+				if at++; at%n != 0 {
 					continue
 				}
 				from := at % ringSize
-				for i := range n { // as in timeEach
+				// Load the questions into the processor's cache first. timeEach explains why.
+				for i := range n {
 					readQuestion(&questions[from+i])
 				}
 				start := time.Now()

@@ -14,7 +14,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// inVirtualTime runs f with a load generator that takes no time.
+// inVirtualTime runs f under a fake clock, in which the load generator itself takes no time.
 func inVirtualTime(t *testing.T, f func(*testing.T)) {
 	defer func() { newSleep, usedCPU = preciseSleep, processCPU }()
 	newSleep = func() func(time.Duration) { return func(d time.Duration) { <-time.After(d) } }
@@ -22,8 +22,8 @@ func inVirtualTime(t *testing.T, f func(*testing.T)) {
 	testserver.InVirtualTime(t, f)
 }
 
-// queue returns a server that answers perSecond requests one after another. The request with the
-// number stallAt takes stall longer.
+// queue returns a server that answers one request at a time, at a rate of perSecond. Request number
+// stallAt is delayed by stall.
 func queue(perSecond, stallAt int, stall time.Duration) *faultyServer {
 	var mu sync.Mutex
 	var free time.Time
@@ -54,7 +54,8 @@ func search(t *testing.T, s *faultyServer, callers int, p99 time.Duration) *Capa
 func TestFindCapacity_FindsItDespiteAStallAndReportsTheStall(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		const capacity, stall = 550, 300 * time.Millisecond
-		c := search(t, queue(capacity, 250, stall), 8, 5*time.Millisecond) // in the run at 200/s
+		// Request 250, which stalls, falls into the run at 200 requests per second.
+		c := search(t, queue(capacity, 250, stall), 8, 5*time.Millisecond)
 		if math.Abs(c.Rate/capacity-1) > 0.15 || c.Limit != "" {
 			t.Errorf("found %.0f/s, limit %q", c.Rate, c.Limit)
 		}
@@ -75,7 +76,8 @@ func TestFindCapacity_FindsItDespiteAStallAndReportsTheStall(t *testing.T) {
 
 func TestFindCapacity_SaysWhenTheGeneratorIsTheLimit(t *testing.T) {
 	slow := &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) {
-		<-time.After(10 * time.Millisecond) // any number at a time
+		// The server handles any number of requests concurrently.
+		<-time.After(10 * time.Millisecond)
 		return &pb.CheckResponse{}, nil
 	}}
 	for want, prepare := range map[string]func(){
@@ -99,7 +101,8 @@ func TestFindCapacity_SaysWhenTheGeneratorIsTheLimit(t *testing.T) {
 
 func TestFindCapacity_EndsAtErrors(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		var last time.Time // there is one caller
+		// last needs no lock, because there is only one caller.
+		var last time.Time
 		c := search(t, &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) {
 			if time.Since(last) < time.Second/150 {
 				return nil, status.Error(codes.ResourceExhausted, "overloaded")
@@ -115,10 +118,14 @@ func TestFindCapacity_EndsAtErrors(t *testing.T) {
 
 func TestFindCapacity_IsNotMisledByABurst(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
-		const capacity = 130 // and as many at once, like the limit of a key
+		// The server is a token bucket whose burst equals its rate, like the rate limit of a key.
+		const capacity = 130
 		tokens, last := float64(capacity), time.Now()
-		c := search(t, &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) { // there is one caller
-			if tokens, last = min(tokens+capacity*time.Since(last).Seconds(), capacity), time.Now(); tokens < 1 {
+		// The bucket needs no lock, because there is only one caller.
+		c := search(t, &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) {
+			tokens = min(tokens+capacity*time.Since(last).Seconds(), capacity)
+			last = time.Now()
+			if tokens < 1 {
 				return nil, status.Error(codes.ResourceExhausted, "too many")
 			}
 			tokens--

@@ -18,10 +18,10 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// BenchmarkCatchUp measures how one of three nodes catches up with 1,000,000 tuples
-// that were imported while it was down, from the log and from a snapshot, and the
-// effect on 16 writers at the leader. The nodes use real files and loopback. They
-// share the machine and this process, whose memory is reported.
+// BenchmarkCatchUp measures how one of three nodes catches up with 1,000,000 tuples that were imported
+// while it was down. It measures catching up from the log and from a snapshot, and the effect of each
+// on 16 writers at the leader. The nodes use real files and loopback connections. They all run in this
+// process, whose memory is reported.
 //
 //	go test -run '^$' -bench CatchUp -benchtime 1x ./bench
 func BenchmarkCatchUp(b *testing.B) {
@@ -187,12 +187,13 @@ func (f *localCluster) write(b *testing.B, i int, c store.Command) {
 	}
 }
 
-// writerResults holds the results of the writers.
+// writerResults holds the throughput and latency that the concurrent writers have seen.
 type writerResults struct {
-	rate, p99 float64 // writes per second; milliseconds
+	rate float64 // writes per second
+	p99  float64 // milliseconds
 }
 
-// drive runs f while 16 writers write single tuples at node i.
+// drive calls run while 16 writers write single tuples at node i.
 func (f *localCluster) drive(b *testing.B, i int, run func()) writerResults {
 	b.Helper()
 	var stop atomic.Bool

@@ -11,12 +11,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// BenchmarkIAM asks random questions about the cloud example, uniformly and with a
-// Zipf distribution. It measures the whole decision from strings, and the walk
-// alone.
+// BenchmarkIAM asks random questions about the cloud example, both uniformly and with a Zipf
+// distribution. It measures the whole decision, including the resolution of names, and the walk alone.
 func BenchmarkIAM(b *testing.B) { benchmarkWorkload(b, Plan{Workload: IAM, Tuples: benchTuples(b)}) }
 
-// BenchmarkWorkloads measures the other workloads.
+// BenchmarkWorkloads makes the measurements of BenchmarkIAM for each of the other workloads.
 func BenchmarkWorkloads(b *testing.B) {
 	for _, workload := range []string{Docs, Social, Nested} {
 		b.Run(workload, func(b *testing.B) { benchmarkWorkload(b, Plan{Workload: workload, Tuples: benchTuples(b)}) })
@@ -29,7 +28,7 @@ func benchmarkWorkload(b *testing.B, plan Plan) {
 	b.Run("Zipf", func(b *testing.B) { w.benchmark(b, graphQuestions(w.draw(ringSize, 1.1, nil))) })
 }
 
-// benchmark measures questions from strings and with resolved names.
+// benchmark measures the questions twice, with and without the time to resolve their names.
 func (w *world) benchmark(b *testing.B, questions []graph.Question) {
 	ctx, view := b.Context(), w.view(b)
 	allowed, n := 0, len(questions)
@@ -53,9 +52,8 @@ func (w *world) benchmark(b *testing.B, questions []graph.Question) {
 	})
 }
 
-// BenchmarkNestedDenied asks about documents that are shared with a group of 100,000
-// members in ten levels of nested groups. The subjects belong to an equal group
-// without access.
+// BenchmarkNestedDenied asks about documents that are shared with a group of 100,000 members, which is
+// nested ten levels deep. The subjects belong to an equally large group that has no access.
 func BenchmarkNestedDenied(b *testing.B) {
 	w := worldOf(b, Plan{Workload: Nested, Tuples: benchTuples(b)})
 	s := w.population.shape.(*nested)
@@ -75,8 +73,8 @@ definition user {}
 definition folder { relation viewer: user with in_hours; permission view = viewer }
 definition document { relation folder: folder; permission view = folder->view }`
 
-// BenchmarkCaveat asks about documents whose folders grant access with a caveat on
-// the hour; half of the questions satisfy it.
+// BenchmarkCaveat asks about documents whose folders grant access under a caveat that tests the hour
+// of the day. Half of the questions satisfy the caveat.
 func BenchmarkCaveat(b *testing.B) {
 	w := emptyWorld(b, caveatSchema)
 	const documents = 100_000

@@ -18,10 +18,10 @@ import (
 type walker struct {
 	*graph.Graph
 	view  store.View
-	wrong bool // allows everything
+	wrong bool // whether it wrongly allows everything
 
 	mu     sync.Mutex
-	stored map[tuple.Tuple]bool // written by callers
+	stored map[tuple.Tuple]bool // the tuples that callers have written
 }
 
 func (w *walker) Check(q Question) func(context.Context) (bool, error) {

@@ -15,10 +15,10 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// BenchmarkBesideWriter compares the cost of a check alone and while 10,000 tuples
-// per second are written, in turns. For a local store it is the processor time of
-// the reader's thread. For latest, on a single node, it is that of the process minus
-// the cost of equal writes without checks (with-writes-ns: not subtracted).
+// BenchmarkBesideWriter compares the cost of a check without writes and with 10,000 tuples written per
+// second. For a local store, the cost is the processor time of the reader's thread. For consistency
+// "latest" on a single node, it is the processor time of the whole process minus the cost of the same
+// writes without checks. The metric with-writes-ns is the time before that subtraction.
 func BenchmarkBesideWriter(b *testing.B) {
 	b.Run("Store", benchmarkBesideStore)
 	b.Run("Latest", benchmarkBesideLatest)
@@ -38,7 +38,7 @@ func rusageOf(who int) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-const rusageThread = 1 // getrusage(2)
+const rusageThread = 1 // RUSAGE_THREAD in getrusage(2)
 
 // readFor asks questions for a while on its own thread. It returns the thread's
 // processor time per question in nanoseconds, and the number of questions.
@@ -79,8 +79,8 @@ func writeUntil(stop <-chan struct{}, write func(n int)) int {
 	}
 }
 
-// writing runs f while write is called at concurrentRate, and returns the tuples written
-// per second.
+// writing runs f while write is called at concurrentRate. It returns the rate that was reached, in
+// tuples per second.
 func writing(write func(n int), f func()) float64 {
 	stop, written := make(chan struct{}), make(chan int)
 	go func() { written <- writeUntil(stop, write) }()
@@ -127,7 +127,8 @@ func benchmarkBesideStore(b *testing.B) {
 			alone, beside, ratios = append(alone, a), append(beside, c), append(ratios, c/a)
 		}
 	}
-	worlds.last = nil // its data have changed
+	// The writes have changed the world, so later benchmarks must not reuse it.
+	worlds.last = nil
 	b.ReportMetric(median(alone), "alone-ns")
 	b.ReportMetric(median(beside), "beside-ns")
 	b.ReportMetric(median(ratios), "ratio")
@@ -180,9 +181,8 @@ func benchmarkBesideLatest(b *testing.B) {
 	b.ReportMetric(median(rates), "tuples/s")
 }
 
-// concurrentCallers is the number of concurrent callers. They share the read rounds of
-// latest, as on a busy node. A single caller would mostly measure the scheduling of
-// goroutines.
+// concurrentCallers is the number of concurrent callers. As on a busy node, they share the rounds
+// that confirm a "latest" read. A single caller would mostly measure the scheduling of goroutines.
 const concurrentCallers = 64
 
 // readProcess asks questions with many callers for a while. It returns the processor
@@ -202,7 +202,7 @@ func readProcess(ask func(i int)) (used time.Duration, n int) {
 	return rusageOf(syscall.RUSAGE_SELF) - before, int(next.Load())
 }
 
-// scratchUpdates is scratchBatch with the service's types.
+// scratchUpdates returns the n-th batch of tuples that affect no question, as updates for the service.
 func scratchUpdates(p *Population, n int) []authz.Update {
 	var updates []authz.Update
 	for _, u := range scratchBatch(p, n) {

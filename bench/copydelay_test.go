@@ -8,8 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/client"
 )
 
-// BenchmarkCopyDelay measures how long after its acknowledgment by the leader of a three-node
-// cluster a write is in a copy from the leader, and in one from a follower.
+// BenchmarkCopyDelay measures how long an acknowledged write takes to reach a client's replica in a
+// three-node cluster. It compares a replica that follows the leader with one that follows a follower.
 //
 //	go test -run '^$' -bench CopyDelay -benchtime 10x ./bench
 func BenchmarkCopyDelay(b *testing.B) {

@@ -7,10 +7,9 @@ import (
 	"time"
 )
 
-// BenchmarkCores compares one and two processors, in turns: for uniform questions,
-// and for a loop of dependent random loads over the same amount of memory, which
-// shows what the memory of the machine allows. It reports both speedups and their
-// ratio.
+// BenchmarkCores measures the speedup of checks from one processor to two. As a yardstick for what the
+// machine's memory allows, it also measures the speedup of a loop of dependent random loads over the
+// same amount of memory. It reports both speedups and their ratio.
 func BenchmarkCores(b *testing.B) {
 	if runtime.GOMAXPROCS(0) < 2 {
 		b.Skip("one processor")
@@ -60,11 +59,12 @@ func newChain(n int) []uint64 {
 	return chain
 }
 
-// callsPerSecond returns how often several goroutines call f per second.
+// callsPerSecond calls f in a loop on several goroutines and returns the total calls per second.
 func callsPerSecond(goroutines int, f func(who, i int)) float64 {
 	const length, batch = 200 * time.Millisecond, 64
 	var wg sync.WaitGroup
-	calls := make([]int, goroutines*16) // one cache line each
+	// Space the counters out, so that no two goroutines write to the same cache line.
+	calls := make([]int, goroutines*16)
 	start := time.Now()
 	for who := range goroutines {
 		wg.Go(func() {
@@ -86,9 +86,9 @@ func callsPerSecond(goroutines int, f func(who, i int)) float64 {
 	return float64(sum) / time.Since(start).Seconds()
 }
 
-// BenchmarkGrowth asks uniform questions about populations from 100,000 tuples to
-// the largest, in turns. It reports the time per question, and the ratio of the
-// largest to the smallest population.
+// BenchmarkGrowth shows how the time of a check grows with the population, from 100,000 tuples up to
+// the configured size. It reports the time per question at each size, and the ratio between the times
+// of the largest and the smallest population.
 func BenchmarkGrowth(b *testing.B) {
 	sizes := []int{100_000}
 	for n := benchTuples(b); sizes[len(sizes)-1] < n; {

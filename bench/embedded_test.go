@@ -24,7 +24,8 @@ import (
 )
 
 // BenchmarkEmbedded measures package client/replica with 1,000,000 tuples. Server and clients share
-// the process, so processor times include both, except where there are 100 clients (followers).
+// the process, so processor times include both. Only the parts with 100 clients run them in a separate
+// process (see followers).
 //
 //	go test -run '^$' -bench Embedded -benchtime 5x ./bench
 func BenchmarkEmbedded(b *testing.B) {
@@ -65,9 +66,9 @@ func (e *embedded) open(b *testing.B) *replica.Replica {
 	return r
 }
 
-// check compares the processor time of local checks with that of unary and merged ones of 64
-// callers, and with that of local ones during 1,000 writes per second. The time to make the
-// questions does not count.
+// check measures the processor time of a check in a replica, with and without 1,000 writes per second.
+// It compares this with unary and merged checks over gRPC from 64 callers. The time to generate the
+// questions is not counted.
 func (e *embedded) check(b *testing.B) {
 	r := e.open(b)
 	defer r.Close()
@@ -114,8 +115,9 @@ func (e *embedded) check(b *testing.B) {
 	}
 }
 
-// write writes tuples at a rate until the caller calls stop, which returns the number of
-// revisions per second: concurrent writes may share one. written is called after each write.
+// write writes tuples at the given rate, and calls written after each write, until stop is called.
+// stop returns the number of revisions per second, which can be lower than rate because concurrent
+// writes may share a revision.
 func (e *embedded) write(b *testing.B, rate int, written func(t tuple.Tuple, token string)) (stop func() float64) {
 	b.Helper()
 	ctx, cancel := context.WithCancel(b.Context())
@@ -159,7 +161,7 @@ func (e *embedded) write(b *testing.B, rate int, written func(t tuple.Tuple, tok
 	}
 }
 
-// copy compares the time to a complete copy with Export and Apply.
+// copy compares the time to fill a new replica with the time to export the tuples and apply them.
 func (e *embedded) copy(b *testing.B) {
 	var copied, exported []float64
 	var bytes float64
@@ -212,14 +214,14 @@ func (e *embedded) export(b *testing.B) {
 	}
 }
 
-// visible measures how long after its acknowledgment a write is in the copy.
+// visible measures how long an acknowledged write takes to appear in a replica.
 func (e *embedded) visible(b *testing.B) {
 	r := e.open(b)
 	defer r.Close()
 	e.delay(b, r)
 }
 
-// delay is visible for an open replica.
+// delay measures how long an acknowledged write takes to appear in r, which is already open.
 func (e *embedded) delay(b *testing.B, r *replica.Replica) {
 	var mu sync.Mutex
 	var took []time.Duration
@@ -244,10 +246,10 @@ func (e *embedded) delay(b *testing.B, r *replica.Replica) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// streams compares the processor time of the server for 100 copies and for 100 watches during
-// 1,000 writes per second. Two processors cannot serve 100 watches, each of which gets every
-// revision by itself, so the time of 25 counts four times. The time of the writes does not count.
-// With TMPDIR on a RAM disk, most writes have their own revision.
+// streams compares the server's processor time for 100 replicas with that for 100 watches, at 1,000
+// writes per second. The time of the writes themselves is not counted. Two processors cannot serve 100
+// watches, because each receives every revision separately, so the benchmark runs 25 and multiplies by
+// four. Put TMPDIR on a RAM disk to give most writes their own revision.
 func (e *embedded) streams(b *testing.B) {
 	const watches = 25
 	used, revisions := map[string][]float64{}, []float64{}
@@ -277,7 +279,7 @@ func (e *embedded) streams(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// starts measures checks over gRPC, 1,000 per second, alone and while 100 clients start to copy
+// starts measures 1,000 checks per second over gRPC, first alone and then while 100 new replicas copy
 // the tenant.
 func (e *embedded) starts(b *testing.B) {
 	load := Load{Conns: []*grpc.ClientConn{connect(b, e.addr)}, Op: Check, Callers: 64, Rate: 1000, Duration: 4 * time.Second, Questions: e.p.Questions(3, 0)}

@@ -25,10 +25,10 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// BenchmarkBesideExpensive measures cheap Checks alone and beside 64 callers of an
-// expensive question, in turns. It reports the ratio of throughputs, which should be
-// at least 0.4, that of the 99th percentiles, at most 10, and the cheap Checks'
-// share of processor time, which is meaningful on a busy machine, too.
+// BenchmarkBesideExpensive measures cheap Checks alone and while 64 other callers ask an expensive
+// question. It reports the ratio of the throughputs, which should be at least 0.4, and the ratio of
+// the 99th percentiles, which should be at most 10. It also reports the cheap Checks' share of
+// processor time, which is meaningful even on a busy machine.
 //
 // go test -run '^$' -bench BesideExpensive -benchtime 1x -cpu 2 ./bench
 func BenchmarkBesideExpensive(b *testing.B) {
@@ -72,7 +72,8 @@ func BenchmarkBesideExpensive(b *testing.B) {
 						}
 					})
 				}
-				run(new([]Result), new([]float64)) // until all callers have started
+				// Discard one run, during which the expensive callers are still starting.
+				run(new([]Result), new([]float64))
 				run(&beside, &besideUsed)
 				cancel()
 				callers.Wait()
@@ -147,8 +148,7 @@ definition doc {
 		touch(&pb.Tuple{Object: object("doc", "a"), Relation: "parent", Subject: subject("folder", id)})
 		touch(&pb.Tuple{Object: object("folder", id), Relation: "viewer", Subject: subject("user", "ann")})
 	}
-	// Only the walk can give a conditional answer; the search from the subject
-	// cannot end it.
+	// The caveat forces a full walk. The faster search from the subject cannot give a conditional answer.
 	touch(&pb.Tuple{Object: object("doc", "a"), Relation: "reader", Subject: subject("user", "eve"), Caveat: &pb.Caveat{Name: "loops", ContextJson: `{"n":1}`}})
 	for i := range 100 {
 		touch(&pb.Tuple{Object: object("doc", fmt.Sprint(i)), Relation: "reader", Subject: subject("user", "eve"),

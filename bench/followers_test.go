@@ -18,16 +18,17 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// followers are clients that copy or watch a tenant, each with its own connection, in one
-// process. In production, they run on other machines, so this process only gets processor time that is
-// left over, and does nothing with the data.
+// followers is a separate process with many clients that replicate or watch a tenant, each over its
+// own connection. In production such clients run on other machines. So the process runs at the lowest
+// priority and discards the data that it receives.
 type followers struct {
-	cmd    *exec.Cmd
-	input  io.Closer // ends the process, also if this one is killed
+	cmd *exec.Cmd
+	// The process ends when input is closed, which also happens if the benchmark is killed.
+	input  io.Closer
 	output *bufio.Reader
 }
 
-// The environment variable that makes this program the process of the followers of a server. Its
+// followVariable names the environment variable that makes the test binary act as the followers. Its
 // value is "copies ADDRESS NUMBER" or "watches ADDRESS NUMBER".
 const followVariable = "PEMBA_BENCH_FOLLOW"
 
@@ -67,7 +68,7 @@ func (e *embedded) follow(b *testing.B, what string, n int) *followers {
 	return &followers{cmd, input, bufio.NewReader(output)}
 }
 
-// await waits until all have received the data that existed when they started.
+// await waits until every follower has received the data that existed when it started.
 func (f *followers) await(b *testing.B) {
 	b.Helper()
 	if line, err := f.output.ReadString('\n'); line != "complete\n" {
@@ -80,7 +81,8 @@ func (f *followers) end() {
 	_ = f.cmd.Wait()
 }
 
-// follow is the process of the followers. It prints "complete" once, and ends with its input.
+// follow is the main function of the followers' process. It prints "complete" when all followers have
+// caught up, and returns when its standard input is closed.
 func follow(what, addr string, n int) error {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	defer cancel(nil)
@@ -108,7 +110,7 @@ func follow(what, addr string, n int) error {
 	return nil
 }
 
-// receive receives messages until ctx ends. It calls complete after the first one with a token.
+// receive reads one stream until ctx ends. It calls complete after the first message that has a token.
 func receive(ctx context.Context, tuples pb.TupleServiceClient, what string, complete func()) error {
 	var next func() (interface{ GetToken() string }, error)
 	if what == "copies" {

@@ -14,11 +14,11 @@ import (
 	"google.golang.org/grpc"
 )
 
-// BenchmarkCollector measures the cost of garbage collection: the processor time of
-// its cycles on a node with a population and on one with only the schema, under
-// equal checks from 64 callers, in turns. It then sends 5,000 checks per second to
-// the full node and to one without garbage collection, and reports the latencies. Go
-// computes the time of its workers from the wall clock, so the machine must be idle.
+// BenchmarkCollector measures the cost of garbage collection. It sends the same checks from 64 callers
+// to a node with a population and to a node with only the schema, and compares the processor time of
+// their collections. It then sends 5,000 checks per second to the full node and to a node that never
+// collects, and reports the latencies. The machine must be idle, because Go derives the time of the
+// collector's workers from the wall clock.
 //
 //	PEMBA_BENCH_TUPLES=10000000 go test -run '^$' -bench Collector -benchtime 1x -timeout 1h ./bench
 func BenchmarkCollector(b *testing.B) {
@@ -26,7 +26,8 @@ func BenchmarkCollector(b *testing.B) {
 	f := newFleet(b)
 	full, empty, off := f.traced(p, "full", true, nil), f.traced(p, "empty", false, nil), f.traced(p, "off", true, map[string]string{"GOGC": "off"})
 	load := Load{Op: Check, Callers: 64, Duration: 5 * time.Second, Questions: p.Questions(1, 0)}
-	var costs [2][]float64 // processor time of collections per check, nanoseconds: full, empty
+	// costs holds the collector's nanoseconds per check, for the full node and for the empty node.
+	var costs [2][]float64
 	for b.Loop() {
 		for round := range trials {
 			for i := range 2 {
@@ -53,8 +54,8 @@ func BenchmarkCollector(b *testing.B) {
 	}
 }
 
-// traced starts a node that logs its garbage collections, with a population or only
-// its schema.
+// traced starts a node that logs its garbage collections. If fill is false, the node gets only the
+// schema of p and no tuples.
 func (f *fleet) traced(p *Population, name string, fill bool, env map[string]string) *process {
 	f.b.Helper()
 	all := map[string]string{"GODEBUG": "gctrace=1"}
@@ -85,9 +86,9 @@ func (f *fleet) run(load Load, s *process) Result {
 	return r
 }
 
-// gcTrace matches the processor times in the log line of a collection.
-// "0.1+0.2/1.0/3.0+0.1 ms cpu" are: end of the sweep phase, work of allocating
-// goroutines, dedicated workers, idle workers, end of the mark phase.
+// gcTrace matches the processor times in the log line of a collection, such as
+// "0.1+0.2/1.0/3.0+0.1 ms cpu". They are the times of sweep termination, assists by allocating
+// goroutines, background workers, idle workers and mark termination.
 var gcTrace = regexp.MustCompile(`(?m)^gc \d+ @.* clock, ([0-9.]+)\+([0-9.]+)/([0-9.]+)/[0-9.]+\+([0-9.]+) ms cpu`)
 
 // collected returns the total processor time of collections, without work on idle

@@ -23,7 +23,7 @@ import (
 
 var allWorkloads = []string{IAM, Docs, Social, Nested}
 
-// service returns a node in this process. cache < 0 disables the cache.
+// service returns the service of a new node in this process. A negative cache size disables the cache.
 func service(t testing.TB, cache int64) *authz.Service {
 	t.Helper()
 	node, err := cluster.Open(t.Context(), cluster.Config{DataDir: t.TempDir(), Logger: quiet})
@@ -86,7 +86,7 @@ func connect(t testing.TB, addr string) *grpc.ClientConn {
 	return conn
 }
 
-// merging returns one client per connection that merges its checks.
+// merging returns one client for each connection. The clients merge concurrent checks into batches.
 func merging(t testing.TB, conns []*grpc.ClientConn) []*client.Client {
 	t.Helper()
 	clients := make([]*client.Client, len(conns))
@@ -141,8 +141,8 @@ func (s *faultyServer) load(t testing.TB, op Op, requests int64) Load {
 	}
 }
 
-// alternate calls each of n trials once per round, in reverse order every other round.
-// -benchtime sets the number of rounds; least is the minimum.
+// alternate calls each of n trials once per round, in reverse order every other round. The flag
+// -benchtime sets the number of rounds, but there are at least minimum.
 func alternate(b *testing.B, minimum, n int, trial func(i int)) {
 	b.Helper()
 	order := make([]int, n)

@@ -65,8 +65,8 @@ instance:w#viewer@group:wide#member
 	}
 }
 
-// hot are the questions of the hot path. Only those with a caveat allocate, for its
-// arguments.
+// hot lists the questions of the hot path. Only questions with a caveat may allocate, which they do
+// for the caveat's arguments.
 var hot = []struct {
 	name, object, permission, subject string
 	context                           string // JSON
@@ -83,15 +83,15 @@ var hot = []struct {
 	{name: "DeniedUnknown", object: "i", permission: "view", subject: "nobody", want: graph.Denied},
 }
 
-// A hotVariant asks a question repeatedly and returns the cost.
+// A hotVariant is one way to ask a question of the hot path.
 type hotVariant struct {
 	name        string
-	isAllocFree bool // must not allocate
+	isAllocFree bool // whether a test requires that ask does not allocate
 	ask         func() (graph.Decision, error)
 }
 
-// hotVariants returns all ways to ask the i-th question of hot: with resolved names,
-// from strings, and through services with and without a cache.
+// hotVariants returns all ways to ask the i-th question of hot. It can go to the graph with its names
+// resolved or unresolved, or through each of the services.
 func hotVariants(t testing.TB, i int, g *graph.Graph, view store.View, services ...namedService) []hotVariant {
 	h := hot[i]
 	given := decodeContext(t, h.context)

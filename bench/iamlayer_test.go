@@ -25,15 +25,16 @@ func iamPlan(b *testing.B) (p iamload.Plan) {
 	return p
 }
 
-// BenchmarkIAMLayer asks the questions of the IAM: a permission of the catalogue,
-// for a caller with their system groups, on a random resource. Half of the questions
-// are about an existing binding.
+// BenchmarkIAMLayer asks the questions that the IAM asks. Each is whether a caller, or one of the
+// caller's system groups, has a permission of the catalogue on a random resource. Half of the
+// questions are about an existing binding.
 func BenchmarkIAMLayer(b *testing.B) {
 	load := iamload.New(iamPlan(b))
 	w := iamLayerWorld(b, load)
 	questions := iamQuestions(load, ringSize)
 	w.benchmark(b, questions)
-	b.Run("Caller", func(b *testing.B) { // without system groups
+	// This variant leaves out the system groups.
+	b.Run("Caller", func(b *testing.B) {
 		alone := make([]graph.Question, len(questions))
 		for i, q := range questions {
 			q.Subjects = q.Subjects[:1]

@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// BenchmarkImpact previews the deletion of one tuple after the other, in this process, and reports the
-// share of previews that are complete within 2 s.
+// BenchmarkImpact previews who would lose access if a tuple were deleted, for one tuple after another.
+// It reports the share of previews that finish within 2 s.
 //
 // go test -run '^$' -bench Impact -benchtime 100x ./bench
 func BenchmarkImpact(b *testing.B) {

@@ -60,7 +60,7 @@ func serviceOf(b *testing.B, p *Population) *authz.Service {
 	return s
 }
 
-// batches yields the batches of p's import in groups.
+// batches splits the tuples of p into import batches, and yields them in groups of the given size.
 func batches(p *Population, some int) func(yield func([][]tuple.Tuple) bool) {
 	return func(yield func([][]tuple.Tuple) bool) {
 		var all [][]tuple.Tuple
@@ -81,8 +81,7 @@ func batches(p *Population, some int) func(yield func([][]tuple.Tuple) bool) {
 	}
 }
 
-// importSome imports batches and returns the last sequence number after it is
-// durable.
+// importSome imports batches, waits until they are durable, and returns the last sequence number.
 func importSome(b *testing.B, run *authz.Import, sequence uint64, some [][]tuple.Tuple) uint64 {
 	b.Helper()
 	added := make(chan error, 1)

@@ -11,11 +11,10 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// BenchmarkLatest compares the levels latest and any with 64 callers, in turns,
-// without writes and with 1,000 writes per second, on a single node and on the
-// leader and a follower of a three-node cluster. It reports checks per second, the
-// ratio of latest to any, and the processor time of all nodes per check. Nodes are
-// processes. Quote the medians of one run:
+// BenchmarkLatest compares the consistency modes "latest" and "any" with 64 callers. It measures a
+// single node, and the leader and a follower of a three-node cluster, each without writes and with
+// 1,000 writes per second. It reports checks per second, the ratio of latest to any, and the processor
+// time of all nodes per check. Each node is a separate process. Compare only the medians of one run:
 //
 // go test -run '^$' -bench Latest ./bench (-benchtime 50x: 50 rounds, not 10)
 func BenchmarkLatest(b *testing.B) {
@@ -38,10 +37,10 @@ func BenchmarkLatest(b *testing.B) {
 	}
 }
 
-// levelTrial is a load at one level.
+// A levelTrial is a load with one consistency mode, together with its results.
 type levelTrial struct {
 	name    string
-	level   *pb.Consistency // nil = any
+	level   *pb.Consistency // nil selects "any"
 	writes  float64         // background writes per second
 	load    Load
 	written *grpc.ClientConn // connection for writes
@@ -92,7 +91,7 @@ func (t *levelTrial) ratio(to *levelTrial) float64 {
 	return medianRatio(each(t.results, perSecond), each(to.results, perSecond))
 }
 
-// each maps results to figures.
+// each returns the figure that f extracts from each result.
 func each(results []Result, f func(Result) float64) []float64 {
 	var values []float64
 	for _, r := range results {

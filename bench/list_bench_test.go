@@ -9,9 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// BenchmarkList lists objects and subjects in process, in an organization with a
-// tenth of the tuples. It repeats the longest of 200 lists and reports results per
-// second and the time to the first result.
+// BenchmarkList lists objects and subjects in process, in an organization that holds a tenth of all
+// tuples. It picks the longest of 200 lists and repeats it. It reports the results per second and the
+// time to the first result.
 func BenchmarkList(b *testing.B) {
 	n := benchTuples(b)
 	w := worldOf(b, Plan{Workload: IAM, Tuples: n, Parts: 10})

@@ -34,7 +34,7 @@ func TestMeasure_EveryOperationIsVerified(t *testing.T) {
 				t.Errorf("%s: %+v", s.Op, r)
 			}
 		}
-		// One caller alone may make almost all requests. It keeps a third of the answers to verify.
+		// A single caller may make nearly all requests, and it samples only a third of the answers to verify.
 		if decides := !s.Op.IsEcho() && s.Op != Write; decides != (s.Verified >= 20) {
 			t.Errorf("%s: %d answers verified", s.Op, s.Verified)
 		}
@@ -116,7 +116,8 @@ func TestLoad_OpenLoopCountsStalls(t *testing.T) {
 		return &pb.CheckResponse{}, nil
 	}}
 	load := s.load(t, Echo, 300)
-	load.Rate = 500 // the first half becomes due while the server pauses
+	// At this rate, half of the requests become due while the server pauses.
+	load.Rate = 500
 	r, err := load.Run(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -153,9 +154,10 @@ func TestLoad_AnOpenLoopSaysWhenItFallsBehind(t *testing.T) {
 	}
 }
 
-// The delay of a request depends on the machine, its interpretation does not.
+// How late a real request is depends on the machine, so this test sets the delay directly.
 func TestPace_IsBehindByAHundredthOfTheRun(t *testing.T) {
-	p := schedule{load: Load{Rate: 50, Requests: 10}} // 200 ms
+	// This run lasts 200 ms, so a hundredth of it is 2 ms.
+	p := schedule{load: Load{Rate: 50, Requests: 10}}
 	for lag, want := range map[time.Duration]bool{0: false, 2 * time.Millisecond: false, 2*time.Millisecond + 1: true} {
 		if p.lag.Store(int64(lag)); p.behind(0) != want {
 			t.Errorf("the last request came %v late: behind is %v", lag, !want)

@@ -20,11 +20,11 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// BenchmarkMerged compares ways to ask one node, in turns: Check of package client
-// with and without merging, batches of 32, and the service in process without a
-// network. There are 1,000,000 tuples, no cache, and no repeated question. One
-// iteration is a turn of each. It reports medians: throughput relative to unary
-// checks, latencies, and the processor time of both sides per check.
+// BenchmarkMerged compares four ways to ask one node: client.Check with merging, the same without
+// merging, batches of 32, and the service in process without a network. There are 1,000,000 tuples,
+// no cache, and no repeated questions. Each iteration runs every way once. The benchmark reports the
+// medians of the throughput relative to unary checks, of the latencies, and of the processor time that
+// client and server use per check.
 func BenchmarkMerged(b *testing.B) {
 	defer debug.SetGCPercent(debug.SetGCPercent(400)) // similar to the program's default
 	p := population(b, mergedTuples, 1)
@@ -48,7 +48,8 @@ func BenchmarkMerged(b *testing.B) {
 	}
 }
 
-// mergedVariants starts a node with p and returns the ways to ask it, and its address.
+// mergedVariants starts a node with the population p. It returns the ways to ask the node, and the
+// node's address.
 func mergedVariants(b *testing.B, p *Population) (variants []*mergedVariant, addr string) {
 	node := service(b, -1)
 	server := guard.New(guard.Config{Log: quiet})
@@ -109,7 +110,7 @@ const (
 	roundTime    = 250 * time.Millisecond
 )
 
-// A mergedVariant is one way to ask.
+// A mergedVariant is one of the ways to ask that BenchmarkMerged compares.
 type mergedVariant struct {
 	name   string
 	size   int // questions per call
@@ -118,10 +119,10 @@ type mergedVariant struct {
 }
 
 type mergedRound struct {
-	rate     float64       // checks/s
-	p50, p99 time.Duration // of calls
-	cpu      time.Duration // per check
-	allocs   float64       // per check
+	rate     float64       // checks per second
+	p50, p99 time.Duration // latency of a call
+	cpu      time.Duration // processor time per check
+	allocs   float64       // allocations per check
 	share    float64       // number of processors used
 }
 

@@ -83,7 +83,7 @@ func TestPlan_IsDeterministic(t *testing.T) {
 	}
 }
 
-// What tupleSource returns for an object equals its generated tuples.
+// For every object, tupleSource must return the same tuples as the generator of the whole population.
 func TestPlan_FactsAreTheTuples(t *testing.T) {
 	for _, c := range plans {
 		if c.plan.Workload == IAM {
@@ -137,8 +137,8 @@ func TestPlan_AllowsTheShareThatItStates(t *testing.T) {
 	}
 }
 
-// The walk agrees with the reference, and the reference, which sees only tupleSource,
-// agrees with one that sees all tuples.
+// The graph's walk must agree with the reference evaluator. The reference normally sees only the
+// reachable tuples, so it must also agree with a reference that sees all tuples.
 func TestPlan_TheReferenceAgreesWithTheWalk(t *testing.T) {
 	for _, c := range plans {
 		p := planned(t, c.plan)
@@ -233,7 +233,8 @@ func TestPlan_EveryOperationIsVerified(t *testing.T) {
 			t.Fatal(workload, err)
 		}
 		for _, s := range series {
-			if s.Op != Write && s.Verified < 10 { // as few if one caller makes almost all requests
+			// The count can be this low if one caller makes nearly all requests.
+			if s.Op != Write && s.Verified < 10 {
 				t.Errorf("%s, %s: %d answers verified", workload, s.Op, s.Verified)
 			}
 		}

@@ -20,7 +20,7 @@ const partTuples = 10_000
 // A Population is a set of tuples with questions about them. Equal Plans give equal populations. A
 // Population is immutable, and generates its tuples on every pass instead of storing them.
 type Population struct {
-	plan  Plan // with the defaults filled in
+	plan  Plan // has the defaults filled in
 	shape shape
 }
 

@@ -130,7 +130,8 @@ func TestQuestions_OfAZipfDistributionComeByRank(t *testing.T) {
 	}
 	byRank := p.Questions(5, 0).Source()
 	one, two := counts[byRank.Next()], counts[byRank.Next()]
-	if ratio := float64(one) / float64(two); one < 5000 || ratio < 2 || ratio > 2.6 { // 2^1.2 = 2.3
+	// With an exponent of 1.2, the expected ratio is 2^1.2, or about 2.3.
+	if ratio := float64(one) / float64(two); one < 5000 || ratio < 2 || ratio > 2.6 {
 		t.Errorf("the first comes %d times, the second %d", one, two)
 	}
 }

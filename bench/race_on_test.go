@@ -2,6 +2,6 @@
 
 package bench
 
-// racing reports whether the race detector is on. It makes pools drop items at
-// random.
+// racing reports whether the race detector is on. Under the race detector, a sync.Pool drops items at
+// random, so allocations cannot be counted.
 const racing = true

@@ -16,9 +16,9 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// BenchmarkReason measures explanations in this process. It reports the time of those with a reason
-// in relation to those without, which should be at most 1.3, and the time of single ones with
-// remedies, of which 95 of 100 should take at most 250 ms.
+// BenchmarkReason measures explanations in this process. An explanation with a reason should take at
+// most 1.3 times as long as one without. Of the explanations that also search for remedies, 95 %
+// should take at most 250 ms.
 //
 // go test -run '^$' -bench 'Reason$' -benchtime 1x ./bench
 func BenchmarkReason(b *testing.B) {
@@ -79,8 +79,8 @@ func (w *world) remedies(b *testing.B, questions []graph.Question) {
 	b.ReportMetric(100*float64(cut)/float64(len(questions)), "cut-%")
 }
 
-// BenchmarkBesideRemedies measures unary Checks while two questions a second ask for remedies. The
-// throughput should be at least 0.9 of that without them.
+// BenchmarkBesideRemedies measures unary Checks while another caller asks for remedies twice a second.
+// The Checks should keep at least 90 % of their throughput.
 //
 // go test -run '^$' -bench BesideRemedies -benchtime 1x -cpu 2 ./bench
 func BenchmarkBesideRemedies(b *testing.B) {

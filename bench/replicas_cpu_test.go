@@ -65,8 +65,8 @@ func TestProcessorTimeIn_SkipsAProgramsName(t *testing.T) {
 	}
 }
 
-// usage starts measuring. The returned function returns how much of one processor
-// each server has used on average since.
+// usage starts measuring the processor usage of servers. The returned function reports each server's
+// average usage since that start, as a share of one processor.
 func usage(servers []*process) func() map[*process]float64 {
 	start := time.Now()
 	before := make(map[*process]time.Duration, len(servers))

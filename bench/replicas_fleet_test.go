@@ -28,10 +28,12 @@ import (
 type fleet struct {
 	b       *testing.B
 	program string
-	starts  chan func() // run on a thread that lives as long as the benchmark
+	// starts receives functions that start processes. They run on a thread that lives as long as the
+	// benchmark.
+	starts chan func()
 }
 
-// newFleet builds the program.
+// newFleet builds the pemba binary and returns a fleet that has no nodes yet.
 func newFleet(b *testing.B) *fleet {
 	b.Helper()
 	// Reduce the cost of the load generator's garbage collection.
@@ -44,8 +46,8 @@ func newFleet(b *testing.B) *fleet {
 		b.Fatalf("build the program: %v\n%s", err, out)
 	}
 	go func() {
-		// The parent-death signal is sent when the thread that started a process
-		// ends, and Go ends threads at any time.
+		// The kernel sends the parent-death signal when the thread that started a process ends. Go
+		// may end an unlocked thread at any time, so lock this one.
 		runtime.LockOSThread()
 		for start := range f.starts {
 			start()
@@ -59,9 +61,9 @@ func newFleet(b *testing.B) *fleet {
 type process struct {
 	b    *testing.B
 	name string
-	addr string // for clients
+	addr string // the address for clients
 	cmd  *exec.Cmd
-	log  string // file
+	log  string // the path of the log file
 }
 
 // start starts a node that serves at addr, without waiting for it.
@@ -70,7 +72,7 @@ func (f *fleet) start(name, addr string, args ...string) *process {
 	return f.startIn(f.b.TempDir(), name, addr, args...)
 }
 
-// startIn is start with the directory of an earlier process, which has ended, or an empty one.
+// startIn starts a node with the data directory dir, which may be left from a process that has ended.
 func (f *fleet) startIn(dir, name, addr string, args ...string) *process {
 	f.b.Helper()
 	s := &process{b: f.b, name: name, addr: addr, log: filepath.Join(dir, "log")}
@@ -166,8 +168,8 @@ func (f *fleet) cluster(p *Population, replicas int) *voterGroup {
 	return g
 }
 
-// install writes p through the first server and waits until all have it. It retries
-// after a change of leader, which is harmless.
+// install writes p through the first server and waits until all servers have it. If the leader
+// changes, it starts over, which is harmless.
 func (f *fleet) install(p *Population, servers ...*process) {
 	f.b.Helper()
 	conn := servers[0].dial(nil)
@@ -218,7 +220,7 @@ func (s *process) isReady(ctx context.Context, members int) error {
 	return nil
 }
 
-// status returns nil if s does not answer.
+// status returns the node's status, or nil if the node does not answer.
 func (s *process) status(ctx context.Context) *pb.StatusResponse {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -238,7 +240,7 @@ func dialServer(addr string, options ...grpc.DialOption) (*grpc.ClientConn, erro
 	return grpc.NewClient("passthrough:///"+addr, append(options, grpc.WithTransportCredentials(insecure.NewCredentials()))...)
 }
 
-// dial returns a connection whose checks use a consistency level; nil = any.
+// dial returns a connection whose checks use the given consistency. nil selects "any".
 func (s *process) dial(level *pb.Consistency) *grpc.ClientConn {
 	s.b.Helper()
 	conn, err := dialServer(s.addr, grpc.WithUnaryInterceptor(

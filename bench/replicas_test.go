@@ -12,12 +12,12 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// BenchmarkReplicas sends 4,000 checks per second to a cluster of three voters and
-// two nonvoters, in turns: none, all to the leader at any, all to the nonvoters at
-// any, and all to the nonvoters at latest. In addition, the leader receives 200
-// writes per second. It reports the processor usage of each node and the latencies.
-// Requests are due at fixed times, so the load is equal in all turns; a table shows
-// which could not be sent. Nodes are processes. Quote the medians of one run:
+// BenchmarkReplicas shows how much load nonvoters take off the leader. A cluster of three voters and two
+// nonvoters receives 200 writes per second throughout. It alternately gets no checks, 4,000 checks per
+// second on the leader at "any", the same on the nonvoters at "any", and the same on the nonvoters at
+// "latest". The benchmark reports each node's processor usage and the latencies. Requests are due at
+// fixed times, so the load is always the same, and a table shows how many could not be sent. Each node
+// is a separate process. Compare only the medians of one run:
 //
 // go test -run '^$' -bench Replicas ./bench (-benchtime 20x: 20 rounds, not 5)
 func BenchmarkReplicas(b *testing.B) {
@@ -39,8 +39,8 @@ func BenchmarkReplicas(b *testing.B) {
 	}
 	leader := useOf([]*process{g.leader})
 	const perThousand = 1e6 / placementRate // milliseconds of processor time per 1,000 checks
-	// Checks at any on replicas cost the leader nothing but load the machine
-	// equally, so they are the baseline.
+	// The baseline is checks at "any" on the nonvoters. They cost the leader nothing, but put the same
+	// load on the machine.
 	b.ReportMetric((onLeader.over(leader)-onReplicas.over(leader))*perThousand, "leader-ms/1000-any-on-leader")
 	b.ReportMetric((latestOnReplicas.over(leader)-onReplicas.over(leader))*perThousand, "leader-ms/1000-latest-on-replicas")
 	b.ReportMetric(0, "ns/op")
@@ -48,17 +48,19 @@ func BenchmarkReplicas(b *testing.B) {
 }
 
 const (
-	placementRate   = 4000 // checks per second: about 40 % of what two processors can handle, including clients
-	placementWrites = 200  // per second
+	// placementRate is the number of checks per second. It is about 40 % of what two processors can
+	// handle, including the clients.
+	placementRate   = 4000
+	placementWrites = 200 // writes per second
 	placementLength = 2 * time.Second
 	placementRounds = 5
 )
 
-// placement is one distribution of questions over the nodes.
+// A placement is one way to distribute the questions over the nodes.
 type placement struct {
 	name      string
 	group     *voterGroup
-	asked     []*process // nil = no questions
+	asked     []*process // the nodes that get questions, if any
 	level     *pb.Consistency
 	questions *Questions
 	rounds    []placementRound
@@ -87,7 +89,8 @@ func (s *placement) run(b *testing.B) {
 	} else {
 		<-time.After(placementLength)
 	}
-	r.used = used() // before the writers clean up
+	// Read the usage now, so that it does not include the writers' clean-up.
+	r.used = used()
 	r.writes = done()
 	s.rounds = append(s.rounds, r)
 }
@@ -134,8 +137,8 @@ func (s *placement) report(b *testing.B) {
 	}
 }
 
-// placementTable prints what the trials came to: use in percent of one processor,
-// times in microseconds.
+// placementTable formats the results of the trials. Usage is in percent of one processor, and times
+// are in microseconds.
 func placementTable(trials []*placement) string {
 	var out strings.Builder
 	w := tabwriter.NewWriter(&out, 0, 0, 2, ' ', tabwriter.AlignRight)

@@ -24,18 +24,19 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// BenchmarkReplicate writes one tuple at a time with 256 writers on three nodes
-// whose logs are on disk and synced: pemba's cluster, with validated commands
-// and a state machine that stores them, beside Raft and its bolt log alone,
-// with the same grouping and a state machine that does nothing. Quote the ratio
-// of one run: go test -run '^$' -bench Replicate -count 5 ./bench
+// BenchmarkReplicate measures what package cluster adds to the cost of Raft. 256 writers write one
+// tuple at a time to three nodes whose logs are synced to disk. The baseline is plain Raft with its
+// bolt log, the same grouping of commands, and a state machine that does nothing. Compare only results
+// of one run:
+//
+// go test -run '^$' -bench Replicate -count 5 ./bench
 func BenchmarkReplicate(b *testing.B) {
 	const writers = 256
 	b.Run("plain", func(b *testing.B) { drive(b, writers, openPlain(b)) })
 	b.Run("pemba", func(b *testing.B) { drive(b, writers, openNodes(b)) })
 }
 
-// drive reports the median latency beside the rate.
+// drive calls write from concurrent writers, and reports the rate and the median latency.
 func drive(b *testing.B, writers int, write func(i int64) error) {
 	var next atomic.Int64
 	times := make([][]time.Duration, writers)
@@ -67,7 +68,7 @@ func benchCommand(i int64) store.Command {
 	}}}}
 }
 
-// openNodes opens three nodes of pemba, and returns how to write at the leader.
+// openNodes opens three pemba nodes and returns a function that writes to the leader.
 func openNodes(b *testing.B) func(int64) error {
 	b.Helper()
 	quiet := slog.New(slog.DiscardHandler)
@@ -106,7 +107,7 @@ func openNodes(b *testing.B) func(int64) error {
 	}
 }
 
-// discovery is how the nodes of one process find each other.
+// discovery lets the nodes in this process find each other.
 type discovery struct {
 	mu    sync.Mutex
 	nodes map[string]*cluster.Node // guarded by mu
@@ -147,9 +148,9 @@ func (noopFSM) Restore(r io.ReadCloser) error        { return r.Close() }
 func (noopFSM) Persist(sink raft.SnapshotSink) error { return sink.Close() }
 func (noopFSM) Release()                             {}
 
-// openPlain opens three members of plain Raft, and returns how to write at the
-// leader: callers' commands are grouped as pemba groups them, up to 128 or 256
-// KiB an entry with two entries in flight.
+// openPlain opens three members of plain Raft and returns a function that writes to the leader. It
+// groups commands as pemba does. An entry holds up to 128 commands or 256 KiB, and two entries can be
+// in flight.
 func openPlain(b *testing.B) func(int64) error {
 	b.Helper()
 	rafts := make([]*raft.Raft, 3)
@@ -208,7 +209,7 @@ func awaitLeader(b *testing.B, rafts []*raft.Raft) *raft.Raft {
 	}
 }
 
-// batcher gathers what waits while two entries are in flight.
+// batcher groups the commands that arrive while two entries are already in flight.
 type batcher struct {
 	raft  *raft.Raft
 	slots chan struct{}

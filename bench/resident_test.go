@@ -15,10 +15,10 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// BenchmarkResident reports the memory per tuple in bytes: the anonymous resident
-// memory of this process with a population minus that without, after the horizon has
-// passed the import. IDs have 20 to 36 characters; the number of distinct IDs per
-// tuple is reported, too. It measures once, regardless of -benchtime.
+// BenchmarkResident reports the bytes of memory per tuple. It measures how much the anonymous resident
+// memory of this process grows by loading a population, once the history of the import has been
+// discarded. IDs have 20 to 36 characters, and the number of distinct IDs per tuple is reported too.
+// It measures once, regardless of -benchtime.
 func BenchmarkResident(b *testing.B) {
 	worlds.last = nil
 	p := planned(b, Plan{Workload: IAM, Tuples: benchTuples(b)})

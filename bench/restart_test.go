@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// BenchmarkRestart imports a population into a separate node process over gRPC, then
-// stops the node and restarts it: after an orderly shutdown, and after kill -9,
-// which leaves more of the log to apply. It also reports the import, and the
-// time to restore a backup as a new node. It measures once, regardless of -benchtime.
+// BenchmarkRestart imports a population over gRPC into a node in a separate process. It then measures
+// a restart after an orderly shutdown, and a restart after kill -9, which leaves more of the log to
+// apply. It also reports the time of the import, and the time to restore a backup as a new node. It
+// measures once, regardless of -benchtime.
 //
 //	PEMBA_BENCH_TUPLES=10000000 go test -run '^$' -bench 'Restart' -benchtime 1x -timeout 1h ./bench
 func BenchmarkRestart(b *testing.B) {
@@ -82,12 +82,12 @@ func (f *fleet) restore(s *process) float64 {
 	return time.Since(start).Seconds()
 }
 
-// memory returns a memory size of the process from /proc, in bytes.
+// memory returns the named field of the process's status in /proc, such as "RssAnon", in bytes.
 func (s *process) memory(name string) int64 {
 	return procKilobytes(fmt.Sprintf("/proc/%d/status", s.cmd.Process.Pid), name) * 1024
 }
 
-// startWith is like start with additional environment variables.
+// startWith starts a node with additional environment variables.
 func (f *fleet) startWith(env map[string]string, name, addr string, args ...string) *process {
 	f.b.Helper()
 	for key, value := range env {

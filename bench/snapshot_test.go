@@ -28,7 +28,8 @@ func BenchmarkSnapshot(b *testing.B) {
 		b.Fatal(err)
 	}
 	load := pacedLoad{b: b, population: p, conn: conn}
-	load.run(time.Second) // so that the first snapshot contains new data, too
+	// Write first, so that even the first snapshot has new data to save.
+	load.run(time.Second)
 	var alone, beside, checks, writes, checksBeside, writesBeside []float64
 	for b.Loop() {
 		for range trials {
@@ -38,7 +39,8 @@ func BenchmarkSnapshot(b *testing.B) {
 			took := time.Duration(0)
 			var snapshot sync.WaitGroup
 			snapshot.Go(func() { took = snapshotOf(b, node) })
-			c, w = load.run(time.Duration(alone[0] * float64(time.Second))) // not longer than the snapshot
+			// Run the load only for as long as a snapshot takes.
+			c, w = load.run(time.Duration(alone[0] * float64(time.Second)))
 			checksBeside, writesBeside = append(checksBeside, c), append(writesBeside, w)
 			snapshot.Wait()
 			beside = append(beside, took.Seconds())

@@ -14,11 +14,10 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 )
 
-// BenchmarkTelemetry compares single nodes with 64 callers, in turns: without
-// metrics; another one without metrics, which shows the difference between equal
-// processes; with metrics that are read every second; and with metrics and the
-// default of one traced request in a thousand. It reports throughput and processor
-// time per check relative to the first. Quote the medians of one run:
+// BenchmarkTelemetry measures the cost of telemetry by comparing four single nodes, each with 64
+// callers. Two have no metrics, and their difference shows the noise. The third has metrics that are
+// read every second. The fourth also traces one request in a thousand, which is the default. Throughput
+// and processor time per check are reported relative to the first. Compare only the medians of one run:
 //
 // go test -run '^$' -bench Telemetry ./bench (-benchtime 100x: 100 rounds, not 30)
 func BenchmarkTelemetry(b *testing.B) {

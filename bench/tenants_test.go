@@ -16,8 +16,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// BenchmarkTenants compares checks across 1,600 tenants with checks across 200, in
-// turns. All tenants have the same schema of 16 KB. One iteration is a turn of each.
+// BenchmarkTenants compares checks that are spread over 1,600 tenants with checks that are spread over
+// 200. All tenants have the same schema of 16 KB. Each iteration measures both cases.
 //
 //	go test -run '^$' -bench Tenants -cpu 2 -benchtime 20x ./bench
 func BenchmarkTenants(b *testing.B) {

@@ -14,10 +14,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Benchmarks of the cost of one question in this process, with 1,000,000 tuples or
-// PEMBA_BENCH_TUPLES (10,000,000 need about 3 GB). They also report the times of
-// single questions, p50-ns and p99-ns, without the cost of reading the clock.
-// Example:
+// The benchmarks that use a world measure the cost of one question in this process. They use 1,000,000
+// tuples, or the number in PEMBA_BENCH_TUPLES (10,000,000 tuples need about 3 GB). They also report
+// p50-ns and p99-ns, the times of single questions without the cost of reading the clock. Run them with:
 //
 // go test -run '^$' -bench 'IAM|Nested|Caveat|List|Beside|Cores|Growth|Resident' ./bench
 
@@ -130,7 +129,7 @@ func graphQuestions(q []Question) []graph.Question {
 	return out
 }
 
-// draw returns n questions that satisfy want; nil = all.
+// draw returns n questions that satisfy want. If want is nil, it accepts every question.
 func (w *world) draw(n int, skew float64, want func(*Question) bool) []Question {
 	source := w.population.Questions(1, skew).Source()
 	out := make([]Question, 0, n)
@@ -154,13 +153,13 @@ func (w *world) resolve(b *testing.B, view store.View, questions []graph.Questio
 	return out
 }
 
-// trials is the number of turns in a comparison.
+// trials is the number of times that a comparison measures each side.
 const trials = 5
 
-// timeEach measures ask in a loop and in single calls. have runs before ask and
-// loads the question into the processor's cache, because a server has just received
-// its questions while those of a benchmark are spread over its memory. The loop
-// measures both, single calls measure only ask.
+// timeEach measures ask, both in a loop and in single calls. Before each ask, it calls have to load the
+// question into the processor's cache. This imitates a server, which has just received its question,
+// whereas a benchmark's questions are spread over memory. The loop's time includes have, but the times
+// of single calls do not.
 func timeEach(b *testing.B, have, ask func(i int)) {
 	b.ReportAllocs()
 	i := 0
@@ -172,7 +171,7 @@ func timeEach(b *testing.B, have, ask func(i int)) {
 	percentiles(b, 100_000, have, ask)
 }
 
-// readQuestion reads all memory of a question.
+// readQuestion touches all memory of a question, which loads it into the processor's cache.
 func readQuestion(q *graph.Question) {
 	sum := len(q.Permission)
 	for i := range len(q.Object.ID) {

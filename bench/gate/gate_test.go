@@ -110,7 +110,8 @@ func BenchmarkCheck(b *testing.B) {
 			all(ask)
 			reads, steps, allowed = 0, 0, 0
 			objects, bytes := allocated(func() { all(ask) })
-			for b.Loop() { // the figures do not vary, so one round is enough
+			// The figures are already measured and never vary, so the loop has nothing to do.
+			for b.Loop() {
 			}
 			report(b, "reads", float64(reads))
 			report(b, "steps", float64(steps))

@@ -54,7 +54,7 @@ func BenchmarkUnary(b *testing.B) {
 	b.ReportMetric(0, "ns/op")
 }
 
-// serve does without package server, which commits to compare with may not have.
+// serve starts a server for p. It avoids package server, which an older commit may not have.
 func serve(b *testing.B, p *bench.Population) *grpc.ClientConn {
 	b.Helper()
 	quiet := slog.New(slog.DiscardHandler)

@@ -27,10 +27,12 @@ func TestAdapters_MeasureEveryGoal(t *testing.T) {
 			if err = c.open(t.Context()); err == nil {
 				err = c.measureGoals(t.Context(), &out)
 			}
-			if err != nil && !errors.Is(err, errBelowFloor) { // times mean nothing here
+			// The run is too short for its ratios to mean anything, so a missed floor is not a failure.
+			if err != nil && !errors.Is(err, errBelowFloor) {
 				t.Fatal(err)
 			}
-			if strings.Count(out.String(), "\n") != 1+len(goals) || strings.Count(out.String(), " - ") != 3 { // without --before
+			// Without --before, one goal is skipped and shows three dashes.
+			if strings.Count(out.String(), "\n") != 1+len(goals) || strings.Count(out.String(), " - ") != 3 {
 				t.Errorf("got\n%s", &out)
 			}
 		})

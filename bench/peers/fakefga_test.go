@@ -20,7 +20,7 @@ type fakeFGA struct {
 	fga.UnimplementedOpenFGAServiceServer
 	fakeWorld
 	stores int
-	failed error // error of batches, nil = none
+	failed error // if not nil, batches fail with this error
 }
 
 func serveFGA(t *testing.T, f *fakeFGA) string {

@@ -15,7 +15,7 @@ import (
 // fakeWorld is the data of a fake server. It uses the oracle for answers.
 type fakeWorld struct {
 	mu     sync.Mutex
-	schema *schema.Schema // nil = none
+	schema *schema.Schema // nil until a schema is written
 	tuples map[tuple.Object]map[tuple.Tuple]bool
 	wrong  func(object string) bool // objects for which it gives wrong answers
 }

@@ -64,7 +64,8 @@ func TestOthersSince_IsAShareOrUnknown(t *testing.T) {
 	if !before.known {
 		t.Skip("no /proc")
 	}
-	for readCPUTimes(nil).all == before.all { // until the clock has advanced
+	// Spin until the kernel's processor times have advanced.
+	for readCPUTimes(nil).all == before.all {
 	}
 	if got := readCPUTimes([]int{os.Getpid()}).otherShareSince(before); got < 0 || got > 1 {
 		t.Errorf("a share of %g", got)

@@ -119,7 +119,8 @@ func TestRun_ComparesAllSystems(t *testing.T) {
 			}
 		}
 	}
-	if page, err := os.ReadFile(filepath.Join(dir, "r.html")); err != nil || strings.Count(string(page), "<svg") < 5+3 { // and one p99 per sweep, if there were enough requests
+	// Each sweep may add a chart of p99, if it made enough requests.
+	if page, err := os.ReadFile(filepath.Join(dir, "r.html")); err != nil || strings.Count(string(page), "<svg") < 5+3 {
 		t.Errorf("the page has %d drawings, %v", strings.Count(string(page), "<svg"), err)
 	}
 	if text, err := os.ReadFile(filepath.Join(dir, "r.md")); err != nil || strings.Count(string(text), "| requests/s |") != 5+6 {
