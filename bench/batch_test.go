@@ -25,7 +25,8 @@ func BenchmarkBatch(b *testing.B) {
 			at, spent := 0, time.Duration(0)
 			for b.Loop() {
 				// Each iteration counts as one question, so only every n-th iteration asks a batch.
-				if at++; at%n != 0 {
+				at++
+				if at%n != 0 {
 					continue
 				}
 				from := at % ringSize

@@ -30,7 +30,8 @@ func queue(perSecond, stallAt int, stall time.Duration) *faultyServer {
 	return &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) {
 		mu.Lock()
 		wait := max(time.Until(free), 0) + time.Second/time.Duration(perSecond)
-		if stallAt--; stallAt == 0 {
+		stallAt--
+		if stallAt == 0 {
 			wait += stall
 		}
 		free = time.Now().Add(wait)

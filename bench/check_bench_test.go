@@ -80,7 +80,8 @@ func BenchmarkCaveat(b *testing.B) {
 	const documents = 100_000
 	var updates []store.Update
 	for t := range caveatTuples(documents) {
-		if updates = append(updates, store.Update{Op: store.OpCreate, Tuple: t}); len(updates) == 1000 {
+		updates = append(updates, store.Update{Op: store.OpCreate, Tuple: t})
+		if len(updates) == 1000 {
 			w.write(b, updates)
 			updates = updates[:0]
 		}

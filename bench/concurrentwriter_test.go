@@ -233,7 +233,8 @@ func serviceWith(b *testing.B, p *Population) *authz.Service {
 		updates = updates[:0]
 	}
 	for t := range p.Tuples() {
-		if updates = append(updates, authz.Update{Op: store.OpTouch, Tuple: t}); len(updates) == 5000 {
+		updates = append(updates, authz.Update{Op: store.OpTouch, Tuple: t})
+		if len(updates) == 5000 {
 			flush()
 		}
 	}

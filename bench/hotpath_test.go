@@ -156,7 +156,8 @@ func hotService(t testing.TB, cache int64) *authz.Service {
 		updates = nil
 	}
 	for tup := range hotTuples(t) {
-		if updates = append(updates, authz.Update{Op: store.OpTouch, Tuple: tup}); len(updates) == 5000 {
+		updates = append(updates, authz.Update{Op: store.OpTouch, Tuple: tup})
+		if len(updates) == 5000 {
 			flush()
 		}
 	}

@@ -20,7 +20,8 @@ func BenchmarkImpact(b *testing.B) {
 			view, n := w.view(b), 0
 			var deletions []tuple.Tuple
 			for t := range view.Tuples(tuple.Filter{}) {
-				if n++; n%max(benchTuples(b)/100, 1) == 0 {
+				n++
+				if n%max(benchTuples(b)/100, 1) == 0 {
 					deletions = append(deletions, tuple.Tuple{Object: t.Object, Relation: t.Relation, Subject: t.Subject, Expires: graph.Hidden})
 				}
 			}

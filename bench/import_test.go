@@ -68,7 +68,8 @@ func batches(p *Population, some int) func(yield func([][]tuple.Tuple) bool) {
 		n := 0
 		for t := range p.Tuples() {
 			batch = append(batch, t)
-			if n++; len(batch) == importBatch || n == p.Size() {
+			n++
+			if len(batch) == importBatch || n == p.Size() {
 				all, batch = append(all, batch), nil
 			}
 			if len(all) == some || n == p.Size() {

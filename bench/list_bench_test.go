@@ -64,7 +64,8 @@ func benchmarkList(b *testing.B, questions []Question, list func(*Question, func
 	}
 	b.ReportMetric(float64(results)/b.Elapsed().Seconds(), "results/s")
 	b.ReportMetric(float64(results)/float64(b.N), "results/op")
-	if slices.Sort(firsts); len(firsts) > 0 {
+	slices.Sort(firsts)
+	if len(firsts) > 0 {
 		b.ReportMetric(float64(firsts[len(firsts)/2])/1000, "first-p50-µs")
 		b.ReportMetric(float64(firsts[len(firsts)*99/100])/1000, "first-p99-µs")
 	}

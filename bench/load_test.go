@@ -94,7 +94,8 @@ func TestLoad_EndsWithTheErrorOfACall(t *testing.T) {
 func TestLoad_CountsRefusedRequests(t *testing.T) {
 	n := 0
 	s := &faultyServer{check: func(*pb.CheckRequest) (*pb.CheckResponse, error) {
-		if n++; n%2 == 0 {
+		n++
+		if n%2 == 0 {
 			return nil, status.Error(codes.ResourceExhausted, "no room")
 		}
 		return &pb.CheckResponse{}, nil
@@ -159,13 +160,15 @@ func TestPace_IsBehindByAHundredthOfTheRun(t *testing.T) {
 	// This run lasts 200 ms, so a hundredth of it is 2 ms.
 	p := schedule{load: Load{Rate: 50, Requests: 10}}
 	for lag, want := range map[time.Duration]bool{0: false, 2 * time.Millisecond: false, 2*time.Millisecond + 1: true} {
-		if p.lag.Store(int64(lag)); p.behind(0) != want {
+		p.lag.Store(int64(lag))
+		if p.behind(0) != want {
 			t.Errorf("the last request came %v late: behind is %v", lag, !want)
 		}
 	}
 	p.lag.Store(0)
 	for requests, tolerated := range map[int64]int64{10: 1, 1000: 10} {
-		if p.load.Requests = requests; p.behind(tolerated) || !p.behind(tolerated+1) {
+		p.load.Requests = requests
+		if p.behind(tolerated) || !p.behind(tolerated+1) {
 			t.Errorf("of %d requests, exactly %d may remain unsent", requests, tolerated)
 		}
 	}

@@ -50,7 +50,8 @@ func TestPopulation_IsTheSameForTheSameSeed(t *testing.T) {
 func TestPopulation_StopsWhenItsReaderHasEnough(t *testing.T) {
 	n := 0
 	for range population(t, 20_000, 1).Tuples() {
-		if n++; n == 10 {
+		n++
+		if n == 10 {
 			break
 		}
 	}

@@ -166,7 +166,8 @@ func openPlain(b *testing.B) func(int64) error {
 	}
 	for i := range rafts {
 		dir := b.TempDir()
-		log, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "raft.db"), BoltOptions: &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}})
+		log, err := raftboltdb.New(raftboltdb.Options{Path: filepath.Join(dir, "raft.db"),
+			BoltOptions: &bbolt.Options{NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}})
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -27,7 +27,8 @@ func BenchmarkResident(b *testing.B) {
 	before := anonymous()
 	var updates []store.Update
 	for t := range long(p.Tuples()) {
-		if updates = append(updates, store.Update{Op: store.OpCreate, Tuple: t}); len(updates) == 1000 {
+		updates = append(updates, store.Update{Op: store.OpCreate, Tuple: t})
+		if len(updates) == 1000 {
 			w.write(b, updates)
 			updates = updates[:0]
 		}

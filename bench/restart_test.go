@@ -91,11 +91,12 @@ func (s *process) memory(name string) int64 {
 func (f *fleet) startWith(env map[string]string, name, addr string, args ...string) *process {
 	f.b.Helper()
 	for key, value := range env {
-		was, is := os.LookupEnv(key)
+		previous, wasSet := os.LookupEnv(key)
 		os.Setenv(key, value)
 		defer func() {
-			if os.Unsetenv(key); is {
-				os.Setenv(key, was)
+			os.Unsetenv(key)
+			if wasSet {
+				os.Setenv(key, previous)
 			}
 		}()
 	}

@@ -107,7 +107,7 @@ func (l *Load) summarize(p *schedule, callers [][]*stats, line *timeline) Result
 	if p.due != nil {
 		// Each request stands for an interval of 1/rate and is due at its start. Count the whole of the
 		// last interval, or the measured rate would be too high.
-		took = max(took, time.Duration(l.at(l.arrivals())))
+		took = max(took, time.Duration(l.dueTime(l.arrivals())))
 	}
 	all := newStats(l.Op, sample{})
 	parts := make([]*stats, len(callers[0]))

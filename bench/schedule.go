@@ -64,8 +64,8 @@ func (l *Load) arrivals() int64 {
 	return n
 }
 
-// at returns the due time of the i-th request, in nanoseconds after the start.
-func (l *Load) at(i int64) int64 { return int64(float64(i) / l.Rate * 1e9) }
+// dueTime returns the due time of the i-th request, in nanoseconds after the start.
+func (l *Load) dueTime(i int64) int64 { return int64(float64(i) / l.Rate * 1e9) }
 
 // feed sends the due times of n requests to p.due, each when its time has come. It stops early if the
 // duration ends.
@@ -74,7 +74,7 @@ func (p *schedule) feed(ctx context.Context, n int64) {
 	sleep := newSleep()
 	wasFull := false
 	for i := range n {
-		at := p.load.at(i)
+		at := p.load.dueTime(i)
 		for ctx.Err() == nil && !p.isDone() {
 			wait := time.Duration(at) - time.Since(p.start)
 			if wait <= 0 {
@@ -136,7 +136,7 @@ func (p *schedule) unsent(t *stats) int64 {
 	}
 	waited, n := time.Since(p.start), p.load.arrivals()
 	for i := p.started.Load(); i < n; i++ {
-		record(t.times, waited-time.Duration(p.load.at(i)))
+		record(t.times, waited-time.Duration(p.load.dueTime(i)))
 	}
 	return n - p.started.Load()
 }
@@ -146,5 +146,5 @@ func (p *schedule) unsent(t *stats) int64 {
 // unsent request is always tolerated, because the last one may miss the end by chance.
 func (p *schedule) behind(unsent int64) bool {
 	const allowed = 100
-	return unsent > max(1, p.load.arrivals()/allowed) || p.lag.Load() > p.load.at(p.load.arrivals())/allowed
+	return unsent > max(1, p.load.arrivals()/allowed) || p.lag.Load() > p.load.dueTime(p.load.arrivals())/allowed
 }

@@ -33,7 +33,8 @@ func memory(t testing.TB, source string, tuples iter.Seq[tuple.Tuple]) (*graph.G
 		if err := g.CheckTuple(tup); err != nil {
 			t.Fatal(err)
 		}
-		if updates = append(updates, store.Update{Op: store.OpCreate, Tuple: tup}); len(updates) == 1000 {
+		updates = append(updates, store.Update{Op: store.OpCreate, Tuple: tup})
+		if len(updates) == 1000 {
 			flush()
 		}
 	}

@@ -62,8 +62,8 @@ func newWidths(members, groups, limit int, skew float64) widths {
 	return widths{float64(members) * (1 - skew) / math.Pow(float64(groups), 1-skew), skew, limit}
 }
 
-// of returns the size of the i-th group, at least 1.
-func (w *widths) of(i int) int {
+// size returns the size of the i-th group, at least 1.
+func (w *widths) size(i int) int {
 	n := int(w.scale * math.Pow(float64(i+1), -w.skew))
 	return max(1, min(n, w.maxWidth))
 }
@@ -76,13 +76,13 @@ func newSocial(p Plan) *social {
 	s.members = newWidths(p.Tuples/8, s.circles, s.users/communities, p.Skew)
 	budget := p.Tuples
 	for i := range s.circles {
-		budget -= s.members.of(i)
+		budget -= s.members.size(i)
 		if s.outer(i) >= 0 {
 			budget--
 		}
 	}
 	for i := range s.users {
-		budget -= 1 + s.followers.of(i) + s.blocked(i)
+		budget -= 1 + s.followers.size(i) + s.blocked(i)
 	}
 	s.posts, s.last = fillBudget(budget, func(n int) int { return len(s.allTuples(n)) })
 	return s
@@ -118,7 +118,7 @@ func (s *social) follower(profile, i int) int {
 }
 
 // blocked returns the number of followers that a profile has blocked. They are its first followers.
-func (s *social) blocked(profile int) int { return min(s.followers.of(profile)/40, 10) }
+func (s *social) blocked(profile int) int { return min(s.followers.size(profile)/40, 10) }
 
 // outer returns the larger circle that contains circle n, or -1 if there is none.
 func (s *social) outer(n int) int {
@@ -132,7 +132,7 @@ func (s *social) outer(n int) int {
 func (s *social) circle(n int) []tuple.Tuple {
 	p := objectTuples{object: s.object("circle", 'c', n)}
 	members := s.audience('c', n)
-	for i := range s.members.of(n) {
+	for i := range s.members.size(n) {
 		p.add("member", s.user(members.at(i)))
 	}
 	inner := n/communities*2*communities + n%communities
@@ -148,7 +148,7 @@ func (s *social) profile(n int) []tuple.Tuple {
 	p := objectTuples{object: s.object("profile", 'r', n)}
 	p.add("owner", s.user(n))
 	followers := s.audience('r', n)
-	for i := range s.followers.of(n) {
+	for i := range s.followers.size(n) {
 		u := s.user(followers.at(i))
 		p.add("follower", u)
 		if i < s.blocked(n) {
@@ -169,7 +169,7 @@ func (s *social) postGrants(n int) (author int, tagged [2]int, audience int) {
 	d := newAttributeRand(s.seed, 'p', n)
 	author = s.skewed(s.users, &d)
 	blocked := s.blocked(author)
-	follower := func() int { return s.follower(author, blocked+d.intN(s.followers.of(author)-blocked)) }
+	follower := func() int { return s.follower(author, blocked+d.intN(s.followers.size(author)-blocked)) }
 	tagged = [2]int{follower(), -1}
 	if second := follower(); d.oneIn(2) {
 		tagged[1] = second

@@ -30,7 +30,8 @@ func BenchmarkTelemetry(b *testing.B) {
 		{name: "metrics-and-traces", server: f.single(p, "traces", "--admin-addr", readEvery(b, time.Second), "--otlp-endpoint", "http://"+spans.addr)},
 	}
 	for _, t := range trials {
-		t.load = Load{Conns: []*grpc.ClientConn{t.server.dial(nil)}, Op: Check, Callers: 64, Duration: 300 * time.Millisecond, Questions: p.Questions(1, 0), Verify: 64}
+		t.load = Load{Conns: []*grpc.ClientConn{t.server.dial(nil)}, Op: Check, Callers: 64, Duration: 300 * time.Millisecond, Questions: p.Questions(1, 0),
+			Verify: 64}
 		t.run(b) // warm-up
 		t.results, t.used = nil, 0
 	}

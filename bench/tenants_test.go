@@ -69,7 +69,8 @@ func install(b *testing.B, service *authz.Service, tenants int) {
 	var schema strings.Builder
 	schema.WriteString("definition user {}\ndefinition group { relation member: user | group#member }\ndefinition folder0 {}\n")
 	for i := 1; schema.Len() < 16<<10; i++ {
-		fmt.Fprintf(&schema, "definition folder%d {\n\trelation parent: folder%d\n\trelation viewer: user | group#member\n\tpermission view = viewer + parent->view\n}\n", i, i-1)
+		fmt.Fprintf(&schema, "definition folder%d {\n\trelation parent: folder%d\n\trelation viewer: user | group#member\n"+
+			"\tpermission view = viewer + parent->view\n}\n", i, i-1)
 	}
 	var updates []authz.Update
 	for _, text := range []string{"folder9:a#parent@folder8:a", "folder8:a#viewer@group:a#member", "group:a#member@group:b#member", "group:b#member@user:ann"} {

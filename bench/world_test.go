@@ -70,7 +70,8 @@ func newWorld(b *testing.B, p *Population) *world {
 	w.population = p
 	var updates []store.Update
 	for t := range p.Tuples() {
-		if updates = append(updates, store.Update{Op: store.OpCreate, Tuple: t}); len(updates) == 1000 {
+		updates = append(updates, store.Update{Op: store.OpCreate, Tuple: t})
+		if len(updates) == 1000 {
 			w.write(b, updates)
 			updates = updates[:0]
 		}

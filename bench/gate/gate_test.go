@@ -67,7 +67,8 @@ func worldOf(b *testing.B, workload string) *world {
 func (w *world) load(b *testing.B) {
 	var updates []store.Update
 	for t := range w.population.Tuples() {
-		if updates = append(updates, store.Update{Op: store.OpCreate, Tuple: t}); len(updates) == 1000 {
+		updates = append(updates, store.Update{Op: store.OpCreate, Tuple: t})
+		if len(updates) == 1000 {
 			w.write(b, updates)
 			updates = nil
 		}

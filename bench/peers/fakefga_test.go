@@ -20,7 +20,7 @@ type fakeFGA struct {
 	fga.UnimplementedOpenFGAServiceServer
 	fakeWorld
 	stores int
-	failed error // if not nil, batches fail with this error
+	failed error // the error that batches return, if any
 }
 
 func serveFGA(t *testing.T, f *fakeFGA) string {

@@ -19,12 +19,15 @@ import (
 var fgaGoals = []goal{
 	{name: "Check, 64 callers", against: "native", goal: 0.9, floor: 0.65, point: point{Op: bench.Check, Callers: 64}, systems: adapterAndNative},
 	{name: "BatchCheck of 50", against: "native", goal: 0.5, floor: 0.2, point: point{Op: bench.Batch, Callers: 16}, batch: 50, systems: adapterAndNative},
-	{name: "ListObjects, 1,000 results", against: "native", goal: 0.5, floor: 0.2, point: point{Op: bench.ListObjects, Callers: 16}, systems: fgaLists, ownData: true},
+	{name: "ListObjects, 1,000 results", against: "native", goal: 0.5, floor: 0.2, point: point{Op: bench.ListObjects, Callers: 16}, systems: fgaLists,
+		ownData: true},
 	{name: "Check over HTTP", against: "native JSON", goal: 0.8, floor: 0.5, point: point{Op: bench.Check, Callers: 64}, systems: fgaOverHTTP},
-	{name: "Check, alternating between two models", against: "one model", goal: 0.95, floor: 0.7, point: point{Op: bench.Check, Callers: 64}, systems: fgaTwoModels},
+	{name: "Check, alternating between two models", against: "one model", goal: 0.95, floor: 0.7, point: point{Op: bench.Check, Callers: 64},
+		systems: fgaTwoModels},
 	nativeGoal,
 	// This goal shows the cost of losing the group index, which skips relations with an expression.
-	{name: `nested, "member: [...] or owner"`, against: `"member: [...]"`, point: point{Op: bench.Check, Callers: 64}, workload: bench.Nested, systems: fgaGroupOwners},
+	{name: `nested, "member: [...] or owner"`, against: `"member: [...]"`, point: point{Op: bench.Check, Callers: 64}, workload: bench.Nested,
+		systems: fgaGroupOwners},
 }
 
 func fgaOverHTTP(_ context.Context, c *comparison) ([]*system, error) {

@@ -31,9 +31,11 @@ svg{width:100%;height:auto}
 </style></head><body>
 <h1>pemba beside its peers{{with .Note}}: {{.}}{{end}}</h1>
 <p>{{.Time.Format "2006-01-02 15:04 MST"}}, commit {{.Commit}}, {{.Machine.CPUs}} processors ({{.Machine.CPU}}), {{.Machine.MemoryMB}} MB, {{.Machine.Go}}.
-Workload {{.Population.Workload}}, {{.Population.Tuples}} tuples, seed {{.Population.Seed}}. {{.Rounds}} rounds of {{.Seconds}} s, systems in turn; consistency {{.Consistency}}, {{.Connections}} connections.
+Workload {{.Population.Workload}}, {{.Population.Tuples}} tuples, seed {{.Population.Seed}}.
+{{.Rounds}} rounds of {{.Seconds}} s, systems in turn; consistency {{.Consistency}}, {{.Connections}} connections.
 {{.Agreed}} questions and lists were answered alike by all that took part.
-Load averages before: {{.LoadBefore}}.{{range $name, $s := .Systems}} {{$name}}: {{$s}}.{{end}} Empty columns: did not take part, or not measured. Nothing is estimated.</p>
+Load averages before: {{.LoadBefore}}.{{range $name, $s := .Systems}} {{$name}}: {{$s}}.{{end}}
+Empty columns: did not take part, or not measured. Nothing is estimated.</p>
 {{range .Tables}}<h3>{{.Title}}</h3><table><tr><th></th>{{range $.Names}}<th>{{.}}</th>{{end}}</tr>
 {{range .Rows}}<tr>{{range .}}<td>{{.}}</td>{{end}}</tr>{{end}}</table>{{end}}
 <div class="charts">{{range .Drawing}}<div>{{.}}</div>{{end}}</div>

@@ -26,14 +26,16 @@ func (r *report) markdown(out io.Writer) error {
 		b.WriteString(": " + r.Note)
 	}
 	b.WriteString("\n\n")
-	fmt.Fprintf(&b, "- %s, %d processors (%s), %d MB, %s\n", r.Time.Format("2006-01-02 15:04 MST"), r.Machine.CPUs, r.Machine.CPU, r.Machine.MemoryMB, r.Machine.Go)
+	fmt.Fprintf(&b, "- %s, %d processors (%s), %d MB, %s\n", r.Time.Format("2006-01-02 15:04 MST"), r.Machine.CPUs, r.Machine.CPU, r.Machine.MemoryMB,
+		r.Machine.Go)
 	fmt.Fprintf(&b, "- load averages before: %s; ", orUnknown(r.LoadBefore))
 	if r.Others >= 0 {
 		fmt.Fprintf(&b, "during the run, others used %.0f %% of the processors' time\n", 100*r.Others)
 	} else {
 		b.WriteString("what others used during the run is not known\n")
 	}
-	fmt.Fprintf(&b, "- seed %d, %d rounds of %g s each, systems in turn, consistency %s, %d connections\n", p.Seed, r.Rounds, r.Seconds, r.Consistency, r.Connections)
+	fmt.Fprintf(&b, "- seed %d, %d rounds of %g s each, systems in turn, consistency %s, %d connections\n", p.Seed, r.Rounds, r.Seconds, r.Consistency,
+		r.Connections)
 	if r.Commit != "unknown" {
 		fmt.Fprintf(&b, "- commit %s\n", r.Commit)
 	}

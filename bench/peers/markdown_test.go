@@ -22,7 +22,8 @@ func TestMarkdown_HoldsSeveralRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"| | pemba | spicedb | openfga |", "**check, 2 callers**", "| requests/s |  |  | 1234 |", "| requests/s |  |  | 5678 |", "not known"} {
+	for _, want := range []string{"| | pemba | spicedb | openfga |", "**check, 2 callers**", "| requests/s |  |  | 1234 |",
+		"| requests/s |  |  | 5678 |", "not known"} {
 		if !strings.Contains(string(data), want) {
 			t.Errorf("%q is missing in\n%s", want, data)
 		}
@@ -52,7 +53,8 @@ func TestProgramOf_KnowsThisOne(t *testing.T) {
 }
 
 func TestPublished_ShowsNoSecretAndNoPath(t *testing.T) {
-	args := []string{"/opt/bin/server", "serve", "--grpc-preshared-key", "k1", "--token=k2", "--datastore-uri", "file:/x/y", "--addr", "127.0.0.1:1", "--data=/tmp/d", "--quiet", "two words", "/tmp/e"}
+	args := []string{"/opt/bin/server", "serve", "--grpc-preshared-key", "k1", "--token=k2", "--datastore-uri", "file:/x/y", "--addr", "127.0.0.1:1",
+		"--data=/tmp/d", "--quiet", "two words", "/tmp/e"}
 	want := "server serve --grpc-preshared-key ... --token=... --datastore-uri ... --addr 127.0.0.1:1 --data=d --quiet \"two words\" e"
 	if got := redacted(args); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)

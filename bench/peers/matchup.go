@@ -236,8 +236,9 @@ func (m *matchup) chart() (svg, text string) {
 			text += fmt.Sprintf(" %s: %s and %s.", g.Name, grouped(g.Values[0]), grouped(g.Values[1]))
 		}
 	}
-	return chart.Bars("Checks per second with the same OpenFGA client (logarithmic scale)", []string{"pemba", "OpenFGA on PostgreSQL, best configuration"}, groups),
-		"Checks per second of pemba and OpenFGA." + text
+	names := []string{"pemba", "OpenFGA on PostgreSQL, best configuration"}
+	svg = chart.Bars("Checks per second with the same OpenFGA client (logarithmic scale)", names, groups)
+	return svg, "Checks per second of pemba and OpenFGA." + text
 }
 
 // grouped formats a number with commas between the thousands.

@@ -103,8 +103,9 @@ func (o *options) addServerFlags(f *flag.FlagSet) {
 	f.BoolVar(&o.replace, "replace", false, "replace the schema and delete the tuples that it has")
 	f.StringVar(&o.openfga, "openfga", "", "`address` (gRPC) of a server that speaks openfga.v1")
 	f.StringVar(&o.openfgaToken, "openfga-token", "", "its preshared key")
+	const pidUsage = "its process on this machine, for its CPU time, version and flags; several as `1,2`, with its database; children count"
 	for _, name := range systemNames {
-		f.Func(name+"-pid", "its process on this machine, for its CPU time, version and flags; several as `1,2`, with its database; children count", func(s string) error {
+		f.Func(name+"-pid", pidUsage, func(s string) error {
 			for text := range strings.SplitSeq(s, ",") {
 				pid, err := strconv.Atoi(text)
 				if err != nil || pid < 1 {

@@ -146,7 +146,8 @@ func (r *results) files() (map[string]string, error) {
 	}
 	for name, block := range map[string]string{
 		scalePage: scale,
-		readme: fmt.Sprintf("![%s](docs/images/checks.svg)\n\npemba and %s in the best of %d configurations: %s tuples, the same client, the same questions, equal answers.\n%s\n",
+		readme: fmt.Sprintf("![%s](docs/images/checks.svg)\n\n"+
+			"pemba and %s in the best of %d configurations: %s tuples, the same client, the same questions, equal answers.\n%s\n",
 			alt, r.matchup.versions, len(fgaConfigs), grouped(float64(r.setting.peerTuples)), origin),
 	} {
 		text, err := os.ReadFile(name)

@@ -22,7 +22,8 @@ var spiceGoals = []goal{
 	{name: "WriteRelationships", against: "native", goal: 0.9, floor: 0.6, point: point{Op: bench.Write, Callers: 64}, systems: adapterAndNative},
 	{name: "Check over HTTP", against: "native JSON", goal: 0.8, floor: 0.5, point: point{Op: bench.Check, Callers: 64}, systems: spiceOverHTTP},
 	nativeGoal,
-	{name: "LookupResources, 100,000 results", against: "bare gRPC stream", goal: 0.6, floor: 0.25, point: point{Op: bench.ListObjects, Callers: 1}, systems: spiceLookups, ownData: true},
+	{name: "LookupResources, 100,000 results", against: "bare gRPC stream", goal: 0.6, floor: 0.25, point: point{Op: bench.ListObjects, Callers: 1},
+		systems: spiceLookups, ownData: true},
 }
 
 func spiceOverHTTP(_ context.Context, c *comparison) ([]*system, error) {

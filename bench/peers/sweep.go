@@ -87,8 +87,8 @@ func (s *sweep) title(k int) string {
 	return fmt.Sprintf("%s, %s = %d", s.Rows[k].Op, s.Parameter, s.Rows[k].Value)
 }
 
-// at returns the point for a value.
-func (s *sweep) at(base point, value int) point {
+// pointAt returns the point for a value.
+func (s *sweep) pointAt(base point, value int) point {
 	switch s.Parameter {
 	case "callers":
 		base.Callers = value
@@ -110,7 +110,7 @@ func (s *sweep) run(ctx context.Context, base bench.Plan, at point, prepare func
 				return fmt.Errorf("%s = %d: %w", s.Parameter, value, err)
 			}
 		}
-		r, err := m.measure(ctx, s.at(at, value))
+		r, err := m.measure(ctx, s.pointAt(at, value))
 		if err != nil {
 			return fmt.Errorf("%s = %d: %w", s.Parameter, value, err)
 		}

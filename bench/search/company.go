@@ -78,7 +78,8 @@ func load(ctx context.Context, db *sql.DB, pemba *client.Client, documents int) 
 			return fmt.Errorf("write tuples: %w", err)
 		}
 	}
-	_, err := db.ExecContext(ctx, "CREATE TABLE documents AS SELECT * FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS t(id, folder_id, created)", pq.Array(ids), pq.Array(folders))
+	_, err := db.ExecContext(ctx, "CREATE TABLE documents AS SELECT * FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS t(id, folder_id, created)",
+		pq.Array(ids), pq.Array(folders))
 	if err == nil {
 		_, err = db.ExecContext(ctx, `ALTER TABLE documents ADD PRIMARY KEY (id);
 			CREATE INDEX ON documents (created, id);

@@ -39,7 +39,8 @@ func findDependencies(programs []program) (dependencies, error) {
 	}
 	deps := dependencies{}
 	for _, p := range programs {
-		out, err := p.goCommand("list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}\t{{.Version}}\t{{.Dir}}\t{{$.ImportPath}}{{end}}{{end}}", mainPackage)
+		out, err := p.goCommand("list", "-deps", "-f", "{{with .Module}}{{if not .Main}}{{.Path}}\t{{.Version}}\t{{.Dir}}\t{{$.ImportPath}}{{end}}{{end}}",
+			mainPackage)
 		if err != nil {
 			return nil, err
 		}
@@ -132,7 +133,8 @@ func (r *release) sbom(deps dependencies) ([]byte, error) {
 	}
 	bom := cdx.NewBOM()
 	bom.Components = &components
-	bom.Metadata = &cdx.Metadata{Timestamp: r.time.Format(time.RFC3339), Component: &cdx.Component{Type: cdx.ComponentTypeApplication, Name: "pemba", Version: "v" + r.version}}
+	bom.Metadata = &cdx.Metadata{Timestamp: r.time.Format(time.RFC3339),
+		Component: &cdx.Component{Type: cdx.ComponentTypeApplication, Name: "pemba", Version: "v" + r.version}}
 	var out bytes.Buffer
 	err = cdx.NewBOMEncoder(&out, cdx.BOMFileFormatJSON).SetPretty(true).EncodeVersion(bom, cdx.SpecVersion1_5)
 	return out.Bytes(), err

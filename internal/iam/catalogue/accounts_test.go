@@ -35,7 +35,8 @@ func TestAccounts_ErrorsSayWhatIsWrong(t *testing.T) {
 		"a.part\t-\t2":        `use "required"`,
 		"a.part\trequired\t-\na.part\toptional\t-": "duplicate kind",
 	} {
-		if _, err := Parse([]byte(small + "[accounts]\n" + row + "\n")); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "line ") {
+		if _, err := Parse([]byte(small + "[accounts]\n" + row + "\n")); err == nil || !strings.Contains(err.Error(), want) ||
+			!strings.Contains(err.Error(), "line ") {
 			t.Errorf("%q: %v", row, err)
 		}
 	}

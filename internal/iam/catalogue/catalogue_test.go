@@ -121,7 +121,8 @@ func TestShipped_HasWhatTheLayerAsksFor(t *testing.T) {
 		}
 	}
 	for prefix, actions := range map[string]string{
-		"iam.serviceAccounts":                "get list listOperations create update delete use createToken suspend reactivate listAccessBindings updateAccessBindings",
+		"iam.serviceAccounts": "get list listOperations create update delete use createToken suspend reactivate listAccessBindings " +
+			"updateAccessBindings",
 		"iam.keys":                           "get list listOperations create update delete",
 		"iam.apiKeys":                        "get list listOperations create update delete",
 		"iam.accessKeys":                     "get list listOperations create update delete",
@@ -136,9 +137,10 @@ func TestShipped_HasWhatTheLayerAsksFor(t *testing.T) {
 		"organization-manager.groups":        "get list listOperations create update delete listMembers updateMembers listAccessBindings updateAccessBindings",
 		"organization-manager.users":         "get list create delete",
 		"compute.instances":                  "get list create update delete start stop restart use listAccessBindings updateAccessBindings",
-		"compute.instanceGroups":             "get list create update delete start stop restart use rollingRestart rollingRecreate listAccessBindings updateAccessBindings",
-		"compute.images":                     "get list use",
-		"kms.symmetricKeys":                  "get list create update delete encrypt decrypt",
+		"compute.instanceGroups": "get list create update delete start stop restart use rollingRestart rollingRecreate " +
+			"listAccessBindings updateAccessBindings",
+		"compute.images":    "get list use",
+		"kms.symmetricKeys": "get list create update delete encrypt decrypt",
 	} {
 		for a := range strings.FieldsSeq(actions) {
 			if p := prefix + "." + a; !c.HasPermission(p) {
@@ -152,8 +154,10 @@ func TestShipped_HasTheKindsOfTheLayer(t *testing.T) {
 	for id, parent := range map[string]string{
 		"organization-manager.organization": "", "resource-manager.cloud": "organization-manager.organization", "resource-manager.folder": "resource-manager.cloud",
 		"iam.serviceAccount": "resource-manager.folder", "iam.key": "iam.serviceAccount", "organization-manager.group": "organization-manager.organization",
-		"organization-manager.federation": "organization-manager.organization", "compute.instance": "resource-manager.folder", "compute.instanceGroup": "resource-manager.folder",
-		"kms.symmetricKey": "resource-manager.folder", "load-balancer.networkLoadBalancer": "resource-manager.folder", "alb.loadBalancer": "resource-manager.folder", "k8s.cluster": "resource-manager.folder",
+		"organization-manager.federation": "organization-manager.organization", "compute.instance": "resource-manager.folder",
+		"compute.instanceGroup": "resource-manager.folder",
+		"kms.symmetricKey":      "resource-manager.folder", "load-balancer.networkLoadBalancer": "resource-manager.folder",
+		"alb.loadBalancer": "resource-manager.folder", "k8s.cluster": "resource-manager.folder",
 	} {
 		k, ok := Shipped().Kind(id)
 		if !ok || strings.Join(k.Parents, " ") != parent {

@@ -22,27 +22,48 @@ type need struct {
 var facts14 = []need{
 	{"3 view a service account", "iam.serviceAccounts.get iam.serviceAccounts.list iam.serviceAccounts.listOperations",
 		"iam.serviceAccounts.user viewer", "iam.serviceAccounts.tokenCreator compute.editor resource-manager.admin"},
-	{"4 view a cloud", "resource-manager.clouds.get resource-manager.clouds.list", "iam.auditor auditor resource-manager.viewer", "iam.serviceAccounts.user compute.viewer"},
-	{"4 view a folder", "resource-manager.folders.get resource-manager.folders.list", "iam.auditor auditor resource-manager.viewer", "iam.serviceAccounts.user compute.viewer"},
-	{"6 create a service account", "iam.serviceAccounts.create", "iam.serviceAccounts.admin iam.editor editor", "iam.serviceAccounts.user iam.serviceAccounts.keyAdmin viewer compute.admin"},
-	{"7 update or delete a service account", "iam.serviceAccounts.update iam.serviceAccounts.delete", "editor iam.editor iam.serviceAccounts.admin", "viewer iam.serviceAccounts.user iam.serviceAccounts.tokenCreator iam.serviceAccounts.keyAdmin"},
-	{"8 create and delete static keys", "iam.accessKeys.create iam.accessKeys.delete", "iam.serviceAccounts.accessKeyAdmin iam.serviceAccounts.keyAdmin iam.serviceAccounts.admin editor", "iam.serviceAccounts.apiKeyAdmin iam.serviceAccounts.authorizedKeyAdmin iam.serviceAccounts.user viewer"},
-	{"8 create and delete API keys", "iam.apiKeys.create iam.apiKeys.delete", "iam.serviceAccounts.apiKeyAdmin iam.serviceAccounts.keyAdmin iam.serviceAccounts.admin editor", "iam.serviceAccounts.accessKeyAdmin iam.serviceAccounts.authorizedKeyAdmin iam.serviceAccounts.user viewer"},
-	{"8 create and delete authorized keys", "iam.keys.create iam.keys.delete", "iam.serviceAccounts.authorizedKeyAdmin iam.serviceAccounts.keyAdmin iam.serviceAccounts.admin editor", "iam.serviceAccounts.accessKeyAdmin iam.serviceAccounts.apiKeyAdmin iam.serviceAccounts.user viewer"},
+	{"4 view a cloud", "resource-manager.clouds.get resource-manager.clouds.list", "iam.auditor auditor resource-manager.viewer",
+		"iam.serviceAccounts.user compute.viewer"},
+	{"4 view a folder", "resource-manager.folders.get resource-manager.folders.list", "iam.auditor auditor resource-manager.viewer",
+		"iam.serviceAccounts.user compute.viewer"},
+	{"6 create a service account", "iam.serviceAccounts.create", "iam.serviceAccounts.admin iam.editor editor",
+		"iam.serviceAccounts.user iam.serviceAccounts.keyAdmin viewer compute.admin"},
+	{"7 update or delete a service account", "iam.serviceAccounts.update iam.serviceAccounts.delete", "editor iam.editor iam.serviceAccounts.admin",
+		"viewer iam.serviceAccounts.user iam.serviceAccounts.tokenCreator iam.serviceAccounts.keyAdmin"},
+	{"8 create and delete static keys", "iam.accessKeys.create iam.accessKeys.delete",
+		"iam.serviceAccounts.accessKeyAdmin iam.serviceAccounts.keyAdmin iam.serviceAccounts.admin editor",
+		"iam.serviceAccounts.apiKeyAdmin iam.serviceAccounts.authorizedKeyAdmin iam.serviceAccounts.user viewer"},
+	{"8 create and delete API keys", "iam.apiKeys.create iam.apiKeys.delete",
+		"iam.serviceAccounts.apiKeyAdmin iam.serviceAccounts.keyAdmin iam.serviceAccounts.admin editor",
+		"iam.serviceAccounts.accessKeyAdmin iam.serviceAccounts.authorizedKeyAdmin iam.serviceAccounts.user viewer"},
+	{"8 create and delete authorized keys", "iam.keys.create iam.keys.delete",
+		"iam.serviceAccounts.authorizedKeyAdmin iam.serviceAccounts.keyAdmin iam.serviceAccounts.admin editor",
+		"iam.serviceAccounts.accessKeyAdmin iam.serviceAccounts.apiKeyAdmin iam.serviceAccounts.user viewer"},
 	{"9 add a user to the cloud", "resource-manager.clouds.updateAccessBindings", "admin resource-manager.admin", "editor resource-manager.editor compute.admin"},
-	{"11 grant and revoke roles", "compute.instances.updateAccessBindings compute.instances.listAccessBindings", "admin compute.admin", "editor compute.editor viewer iam.serviceAccounts.admin"},
+	{"11 grant and revoke roles", "compute.instances.updateAccessBindings compute.instances.listAccessBindings", "admin compute.admin",
+		"editor compute.editor viewer iam.serviceAccounts.admin"},
 	{"11 view roles", "compute.instances.listAccessBindings", "admin compute.viewer viewer", "compute.auditor iam.auditor"},
-	{"12 token of a service account", "iam.serviceAccounts.createToken", "iam.serviceAccounts.tokenCreator iam.serviceAccounts.admin iam.admin admin", "editor iam.editor viewer iam.serviceAccounts.user iam.serviceAccounts.keyAdmin"},
+	{"12 token of a service account", "iam.serviceAccounts.createToken", "iam.serviceAccounts.tokenCreator iam.serviceAccounts.admin iam.admin admin",
+		"editor iam.editor viewer iam.serviceAccounts.user iam.serviceAccounts.keyAdmin"},
 
 	{"resource manager: create a cloud", "resource-manager.clouds.create", "resource-manager.editor editor", "resource-manager.viewer viewer iam.editor"},
-	{"resource manager: update a cloud or folder", "resource-manager.clouds.update resource-manager.folders.update", "resource-manager.editor editor", "resource-manager.viewer viewer iam.editor"},
-	{"resource manager: create and delete a folder", "resource-manager.folders.create resource-manager.folders.delete", "resource-manager.editor editor iam.editor", "resource-manager.viewer viewer"},
-	{"resource manager: delete a cloud", "resource-manager.clouds.delete", "resource-manager.clouds.owner organization-manager.organizations.owner", "admin resource-manager.admin organization-manager.admin iam.admin resource-manager.clouds.member"},
-	{"resource manager: list bindings", "resource-manager.clouds.listAccessBindings resource-manager.folders.listAccessBindings", "resource-manager.viewer viewer resource-manager.auditor", "resource-manager.clouds.member"},
-	{"resource manager: change bindings", "resource-manager.clouds.updateAccessBindings resource-manager.folders.updateAccessBindings", "resource-manager.admin admin", "resource-manager.editor editor"},
-	{"compute: view", "compute.instances.get compute.instances.getSerialPortOutput compute.instances.listAccessBindings compute.instanceGroups.get", "compute.viewer viewer", "compute.auditor auditor"},
-	{"compute: start, stop, restart", "compute.instances.start compute.instances.stop compute.instances.restart compute.instanceGroups.start compute.instanceGroups.stop compute.instanceGroups.rollingRestart compute.instanceGroups.rollingRecreate", "compute.operator compute.editor editor", "compute.viewer viewer"},
-	{"compute: create, change, delete", "compute.instances.create compute.instances.update compute.instances.delete", "compute.editor editor", "compute.operator compute.osAdminLogin"},
+	{"resource manager: update a cloud or folder", "resource-manager.clouds.update resource-manager.folders.update", "resource-manager.editor editor",
+		"resource-manager.viewer viewer iam.editor"},
+	{"resource manager: create and delete a folder", "resource-manager.folders.create resource-manager.folders.delete",
+		"resource-manager.editor editor iam.editor", "resource-manager.viewer viewer"},
+	{"resource manager: delete a cloud", "resource-manager.clouds.delete", "resource-manager.clouds.owner organization-manager.organizations.owner",
+		"admin resource-manager.admin organization-manager.admin iam.admin resource-manager.clouds.member"},
+	{"resource manager: list bindings", "resource-manager.clouds.listAccessBindings resource-manager.folders.listAccessBindings",
+		"resource-manager.viewer viewer resource-manager.auditor", "resource-manager.clouds.member"},
+	{"resource manager: change bindings", "resource-manager.clouds.updateAccessBindings resource-manager.folders.updateAccessBindings",
+		"resource-manager.admin admin", "resource-manager.editor editor"},
+	{"compute: view", "compute.instances.get compute.instances.getSerialPortOutput compute.instances.listAccessBindings compute.instanceGroups.get",
+		"compute.viewer viewer", "compute.auditor auditor"},
+	{"compute: start, stop, restart", "compute.instances.start compute.instances.stop compute.instances.restart compute.instanceGroups.start " +
+		"compute.instanceGroups.stop compute.instanceGroups.rollingRestart compute.instanceGroups.rollingRecreate",
+		"compute.operator compute.editor editor", "compute.viewer viewer"},
+	{"compute: create, change, delete", "compute.instances.create compute.instances.update compute.instances.delete", "compute.editor editor",
+		"compute.operator compute.osAdminLogin"},
 	{"compute: a public address", "vpc.addresses.createExternal", "vpc.publicAdmin vpc.admin", "compute.editor compute.admin vpc.user vpc.privateAdmin"},
 }
 
@@ -74,10 +95,12 @@ func TestFacts14_5_ViewerViewsEveryKind(t *testing.T) {
 }
 
 // assigners may change the bindings of every kind of resource, wherever they have the role.
-var assigners = strings.Fields("admin iam.admin resource-manager.admin organization-manager.admin resource-manager.clouds.owner organization-manager.organizations.owner")
+var assigners = strings.Fields("admin iam.admin resource-manager.admin organization-manager.admin resource-manager.clouds.owner " +
+	"organization-manager.organizations.owner")
 
 func TestFacts15_1_WhoMayAssignRoles(t *testing.T) {
-	own := map[string]string{"compute.admin": "compute", "iam.serviceAccounts.admin": "iam.serviceAccounts", "organization-manager.groups.admin": "organization-manager.groups"}
+	own := map[string]string{"compute.admin": "compute", "iam.serviceAccounts.admin": "iam.serviceAccounts",
+		"organization-manager.groups.admin": "organization-manager.groups"}
 	for _, k := range Shipped().Kinds() {
 		p := k.Permissions + ".updateAccessBindings"
 		for _, id := range assigners {

@@ -24,18 +24,24 @@ var facts13 = []fact{
 		"storage.objects.get compute.instances.getSerialPortOutput logging.records.read iam.serviceAccounts.get",
 		"compute.instances.create iam.serviceAccounts.update iam.serviceAccounts.use kms.symmetricKeys.decrypt lockbox.payloads.get"},
 	{"editor", "viewer",
-		"compute.instances.create compute.instances.update compute.instances.delete compute.instances.use resource-manager.folders.create kms.symmetricKeys.update iam.serviceAccounts.use",
-		"iam.serviceAccounts.updateAccessBindings resource-manager.clouds.updateAccessBindings compute.instances.updateAccessBindings organization-manager.groups.updateMembers iam.roles.create " +
+		"compute.instances.create compute.instances.update compute.instances.delete compute.instances.use resource-manager.folders.create " +
+			"kms.symmetricKeys.update iam.serviceAccounts.use",
+		"iam.serviceAccounts.updateAccessBindings resource-manager.clouds.updateAccessBindings compute.instances.updateAccessBindings " +
+			"organization-manager.groups.updateMembers iam.roles.create " +
 			"organization-manager.organizations.transfer organization-manager.organizations.delete resource-manager.clouds.delete " +
 			"kms.symmetricKeys.delete kms.asymmetricEncryptionKeys.delete kms.asymmetricSignatureKeys.delete iam.serviceAccounts.createToken"},
 	{"admin", "editor",
-		"compute.instances.updateAccessBindings resource-manager.clouds.updateAccessBindings organization-manager.organizations.updateAccessBindings kms.symmetricKeys.delete iam.serviceAccounts.createToken iam.roles.create",
+		"compute.instances.updateAccessBindings resource-manager.clouds.updateAccessBindings " +
+			"organization-manager.organizations.updateAccessBindings kms.symmetricKeys.delete iam.serviceAccounts.createToken iam.roles.create",
 		"organization-manager.organizations.transfer organization-manager.organizations.delete resource-manager.clouds.delete"},
 	{"iam.serviceAccounts.user", "",
 		"iam.serviceAccounts.get iam.serviceAccounts.list iam.serviceAccounts.use",
-		"iam.serviceAccounts.create iam.serviceAccounts.update iam.serviceAccounts.delete iam.serviceAccounts.createToken iam.serviceAccounts.updateAccessBindings iam.keys.create"},
+		"iam.serviceAccounts.create iam.serviceAccounts.update iam.serviceAccounts.delete iam.serviceAccounts.createToken " +
+			"iam.serviceAccounts.updateAccessBindings iam.keys.create"},
 	{"iam.serviceAccounts.admin", "iam.serviceAccounts.keyAdmin iam.serviceAccounts.tokenCreator",
-		"iam.serviceAccounts.get iam.serviceAccounts.list iam.serviceAccounts.create iam.serviceAccounts.use iam.serviceAccounts.update iam.serviceAccounts.delete iam.serviceAccounts.listAccessBindings iam.serviceAccounts.updateAccessBindings iam.serviceAccounts.createToken iam.keys.create iam.apiKeys.create iam.accessKeys.create resource-manager.folders.get",
+		"iam.serviceAccounts.get iam.serviceAccounts.list iam.serviceAccounts.create iam.serviceAccounts.use iam.serviceAccounts.update " +
+			"iam.serviceAccounts.delete iam.serviceAccounts.listAccessBindings iam.serviceAccounts.updateAccessBindings " +
+			"iam.serviceAccounts.createToken iam.keys.create iam.apiKeys.create iam.accessKeys.create resource-manager.folders.get",
 		"resource-manager.folders.update resource-manager.folders.updateAccessBindings compute.instances.updateAccessBindings"},
 	{"iam.serviceAccounts.accessKeyAdmin", "",
 		"iam.accessKeys.list iam.accessKeys.get iam.accessKeys.create iam.accessKeys.update iam.accessKeys.delete",
@@ -76,23 +82,31 @@ var facts13 = []fact{
 	{"iam.userAccounts.refreshTokenViewer", "", "iam.refreshTokens.list", "iam.refreshTokens.revoke"},
 	{"iam.userAccounts.refreshTokenRevoker", "", "iam.refreshTokens.revoke", "iam.serviceAccounts.update"},
 	{"iam.auditor", "",
-		"iam.serviceAccounts.get iam.serviceAccounts.list iam.serviceAccounts.listAccessBindings iam.keys.list iam.apiKeys.list iam.accessKeys.list iam.serviceAccounts.listOperations iam.quotas.get resource-manager.clouds.get resource-manager.folders.get",
+		"iam.serviceAccounts.get iam.serviceAccounts.list iam.serviceAccounts.listAccessBindings iam.keys.list iam.apiKeys.list " +
+			"iam.accessKeys.list iam.serviceAccounts.listOperations iam.quotas.get resource-manager.clouds.get resource-manager.folders.get",
 		"iam.serviceAccounts.use iam.serviceAccounts.update resource-manager.folders.update compute.instances.get"},
 	{"iam.viewer", "iam.auditor",
 		"iam.serviceAccounts.get iam.keys.get iam.quotas.get",
 		"iam.serviceAccounts.use iam.serviceAccounts.update iam.refreshTokens.list"},
 	{"iam.editor", "iam.serviceAccounts.federatedCredentialEditor iam.userAccounts.refreshTokenRevoker iam.userAccounts.refreshTokenViewer iam.viewer",
-		"iam.serviceAccounts.create iam.serviceAccounts.use iam.serviceAccounts.update iam.serviceAccounts.delete iam.keys.create iam.apiKeys.create iam.accessKeys.create resource-manager.folders.create resource-manager.folders.update resource-manager.folders.delete",
+		"iam.serviceAccounts.create iam.serviceAccounts.use iam.serviceAccounts.update iam.serviceAccounts.delete iam.keys.create " +
+			"iam.apiKeys.create iam.accessKeys.create resource-manager.folders.create resource-manager.folders.update resource-manager.folders.delete",
 		"iam.serviceAccounts.updateAccessBindings resource-manager.folders.updateAccessBindings iam.serviceAccounts.createToken resource-manager.clouds.update"},
 	{"iam.admin", "iam.editor iam.serviceAccounts.admin iam.serviceAccounts.user iam.workloadIdentityFederations.admin",
 		"iam.serviceAccounts.updateAccessBindings iam.serviceAccounts.createToken organization-manager.federations.get",
 		"compute.instances.create resource-manager.clouds.delete organization-manager.federations.update"},
-	{"resource-manager.admin", "resource-manager.editor", "resource-manager.clouds.updateAccessBindings resource-manager.folders.updateAccessBindings", "resource-manager.clouds.delete"},
-	{"organization-manager.admin", "", "organization-manager.organizations.updateAccessBindings organization-manager.users.create organization-manager.groups.updateMembers", "organization-manager.organizations.delete organization-manager.organizations.transfer"},
-	{"resource-manager.clouds.owner", "admin resource-manager.admin resource-manager.clouds.member", "resource-manager.clouds.delete resource-manager.clouds.updateAccessBindings compute.instances.create", "organization-manager.organizations.delete organization-manager.organizations.transfer"},
-	{"organization-manager.organizations.owner", "organization-manager.admin", "organization-manager.organizations.delete organization-manager.organizations.transfer resource-manager.clouds.delete resource-manager.clouds.create", ""},
+	{"resource-manager.admin", "resource-manager.editor", "resource-manager.clouds.updateAccessBindings resource-manager.folders.updateAccessBindings",
+		"resource-manager.clouds.delete"},
+	{"organization-manager.admin", "", "organization-manager.organizations.updateAccessBindings organization-manager.users.create " +
+		"organization-manager.groups.updateMembers", "organization-manager.organizations.delete organization-manager.organizations.transfer"},
+	{"resource-manager.clouds.owner", "admin resource-manager.admin resource-manager.clouds.member",
+		"resource-manager.clouds.delete resource-manager.clouds.updateAccessBindings compute.instances.create",
+		"organization-manager.organizations.delete organization-manager.organizations.transfer"},
+	{"organization-manager.organizations.owner", "organization-manager.admin",
+		"organization-manager.organizations.delete organization-manager.organizations.transfer resource-manager.clouds.delete resource-manager.clouds.create", ""},
 	{"compute.editor", "",
-		"compute.instances.create compute.instances.update compute.instances.start compute.instances.restart compute.instances.stop compute.instances.delete compute.instanceGroups.create",
+		"compute.instances.create compute.instances.update compute.instances.start compute.instances.restart compute.instances.stop " +
+			"compute.instances.delete compute.instanceGroups.create",
 		"iam.serviceAccounts.use compute.instances.updateAccessBindings"},
 	{"load-balancer.editor", "load-balancer.privateAdmin",
 		"load-balancer.networkLoadBalancers.create load-balancer.networkLoadBalancers.createExternal load-balancer.targetGroups.use vpc.subnets.use",

@@ -39,10 +39,14 @@ func TestParse_Small(t *testing.T) {
 		t.Fatal(err)
 	}
 	for id, want := range map[string]string{
-		"a.viewer":       "a.parts.get a.parts.list a.parts.listAccessBindings a.parts.listOperations a.parts.open a.things.get a.things.list a.things.listAccessBindings a.things.listOperations",
-		"a.parts.editor": "a.parts.create a.parts.delete a.parts.get a.parts.list a.parts.listAccessBindings a.parts.listOperations a.parts.open a.parts.update a.parts.use a.things.get a.things.list a.things.listAccessBindings a.things.listOperations",
-		"a.owner":        "a.parts.create a.parts.delete a.parts.get a.parts.list a.parts.listAccessBindings a.parts.listOperations a.parts.open a.parts.update a.parts.updateAccessBindings a.parts.use a.things.delete a.things.get a.things.list a.things.listAccessBindings a.things.listOperations a.things.own a.things.update a.things.updateAccessBindings a.things.use",
-		"a.mystery":      "",
+		"a.viewer": "a.parts.get a.parts.list a.parts.listAccessBindings a.parts.listOperations a.parts.open a.things.get a.things.list " +
+			"a.things.listAccessBindings a.things.listOperations",
+		"a.parts.editor": "a.parts.create a.parts.delete a.parts.get a.parts.list a.parts.listAccessBindings a.parts.listOperations a.parts.open " +
+			"a.parts.update a.parts.use a.things.get a.things.list a.things.listAccessBindings a.things.listOperations",
+		"a.owner": "a.parts.create a.parts.delete a.parts.get a.parts.list a.parts.listAccessBindings a.parts.listOperations a.parts.open " +
+			"a.parts.update a.parts.updateAccessBindings a.parts.use a.things.delete a.things.get a.things.list a.things.listAccessBindings " +
+			"a.things.listOperations a.things.own a.things.update a.things.updateAccessBindings a.things.use",
+		"a.mystery": "",
 	} {
 		r, ok := c.Role(id)
 		if !ok || strings.Join(r.Permissions, " ") != want {
@@ -123,16 +127,18 @@ func TestParse_HasLimits(t *testing.T) {
 		return strings.Replace(small, "["+section+"]\n", "["+section+"]\n"+more, 1)
 	}
 	for name, c := range map[string]struct{ text, want string }{
-		"bytes":        {small + strings.Repeat("#\n", maxSource/2), "bytes, the limit is"},
-		"kinds":        {in("kinds", rows(maxKinds, "a.k%d\ta.things\t-\n")), "more than 4000 kinds"},
-		"permissions":  {in("verbs", rows(maxPermissions, "b\tc\tread\tv%d\n")), "more than 20000 permissions"},
-		"roles":        {in("roles", rows(maxRoles, "a.r%d\t-\t*\t-\tx\n")), "more than 4000 roles"},
-		"includes":     {strings.Replace(small, "a.viewer\ta.*", strings.Repeat("a.viewer ", maxIncludes+1)+"\ta.*", 1), "includes more than 100 roles"},
-		"description":  {strings.Replace(small, "\t?", "\t"+strings.Repeat("?", maxDescription+1), 1), "longer than 1000 bytes"},
-		"kinds named":  {strings.Replace(small, "\ta.*", "\t"+strings.Repeat("a.* ", maxKinds+1), 1), "named too often"},
-		"selectors":    {small + "a.mystery\t" + strings.Repeat("a@read ", maxSelectors) + "\n", "more than 10000 words of grants"},
-		"all granted":  {strings.Replace(in("verbs", rows(3000, "b\tc\tread\tv%d\n")), "[roles]\n", "[roles]\n"+rows(1000, "b.r%d\t-\t*\t-\tx\n"), 1) + rows(1000, "b.r%d\tb@read\n"), "grant more than 2000000 permissions"},
-		"shared often": {strings.Replace(in("verbs", rows(3000, "b\tc\tread\tv%d\n")), "[roles]\n", "[roles]\n"+manyShares(600), 1) + manyGrants(600), "bytes of schema"},
+		"bytes":       {small + strings.Repeat("#\n", maxSource/2), "bytes, the limit is"},
+		"kinds":       {in("kinds", rows(maxKinds, "a.k%d\ta.things\t-\n")), "more than 4000 kinds"},
+		"permissions": {in("verbs", rows(maxPermissions, "b\tc\tread\tv%d\n")), "more than 20000 permissions"},
+		"roles":       {in("roles", rows(maxRoles, "a.r%d\t-\t*\t-\tx\n")), "more than 4000 roles"},
+		"includes":    {strings.Replace(small, "a.viewer\ta.*", strings.Repeat("a.viewer ", maxIncludes+1)+"\ta.*", 1), "includes more than 100 roles"},
+		"description": {strings.Replace(small, "\t?", "\t"+strings.Repeat("?", maxDescription+1), 1), "longer than 1000 bytes"},
+		"kinds named": {strings.Replace(small, "\ta.*", "\t"+strings.Repeat("a.* ", maxKinds+1), 1), "named too often"},
+		"selectors":   {small + "a.mystery\t" + strings.Repeat("a@read ", maxSelectors) + "\n", "more than 10000 words of grants"},
+		"all granted": {strings.Replace(in("verbs", rows(3000, "b\tc\tread\tv%d\n")), "[roles]\n", "[roles]\n"+rows(1000, "b.r%d\t-\t*\t-\tx\n"), 1) +
+			rows(1000, "b.r%d\tb@read\n"), "grant more than 2000000 permissions"},
+		"shared often": {strings.Replace(in("verbs", rows(3000, "b\tc\tread\tv%d\n")), "[roles]\n", "[roles]\n"+manyShares(600), 1) + manyGrants(600),
+			"bytes of schema"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			_, err := Parse([]byte(c.text))

@@ -33,7 +33,8 @@ func (p *parser) role(r row) (*Role, error) {
 	role := &Role{ID: r.fields[0], Includes: r.list(1), Owner: r.fields[3] == "owner", Description: r.fields[4]}
 	switch {
 	case !ValidRoleID(role.ID):
-		return nil, r.errorf("%.100q is not a role ID; use words with dots between, at most %d bytes, of letters, digits and '-', that do not begin with %q, %q or %q", role.ID, MaxRoleID, rolePrefix, classPrefix, customPrefix)
+		return nil, r.errorf("%.100q is not a role ID; use words with dots between, at most %d bytes, of letters, digits and '-', that do not "+
+			"begin with %q, %q or %q", role.ID, MaxRoleID, rolePrefix, classPrefix, customPrefix)
 	case p.cat.roleOf[role.ID] != nil:
 		return nil, r.errorf("duplicate role %s", role.ID)
 	case p.cat.HasPermission(role.ID):

@@ -67,7 +67,8 @@ func TestSchema_DoesNotDependOnTheOrderOfCustomRoles(t *testing.T) {
 }
 
 func TestSchema_LeavesOutCustomRolesThatCannotBe(t *testing.T) {
-	for _, id := range []string{"", "parent", "user", "nil", "relation", "r.admin", "c.x1", "k.x1", "Upper", "under_score", "a b", "x\npermission admin", "admin", "compute.editor", "compute.instances.get", "a.", "-a", strings.Repeat("a", MaxRoleID+1)} {
+	for _, id := range []string{"", "parent", "user", "nil", "relation", "r.admin", "c.x1", "k.x1", "Upper", "under_score", "a b", "x\npermission admin",
+		"admin", "compute.editor", "compute.instances.get", "a.", "-a", strings.Repeat("a", MaxRoleID+1)} {
 		custom := []CustomRole{{ID: id, Permissions: []string{"iam.serviceAccounts.createToken"}}}
 		if Shipped().Schema(custom) != Shipped().Schema(nil) {
 			t.Errorf("custom role %q changes the schema", id)

@@ -43,7 +43,8 @@ func TestScopes_WithoutSectionAllServicesAreInScope(t *testing.T) {
 }
 
 func TestScopes_ErrorsSayWhatIsWrong(t *testing.T) {
-	text := strings.Replace(small, "[roles]\n", "iam\tkeys\tedit\tcreate\nresource-manager\tclouds\tedit\tget\norganization-manager\tusers\tedit\tget\n[roles]\n", 1) + "[scopes]\n"
+	text := strings.Replace(small, "[roles]\n", "iam\tkeys\tedit\tcreate\nresource-manager\tclouds\tedit\tget\n"+
+		"organization-manager\tusers\tedit\tget\n[roles]\n", 1) + "[scopes]\n"
 	for row, want := range map[string]string{
 		"x\t-\t*.*.*":                               "API keys cannot be used for iam",
 		"x\t-\tresource-manager.clouds.get":         "API keys cannot be used for iam",

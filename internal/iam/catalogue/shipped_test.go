@@ -47,7 +47,8 @@ func TestUpdate_KeepsWhatIsUsed(t *testing.T) {
 	text = strings.Replace(text, "[grants]\n", "[grants]\nold.role\told.things.use compute.disks.use\n", 1)
 	text = strings.Replace(text, "[verbs]\n", "[verbs]\nold\tthings\tedit\tuse get\n", 1)
 	text = strings.Replace(text, "[kinds]\n", "[kinds]\ncompute.gone\tcompute.gones\tresource-manager.folder\n", 1)
-	text = strings.Replace(text, "[verbs]\n", "[verbs]\ncompute\tgones\taudit\tget list listOperations listAccessBindings\ncompute\tgones\tedit\tcreate update delete use\ncompute\tgones\tadmin\tupdateAccessBindings\n", 1)
+	text = strings.Replace(text, "[verbs]\n", "[verbs]\ncompute\tgones\taudit\tget list listOperations listAccessBindings\n"+
+		"compute\tgones\tedit\tcreate update delete use\ncompute\tgones\tadmin\tupdateAccessBindings\n", 1)
 	old, err := Parse([]byte(text))
 	if err != nil {
 		t.Fatal(err)

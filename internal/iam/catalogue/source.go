@@ -53,7 +53,8 @@ func splitSections(source []byte) (map[string][]row, error) {
 		case isHead:
 			section = strings.TrimSuffix(name, "]")
 			if _, known := sections[section]; !known || rows[section] != nil {
-				return nil, r.errorf("%.100q is not a section or is a duplicate; the sections are [kinds], [verbs], [roles], [grants], [scopes], [accounts], each once", line)
+				return nil, r.errorf("%.100q is not a section or is a duplicate; the sections are [kinds], [verbs], [roles], [grants], [scopes], "+
+					"[accounts], each once", line)
 			}
 			rows[section] = []row{}
 		case section == "":

@@ -107,9 +107,11 @@ func TestSignSession_StaysTheSame(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := Session{AccessKeyID: "ajx1", Name: "n", Claims: Claims{ID: "ajt1", SubjectType: "serviceAccount", SubjectID: "aje1", KeyID: "ajk1", IssuedAt: 1, ExpiresAt: 2}}
+	s := Session{AccessKeyID: "ajx1", Name: "n",
+		Claims: Claims{ID: "ajt1", SubjectType: "serviceAccount", SubjectID: "aje1", KeyID: "ajk1", IssuedAt: 1, ExpiresAt: 2}}
 	token, secret := k.SignSession(&s)
-	if token != "s1.AQAAAAAAAAABAAAAAAAAAAIEYWp4MQFuBGFqdDEOc2VydmljZUFjY291bnQEYWplMQRhamsxAADWByWKhKiEB2HyrEuY7bAMiHweI1rp7p-oL11w2EgonQ" || secret != "YCSLMFzhsgUSatGJzEOL9s2LVsioOuYOUbu1lezyTvg" {
+	if token != "s1.AQAAAAAAAAABAAAAAAAAAAIEYWp4MQFuBGFqdDEOc2VydmljZUFjY291bnQEYWplMQRhamsxAADWByWKhKiEB2HyrEuY7bAMiHweI1rp7p-oL11w2EgonQ" ||
+		secret != "YCSLMFzhsgUSatGJzEOL9s2LVsioOuYOUbu1lezyTvg" {
 		t.Errorf("token %s, secret %s", token, secret)
 	}
 }

@@ -21,7 +21,8 @@ func BenchmarkVerify_Remembered(b *testing.B) {
 				if _, err := tokens.Verify(many[i], keyOf); err != nil {
 					b.Fatal(err)
 				}
-				if i++; i == n {
+				i++
+				if i == n {
 					i = 0
 				}
 			}

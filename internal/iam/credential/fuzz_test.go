@@ -92,7 +92,8 @@ func expectRefusal(t *testing.T, err error) {
 
 func FuzzParseKeyFile(f *testing.F) {
 	f.Add(key1().Marshal())
-	f.Add([]byte(`{"id":"a","service_account_id":"b","created_at":"2026-03-14T15:09:26Z","private_key":"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----"}`))
+	f.Add([]byte(`{"id":"a","service_account_id":"b","created_at":"2026-03-14T15:09:26Z",` +
+		`"private_key":"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----"}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		file, err := ParseKeyFile(text)
 		if err != nil {

@@ -45,8 +45,10 @@ func TestSign_StaysTheSame(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, want := key.Sign(someClaims()), "t1.AQAAAABptXomAAAAAGm2IuYQRTU0NVFPWkxWSkZ5SUlqWhR0b2swMDAwMDAwMDAwMDAwMDAwMQ5zZXJ2aWNlQWNjb3VudBRhamUwMDAwMDAwMDAwMDAwMDAwMRRhamsw"+
-		"MDAwMDAwMDAwMDAwMDAwMQt1c2VyQWNjb3VudBRhanUwMDAwMDAwMDAwMDAwMDAwMQ.t2o0LvytRDb5YtGGq4X1h-yJOVv7nQA8Sqm30gwkH7pKkPXoeYCzQqz4g8BfFvQIv-nAnjzSj571g_wxi064CQ"; got != want {
+	const want = "t1.AQAAAABptXomAAAAAGm2IuYQRTU0NVFPWkxWSkZ5SUlqWhR0b2swMDAwMDAwMDAwMDAwMDAwMQ5zZXJ2aWNlQWNjb3VudBRhamUwMDAwMDA" +
+		"wMDAwMDAwMDAwMRRhamswMDAwMDAwMDAwMDAwMDAwMQt1c2VyQWNjb3VudBRhanUwMDAwMDAwMDAwMDAwMDAwMQ.t2o0LvytRDb5YtGGq4X1h-" +
+		"yJOVv7nQA8Sqm30gwkH7pKkPXoeYCzQqz4g8BfFvQIv-nAnjzSj571g_wxi064CQ"
+	if got := key.Sign(someClaims()); got != want {
 		t.Errorf("\n%s, was\n%s: a cluster of two versions would refuse it", got, want)
 	}
 }

@@ -187,7 +187,8 @@ func (p *Provider) Secrets() []string {
 // authorize serves the sign-in page. It asks nothing and immediately redirects back with a code.
 func (p *Provider) authorize(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
-	if q.Get("response_type") != "code" || q.Get("client_id") == "" || q.Get("code_challenge_method") != "S256" || q.Get("code_challenge") == "" || q.Get("state") == "" {
+	if q.Get("response_type") != "code" || q.Get("client_id") == "" || q.Get("code_challenge_method") != "S256" || q.Get("code_challenge") == "" ||
+		q.Get("state") == "" {
 		http.Error(w, "not a request for a code with PKCE", http.StatusBadRequest)
 		return
 	}
@@ -198,7 +199,8 @@ func (p *Provider) authorizeDevice(w http.ResponseWriter, r *http.Request) {
 	if err := r.ParseForm(); err != nil {
 		p.t.Error(err)
 	}
-	p.reply(w, http.StatusOK, map[string]any{"device_code": p.grant(r.PostForm), "user_code": "ABCD-EFGH", "verification_uri": p.URL + "/activate", "expires_in": 60, "interval": 1})
+	p.reply(w, http.StatusOK, map[string]any{"device_code": p.grant(r.PostForm), "user_code": "ABCD-EFGH", "verification_uri": p.URL + "/activate",
+		"expires_in": 60, "interval": 1})
 }
 
 // token exchanges a code for an ID token. It answers the first request of the device flow with
