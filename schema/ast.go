@@ -7,25 +7,27 @@ import (
 	"slices"
 )
 
-// Pos is a position in a schema's text. Lines and columns count from 1, columns in
-// runes. The zero Pos means that there is no text.
+// Pos is a position in a schema's text. Lines and columns count from 1, and columns count runes. The
+// zero Pos marks a node that was built by a program and has no source text.
 type Pos struct {
 	Line, Col int
 }
 
-// Schema is a parsed schema in source order.
+// Schema is the syntax tree of a schema. Each list is in source order.
 type Schema struct {
 	Uses        []Use
 	Definitions []*Definition
 	Partials    []*Partial
 	Caveats     []*Caveat
 	Imports     []*Import
-	Order       []Decl   // the four lists above in source order, for the printer
-	Trailing    []string // comments after the last declaration
+	// Order holds all definitions, partials, caveats and imports in source order, for the printer.
+	Order []Decl
+	// Trailing holds the comments after the last declaration.
+	Trailing []string
 }
 
-// IsOpenFGA reports whether s has "use openfga", which enables This, all names that tuples can
-// have, and OpenFGA's rules for caveats.
+// IsOpenFGA reports whether s has the directive "use openfga". It enables the expression This, any name
+// that is valid in a tuple, and OpenFGA's rules for caveats.
 func (s *Schema) IsOpenFGA() bool {
 	return slices.ContainsFunc(s.Uses, func(u Use) bool { return u.Flag == "openfga" })
 }
@@ -42,12 +44,17 @@ type Use struct {
 
 // Definition is an object type with its relations and permissions.
 type Definition struct {
-	Name      string
-	Relations []*Relation // relations and permissions in source order, including those of partials
-	Members   []Member    // source form, if it includes partials, else nil
-	Doc       []string    // comments before the definition, as written ("// x", "/** x */")
-	Trailing  []string    // comments before the closing brace
-	Pos       Pos         // of the name
+	Name string
+	// Relations holds the relations and permissions in source order, with partials expanded.
+	Relations []*Relation
+	// Members holds the lines of the definition as written. It is nil unless they include a partial.
+	Members []Member
+	// Doc holds the comments before the definition, including their markers, as in "// x".
+	Doc []string
+	// Trailing holds the comments before the closing brace.
+	Trailing []string
+	// Pos is the position of the name.
+	Pos Pos
 }
 
 // Partial is a list of relations and permissions that definitions can include. Its
@@ -61,29 +68,31 @@ type Partial struct {
 	Pos           Pos
 }
 
-// Member is a line of a definition or a partial: a Relation or a Spread.
+// Member is one line of a definition or a partial. Exactly one of its fields is set.
 type Member struct {
 	Relation *Relation
 	Spread   *Spread
 }
 
-// Spread includes the relations and permissions of a partial: "...name".
+// Spread is a line of the form "...name", which includes the relations and permissions of a partial.
 type Spread struct {
 	Partial string
 	Doc     []string
-	Pos     Pos // of the name
+	Pos     Pos // the position of the name
 }
 
-// Relation is a relation (Types set) or a permission (Rewrite set) of a
-// definition. Under "use openfga", a relation may have both: then the
-// Rewrite contains a This where the direct subjects count.
+// Relation is a relation or a permission of a definition. A relation has Types, and a permission has
+// a Rewrite, which is the expression that computes it. Under "use openfga", a relation may have both.
+// Its Rewrite then contains a This, which stands for the subjects of its tuples.
 type Relation struct {
-	Name     string
-	Types    []TypeRestriction
-	Expected []TypeName // types that the permission declares to reach, nil = no annotation
+	Name  string
+	Types []TypeRestriction
+	// Expected lists the types in a permission's annotation, as in "permission view: user = ...". It
+	// is nil if there is no annotation.
+	Expected []TypeName
 	Rewrite  Expr
 	Doc      []string
-	Pos      Pos // of the name
+	Pos      Pos // the position of the name
 }
 
 // TypeName is a type in a permission's annotation.
@@ -106,13 +115,17 @@ func (r *Relation) Expr() Expr {
 // TypeRestriction is one kind of subject that a relation accepts:
 // type, type#relation or type:*, with an optional caveat and expiry.
 type TypeRestriction struct {
-	Type       string
-	Relation   string // "" = a plain subject
-	Wildcard   bool
-	Caveat     string // "" = the tuple must not have a caveat
-	Expiration bool   // whether the tuple must have an expiry; false = it must not
-	Pos        Pos    // of the type
+	Type string
+	// Relation is the relation of a userset. It is empty for a plain subject.
+	Relation string
+	Wildcard bool
+	// Caveat is the caveat that the tuple must have. If it is empty, the tuple must have none.
+	Caveat string
+	// Expiration says that the tuple must have an expiry. If it is false, the tuple must have none.
+	Expiration bool
 
+	// Pos, RelationPos and CaveatPos are the positions of the type, the relation and the caveat.
+	Pos                    Pos
 	RelationPos, CaveatPos Pos
 }
 
@@ -126,15 +139,17 @@ type Ref struct {
 	Pos  Pos
 }
 
-// Arrow evaluates Target on each object that is a subject of Tupleset:
-// tupleset->target or tupleset.any(target). With All, there must be at least one
-// such object and all must grant it: tupleset.all(target).
+// Arrow follows the relation Tupleset to other objects and evaluates Target on each of them. It grants
+// a subject if any of these objects does, and is written tupleset->target or tupleset.any(target).
 type Arrow struct {
 	Tupleset, Target string
-	All              bool
-	Any              bool // written as .any(), same meaning as "->"; kept for the printer
-	Pos              Pos
-	TargetPos        Pos
+	// All says that the arrow was written as tupleset.all(target). It then grants a subject only if
+	// there is at least one object and all objects grant the subject.
+	All bool
+	// Any says that the arrow was written as .any() instead of "->". Only the printer needs it.
+	Any       bool
+	Pos       Pos
+	TargetPos Pos
 }
 
 // Nil grants no subject.
@@ -148,8 +163,8 @@ type This struct{ Pos Pos }
 
 // Union grants the subjects that any child grants. It has at least two children.
 //
-// Grouped, here and below, says that the expression is an operand of another
-// operator and was written in parentheses, even if unnecessary.
+// In Union, Intersection and Exclusion, Grouped says that the expression is an operand of another
+// operator and was written in parentheses, whether or not they were needed.
 type Union struct {
 	Children []Expr
 	Grouped  bool
@@ -177,11 +192,11 @@ type Caveat struct {
 	Params  []Param
 	Body    string // the CEL source between the braces, trimmed
 	Doc     []string
-	Pos     Pos // of the name
+	Pos     Pos // the position of the name
 	BodyPos Pos
 
-	// OpenFGA is set under "use openfga": the expression has OpenFGA's functions and types, and
-	// needs an argument for every parameter.
+	// OpenFGA is set under "use openfga". The expression then has OpenFGA's functions and types, and
+	// cannot be decided until every parameter has an argument.
 	OpenFGA bool
 }
 
@@ -192,16 +207,17 @@ type Param struct {
 	Pos  Pos
 }
 
-// ParamType is a caveat parameter's type: int, uint, bool, string, double,
-// bytes, duration, timestamp, ipaddress, any, or list<T> and map<T> with Elem
-// set (map keys are strings).
+// ParamType is the type of a caveat's parameter. Name is int, uint, bool, string, double, bytes,
+// duration, timestamp, ipaddress, any, list or map. For list and map, Elem is the type of the elements.
+// The keys of a map are always strings.
 type ParamType struct {
 	Name string
 	Elem *ParamType
 	Pos  Pos
 }
 
-// Children returns the operands of an operator, nil for all other expressions and for nil.
+// Children returns the operands of a union, intersection or exclusion. It returns nil for any other
+// expression, and if e is nil.
 func Children(e Expr) []Expr {
 	switch e := e.(type) {
 	case nil, *Ref, *Arrow, *Nil, *Self, *This:
@@ -216,8 +232,8 @@ func Children(e Expr) []Expr {
 	panic(unhandled(e))
 }
 
-// unhandled is the panic of a switch that lacks a kind of expression. Silence would turn it
-// into "no subject".
+// unhandled returns the panic message for a switch that lacks a case for e. Such a switch must panic,
+// because ignoring an expression would treat it as granting nobody.
 func unhandled(e Expr) string { return fmt.Sprintf("schema: a switch does not handle %T", e) }
 
 func (d *Definition) declName() string { return d.Name }

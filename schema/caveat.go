@@ -21,43 +21,56 @@ import (
 // evaluation to about a tenth of a second, because they limit both the work and the
 // size of every intermediate value.
 const (
-	maxCaveatLen    = 16 << 10  // code points of the expression
-	maxCaveatText   = 128 << 10 // bytes of all expressions in a schema
-	maxBrackets     = 20        // nesting depth of brackets
-	maxCaveatDepth  = 50        // nesting depth of the expression, including operators
-	maxCaveatNodes  = 10_000    // nodes of the expression after macro expansion
-	maxCaveatCost   = 100_000   // operations, plus elements and tens of bytes that they process
-	maxCaveatMemory = 10_000    // elements and tens of bytes in a value
-	maxRegexSize    = 1_000     // instructions of a compiled regular expression
+	maxCaveatLen   = 16 << 10  // code points in one expression
+	maxCaveatText  = 128 << 10 // bytes in all expressions of a schema
+	maxBrackets    = 20        // nesting depth of brackets
+	maxCaveatDepth = 50        // nesting depth of the expression, including operators
+	maxCaveatNodes = 10_000    // nodes in the expression after macro expansion
+	maxRegexSize   = 1_000     // instructions in a compiled regular expression
+
+	// maxCaveatCost limits the work of one evaluation. Each operation costs one unit, plus the size
+	// of the values that it processes.
+	maxCaveatCost = 100_000
+	// maxCaveatMemory limits the size of any value. Each element counts as one unit, and so do ten
+	// bytes of text.
+	maxCaveatMemory = 10_000
 )
 
-// Limits on EvalQuick, which takes up to about a millisecond.
+// These limits keep EvalQuick to about a millisecond.
 const (
-	maxQuickCost = 1_000 // like maxCaveatCost
-	maxQuickText = 100   // elements and tens of bytes of the arguments, if the expression matches patterns
+	// maxQuickCost limits the work, in the units of maxCaveatCost.
+	maxQuickCost = 1_000
+	// maxQuickText limits the total size of the arguments, in the units of maxCaveatMemory. It
+	// applies only to expressions that match regular expressions.
+	maxQuickText = 100
 )
 
 // A CompiledCaveat evaluates a caveat for given arguments. It is immutable and safe
 // for concurrent use.
 type CompiledCaveat struct {
-	caveat       *Caveat
-	dialect      *dialect
-	params       map[string]ParamType
-	unused       []Param // by the expression
-	matches      bool    // the expression matches patterns, whose cost CEL underestimates
-	quick        programs
-	unrestricted func() (programs, error) // created on first use
-	unknown      map[string]*cel.AttributePatternType
+	caveat  *Caveat
+	dialect *dialect
+	params  map[string]ParamType
+	// unused lists the parameters that the expression never mentions.
+	unused []Param
+	// matches says that the expression matches regular expressions, whose cost CEL underestimates.
+	matches bool
+	// quick holds the programs of EvalQuick.
+	quick programs
+	// unrestricted returns the programs of Eval, which it creates on first use.
+	unrestricted func() (programs, error)
+	// unknown holds, for each parameter, the pattern that tells CEL that its argument is missing.
+	unknown map[string]*cel.AttributePatternType
 }
 
-// programs evaluate a caveat within a cost limit.
+// programs holds the two CEL programs that evaluate a caveat within one cost limit.
 type programs struct {
-	full    cel.Program // for complete arguments
-	partial cel.Program // for partially unknown arguments
+	full    cel.Program // runs if every parameter has an argument
+	partial cel.Program // runs if some arguments are missing
 }
 
-// CompileCaveat type-checks and plans c. It keeps c but does not modify it. Errors
-// have type Errors, with positions in the schema.
+// CompileCaveat type-checks c and prepares it for evaluation. The result refers to c but never
+// modifies it. An error has the type Errors, with positions in the schema's text.
 func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
 	d, env, ast, errs := checkCaveat(c, nil)
 	if len(errs) > 0 {
@@ -70,7 +83,8 @@ func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
 	out := &CompiledCaveat{
 		caveat: c, dialect: d, unused: unusedParams(c, ast), matches: usesPatterns(ast), quick: quick,
 		unrestricted: sync.OnceValues(func() (programs, error) {
-			env, ast, errs := d.check(c, nil) // check again instead of keeping both, because most caveats never need them
+			// Most caveats never get here, so checking again is cheaper than keeping env and ast.
+			env, ast, errs := d.check(c, nil)
 			if len(errs) > 0 {
 				return programs{}, errs
 			}
@@ -86,9 +100,11 @@ func CompileCaveat(c *Caveat) (*CompiledCaveat, error) {
 	return out, nil
 }
 
+// planCaveat builds the programs for a type-checked expression.
 func planCaveat(env *cel.Env, ast *cel.Ast, maxCost uint64) (p programs, err error) {
 	limits := []cel.ProgramOption{cel.CostLimit(maxCost), cel.CostTracking(callCost{}), cel.MemoryLimit(maxCaveatMemory), cel.CustomDecoratorV2(limitPatterns)}
-	if p.full, err = env.Program(ast, append(limits, cel.EvalOptions(cel.OptOptimize))...); err != nil {
+	p.full, err = env.Program(ast, append(limits, cel.EvalOptions(cel.OptOptimize))...)
+	if err != nil {
 		return p, err
 	}
 	p.partial, err = env.Program(ast, append(limits, cel.EvalOptions(cel.OptOptimize, cel.OptPartialEval))...)
@@ -120,8 +136,8 @@ func (c *CompiledCaveat) HasParam(name string) bool {
 // Params returns the names of the parameters, sorted.
 func (c *CompiledCaveat) Params() []string { return sortedNames(c.caveat.Params) }
 
-// ParamType returns the type of a parameter as schemas write it, "" if there is no such
-// parameter.
+// ParamType returns the type of a parameter in schema syntax, such as "list<string>". It returns "" if
+// there is no such parameter.
 func (c *CompiledCaveat) ParamType(name string) string {
 	if t, ok := c.params[name]; ok {
 		return t.String()
@@ -134,13 +150,15 @@ func (c *CompiledCaveat) Uses(name string) bool {
 	return c.HasParam(name) && !slices.ContainsFunc(c.unused, func(p Param) bool { return p.Name == name })
 }
 
-// Eval evaluates the caveat. args holds JSON values as returned by
-// tuple.DecodeContext. It ignores keys that are not parameters; parameters without
-// an argument are unknown. If the result depends on unknown parameters, missing
-// holds their names, sorted, and value is meaningless. Under "use openfga", it depends on all
-// parameters. An argument of the wrong type
-// is a *tuple.FieldError. Other errors come from CEL, such as a division by zero, a
-// missing key or an exceeded limit. An error means neither true nor false.
+// Eval evaluates the caveat. args holds JSON values as tuple.DecodeContext returns them. Keys that are
+// not parameters are ignored.
+//
+// If the result depends on parameters that have no argument, missing lists their names in sorted order
+// and value is meaningless. Under "use openfga", the result always depends on all parameters.
+//
+// An argument of the wrong type causes a *tuple.FieldError. Other errors come from CEL, for example
+// for a division by zero, a missing key or an exceeded limit. After an error, the caveat is neither
+// true nor false.
 func (c *CompiledCaveat) Eval(args map[string]any) (value bool, missing []string, err error) {
 	p, err := c.unrestricted()
 	if err != nil {
@@ -152,7 +170,8 @@ func (c *CompiledCaveat) Eval(args map[string]any) (value bool, missing []string
 // ErrQuickLimit says that an evaluation exceeds the limits of EvalQuick.
 var ErrQuickLimit = errors.New("the evaluation exceeds the quick limit")
 
-// EvalQuick is like Eval, but fails with ErrQuickLimit after about a millisecond.
+// EvalQuick evaluates the caveat as Eval does, but under much lower limits. It returns ErrQuickLimit
+// instead of working for more than about a millisecond, and the caller can then fall back to Eval.
 func (c *CompiledCaveat) EvalQuick(args map[string]any) (value bool, missing []string, err error) {
 	maxSize := math.MaxInt
 	if c.matches {
@@ -166,8 +185,8 @@ func (c *CompiledCaveat) EvalQuick(args map[string]any) (value bool, missing []s
 	return value, missing, err
 }
 
-// eval evaluates the caveat with p. The arguments may have a total size of at most
-// maxSize.
+// eval evaluates the caveat with the programs p. It returns ErrQuickLimit if the total size of the
+// arguments exceeds maxSize.
 func (c *CompiledCaveat) eval(args map[string]any, p programs, maxSize int) (value bool, missing []string, err error) {
 	size := 0
 	vars := make(map[string]any, len(c.caveat.Params))
@@ -231,8 +250,8 @@ func variablesOf(u *types.Unknown) []string {
 	return slices.Compact(names)
 }
 
-// Check reports whether v, a JSON value from tuple.DecodeContext, is a valid
-// argument for the parameter name. The error is a *tuple.FieldError.
+// Check returns a *tuple.FieldError unless v is a valid argument for the named parameter. v is a JSON
+// value as tuple.DecodeContext returns it.
 func (c *CompiledCaveat) Check(name string, v any) error {
 	t, ok := c.params[name]
 	if !ok {
@@ -276,8 +295,8 @@ func tooComplex(c *Caveat) Errors {
 	return Errors{err}
 }
 
-// bodyErrors converts CEL's positions, which are relative to the body, to positions
-// in the schema. After a syntax error it omits all later errors.
+// bodyErrors converts CEL's errors, whose positions are relative to the caveat's body, to errors with
+// positions in the schema. It stops after the first syntax error.
 func bodyErrors(c *Caveat, found []*cel.Error) Errors {
 	var errs Errors
 	for _, e := range found[:min(len(found), maxErrors)] {
@@ -291,7 +310,8 @@ func bodyErrors(c *Caveat, found []*cel.Error) Errors {
 		}
 		err := bodyError(c, pos, e.Message)
 		errs = append(errs, err)
-		if err.Syntax = strings.HasPrefix(e.Message, "Syntax error"); err.Syntax {
+		err.Syntax = strings.HasPrefix(e.Message, "Syntax error")
+		if err.Syntax {
 			break
 		}
 	}
@@ -308,6 +328,7 @@ func bodyError(c *Caveat, pos Pos, message string) *Error {
 	return ErrorAt(pos, "", "in caveat %s: %s", c.Name, strings.Join(strings.Fields(message), " "))
 }
 
+// caveat type-checks c and records its unused parameters.
 func (v *validator) caveat(c *Caveat) {
 	v.celText += len(c.Body)
 	if v.celText > maxCaveatText {
@@ -316,7 +337,8 @@ func (v *validator) caveat(c *Caveat) {
 		}
 		return
 	}
-	if v.budget != nil && *v.budget < 0 { // reported already
+	// An earlier caveat has used up the budget and was reported for it.
+	if v.budget != nil && *v.budget < 0 {
 		return
 	}
 	_, _, ast, errs := checkCaveat(c, v.budget)
@@ -337,8 +359,8 @@ func unusedParams(c *Caveat, ast *cel.Ast) []Param {
 	return slices.DeleteFunc(slices.Clone(c.Params), func(p Param) bool { return used[p.Name] })
 }
 
-// celDepth returns the nesting depth of brackets in a CEL expression. CEL's parser
-// has a limit, too, but is slow to reach it.
+// celDepth returns the nesting depth of brackets in a CEL expression. CEL's parser limits the depth
+// too, but can take a long time to reach its limit.
 func celDepth(body string) int {
 	depth, deepest := 0, 0
 	for i := 0; i < len(body); {

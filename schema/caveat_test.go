@@ -31,7 +31,7 @@ func caveatArgs(t testing.TB, text string) map[string]any {
 	return m
 }
 
-// evaluated is Eval's outcome in one line.
+// evaluated returns the outcome of Eval as one line of text.
 func evaluated(c *CompiledCaveat, args map[string]any) string {
 	value, missing, err := c.Eval(args)
 	switch {
@@ -116,7 +116,8 @@ func TestCaveat_ValueOfTheWrongType(t *testing.T) {
 		{"list<int>", `[1, "x"]`, `v[1] "x": parameter v of caveat c must be an int, for example 42 or "42"`},
 		{"map<list<bool>>", `{"a": [true, 0]}`, `v.a[1] "0": parameter v of caveat c must be a bool, for example true`},
 		{"any", `1e400`, `v "1e400": parameter v of caveat c must be any JSON value`},
-		{"list<int>", "[" + strings.Repeat("0,", maxCaveatMemory) + "0]", `v "...": parameter v of caveat c must be a value with at most 10000 elements, where 10 bytes of text count as one`},
+		{"list<int>", "[" + strings.Repeat("0,", maxCaveatMemory) + "0]",
+			`v "...": parameter v of caveat c must be a value with at most 10000 elements, where 10 bytes of text count as one`},
 	} {
 		caveat := compileCaveat(t, "v "+c.typ, "v == v")
 		args := caveatArgs(t, `{"v": `+c.value+`}`)

@@ -7,23 +7,25 @@ import (
 	"cel.dev/cel-go/cel"
 )
 
-// A dialect is a variant of CEL: its syntax, its functions, and the types of parameters.
+// A dialect is a variant of CEL. It determines the syntax, the functions and the types of parameters.
 type dialect struct {
 	env     func() (*cel.Env, error) // shared by all caveats
 	scalars scalarTypes
 }
 
-// A caveat has the first of these dialects in which it compiles, so that an addition never changes
-// the meaning of a stored schema.
+// A caveat uses the first of these dialects in which it compiles. New dialects go last, so that they
+// never change the meaning of a stored schema.
 var (
 	plainCEL    = &dialect{newEnv(isSubtreeOfFunction()), scalars}
 	optionalCEL = &dialect{newEnv(isSubtreeOfFunction(), cel.OptionalTypes(cel.OptionalTypesVersion(0))), scalars}
-	signedCEL   = &dialect{optionalCEL.env, signedScalars} // SpiceDB's
+	// signedCEL treats uint parameters as int, as SpiceDB does.
+	signedCEL = &dialect{optionalCEL.env, signedScalars}
 )
 
 // openfgaCEL is the only dialect under "use openfga".
 var openfgaCEL = &dialect{newEnv(ipAddressFunction()), scalars.with("any", scalar{cel.AnyType, scalars["any"].want, toAny})}
 
+// newEnv returns a function that creates a CEL environment with these extensions on first use.
 func newEnv(extensions ...cel.EnvOption) func() (*cel.Env, error) {
 	return sync.OnceValues(func() (*cel.Env, error) {
 		return cel.NewEnv(append(extensions,
@@ -38,8 +40,9 @@ func newEnv(extensions ...cel.EnvOption) func() (*cel.Env, error) {
 	})
 }
 
-// checkCaveat type-checks c and returns its dialect. It subtracts the work from budget, and fails
-// before it would exceed it; nil = no limit.
+// checkCaveat type-checks c and returns the dialect in which it compiles. If budget is not nil,
+// checkCaveat subtracts the estimated work from it, and fails instead of starting work that would
+// exceed it.
 func checkCaveat(c *Caveat, budget *float64) (*dialect, *cel.Env, *cel.Ast, Errors) {
 	errs := checkParams(c)
 	if len(errs) > 0 {
@@ -59,14 +62,16 @@ func checkCaveat(c *Caveat, budget *float64) (*dialect, *cel.Env, *cel.Ast, Erro
 		if len(found) == 0 || budget != nil && *budget < 0 {
 			return d, env, ast, found
 		}
-		if d != signedCEL || len(found) < len(errs) { // report the mistakes of the closest dialect
+		// Report the errors of signedCEL only if it fits better than the other dialects.
+		if d != signedCEL || len(found) < len(errs) {
 			errs = found
 		}
 	}
 	return nil, nil, nil, errs
 }
 
-// check is checkCaveat for one dialect and valid parameters.
+// check parses and type-checks c in the dialect d, and charges the work to budget if that is not nil.
+// The parameters of c must be valid.
 func (d *dialect) check(c *Caveat, budget *float64) (*cel.Env, *cel.Ast, Errors) {
 	env, err := d.envWith(c.Params)
 	if err != nil {
@@ -107,7 +112,7 @@ func (d *dialect) envWith(params []Param) (*cel.Env, error) {
 	return base.Extend(vars...)
 }
 
-// scalar returns the name of the innermost type of t.
+// scalar returns the name of the innermost type of t, such as "int" for list<map<int>>.
 func (t ParamType) scalar() string {
 	for t.Elem != nil {
 		t = *t.Elem

@@ -77,8 +77,8 @@ func ipAddressFunction() cel.EnvOption {
 			})))
 }
 
-// isSubtreeOfFunction declares map.isSubtreeOf(map), as in SpiceDB (same page):
-// every entry of the first map is in the second, recursively for nested maps.
+// isSubtreeOfFunction declares map.isSubtreeOf(map), as in SpiceDB. It is true if every entry of the
+// first map is also in the second. Nested maps are compared in the same way.
 func isSubtreeOfFunction() cel.EnvOption {
 	anyMap := cel.MapType(cel.StringType, cel.DynType)
 	return cel.Function("isSubtreeOf",
@@ -109,8 +109,9 @@ func isSubtree(sub, tree traits.Mapper) bool {
 	return true
 }
 
-// stringMap is a CEL map with sorted iteration, so that an expression has the same
-// result on every node. CEL uses values as keys of Go maps, which only a pointer to it can be.
+// stringMap is a CEL map that iterates in sorted order, so that an expression has the same result on
+// every node. It must be used as a pointer, because CEL uses values as keys of Go maps and the struct
+// itself is not comparable.
 type stringMap struct {
 	traits.Mapper
 	keys []ref.Val
@@ -154,9 +155,8 @@ func newSizedList(elems []ref.Val) ref.Val {
 // AggregateSize returns the known total size, so that CEL need not compute it.
 func (l sizedList) AggregateSize(types.AggregateSizer) uint32 { return l.size }
 
-// sizeOf returns the size of v in the unit of maxCaveatMemory: one per value, plus
-// one per ten bytes of text. It fits into 32 bits, because a value comes from a
-// single message.
+// sizeOf returns the size of v in the units of maxCaveatMemory, which are one for each value and one
+// for each ten bytes of text. The size fits into 32 bits, because a value comes from a single request.
 func sizeOf(v ref.Val) uint32 {
 	switch v := v.(type) {
 	case types.String:
@@ -169,8 +169,8 @@ func sizeOf(v ref.Val) uint32 {
 	return 1
 }
 
-// callCost computes the cost of a call from the size of its arguments. CEL's own
-// model counts comparing maps and converting strings as one step.
+// callCost computes the cost of a call from the size of its arguments. CEL's built-in model is too
+// optimistic, because it counts comparing two maps or converting a string as a single step.
 type callCost struct{}
 
 var sizeCalculator = types.NewSizeCalculator(types.SizeCalculatorStringUnitLength(10))
@@ -195,7 +195,7 @@ func (callCost) CallCost(function, overload string, args []ref.Val, result ref.V
 	return &cost
 }
 
-// checkParams checks a caveat's parameters.
+// checkParams checks the names and types of a caveat's parameters.
 func checkParams(c *Caveat) Errors {
 	var errs Errors
 	seen := map[string]bool{}
@@ -233,8 +233,8 @@ func checkParamType(t *ParamType) *Error {
 	return nil
 }
 
-// celWords are the reserved words of CEL (github.com/google/cel-spec,
-// doc/langdef.md, "Syntax") and its type names, which a variable would hide.
+// celWords lists the names that a parameter cannot have. They are CEL's reserved words (see "Syntax" in
+// doc/langdef.md of github.com/google/cel-spec) and its type names, which a variable would shadow.
 var celWords = []string{
 	"as", "break", "const", "continue", "else", "false", "for", "function", "if", "import", "in",
 	"let", "loop", "namespace", "null", "package", "return", "true", "var", "void", "while",

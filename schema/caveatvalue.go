@@ -16,14 +16,15 @@ import (
 	"cel.dev/cel-go/common/types/ref"
 )
 
-// scalar is a parameter type without an element type.
+// A scalar is a parameter type other than list and map.
 type scalar struct {
-	cel     *cel.Type
-	want    string // completes "parameter p wants ..."
+	cel *cel.Type
+	// want describes a valid argument. It completes the error message "parameter p must be ...".
+	want    string
 	convert func(v any) (ref.Val, bool)
 }
 
-// scalarTypes are the scalars of a dialect, by name.
+// scalarTypes maps the names of a dialect's scalar types to their definitions.
 type scalarTypes map[string]scalar
 
 var scalars = scalarTypes{
@@ -39,20 +40,20 @@ var scalars = scalarTypes{
 	"ipaddress": {ipType, "an IP address without a zone, for example \"10.0.0.1\" or \"2001:db8::1\"", toIP},
 }
 
-// signedScalars have uint parameters as non-negative values of CEL's int.
+// signedScalars is the variant in which a uint parameter is a non-negative CEL int.
 var signedScalars = scalars.with("uint", scalar{cel.IntType, "a uint below 2^63, for example 42 or \"42\"", func(v any) (ref.Val, bool) {
 	i, ok := toInt(v)
 	return i, ok && i.(types.Int) >= 0
 }})
 
-// with returns a copy of s in which one type is replaced.
+// with returns a copy of s in which the named type is replaced by t.
 func (s scalarTypes) with(name string, t scalar) scalarTypes {
 	out := maps.Clone(s)
 	out[name] = t
 	return out
 }
 
-// celType returns the CEL type of t. checkParams has validated t.
+// celType returns the CEL type of t, which must have passed checkParams.
 func (s scalarTypes) celType(t *ParamType) *cel.Type {
 	switch t.Name {
 	case "list":
@@ -65,7 +66,7 @@ func (s scalarTypes) celType(t *ParamType) *cel.Type {
 
 // conversionError describes the part of an argument that has the wrong type.
 type conversionError struct {
-	path  string // within the argument, such as "[3].name"
+	path  string // the location within the argument, such as "[3].name"
 	value any
 	want  string
 }
@@ -104,10 +105,11 @@ func (s scalarTypes) convertList(t *ParamType, v any) (ref.Val, error) {
 	}
 	out := make([]ref.Val, len(list))
 	for i, e := range list {
-		var err error
-		if out[i], err = s.convert(t.Elem, e); err != nil {
+		val, err := s.convert(t.Elem, e)
+		if err != nil {
 			return nil, inPath(fmt.Sprintf("[%d]", i), err)
 		}
+		out[i] = val
 	}
 	return newSizedList(out), nil
 }
@@ -128,6 +130,7 @@ func (s scalarTypes) convertMap(t *ParamType, v any) (ref.Val, error) {
 	return newStringMap(out), nil
 }
 
+// inPath prepends step to the path of a conversion error.
 func inPath(step string, err error) error {
 	if bad, ok := err.(*conversionError); ok {
 		bad.path = step + bad.path
@@ -157,13 +160,14 @@ func toString(v any) (ref.Val, bool) {
 	return types.String(s), ok
 }
 
-// maxExact is the largest integer that no other one is rounded to when it becomes a double.
+// maxExact is the largest integer that a double represents unambiguously. Beyond it, different
+// integers round to the same double.
 const maxExact = 1<<53 - 1
 
 // decimal matches the text of a number. Unlike strconv, it excludes "NaN", "Inf" and other bases.
 var decimal = regexp.MustCompile(`^[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d+)?$`)
 
-// number returns a text that holds a number as a JSON number, and other values unchanged.
+// number converts a string that holds a number to a json.Number. It returns other values unchanged.
 func number(v any) any {
 	if text, ok := v.(string); ok && (isInteger(text) || decimal.MatchString(text)) {
 		return json.Number(text)
@@ -179,15 +183,16 @@ func isInteger(text string) bool {
 	return err == nil
 }
 
-// integerText returns the decimal text of an integer. JSON represents 64-bit
-// integers as strings, so it accepts numbers and strings.
+// integerText returns the decimal text of v if v is an integer. It accepts strings as well as numbers,
+// because JSON encoders often write 64-bit integers as strings.
 func integerText(v any) (string, bool) {
 	f, isFloat := v.(float64)
 	if n, ok := number(v).(json.Number); ok {
 		if isInteger(n.String()) {
 			return n.String(), true
 		}
-		var err error // for example 1e3 or 5.0
+		// The text may still be an integer in another notation, such as 1e3 or 5.0.
+		var err error
 		f, err = n.Float64()
 		isFloat = err == nil
 	}
@@ -280,19 +285,21 @@ func toAny(v any) (ref.Val, bool) {
 	case []any:
 		out := make([]ref.Val, len(v))
 		for i, e := range v {
-			var ok bool
-			if out[i], ok = toAny(e); !ok {
+			val, ok := toAny(e)
+			if !ok {
 				return nil, false
 			}
+			out[i] = val
 		}
 		return newSizedList(out), true
 	case map[string]any:
 		out := make(map[string]ref.Val, len(v))
 		for k, e := range v {
-			var ok bool
-			if out[k], ok = toAny(e); !ok {
+			val, ok := toAny(e)
+			if !ok {
 				return nil, false
 			}
+			out[k] = val
 		}
 		return newStringMap(out), true
 	}

@@ -14,26 +14,30 @@ import (
 	"cel.dev/cel-go/interpreter"
 )
 
-// CEL cannot be interrupted while it compiles, and short expressions can take it hours. So the work is
-// estimated from the text first. Estimates are upper bounds of processor time, in nanoseconds, fitted to
-// measurements; FuzzValidate_TakesLimitedTime compares them.
+// CEL cannot be interrupted while it compiles, and even a short expression can take hours. So this file
+// estimates the work before compiling. The estimates are upper bounds on processor time in nanoseconds,
+// fitted to measurements. FuzzValidate_TakesLimitedTime searches for expressions that exceed them.
 
-// maxCompileWork is the limit for all caveats of a schema.
+// maxCompileWork limits the estimated work for all caveats of a schema together.
 const maxCompileWork = float64(2 * time.Second)
 
 var macroCall = regexp.MustCompile(`\b(?:has|all|exists|exists_one|map|filter|optMap)\b`)
 
-// parseWork estimates the work of parsing an expression. The parser counts all nodes after each macro.
+// parseWork estimates the work of parsing an expression. Macros are expensive, because the parser
+// counts all nodes again after each one.
 func parseWork(body string) float64 {
 	macros := float64(len(macroCall.FindAllStringIndex(body, -1)))
 	return 200_000 + float64(len(body))*(2000+macros*macros*20)
 }
 
-// checkWork estimates the work of type-checking and planning a parsed expression. That depends on the
-// size of its types. Each literal that is not flat, and each call of typeWrappers, may add a level to them. Each map
-// whose keys are not constants may double them, as in list.map(x, {x: x}).
+// checkWork estimates the work of type-checking and planning a parsed expression. The work depends on
+// how large its types can become. A list or map literal with non-constant parts may add a level of
+// nesting to a type, and so may a call of one of typeWrappers. A map with non-constant keys may double
+// the size of a type, as in list.map(x, {x: x}).
 func checkWork(c *Caveat, parsed *cel.Ast) float64 {
-	nodes, depth, width, patterns := float64(len(c.Params)), 1.0, 1.0, 0.0
+	nodes := float64(len(c.Params))
+	depth, width := 1.0, 1.0
+	patterns := 0.0
 	for i := range c.Params {
 		levels := 1.0
 		for t := c.Params[i].Type.Elem; t != nil; t = t.Elem {
@@ -51,7 +55,8 @@ func checkWork(c *Caveat, parsed *cel.Ast) float64 {
 		case ast.MapKind:
 			var keys, values []ast.Expr
 			for _, entry := range e.AsMap().Entries() {
-				keys, values = append(keys, entry.AsMapEntry().Key()), append(values, entry.AsMapEntry().Value())
+				keys = append(keys, entry.AsMapEntry().Key())
+				values = append(values, entry.AsMapEntry().Value())
 			}
 			if !areLiterals(keys) {
 				width *= 2
@@ -74,7 +79,7 @@ func checkWork(c *Caveat, parsed *cel.Ast) float64 {
 // typeWrappers are the functions whose result has a type that contains the type of their argument.
 var typeWrappers = []string{overloads.TypeConvertType, "of", "ofNonZeroValue"}
 
-// areLiterals reports whether there are expressions, and all are constants of simple types.
+// areLiterals reports whether the list is not empty and holds only constants of simple types.
 func areLiterals(all []ast.Expr) bool {
 	for _, e := range all {
 		if e.Kind() != ast.LiteralKind {
@@ -84,7 +89,8 @@ func areLiterals(all []ast.Expr) bool {
 	return len(all) > 0
 }
 
-// literalPatternWork estimates the work for the constants in a pattern, which CEL compiles several times.
+// literalPatternWork estimates the work for the constant strings in the pattern argument of matches.
+// CEL compiles each of them several times.
 func literalPatternWork(pattern ast.Expr) (work float64) {
 	ast.PreOrderVisit(pattern, ast.NewExprVisitor(func(e ast.Expr) {
 		switch v := e.AsLiteral().(type) {
@@ -100,11 +106,13 @@ func literalPatternWork(pattern ast.Expr) (work float64) {
 // wideRange matches the end of a range of characters that may be large.
 var wideRange = regexp.MustCompile(`-(?:\\x\{|[^\x00-\x{7ff}])`)
 
-// patternWork estimates the work of compiling a regular expression. Unicode classes are expensive, and so
-// are large ranges if flags can make them ignore case: each of their characters is then folded.
+// patternWork estimates the work of compiling a regular expression. Unicode classes are expensive. So
+// are large character ranges in a pattern that may ignore case, because every character in the range
+// is then case-folded.
 func patternWork(pattern string) float64 {
 	work := 10_000 + 500*len(pattern) + 60_000*(strings.Count(pattern, `\p`)+strings.Count(pattern, `\P`))
-	if strings.Contains(pattern, "{") { // repetitions are expanded
+	// The compiler expands counted repetitions such as x{100}.
+	if strings.Contains(pattern, "{") {
 		work += 200_000
 	}
 	if strings.Contains(pattern, "(?") {
@@ -113,16 +121,20 @@ func patternWork(pattern string) float64 {
 	return float64(work)
 }
 
-// A pattern that is not a constant is compiled in each evaluation, and may come from a request. It is matched by
-// a function of this name, whose cost includes that.
+// matchesVariable names the function that replaces matches when the pattern is not a constant. Such a
+// pattern may come from a request and is compiled in every evaluation, so the function's cost includes
+// the compilation.
 const matchesVariable = "matches_variable"
 
 const (
-	workPerCost    = 1000 // of patternWork, for one unit of maxCaveatCost
+	// workPerCost converts the result of patternWork to the units of maxCaveatCost.
+	workPerCost = 1000
+	// maxPatternWork limits the work of compiling one pattern that is not a constant.
 	maxPatternWork = maxCaveatCost * workPerCost / 4
 )
 
-// limitPatterns is a decorator that replaces calls of matches whose pattern is not a constant.
+// limitPatterns is a CEL decorator. It redirects each call of matches whose pattern is not a constant
+// to matchVariable.
 func limitPatterns(i interpreter.InterpretableV2) (interpreter.InterpretableV2, error) {
 	call, ok := i.(interpreter.InterpretableCall)
 	if !ok || call.Function() != overloads.Matches || len(call.Args()) != 2 {
@@ -134,6 +146,7 @@ func limitPatterns(i interpreter.InterpretableV2) (interpreter.InterpretableV2, 
 	return interpreter.NewCall(call.ID(), matchesVariable, matchesVariable, call.Args(), matchVariable), nil
 }
 
+// matchVariable matches a text against a pattern, unless the pattern is too expensive to compile.
 func matchVariable(args ...ref.Val) ref.Val {
 	text, isText := args[0].(types.String)
 	pattern, isPattern := args[1].(types.String)

@@ -9,11 +9,16 @@ import (
 type ChangeKind uint8
 
 const (
-	Added    ChangeKind = iota // new
-	Removed                    // removed
-	Widened                    // no subject loses access
-	Narrowed                   // no subject gains access
-	Changed                    // subjects may gain or lose access
+	// Added means that only the new schema has the declaration.
+	Added ChangeKind = iota
+	// Removed means that only the old schema has the declaration.
+	Removed
+	// Widened means that subjects may gain access, but none loses it.
+	Widened
+	// Narrowed means that subjects may lose access, but none gains it.
+	Narrowed
+	// Changed means that subjects may gain or lose access.
+	Changed
 )
 
 func (k ChangeKind) String() string {
@@ -36,17 +41,25 @@ func (d DeclKind) String() string {
 
 // A Change is a semantic difference between two schemas.
 type Change struct {
-	Kind          ChangeKind
-	Decl          DeclKind
-	Type, Name    string   // definition and relation or permission; Name is "" for a definition, Type is "" for a caveat
-	Before, After string   // canonical text without comments; "" = does not exist
-	Text          string   // human-readable: who gains or loses what
-	Effects       []Effect // relations and permissions that inherit the change through references, arrows and usersets
-	Truncated     bool     // further Effects were not computed; Kind is then Changed at best
+	Kind ChangeKind
+	Decl DeclKind
+	// Type is the name of the definition, and Name is that of the relation, permission or caveat.
+	// Name is empty for a whole definition, and Type is empty for a caveat.
+	Type, Name string
+	// Before and After hold the declaration in canonical form, without comments. Each is empty if
+	// that schema lacks the declaration.
+	Before, After string
+	// Text says in plain words who gains or loses what.
+	Text string
+	// Effects lists the relations and permissions that inherit the change through references,
+	// arrows and usersets.
+	Effects []Effect
+	// Truncated says that there were too many effects to compute. Effects is then empty, and Kind is
+	// never Widened or Narrowed.
+	Truncated bool
 }
 
-// An Effect is an indirect change: the text of the relation or permission is
-// unchanged.
+// An Effect is a change that a relation or permission inherits from something that it depends on.
 type Effect struct {
 	Type, Name string
 	Kind       ChangeKind // Widened, Narrowed or Changed
@@ -56,20 +69,18 @@ type Effect struct {
 // changes.
 const maxEffectSteps = 500_000
 
-// Diff returns the effects of replacing old with new; both must be valid. Changes
-// have the order of new, followed by removals. Comments, order, parentheses,
-// partials and annotations of permissions are not changes.
+// Diff returns what changes if the schema old is replaced by new. Both must be valid. The changes are
+// in the order of new, with removals after them. Differences in comments, order, redundant parentheses,
+// partials and type annotations are not changes.
 //
-// The claims hold for every question that both schemas understand, with equal
-// tuples, context and time. A relation or permission without a change or effect has
-// the same answers. One that is only Widened denies no subject that was allowed, and
-// one that is only Narrowed allows no subject that was denied; "conditional" and
-// errors lie between "denied" and "allowed". If neither can be proved, it is
-// Changed.
+// The result holds for every question that both schemas understand, given the same tuples, context and
+// time. A relation or permission that appears in no change or effect gives the same answers as before.
+// If it is only Widened, no answer moves towards "denied". If it is only Narrowed, no answer moves
+// towards "allowed". For this purpose, "conditional" and errors lie between "denied" and "allowed". If
+// Diff can prove neither, it reports Changed.
 //
-// Large schemas can take minutes. Diff calls pause before each relation and each
-// change; pause may block. If it returns an error, Diff returns that error. There
-// are no other errors.
+// Large schemas can take minutes. Diff therefore calls pause before each relation and each change.
+// pause may block, and may return an error to stop Diff. That is the only error that Diff returns.
 func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 	d := &differ{pause: pause, old: newSide(old), new: newSide(new), dependents: map[member][]dependent{}, seeds: map[changeSource][]seed{}}
 	for _, def := range new.Definitions {
@@ -95,11 +106,10 @@ func Diff(pause func() error, old, new *Schema) ([]Change, error) {
 // member identifies a relation or permission.
 type member struct{ typ, name string }
 
-// changeSource identifies the origin of a change: a member, or a caveat, whose typ is
-// "".
+// A changeSource identifies where a change originates. It is a member or, if typ is empty, a caveat.
 type changeSource = member
 
-// side is one of the two schemas.
+// A side is the old or the new schema, indexed by name.
 type side struct {
 	schema  *Schema
 	defs    map[string]*Definition
@@ -114,7 +124,8 @@ func newSide(s *Schema) *side {
 		for _, r := range d.Relations {
 			rels[r.Name] = r
 		}
-		out.defs[d.Name], out.rels[d.Name] = d, rels
+		out.defs[d.Name] = d
+		out.rels[d.Name] = rels
 	}
 	for _, c := range s.Caveats {
 		out.caveats[c.Name] = c
@@ -124,15 +135,20 @@ func newSide(s *Schema) *side {
 
 func (s *side) relation(m member) *Relation { return s.rels[m.typ][m.name] }
 
+// A differ holds the state of one call of Diff.
 type differ struct {
 	pause    func() error
 	old, new *side
 	changes  []Change
 
-	dependents map[member][]dependent  // members that depend on a member of both sides
-	seeds      map[changeSource][]seed // members that a change affects directly
-	effects    int
-	visits     int // steps of settled
+	// dependents maps each member that both schemas have to the members that depend on it.
+	dependents map[member][]dependent
+	// seeds maps the source of each change to the members that the change affects directly.
+	seeds map[changeSource][]seed
+	// effects counts the steps of propagate, which maxEffectSteps limits.
+	effects int
+	// visits counts the steps of isAcyclic, which maxVisits limits.
+	visits int
 }
 
 // inBoth reports whether both sides have m.
@@ -153,8 +169,8 @@ func (d *differ) definition(def *Definition) error {
 			return err
 		}
 		m := member{def.Name, r.Name}
-		if was := d.old.relation(m); was != nil {
-			d.compareMember(m, was, r)
+		if old := d.old.relation(m); old != nil {
+			d.compareMember(m, old, r)
 			continue
 		}
 		d.changes = append(d.changes, Change{Kind: Added, Decl: declKindOf(r), Type: def.Name, Name: r.Name, After: r.line(), Text: addedMemberText(def, r)})
@@ -178,31 +194,32 @@ func declKindOf(r *Relation) DeclKind {
 	return DeclRelation
 }
 
-// compareMember compares a member that both sides have, and records its dependencies.
-func (d *differ) compareMember(m member, was, is *Relation) {
-	now := &formBuilder{forms: newForms(), own: d.new.rels[m.typ], other: d.old.rels[m.typ]}
-	kinds := d.kindsOf(was, is)
-	own, same := direction(0), true
-	if !sameExpr(was, is) {
+// compareMember compares the two versions of a member that both schemas have. It also records what the
+// member depends on.
+func (d *differ) compareMember(m member, old, new *Relation) {
+	now := &formBuilder{forms: newForms(), relations: d.new.rels[m.typ], other: d.old.rels[m.typ]}
+	kinds := d.kindsOf(old, new)
+	dir, same := direction(0), true
+	if !sameExpr(old, new) {
 		now.isAcyclic = func(arrow string) bool { return d.isAcyclic(m, arrow) }
-		before := &formBuilder{forms: now.forms, own: d.old.rels[m.typ], other: d.new.rels[m.typ]}
-		own, same = now.compare(before.body(was), now.body(is))
+		before := &formBuilder{forms: now.forms, relations: d.old.rels[m.typ], other: d.new.rels[m.typ]}
+		dir, same = now.compare(before.body(old), now.body(new))
 	}
-	now.leaves(is, func(e Expr, negative bool) {
+	now.leaves(new, func(e Expr, negative bool) {
 		if _, ok := e.(*This); ok {
-			own |= kinds.direction().signed(negative)
-			d.addKindDependencies(m, is, kinds, negative)
+			dir |= kinds.direction().signed(negative)
+			d.addKindDependencies(m, new, kinds, negative)
 			return
 		}
 		d.addDependency(m, e, negative)
 	})
-	if own == 0 {
+	if dir == 0 {
 		return
 	}
-	d.seeds[m] = append(d.seeds[m], seed{m, own})
+	d.seeds[m] = append(d.seeds[m], seed{m, dir})
 	d.changes = append(d.changes, Change{
-		Kind: kindOf(own), Decl: declKindOf(is), Type: m.typ, Name: m.name, Before: was.line(), After: is.line(),
-		Text: d.sentence(m, was, is, kinds, own, same),
+		Kind: kindOf(dir), Decl: declKindOf(new), Type: m.typ, Name: m.name, Before: old.line(), After: new.line(),
+		Text: d.sentence(m, old, new, kinds, dir, same),
 	})
 }
 
@@ -224,13 +241,13 @@ func (k kindChange) direction() direction {
 	return out
 }
 
-func (d *differ) kindsOf(was, is *Relation) kindChange {
+func (d *differ) kindsOf(old, new *Relation) kindChange {
 	before, now := map[string]bool{}, map[string]bool{}
-	for _, t := range was.Types {
+	for _, t := range old.Types {
 		before[t.String()] = true
 	}
 	var k kindChange
-	for _, t := range is.Types {
+	for _, t := range new.Types {
 		now[t.String()] = true
 		if !before[t.String()] {
 			k.added = append(k.added, t)
@@ -238,7 +255,7 @@ func (d *differ) kindsOf(was, is *Relation) kindChange {
 			k.caveatChanged = append(k.caveatChanged, t)
 		}
 	}
-	for _, t := range was.Types {
+	for _, t := range old.Types {
 		if !now[t.String()] {
 			k.removed = append(k.removed, t)
 		}
@@ -246,15 +263,16 @@ func (d *differ) kindsOf(was, is *Relation) kindChange {
 	return k
 }
 
-// allCaveats compares the caveats. Their effects are recorded with the relations
-// that use them.
+// allCaveats adds the changes of caveats. compareMember has already recorded which relations they
+// affect.
 func (d *differ) allCaveats() {
 	for _, c := range d.new.schema.Caveats {
-		switch was := d.old.caveats[c.Name]; {
-		case was == nil:
+		switch old := d.old.caveats[c.Name]; {
+		case old == nil:
 			d.changes = append(d.changes, Change{Kind: Added, Decl: DeclCaveat, Name: c.Name, After: printCaveat(c), Text: "caveat " + c.Name + " is new"})
 		case !d.sameCaveat(c.Name):
-			d.changes = append(d.changes, Change{Kind: Changed, Decl: DeclCaveat, Name: c.Name, Before: printCaveat(was), After: printCaveat(c), Text: caveatSentence(was, c)})
+			d.changes = append(d.changes, Change{Kind: Changed, Decl: DeclCaveat, Name: c.Name, Before: printCaveat(old), After: printCaveat(c),
+				Text: caveatSentence(old, c)})
 		}
 	}
 	for _, c := range d.old.schema.Caveats {
@@ -293,9 +311,7 @@ func celTokens(body string) []string {
 			i++
 			continue
 		case isWordByte(c), c == '"', c == '\'':
-			if n = celWordLen(body[i:]); n < 1 {
-				n = 1
-			}
+			n = max(1, celWordLen(body[i:]))
 		}
 		out = append(out, body[i:i+n])
 		i += n

@@ -118,7 +118,7 @@ func TestCompare_ClaimsWhatHoldsForAllValues(t *testing.T) {
 			s := mustParse(t, "use self\ndefinition d { permission x = "+expr+"\n}")
 			return s.Definitions[0].Relations[0]
 		}
-		f := &formBuilder{forms: newForms(), own: map[string]*Relation{}}
+		f := &formBuilder{forms: newForms(), relations: map[string]*Relation{}}
 		f.isAcyclic = func(string) bool { return true }
 		got, same := f.compare(f.body(parse(c.old)), f.body(parse(c.new)))
 		if got != c.want || same != c.same {
@@ -127,14 +127,14 @@ func TestCompare_ClaimsWhatHoldsForAllValues(t *testing.T) {
 	}
 }
 
-// compare's claims hold for random pairs of expressions and all values of their
+// The results of compare must hold for random pairs of expressions, whatever the values of their
 // operands.
 func TestCompare_ClaimsHoldForAllValues(t *testing.T) {
 	const seed = 1
 	r := rand.New(rand.NewPCG(seed, 0))
 	count := map[direction]int{}
 	for i := range 4000 {
-		f := &formBuilder{forms: newForms(), own: map[string]*Relation{}}
+		f := &formBuilder{forms: newForms(), relations: map[string]*Relation{}}
 		f.isAcyclic = func(string) bool { return true }
 		old := randomPart(r, 3)
 		new := randomPart(r, 3)
@@ -161,7 +161,8 @@ func TestCompare_ClaimsHoldForAllValues(t *testing.T) {
 	}
 }
 
-// level is a decision of four values: union is the maximum, intersection the minimum.
+// A level is one of four decisions. A union takes the maximum of its operands, and an intersection
+// takes the minimum.
 type level int
 
 const (
@@ -199,7 +200,8 @@ func valueOf(e Expr, at map[string]level) level {
 
 func randomPart(r *rand.Rand, depth int) Expr {
 	if depth == 0 || r.IntN(4) == 0 {
-		return []Expr{&Ref{Name: "a"}, &Ref{Name: "b"}, &Arrow{Tupleset: "p", Target: "v"}, &Arrow{Tupleset: "p", Target: "v", All: true}, &Nil{}}[min(r.IntN(12)/2, 4)]
+		return []Expr{&Ref{Name: "a"}, &Ref{Name: "b"}, &Arrow{Tupleset: "p", Target: "v"}, &Arrow{Tupleset: "p", Target: "v", All: true},
+			&Nil{}}[min(r.IntN(12)/2, 4)]
 	}
 	children := []Expr{randomPart(r, depth-1), randomPart(r, depth-1)}
 	switch r.IntN(4) {
@@ -279,7 +281,7 @@ func TestDiff_BoundsHostileExpressions(t *testing.T) {
 		parse := func(expr string) *Relation {
 			return mustParse(t, "definition d { permission x = "+expr+"\n}").Definitions[0].Relations[0]
 		}
-		f := &formBuilder{forms: newForms(), own: map[string]*Relation{}}
+		f := &formBuilder{forms: newForms(), relations: map[string]*Relation{}}
 		f.compare(f.body(parse(pair[0])), f.body(parse(pair[1])))
 	}
 }
@@ -291,7 +293,8 @@ type endsAfter struct {
 }
 
 func (c *endsAfter) Err() error {
-	if c.left--; c.left < 0 {
+	c.left--
+	if c.left < 0 {
 		return context.Canceled
 	}
 	return nil

@@ -6,22 +6,21 @@ import (
 	"strings"
 )
 
-// dependent is a member whose answers depend on another member, inversely if
-// negative. An arrow depends on its targets, and the members that contain it depend
-// on the arrow.
+// A dependent is a member whose answers depend on another member. If negative is set, it narrows when
+// the other member widens. Arrows count as members here: an arrow depends on its targets, and a
+// permission depends on its arrows.
 type dependent struct {
 	to       member
 	negative bool
 }
 
-// seed is a member that a change affects directly, and the direction.
+// A seed is a member that a change affects directly, together with the direction of the effect.
 type seed struct {
 	at        member
 	direction direction
 }
 
-// addDependency records what m depends on through an operand of its expression in the new
-// schema.
+// addDependency records that m depends on e, which is an operand of its expression in the new schema.
 func (d *differ) addDependency(m member, e Expr, negative bool) {
 	switch e := e.(type) {
 	case *Ref:
@@ -30,7 +29,8 @@ func (d *differ) addDependency(m member, e Expr, negative bool) {
 		}
 	case *Arrow:
 		arrow := member{m.typ, e.String()}
-		if e.Any { // the same as "->"
+		// Use one name for .any() and "->", which mean the same.
+		if e.Any {
 			arrow.name = (&Arrow{Tupleset: e.Tupleset, Target: e.Target}).String()
 		}
 		if len(d.dependents[arrow]) == 0 {
@@ -40,16 +40,16 @@ func (d *differ) addDependency(m member, e Expr, negative bool) {
 	}
 }
 
-// arrow records the dependencies of an arrow: its targets, the types that its left
-// side accepts, and whether those types have the target.
+// arrow records the three things that can change an arrow's answers: its targets, the types that its
+// left side accepts, and whether those types have the target.
 func (d *differ) arrow(arrow member, e *Arrow) {
 	left := member{arrow.typ, e.Tupleset}
 	if !d.inBoth(left) {
 		return // the arrow exists on one side only and is compared as text
 	}
 	kinds := d.kindsOf(d.old.relation(left), d.new.relation(left))
-	if way := d.throughKinds(kinds, e); way != 0 {
-		d.seeds[left] = append(d.seeds[left], seed{arrow, way})
+	if dir := d.throughKinds(kinds, e); dir != 0 {
+		d.seeds[left] = append(d.seeds[left], seed{arrow, dir})
 	}
 	for _, t := range kinds.caveatChanged {
 		if d.new.rels[t.Type][e.Target] != nil || d.old.rels[t.Type][e.Target] != nil {
@@ -63,48 +63,48 @@ func (d *differ) arrow(arrow member, e *Arrow) {
 			continue
 		}
 		seen[t.Type] = true
-		was, is := d.old.relation(target) != nil, d.new.relation(target) != nil
+		inOld, inNew := d.old.relation(target) != nil, d.new.relation(target) != nil
 		switch {
-		case was && is:
+		case inOld && inNew:
 			d.dependents[target] = append(d.dependents[target], dependent{to: arrow})
-		case is && d.old.defs[t.Type] != nil:
+		case inNew && d.old.defs[t.Type] != nil:
 			d.seeds[target] = append(d.seeds[target], seed{arrow, wider})
-		case was:
+		case inOld:
 			d.seeds[target] = append(d.seeds[target], seed{arrow, narrower})
 		}
 	}
 }
 
-// throughKinds returns how an arrow changes with the types that its left side
-// accepts. Additional objects can only add subjects to "->", or have no effect if
-// the type lacks the target. For .all() they can add or remove subjects.
+// throughKinds returns how an arrow changes when its left side accepts more or fewer types. A new type
+// widens "->", unless the type lacks the target and so has no effect. For .all(), any change of the
+// types can both widen and narrow the arrow.
 func (d *differ) throughKinds(k kindChange, e *Arrow) direction {
-	var way direction
+	var dir direction
 	for _, t := range k.added {
 		if e.All || d.new.rels[t.Type][e.Target] != nil {
-			way |= wider
+			dir |= wider
 		}
 	}
 	for _, t := range k.removed {
 		if e.All || d.old.rels[t.Type][e.Target] != nil {
-			way |= narrower
+			dir |= narrower
 		}
 	}
-	if e.All && way != 0 {
+	if e.All && dir != 0 {
 		return either
 	}
-	return way
+	return dir
 }
 
-// addKindDependencies records what m depends on through its tuples: the usersets that it
-// accepts before and after, and caveats.
-func (d *differ) addKindDependencies(m member, is *Relation, k kindChange, negative bool) {
+// addKindDependencies records what m depends on through its tuples. These are the usersets that it
+// accepts in both schemas, and the caveats that have changed.
+func (d *differ) addKindDependencies(m member, new *Relation, k kindChange, negative bool) {
 	added := map[string]bool{}
 	for _, t := range k.added {
 		added[t.String()] = true
 	}
 	seen := map[member]bool{}
-	for _, t := range is.Types {
+	for _, t := range new.Types {
 		at := member{t.Type, t.Relation}
 		if t.Relation == "" || added[t.String()] || seen[at] || !d.inBoth(at) {
 			continue
@@ -123,14 +123,14 @@ func (d *differ) fromCaveat(name string, m member) {
 	d.seeds[from] = append(d.seeds[from], seed{m, either})
 }
 
-// propagate computes the effects of c and, for recursive members, its kind.
+// propagate computes the effects of c. If c reaches its own member through recursion, propagate may
+// also downgrade c.Kind to Changed.
 //
-// Each direction that reaches a member is passed on to its dependents. In the end, a
-// member with a single direction depends, in the new schema, only on members that
-// change in the same direction or not at all, with the direction inverted on the
-// right side of exclusions. So the expressions are monotone in the changes, and so
-// are their fixpoints, including the bounds of the well-founded model: every
-// iteration step preserves the order.
+// Each direction that reaches a member is passed on to the member's dependents, and is inverted on the
+// right side of an exclusion. If a member ends up with a single direction, all its operands either push
+// it in that direction or do not change. Its expression is therefore monotone in the change. The same
+// holds under recursion, because every step of the fixpoint iteration preserves the order, including
+// the iteration for the bounds of the well-founded model.
 func (d *differ) propagate(c *Change) {
 	from := member{c.Type, c.Name}
 	if c.Decl == DeclDefinition {
@@ -138,24 +138,25 @@ func (d *differ) propagate(c *Change) {
 	}
 	directions := map[member]direction{}
 	var work []member
-	feel := func(at member, way direction) {
-		if directions[at]|way != directions[at] {
-			directions[at] |= way
+	mark := func(at member, dir direction) {
+		if directions[at]|dir != directions[at] {
+			directions[at] |= dir
 			work = append(work, at)
 		}
 	}
 	for _, s := range d.seeds[from] {
-		feel(s.at, s.direction)
+		mark(s.at, s.direction)
 	}
 	for len(work) > 0 {
 		at := work[len(work)-1]
 		work = work[:len(work)-1]
-		if d.effects += 1 + len(d.dependents[at]); d.effects > maxEffectSteps {
+		d.effects += 1 + len(d.dependents[at])
+		if d.effects > maxEffectSteps {
 			c.Truncated = true
 			break
 		}
 		for _, l := range d.dependents[at] {
-			feel(l.to, directions[at].signed(l.negative))
+			mark(l.to, directions[at].signed(l.negative))
 		}
 	}
 	if c.Truncated {
@@ -170,9 +171,9 @@ func (d *differ) propagate(c *Change) {
 	if c.Truncated {
 		return
 	}
-	for at, way := range directions {
+	for at, dir := range directions {
 		if at != from && d.inBoth(at) {
-			c.Effects = append(c.Effects, Effect{at.typ, at.name, kindOf(way)})
+			c.Effects = append(c.Effects, Effect{at.typ, at.name, kindOf(dir)})
 		}
 	}
 	slices.SortFunc(c.Effects, func(a, b Effect) int {
@@ -180,8 +181,8 @@ func (d *differ) propagate(c *Change) {
 	})
 }
 
-func kindOf(way direction) ChangeKind {
-	switch way {
+func kindOf(dir direction) ChangeKind {
+	switch dir {
 	case wider:
 		return Widened
 	case narrower:
@@ -190,11 +191,11 @@ func kindOf(way direction) ChangeKind {
 	return Changed
 }
 
-// maxVisits is the maximum number of steps of all calls of settled.
+// maxVisits limits the steps of all calls of isAcyclic together.
 const maxVisits = 1 << 20
 
-// isAcyclic reports whether no target of an arrow "left->target" of m's type depends
-// on m, on either side.
+// isAcyclic reports whether an arrow in m, given as "left->target", can never lead back to m in either
+// schema. It reports false if it runs out of steps.
 func (d *differ) isAcyclic(m member, arrow string) bool {
 	left, target, _ := strings.Cut(arrow, "->")
 	for _, s := range []*side{d.old, d.new} {
@@ -210,7 +211,8 @@ func (d *differ) isAcyclic(m member, arrow string) bool {
 		for len(work) > 0 {
 			at := work[len(work)-1]
 			work = work[:len(work)-1]
-			if d.visits++; at == m || d.visits > maxVisits {
+			d.visits++
+			if at == m || d.visits > maxVisits {
 				return false
 			}
 			r := s.relation(at)
@@ -225,7 +227,7 @@ func (d *differ) isAcyclic(m member, arrow string) bool {
 	return true
 }
 
-// eachReference calls look with the members that an operand refers to.
+// eachReference calls visit for each member that e refers to. e is an operand in the definition typ.
 func (s *side) eachReference(typ string, e Expr, visit func(member)) {
 	switch e := e.(type) {
 	case *Ref:

@@ -5,14 +5,18 @@ import (
 	"slices"
 )
 
-// Limits on comparing two expressions. Beyond them, the comparison claims nothing.
+// These limits bound the work of comparing two expressions. Beyond them, the comparison gives up and
+// reports that answers may change in either direction.
 const (
-	maxFormParts  = 20_000 // parts of an expression after inlining permissions
-	maxFormSteps  = 20_000 // steps per comparison; each part adds some
-	maxFormInline = 20     // nesting depth of inlined permissions
+	// maxFormParts limits the parts of an expression after permissions are inlined.
+	maxFormParts = 20_000
+	// maxFormSteps limits the steps of one proof. isSubset adds an allowance for each part.
+	maxFormSteps = 20_000
+	// maxFormInline limits the nesting depth of inlined permissions.
+	maxFormInline = 20
 )
 
-// direction is a set of two bits: answers can become wider, narrower, or both.
+// A direction says how answers can change. It is a set of the two bits wider and narrower.
 type direction uint8
 
 const (
@@ -21,7 +25,7 @@ const (
 	either             = wider | narrower
 )
 
-// flip returns the direction on the right side of an exclusion.
+// flip swaps wider and narrower, which is what the right side of an exclusion does to a change.
 func (d direction) flip() direction { return d<<1&narrower | d>>1 }
 
 // signed flips d if negative, for changes on the right side of an exclusion.
@@ -42,13 +46,15 @@ const (
 	formExclusion
 )
 
-// formNode is an expression in normal form: unions and intersections are flat,
-// sorted and without duplicates, and nil is eliminated where possible.
+// A formNode is an expression in normal form. In normal form, unions and intersections are flattened,
+// sorted and free of duplicates, and nil is removed wherever possible.
 type formNode struct {
-	kind     formKind
-	children []int  // base and minus of an exclusion
-	arrow    string // for an arrow: its text without .all()
-	all      bool
+	kind formKind
+	// children holds the numbers of the operands. For an exclusion, they are the base and the minus.
+	children []int
+	// arrow is "tupleset->target" if the node is an arrow, and all says that it is written with .all().
+	arrow string
+	all   bool
 }
 
 // has reports whether a union or an intersection contains part.
@@ -57,16 +63,16 @@ func (n *formNode) has(part int) bool {
 	return found
 }
 
-// forms stores expressions in normal form by number. Equal forms have equal numbers,
-// so expressions that differ only in order, duplicates and parentheses are equal.
+// forms stores expressions in normal form and identifies each by a number. Expressions that differ
+// only in order, duplicates and parentheses get the same number.
 type forms struct {
 	nodes  []formNode
 	byKey  map[string]int
 	proven map[[3]int]bool
 	steps  int // remaining steps of the current comparison
 
-	// isAcyclic reports whether no target of an arrow depends on the member that is
-	// compared; nil = unknown for all arrows.
+	// isAcyclic reports whether an arrow can never lead back to the member that is being compared. If
+	// it is nil, every arrow is assumed to be recursive.
 	isAcyclic func(arrow string) bool
 }
 
@@ -117,9 +123,9 @@ func (f *forms) exclusion(base, minus int) int {
 	return f.intern(fmt.Sprint(formExclusion, children), formNode{kind: formExclusion, children: children})
 }
 
-// compare returns how answers change from old to new, two forms of one permission,
-// if their operands do not change. same is true if both allow and deny the same
-// subjects, and only conditional results and errors can differ.
+// compare returns how the answers of a permission change from the form old to the form new, assuming
+// that the operands stay the same. same is true if both forms allow and deny the same subjects, so that
+// only conditional results and errors can differ.
 func (f *forms) compare(old, new int) (d direction, same bool) {
 	if old == new || f.isSubset(old, new, true) && f.isSubset(new, old, true) {
 		return 0, true
@@ -134,14 +140,16 @@ func (f *forms) compare(old, new int) (d direction, same bool) {
 	return either, up && down
 }
 
-// isSubset reports whether every subject that a grants is also granted by b, for all
-// values of the operands. It is sound but incomplete. If exact, the order also holds
-// for "conditional" and "failed", which exclusions do not preserve.
+// isSubset reports whether b grants every subject that a grants, whatever the values of the operands.
+// A true result is always right, but false may only mean that no proof was found. If exact is set, the
+// proof must also preserve the order between "conditional" and "failed", which an exclusion does not.
 func (f *forms) isSubset(a, b int, exact bool) bool {
-	f.steps, f.proven = maxFormSteps+10*len(f.nodes), map[[3]int]bool{}
+	f.steps = maxFormSteps + 10*len(f.nodes)
+	f.proven = map[[3]int]bool{}
 	return f.prove(a, b, exact)
 }
 
+// prove is the recursive step of isSubset. It caches results and enforces the limit on steps.
 func (f *forms) prove(a, b int, exact bool) bool {
 	key := [3]int{a, b, 0}
 	if exact {
@@ -150,16 +158,17 @@ func (f *forms) prove(a, b int, exact bool) bool {
 	if known, done := f.proven[key]; done {
 		return known
 	}
-	if f.steps--; f.steps < 0 {
+	f.steps--
+	if f.steps < 0 {
 		return false
 	}
 	f.proven[key] = f.rules(a, b, exact)
 	return f.proven[key]
 }
 
-// rules decomposes a and b. It is lossless to require the claim for every part of a
-// union on the left and of an intersection on the right. After that, a single part
-// must suffice.
+// rules tries to prove that a is a subset of b by taking them apart. If a is a union or b is an
+// intersection, every part must satisfy the claim. These rules lose nothing, so they come first. The
+// remaining rules look for a single part that is sufficient.
 func (f *forms) rules(a, b int, exact bool) bool {
 	x, y := &f.nodes[a], &f.nodes[b]
 	switch {
@@ -172,8 +181,8 @@ func (f *forms) rules(a, b int, exact bool) bool {
 	case y.kind == formExclusion:
 		return f.prove(a, y.children[0], exact) && f.disjoint(a, y.children[1], exact)
 	case x.arrow != "" && x.arrow == y.arrow:
-		// "All, and at least one" implies "any". With recursion, "->" has a least
-		// fixpoint but .all() may have no answer.
+		// .all() requires at least one object, so it implies "->". This does not hold under recursion,
+		// where "->" has a least fixpoint but .all() may have no answer.
 		return x.all && f.isAcyclic != nil && f.isAcyclic(x.arrow)
 	case x.kind == formIntersection && slices.ContainsFunc(x.children, func(k int) bool { return f.prove(k, b, exact) }):
 		return true
@@ -183,9 +192,10 @@ func (f *forms) rules(a, b int, exact bool) bool {
 	return y.kind == formUnion && slices.ContainsFunc(y.children, func(k int) bool { return f.prove(a, k, exact) })
 }
 
-// disjoint reports whether a and m grant no common subject.
+// disjoint reports whether it can prove that no subject is granted by both a and m.
 func (f *forms) disjoint(a, m int, exact bool) bool {
-	if f.steps--; f.steps < 0 {
+	f.steps--
+	if f.steps < 0 {
 		return false
 	}
 	x, y := f.nodes[a], f.nodes[m]
@@ -204,16 +214,20 @@ func (f *forms) disjoint(a, m int, exact bool) bool {
 		!slices.ContainsFunc(y.children, func(k int) bool { return !f.disjoint(a, k, exact) })
 }
 
-// formBuilder converts the members of one definition on one side to forms. It inlines
-// permissions that the other side does not have, so that giving a name to a part of
-// an expression is not a change.
+// A formBuilder converts the members of one definition to normal form. It inlines the permissions that
+// only one schema has, so that giving a name to part of an expression does not count as a change.
 type formBuilder struct {
 	*forms
-	own, other map[string]*Relation
-	inlining   []string
-	parts      int
+	// relations holds the members of the definition in the schema that is being converted, and other
+	// holds them in the other schema.
+	relations, other map[string]*Relation
+	// inlining is the stack of permissions that are being inlined.
+	inlining []string
+	// parts counts the parts of the current expression, which maxFormParts limits.
+	parts int
 }
 
+// body returns the number of the normal form of r's expression.
 func (f *formBuilder) body(r *Relation) int {
 	f.parts = 0
 	return f.expr(r.Expr())
@@ -258,7 +272,7 @@ func (f *formBuilder) exprs(children []Expr) []int {
 
 // inlined returns the permission that replaces e, or nil if e is not inlined.
 func (f *formBuilder) inlined(e *Ref) *Relation {
-	r := f.own[e.Name]
+	r := f.relations[e.Name]
 	if f.other[e.Name] != nil || r == nil || !r.IsPermission() || slices.Contains(f.inlining, e.Name) ||
 		len(f.inlining) >= maxFormInline || f.parts > maxFormParts {
 		return nil
@@ -266,8 +280,8 @@ func (f *formBuilder) inlined(e *Ref) *Relation {
 	return r
 }
 
-// leaves calls visit for each operand of r, inlined as in body, and tells whether it
-// is on the right side of an exclusion.
+// leaves calls visit for each operand of r, after inlining permissions as body does. negative says that
+// the operand is on the right side of an odd number of exclusions.
 func (f *formBuilder) leaves(r *Relation, visit func(e Expr, negative bool)) {
 	var walk func(e Expr, negative bool)
 	walk = func(e Expr, negative bool) {
@@ -294,6 +308,7 @@ func (f *formBuilder) leaves(r *Relation, visit func(e Expr, negative bool)) {
 			}
 		}
 	}
-	f.parts = 0 // reset, so that this stops inlining at the same point as body
+	// Count from zero, so that inlining stops at the same point as in body.
+	f.parts = 0
 	walk(r.Expr(), false)
 }

@@ -11,7 +11,7 @@ import (
 // String returns a text such as "doc#view: wider".
 func (e Effect) String() string { return fmt.Sprintf("%s#%s: %v", e.Type, e.Name, e.Kind) }
 
-// String returns one line: the kind of change and its description.
+// String returns the kind of the change and its description, on one line.
 func (c Change) String() string { return c.Kind.String() + ": " + c.Text }
 
 // line returns the source of r without comments and type annotations.
@@ -79,25 +79,25 @@ func kindNames(types []TypeRestriction) []string {
 	return names
 }
 
-func caveatSentence(was, is *Caveat) string {
+func caveatSentence(old, new *Caveat) string {
 	what := "has another expression"
-	if fmt.Sprint(paramTypes(was)) != fmt.Sprint(paramTypes(is)) {
+	if fmt.Sprint(paramTypes(old)) != fmt.Sprint(paramTypes(new)) {
 		what = "has other parameters"
-	} else if was.OpenFGA != is.OpenFGA {
+	} else if old.OpenFGA != new.OpenFGA {
 		what = `follows other rules because of "use openfga"`
 	}
-	return fmt.Sprintf("caveat %s %s, which affects all tuples that have this caveat", is.Name, what)
+	return fmt.Sprintf("caveat %s %s, which affects all tuples that have this caveat", new.Name, what)
 }
 
-// sentence describes the change of m for people.
-func (d *differ) sentence(m member, was, is *Relation, kinds kindChange, own direction, same bool) string {
+// sentence describes the change of m in plain words, for Change.Text.
+func (d *differ) sentence(m member, old, new *Relation, kinds kindChange, dir direction, same bool) string {
 	var parts []string
-	if was.IsPermission() != is.IsPermission() {
-		parts = append(parts, fmt.Sprintf("was a %v and is now a %v", declKindOf(was), declKindOf(is)))
+	if old.IsPermission() != new.IsPermission() {
+		parts = append(parts, fmt.Sprintf("was a %v and is now a %v", declKindOf(old), declKindOf(new)))
 	} else {
 		parts = append(parts, kindSentences(m, kinds)...)
-		if !sameExpr(was, is) {
-			parts = append(parts, d.exprSentences(m, was.Expr(), is.Expr(), own, same)...)
+		if !sameExpr(old, new) {
+			parts = append(parts, d.exprSentences(m, old.Expr(), new.Expr(), dir, same)...)
 		}
 	}
 	return fmt.Sprintf("%s#%s: %s", m.typ, m.name, strings.Join(parts, "; "))
@@ -123,57 +123,60 @@ func kindSentences(m member, k kindChange) []string {
 	return parts
 }
 
-// exprSentences describes the difference of two expressions, if their structure is
-// similar.
-func (d *differ) exprSentences(m member, was, is Expr, own direction, same bool) []string {
+// exprSentences describes how two expressions differ. It names the added and removed operands if the
+// expressions have a similar structure, and otherwise falls back to a general statement.
+func (d *differ) exprSentences(m member, old, new Expr, dir direction, same bool) []string {
 	if same {
 		return []string{"is written differently but allows and denies the same subjects; only errors and missing context may be reported differently"}
 	}
-	if out := sentences(d.old.defs[m.typ], d.new.defs[m.typ], was, is); len(out) > 0 {
+	if out := sentences(d.old.defs[m.typ], d.new.defs[m.typ], old, new); len(out) > 0 {
 		return out
 	}
-	switch own {
+	switch dir {
 	case wider:
 		return []string{"is wider: no subject loses it, some may gain it"}
 	case narrower:
 		return []string{"is narrower: no subject gains it, some may lose it"}
 	}
-	return []string{fmt.Sprintf("allows a subject that %s, instead of one that %s", d.new.defs[m.typ].describeSubjects(is), d.old.defs[m.typ].describeSubjects(was))}
+	return []string{fmt.Sprintf("allows a subject that %s, instead of one that %s", d.new.defs[m.typ].describeSubjects(new),
+		d.old.defs[m.typ].describeSubjects(old))}
 }
 
-// sentences compares the outermost operators. It returns nil if they are too
-// different.
-func sentences(before, now *Definition, was, is Expr) []string {
-	if _, none := is.(*Nil); none {
+// sentences describes the operands that were added to or removed from the outermost operator. It
+// returns nil if the expressions are too different for that.
+func sentences(before, now *Definition, old, new Expr) []string {
+	if _, none := new.(*Nil); none {
 		return []string{"no subject has it any more"}
 	}
-	if _, none := was.(*Nil); none {
-		return formatExprs(now, []Expr{is}, "a subject that %s gains it; before, no subject had it")
+	if _, none := old.(*Nil); none {
+		return formatExprs(now, []Expr{new}, "a subject that %s gains it; before, no subject had it")
 	}
-	wasBase, wasMinus := parts(was)
-	isBase, isMinus := parts(is)
-	if len(wasMinus)+len(isMinus) > 0 {
-		removed, added, _ := diffExprs(wasMinus, isMinus)
+	oldBase, oldMinus := splitExclusion(old)
+	newBase, newMinus := splitExclusion(new)
+	if len(oldMinus)+len(newMinus) > 0 {
+		removed, added, _ := diffExprs(oldMinus, newMinus)
 		out := slices.Concat(formatExprs(before, removed, "a subject that %s is no longer excluded"), formatExprs(now, added, "a subject that %s loses it"))
 		switch {
-		case PrintExpr(wasBase) == PrintExpr(isBase):
+		case PrintExpr(oldBase) == PrintExpr(newBase):
 			return out
 		case len(out) > 0:
 			return nil
 		}
-		return sentences(before, now, wasBase, isBase)
+		return sentences(before, now, oldBase, newBase)
 	}
-	if removed, added, kept := diffExprs(conjuncts(was), conjuncts(is)); kept > 0 {
-		return slices.Concat(formatExprs(now, added, "a subject keeps it only if it also %s"), formatExprs(before, removed, "it is no longer required that a subject %s"))
+	if removed, added, kept := diffExprs(conjuncts(old), conjuncts(new)); kept > 0 {
+		return slices.Concat(formatExprs(now, added, "a subject keeps it only if it also %s"),
+			formatExprs(before, removed, "it is no longer required that a subject %s"))
 	}
-	if removed, added, kept := diffExprs(alternatives(was), alternatives(is)); kept > 0 {
+	if removed, added, kept := diffExprs(alternatives(old), alternatives(new)); kept > 0 {
 		return slices.Concat(formatExprs(now, added, "a subject that %s gains it"), formatExprs(before, removed, "it is no longer enough that a subject %s"))
 	}
 	return nil
 }
 
-// parts splits e at its last exclusion: the base, and the excluded alternatives.
-func parts(e Expr) (base Expr, minus []Expr) {
+// splitExclusion splits e at its last exclusion, into the base and the excluded alternatives. If e is
+// not an exclusion, it returns e and nil.
+func splitExclusion(e Expr) (base Expr, minus []Expr) {
 	if x, ok := e.(*Exclusion); ok {
 		return x.Base, alternatives(x.Minus)
 	}
@@ -194,9 +197,9 @@ func conjuncts(e Expr) []Expr {
 	return []Expr{e}
 }
 
-// diffExprs returns the elements that only one of two lists has, and the number of
-// common ones.
-func diffExprs(was, is []Expr) (removed, added []Expr, kept int) {
+// diffExprs returns the expressions that only the old list has, those that only the new list has, and
+// the number of expressions that both have.
+func diffExprs(old, new []Expr) (removed, added []Expr, kept int) {
 	only := func(a, b []Expr) []Expr {
 		have := map[string]bool{}
 		for _, e := range b {
@@ -204,11 +207,12 @@ func diffExprs(was, is []Expr) (removed, added []Expr, kept int) {
 		}
 		return slices.DeleteFunc(slices.Clone(a), func(e Expr) bool { return have[PrintExpr(e)] })
 	}
-	removed, added = only(was, is), only(is, was)
-	return removed, added, len(was) - len(removed)
+	removed, added = only(old, new), only(new, old)
+	return removed, added, len(old) - len(removed)
 }
 
-// formatExprs formats the first few expressions.
+// formatExprs describes each expression with a sentence in the given format. After the first few, it
+// only says how many more there are.
 func formatExprs(d *Definition, exprs []Expr, format string) []string {
 	const maxLen = 5
 	var out []string
@@ -221,7 +225,8 @@ func formatExprs(d *Definition, exprs []Expr, format string) []string {
 	return out
 }
 
-// describeSubjects describes the subjects of an expression of d, for use in a sentence.
+// describeSubjects describes who is granted by the expression e of d. The result completes the phrase
+// "a subject that ...".
 func (d *Definition) describeSubjects(e Expr) string {
 	switch e := e.(type) {
 	case *Ref:
@@ -259,7 +264,7 @@ func (d *Definition) has(name string) string {
 	return "has " + name
 }
 
-// truncated shortens long text. Before and After hold the full text.
+// truncated shortens long text. Nothing is lost, because Change.Before and Change.After hold all of it.
 func truncated(text string) string {
 	const maxLen = 200
 	if r := []rune(text); len(r) > maxLen {
@@ -270,8 +275,8 @@ func truncated(text string) string {
 
 func sameExpr(a, b *Relation) bool { return PrintExpr(a.Expr()) == PrintExpr(b.Expr()) }
 
-// WriteChanges prints changes for people, grouped by definition, with old and new
-// text and effects. If there are no changes, it says so.
+// WriteChanges prints changes for people to read, grouped by definition. Each change is followed by its
+// effects and by the old and the new text. If there are no changes, it says so.
 func WriteChanges(w io.Writer, changes []Change) error {
 	out := bufio.NewWriter(w)
 	if len(changes) == 0 {

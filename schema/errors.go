@@ -9,17 +9,21 @@ import (
 // maxErrors is the maximum number of errors that Validate reports.
 const maxErrors = 20
 
-// An Error is one mistake in a schema: position, invalid word, message, and a
-// suggestion.
+// An Error describes one mistake in a schema.
 type Error struct {
-	Line, Col int    // from 1, columns in runes; 0 = the schema has no text
-	Word      string // "" = no word, for example at the end of the text
-	Message   string
-	Hint      string // "" = none
-	Syntax    bool   // the text cannot be parsed; false = its names or types are wrong
+	// Line and Col count from 1, and Col counts runes. Both are zero if the position is unknown.
+	Line, Col int
+	// Word is the offending word. It is empty if there is none, as at the end of the text.
+	Word string
+	// Message says what is wrong.
+	Message string
+	// Hint suggests a correction. It may be empty.
+	Hint string
+	// Syntax says that the text cannot be parsed. Otherwise its names or types are wrong.
+	Syntax bool
 }
 
-// Error returns one line: position, word, message and hint.
+// Error returns the position, the word, the message and the hint on one line.
 func (e *Error) Error() string {
 	var b strings.Builder
 	if e.Line > 0 {
@@ -35,8 +39,8 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Errors are the mistakes in a schema in source order, between 1 and 20. Parse and
-// Validate return no other error type.
+// Errors lists between 1 and 20 mistakes of a schema, in source order. Every error from Parse and
+// Validate has this type.
 type Errors []*Error
 
 // Error returns one line for each mistake.
@@ -66,13 +70,14 @@ func QuoteWord(w string) string {
 	return strconv.QuoteToGraphic(w)
 }
 
+// ErrorAt returns an Error about word at pos, with a formatted message.
 func ErrorAt(pos Pos, word, format string, args ...any) *Error {
 	return &Error{Line: pos.Line, Col: pos.Col, Word: word, Message: fmt.Sprintf(format, args...)}
 }
 
-// DidYouMean returns the candidate that is most similar to word, or "". It examines
-// a limited number of names of limited length, so that errors of a hostile schema
-// stay cheap.
+// DidYouMean returns a hint such as `did you mean "viewer"?` with the candidate that is most similar to
+// word. It returns "" if no candidate is close. It limits the number and length of the names that it
+// compares, so that a hostile schema cannot make errors expensive.
 func DidYouMean(word string, candidates []string) string {
 	const maxNames, maxLen = 10_000, 64
 	if len(word) > maxLen {

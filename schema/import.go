@@ -6,12 +6,13 @@ import (
 	"unicode/utf8"
 )
 
-// Import includes another file: import "path". This package reads no files, and Validate refuses
-// schemas with "use import". Tools combine the files first, see CutDirectives.
+// Import is a directive of the form import "path", which includes another file. This package reads no
+// files, so Validate refuses schemas with "use import". Tools must first combine the files with the
+// help of CutDirectives.
 type Import struct {
 	Path string
 	Doc  []string
-	Pos  Pos // of the path
+	Pos  Pos // the position of the path
 }
 
 func (i *Import) declName() string { return i.Path }
@@ -23,7 +24,8 @@ func (p *parser) importFile() {
 		return
 	}
 	p.advance()
-	rest := p.lex.src[p.lex.at:] // the lexer has read the quote, and no further
+	// The current token should be the opening quote, and the lexer has read nothing beyond it.
+	rest := p.lex.src[p.lex.at:]
 	n := strings.IndexAny(rest, "\"'\n")
 	if !p.is(`"`) && !p.is("'") || n < 1 || rest[n:n+1] != p.tok.text {
 		p.unexpected(`a path in quotes, for example import "users.zed"`)
@@ -38,8 +40,9 @@ func (p *parser) importFile() {
 	p.schema.Order = append(p.schema.Order, i)
 }
 
-// CutDirectives is like Parse, and also returns source with spaces in place of its use and import
-// directives. The rests of several files, after the flags of all, form one schema.
+// CutDirectives parses source. It also returns rest, a copy of source in which the use and import
+// directives are replaced by spaces. To combine several files into one schema, write the use directives
+// of all files and then the rest of each.
 func CutDirectives(source string) (s *Schema, rest string, err error) {
 	p, err := parse(source, MaxSource)
 	if err != nil {

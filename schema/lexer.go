@@ -11,9 +11,9 @@ type tokenKind uint8
 
 const (
 	tokenEOF    tokenKind = iota
-	tokenWord             // a name, a keyword, or names joined by "/"; names may have dots
-	tokenPunct            // text holds the character or operator
-	tokenQuoted           // a name in backquotes; text holds the name
+	tokenWord             // a keyword or a name, which may contain "/" and "."
+	tokenPunct            // a punctuation character or an operator
+	tokenQuoted           // a name in backquotes, which the token's text omits
 )
 
 // A token is a word or punctuation of a schema.
@@ -21,18 +21,17 @@ type token struct {
 	kind     tokenKind
 	text     string
 	pos      Pos
-	offset   int       // of the first byte
-	newline  bool      // preceded by a line break
-	comments []comment // between the previous token and this one
+	offset   int       // the byte offset in the source
+	newline  bool      // whether a line break precedes the token
+	comments []comment // the comments between the previous token and this one
 }
 
 type comment struct {
 	text    string // normalized by tidyComment
-	newline bool   // preceded by a line break
+	newline bool   // whether a line break precedes the comment
 }
 
-// lexer splits a schema into tokens. It reads each byte once, in next or in
-// caveatBody, so its time is linear.
+// A lexer splits a schema into tokens. It never backtracks, so it takes linear time.
 type lexer struct {
 	src  string
 	at   int // offset of the next byte
@@ -56,7 +55,8 @@ func (l *lexer) peek(i int) byte {
 func (l *lexer) skip(n int) {
 	for _, r := range l.src[l.at : l.at+n] {
 		if r == '\n' {
-			l.line, l.col = l.line+1, 1
+			l.line++
+			l.col = 1
 		} else {
 			l.col++
 		}
@@ -64,7 +64,7 @@ func (l *lexer) skip(n int) {
 	l.at += n
 }
 
-// next returns the next token, tokenEOF at the end of the source.
+// next returns the next token. At the end of the source, its kind is tokenEOF.
 func (l *lexer) next() (token, *Error) {
 	t := token{}
 	if err := l.skipBlanks(&t); err != nil {
@@ -101,8 +101,8 @@ func (l *lexer) next() (token, *Error) {
 	return t, nil
 }
 
-// wordLen returns the length of the word at l.at: names joined by "/", such as
-// "acme/doc", or with dots, such as "iam.keys.list".
+// wordLen returns the length of the word at l.at. A word may have parts that are joined by "/", as in
+// "acme/doc", or by dots, as in "iam.keys.list".
 func (l *lexer) wordLen() int {
 	n := 0
 	for isWordByte(l.peek(n)) || l.peek(n) == '/' && isWordByte(l.peek(n+1)) || l.peek(n) == '.' && isWordByte(l.peek(n+1)) && !l.isArrow(n) {
@@ -114,8 +114,8 @@ func (l *lexer) wordLen() int {
 // isWord reports whether s is exactly one word.
 func isWord(s string) bool { return s != "" && isWordByte(s[0]) && newLexer(s).wordLen() == len(s) }
 
-// isArrow reports whether a dot, a word and "(" follow after n bytes, as in
-// "parent.any(view)". White space before the parenthesis is allowed.
+// isArrow reports whether the dot at offset n begins an arrow such as ".any(view)". It does if a word
+// and "(" follow it. White space is allowed before the parenthesis.
 func (l *lexer) isArrow(n int) bool {
 	for n++; isWordByte(l.peek(n)); n++ {
 	}
@@ -157,16 +157,17 @@ func (l *lexer) comment(t *token, n int) {
 	l.skip(n)
 }
 
-// tidyComment normalizes a comment's indentation, so that a comment printed at
-// another depth parses to the same text: lines that start with "*" are aligned, all
-// others lose their common indentation.
+// tidyComment normalizes a comment's indentation, so that the comment parses to the same text at
+// whatever depth it is printed. If every line after the first starts with "*", the stars are aligned.
+// Otherwise those lines lose their common indentation.
 func tidyComment(text string) string {
 	lines := strings.Split(text, "\n")
 	for i := range lines {
 		lines[i] = strings.TrimRight(lines[i], " \t\r")
 	}
 	rest := lines[1:]
-	starred, indent, first := true, "", true
+	starred, first := true, true
+	indent := ""
 	for _, line := range rest {
 		body := strings.TrimLeft(line, " \t")
 		if body == "" {
@@ -234,8 +235,8 @@ func (l *lexer) caveatBody(open Pos) (body string, pos Pos, err *Error) {
 	return "", Pos{}, ErrorAt(open, "{", "unterminated caveat: \"}\" is missing")
 }
 
-// trimmedBody advances to end and returns the text before it without surrounding
-// white space, and its position.
+// trimmedBody consumes the source up to the offset end. It returns that text without surrounding white
+// space, and the position at which the trimmed text begins.
 func (l *lexer) trimmedBody(end int) (string, Pos) {
 	raw := l.src[l.at:end]
 	l.skip(len(raw) - len(strings.TrimLeft(raw, " \t\r\n")))

@@ -9,10 +9,15 @@ import (
 
 // UnknownError means that a question or a filter contains a name that the schema does not have.
 type UnknownError struct {
-	Field string // "object.type", "permission", "subject.type", "subject.relation", "filter.type", ...
+	// Field says where the name occurs, such as "object.type", "permission" or "filter.type".
+	Field string
+	// Value is the unknown name.
 	Value string
-	Type  string // the type that has no such relation or permission; "" = the whole schema
-	Hint  string // "" = none
+	// Type is the type that lacks the relation or permission. It is empty if the name is missing from
+	// the whole schema.
+	Type string
+	// Hint suggests a correction. It may be empty.
+	Hint string
 }
 
 func (e *UnknownError) Error() string { return e.Problem() + inParentheses(e.Hint) }
@@ -33,8 +38,8 @@ func inParentheses(hint string) string {
 	return " (" + hint + ")"
 }
 
-// Definition returns the definition of a type, nil if there is none. It takes time proportional
-// to the number of types.
+// Definition returns the definition of a type, or nil if there is none. It takes time proportional to
+// the number of types.
 func (s *Schema) Definition(typ string) *Definition {
 	i := slices.IndexFunc(s.Definitions, func(d *Definition) bool { return d.Name == typ })
 	if i < 0 {
@@ -43,7 +48,7 @@ func (s *Schema) Definition(typ string) *Definition {
 	return s.Definitions[i]
 }
 
-// Relation returns a relation or permission, nil if there is none.
+// Relation returns the relation or permission with this name, or nil if there is none.
 func (d *Definition) Relation(name string) *Relation {
 	i := slices.IndexFunc(d.Relations, func(r *Relation) bool { return r.Name == name })
 	if i < 0 {
@@ -67,7 +72,7 @@ func (d *Definition) Permissions() []string {
 	return names
 }
 
-// SuggestType returns a hint for an unknown type: a similar one, or "".
+// SuggestType returns a hint that names a type similar to the unknown type typ, or "" if there is none.
 func (s *Schema) SuggestType(typ string) string {
 	names := make([]string, len(s.Definitions))
 	for i, d := range s.Definitions {
@@ -76,7 +81,8 @@ func (s *Schema) SuggestType(typ string) string {
 	return DidYouMean(typ, names)
 }
 
-// SuggestRelation returns a hint for a relation that the definition does not have.
+// SuggestRelation returns a hint that names a relation or permission of d similar to name, or "" if
+// there is none.
 func (d *Definition) SuggestRelation(name string) string { return DidYouMean(name, relationNames(d)) }
 
 func relationNames(definitions ...*Definition) []string {
@@ -89,8 +95,8 @@ func relationNames(definitions ...*Definition) []string {
 	return names
 }
 
-// CheckFilter reports whether the schema has all types and relations in f: nil or an
-// *UnknownError with a field below "filter".
+// CheckFilter returns an *UnknownError if f names a type or relation that the schema lacks. The error's
+// Field begins with "filter".
 func (s *Schema) CheckFilter(f tuple.Filter) error {
 	if err := s.checkNames("filter", f.Type, f.Relation); err != nil {
 		return err
@@ -102,7 +108,8 @@ func (s *Schema) CheckFilter(f tuple.Filter) error {
 	return s.checkNames("filter.subject", f.SubjectType, relation)
 }
 
-// checkNames checks a type and a relation, "" = any.
+// checkNames checks that a type and a relation exist. An empty name is not checked, and without a type
+// the relation may belong to any definition.
 func (s *Schema) checkNames(field, typ, relation string) error {
 	definitions := s.Definitions
 	if typ != "" {

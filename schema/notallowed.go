@@ -63,8 +63,8 @@ func (e *NotAllowedError) Problem() string {
 	return fmt.Sprintf("%s %s %s", e.Field, QuoteWord(e.Value), e.Message)
 }
 
-// ExplainNotAllowed says why the schema does not allow t. It does not decide that: the caller knows that
-// no relation accepts t.
+// ExplainNotAllowed says why the schema does not allow t. The caller must already know that it does not,
+// because ExplainNotAllowed always returns an error.
 func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
 	object := s.Definition(t.Object.Type)
 	if object == nil {
@@ -105,7 +105,8 @@ func (s *Schema) ExplainNotAllowed(t tuple.Tuple) *NotAllowedError {
 // subjectNotAllowed says why relation does not accept the subject of t with its caveat and expiry.
 func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t tuple.Tuple) *NotAllowedError {
 	var accepted []string
-	var same []TypeRestriction // those for the subject of t, which differ in caveat and expiry
+	// same collects the restrictions that match the subject of t, whatever their caveat and expiry.
+	var same []TypeRestriction
 	for _, r := range types {
 		accepted = append(accepted, r.String())
 		if r.Type == t.Subject.Type && r.Relation == t.Subject.Relation && r.Wildcard == t.Subject.IsWildcard() {
@@ -144,8 +145,8 @@ func (s *Schema) subjectNotAllowed(relation string, types []TypeRestriction, t t
 	return err
 }
 
-// traitsNotAllowed completes "the relation ..." for a tuple whose caveat and expiry types do not
-// accept.
+// traitsNotAllowed explains why none of types accepts the caveat and expiry of t. The result completes
+// a sentence that begins with the name of the relation.
 func traitsNotAllowed(types []TypeRestriction, t tuple.Tuple) string {
 	has := func(caveat, expiration bool) bool {
 		return slices.ContainsFunc(types, func(r TypeRestriction) bool {

@@ -28,7 +28,8 @@ func (p *parser) usesPartials() bool {
 	return p.flags["partial"]
 }
 
-// members parses the part in braces, with the comments before and at the end of it.
+// members parses the braces of a definition or partial. It returns the comments before the declaration,
+// the members, and the comments before the closing brace.
 func (p *parser) members() (doc []string, all []Member, trailing []string) {
 	p.expect("{")
 	doc = p.takeDoc()
@@ -77,7 +78,7 @@ func (p *parser) spread() *Spread {
 	return s
 }
 
-// permission parses what follows the name: an optional type annotation, and the
+// permission parses what follows a permission's name, which is an optional type annotation and the
 // expression.
 func (p *parser) permission(r *Relation) {
 	if p.accept(":") {
@@ -155,7 +156,8 @@ func (p *parser) traits(t *TypeRestriction) {
 		return
 	}
 	t.Caveat, t.CaveatPos = p.name("a caveat")
-	if t.Caveat == "expiration" && p.flags["expiration"] { // in backquotes
+	// The parser gets here only if the word was written in backquotes.
+	if t.Caveat == "expiration" && p.flags["expiration"] {
 		p.fail(ErrorAt(t.CaveatPos, t.Caveat, `a keyword under "use expiration"`))
 	}
 	if p.accept("and") {

@@ -1,11 +1,14 @@
 package schema
 
-// Precedence from loose to tight: exclusion, intersection, union, arrow. Equal
-// operators associate to the left. Source: the documentation of SpiceDB,
-// authzed.com/docs/spicedb/concepts/schema "Union Precedence" ("a + b & c" is "(a +
-// b) & c"), authzed/spicedb pull request 2786 ("exclusion binds loosest, then
-// intersection, then union") and pkg/schemadsl/parser/tests/associativity in
-// authzed/spicedb ("a - b + c" is "a - (b + c)", "a - b - c" is "(a - b) - c").
+// The operators, from the loosest to the tightest binding, are exclusion, intersection, union and arrow.
+// Equal operators associate to the left:
+//
+//	a + b & c   means   (a + b) & c
+//	a - b + c   means   a - (b + c)
+//	a - b - c   means   (a - b) - c
+//
+// This follows SpiceDB. See "Union Precedence" in authzed.com/docs/spicedb/concepts/schema, and pull
+// request 2786 and pkg/schemadsl/parser/tests/associativity in github.com/authzed/spicedb.
 
 func (p *parser) exclusion() Expr {
 	e := p.intersection()
@@ -28,8 +31,7 @@ func (p *parser) exclusion() Expr {
 	return e
 }
 
-// exclusionsInRow returns the number of exclusions at the end of e that need no
-// parentheses before another one.
+// exclusionsInRow returns the length of the chain of exclusions in e, such as 2 for "a - b - c".
 func exclusionsInRow(e Expr) int {
 	n := 0
 	for x, ok := e.(*Exclusion); ok; x, ok = x.Base.(*Exclusion) {
@@ -39,7 +41,8 @@ func exclusionsInRow(e Expr) int {
 }
 
 func (p *parser) intersection() Expr {
-	first, pos := p.union(), p.tok.pos
+	first := p.union()
+	pos := p.tok.pos
 	if !p.is("&") {
 		return first
 	}
@@ -51,7 +54,8 @@ func (p *parser) intersection() Expr {
 }
 
 func (p *parser) union() Expr {
-	first, pos := p.operand(), p.tok.pos
+	first := p.operand()
+	pos := p.tok.pos
 	if !p.is("+") {
 		return first
 	}
@@ -62,8 +66,8 @@ func (p *parser) union() Expr {
 	return &Union{Children: children, Pos: pos}
 }
 
-// flattenUnion appends e, or its children if it is a union in parentheses: union and
-// intersection are associative.
+// flattenUnion appends e to children. If e is itself a union, it appends the operands of e instead,
+// which is safe because union is associative.
 func flattenUnion(children []Expr, e Expr) []Expr {
 	if u, ok := e.(*Union); ok {
 		return append(children, u.Children...)
@@ -95,7 +99,8 @@ func (p *parser) operand() Expr {
 	pos := p.tok.pos
 	switch {
 	case p.is("("):
-		if p.depth++; p.depth > maxDepth {
+		p.depth++
+		if p.depth > maxDepth {
 			p.fail(ErrorAt(pos, "(", "parentheses have more than %d levels of nesting", maxDepth))
 			return &Nil{}
 		}
@@ -140,7 +145,7 @@ func (p *parser) arrow(name string, pos Pos) Expr {
 	return a
 }
 
-// refuseArrow reports an arrow whose left side is not a name.
+// refuseArrow fails if an arrow comes next. It is called after expressions that are not plain names.
 func (p *parser) refuseArrow() {
 	if p.is("->") || p.is(".") {
 		p.fail(ErrorAt(p.tok.pos, p.tok.text, "the left side of an arrow must be a relation; move this part to a separate permission"))

@@ -12,27 +12,28 @@ const (
 	// MaxSource is the maximum length of a schema's text, in bytes.
 	MaxSource = 1 << 20
 
-	maxDepth = 100 // nesting of parentheses and list types, consecutive exclusions
+	// maxDepth limits the nesting of parentheses and of parameter types, and the length of a chain of
+	// exclusions.
+	maxDepth = 100
 )
 
-// Flags of the schema language; false = not supported yet.
+// useFlags lists the flags of the use directive. The value says whether pemba supports the flag.
 var useFlags = map[string]bool{
 	"expiration": true, "import": true, "openfga": true, "partial": true, "self": true, "typechecking": true,
 	"deprecation": false,
 }
 
-// keywords can be used as names only in backquotes. Words with a meaning in one place only ("use",
-// "and", "any", "all") can.
+// keywords lists the words that can be names only in backquotes. Words that are special in just one
+// place, such as "use", "and", "any" and "all", are not keywords.
 var keywords = []string{"_this", "caveat", "definition", "nil", "permission", "relation", "with"}
 
-// Parse parses a schema in the SpiceDB schema language. It checks only the syntax;
-// Validate checks the meaning. Relations of existing partials are added to the
-// definitions that include them. The error, if any, has type Errors and one element.
-// The result shares strings with source.
+// Parse parses a schema in the SpiceDB schema language and expands its partials. It checks only the
+// syntax, so call Validate to check the meaning. An error has the type Errors and exactly one element.
+// The strings in the result share memory with source.
 func Parse(source string) (*Schema, error) { return ParseLimit(source, MaxSource) }
 
-// ParseLimit is like Parse with a different maximum length in bytes, for generated
-// schemas.
+// ParseLimit parses a schema as Parse does, but accepts up to maxBytes of text instead of MaxSource. It
+// is meant for generated schemas, which can be larger.
 func ParseLimit(source string, maxBytes int) (*Schema, error) {
 	p, err := parse(source, maxBytes)
 	if err != nil {
@@ -78,14 +79,17 @@ func checkSource(source string, maxBytes int) *Error {
 // parser is a recursive-descent parser with one token of lookahead. After the first
 // error, it treats the rest of the text as empty, so all loops terminate.
 type parser struct {
-	lex             *lexer
-	tok             token // the token to look at
-	schema          *Schema
-	flags           map[string]bool // from the use directives so far
-	err             *Error
-	pendingComments []string // comments since the last declaration that are not yet assigned
-	depth           int
-	directives      []token // of use and import directives
+	lex    *lexer
+	tok    token // the current token
+	schema *Schema
+	flags  map[string]bool // the flags of the use directives so far
+	err    *Error
+	// pendingComments holds the comments that no declaration has taken yet.
+	pendingComments []string
+	// depth is the current nesting depth of parentheses.
+	depth int
+	// directives holds the tokens of all use and import directives, for CutDirectives.
+	directives []token
 }
 
 // advance consumes the current token.
@@ -104,6 +108,7 @@ func (p *parser) advance() {
 	p.tok = t
 }
 
+// fail records err unless there is an earlier error, and skips the rest of the text.
 func (p *parser) fail(err *Error) {
 	if p.err == nil {
 		p.err = err
@@ -111,7 +116,7 @@ func (p *parser) fail(err *Error) {
 	p.tok = token{kind: tokenEOF, pos: p.tok.pos}
 }
 
-// unexpected reports an unexpected current token.
+// unexpected fails at the current token. The arguments describe what was expected instead.
 func (p *parser) unexpected(format string, args ...any) {
 	want := fmt.Sprintf(format, args...)
 	if p.tok.kind == tokenEOF {
@@ -140,7 +145,7 @@ func (p *parser) expect(text string) {
 	}
 }
 
-// name consumes a name that is not a keyword; what describes it in errors.
+// name consumes a name that is not a keyword. what describes the name in errors, such as "a type".
 func (p *parser) name(what string) (string, Pos) {
 	t := p.tok
 	if !p.isName() {
@@ -160,7 +165,8 @@ func (p *parser) isName() bool {
 	return p.tok.kind == tokenWord || p.tok.kind == tokenQuoted && p.usesOpenFGA("a name in backquotes")
 }
 
-// usesOpenFGA fails unless the schema has "use openfga", which the current token needs.
+// usesOpenFGA reports whether the schema has "use openfga". If it does not, usesOpenFGA also fails with
+// an error that says that the feature what needs this directive.
 func (p *parser) usesOpenFGA(what string) bool {
 	if !p.flags["openfga"] {
 		p.fail(ErrorAt(p.tok.pos, p.tok.text, `%s needs "use openfga" at the top of the schema`, what))
@@ -168,8 +174,8 @@ func (p *parser) usesOpenFGA(what string) bool {
 	return p.flags["openfga"]
 }
 
-// takeDoc returns the comments of the declaration that ends before the current
-// token: before it, inside it, and after it on its last line.
+// takeDoc returns the comments of the declaration that has just ended. These are the comments before
+// it, inside it, and after it on its last line.
 func (p *parser) takeDoc() []string {
 	n := 0
 	for n < len(p.tok.comments) && !p.tok.comments[n].newline {
@@ -256,7 +262,8 @@ func checkFlag(flag string, pos Pos) *Error {
 	}
 	slices.Sort(flags)
 	err := ErrorAt(pos, flag, "unknown flag")
-	if err.Hint = DidYouMean(flag, flags); err.Hint == "" {
+	err.Hint = DidYouMean(flag, flags)
+	if err.Hint == "" {
 		err.Hint = "the flags are " + strings.Join(flags, ", ")
 	}
 	return err

@@ -136,8 +136,7 @@ func manyDecls(format string) string {
 	return b.String()
 }
 
-// Many arrows over many types: the targets of an arrow are computed once, using the
-// shorter list.
+// A schema with many arrows over many types must stay cheap to validate.
 func TestValidate_BoundsArrowsTimesTypes(t *testing.T) {
 	const n = 12_000
 	var types, arrows, defs strings.Builder

@@ -9,8 +9,8 @@ import (
 // expressions that partials add to a schema.
 const maxIncluded = 200_000
 
-// expand sets the Relations of all partials and definitions. It omits what cannot be
-// included; Validate reports that.
+// expand fills in the Relations of all partials and definitions. It skips unknown partials and cycles,
+// which Validate reports later.
 func expand(s *Schema) *Error {
 	x := &partialExpander{partials: map[string]*Partial{}, state: map[*Partial]int{}}
 	for _, p := range s.Partials {
@@ -32,7 +32,7 @@ func expand(s *Schema) *Error {
 
 type partialExpander struct {
 	partials map[string]*Partial
-	state    map[*Partial]int // 0 = not visited, inExpansion, or done
+	state    map[*Partial]int // inExpansion, expanded, or zero if not visited yet
 	included int
 	err      *Error
 }
@@ -74,7 +74,8 @@ func (x *partialExpander) relations(members []Member) []*Relation {
 			x.included += r.size()
 		}
 		if x.included > maxIncluded {
-			x.err = ErrorAt(m.Spread.Pos, m.Spread.Partial, "the partials up to this one are too large (more than %d relations, types and parts of expressions in total)", maxIncluded)
+			x.err = ErrorAt(m.Spread.Pos, m.Spread.Partial,
+				"the partials up to this one are too large (more than %d relations, types and parts of expressions in total)", maxIncluded)
 			return nil
 		}
 		all = append(all, p.Relations...)
@@ -98,7 +99,7 @@ func exprSize(e Expr) int {
 	return n
 }
 
-// declarePartials collects the partials and validates the ones that they include.
+// declarePartials collects the partials, and checks their names and every place that includes one.
 func (v *validator) declarePartials() {
 	for _, p := range v.schema.Partials {
 		v.checkName(p.Name, p.Pos, "partial")
@@ -118,7 +119,7 @@ func (v *validator) declarePartials() {
 	v.partialCycles()
 }
 
-// spreads checks that d includes only partials.
+// spreads checks that every "...name" in d names a partial.
 func (v *validator) spreads(d *Definition) {
 	for _, m := range d.Members {
 		if m.Spread == nil || len(v.errs) >= maxErrors {
@@ -157,7 +158,8 @@ func (v *validator) duplicates(d *Definition) {
 			default:
 				v.report(ErrorAt(m.Spread.Pos, m.Spread.Partial, "includes %q from line %d, but %s already has a relation or permission with this name on line %d",
 					r.Name, r.Pos.Line, d.Name, prev.Pos.Line), nil)
-				v.duplicated[r], reported = true, true
+				v.duplicated[r] = true
+				reported = true
 			}
 		}
 	}
@@ -177,11 +179,11 @@ func (v *validator) included(m Member) []*Relation {
 // partialCycles reports each cycle of partials once.
 func (v *validator) partialCycles() {
 	state := map[*Partial]int{}
-	var way []string
+	var path []string
 	var visit func(p *Partial)
 	visit = func(p *Partial) {
 		state[p] = inExpansion
-		way = append(way, p.Name)
+		path = append(path, p.Name)
 		for _, m := range p.Members {
 			if m.Spread == nil || len(v.errs) >= maxErrors {
 				continue
@@ -190,13 +192,13 @@ func (v *validator) partialCycles() {
 			switch {
 			case next == nil || state[next] == expanded:
 			case state[next] == inExpansion:
-				cycle := append(slices.Clone(way[slices.Index(way, next.Name):]), next.Name)
+				cycle := append(slices.Clone(path[slices.Index(path, next.Name):]), next.Name)
 				v.report(ErrorAt(m.Spread.Pos, next.Name, "cycle of partials: %s", shortCycle(cycle)), nil)
 			default:
 				visit(next)
 			}
 		}
-		way = way[:len(way)-1]
+		path = path[:len(path)-1]
 		state[p] = expanded
 	}
 	for _, p := range v.schema.Partials {
@@ -206,7 +208,7 @@ func (v *validator) partialCycles() {
 	}
 }
 
-// shortCycle shortens a cycle to a readable number of names.
+// shortCycle formats a cycle of names, and leaves out the middle of a long one.
 func shortCycle(names []string) string {
 	const maxLen = 8
 	if n := len(names); n > maxLen {

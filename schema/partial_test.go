@@ -73,9 +73,11 @@ func TestValidate_BoundsHostilePartialsAndTypes(t *testing.T) {
 		"empty spreads":    "use partial\npartial p {}\ndefinition d {" + strings.Repeat("...p;", 100_000) + "}",
 		"duplicates":       "use partial\npartial p { relation a: d }\ndefinition d {" + strings.Repeat("...p;", 50_000) + "}",
 		"many types":       "use typechecking\n" + many(9000, "definition t%d { relation a: t%d }\n") + "definition t9000 { permission p: t0 = nil }",
-		"types in a chain": "use typechecking\ndefinition d {" + many(9000, "permission p%d: d = p%d + r%[1]d; relation r%[1]d: t%[1]d\n") + "permission p9000 = nil }" + many(9000, "definition t%[1]d {}\n"),
-		"annotations":      "use typechecking\ndefinition t0 { permission p: t0" + many(9000, " | t%[2]d") + " = nil }" + many(9000, "definition t%[2]d {}\n"),
-		"silenced":         "definition d { relation r: d\n" + many(8000, "// spicedb-ignore-warning: arrow-references-unreachable-relation\npermission p%d = r->q%d\n") + "}",
+		"types in a chain": "use typechecking\ndefinition d {" + many(9000, "permission p%d: d = p%d + r%[1]d; relation r%[1]d: t%[1]d\n") +
+			"permission p9000 = nil }" + many(9000, "definition t%[1]d {}\n"),
+		"annotations": "use typechecking\ndefinition t0 { permission p: t0" + many(9000, " | t%[2]d") + " = nil }" + many(9000, "definition t%[2]d {}\n"),
+		"silenced": "definition d { relation r: d\n" +
+			many(8000, "// spicedb-ignore-warning: arrow-references-unreachable-relation\npermission p%d = r->q%d\n") + "}",
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, err := Parse(source)

@@ -5,13 +5,16 @@ import (
 	"slices"
 )
 
-// Polarity says how more tuples of a relation can change access.
+// Polarity says how adding tuples to a relation can change access.
 type Polarity uint8
 
 const (
-	Grants Polarity          = 1 << iota // they can only give access
-	Denies                               // they can only take it away, like a ban
-	Mixed  = Grants | Denies             // they can do both
+	// Grants means that more tuples can only give access.
+	Grants Polarity = 1 << iota
+	// Denies means that more tuples can only take access away, as with a ban.
+	Denies
+	// Mixed means that more tuples can do both.
+	Mixed = Grants | Denies
 )
 
 // times returns the polarity of a path whose two parts have the polarities p and q.
@@ -26,27 +29,33 @@ func (p Polarity) times(q Polarity) Polarity {
 	return out
 }
 
-// A TupleChange describes the changes of tuples that have one object type and relation.
+// A TupleChange stands for adding or deleting any tuples with one object type and relation.
 type TupleChange struct {
 	Type, Relation string
-	Delete         bool // otherwise they are added
+	// Delete says that the tuples are deleted. Otherwise they are added.
+	Delete bool
 }
 
 // A Step is the position of a TupleChange in an operation that takes several writes.
 type Step uint8
 
-// The steps, in their order.
+// The steps are applied in this order, so that access is taken away before it is given.
 const (
-	StepRevoke Step = iota // can only take access away
+	// StepRevoke holds the changes that can only take access away.
+	StepRevoke Step = iota
+	// StepMixed holds the changes that can both give access and take it away.
 	StepMixed
-	StepGrant // can only give access
+	// StepGrant holds the changes that can only give access.
+	StepGrant
 )
 
-// Dependencies says which tuples raise or lower which permissions. It is immutable.
+// Dependencies records which tuples can give or take away which permissions. It is immutable.
 type Dependencies struct {
 	uses, usedBy map[vertex][]dependency
 	polarity     map[vertex]Polarity
-	checked      []vertex // what callers ask for: permissions, and relations that can give access
+	// checked lists the vertices that applications are assumed to check. These are all permissions,
+	// and the relations that can give access.
+	checked []vertex
 }
 
 // A vertex is a relation or permission, or the stored tuples of a relation.
@@ -55,7 +64,8 @@ type vertex struct {
 	isStored bool
 }
 
-// selfVertex is what "self" depends on. It begins to hold when the first schema is written.
+// selfVertex stands for the expression "self". It grants access without any tuple, as soon as the
+// tenant's first schema is written.
 var selfVertex vertex
 
 type dependency struct {
@@ -66,7 +76,8 @@ type dependency struct {
 // NewDependencies analyzes a valid schema, in time proportional to its size.
 func NewDependencies(s *Schema) *Dependencies {
 	d := &Dependencies{uses: map[vertex][]dependency{}, usedBy: map[vertex][]dependency{}}
-	permissions, relations := map[vertex]Polarity{}, []vertex(nil)
+	permissions := map[vertex]Polarity{}
+	var relations []vertex
 	for _, def := range s.Definitions {
 		byName := make(map[string]*Relation, len(def.Relations))
 		for _, r := range def.Relations {
@@ -93,7 +104,8 @@ func NewDependencies(s *Schema) *Dependencies {
 	return d
 }
 
-// classify sets the polarities. Which permissions mean access is a guess from their structure.
+// classify computes the polarities. A schema does not say which permissions mean access and which mean
+// a ban, so classify guesses that from their structure.
 func (d *Dependencies) classify(permissions map[vertex]Polarity) {
 	d.polarity = propagate(d.uses, permissions)
 	excluding, granting := map[vertex]Polarity{}, map[vertex][]dependency{}
@@ -107,11 +119,13 @@ func (d *Dependencies) classify(permissions map[vertex]Polarity) {
 			}
 		}
 	}
-	// A permission that is subtracted and subtracts nothing, such as "blocked = banned + org->banned", is a ban.
+	// A permission counts as a ban if others subtract it and it subtracts nothing itself, such as
+	// "blocked = banned + org->banned".
 	excluding = propagate(d.usedBy, excluding)
 	maps.DeleteFunc(permissions, func(n vertex, _ Polarity) bool { return d.polarity[n] != Grants && excluding[n] == 0 })
 	maps.Copy(d.polarity, propagate(d.uses, permissions))
-	// What is always subtracted remains a ban if a permission is subtracted in turn, as in "request = member - view".
+	// A relation that is only ever subtracted stays a ban, even if a double negation lets it grant
+	// something. For example, "banned" stays a ban in "view = viewer - banned; request = member - view".
 	granted := propagate(granting, permissions)
 	for n, p := range d.polarity {
 		if p == Mixed && granted[n] == 0 {
@@ -125,7 +139,7 @@ func (d *Dependencies) add(from, to vertex, p Polarity) {
 	d.usedBy[to] = append(d.usedBy[to], dependency{from, p})
 }
 
-// addExpr records that n depends on e with polarity p. relations are those of n's type.
+// addExpr records that n depends on e with polarity p. relations holds the members of n's definition.
 func (d *Dependencies) addExpr(n vertex, relations map[string]*Relation, e Expr, p Polarity) {
 	switch e := e.(type) {
 	case *Nil:
@@ -147,7 +161,8 @@ func (d *Dependencies) addExpr(n vertex, relations map[string]*Relation, e Expr,
 			return
 		}
 		tuples := Grants
-		if e.All { // the first object can give access, each further one can take it away
+		// With .all(), the first tuple can give access and each further tuple can take it away.
+		if e.All {
 			tuples = Mixed
 		}
 		d.add(arrow, vertex{member{n.typ, e.Tupleset}, true}, tuples)
@@ -166,9 +181,11 @@ func (d *Dependencies) addExpr(n vertex, relations map[string]*Relation, e Expr,
 	}
 }
 
-// propagate follows edges from the vertices of start, and returns the polarities of all paths to each vertex.
+// propagate follows edges from the vertices in start. For each vertex that it reaches, it returns the
+// union of the polarities of all paths there.
 func propagate(edges map[vertex][]dependency, start map[vertex]Polarity) map[vertex]Polarity {
-	reached, work := maps.Clone(start), slices.Collect(maps.Keys(start))
+	reached := maps.Clone(start)
+	work := slices.Collect(maps.Keys(start))
 	for len(work) > 0 {
 		n := work[len(work)-1]
 		work = work[:len(work)-1]
@@ -182,8 +199,8 @@ func propagate(edges map[vertex][]dependency, start map[vertex]Polarity) map[ver
 	return reached
 }
 
-// Polarity returns the polarity of a relation's tuples. A relation that no permission uses grants
-// itself.
+// Polarity returns the polarity of a relation's tuples. For a relation that no permission uses, it
+// returns Grants, because the relation can be checked directly.
 func (d *Dependencies) Polarity(typ, relation string) Polarity {
 	if p := d.polarity[vertex{member{typ, relation}, true}]; p != 0 {
 		return p
@@ -212,13 +229,13 @@ func (d *Dependencies) Step(c TupleChange) Step {
 	return StepMixed
 }
 
-// Unsafe returns the relations, as sorted "type#relation", because of which changes that are applied
-// in the order of their steps may temporarily allow what is denied both before and after. If it returns
-// none, that cannot happen, in any order within a step. isFirstSchema says that the schema itself is
-// written first, to a tenant without one.
+// Unsafe checks whether applying changes in the order of their steps could temporarily allow something
+// that is denied both before and after. It returns the responsible relations as sorted "type#relation"
+// strings. If it returns none, the changes are safe in any order within each step. isFirstSchema says
+// that the changes follow the first schema of a tenant.
 //
-// The order is safe for a permission if all changes that can lower it come before all that can raise it:
-// it then falls from its old value and rises to its new one.
+// The order is safe for a permission if all changes that can take it away come before all changes that
+// can give it. Access then only shrinks from the old state, and afterwards only grows to the new state.
 func (d *Dependencies) Unsafe(changes []TupleChange, isFirstSchema bool) []string {
 	effects := [StepGrant + 1]map[vertex]Polarity{{}, {}, {}}
 	if isFirstSchema {
@@ -234,7 +251,8 @@ func (d *Dependencies) Unsafe(changes []TupleChange, isFirstSchema bool) []strin
 	for _, n := range d.checked {
 		isRaised := false
 		for _, effect := range effects {
-			if isRaised = isRaised || effect[n]&Grants != 0; isRaised && effect[n]&Denies != 0 {
+			isRaised = isRaised || effect[n]&Grants != 0
+			if isRaised && effect[n]&Denies != 0 {
 				exposed[n] = Grants
 			}
 		}
@@ -250,7 +268,8 @@ func (d *Dependencies) Unsafe(changes []TupleChange, isFirstSchema bool) []strin
 			mixed = append(mixed, c.Type+"#"+c.Relation)
 		}
 	}
-	if len(mixed) > 0 { // they are the cause
+	// If mixed changes are involved, they are the cause, so name only them.
+	if len(mixed) > 0 {
 		all = mixed
 	}
 	slices.Sort(all)

@@ -17,7 +17,7 @@ func TestDependencies_OrderChanges(t *testing.T) {
 		`
 	for _, tt := range []struct {
 		permissions string
-		changes     string // in the order of their steps, which "<" separates
+		changes     string // the expected order, with "<" between steps
 		unsafe      string
 	}{
 		{"permission view = viewer", "-viewer -member < +viewer +member +banned", ""},

@@ -5,16 +5,15 @@ import (
 	"strings"
 )
 
-// Print returns s in canonical form: use directives, then the declarations in source
-// order, separated by blank lines. Members are indented by a tab, with a blank line
-// before each member with comments. Parentheses are printed where precedence
-// requires them and where the source has them around an operand. Partials are not
-// expanded. Caveat expressions are printed unchanged except for the indentation of
-// the first line.
+// Print returns the text of s in canonical form. The use directives come first, followed by the
+// declarations in source order with blank lines between them. Members are indented by a tab, and a
+// member with comments has a blank line before it. Parentheses appear where precedence requires them
+// and where the source had them around an operand. Partials are not expanded. Caveat expressions are
+// printed unchanged, except for the indentation of their first line.
 //
-// For a schema from Parse, Parse(Print(s)) equals s except for positions, and
-// printing again returns the same text. Names and caveats of other schemas are not checked, so
-// their text can be invalid or mean something else.
+// If s came from Parse, then Parse(Print(s)) equals s except for positions. Print does not check the
+// names and caveats of a schema that a program has built, so its text may be invalid or mean something
+// else.
 func Print(s *Schema) string {
 	p := &printer{}
 	for _, u := range s.Uses {
@@ -47,8 +46,8 @@ func Print(s *Schema) string {
 	return p.b.String()
 }
 
-// declarations returns s.Order. For a schema without it, it returns caveats,
-// partials and then definitions.
+// declarations returns the declarations of s in source order. If a program built s without setting
+// Order, it returns the caveats, then the partials, and then the definitions.
 func declarations(s *Schema) []Decl {
 	if len(s.Order) > 0 {
 		return s.Order
@@ -97,8 +96,8 @@ func (p *printer) comments(indent string, doc []string) {
 	}
 }
 
-// isComment reports whether c is exactly one comment, so that remarks of a
-// translated schema cannot become declarations.
+// isComment reports whether c is exactly one comment. The printer turns any other text into line
+// comments, so that a remark in a translated schema cannot inject declarations.
 func isComment(c string) bool {
 	if strings.HasPrefix(c, "//") {
 		return !strings.Contains(c, "\n")
@@ -133,7 +132,7 @@ func (p *printer) members(keyword string, d *Definition) {
 	p.line("}")
 }
 
-// sourceMembers returns the members of d in source form.
+// sourceMembers returns the members of d as they were written, without expanding partials.
 func (d *Definition) sourceMembers() []Member {
 	if d.Members != nil {
 		return d.Members
@@ -160,7 +159,7 @@ func (p *printer) relation(r *Relation) {
 	p.line("\t", word, quoteName(r.Name), r.body())
 }
 
-// body returns the part after the name: types and expression.
+// body returns the text that follows the name of r, which is its types and its expression.
 func (r *Relation) body() string {
 	var types []string
 	for _, t := range r.Types {
@@ -208,7 +207,8 @@ func (p *printer) caveat(c *Caveat) {
 		params[i] = quoteParam(param.Name) + " " + param.Type.String()
 	}
 	name := quoteName(c.Name)
-	if c.OpenFGA && strings.Contains(c.Name, ".") { // "a.b(" would be an arrow
+	// Without backquotes, "a.b(" would be read as an arrow.
+	if c.OpenFGA && strings.Contains(c.Name, ".") {
 		name = "`" + c.Name + "`"
 	}
 	p.line("caveat ", name, "(", strings.Join(params, ", "), ") {")
@@ -224,7 +224,7 @@ func (t ParamType) String() string {
 	return t.Name + "<" + t.Elem.String() + ">"
 }
 
-// Precedence levels.
+// These are the precedence levels, from the loosest to the tightest binding.
 const (
 	bindExclusion = iota
 	bindIntersection
@@ -232,14 +232,15 @@ const (
 	bindOperand
 )
 
+// PrintExpr returns e in schema syntax.
 func PrintExpr(e Expr) string {
 	var b strings.Builder
 	writeExpr(&b, e)
 	return b.String()
 }
 
-// writeOperand prints e, in parentheses if the source has them or precedence
-// requires them.
+// writeOperand prints e. It adds parentheses if the source had them, or if e binds more loosely than
+// the precedence level need.
 func writeOperand(b *strings.Builder, e Expr, need int) {
 	if binding(e) >= need && !isGrouped(e) {
 		writeExpr(b, e)
@@ -296,6 +297,7 @@ func writeOperands(b *strings.Builder, children []Expr, operator string, bind in
 	}
 }
 
+// binding returns the precedence level of e.
 func binding(e Expr) int {
 	switch e.(type) {
 	case *Exclusion:
@@ -328,7 +330,8 @@ func quoteName(name string) string {
 	return quoteParam(name)
 }
 
-// quoteParam is like quoteName for parameters, which can be keywords.
+// quoteParam puts the name of a parameter in backquotes if it is not a word. Keywords need no quotes
+// there.
 func quoteParam(name string) string {
 	if !isWord(name) {
 		return "`" + name + "`"

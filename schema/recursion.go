@@ -1,15 +1,20 @@
 package schema
 
-// node is a vertex of the dependency graph: a relation, a permission or an arrow.
+// A node is a relation, a permission or an arrow in the dependency graph.
 type node struct {
-	edges     []edge
-	index     int // order of discovery, from 1; 0 = not visited
-	low       int // smallest index reachable through nodes on the stack
-	onStack   bool
-	component int // strongly connected component, from 1
+	edges []edge
+	// index is the order in which the search found the node. It counts from 1, so zero means
+	// unvisited.
+	index int
+	// low is the smallest index that the node can reach through nodes on the stack.
+	low     int
+	onStack bool
+	// component is the number of the node's strongly connected component, counting from 1.
+	component int
 }
 
-// edge is a dependency. If negative, more subjects there can mean fewer here.
+// An edge points at a node that another node depends on. If negative is set, more subjects in the
+// target can mean fewer subjects in the dependent node.
 type edge struct {
 	to       *node
 	negative bool
@@ -37,9 +42,8 @@ func (v *validator) findCycles() {
 	}
 }
 
-// negativeRecursion warns of permissions that depend on themselves through the right
-// side of an exclusion or through .all(). For tuples that form such a cycle there is
-// no least fixpoint, and a check fails.
+// negativeRecursion warns about permissions that depend on themselves through the right side of an
+// exclusion or through .all(). If tuples form such a cycle, there is no least fixpoint and a check fails.
 func (v *validator) negativeRecursion() {
 	for _, rel := range v.rels {
 		for _, e := range rel.edges {
@@ -63,9 +67,9 @@ func (v *validator) addEdges(rel *relationInfo) {
 func (v *validator) addRewrite(rel *relationInfo, e Expr, negative bool) {
 	switch e := e.(type) {
 	case *Ref:
-		rel.edges = append(rel.edges, edge{&rel.of.rels[e.Name].node, negative, e.Pos})
+		rel.edges = append(rel.edges, edge{&rel.owner.rels[e.Name].node, negative, e.Pos})
 	case *Arrow:
-		arrow := v.arrowTargets(rel.of.rels[e.Tupleset], e.Target)
+		arrow := v.arrowTargets(rel.owner.rels[e.Tupleset], e.Target)
 		rel.edges = append(rel.edges, edge{&arrow.node, negative || e.All, e.Pos})
 	case *Exclusion:
 		v.addRewrite(rel, e.Base, negative)
@@ -86,7 +90,9 @@ type cycleFinder struct {
 
 func (f *cycleFinder) visit(n *node) {
 	f.visited++
-	n.index, n.low, n.onStack = f.visited, f.visited, true
+	n.index = f.visited
+	n.low = f.visited
+	n.onStack = true
 	f.stack = append(f.stack, n)
 	for _, e := range n.edges {
 		if e.to.index == 0 {
@@ -103,7 +109,8 @@ func (f *cycleFinder) visit(n *node) {
 	for {
 		last := f.stack[len(f.stack)-1]
 		f.stack = f.stack[:len(f.stack)-1]
-		last.onStack, last.component = false, f.components
+		last.onStack = false
+		last.component = f.components
 		if last == n {
 			return
 		}

@@ -84,8 +84,8 @@ func FuzzDiff(f *testing.F) {
 
 const allParams = "i int, u uint, b bool, s string, d double, y bytes, r duration, t timestamp, ip ipaddress, a any, l list<int>, m map<string>"
 
-// Eval terminates for every expression and context. It is deterministic, and a
-// decision without an argument stays the same with it.
+// Eval terminates for every expression and context, and is deterministic. If it can decide without
+// some argument, then supplying that argument does not change the decision.
 func FuzzCaveatEval(f *testing.F) {
 	full := `{"i":1,"u":"2","b":true,"s":"x","d":1.5,"y":"aGk=","r":"1h","t":"2030-01-01T00:00:00Z","ip":"10.0.0.1","a":{"k":[1,null]},"l":[1,2],"m":{"k":"v"}}`
 	for _, body := range []string{
@@ -125,7 +125,8 @@ func FuzzCaveatEval(f *testing.F) {
 	})
 }
 
-// checkLess compares Eval without one argument with Eval with all arguments.
+// checkLess evaluates c again without the argument dropped, and compares the outcome with the one for
+// all arguments.
 func checkLess(t *testing.T, c *CompiledCaveat, args map[string]any, dropped string, value bool, missing []string, err error) {
 	less := maps.Clone(args)
 	delete(less, dropped)

@@ -27,17 +27,17 @@ func (v *validator) expectedNames(rel *relationInfo) {
 	}
 }
 
-// expectedTypes reports permissions that reach types which their annotation omits.
-// As in SpiceDB ("Typechecking" in its schema reference), every operand counts,
-// including those of intersections and on the right side of "-", and only final
-// subjects count: for group#member the types of the members. SpiceDB does not
-// specify "self"; here it counts as the type of the definition.
+// expectedTypes reports permissions that can reach a type that their annotation omits. The rules are
+// those under "Typechecking" in SpiceDB's schema reference. Every operand counts, even in an intersection
+// or on the right side of "-". A userset such as group#member counts as the types of its members.
+// SpiceDB does not specify "self", which here counts as the type of the definition.
 func (v *validator) expectedTypes() {
 	annotated := func(rel *relationInfo) bool { return rel.Expected != nil }
 	if !v.flags["typechecking"] || !slices.ContainsFunc(v.rels, annotated) {
 		return
 	}
-	if v.reached = v.reachedTypes(); v.reached == nil {
+	v.reached = v.reachedTypes()
+	if v.reached == nil {
 		v.report(ErrorAt(v.schema.Uses[0].Pos, "typechecking", "this schema has too many types to check annotations"), nil)
 		return
 	}
@@ -61,22 +61,22 @@ func (rel *relationInfo) expects(typ string) bool {
 	return slices.ContainsFunc(rel.Expected, func(t TypeName) bool { return t.Name == typ })
 }
 
-// missingTypesError returns the error for types that an annotation omits, with the path to
-// the first of them.
+// missingTypesError returns the error for types that an annotation omits. It names the operand that
+// leads to the first of them.
 func (v *validator) missingTypesError(rel *relationInfo, missing []string) *Error {
 	var names []string
 	for _, t := range rel.Expected {
 		names = append(names, t.Name)
 	}
-	way := ""
+	through := ""
 	for _, e := range operands(rel.Rewrite) {
 		if slices.Contains(v.typesOf(rel, e), missing[0]) {
-			way = " through " + PrintExpr(e)
+			through = " through " + PrintExpr(e)
 			break
 		}
 	}
 	err := ErrorAt(rel.Pos, rel.Name, "in %s: the expression leads to %s%s, but the annotation says %s",
-		rel.of.def.Name, nameList(missing), way, nameList(names))
+		rel.owner.def.Name, nameList(missing), through, nameList(names))
 	err.Hint = "add " + nameList(missing) + " to the annotation, or narrow the expression"
 	return err
 }
@@ -98,26 +98,26 @@ func operands(e Expr) []Expr {
 func (v *validator) typesOf(rel *relationInfo, e Expr) []string {
 	switch e := e.(type) {
 	case *Ref:
-		return v.reached[rel.of.rels[e.Name].component]
+		return v.reached[rel.owner.rels[e.Name].component]
 	case *Arrow:
-		return v.reached[v.arrowTargets(rel.of.rels[e.Tupleset], e.Target).component]
+		return v.reached[v.arrowTargets(rel.owner.rels[e.Tupleset], e.Target).component]
 	case *Self:
-		return []string{rel.of.def.Name}
+		return []string{rel.owner.def.Name}
 	}
 	return nil
 }
 
-// reachedTypes returns the sorted types that each strongly connected component
-// reaches, or nil if the limit is exceeded. All nodes of a component reach the same
-// types.
+// reachedTypes returns, for each strongly connected component, the sorted types that it reaches. All
+// nodes of a component reach the same types. It returns nil if that takes more than maxTypeSteps.
 func (v *validator) reachedTypes() [][]string {
-	loops := 0
+	components := 0
 	for _, rel := range v.rels {
-		loops = max(loops, rel.component)
+		components = max(components, rel.component)
 	}
-	own, edges := make([][]string, loops+1), make([][]edge, loops+1)
+	direct := make([][]string, components+1)
+	edges := make([][]edge, components+1)
 	for _, rel := range v.rels {
-		own[rel.component] = append(own[rel.component], rel.endTypes()...)
+		direct[rel.component] = append(direct[rel.component], rel.endTypes()...)
 		edges[rel.component] = append(edges[rel.component], rel.edges...)
 	}
 	for _, a := range v.arrows {
@@ -125,14 +125,16 @@ func (v *validator) reachedTypes() [][]string {
 			edges[a.component] = append(edges[a.component], a.edges...)
 		}
 	}
-	// A component has a higher number than the ones that it depends on.
-	reached := make([][]string, loops+1)
-	for loop, steps := 1, 0; loop <= loops; loop++ {
-		set, seen := map[string]bool{}, map[int]bool{loop: true}
-		for _, t := range own[loop] {
+	// A component has a higher number than the components that it depends on, so one pass is enough.
+	reached := make([][]string, components+1)
+	steps := 0
+	for c := 1; c <= components; c++ {
+		set := map[string]bool{}
+		seen := map[int]bool{c: true}
+		for _, t := range direct[c] {
 			set[t] = true
 		}
-		for _, e := range edges[loop] {
+		for _, e := range edges[c] {
 			if seen[e.to.component] {
 				continue
 			}
@@ -140,16 +142,18 @@ func (v *validator) reachedTypes() [][]string {
 			for _, t := range reached[e.to.component] {
 				set[t] = true
 			}
-			if steps += len(reached[e.to.component]); steps > maxTypeSteps {
+			steps += len(reached[e.to.component])
+			if steps > maxTypeSteps {
 				return nil
 			}
 		}
-		reached[loop] = slices.Sorted(maps.Keys(set))
+		reached[c] = slices.Sorted(maps.Keys(set))
 	}
 	return reached
 }
 
-// endTypes returns the types of the direct plain subjects of rel.
+// endTypes returns the types that rel reaches without following an edge. These are the types of its
+// plain subjects, and its own type if it uses "self".
 func (rel *relationInfo) endTypes() []string {
 	var types []string
 	for _, t := range rel.Types {
@@ -159,7 +163,7 @@ func (rel *relationInfo) endTypes() []string {
 	}
 	for _, e := range operands(rel.Rewrite) {
 		if _, ok := e.(*Self); ok {
-			types = append(types, rel.of.def.Name)
+			types = append(types, rel.owner.def.Name)
 		}
 	}
 	return types

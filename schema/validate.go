@@ -9,20 +9,22 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Validate checks names, references, duplicates, subject types, arrows and caveats.
-// The error, if any, has type Errors, in source order. Warnings point at possible
-// mistakes in a valid schema, in source order; there are none if there are errors.
+// Validate checks a schema's names, references, duplicates, subject types, arrows and caveats. If the
+// schema is invalid, the error has the type Errors. If it is valid, the warnings point at possible
+// mistakes. Both are in source order.
 //
-// Names must follow the rules of the schema language. Under "use openfga", or without a position,
-// they need only be valid for package tuple.
+// Names must follow the rules of the schema language. Under "use openfga", and in declarations that
+// have no position, any name that is valid in a tuple is accepted.
 //
-// It refuses caveats that could take more than a few seconds to compile, so it is safe for untrusted text.
+// Validate refuses caveats that could take more than a few seconds to compile, so it is safe to call
+// on untrusted input.
 func Validate(s *Schema) ([]Warning, error) {
 	budget := maxCompileWork
 	return validate(s, &budget)
 }
 
-// ValidateStored is like Validate, for a schema that some version has accepted before. It has no limit of work.
+// ValidateStored validates a schema that was accepted and stored earlier. It does not limit the work of
+// compiling caveats, so that a stored schema stays usable if the estimate of that work changes.
 func ValidateStored(s *Schema) error {
 	_, err := validate(s, nil)
 	return err
@@ -70,26 +72,32 @@ func validate(s *Schema, budget *float64) ([]Warning, error) {
 	return v.allWarnings(), nil
 }
 
+// A validator holds the state of one validation.
 type validator struct {
-	budget  *float64 // see checkCaveat
+	// budget is the work that remains for compiling caveats. It is nil if there is no limit.
+	budget  *float64
 	schema  *Schema
 	defs    map[string]*definitionInfo
 	caveats map[string]*Caveat
 	flags   map[string]bool
 	errs    Errors
-	celText int // total length of caveat expressions so far, bytes
+	celText int // the total length of the caveat expressions so far, in bytes
 
 	partials   map[string]*Partial
-	spread     map[*Partial]bool  // included at least once
-	duplicated map[*Relation]bool // already reported as duplicates
+	spread     map[*Partial]bool  // the partials that are included somewhere
+	duplicated map[*Relation]bool // the relations that were reported as duplicates
 
-	unused   map[*Caveat][]Param
-	reached  [][]string      // types by component; only for schemas with checked annotations
-	rels     []*relationInfo // of all definitions in source order; only for valid schemas
-	warnings []Warning       // in order of discovery
+	unused map[*Caveat][]Param
+	// reached holds the types that each component reaches. It is set only if annotations are checked.
+	reached [][]string
+	// rels lists the relations of all definitions in source order. It is set only for a valid schema.
+	rels     []*relationInfo
+	warnings []Warning
 
-	byRelation map[string][]*definitionInfo // relation name -> definitions with such a relation
-	arrows     map[arrowKey]*arrowInfo      // cache of arrowTargets
+	// byRelation maps the name of a relation to the definitions that have it.
+	byRelation map[string][]*definitionInfo
+	// arrows caches the results of arrowTargets.
+	arrows map[arrowKey]*arrowInfo
 }
 
 type definitionInfo struct {
@@ -97,21 +105,28 @@ type definitionInfo struct {
 	rels map[string]*relationInfo
 }
 
+// A relationInfo holds what the validator has learned about a relation or permission.
 type relationInfo struct {
 	*Relation
 	node
-	of       *definitionInfo
-	types    map[string]*definitionInfo // subject types that exist, in any form
-	wildcard string                     // one of the accepted wildcards, "" = none
-	userset  *TypeRestriction           // one of the accepted usersets, nil = none
+	// owner is the definition that contains the relation.
+	owner *definitionInfo
+	// types holds the known types that the relation accepts, as plain subjects, usersets or wildcards.
+	types map[string]*definitionInfo
+	// wildcard and userset are examples of what the relation accepts, for use in messages. Each is
+	// zero if the relation accepts no such subject.
+	wildcard string
+	userset  *TypeRestriction
 }
 
 // arrowInfo describes the targets of an arrow. Equal arrows of a definition share
 // it.
 type arrowInfo struct {
 	node
-	targets  []*relationInfo
-	relation *relationInfo // the target on the alphabetically first other type, if it is a relation
+	targets []*relationInfo
+	// relation is a target in another definition that is a relation instead of a permission, if there
+	// is such a target. Of several, it is the one whose type comes first in the alphabet.
+	relation *relationInfo
 }
 
 type arrowKey struct {
@@ -119,8 +134,8 @@ type arrowKey struct {
 	target   string
 }
 
-// report adds an error. candidates returns possible names for a suggestion; it is
-// called only if the error is kept.
+// report adds an error. If candidates is not nil, it supplies the names for a "did you mean" hint. It
+// is a function so that no names are collected once the limit on errors is reached.
 func (v *validator) report(err *Error, candidates func() []string) {
 	same := func(e *Error) bool { return *e == *err }
 	if len(v.errs) >= maxErrors {
@@ -131,8 +146,8 @@ func (v *validator) report(err *Error, candidates func() []string) {
 		slices.Sort(names)
 		err.Hint = DidYouMean(err.Word, names)
 	}
-	// Relations of a partial are validated in each definition that includes it;
-	// report errors once.
+	// A partial's relations are validated again in each definition that includes it, so drop repeated
+	// errors.
 	if err.Line == 0 || !slices.ContainsFunc(v.errs, same) {
 		v.errs = append(v.errs, err)
 	}
@@ -194,16 +209,15 @@ func (v *validator) declareRelations(d *Definition) *definitionInfo {
 		if r.Name == "self" && v.flags["self"] {
 			v.report(ErrorAt(r.Pos, r.Name, `a keyword under "use self"`), nil)
 		}
-		info.rels[r.Name] = &relationInfo{Relation: r, of: info, types: map[string]*definitionInfo{}}
+		info.rels[r.Name] = &relationInfo{Relation: r, owner: info, types: map[string]*definitionInfo{}}
 		v.byRelation[r.Name] = append(v.byRelation[r.Name], info)
 	}
 	return info
 }
 
-// checkName validates the name of a declaration. SpiceDB specifies
-// ^[a-z][a-z0-9_]{1,62}[a-z0-9]$ for each part of a name, except for caveats, which may have
-// capitals. pemba also accepts shorter names and several words separated by dots, which may
-// contain capitals: iam.serviceAccounts.list.
+// checkName validates the name of a declaration. SpiceDB requires each part of a name to match
+// ^[a-z][a-z0-9_]{1,62}[a-z0-9]$, except that caveats may have capitals. pemba also accepts shorter
+// names, and names with dots. Names with dots may contain capitals, as in iam.serviceAccounts.list.
 func (v *validator) checkName(name string, pos Pos, kind string) {
 	maxLen, checked := tuple.MaxNameLen, name
 	if kind == "caveat" {
@@ -226,8 +240,8 @@ func (v *validator) checkName(name string, pos Pos, kind string) {
 	}
 }
 
-// isTranslated reports whether the declaration at pos comes from another language, whose
-// conventions differ.
+// isTranslated reports whether the declaration at pos was translated from another schema language,
+// which has other conventions for names and structure.
 func (v *validator) isTranslated(pos Pos) bool { return pos == Pos{} || v.flags["openfga"] }
 
 // isLanguagePath reports whether s consists of valid names joined by "/".
@@ -343,12 +357,12 @@ func (v *validator) traits(t TypeRestriction) {
 func (v *validator) expr(rel *relationInfo, e Expr) {
 	switch e := e.(type) {
 	case *Ref:
-		if rel.of.rels[e.Name] == nil {
-			err := noRelation(e.Pos, e.Name, rel.of)
+		if rel.owner.rels[e.Name] == nil {
+			err := noRelation(e.Pos, e.Name, rel.owner)
 			if e.Name == "self" {
 				err.Hint = `for the object itself write "use self" at the top of the schema`
 			}
-			v.report(err, keysOf(rel.of.rels))
+			v.report(err, keysOf(rel.owner.rels))
 		}
 	case *Arrow:
 		v.arrow(rel, e)
@@ -367,9 +381,9 @@ func (v *validator) expr(rel *relationInfo, e Expr) {
 }
 
 func (v *validator) arrow(rel *relationInfo, a *Arrow) {
-	ts := rel.of.rels[a.Tupleset]
+	ts := rel.owner.rels[a.Tupleset]
 	if ts == nil {
-		v.report(ErrorAt(a.Pos, a.Tupleset, "%s has no such relation", rel.of.def.Name), keysOf(rel.of.rels))
+		v.report(ErrorAt(a.Pos, a.Tupleset, "%s has no such relation", rel.owner.def.Name), keysOf(rel.owner.rels))
 		return
 	}
 	if ts.IsPermission() {
@@ -386,9 +400,9 @@ func (v *validator) arrow(rel *relationInfo, a *Arrow) {
 	}
 }
 
-// arrowTargets returns the relations that ts->target refers to. It iterates over the
-// shorter list of "types of ts" and "definitions with a relation target", so that
-// many arrows over many types stay cheap.
+// arrowTargets returns the relations that the arrow ts->target can lead to. It iterates over either the
+// types of ts or the definitions that have the target, whichever are fewer. This keeps a schema with
+// many arrows and many types cheap to validate.
 func (v *validator) arrowTargets(ts *relationInfo, target string) *arrowInfo {
 	key := arrowKey{ts, target}
 	if found, done := v.arrows[key]; done {
@@ -399,7 +413,7 @@ func (v *validator) arrowTargets(ts *relationInfo, target string) *arrowInfo {
 		if r := info.rels[target]; r != nil && ts.types[info.def.Name] == info {
 			found.targets = append(found.targets, r)
 			found.edges = append(found.edges, edge{to: &r.node})
-			if info != ts.of && !r.IsPermission() && (found.relation == nil || info.def.Name < found.relation.of.def.Name) {
+			if info != ts.owner && !r.IsPermission() && (found.relation == nil || info.def.Name < found.relation.owner.def.Name) {
 				found.relation = r
 			}
 		}

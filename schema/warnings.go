@@ -8,9 +8,8 @@ import (
 	"strings"
 )
 
-// Names of warnings. The first six are those of SpiceDB and zed (pkg/development in
-// authzed/spicedb), so that existing comments which silence them also work here. The
-// others are specific to pemba.
+// These are the names of the warnings. The first six are the same as in SpiceDB and zed (pkg/development
+// in authzed/spicedb), so that comments that silence them there also work here.
 const (
 	warnNameRepeatsType   = "relation-name-references-parent"
 	warnReferencesItself  = "permission-references-itself"
@@ -26,27 +25,33 @@ const (
 	warnUnusedPartial     = "unused-partial"
 )
 
-// ignoreDirective is the prefix of a comment at a relation, permission, partial or caveat
-// that disables the named warning there.
+// ignoreDirective begins a comment that silences the named warning for the relation, permission,
+// partial or caveat that the comment belongs to.
 const ignoreDirective = "spicedb-ignore-warning:"
 
-// Limits on warnings.
 const (
-	maxWarnings      = 100              // per Validate
-	maxWarningsFound = 10 * maxWarnings // collected before sorting
-	maxTypesSkipped  = 100              // maximum number of types of a relation that are compared
+	// maxWarnings limits the warnings that Validate returns.
+	maxWarnings = 100
+	// maxWarningsFound limits the warnings that are collected before they are sorted and cut.
+	maxWarningsFound = 10 * maxWarnings
+	// maxTypesSkipped is the largest number of subject types for which arrowSkips examines a relation.
+	maxTypesSkipped = 100
 )
 
 // A Warning points at a possible mistake in a valid schema.
 type Warning struct {
-	Name       string // stable, in kebab-case; the comment "// spicedb-ignore-warning: NAME" silences it
-	Type       string // the definition, "" for a caveat or a partial
-	Permission string // the relation or permission; the name of the caveat or partial
+	// Name is a stable identifier such as "unused-partial". The comment
+	// "// spicedb-ignore-warning: NAME" silences the warning.
+	Name string
+	// Type is the name of the definition. It is empty if the warning is about a caveat or a partial.
+	Type string
+	// Permission is the name of the relation, permission, caveat or partial.
+	Permission string
 	Pos        Pos
 	Message    string
 }
 
-// String returns one line in the format of Error.
+// String returns the warning on one line, beginning with its position if it has one.
 func (w Warning) String() string {
 	if w.Pos == (Pos{}) {
 		return w.Text()
@@ -66,7 +71,7 @@ func (w Warning) Text() string {
 // warn adds a warning unless a comment at rel silences it.
 func (v *validator) warn(rel *relationInfo, name string, pos Pos, format string, args ...any) {
 	if len(v.warnings) < maxWarningsFound && !isIgnored(rel.Doc, name) {
-		v.warnings = append(v.warnings, Warning{name, rel.of.def.Name, rel.Name, pos, fmt.Sprintf(format, args...)})
+		v.warnings = append(v.warnings, Warning{name, rel.owner.def.Name, rel.Name, pos, fmt.Sprintf(format, args...)})
 	}
 }
 
@@ -83,9 +88,8 @@ func isIgnored(doc []string, name string) bool {
 	return false
 }
 
-// allWarnings collects the warnings of a valid schema. For schemas translated from
-// another dialect it checks only what can affect answers, because their authors did
-// not choose names and structure.
+// allWarnings collects the warnings of a valid schema. For a schema that was translated from another
+// language, it leaves out the warnings about style, because the author did not choose its form.
 func (v *validator) allWarnings() []Warning {
 	v.negativeRecursion()
 	for _, rel := range v.rels {
@@ -109,9 +113,9 @@ func (v *validator) allWarnings() []Warning {
 	return v.warnings[:min(len(v.warnings), maxWarnings)]
 }
 
-// nameWarning finds relations such as "view_doc" in doc, which repeat the type.
+// nameWarning warns about a relation whose name repeats its type, such as "view_doc" in doc.
 func (v *validator) nameWarning(rel *relationInfo) {
-	typ := rel.of.def.Name[strings.LastIndexByte(rel.of.def.Name, '/')+1:]
+	typ := rel.owner.def.Name[strings.LastIndexByte(rel.owner.def.Name, '/')+1:]
 	short, found := strings.CutSuffix(rel.Name, typ)
 	switch {
 	case !found:
@@ -122,8 +126,8 @@ func (v *validator) nameWarning(rel *relationInfo) {
 	}
 }
 
-// selfReference finds permissions that refer to themselves outside the right side of
-// an exclusion. For the right side see negativeRecursion.
+// selfReference warns about a permission that refers to itself. It skips the right side of exclusions,
+// which negativeRecursion covers.
 func (v *validator) selfReference(rel *relationInfo) {
 	var visit func(e Expr)
 	visit = func(e Expr) {
@@ -154,8 +158,8 @@ func (v *validator) mixedOperators(rel *relationInfo) {
 		operator(inner), operator(outer), parenthesized(rel.Rewrite))
 }
 
-// mixed returns an operator and a different operator as its operand without
-// parentheses, or nil.
+// mixed finds an operator that has a different operator as an operand, without parentheses. It returns
+// both, or nil if there is no such place in e.
 func mixed(e Expr) (outer, inner Expr) {
 	children := Children(e)
 	for _, c := range children {
@@ -164,7 +168,8 @@ func mixed(e Expr) (outer, inner Expr) {
 		}
 	}
 	for _, c := range children {
-		if outer, inner = mixed(c); inner != nil {
+		outer, inner = mixed(c)
+		if inner != nil {
 			return outer, inner
 		}
 	}
@@ -209,7 +214,7 @@ func parenthesized(e Expr) string {
 
 // arrowWarnings checks the targets of an arrow.
 func (v *validator) arrowWarnings(rel *relationInfo, a *Arrow) {
-	ts := rel.of.rels[a.Tupleset]
+	ts := rel.owner.rels[a.Tupleset]
 	if len(ts.types) == 0 || len(v.warnings) >= maxWarningsFound {
 		return
 	}
@@ -223,7 +228,7 @@ func (v *validator) arrowWarnings(rel *relationInfo, a *Arrow) {
 	}
 	if r := found.relation; r != nil {
 		v.warn(rel, warnArrowToRelation, a.TargetPos, "%s leads to a relation, %s#%s; prefer a permission, which can change independently",
-			a, r.of.def.Name, r.Name)
+			a, r.owner.def.Name, r.Name)
 	}
 	v.arrowSkips(rel, a, ts, found)
 	if t := ts.userset; t != nil {
@@ -242,11 +247,12 @@ func (v *validator) unreachableArrow(rel *relationInfo, a *Arrow, ts *relationIn
 	if hint != "" {
 		hint = "; " + hint
 	}
-	v.warn(rel, warnArrowUnreachable, a.TargetPos, "%q is not a relation or permission of any type of %s, so the arrow has no effect%s", a.Target, a.Tupleset, hint)
+	v.warn(rel, warnArrowUnreachable, a.TargetPos, "%q is not a relation or permission of any type of %s, so the arrow has no effect%s", a.Target,
+		a.Tupleset, hint)
 }
 
-// arrowSkips finds types that have relations but lack the target. Types without any
-// relation are expected to be plain subjects.
+// arrowSkips warns if some types on the left side of an arrow lack its target. It ignores types that
+// have no relations at all, because they are expected to be plain subjects such as users.
 func (v *validator) arrowSkips(rel *relationInfo, a *Arrow, ts *relationInfo, found *arrowInfo) {
 	if len(found.targets) == len(ts.types) || len(ts.types) > maxTypesSkipped {
 		return
