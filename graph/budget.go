@@ -2,34 +2,93 @@ package graph
 
 import "context"
 
-// budget bounds the work of one question, and lets other questions run.
+// budget is the part of a walk that limits the work of one question, and lets other questions run.
 type budget struct {
-	ctx       context.Context
-	scheduler Scheduler // nil = the question never waits for others
+	ctx context.Context
+	// scheduler is asked at every pause. If it is nil, the question never waits for others.
+	scheduler Scheduler
 	limits    Limits
 
-	steps     int   // programs entered on an object
-	reads     int   // lookups and tuples read
-	skipped   int   // versions that are invisible to the view
-	nextPause int   // spend pauses when reads exceed it
-	err       error // why the question is given up
+	// steps counts how often the walk has begun to evaluate a program on an object.
+	steps int
+	// reads counts the lookups in the store and the tuples that were read.
+	reads int
+	// skipped counts the tuple versions that were passed over because the view does not show them.
+	skipped int
+	// nextPause is the number of reads beyond which the walk checks its limit and pauses.
+	nextPause int
+	// err is set when the question fails as a whole: a limit was reached, or ctx has ended.
+	err error
 }
 
-// pauseEvery is the number of reads between two pauses.
-const pauseEvery = 256
+const (
+	// pauseEvery is the number of reads between two pauses.
+	pauseEvery = 256
+	// skippedPerRead is the number of skipped versions that count as one read against the limit.
+	// Skipping is cheaper than reading, and a row that is written often has many old versions.
+	skippedPerRead = 16
+	// maxSkippedPerPause is the largest number of versions that are skipped between two pauses.
+	maxSkippedPerPause = 4096
+)
 
-// chargeRead accounts for one read. It reports whether the question may continue.
-func (b *budget) chargeRead() bool { return b.chargeReads(1) }
+// hasEnded reports whether the walk must stop, because the question has failed or the reverse
+// search has answered it. The functions of the walk then return the value aborted.
+func (w *walk) hasEnded() bool {
+	return w.err != nil || w.reverse.state == reverseAnswered
+}
 
-// chargeReads accounts for n reads.
-func (b *budget) chargeReads(n int) bool {
-	if b.reads += n; b.reads <= b.nextPause {
-		return b.err == nil
+// chargeRead accounts for one read. It reports whether the walk may continue.
+func (w *walk) chargeRead() bool { return w.chargeReads(1) }
+
+// chargeReads accounts for n reads. It reports whether the walk may continue.
+func (w *walk) chargeReads(n int) bool {
+	w.reads += n
+	if w.reads <= w.nextPause {
+		return !w.hasEnded()
 	}
-	return b.checkLimits()
+	return w.checkLimits()
 }
 
-// pause lets other questions run. It returns why the question must end, if it must.
+// skip accounts for n tuple versions that the view does not show. It reports whether the walk may
+// continue. Skipped versions count against the limit of reads, but they are not part of the cost
+// in the answer, which must not depend on concurrent writes.
+func (w *walk) skip(n int) bool {
+	if n == 0 {
+		return !w.hasEnded()
+	}
+	before := w.skipped / maxSkippedPerPause
+	w.skipped += n
+	if w.skipped/maxSkippedPerPause != before {
+		return w.checkLimits()
+	}
+	w.schedulePause()
+	return w.chargeReads(0)
+}
+
+// checkLimits fails the question if it has exceeded its limit of reads, and otherwise lets others
+// run. It reports whether the walk may continue.
+func (w *walk) checkLimits() bool {
+	switch reads := w.reads + w.skipped/skippedPerRead; {
+	case w.hasEnded():
+	case reads > w.limits.Reads:
+		w.err = &LimitError{LimitReads, w.limits.Reads, reads}
+	default:
+		w.letOthersRun()
+	}
+	w.schedulePause()
+	return !w.hasEnded()
+}
+
+// letOthersRun pauses for other questions, and then gives the reverse search its turn if one is
+// due. Either of them may end the walk.
+func (w *walk) letOthersRun() {
+	w.err = w.pause()
+	if w.err == nil && w.reverse.isDue(w) {
+		w.reverse.takeTurn(w)
+	}
+}
+
+// pause lets other questions run. It returns an error if this question must end.
 func (b *budget) pause() error {
 	if b.scheduler == nil {
 		return b.ctx.Err()
@@ -37,41 +96,8 @@ func (b *budget) pause() error {
 	return b.scheduler.Pause(b.ctx)
 }
 
-// checkLimits looks at the limit and pauses.
-func (b *budget) checkLimits() bool {
-	if reads := b.reads + b.skipped/skippedPerRead; reads > b.limits.Reads && b.err == nil {
-		b.err = &LimitError{LimitReads, b.limits.Reads, reads}
-	} else if b.err == nil {
-		b.err = b.pause()
-	}
-	b.schedulePause()
-	return b.err == nil
-}
-
-// schedulePause sets the next pause: where the limit is reached, and every pauseEvery reads.
+// schedulePause sets nextPause to the end of the current run of pauseEvery reads, or to the limit of
+// reads if that comes first.
 func (b *budget) schedulePause() {
 	b.nextPause = min(b.limits.Reads-b.skipped/skippedPerRead, b.reads|(pauseEvery-1))
-}
-
-const (
-	// skippedPerRead is the number of versions invisible to the view that count as one read
-	// against the limit. They cost less than a read, and a row that is written often has many.
-	skippedPerRead = 16
-	// maxSkippedPerPause is the maximum number of them between two pauses.
-	maxSkippedPerPause = 4096
-)
-
-// skip accounts for versions that are invisible to the view. It reports whether the question may
-// continue. The cost of the answer does not include them, because it must not depend on other
-// writers.
-func (b *budget) skip(n int) bool {
-	if n == 0 {
-		return b.err == nil
-	}
-	before := b.skipped / maxSkippedPerPause
-	if b.skipped += n; b.skipped/maxSkippedPerPause != before {
-		return b.checkLimits()
-	}
-	b.schedulePause()
-	return b.chargeReads(0)
 }

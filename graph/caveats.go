@@ -34,10 +34,12 @@ func (w *walk) evalCaveat(t *trait, stored string, sh *shape, object, subject st
 	if !w.chargeRead() {
 		return value{truth: aborted}
 	}
-	if w.err = w.pause(); w.err == nil { // an evaluation may take long
+	// An evaluation may take long and cannot pause, so pause before it.
+	w.letOthersRun()
+	if !w.hasEnded() {
 		w.err = w.checkCaveatTime()
 	}
-	if w.err != nil {
+	if w.hasEnded() {
 		return value{truth: aborted}
 	}
 	begun := time.Now()

@@ -94,27 +94,38 @@ func (w *walk) end() {
 // maxPooledCaveats is the largest number of caveats that a pooled walk keeps memory for.
 const maxPooledCaveats = 1024
 
-// answer evaluates a program on an object and stores the answer in out.
+// answer evaluates a program on an object and stores the answer in out. Where it can, it lets a
+// reverse search compete with the walk.
 func (w *walk) answer(program int32, object store.ObjectID, out *Answer) error {
-	if w.err = w.ctx.Err(); w.err != nil {
+	w.err = w.ctx.Err()
+	if w.err != nil {
 		return w.toAnswer(value{truth: aborted}, program, object, out)
 	}
 	w.view.PrefetchRows(w.subjects[0].ID)
-	if w.reusesMemo || w.contextual != nil || w.locals.n > 0 || isLocal(object) {
+	if !w.canSearchInReverse(object) {
 		return w.toAnswer(w.decide(program, object), program, object, out)
 	}
-	w.reverse.begin(w, program, object)
-	for w.shortcut.mode == SearchRandomly && w.err == nil && !w.reverse.isDone { // tests ask few expensive questions
-		w.err = w.reverse.next()
+
+	w.reverse.begin(program, object)
+	defer w.reverse.end()
+	// Few questions of the tests are expensive, so this mode runs the whole search first.
+	for w.shortcut.mode == SearchRandomly && w.reverse.state == reverseActive {
+		w.reverse.takeTurn(w)
 	}
-	err := w.toAnswer(w.decide(program, object), program, object, out)
-	if w.err == errReversed {
-		a := &w.reverse.answer
-		a.Steps, a.Reads = a.Steps+w.steps, a.Reads+w.reads
-		*out, err = *a, nil
+	v := w.decide(program, object)
+	if w.reverse.state != reverseAnswered {
+		return w.toAnswer(v, program, object, out)
 	}
-	w.reverse.end()
-	return err
+	*out = w.reverse.answer
+	out.Steps += w.steps
+	out.Reads += w.reads
+	return nil
+}
+
+// canSearchInReverse reports whether a reverse search may answer for object. The search knows only
+// stored tuples and objects. It also ends the walk midway, which would leave a memo unfit for reuse.
+func (w *walk) canSearchInReverse(object store.ObjectID) bool {
+	return !w.reusesMemo && w.contextual == nil && w.locals.n == 0 && !isLocal(object)
 }
 
 // decide tries the search first. Without it the answer is the same.

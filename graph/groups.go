@@ -262,7 +262,7 @@ func (w *walk) addAllParents(from int, p int32, sh *shape, subject store.ObjectI
 			return false
 		}
 	}
-	return w.err == nil
+	return !w.hasEnded()
 }
 
 // addGroup appends a group to the closure that begins at from. It reports false if it is full.

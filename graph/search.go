@@ -253,5 +253,5 @@ func (w *walk) enqueueRow(rows *store.Rows, sh *shape, to visit) bool {
 			w.shortcut.visits.add(to)
 		}
 	}
-	return w.err == nil
+	return !w.hasEnded()
 }

@@ -93,10 +93,10 @@ func (w *walk) next(r *row) bool {
 			}
 			r.subject = f.Subject
 			r.value, visible = w.evalTuple(r.shape, &f)
-		case w.err == nil:
+		case !w.hasEnded():
 			return false
 		}
-		if w.err != nil || !w.chargeRead() {
+		if w.hasEnded() || !w.chargeRead() {
 			r.value, r.contextual, r.stored = value{truth: aborted}, nil, store.Iter{}
 			return true
 		}
