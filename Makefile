@@ -197,12 +197,12 @@ upgrade-test:
 
 .PHONY: proto
 proto: $(TOOLS)/buf $(TOOLS)/protoc-gen-go $(TOOLS)/protoc-gen-go-grpc $(TOOLS)/protoc-gen-go-vtproto $(TOOLS)/protoc-gen-openapiv2 ## Format, lint and generate proto/ and internal/api/native/openapi.json
-	$(TOOLS)/buf format -w
-	$(TOOLS)/buf lint
-	$(TOOLS)/buf generate
-	$(TOOLS)/buf generate --template buf.gen.codec.yaml
-	$(TOOLS)/buf generate --template buf.gen.openapi.yaml
-	$(TOOLS)/buf generate --template buf.gen.openapi-iam.yaml
+	$(TOOLS)/buf format -w proto
+	$(TOOLS)/buf lint proto
+	$(TOOLS)/buf generate --template proto/buf.gen.yaml
+	$(TOOLS)/buf generate --template proto/buf.gen.codec.yaml
+	$(TOOLS)/buf generate --template proto/buf.gen.openapi.yaml
+	$(TOOLS)/buf generate --template proto/buf.gen.openapi-iam.yaml
 	$(GO) run ./internal/openapi bin/openapi.swagger.json bin/openapi-iam.swagger.json internal/api/native/openapi.json
 
 .PHONY: docs

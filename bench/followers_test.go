@@ -114,11 +114,11 @@ func follow(what, addr string, n int) error {
 func receive(ctx context.Context, tuples pb.TupleServiceClient, what string, complete func()) error {
 	var next func() (interface{ GetToken() string }, error)
 	if what == "copies" {
-		s, err := tuples.Copy(ctx)
+		s, err := tuples.Replicate(ctx)
 		if err != nil {
 			return err
 		}
-		_ = s.Send(&pb.CopyRequest{Start: &pb.CopyStart{}, Ping: 1}) // its error is that of Recv
+		_ = s.Send(&pb.ReplicateRequest{Start: &pb.ReplicateStart{}, Ping: 1}) // its error is that of Recv
 		next = func() (interface{ GetToken() string }, error) { return s.Recv() }
 	} else {
 		s, err := tuples.Watch(ctx, &pb.WatchRequest{})

@@ -78,25 +78,25 @@ type ReplicatedRevision struct {
 // client/replica reads it to answer checks. Other programs should use Watch.
 func (c *Client) Replicate(ctx context.Context, r ReplicateRequest) iter.Seq2[ReplicateMessage, error] {
 	return func(yield func(ReplicateMessage, error) bool) {
-		start := &pb.CopyStart{Tenant: c.tenant(r.Tenant), Permissions: r.Permissions, Version: r.Version}
+		start := &pb.ReplicateStart{Tenant: c.tenant(r.Tenant), Permissions: r.Permissions, Version: r.Version}
 		var asked *pinger // of the current stream
 		var entry []byte  // of an incomplete revision
-		f := &failover.Stream[pb.CopyResponse]{IdleTimeout: copyIdleTimeout}
+		f := &failover.Stream[pb.ReplicateResponse]{IdleTimeout: copyIdleTimeout}
 		if r.Interrupted != nil {
 			f.OnError = func(s *failover.Server, err error, _ bool) { r.Interrupted(errorOf(s.Addr, err)) }
 		}
-		f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.CopyResponse], error) {
-			stream, err := pb.NewTupleServiceClient(conn).Copy(ctx)
+		f.Open = func(ctx context.Context, conn *grpc.ClientConn) (grpc.ServerStreamingClient[pb.ReplicateResponse], error) {
+			stream, err := pb.NewTupleServiceClient(conn).Replicate(ctx)
 			if err != nil {
 				return nil, err
 			}
 			entry, asked = nil, &pinger{}
 			// An error of Send is io.EOF; the next Recv returns the reason.
-			_ = stream.Send(&pb.CopyRequest{Start: start, Ping: asked.next()})
+			_ = stream.Send(&pb.ReplicateRequest{Start: start, Ping: asked.next()})
 			go asked.send(ctx, stream, min(cmp.Or(r.MaxAge, 10*time.Second)/4, maxPingInterval))
 			return stream, nil
 		}
-		f.Handle = func(m *pb.CopyResponse) error {
+		f.Handle = func(m *pb.ReplicateResponse) error {
 			part := ReplicateMessage{Token: m.GetToken()}
 			if s := m.GetSnapshot(); s != nil {
 				part.First, part.Snapshot = s.GetFirst(), s.GetData()
@@ -161,7 +161,7 @@ func (p *pinger) answered(n uint64) (sent time.Time) {
 }
 
 // send sends pings until the stream's context ends.
-func (p *pinger) send(ctx context.Context, stream grpc.BidiStreamingClient[pb.CopyRequest, pb.CopyResponse], pause time.Duration) {
+func (p *pinger) send(ctx context.Context, stream grpc.BidiStreamingClient[pb.ReplicateRequest, pb.ReplicateResponse], pause time.Duration) {
 	tick := time.NewTicker(max(pause, time.Millisecond))
 	defer tick.Stop()
 	for {
@@ -170,7 +170,7 @@ func (p *pinger) send(ctx context.Context, stream grpc.BidiStreamingClient[pb.Co
 		case <-ctx.Done():
 			return
 		}
-		if n := p.next(); n != 0 && stream.Send(&pb.CopyRequest{Ping: n}) != nil {
+		if n := p.next(); n != 0 && stream.Send(&pb.ReplicateRequest{Ping: n}) != nil {
 			return
 		}
 	}

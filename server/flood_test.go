@@ -273,13 +273,13 @@ func TestConformance_FloodsHoldLittleMemory(t *testing.T) {
 	if _, err := pb.NewSchemaServiceClient(n.conn).WriteSchema(n.as(key), schema); err != nil {
 		t.Fatal(err)
 	}
-	replica := &pb.CopyRequest{Start: &pb.CopyStart{Tenant: "shop", ObjectTypes: strings.Fields(strings.Repeat(strings.Repeat("x", 60)+" ", 4000))}}
+	replica := &pb.ReplicateRequest{Start: &pb.ReplicateStart{Tenant: "shop", ObjectTypes: strings.Fields(strings.Repeat(strings.Repeat("x", 60)+" ", 4000))}}
 	for _, c := range []struct {
 		method, token string
 		how           attack
 	}{
 		{"grpc.health.v1.Health/Watch", "", completeAttack(t, wrapperspb.String(strings.Repeat("x", 260_000)), true)},
-		{"pemba.v1.TupleService/Copy", key, attack{data: completeAttack(t, replica, true).data}},
+		{"pemba.v1.TupleService/Replicate", key, attack{data: completeAttack(t, replica, true).data}},
 		{"pemba.v1.SchemaService/ReadSchema", key, completeAttack(t, &pb.ReadSchemaRequest{Tenant: "shop"}, false)},
 	} {
 		a, before := n.newAttacker(), liveHeap()

@@ -110,7 +110,7 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 		c.types = append([]string{}, r.Types...)
 		c.needsSnapshot = !c.hasTypes(needed)
 	}
-	s.recordCall(audit.Replica, by, name, "pemba.v1.TupleService/Copy")
+	s.recordCall(audit.Replica, by, name, "pemba.v1.TupleService/Replicate")
 	c.complete.Store(time.Now().UnixNano())
 	s.replicas.add(c)
 	if !c.needsSnapshot {

@@ -71,7 +71,7 @@ func convert(nativeFile, iamFile, to string) error {
 	doc.Components.SecuritySchemes = openapi3.SecuritySchemes{"key": bearer, "iamToken": bearer}
 	doc.Security = openapi3.SecurityRequirements{{"key": {}}, {}}
 	doc.Components.Schemas[errorName] = openapi3.NewSchemaRef("", errorSchema())
-	for _, path := range []string{pembav1.PermissionService_StreamCheck_FullMethodName, pembav1.TupleService_Import_FullMethodName, pembav1.TupleService_Copy_FullMethodName} {
+	for _, path := range []string{pembav1.PermissionService_StreamCheck_FullMethodName, pembav1.TupleService_Import_FullMethodName, pembav1.TupleService_Replicate_FullMethodName} {
 		doc.Paths.Delete(path) // their clients send streams, which is possible only over gRPC
 	}
 	for path, item := range doc.Paths.Map() {

@@ -66,7 +66,7 @@ var tenantCalls = map[string]string{
 	"TupleService/Import":               `start { tenant: "TENANT" import_id: "i" }`,
 	"TupleService/Export":               `tenant: "TENANT"`,
 	"TupleService/Watch":                `tenant: "TENANT"`,
-	"TupleService/Copy":                 `start { tenant: "TENANT" }`,
+	"TupleService/Replicate":            `start { tenant: "TENANT" }`,
 }
 
 // speaksOfTenants reports whether a message has a tenant's name in it.
@@ -147,7 +147,7 @@ func TestEscalation_IntoTheReservedTenant(t *testing.T) {
 				t.Errorf("%s of %s: %s", name, tenant, got)
 			}
 		}
-		if method == "TupleService/Watch" || method == "TupleService/Copy" {
+		if method == "TupleService/Watch" || method == "TupleService/Replicate" {
 			continue // which would wait
 		}
 		if got := w.askTenant(t, w.service, m, text, "default"); strings.Contains(got, reserved) {

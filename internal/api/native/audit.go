@@ -145,7 +145,7 @@ var auditKinds = map[audit.Kind]pembav1.AuditRecord_Kind{
 	audit.Write:    pembav1.AuditRecord_KIND_WRITE, audit.CreateTenant: pembav1.AuditRecord_KIND_CREATE_TENANT,
 	audit.DeleteTenant: pembav1.AuditRecord_KIND_DELETE_TENANT, audit.Recover: pembav1.AuditRecord_KIND_RECOVER,
 	audit.Refused: pembav1.AuditRecord_KIND_REFUSED, audit.Gap: pembav1.AuditRecord_KIND_GAP,
-	audit.Replica: pembav1.AuditRecord_KIND_COPY, audit.Export: pembav1.AuditRecord_KIND_EXPORT,
+	audit.Replica: pembav1.AuditRecord_KIND_REPLICATE, audit.Export: pembav1.AuditRecord_KIND_EXPORT,
 	audit.Backup: pembav1.AuditRecord_KIND_BACKUP, audit.Credential: pembav1.AuditRecord_KIND_CREDENTIAL,
 }
 

@@ -25,8 +25,8 @@ const (
 	replicaMessageBytes   = 1 << 20 // bytes of entries in one message
 )
 
-// Copy streams a snapshot of a tenant and its changes.
-func (s *tupleServer) Copy(stream grpc.BidiStreamingServer[pembav1.CopyRequest, pembav1.CopyResponse]) error {
+// Replicate streams a snapshot of a tenant and its changes.
+func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.ReplicateRequest, pembav1.ReplicateResponse]) error {
 	ctx, cancel := context.WithCancel(stream.Context())
 	defer cancel()
 	first, err := stream.Recv()
@@ -64,7 +64,7 @@ func (s *tupleServer) Copy(stream grpc.BidiStreamingServer[pembav1.CopyRequest, 
 	}
 }
 
-func replicaRequestOf(r *pembav1.CopyStart) (authz.ReplicaRequest, error) {
+func replicaRequestOf(r *pembav1.ReplicateStart) (authz.ReplicaRequest, error) {
 	request := authz.ReplicaRequest{
 		Tenant: r.GetTenant(), Permissions: r.GetPermissions(), From: r.GetFrom(), Types: r.GetObjectTypes(), Version: r.GetVersion(),
 	}
@@ -103,9 +103,9 @@ func sendReplicaPart(send func(any) error, part *authz.ReplicaPart) error {
 		}
 		return err
 	}
-	reply := &pembav1.CopyResponse{Token: part.Token}
+	reply := &pembav1.ReplicateResponse{Token: part.Token}
 	if part.First || part.Snapshot != nil {
-		reply.Snapshot = &pembav1.CopySnapshot{First: part.First, ObjectTypes: part.Types, Data: part.Snapshot}
+		reply.Snapshot = &pembav1.ReplicateSnapshot{First: part.First, ObjectTypes: part.Types, Data: part.Snapshot}
 		if part.First {
 			reply.Snapshot.Tuples = uint64(part.Tuples)
 		}
@@ -129,19 +129,19 @@ type encodedChanges struct {
 func encodeChanges(c *authz.ReplicaChanges) ([]codec.Encoded, error) {
 	out := c.Encoded(func() any {
 		out := &encodedChanges{}
-		reply, left := &pembav1.CopyResponse{}, replicaMessageBytes
+		reply, left := &pembav1.ReplicateResponse{}, replicaMessageBytes
 		end := func() {
 			m, err := proto.Marshal(reply)
 			out.messages, out.err = append(out.messages, m), errors.Join(out.err, err)
-			reply, left = &pembav1.CopyResponse{}, replicaMessageBytes
+			reply, left = &pembav1.ReplicateResponse{}, replicaMessageBytes
 		}
 		for _, r := range c.Revisions {
 			for len(r.Entry) > left { // rare: one revision may change very many tuples
-				reply.Revisions = append(reply.Revisions, &pembav1.CopyRevision{Revision: r.Revision, Entry: r.Entry[:left], Incomplete: true})
+				reply.Revisions = append(reply.Revisions, &pembav1.ReplicateRevision{Revision: r.Revision, Entry: r.Entry[:left], Incomplete: true})
 				r.Entry = r.Entry[left:]
 				end()
 			}
-			reply.Revisions = append(reply.Revisions, &pembav1.CopyRevision{Revision: r.Revision, Entry: r.Entry})
+			reply.Revisions = append(reply.Revisions, &pembav1.ReplicateRevision{Revision: r.Revision, Entry: r.Entry})
 			left -= len(r.Entry)
 		}
 		reply.Token = c.Token

@@ -12,7 +12,7 @@ import (
 
 func TestReplicaRequest_HasValidTypes(t *testing.T) {
 	for typ, isValid := range map[string]bool{"group": true, "folder group": false, "": false} {
-		r := &pembav1.CopyStart{Permissions: []string{"folder#view"}, From: "a token", ObjectTypes: []string{typ}}
+		r := &pembav1.ReplicateStart{Permissions: []string{"folder#view"}, From: "a token", ObjectTypes: []string{typ}}
 		if _, err := replicaRequestOf(r); (err == nil) != isValid {
 			t.Errorf("%q: %v", typ, err)
 		}
@@ -28,7 +28,7 @@ func TestEncodeChanges_SplitsLargeRevisions(t *testing.T) {
 	}
 	got := map[uint64][]byte{}
 	for i, m := range messages {
-		reply := &pembav1.CopyResponse{}
+		reply := &pembav1.ReplicateResponse{}
 		if err := proto.Unmarshal(m, reply); err != nil || len(m) > replicaMessageBytes+1000 {
 			t.Fatalf("%d bytes, %v", len(m), err)
 		}

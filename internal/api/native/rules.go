@@ -25,7 +25,7 @@ var (
 		"Export":       {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant"},
 		"ReadChanges":  {Kind: guard.KindRead, Scopes: authz.ScopeRead, Tenant: "tenant", Interruptible: true},
 		"Watch":        {Kind: guard.KindLongStream, Scopes: authz.ScopeWatch, Tenant: "tenant"},
-		"Copy":         {Kind: guard.KindLongStream, Scopes: authz.ScopeRead | authz.ScopeWatch, Tenant: "start.tenant"},
+		"Replicate":    {Kind: guard.KindLongStream, Scopes: authz.ScopeRead | authz.ScopeWatch, Tenant: "start.tenant"},
 		"Write":        {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"},
 		"OrderUpdates": {Kind: guard.KindWrite, Scopes: authz.ScopeWrite, Tenant: "tenant"}, // as large as a write
 		"Import":       {Kind: guard.KindLongStream, Scopes: authz.ScopeWrite, Tenant: "start.tenant"},

@@ -49,7 +49,7 @@ func TestShutdown_DoesNotWaitForIdleClients(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	silentCopy, err := f.tuples.Copy(deadline(t))
+	silentCopy, err := f.tuples.Replicate(deadline(t))
 	if err != nil {
 		t.Fatal(err)
 	}

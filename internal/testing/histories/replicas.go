@@ -104,7 +104,7 @@ type countedStream struct {
 
 func (s countedStream) RecvMsg(m any) error {
 	err := s.ClientStream.RecvMsg(m)
-	if r, ok := m.(*pb.CopyResponse); ok && err == nil {
+	if r, ok := m.(*pb.ReplicateResponse); ok && err == nil {
 		if r.GetSnapshot().GetFirst() && s.count.complete {
 			s.count.repeated.Add(1)
 		}

@@ -42,7 +42,7 @@ const (
 	// The records of some revisions are missing on this node and on all members that answer.
 	AuditRecord_KIND_GAP AuditRecord_Kind = 6
 	// A client began to copy a tenant, or resumed it. The call is described in "refused".
-	AuditRecord_KIND_COPY AuditRecord_Kind = 7
+	AuditRecord_KIND_REPLICATE AuditRecord_Kind = 7
 	// A node loaded its keys file, at its start or after a change.
 	AuditRecord_KIND_KEYS_FILE AuditRecord_Kind = 8
 	// A client began to export a tenant, or resumed it. The call is described in "refused".
@@ -64,7 +64,7 @@ var (
 		4:  "KIND_RECOVER",
 		5:  "KIND_REFUSED",
 		6:  "KIND_GAP",
-		7:  "KIND_COPY",
+		7:  "KIND_REPLICATE",
 		8:  "KIND_KEYS_FILE",
 		9:  "KIND_EXPORT",
 		10: "KIND_BACKUP",
@@ -78,7 +78,7 @@ var (
 		"KIND_RECOVER":       4,
 		"KIND_REFUSED":       5,
 		"KIND_GAP":           6,
-		"KIND_COPY":          7,
+		"KIND_REPLICATE":     7,
 		"KIND_KEYS_FILE":     8,
 		"KIND_EXPORT":        9,
 		"KIND_BACKUP":        10,
@@ -714,7 +714,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x15.pemba.v1.AuditRecordR\arecords\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12#\n" +
 	"\rmissing_nodes\x18\x03 \x03(\tR\fmissingNodes\x12\x1a\n" +
-	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xab\a\n" +
+	"\bcomplete\x18\x04 \x01(\bR\bcomplete\"\xb0\a\n" +
 	"\vAuditRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12.\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1a.pemba.v1.AuditRecord.KindR\x04kind\x12.\n" +
@@ -739,7 +739,7 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\ftoken_before\x18\x14 \x01(\tR\vtokenBefore\x12\x1f\n" +
 	"\vtoken_after\x18\x15 \x01(\tR\n" +
 	"tokenAfter\x125\n" +
-	"\tkeys_file\x18\x10 \x01(\v2\x18.pemba.v1.KeysFileChangeR\bkeysFile\"\xe8\x01\n" +
+	"\tkeys_file\x18\x10 \x01(\v2\x18.pemba.v1.KeysFileChangeR\bkeysFile\"\xed\x01\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x0e\n" +
 	"\n" +
@@ -748,8 +748,8 @@ const file_pemba_v1_audit_service_proto_rawDesc = "" +
 	"\x12KIND_DELETE_TENANT\x10\x03\x12\x10\n" +
 	"\fKIND_RECOVER\x10\x04\x12\x10\n" +
 	"\fKIND_REFUSED\x10\x05\x12\f\n" +
-	"\bKIND_GAP\x10\x06\x12\r\n" +
-	"\tKIND_COPY\x10\a\x12\x12\n" +
+	"\bKIND_GAP\x10\x06\x12\x12\n" +
+	"\x0eKIND_REPLICATE\x10\a\x12\x12\n" +
 	"\x0eKIND_KEYS_FILE\x10\b\x12\x0f\n" +
 	"\vKIND_EXPORT\x10\t\x12\x0f\n" +
 	"\vKIND_BACKUP\x10\n" +

@@ -2233,7 +2233,7 @@ var File_pemba_v1_tuple_service_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x13pemba/v1/copy.proto\x1a\x19pemba/v1/permission.proto\x1a\x14pemba/v1/tuple.proto\"\xd4\x01\n" +
+	"\x1cpemba/v1/tuple_service.proto\x12\bpemba.v1\x1a\x1apemba/v1/consistency.proto\x1a\x19pemba/v1/permission.proto\x1a\x18pemba/v1/replicate.proto\x1a\x14pemba/v1/tuple.proto\"\xd4\x01\n" +
 	"\fWriteRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12*\n" +
 	"\aupdates\x18\x02 \x03(\v2\x10.pemba.v1.UpdateR\aupdates\x12<\n" +
@@ -2378,7 +2378,7 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\tOperation\x12\x19\n" +
 	"\x15OPERATION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11OPERATION_TOUCHED\x10\x01\x12\x15\n" +
-	"\x11OPERATION_DELETED\x10\x022\x84\x06\n" +
+	"\x11OPERATION_DELETED\x10\x022\x93\x06\n" +
 	"\fTupleService\x128\n" +
 	"\x05Write\x12\x16.pemba.v1.WriteRequest\x1a\x17.pemba.v1.WriteResponse\x12M\n" +
 	"\fPreviewWrite\x12\x1d.pemba.v1.PreviewWriteRequest\x1a\x1e.pemba.v1.PreviewWriteResponse\x12G\n" +
@@ -2390,8 +2390,8 @@ const file_pemba_v1_tuple_service_proto_rawDesc = "" +
 	"\fOrderUpdates\x12\x1d.pemba.v1.OrderUpdatesRequest\x1a\x1e.pemba.v1.OrderUpdatesResponse\x12L\n" +
 	"\vReadChanges\x12\x1c.pemba.v1.ReadChangesRequest\x1a\x1d.pemba.v1.ReadChangesResponse0\x01\x12=\n" +
 	"\x06Export\x12\x17.pemba.v1.ExportRequest\x1a\x18.pemba.v1.ExportResponse0\x01\x12:\n" +
-	"\x05Watch\x12\x16.pemba.v1.WatchRequest\x1a\x17.pemba.v1.WatchResponse0\x01\x129\n" +
-	"\x04Copy\x12\x15.pemba.v1.CopyRequest\x1a\x16.pemba.v1.CopyResponse(\x010\x01B5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
+	"\x05Watch\x12\x16.pemba.v1.WatchRequest\x1a\x17.pemba.v1.WatchResponse0\x01\x12H\n" +
+	"\tReplicate\x12\x1a.pemba.v1.ReplicateRequest\x1a\x1b.pemba.v1.ReplicateResponse(\x010\x01B5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
 	file_pemba_v1_tuple_service_proto_rawDescOnce sync.Once
@@ -2444,8 +2444,8 @@ var file_pemba_v1_tuple_service_proto_goTypes = []any{
 	(*Consistency)(nil),               // 33: pemba.v1.Consistency
 	(*Object)(nil),                    // 34: pemba.v1.Object
 	(*TupleDifference)(nil),           // 35: pemba.v1.TupleDifference
-	(*CopyRequest)(nil),               // 36: pemba.v1.CopyRequest
-	(*CopyResponse)(nil),              // 37: pemba.v1.CopyResponse
+	(*ReplicateRequest)(nil),          // 36: pemba.v1.ReplicateRequest
+	(*ReplicateResponse)(nil),         // 37: pemba.v1.ReplicateResponse
 }
 var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	3,  // 0: pemba.v1.WriteRequest.updates:type_name -> pemba.v1.Update
@@ -2490,7 +2490,7 @@ var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	14, // 39: pemba.v1.TupleService.ReadChanges:input_type -> pemba.v1.ReadChangesRequest
 	24, // 40: pemba.v1.TupleService.Export:input_type -> pemba.v1.ExportRequest
 	26, // 41: pemba.v1.TupleService.Watch:input_type -> pemba.v1.WatchRequest
-	36, // 42: pemba.v1.TupleService.Copy:input_type -> pemba.v1.CopyRequest
+	36, // 42: pemba.v1.TupleService.Replicate:input_type -> pemba.v1.ReplicateRequest
 	5,  // 43: pemba.v1.TupleService.Write:output_type -> pemba.v1.WriteResponse
 	8,  // 44: pemba.v1.TupleService.PreviewWrite:output_type -> pemba.v1.PreviewWriteResponse
 	10, // 45: pemba.v1.TupleService.CompleteId:output_type -> pemba.v1.CompleteIdResponse
@@ -2501,7 +2501,7 @@ var file_pemba_v1_tuple_service_proto_depIdxs = []int32{
 	15, // 50: pemba.v1.TupleService.ReadChanges:output_type -> pemba.v1.ReadChangesResponse
 	25, // 51: pemba.v1.TupleService.Export:output_type -> pemba.v1.ExportResponse
 	27, // 52: pemba.v1.TupleService.Watch:output_type -> pemba.v1.WatchResponse
-	37, // 53: pemba.v1.TupleService.Copy:output_type -> pemba.v1.CopyResponse
+	37, // 53: pemba.v1.TupleService.Replicate:output_type -> pemba.v1.ReplicateResponse
 	43, // [43:54] is the sub-list for method output_type
 	32, // [32:43] is the sub-list for method input_type
 	32, // [32:32] is the sub-list for extension type_name
@@ -2515,8 +2515,8 @@ func file_pemba_v1_tuple_service_proto_init() {
 		return
 	}
 	file_pemba_v1_consistency_proto_init()
-	file_pemba_v1_copy_proto_init()
 	file_pemba_v1_permission_proto_init()
+	file_pemba_v1_replicate_proto_init()
 	file_pemba_v1_tuple_proto_init()
 	file_pemba_v1_tuple_service_proto_msgTypes[2].OneofWrappers = []any{
 		(*Precondition_TuplesMatch)(nil),

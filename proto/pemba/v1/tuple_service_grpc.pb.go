@@ -29,7 +29,7 @@ const (
 	TupleService_ReadChanges_FullMethodName    = "/pemba.v1.TupleService/ReadChanges"
 	TupleService_Export_FullMethodName         = "/pemba.v1.TupleService/Export"
 	TupleService_Watch_FullMethodName          = "/pemba.v1.TupleService/Watch"
-	TupleService_Copy_FullMethodName           = "/pemba.v1.TupleService/Copy"
+	TupleService_Replicate_FullMethodName      = "/pemba.v1.TupleService/Replicate"
 )
 
 // TupleServiceClient is the client API for TupleService service.
@@ -86,10 +86,10 @@ type TupleServiceClient interface {
 	// leader ends its watches with the reason STALE after ten seconds: resume from
 	// the last token on another node.
 	Watch(ctx context.Context, in *WatchRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[WatchResponse], error)
-	// Copy streams a snapshot of a tenant and then its changes, for programs that evaluate checks
+	// Replicate streams a snapshot of a tenant and then its changes, for programs that evaluate checks
 	// themselves. The data has the format of pemba's store: use the Go package client/replica.
 	// Each start is recorded in the audit trail. Errors are those of Watch.
-	Copy(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CopyRequest, CopyResponse], error)
+	Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse], error)
 }
 
 type tupleServiceClient struct {
@@ -248,18 +248,18 @@ func (c *tupleServiceClient) Watch(ctx context.Context, in *WatchRequest, opts .
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TupleService_WatchClient = grpc.ServerStreamingClient[WatchResponse]
 
-func (c *tupleServiceClient) Copy(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[CopyRequest, CopyResponse], error) {
+func (c *tupleServiceClient) Replicate(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[6], TupleService_Copy_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &TupleService_ServiceDesc.Streams[6], TupleService_Replicate_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
-	x := &grpc.GenericClientStream[CopyRequest, CopyResponse]{ClientStream: stream}
+	x := &grpc.GenericClientStream[ReplicateRequest, ReplicateResponse]{ClientStream: stream}
 	return x, nil
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type TupleService_CopyClient = grpc.BidiStreamingClient[CopyRequest, CopyResponse]
+type TupleService_ReplicateClient = grpc.BidiStreamingClient[ReplicateRequest, ReplicateResponse]
 
 // TupleServiceServer is the server API for TupleService service.
 // All implementations must embed UnimplementedTupleServiceServer
@@ -315,10 +315,10 @@ type TupleServiceServer interface {
 	// leader ends its watches with the reason STALE after ten seconds: resume from
 	// the last token on another node.
 	Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error
-	// Copy streams a snapshot of a tenant and then its changes, for programs that evaluate checks
+	// Replicate streams a snapshot of a tenant and then its changes, for programs that evaluate checks
 	// themselves. The data has the format of pemba's store: use the Go package client/replica.
 	// Each start is recorded in the audit trail. Errors are those of Watch.
-	Copy(grpc.BidiStreamingServer[CopyRequest, CopyResponse]) error
+	Replicate(grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]) error
 	mustEmbedUnimplementedTupleServiceServer()
 }
 
@@ -359,8 +359,8 @@ func (UnimplementedTupleServiceServer) Export(*ExportRequest, grpc.ServerStreami
 func (UnimplementedTupleServiceServer) Watch(*WatchRequest, grpc.ServerStreamingServer[WatchResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watch not implemented")
 }
-func (UnimplementedTupleServiceServer) Copy(grpc.BidiStreamingServer[CopyRequest, CopyResponse]) error {
-	return status.Error(codes.Unimplemented, "method Copy not implemented")
+func (UnimplementedTupleServiceServer) Replicate(grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]) error {
+	return status.Error(codes.Unimplemented, "method Replicate not implemented")
 }
 func (UnimplementedTupleServiceServer) mustEmbedUnimplementedTupleServiceServer() {}
 func (UnimplementedTupleServiceServer) testEmbeddedByValue()                      {}
@@ -517,12 +517,12 @@ func _TupleService_Watch_Handler(srv interface{}, stream grpc.ServerStream) erro
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type TupleService_WatchServer = grpc.ServerStreamingServer[WatchResponse]
 
-func _TupleService_Copy_Handler(srv interface{}, stream grpc.ServerStream) error {
-	return srv.(TupleServiceServer).Copy(&grpc.GenericServerStream[CopyRequest, CopyResponse]{ServerStream: stream})
+func _TupleService_Replicate_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(TupleServiceServer).Replicate(&grpc.GenericServerStream[ReplicateRequest, ReplicateResponse]{ServerStream: stream})
 }
 
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
-type TupleService_CopyServer = grpc.BidiStreamingServer[CopyRequest, CopyResponse]
+type TupleService_ReplicateServer = grpc.BidiStreamingServer[ReplicateRequest, ReplicateResponse]
 
 // TupleService_ServiceDesc is the grpc.ServiceDesc for TupleService service.
 // It's only intended for direct use with grpc.RegisterService,
@@ -581,8 +581,8 @@ var TupleService_ServiceDesc = grpc.ServiceDesc{
 			ServerStreams: true,
 		},
 		{
-			StreamName:    "Copy",
-			Handler:       _TupleService_Copy_Handler,
+			StreamName:    "Replicate",
+			Handler:       _TupleService_Replicate_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

@@ -236,7 +236,7 @@ var recordKinds = map[pb.AuditRecord_Kind]audit.Kind{
 	pb.AuditRecord_KIND_KEYS_FILE: audit.KeysFile,
 	pb.AuditRecord_KIND_WRITE:     audit.Write, pb.AuditRecord_KIND_CREATE_TENANT: audit.CreateTenant, pb.AuditRecord_KIND_DELETE_TENANT: audit.DeleteTenant,
 	pb.AuditRecord_KIND_RECOVER: audit.Recover, pb.AuditRecord_KIND_REFUSED: audit.Refused, pb.AuditRecord_KIND_GAP: audit.Gap,
-	pb.AuditRecord_KIND_COPY: audit.Replica, pb.AuditRecord_KIND_EXPORT: audit.Export, pb.AuditRecord_KIND_BACKUP: audit.Backup,
+	pb.AuditRecord_KIND_REPLICATE: audit.Replica, pb.AuditRecord_KIND_EXPORT: audit.Export, pb.AuditRecord_KIND_BACKUP: audit.Backup,
 	pb.AuditRecord_KIND_CREDENTIAL: audit.Credential,
 }
 

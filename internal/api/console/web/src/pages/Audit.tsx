@@ -57,7 +57,7 @@ const kinds: Record<Kind, [Tone, string]> = {
   [Kind.RECOVER]: ["warn", "Recovery"],
   [Kind.REFUSED]: ["bad", "Refused"],
   [Kind.GAP]: ["warn", "Records missing"],
-  [Kind.COPY]: ["neutral", "Copy"],
+  [Kind.REPLICATE]: ["neutral", "Replica"],
   [Kind.KEYS_FILE]: ["neutral", "Keys file"],
   [Kind.EXPORT]: ["neutral", "Export"],
   [Kind.BACKUP]: ["neutral", "Backup"],

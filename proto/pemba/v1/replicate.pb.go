@@ -2,7 +2,7 @@
 // versions:
 // 	protoc-gen-go v1.36.12
 // 	protoc        (unknown)
-// source: pemba/v1/copy.proto
+// source: pemba/v1/replicate.proto
 
 package pembav1
 
@@ -23,11 +23,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// CopyRequest is a message of a client that copies a tenant: first a start, then pings.
-type CopyRequest struct {
+// ReplicateRequest is a message of a client that copies a tenant: first a start, then pings.
+type ReplicateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Required in the first message, and only there.
-	Start *CopyStart `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	Start *ReplicateStart `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
 	// A number that increases with each message. The server repeats the newest one as soon as it
 	// has sent everything that it had when the ping arrived. So the client knows how old its copy
 	// is, even if messages were delayed on their way.
@@ -36,21 +36,21 @@ type CopyRequest struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *CopyRequest) Reset() {
-	*x = CopyRequest{}
-	mi := &file_pemba_v1_copy_proto_msgTypes[0]
+func (x *ReplicateRequest) Reset() {
+	*x = ReplicateRequest{}
+	mi := &file_pemba_v1_replicate_proto_msgTypes[0]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *CopyRequest) String() string {
+func (x *ReplicateRequest) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*CopyRequest) ProtoMessage() {}
+func (*ReplicateRequest) ProtoMessage() {}
 
-func (x *CopyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_copy_proto_msgTypes[0]
+func (x *ReplicateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_replicate_proto_msgTypes[0]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -61,27 +61,27 @@ func (x *CopyRequest) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use CopyRequest.ProtoReflect.Descriptor instead.
-func (*CopyRequest) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_copy_proto_rawDescGZIP(), []int{0}
+// Deprecated: Use ReplicateRequest.ProtoReflect.Descriptor instead.
+func (*ReplicateRequest) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{0}
 }
 
-func (x *CopyRequest) GetStart() *CopyStart {
+func (x *ReplicateRequest) GetStart() *ReplicateStart {
 	if x != nil {
 		return x.Start
 	}
 	return nil
 }
 
-func (x *CopyRequest) GetPing() uint64 {
+func (x *ReplicateRequest) GetPing() uint64 {
 	if x != nil {
 		return x.Ping
 	}
 	return 0
 }
 
-// CopyStart says what to copy.
-type CopyStart struct {
+// ReplicateStart says what to copy.
+type ReplicateStart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name of the tenant; empty = "default".
 	Tenant string `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -98,21 +98,21 @@ type CopyStart struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *CopyStart) Reset() {
-	*x = CopyStart{}
-	mi := &file_pemba_v1_copy_proto_msgTypes[1]
+func (x *ReplicateStart) Reset() {
+	*x = ReplicateStart{}
+	mi := &file_pemba_v1_replicate_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *CopyStart) String() string {
+func (x *ReplicateStart) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*CopyStart) ProtoMessage() {}
+func (*ReplicateStart) ProtoMessage() {}
 
-func (x *CopyStart) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_copy_proto_msgTypes[1]
+func (x *ReplicateStart) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_replicate_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -123,48 +123,48 @@ func (x *CopyStart) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use CopyStart.ProtoReflect.Descriptor instead.
-func (*CopyStart) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_copy_proto_rawDescGZIP(), []int{1}
+// Deprecated: Use ReplicateStart.ProtoReflect.Descriptor instead.
+func (*ReplicateStart) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{1}
 }
 
-func (x *CopyStart) GetTenant() string {
+func (x *ReplicateStart) GetTenant() string {
 	if x != nil {
 		return x.Tenant
 	}
 	return ""
 }
 
-func (x *CopyStart) GetPermissions() []string {
+func (x *ReplicateStart) GetPermissions() []string {
 	if x != nil {
 		return x.Permissions
 	}
 	return nil
 }
 
-func (x *CopyStart) GetFrom() string {
+func (x *ReplicateStart) GetFrom() string {
 	if x != nil {
 		return x.From
 	}
 	return ""
 }
 
-func (x *CopyStart) GetObjectTypes() []string {
+func (x *ReplicateStart) GetObjectTypes() []string {
 	if x != nil {
 		return x.ObjectTypes
 	}
 	return nil
 }
 
-func (x *CopyStart) GetVersion() string {
+func (x *ReplicateStart) GetVersion() string {
 	if x != nil {
 		return x.Version
 	}
 	return ""
 }
 
-// CopyResponse contains a part of a snapshot, whole revisions, or only the position.
-type CopyResponse struct {
+// ReplicateResponse contains a part of a snapshot, whole revisions, or only the position.
+type ReplicateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newest ping, if this message completes what the server had when it arrived; 0 = more
 	// follows.
@@ -174,9 +174,9 @@ type CopyResponse struct {
 	// With a ping: the server's time, for the expiry of tuples.
 	Time *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
 	// A part of a snapshot, which replaces the copy.
-	Snapshot *CopySnapshot `protobuf:"bytes,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
+	Snapshot *ReplicateSnapshot `protobuf:"bytes,4,opt,name=snapshot,proto3" json:"snapshot,omitempty"`
 	// Changes since the last message, in order.
-	Revisions []*CopyRevision `protobuf:"bytes,5,rep,name=revisions,proto3" json:"revisions,omitempty"`
+	Revisions []*ReplicateRevision `protobuf:"bytes,5,rep,name=revisions,proto3" json:"revisions,omitempty"`
 	// Everything up to this token has been sent. Empty if a snapshot or revision is incomplete.
 	Token string `protobuf:"bytes,6,opt,name=token,proto3" json:"token,omitempty"`
 	// After a snapshot and once a minute: the number of tuples that the copy must have at the token.
@@ -185,21 +185,21 @@ type CopyResponse struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *CopyResponse) Reset() {
-	*x = CopyResponse{}
-	mi := &file_pemba_v1_copy_proto_msgTypes[2]
+func (x *ReplicateResponse) Reset() {
+	*x = ReplicateResponse{}
+	mi := &file_pemba_v1_replicate_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *CopyResponse) String() string {
+func (x *ReplicateResponse) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*CopyResponse) ProtoMessage() {}
+func (*ReplicateResponse) ProtoMessage() {}
 
-func (x *CopyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_copy_proto_msgTypes[2]
+func (x *ReplicateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_replicate_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -210,62 +210,62 @@ func (x *CopyResponse) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use CopyResponse.ProtoReflect.Descriptor instead.
-func (*CopyResponse) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_copy_proto_rawDescGZIP(), []int{2}
+// Deprecated: Use ReplicateResponse.ProtoReflect.Descriptor instead.
+func (*ReplicateResponse) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{2}
 }
 
-func (x *CopyResponse) GetPing() uint64 {
+func (x *ReplicateResponse) GetPing() uint64 {
 	if x != nil {
 		return x.Ping
 	}
 	return 0
 }
 
-func (x *CopyResponse) GetAge() *durationpb.Duration {
+func (x *ReplicateResponse) GetAge() *durationpb.Duration {
 	if x != nil {
 		return x.Age
 	}
 	return nil
 }
 
-func (x *CopyResponse) GetTime() *timestamppb.Timestamp {
+func (x *ReplicateResponse) GetTime() *timestamppb.Timestamp {
 	if x != nil {
 		return x.Time
 	}
 	return nil
 }
 
-func (x *CopyResponse) GetSnapshot() *CopySnapshot {
+func (x *ReplicateResponse) GetSnapshot() *ReplicateSnapshot {
 	if x != nil {
 		return x.Snapshot
 	}
 	return nil
 }
 
-func (x *CopyResponse) GetRevisions() []*CopyRevision {
+func (x *ReplicateResponse) GetRevisions() []*ReplicateRevision {
 	if x != nil {
 		return x.Revisions
 	}
 	return nil
 }
 
-func (x *CopyResponse) GetToken() string {
+func (x *ReplicateResponse) GetToken() string {
 	if x != nil {
 		return x.Token
 	}
 	return ""
 }
 
-func (x *CopyResponse) GetTuples() uint64 {
+func (x *ReplicateResponse) GetTuples() uint64 {
 	if x != nil && x.Tuples != nil {
 		return *x.Tuples
 	}
 	return 0
 }
 
-// CopySnapshot is a part of a snapshot.
-type CopySnapshot struct {
+// ReplicateSnapshot is a part of a snapshot.
+type ReplicateSnapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// This is the first part. Earlier data is no longer valid.
 	First bool `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
@@ -279,21 +279,21 @@ type CopySnapshot struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *CopySnapshot) Reset() {
-	*x = CopySnapshot{}
-	mi := &file_pemba_v1_copy_proto_msgTypes[3]
+func (x *ReplicateSnapshot) Reset() {
+	*x = ReplicateSnapshot{}
+	mi := &file_pemba_v1_replicate_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *CopySnapshot) String() string {
+func (x *ReplicateSnapshot) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*CopySnapshot) ProtoMessage() {}
+func (*ReplicateSnapshot) ProtoMessage() {}
 
-func (x *CopySnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_copy_proto_msgTypes[3]
+func (x *ReplicateSnapshot) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_replicate_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -304,41 +304,41 @@ func (x *CopySnapshot) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use CopySnapshot.ProtoReflect.Descriptor instead.
-func (*CopySnapshot) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_copy_proto_rawDescGZIP(), []int{3}
+// Deprecated: Use ReplicateSnapshot.ProtoReflect.Descriptor instead.
+func (*ReplicateSnapshot) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{3}
 }
 
-func (x *CopySnapshot) GetFirst() bool {
+func (x *ReplicateSnapshot) GetFirst() bool {
 	if x != nil {
 		return x.First
 	}
 	return false
 }
 
-func (x *CopySnapshot) GetObjectTypes() []string {
+func (x *ReplicateSnapshot) GetObjectTypes() []string {
 	if x != nil {
 		return x.ObjectTypes
 	}
 	return nil
 }
 
-func (x *CopySnapshot) GetTuples() uint64 {
+func (x *ReplicateSnapshot) GetTuples() uint64 {
 	if x != nil {
 		return x.Tuples
 	}
 	return 0
 }
 
-func (x *CopySnapshot) GetData() []byte {
+func (x *ReplicateSnapshot) GetData() []byte {
 	if x != nil {
 		return x.Data
 	}
 	return nil
 }
 
-// CopyRevision contains the changes of one revision, or a part of them.
-type CopyRevision struct {
+// ReplicateRevision contains the changes of one revision, or a part of them.
+type ReplicateRevision struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The revision.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -350,21 +350,21 @@ type CopyRevision struct {
 	sizeCache     protoimpl.SizeCache
 }
 
-func (x *CopyRevision) Reset() {
-	*x = CopyRevision{}
-	mi := &file_pemba_v1_copy_proto_msgTypes[4]
+func (x *ReplicateRevision) Reset() {
+	*x = ReplicateRevision{}
+	mi := &file_pemba_v1_replicate_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
 
-func (x *CopyRevision) String() string {
+func (x *ReplicateRevision) String() string {
 	return protoimpl.X.MessageStringOf(x)
 }
 
-func (*CopyRevision) ProtoMessage() {}
+func (*ReplicateRevision) ProtoMessage() {}
 
-func (x *CopyRevision) ProtoReflect() protoreflect.Message {
-	mi := &file_pemba_v1_copy_proto_msgTypes[4]
+func (x *ReplicateRevision) ProtoReflect() protoreflect.Message {
+	mi := &file_pemba_v1_replicate_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -375,61 +375,61 @@ func (x *CopyRevision) ProtoReflect() protoreflect.Message {
 	return mi.MessageOf(x)
 }
 
-// Deprecated: Use CopyRevision.ProtoReflect.Descriptor instead.
-func (*CopyRevision) Descriptor() ([]byte, []int) {
-	return file_pemba_v1_copy_proto_rawDescGZIP(), []int{4}
+// Deprecated: Use ReplicateRevision.ProtoReflect.Descriptor instead.
+func (*ReplicateRevision) Descriptor() ([]byte, []int) {
+	return file_pemba_v1_replicate_proto_rawDescGZIP(), []int{4}
 }
 
-func (x *CopyRevision) GetRevision() uint64 {
+func (x *ReplicateRevision) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
 	}
 	return 0
 }
 
-func (x *CopyRevision) GetEntry() []byte {
+func (x *ReplicateRevision) GetEntry() []byte {
 	if x != nil {
 		return x.Entry
 	}
 	return nil
 }
 
-func (x *CopyRevision) GetIncomplete() bool {
+func (x *ReplicateRevision) GetIncomplete() bool {
 	if x != nil {
 		return x.Incomplete
 	}
 	return false
 }
 
-var File_pemba_v1_copy_proto protoreflect.FileDescriptor
+var File_pemba_v1_replicate_proto protoreflect.FileDescriptor
 
-const file_pemba_v1_copy_proto_rawDesc = "" +
+const file_pemba_v1_replicate_proto_rawDesc = "" +
 	"\n" +
-	"\x13pemba/v1/copy.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"L\n" +
-	"\vCopyRequest\x12)\n" +
-	"\x05start\x18\x01 \x01(\v2\x13.pemba.v1.CopyStartR\x05start\x12\x12\n" +
-	"\x04ping\x18\x02 \x01(\x04R\x04ping\"\x96\x01\n" +
-	"\tCopyStart\x12\x16\n" +
+	"\x18pemba/v1/replicate.proto\x12\bpemba.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"V\n" +
+	"\x10ReplicateRequest\x12.\n" +
+	"\x05start\x18\x01 \x01(\v2\x18.pemba.v1.ReplicateStartR\x05start\x12\x12\n" +
+	"\x04ping\x18\x02 \x01(\x04R\x04ping\"\x9b\x01\n" +
+	"\x0eReplicateStart\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12 \n" +
 	"\vpermissions\x18\x02 \x03(\tR\vpermissions\x12\x12\n" +
 	"\x04from\x18\x03 \x01(\tR\x04from\x12!\n" +
 	"\fobject_types\x18\x04 \x03(\tR\vobjectTypes\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\tR\aversion\"\xa7\x02\n" +
-	"\fCopyResponse\x12\x12\n" +
+	"\aversion\x18\x05 \x01(\tR\aversion\"\xb6\x02\n" +
+	"\x11ReplicateResponse\x12\x12\n" +
 	"\x04ping\x18\x01 \x01(\x04R\x04ping\x12+\n" +
 	"\x03age\x18\x02 \x01(\v2\x19.google.protobuf.DurationR\x03age\x12.\n" +
-	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x122\n" +
-	"\bsnapshot\x18\x04 \x01(\v2\x16.pemba.v1.CopySnapshotR\bsnapshot\x124\n" +
-	"\trevisions\x18\x05 \x03(\v2\x16.pemba.v1.CopyRevisionR\trevisions\x12\x14\n" +
+	"\x04time\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x127\n" +
+	"\bsnapshot\x18\x04 \x01(\v2\x1b.pemba.v1.ReplicateSnapshotR\bsnapshot\x129\n" +
+	"\trevisions\x18\x05 \x03(\v2\x1b.pemba.v1.ReplicateRevisionR\trevisions\x12\x14\n" +
 	"\x05token\x18\x06 \x01(\tR\x05token\x12\x1b\n" +
 	"\x06tuples\x18\a \x01(\x04H\x00R\x06tuples\x88\x01\x01B\t\n" +
-	"\a_tuples\"s\n" +
-	"\fCopySnapshot\x12\x14\n" +
+	"\a_tuples\"x\n" +
+	"\x11ReplicateSnapshot\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\bR\x05first\x12!\n" +
 	"\fobject_types\x18\x02 \x03(\tR\vobjectTypes\x12\x16\n" +
 	"\x06tuples\x18\x03 \x01(\x04R\x06tuples\x12\x12\n" +
-	"\x04data\x18\x04 \x01(\fR\x04data\"`\n" +
-	"\fCopyRevision\x12\x1a\n" +
+	"\x04data\x18\x04 \x01(\fR\x04data\"e\n" +
+	"\x11ReplicateRevision\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05entry\x18\x02 \x01(\fR\x05entry\x12\x1e\n" +
 	"\n" +
@@ -437,33 +437,33 @@ const file_pemba_v1_copy_proto_rawDesc = "" +
 	"incompleteB5Z3github.com/pemba-authz/pemba/proto/pemba/v1;pembav1b\x06proto3"
 
 var (
-	file_pemba_v1_copy_proto_rawDescOnce sync.Once
-	file_pemba_v1_copy_proto_rawDescData []byte
+	file_pemba_v1_replicate_proto_rawDescOnce sync.Once
+	file_pemba_v1_replicate_proto_rawDescData []byte
 )
 
-func file_pemba_v1_copy_proto_rawDescGZIP() []byte {
-	file_pemba_v1_copy_proto_rawDescOnce.Do(func() {
-		file_pemba_v1_copy_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_pemba_v1_copy_proto_rawDesc), len(file_pemba_v1_copy_proto_rawDesc)))
+func file_pemba_v1_replicate_proto_rawDescGZIP() []byte {
+	file_pemba_v1_replicate_proto_rawDescOnce.Do(func() {
+		file_pemba_v1_replicate_proto_rawDescData = protoimpl.X.CompressGZIP(unsafe.Slice(unsafe.StringData(file_pemba_v1_replicate_proto_rawDesc), len(file_pemba_v1_replicate_proto_rawDesc)))
 	})
-	return file_pemba_v1_copy_proto_rawDescData
+	return file_pemba_v1_replicate_proto_rawDescData
 }
 
-var file_pemba_v1_copy_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
-var file_pemba_v1_copy_proto_goTypes = []any{
-	(*CopyRequest)(nil),           // 0: pemba.v1.CopyRequest
-	(*CopyStart)(nil),             // 1: pemba.v1.CopyStart
-	(*CopyResponse)(nil),          // 2: pemba.v1.CopyResponse
-	(*CopySnapshot)(nil),          // 3: pemba.v1.CopySnapshot
-	(*CopyRevision)(nil),          // 4: pemba.v1.CopyRevision
+var file_pemba_v1_replicate_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_pemba_v1_replicate_proto_goTypes = []any{
+	(*ReplicateRequest)(nil),      // 0: pemba.v1.ReplicateRequest
+	(*ReplicateStart)(nil),        // 1: pemba.v1.ReplicateStart
+	(*ReplicateResponse)(nil),     // 2: pemba.v1.ReplicateResponse
+	(*ReplicateSnapshot)(nil),     // 3: pemba.v1.ReplicateSnapshot
+	(*ReplicateRevision)(nil),     // 4: pemba.v1.ReplicateRevision
 	(*durationpb.Duration)(nil),   // 5: google.protobuf.Duration
 	(*timestamppb.Timestamp)(nil), // 6: google.protobuf.Timestamp
 }
-var file_pemba_v1_copy_proto_depIdxs = []int32{
-	1, // 0: pemba.v1.CopyRequest.start:type_name -> pemba.v1.CopyStart
-	5, // 1: pemba.v1.CopyResponse.age:type_name -> google.protobuf.Duration
-	6, // 2: pemba.v1.CopyResponse.time:type_name -> google.protobuf.Timestamp
-	3, // 3: pemba.v1.CopyResponse.snapshot:type_name -> pemba.v1.CopySnapshot
-	4, // 4: pemba.v1.CopyResponse.revisions:type_name -> pemba.v1.CopyRevision
+var file_pemba_v1_replicate_proto_depIdxs = []int32{
+	1, // 0: pemba.v1.ReplicateRequest.start:type_name -> pemba.v1.ReplicateStart
+	5, // 1: pemba.v1.ReplicateResponse.age:type_name -> google.protobuf.Duration
+	6, // 2: pemba.v1.ReplicateResponse.time:type_name -> google.protobuf.Timestamp
+	3, // 3: pemba.v1.ReplicateResponse.snapshot:type_name -> pemba.v1.ReplicateSnapshot
+	4, // 4: pemba.v1.ReplicateResponse.revisions:type_name -> pemba.v1.ReplicateRevision
 	5, // [5:5] is the sub-list for method output_type
 	5, // [5:5] is the sub-list for method input_type
 	5, // [5:5] is the sub-list for extension type_name
@@ -471,27 +471,27 @@ var file_pemba_v1_copy_proto_depIdxs = []int32{
 	0, // [0:5] is the sub-list for field type_name
 }
 
-func init() { file_pemba_v1_copy_proto_init() }
-func file_pemba_v1_copy_proto_init() {
-	if File_pemba_v1_copy_proto != nil {
+func init() { file_pemba_v1_replicate_proto_init() }
+func file_pemba_v1_replicate_proto_init() {
+	if File_pemba_v1_replicate_proto != nil {
 		return
 	}
-	file_pemba_v1_copy_proto_msgTypes[2].OneofWrappers = []any{}
+	file_pemba_v1_replicate_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
-			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_copy_proto_rawDesc), len(file_pemba_v1_copy_proto_rawDesc)),
+			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pemba_v1_replicate_proto_rawDesc), len(file_pemba_v1_replicate_proto_rawDesc)),
 			NumEnums:      0,
 			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
-		GoTypes:           file_pemba_v1_copy_proto_goTypes,
-		DependencyIndexes: file_pemba_v1_copy_proto_depIdxs,
-		MessageInfos:      file_pemba_v1_copy_proto_msgTypes,
+		GoTypes:           file_pemba_v1_replicate_proto_goTypes,
+		DependencyIndexes: file_pemba_v1_replicate_proto_depIdxs,
+		MessageInfos:      file_pemba_v1_replicate_proto_msgTypes,
 	}.Build()
-	File_pemba_v1_copy_proto = out.File
-	file_pemba_v1_copy_proto_goTypes = nil
-	file_pemba_v1_copy_proto_depIdxs = nil
+	File_pemba_v1_replicate_proto = out.File
+	file_pemba_v1_replicate_proto_goTypes = nil
+	file_pemba_v1_replicate_proto_depIdxs = nil
 }

@@ -1,7 +1,5 @@
 # The module has no dependencies outside google/protobuf, so buf works offline.
 version: v2
-modules:
-  - path: proto
 lint:
   use:
     - STANDARD
@@ -9,12 +7,12 @@ lint:
   ignore_only:
     # Echo takes and returns Check's messages: it is the baseline for Check.
     RPC_REQUEST_STANDARD_NAME:
-      - proto/pemba/v1/bench.proto
+      - pemba/v1/bench.proto
     RPC_RESPONSE_STANDARD_NAME:
-      - proto/pemba/v1/bench.proto
+      - pemba/v1/bench.proto
     RPC_REQUEST_RESPONSE_UNIQUE:
-      - proto/pemba/v1/bench.proto
-      - proto/pemba/v1/permission.proto
+      - pemba/v1/bench.proto
+      - pemba/v1/permission.proto
 breaking:
   use:
     - FILE
