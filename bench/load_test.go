@@ -18,15 +18,19 @@ import (
 )
 
 func TestMeasure_EveryOperationIsVerified(t *testing.T) {
+	rounds := 2
+	if testing.Short() {
+		rounds = 1
+	}
 	p := population(t, 2*MinTuples, 1)
 	load := Load{Conns: serve(t, p, 0, 2), Callers: 3, Requests: 150, Batch: 7, Questions: p.Questions(1, 0), Verify: 60}
 	load.Merging = merging(t, load.Conns)
-	series, err := Measure(t.Context(), load, Ops, 2)
+	series, err := Measure(t.Context(), load, Ops, rounds)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i, s := range series {
-		if s.Op != Ops[i] || len(s.Rounds) != 2 || s.PerSecond <= 0 {
+		if s.Op != Ops[i] || len(s.Rounds) != rounds || s.PerSecond <= 0 {
 			t.Errorf("%s: %+v", Ops[i], s)
 		}
 		for _, r := range s.Rounds {

@@ -14,12 +14,28 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// plans are populations of each workload, some with unusual parameters.
-var plans = []struct {
+type namedPlan struct {
 	name string
 	plan Plan
-}{
+}
+
+// plans returns the populations to test. A short run has one small population of each workload.
+func plans() []namedPlan {
+	if testing.Short() {
+		return smallPlans
+	}
+	return slices.Concat(smallPlans, furtherPlans)
+}
+
+var smallPlans = []namedPlan{
 	{"IAM", Plan{Workload: IAM, Tuples: 12_345}},
+	{"Smallest", Plan{Workload: Docs, Tuples: MinTuples}},
+	{"SmallestSocial", Plan{Workload: Social, Tuples: MinTuples}},
+	{"SmallestNested", Plan{Workload: Nested, Tuples: MinTuples}},
+}
+
+// furtherPlans are larger, and some have unusual parameters.
+var furtherPlans = []namedPlan{
 	{"Docs", Plan{Workload: Docs, Tuples: 23_456}},
 	{"DocsFlat", Plan{Workload: Docs, Tuples: 10_007, Depth: 1, Allowed: 0.5}},
 	{"DocsDeep", Plan{Workload: Docs, Tuples: 20_000, Parts: 1, Depth: 7, Width: 2, Allowed: 0.6}},
@@ -30,9 +46,6 @@ var plans = []struct {
 	{"NestedFlat", Plan{Workload: Nested, Tuples: 20_000, Depth: 1, Allowed: 0.1}},
 	{"NestedWide", Plan{Workload: Nested, Tuples: 20_003, Depth: 3, Width: 100}},
 	{"NestedThin", Plan{Workload: Nested, Tuples: 20_004, Depth: 20, Width: 1}},
-	{"Smallest", Plan{Workload: Docs, Tuples: MinTuples}},
-	{"SmallestSocial", Plan{Workload: Social, Tuples: MinTuples}},
-	{"SmallestNested", Plan{Workload: Nested, Tuples: MinTuples}},
 }
 
 func planned(t testing.TB, p Plan) *Population {
@@ -48,7 +61,7 @@ func planned(t testing.TB, p Plan) *Population {
 }
 
 func TestPlan_HasExactlyItsSizeInDistinctTuples(t *testing.T) {
-	for _, c := range plans {
+	for _, c := range plans() {
 		p := planned(t, c.plan)
 		keys := make(map[tuple.Key]bool)
 		for tup := range p.Tuples() {
@@ -64,7 +77,7 @@ func TestPlan_HasExactlyItsSizeInDistinctTuples(t *testing.T) {
 }
 
 func TestPlan_IsDeterministic(t *testing.T) {
-	for _, c := range plans {
+	for _, c := range plans() {
 		first, again := planned(t, c.plan), planned(t, c.plan)
 		if !slices.Equal(slices.Collect(first.Tuples()), slices.Collect(again.Tuples())) {
 			t.Errorf("%s: the same seed makes other tuples", c.name)
@@ -85,7 +98,7 @@ func TestPlan_IsDeterministic(t *testing.T) {
 
 // For every object, tupleSource must return the same tuples as the generator of the whole population.
 func TestPlan_FactsAreTheTuples(t *testing.T) {
-	for _, c := range plans {
+	for _, c := range plans() {
 		if c.plan.Workload == IAM {
 			continue // its tupleSource reads the generated tuples
 		}
@@ -107,7 +120,7 @@ func TestPlan_FactsAreTheTuples(t *testing.T) {
 }
 
 func TestPlan_AllowsTheShareThatItStates(t *testing.T) {
-	for _, c := range plans {
+	for _, c := range plans() {
 		p := planned(t, c.plan)
 		source, err := p.Schema()
 		if err != nil {
@@ -140,7 +153,7 @@ func TestPlan_AllowsTheShareThatItStates(t *testing.T) {
 // The graph's walk must agree with the reference evaluator. The reference normally sees only the
 // reachable tuples, so it must also agree with a reference that sees all tuples.
 func TestPlan_TheReferenceAgreesWithTheWalk(t *testing.T) {
-	for _, c := range plans {
+	for _, c := range plans() {
 		p := planned(t, c.plan)
 		source, _ := p.Schema()
 		g, view := memory(t, source, p.Tuples())
@@ -191,7 +204,7 @@ func TestPlan_TheReferenceAgreesWithTheWholeWorld(t *testing.T) {
 }
 
 func TestPlan_AsksAboutWhatExists(t *testing.T) {
-	for _, c := range plans {
+	for _, c := range plans() {
 		p := planned(t, c.plan)
 		exists := make(map[tuple.Object]bool)
 		for tup := range p.Tuples() {
@@ -225,6 +238,9 @@ func TestPlan_AsksAboutWhatExists(t *testing.T) {
 }
 
 func TestPlan_EveryOperationIsVerified(t *testing.T) {
+	if testing.Short() {
+		t.Skip("loads three further workloads into a node")
+	}
 	for _, workload := range []string{Docs, Social, Nested} {
 		p := planned(t, Plan{Workload: workload, Tuples: 2 * MinTuples})
 		load := Load{Conns: serve(t, p, 0, 1), Callers: 2, Requests: 60, Batch: 5, Questions: p.Questions(1, 0), Verify: 40}

@@ -62,6 +62,9 @@ func cloudSchema(t testing.TB) string {
 }
 
 func TestPopulation_AllowsASensibleShareOfItsQuestions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds a population of 100,000 tuples")
+	}
 	p := population(t, 100_000, 1)
 	g, view := memory(t, cloudSchema(t), p.Tuples())
 	questions := p.Questions(1, 0).Source()

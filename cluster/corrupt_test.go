@@ -371,7 +371,7 @@ func anyByte(t *testing.T, cfg Config, path string, sound []byte, want state, ti
 			inUse = append(inUse, i)
 		}
 	}
-	if underRace {
+	if underRace || testing.Short() {
 		times /= 4
 	}
 	opened := 0
@@ -404,6 +404,9 @@ func anyByte(t *testing.T, cfg Config, path string, sound []byte, want state, ti
 // panics in a goroutine, where we cannot recover. Flips every bit of all page
 // headers and of the inline buckets of a young log.
 func TestCheckBolt_AcceptsOnlyWhatBoltDoes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("damages every byte of every page header")
+	}
 	if underRace {
 		t.Skip("one goroutine; runs without the race detector")
 	}

@@ -16,14 +16,14 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// seeds returns n seeds, many more in a simulation (make sim), or only
-// PEMBA_SEED.
+// seeds returns n seeds, or only PEMBA_SEED if it is set. It returns many more in "make sim", and
+// a third as many in a short run or under the race detector.
 func seeds(t *testing.T, n int) []uint64 {
 	t.Helper()
 	switch {
 	case os.Getenv("PEMBA_SIM") != "":
 		n *= 50
-	case underRace: // ten times slower
+	case underRace || testing.Short():
 		n = (n + 2) / 3
 	}
 	if s, err := strconv.ParseUint(os.Getenv("PEMBA_SEED"), 10, 64); err == nil {

@@ -47,6 +47,9 @@ func TestCompile_ManyKindsShareBits(t *testing.T) {
 
 // Permissions that each include one large union do not each get its terms.
 func TestCompile_SharedUnionsStaySmall(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles millions of terms")
+	}
 	const n = 3000
 	var b strings.Builder
 	b.WriteString("definition user {}\ndefinition doc {\nrelation parent: doc\n")
@@ -72,6 +75,9 @@ func TestCompile_SharedUnionsStaySmall(t *testing.T) {
 
 // Inlining is work even where it adds few terms: duplicates vanish, and all usersets are one term.
 func TestCompile_StopsInliningWhatIsLarge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("compiles millions of terms")
+	}
 	const n = 3000
 	var permissions, usersets strings.Builder
 	for i := range n {

@@ -36,7 +36,11 @@ definition chain {
 // listed as allowed as far as Check says so, and with the error from there on. So is
 // it explained.
 func TestList_DepthAgreesWithCheck(t *testing.T) {
-	for _, depth := range []int{DefaultDepth, MaxDepth} {
+	depths := []int{DefaultDepth, MaxDepth}
+	if testing.Short() {
+		depths = depths[:1]
+	}
+	for _, depth := range depths {
 		t.Run(fmt.Sprint(depth), func(t *testing.T) { testDepth(t, depth) })
 	}
 }

@@ -137,7 +137,11 @@ func (m *roleWorld) isIn(subject, bound string) bool {
 }
 
 func TestRoles_AgreeWithTheirMeaning(t *testing.T) {
-	for seed := range uint64(3) {
+	seeds := uint64(3)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		m := newRoleWorld(seed, 40+int(seed%3)*80, 24)
 		w := newWorld(t, m.schema(), m.tuples())
 		w.now = noon

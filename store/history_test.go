@@ -65,7 +65,11 @@ func (h *history) horizon() uint64 { return h.stores["plain"].Horizon() }
 
 // eachSeed runs a test on several histories. Use -run .../seed=N to repeat one.
 func eachSeed(t *testing.T, entries int, test func(t *testing.T, h *history)) {
-	for seed := range uint64(6) {
+	seeds := uint64(6)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { test(t, play(t, seed, entries)) })
 	}
 }

@@ -10,6 +10,9 @@ import (
 )
 
 func TestSnapshot_SplitsSectionsWithLargeContexts(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes a snapshot that is larger than a section")
+	}
 	s := ready(t)
 	const n = maxSectionBytes/tuple.MaxContextLen + 16
 	c := write(t, OpTouch)

@@ -45,6 +45,9 @@ func scannable() int64 {
 
 // Restore does not wait for the end of a snapshot that is too large.
 func TestRestore_LimitsItsMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restores 200,000 tuples")
+	}
 	s := filled(t, 200_000)
 	var snapshot bytes.Buffer
 	if _, err := s.Capture().WriteTo(&snapshot); err != nil {

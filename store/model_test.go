@@ -300,14 +300,19 @@ func content(t testing.TB, s *Store, tenant string, rev uint64) []tuple.Tuple {
 // readable views with the model, compares the hashes, and calls Verify.
 func TestStore_AgreesWithModel(t *testing.T) {
 	seen, collected := map[Code]int{}, 0
-	for seed := range uint64(8) {
+	// The thresholds make sure that the random commands reach every outcome.
+	seeds, minCollected, minSeen := uint64(8), 20, 10
+	if testing.Short() {
+		seeds, minCollected, minSeen = 2, 5, 1
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { collected += runModel(t, seed, 150, seen) })
 	}
-	if collected < 20 {
+	if collected < minCollected {
 		t.Errorf("space was reclaimed %d times: the test does not test it", collected)
 	}
 	for _, c := range []Code{OK, CodeAlreadyExists, CodePrecondition, CodeShapeInUse, CodeRequestReused, CodeRequestTooOld, CodeHorizon, CodeExhausted} {
-		if seen[c] < 10 {
+		if seen[c] < minSeen {
 			t.Errorf("outcome %q came up %d times: the test does not test it", c, seen[c])
 		}
 	}

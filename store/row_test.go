@@ -158,6 +158,9 @@ func (w *rowWorld) check(h heldRows) {
 // from one posting to thousands, pages are replaced, and the store compacts, at
 // once or in steps.
 func TestRows_OfAnySizeShowWhatWasWritten(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes and compares large rows for several seconds")
+	}
 	for seed := range uint64(2) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			w := &rowWorld{T: t, seed: seed, r: rand.New(rand.NewPCG(seed, 7)), live: map[tuple.Key]int{},

@@ -32,6 +32,9 @@ func (s sizedStore) apply(c Command) {
 
 // Each kind of replicated state can fill the memory, so each must count.
 func TestSize_FollowsTheHeap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("applies 90,000 commands")
+	}
 	for name, command := range map[string]func(i int) Command{
 		"tuples": func(i int) Command {
 			c := Command{}

@@ -42,6 +42,9 @@ func (s *testIAM) changeBinding(i int, who Subject) *Operation {
 
 // A hundred changes a second for a minute, with room for about twenty seconds of operations.
 func TestOperations_TakeLimitedMemory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("makes 3,000 durable writes")
+	}
 	s := newTestIAM(t)
 	who := s.newAccount("who", s.folder())
 	const limit = 1 << 20

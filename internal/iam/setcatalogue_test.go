@@ -91,6 +91,9 @@ func TestSetCatalogue_IsReadForItsOperatorOnly(t *testing.T) {
 
 // A catalogue that the engine cannot compile would disable the IAM.
 func TestSetCatalogue_RefusesWhatDoesNotCompile(t *testing.T) {
+	if testing.Short() {
+		t.Skip("generates a schema of over 16 MiB")
+	}
 	s := newTestIAM(t)
 	if err := s.mustCompile(t.Context(), catalogue.Shipped(), nil); err != nil {
 		t.Fatal(err)

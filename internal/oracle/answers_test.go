@@ -49,7 +49,7 @@ func TestOracle_AnswerHoldsForItsTime(t *testing.T) {
 			}
 		}
 	})
-	if timed < 100 {
+	if timed < minCases(100) {
 		t.Errorf("only %d answers are bounded in time", timed)
 	}
 }
@@ -84,7 +84,7 @@ func TestOracle_ContextOnlyDecides(t *testing.T) {
 			}
 		}
 	})
-	if decided < 100 {
+	if decided < minCases(100) {
 		t.Errorf("only %d conditional answers were decided", decided)
 	}
 }
@@ -119,7 +119,7 @@ func TestOracle_LimitsOnlyFail(t *testing.T) {
 			}
 		}
 	})
-	if failed < 100 {
+	if failed < minCases(100) {
 		t.Errorf("only %d questions met a limit", failed)
 	}
 }
@@ -135,7 +135,7 @@ func TestOracle_ChangedAnswerDependsOnAChangedShape(t *testing.T) {
 			changed += w.compareChange(as)
 		}
 	})
-	if changed < 100 {
+	if changed < minCases(100) {
 		t.Errorf("only %d answers changed", changed)
 	}
 }

@@ -103,7 +103,8 @@ func TestOracle_CandidatesCoverWhatIsNotDenied(t *testing.T) {
 			n.compare(w)
 		}
 	})
-	if t.Logf("%+v", n); n.listed < 1000 || n.through < 200 {
+	t.Logf("%+v", n)
+	if n.listed < minCases(1000) || n.through < minCases(200) {
 		t.Error("that is too little to prove anything")
 	}
 }

@@ -92,7 +92,7 @@ func TestDiff_ClaimsHold(t *testing.T) {
 	})
 	t.Log(count)
 	for _, s := range []claim{{gain: true, named: true}, {lose: true, named: true}, {gain: true, lose: true, named: true}} {
-		if key := fmt.Sprintf("%+v differs=true", s); count[key] < 200 {
+		if key := fmt.Sprintf("%+v differs=true", s); count[key] < minCases(200) {
 			t.Errorf("%d answers with %s", count[key], key)
 		}
 	}

@@ -98,7 +98,7 @@ func TestExplain_AgreesWithCheck(t *testing.T) {
 	})
 	for k := graph.StepRelation; k <= graph.StepCycle; k++ {
 		t.Logf("%v: %d", k, kinds[k])
-		if kinds[k] < 20 {
+		if kinds[k] < minCases(20) {
 			t.Errorf("only %d steps of kind %v", kinds[k], k)
 		}
 	}
@@ -202,7 +202,7 @@ func TestExplain_PathIsEnough(t *testing.T) {
 		}
 	})
 	t.Logf("%d paths, %d tuples each not needed", paths, saved/max(1, paths))
-	if paths < 500 || cut > paths/100 {
+	if paths < minCases(500) || cut > paths/100 {
 		t.Errorf("only %d paths, %d are cut", paths, cut)
 	}
 }
@@ -282,7 +282,7 @@ func TestExplain_LimitsChangeNoOutcome(t *testing.T) {
 	}
 	explain(1798047489893550886) // Check exceeds the depth limit where the explanation does not
 	worlds(t, 300, explain)
-	if failed < 50 || cut < 50 {
+	if failed < minCases(50) || cut < minCases(50) {
 		t.Errorf("only %d questions met a limit, %d steps are omitted", failed, cut)
 	}
 }

@@ -116,7 +116,7 @@ func (s *impactStats) verify(t *testing.T, seed uint64, v store.View, q impact.Q
 func (s *impactStats) require(t *testing.T) {
 	t.Helper()
 	t.Logf("%+v", *s)
-	if min(s.gained, s.lost, s.unchanged, s.cut) < 30 || min(s.uncertain, s.wildcards) < 5 {
+	if min(s.gained, s.lost, s.unchanged, s.cut) < minCases(30) || min(s.uncertain, s.wildcards) < minCases(5) {
 		t.Errorf("too few cases: %+v", *s)
 	}
 }

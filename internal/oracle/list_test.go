@@ -328,7 +328,7 @@ func TestOracle_ListsAgreeWithCheck(t *testing.T) {
 		}
 	})
 	t.Logf("denied, conditional, error, allowed: %+v", n)
-	if n.objects[Failed] < 100 || n.objects[Conditional] < 200 || n.subjects[Failed] < 100 || n.subjects[Conditional] < 200 {
+	if n.objects[Failed] < minCases(100) || n.objects[Conditional] < minCases(200) || n.subjects[Failed] < minCases(100) || n.subjects[Conditional] < minCases(200) {
 		t.Error("that is too little to prove anything")
 	}
 }
@@ -374,7 +374,7 @@ func TestOracle_ListsAgreeWithWildcards(t *testing.T) {
 		}
 	})
 	t.Logf("denied, conditional, error, allowed: %+v", n)
-	if n.subjects[Denied] < 50 {
+	if n.subjects[Denied] < minCases(50) {
 		t.Errorf("only %d exceptions from wildcards", n.subjects[Denied])
 	}
 }

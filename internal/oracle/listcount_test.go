@@ -76,7 +76,7 @@ func TestOracle_CountsAgreeWithLists(t *testing.T) {
 	})
 	t.Logf("denied, conditional, error, allowed: %v", counted)
 	for _, n := range counted {
-		if n < 5 {
+		if n < minCases(5) {
 			t.Error("that is too little to prove anything")
 		}
 	}

@@ -95,7 +95,7 @@ func TestOracle_PagesOfAListMakeTheList(t *testing.T) {
 			}
 		}
 	})
-	if paged < 500 || moved < 25 {
+	if paged < minCases(500) || moved < minCases(25) {
 		t.Errorf("only %d lists came in pages, %d stores were collected", paged, moved)
 	}
 }
@@ -189,7 +189,7 @@ func TestOracle_ListsWithinLimits(t *testing.T) {
 		}
 	})
 	t.Logf("%d failed, %d differ from Check", failed, slack)
-	if failed < 100 || slack > failed/20 {
+	if failed < minCases(100) || slack > failed/20 {
 		t.Errorf("%d failed, %d differ from Check", failed, slack)
 	}
 }
@@ -241,7 +241,7 @@ func TestOracle_ListReadsLimitIsAnError(t *testing.T) {
 			}
 		}
 	})
-	if failed < 100 {
+	if failed < minCases(100) {
 		t.Errorf("only %d lists met the limit", failed)
 	}
 }

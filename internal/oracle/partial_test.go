@@ -37,7 +37,7 @@ func TestOracle_AnswersNeedOnlyTheirTypes(t *testing.T) {
 			w.compareCopy(copies[name], rev, a.question)
 		}
 	})
-	if partial < 100 {
+	if partial < minCases(100) {
 		t.Errorf("only %d copies were partial", partial)
 	}
 }

@@ -61,7 +61,7 @@ func TestReason_MissesWouldAllow(t *testing.T) {
 			}
 		}
 	})
-	if misses < 50 {
+	if misses < minCases(50) {
 		t.Errorf("only %d misses", misses)
 	}
 }

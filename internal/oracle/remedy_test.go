@@ -44,7 +44,7 @@ func TestRemedy_AgreesWithTheOracle(t *testing.T) {
 		}
 	})
 	t.Logf("%v remedies, %d further tuples", remedies, several)
-	if remedies[graph.Denied] < 100 || remedies[graph.Allowed] < 100 || several < 10 {
+	if remedies[graph.Denied] < minCases(100) || remedies[graph.Allowed] < minCases(100) || several < minCases(10) {
 		t.Errorf("only %v remedies, %d further tuples", remedies, several)
 	}
 }

@@ -21,12 +21,15 @@ import (
 const tenant = "default"
 
 // worlds calls f with consecutive seeds: n times, or for the duration PEMBA_SIM.
-// PEMBA_SEED sets the first seed.
+// A short run has a quarter of the seeds. PEMBA_SEED sets the first seed.
 func worlds(t *testing.T, n int, f func(seed uint64)) {
 	t.Helper()
 	first, err := strconv.ParseUint(cmp.Or(os.Getenv("PEMBA_SEED"), "1"), 10, 64)
 	if err != nil {
 		t.Fatalf("PEMBA_SEED: %v", err)
+	}
+	if testing.Short() {
+		n = (n + 3) / 4
 	}
 	done := func(i int) bool { return i >= n }
 	if text := os.Getenv("PEMBA_SIM"); text != "" {
@@ -45,6 +48,15 @@ func worlds(t *testing.T, n int, f func(seed uint64)) {
 		f(first + uint64(i))
 	}
 	t.Logf("%d worlds from seed %d", i, first)
+}
+
+// minCases returns how often a case must occur for a test to be meaningful, given the number for
+// a full run. A short run has fewer worlds, so its counts are lower and vary more.
+func minCases(full int) int {
+	if testing.Short() {
+		return max(1, full/10)
+	}
+	return full
 }
 
 // world is a store with random writes and a copy of its tuples at each revision.

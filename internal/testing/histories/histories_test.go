@@ -51,8 +51,12 @@ func runPlan(t *testing.T, p plan) {
 	}
 }
 
+// buildProgram builds pemba for a test that starts real processes. It skips the test in a short run.
 func buildProgram(t *testing.T, faulty bool) program {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("starts and kills real processes")
+	}
 	p, err := builds.build(faulty)
 	if err != nil {
 		t.Fatal(err)
