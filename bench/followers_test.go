@@ -118,7 +118,7 @@ func receive(ctx context.Context, tuples pb.TupleServiceClient, what string, com
 		if err != nil {
 			return err
 		}
-		_ = s.Send(&pb.ReplicateRequest{Start: &pb.ReplicateStart{}, Ping: 1}) // its error is that of Recv
+		_ = s.Send(&pb.ReplicateRequest{Start: &pb.ReplicateStart{}, Ping: 1}) // if this fails, Recv returns the error
 		next = func() (interface{ GetToken() string }, error) { return s.Recv() }
 	} else {
 		s, err := tuples.Watch(ctx, &pb.WatchRequest{})

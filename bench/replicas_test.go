@@ -44,7 +44,7 @@ func BenchmarkReplicas(b *testing.B) {
 	b.ReportMetric((onLeader.over(leader)-onReplicas.over(leader))*perThousand, "leader-ms/1000-any-on-leader")
 	b.ReportMetric((latestOnReplicas.over(leader)-onReplicas.over(leader))*perThousand, "leader-ms/1000-latest-on-replicas")
 	b.ReportMetric(0, "ns/op")
-	b.Log("\n" + placementTable(trials)) // testing shows at most ten lines
+	b.Log("\n" + placementTable(trials)) // package testing prints at most ten lines of this
 }
 
 const (

@@ -55,7 +55,7 @@ func (e *NotAllowedError) Error() string {
 func (e *NotAllowedError) Problem() string {
 	switch {
 	case e.Value == "" && e.Field == "caveat":
-		return e.Message // a value is missing
+		return e.Message // the tuple has no caveat to quote
 	case e.Kind == TraitsNotAccepted || e.Kind == InvalidContext:
 		// These messages are sentences of their own. The others continue the field and its value.
 		return fmt.Sprintf("%s %s: %s", e.Field, QuoteWord(e.Value), e.Message)

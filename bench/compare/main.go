@@ -84,7 +84,7 @@ func unpack(ctx context.Context, ref, dir string) error {
 		}
 		for _, f := range files {
 			if from == "bench" && strings.HasSuffix(f, "_test.go") {
-				continue // they may test features that the commit does not have
+				continue // the tests may use features that the commit lacks
 			}
 			text, err := os.ReadFile(f)
 			if err != nil {

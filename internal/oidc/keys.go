@@ -146,7 +146,7 @@ func (i *issuer) key(id, algorithm string) any {
 			continue
 		}
 		if found != nil {
-			return nil // ambiguous
+			return nil // more than one key matches
 		}
 		found = k.Key
 	}

@@ -34,7 +34,7 @@ func sectionsOf(names ...string) []byte {
 	for _, name := range names {
 		text, err := data.ReadFile("data/" + name + ".tsv")
 		if err != nil {
-			panic(err) // the files are embedded, so the name is wrong
+			panic(err) // only a wrong name can cause this, because the files are embedded
 		}
 		fmt.Fprintf(&b, "[%s]\n%s", name, text)
 	}

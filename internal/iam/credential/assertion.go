@@ -50,7 +50,7 @@ type Assertion struct {
 }
 
 var assertionParser = jwt.NewParser(
-	jwt.WithValidMethods([]string{jwt.SigningMethodPS256.Alg()}), // checked before keyOf is called
+	jwt.WithValidMethods([]string{jwt.SigningMethodPS256.Alg()}), // the parser checks this before it looks up the key
 	jwt.WithStrictDecoding(),
 	jwt.WithoutClaimsValidation(), // assertionClaims.validate does this
 )
