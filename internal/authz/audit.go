@@ -15,9 +15,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Audit reads the audit trail of the whole cluster, reserved tenants included. Callers that are
-// limited to some tenants see the records of those, but not of deleted tenants with the same names,
-// and which records are missing.
+// Audit reads the audit trail of the whole cluster, including reserved tenants. A caller that is
+// limited to some tenants sees only the records of these tenants and the gaps in the trail. It does
+// not see the records of a deleted tenant that had the same name.
 func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
 	page, err := s.node.Audit(ctx, q)
 	if errors.Is(err, audit.ErrPosition) {
@@ -29,7 +29,8 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	if rights := RightsOf(ctx); rights != nil && rights.Tenants != nil {
 		ctx, cancel := context.WithTimeout(ctx, auditWait)
 		defer cancel()
-		if err := s.catchUp(ctx); err != nil { // this node may still have the deleted tenant
+		// Catch up first, because this node may not know yet that a tenant was deleted.
+		if err := s.catchUp(ctx); err != nil {
 			return nil, err
 		}
 		page.Records = slices.DeleteFunc(page.Records, func(r audit.Record) bool {
@@ -42,23 +43,23 @@ func (s *Service) Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
 	return page, nil
 }
 
-// auditWait bounds the wait for a leader, because a stream of records has no deadline.
+// auditWait limits the wait for a leader, because a stream of records has no deadline.
 const auditWait = 10 * time.Second
 
-// isOfCurrentTenant reports whether a record is about the tenant that has its name now. The incarnation
-// of a tenant is the revision of its first change.
+// isOfCurrentTenant reports whether r is about the tenant that now has the name r.Tenant, and not
+// about a deleted one. The incarnation of a tenant is the revision of its first change.
 func (s *Service) isOfCurrentTenant(r *audit.Record) bool {
 	t, ok := s.node.Store().Tenant(r.Tenant)
 	return ok && max(r.Revision, r.Incarnation) >= t.Incarnation
 }
 
-// recordCall records a call that changes nothing, but gives the caller much data.
+// recordCall adds to the audit trail a call that changes nothing but reveals much data.
 func (s *Service) recordCall(kind audit.Kind, by Caller, tenant, method string) {
 	s.node.Refused(audit.Refusal{Kind: kind, Call: audit.Call{Caller: by.Name, Tenant: tenant}, Address: by.Address, Method: method})
 }
 
-// addTokens sets the tokens of a write, unless its tenant is gone or reserved, or the cluster has been
-// restored since.
+// addTokens adds to the record of a write the consistency tokens before and after it. It adds none
+// if the tenant is deleted or reserved, or if the cluster has been restored since the write.
 func (s *Service) addTokens(r *audit.Record) {
 	_, incarnation := s.clusterIncarnation()
 	tenant, ok := s.node.Store().Tenant(r.Tenant)
@@ -80,16 +81,17 @@ func auditError(ctx context.Context, err error) *Error {
 	return internal(err)
 }
 
-// maxSearchTime bounds the search for who wrote the tuples of a reason.
+// maxSearchTime limits the time that addWritten searches the audit trail.
 const maxSearchTime = 30 * time.Second
 
-// addWritten adds to e when and by whom the stored tuples of its reason were written. t is the
-// question's task.
+// addWritten looks up when and by whom each stored tuple in e.Why was written, and adds the results
+// to e. t is the task of the question.
 func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Explained) error {
 	tuples := e.Why.Stored()
 	search, cancel := context.WithTimeout(ctx, beforeDeadline(ctx, maxSearchTime))
 	defer cancel()
-	t.release() // the trail may wait for the state machine
+	// Give up the slot, because the audit trail may wait for the state machine.
+	t.release()
 	records, since, err := s.node.Written(ctx, v.Tenant(), v.Incarnation(), v.Revision(), tuples, func() bool { return t.Pause(search) == nil })
 	if err != nil {
 		return auditError(ctx, err)
@@ -110,7 +112,7 @@ func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Expl
 	return nil
 }
 
-// Record records a call about the tenant that changes nothing.
+// Record adds to the audit trail a call about the reserved tenant that changed nothing.
 func (l *ReservedTenant) Record(r audit.Refusal) {
 	r.Tenant = l.tenant
 	l.node.Refused(r)

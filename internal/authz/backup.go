@@ -8,15 +8,18 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A Backup is the data of a cluster at one revision. Package backup makes an archive of it.
+// A Backup holds the data of a cluster at one revision. Package backup writes it to an archive.
 type Backup struct {
-	Data  *store.Capture
-	Time  time.Time // in whole seconds
-	Level int       // feature level that a node needs to read Data
+	Data *store.Capture
+	// Time is the time of the capture, in whole seconds.
+	Time time.Time
+	// Level is the feature level that a node needs to read Data.
+	Level int
 }
 
-// Backup captures the data of the whole cluster, reserved tenants included. It contains every
-// write that was acknowledged before the call. Callers must be allowed to see everything.
+// Backup captures the data of the whole cluster, including reserved tenants. The backup contains
+// every write that was acknowledged before the call. Backup does not check rights, so only callers
+// who may see everything must reach it.
 func (s *Service) Backup(ctx context.Context, by Caller) (*Backup, error) {
 	if err := s.catchUp(ctx); err != nil {
 		return nil, err

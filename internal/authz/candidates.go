@@ -12,24 +12,26 @@ import (
 
 const (
 	defaultCandidates = 10_000
-	maxCandidates     = 100_000 // they are all in memory before the first one is sent
-	maxThrough        = 32
+	// maxCandidates limits an answer, which is held in memory until it is complete.
+	maxCandidates = 100_000
+	maxThrough    = 32
 )
 
-// A Candidate is an object, or a subject that objects have in a relation.
+// A Candidate is either an object, or a subject that stands for all objects that are related to it.
 type Candidate = graph.Candidate
 
 // Candidates describe the objects that a subject may have a permission on.
 type Candidates struct {
-	All     []Candidate
-	TooMany bool // All is empty, because there are more than the limit
+	All []Candidate
+	// TooMany reports that there are more candidates than the limit. All is then empty.
+	TooMany bool
 	Token   string
 	Time    int64
 }
 
-// ListCandidates returns candidates that every result of ListObjects matches; see
-// graph.ListCandidates. r.Limit is the number above which there are too many, 0 = 10,000.
-// There is no cursor.
+// ListCandidates returns candidates such that every result of ListObjects matches one of them. See
+// graph.ListCandidates for the meaning of through. If there are more than r.Limit candidates (by
+// default 10,000), the answer has TooMany set. The answer has no pages, so r.Cursor must be empty.
 func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, through []string) (*Candidates, error) {
 	switch {
 	case r.Cursor != "":
@@ -55,7 +57,8 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 	}
 	found := &Candidates{Token: p.Token, Time: p.Time}
 	cost, err := p.graph.ListCandidates(ctx, p.view, &q, through, func(c Candidate) bool {
-		if found.All = append(found.All, c); len(found.All) > cmp.Or(r.Limit, defaultCandidates) {
+		found.All = append(found.All, c)
+		if len(found.All) > cmp.Or(r.Limit, defaultCandidates) {
 			found.All, found.TooMany = nil, true
 		}
 		return !found.TooMany

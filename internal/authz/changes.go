@@ -13,24 +13,30 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ChangesRequest selects the changes of tuples between two tokens.
+// A ChangesRequest selects the changes of tuples between two consistency tokens.
 type ChangesRequest struct {
 	Tenant string
-	From   string       // only changes after its revision
-	To     string       // only changes up to its revision; "" = up to the latest
-	Filter tuple.Filter // zero = all tuples
+	// From and To are tokens. The request selects the changes after the revision of From, up to and
+	// including the revision of To. The default of To is the latest revision.
+	From string
+	To   string
+	// Filter selects the tuples. The zero value selects all of them.
+	Filter tuple.Filter
 }
 
 // Changes holds the changes of some consecutive revisions.
 type Changes struct {
-	Tuples []Difference // oldest first; a tuple may occur several times
-	Schema bool         // the schema changed
-	Token  string       // of the last revision
+	// Tuples holds the changes, oldest first. A tuple may occur several times.
+	Tuples []Difference
+	// Schema reports that the schema changed.
+	Schema bool
+	// Token is the consistency token of the last of the revisions.
+	Token string
 }
 
-// ReadChanges calls yield with all requested changes, oldest first, and at least once. They come from
-// the history and, beyond it, from the audit trail, which needs ScopeAudit. If any are missing, it fails
-// with the reason CHANGES_UNAVAILABLE.
+// ReadChanges passes the requested changes to yield, oldest first. It calls yield at least once.
+// Recent changes come from the store's history. Older ones come from the audit trail, for which the
+// caller needs ScopeAudit. If any change is in neither, the error has the reason CHANGES_UNAVAILABLE.
 func (s *Service) ReadChanges(ctx context.Context, r ChangesRequest, yield func(Changes) error) error {
 	v, err := s.view(ctx, r.Tenant, Consistency{Mode: Latest})
 	if err != nil {
@@ -88,7 +94,8 @@ func (s *Service) nextChanges(ctx context.Context, v store.View, after, until ui
 	defer t.release()
 	part, next, err = s.historyChanges(v, after, until)
 	if errors.Is(err, store.ErrHorizon) {
-		t.release() // the trail may wait for the state machine
+		// Give up the slot, because the audit trail may wait for the state machine.
+		t.release()
 		return s.auditedChanges(ctx, v, after, max(min(until, s.node.Store().Horizon()), after+1))
 	}
 	if err != nil {
@@ -97,6 +104,7 @@ func (s *Service) nextChanges(ctx context.Context, v store.View, after, until ui
 	return part, next, nil
 }
 
+// historyChanges reads the changes in (after, next] from the store's history, where next <= until.
 func (s *Service) historyChanges(v store.View, after, until uint64) (part Changes, next uint64, err error) {
 	revisions, next, err := s.node.Store().Changes(v.Tenant(), v.Incarnation(), after, min(until, after+watchStep), maxWatched)
 	if err != nil {
@@ -122,6 +130,7 @@ func (s *Service) historyChanges(v store.View, after, until uint64) (part Change
 	return part, next, nil
 }
 
+// auditedChanges reads the changes in (after, next] from the audit trail, where next <= until.
 func (s *Service) auditedChanges(ctx context.Context, v store.View, after, until uint64) (part Changes, next uint64, err error) {
 	if err := RightsOf(ctx).Require(ScopeAudit, "reading changes that are older than the history"); err != nil {
 		return part, 0, err
@@ -147,7 +156,8 @@ func changesUnavailable(message string) *Error {
 		Fix: `restore the tenant from a backup under another name, and compare the two with "pemba tenant diff"`}
 }
 
-// appendDifferences appends the changes of an audit record. A tuple that was replaced is one change.
+// appendDifferences appends the changes of an audit record to all. If the record both deletes and
+// writes a tuple, they count as one change.
 func appendDifferences(all []Difference, r *audit.Record) ([]Difference, error) {
 	index := make(map[tuple.Key]int, len(r.Deleted))
 	for i, text := range slices.Concat(r.Deleted, r.Written) {
@@ -168,7 +178,7 @@ func appendDifferences(all []Difference, r *audit.Record) ([]Difference, error) 
 	return all, nil
 }
 
-// tuple returns one of the two versions.
+// tuple returns the old version of the tuple if there is one, and otherwise the new version.
 func (d Difference) tuple() tuple.Tuple {
 	if d.Old != nil {
 		return *d.Old

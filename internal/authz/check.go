@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Decision is the answer to a question.
+// A Decision is the result of a check: denied, conditional or allowed.
 type Decision = graph.Decision
 
 // The decisions.
@@ -21,20 +21,22 @@ const (
 	Allowed     = graph.Allowed
 )
 
-// Answer is a decision with missing context fields and cost.
+// An Answer is a decision, together with the context fields that it lacked and the work it took.
 type Answer = graph.Answer
 
-// Question asks whether Subject has Permission on Object.
+// A Question asks whether Subject has Permission on Object.
 type Question struct {
 	Object     tuple.Object
 	Permission string
 	Subject    tuple.Subject
-	Implied    []tuple.Subject // other subjects that the caller also is, such as system groups
-	Context    map[string]any  // as returned by tuple.DecodeContext
+	// Implied holds further subjects that Subject counts as, such as system groups.
+	Implied []tuple.Subject
+	// Context holds the values for caveats, in the form that tuple.DecodeContext returns.
+	Context map[string]any
 }
 
-// UnnamedID is the ID of a subject that no tuple names, because it is random and never leaves the
-// process. A question about it asks what the wildcard of its type grants.
+// UnnamedID is a subject ID that occurs in no tuple, because it is random and never leaves the
+// process. A question about this subject shows what the wildcard of its type grants.
 var UnnamedID = rand.Text()
 
 // A CheckRequest is a question together with the data from which to answer it.
@@ -48,12 +50,13 @@ type CheckRequest struct {
 	Consistency Consistency
 }
 
-// CheckAnswer is an answer with the view and time that it is based on.
+// A CheckAnswer is an answer together with the view and the time that it is based on.
 type CheckAnswer struct {
 	Answer
 	Token    string
 	Revision uint64
-	Time     int64 // the time at which expiries were evaluated, Unix nanoseconds
+	// Time is the time at which expiries were evaluated, in Unix nanoseconds.
+	Time int64
 }
 
 // Check chooses a view and answers one question. It counts and logs the decision or the failure.
@@ -100,13 +103,14 @@ func (r *BatchRequest) contextualOf(i int) []tuple.Tuple {
 	return r.Contextual
 }
 
-// BatchResult is the answer to one question, or an error.
+// A BatchResult is the answer to one question of a batch, or its error.
 type BatchResult struct {
 	Answer
-	Err error // an *Error, whose field is relative to the question
+	// Err is nil or an *Error. The error's Field is relative to the question.
+	Err error
 }
 
-// BatchAnswer has one result per question, in order.
+// A BatchAnswer has one result for each question, in the order of the questions.
 type BatchAnswer struct {
 	Results  []BatchResult
 	Token    string

@@ -10,31 +10,37 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// CompleteRequest asks for objects by the beginning of their ID.
+// A CompleteRequest asks for the objects whose ID begins with Prefix.
 type CompleteRequest struct {
-	Tenant      string
-	Type        string // "" = all of the schema
-	Prefix      string
-	Limit       int // at least 1
+	Tenant string
+	// Type limits the search to one object type. By default it covers all types of the schema.
+	Type   string
+	Prefix string
+	// Limit is the maximum number of objects. It must be at least 1.
+	Limit       int
 	Consistency Consistency
 
-	maxVersions int // 0 = maxCompleteVersions
+	// maxVersions replaces maxCompleteVersions in tests.
+	maxVersions int
 }
 
-// Completion has objects that a stored tuple names on either side.
+// A Completion lists objects that occur in a stored tuple, as its object or as its subject.
 type Completion struct {
-	Objects     []tuple.Object // sorted by ID and type
-	HasMore     bool           // than the limit allows
-	IsTruncated bool           // the search was cut short
+	// Objects is sorted by ID and then by type.
+	Objects []tuple.Object
+	// HasMore reports that more objects match than the limit allows.
+	HasMore bool
+	// IsTruncated reports that the search stopped before it had read all tuples.
+	IsTruncated bool
 	Token       string
 }
 
-// maxCompleteVersions is the number of tuple versions that a completion reads. The store has no
-// index of prefixes: it would cost every tenant memory for what only people ask.
+// maxCompleteVersions limits the tuple versions that one completion reads. The store has no index
+// of prefixes, which would cost every tenant memory for a feature that only interactive users need.
 const maxCompleteVersions = 1 << 22
 
-// CompleteID returns objects whose ID begins with a prefix. It always finds those whose ID is the
-// prefix itself.
+// CompleteID returns objects whose ID begins with r.Prefix. It looks for exact matches first, so
+// they are found even if the search for longer IDs is cut short.
 func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completion, error) {
 	v, err := s.view(ctx, r.Tenant, r.Consistency)
 	if err != nil {
@@ -55,13 +61,15 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	out, versions := &Completion{Token: s.token(v)}, 0
 	defer func() { spendReads(ctx, versions/16) }()
 	add := func(o tuple.Object) {
-		if out.HasMore = len(out.Objects) == r.Limit; !out.HasMore {
+		out.HasMore = len(out.Objects) == r.Limit
+		if !out.HasMore {
 			out.Objects = append(out.Objects, o)
 		}
 	}
 	keepGoing := func() bool {
 		versions += store.ScanStep
-		if err = t.Pause(ctx); !out.HasMore && versions >= cmp.Or(r.maxVersions, maxCompleteVersions) {
+		err = t.Pause(ctx)
+		if !out.HasMore && versions >= cmp.Or(r.maxVersions, maxCompleteVersions) {
 			out.IsTruncated = true
 		}
 		return err == nil && !out.HasMore && !out.IsTruncated
@@ -72,7 +80,8 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 		if r.Type != "" && r.Type != d.Name {
 			continue
 		}
-		names, types = append(names, d.Name), append(types, v.Symbols().Lookup(d.Name))
+		names = append(names, d.Name)
+		types = append(types, v.Symbols().Lookup(d.Name))
 		if o := (tuple.Object{Type: d.Name, ID: r.Prefix}); tuple.ValidID(o.ID) && o.ID != tuple.Wildcard && isNamed(v, o, keepGoing) {
 			add(o)
 		}
@@ -89,7 +98,7 @@ func (s *Service) CompleteID(ctx context.Context, r CompleteRequest) (*Completio
 	return out, nil
 }
 
-// isNamed reports whether a stored tuple has o on either side.
+// isNamed reports whether o is the object or the subject of a stored tuple.
 func isNamed(v store.View, o tuple.Object, keepGoing func() bool) (found bool) {
 	for _, f := range []tuple.Filter{{Type: o.Type, ID: o.ID}, {SubjectType: o.Type, SubjectID: o.ID}} {
 		v.Scan(f, nil, keepGoing, func(tuple.Tuple) bool {

@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// ConsistencyMode is the required freshness of an answer.
+// A ConsistencyMode says how fresh the data behind an answer must be.
 type ConsistencyMode uint8
 
 const (
@@ -26,12 +26,12 @@ const (
 	Exactly
 	// Latest includes every write that was acknowledged before the request.
 	Latest
-	// AfterForeign is for callers that have only a token of another system, from before their data was
-	// moved here. It is Latest, and counts in ForeignTokens.
+	// AfterForeign is for callers whose token was issued by another system, before their data was
+	// moved here. It behaves as Latest does, and Service.ForeignTokens counts its uses.
 	AfterForeign
 )
 
-// Consistency is a level with a token, which AtLeast and Exactly require.
+// Consistency is a mode and, for the modes AtLeast and Exactly, a consistency token.
 type Consistency struct {
 	Mode  ConsistencyMode
 	Token string
@@ -64,7 +64,7 @@ func (s *Service) view(ctx context.Context, tenant string, c Consistency) (store
 	return v, nil
 }
 
-// freshLimit returns the maximum age of data that need not be announced.
+// freshLimit returns the age up to which data is served without telling the caller its age.
 func (s *Service) freshLimit() time.Duration {
 	return min(s.opts.MaxStaleness, DefaultMaxStaleness)
 }
@@ -80,9 +80,10 @@ func (s *Service) checkFresh() error {
 	return nil
 }
 
-// checkAge returns an error if local data may be too old for an answer with consistency
-// Any or AtLeast. It tells the caller if the data is older than usual. After a restart, the age is
-// unknown and counts as infinite until the node has had contact with a leader.
+// checkAge returns an error if local data may be too old for an answer at Any or AtLeast. Data that
+// is older than freshLimit but within Options.MaxStaleness is accepted only if Options.ReportAge
+// can tell the caller its age. After a restart, the age counts as infinite until the node has had
+// contact with a leader.
 func (s *Service) checkAge(ctx context.Context) error {
 	err := s.checkFresh()
 	if err == nil || s.own != "" || s.opts.MaxStaleness <= DefaultMaxStaleness || !s.node.Ready() {
@@ -103,7 +104,7 @@ func stale(limit time.Duration) *Error {
 		Message: fmt.Sprintf("this node has had no contact with a leader for more than %v", limit), Fix: "try another node"}
 }
 
-// freshFor returns how long this node stays fresh without contact to a leader, but
+// freshFor returns how much longer this node stays fresh without contact with a leader. It returns
 // at least 10 ms, to prevent busy loops.
 func (s *Service) freshFor() time.Duration {
 	return max(s.freshLimit()-s.node.LastContact(), 10*time.Millisecond)
@@ -124,6 +125,7 @@ func (s *Service) catchUp(ctx context.Context) error {
 
 const tokenField = "consistency.token"
 
+// viewOfToken returns the view for the modes AtLeast and Exactly.
 func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency) (store.View, error) {
 	p, err := consistencytoken.Parse(c.Token)
 	if err != nil {
@@ -146,16 +148,17 @@ func (s *Service) viewOfToken(ctx context.Context, tenant string, c Consistency)
 	switch {
 	case err != nil:
 		return v, s.viewError(err)
-	case v.Incarnation() != p.Tenant: // deleted and created again during the wait
+	case v.Incarnation() != p.Tenant:
+		// The tenant was deleted and created again during the wait.
 		return v, otherTenant(tokenField, c.Token)
 	}
 	return v, nil
 }
 
-// awaitToken waits until the store has applied p's revision, then checks that p belongs
-// to this cluster and tenant. It fails immediately if the cluster has not committed
-// the revision. The order matters: a node that lags may not know the tenant or the
-// restore yet, so it must not refuse the token before.
+// awaitToken waits until the store has applied p's revision, and then checks that p belongs to this
+// cluster and tenant. It fails immediately if the cluster has not committed the revision. The wait
+// must come first, because a lagging node may not know yet that the tenant was created or the
+// cluster restored, and would refuse a valid token.
 func (s *Service) awaitToken(ctx context.Context, p consistencytoken.Position, tenant, field, token string) error {
 	if !s.node.Ready() {
 		return notReady()
@@ -194,7 +197,8 @@ func (s *Service) checkTenant(p consistencytoken.Position, tenant, field, token 
 		return s.unknownTenant(tenant)
 	case info.Incarnation != p.Tenant:
 		return otherTenant(field, token)
-	case p.Revision < p.Tenant: // cannot have been issued
+	case p.Revision < p.Tenant:
+		// No token has a revision from before its tenant was created.
 		return malformedToken(field, token)
 	}
 	return nil
@@ -210,8 +214,8 @@ func otherTenant(field, token string) *Error {
 		Message: "the token belongs to another tenant, or to one that was deleted and created again", Fix: "use a token of this tenant"}
 }
 
-// issuedToken caches the token of the newest revision. Questions between two writes
-// share it.
+// An issuedToken caches the text of the last token that was issued for a tenant, so that all
+// questions between two writes share one string.
 type issuedToken struct {
 	position consistencytoken.Position
 	text     string
@@ -222,6 +226,7 @@ func (s *Service) token(v store.View) string {
 	return s.tokenAt(v.Incarnation(), v.Revision())
 }
 
+// tokenAt returns the token of revision rev for the tenant with the given incarnation.
 func (s *Service) tokenAt(tenant, rev uint64) string {
 	digest, incarnation := s.clusterIncarnation()
 	p := consistencytoken.Position{Cluster: digest, Incarnation: incarnation, Tenant: tenant, Revision: rev}

@@ -12,10 +12,10 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// CreateAll creates tuples that must not exist yet, and returns how many are durable. It is atomic
-// if they fit into one write. Otherwise it writes them in their order, and an *Error says how many
-// are durable; after the code UnknownOutcome there may be more. An error of tuples is returned as
-// it is.
+// CreateAll creates tuples that must not exist yet, and returns the number that are durable, even
+// if it fails. It is atomic if the tuples fit into one write. Otherwise it writes them in order, and
+// an *Error states how many are durable. After an unknown outcome, more may be durable. An error
+// from the iterator is returned unchanged.
 func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuples iter.Seq2[tuple.Tuple, error]) (created uint64, err error) {
 	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
 	if err != nil {
@@ -28,7 +28,8 @@ func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuple
 		if _, err := s.write(ctx, by, WriteRequest{Tenant: tenant, Updates: batch}, incarnation); err != nil {
 			return creationError(err, created)
 		}
-		created, batch, size = created+uint64(len(batch)), batch[:0], 0
+		created += uint64(len(batch))
+		batch, size = batch[:0], 0
 		return nil
 	}
 	for t, err := range tuples {
@@ -44,7 +45,8 @@ func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuple
 				return created, creationError(contextError(err), created)
 			}
 		}
-		batch, size = append(batch, u), size+u.Size()
+		batch = append(batch, u)
+		size += u.Size()
 	}
 	if len(batch) > 0 {
 		err = flush()
@@ -52,14 +54,16 @@ func (s *Service) CreateAll(ctx context.Context, by Caller, tenant string, tuple
 	return created, err
 }
 
-// creationError converts the error of a write of CreateAll.
+// creationError converts the error of one of CreateAll's writes. durable is the number of tuples
+// that earlier writes have created.
 func creationError(err error, durable uint64) error {
 	var cause *Error
 	if !errors.As(err, &cause) {
 		return err
 	}
 	e := *cause
-	if e.Reason == apierr.DuplicateUpdate { // the same error as across writes
+	if e.Reason == apierr.DuplicateUpdate {
+		// Report a duplicate within one write in the same way as a duplicate in two writes.
 		e.Reason, e.Message, e.Fix = apierr.TupleExists, "tuple "+truncate(e.Value)+" occurs twice", "send each tuple once"
 	}
 	if durable > 0 {

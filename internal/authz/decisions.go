@@ -11,7 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// checkCounts counts checks by outcome, on several cache lines.
+// checkCounts counts checks by outcome. The counters are spread over several cache lines, so that
+// processors do not contend for one.
 type checkCounts [8]struct {
 	n [decisionlog.Listed]atomic.Uint64
 	_ [96]byte
@@ -23,7 +24,7 @@ func (c *checkCounts) add(o decisionlog.Outcome, n int) {
 	}
 }
 
-// Checks returns the number of checks so far, by their decision or "error".
+// Checks returns the number of checks so far. The keys are the names of the decisions and "error".
 func (s *Service) Checks() map[string]uint64 {
 	sums := map[string]uint64{}
 	for i := range s.checks {
@@ -46,8 +47,9 @@ func checkOutcome(d Decision, err error) decisionlog.Outcome {
 	return outcomes[d]
 }
 
-// isRecorded reports whether questions are counted and logged. Those of reserved tenants are internal.
-// A Reader has its own counters, and the cluster answers and records its requests that fail.
+// isRecorded reports whether the service counts and logs a question. Questions about reserved
+// tenants are internal, and are not recorded. A Reader records only if it has a decision log. It
+// never records failures, because the replica then asks the cluster, which records the question.
 func (s *Service) isRecorded(hasFailed bool) bool {
 	return s.own == "" && (!s.isReader || s.opts.DecisionLog != nil && !hasFailed)
 }
@@ -101,9 +103,11 @@ func (p *Evaluator) recordFailures(ctx context.Context, r *BatchRequest, first i
 	}
 }
 
-// recordList logs a list that has ended. e has its question, count and reads.
+// recordList logs a list that has ended with err. The caller has set the question, the count and
+// the reads in e.
 func (p *Evaluator) recordList(ctx context.Context, e *decisionlog.Entry, err error) {
-	if e.Outcome = decisionlog.Listed; err != nil {
+	e.Outcome = decisionlog.Listed
+	if err != nil {
 		e.Outcome, e.Error = decisionlog.Failed, string(contextError(err).Reason)
 	}
 	if p.service.isRecorded(err != nil) && p.service.opts.DecisionLog.Samples(e.Outcome) {
@@ -114,16 +118,20 @@ func (p *Evaluator) recordList(ctx context.Context, e *decisionlog.Entry, err er
 	}
 }
 
-// A ReservedQuestion is a question that the owner of a reserved tenant has answered, in its own terms.
+// A ReservedQuestion describes, for the decision log, a check that the owner of a reserved tenant
+// has answered. It uses the owner's terms, such as the resources of the IAM.
 type ReservedQuestion struct {
 	Path       []string // the resource, then its ancestors
 	Permission string
 	Subject    tuple.Subject
 }
 
-// RecordCheck counts and logs a check that the owner has answered for a client. v is zero if there was
-// no view. describe is called only if the check is logged.
-func (l *ReservedTenant) RecordCheck(ctx context.Context, v *ReservedView, level ConsistencyMode, isAllowed bool, err error, describe func() ReservedQuestion) {
+// RecordCheck counts and logs a check that the owner of the tenant has answered for a client. v
+// points to the zero value if the check failed before it had a view. RecordCheck calls describe only
+// if it logs the check.
+func (l *ReservedTenant) RecordCheck(
+	ctx context.Context, v *ReservedView, mode ConsistencyMode, isAllowed bool, err error, describe func() ReservedQuestion,
+) {
 	o := checkOutcome(Denied, err)
 	if isAllowed && err == nil {
 		o = decisionlog.Allowed
@@ -137,16 +145,18 @@ func (l *ReservedTenant) RecordCheck(ctx context.Context, v *ReservedView, level
 	if err != nil {
 		e.Error = string(contextError(err).Reason)
 	}
-	p := Evaluator{service: l.Service, tenant: l.tenant, mode: level, Token: v.Token, Time: v.Time}
+	p := Evaluator{service: l.Service, tenant: l.tenant, mode: mode, Token: v.Token, Time: v.Time}
 	lines := p.beginLines(ctx)
 	lines.Add(&e)
 	lines.End()
 }
 
+// beginLines starts the lines of one request in the decision log. The caller must call End.
 func (p *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
 	o := &p.service.opts
 	r := decisionlog.Request{Time: p.Time, Tenant: cmp.Or(p.tenant, DefaultTenant), Token: p.Token, Consistency: levelNames[p.mode]}
-	if p.Token == "" { // there is no view
+	if p.Token == "" {
+		// The request failed before it had a view.
 		r.Time, r.Tenant = o.Now(), strings.TrimPrefix(r.Tenant, hiddenPrefix)
 	} else if p.Model != "" && p.Model != modelIndexAt(p.view).newest {
 		r.Model = p.Model

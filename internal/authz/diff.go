@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Change is a difference between two schemas.
+// A Change is a difference between two schemas, and a ChangeKind classifies it.
 type (
 	Change     = schema.Change
 	ChangeKind = schema.ChangeKind
@@ -26,22 +26,25 @@ const (
 	Changed  = schema.Changed
 )
 
-// SchemaDiff describes the effect of writing a schema.
+// A SchemaDiff describes the effect that writing a schema would have.
 type SchemaDiff struct {
-	Changes  []Change
-	Orphans  []Orphans // tuples that must be deleted or rewritten first
+	Changes []Change
+	// Orphans describes the tuples that must be deleted or rewritten before the schema is written.
+	Orphans  []Orphans
 	Warnings []Warning
 	Text     string // human-readable list of changes
 	Token    string
-	Impact   Impact // if the request asks for it
+	// Impact is set only if DiffSchemaRequest.Impact asks for it.
+	Impact Impact
 }
 
-// DiffSchemaRequest compares a schema with the one in force.
+// A DiffSchemaRequest asks for a comparison of the schema in Source with the schema in force.
 type DiffSchemaRequest struct {
 	Tenant      string
 	Source      string
 	Consistency Consistency
-	Impact      time.Duration // how long to compare who has access; 0 = do not compare
+	// Impact is the time to spend on finding who gains or loses access. Zero skips that search.
+	Impact time.Duration
 }
 
 // DiffSchema compares a schema with the one in force at a view that satisfies
@@ -81,7 +84,8 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 		return nil, internal(err)
 	}
 	d.Text = text.String()
-	if r.Impact > 0 && current != nil { // without a schema there are no tuples
+	// A tenant without a schema has no tuples, so nobody's access changes.
+	if r.Impact > 0 && current != nil {
 		if d.Impact, err = s.compare(ctx, v, t, r.Impact, impact.Question{Old: current, New: next, Changes: d.Changes}); err != nil {
 			return nil, err
 		}
@@ -89,8 +93,8 @@ func (s *Service) DiffSchema(ctx context.Context, r DiffSchemaRequest) (*SchemaD
 	return d, nil
 }
 
-// beforeDeadline returns d, or less if ctx ends earlier. It leaves a tenth of the time for
-// the response.
+// beforeDeadline shortens d, if necessary, to nine tenths of the time until the deadline of ctx.
+// The last tenth is left for sending the response.
 func beforeDeadline(ctx context.Context, d time.Duration) time.Duration {
 	if end, ok := ctx.Deadline(); ok {
 		return min(d, time.Until(end)*9/10)

@@ -10,27 +10,33 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// DiffChecksRequest tries a schema on checks.
+// A DiffChecksRequest asks which checks the schema in Source would decide differently.
 type DiffChecksRequest struct {
-	Tenant      string
-	Source      string
-	Questions   []Question      // a wildcard is a subject that no tuple names
-	Contextual  [][]tuple.Tuple // of each question
+	Tenant string
+	Source string
+	// Questions are the checks to compare. A wildcard subject stands for a subject that occurs in no
+	// tuple.
+	Questions []Question
+	// Contextual holds the contextual tuples of each question, at the question's index.
+	Contextual  [][]tuple.Tuple
 	Consistency Consistency
-	Time        time.Duration // after which no further question is compared
+	// Time is the time after which DiffChecks starts no further question.
+	Time time.Duration
 }
 
-// A CheckDifference is a question with different decisions, or one that fails with only one schema.
+// A CheckDifference is a question that the two schemas decide differently, or that fails with only
+// one of them.
 type CheckDifference struct {
 	Index         int
 	Before, After BatchResult
 }
 
-// ChecksDiff has the differences among the first questions of a request.
+// A ChecksDiff holds the differences among the first Compared questions of a request.
 type ChecksDiff struct {
 	Differences []CheckDifference
-	Compared    int // at least one, if there are questions
-	Token       string
+	// Compared is at least 1 unless the request has no questions.
+	Compared int
+	Token    string
 }
 
 // DiffChecks decides questions with the schema in force and with another one, at one view and time.
@@ -64,9 +70,11 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 				Object: q.Object, Permission: q.Permission, Subjects: []tuple.Subject{q.Subject},
 				Context: q.Context, Contextual: r.Contextual[i], Now: p.Time, Limits: s.opts.Limits, Scheduler: t,
 			})
-			if reads += results[j].Reads; err != nil {
+			reads += results[j].Reads
+			if err != nil {
 				e := questionError(err)
-				if e.Code() != apierr.CodeInvalidArgument && e.Code() != apierr.CodeFailedPrecondition { // it says nothing about the schema
+				if e.Code() != apierr.CodeInvalidArgument && e.Code() != apierr.CodeFailedPrecondition {
+					// An error such as a timeout says nothing about the schema.
 					return nil, e
 				}
 				results[j].Err = e
@@ -75,7 +83,8 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 		if before, after := results[0], results[1]; checkOutcome(before.Decision, before.Err) != checkOutcome(after.Decision, after.Err) {
 			out.Differences = append(out.Differences, CheckDifference{i, before, after})
 		}
-		if out.Compared++; time.Now().After(end) {
+		out.Compared++
+		if time.Now().After(end) {
 			break
 		}
 	}

@@ -7,16 +7,21 @@ import (
 	"github.com/pemba-authz/pemba/schema"
 )
 
-// A Draft is what an editor shows about the text of a schema.
+// A Draft describes the text of a schema for display in an editor.
 type Draft struct {
-	Errors    schema.Errors // nil = it is valid
-	Warnings  []Warning
-	Formatted string        // "" after a syntax error
-	Types     []*Definition // if it is valid, and at most maxDraftBytes
-	Caveats   []string      // names, if it is valid
+	// Errors is nil if the schema is valid.
+	Errors   schema.Errors
+	Warnings []Warning
+	// Formatted is the schema in canonical layout. It is empty after a syntax error.
+	Formatted string
+	// Types is set if the schema is valid and its description has at most maxDraftBytes.
+	Types []*Definition
+	// Caveats holds the names of the caveats, if the schema is valid.
+	Caveats []string
 }
 
-// ValidateSchema checks the text of a schema by itself. Mistakes in it are no error.
+// ValidateSchema checks the text of a schema without regard to any tenant. Mistakes in the text are
+// reported in Draft.Errors, not as an error.
 func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, error) {
 	t, err := s.acquireSlot(ctx)
 	if err != nil {
@@ -44,10 +49,11 @@ func (s *Service) ValidateSchema(ctx context.Context, source string) (*Draft, er
 	return d, nil
 }
 
-// maxDraftBytes bounds the description of a draft. Partials let a short text declare a hundred times
-// as much.
+// maxDraftBytes limits the size of Draft.Types. With partials, a short text can declare a hundred
+// times its own size.
 const maxDraftBytes = 1 << 20
 
+// isSmall reports whether a description of the types has at most maxDraftBytes.
 func isSmall(types []*Definition) bool {
 	size := 0
 	for _, d := range types {
@@ -64,7 +70,8 @@ func isSmall(types []*Definition) bool {
 	return true
 }
 
-// Expression returns the text of how a relation or permission is computed; "" = only from its tuples.
+// Expression returns the text of the expression that computes a relation or permission. It returns
+// "" for a relation that consists only of its tuples.
 func Expression(r *schema.Relation) string {
 	if r.Rewrite == nil {
 		return ""

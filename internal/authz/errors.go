@@ -39,7 +39,7 @@ type Error struct {
 // Code returns the status code of e's reason. Each front door translates it to its protocol.
 func (e *Error) Code() apierr.Code { return e.Reason.Code() }
 
-// Error returns what is wrong and then what to do, for people.
+// Error returns the message followed by the fix.
 func (e *Error) Error() string {
 	if e.Fix == "" {
 		return e.Message
@@ -47,9 +47,10 @@ func (e *Error) Error() string {
 	return e.Message + ": " + e.Fix
 }
 
+// Unwrap returns the cause of e.
 func (e *Error) Unwrap() error { return e.Err }
 
-// at returns e with path prepended to its field.
+// at returns a copy of e with path prepended to its field.
 func (e *Error) at(path string) *Error {
 	moved := *e
 	if moved.Field == "" {
@@ -179,9 +180,9 @@ func tupleError(err error) *Error {
 	return internal(err)
 }
 
-// contextError converts the error of a request's context. If the context's cause is
-// an *Error, for example because a front door stops, it returns that. All other
-// errors are internal.
+// contextError converts the error of a request's context. If err is or wraps an *Error, for example
+// because a front door is shutting down, contextError returns that *Error. Any other error that is
+// not a deadline or a cancellation becomes an internal error.
 func contextError(err error) *Error {
 	var known *Error
 	switch {

@@ -9,19 +9,24 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// An Evaluator is a view of a tenant with the schema in force and a time. It answers
-// any number of independent questions. It is safe for concurrent use. It keeps its
-// view in memory, so do not hold it for long.
+// An Evaluator answers any number of questions from one view of a tenant, with one schema and at
+// one time. It is safe for concurrent use. It keeps its view in memory, so do not hold it for long.
 type Evaluator struct {
 	service *Service
 	view    store.View
 	graph   *graph.Graph
-	task    *task           // shared by all questions; nil = one task per question
-	tenant  string          // as requested, for the decision log
-	mode    ConsistencyMode // likewise
-	Model   string          // ID of the model in use; empty without a ModelSelector
-	Token   string
-	Time    int64 // the time at which expiries are evaluated, Unix nanoseconds
+	// task, if set, is shared by all questions. Otherwise each question has its own task.
+	task *task
+	// tenant and mode are the values from the request. Only the decision log uses them.
+	tenant string
+	mode   ConsistencyMode
+
+	// Model is the ID of the store's model. It is empty if the ModelSelector was the zero value.
+	Model string
+	// Token is the consistency token of the view.
+	Token string
+	// Time is the time at which expiries are evaluated, in Unix nanoseconds.
+	Time int64
 }
 
 // A ModelSelector selects a model of an OpenFGA store. The zero value selects the schema in force
@@ -84,12 +89,12 @@ func (p *Evaluator) use(v store.View, g *graph.Graph, token string) {
 	p.Time = p.service.timeOf(v)
 }
 
-// taskOr returns the shared task, or own if there is none.
-func (p *Evaluator) taskOr(own *task) *task {
+// taskOr returns the task that all questions share, or fallback if there is none.
+func (p *Evaluator) taskOr(fallback *task) *task {
 	if p.task != nil {
 		return p.task
 	}
-	return own
+	return fallback
 }
 
 // Revision returns the revision of the view.
@@ -98,7 +103,8 @@ func (p *Evaluator) Revision() uint64 { return p.view.Revision() }
 // Schema returns the schema in force, which callers must not change.
 func (p *Evaluator) Schema() *schema.Schema { return p.graph.Schema() }
 
-// Validate returns the error that Service.Check would return if the schema does not allow the question or a contextual tuple.
+// Validate checks that the schema allows the question and the contextual tuples. If not, it returns
+// the error that Service.Check would return.
 func (p *Evaluator) Validate(q *Question, contextual []tuple.Tuple) error {
 	buffer := newQuestionBuffer(p)
 	defer buffer.release(1)
@@ -142,13 +148,17 @@ func (p *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []BatchR
 		}
 		p.service.checker.Batch(ctx, p.graph, p.view, buffer.questions[:n], buffer.results[:n])
 		for i := range n {
-			if out[i] = (BatchResult{Answer: buffer.results[i].Answer}); buffer.results[i].Err != nil {
+			out[i] = BatchResult{Answer: buffer.results[i].Answer}
+			if buffer.results[i].Err != nil {
 				out[i].Err = questionError(buffer.results[i].Err)
 			}
 			reads += out[i].Reads
 		}
-		if qs, out = qs[n:], out[n:]; len(qs) > 0 {
-			_ = buffer.task.Pause(ctx) // questions that pause later return the error
+		qs, out = qs[n:], out[n:]
+		if len(qs) > 0 {
+			// If the pause fails, cheap questions can still be answered. Each expensive question gets the
+			// error when it pauses.
+			_ = buffer.task.Pause(ctx)
 		}
 	}
 	spendReads(ctx, reads)

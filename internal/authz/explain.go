@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ExpandRequest asks for the tree of a permission.
+// An ExpandRequest asks for the tree of a permission.
 type ExpandRequest struct {
 	Tenant      string
 	Object      tuple.Object
@@ -19,14 +19,17 @@ type ExpandRequest struct {
 	Context     map[string]any
 	Contextual  []tuple.Tuple
 	Consistency Consistency
-	Depth       int  // maximum depth in tuples; negative = unlimited
-	MaxNodes    int  // 0 = default of package graph
-	Shallow     bool // other relations and permissions of the object are not expanded
-
-	KeepUsersets bool // follow only arrows
+	// Depth is the maximum depth of the tree, counted in tuples. A negative value means no limit.
+	Depth int
+	// MaxNodes limits the size of the tree. Zero selects the default of package graph.
+	MaxNodes int
+	// Shallow leaves the other relations and permissions of the object unexpanded.
+	Shallow bool
+	// KeepUsersets leaves usersets unexpanded, so that only arrows are followed.
+	KeepUsersets bool
 }
 
-// Expansion is a tree with the view that it was read from.
+// An Expansion is a tree together with the view that it was read from.
 type Expansion struct {
 	Tree     *graph.Tree
 	Cost     graph.Cost
@@ -35,9 +38,9 @@ type Expansion struct {
 	Time     int64
 }
 
-// Expand computes the tree of a permission, calls use with it, and returns use's
-// error. The question keeps its turn during use, because converting a large tree
-// takes as long as computing it.
+// Expand computes the tree of a permission, calls use with it, and returns the error of use. The
+// question keeps its scheduler slot while use runs, because converting a large tree takes as long
+// as computing it.
 func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
 	p, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
 	if err != nil {
@@ -46,7 +49,8 @@ func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansi
 	return p.Expand(ctx, r, use)
 }
 
-// Expand is Service.Expand at p. It ignores the request's tenant and consistency.
+// Expand computes the tree of a permission at the Evaluator's view, and passes it to use as
+// Service.Expand does. It ignores the request's tenant and consistency.
 func (p *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
 	t := &task{scheduler: p.service.scheduler}
 	defer t.release()
@@ -64,7 +68,7 @@ func (p *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expan
 	return use(&Expansion{Tree: tree, Cost: cost, Token: p.Token, Revision: p.Revision(), Time: p.Time})
 }
 
-// Types of expansions and explanations.
+// These aliases let front doors read expansions and explanations without importing package graph.
 type (
 	Tree        = graph.Tree
 	TreeKind    = graph.TreeKind
@@ -79,7 +83,7 @@ type (
 	Remedy      = reason.Remedy
 )
 
-// Values of those types.
+// These are the constants of the types above that front doors need.
 const (
 	TreeRelation, TreePermission, TreeSelf            = graph.TreeRelation, graph.TreePermission, graph.TreeSelf
 	TreeUnion, TreeIntersection, TreeExclusion        = graph.TreeUnion, graph.TreeIntersection, graph.TreeExclusion
@@ -93,34 +97,40 @@ const (
 // IsDeletion reports whether a change of a Remedy deletes the tuple.
 func IsDeletion(t tuple.Tuple) bool { return t.Expires == graph.Hidden }
 
-// Explained is an answer with an explanation.
+// Explained is the result of Explain: an answer and the reason for it.
 type Explained struct {
 	CheckAnswer
 	Why *Reason
-	Err error // an *Error, if Check would fail; then there is no decision
+	// Err is the *Error with which Check would fail, or nil. If it is set, there is no decision.
+	Err error
 
-	// Sufficient are tuples with which alone the answer is the same, if IsSufficient.
+	// Sufficient is a set of tuples that, without any others, leads to the same answer. It is valid
+	// only if IsSufficient is set.
 	Sufficient   []tuple.Tuple
 	IsSufficient bool
 
-	// Written has the changes that wrote the stored tuples of Why, if requested. A nil one is
-	// older than AuditSince, or unknown if that is zero.
+	// Written maps each stored tuple in Why to the audit record that wrote it, if the request had
+	// Audit set. A nil record means that the tuple was written before AuditSince or, if AuditSince
+	// is zero, at an unknown time.
 	Written    map[tuple.Key]*audit.Record
 	AuditSince time.Time
 }
 
-// ExplainRequest asks why a question has its answer.
+// An ExplainRequest asks why a question has its answer.
 type ExplainRequest struct {
 	CheckRequest
-	Remedies   bool // also search for remedies
-	Sufficient bool // also look for the tuples that a test needs
-	Audit      bool // also look into the audit trail, which requires ScopeAudit
-
-	Time int64 // at which expiries are evaluated, Unix nanoseconds; 0 = now.
+	// Remedies also searches for changes of tuples that would change the decision.
+	Remedies bool
+	// Sufficient also searches for the tuples that a test needs to reproduce the answer.
+	Sufficient bool
+	// Audit also looks up in the audit trail who wrote the tuples. It requires ScopeAudit.
+	Audit bool
+	// Time is the time at which expiries are evaluated, in Unix nanoseconds. The default is now.
+	Time int64
 }
 
-// Explain answers a question like Check, without the cache, and returns the reasons.
-// Of r.Model it uses only the ID, which it accepts at any consistency.
+// Explain answers a question without the cache, and returns the reason for the answer. It ignores
+// all of r.Model but the ID, which may be combined with any consistency.
 func (s *Service) Explain(ctx context.Context, r ExplainRequest) (*Explained, error) {
 	if r.Audit {
 		if err := RightsOf(ctx).Require(ScopeAudit, "the audit trail"); err != nil {

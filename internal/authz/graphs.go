@@ -18,32 +18,42 @@ import (
 // graphs caches the compiled schemas of tenants and evicts the least recently used.
 // Tenants whose schemas have the same text share one graph.
 type graphs struct {
-	inUse sync.Map // *byte (see recordID) -> *tenantSchema
+	// inUse maps the recordID of a schema record to its *tenantSchema.
+	inUse sync.Map
+	// maxBytes limits size. The cache keeps two schemas even if they exceed it.
+	maxBytes int64
 
-	maxBytes int64      // bytes; the two newest schemas are kept regardless
-	mu       sync.Mutex // guards all fields below, and writes of inUse
-	order    list.List  // of *tenantSchema, oldest first
-	texts    map[textKey]*schemaText
-	size     int64 // estimated size of order and texts, bytes
+	// mu guards the fields below, and writes to inUse.
+	mu sync.Mutex
+	// order holds every *tenantSchema, with the next candidate for eviction first.
+	order list.List
+	texts map[textKey]*schemaText
+	// size estimates the memory of order and texts, in bytes.
+	size int64
 }
 
-// Memory of cached schemas, in bytes, measured with the schemas in examples.
+// These constants estimate the memory of cached schemas. They were measured with the schemas in the
+// examples directory.
 const (
-	graphBytes  = 25  // per tenant, in addition to its record
-	tenantBytes = 512 // for each tenant, beside its record
+	// graphBytes is the size of a compiled graph for each byte of its text.
+	graphBytes = 25
+	// tenantBytes is the size of a tenant's entry, without its schema record.
+	tenantBytes = 512
 )
 
-// tenantSchema is one version of one tenant's schema.
+// A tenantSchema is one version of one tenant's schema.
 type tenantSchema struct {
-	source []byte // the record's own memory
+	// source is the schema record itself, not a copy. See recordID.
+	source []byte
 	text   *schemaText
-	used   atomic.Bool // since the last eviction round
+	// used reports that the schema was used since eviction last considered it.
+	used atomic.Bool
 }
 
 func (c *tenantSchema) size() int64 { return tenantBytes + int64(len(c.source)) }
 
-// schemaText is a text that is compiled, or being compiled, for all tenants that use
-// it.
+// A schemaText is a schema that has been compiled, or is being compiled, once for all tenants whose
+// schema has this text.
 type schemaText struct {
 	key  textKey
 	done chan struct{} // closed when the next three fields are set
@@ -55,17 +65,18 @@ type schemaText struct {
 	tenants int // number of entries in graphs.order; guarded by graphs.mu
 }
 
-// textKey identifies a text. The schema record of a reserved tenant does not contain
-// the text, and after a restore an equal record may mean a different text. So the
-// key of a reserved tenant is the record itself, see recordID.
+// A textKey identifies the text of a schema, normally by its digest. The schema record of a reserved
+// tenant does not contain the text, and after a restore an equal record may stand for another text.
+// So the key of a reserved tenant's schema is the recordID of its record.
 type textKey struct {
 	digest [sha256.Size]byte
-	record *byte // nil = the tenant is not reserved
+	// record is set only for reserved tenants.
+	record *byte
 }
 
-// recordID identifies a schema record by its address, which does not change until
-// the store is restored. Tenants and versions have distinct records; only empty ones
-// may share an address.
+// recordID identifies a schema record by its address, which does not change until the store is
+// restored. Each version of each tenant's schema has its own record. Only empty records may share
+// an address.
 func recordID(source []byte) *byte { return unsafe.SliceData(source) }
 
 // graphOf returns the compiled schema in force at v and its revision. Concurrent
@@ -80,7 +91,8 @@ func (s *Service) graphOf(ctx context.Context, v store.View) (*graph.Graph, uint
 	return g, rev, err
 }
 
-// graphOfText returns the compiled form of a record of v: its schema, or the text of a model.
+// graphOfText returns the compiled form of source, which is a record in v. It is either the schema
+// record or the text of a model.
 func (s *Service) graphOfText(ctx context.Context, v store.View, source []byte) (*graph.Graph, error) {
 	if g := s.graphs.find(source); g != nil {
 		return g, nil
@@ -123,8 +135,8 @@ func (s *Service) isCurrentSchema(v store.View, source []byte) bool {
 	return recordID(newest) == recordID(source)
 }
 
-// compileAt compiles the schema with the record source at v and returns the size of
-// its text.
+// compileAt compiles the schema whose record in v is source, and also returns the length of its
+// text. l is nil unless the tenant is reserved, in which case l generates the text.
 func compileAt(v store.View, l *ReservedTenant, source []byte) (*graph.Graph, int, error) {
 	if l == nil {
 		g, err := compile(string(source), schema.MaxSource, v.Symbols(), schema.ValidateStored)
@@ -150,7 +162,7 @@ func (g *graphs) find(source []byte) *graph.Graph {
 	return c.text.graph
 }
 
-// lookup is like find, but does not mark the schema as used.
+// lookup returns the cache entry of a schema record, or nil. It does not mark the entry as used.
 func (g *graphs) lookup(source []byte) *tenantSchema {
 	found, ok := g.inUse.Load(recordID(source))
 	if !ok || len(found.(*tenantSchema).source) != len(source) {
@@ -159,9 +171,8 @@ func (g *graphs) lookup(source []byte) *tenantSchema {
 	return found.(*tenantSchema)
 }
 
-// get returns the graph of a schema record. If the text is not cached, it calls
-// compile once for all concurrent callers. Errors are compile's, or the cause of
-// ctx.
+// get returns the graph of a schema record. If the text is not cached, get calls compile once for
+// all concurrent callers. It returns the error of compile or, if ctx ends first, the cause of ctx.
 func (g *graphs) get(ctx context.Context, source []byte, key textKey, compile func() (*graph.Graph, int, error)) (*graph.Graph, error) {
 	t := g.textOf(source, key, compile)
 	select {
@@ -188,8 +199,8 @@ func (g *graphs) textOf(source []byte, key textKey, compile func() (*graph.Graph
 	return t
 }
 
-// compile sets the result of t. It finishes even if all callers have left, so that
-// the next one finds the graph. Errors are not cached.
+// compile runs the compilation and stores its result in t. It finishes even if all callers have
+// given up, so that the next caller finds the graph. Errors are not cached.
 func (g *graphs) compile(source []byte, t *schemaText, compile func() (*graph.Graph, int, error)) {
 	defer close(t.done)
 	compiled, size, err := recoverCompile(compile)
@@ -215,12 +226,14 @@ func (g *graphs) add(source []byte, t *schemaText) *graph.Graph {
 	g.inUse.Store(recordID(source), c)
 	newest := g.order.PushBack(c)
 	g.size += c.size()
-	if t.tenants++; t.tenants == 1 {
-		g.texts[t.key] = t // it may have been evicted during the compilation
+	t.tenants++
+	if t.tenants == 1 {
+		// The text may have been evicted since it was compiled.
+		g.texts[t.key] = t
 		g.size += t.size
 	}
 	for g.size > g.maxBytes && g.order.Len() > 2 {
-		// Schemas that were used since the last round stay for another one.
+		// A schema that was used since it was last considered gets a second chance.
 		oldest := g.order.Front()
 		if oldest == newest || oldest.Value.(*tenantSchema).used.Swap(false) {
 			g.order.MoveToBack(oldest)
@@ -237,7 +250,8 @@ func (g *graphs) evict(e *list.Element) {
 	c := g.order.Remove(e).(*tenantSchema)
 	g.inUse.CompareAndDelete(recordID(c.source), c)
 	g.size -= c.size()
-	if c.text.tenants--; c.text.tenants > 0 {
+	c.text.tenants--
+	if c.text.tenants > 0 {
 		return
 	}
 	g.size -= c.text.size

@@ -21,7 +21,7 @@ func (s *Service) ReadSchema(ctx context.Context, tenant string, c Consistency) 
 	return string(text), s.token(v), nil
 }
 
-// Definition is an object type of a schema.
+// A Definition is an object type of a schema.
 type Definition = schema.Definition
 
 // Definitions returns the object types of the schema in force at a view that satisfies c. They
@@ -38,9 +38,10 @@ func (s *Service) Definitions(ctx context.Context, tenant string, c Consistency)
 	return g.Schema().Definitions, s.token(v), nil
 }
 
-// SchemaVersion is one version of a schema.
+// A SchemaVersion is one version of a tenant's schema.
 type SchemaVersion struct {
-	Token string // of the oldest readable view with this version
+	// Token is the token of the oldest readable view that has this version.
+	Token string
 	Bytes int
 }
 
@@ -57,7 +58,8 @@ func (s *Service) SchemaHistory(ctx context.Context, tenant string, c Consistenc
 	for _, rev := range v.RecordVersions(store.SchemaRecord) {
 		at, err := s.node.Store().View(v.Tenant(), max(rev, horizon, v.Incarnation()))
 		if err != nil || at.Incarnation() != v.Incarnation() || len(versions) == maxVersions {
-			break // history retention has removed it
+			// The version is older than the history retention, or the list is full.
+			break
 		}
 		text, _, _ := at.Record(store.SchemaRecord)
 		versions = append(versions, SchemaVersion{s.token(at), len(text)})

@@ -13,23 +13,27 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Impact says who gains and who loses access by a change.
+// An Impact says who gains and who loses access through a change. An AccessChange is one such gain
+// or loss.
 type (
 	Impact       = impact.Result
 	AccessChange = impact.Access
 )
 
-const maxImpactExamples = 20 // of each permission and direction
+// maxImpactExamples limits the examples of gains, and those of losses, for each permission.
+const maxImpactExamples = 20
 
-// WritePreview is what a write would change.
+// A WritePreview describes what a write would change.
 type WritePreview struct {
-	Impact    Impact // without the permissions that are known not to change
-	Unchanged []int  // indexes of the updates without effect
+	// Impact omits the permissions that are known not to change.
+	Impact Impact
+	// Unchanged holds the indexes of the updates that would have no effect.
+	Unchanged []int
 	Token     string
 }
 
-// PreviewWrite validates updates like Write, and compares for up to limit who has access with and
-// without them, at the latest view. It writes nothing.
+// PreviewWrite validates updates as Write does, and compares who has access with and without them
+// at the latest view. It spends at most limit on the comparison, and writes nothing.
 func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Update, limit time.Duration) (*WritePreview, error) {
 	v, err := s.view(ctx, tenant, Consistency{Mode: Latest})
 	if err != nil {
@@ -54,7 +58,8 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 		case u.Op == Delete:
 			t = tuple.Tuple{Object: t.Object, Relation: t.Relation, Subject: t.Subject, Expires: graph.Hidden}
 		}
-		if q.Tuples = append(q.Tuples, t); impact.IsNoop(v, t, now) {
+		q.Tuples = append(q.Tuples, t)
+		if impact.IsNoop(v, t, now) {
 			out.Unchanged = append(out.Unchanged, i)
 		}
 	}
@@ -67,10 +72,11 @@ func (s *Service) PreviewWrite(ctx context.Context, tenant string, updates []Upd
 	return out, nil
 }
 
-// compare finds the impact of the change in q, for up to limit.
+// compare searches for the impact of the change in q, and spends at most limit on it.
 func (s *Service) compare(ctx context.Context, v store.View, t *task, limit time.Duration, q impact.Question) (Impact, error) {
 	q.Now, q.Limits, q.Scheduler, q.Examples = s.timeOf(v), s.opts.Limits, t, maxImpactExamples
-	q.Time = max(beforeDeadline(ctx, limit), 1) // 0 would be no limit
+	// The time must be positive, because zero would mean no limit.
+	q.Time = max(beforeDeadline(ctx, limit), 1)
 	result, err := impact.CompareOverTime(ctx, v, q)
 	spendReads(ctx, result.Reads)
 	if err != nil {

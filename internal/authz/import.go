@@ -20,43 +20,56 @@ const importWindow = 4
 // maxImportID is the maximum length of an import ID, in bytes.
 const maxImportID = 128
 
-// ImportRequest starts an import.
+// An ImportRequest starts or resumes an import.
 type ImportRequest struct {
 	Tenant string
-	ID     string // "" = cannot be resumed
-	Resume bool   // continue after the last durable batch of the import with this ID
+	// ID names the import, so that it can be resumed. An import without an ID cannot be resumed.
+	ID string
+	// Resume continues after the last durable batch of the import with this ID.
+	Resume bool
 
 	// Restoring says that Tenant is being restored; see BeginRestore.
 	Restoring bool
 }
 
-// Import writes batches of tuples in order. One goroutine calls Add and then Close,
-// another calls Next.
+// An Import writes batches of tuples in order. One goroutine calls Add and then Close, and another
+// calls Next.
 //
-// An import with an ID stores its progress in a record. Each batch updates the
-// record, on the condition that it has the value of the previous batch. So batches
-// take effect in order and only once, and a second import with the same ID makes the
-// first one fail. An import without an ID has a record, too, under a random name. See
-// importrecord.go.
+// An import stores its progress in a record of the tenant (see importRecord). Each batch updates the
+// record, on the condition that the record still has the value that the previous batch wrote. So
+// batches take effect in order and only once, and a second import with the same ID makes the first
+// one fail. An import without an ID uses a random name for its record.
 type Import struct {
 	service     *Service
 	by          Caller
 	tenant      string
 	incarnation uint64
-	key         string   // of the record
-	resumable   bool     // the caller has given an ID
-	nonce       [16]byte // distinguishes runs with the same ID
+	// key is the key of the progress record.
+	key string
+	// resumable reports that the caller has given an ID.
+	resumable bool
+	// nonce distinguishes this run from other runs with the same ID.
+	nonce [16]byte
 
-	added    uint64            // sequence number of the last added batch
-	last     []byte            // the record's value after that batch
-	inFlight chan *importBatch // in order; closed by Close
-	mu       sync.Mutex        // held while batches are submitted
-	waiting  []*importBatch    // guarded by mu; submitted but not settled, oldest first
+	// added is the sequence number of the last batch that was added, and last is the value that this
+	// batch gives the record.
+	added uint64
+	last  []byte
+	// inFlight passes the batches from Add to Next, in order. Close closes it.
+	inFlight chan *importBatch
 
+	// mu guards waiting, and is held while batches are submitted, to keep them in order.
+	mu sync.Mutex
+	// waiting holds the batches that were submitted and are not known to be durable, oldest first.
+	waiting []*importBatch
+
+	// durable is the sequence number of the last durable batch, and durableRecord is the value that
+	// this batch gave the record.
 	durable       uint64
-	durableRecord []byte // the record's value after the last durable batch
+	durableRecord []byte
 	token         string
-	counts        WriteCounts // of this run's durable batches
+	// counts sums the effects of this run's durable batches.
+	counts WriteCounts
 }
 
 type importBatch struct {
@@ -67,7 +80,7 @@ type importBatch struct {
 	pending       member.Pending
 }
 
-// Import starts or resumes an import. Progress returns the position.
+// Import starts or resumes an import. Call Progress on the result to learn where to continue.
 func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Import, error) {
 	name, err := s.tenantName(ctx, r.Tenant)
 	if err != nil {
@@ -85,7 +98,8 @@ func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Impo
 		return nil, err
 	}
 	i := &Import{service: s, by: by, tenant: name, incarnation: v.Incarnation(), inFlight: make(chan *importBatch, importWindow)}
-	if i.resumable = r.ID != ""; !i.resumable {
+	i.resumable = r.ID != ""
+	if !i.resumable {
 		if r.Resume {
 			return nil, &Error{Reason: apierr.MissingField, Field: "import_id", Message: "import_id is missing", Fix: "set it to the ID of the import to resume"}
 		}
@@ -128,9 +142,9 @@ func (i *Import) takeOver(ctx context.Context) error {
 	return err
 }
 
-// Progress returns the sequence number of the last durable batch and the token of a
-// view that includes it; 0 and "" = none. Call it from the goroutine that calls
-// Next.
+// Progress returns the sequence number of the last durable batch, and the token of a view that
+// includes this batch. If there is no such batch yet, it returns zero values. Call it from the
+// goroutine that calls Next.
 func (i *Import) Progress() (sequence uint64, token string) { return i.durable, i.token }
 
 // Counts returns what the durable batches of this run did. Call it from the goroutine that calls Next.
@@ -141,7 +155,8 @@ func (i *Import) Counts() WriteCounts { return i.counts }
 func (i *Import) Add(ctx context.Context, sequence uint64, tuples []tuple.Tuple) error {
 	if sequence <= i.added {
 		return &Error{Reason: apierr.InvalidField, Field: "batch.sequence", Value: fmt.Sprint(sequence),
-			Message: fmt.Sprintf("sequence %d is not greater than %d, that of the previous batch", sequence, i.added), Fix: "use for example the number of tuples or lines so far"}
+			Message: fmt.Sprintf("sequence %d is not greater than %d, that of the previous batch", sequence, i.added),
+			Fix:     "use for example the number of tuples or lines so far"}
 	}
 	if err := RightsOf(ctx).await(ctx); err != nil {
 		return contextError(err)
@@ -162,6 +177,7 @@ func (i *Import) Add(ctx context.Context, sequence uint64, tuples []tuple.Tuple)
 	}
 }
 
+// enqueue submits b and remembers it, in case it must be submitted again.
 func (i *Import) enqueue(ctx context.Context, b *importBatch) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -191,8 +207,8 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	if c.Incarnation != i.incarnation {
 		return unknownTenant(i.tenant)
 	}
-	own := i.recordCommand(b.value, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: b.before})
-	c.Records, c.Preconditions = own.Records, own.Preconditions
+	progress := i.recordCommand(b.value, store.Precondition{Kind: store.PreRecordEquals, Record: i.key, Value: b.before})
+	c.Records, c.Preconditions = progress.Records, progress.Preconditions
 	b.command = c
 	if b.pending, err = i.service.node.Submit(ctx, c); err != nil {
 		return inBatch(proposeError(err))
@@ -200,8 +216,7 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	return nil
 }
 
-// inBatch converts an error about an update in a write to one about a tuple in the
-// batch.
+// inBatch changes the field of an error about a write, so that it names the tuple in the batch.
 func inBatch(err error) error {
 	e, ok := err.(*Error)
 	if !ok {
@@ -215,9 +230,9 @@ func inBatch(err error) error {
 	return &moved
 }
 
-// Next waits until the oldest batch is durable. It returns false after Close when no
-// batch is left. After an error the import has ended; batches after Progress may or
-// may not have been written.
+// Next waits until the oldest batch in flight is durable. It returns false once Close has been
+// called and no batch is left. An error ends the import. The batches after the one that Progress
+// returns may then have been written or not.
 func (i *Import) Next(ctx context.Context) (bool, error) {
 	var b *importBatch
 	select {
@@ -240,6 +255,8 @@ func (i *Import) Next(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
+// awaitOutcome waits until b is durable, and returns its revision. If the schema has changed in the
+// meantime, it validates and submits all batches in flight again.
 func (i *Import) awaitOutcome(ctx context.Context, b *importBatch) (rev uint64, err error) {
 	for range maxRevalidations {
 		out, err := b.pending.Wait(ctx)
@@ -265,8 +282,8 @@ func (i *Import) awaitOutcome(ctx context.Context, b *importBatch) (rev uint64, 
 	return 0, schemaBusy()
 }
 
-// resubmit waits until all batches in flight are settled and then submits them again in
-// order. That is safe: batches after a failed one have also failed.
+// resubmit waits until every batch in flight has an outcome, and then submits them again in order.
+// This is safe, because the precondition on the record makes every batch after a failed one fail too.
 func (i *Import) resubmit(ctx context.Context) error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -295,8 +312,9 @@ func (i *Import) Finish(ctx context.Context) error {
 	return nil
 }
 
-// Abandon deletes the progress record of a failed import that cannot be resumed. That also stops its
-// batches in flight. If it fails, a later import deletes the record.
+// Abandon cleans up after a failed import. If the import has no ID, and so cannot be resumed, Abandon
+// deletes its progress record, which also stops the batches in flight. If that fails, a later import
+// deletes the record.
 func (i *Import) Abandon(ctx context.Context) {
 	if i.resumable {
 		return

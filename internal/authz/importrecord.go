@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// importKey is the prefix of import record keys. The ID follows.
+// importKey, followed by the ID of an import, is the key of the import's progress record.
 const importKey = "import/"
 
 const (
@@ -18,16 +18,19 @@ const (
 	importTTL = 7 * 24 * time.Hour
 	// maxImports is the maximum number of unfinished imports in a tenant.
 	maxImports = 1000
-	// maxDeletedImports is the maximum number of records that starting one import
-	// deletes.
+	// maxDeletedImports limits the records of abandoned imports that are deleted when a new import
+	// starts.
 	maxDeletedImports = 100
 )
 
-// importRecord is the stored progress of an import.
+// An importRecord is the stored progress of an import.
 type importRecord struct {
-	sequence uint64   // all batches up to it are durable
-	nonce    [16]byte // of the run that wrote it
-	time     int64    // Unix seconds, from the clock of the node that received the batch
+	// sequence is the sequence number of the last durable batch.
+	sequence uint64
+	// nonce identifies the run that wrote the record.
+	nonce [16]byte
+	// time is in Unix seconds, by the clock of the node that received the batch.
+	time int64
 }
 
 func (r importRecord) value() []byte {
@@ -42,7 +45,8 @@ func parseImportRecord(value []byte) (r importRecord, err error) {
 	}
 	r.sequence = sequence
 	rest := value[n+copy(r.nonce[:], value[n:]):]
-	if r.time, n = binary.Varint(rest); n != len(rest) || n <= 0 {
+	r.time, n = binary.Varint(rest)
+	if n != len(rest) || n <= 0 {
 		return r, fmt.Errorf("record of an import is %x", value)
 	}
 	return r, nil
@@ -53,18 +57,21 @@ func (i *Import) record(sequence uint64) []byte {
 	return importRecord{sequence, i.nonce, i.service.opts.Now() / int64(time.Second)}.value()
 }
 
+// recordCommand returns a command that sets the progress record to value, or deletes the record if
+// value is nil.
 func (i *Import) recordCommand(value []byte, pre ...store.Precondition) store.Command {
 	return store.Command{
 		Kind: store.KindWrite, Tenant: i.tenant, Incarnation: i.incarnation, Actor: i.by.Name, Address: i.by.Address,
 		Records: []store.RecordUpdate{{Key: i.key, Value: value, Delete: value == nil}}, Preconditions: pre,
-		Revokes: true, // so that a full store accepts an import of bans
+		// A full store must still accept an import that only takes access away, such as a list of bans.
+		Revokes: true,
 	}
 }
 
-// deleteAbandoned deletes the records of abandoned imports and refuses a new import if too
-// many are left. Age is measured against the time of the newest command at v, which
-// is the same on every node. A precondition protects imports that continue
-// concurrently.
+// deleteAbandoned deletes the records of abandoned imports. It returns an error if i is resumable and
+// the tenant has too many unfinished imports. The age of a record is measured against the time of
+// the newest command in v, which is the same on every node. Preconditions protect the imports that
+// make progress in the meantime.
 func (i *Import) deleteAbandoned(ctx context.Context, v store.View) error {
 	cleanup, unfinished := i.recordCommand(nil), 0
 	cleanup.Records = nil
