@@ -9,26 +9,29 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// MaxLimit is the highest number per second of a Limit.
+// MaxLimit is the highest rate that a Limit supports, per second.
 const MaxLimit = 1_000_000_000
 
-// A Limit is a token bucket that bounds how much a caller uses per second. It holds what may be
-// used in one second. Costs that are known only afterwards, such as the tuples that a question
-// reads, may make it negative; then the caller waits until it has refilled. There is no lock,
-// because every check passes here. Safe for concurrent use.
+// A Limit is a token bucket that limits how much of something a caller uses per second. The bucket
+// holds one second's allowance. Some costs, such as the tuples that a question reads, are known only
+// afterwards and can overdraw the bucket. The caller must then wait until it has refilled.
+//
+// A Limit is safe for concurrent use. It takes no lock, because every check uses it. A nil *Limit
+// allows everything.
 type Limit struct {
 	perSecond int64
-	full      atomic.Int64 // when the bucket is full again, on the clock of sinceStart
+	// full is the time at which the bucket will be full again, by the clock of sinceStart.
+	full atomic.Int64
 }
 
-// NewLimit returns a Limit of 1 to MaxLimit per second.
+// NewLimit returns a full Limit. perSecond must be between 1 and MaxLimit.
 func NewLimit(perSecond int) *Limit {
 	l := &Limit{perSecond: int64(perSecond)}
 	l.full.Store(sinceStart())
 	return l
 }
 
-// PerSecond returns the limit, 0 = there is none.
+// PerSecond returns the rate of the limit, or 0 if l is nil.
 func (l *Limit) PerSecond() int {
 	if l == nil {
 		return 0
@@ -38,10 +41,11 @@ func (l *Limit) PerSecond() int {
 
 var start = time.Now()
 
-// sinceStart is a clock that does not jump.
+// sinceStart returns the nanoseconds since the process started, by the monotonic clock.
 func sinceStart() int64 { return int64(time.Since(start)) }
 
-// take takes n from the bucket. If it contains less, take returns how long to wait.
+// take removes n tokens from the bucket and returns 0. If the bucket has too few, take removes
+// nothing and returns how long to wait for them.
 func (l *Limit) take(now int64, n int) (wait time.Duration) {
 	if l == nil {
 		return 0
@@ -58,7 +62,7 @@ func (l *Limit) take(now int64, n int) (wait time.Duration) {
 	}
 }
 
-// wait returns how long it will take until the bucket has n.
+// wait returns the time until the bucket has n tokens. It is not positive if the bucket has them now.
 func (l *Limit) wait(now int64, n int) time.Duration {
 	if l == nil {
 		return 0
@@ -66,10 +70,10 @@ func (l *Limit) wait(now int64, n int) time.Duration {
 	return time.Duration(max(l.full.Load()-now, 0) + l.cost(n) - int64(time.Second))
 }
 
-// maxDebt is the longest time until a bucket is full again.
+// maxDebt limits how far a bucket can be overdrawn, as the time until it is full again.
 const maxDebt = 24 * time.Hour
 
-// forceTake takes n from the bucket, even if it contains less.
+// forceTake removes n tokens from the bucket, even if that overdraws it.
 func (l *Limit) forceTake(now int64, n int) {
 	if l == nil || n <= 0 {
 		return
@@ -82,7 +86,7 @@ func (l *Limit) forceTake(now int64, n int) {
 	}
 }
 
-// cost returns the time in which the bucket gains n.
+// cost returns the nanoseconds in which the bucket gains n tokens.
 func (l *Limit) cost(n int) int64 { return int64(n) * int64(time.Second) / l.perSecond }
 
 // Admit counts a request. It returns an error if the caller has reached a limit.
@@ -101,13 +105,15 @@ func (r *Rights) WithinLimits() error {
 	return nil
 }
 
-// within returns an error if the caller has reached a limit. wait is how long until a limit has n.
+// within returns an error if the caller has reached a limit. wait is Limit.take if the request is to
+// be counted, and Limit.wait if not.
 func (r *Rights) within(wait func(l *Limit, now int64, n int) time.Duration) *Error {
 	if r == nil || r.Rate == nil && r.Reads == nil {
 		return nil
 	}
 	now := sinceStart()
-	if delay := wait(r.Reads, now, 0); delay > 0 { // earlier questions have made it negative
+	// Reads are charged afterwards, so only check whether earlier questions have overdrawn the bucket.
+	if delay := wait(r.Reads, now, 0); delay > 0 {
 		return overLimit(apierr.ReadsRateLimit, "tuples read", r.Reads, delay)
 	}
 	if delay := wait(r.Rate, now, 1); delay > 0 {
@@ -116,8 +122,8 @@ func (r *Rights) within(wait func(l *Limit, now int64, n int) time.Duration) *Er
 	return nil
 }
 
-// await counts a request as soon as the caller's limits allow it. Streams that their clients can
-// only repeat as a whole slow down in this way.
+// await waits until the caller's limits allow a request, and counts it. It slows down streams that
+// must not be refused halfway, because their clients could only repeat them from the start.
 func (r *Rights) await(ctx context.Context) error {
 	for {
 		over := r.within((*Limit).take)
@@ -132,7 +138,7 @@ func (r *Rights) await(ctx context.Context) error {
 	}
 }
 
-// IsOverLimit reports whether an error is one of Admit.
+// IsOverLimit reports whether e says that the caller has reached a limit of its Rights.
 func IsOverLimit(e *Error) bool {
 	return e.Reason == apierr.RateLimit || e.Reason == apierr.ReadsRateLimit
 }
@@ -144,7 +150,7 @@ func overLimit(reason apierr.Reason, what string, l *Limit, wait time.Duration) 
 			(wait + time.Millisecond - 1).Truncate(time.Millisecond))}
 }
 
-// CountChecks counts the checks of a request behind the first, which Admit has counted.
+// CountChecks charges the caller for a request with n checks. Admit has already charged for one.
 func CountChecks(ctx context.Context, n int) {
 	if r := RightsOf(ctx); r != nil && r.Rate != nil {
 		r.Rate.forceTake(sinceStart(), n-1)

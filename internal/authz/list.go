@@ -11,44 +11,53 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ListObjectsRequest asks for the objects of a type on which a subject has a
-// permission.
+// A ListObjectsRequest asks for the objects of a type on which a subject has a permission.
 type ListObjectsRequest struct {
-	Tenant           string
-	Model            string // of a store; "" = the schema in force
+	Tenant string
+	// Model is the ID of a store's model. By default the schema in force is used.
+	Model            string
 	Type, Permission string
 	Subject          tuple.Subject
-	Implied          []tuple.Subject // see Question
-	Context          map[string]any
-	Contextual       []tuple.Tuple
-	Consistency      Consistency // ignored if Cursor is set
-	Prefix           string      // only IDs with this prefix
-	Limit            int         // maximum number of results; 0 = unlimited
-	Cursor           string      // of an earlier answer to the same request
+	// Implied holds further subjects that Subject counts as, such as system groups.
+	Implied    []tuple.Subject
+	Context    map[string]any
+	Contextual []tuple.Tuple
+	// Consistency is ignored if Cursor is set.
+	Consistency Consistency
+	// Prefix selects the objects whose ID begins with it.
+	Prefix string
+	// Limit is the maximum number of results. Zero means no limit.
+	Limit int
+	// Cursor continues an earlier answer to the same request.
+	Cursor string
 }
 
-// ListSubjectsRequest asks for the subjects that have a permission on an object.
+// A ListSubjectsRequest asks for the subjects that have a permission on an object. The fields that
+// it shares with ListObjectsRequest have the same meaning.
 type ListSubjectsRequest struct {
-	Tenant         string
-	Model          string // see ListObjectsRequest
-	Object         tuple.Object
-	Permission     string
-	Type, Relation string // type of the subjects; Relation "" = plain subjects, else usersets
+	Tenant     string
+	Model      string
+	Object     tuple.Object
+	Permission string
+	// Type is the type of the subjects. If Relation is set, the list has the usersets with this
+	// relation instead of plain subjects.
+	Type, Relation string
 	Context        map[string]any
 	Contextual     []tuple.Tuple
 	Consistency    Consistency
 	Prefix         string
 	Limit          int
 	Cursor         string
-	Exceptions     bool // see graph.SubjectsQuestion; not with a cursor
+	// Exceptions marks the subjects that are excepted from a listed wildcard, as described at
+	// graph.SubjectsQuestion. It cannot be combined with a cursor.
+	Exceptions bool
 }
 
-// Listed is one result of a list. Err is an *Error if this result could not be
-// decided.
+// Listed is one result of a list. Its Err is an *Error if the result could not be decided.
 type Listed = graph.Listed
 
-// List is a streamed answer at one view and time. It holds memory until it is
-// garbage collected. Not safe for concurrent use.
+// A List streams the results of a list request, at one view and time. It keeps the view in memory
+// until the List is garbage collected. It is not safe for concurrent use.
 type List struct {
 	Token    string
 	Revision uint64
@@ -58,13 +67,17 @@ type List struct {
 	task  *task
 	limit int
 	walk  func(ctx context.Context, skip uint64, yield func(Listed) bool) (graph.Cost, error)
-	noIDs bool   // only count results
-	at    uint64 // position after the last result
-	done  bool   // there are no more results
+	// noIDs is set by Count, which does not need the IDs of the results.
+	noIDs bool
+	// at is the position after the last result that was yielded.
+	at uint64
+	// done reports that there are no more results.
+	done bool
+	// progress is updated by walk while it runs.
+	progress graph.Progress
 
-	progress graph.Progress // of walk
-
-	origin Evaluator // only for the decision log
+	// origin and entry describe the list for the decision log.
+	origin Evaluator
 	entry  decisionlog.Entry
 }
 
@@ -72,7 +85,8 @@ type List struct {
 func (s *Service) ListObjects(ctx context.Context, r ListObjectsRequest) (*List, error) {
 	d := newDigest("objects")
 	subject := r.Subject
-	if subject.ID == UnnamedID { // other nodes have another one
+	if subject.ID == UnnamedID {
+		// UnnamedID differs between nodes, but a cursor must be valid on all of them.
 		subject.ID = tuple.Wildcard
 	}
 	d.add(r.Tenant, r.Type, r.Permission, subject.String(), r.Prefix)
@@ -93,9 +107,11 @@ func (r *ListObjectsRequest) entry(list string) decisionlog.Entry {
 	return decisionlog.Entry{List: list, Type: r.Type, Permission: r.Permission, Subject: r.Subject, Context: r.Context, Contextual: r.Contextual}
 }
 
-// ListObjects is Service.ListObjects at p. It ignores tenant, model, consistency and cursor.
+// ListObjects returns the objects for which Check would not answer "denied" at the Evaluator's view.
+// It ignores the request's tenant, model, consistency and cursor.
 func (p *Evaluator) ListObjects(r ListObjectsRequest) *List { return p.list().ofObjects(r) }
 
+// ofObjects makes l answer r, and returns l.
 func (l *List) ofObjects(r ListObjectsRequest) *List {
 	l.limit, l.entry = r.Limit, r.entry("objects")
 	q := graph.ObjectsQuestion{
@@ -131,9 +147,11 @@ func (r *ListSubjectsRequest) entry() decisionlog.Entry {
 	return e
 }
 
-// ListSubjects is Service.ListSubjects at p. It ignores tenant, model, consistency and cursor.
+// ListSubjects returns the subjects for which Check would not answer "denied" at the Evaluator's
+// view. It ignores the request's tenant, model, consistency and cursor.
 func (p *Evaluator) ListSubjects(r ListSubjectsRequest) *List { return p.list().ofSubjects(r) }
 
+// ofSubjects makes l answer r, and returns l.
 func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 	l.limit, l.entry = r.Limit, r.entry()
 	q := graph.SubjectsQuestion{
@@ -191,7 +209,8 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 	defer l.ReleaseSlot()
 	remaining, stopped, isAbandoned := l.limit, false, false
 	err := l.walkPage(ctx, func(r Listed) bool {
-		if l.limit > 0 && remaining == 0 { // there are more results
+		if l.limit > 0 && remaining == 0 {
+			// The page is full, and r shows that there is another.
 			stopped = true
 			return false
 		}
@@ -208,15 +227,16 @@ func (l *List) Each(ctx context.Context, yield func(Listed) bool) error {
 	if err != nil {
 		err = listError(err)
 	}
-	if !isAbandoned || !l.origin.service.isReader { // the cluster gets what a replica abandons
+	// A replica that abandons a list asks the cluster instead, and the cluster records it.
+	if !isAbandoned || !l.origin.service.isReader {
 		l.origin.recordList(ctx, &l.entry, err)
 	}
 	l.done = !stopped && err == nil
 	return err
 }
 
-// ReleaseSlot returns the list's slot so that other expensive questions can run. The list
-// gets another slot when it needs one.
+// ReleaseSlot gives up the list's scheduler slot, so that other expensive questions can run. The list
+// acquires another slot when it needs one.
 func (l *List) ReleaseSlot() { l.task.release() }
 
 // Cursor returns a cursor that continues after the last result, or "" at the end.
@@ -227,7 +247,8 @@ func (l *List) Cursor() string {
 	return l.CursorAfter()
 }
 
-// CursorAfter is like Cursor, but never "": at the end, its page is empty. yield may call it.
+// CursorAfter returns a cursor that continues after the last result. Unlike Cursor, it also returns
+// one at the end of the list, where it leads to an empty page. The yield function of Each may call it.
 func (l *List) CursorAfter() string {
 	var position [binary.MaxVarintLen64]byte
 	return l.page.cursor(binary.AppendUvarint(position[:0], l.at))

@@ -6,14 +6,15 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 )
 
-// ListCount is the number of results in a list.
+// A ListCount counts the results of a list. The other counts are part of Results.
 type ListCount struct {
-	Results     int64 // total
-	Conditional int64 // conditional results
+	Results     int64
+	Conditional int64
 	Excepted    int64 // exceptions from a listed wildcard
-	Undecided   int64 // results with an Err
+	Undecided   int64 // results with an error
 }
 
+// Add counts the result r.
 func (c *ListCount) Add(r *Listed) {
 	c.Results++
 	switch {
@@ -26,9 +27,8 @@ func (c *ListCount) Add(r *Listed) {
 	}
 }
 
-// Count returns the number of results that Each would yield at the same view and
-// limits, without creating their IDs. Exceeding a limit is an error. Call it instead
-// of Each.
+// Count counts the results that Each would yield, but does not build their IDs. Call it instead of
+// Each. It fails, as Each does, if the walk exceeds a limit.
 func (l *List) Count(ctx context.Context) (ListCount, error) {
 	var c ListCount
 	l.noIDs = true

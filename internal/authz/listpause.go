@@ -10,10 +10,10 @@ import (
 	"github.com/pemba-authz/pemba/graph"
 )
 
-// A cursor is a position in a list, so a page that starts from it repeats all work before it.
-// Paging through a long list would take quadratic time. Therefore a walk that reaches the end of
-// a late page pauses, and the next page resumes it. Pages do not depend on that: the walk may be
-// on another node, or may have been evicted.
+// A cursor holds only a position in a list, so a page that starts from it repeats all the work before
+// that position. Paging through a long list would take quadratic time. Therefore the walk pauses at
+// the end of a page that is far into a list, and the next page resumes it. This is only an
+// optimization: if the walk is on another node or has been evicted, the page starts a new one.
 const (
 	minPausePosition = 4096
 	maxPausedWalks   = 32
@@ -21,25 +21,31 @@ const (
 	maxPause         = 30 * time.Second
 )
 
-// A listWalk is the walk of a list as a coroutine. One page uses it at a time.
+// A listWalk is the walk of a list, run as a coroutine. Only one page uses it at a time.
 type listWalk struct {
-	context.Context // of the current page
+	// Context is the context of the current page.
+	context.Context
 
-	key      listKey
-	caller   string // of the last page
-	at       uint64 // position of the last result that a page has taken
+	key listKey
+	// caller identifies who requested the last page.
+	caller string
+	// at is the position of the last result that a page has taken.
+	at       uint64
 	task     *task
 	progress *graph.Progress
-	charged  int               // reads that earlier pages have paid for
-	take     func(Listed) bool // of the current page; false leaves the result to the next page
-	err      error             // set at the end
+	// charged is the number of reads that earlier pages have been charged for.
+	charged int
+	// take passes a result to the current page. If it returns false, the result waits for the next page.
+	take func(Listed) bool
+	// err is set when the walk has ended.
+	err error
 
 	resume func() (_ struct{}, isPaused bool)
 	stop   func()
 	expiry *time.Timer
 }
 
-// listKey is equal for lists with the same results.
+// A listKey identifies a list. Lists with equal keys have the same results.
 type listKey struct {
 	query                 [16]byte
 	graph                 *graph.Graph
@@ -47,7 +53,7 @@ type listKey struct {
 	now                   int64
 }
 
-// walkPage calls take for the results after l.at, until it returns false because the page is full.
+// walkPage calls take for each result after l.at, until take returns false.
 func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 	p, paused := l.page, &l.page.service.pausedWalks
 	if l.limit == 0 || l.noIDs || l.at+uint64(l.limit) < minPausePosition || p.query == [16]byte{} {
@@ -56,15 +62,16 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 		l.entry.Reads += cost.Reads
 		return err
 	}
-	key, own := listKey{p.query, p.graph, p.view.Incarnation(), p.view.Revision(), p.now}, l.task
+	key, pageTask := listKey{p.query, p.graph, p.view.Incarnation(), p.view.Revision(), p.now}, l.task
 	if w := paused.take(key, l.at); w != nil {
-		// The limits of reads and of time count all pages of a walk. A new one skips some of that work.
+		// The limits on reads and time apply to all pages of a walk together. A new walk skips some of
+		// that work, so it may succeed where the resumed walk fails.
 		if err := l.runWalk(ctx, w, take); err == nil || ctx.Err() != nil {
 			return err
 		}
-		l.task = own
+		l.task = pageTask
 	}
-	w := &listWalk{key: key, task: own, progress: &l.progress}
+	w := &listWalk{key: key, task: pageTask, progress: &l.progress}
 	w.resume, w.stop = iter.Pull(func(pause func(struct{}) bool) {
 		var cost graph.Cost
 		cost, w.err = l.walk(w, l.at, func(r Listed) bool {
@@ -82,14 +89,17 @@ func (l *List) walkPage(ctx context.Context, take func(Listed) bool) error {
 
 // runWalk resumes w for this page, and keeps it if it pauses again.
 func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool) error {
-	*w.task, l.task = task{scheduler: l.task.scheduler}, w.task
+	*w.task = task{scheduler: l.task.scheduler}
+	l.task = w.task
 	ctx, cancel := context.WithCancel(ctx)
-	w.Context, w.take = ctx, func(r Listed) bool { return r.Position <= l.at || take(r) }
+	w.Context = ctx
+	w.take = func(r Listed) bool { return r.Position <= l.at || take(r) }
 	_, isPaused := w.resume()
 	spendReads(ctx, w.progress.Reads-w.charged)
 	l.entry.Reads += w.progress.Reads - w.charged
 	w.task.release()
-	cancel() // so that a walk that is stopped never waits for a slot
+	// Cancel the context, so that the walk never waits for a slot if it is stopped later.
+	cancel()
 	l.task = &task{scheduler: w.task.scheduler}
 	if !isPaused {
 		return w.err
@@ -102,13 +112,14 @@ func (l *List) runWalk(ctx context.Context, w *listWalk, take func(Listed) bool)
 	return nil
 }
 
-// pausedWalks are the walks that wait for their next page.
+// pausedWalks holds the walks that wait for their next page.
 type pausedWalks struct {
 	mu  sync.Mutex
 	all []*listWalk // oldest first; guarded by mu
 }
 
-// take removes and returns the walk of a list that is nearest before a position, or nil.
+// take removes and returns the paused walk of a list that is closest to position without being past
+// it. It returns nil if there is none.
 func (p *pausedWalks) take(key listKey, position uint64) (nearest *listWalk) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -123,7 +134,7 @@ func (p *pausedWalks) take(key listKey, position uint64) (nearest *listWalk) {
 	return nearest
 }
 
-// put keeps w for maxPause, and ends walks until the rest fits.
+// put keeps w for up to maxPause. It stops walks until those that remain are within the limits.
 func (p *pausedWalks) put(w *listWalk) {
 	if w.progress.Bytes > maxPausedBytes {
 		w.stop()
@@ -145,12 +156,13 @@ func (p *pausedWalks) put(w *listWalk) {
 	}
 }
 
-// excessLocked returns nil if all walks fit, and otherwise the oldest one of the caller who has the
-// largest share of the limit that is exceeded.
+// excessLocked returns the next walk to evict, or nil if the walks are within the limits. It chooses
+// the oldest walk of the caller who uses the largest share of the exceeded limit.
 func (p *pausedWalks) excessLocked() *listWalk {
 	bytes, shares := 0, map[string]int{}
 	for _, w := range p.all {
-		if bytes += w.progress.Bytes; len(p.all) > maxPausedWalks {
+		bytes += w.progress.Bytes
+		if len(p.all) > maxPausedWalks {
 			shares[w.caller]++
 		} else {
 			shares[w.caller] += w.progress.Bytes
@@ -162,7 +174,7 @@ func (p *pausedWalks) excessLocked() *listWalk {
 	return slices.MaxFunc(p.all, func(a, b *listWalk) int { return shares[a.caller] - shares[b.caller] })
 }
 
-// removeLocked reports whether w was waiting.
+// removeLocked removes w, and reports whether it was present.
 func (p *pausedWalks) removeLocked(w *listWalk) bool {
 	i := slices.Index(p.all, w)
 	if i >= 0 {

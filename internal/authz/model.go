@@ -15,17 +15,21 @@ import (
 
 // Limits of models, in bytes.
 const (
-	MaxModelBytes     = 256 << 10 // of Model.Original
-	MaxAssertionBytes = 256 << 10 // of the assertions of one model
-	modelPageBytes    = 3 << 20   // gRPC clients refuse messages over 4 MiB
+	// MaxModelBytes limits Model.Original.
+	MaxModelBytes = 256 << 10
+	// MaxAssertionBytes limits the assertions of one model.
+	MaxAssertionBytes = 256 << 10
+	// modelPageBytes ends a page of models, because gRPC clients refuse messages over 4 MiB.
+	modelPageBytes = 3 << 20
 )
 
-// maxModelAttempts bounds how many concurrent changes of a store's models one change waits for.
-// All instances of a program may write their model at once.
+// maxModelAttempts limits how often a change of a store's models is tried again because another
+// change came first. It is high because all instances of a program may write their model at once.
 const maxModelAttempts = 1000
 
-// WriteModel adds a model, whose ID it chooses and returns. Its text becomes the tenant's schema.
-// Stored tuples never prevent that; those that a model does not allow are invisible to it.
+// WriteModel adds a model to a store, and returns the ID that it has chosen for the model. The
+// model's text becomes the tenant's schema. Stored tuples never prevent the write. A tuple that a
+// model does not allow is invisible to that model.
 func (s *Service) WriteModel(ctx context.Context, by Caller, storeID string, m Model) (id string, err error) {
 	if _, err := s.storeView(ctx, storeID, Any); err != nil {
 		return "", err
@@ -54,7 +58,8 @@ func (s *Service) checkModel(ctx context.Context, m Model) error {
 	return err
 }
 
-// changeModels proposes what change does at the latest view, and again if another change came first.
+// changeModels calls change at the latest view, and proposes the records that it has collected. If
+// another change of the models came first, changeModels starts again.
 func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, change func(*modelChange) error) error {
 	for range maxModelAttempts {
 		v, err := s.storeView(ctx, storeID, Latest)
@@ -79,8 +84,8 @@ func (s *Service) changeModels(ctx context.Context, by Caller, storeID string, c
 	return schemaBusy()
 }
 
-// importModel adds a model with a given ID and sets its assertions. It may be repeated. Models
-// must come in the order of their IDs.
+// importModel adds a model under its existing ID, and sets its assertions. Repeating a call is
+// harmless. Models must be imported in the order of their IDs.
 func (s *Service) importModel(ctx context.Context, by Caller, storeID string, m Model, assertions []byte) error {
 	if !ValidULID(m.ID) {
 		return &Error{Reason: apierr.InvalidField, Field: "model.id", Value: m.ID, Message: "invalid model ID", Fix: "use a ULID"}
@@ -119,8 +124,8 @@ func (s *Service) Model(ctx context.Context, storeID, id string) (Model, error) 
 	return m, nil
 }
 
-// Models returns up to limit models, newest first, from the latest data. Pages of large models
-// are shorter. from is the next of an earlier call, which is "" at the end.
+// Models returns up to limit models of a store, newest first, from the latest data. A page of large
+// models may be shorter. To get the next page, pass next as from. After the last page, next is empty.
 func (s *Service) Models(ctx context.Context, storeID, from string, limit int) (models []Model, next string, err error) {
 	v, err := s.storeView(ctx, storeID, Latest)
 	if err != nil {
@@ -141,7 +146,9 @@ func (s *Service) Models(ctx context.Context, storeID, from string, limit int) (
 		if !ok {
 			return nil, "", otherTenant("cursor", from)
 		}
-		models, size, id = append(models, m), size+len(m.Original), previous
+		models = append(models, m)
+		size += len(m.Original)
+		id = previous
 	}
 	return models, "", nil
 }
@@ -168,8 +175,8 @@ func checkAssertions(data []byte) error {
 		Message: fmt.Sprintf("the assertions have %d bytes", len(data)), Fix: fmt.Sprintf("use at most %d", MaxAssertionBytes)}
 }
 
-// Assertions returns the assertions of a model, nil if it has none, from the latest data. They
-// are shared, so do not change them.
+// Assertions returns the assertions of a model from the latest data, or nil if it has none. The
+// caller must not change the result.
 func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte, error) {
 	v, err := s.storeView(ctx, storeID, Latest)
 	if err != nil {
@@ -206,8 +213,8 @@ func (p *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
 	return nil
 }
 
-// modelGraph returns a compiled model, "" = the newest, and its ID. Models with different texts
-// have different graphs, and so share no cached answers.
+// modelGraph returns the compiled form and the ID of a model. If model is empty, it uses the newest.
+// Models with different texts have different graphs, and so share no cached answers.
 func (s *Service) modelGraph(ctx context.Context, v store.View, model string) (g *graph.Graph, id string, err error) {
 	switch newest := modelIndexAt(v).newest; {
 	case model == "" && newest == "":

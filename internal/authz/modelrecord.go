@@ -13,17 +13,24 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Keys of the records that hold the models of a store. Only modelsKey and assertions ever change.
+// These are the keys of the records that hold a store's models. Only the index and the assertions
+// ever change.
 const (
-	modelsKey     = "openfga/models"      // see modelIndex
-	modelKey      = "openfga/model/"      // + ID: the digests of its text and its original, and the ID of the model before it
-	contentKey    = "openfga/content/"    // + SHA-256 digest, in hex: a text or an original, which models share
-	assertionsKey = "openfga/assertions/" // + ID of a model
+	// modelsKey is the key of the modelIndex.
+	modelsKey = "openfga/models"
+	// modelKey is followed by a model's ID. The value is the digest of the model's text, the digest of
+	// its original, and the ID of the previous model.
+	modelKey = "openfga/model/"
+	// contentKey is followed by a SHA-256 digest in hex. The value is the text or the original with
+	// this digest, which equal models share.
+	contentKey = "openfga/content/"
+	// assertionsKey is followed by a model's ID.
+	assertionsKey = "openfga/assertions/"
 )
 
 const (
 	digestLen = 2 * sha256.Size
-	// recordOverhead is what a record counts against maxModelsBytes, beside its value.
+	// recordOverhead is added to the size of each record that counts against maxModelsBytes.
 	recordOverhead = 200
 )
 
@@ -35,16 +42,21 @@ var maxModelsBytes int64 = defaultModelsBytes
 
 // A Model is one version of a store's schema. It never changes.
 type Model struct {
-	ID       string // a ULID; those of later models are greater
-	Original []byte // as its author sent it, without the ID; shared, so do not change it
-	Schema   string // the same in the schema language
+	// ID is a ULID. Later models have greater IDs.
+	ID string
+	// Original is the model as its author sent it, without the ID. Callers must not change it.
+	Original []byte
+	// Schema is the model translated to the schema language.
+	Schema string
 }
 
 // modelIndex is the value of the record modelsKey. Every change of models or assertions
 // writes it, on the condition that no other change came first.
 type modelIndex struct {
-	newest string // ID, "" = there is no model
-	bytes  int64  // of all models and assertions
+	// newest is the ID of the newest model. It is empty if the store has no model.
+	newest string
+	// bytes is the total size of all models and assertions.
+	bytes int64
 }
 
 func modelIndexAt(v store.View) modelIndex {
@@ -55,14 +67,16 @@ func modelIndexAt(v store.View) modelIndex {
 	return modelIndex{string(value[8:]), int64(binary.BigEndian.Uint64(value))}
 }
 
-// modelChange collects the records of one command.
+// A modelChange collects the record updates of one command that changes models or assertions.
 type modelChange struct {
-	view    store.View
-	index   modelIndex // with the change
+	view store.View
+	// index is the index as it will be after the change.
+	index   modelIndex
 	records []store.RecordUpdate
 }
 
-// set writes a record, or deletes it if value is nil, unless it has that value already.
+// set writes a record, or deletes it if value is nil. It does nothing if the record already has that
+// value. If isCounted is set, the record counts against maxModelsBytes.
 func (c *modelChange) set(key string, value []byte, isCounted bool) {
 	old, _, exists := c.view.Record(key)
 	if exists == (value != nil) && string(old) == string(value) {
@@ -98,7 +112,8 @@ func (c *modelChange) setAssertions(model string, data []byte) {
 	c.set(assertionsKey+model, data, true)
 }
 
-// command returns the command that makes the change, if the models have not changed since its view.
+// command returns the command that makes the change. The command fails if the models have changed
+// since c.view.
 func (c *modelChange) command(by Caller) (store.Command, error) {
 	if c.index.bytes > maxModelsBytes {
 		return store.Command{}, &Error{Reason: apierr.ModelsFull,
@@ -118,7 +133,7 @@ func contentDigest(content []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// modelText returns the record with the text of a model, nil if there is no such model.
+// modelText returns the record that holds the text of a model, or nil if there is no such model.
 func modelText(v store.View, id string) []byte {
 	value, _, ok := v.Record(modelKey + id)
 	if !ok {
@@ -128,7 +143,7 @@ func modelText(v store.View, id string) []byte {
 	return text
 }
 
-// modelAt returns a model and the ID of the one before it, "" = none.
+// modelAt returns a model and the ID of the previous model, which is empty for the first one.
 func modelAt(v store.View, id string) (m Model, previous string, ok bool) {
 	value, _, ok := v.Record(modelKey + id)
 	if !ok {
@@ -151,7 +166,8 @@ func ModelsAt(v store.View) iter.Seq2[Model, []byte] {
 	}
 }
 
-// nextModelID returns a new ID for the time ms. It is greater than newest, also if the clock is behind.
+// nextModelID returns a new ID for the time ms, in Unix milliseconds. The ID is greater than newest
+// even if the clock is behind.
 func nextModelID(ms uint64, newest string) (string, error) {
 	id, err := ulid.New(ms, ulid.DefaultEntropy())
 	if err == nil && id.String() <= newest {

@@ -8,7 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// NodeInfo is how a node describes itself to nodes that look for a cluster.
+// NodeInfo is the description that a node gives to other nodes that are looking for a cluster.
 type NodeInfo = member.NodeInfo
 
 // NodeStatus is the status of a member as seen by others.
@@ -17,8 +17,8 @@ type NodeStatus = member.NodeStatus
 // NodeInfo describes this node. It also works while the node is not ready.
 func (s *Service) NodeInfo() NodeInfo { return s.node.Info() }
 
-// Nodes returns the status of all members. With hash, each member hashes its state
-// at one common revision, which blocks its writes during that time.
+// Nodes returns the status of all members. If hash is set, each member also hashes its state at one
+// common revision, and applies no writes while it does so.
 func (s *Service) Nodes(ctx context.Context, hash bool) ([]NodeStatus, error) {
 	nodes, err := s.node.Nodes(ctx, hash)
 	if err != nil {
@@ -37,32 +37,32 @@ func (s *Service) AddNode(ctx context.Context, clientAddr string) (id string, er
 	return id, nil
 }
 
-// RemoveNode permanently removes a member. force removes it even if too few voters
-// respond.
+// RemoveNode permanently removes a member. If force is set, it does so even if too few voters respond.
 func (s *Service) RemoveNode(ctx context.Context, by Caller, id string, force bool) error {
 	_, err := s.operate(ctx, by, member.Operation{Kind: member.Remove, ID: id, Force: force})
 	return err
 }
 
-// PromoteNode makes a nonvoter that has caught up a voter.
+// PromoteNode turns a nonvoter into a voter. The nonvoter must have caught up.
 func (s *Service) PromoteNode(ctx context.Context, by Caller, id string) error {
 	_, err := s.operate(ctx, by, member.Operation{Kind: member.Promote, ID: id})
 	return err
 }
 
-// DemoteNode makes a voter a nonvoter.
+// DemoteNode turns a voter into a nonvoter.
 func (s *Service) DemoteNode(ctx context.Context, by Caller, id string, force bool) error {
 	_, err := s.operate(ctx, by, member.Operation{Kind: member.Demote, ID: id, Force: force})
 	return err
 }
 
-// TransferLeadership makes the voter to the leader ("" = any voter) and returns the
-// new leader.
+// TransferLeadership hands the leadership to the voter with the ID to, or to any voter if to is
+// empty. It returns the ID of the new leader.
 func (s *Service) TransferLeadership(ctx context.Context, to string) (leader string, err error) {
 	return s.operate(ctx, Caller{}, member.Operation{Kind: member.Transfer, ID: to})
 }
 
-// HoldLevel keeps the cluster's feature level as it is, or lets it rise again, and returns it.
+// HoldLevel stops the cluster's feature level from rising or, if hold is false, lets it rise again.
+// It returns the current level.
 func (s *Service) HoldLevel(ctx context.Context, by Caller, hold bool) (level int, err error) {
 	level, err = s.node.HoldLevel(ctx, hold, by.Name, by.Address)
 	if err != nil {
@@ -81,7 +81,8 @@ func (s *Service) operate(ctx context.Context, by Caller, o member.Operation) (a
 
 // operationError converts the error of a failed operation.
 func operationError(err error) *Error {
-	var refused interface { // a *cluster.RefusedError
+	// This interface matches *cluster.RefusedError, whose package authz must not import.
+	var refused interface {
 		error
 		Refusal() (reason apierr.Reason, message, fix string)
 	}

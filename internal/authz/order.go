@@ -13,27 +13,36 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// OrderRequest describes a change that needs several writes.
+// An OrderRequest describes a change that needs several writes.
 type OrderRequest struct {
-	Tenant  string
-	Updates []Update // at least one for each object type, relation and operation of the change
-	Schema  string   // is written before the updates; "" = none
+	Tenant string
+	// Updates has at least one update for each combination of object type, relation and operation in
+	// the change.
+	Updates []Update
+	// Schema, if set, is a new schema that will be written before the updates.
+	Schema string
 }
 
-// Order says how to make a change so that no subject temporarily gains access. That is guaranteed if
-// the steps are applied in their order, Unsafe and SchemaChanges are empty, and no update replaces
-// a caveat or an expiry.
+// An Order says how to make a change so that no subject gains access temporarily. That is guaranteed
+// if the steps are applied in order, Unsafe and SchemaChanges are empty, and no update replaces a
+// caveat or an expiry.
 type Order struct {
-	Updates       []OrderedUpdate // as in the request
-	Unsafe        []string        // see schema.Dependencies.Unsafe
-	SchemaChanges []string        // names of what the new schema changes, if the tenant has tuples
+	// Updates has one element for each update of the request, in the same order.
+	Updates []OrderedUpdate
+	// Unsafe names the relations for which no order is safe. See schema.Dependencies.Unsafe.
+	Unsafe []string
+	// SchemaChanges names the parts of the schema that the new schema changes. It is empty if the
+	// tenant has no tuples.
+	SchemaChanges []string
 }
 
-// OrderedUpdate is the place of an update in a change.
+// An OrderedUpdate says in which step of a change an update belongs.
 type OrderedUpdate struct {
-	Step               schema.Step
-	Replaces           bool // it would replace the caveat, context or expiry of a stored tuple
-	RelationMayReplace bool // other updates of its relation may do that
+	Step schema.Step
+	// Replaces reports that the update would replace the caveat, context or expiry of a stored tuple.
+	Replaces bool
+	// RelationMayReplace reports that other updates of the same relation might do so.
+	RelationMayReplace bool
 }
 
 // OrderUpdates validates the updates and orders them, at the latest view. It writes nothing.
@@ -65,7 +74,8 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 		o := OrderedUpdate{Step: g.Dependencies().Step(changes[i])}
 		if isConditional, isStored := stored[changes[i]]; isStored && u.Op == Touch {
 			old, exists := liveTuple(v, u.Tuple.Key(), now)
-			o.Replaces, o.RelationMayReplace = exists && old != u.Tuple, isConditional || u.Tuple.IsConditional()
+			o.Replaces = exists && old != u.Tuple
+			o.RelationMayReplace = isConditional || u.Tuple.IsConditional()
 		}
 		order.Updates = append(order.Updates, o)
 	}
@@ -73,8 +83,8 @@ func (s *Service) OrderUpdates(ctx context.Context, r OrderRequest) (*Order, err
 	return order, nil
 }
 
-// storedRelations returns the relations that have tuples, and whether one of these has a caveat or an
-// expiry.
+// storedRelations returns a map whose keys are the relations that have tuples. The value reports
+// whether any tuple of the relation has a caveat or an expiry.
 func (s *Service) storedRelations(v store.View) map[schema.TupleChange]bool {
 	symbols, stored := s.node.Store().Symbols(), map[schema.TupleChange]bool{}
 	for traits := range v.Shapes() {
@@ -85,7 +95,8 @@ func (s *Service) storedRelations(v store.View) map[schema.TupleChange]bool {
 	return stored
 }
 
-// nextSchema compiles source and, if compare is set, names what it changes.
+// nextSchema compiles source. If compare is set, it also returns the names of the parts that differ
+// from the schema in force.
 func (s *Service) nextSchema(ctx context.Context, v store.View, source string, compare bool) (next *graph.Graph, changed []string, err error) {
 	if err := RightsOf(ctx).Require(ScopeSchema, "ordering updates for a new schema"); err != nil {
 		return nil, nil, err

@@ -9,13 +9,13 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ListedPermission is a permission with the decision of Check. It is never denied.
+// A ListedPermission is a permission with the result of its check. Denied permissions are not listed.
 type ListedPermission struct {
 	Name string
 	BatchResult
 }
 
-// PermissionsAnswer is what a subject may do with an object, in the order of the schema.
+// A PermissionsAnswer lists the permissions that a subject has on an object, in the schema's order.
 type PermissionsAnswer struct {
 	Permissions []ListedPermission
 	Token       string
@@ -32,13 +32,15 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 	out := &PermissionsAnswer{Token: p.Token, Time: p.Time}
 	definition := p.graph.Schema().Definition(r.Object.Type)
 	if definition == nil {
-		return nil, p.Validate(&r.Question, r.Contextual) // describes the error
+		// Validate returns the error for the unknown type.
+		return nil, p.Validate(&r.Question, r.Contextual)
 	}
 	names := definition.Permissions()
 	results := p.CheckPermissions(ctx, r.Question, names, r.Contextual)
 	isValid := func(r BatchResult) bool { return r.Err == nil || r.Err.(*Error).Code() != apierr.CodeInvalidArgument }
 	if len(results) > 0 && !slices.ContainsFunc(results, isValid) {
-		return nil, results[0].Err // the request is wrong, not a permission
+		// Every permission fails as invalid, so the fault is in the request.
+		return nil, results[0].Err
 	}
 	for i, result := range results {
 		if result.Err != nil || result.Decision != Denied {
@@ -48,7 +50,8 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 	return out, nil
 }
 
-// CheckPermissions answers q for each of the permissions. It is recorded as one list, not as checks.
+// CheckPermissions answers q once for each of the permissions. The decision log gets one line for
+// the whole list, and the answers are not counted as checks.
 func (p *Evaluator) CheckPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple) []BatchResult {
 	questions, results := slices.Repeat([]Question{q}, len(permissions)), make([]BatchResult, len(permissions))
 	for i, name := range permissions {
@@ -58,7 +61,8 @@ func (p *Evaluator) CheckPermissions(ctx context.Context, q Question, permission
 	e := decisionlog.Entry{List: "permissions", Object: q.Object, Subject: q.Subject, Context: q.Context, Contextual: contextual}
 	var err error
 	for _, r := range results {
-		if e.Reads += r.Reads; r.Err != nil {
+		e.Reads += r.Reads
+		if r.Err != nil {
 			err = r.Err
 		} else if r.Decision != Denied {
 			e.Count++

@@ -11,24 +11,30 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Applications store consistency tokens, so AtLeast accepts the tokens of the histories that
-// restored or recovered data descends from (store.Predecessor), as far as it contains them.
+// A restore or a recovery begins a new history of revisions, but applications have stored tokens of
+// the old one. So AtLeast also accepts the tokens of the histories that the data descends from (see
+// store.Predecessor), up to the last revision that the data contains.
 
-// provenance says how a token of another history relates to a tenant's data.
+// A provenance says how a token of another history relates to a tenant's data.
 type provenance uint8
 
 const (
-	unrelated     provenance = iota
-	contained                // the data contains the token's revision
-	lost                     // the data descends from an earlier revision of the token's history
-	ofOtherTenant            // the cluster contains the token's revision, but of another tenant
+	// unrelated means that the data does not descend from the token's history.
+	unrelated provenance = iota
+	// contained means that the data contains the token's revision.
+	contained
+	// lost means that the data descends from an earlier revision of the token's history.
+	lost
+	// ofOtherTenant means that the cluster contains the revision, but the token is another tenant's.
+	ofOtherTenant
 )
 
-// provenanceOf returns how p relates to the tenant at v. The tenant's own predecessors come
-// first: it may have been restored from another archive than the cluster.
+// provenanceOf returns how p relates to the tenant at v. It consults the tenant's predecessors before
+// the cluster's, because the tenant may have been restored from a different archive.
 func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) provenance {
 	result := unrelated
-	if p.Revision < p.Tenant { // cannot have been issued
+	if p.Revision < p.Tenant {
+		// No token has a revision from before its tenant was created.
 		return result
 	}
 	for q := range v.Predecessors() {
@@ -57,14 +63,17 @@ func provenanceOf(data *store.Store, v store.View, p consistencytoken.Position) 
 	return result
 }
 
-// viewAfterRestore returns a view for AtLeast with a token that awaitToken has refused.
+// viewAfterRestore gives a second chance to a token that awaitToken has refused at AtLeast. It returns
+// the newest view if the restored data contains the token's revision. Otherwise it returns an error,
+// or the latest view if Options.ForeignTokensLatest is set.
 func (s *Service) viewAfterRestore(ctx context.Context, tenant, token string, p consistencytoken.Position, refused error) (store.View, error) {
 	digest, incarnation := s.clusterIncarnation()
 	isOwn := p.Cluster == digest && p.Incarnation == incarnation
 	if !s.node.Ready() || ctx.Err() != nil || isOwn && !hasReason(refused, apierr.OtherTenant) {
 		return store.View{}, refused
 	}
-	tooOld := s.checkAge(ctx) // before the view, which is then at least as new
+	// Check the age before taking the view, so that the view is at least as new as the age says.
+	tooOld := s.checkAge(ctx)
 	v, err := s.node.Store().View(tenant, 0)
 	if err != nil {
 		return v, s.viewError(err)
@@ -92,17 +101,17 @@ func (s *Service) viewAfterRestore(ctx context.Context, tenant, token string, p 
 		Fix:     "repeat the write and store its token, or read with the consistency latest"}
 }
 
-// foreignTokens counts the requests with AtLeast whose token is of a lost write or another cluster.
+// foreignTokens holds the counters of Service.ForeignTokens.
 type foreignTokens struct{ refused, latest atomic.Uint64 }
 
-// ForeignTokens returns the number of requests with AtLeast whose token was of a lost write or of
-// another cluster: those that were refused, and those that were read with Latest instead.
+// ForeignTokens counts the requests whose token belonged to a lost write or to another cluster or
+// system. It returns how many were refused, and how many were answered at Latest instead.
 func (s *Service) ForeignTokens() (refused, latest uint64) {
 	return s.foreign.refused.Load(), s.foreign.latest.Load()
 }
 
-// NewestTokens returns, for RestoreRequest.Tokens, the newest token of each history that the tenant
-// at v contains. v is the newest view of data.
+// NewestTokens returns the newest token of each history that the tenant at v contains, for use as
+// RestoreRequest.Tokens. v must be the newest view of data.
 func NewestTokens(data *store.Store, v store.View) []string {
 	all := slices.Collect(v.Predecessors())
 	if system, err := data.View(store.SystemTenant, 0); err == nil {
@@ -115,14 +124,16 @@ func NewestTokens(data *store.Store, v store.View) []string {
 		if q.Tenant == 0 {
 			q.Tenant = v.Incarnation()
 		}
-		if q.Tenant <= q.Revision { // otherwise, the tenant was created later
+		// Skip the histories that ended before the tenant was created.
+		if q.Tenant <= q.Revision {
 			tokens = append(tokens, consistencytoken.Position{Cluster: q.Cluster, Incarnation: q.Incarnation, Tenant: q.Tenant, Revision: q.Revision}.String())
 		}
 	}
 	return tokens[max(len(tokens)-store.MaxPredecessors, 0):]
 }
 
-// predecessorsOf returns the store.PredecessorsRecord of a tenant that contains tokens.
+// predecessorsOf returns the value of store.PredecessorsRecord for a tenant whose data contains the
+// revisions of these tokens.
 func predecessorsOf(tokens []string) (record []byte, err error) {
 	if len(tokens) > store.MaxPredecessors {
 		return nil, &Error{Reason: apierr.TooMany, Field: "tokens",

@@ -11,13 +11,15 @@ import (
 // checkBatchSize is the number of questions that go to the checker in one call.
 const checkBatchSize = 16
 
-// questionBuffer holds questions while the checker answers them. It is pooled, so that a
+// A questionBuffer holds questions while the checker answers them. Buffers are pooled, so that a
 // check allocates nothing.
 type questionBuffer struct {
 	questions [checkBatchSize]graph.Question
-	subjects  []tuple.Subject // of all questions, concatenated
-	results   [checkBatchSize]check.Result
-	task      task // shared by all questions
+	// subjects is the memory behind the Subjects of all questions.
+	subjects []tuple.Subject
+	results  [checkBatchSize]check.Result
+	// task schedules all questions in the buffer as one.
+	task task
 }
 
 var questionBuffers = sync.Pool{New: func() any { return new(questionBuffer) }}
@@ -29,7 +31,7 @@ func newQuestionBuffer(p *Evaluator) *questionBuffer {
 	return a
 }
 
-// put stores q at index i.
+// put converts q to a question for the graph, stores that at index i, and returns it.
 func (a *questionBuffer) put(i int, p *Evaluator, q *Question, contextual []tuple.Tuple) *graph.Question {
 	first := len(a.subjects)
 	a.subjects = append(append(a.subjects, q.Subject), q.Implied...)

@@ -11,30 +11,38 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// ReadRequest asks for the tuples that a filter selects.
+// A ReadRequest asks for the tuples that a filter selects.
 type ReadRequest struct {
-	Tenant      string
-	Filter      tuple.Filter
-	Consistency Consistency // ignored if Cursor is set
-	Limit       int         // maximum number of tuples; 0 = unlimited
-	Cursor      string      // of an earlier answer to the same request
-	Method      string      // of an export, for the audit trail; "" = that of pemba.v1
+	Tenant string
+	Filter tuple.Filter
+	// Consistency is ignored if Cursor is set.
+	Consistency Consistency
+	// Limit is the maximum number of tuples. Zero means no limit.
+	Limit int
+	// Cursor continues an earlier answer to the same request.
+	Cursor string
+	// Method is the API method under which the audit trail records an export. The default is the
+	// Export method of pemba.v1.
+	Method string
 }
 
-// Reading is a streamed list of tuples at one view. The order is the same on every
-// node. It holds memory until it is garbage collected. Not safe for concurrent use.
+// A Reading streams tuples from one view, in an order that is the same on every node. It keeps the
+// view in memory until the Reading is garbage collected. It is not safe for concurrent use.
 type Reading struct {
 	Token  string
 	Schema string // set by Export
 
-	page    *page
-	task    task
-	filter  tuple.Filter
-	limit   int
-	expired bool      // also yield expired tuples
-	last    tuple.Key // last yielded tuple
-	hasLast bool      // last is set
-	done    bool      // there are no more tuples
+	page   *page
+	task   task
+	filter tuple.Filter
+	limit  int
+	// expired makes Each yield expired tuples, too.
+	expired bool
+	// last is the key of the last tuple that was yielded. It is valid if hasLast is set.
+	last    tuple.Key
+	hasLast bool
+	// done reports that there are no more tuples.
+	done bool
 }
 
 // Read returns the stored tuples that the filter selects, without expired ones.
@@ -52,8 +60,8 @@ func (s *Service) Read(ctx context.Context, r ReadRequest) (*Reading, error) {
 	return reading, nil
 }
 
-// Export is like Read, but also returns the schema and allows an empty filter, which
-// selects all tuples. The audit trail records it.
+// Export returns the schema and the unexpired tuples that the filter selects. Unlike Read, it accepts
+// an empty filter, which selects all tuples. The audit trail records each export.
 func (s *Service) Export(ctx context.Context, by Caller, r ReadRequest) (*Reading, error) {
 	d := newDigest("export")
 	d.add(r.Tenant)
@@ -96,10 +104,10 @@ func (s *Service) readingOf(p *page, f tuple.Filter, limit int) (*Reading, error
 	return r, nil
 }
 
-// Each yields tuples until the limit is reached, yield returns false or ctx ends. It
-// checks ctx regularly even if the filter selects nothing. Errors have type *Error;
-// after an error, Cursor continues after the last yielded tuple. yield must call
-// ReleaseSlot before it blocks.
+// Each yields tuples until the limit is reached, yield returns false or ctx ends. It checks ctx
+// regularly even if the filter selects nothing. yield must call ReleaseSlot before it blocks.
+//
+// Errors have type *Error. After an error, Cursor continues after the last tuple that was yielded.
 func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error {
 	defer r.task.release()
 	var after *tuple.Key
@@ -119,7 +127,8 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 		if !r.expired && t.Expires != 0 && t.Expires <= r.page.now {
 			return true
 		}
-		if r.limit > 0 && remaining == 0 { // there are more tuples
+		if r.limit > 0 && remaining == 0 {
+			// The page is full, and t shows that there is another.
 			stopped = true
 			return false
 		}
@@ -142,7 +151,8 @@ func (r *Reading) Each(ctx context.Context, yield func(tuple.Tuple) bool) error 
 	return nil
 }
 
-// ReleaseSlot is like List.ReleaseSlot.
+// ReleaseSlot gives up the reading's scheduler slot, so that other expensive questions can run. The
+// reading acquires another slot when it needs one.
 func (r *Reading) ReleaseSlot() { r.task.release() }
 
 // Cursor returns a cursor that continues after the last tuple, or "" at the end.
@@ -153,7 +163,8 @@ func (r *Reading) Cursor() string {
 	return r.CursorAfter()
 }
 
-// CursorAfter is like Cursor, but never "": at the end, its page is empty. yield may call it.
+// CursorAfter returns a cursor that continues after the last tuple. Unlike Cursor, it also returns
+// one at the end, where it leads to an empty page. The yield function of Each may call it.
 func (r *Reading) CursorAfter() string {
 	if r.hasLast {
 		return r.page.cursor([]byte(r.last.String()))
@@ -161,7 +172,8 @@ func (r *Reading) CursorAfter() string {
 	return r.page.cursor(nil)
 }
 
-// checkReadFilter is checkFilter, except for stores, which may have tuples that only an older model allows.
+// checkReadFilter validates the filter of a read. In a store, the filter may use names that the schema
+// lacks, because a store may have tuples that only an older model allows.
 func checkReadFilter(v store.View, g *graph.Graph, f tuple.Filter) *Error {
 	if isStore(v) && f.Validate() == nil {
 		return nil

@@ -14,16 +14,23 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// ReplicaRequest asks for a replica of a tenant that follows its changes.
+// A ReplicaRequest asks for the stream that feeds a replica of a tenant.
 type ReplicaRequest struct {
-	Tenant      string
-	Permissions []string // TYPE#PERMISSION: only tuples that these depend on; empty = all
-	From        string   // token of a replica to resume; "" = start with a snapshot
-	Types       []string // with Permissions and From: the object types of that replica
-	Version     string   // of pemba, at the client
+	Tenant string
+	// Permissions limits the stream to the tuples that these permissions depend on. Each has the form
+	// TYPE#PERMISSION. If it is empty, the stream has all tuples.
+	Permissions []string
+	// From is the token at which an existing replica resumes. Without it, the stream starts with a
+	// snapshot.
+	From string
+	// Types holds the object types that the existing replica has. It is used only if both Permissions
+	// and From are set.
+	Types []string
+	// Version is the client's version of pemba.
+	Version string
 }
 
-// A ReplicaStream is a stream of the snapshot and the changes of a tenant. Only Ping may be called
+// A ReplicaStream produces a snapshot of a tenant and then its changes. Only Ping may be called
 // concurrently with other methods.
 type ReplicaStream struct {
 	service            *Service
@@ -32,50 +39,71 @@ type ReplicaStream struct {
 	incarnation        uint64
 	clusterIncarnation uint64
 	permissions        []string
-	types              []string     // of the objects whose tuples are sent; nil = all
-	feed               *replicaFeed // the changes; nil before the end of the first snapshot
+	// types holds the object types whose tuples are sent. If it is nil, all tuples are sent.
+	types []string
+	// feed supplies the changes. It is nil until the first snapshot has been sent.
+	feed *replicaFeed
 
-	needsSnapshot bool             // a snapshot is to be sent
-	snapshot      *replicaSnapshot // being sent; nil = none
-	part          int              // the next one of snapshot
-	lastPartAt    time.Time        // when Next returned the last part
-	readTime      time.Duration    // how long the client took for all parts until then
+	// needsSnapshot reports that a new snapshot must begin.
+	needsSnapshot bool
+	// snapshot is the snapshot that is being sent, if any, and part is the index of its next part.
+	snapshot *replicaSnapshot
+	part     int
+	// lastPartAt is when Next returned the last part. readTime is the total time that the client took
+	// to read the earlier parts.
+	lastPartAt time.Time
+	readTime   time.Duration
 
-	at       uint64    // all changes up to this revision have been sent
-	counted  time.Time // when the number of tuples was last sent
-	ping     atomic.Pointer[replicaPing]
-	pinged   chan struct{} // capacity 1; ping has changed
-	complete atomic.Int64  // when the client had taken everything until then, Unix nanoseconds
+	// at is the revision up to which all changes have been sent.
+	at uint64
+	// counted is when the number of tuples was last sent.
+	counted time.Time
+	// ping is the newest ping that has no answer yet. pinged, whose capacity is 1, signals a new ping.
+	ping   atomic.Pointer[replicaPing]
+	pinged chan struct{}
+	// complete is when the stream last had nothing left to send, in Unix nanoseconds.
+	complete atomic.Int64
 }
 
-// A replicaPing is a ping without an answer.
+// A replicaPing records the state of the node at the moment when a ping arrived.
 type replicaPing struct {
-	number   uint64
-	revision uint64        // of the node, which had everything that was committed
-	age      time.Duration // so long before the ping
-	time     int64         // of the node, Unix nanoseconds
+	number uint64
+	// revision is the node's revision. It includes everything that was committed more than age ago.
+	revision uint64
+	age      time.Duration
+	// time is the node's time, in Unix nanoseconds.
+	time int64
 }
 
-// ReplicaPart is one message of a ReplicaStream. It may contain nothing.
+// A ReplicaPart is one message of a ReplicaStream. It may be empty.
 type ReplicaPart struct {
-	First    bool     // a new snapshot begins, which replaces the replica
-	Types    []string // with First: the object types of the replica; empty = all
-	Tuples   int64    // with First: their approximate number; with Counted: the exact one at Token
-	Counted  bool
-	Snapshot []byte // a part of the snapshot
-	Token    string // everything up to here has been sent; "" = the snapshot is incomplete
+	// First reports that a new snapshot begins, which replaces all data of the replica.
+	First bool
+	// Types accompanies First, and holds the object types in the snapshot. Empty means all types.
+	Types []string
+	// Tuples is an estimate of the tuples in the snapshot if First is set. If Counted is set, it is
+	// the exact number of tuples at Token.
+	Tuples  int64
+	Counted bool
+	// Snapshot holds the next bytes of the snapshot.
+	Snapshot []byte
+	// Token is the token up to which everything has been sent. It is empty while the snapshot is
+	// incomplete.
+	Token string
 
-	Changes *ReplicaChanges // nil = none; otherwise, there is nothing else
+	// Changes, if set, is the only content of the message.
+	Changes *ReplicaChanges
 
-	// Ping is a ping whose data has been sent, 0 = none. Age is how old the node's data could be
-	// when it arrived, Time the node's time then, in Unix nanoseconds.
+	// Ping, unless it is zero, answers the ping with this number: all data that the node had when the
+	// ping arrived has been sent. Age is the maximum age of the node's data at that moment, and Time
+	// is the node's time at that moment, in Unix nanoseconds.
 	Ping uint64
 	Age  time.Duration
 	Time int64
 }
 
-// OpenReplica starts the stream of a replica and records that in the audit trail. The caller closes it. The caller must
-// be allowed to read and watch the whole tenant.
+// OpenReplica starts the stream for a replica, and records that in the audit trail. The client must
+// be allowed to read and watch the whole tenant. Close the stream after use.
 func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) (*ReplicaStream, error) {
 	if err := s.checkReplicaVersion(r.Version); err != nil {
 		return nil, err
@@ -119,9 +147,9 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 	return c, nil
 }
 
-// replicaTypes returns the object types that permissions depend on at v, nil if there are no
-// permissions. Those that the schema does not have need no types; unknown is the error about
-// the first of them.
+// replicaTypes returns the object types that the permissions depend on at v, or nil if there are no
+// permissions. A permission that the schema lacks adds no types. unknown is the error for the first
+// such permission.
 func (s *Service) replicaTypes(ctx context.Context, v store.View, permissions []string) (types []string, unknown, err error) {
 	if len(permissions) == 0 {
 		return nil, nil, nil
@@ -148,17 +176,18 @@ func (c *ReplicaStream) hasTypes(types []string) bool {
 	return c.types == nil || !slices.ContainsFunc(types, func(t string) bool { return !slices.Contains(c.types, t) })
 }
 
-// Close ends the replica.
+// Close ends the stream and releases its resources.
 func (c *ReplicaStream) Close() {
 	c.endSnapshot()
 	c.service.replicas.remove(c)
 }
 
-// Ping asks for a message that says when the client has everything that the node has now. n
-// increases with each call.
+// Ping asks the stream to announce when it has sent everything that the node has now. n must increase
+// with each call.
 func (c *ReplicaStream) Ping(n uint64) {
 	node := c.service.node
-	p := &replicaPing{number: n, age: node.LastContact()} // before the revision, which is then at least as new
+	// Read the age before the revision, so that the revision is at least as new as the age says.
+	p := &replicaPing{number: n, age: node.LastContact()}
 	p.revision, p.time = node.Store().Revision(), max(c.service.opts.Now(), node.Store().Time())
 	c.ping.Store(p)
 	select {
@@ -167,8 +196,8 @@ func (c *ReplicaStream) Ping(n uint64) {
 	}
 }
 
-// Next returns the next message. It fails with the reason STALE when a check with consistency
-// Any would.
+// Next waits for the next message. It fails with the reason STALE if the node's data is no longer
+// fresh.
 func (c *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 	for {
 		if err := c.service.checkFresh(); err != nil {
@@ -179,7 +208,7 @@ func (c *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 		}
 		ping := c.ping.Load()
 		changes, changed, err := c.feed.next(c.at)
-		// After the above: neither changes nor an answer to a ping are from after a restore.
+		// Check for a restore only now, so that neither the changes nor the ping can be from after one.
 		if _, current := c.service.clusterIncarnation(); current != c.clusterIncarnation {
 			return ReplicaPart{}, &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
 		}
@@ -193,7 +222,8 @@ func (c *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 			if c.needsSnapshot {
 				continue
 			}
-			if c.at = changes.until; changes.Counted {
+			c.at = changes.until
+			if changes.Counted {
 				c.counted = time.Now()
 			}
 			return ReplicaPart{Changes: changes}, nil
@@ -214,19 +244,21 @@ func (c *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 	}
 }
 
-// count adds the number of tuples if it is due. The feed adds it only to changes, so without them,
-// a lost one would not be noticed.
+// count adds the number of tuples to part, if it is due. The feed adds the number only to messages
+// with changes, so in an idle tenant a replica would otherwise never notice that it has lost a change.
 func (c *ReplicaStream) count(part *ReplicaPart) {
 	if time.Since(c.counted) < countInterval {
 		return
 	}
 	n, rev, err := c.service.node.Store().CountTuples(c.tenant, c.incarnation, c.types)
-	if err == nil && rev == c.at { // else, the next time
-		part.Counted, part.Tuples, c.counted = true, n, time.Now()
+	// If the store has moved on, a later message carries the number.
+	if err == nil && rev == c.at {
+		part.Counted, part.Tuples = true, n
+		c.counted = time.Now()
 	}
 }
 
-// sleep waits for d, which may be negative. It returns an error if ctx ends before.
+// sleep waits for d, which may be negative. It returns an error if ctx has ended by then.
 func sleep(ctx context.Context, d time.Duration) error {
 	if d > 0 {
 		timer := time.NewTimer(d)
@@ -242,19 +274,20 @@ func sleep(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// token returns the token of the position.
+// token returns the token of the revision up to which everything has been sent.
 func (c *ReplicaStream) token() string {
 	return c.service.replicaToken(snapshotKey{cluster: c.clusterIncarnation, incarnation: c.incarnation}, c.at)
 }
 
-// replicaToken returns the token of a revision. It never names a later incarnation of the cluster
-// than that of the data: after a restore, no replica may resume from it.
+// replicaToken returns the token of revision at. It uses the cluster incarnation in key, not the
+// current one, so that a replica cannot resume with data from before a restore.
 func (s *Service) replicaToken(key snapshotKey, at uint64) string {
 	digest, _ := s.clusterIncarnation()
 	return consistencytoken.Position{Cluster: digest, Incarnation: key.cluster, Tenant: key.incarnation, Revision: at}.String()
 }
 
-// needsMoreTypes reports whether the permissions need further types since a change of the schema.
+// needsMoreTypes reports whether the changes contain a schema with which the permissions depend on
+// object types that the replica lacks.
 func (c *ReplicaStream) needsMoreTypes(ctx context.Context, changes *ReplicaChanges) (bool, error) {
 	for _, r := range changes.Revisions {
 		if c.types == nil || !r.hasSchema {

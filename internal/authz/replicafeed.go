@@ -12,66 +12,89 @@ import (
 )
 
 const (
-	minMessageInterval = 5 * time.Millisecond  // minimum time between two messages
-	maxPositionDelay   = 50 * time.Millisecond // maximum delay of a position without changes
-	heartbeatInterval  = time.Second           // maximum time between two messages of a snapshot, and between two checks of the node
-	countInterval      = time.Minute           // between two numbers of tuples
+	// minMessageInterval is the minimum time between two messages of a feed.
+	minMessageInterval = 5 * time.Millisecond
+	// maxPositionDelay is how long a feed may wait before it announces revisions without changes.
+	maxPositionDelay = 50 * time.Millisecond
+	// heartbeatInterval is the maximum time between two messages of a snapshot, and between two
+	// checks that the node is fresh.
+	heartbeatInterval = time.Second
+	// countInterval is how often a replica is sent the number of tuples.
+	countInterval = time.Minute
 
-	maxFeed      = 32      // messages that a feed keeps for replicas that are a little late
-	maxFeedBytes = 8 << 20 // of these, and of those for replicas that are further behind
+	// maxFeed is the number of messages that a feed keeps for replicas that are slightly behind.
+	maxFeed = 32
+	// maxFeedBytes limits the size of those messages. It separately limits the messages that are kept
+	// for replicas that are further behind.
+	maxFeedBytes = 8 << 20
 )
 
 // A replicaFeed reads the changes of a tenant for all replicas with the same object types. They all get
 // the same messages at the same time.
 type replicaFeed struct {
-	service  *Service
-	key      snapshotKey // without the schema
-	types    []string    // nil = all
-	replicas int         // guarded by replicas.mu
+	service *Service
+	// key identifies the feed. Its schema field is zero.
+	key snapshotKey
+	// types holds the object types whose changes are sent. If it is nil, all changes are sent.
+	types []string
+	// replicas is the number of subscribers. It is guarded by the mutex of Service.replicas.
+	replicas int
 	stop     context.CancelFunc
 
-	mu      sync.Mutex
-	changes []*ReplicaChanges // guarded by mu; each begins where the previous one ends
-	until   uint64            // guarded by mu; where the last one ends
-	size    int               // guarded by mu; bytes of changes
-	err     error             // guarded by mu; why there will be no more changes
-	changed chan struct{}     // guarded by mu; closed when one of the above changes, and once per heartbeatInterval
+	// mu guards the fields below.
+	mu sync.Mutex
+	// changes holds the newest messages. Each begins at the revision where the previous one ends, and
+	// the last one ends at until. size is their total size in bytes.
+	changes []*ReplicaChanges
+	until   uint64
+	size    int
+	// err is set when the feed has ended.
+	err error
+	// changed is closed and replaced when a field above changes, and once every heartbeatInterval.
+	changed chan struct{}
 
-	// old are changes by the revision after which they begin. Replicas that start with the same
-	// snapshot, which may be a minute old, need the same ones.
-	old     map[uint64]*ReplicaChanges // guarded by mu
-	oldSize int                        // guarded by mu; bytes
+	// old caches older messages by the revision after which they begin. Replicas that start from the
+	// same snapshot, which may be a minute old, need the same messages. oldSize estimates the size of
+	// old in bytes.
+	old     map[uint64]*ReplicaChanges
+	oldSize int
 }
 
-// ReplicaChanges are the changes of a range of revisions. All replicas with the same object types
-// share them.
+// ReplicaChanges holds the changes in a range of revisions. All replicas with the same object types
+// share one value.
 type ReplicaChanges struct {
-	Revisions []ReplicaRevision // the last one is that of Token; it may have no changes
-	Token     string            // everything up to here has been sent
-	Counted   bool
-	Tuples    int64 // with Counted: their number at Token
+	// Revisions ends with the revision of Token, even if that revision has no changes.
+	Revisions []ReplicaRevision
+	// Token is the token of the last revision in the range.
+	Token string
+	// Counted reports that Tuples is set to the number of tuples at Token.
+	Counted bool
+	Tuples  int64
 
-	after, until uint64 // the range is (after, until]
-	size         int    // bytes of changes; 0 = only the position has moved
+	// after and until delimit the range (after, until].
+	after, until uint64
+	// size is the size of the changes in bytes. It is zero if the range has no changes.
+	size int
 
 	once    sync.Once
 	encoded any // guarded by once
 }
 
-// ReplicaRevision contains the changes of one revision as an entry for store.Apply.
+// A ReplicaRevision holds the changes of one revision, as an entry for store.Apply.
 type ReplicaRevision struct {
 	Revision  uint64
 	Entry     []byte
 	hasSchema bool
 }
 
-// Encoded returns what encode returns, which is called only once.
+// Encoded returns the result of encode. Only the first call runs encode, so all replicas share one
+// encoding of the message.
 func (c *ReplicaChanges) Encoded(encode func() any) any {
 	c.once.Do(func() { c.encoded = encode() })
 	return c.encoded
 }
 
-// subscribe makes one a reader of the feed for its types, which it starts if there is none.
+// subscribe connects stream to the feed for its object types, and starts that feed if necessary.
 func (c *replicas) subscribe(stream *ReplicaStream) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,8 +102,12 @@ func (c *replicas) subscribe(stream *ReplicaStream) {
 	key := snapshotKey{tenant: stream.tenant, cluster: stream.clusterIncarnation, incarnation: stream.incarnation, types: typesKey(stream.types)}
 	f := c.feeds[key]
 	if f == nil {
-		ctx, stop := context.WithCancel(context.Background()) // until the last replica leaves
-		f = &replicaFeed{service: stream.service, key: key, types: stream.types, stop: stop, until: stream.service.node.Store().Revision(), changed: make(chan struct{})}
+		// The feed runs until its last replica leaves.
+		ctx, stop := context.WithCancel(context.Background())
+		f = &replicaFeed{
+			service: stream.service, key: key, types: stream.types, stop: stop,
+			until: stream.service.node.Store().Revision(), changed: make(chan struct{}),
+		}
 		c.feeds[key] = f
 		go func() {
 			err := f.run(ctx)
@@ -96,14 +123,16 @@ func (c *replicas) subscribe(stream *ReplicaStream) {
 	stream.feed = f
 }
 
-// leave ends a feed with its last replica. The caller holds c.mu.
+// leave disconnects stream from its feed, and stops the feed if that was its last replica. The caller
+// holds c.mu.
 func (c *replicas) leave(stream *ReplicaStream) {
 	f := stream.feed
 	if f == nil {
 		return
 	}
 	stream.feed = nil
-	if f.replicas--; f.replicas == 0 {
+	f.replicas--
+	if f.replicas == 0 {
 		f.stop()
 		if c.feeds[f.key] == f {
 			delete(c.feeds, f.key)
@@ -114,8 +143,11 @@ func (c *replicas) leave(stream *ReplicaStream) {
 // run publishes changes until ctx ends.
 func (f *replicaFeed) run(ctx context.Context) error {
 	node, at := f.service.node, f.until
-	read := at          // the replicas need nothing from (at, read], except the position
-	var moved time.Time // when read left at behind; zero = it has not
+	// The feed has published everything up to at, and has read everything up to read. The revisions
+	// in between have no changes for the replicas. moved is when read first passed at, and is zero
+	// while the two are equal.
+	read := at
+	var moved time.Time
 	counted := time.Now()
 	for {
 		until := time.Now().Add(heartbeatInterval)
@@ -134,17 +166,22 @@ func (f *replicaFeed) run(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if read = changes.until; read > at && moved.IsZero() {
+		read = changes.until
+		if read > at && moved.IsZero() {
 			moved = now
 		}
 		if changes.size > 0 || read > at && now.Sub(moved) >= maxPositionDelay {
 			if now.Sub(counted) >= countInterval {
 				n, rev, err := data.CountTuples(f.key.tenant, f.key.incarnation, f.types)
-				if err == nil && rev == read { // else, the next time
-					changes.Counted, changes.Tuples, counted = true, n, now
+				// If the store has moved on, a later message carries the number.
+				if err == nil && rev == read {
+					changes.Counted, changes.Tuples = true, n
+					counted = now
 				}
 			}
-			changes.after, at, moved = at, read, time.Time{}
+			changes.after = at
+			at = read
+			moved = time.Time{}
 			f.publish(changes, nil)
 		} else if read == at {
 			f.publish(nil, nil)
@@ -155,13 +192,14 @@ func (f *replicaFeed) run(ctx context.Context) error {
 	}
 }
 
-// publish wakes the replicas. changes may be nil; after an error, there are no more.
+// publish adds changes, which may be nil, and wakes the replicas. An error ends the feed.
 func (f *replicaFeed) publish(changes *ReplicaChanges, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.err = err
 	if changes != nil {
-		f.changes, f.until = append(f.changes, changes), changes.until
+		f.changes = append(f.changes, changes)
+		f.until = changes.until
 		f.size += changes.size
 		for len(f.changes) > maxFeed || f.size > maxFeedBytes && len(f.changes) > 1 {
 			f.size -= f.changes[0].size
@@ -173,8 +211,8 @@ func (f *replicaFeed) publish(changes *ReplicaChanges, err error) {
 	f.changed = make(chan struct{})
 }
 
-// next returns the changes that follow a revision, or nil and a channel that is closed when
-// there may be some.
+// next returns the changes that follow revision after. If there are none yet, it returns a channel
+// that is closed when there may be some.
 func (f *replicaFeed) next(after uint64) (changes *ReplicaChanges, changed <-chan struct{}, err error) {
 	f.mu.Lock()
 	until, changed, err := f.until, f.changed, f.err
@@ -193,14 +231,17 @@ func (f *replicaFeed) next(after uint64) (changes *ReplicaChanges, changed <-cha
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.oldSize += changes.size + 1000; f.old == nil || f.oldSize > maxFeedBytes { // 1000 = a message without changes
+	// emptyMessageBytes estimates the memory of a message without changes.
+	const emptyMessageBytes = 1000
+	f.oldSize += changes.size + emptyMessageBytes
+	if f.old == nil || f.oldSize > maxFeedBytes {
 		f.old, f.oldSize = map[uint64]*ReplicaChanges{}, changes.size
 	}
 	f.old[after] = changes
 	return changes, nil, nil
 }
 
-// read reads and encodes the changes in (after, until], or the first of them.
+// read reads and encodes the changes in (after, until]. If there are many, it stops before until.
 func (f *replicaFeed) read(from *store.Store, after, until uint64) (*ReplicaChanges, error) {
 	revisions, next, err := from.Changes(f.key.tenant, f.key.incarnation, after, until, maxWatched)
 	if err != nil {
@@ -230,7 +271,7 @@ func (f *replicaFeed) read(from *store.Store, after, until uint64) (*ReplicaChan
 
 var noChanges = (&store.Entry{}).Append(nil)
 
-// entry encodes the changes of a revision that belong to the replicas, nil if there are none.
+// entry encodes those changes of a revision that the replicas need. It returns nil if there are none.
 func (f *replicaFeed) entry(from *store.Store, r store.Revision) ([]byte, error) {
 	e := store.Entry{Commands: []store.Command{{Kind: store.KindWrite, Tenant: f.key.tenant}}}
 	last := &e.Commands[0]

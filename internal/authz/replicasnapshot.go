@@ -18,28 +18,42 @@ import (
 )
 
 const (
-	maxSnapshots      = 4           // that are sent at a time, and that are kept
-	snapshotTTL       = time.Minute // how long a snapshot that is complete is sent to further callers
-	snapshotPartBytes = 31 << 10    // bytes; gRPC clears a buffer of 1 MiB for each message above 32 KiB
-	snapshotRate      = 32 << 20    // bytes per second of all snapshots together, so that questions are not delayed
-	snapshotAttempts  = 10          // to capture a tenant whose schema keeps changing
+	// maxSnapshots limits both the snapshots that are sent at a time and those that are kept for reuse.
+	maxSnapshots = 4
+	// snapshotTTL is how long a complete snapshot is reused for further replicas.
+	snapshotTTL = time.Minute
+	// snapshotPartBytes is the size of a part. For each message above 32 KiB, gRPC would clear a
+	// buffer of 1 MiB.
+	snapshotPartBytes = 31 << 10
+	// snapshotRate limits the bytes per second of all snapshots together, so that they do not delay
+	// questions.
+	snapshotRate = 32 << 20
+	// snapshotAttempts limits the attempts to capture a tenant whose schema keeps changing.
+	snapshotAttempts = 10
 
-	// While others wait, a client must read its snapshot at minReadRate, and may be readGracePeriod late.
+	// While other replicas wait, a client must read its snapshot at minReadRate. It may fall behind
+	// this rate by readGracePeriod.
 	minReadRate     = 1 << 20 // bytes per second
 	readGracePeriod = 10 * time.Second
 )
 
-// replicas is what the replicas of a node share.
+// replicas holds the state that all replica streams of a node share.
 type replicas struct {
-	waiting atomic.Int32 // replicas that wait to send theirs
+	// waiting is the number of streams that wait for a slot to send their snapshot.
+	waiting atomic.Int32
 
-	mu         sync.Mutex
-	sending    []*ReplicaStream             // guarded by mu; those that have a slot for their snapshot
-	slotFreed  chan struct{}                // guarded by mu; closed and replaced when sending shrinks
-	nextSendAt time.Time                    // guarded by mu; when the parts that were given out are sent at snapshotRate
-	open       map[*ReplicaStream]struct{}  // guarded by mu
-	feeds      map[snapshotKey]*replicaFeed // guarded by mu; those that have replicas and have not failed
-	recent     []*replicaSnapshot           // guarded by mu; oldest first
+	// mu guards the fields below.
+	mu sync.Mutex
+	// sending holds the streams that have a slot. slotFreed is closed and replaced when one leaves.
+	sending   []*ReplicaStream
+	slotFreed chan struct{}
+	// nextSendAt is the earliest time at which snapshotRate allows the next part.
+	nextSendAt time.Time
+	open       map[*ReplicaStream]struct{}
+	// feeds holds the feeds that have replicas and have not failed.
+	feeds map[snapshotKey]*replicaFeed
+	// recent holds the snapshots that can be reused, oldest first.
+	recent []*replicaSnapshot
 }
 
 func (c *replicas) add(stream *ReplicaStream) {
@@ -68,7 +82,8 @@ func (c *replicas) throttle(n int) time.Duration {
 	return wait
 }
 
-// Replicas returns the number of replicas and how long ago the slowest was complete.
+// Replicas returns the number of open replica streams, and the time since the slowest of them last
+// had nothing left to send.
 func (s *Service) Replicas() (n int, lag time.Duration) {
 	s.replicas.mu.Lock()
 	defer s.replicas.mu.Unlock()
@@ -79,31 +94,39 @@ func (s *Service) Replicas() (n int, lag time.Duration) {
 	return len(s.replicas.open), lag
 }
 
-// A replicaSnapshot is a snapshot for several callers. It is written while they read.
+// A replicaSnapshot is a snapshot that several streams share. They read it while it is being written.
 type replicaSnapshot struct {
-	key       snapshotKey
-	revision  uint64
-	tuples    int64
-	isCounted bool // tuples is the exact number
+	key      snapshotKey
+	revision uint64
+	tuples   int64
+	// isCounted reports that tuples is the exact number of tuples, not an estimate.
+	isCounted bool
 
+	// mu guards the fields below.
 	mu      sync.Mutex
-	readers int           // guarded by mu
-	parts   [][]byte      // guarded by mu
-	ended   bool          // guarded by mu; parts is complete, or err is set
-	err     error         // guarded by mu
-	changed chan struct{} // guarded by mu; closed when one of the above changes
+	readers int
+	parts   [][]byte
+	// ended reports that parts is complete or err is set.
+	ended bool
+	err   error
+	// changed is closed and replaced when a part is added or the snapshot ends.
+	changed chan struct{}
 }
 
-// A snapshotKey identifies what a snapshot contains, apart from its revision. Its types are
-// those that the permissions of a replica need with one schema, so a snapshot with another
-// schema could lack some.
+// A snapshotKey identifies the content of a snapshot, apart from its revision. It includes the schema,
+// because the schema determines which object types a replica's permissions need. A snapshot with
+// another schema could lack some of them.
 type snapshotKey struct {
-	tenant                       string // tenants that one log entry created have the same incarnation
-	cluster, incarnation, schema uint64 // incarnations of cluster and tenant, and revision of the schema
-	types                        string // "" = all
+	// tenant is needed because tenants that were created by one log entry have the same incarnation.
+	tenant string
+	// cluster and incarnation are the incarnations of the cluster and the tenant. schema is the
+	// revision of the schema.
+	cluster, incarnation, schema uint64
+	// types is the result of typesKey.
+	types string
 }
 
-// typesKey returns object types as the text of a snapshotKey.
+// typesKey converts object types to a comparable value. Only nil, which means all types, becomes "".
 func typesKey(types []string) string {
 	if types == nil {
 		return ""
@@ -113,7 +136,7 @@ func typesKey(types []string) string {
 
 var errAbandoned = errors.New("no replica reads this snapshot any more")
 
-// beginSnapshot sets the snapshot that c sends, and its types.
+// beginSnapshot chooses the snapshot that c sends next, and sets c's object types to match it.
 func (c *ReplicaStream) beginSnapshot(ctx context.Context) error {
 	s := c.service
 	for range snapshotAttempts {
@@ -135,20 +158,22 @@ func (c *ReplicaStream) beginSnapshot(ctx context.Context) error {
 			return s.watchError(err)
 		}
 		if found != nil {
-			c.snapshot, c.part, c.readTime, c.types, c.needsSnapshot = found, 0, 0, types, false
+			c.snapshot, c.types = found, types
+			c.part, c.readTime = 0, 0
+			c.needsSnapshot = false
 			return nil
 		}
 	}
 	return &Error{Reason: apierr.SchemaBusy, Message: "the schema changes too often", Fix: "try again later"}
 }
 
-// snapshot returns a recent snapshot, or a new one. It returns nil if the schema has changed.
-// The caller becomes a reader of the snapshot.
+// snapshot returns a recent snapshot with this key, or starts a new one, and adds the caller to its
+// readers. It returns nil if the schema is no longer the one in key.
 func (c *replicas) snapshot(from *store.Store, key snapshotKey, types []string) (*replicaSnapshot, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.recent {
-		// After the horizon, the changes that follow the snapshot would be missing.
+		// A snapshot from before the horizon is useless, because the changes that follow it are gone.
 		if s.key == key && s.revision >= from.Horizon() && s.join() {
 			return s, nil
 		}
@@ -169,7 +194,10 @@ func (c *replicas) snapshot(from *store.Store, key snapshotKey, types []string) 
 	if _, schema, _ := v.Record(store.SchemaRecord); schema != key.schema {
 		return nil, nil
 	}
-	s := &replicaSnapshot{key: key, revision: capture.Revision(), tuples: tuples, isCounted: counted == capture.Revision(), readers: 1, changed: make(chan struct{})}
+	s := &replicaSnapshot{
+		key: key, revision: capture.Revision(), tuples: tuples, isCounted: counted == capture.Revision(),
+		readers: 1, changed: make(chan struct{}),
+	}
 	if len(c.recent) == maxSnapshots {
 		c.recent = c.recent[1:]
 	}
@@ -178,21 +206,23 @@ func (c *replicas) snapshot(from *store.Store, key snapshotKey, types []string) 
 	return s, nil
 }
 
-// write writes a snapshot, which may take longer than snapshotTTL.
+// write fills a snapshot and schedules its eviction. snapshotTTL counts from the end, because writing
+// may take longer than that.
 func (c *replicas) write(s *replicaSnapshot, from io.WriterTo) {
 	_, err := from.WriteTo(s)
 	s.end(err)
 	time.AfterFunc(snapshotTTL, func() { c.evict(s) })
 }
 
-// evict frees the memory of a snapshot, once its readers have finished.
+// evict stops the reuse of a snapshot. Its memory is freed once its readers have finished.
 func (c *replicas) evict(s *replicaSnapshot) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.recent = slices.DeleteFunc(c.recent, func(other *replicaSnapshot) bool { return other == s })
 }
 
-// join adds a reader. It returns false if the snapshot has failed.
+// join adds a reader. It returns false if the snapshot has failed, or is about to because it has lost
+// all its readers.
 func (s *replicaSnapshot) join() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -236,8 +266,8 @@ func (s *replicaSnapshot) notify() {
 	s.changed = make(chan struct{})
 }
 
-// read returns a part and whether it is the last. It waits until the part has been written, but
-// only for heartbeatInterval: then, it returns nil.
+// read returns part i, and reports whether it is the last. It waits for the part to be written, and
+// returns nil if that takes longer than heartbeatInterval.
 func (s *replicaSnapshot) read(ctx context.Context, i int) (part []byte, isLast bool, err error) {
 	heartbeat := time.NewTimer(heartbeatInterval)
 	defer heartbeat.Stop()
@@ -264,8 +294,8 @@ func (s *replicaSnapshot) read(ctx context.Context, i int) (part []byte, isLast 
 	}
 }
 
-// acquireSlot waits for up to heartbeatInterval until stream may send a snapshot, and reports whether
-// it may. Then the caller calls releaseSlot at the end.
+// acquireSlot waits up to heartbeatInterval for a slot in which stream may send a snapshot. If it
+// acquires one, the caller must call releaseSlot later.
 func (c *replicas) acquireSlot(ctx context.Context, stream *ReplicaStream) (acquired bool, err error) {
 	c.waiting.Add(1)
 	defer c.waiting.Add(-1)
@@ -286,8 +316,8 @@ func (c *replicas) acquireSlot(ctx context.Context, stream *ReplicaStream) (acqu
 	}
 }
 
-// trySlot takes a slot, or returns a channel that is closed when one is freed. Clients can stall, so a
-// tenant gets at most half of the slots, and the last one goes only to a caller that has none.
+// trySlot takes a slot, or returns a channel that is closed when a slot is freed. Clients can stall,
+// so a tenant gets at most half of the slots, and the last slot goes only to a caller that has none.
 func (c *replicas) trySlot(stream *ReplicaStream) (acquired bool, freed <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -316,15 +346,16 @@ func (c *replicas) releaseSlot(stream *ReplicaStream) {
 }
 
 var errSlowReplica = &Error{Reason: apierr.SlowReader,
-	Message: fmt.Sprintf("the client reads its snapshot at less than %d MiB per second while others wait", minReadRate>>20), Fix: "read faster, or replicate fewer permissions"}
+	Message: fmt.Sprintf("the client reads its snapshot at less than %d MiB per second while others wait", minReadRate>>20),
+	Fix:     "read faster, or replicate fewer permissions"}
 
-// isSlow reports whether the client reads its snapshot too slowly for those who wait.
+// isSlow reports whether other replicas are waiting while this client reads its snapshot too slowly.
 func (c *ReplicaStream) isSlow() bool {
 	return c.service.replicas.waiting.Load() > 0 && c.readTime > readGracePeriod+time.Duration(c.part*snapshotPartBytes)*time.Second/minReadRate
 }
 
-// nextOfSnapshot returns the next part of the snapshot. While too many others are being sent, or
-// the part is being written, it returns empty messages.
+// nextOfSnapshot returns the next part of the snapshot. While it waits for a slot or for the part to be
+// written, it returns an empty message every heartbeatInterval.
 func (c *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error) {
 	if c.snapshot == nil {
 		if acquired, err := c.service.replicas.acquireSlot(ctx, c); !acquired {
@@ -334,8 +365,11 @@ func (c *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error)
 			c.service.replicas.releaseSlot(c)
 			return ReplicaPart{}, err
 		}
-	} else if c.readTime += time.Since(c.lastPartAt); c.isSlow() {
-		return ReplicaPart{}, errSlowReplica
+	} else {
+		c.readTime += time.Since(c.lastPartAt)
+		if c.isSlow() {
+			return ReplicaPart{}, errSlowReplica
+		}
 	}
 	defer func() { c.lastPartAt = time.Now() }()
 	data, isLast, err := c.snapshot.read(ctx, c.part)
@@ -350,7 +384,8 @@ func (c *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error)
 		part.First, part.Types, part.Tuples = true, c.types, c.snapshot.tuples
 		spendReads(ctx, int(c.snapshot.tuples))
 	}
-	if c.part++; isLast {
+	c.part++
+	if isLast {
 		c.at = c.snapshot.revision
 		part.Token, part.Counted, part.Tuples = c.token(), c.snapshot.isCounted, c.snapshot.tuples
 		c.endSnapshot()
@@ -359,7 +394,7 @@ func (c *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error)
 	return part, nil
 }
 
-// endSnapshot lets others send their snapshots.
+// endSnapshot leaves the snapshot that is being sent, if any, and releases its slot.
 func (c *ReplicaStream) endSnapshot() {
 	if c.snapshot != nil {
 		c.snapshot.leave()

@@ -8,8 +8,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// checkReplicaVersion refuses replicas with an old version of pemba, which
-// may answer wrongly. An invalid version is older than all others.
+// checkReplicaVersion refuses a replica whose version of pemba is older than
+// Options.MinReplicaVersion, because it may give wrong answers. An invalid version counts as older
+// than all others.
 func (s *Service) checkReplicaVersion(version string) error {
 	oldest := s.opts.MinReplicaVersion
 	if oldest == "" || semver.Compare(version, oldest) >= 0 {

@@ -8,23 +8,27 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
+// These constants bound the time between two checks for a new schema.
 const (
-	minFollowInterval = 10 * time.Millisecond // minimum interval between two checks for a new schema
-	maxFollowInterval = time.Second           // maximum interval
+	minFollowInterval = 10 * time.Millisecond
+	maxFollowInterval = time.Second
 )
 
-// compiledView is the state in which the newest local schema was last seen compiled.
+// A compiledView records the last moment at which this node's newest schema was known to be compiled.
 type compiledView struct {
 	incarnation uint64
-	revision    uint64 // of the newest view at that moment
-	seen        time.Time
-	lag         time.Duration // time since the last contact with a leader at that moment
+	// revision is the newest revision at that moment.
+	revision uint64
+	seen     time.Time
+	// lag is the time since the last contact with a leader, at that moment.
+	lag time.Duration
 }
 
-// Follow compiles each new schema as soon as this node has it, until ctx ends or the
-// node closes. During the compilation, questions with consistency Any are answered
-// from the last view before the schema change, unless that is older than
-// allowed for a reserved tenant; all others wait. Run it only once.
+// Follow compiles each new schema of the tenant as soon as this node has it. It runs until ctx ends or
+// the node closes, and must be called only once.
+//
+// During a compilation, questions at Any are answered from the last view before the schema change, as
+// long as that view is fresh enough. All other questions wait for the compilation.
 func (l *ReservedTenant) Follow(ctx context.Context) {
 	defer l.compiled.Store(nil)
 	pause := time.NewTimer(0)
@@ -33,7 +37,8 @@ func (l *ReservedTenant) Follow(ctx context.Context) {
 		now, lag, upTo := time.Now(), l.node.LastContact(), l.node.Store().Revision()
 		if v, err := l.node.Store().View(l.tenant, 0); err == nil {
 			ready := l.isReady(v)
-			if !ready { // requests report errors in the schema
+			if !ready {
+				// An error is not reported here, because every request that needs the schema gets it.
 				_, _, err = l.graphOf(ctx, v)
 				now, lag = time.Now(), l.node.LastContact()
 				ready = err == nil && l.node.Store().Revision() == v.Revision()
@@ -63,11 +68,12 @@ func (l *ReservedTenant) isReady(v store.View) bool {
 	return ok && l.graphs.find(source) != nil
 }
 
-// viewBefore returns the last view before the schema at v if v's schema is not
-// compiled, the previous one is, and the answer is recent enough for Any.
+// viewBefore returns the last view before v's schema was written, as a substitute for v. It does so
+// only if v's schema is not compiled yet, the previous schema is, and the older view is fresh enough
+// for Any.
 //
-// When the mark was set, this node had no later data than that view, so the schema
-// at v arrived afterwards.
+// At the moment that l.compiled records, this node did not have v's schema yet. So the older view is
+// no staler than the node's data was then, plus the time that has passed since.
 func (l *ReservedTenant) viewBefore(v store.View) (before store.View, ok bool) {
 	if l.isReady(v) {
 		return v, false

@@ -10,8 +10,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Row reads a relation with one plain subject type, and caches the symbols of its
-// names. Do not copy it after first use.
+// A Row names a relation whose subjects are plain objects of one type. It caches the store's symbols
+// for these names, so that ReservedView.First is fast. Do not copy a Row after its first use.
 type Row struct {
 	Type, Relation, SubjectType string
 
@@ -24,8 +24,7 @@ type rowSymbols struct {
 	shape   store.ShapeID
 }
 
-// in returns the row's symbols in a store, 0 for names that the store does not have
-// yet.
+// in returns the row's symbols in the symbol table y. A name that the table lacks has the symbol 0.
 func (r *Row) in(y *store.Symbols) *rowSymbols {
 	if k := r.symbols.Load(); k != nil && k.symbols == y {
 		return k
@@ -38,9 +37,9 @@ func (r *Row) in(y *store.Symbols) *rowSymbols {
 	return k
 }
 
-// First returns the ID of one unexpired subject of the object's row, for rows with
-// at most one subject. named reports whether any tuple names the object. The cost
-// does not depend on the number of relations, and it allocates nothing.
+// First returns the ID of an unexpired subject that the object with this ID has in the relation r. It
+// is meant for relations with at most one subject. named reports whether the object occurs in any
+// tuple. First allocates nothing, and its cost does not depend on the number of relations.
 func (v *ReservedView) First(r *Row, id string) (subject string, found, named bool) {
 	k := r.in(v.view.Symbols())
 	object := v.view.FindObject(k.typ, id)
@@ -59,8 +58,8 @@ func (v *ReservedView) First(r *Row, id string) (subject string, found, named bo
 	return "", false, true
 }
 
-// StateID returns a number that identifies the view's data: within this process,
-// views with the same number show the same data. 0 = unknown.
+// StateID returns a number that identifies the view's data. Within this process, views with the same
+// number have the same data. The result is 0, which identifies nothing, if the number would overflow.
 func (v *ReservedView) StateID() uint64 {
 	const bits = 40
 	generation, revision := v.view.Generation(), v.view.Revision()
@@ -106,8 +105,8 @@ func (v *ReservedView) CheckSet(ctx context.Context, object tuple.Object, permis
 	return v.check(ctx, &q, nil)
 }
 
-// SubjectsOf returns the IDs of the subjects of a type with a permission on an
-// object, like Service.ListSubjects.
+// SubjectsOf returns the IDs of the subjects of a type that are allowed a permission on an object. If
+// relation is set, the subjects are the usersets with this relation.
 func (v *ReservedView) SubjectsOf(ctx context.Context, object tuple.Object, permission, typ, relation string) ([]string, error) {
 	t := &task{scheduler: v.service.scheduler}
 	defer t.release()

@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// generatedSchema is the compiled schema of a reserved tenant, with the SHA-256 of its text.
+// A generatedSchema is the compiled schema of a reserved tenant, with the SHA-256 of its text.
 type generatedSchema struct {
 	digest [sha256.Size]byte
 	graph  *graph.Graph
@@ -46,8 +46,8 @@ func (l *ReservedTenant) CheckSchema(ctx context.Context, text string) error {
 	return err
 }
 
-// checkReservedUpdate is like checkUpdate, but allows deleting tuples whose relation or
-// type the schema no longer has.
+// checkReservedUpdate validates an update of a reserved tenant. Unlike checkUpdate, it accepts the
+// deletion of a tuple whose relation or type the schema no longer has.
 func checkReservedUpdate(g *graph.Graph, u *Update) error {
 	err := checkUpdate(g, u)
 	var refused *schema.NotAllowedError

@@ -16,18 +16,20 @@ import (
 )
 
 const (
-	maxRetryTime = 30 * time.Second // for all attempts of one write; far below store.RequestWindow
+	// maxRetryTime limits all attempts of one write together. It is far below store.RequestWindow, so
+	// the store still remembers the outcome of the first attempt.
+	maxRetryTime = 30 * time.Second
 	retryPause   = 50 * time.Millisecond
 )
 
-// Retrying returns a service for protocols without request IDs. While the outcome of a write is
-// unknown, it repeats the write under a request ID of its own, until the context ends and for at
-// most 30 seconds. Only then is the error's code UnknownOutcome; after any other error, the write
-// has not taken effect and never will. It also repeats the creation and deletion of
-// stores, but not of other tenants.
+// Retrying returns a service for protocols that have no request IDs. It gives each write a request ID,
+// and repeats the write while its outcome is unknown, until the context ends or 30 seconds have passed.
+// Only then does it report an unknown outcome. After any other error, the write has not taken effect
+// and never will. It also repeats the creation and deletion of stores, but not of other tenants.
 func (s *Service) Retrying() *Service { return &Service{core: s.core, own: s.own, retries: true} }
 
-// replicate proposes c and returns its outcome.
+// replicate proposes c and returns its outcome. In a Retrying service, it repeats a write whose outcome
+// is unknown.
 func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome, error) {
 	if !s.retries || c.Kind != store.KindWrite || c.RequestID != "" {
 		return s.replicateOnce(ctx, c)
@@ -36,7 +38,8 @@ func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome
 	defer cancel()
 	c.RequestID = s.newRequestID()
 	out, err := s.replicateOnce(ctx, c)
-	if err == nil && out.Code == store.CodeRequestTooOld { // this node has just started and did not know the time
+	if err == nil && out.Code == store.CodeRequestTooOld {
+		// This node has just started, and did not know the cluster's time yet.
 		if err := s.readIndex(ctx); err != nil {
 			return store.Outcome{}, err
 		}
@@ -49,8 +52,9 @@ func (s *Service) replicate(ctx context.Context, c store.Command) (store.Outcome
 	return out, err
 }
 
-// proposeRepeatable is propose for a command that cannot take effect twice, even without a request
-// ID. done are the outcomes of a repetition which show that its effect is there.
+// proposeRepeatable proposes a command that cannot take effect twice, so a Retrying service can repeat
+// it without a request ID. If a repetition ends with one of the codes in done, an earlier attempt has
+// taken effect, which counts as success.
 func (s *Service) proposeRepeatable(ctx context.Context, c store.Command, done ...store.Code) error {
 	ctx, cancel := context.WithTimeout(ctx, maxRetryTime)
 	defer cancel()
@@ -69,9 +73,9 @@ func (s *Service) proposeRepeatable(ctx context.Context, c store.Command, done .
 	return nil
 }
 
-// retry repeats a command whose outcome is unknown. An error of a later attempt says nothing about
-// the first one, but an outcome does: the store keeps it under the request ID, or the schema or
-// tenant that the command requires is gone.
+// retry repeats a command whose outcome is unknown. It never returns the error of a later attempt,
+// which says nothing about the first attempt. An outcome from the store is conclusive, because either
+// the store has kept it under the request ID, or the schema or tenant that the command requires is gone.
 func (s *Service) retry(ctx context.Context, c store.Command, unknown error) (store.Outcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

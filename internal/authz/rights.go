@@ -11,23 +11,23 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Scopes is a set of things that a caller may do.
+// Scopes is a set of scopes. A scope is a kind of operation that a caller may perform.
 type Scopes uint16
 
-// The scopes. Each front door's guard.Rules say which method needs which.
+// These are the scopes. The guard.Rules of each front door say which scopes a method needs.
 const (
-	ScopeCheck   Scopes = 1 << iota // checks and lists
-	ScopeRead                       // tuples, schemas and names of tenants; expand and explain
-	ScopeWrite                      // tuples
-	ScopeSchema                     // changes of schemas
-	ScopeWatch                      // changes as they happen
-	ScopeTenant                     // creates and deletes tenants
-	ScopeCluster                    // state and members of the cluster
-	ScopeBackup                     // copies of everything
-	ScopeAudit                      // the audit trail
+	ScopeCheck   Scopes = 1 << iota // check and list
+	ScopeRead                       // read tuples, schemas and the names of tenants; expand and explain
+	ScopeWrite                      // write tuples
+	ScopeSchema                     // write schemas
+	ScopeWatch                      // watch changes
+	ScopeTenant                     // create and delete tenants
+	ScopeCluster                    // inspect the cluster and change its members
+	ScopeBackup                     // back up all data
+	ScopeAudit                      // read the audit trail
 )
 
-// scopeNames are the names of the scopes, by bit.
+// scopeNames holds the name of each scope, in the order of the bits.
 var scopeNames = []string{"check", "read", "write", "schema", "watch", "tenant", "cluster", "backup", "audit"}
 
 const (
@@ -38,7 +38,7 @@ const (
 	ClusterScopes = ScopeCluster | ScopeBackup
 )
 
-// ParseScope returns the scope with a name, 0 = there is none.
+// ParseScope returns the scope with this name, or 0 if there is no such scope.
 func ParseScope(name string) Scopes {
 	if i := slices.Index(scopeNames, name); i >= 0 {
 		return 1 << i
@@ -57,20 +57,26 @@ func (s Scopes) Names() []string {
 	return names
 }
 
-// Rights say what a caller may do. They do not change. nil = everything, without limits.
+// Rights say what a caller may do. They must not be changed after first use. A nil *Rights allows
+// everything, without limits.
 type Rights struct {
-	Scopes  Scopes
-	Tenants []string  // names, or "PREFIX*"; nil = all. "*" does not match reserved tenants.
-	Expires time.Time // zero = never
-	Rate    *Limit    // requests per second; each check of a batch counts. nil = no limit
-	Reads   *Limit    // tuples read per second; nil = no limit
+	Scopes Scopes
+	// Tenants, unless it is nil, restricts the caller to these tenants. Each element is a name or a
+	// pattern "PREFIX*". Patterns never match reserved tenants.
+	Tenants []string
+	// Expires, unless it is zero, is when the rights end.
+	Expires time.Time
+	// Rate, if set, limits the requests per second. Each check of a batch counts as a request.
+	Rate *Limit
+	// Reads, if set, limits the tuples read per second.
+	Reads *Limit
 }
 
 // May reports whether the caller has all of the scopes.
 func (r *Rights) May(s Scopes) bool { return r == nil || r.Scopes&s == s }
 
-// Require returns an error that names the scopes which the caller lacks for something, such as a
-// method.
+// Require returns an error that names the scopes in need which the caller lacks. what describes the
+// operation for the error message.
 func (r *Rights) Require(need Scopes, what string) error {
 	if r.May(need) {
 		return nil
@@ -80,18 +86,19 @@ func (r *Rights) Require(need Scopes, what string) error {
 		Fix: `use another key, or add the scope to "may=" in the server's keys file`, Metadata: map[string]string{"scope": missing}}
 }
 
-// Reaches reports whether the caller may use a tenant. To others, it does not exist.
+// Reaches reports whether the caller may use a tenant. If not, the tenant appears not to exist.
 func (r *Rights) Reaches(tenant string) bool {
 	return r == nil || r.Tenants == nil || slices.ContainsFunc(r.Tenants, func(pattern string) bool {
-		prefix, any := strings.CutSuffix(pattern, "*")
-		if !any {
+		prefix, isPattern := strings.CutSuffix(pattern, "*")
+		if !isPattern {
 			return tenant == pattern
 		}
 		return strings.HasPrefix(tenant, prefix) && !strings.HasPrefix(tenant, "_")
 	})
 }
 
-// ForeignTenant returns the tenant that an error is about if the caller may not use it, otherwise "".
+// ForeignTenant returns the name of the tenant that e is about, if e was caused by a request for a
+// tenant that the caller may not use. Otherwise it returns "".
 func (r *Rights) ForeignTenant(e *Error) string {
 	if (e.Reason == apierr.UnknownTenant || e.Reason == apierr.TenantOutOfScope) && store.ValidTenant(e.Value) && !r.Reaches(e.Value) {
 		return e.Value
@@ -99,28 +106,27 @@ func (r *Rights) ForeignTenant(e *Error) string {
 	return ""
 }
 
-// ValidTenantPattern reports whether a text can be one of Tenants.
+// ValidTenantPattern reports whether pattern is a valid element of Rights.Tenants.
 func ValidTenantPattern(pattern string) bool {
-	prefix, any := strings.CutSuffix(pattern, "*")
-	return any && prefix == "" || store.ValidTenant(prefix)
+	prefix, isPattern := strings.CutSuffix(pattern, "*")
+	return isPattern && prefix == "" || store.ValidTenant(prefix)
 }
 
 type rightsKey struct{}
 
-// WithRights returns a context in which the service does what a caller with these rights
-// may do.
+// WithRights returns a context that restricts calls of the service to the rights r.
 func WithRights(ctx context.Context, r *Rights) context.Context {
 	return context.WithValue(ctx, rightsKey{}, r)
 }
 
-// RightsOf returns the rights of the caller. nil = everything: for callers without
-// restrictions, for work of the server itself, and for those who authenticate at the IAM,
-// which decides what they may do.
+// RightsOf returns the caller's rights from ctx. It returns nil, which allows everything, for
+// unrestricted callers, for the server's own work, and for callers who authenticate with the IAM,
+// which enforces its own rules.
 func RightsOf(ctx context.Context) *Rights {
 	r, _ := ctx.Value(rightsKey{}).(*Rights)
 	return r
 }
 
-// hiddenPrefix begins the name of a tenant that the caller may not use. No tenant has such a
-// name, so the request takes the path, and the time, of one for a tenant that does not exist.
+// hiddenPrefix is prepended to the name of a tenant that the caller may not use. No tenant has such a
+// name, so the request takes the same path and the same time as one for a tenant that does not exist.
 const hiddenPrefix = "!"
