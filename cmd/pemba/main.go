@@ -1,4 +1,5 @@
-// Command pemba is the server and its command line client.
+// Command pemba is the authorization server and its command-line client. See DESIGN.md for how the
+// commands are organized.
 package main
 
 import (
@@ -18,30 +19,34 @@ import (
 	"github.com/pemba-authz/pemba/server"
 )
 
-// Version is set when a release is built: -ldflags "-X main.Version=v1.2.3".
+// Version is the version of a release. A release build sets it with -ldflags "-X main.Version=v1.2.3".
 var Version string
 
 func main() {
 	cli.Release = Version
-	// By default, gRPC and its gateway would print the mistakes of clients, with parts of their requests.
+	// Silence gRPC and its gateway unless the user asks for their log. By default they would log the
+	// mistakes of clients, including parts of their requests.
 	if os.Getenv("GRPC_GO_LOG_SEVERITY_LEVEL") == "" {
 		grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	}
 	os.Exit(run(os.Args[1:], os.Stdin, os.Stdout, os.Stderr))
 }
 
-// run executes one command line and returns its exit status. The first SIGINT
-// or SIGTERM ends the command's context, the second the process.
+// run executes one command line and returns its exit status. The first SIGINT or SIGTERM cancels the
+// command's context. A second one ends the process.
 func run(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx, stop := withSignals(context.Background())
 	defer stop()
 	return execute(ctx, &cli.Env{IO: &cli.IO{In: stdin, Out: stdout, Err: stderr}}, args)
 }
 
-// execute is run with the given context and environment.
+// execute runs one command line in the given context and environment. It prints any error and returns
+// the exit status.
 func execute(ctx context.Context, env *cli.Env, args []string) int {
-	env.Out, env.Err = cli.EscapeIfTerminal(env.Out), cli.EscapeIfTerminal(env.Err)
-	root, stderr := newRoot(env), env.Err
+	env.Out = cli.EscapeIfTerminal(env.Out)
+	env.Err = cli.EscapeIfTerminal(env.Err)
+	stderr := env.Err
+	root := newRoot(env)
 	root.SetArgs(args)
 	root.SetIn(env.In)
 	root.SetOut(env.Out)
@@ -71,11 +76,13 @@ func execute(ctx context.Context, env *cli.Env, args []string) int {
 	return cli.ExitError
 }
 
-// signalError is the cause of a context that a signal has ended.
+// A signalError is the cause of a context that a signal has canceled.
 type signalError struct{ syscall.Signal }
 
 func (e signalError) Error() string { return e.Signal.String() }
 
+// withSignals returns a context that SIGINT or SIGTERM cancels with a signalError, and a function that
+// stops listening for these signals.
 func withSignals(parent context.Context) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(parent)
 	signals := make(chan os.Signal, 1)
@@ -83,7 +90,8 @@ func withSignals(parent context.Context) (context.Context, func()) {
 	go func() {
 		select {
 		case sig := <-signals:
-			// A later signal ends the process. timeout(1) sends each one twice: to the process and to its group.
+			// Restore the default action, so that a later signal ends the process. Wait a moment first,
+			// because timeout(1) sends each signal twice, to the process and to its group.
 			time.AfterFunc(50*time.Millisecond, func() { signal.Stop(signals) })
 			number, _ := sig.(syscall.Signal)
 			cancel(signalError{number})

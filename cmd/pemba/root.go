@@ -12,6 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/schemacmd"
 )
 
+// newRoot returns the command "pemba" with all its subcommands.
 func newRoot(env *cli.Env) *cobra.Command {
 	root := cli.Group("pemba", "A distributed authorization service: schemas, tuples and checks.")
 	root.Long = `pemba is an authorization service. It answers "may this subject do this to that object?"
@@ -22,7 +23,8 @@ The description of a flag names its environment variable. A flag overrides its v
 An argument, flag or variable that is given but empty is an error.
 The exit status is 0 for success or "allowed", 1 for a negative result (denied,
 conditional, or a failed validation), and 2 or more for an error or an inconclusive result.`
-	root.SilenceErrors, root.SilenceUsage = true, true
+	root.SilenceErrors = true
+	root.SilenceUsage = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return cli.UsageError(cmd, cli.FlagErrorText(err)) })
 	root.SetUsageFunc(cli.PrintUsage)
 	root.Version = cli.VersionText()
@@ -63,7 +65,7 @@ conditional, or a failed validation), and 2 or more for an error or an inconclus
 	return root
 }
 
-// addGroup adds commands that the help shows together.
+// addGroup adds commands to root, and lists them under title in the help.
 func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
 	root.AddGroup(&cobra.Group{ID: title, Title: title})
 	for _, cmd := range commands {

@@ -21,6 +21,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// NewAuditCommand returns the command "pemba audit".
 func NewAuditCommand(env *cli.Env) *cobra.Command {
 	t := &auditOptions{env: env}
 	cmd := env.AddClientFlags(&cobra.Command{
@@ -64,7 +65,7 @@ lost. It contains all changes, and the calls that this node refused.`,
 	return cmd
 }
 
-// auditOptions prints the audit trail.
+// auditOptions holds the flags of "pemba audit" and the state of its output.
 type auditOptions struct {
 	env            *cli.Env
 	since, until   cli.TimeFlag
@@ -73,12 +74,16 @@ type auditOptions struct {
 	follow         bool
 	dir            string
 
-	out     *bufio.Writer
-	missing []string // nodes that did not answer
+	out *bufio.Writer
+	// missing lists the nodes that did not answer for the previous page, so that the warning about them
+	// is not repeated.
+	missing []string
 }
 
+// run streams the audit trail from a server. print advances t.from, so a broken stream resumes after
+// the last printed record.
 func (t *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) error {
-	object, err := t.matches()
+	object, err := t.checkFilter()
 	if err != nil {
 		return err
 	}
@@ -103,8 +108,8 @@ func (t *auditOptions) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	return nil
 }
 
-// matches returns what --object names, and checks the other flags that select records.
-func (t *auditOptions) matches() (tuple.Object, error) {
+// checkFilter validates the flags that select records, and returns the object in --object.
+func (t *auditOptions) checkFilter() (tuple.Object, error) {
 	if !t.until.IsZero() && !t.until.After(t.since.Time) {
 		return tuple.Object{}, errors.New("--until must be later than --since")
 	}
@@ -122,9 +127,9 @@ func (t *auditOptions) handle(reply *pb.ReadAuditTrailResponse) error {
 	return t.print(page)
 }
 
-// readDir reads a data directory.
+// readDir prints the audit trail in the data directory of a stopped node.
 func (t *auditOptions) readDir(ctx context.Context) error {
-	if _, err := t.matches(); err != nil {
+	if _, err := t.checkFilter(); err != nil {
 		return err
 	}
 	dir := filepath.Join(t.dir, "audit")
@@ -149,12 +154,14 @@ func (t *auditOptions) readDir(ctx context.Context) error {
 	}
 }
 
-// recordJSON is a record as --json prints it.
+// A recordJSON is a record in the output of --json.
 type recordJSON struct {
 	audit.Record
-	Token string `json:"token,omitempty"` // everything up to this record has been printed
+	// Token is set on the last record of each page. --from TOKEN continues after that record.
+	Token string `json:"token,omitempty"`
 }
 
+// print prints a page of records and advances t.from past it.
 func (t *auditOptions) print(p *audit.Page) error {
 	if !slices.Equal(p.Missing, t.missing) && len(p.Missing) > 0 {
 		fmt.Fprintf(t.env.Err, "pemba: no answer from %s, whose refused calls are missing\n", strings.Join(p.Missing, ", "))
@@ -175,11 +182,12 @@ func (t *auditOptions) print(p *audit.Page) error {
 	return t.out.Flush()
 }
 
-// recordText formats a record for people. Callers choose some of its text, which must not look like
-// another record.
+// recordText formats a record as text. It escapes the fields that a caller of the server can choose, so
+// that they cannot imitate another record.
 func recordText(record *audit.Record) string {
 	r := new(*record)
-	r.Caller, r.Message = cli.Escape(r.Caller, ""), cli.Escape(r.Message, "")
+	r.Caller = cli.Escape(r.Caller, "")
+	r.Message = cli.Escape(r.Message, "")
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s ", r.Time.Format("2006-01-02T15:04:05.000Z07:00"))
 	switch r.Kind {
@@ -220,7 +228,7 @@ func recordText(record *audit.Record) string {
 	return b.String()
 }
 
-// repeatedText says how often the call of a record was repeated.
+// repeatedText returns a suffix for a record that stands for several identical calls, and otherwise "".
 func repeatedText(r *audit.Record) string {
 	if r.Count <= 1 {
 		return ""
@@ -233,13 +241,21 @@ var kindTexts = map[audit.Kind]string{
 }
 
 var recordKinds = map[pb.AuditRecord_Kind]audit.Kind{
-	pb.AuditRecord_KIND_KEYS_FILE: audit.KeysFile,
-	pb.AuditRecord_KIND_WRITE:     audit.Write, pb.AuditRecord_KIND_CREATE_TENANT: audit.CreateTenant, pb.AuditRecord_KIND_DELETE_TENANT: audit.DeleteTenant,
-	pb.AuditRecord_KIND_RECOVER: audit.Recover, pb.AuditRecord_KIND_REFUSED: audit.Refused, pb.AuditRecord_KIND_GAP: audit.Gap,
-	pb.AuditRecord_KIND_REPLICATE: audit.Replica, pb.AuditRecord_KIND_EXPORT: audit.Export, pb.AuditRecord_KIND_BACKUP: audit.Backup,
-	pb.AuditRecord_KIND_CREDENTIAL: audit.Credential,
+	pb.AuditRecord_KIND_KEYS_FILE:     audit.KeysFile,
+	pb.AuditRecord_KIND_WRITE:         audit.Write,
+	pb.AuditRecord_KIND_CREATE_TENANT: audit.CreateTenant,
+	pb.AuditRecord_KIND_DELETE_TENANT: audit.DeleteTenant,
+	pb.AuditRecord_KIND_RECOVER:       audit.Recover,
+	pb.AuditRecord_KIND_REFUSED:       audit.Refused,
+	pb.AuditRecord_KIND_GAP:           audit.Gap,
+	pb.AuditRecord_KIND_REPLICATE:     audit.Replica,
+	pb.AuditRecord_KIND_EXPORT:        audit.Export,
+	pb.AuditRecord_KIND_BACKUP:        audit.Backup,
+	pb.AuditRecord_KIND_CREDENTIAL:    audit.Credential,
 }
 
+// recordFrom converts a server's message to the type that a data directory yields, so that records
+// from both sources are printed alike.
 func recordFrom(p *pb.AuditRecord) audit.Record {
 	r := audit.Record{
 		ID: p.GetId(), Kind: recordKinds[p.GetKind()], Time: p.GetTime().AsTime(), Revision: p.GetRevision(), Tenant: p.GetTenant(), Caller: p.GetCaller(),
@@ -253,10 +269,16 @@ func recordFrom(p *pb.AuditRecord) audit.Record {
 		r.Written = append(r.Written, cli.TupleFrom(t).String())
 	}
 	if c := p.GetKeysFile(); c != nil {
-		r.Node, r.Message = c.GetNodeId(), c.GetMessage()
+		r.Node = c.GetNodeId()
+		r.Message = c.GetMessage()
 	}
 	if c := p.GetRefused(); c != nil {
-		r.Node, r.Method, r.Code, r.Reason, r.Message, r.Count = c.GetNodeId(), c.GetMethod(), c.GetCode(), c.GetReason(), c.GetMessage(), int(c.GetCount())
+		r.Node = c.GetNodeId()
+		r.Method = c.GetMethod()
+		r.Code = c.GetCode()
+		r.Reason = c.GetReason()
+		r.Message = c.GetMessage()
+		r.Count = int(c.GetCount())
 		if c.GetLastTime() != nil {
 			r.Last = c.GetLastTime().AsTime()
 		}

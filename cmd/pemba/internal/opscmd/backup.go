@@ -20,6 +20,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// NewBackupCommand returns the command "pemba backup" with its subcommands.
 func NewBackupCommand(env *cli.Env) *cobra.Command {
 	b := &backupOptions{env: env}
 	cmd := env.ClusterCommand(&cobra.Command{
@@ -49,7 +50,7 @@ Credentials for S3 come from $AWS_ACCESS_KEY_ID and $AWS_SECRET_ACCESS_KEY, from
 	return cmd
 }
 
-// backupOptions writes an archive.
+// backupOptions holds the flags of "pemba backup".
 type backupOptions struct {
 	env       *cli.Env
 	out       string
@@ -57,6 +58,8 @@ type backupOptions struct {
 	options   backup.Options
 }
 
+// run streams an archive from a server to its destination. A goroutine receives the archive and passes
+// it through a pipe to backup.Save, which stores and verifies it.
 func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) error {
 	recipients, err := backup.ParseRecipients(b.encryptTo)
 	if err != nil {
@@ -70,7 +73,8 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 	received := make(chan error, 1)
 	go func() {
 		err := receiveBackup(ctx, s, in, b.env.NewProgress("MiB"))
-		_ = in.CloseWithError(err) // nil = io.EOF
+		// If err is nil, the reader sees io.EOF.
+		_ = in.CloseWithError(err)
 		received <- err
 	}()
 	archive, err := func() (*savedJSON, error) {
@@ -86,7 +90,8 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 	}()
 	_ = stream.CloseWithError(err)
 	if streamErr := <-received; cli.CodeOf(streamErr) != 0 {
-		return streamErr // the cause of err
+		// The server's error is the cause of err, and more useful.
+		return streamErr
 	}
 	if err != nil {
 		return err
@@ -98,20 +103,24 @@ func (b *backupOptions) run(ctx context.Context, s *cli.Servers, _ []string) err
 	return err
 }
 
-// savedJSON is an archive as commands print it with --json.
+// A savedJSON is an archive in the output of --json.
 type savedJSON struct {
-	Archive  string          `json:"archive"` // location
-	Size     int64           `json:"size"`    // bytes
+	// Archive is the path or URL of the archive.
+	Archive  string          `json:"archive"`
+	Size     int64           `json:"size"` // bytes
 	Manifest backup.Manifest `json:"manifest"`
 }
 
-// destination returns where the archive goes; name = "" means that the manifest names it.
+// destination returns the storage and the file name that --out selects. The name is empty if --out is
+// a directory or a bucket, in which case the archive's manifest provides the name.
 func (b *backupOptions) destination() (storage backup.Storage, name string, err error) {
 	dir := b.out
 	if b.out == "" {
 		return nil, "", errors.New("--out is missing: name a file, a directory or s3://BUCKET/PREFIX")
 	}
-	if b.out == "-" { // a pipeline would save its output, which is the name of a file
+	// Refuse "-" instead of treating it as a file name. Otherwise a pipeline would save the printed name
+	// of that file in place of the archive.
+	if b.out == "-" {
 		return nil, "", errors.New("--out -: an archive cannot go to standard output, because it is read back; name a file, a directory or s3://BUCKET/PREFIX")
 	}
 	if !backup.IsS3(b.out) && !strings.HasSuffix(b.out, "/") {
@@ -133,7 +142,7 @@ func (b *backupOptions) destination() (storage backup.Storage, name string, err 
 	return storage, name, err
 }
 
-// receiveBackup writes the archive of the first server that sends one to w.
+// receiveBackup asks a server for an archive and writes it to w.
 func receiveBackup(ctx context.Context, s *cli.Servers, w io.Writer, p *cli.Progress) error {
 	var count int64
 	f := &cli.Stream[pb.ClusterServiceClient, pb.BackupRequest, pb.BackupResponse]{
@@ -147,10 +156,13 @@ func receiveBackup(ctx context.Context, s *cli.Servers, w io.Writer, p *cli.Prog
 	}
 	defer func() { p.Done(count >> 20) }()
 	f.NextRequest = func() *pb.BackupRequest { return &pb.BackupRequest{} }
-	f.Retry = cli.RetryUntilReceived // another server has another revision
+	// Another server cannot continue an archive, because it would write one at another revision.
+	f.Retry = cli.RetryUntilReceived
 	return f.Run(ctx, s)
 }
 
+// archiveCommand makes cmd a command that reads the archives at the location in its argument, without
+// a server. It returns cmd.
 func archiveCommand(stdio *cli.IO, cmd *cobra.Command, run func(ctx context.Context, stdio *cli.IO, location string, o backup.Options) error) *cobra.Command {
 	f := &cli.ArchiveFlags{}
 	cmd.Args = cli.ExactArgs(1)
@@ -209,7 +221,7 @@ func listBackups(ctx context.Context, stdio *cli.IO, location string, o backup.O
 	return w.Flush()
 }
 
-// entryJSON is an archive in a list.
+// An entryJSON is an archive in the output of "pemba backup list --json".
 type entryJSON struct {
 	savedJSON
 	Error string `json:"error,omitempty"`
@@ -222,7 +234,7 @@ func errorText(err error) string {
 	return err.Error()
 }
 
-// tuplesIn is the number of all tuples, "encrypted" if it is unknown.
+// tuplesIn formats the number of tuples in an archive. It returns "encrypted" if encryption hides it.
 func tuplesIn(m *backup.Manifest) string {
 	if m.Tuples == nil {
 		return "encrypted"
@@ -263,7 +275,8 @@ func verifyBackup(ctx context.Context, stdio *cli.IO, location string, o backup.
 	}
 	var table bytes.Buffer
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
-	fmt.Fprintf(w, "cluster\t%s\nrevision\t%d\ntime\t%s\nfeature level\t%d\nwritten by\tpemba %s\n", m.Cluster, m.Revision, m.Time.Format(time.RFC3339), m.Level, m.Version)
+	fmt.Fprintf(w, "cluster\t%s\nrevision\t%d\ntime\t%s\n", m.Cluster, m.Revision, m.Time.Format(time.RFC3339))
+	fmt.Fprintf(w, "feature level\t%d\nwritten by\tpemba %s\n", m.Level, m.Version)
 	if m.MasterKey != "" {
 		fmt.Fprintf(w, "IAM master key\t%s\n", m.MasterKey)
 	}

@@ -18,6 +18,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// NewClusterCommand returns the command "pemba cluster" with its subcommands.
 func NewClusterCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("cluster", "Show the state of the cluster and change its members")
 	cmd.AddCommand(newClusterStatusCommand(env))
@@ -65,8 +66,9 @@ exit status is 1. Use it in scripts that restart one node at a time.`,
 	return cmd
 }
 
-// clusterStatus asks the servers in turn until one has a leader, because a node without one may be cut
-// off from the others. If none has a leader, it returns the first reply.
+// clusterStatus asks the servers in turn for the status of the cluster, until one of them has a leader.
+// A node without a leader may just be cut off from the others. If none has a leader, or the request is
+// about one node only, clusterStatus returns the first reply.
 func clusterStatus(ctx context.Context, s *cli.Servers, request *pb.StatusRequest) (first *pb.StatusResponse, err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
 	defer cancel()
@@ -86,6 +88,7 @@ func clusterStatus(ctx context.Context, s *cli.Servers, request *pb.StatusReques
 	return first, nil
 }
 
+// waitForCluster implements "pemba cluster status --wait".
 func waitForCluster(ctx context.Context, env *cli.Env, s *cli.Servers, request *pb.StatusRequest, voters int) error {
 	reply, why, err := awaitHealthy(ctx, s, request, voters)
 	if err != nil {
@@ -105,6 +108,7 @@ func printStatus(stdio *cli.IO, r *pb.StatusResponse) error {
 	return writeStatus(stdio.Out, r)
 }
 
+// writeStatus writes the status of the cluster as a table.
 func writeStatus(to io.Writer, r *pb.StatusResponse) error {
 	w := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
 	state := strings.ToLower(strings.TrimPrefix(r.GetState().String(), "NODE_STATE_"))
@@ -156,8 +160,8 @@ func writeStatus(to io.Writer, r *pb.StatusResponse) error {
 	return w.Flush()
 }
 
-// revisionText says what a node has applied. After a restart, a node applies its log only when there is
-// a leader, so until then it seems to have no data.
+// revisionText describes the revisions that a node has applied. A restarted node applies its log only
+// once there is a leader. The text explains this, because the node would seem to have lost its data.
 func revisionText(r *pb.StatusResponse) string {
 	text := fmt.Sprintf("%d applied, readable from %d", r.GetAppliedRevision(), r.GetHorizonRevision())
 	if !r.GetReady() && r.GetLeaderId() == "" && r.GetLastLogIndex() > r.GetAppliedRevision() {
@@ -216,8 +220,8 @@ func nodeText(n *pb.NodeStatus) string {
 	return text
 }
 
-// problemText says why a node did not report its status. Of gRPC's text about a failed connection, it
-// keeps only the end, which has the reason.
+// problemText explains why a node has not reported its status. It shortens gRPC's message about a
+// failed connection to the last clause, which has the reason.
 func problemText(p string) string {
 	switch {
 	case strings.HasPrefix(p, "rpc error: code = Unavailable"):

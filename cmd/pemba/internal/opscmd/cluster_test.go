@@ -36,7 +36,8 @@ func TestClusterProblem_NamesWhatIsMissing(t *testing.T) {
 
 func TestStatus_NamesDepthLimitsThatDiffer(t *testing.T) {
 	r := healthyStatus()
-	r.Nodes[0].MaxDepth = 50 // n2 is of a version that tells none
+	// n2 reports no limit, which means the default.
+	r.Nodes[0].MaxDepth = 50
 	r.Nodes = append(r.Nodes, &pb.NodeStatus{Id: "n3", Problem: "away"})
 	for _, want := range []int{0, 2} {
 		var text strings.Builder
@@ -47,8 +48,8 @@ func TestStatus_NamesDepthLimitsThatDiffer(t *testing.T) {
 	}
 }
 
-// A node that has started again and has no leader has applied nothing yet. It must
-// not look as if its data were gone.
+// A restarted node without a leader has not applied its log yet. The status must not suggest that its
+// data is gone.
 func TestStatus_SaysWhatTheLogHolds(t *testing.T) {
 	var out strings.Builder
 	r := &pb.StatusResponse{NodeId: "n1", ClusterId: "c", LastLogIndex: 42}
@@ -62,7 +63,8 @@ func TestStatus_SaysWhatTheLogHolds(t *testing.T) {
 
 func TestNodeText_UnreachableInPlainWords(t *testing.T) {
 	text := nodeText(&pb.NodeStatus{Id: "n1", Address: "127.0.0.1:7070", Voter: true,
-		Problem: `rpc error: code = Unavailable desc = connection error: desc = "transport: Error while dialing: dial tcp 127.0.0.1:7070: connect: connection refused"`})
+		Problem: `rpc error: code = Unavailable desc = connection error: ` +
+			`desc = "transport: Error while dialing: dial tcp 127.0.0.1:7070: connect: connection refused"`})
 	if want := "n1 127.0.0.1:7070 voter: no answer (connection refused)"; text != want {
 		t.Errorf("%q, want %q", text, want)
 	}

@@ -11,7 +11,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// newClusterChangeCommands change the members. Each waits until it is done.
+// newClusterChangeCommands returns the commands that change the members or the leader of a cluster.
+// Each of them waits until its change is complete.
 func newClusterChangeCommands(env *cli.Env) []*cobra.Command {
 	var removeForce, demoteForce bool
 	remove := env.ClusterCommand(&cobra.Command{
@@ -66,8 +67,10 @@ You do not need this command if the node's --join lists addresses of the cluster
 	}
 }
 
-// changeMembers asks for a change of the members.
-func changeMembers[Q, R any](ctx context.Context, s *cli.Servers, method func(pb.ClusterServiceClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
+// changeMembers calls a method that changes the cluster. It does not repeat the request after an
+// unknown outcome, but tells the user how to find out.
+func changeMembers[Q, R any](ctx context.Context, s *cli.Servers,
+	method func(pb.ClusterServiceClient, context.Context, *Q, ...grpc.CallOption) (*R, error), request *Q) (*R, error) {
 	reply, err := cli.Call(ctx, s.Once, pb.NewClusterServiceClient, method, request)
 	if err != nil {
 		return nil, s.WrapUnknownOutcome(err, "the outcome is unknown; run \"pemba cluster status\" to see it")
@@ -95,6 +98,7 @@ func transferLeadership(ctx context.Context, stdio *cli.IO, s *cli.Servers, args
 	return printID(stdio, "leader_id", reply.GetLeaderId())
 }
 
+// printID prints the ID of a node. With --json, it prints an object with the ID under key.
 func printID(stdio *cli.IO, key, id string) error {
 	if stdio.JSON {
 		return cli.PrintJSON(stdio.Out, map[string]any{key: id})

@@ -14,7 +14,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// newClusterRecoverCommand works on the files of a node that does not run.
+// newClusterRecoverCommand returns "pemba cluster recover", which works directly on the data directory
+// of a stopped node.
 func newClusterRecoverCommand(stdio *cli.IO) *cobra.Command {
 	var dir, id string
 	var yes bool

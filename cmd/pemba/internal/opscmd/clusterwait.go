@@ -10,12 +10,14 @@ import (
 )
 
 const (
-	healthPollInterval = 200 * time.Millisecond // how often the status of the cluster is read
-	maxHealthyLag      = 1000                   // revisions that a healthy node may be behind
+	// healthPollInterval is the time between two requests for the status of the cluster.
+	healthPollInterval = 200 * time.Millisecond
+	// maxHealthyLag is the number of revisions by which a healthy node may be behind.
+	maxHealthyLag = 1000
 )
 
-// clusterProblem returns why a cluster is not healthy according to one node, "" = it is healthy. It must have
-// this number of voters, 0 = any number.
+// clusterProblem returns why the cluster in a status is not healthy, or "" if it is healthy. If voters
+// is positive, the cluster must have exactly that many voters.
 func clusterProblem(r *pb.StatusResponse, voters int) string {
 	switch {
 	case !r.GetReady():
@@ -23,10 +25,10 @@ func clusterProblem(r *pb.StatusResponse, voters int) string {
 	case r.GetLeaderId() == "":
 		return fmt.Sprintf("node %s has no leader", r.GetNodeId())
 	}
-	has := 0
+	actualVoters := 0
 	for _, n := range r.GetNodes() {
 		if n.GetVoter() {
-			has++
+			actualVoters++
 		}
 		switch {
 		case n.GetProblem() != "":
@@ -37,21 +39,22 @@ func clusterProblem(r *pb.StatusResponse, voters int) string {
 			return fmt.Sprintf("node %s is %d revisions behind", n.GetId(), n.GetLag())
 		}
 	}
-	if voters > 0 && has != voters {
-		return fmt.Sprintf("the number of voters is %d, not %d", has, voters)
+	if voters > 0 && actualVoters != voters {
+		return fmt.Sprintf("the number of voters is %d, not %d", actualVoters, voters)
 	}
 	return ""
 }
 
-// awaitHealthy asks until the cluster is healthy, or --timeout is over. It returns the last status and,
-// if the cluster is not healthy, why.
+// awaitHealthy polls the status until the cluster is healthy or --timeout has passed. It returns the
+// last status, and the reason if the cluster is not healthy. It keeps polling while no server answers.
 func awaitHealthy(ctx context.Context, s *cli.Servers, request *pb.StatusRequest, voters int) (reply *pb.StatusResponse, why string, err error) {
 	for end := time.Now().Add(s.Timeout); ; {
 		attempt, cancel := context.WithDeadline(ctx, end)
 		last, err := clusterStatus(attempt, s, request)
 		cancel()
 		if err == nil {
-			reply, why = last, clusterProblem(last, voters)
+			reply = last
+			why = clusterProblem(last, voters)
 		}
 		switch {
 		case err == nil && why == "" || err != nil && !cli.IsUnreachable(err):

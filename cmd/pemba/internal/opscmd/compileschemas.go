@@ -13,10 +13,12 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// loadedData is an authz.Node whose data does not change. It has only the methods of authz.Source.
+// A loadedData presents a store that was loaded from an archive as an authz.Node, so that an
+// authz.Service can read it. It implements only the methods of authz.Source.
 type loadedData struct {
-	authz.Node // nil
-	store      *store.Store
+	// Node is nil. It only supplies the remaining methods, which panic if they are called.
+	authz.Node
+	store *store.Store
 }
 
 func (d loadedData) Store() *store.Store { return d.store }
@@ -31,8 +33,7 @@ func (d loadedData) CheckAhead(context.Context, uint64) error { return nil }
 
 func (d loadedData) ReadIndex(context.Context) (uint64, error) { return d.store.Revision(), nil }
 
-// compileSchemas compiles the schemas of all tenants, and that of the IAM, and returns how many
-// there are.
+// compileSchemas compiles the schema of every tenant and of the IAM, and returns their number.
 func compileSchemas(ctx context.Context, data *store.Store) (n int, err error) {
 	checker, err := check.New(check.Options{MaxCost: -1})
 	if err != nil {

@@ -16,21 +16,21 @@ import (
 	"github.com/pemba-authz/pemba/schema"
 )
 
-// notInConfig are the flags of a node that a configuration file cannot set.
+// notInConfig holds the flags of a node that a configuration file cannot set.
 var notInConfig = map[string]bool{"config": true, "help": true}
 
-// maxConfig bounds a configuration file, in bytes.
-const maxConfig = 1 << 20
+// maxConfigBytes is the maximum size of a configuration file.
+const maxConfigBytes = 1 << 20
 
-// flagSources says where the value of each flag comes from, by the name of the flag: "--FLAG", "$VARIABLE"
-// or "FILE:LINE". Flags with their default value are absent.
+// flagSources maps the name of a flag to the source of its value, which is "--FLAG", "$VARIABLE" or
+// "FILE:LINE". Flags that have their default value are absent.
 type flagSources map[string]string
 
 func (o flagSources) has(flag string) bool { return o[flag] != "" }
 
-// addConfig adds --config to a command with flags of a node. A flag overrides its variable, and a
-// variable overrides the file. It must be added after all other flags. from is filled before the
-// command runs.
+// addConfig adds --config to a command that has flags of a node. Call it after adding all other flags.
+// The command line overrides environment variables, and these override the file. Before the command
+// runs, the source of each value is recorded in from.
 func addConfig(cmd *cobra.Command, from flagSources) {
 	var file string
 	cmd.Flags().StringVar(&file, "config", "", "read flags from this YAML `FILE`, for example \"data-dir: /var/lib/pemba\"; flags and variables override it")
@@ -59,8 +59,9 @@ func addConfig(cmd *cobra.Command, from flagSources) {
 	}
 }
 
-// applyConfig sets the flags that a file names, unless they come from elsewhere. The whole file
-// must be valid, also where it is overridden or the command lacks a flag.
+// applyConfig sets the flags in a configuration file, except those that already have a value from
+// another source. The whole file must be valid, including the settings that are overridden or that this
+// command does not have.
 func applyConfig(flags *pflag.FlagSet, from flagSources, file string) error {
 	data, err := system.ReadFile(file)
 	if err != nil {
@@ -70,6 +71,7 @@ func applyConfig(flags *pflag.FlagSet, from flagSources, file string) error {
 	if err != nil {
 		return err
 	}
+	// Try each setting on a scratch command that has all flags of a node.
 	known := &cobra.Command{}
 	addNodeFlags(known)
 	for _, s := range settings {
@@ -88,25 +90,29 @@ func applyConfig(flags *pflag.FlagSet, from flagSources, file string) error {
 	return nil
 }
 
-// A setting is a line of a configuration file.
+// A setting is one key of a configuration file with its value.
 type setting struct {
-	name     string // of a flag
-	location string // FILE:LINE
+	// name is the name of a flag.
+	name string
+	// location is FILE:LINE.
+	location string
 	value    *yaml.Node
 }
 
 var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
 
-// parseConfig reads a YAML mapping. Its keys are not checked yet.
+// parseConfig parses a configuration file, which is a YAML mapping. It does not check that the keys are
+// flags.
 func parseConfig(file string, data []byte) ([]setting, error) {
-	if len(data) > maxConfig {
-		return nil, fmt.Errorf("%s has %d bytes, the limit is %d", file, len(data), maxConfig)
+	if len(data) > maxConfigBytes {
+		return nil, fmt.Errorf("%s has %d bytes, the limit is %d", file, len(data), maxConfigBytes)
 	}
 	documents := yaml.NewDecoder(bytes.NewReader(data))
 	var root, second yaml.Node
 	err := documents.Decode(&root)
 	if errors.Is(err, io.EOF) {
-		return nil, nil // only comments
+		// The file is empty or has only comments.
+		return nil, nil
 	}
 	if err == nil {
 		if err := documents.Decode(&second); !errors.Is(err, io.EOF) {
@@ -137,12 +143,12 @@ func parseConfig(file string, data []byte) ([]setting, error) {
 	return settings, nil
 }
 
-// set gives a flag the value of s. Values have the form that the flag has on the command line;
-// lists can also be YAML lists.
+// set gives the value of s to its flag. A value is written as on the command line. A list can also be
+// written as a YAML list.
 func (s *setting) set(flags *pflag.FlagSet) error {
 	f := flags.Lookup(s.name)
 	if f == nil || notInConfig[s.name] {
-		return s.unknown(flags)
+		return s.unknownKeyError(flags)
 	}
 	_, isList := cli.ListOf(f)
 	switch {
@@ -154,7 +160,10 @@ func (s *setting) set(flags *pflag.FlagSet) error {
 		}
 		return nil
 	case s.value.Kind != yaml.SequenceNode || !isList:
-		return fmt.Errorf("%s: %s: expected a single value%s", s.location, s.name, map[bool]string{true: " or a list"}[isList])
+		if isList {
+			return fmt.Errorf("%s: %s: expected a single value or a list", s.location, s.name)
+		}
+		return fmt.Errorf("%s: %s: expected a single value", s.location, s.name)
 	}
 	var values []string
 	for _, item := range s.value.Content {
@@ -169,7 +178,8 @@ func (s *setting) set(flags *pflag.FlagSet) error {
 	return nil
 }
 
-func (s *setting) unknown(flags *pflag.FlagSet) error {
+// unknownKeyError returns the error for a key that is not a flag. It suggests a flag with a similar name.
+func (s *setting) unknownKeyError(flags *pflag.FlagSet) error {
 	var names []string
 	flags.VisitAll(func(f *pflag.Flag) {
 		if !notInConfig[f.Name] {

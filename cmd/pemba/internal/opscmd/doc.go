@@ -1,2 +1,3 @@
-// Package opscmd has the commands that run and operate nodes: serve, cluster, backup, keys and audit.
+// Package opscmd implements the commands that run and operate nodes, such as serve, config, cluster,
+// backup, restore, key and audit.
 package opscmd

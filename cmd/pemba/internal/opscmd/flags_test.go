@@ -1,6 +1,8 @@
 package opscmd
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,15 +18,25 @@ func TestServeOptions_RefuseNegativeShutdownTimeout(t *testing.T) {
 	}
 }
 
-// The zero value of a flag is often not the default of the configuration.
+// In a flag, 0 means "none". In server.Config, it would mean the default, so it must be translated.
 func TestServeOptions_ZeroMeansNone(t *testing.T) {
 	for _, given := range []bool{false, true} {
-		o := serveOptions{Config: server.Config{Addr: "127.0.0.1:1", AuditKeep: 1, Telemetry: server.TelemetryConfig{AdminAddr: "off"}}, historyRetention: 1, auditSize: 64 << 20}
+		o := serveOptions{Config: server.Config{Addr: "127.0.0.1:1", AuditKeep: 1, Telemetry: server.TelemetryConfig{AdminAddr: "off"}},
+			historyRetention: 1, auditSize: 64 << 20}
 		if err := o.complete(func(string) bool { return given }); err != nil {
 			t.Fatal(err)
 		}
 		if o.ShutdownTimeout >= 0 || o.CacheSize < 0 != given || o.Telemetry.AdminOptional == given || o.Telemetry.AdminAddr != "" || o.MemoryLimit <= 0 {
 			t.Errorf("given %v: %+v", given, o.Config)
+		}
+	}
+}
+
+func TestLogLevel_ParsesNamesInAnyCase(t *testing.T) {
+	for text, want := range map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "WARN": slog.LevelWarn, "error": slog.LevelError} {
+		var got logLevel
+		if err := got.Set(text); err != nil || got.Level() != want || got.String() != strings.ToLower(text) {
+			t.Errorf("Set(%q): got level %v and error %v, want level %v", text, got, err, want)
 		}
 	}
 }

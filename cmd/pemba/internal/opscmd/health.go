@@ -17,6 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
+// NewHealthCommand returns the command "pemba health".
 func NewHealthCommand(stdio *cli.IO) *cobra.Command {
 	var addr string
 	var alive bool
@@ -48,7 +49,7 @@ file. For nodes on other machines, "pemba cluster status" is more useful.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&addr, "admin-addr", defaultAdmin, "admin address of the node, `HOST:PORT`")
+	f.StringVar(&addr, "admin-addr", defaultAdminAddr, "admin address of the node, `HOST:PORT`")
 	f.BoolVar(&alive, "alive", false, "only check that the process answers: a node that is not ready must not be restarted")
 	f.DurationVar(&timeout, "timeout", 5*time.Second, "time for the answer")
 	cli.FromEnv(cmd, "admin-addr")
@@ -56,15 +57,15 @@ file. For nodes on other machines, "pemba cluster status" is more useful.`,
 	return cmd
 }
 
-// healthURL takes the admin address of a node as its own configuration has it: there, no host
-// means all addresses of the machine.
+// healthURL returns the URL of a node's readiness probe, or of its liveness probe if alive is set. addr
+// is the node's own --admin-addr. If the node listens on all interfaces, the URL uses localhost.
 func healthURL(addr string, alive bool) (string, error) {
 	if addr == "off" {
 		return "", fmt.Errorf("--admin-addr off: the node has no admin port; ask its client port with \"pemba cluster status\"")
 	}
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil || port == "" {
-		return "", fmt.Errorf("--admin-addr %q: expected HOST:PORT, for example %s", addr, defaultAdmin)
+		return "", fmt.Errorf("--admin-addr %q: expected HOST:PORT, for example %s", addr, defaultAdminAddr)
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
 		host = "localhost"
@@ -76,13 +77,15 @@ func healthURL(addr string, alive bool) (string, error) {
 	return "http://" + net.JoinHostPort(host, port) + path, nil
 }
 
-// getHealth returns what a probe answers, or why it does not.
+// getHealth requests a probe. It returns the text of the answer, or the reason why there is none, and
+// whether the probe has succeeded.
 func getHealth(ctx context.Context, url string) (text string, ok bool) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
 		return err.Error(), false
 	}
-	client := &http.Client{Transport: &http.Transport{}} // without a proxy
+	// An empty Transport ignores proxies that the environment names.
+	client := &http.Client{Transport: &http.Transport{}}
 	reply, err := client.Do(request)
 	if errors.Is(err, context.DeadlineExceeded) {
 		return fmt.Sprintf("no answer from %s in time; the node hangs, or a firewall drops the connection", request.URL.Host), false
@@ -91,6 +94,7 @@ func getHealth(ctx context.Context, url string) (text string, ok bool) {
 		return fmt.Sprintf("no answer from %s (%v); the node does not run, or it has another --admin-addr", request.URL.Host, system.RootCause(err)), false
 	}
 	defer reply.Body.Close()
-	body, _ := io.ReadAll(io.LimitReader(reply.Body, 1000)) // the status is enough
+	// An error is ignored, because the status code is enough for the result.
+	body, _ := io.ReadAll(io.LimitReader(reply.Body, 1000))
 	return cmp.Or(cli.OneLine(strings.TrimSpace(string(body))), reply.Status), reply.StatusCode == http.StatusOK
 }

@@ -8,9 +8,10 @@ import (
 	"time"
 )
 
-// A node that hangs runs, so its operator must not be told that it does not.
+// A node that hangs is still running, so the message must not say that it has stopped.
 func TestHealth_OfANodeThatHangs(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections and answers nothing
+	// This listener accepts connections and never answers.
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}

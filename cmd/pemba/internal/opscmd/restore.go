@@ -17,13 +17,14 @@ import (
 	"github.com/pemba-authz/pemba/server"
 )
 
-// restoreOptions restores a whole cluster. It works on files and needs no server.
+// restoreOptions holds the flags of "pemba restore".
 type restoreOptions struct {
 	env     *cli.Env
 	dir, id string
 	cli.ArchiveFlags
 }
 
+// NewRestoreCommand returns the command "pemba restore", which works on files and needs no server.
 func NewRestoreCommand(env *cli.Env) *cobra.Command {
 	r := &restoreOptions{env: env}
 	cmd := &cobra.Command{
@@ -71,17 +72,19 @@ func (r *restoreOptions) run(ctx context.Context, location string) error {
 	return r.report(&archive.Manifest, restored)
 }
 
-// report says what was restored, and how to continue.
+// report prints what was restored, and how to start the node.
 func (r *restoreOptions) report(m *backup.Manifest, restored cluster.Restored) error {
 	tenants, tuples := 0, int64(0)
 	for name, n := range m.Tuples {
 		if !strings.HasPrefix(name, "_") {
-			tenants, tuples = tenants+1, tuples+n
+			tenants++
+			tuples += n
 		}
 	}
 	if r.env.JSON {
 		return cli.PrintJSON(r.env.Out, map[string]any{
-			"cluster": restored.ClusterID, "revision": restored.Revision, "time": m.Time.UTC().Format(time.RFC3339), "tenants": tenants, "tuples": tuples, "master_key": m.MasterKey,
+			"cluster": restored.ClusterID, "revision": restored.Revision, "time": m.Time.UTC().Format(time.RFC3339),
+			"tenants": tenants, "tuples": tuples, "master_key": m.MasterKey,
 		})
 	}
 	for _, note := range r.notes(m) {

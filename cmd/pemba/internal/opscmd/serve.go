@@ -23,24 +23,25 @@ import (
 	"github.com/pemba-authz/pemba/server"
 )
 
-// serveOptions are the flags of a node: its configuration, and the flags whose values differ from those
-// of the configuration. See complete.
+// serveOptions holds the flags of a node. Most flags set a field of Config directly. The others have
+// another type or another meaning of zero, and the method complete copies them into Config.
 type serveOptions struct {
 	server.Config
 	addrFile         string
 	memory           cli.ByteSize
 	cacheSize        cli.ByteSize
-	schemas          cli.ByteSize
+	schemaCacheSize  cli.ByteSize
 	auditSize        cli.ByteSize
 	decisionLogSize  cli.ByteSize
 	maxDepth         depthLimit
 	historyRetention time.Duration
 	shutdownTimeout  time.Duration
-	logLevel         LogLevel
+	logLevel         logLevel
 	logFormat        logFormat
 	sources          flagSources
 }
 
+// NewServeCommand returns the command "pemba serve".
 func NewServeCommand(stdio *cli.IO) *cobra.Command {
 	var o *serveOptions
 	cmd := &cobra.Command{
@@ -67,9 +68,16 @@ SIGHUP, it reloads its keys file and certificates. It refuses to start with dama
 	return cmd
 }
 
-// addNodeFlags adds the flags of a node. The options are complete when the command runs.
+// addNodeFlags adds the flags of a node to cmd. The returned options have their values once the command
+// runs.
 func addNodeFlags(cmd *cobra.Command) *serveOptions {
-	o := &serveOptions{cacheSize: 64 << 20, schemas: authz.DefaultSchemaCache, auditSize: 4 << 30, decisionLogSize: decisionlog.DefaultSize, sources: flagSources{}}
+	o := &serveOptions{
+		cacheSize:       64 << 20,
+		schemaCacheSize: authz.DefaultSchemaCache,
+		auditSize:       4 << 30,
+		decisionLogSize: decisionlog.DefaultSize,
+		sources:         flagSources{},
+	}
 	addFlagGroup(cmd, "Node flags", addBasicFlags, o)
 	addFlagGroup(cmd, "TLS and authentication flags", addAccessFlags, &o.Config)
 	addFlagGroup(cmd, "Cluster flags", addClusterFlags, &o.Cluster)
@@ -84,7 +92,8 @@ func addNodeFlags(cmd *cobra.Command) *serveOptions {
 	return o
 }
 
-// complete sets the fields of the configuration whose values differ from those of the flags.
+// complete validates the flags that do not set Config directly, and copies them into Config. isGiven
+// reports whether a flag was set on the command line, by a variable or in a file.
 func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	switch {
 	case o.Testing && isGiven("data-dir"):
@@ -102,12 +111,14 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 	case o.shutdownTimeout < 0:
 		return fmt.Errorf("--shutdown-timeout %s: it must not be negative; 0 cancels open requests immediately", o.shutdownTimeout)
 	}
-	// In the configuration, 0 means the default, and a negative number what 0 means in a flag.
+	// A flag uses 0 for "none". Config uses 0 for the default, and a negative number for "none".
 	orNone := func(n int64) int64 { return cmp.Or(n, -1) }
-	o.HistoryRetention, o.ShutdownTimeout = o.historyRetention, time.Duration(orNone(int64(o.shutdownTimeout)))
-	o.MemoryLimit, o.MaxDepth = cmp.Or(int64(o.memory), int64(gc.MemoryLimit())), o.maxDepth.steps()
+	o.HistoryRetention = o.historyRetention
+	o.ShutdownTimeout = time.Duration(orNone(int64(o.shutdownTimeout)))
+	o.MemoryLimit = cmp.Or(int64(o.memory), int64(gc.MemoryLimit()))
+	o.MaxDepth = o.maxDepth.steps()
 	if isGiven("schema-cache-size") {
-		o.SchemaCacheSize = max(int64(o.schemas), 1)
+		o.SchemaCacheSize = max(int64(o.schemaCacheSize), 1)
 	}
 	if isGiven("cache-size") {
 		o.CacheSize = orNone(int64(o.cacheSize))
@@ -120,7 +131,8 @@ func (o *serveOptions) complete(isGiven func(flag string) bool) (err error) {
 		return fmt.Errorf("--backup-keep %d: it must not be negative; 0 keeps all", o.Backup.Keep)
 	}
 	o.Backup.Keep = int(orNone(int64(o.Backup.Keep)))
-	o.AuditSize, o.DecisionLog.Size = int64(o.auditSize), int64(o.decisionLogSize)
+	o.AuditSize = int64(o.auditSize)
+	o.DecisionLog.Size = int64(o.decisionLogSize)
 	o.Version = cli.VersionText()
 	if o.IAM.MasterKeyFile == "" {
 		o.IAM.MasterKey, err = cli.LookupEnv(masterKeyVariable)
@@ -139,16 +151,19 @@ func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 	o.Log = newLogger(stdio, o)
 	gc.Tune(uint64(o.MemoryLimit))
 	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP) // also while the node starts
+	// Catch SIGHUP before the node starts, because by default the signal would end the process.
+	signal.Notify(hangups, syscall.SIGHUP)
 	defer signal.Stop(hangups)
 	out := stdio.Out
 	if o.DecisionLog.File == "-" {
 		out = stdio.Err
-		signal.Ignore(syscall.SIGPIPE) // the end of the log's reader must not end the node
+		// The node must keep running if the program that reads the decision log exits.
+		signal.Ignore(syscall.SIGPIPE)
 	}
 	node, err := server.Open(ctx, o.Config)
 	if errors.Is(err, server.ErrNotReady) {
-		return nil // it was asked to stop while it waited for other nodes
+		// A signal has stopped the node while it was waiting for other nodes.
+		return nil
 	}
 	if err != nil {
 		return err
@@ -171,7 +186,7 @@ func runServe(ctx context.Context, stdio *cli.IO, o *serveOptions) (err error) {
 	}
 }
 
-// newLogger returns the log of a node.
+// newLogger returns a logger to standard error, with the level and the format in the flags.
 func newLogger(stdio *cli.IO, o *serveOptions) *slog.Logger {
 	options := &slog.HandlerOptions{Level: o.logLevel}
 	if o.logFormat == "json" {
@@ -180,7 +195,7 @@ func newLogger(stdio *cli.IO, o *serveOptions) *slog.Logger {
 	return slog.New(slog.NewTextHandler(stdio.Err, options))
 }
 
-// logFormat is text, also if it is empty, or json.
+// A logFormat is the value of --log-format, "text" or "json". The zero value means "text".
 type logFormat string
 
 func (l *logFormat) String() string { return cmp.Or(string(*l), "text") }
@@ -195,21 +210,21 @@ func (l *logFormat) Set(s string) error {
 	return nil
 }
 
-// LogLevel is the flag of a slog.Level; its zero value is info.
-type LogLevel slog.Level
+// A logLevel is the value of --log-level. The zero value means "info".
+type logLevel slog.Level
 
-var logLevels = map[string]LogLevel{
-	"debug": LogLevel(slog.LevelDebug), "info": LogLevel(slog.LevelInfo),
-	"warn": LogLevel(slog.LevelWarn), "error": LogLevel(slog.LevelError),
+var logLevels = map[string]logLevel{
+	"debug": logLevel(slog.LevelDebug), "info": logLevel(slog.LevelInfo),
+	"warn": logLevel(slog.LevelWarn), "error": logLevel(slog.LevelError),
 }
 
-func (l LogLevel) Level() slog.Level { return slog.Level(l) }
+func (l logLevel) Level() slog.Level { return slog.Level(l) }
 
-func (l LogLevel) String() string { return strings.ToLower(l.Level().String()) }
+func (l logLevel) String() string { return strings.ToLower(l.Level().String()) }
 
-func (l LogLevel) Type() string { return "LEVEL" }
+func (l logLevel) Type() string { return "LEVEL" }
 
-func (l *LogLevel) Set(s string) error {
+func (l *logLevel) Set(s string) error {
 	level, ok := logLevels[strings.ToLower(s)]
 	if !ok {
 		return errors.New("expected debug, info, warn or error")
@@ -218,7 +233,7 @@ func (l *LogLevel) Set(s string) error {
 	return nil
 }
 
-// depthLimit is the flag of a depth limit; its zero value is the default.
+// A depthLimit is the value of --max-depth. The zero value means graph.DefaultDepth.
 type depthLimit int
 
 func (d depthLimit) String() string { return strconv.Itoa(d.steps()) }

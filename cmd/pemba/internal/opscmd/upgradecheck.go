@@ -17,7 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// upgradeCheck collects the results of the checks before an upgrade.
+// An upgradeCheck holds the flags of "pemba cluster upgrade-check" and collects its results.
 type upgradeCheck struct {
 	env     *cli.Env
 	config  string
@@ -27,6 +27,7 @@ type upgradeCheck struct {
 	// supported is the highest feature level that this program supports.
 	supported int
 
+	// lines holds the name and the result of each check.
 	lines  [][2]string
 	failed bool
 }
@@ -66,10 +67,12 @@ func (u *upgradeCheck) run(ctx context.Context, s *cli.Servers, _ []string) erro
 	return u.print()
 }
 
+// report records the result of the check called what.
 func (u *upgradeCheck) report(what, format string, args ...any) {
 	u.lines = append(u.lines, [2]string{what, fmt.Sprintf(format, args...)})
 }
 
+// fail records a result that would make the upgrade fail.
 func (u *upgradeCheck) fail(what, format string, args ...any) {
 	u.failed = true
 	u.report(what, "PROBLEM: "+format, args...)
@@ -135,7 +138,7 @@ func (u *upgradeCheck) rollbackText(r *pb.StatusResponse) string {
 		"run \"pemba cluster hold-level\" when the first node is upgraded", u.supported)
 }
 
-// checkConfig does what "pemba config check" does.
+// checkConfig runs "pemba config check" on the file in --config.
 func (u *upgradeCheck) checkConfig(ctx context.Context) {
 	const what = "configuration"
 	if u.config == "" {
@@ -144,7 +147,8 @@ func (u *upgradeCheck) checkConfig(ctx context.Context) {
 	}
 	cmd := newConfigCheckCommand(&cli.IO{Out: io.Discard, Err: u.env.Err})
 	cli.Strict(cmd)
-	cmd.SilenceErrors, cmd.SilenceUsage = true, true
+	cmd.SilenceErrors = true
+	cmd.SilenceUsage = true
 	cmd.SetArgs([]string{"--config", u.config})
 	if err := cmd.ExecuteContext(ctx); err != nil {
 		u.fail(what, "%s", cli.OneLine(err.Error()))
@@ -153,6 +157,7 @@ func (u *upgradeCheck) checkConfig(ctx context.Context) {
 	u.report(what, "%s is valid", u.config)
 }
 
+// checkArchive checks that this program can load the newest archive of the cluster in --backups.
 func (u *upgradeCheck) checkArchive(ctx context.Context, cluster string) {
 	const what = "archive"
 	if u.backups == "" {

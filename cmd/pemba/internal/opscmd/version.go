@@ -10,6 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
+// NewVersionCommand returns the command "pemba version".
 func NewVersionCommand(stdio *cli.IO) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version",

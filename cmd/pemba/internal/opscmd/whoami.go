@@ -14,6 +14,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// NewWhoamiCommand returns the command "pemba whoami".
 func NewWhoamiCommand(env *cli.Env) *cobra.Command {
 	return env.ClusterCommand(&cobra.Command{
 		Use:   "whoami",
