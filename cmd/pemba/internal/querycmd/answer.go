@@ -11,14 +11,14 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// answer is what a decision and the result of a batch have in common.
+// An answer is the response to a single check, or one result of a batch.
 type answer interface {
 	GetDecision() pb.Decision
 	GetMissingContext() []string
 	GetWork() *pb.Work
 }
 
-// answerJSON is a decision as commands print it with --json.
+// An answerJSON is a decision in the output of --json.
 type answerJSON struct {
 	Decision string   `json:"decision"`
 	Missing  []string `json:"missing_context,omitempty"`
@@ -28,6 +28,7 @@ type answerJSON struct {
 	Time     string   `json:"decision_time,omitempty"`
 }
 
+// A batchAnswer is a question of a batch with its decision, in the output of --json.
 type batchAnswer struct {
 	Object     string `json:"object"`
 	Permission string `json:"permission"`
@@ -40,6 +41,7 @@ func jsonAnswer(a answer) answerJSON {
 		Decision: cli.DecisionName(a.GetDecision()), Missing: a.GetMissingContext(),
 		Steps: a.GetWork().GetSteps(), Reads: a.GetWork().GetReads(),
 	}
+	// The response to a single check also has a token and a time. A result of a batch does not.
 	if r, ok := a.(interface {
 		GetToken() string
 		GetDecisionTime() *timestamppb.Timestamp
@@ -50,7 +52,7 @@ func jsonAnswer(a answer) answerJSON {
 	return j
 }
 
-// decisionText is a decision for people.
+// decisionText formats a decision. For a conditional one, it adds the names of the missing context.
 func decisionText(d pb.Decision, missing []string) string {
 	if d == pb.Decision_DECISION_CONDITIONAL && len(missing) > 0 {
 		return cli.DecisionName(d) + ": missing context " + strings.Join(missing, ", ")
@@ -62,7 +64,7 @@ func itemKey(i *pb.BatchCheckItem) tuple.Key {
 	return cli.TupleFrom(&pb.Tuple{Object: i.GetObject(), Relation: i.GetPermission(), Subject: i.GetSubject()}).Key()
 }
 
-// itemError is an error of one question of a batch as one line.
+// itemError formats the error of one item in a response as one line, with the server's advice.
 func itemError(e *pb.Error) string {
 	text := e.GetMessage()
 	if f := e.GetFix(); f != "" && !strings.Contains(text, f) {

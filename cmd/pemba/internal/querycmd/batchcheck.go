@@ -11,10 +11,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// MaxBatchCheck is the server's limit on the questions of one batch.
+// MaxBatchCheck is the largest number of questions that the server accepts in one batch.
 const MaxBatchCheck = 1000
 
-// checkLines asks the questions on standard input, all at one view.
+// checkLines implements "pemba check -". It checks the questions on standard input, all at the same
+// revision.
 func checkLines(ctx context.Context, env *cli.Env, s *cli.Servers, o *checkOptions) error {
 	consistency, err := o.Message()
 	if err != nil {
@@ -36,7 +37,8 @@ func checkLines(ctx context.Context, env *cli.Env, s *cli.Servers, o *checkOptio
 	if err := b.flush(ctx); err != nil {
 		return err
 	}
-	if !b.pinned { // exit status 0 would mean "allowed"
+	// Input without a question is an error, because the exit status 0 would mean "allowed".
+	if !b.pinned {
 		return errors.New("standard input has no question; expected lines such as doc:readme view user:ann")
 	}
 	if !b.allAllowed {
@@ -45,25 +47,33 @@ func checkLines(ctx context.Context, env *cli.Env, s *cli.Servers, o *checkOptio
 	return nil
 }
 
-// batchCheck asks questions in batches, one after the other.
+// A batchCheck collects questions and sends them in batches, one batch at a time.
 type batchCheck struct {
 	env        *cli.Env
 	servers    *cli.Servers
-	at         *pb.Consistency // once pinned, exactly the view of the first batch
-	pinned     bool
 	contextual []*pb.Tuple
-	items      []*pb.BatchCheckItem
-	from       []cli.Input // of items
-	allAllowed bool        // every question so far was answered with allowed
+
+	// at is the consistency of the next batch. After the first batch, it names exactly the revision
+	// of that batch, and pinned is set.
+	at     *pb.Consistency
+	pinned bool
+
+	// items holds the questions that have not been sent yet, and inputs holds their lines.
+	items  []*pb.BatchCheckItem
+	inputs []cli.Input
+
+	// allAllowed is set as long as every decision has been "allowed".
+	allAllowed bool
 }
 
-// add puts a question into the batch, and asks the batch when it is full.
+// add puts a question into the batch, and sends the batch if it is full.
 func (b *batchCheck) add(ctx context.Context, in cli.Input, caveatContext string) error {
 	item, err := batchItem(in.Text, caveatContext)
 	if err != nil {
 		return in.WrapError(err)
 	}
-	b.items, b.from = append(b.items, item), append(b.from, in)
+	b.items = append(b.items, item)
+	b.inputs = append(b.inputs, in)
 	if len(b.items) < MaxBatchCheck {
 		return nil
 	}
@@ -80,8 +90,8 @@ func batchItem(line, caveatContext string) (*pb.BatchCheckItem, error) {
 	}, nil
 }
 
-// flush asks the batch and prints a decision for each question. The first
-// question that fails ends it.
+// flush sends the batch and prints the decision for each question. It stops with an error at the first
+// question that has failed.
 func (b *batchCheck) flush(ctx context.Context) error {
 	if len(b.items) == 0 {
 		return nil
@@ -94,7 +104,7 @@ func (b *batchCheck) flush(ctx context.Context) error {
 	for i, r := range reply.GetResults() {
 		question := itemKey(b.items[i])
 		if e := r.GetError(); e != nil {
-			return b.from[i].WrapError(fmt.Errorf("%s: %s", question, itemError(e)))
+			return b.inputs[i].WrapError(fmt.Errorf("%s: %s", question, itemError(e)))
 		}
 		if err := printAnswer(b.env.IO, question, r); err != nil {
 			return err
@@ -102,9 +112,11 @@ func (b *batchCheck) flush(ctx context.Context) error {
 		b.allAllowed = b.allAllowed && r.GetDecision() == pb.Decision_DECISION_ALLOWED
 	}
 	if !b.pinned {
-		b.at, b.pinned = cli.Exactly(reply.GetToken()), true
+		b.at = cli.Exactly(reply.GetToken())
+		b.pinned = true
 	}
-	b.items, b.from = b.items[:0], b.from[:0]
+	b.items = b.items[:0]
+	b.inputs = b.inputs[:0]
 	return nil
 }
 

@@ -14,16 +14,18 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// defaultCandidates is the default of --limit with --through.
 const defaultCandidates = 10_000
 
-// candidateJSON is a candidate as --json prints it.
+// A candidateJSON is a candidate in the output of --json. It has either Object, or Relation and Subject.
 type candidateJSON struct {
 	Object   string `json:"object,omitempty"`
 	Relation string `json:"relation,omitempty"`
 	Subject  string `json:"subject,omitempty"`
 }
 
-// listCandidates prints the answer to a request with through, but only if it is complete.
+// listCandidates implements "pemba list objects --through". It prints the candidates only once it has
+// all of them, because an incomplete filter would hide permitted objects.
 func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *pb.ListObjectsRequest) error {
 	if request.Cursor != "" || request.CountOnly {
 		return errors.New("--through excludes --cursor and --count: candidates have no pages, and their number is not the number of objects")
@@ -34,6 +36,7 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 	f := &cli.Stream[pb.PermissionServiceClient, pb.ListObjectsRequest, pb.ListObjectsResponse]{
 		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListObjects,
 		NextRequest: func() *pb.ListObjectsRequest {
+			// Candidates have no cursor, so a new stream starts from the beginning.
 			found = nil
 			return request
 		},
@@ -57,7 +60,8 @@ func listCandidates(ctx context.Context, env *cli.Env, s *cli.Servers, request *
 		return err
 	}
 	if last.GetTooManyCandidates() || last.GetCursor() != "" {
-		return fmt.Errorf("too many candidates: there are more than %d; raise --limit, name more relations with --through, or check the rows without a filter", request.Limit)
+		return fmt.Errorf("too many candidates: there are more than %d; "+
+			"raise --limit, name more relations with --through, or check the rows without a filter", request.Limit)
 	}
 	if !env.JSON {
 		table := tabwriter.NewWriter(env.Out, 0, 0, 2, ' ', 0)

@@ -11,13 +11,14 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// checkOptions are the flags of "pemba check".
+// checkOptions holds the flags of "pemba check".
 type checkOptions struct {
 	contextFlags
 	cli.ConsistencyFlags
 	explain bool
 }
 
+// NewCheckCommand returns the command "pemba check".
 func NewCheckCommand(env *cli.Env) *cobra.Command {
 	o := &checkOptions{}
 	cmd := env.TenantCommand(&cobra.Command{
@@ -56,7 +57,7 @@ line, all at the same revision. The exit status is 0 if all are allowed.`,
 	return cmd
 }
 
-// request is the question in args.
+// request builds the request from the flags and the arguments OBJECT PERMISSION SUBJECT.
 func (o *checkOptions) request(tenant string, args []string) (*pb.CheckRequest, error) {
 	q, err := parseCheck(args[0], args[1], args[2])
 	if err != nil {
@@ -96,7 +97,8 @@ func runCheck(ctx context.Context, env *cli.Env, s *cli.Servers, args []string, 
 	return decisionStatus(reply)
 }
 
-// decisionStatus is the exit status of a decision.
+// decisionStatus returns nil if the decision is "allowed". Otherwise it returns an error that sets the
+// exit status to 1.
 func decisionStatus(r answer) error {
 	if r.GetDecision() != pb.Decision_DECISION_ALLOWED {
 		return cli.ExitStatus(cli.ExitNo)

@@ -1,3 +1,3 @@
-// Package querycmd has the commands that ask questions about permissions: check, why, list and
+// Package querycmd implements the commands that ask questions about permissions: check, why, list and
 // expand.
 package querycmd

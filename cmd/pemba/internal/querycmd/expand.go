@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// expandOptions are the flags of "pemba expand".
+// expandOptions holds the flags of "pemba expand".
 type expandOptions struct {
 	contextFlags
 	cli.ConsistencyFlags
@@ -18,6 +18,7 @@ type expandOptions struct {
 	maxNodes uint32
 }
 
+// NewExpandCommand returns the command "pemba expand".
 func NewExpandCommand(env *cli.Env) *cobra.Command {
 	o := &expandOptions{}
 	cmd := env.TenantCommand(&cobra.Command{

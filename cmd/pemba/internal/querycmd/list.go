@@ -12,14 +12,15 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// listOptions are the flags of a list.
+// listOptions holds the flags of "pemba list objects" and "pemba list subjects".
 type listOptions struct {
 	contextFlags
 	cli.PageFlags
 	prefix string
 	count  bool
 
-	through []string // only for objects
+	// through is a flag of "pemba list objects" only.
+	through []string
 }
 
 func (o *listOptions) add(cmd *cobra.Command) {
@@ -29,6 +30,7 @@ func (o *listOptions) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&o.count, "count", false, "print only the number of results")
 }
 
+// NewListCommand returns the command "pemba list" with its subcommands.
 func NewListCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("list", "List objects, subjects or permissions")
 	cmd.AddCommand(newListObjectsCommand(env), newListSubjectsCommand(env), newListPermissionsCommand(env))
@@ -80,7 +82,7 @@ func listObjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []strin
 	}
 	l.name = func(id string) string { return args[0] + ":" + id }
 	request := func() *pb.ListObjectsRequest {
-		if l.complete() {
+		if !l.prepareNextStream() {
 			return nil
 		}
 		return &pb.ListObjectsRequest{
@@ -144,7 +146,7 @@ func listSubjects(ctx context.Context, env *cli.Env, s *cli.Servers, args []stri
 	f := &cli.Stream[pb.PermissionServiceClient, pb.ListSubjectsRequest, pb.ListSubjectsResponse]{
 		Client: pb.NewPermissionServiceClient, Method: pb.PermissionServiceClient.ListSubjects,
 		NextRequest: func() *pb.ListSubjectsRequest {
-			if l.complete() {
+			if !l.prepareNextStream() {
 				return nil
 			}
 			return &pb.ListSubjectsRequest{

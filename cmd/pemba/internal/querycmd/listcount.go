@@ -5,8 +5,7 @@ import (
 	"io"
 )
 
-// listCount says how many results a list has, and how many of them are not
-// simply allowed.
+// A listCount has the number of results in a list, and how many of them are not simply allowed.
 type listCount struct {
 	Results     int64 `json:"count"`
 	Conditional int64 `json:"conditional,omitempty"`
@@ -14,15 +13,16 @@ type listCount struct {
 	Undecided   int64 `json:"undecided,omitempty"`
 }
 
-// countResponse is what the messages of both lists say of all results so far.
+// A countResponse is a message of a list of objects or subjects. Its counts cover all results that its
+// stream has produced so far.
 type countResponse interface {
 	GetCount() int64
 	GetConditionalCount() int64
 	GetUndecidedCount() int64
 }
 
-// with returns the sum of c and what a message says.
-func (c listCount) with(part countResponse) listCount {
+// plus returns the sum of c and the counts in a message.
+func (c listCount) plus(part countResponse) listCount {
 	c.Results += part.GetCount()
 	c.Conditional += part.GetConditionalCount()
 	c.Undecided += part.GetUndecidedCount()
@@ -32,7 +32,7 @@ func (c listCount) with(part countResponse) listCount {
 	return c
 }
 
-// explain says how many of the results are not plain names in a list.
+// explain prints how many of the results are conditional, exceptions or undecided.
 func (c listCount) explain(w io.Writer) {
 	for _, part := range []struct {
 		n    int64

@@ -12,24 +12,36 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// list prints the results of a list as they arrive, and can continue after an interruption.
+// A list prints the results of a list of objects or subjects as they arrive. If the stream breaks, the
+// list continues from its cursor in a new stream.
 type list struct {
 	env         *cli.Env
 	options     *listOptions
 	contextual  []*pb.Tuple
 	consistency *pb.Consistency
-	name        func(id string) string // the text of a result
-	subjects    bool                   // results are subjects, not objects
 
-	out    *bufio.Writer
-	last   listPart  // nil = nothing has come yet
-	cursor string    // behind the last result
-	before listCount // of the streams before this one
-	count  listCount // of all streams
-	failed bool      // a result could not be decided
+	// name formats the ID of a result as an object or a subject.
+	name func(id string) string
+
+	// subjects is set if the results are subjects and not objects.
+	subjects bool
+
+	out *bufio.Writer
+
+	// last is the latest message, or nil if none has arrived yet.
+	last listPart
+
+	// cursor is the position after the last result.
+	cursor string
+
+	// count covers all streams so far, and earlierCount only those before the current one.
+	count, earlierCount listCount
+
+	// failed is set if a result could not be decided.
+	failed bool
 }
 
-// listPart is what the messages of both lists have in common.
+// A listPart is one message of a list of objects or subjects.
 type listPart interface {
 	GetCursor() string
 	countResponse
@@ -37,8 +49,8 @@ type listPart interface {
 	GetDecisionTime() *timestamppb.Timestamp
 }
 
-// listed is one result of either list.
-type listed interface {
+// A listResult is one object or subject in a list.
+type listResult interface {
 	GetId() string
 	GetDecision() pb.Decision
 	GetMissingContext() []string
@@ -57,23 +69,29 @@ func newList(env *cli.Env, o *listOptions) (*list, error) {
 	}, err
 }
 
-// complete reports whether all requested results have arrived.
-func (l *list) complete() bool {
+// prepareNextStream reports whether results remain to be requested. If an earlier stream has delivered
+// some, it prepares the list to continue after them.
+func (l *list) prepareNextStream() bool {
 	if l.last == nil {
-		return false
+		return true
 	}
-	l.before, l.consistency = l.count, nil // the cursor names the view
-	return l.cursor == "" || l.options.Limit > 0 && l.remaining() == 0
+	l.earlierCount = l.count
+	// The cursor determines the revision, so the request must not have a consistency.
+	l.consistency = nil
+	limitReached := l.options.Limit > 0 && l.remaining() == 0
+	return l.cursor != "" && !limitReached
 }
 
-// remaining is the limit of the next stream, 0 = none.
+// remaining returns the limit for the next stream. It returns 0 if there is no --limit.
 func (l *list) remaining() uint32 {
 	return l.options.Limit - uint32(min(l.count.Results, int64(l.options.Limit)))
 }
 
-// handlePart prints the results of one message.
-func handlePart[R listed](l *list, part listPart, results []R) error {
-	l.last, l.cursor, l.count = part, part.GetCursor(), l.before.with(part)
+// handlePart prints the results of one message, and records its cursor and counts.
+func handlePart[R listResult](l *list, part listPart, results []R) error {
+	l.last = part
+	l.cursor = part.GetCursor()
+	l.count = l.earlierCount.plus(part)
 	for _, r := range results {
 		if err := l.print(r); err != nil {
 			return err
@@ -82,7 +100,7 @@ func handlePart[R listed](l *list, part listPart, results []R) error {
 	return l.out.Flush()
 }
 
-func (l *list) print(r listed) error {
+func (l *list) print(r listResult) error {
 	l.failed = l.failed || r.GetError() != nil
 	name := l.name(r.GetId())
 	if l.env.JSON {
@@ -105,7 +123,8 @@ func (l *list) print(r listed) error {
 	return l.out.WriteByte('\n')
 }
 
-// end prints what follows the last result. err is the error of the flow.
+// end takes the error of the stream. It prints the summary and the cursor that follow the last result,
+// and returns the error of the command.
 func (l *list) end(err error) error {
 	if err != nil {
 		return cli.WithCursor(err, l.last != nil, l.cursor)
@@ -130,7 +149,7 @@ func (l *list) end(err error) error {
 	return nil
 }
 
-// listSummary is the last line of a list with --json.
+// A listSummary is the last line of a list in the output of --json.
 type listSummary struct {
 	listCount
 	Token  string `json:"token"`
@@ -141,12 +160,13 @@ type listSummary struct {
 func (l *list) summary() listSummary {
 	s := listSummary{listCount: l.count, Cursor: l.cursor}
 	if l.last != nil {
-		s.Token, s.Time = l.last.GetToken(), l.last.GetDecisionTime().AsTime().Format(time.RFC3339Nano)
+		s.Token = l.last.GetToken()
+		s.Time = l.last.GetDecisionTime().AsTime().Format(time.RFC3339Nano)
 	}
 	return s
 }
 
-// listedJSON is a result as commands print it with --json.
+// A listedJSON is one result of a list in the output of --json.
 type listedJSON struct {
 	Object   string     `json:"object,omitempty"`
 	Subject  string     `json:"subject,omitempty"`
@@ -155,14 +175,14 @@ type listedJSON struct {
 	Error    *errorJSON `json:"error,omitempty"`
 }
 
-// errorJSON is why a result could not be decided.
+// An errorJSON says why a result could not be decided.
 type errorJSON struct {
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
 	Fix     string `json:"fix,omitempty"`
 }
 
-func (l *list) jsonListed(name string, r listed) listedJSON {
+func (l *list) jsonListed(name string, r listResult) listedJSON {
 	j := listedJSON{Object: name}
 	if l.subjects {
 		j = listedJSON{Subject: name}
@@ -171,6 +191,7 @@ func (l *list) jsonListed(name string, r listed) listedJSON {
 		j.Error = &errorJSON{e.GetReason(), e.GetMessage(), e.GetFix()}
 		return j
 	}
-	j.Decision, j.Missing = cli.DecisionName(r.GetDecision()), r.GetMissingContext()
+	j.Decision = cli.DecisionName(r.GetDecision())
+	j.Missing = r.GetMissingContext()
 	return j
 }

@@ -61,6 +61,8 @@ func listPermissions(ctx context.Context, env *cli.Env, s *cli.Servers, args []s
 	return printPermissions(env.IO, reply)
 }
 
+// printPermissions prints the permissions, one on each line. If any could not be decided, it returns an
+// error that sets the exit status to 2.
 func printPermissions(stdio *cli.IO, reply *pb.ListPermissionsResponse) error {
 	var failed error
 	for _, p := range reply.GetPermissions() {

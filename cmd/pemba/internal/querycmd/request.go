@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// contextFlags are the context and the contextual tuples of a question.
+// contextFlags holds the flags for the caveat context and the contextual tuples of a question.
 type contextFlags struct {
 	context    string
 	contextual []string
@@ -21,7 +21,7 @@ func (f *contextFlags) add(cmd *cobra.Command) {
 	cmd.Flags().StringArrayVar(&f.contextual, "contextual", nil, "contextual `TUPLE`, which counts for this request only; can be repeated")
 }
 
-// tuples are the contextual tuples.
+// tuples parses the contextual tuples.
 func (f *contextFlags) tuples() ([]*pb.Tuple, error) {
 	var messages []*pb.Tuple
 	for _, text := range f.contextual {

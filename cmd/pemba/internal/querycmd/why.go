@@ -10,8 +10,11 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// NewWhyCommand returns the command "pemba why".
 func NewWhyCommand(env *cli.Env) *cobra.Command {
-	o, audit, line := &checkOptions{}, false, ""
+	o := &checkOptions{}
+	var audit bool
+	var line string
 	cmd := env.TenantCommand(&cobra.Command{
 		Use:   "why OBJECT PERMISSION SUBJECT",
 		Short: "Explain in a few lines why a subject has a permission or not, and what would change that",
@@ -52,8 +55,8 @@ This works within the history retention.`,
 	return cmd
 }
 
-// runWhy asks why a question has its answer, and prints the reason if remedies are wanted, else
-// everything.
+// runWhy asks for the explanation of a decision and prints it. If the request asks for remedies, as
+// "pemba why" does, it prints the short reason. Otherwise it prints the whole evaluation.
 func runWhy(ctx context.Context, stdio *cli.IO, s *cli.Servers, request *pb.ExplainRequest) error {
 	reply, err := cli.Call(ctx, s.Once, pb.NewPermissionServiceClient, pb.PermissionServiceClient.Explain, request)
 	if err != nil {
@@ -66,7 +69,7 @@ func runWhy(ctx context.Context, stdio *cli.IO, s *cli.Servers, request *pb.Expl
 	return printWhy(stdio, reply, text)
 }
 
-// printWhy prints the reply or its text, and returns the exit status of its decision.
+// printWhy prints text, or the whole reply with --json. Its error sets the exit status for the decision.
 func printWhy(stdio *cli.IO, reply *pb.ExplainResponse, text string) (err error) {
 	if stdio.JSON {
 		err = cli.PrintSparseMessage(stdio.Out, reply)
@@ -77,7 +80,8 @@ func printWhy(stdio *cli.IO, reply *pb.ExplainResponse, text string) (err error)
 		return err
 	}
 	if failed := reply.GetError(); failed != nil {
-		return errors.New(itemError(failed)) // no decision was made, so this is no "no"
+		// No decision was made, so the exit status must mean "error" and not "denied".
+		return errors.New(itemError(failed))
 	}
 	return decisionStatus(reply.GetAnswer())
 }

@@ -20,7 +20,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// recordedCheck parses a line of a decision log; "-" = the one on standard input.
+// recordedCheck parses a line of a decision log, and fails unless it is a check that can be explained.
+// If text is "-", it reads the line from standard input.
 func recordedCheck(ctx context.Context, stdio *cli.IO, text string) (decisionlog.Line, error) {
 	if text == "-" {
 		in, err := stdio.Open(ctx, "-")
@@ -34,7 +35,8 @@ func recordedCheck(ctx context.Context, stdio *cli.IO, text string) (decisionlog
 		}
 		text = string(data)
 	}
-	if text = strings.TrimSpace(text); !strings.HasPrefix(text, "{") || strings.Contains(text, "}\n") {
+	text = strings.TrimSpace(text)
+	if !strings.HasPrefix(text, "{") || strings.Contains(text, "}\n") {
 		return decisionlog.Line{}, errors.New(`expected one line of a decision log, such as {"time":...}`)
 	}
 	line, err := decisionlog.Parse(text)
@@ -52,13 +54,15 @@ func recordedCheck(ctx context.Context, stdio *cli.IO, text string) (decisionlog
 	return line, err
 }
 
-// runWhyLine explains a recorded decision at its revision and time. The flags add context that the line lacks.
+// runWhyLine implements "pemba why --line". It explains a recorded decision at the revision and the time
+// of that decision. If the log has left out the context, the flags can supply it.
 func runWhyLine(ctx context.Context, env *cli.Env, s *cli.Servers, text string, flags *contextFlags, audit bool) error {
 	line, err := recordedCheck(ctx, env.IO, text)
 	if err != nil {
 		return fmt.Errorf("--line: %w", err)
 	}
-	if line.Subject.IsWildcard() && line.Error == "" { // OpenFGA's question about anybody
+	if line.Subject.IsWildcard() && line.Error == "" {
+		// OpenFGA's API accepts a wildcard as the subject. It stands for a subject that no tuple names.
 		line.Subject.ID = "anybody-" + rand.Text()[:8]
 	}
 	check := &pb.CheckRequest{

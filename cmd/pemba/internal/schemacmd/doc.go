@@ -1,2 +1,2 @@
-// Package schemacmd has the commands that work with schemas: schema and validate.
+// Package schemacmd implements the commands that work with schemas: schema and validate.
 package schemacmd

@@ -11,58 +11,82 @@ import (
 	"github.com/pemba-authz/pemba/internal/decisionlog"
 )
 
-const maxReplayExamples = 3 // of each group
+// maxReplayExamples limits the example questions that are printed for each group.
+const maxReplayExamples = 3
 
-// A replayReport says which questions of a file a schema would decide differently. Its numbers count lines.
+// A replayReport says which recorded questions a new schema would decide differently. All its numbers
+// count lines of the file of --questions.
 type replayReport struct {
-	Differences []*replayGroup `json:"differences"` // set by sort
+	// Differences is filled from groups by the method sort.
+	Differences []*replayGroup `json:"differences"`
 
-	Checks         int `json:"checks"`          // compared, without those of ContextOmitted
-	ContextOmitted int `json:"context_omitted"` // compared without their context
-	Lists          int `json:"lists"`
+	// Checks counts the compared checks, except those that ContextOmitted counts.
+	Checks int `json:"checks"`
 
+	// ContextOmitted counts the checks that were compared without their context, because the log has
+	// left it out.
+	ContextOmitted int `json:"context_omitted"`
+
+	Lists int `json:"lists"`
+
+	// These fields count the lines that were not compared, by reason.
 	OtherTenants int    `json:"other_tenants"`
 	OlderModels  int    `json:"older_models"`
 	Malformed    int    `json:"malformed"`
 	Dropped      uint64 `json:"dropped"`
-	IsSampled    bool   `json:"sampled"`
+
+	// IsSampled is set if the log has recorded only a share of the checks.
+	IsSampled bool `json:"sampled"`
 
 	groups map[replayKey]*replayGroup
 }
 
+// A replayKey holds the properties that the questions of a replayGroup share.
 type replayKey struct {
-	Caller           string `json:"caller"`
-	Permission       string `json:"permission"` // TYPE#NAME
-	Before           string `json:"before"`     // a decision, "error" or "listed"
-	After            string `json:"after"`
-	Reason           string `json:"reason,omitempty"` // of the error
-	IsContextOmitted bool   `json:"context_omitted"`
+	Caller string `json:"caller"`
+
+	// Permission has the form TYPE#NAME.
+	Permission string `json:"permission"`
+
+	// Before and After are the outcomes under the old and the new schema. An outcome is the name of a
+	// decision, "error" or "listed".
+	Before string `json:"before"`
+	After  string `json:"after"`
+
+	// Reason is the reason of the error, if an outcome is "error".
+	Reason string `json:"reason,omitempty"`
+
+	IsContextOmitted bool `json:"context_omitted"`
 }
 
-// A replayGroup is the questions that change in the same way.
+// A replayGroup counts the questions whose outcome changes in the same way.
 type replayGroup struct {
 	replayKey
 	Count    int      `json:"count"`
 	Examples []string `json:"examples,omitempty"`
 }
 
+// add records that the outcome of a question changes from before to after.
 func (r *replayReport) add(line *decisionlog.Line, before, after, reason string) {
 	isCheck := line.Kind == decisionlog.KindCheck
 	key := replayKey{line.Caller, line.Object.Type + "#" + line.Permission, before, after, reason, isCheck && line.IsContextOmitted}
 	g := r.groups[key]
 	if g == nil {
-		if g = (&replayGroup{replayKey: key}); r.groups == nil {
+		g = &replayGroup{replayKey: key}
+		if r.groups == nil {
 			r.groups = map[replayKey]*replayGroup{}
 		}
 		r.groups[key] = g
 	}
-	if g.Count++; isCheck && len(g.Examples) < maxReplayExamples {
+	g.Count++
+	if isCheck && len(g.Examples) < maxReplayExamples {
 		if example := fmt.Sprintf("%s %s %s", line.Object, line.Permission, line.Subject); !slices.Contains(g.Examples, example) {
 			g.Examples = append(g.Examples, example)
 		}
 	}
 }
 
+// sort fills Differences with the groups, in a fixed order.
 func (r *replayReport) sort() {
 	r.Differences = slices.AppendSeq([]*replayGroup{}, maps.Values(r.groups))
 	slices.SortFunc(r.Differences, func(a, b *replayGroup) int {
@@ -94,7 +118,8 @@ func (r *replayReport) String() string {
 	return b.String()
 }
 
-// writeSection writes the selected groups, which are among total lines.
+// writeSection writes a heading such as "3 of 100 checks would change", followed by the groups for which
+// selects returns true. It writes nothing if total is 0.
 func (r *replayReport) writeSection(b *strings.Builder, total int, noun, predicate string, selects func(*replayGroup) bool) {
 	if total == 0 {
 		return

@@ -13,6 +13,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
+// NewSchemaCommand returns the command "pemba schema" with its subcommands.
 func NewSchemaCommand(env *cli.Env) *cobra.Command {
 	cmd := cli.Group("schema", "Write, read, compare, format and convert schemas")
 	cmd.AddCommand(
@@ -64,7 +65,7 @@ consistency token. "pemba schema read --at TOKEN" prints one.`,
 	return cmd
 }
 
-// readSchemaFile reads the schema of a schema file or a validation file, with the files that it imports.
+// readSchemaFile reads the schema in a schema file or a validation file, and resolves its imports.
 func readSchemaFile(stdio *cli.IO, name string) (validationfile.Schema, error) {
 	data, err := stdio.ReadFile(name)
 	if err != nil {
@@ -82,8 +83,8 @@ func readSchemaFile(stdio *cli.IO, name string) (validationfile.Schema, error) {
 	return file.Schema, nil
 }
 
-// schemaForServer returns the text of readSchemaFile. It checks one that consists of several files,
-// because the server's errors could not name them.
+// schemaForServer reads a schema and returns the text to send to a server. If the schema was combined
+// from several files, it is validated here, because the server's errors could not name the files.
 func schemaForServer(stdio *cli.IO, name string) (string, error) {
 	source, err := readSchemaFile(stdio, name)
 	if err == nil && source.IsCombined() {

@@ -43,7 +43,7 @@ input. A model that OpenFGA's rules refuse is an error.`,
 	}
 }
 
-// modelText is a validationfile.ModelReader. The schema that it returns is valid.
+// modelText converts an OpenFGA model to a valid schema. It is a validationfile.ModelReader.
 func modelText(name string, data []byte, first int) (string, *validationfile.Error) {
 	m, err := parseModel(name, data)
 	var text string
@@ -59,7 +59,8 @@ func modelText(name string, data []byte, first int) (string, *validationfile.Err
 	return text, nil
 }
 
-// validateModelText compiles the conditions. Its error has no position, which would not be the model's.
+// validateModelText validates the schema that a model was converted to, and compiles its caveats. It
+// removes the line from an error, because that is a line of the schema and not of the user's model.
 func validateModelText(text string) error {
 	parsed, err := schema.Parse(text)
 	if err == nil {
@@ -75,9 +76,11 @@ func validateModelText(text string) error {
 	return err
 }
 
+// parseModel parses an OpenFGA model, which may be in OpenFGA's language, in JSON, or a list of modules.
 func parseModel(name string, data []byte) (m *openfgav1.AuthorizationModel, err error) {
 	defer func() {
-		if p := recover(); p != nil { // the library continues after syntax errors, with parts missing
+		// OpenFGA's parser continues after a syntax error, and can then panic on the missing parts.
+		if p := recover(); p != nil {
 			err = errors.New("the model has a syntax error")
 		}
 	}()
@@ -90,6 +93,7 @@ func parseModel(name string, data []byte) (m *openfgav1.AuthorizationModel, err 
 	return transformer.TransformDSLToProto(string(data))
 }
 
+// parseModules reads the modules that an fga.mod file lists, and combines them into one model.
 func parseModules(name string, data []byte) (*openfgav1.AuthorizationModel, error) {
 	list, err := transformer.TransformModFile(string(data))
 	if err != nil {
@@ -102,7 +106,8 @@ func parseModules(name string, data []byte) (*openfgav1.AuthorizationModel, erro
 		if err != nil {
 			return nil, &validationfile.Error{Name: name, Line: file.Line + 1, Text: err.Error()}
 		}
-		if _, _, err := transformer.TransformModularDSLToProto(string(text)); err != nil { // later errors lack the file
+		// Parse each module alone first. A syntax error from combining them would not name its file.
+		if _, _, err := transformer.TransformModularDSLToProto(string(text)); err != nil {
 			return nil, modelError(path, 1, err)
 		}
 		modules = append(modules, transformer.ModuleFile{Name: file.Value, Contents: string(text)})
@@ -114,10 +119,12 @@ func parseModules(name string, data []byte) (*openfgav1.AuthorizationModel, erro
 	return m, err
 }
 
-// modelPosition matches the first error of package transformer. It counts from 0.
+// modelPosition matches the first error in a message of package transformer, which counts lines and
+// columns from 0.
 var modelPosition = regexp.MustCompile(`error at line=(\d+), column=(\d+): (.*)`)
 
-// modelError converts an error in a model that begins at line first of a file.
+// modelError converts an error about a model to one with a position in the named file. The model begins
+// at line first of that file.
 func modelError(name string, first int, err error) *validationfile.Error {
 	if e := new(validationfile.Error); errors.As(err, &e) {
 		return e

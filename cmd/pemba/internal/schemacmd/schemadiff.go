@@ -60,7 +60,8 @@ read and check.`,
 		}
 		if len(args) == 2 && o.wantsImpact() {
 			return errors.New("--impact compares access to stored objects; omit OLD to ask a server")
-		} else if len(args) == 2 {
+		}
+		if len(args) == 2 {
 			if err := cli.RefuseFlags(cmd, "with two files", append(cli.ConnectionFlags, "tenant", "at", "at-least", "latest", "questions")...); err != nil {
 				return err
 			}
@@ -73,6 +74,7 @@ read and check.`,
 	return cmd
 }
 
+// diffOptions holds the flags of "pemba schema diff".
 type diffOptions struct {
 	cli.ConsistencyFlags
 	impact     bool
@@ -90,7 +92,7 @@ func (o *diffOptions) add(cmd *cobra.Command) {
 
 func (o *diffOptions) wantsImpact() bool { return o.impact || o.impactTime != 0 }
 
-// diffSchema compares a file with the tenant's schema.
+// diffSchema compares the schema in the named file with the tenant's current schema.
 func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, o *diffOptions) error {
 	source, err := schemaForServer(env.IO, name)
 	if err != nil {
@@ -103,7 +105,8 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	request := &pb.DiffSchemaRequest{Tenant: env.Tenant, Schema: source, Consistency: consistency, Impact: o.wantsImpact()}
 	if o.impactTime != 0 {
 		request.ImpactTime = durationpb.New(o.impactTime)
-		s.Timeout += o.impactTime * time.Duration(len(s.Addrs)) // each has its share
+		// The timeout is split among the servers, and each of them needs the whole time for the comparison.
+		s.Timeout += o.impactTime * time.Duration(len(s.Addrs))
 	}
 	reply, err := cli.Call(ctx, s.Once, pb.NewSchemaServiceClient, pb.SchemaServiceClient.DiffSchema, request)
 	if err != nil {
@@ -129,7 +132,8 @@ func diffSchema(ctx context.Context, env *cli.Env, s *cli.Servers, name string, 
 	return nil
 }
 
-// printDiffAndReplay prints a diff, and then the report, if there is one. In JSON, that is the field "questions".
+// printDiffAndReplay prints a diff, followed by the report on the recorded questions unless it is nil.
+// With --json, the report becomes the field "questions" of the diff.
 func printDiffAndReplay(stdio *cli.IO, reply *pb.DiffSchemaResponse, replay *replayReport) error {
 	switch {
 	case replay == nil:
@@ -177,7 +181,7 @@ func printDiff(stdio *cli.IO, reply *pb.DiffSchemaResponse) error {
 	return nil
 }
 
-// diffFiles compares two files. Their mistakes are an error: there is no answer.
+// diffFiles compares the schemas in two files, without a server. It fails if either is invalid.
 func diffFiles(ctx context.Context, stdio *cli.IO, oldName, name string) error {
 	var schemas [2]*schema.Schema
 	for i, file := range []string{oldName, name} {

@@ -44,6 +44,7 @@ above it. If a file has a syntax error, no file is changed.`,
 	return cmd
 }
 
+// formatSchemas formats all files before it replaces any, so that a syntax error leaves them unchanged.
 func formatSchemas(stdio *cli.IO, o *formatOptions, names []string) error {
 	type file struct{ name, text string }
 	var changed []file
@@ -75,7 +76,8 @@ func formatSchemas(stdio *cli.IO, o *formatOptions, names []string) error {
 	return nil
 }
 
-// formatSchema needs only correct syntax, so that an unfinished schema can be formatted.
+// formatSchema returns a schema in the canonical format. It requires only correct syntax, so that an
+// unfinished schema can be formatted.
 func formatSchema(name string, source []byte) (string, error) {
 	if cli.DetectFileKind(name, io.NewSectionReader(bytes.NewReader(source), 0, int64(len(source)))) == cli.ValidationFile {
 		return "", fmt.Errorf("%s is a validation file; only files that contain just a schema can be formatted", name)

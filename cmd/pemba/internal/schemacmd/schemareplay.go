@@ -15,22 +15,30 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Limits of one DiffChecks request.
+// A DiffChecks request is sent as soon as it has this many checks or this many bytes.
 const (
 	maxReplayChecks = 10_000
 	maxReplayBytes  = 1 << 20
 )
 
-// A schemaReplay tries a schema on the questions of a file, in batches at one revision.
+// A schemaReplay finds the recorded questions that a new schema would decide differently. It sends them
+// to the server in batches, all at the same revision.
 type schemaReplay struct {
 	servers *cli.Servers
 	tenant  string
-	source  string
-	diff    *pb.DiffSchemaResponse // its token is the revision
 
-	checks []*pb.DiffChecksRequest_Check // not compared yet
-	lines  []decisionlog.Line            // of checks
-	bytes  int                           // of checks
+	// source is the text of the new schema.
+	source string
+
+	// diff lists the changes of the schema. Its token selects the revision.
+	diff *pb.DiffSchemaResponse
+
+	// checks holds the checks that have not been compared yet. lines holds their lines in the file, and
+	// bytes is their encoded size.
+	checks []*pb.DiffChecksRequest_Check
+	lines  []decisionlog.Line
+	bytes  int
+
 	report replayReport
 }
 
@@ -61,16 +69,19 @@ func (r *schemaReplay) run(ctx context.Context, stdio *cli.IO, file string) erro
 	if err := r.flush(ctx); err != nil {
 		return err
 	}
+	// A file without usable questions is an error, because the exit status 0 would mean that nothing
+	// changes.
 	switch {
 	case r.report.Checks+r.report.ContextOmitted+r.report.Lists > 0:
 		return nil
-	case otherTenant != "": // exit status 0 would mean "nothing changes"
+	case otherTenant != "":
 		return fmt.Errorf("%s has no questions for tenant %s; select another one with --tenant, such as %q", name, r.tenant, otherTenant)
 	}
 	return fmt.Errorf("%s has no questions to compare; expected a decision log, or lines such as doc:readme view user:ann", name)
 }
 
-// addList reports a list that uses a name that the schema removes. Results of lists are not compared.
+// addList counts a recorded list. It reports a difference only if the list uses a name that the new
+// schema removes. The results of lists are not compared.
 func (r *schemaReplay) addList(line *decisionlog.Line) {
 	r.report.Lists++
 	if line.Error == "" && (r.isRemoved(line.Object.Type, line.Permission) || r.isRemoved(line.Subject.Type, line.Subject.Relation)) {
@@ -78,13 +89,14 @@ func (r *schemaReplay) addList(line *decisionlog.Line) {
 	}
 }
 
-// isRemoved reports whether the schema removes a type, or its relation or permission.
+// isRemoved reports whether the new schema removes the type, or its relation or permission called name.
 func (r *schemaReplay) isRemoved(typ, name string) bool {
 	return slices.ContainsFunc(r.diff.GetChanges(), func(c *pb.SchemaChange) bool {
 		return c.GetKind() == pb.SchemaChange_KIND_REMOVED && c.GetType() == typ && (c.GetName() == "" || c.GetName() == name)
 	})
 }
 
+// addCheck adds a recorded check to the batch, and sends the batch if it is full.
 func (r *schemaReplay) addCheck(ctx context.Context, line decisionlog.Line) error {
 	c := &pb.DiffChecksRequest_Check{Item: &pb.BatchCheckItem{
 		Object: cli.ObjectMessage(line.Object), Permission: line.Permission, Subject: cli.SubjectMessage(line.Subject), ContextJson: line.Context,
@@ -98,14 +110,17 @@ func (r *schemaReplay) addCheck(ctx context.Context, line decisionlog.Line) erro
 		r.report.Checks++
 	}
 	r.report.IsSampled = r.report.IsSampled || line.Share < 1
-	r.checks, r.lines, r.bytes = append(r.checks, c), append(r.lines, line), r.bytes+proto.Size(c)
+	r.checks = append(r.checks, c)
+	r.lines = append(r.lines, line)
+	r.bytes += proto.Size(c)
 	if len(r.checks) < maxReplayChecks && r.bytes < maxReplayBytes {
 		return nil
 	}
 	return r.flush(ctx)
 }
 
-// flush compares the waiting checks.
+// flush compares the waiting checks. The server may compare only the first few of them, so flush repeats
+// the request with the rest.
 func (r *schemaReplay) flush(ctx context.Context) error {
 	for len(r.checks) > 0 {
 		reply, err := cli.Call(ctx, r.servers.RetryingRateLimited, pb.NewSchemaServiceClient, pb.SchemaServiceClient.DiffChecks,
@@ -114,13 +129,15 @@ func (r *schemaReplay) flush(ctx context.Context) error {
 			return err
 		}
 		n := int(reply.GetCompared())
-		if n == 0 || n > len(r.checks) || slices.ContainsFunc(reply.GetDifferences(), func(d *pb.DiffChecksResponse_Difference) bool { return int(d.GetIndex()) >= n }) {
+		isOutOfRange := func(d *pb.DiffChecksResponse_Difference) bool { return int(d.GetIndex()) >= n }
+		if n == 0 || n > len(r.checks) || slices.ContainsFunc(reply.GetDifferences(), isOutOfRange) {
 			return errors.New("the server's response does not fit the request")
 		}
 		for _, d := range reply.GetDifferences() {
 			r.report.add(&r.lines[d.GetIndex()], cli.OutcomeName(d.GetBefore()), cli.OutcomeName(d.GetAfter()), d.GetReason())
 		}
-		r.checks, r.lines = r.checks[n:], r.lines[n:]
+		r.checks = r.checks[n:]
+		r.lines = r.lines[n:]
 	}
 	r.bytes = 0
 	return nil
@@ -129,8 +146,8 @@ func (r *schemaReplay) flush(ctx context.Context) error {
 // answeredList is the outcome of a list that has succeeded.
 const answeredList = "listed"
 
-// replayQuestions compares the questions of a file under the current schema and source, at the revision
-// of their diff.
+// replayQuestions decides the questions in the named file under the current schema and under the new
+// schema source, and reports the differences. It uses the revision at which diff was computed.
 func replayQuestions(ctx context.Context, env *cli.Env, s *cli.Servers, name, source string, diff *pb.DiffSchemaResponse) (*replayReport, error) {
 	r := &schemaReplay{servers: s, tenant: cmp.Or(env.Tenant, authz.DefaultTenant), source: source, diff: diff}
 	if err := r.run(ctx, env.IO, name); err != nil {

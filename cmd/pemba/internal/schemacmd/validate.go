@@ -19,6 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
+// NewValidateCommand returns the command "pemba validate".
 func NewValidateCommand(stdio *cli.IO) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "validate FILE...",
@@ -52,29 +53,40 @@ status is then 1. Warnings are printed to standard error.
 	return cmd
 }
 
-// validationResult is the result for one file.
+// A validationResult is the result of validating one file.
 type validationResult struct {
-	File       string   `json:"file"`
-	OK         bool     `json:"ok"`
-	Tuples     int      `json:"tuples"`
-	Assertions int      `json:"assertions"`
-	Expected   int      `json:"expected"`
-	Errors     []string `json:"mistakes,omitempty"` // "file:line: what", in the order of the file
-	Warnings   []string `json:"warnings,omitempty"` // like Errors, but the file is OK
-	Reasons    []string `json:"reasons,omitempty"`  // for each error why the answer is another one, "" = it is no failed assertion
+	File       string `json:"file"`
+	OK         bool   `json:"ok"`
+	Tuples     int    `json:"tuples"`
+	Assertions int    `json:"assertions"`
+	Expected   int    `json:"expected"`
 
-	summary string // of a file that is OK
+	// Errors and Warnings have the form "FILE:LINE: MESSAGE". A file with only warnings is OK.
+	Errors   []string `json:"mistakes,omitempty"`
+	Warnings []string `json:"warnings,omitempty"`
+
+	// Reasons is empty or has one element for each error. For a failed assertion, that element explains
+	// the actual decision. For other errors it is "".
+	Reasons []string `json:"reasons,omitempty"`
+
+	// summary describes the content of a file that is OK.
+	summary string
 }
 
-// validator checks files, one after the other.
+// A validator checks files in order. It checks a file of tuples against the latest schema before it.
 type validator struct {
-	stdio      *cli.IO
-	schemaName string         // of the last file with a schema, "" = there was none
-	schema     *schema.Schema // its schema, nil = it is invalid
+	stdio *cli.IO
+
+	// schemaName is the name of the latest file that has a schema, or "" if there was none.
+	schemaName string
+
+	// schema is the schema in that file. It is nil if there was none or it is invalid.
+	schema *schema.Schema
 }
 
 func validateFiles(ctx context.Context, stdio *cli.IO, names []string) error {
-	ok, files := true, &validator{stdio: stdio}
+	files := &validator{stdio: stdio}
+	ok := true
 	for _, name := range names {
 		v, err := files.validate(ctx, name)
 		if err != nil {
@@ -110,7 +122,8 @@ func printValidationResult(stdio *cli.IO, v validationResult) error {
 	return nil
 }
 
-// validate checks one file. What is wrong in the file is no error.
+// validate checks one file. Mistakes in the file are reported in the result. The error reports other
+// failures, such as a file that cannot be read.
 func (c *validator) validate(ctx context.Context, name string) (validationResult, error) {
 	data, release, err := c.stdio.OpenRereadable(ctx, name)
 	if err != nil {
@@ -126,7 +139,8 @@ func (c *validator) validate(ctx context.Context, name string) (validationResult
 	if err != nil {
 		return validationResult{}, err
 	}
-	c.schemaName, c.schema = name, nil
+	c.schemaName = name
+	c.schema = nil
 	run := c.runTests
 	switch {
 	case isModel:
@@ -165,20 +179,22 @@ func (c *validator) validateSchema(name, text string) validationResult {
 	return v
 }
 
-// maxTupleErrors limits the output for a file of tuples, in which one mistake can be on every line.
+// maxTupleErrors limits the errors for a file of tuples, which may repeat one mistake on every line.
 const maxTupleErrors = 100
 
 var errTooManyErrors = errors.New("too many errors; the rest of the file was not checked")
 
 func (c *validator) validateTuples(ctx context.Context, name string, data *io.SectionReader) (validationResult, error) {
 	v := validationResult{File: name}
-	check, scope := func(tuple.Tuple) error { return nil }, "only the syntax was checked"
+	check := func(tuple.Tuple) error { return nil }
+	scope := "only the syntax was checked"
 	if c.schema != nil {
 		g, err := graph.Compile(c.schema, store.New(store.Options{}).Symbols())
 		if err != nil {
 			return v, fmt.Errorf("%s: %w", c.schemaName, err)
 		}
-		check, scope = g.CheckTuple, "allowed by the schema in "+c.schemaName
+		check = g.CheckTuple
+		scope = "allowed by the schema in " + c.schemaName
 	}
 	err := checkTupleLines(cli.FileLines(ctx, data, name), check, &v)
 	switch {
@@ -189,7 +205,8 @@ func (c *validator) validateTuples(ctx context.Context, name string, data *io.Se
 	case v.Tuples == 0:
 		v.Errors = append(v.Errors, name+": the file has no schema and no tuples")
 	}
-	v.OK, v.summary = len(v.Errors) == 0, cli.TuplesText(v.Tuples)+", "+scope
+	v.OK = len(v.Errors) == 0
+	v.summary = cli.TuplesText(v.Tuples) + ", " + scope
 	return v, nil
 }
 
@@ -215,7 +232,7 @@ func checkTupleLines(lines iter.Seq2[cli.Input, error], check func(tuple.Tuple) 
 	return nil
 }
 
-// runTests checks a validation file.
+// runTests checks a validation file and runs its assertions.
 func (c *validator) runTests(ctx context.Context, name string, data []byte) (validationResult, error) {
 	v := validationResult{File: name}
 	f, err := validationfile.Parse(name, data)
@@ -241,7 +258,9 @@ func (c *validator) runTests(ctx context.Context, name string, data []byte) (val
 		v.Warnings = append(v.Warnings, cli.OneLine(w.Error()))
 	}
 	if r.IsSchemaValid {
-		v.Tuples, v.Assertions, v.Expected = len(f.Tuples), len(f.Assertions), len(f.Expected)
+		v.Tuples = len(f.Tuples)
+		v.Assertions = len(f.Assertions)
+		v.Expected = len(f.Expected)
 		v.summary = fmt.Sprintf("%d tuples, %d assertions, %d expected relations", v.Tuples, v.Assertions, v.Expected)
 		c.schema, _, _ = f.Schema.Check()
 	}
@@ -249,7 +268,7 @@ func (c *validator) runTests(ctx context.Context, name string, data []byte) (val
 	return v, nil
 }
 
-// runStoreTests checks a store file of OpenFGA.
+// runStoreTests checks an OpenFGA store file and runs its tests.
 func (c *validator) runStoreTests(ctx context.Context, name string, data []byte) (validationResult, error) {
 	r, err := validationfile.ValidateStore(ctx, name, data, modelText)
 	if err != nil {
@@ -259,7 +278,8 @@ func (c *validator) runStoreTests(ctx context.Context, name string, data []byte)
 	v := validationResult{File: name, OK: len(r.Errors) == 0, Tuples: r.Tuples, Assertions: r.Checks + r.Lists}
 	v.summary = fmt.Sprintf("%d tuples, %d tests, %d checks, %d lists", r.Tuples, r.Tests, r.Checks, r.Lists)
 	for _, e := range r.Errors {
-		v.Errors, v.Reasons = append(v.Errors, cli.OneLine(e.Error())), append(v.Reasons, e.Reason)
+		v.Errors = append(v.Errors, cli.OneLine(e.Error()))
+		v.Reasons = append(v.Reasons, e.Reason)
 	}
 	return v, nil
 }

@@ -16,8 +16,7 @@ func validationErrors(t *testing.T, file string) []string {
 	return v.Errors
 }
 
-// trickySubjects has each way in which a subject may be written among the
-// expected ones.
+// trickySubjects is a validation file whose expected subjects use every form that the format allows.
 const trickySubjects = `schema: |-
   use expiration
   use self
@@ -110,7 +109,8 @@ func FuzzValidate(f *testing.F) {
 	f.Add("schema: |-\n  definition user {}\nassertions:\n  assertTrue:\n    - user:a#b@user:c with {\"d\": 1}\n")
 	f.Fuzz(func(t *testing.T, file string) {
 		if len(file) > 64<<10 || strings.Contains(file, "schemaFile") {
-			return // not the file system
+			// The test must not read files that the fuzzer names.
+			return
 		}
 		v, err := new(validator).runTests(t.Context(), "f", []byte(file))
 		if err == nil && v.OK != (len(v.Errors) == 0) {
