@@ -22,13 +22,13 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// A served is a server in the test's process.
+// A served is a server that runs in the test's own process.
 type served struct {
 	addr, admin string
 	log         *lockedBuffer
 }
 
-// lockedBuffer is written and read by different goroutines.
+// A lockedBuffer is a buffer that is safe for concurrent use.
 type lockedBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -74,13 +74,13 @@ func startServe(t *testing.T, flags ...string) served {
 	return s
 }
 
-// client runs a client command and returns its status and what it said.
+// client runs a client command against the server, and returns its exit status and its output.
 func (s served) client(args ...string) (status int, output string) {
 	status, out, err := pemba("", append([]string{"cluster", "status", "--addr", s.addr, "--timeout", "1m"}, args...)...)
 	return status, out + err
 }
 
-// get asks a server's admin listener.
+// get requests a path from the server's admin port.
 func (s served) get(t *testing.T, path string) (int, string) {
 	t.Helper()
 	reply, err := http.Get("http://" + s.admin + path)
@@ -132,10 +132,11 @@ func TestServe_ClientsNeedACertificateOfTheAuthority(t *testing.T) {
 	}
 }
 
-// A client that is connected when the authority of its certificate is removed has to
-// connect again, and is refused.
+// If the authority of a connected client's certificate is removed, the server closes the connection
+// and refuses the next one.
 func TestServe_ConnectionsEndWithTheirAuthority(t *testing.T) {
-	t.Parallel() // it waits until the server reads its files again
+	// The test spends most of its time waiting for the server to reload its files.
+	t.Parallel()
 	ca, other := testcerts.New(t), testcerts.New(t)
 	cert, key := ca.Issue("server", 2)
 	mine, mineKey := ca.Issue("billing", 3)
@@ -180,7 +181,8 @@ func must[T any](v T, err error) T {
 }
 
 func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
-	t.Parallel() // it waits until the server reads its files again
+	// The test spends most of its time waiting for the server to reload its files.
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "keys")
 	key := func(name string) string {
 		status, out, stderr := pemba("", "key", "create", name, "--keys-file", file)
@@ -213,7 +215,8 @@ func TestServe_KeysAdmitAndFollowTheirFile(t *testing.T) {
 	}
 	awaitThat(t, func() bool { status, _ := s.client("--key", first); return status == cli.ExitError })
 	awaitThat(t, func() bool {
-		text := output.String() // of the watch with the first key
+		// This is the output of the watch that uses the first key.
+		text := output.String()
 		return strings.Contains(text, "the key is not valid") && strings.Contains(text, "resume with --from pt1_")
 	})
 	if status, output := s.client("--key", second); status != cli.ExitOK {

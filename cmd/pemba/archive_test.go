@@ -12,7 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// These archives have the right checksums. restore refuses them before anything is written.
+// These archives have correct checksums, but "pemba restore" refuses them before it writes anything.
 func TestBackupVerify_RefusesWhatRestoreRefuses(t *testing.T) {
 	snapshot := func(commands ...store.Command) func(io.Writer) error {
 		return func(w io.Writer) error {

@@ -16,7 +16,7 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
-// exportTo serves an export and writes it, and the schema, to files.
+// exportTo exports tuples and a schema from a test server to the named files.
 func exportTo(t *testing.T, name, schema string) {
 	t.Helper()
 	_, addr := serveStreams(t, streamScript{messages: []proto.Message{exported("", "doc:1#viewer@user:ann")}})
@@ -63,7 +63,8 @@ func TestOut_ReplacesFilesAndKeepsTheirMode(t *testing.T) {
 	exportTo(t, tuples, schema)
 	wantFile(t, tuples, oneTuple)
 	wantFile(t, schema, oneSchema)
-	wantFile(t, other, "old") // it was not written in place
+	// The old file was replaced, not overwritten in place.
+	wantFile(t, other, "old")
 	for name, mode := range map[string]os.FileMode{tuples: 0o640, schema: 0o604} {
 		if got := modeOf(t, name); got != mode {
 			t.Errorf("%s has mode %v, want %v", name, got, mode)
@@ -71,7 +72,7 @@ func TestOut_ReplacesFilesAndKeepsTheirMode(t *testing.T) {
 	}
 }
 
-// The schema and the tuples of two exports do not belong together.
+// A schema from one export and tuples from another would not match, so neither file may be replaced.
 func TestOut_AFailedExportReplacesNeitherFile(t *testing.T) {
 	dir := t.TempDir()
 	tuples, schema := filepath.Join(dir, "tuples"), filepath.Join(dir, "schema")
@@ -124,14 +125,15 @@ func TestOut_WritesThroughLinks(t *testing.T) {
 	}
 }
 
-// A device would do as well as a pipe, but a test that breaks must not replace one.
+// Devices are treated in the same way as pipes. The test uses a pipe, so that a bug cannot replace a
+// real device.
 func TestOut_WritesIntoPipes(t *testing.T) {
 	dir := t.TempDir()
 	name := filepath.Join(dir, "pipe")
 	if err := syscall.Mkfifo(name, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	// Opened for both, so that neither side waits for the other.
+	// Open the pipe for reading and writing, so that neither side waits for the other.
 	pipe, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// decidingServer is a node that answers checks with err.
+// A decidingServer is a node that answers checks with err.
 type decidingServer struct {
 	pb.UnimplementedPermissionServiceServer
 	err error
@@ -29,7 +29,8 @@ func (d decidingServer) Check(context.Context, *pb.CheckRequest) (*pb.CheckRespo
 	return &pb.CheckResponse{}, d.err
 }
 
-// A client in any language with the service config of the page gets its answers from the nodes that have a leader.
+// With the gRPC service config on the documentation page, a client in any language gets its answers
+// from the nodes that have a leader.
 func TestClientsPage_ServiceConfigUsesTheNodesThatAnswer(t *testing.T) {
 	page, err := os.ReadFile("../../docs/clients.md")
 	if err != nil {
@@ -60,7 +61,8 @@ func TestClientsPage_ServiceConfigUsesTheNodesThatAnswer(t *testing.T) {
 		_, err := pb.NewPermissionServiceClient(conn).Check(ctx, &pb.CheckRequest{}, grpc.WaitForReady(true))
 		return err
 	}
-	for check() != nil && ctx.Err() == nil { // only the node without a leader is connected yet
+	// At first, the client may be connected only to the node without a leader.
+	for check() != nil && ctx.Err() == nil {
 	}
 	for range 20 {
 		if err := check(); err != nil {

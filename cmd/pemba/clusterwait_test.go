@@ -12,9 +12,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// Well is a cluster of two members that lacks nothing.
-
-// statusServer is a node that reports this status.
+// A statusServer is a node that reports a fixed status.
 type statusServer struct {
 	pb.UnimplementedClusterServiceServer
 	reply *pb.StatusResponse
@@ -24,7 +22,8 @@ func (n statusServer) Status(context.Context, *pb.StatusRequest) (*pb.StatusResp
 	return n.reply, nil
 }
 
-// A node that is cut off sees no leader and no other member. An operator who believes it may recover a cluster that works.
+// A node that is cut off sees no leader and no other member. An operator who believed that node might
+// run "cluster recover" on a cluster that works.
 func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		serve := func(r *pb.StatusResponse) string {
@@ -53,7 +52,7 @@ func TestStatus_AsksAnotherNodeIfOneHasNoLeader(t *testing.T) {
 	})
 }
 
-// recoveringServer is a cluster that becomes healthy after some requests.
+// A recoveringServer reports a cluster that becomes healthy after some requests.
 type recoveringServer struct {
 	pb.UnimplementedClusterServiceServer
 	questions int

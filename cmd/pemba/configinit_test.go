@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// The script runs the commands that "config init" prints. Then other programs ask each node, by address and
-// by name, before and after a renewal.
+// The script runs the commands that "config init" prints. Then curl, Python and Node.js send checks to
+// each node, by address and by name, before and after the certificates are renewed.
 func TestConfigInit_ClusterAnswersOtherPrograms(t *testing.T) {
 	commands := []docCommand{{command: `pemba config init --nodes 127.0.0.1:50051,127.0.0.1:50061,127.0.0.1:50071 --out cluster | sed -n 's/^  //p' >printed
 { . ./printed; pemba import examples/docs.yaml; } >nodes.log 2>&1

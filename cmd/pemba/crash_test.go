@@ -29,11 +29,12 @@ import (
 const crashSchema = `definition user {}
 definition doc { relation viewer: user }`
 
-// TestCrash_LosesNothingAndAppliesNothingTwice kills a node with -9 again and
-// again while writers are at work. After each restart every acknowledged write
-// must be there; every write, sent again under its request id, must give its
-// first outcome and change nothing. It kills three times, or for as long as
-// PEMBA_SIM says; PEMBA_SEED repeats the moments of a run's kills.
+// TestCrash_LosesNothingAndAppliesNothingTwice repeatedly kills a node with SIGKILL while clients
+// write. After each restart, every acknowledged write must be present. A write that is sent again with
+// the same request ID must return its first outcome and change nothing.
+//
+// The test kills the node three times, or for the duration in $PEMBA_SIM. $PEMBA_SEED reproduces the
+// timing of the kills.
 func TestCrash_LosesNothingAndAppliesNothingTwice(t *testing.T) {
 	seed, length := simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)
@@ -51,7 +52,8 @@ func TestCrash_LosesNothingAndAppliesNothingTwice(t *testing.T) {
 	c.kill()
 }
 
-// simulation reads the seed, and how long a run lasts: 0 = the least.
+// simulation returns the seed in $PEMBA_SEED and the duration in $PEMBA_SIM. A duration of 0 asks for
+// the shortest run.
 func simulation(t *testing.T) (seed uint64, length time.Duration) {
 	seed = 1
 	var err error
@@ -71,13 +73,14 @@ func simulation(t *testing.T) (seed uint64, length time.Duration) {
 	return seed, length
 }
 
-// crashWrite is a write of one tuple and what is known of it.
+// A crashWrite is a write of one tuple, with what the client knows about its outcome.
 type crashWrite struct {
 	id     string // request id
 	remove bool
 	doc    string
 	done   bool
-	token  string // of the acknowledgement
+	// token is the consistency token with which the write was acknowledged.
+	token string
 }
 
 type crash struct {
@@ -86,12 +89,13 @@ type crash struct {
 	dir  string
 	addr string
 
-	cmd    *exec.Cmd
-	conn   *grpc.ClientConn
-	writes []*crashWrite // of all rounds, in the order in which each writer made them
+	cmd  *exec.Cmd
+	conn *grpc.ClientConn
+	// writes holds the writes of all rounds. The writes of each writer are in the order that it made them.
+	writes []*crashWrite
 }
 
-// start starts the node on what the last one left, and waits until it is ready.
+// start starts the node on the existing data directory, and waits until it is ready.
 func (c *crash) start() {
 	c.t.Helper()
 	addrFile := filepath.Join(c.dir, "addr")
@@ -121,7 +125,7 @@ func (c *crash) start() {
 	}
 }
 
-// kill is kill -9.
+// kill kills the node with SIGKILL.
 func (c *crash) kill() {
 	if err := c.cmd.Process.Kill(); err != nil {
 		c.t.Fatal(err)
@@ -138,8 +142,8 @@ func (c *crash) writeSchema() {
 	}
 }
 
-// killDuringWrites lets writers create documents and delete some of them again,
-// until a random number of writes is acknowledged and the node is killed.
+// killDuringWrites lets writers create documents and delete some of them again. It kills the node after
+// a random number of writes have been acknowledged.
 func (c *crash) killDuringWrites(round int) {
 	const writers = 8
 	acknowledged := make(chan struct{}, writers)
@@ -182,7 +186,7 @@ func (c *crash) writeUntilKilled(prefix string, acknowledged chan<- struct{}, st
 	}
 }
 
-// send makes the write, or makes it again. A second acknowledgement must be the first one.
+// send sends or repeats a write. A repeated write must be acknowledged with the same token.
 func (c *crash) send(w *crashWrite) error {
 	update := &pb.Update{Operation: pb.Update_OPERATION_CREATE, Tuple: &pb.Tuple{
 		Object: &pb.Object{Type: "doc", Id: w.doc}, Relation: "viewer", Subject: &pb.Subject{Type: "user", Id: "ann"},
@@ -206,8 +210,8 @@ func (c *crash) send(w *crashWrite) error {
 	return nil
 }
 
-// repeatUnfinished sends what was not acknowledged before the kill; it may have
-// happened or not, now it has.
+// repeatUnfinished repeats the writes that were not acknowledged before the kill. Whether or not they had
+// taken effect, they have afterwards.
 func (c *crash) repeatUnfinished() {
 	c.t.Helper()
 	for _, w := range c.writes {
@@ -219,8 +223,8 @@ func (c *crash) repeatUnfinished() {
 	}
 }
 
-// repeatAcknowledged sends some finished writes once more, creations of deleted
-// documents among them: none may have an effect.
+// repeatAcknowledged repeats some acknowledged writes, including the creation of documents that have been
+// deleted since. None of them may have an effect.
 func (c *crash) repeatAcknowledged() {
 	c.t.Helper()
 	for range 50 {
@@ -231,7 +235,7 @@ func (c *crash) repeatAcknowledged() {
 	}
 }
 
-// compare reads all documents at the latest view.
+// compare reads all documents at the latest revision, and compares them with the writes.
 func (c *crash) compare() {
 	c.t.Helper()
 	want := make(map[string]bool)
@@ -266,7 +270,7 @@ func (c *crash) compare() {
 	}
 }
 
-// without counts the elements of a that b lacks.
+// without counts the elements of a that are not in b.
 func without(a, b map[string]bool) int {
 	n := 0
 	for e := range a {

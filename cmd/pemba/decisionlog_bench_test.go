@@ -75,7 +75,7 @@ func startMeasured(b *testing.B, program string, flags ...string) measuredServer
 	return measuredServer{server.Process.Pid, pb.NewPermissionServiceClient(conn)}
 }
 
-// cpuTime returns the time that all threads of the server have run, in nanoseconds.
+// cpuTime returns the total CPU time of the server's threads, in nanoseconds.
 func (s measuredServer) cpuTime(b *testing.B) (sum float64) {
 	names, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", s.pid))
 	for _, name := range names {
@@ -90,10 +90,11 @@ func (s measuredServer) cpuTime(b *testing.B) (sum float64) {
 	return sum
 }
 
-// measure returns the CPU time per check for random questions, in batches of a size.
+// measure returns the server's CPU time per check, for random questions in batches of the given size.
 func (s measuredServer) measure(b *testing.B, seed uint64, size int) float64 {
 	const callers = 32
-	requests := 100 + 300/size // of each caller
+	// Each caller sends this many requests.
+	requests := 100 + 300/size
 	before := s.cpuTime(b)
 	var all sync.WaitGroup
 	for caller := range uint64(callers) {
@@ -121,9 +122,10 @@ func (s measuredServer) measure(b *testing.B, seed uint64, size int) float64 {
 	return (s.cpuTime(b) - before) / float64(callers*requests*size)
 }
 
-// BenchmarkDecisionLog reports a server's CPU time per check without a decision log, and the median
-// ratios to that with all and with 1 % of the lines. If $BASELINE names an older build, it also reports
-// the ratio of the server without a log to that one. Run it with -benchtime 20x.
+// BenchmarkDecisionLog reports a server's CPU time per check without a decision log. It also reports
+// the median ratios to that time when the log records all decisions, and when it records 1 %. If
+// $BASELINE names another build, it compares the server without a log to that build. Run it with
+// -benchtime 20x.
 func BenchmarkDecisionLog(b *testing.B) {
 	plain := startMeasured(b, "pemba")
 	pairs := map[string][2]measuredServer{

@@ -21,8 +21,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// startLimited runs "pemba serve" as a process with a limit of open file descriptors, until
-// the test or the returned function ends it.
+// startLimited runs "pemba serve" as a process with a limit on its open file descriptors. The process
+// runs until the test ends or kill is called.
 func startLimited(t *testing.T, descriptors, dir string, flags ...string) (s served, kill func()) {
 	t.Helper()
 	s.log = &lockedBuffer{}
@@ -45,14 +45,15 @@ func startLimited(t *testing.T, descriptors, dir string, flags ...string) (s ser
 	return s, kill
 }
 
-// What a connection begins with, so that a server that keeps it answers.
+// A server answers these first bytes of a connection, unless it closes the connection.
 const (
-	clientHello = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00" // with a SETTINGS frame
-	nodeHello   = "N"                                                                    // see package cluster
+	// clientHello is the preface of HTTP/2, followed by a SETTINGS frame.
+	clientHello = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"
+	// nodeHello begins a connection to the node port. See package cluster.
+	nodeHello = "N"
 )
 
-// connect opens a connection until the test ends, and reports whether the server
-// keeps it.
+// connect opens a connection that stays open until the test ends, and reports whether the server keeps it.
 func connect(t *testing.T, addr, hello string) (kept bool) {
 	t.Helper()
 	conn, err := net.Dial("tcp", addr)
@@ -70,7 +71,7 @@ func connect(t *testing.T, addr, hello string) (kept bool) {
 	return err == nil
 }
 
-// refusals is how many connections a full port is asked to close.
+// refusals is the number of connections that a port must close before it counts as full.
 const refusals = 10
 
 // fill opens connections until the server closes new ones.
@@ -83,7 +84,7 @@ func fill(t *testing.T, addr, hello string) {
 	}
 }
 
-// Connections, which need no key, cannot use up a node's file descriptors.
+// Anybody can open connections without a key, so connections must not use up a node's file descriptors.
 func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 	t.Parallel()
 	dir, nodePort, adminPort := t.TempDir(), freeport.Addr(), freeport.Addr()
@@ -99,7 +100,8 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
-	write := func(comment int) { // with a comment of that size in bytes
+	// write writes a schema with a comment of the given size in bytes.
+	write := func(comment int) {
 		t.Helper()
 		schema := crashSchema + "\n// " + strings.Repeat("x", comment)
 		if _, err := pb.NewSchemaServiceClient(client).WriteSchema(t.Context(), &pb.WriteSchemaRequest{Schema: schema}); err != nil {
@@ -108,17 +110,20 @@ func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
 	}
 	write(0)
 
-	for range 200 { // the client port closes the oldest ones
+	// The client port closes its oldest connections to make room.
+	for range 200 {
 		connect(t, s.addr, clientHello)
 	}
 	if status, text := s.get(t, "/readyz"); status != 200 {
 		t.Errorf("/readyz: status %d, %s", status, text)
 	}
 	killReplica()
-	startReplica()() // it was let in, or it would not have become ready
+	// The new node becomes ready only if its connections are accepted.
+	startReplica()()
 
 	fill(t, nodePort, nodeHello)
-	for range 140 { // a snapshot is taken after 64 MiB
+	// Write enough for a snapshot, which is taken after 64 MiB.
+	for range 140 {
 		write(500_000)
 	}
 	awaitThat(t, func() bool {

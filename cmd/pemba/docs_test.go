@@ -17,7 +17,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/validationfile"
 )
 
-// pages are the files of docs.
+// pages returns the pages of the documentation.
 func pages(t *testing.T) []string {
 	t.Helper()
 	names, err := filepath.Glob("../../docs/*.md")
@@ -28,11 +28,14 @@ func pages(t *testing.T) []string {
 	return append(names, nested...)
 }
 
-// docCommand is a command of a page and what the page says that it prints.
+// A docCommand is a command on a page, with the output that the page shows for it.
 type docCommand struct {
-	line    int    // of the command
-	command string // without the prompt; a "\" at the end of a line continues it
-	prints  []string
+	line int
+
+	// command has no prompt. It has several lines if they end with a backslash.
+	command string
+
+	prints []string
 }
 
 // console returns the commands in the ```console blocks of a page.
@@ -64,13 +67,13 @@ func console(t *testing.T, page string) []docCommand {
 	return out
 }
 
-// indented splits the blanks off that a line begins with.
+// indented splits a line into its leading spaces and the rest.
 func indented(line string) (blanks, rest string) {
 	rest = strings.TrimLeft(line, " ")
 	return line[:len(line)-len(rest)], rest
 }
 
-// add takes the next line of a block: more of the command, or what it prints.
+// add adds the next line of a block, which continues the command or is a line of its output.
 func (s *docCommand) add(line string) {
 	if strings.HasSuffix(s.command, `\`) {
 		s.command += "\n" + line
@@ -79,12 +82,15 @@ func (s *docCommand) add(line string) {
 	}
 }
 
-// elections replaces what an election changes in the status of a cluster: on a busy machine, there
-// may be one at any time.
-var elections = strings.NewReplacer("in term 2,", `in term \d+,`, "voter, leader,", "voter, (?:leader|follower),", "voter, follower,", "voter, (?:leader|follower),")
+// elections generalizes the parts of a cluster's status that an election changes. On a busy machine, an
+// election can happen at any time.
+var elections = strings.NewReplacer(
+	"in term 2,", `in term \d+,`,
+	"voter, leader,", "voter, (?:leader|follower),",
+	"voter, follower,", "voter, (?:leader|follower),")
 
-// matches reports whether a command printed these lines. "..." in a line matches any text, and
-// as a line any lines.
+// matches reports whether the output got consists of the given lines. "..." within a line matches any
+// text, and "..." as a whole line matches any number of lines.
 func matches(lines []string, got string) bool {
 	var pattern strings.Builder
 	for _, line := range lines {
@@ -123,8 +129,8 @@ func serveForTest(t *testing.T) string {
 	return addr
 }
 
-// TestDocs_CommandsPrintWhatThePagesSay runs each page's console blocks from
-// the first to the last, against a server of its own or those that it starts.
+// TestDocs_CommandsPrintWhatThePagesSay runs the console blocks of each page in order. A page gets a
+// server of its own, unless it starts servers itself.
 func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 	for _, page := range pages(t) {
 		commands := console(t, page)
@@ -134,12 +140,12 @@ func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 		t.Run(strings.ReplaceAll(strings.TrimPrefix(page, "../../docs/"), "/", "-"), func(t *testing.T) {
 			t.Parallel()
 			for _, program := range []string{"curl", "openssl", "python3"} {
-				if use(commands, program) && missing(program) {
+				if runsProgram(commands, program) && isMissing(program) {
 					t.Skip("it needs " + program)
 				}
 			}
 			addr := ""
-			if !use(commands, "pemba serve") {
+			if !runsProgram(commands, "pemba serve") {
 				addr = serveForTest(t)
 			}
 			for i, got := range runAll(t, commands, addr) {
@@ -181,7 +187,7 @@ var (
 	notInAnchor = regexp.MustCompile(`[^\w -]`)
 )
 
-// headings are the anchors of a page, as GitHub forms them.
+// headings returns the anchors of a page's headings, in the form that GitHub gives them.
 func headings(t *testing.T, page string) map[string]bool {
 	t.Helper()
 	text, err := os.ReadFile(page)
@@ -196,7 +202,8 @@ func headings(t *testing.T, page string) map[string]bool {
 }
 
 func TestDocs_LinksLeadToFilesAndHeadings(t *testing.T) {
-	anchors := map[string]map[string]bool{} // by page
+	// anchors maps each page to its anchors.
+	anchors := map[string]map[string]bool{}
 	for _, page := range append(pages(t), "../../README.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {
@@ -221,7 +228,7 @@ func TestDocs_LinksLeadToFilesAndHeadings(t *testing.T) {
 	}
 }
 
-// Commands in the text do not run, unlike those in console blocks.
+// Commands in running text are not executed, so check at least that they exist.
 func TestDocs_CommandsInTheTextExist(t *testing.T) {
 	root := newRoot(&cli.Env{IO: &cli.IO{}})
 	root.InitDefaultHelpCmd()
@@ -247,8 +254,8 @@ func TestDocs_IndexHasEachPageOnce(t *testing.T) {
 
 var example = regexp.MustCompile(`\.\./examples/((?:notes/)?\w+\.yaml)`)
 
-// exampleLines are the lines of the schema of the example that a page names
-// first; none if it names none.
+// exampleLines returns the lines of the schema in the first example that a page names. The result is
+// empty if the page names no example.
 func exampleLines(t *testing.T, page string) map[string]bool {
 	t.Helper()
 	isPresent := make(map[string]bool)
@@ -280,7 +287,8 @@ func TestDocs_SchemasAreTheExamples(t *testing.T) {
 		isPresent := exampleLines(t, string(text))
 		inside := false
 		for i, line := range strings.Split(string(text), "\n") {
-			switch line = strings.TrimSpace(line); {
+			line = strings.TrimSpace(line)
+			switch {
 			case strings.HasPrefix(line, "```"):
 				inside = line == "```zed"
 			case inside && !isPresent[line]:
@@ -290,7 +298,7 @@ func TestDocs_SchemasAreTheExamples(t *testing.T) {
 	}
 }
 
-// Go code of the tutorial is a part of its example, whose tests run.
+// The Go code in the tutorial must be copied from its example, which has tests.
 func TestDocs_GoCodeOfTheTutorialIsTheExample(t *testing.T) {
 	files, err := filepath.Glob("../../examples/notes/*.go")
 	if err != nil || len(files) == 0 {

@@ -20,20 +20,20 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 )
 
-// mark stands between what two commands print.
+// mark separates the outputs of two commands.
 const mark = "== the next command =="
 
-// defaultAddr is the address of servers and clients that name none.
+// defaultAddr is the address that servers and clients use if no flag names one.
 const defaultAddr = "127.0.0.1:50051"
 
-// runAll runs the commands in one shell, in a directory that holds the examples,
-// and returns what each printed. The default address is addr, "" = a free one; a
-// page may name others. What the commands leave running ends with the test.
+// runAll runs the commands in one shell, in a directory that holds the examples, and returns the output
+// of each. addr replaces the default address. If it is empty, a free address is used. Processes that the
+// commands leave running end with the test.
 func runAll(t *testing.T, commands []docCommand, addr string) []string {
 	t.Helper()
 	ports := movePorts(commands)
 	if addr == "" {
-		addr = ports.here(defaultAddr)
+		addr = ports.toTest(defaultAddr)
 	}
 	module, err := filepath.Abs("../..")
 	if err != nil {
@@ -41,21 +41,22 @@ func runAll(t *testing.T, commands []docCommand, addr string) []string {
 	}
 	var script strings.Builder
 	fmt.Fprintf(&script, "go() (cd '%s' && command go \"$@\")\n", module)
-	if use(commands, "pemba config init") {
-		script.WriteString("unset PEMBA_LISTEN\n") // it would override the files
+	if runsProgram(commands, "pemba config init") {
+		// The variable would override the addresses in the configuration files.
+		script.WriteString("unset PEMBA_LISTEN\n")
 	}
 	for i, c := range commands {
-		script.WriteString(ports.here(c.inScript(i)) + "\nprintf '%s\\n' '" + mark + "'\n")
+		script.WriteString(ports.toTest(c.inScript(i)) + "\nprintf '%s\\n' '" + mark + "'\n")
 	}
-	printed := strings.Split(ports.there(shell(t, script.String(), addr)), mark+"\n")
+	printed := strings.Split(ports.toPage(shell(t, script.String(), addr)), mark+"\n")
 	if len(printed) != len(commands)+1 {
 		t.Fatalf("%d commands, output of %d:\n%s", len(commands), len(printed)-1, strings.Join(printed, ""))
 	}
 	return printed[:len(commands)]
 }
 
-// inScript returns the command with an index as the script runs it. The next command runs when
-// one that ends with "&" has printed what the page says.
+// inScript returns the shell code for the command with index i. If the command ends with "&", the script
+// waits until it has printed as many lines as the page shows.
 func (s docCommand) inScript(i int) string {
 	command, inBackground := strings.CutSuffix(s.command, "&")
 	if !inBackground || len(s.prints) == 0 {
@@ -68,7 +69,8 @@ func (s docCommand) inScript(i int) string {
 // shell runs a script and returns what it prints.
 func shell(t *testing.T, script, addr string) string {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute) // machines that run tests can be busy
+	// The timeout is long, because a machine that runs tests can be very busy.
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 	defer cancel()
 	sh := exec.CommandContext(ctx, "sh", "-c", script)
 	sh.Dir = besideExamples(t)
@@ -92,8 +94,8 @@ func shell(t *testing.T, script, addr string) string {
 	return out.String()
 }
 
-// besideExamples is a directory like the root of the repository, in which a page
-// may make files. It has a configuration that makes curl as quiet as on a terminal.
+// besideExamples returns a directory that looks like the root of the repository, in which a page may
+// create files. It has a configuration that makes curl as quiet as it is on a terminal.
 func besideExamples(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -110,7 +112,7 @@ func besideExamples(t *testing.T) string {
 	return dir
 }
 
-// logsIn is what the servers that a page has started said.
+// logsIn returns the logs of the servers that a page has started.
 func logsIn(dir string) string {
 	var all strings.Builder
 	names, _ := filepath.Glob(filepath.Join(dir, "*.log"))
@@ -121,16 +123,16 @@ func logsIn(dir string) string {
 	return all.String()
 }
 
-// loopback finds the ports that a page names, all but the last digit of each: that
-// may be a shell's variable.
+// loopback matches a loopback address on a page. It captures the port without its last digit, which may
+// be a shell variable.
 var loopback = regexp.MustCompile(`127\.0\.0\.1:(\d{3,4})[\d$]`)
 
-// moved is where the ports of a page are when the test runs it, by tens: those
-// that it names may be taken.
-type moved map[string]string
+// A portMap maps the ports that a page names to free ports, because the page's own may be in use. It
+// maps blocks of ten ports, so its keys and values lack the last digit.
+type portMap map[string]string
 
-func movePorts(commands []docCommand) moved {
-	m := moved{}
+func movePorts(commands []docCommand) portMap {
+	m := portMap{}
 	for _, c := range append(commands, docCommand{command: defaultAddr}) {
 		for _, found := range loopback.FindAllStringSubmatch(c.command, -1) {
 			if m[found[1]] == "" {
@@ -141,26 +143,28 @@ func movePorts(commands []docCommand) moved {
 	return m
 }
 
-func (m moved) here(text string) string {
+// toTest replaces the ports of the page in text with those of the test.
+func (m portMap) toTest(text string) string {
 	return loopback.ReplaceAllStringFunc(text, func(addr string) string {
 		tens := loopback.FindStringSubmatch(addr)[1]
 		return "127.0.0.1:" + m[tens] + addr[len(addr)-1:]
 	})
 }
 
-func (m moved) there(text string) string {
+// toPage replaces the ports of the test in text with those of the page.
+func (m portMap) toPage(text string) string {
 	for page, here := range m {
 		text = regexp.MustCompile(`127\.0\.0\.1:`+here+`(\d)`).ReplaceAllString(text, "127.0.0.1:"+page+"$1")
 	}
 	return text
 }
 
-// use reports whether a page runs a program.
-func use(commands []docCommand, program string) bool {
+// runsProgram reports whether one of the commands runs the program.
+func runsProgram(commands []docCommand, program string) bool {
 	return slices.ContainsFunc(commands, func(c docCommand) bool { return strings.Contains(c.command, program+" ") })
 }
 
-func missing(program string) bool {
+func isMissing(program string) bool {
 	_, err := exec.LookPath(program)
 	return err != nil
 }

@@ -21,13 +21,14 @@ func TestExamples_AreValid(t *testing.T) {
 	}
 }
 
-// A permission that is only ever asserted to be allowed may allow everybody.
+// If a permission had only assertTrue, a schema that allowed it to everybody would pass.
 func TestExamples_SaaSAssertsEveryPermissionBothWays(t *testing.T) {
 	f, err := validationfile.Parse("saas.yaml", []byte(examples.SaaS))
 	if err != nil {
 		t.Fatal(err)
 	}
-	asserted := make(map[string]bool) // kind type#permission
+	// The keys have the form "KIND TYPE#PERMISSION".
+	asserted := make(map[string]bool)
 	for _, a := range f.Assertions {
 		q, _, err := a.Question()
 		if err != nil {

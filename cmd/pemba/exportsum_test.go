@@ -10,22 +10,23 @@ import (
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 )
 
-// wholeExport returns what "tuple export" prints for some lines of tuples.
+// wholeExport returns the output of "pemba tuple export" for the given lines of tuples.
 func wholeExport(tuples string) string {
 	sum := cli.NewExportSum()
 	fmt.Fprint(sum, tuples)
 	return cli.ExportBegin + "\n" + tuples + sum.End() + "\n"
 }
 
-// TestImport_RefusesAnExportThatIsTruncated cuts an export at every byte. An import of what is
-// left must write nothing: not even whole lines, as one that is missing may have taken access away.
+// TestImport_RefusesAnExportThatIsTruncated cuts an export at every byte. Importing the rest must write
+// nothing, not even its complete lines, because a missing line may be one that takes access away.
 func TestImport_RefusesAnExportThatIsTruncated(t *testing.T) {
 	tuples := "doc:a#viewer@user:bobby\ndoc:a#banned@user:bob\n"
 	all := wholeExport(tuples)
 	s := newImporter()
 	addr := serveImporter(t, s)
 	name := filepath.Join(t.TempDir(), "all")
-	for n := range len(all) - 1 { // without its last newline it is whole
+	// An export that lacks only its last newline is still complete.
+	for n := range len(all) - 1 {
 		if err := os.WriteFile(name, []byte(all[:n]), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -35,7 +36,8 @@ func TestImport_RefusesAnExportThatIsTruncated(t *testing.T) {
 		}
 	}
 	code, _, stderr := pemba(all[:strings.Index(all, "// end")], "import", "-", "--addr", addr)
-	if want := "pemba: line 3: the export is truncated: its last line is missing; export again or, if you edited it, delete line 1\n"; code != cli.ExitError || stderr != want || len(s.stored) > 0 {
+	want := "pemba: line 3: the export is truncated: its last line is missing; export again or, if you edited it, delete line 1\n"
+	if code != cli.ExitError || stderr != want || len(s.stored) > 0 {
 		t.Errorf("standard input: status %d, %s, %v", code, stderr, s.stored)
 	}
 	if err := os.WriteFile(name, []byte(all), 0o600); err != nil {
@@ -55,7 +57,8 @@ func TestImport_TakesAnEditedExportWithoutItsFirstLine(t *testing.T) {
 	a, b := wholeExport("doc:a#viewer@user:ann\ndoc:b#viewer@user:ann\n"), wholeExport("doc:c#viewer@user:ann\n")
 	for _, c := range []struct {
 		name, text string
-		stored     int // 0 = it is refused
+		// stored is 0 if the input is refused.
+		stored int
 	}{
 		{"one after the other", a + b, 3},
 		{"with a note and Windows' newlines", strings.ReplaceAll(strings.Replace(a, "doc:b", "// a note\n\ndoc:b", 1), "\n", "\r\n"), 2},

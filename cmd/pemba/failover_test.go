@@ -23,13 +23,14 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// faultyServer is a server whose answers to writes and reads are the test's.
+// A faultyServer is a server whose answers to writes and reads are chosen by the test.
 type faultyServer struct {
 	pb.UnimplementedTupleServiceServer
 	pb.UnimplementedSchemaServiceServer
 	pb.UnimplementedPermissionServiceServer
 	write func(context.Context) error
-	read  func(context.Context) error // nil = it works
+	// read returns the error of a read. If it is nil, reads succeed.
+	read  func(context.Context) error
 	asked []*pb.BatchCheckRequest
 }
 
@@ -48,7 +49,7 @@ func (f *faultyServer) Read(_ *pb.ReadRequest, stream grpc.ServerStreamingServer
 	return stream.Send(&pb.ReadResponse{Token: "t"})
 }
 
-// BatchCheck allows everything, each batch at a view of its own.
+// BatchCheck allows everything, and answers each batch at a different revision.
 func (f *faultyServer) BatchCheck(_ context.Context, r *pb.BatchCheckRequest) (*pb.BatchCheckResponse, error) {
 	f.asked = append(f.asked, r)
 	reply := &pb.BatchCheckResponse{Token: fmt.Sprintf("t%d", len(f.asked))}
@@ -58,7 +59,7 @@ func (f *faultyServer) BatchCheck(_ context.Context, r *pb.BatchCheckRequest) (*
 	return reply, nil
 }
 
-// hang is a server that has the request and does not answer.
+// hang simulates a server that has received a request and never answers.
 func hang(ctx context.Context) error {
 	<-ctx.Done()
 	return ctx.Err()
@@ -90,7 +91,7 @@ func serveFaulty(t *testing.T, f *faultyServer, options ...grpc.ServerOption) (*
 	return s, l.Addr().String()
 }
 
-// pemba runs a command line and returns its status and what it printed.
+// pemba runs a command line, and returns its exit status and its output.
 func pemba(stdin string, args ...string) (status int, stdout, stderr string) {
 	var out, err bytes.Buffer
 	if testserver.Virtual == nil {
@@ -101,7 +102,7 @@ func pemba(stdin string, args ...string) (status int, stdout, stderr string) {
 	return status, out.String(), err.String()
 }
 
-// A user who investigates an outage must not take such an answer for the current state.
+// A user who investigates an outage must not mistake a stale answer for the current state.
 func TestCommand_NotesThatAnAnswerIsOld(t *testing.T) {
 	for age, want := range map[string]string{"": "", "75": "data that is 1m15s old"} {
 		_, addr := serveFaulty(t, &faultyServer{}, grpc.StreamInterceptor(func(f any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
@@ -128,8 +129,10 @@ func TestWrite_ReportsAnUnknownOutcomeAfterATimeout(t *testing.T) {
 			want, stdin string
 			args        []string
 		}{
-			{"it is unknown whether the last batch of 2 tuples " + unknownOutcomeText + " is safe: no answer from " + addr + " before the timeout", "a:b#c@d:e\na:b#c@d:f\n", []string{"tuple", "write", "-"}},
-			{"it is unknown whether the last batch of 1 tuple " + unknownOutcomeText + " without --create is safe", "", []string{"tuple", "write", "--create", "a:b#c@d:e"}},
+			{"it is unknown whether the last batch of 2 tuples " + unknownOutcomeText + " is safe: no answer from " + addr + " before the timeout",
+				"a:b#c@d:e\na:b#c@d:f\n", []string{"tuple", "write", "-"}},
+			{"it is unknown whether the last batch of 1 tuple " + unknownOutcomeText + " without --create is safe",
+				"", []string{"tuple", "write", "--create", "a:b#c@d:e"}},
 			{"it is unknown whether the last batch of 1 tuple was deleted", "", []string{"tuple", "delete", "a:b#c@d:e"}},
 			{"it is unknown whether the schema " + unknownOutcomeText + " is safe", "definition user {}", []string{"schema", "write", "-"}},
 		} {
@@ -147,7 +150,8 @@ func TestWrite_RemembersAnEarlierAttemptWhenNoServerIsLeft(t *testing.T) {
 		ready := make(chan struct{})
 		f := &faultyServer{write: func(ctx context.Context) error {
 			<-ready
-			go server.Stop() // closes the connections, as kill -9 does
+			// Stop closes the connections, as killing the process would.
+			go server.Stop()
 			return hang(ctx)
 		}}
 		server, addr := serveFaulty(t, f)
@@ -161,7 +165,8 @@ func TestWrite_RemembersAnEarlierAttemptWhenNoServerIsLeft(t *testing.T) {
 
 func TestWrite_OutcomeIsKnownIfItWasNeverSent(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		stalled := listen(t).Addr().String() // takes connections and says nothing
+		// This address accepts connections and never answers.
+		stalled := listen(t).Addr().String()
 		closed := listen(t)
 		closed.Close()
 		for _, addr := range []string{stalled, closed.Addr().String()} {
@@ -221,8 +226,7 @@ func TestCheckLines_AnswersAllBatchesAtTheViewOfTheFirst(t *testing.T) {
 	}
 }
 
-// TestServers_ARefusalIsReportedInsteadOfATimeout: of two servers, one has a reason and the
-// other is not there.
+// One of two servers refuses with a reason, and the other is down. The user must see the reason.
 func TestServers_ARefusalIsReportedInsteadOfATimeout(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		refuse := noLeader(t)
@@ -241,7 +245,7 @@ func TestServers_ARefusalIsReportedInsteadOfATimeout(t *testing.T) {
 	})
 }
 
-// noLeader refuses with a reason.
+// noLeader returns a handler that refuses requests because there is no leader.
 func noLeader(t *testing.T) func(context.Context) error {
 	t.Helper()
 	refusal, err := status.New(codes.Unavailable, "there is no leader").WithDetails(&errdetails.ErrorInfo{Reason: "NO_LEADER", Domain: "pemba.v1"})
@@ -251,13 +255,14 @@ func noLeader(t *testing.T) func(context.Context) error {
 	return func(context.Context) error { return refusal.Err() }
 }
 
-// TestServers_AnEarlierRefusalIsReportedInsteadOfATimeout: a server refuses the first
-// attempt with a reason, and says nothing to those that follow.
+// A server refuses the first attempt with a reason, and does not answer the later ones. The user must
+// see the reason.
 func TestServers_AnEarlierRefusalIsReportedInsteadOfATimeout(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		refuse, attempts := noLeader(t), 0
 		_, addr := serveFaulty(t, &faultyServer{write: func(ctx context.Context) error {
-			if attempts++; attempts == 1 {
+			attempts++
+			if attempts == 1 {
 				return refuse(ctx)
 			}
 			return hang(ctx)
@@ -269,8 +274,7 @@ func TestServers_AnEarlierRefusalIsReportedInsteadOfATimeout(t *testing.T) {
 	})
 }
 
-// TestWrite_OutcomeStaysUnknownAfterALaterRefusal: what the first attempt did, the
-// refusal of the second does not tell.
+// That the second attempt was refused says nothing about whether the first took effect.
 func TestWrite_OutcomeStaysUnknownAfterALaterRefusal(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
 		for code, unknown := range map[codes.Code]bool{codes.InvalidArgument: true, codes.AlreadyExists: false} {

@@ -27,26 +27,33 @@ import (
 )
 
 const (
-	fullLimit = 300 // MB that each node may use
-	// fullBeyond is what the system lets a node have beside: Go takes some 70 MB of
-	// addresses that it never touches, and the limit is one of addresses.
+	// fullLimit is the memory limit of each node, in MB.
+	fullLimit = 300
+
+	// fullBeyond is how many MB the operating system grants a node beyond fullLimit. The system limits
+	// address space, and Go reserves about 70 MB that it never touches.
 	fullBeyond = 100
 )
 
-// full is a cluster of three processes that the system would end if they took much
-// more memory than they may.
+// A full is a cluster of three processes. The operating system ends a process that takes much more
+// memory than its limit.
 type full struct {
-	t     *testing.T
-	dir   string
-	addrs []string // for clients
-	ports []string // for nodes
+	t   *testing.T
+	dir string
+
+	// addrs holds the client addresses, and ports the addresses of the node ports.
+	addrs []string
+	ports []string
+
 	nodes [3]*exec.Cmd
-	ended [3]chan struct{} // closed when the process has
+
+	// ended[i] is closed when the process nodes[i] has ended.
+	ended [3]chan struct{}
 }
 
-// TestSim_FullCluster imports far more into three nodes than they have memory for. None may die, also when
-// they are all killed and restarted while they are full; checks continue; and when a part is
-// deleted, another import goes through. It takes minutes.
+// TestSim_FullCluster imports far more tuples than three nodes have memory for. No node may die, not even
+// when all are killed and restarted while they are full. Checks must keep working, and after some tuples
+// are deleted, another import must succeed. The test takes minutes.
 func TestSim_FullCluster(t *testing.T) {
 	if _, length := simulation(t); length == 0 {
 		t.Skip("PEMBA_SIM is not set")
@@ -111,7 +118,7 @@ func importedBefore(t *testing.T, output string) int {
 	return n
 }
 
-// tuplesFrom writes n tuples, one a line.
+// tuplesFrom returns n tuples, one on each line.
 func tuplesFrom(first, n int) io.Reader {
 	r, w := io.Pipe()
 	go func() {
@@ -133,7 +140,8 @@ func (f *full) start() {
 		if err != nil {
 			f.t.Fatal(err)
 		}
-		serve := fmt.Sprintf("ulimit -s 1024 && ulimit -d %d && exec pemba serve --node-id n%d --data-dir %s --listen %s --raft-addr %s --join %s --bootstrap-expect 3 --memory-limit %dMB",
+		serve := fmt.Sprintf("ulimit -s 1024 && ulimit -d %d && exec pemba serve --node-id n%d --data-dir %s "+
+			"--listen %s --raft-addr %s --join %s --bootstrap-expect 3 --memory-limit %dMB",
 			(fullLimit+fullBeyond)*1000_000/1024, i+1, filepath.Join(f.dir, fmt.Sprint("data", i)), f.addrs[i], f.ports[i], strings.Join(f.addrs, ","), fullLimit)
 		c := exec.Command("sh", "-c", serve)
 		c.Stdout, c.Stderr = log, log
@@ -152,7 +160,7 @@ func (f *full) start() {
 	f.must(nil, "cluster", "status", "--wait", "--voters", "3")
 }
 
-// kill is kill -9 of all.
+// kill kills all nodes with SIGKILL.
 func (f *full) kill() {
 	for i, c := range f.nodes {
 		if err := c.Process.Signal(syscall.SIGKILL); err != nil {
@@ -175,7 +183,7 @@ func (f *full) alive() {
 	}
 }
 
-// run runs a command of the client, and returns what it says.
+// run runs a client command and returns its output.
 func (f *full) run(in io.Reader, args ...string) (string, error) {
 	c := exec.Command("pemba", append(args, "--addr", strings.Join(f.addrs, ","), "--timeout", "5m")...)
 	var output bytes.Buffer
@@ -211,7 +219,7 @@ func (f *full) status() *pb.StatusResponse {
 	return reply
 }
 
-// check asks every node again and again, until stop is called. None may be without an
+// check keeps sending checks to every node until stop is called. It fails the test if a node gives no
 // answer for a minute.
 func (f *full) check() (stop func()) {
 	ctx, cancel := context.WithCancel(f.t.Context())

@@ -33,7 +33,8 @@ func TestIAM_ConsoleClientSecret(t *testing.T) {
 		`", client_ids: [pemba], create_users: true, console_client_id: web, console_client_secret: true}}}}`)
 	const variable = "PEMBA_CONSOLE_CLIENT_SECRET_DEFAULT_ALL_STAFF"
 	var stderr strings.Builder
-	if run([]string{"iam", "apply", file, "--yes", "--addr", s.addr}, strings.NewReader(""), io.Discard, &stderr); !strings.Contains(stderr.String(), "nothing was done") || !strings.Contains(stderr.String(), variable) {
+	run([]string{"iam", "apply", file, "--yes", "--addr", s.addr}, strings.NewReader(""), io.Discard, &stderr)
+	if !strings.Contains(stderr.String(), "nothing was done") || !strings.Contains(stderr.String(), variable) {
 		t.Fatal(stderr.String())
 	}
 	t.Setenv(variable, "first-sesame")

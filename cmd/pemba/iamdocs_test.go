@@ -64,8 +64,8 @@ func isAboutMe(err error) bool {
 	return false
 }
 
-// TestIAMDocs_TheirCodeIsTested holds the page's code to what is compiled and run
-// here and in the module that tests the SDK.
+// TestIAMDocs_TheirCodeIsTested checks that the code on the page is the same as the code that is compiled
+// and run, in this file or in the module that tests the SDK.
 func TestIAMDocs_TheirCodeIsTested(t *testing.T) {
 	var compiled strings.Builder
 	for _, file := range []string{"iamdocs_test.go", "../../internal/api/iam/sdktest/example_test.go"} {
@@ -110,7 +110,7 @@ func TestIAMDocs_FlagsAndVariablesExist(t *testing.T) {
 	}
 }
 
-// A middleware stands before a server that wants keys.
+// The middleware from the page is tested against a server that requires keys.
 func TestIAMDocs_MiddlewareGuards(t *testing.T) {
 	s, dir := startIAM(t)
 	owner := filepath.Join(dir, "owner.json")
@@ -139,8 +139,10 @@ func TestIAMDocs_MiddlewareGuards(t *testing.T) {
 					r.Header.Set("Authorization", c.header)
 				}
 				w = httptest.NewRecorder()
-				if guarded.ServeHTTP(w, r); w.Code == c.want || w.Code != http.StatusServiceUnavailable {
-					break // otherwise, the answer took longer than a second
+				// The middleware answers 503 if the server takes longer than a second. Try again in that case.
+				guarded.ServeHTTP(w, r)
+				if w.Code == c.want || w.Code != http.StatusServiceUnavailable {
+					break
 				}
 			}
 			if w.Code != c.want {
@@ -150,13 +152,13 @@ func TestIAMDocs_MiddlewareGuards(t *testing.T) {
 	}
 }
 
-// iamServer is a server with the IAM layer that wants keys.
+// An iamServer is a server that serves the IAM and requires keys.
 type iamServer struct {
 	served
 	key string
 }
 
-// startIAM starts one; its files are in the directory.
+// startIAM starts an iamServer, and returns the directory that holds its files.
 func startIAM(t *testing.T, flags ...string) (s iamServer, dir string) {
 	t.Helper()
 	dir = t.TempDir()
@@ -169,7 +171,7 @@ func startIAM(t *testing.T, flags ...string) (s iamServer, dir string) {
 	return iamServer{startServe(t, append(flags, "--iam-master-key-file", master, "--keys-file", keys)...), strings.TrimSpace(key)}, dir
 }
 
-// iamOutput is what "pemba iam" prints, which has to succeed.
+// iamOutput runs "pemba iam" and returns its output. The command must succeed.
 func iamOutput(t *testing.T, s iamServer, args ...string) string {
 	t.Helper()
 	status, out, stderr := pemba("", append(append([]string{"iam"}, args...), "--addr", s.addr)...)
@@ -179,7 +181,7 @@ func iamOutput(t *testing.T, s iamServer, args ...string) string {
 	return strings.TrimSpace(out)
 }
 
-// accessClient shows a key of the server, "" = none.
+// accessClient returns a client that authenticates with a key of the server, unless key is empty.
 func accessClient(t *testing.T, addr, key string) iamv1.AccessServiceClient {
 	t.Helper()
 	options := []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}

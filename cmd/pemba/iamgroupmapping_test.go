@@ -54,8 +54,10 @@ func TestIAMApply_GroupMapping(t *testing.T) {
 		t.Error(exported)
 	}
 	apply(`group_mapping_disabled: true`, "disable the group mapping")
-	if members, items := iamOutput(t, s, "group", "members", developers), iamOutput(t, s, "group-mapping", "list", staff); members != "" || !strings.Contains(items, "eng") {
-		t.Error(members, items)
+	members := iamOutput(t, s, "group", "members", developers)
+	items := iamOutput(t, s, "group-mapping", "list", staff)
+	if members != "" || !strings.Contains(items, "eng") {
+		t.Errorf("got members %q and mapped groups %q, want no members and a mapping of eng", members, items)
 	}
 	apply(`group_mapping_disabled: false`, "enable the group mapping")
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/oidc/oidctest"
 )
 
-// signIn runs "pemba iam login" and opens the page that it names.
+// signIn runs "pemba iam login" and opens the page whose address it prints.
 func signIn(t *testing.T, s iamServer, file string, args ...string) (status int, output string) {
 	t.Helper()
 	r, w := io.Pipe()
@@ -60,7 +60,7 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 		if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 {
 			t.Error(info.Mode(), err)
 		}
-		// Users may create the first cloud of an organization, and then own it. There is one already.
+		// Users may create the first cloud of an organization, but this organization already has one.
 		status, _, stderr := pemba("", "iam", "cloud", "create", "second", "--organization", organization, "--addr", s.addr)
 		if status == 0 || !strings.Contains(stderr, "federatedUser:aje") || !strings.Contains(stderr, "lacks the permission resource-manager.clouds.create") {
 			t.Errorf("%d %s", status, stderr)
@@ -82,7 +82,8 @@ func TestIAMLogin_OtherCommandsActAsThePerson(t *testing.T) {
 		if status, _, stderr := pemba("", "iam", "kinds", "--addr", s.addr); status == 0 || !strings.Contains(stderr, "revoked") {
 			t.Errorf("with a copy of the login: %s", stderr)
 		}
-		iamOutput(t, s, "logout") // of what has ended
+		// Logging out succeeds even though the login has already been revoked.
+		iamOutput(t, s, "logout")
 	}
 
 	t.Setenv("PEMBA_IAM_KEY_FILE", owner)

@@ -23,23 +23,39 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// importer is a server that keeps what is imported, and breaks when a test says.
+// An importer is a server that stores imported tuples in a map, and fails when the test tells it to.
 type importer struct {
 	pb.UnimplementedTupleServiceServer
 	pb.UnimplementedSchemaServiceServer
-	mu       sync.Mutex
-	stored   map[string]string // key -> tuple
-	progress map[string]uint64 // of imports that have not ended
+	mu sync.Mutex
 
-	breakAt int  // the stream that brings this batch breaks, 0 = none
-	written bool // that batch is written before it does
-	dead    bool // from then on no stream comes about
-	forgets bool // what is durable is forgotten then
+	// stored maps the key of each tuple to the tuple.
+	stored map[string]string
 
-	recreated bool // the tenant is another one
-	losing    int  // ends of imports that are not told
-	starts    []*pb.ImportStart
-	batches   []*pb.ImportBatch // all that came
+	// progress maps the ID of each unfinished import to the sequence number of its last stored tuple.
+	progress map[string]uint64
+
+	// breakAt is the number of the batch whose stream breaks. If it is 0, no stream breaks.
+	breakAt int
+
+	// written makes the server store that batch before the stream breaks.
+	written bool
+
+	// dead makes the server refuse all streams after the break.
+	dead bool
+
+	// forgets makes the server lose its record of the progress at the break.
+	forgets bool
+
+	// recreated makes the server act as if the tenant had been deleted and created again.
+	recreated bool
+
+	// losing is the number of imports that complete without the client being told.
+	losing int
+
+	// starts and batches record the messages that have arrived.
+	starts  []*pb.ImportStart
+	batches []*pb.ImportBatch
 }
 
 func newImporter() *importer {
@@ -103,7 +119,7 @@ func (s *importer) begin(start *pb.ImportStart) (id string, durable uint64, err 
 	return start.GetImportId(), s.progress[start.GetImportId()], nil
 }
 
-// take writes a batch, which must follow what is durable and change no tuple twice.
+// take stores a batch. The batch must follow the last durable one, and must not change a tuple twice.
 func (s *importer) take(id string, durable uint64, b *pb.ImportBatch) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -148,7 +164,7 @@ func serveImporter(t *testing.T, s *importer) (addr string) {
 	return l.Addr().String()
 }
 
-// importTestFile writes an export of n tuples to a file and returns what an import leaves.
+// importTestFile writes an export of n tuples to a file, and returns the tuples that importing it must store.
 func importTestFile(t *testing.T, n int) (name string, want map[string]string) {
 	t.Helper()
 	var text strings.Builder
@@ -207,8 +223,9 @@ func TestImport_ResumesWhereverItEnded(t *testing.T) {
 			}
 			before := maps.Clone(s.progress)
 			s.dead, s.starts = false, nil
-			// Another size of batches, to go on in the midst of one.
-			status, out, stderr = pemba("", append([]string{"import", name}, strings.Fields(strings.NewReplacer("--batch 2", "--batch 3", "300ms", "10s").Replace(options[2]))...)...)
+			// Use another batch size, so that the import resumes in the middle of a batch.
+			resumeFlags := strings.Fields(strings.NewReplacer("--batch 2", "--batch 3", "300ms", "10s").Replace(options[2]))
+			status, out, stderr = pemba("", append([]string{"import", name}, resumeFlags...)...)
 			if status != cli.ExitOK || out != fmt.Sprintf("t%d\n", tuples) {
 				t.Errorf("broken at %d: resumed with status %d, %s%s", at, status, out, stderr)
 			}
@@ -235,7 +252,7 @@ func TestImport_IsDoneWhenOnlyItsEndIsLost(t *testing.T) {
 	}
 }
 
-// The last batches are written and the end of the import, too, but no answer says so.
+// The server stores the last batches and completes the import, but the client gets no answer that says so.
 func TestImport_AsksForItsTenantWhenItsEndIsForgotten(t *testing.T) {
 	name, want := importTestFile(t, 7)
 	for _, recreated := range []bool{false, true} {
@@ -259,7 +276,8 @@ func TestImport_StartsAgainWithoutResumeEvenWhenTheStartBreaks(t *testing.T) {
 		t.Fatalf("status %d, %s", status, stderr)
 	}
 	clear(s.stored)
-	s.progress["x"] = 4 // of a run that was cut off
+	// An earlier run was interrupted after four tuples.
+	s.progress["x"] = 4
 	s.breakAt, s.batches = 1, nil
 	status, _, stderr = pemba("", "import", name, "--id", "x", "--batch", "2", "--addr", serveImporter(t, s))
 	if status != cli.ExitOK {
@@ -313,7 +331,7 @@ func TestImport_SendsAheadOfTheAnswers(t *testing.T) {
 	}
 }
 
-// lateImporter answers a batch only when MaxBatchesInFlight are there.
+// A lateImporter answers a batch only once MaxBatchesInFlight batches have arrived.
 type lateImporter struct {
 	pb.UnimplementedTupleServiceServer
 }

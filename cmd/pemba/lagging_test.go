@@ -21,10 +21,11 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// heldLog is a log whose writes wait while it is held: its node lags.
+// A heldLog is a Raft log whose writes can be blocked, which makes its node lag.
 type heldLog struct {
 	raft.LogStore
-	gate *sync.RWMutex // held for writing = the log is held
+	// Writes to the log wait while gate is locked for writing.
+	gate *sync.RWMutex
 }
 
 func (l heldLog) StoreLogs(logs []*raft.Log) error {
@@ -35,7 +36,7 @@ func (l heldLog) StoreLogs(logs []*raft.Log) error {
 
 func (l heldLog) StoreLog(log *raft.Log) error { return l.StoreLogs([]*raft.Log{log}) }
 
-// threeNodes is three nodes of one process that find each other by their names.
+// threeNodes is a cluster of three nodes in this process, which find each other by name.
 type threeNodes struct {
 	mu    sync.Mutex
 	nodes map[string]*cluster.Node // guarded by mu
@@ -100,7 +101,7 @@ func (c *threeNodes) pick(t *testing.T) (leader *cluster.Node, other string) {
 	return nil, ""
 }
 
-// sameState checks that all nodes come to hold the same.
+// sameState checks that all nodes eventually have the same data.
 func (c *threeNodes) sameState(t *testing.T) {
 	t.Helper()
 	var states []string
@@ -123,17 +124,18 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// retry repeats a step while there is no leader, as clients do: on a busy machine, that can
-// happen at any time.
+// retry repeats a step while there is no leader, as clients do. On a busy machine, the leader can be lost
+// at any time.
 func retry(t *testing.T, step func() error) {
 	t.Helper()
-	if err := retryValue(testContext(t), step); err != nil {
+	if err := retryContext(testContext(t), step); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// retryValue is persist for any goroutine.
-func retryValue(ctx context.Context, step func() error) error {
+// retryContext repeats a step while it fails as unavailable or with an unknown outcome. It returns the
+// last error instead of failing the test, so any goroutine can call it.
+func retryContext(ctx context.Context, step func() error) error {
 	for {
 		err := step()
 		var e *authz.Error
@@ -144,8 +146,8 @@ func retryValue(ctx context.Context, step func() error) error {
 	}
 }
 
-// serviceOn is the service on n; asked closes when it first asks how far the
-// cluster is, or sends a write.
+// serviceOn returns a service on the node n. asked is closed when the service first asks for the cluster's
+// latest revision, or sends a write.
 func serviceOn(t *testing.T, n *cluster.Node) (s *authz.Service, asked chan struct{}) {
 	t.Helper()
 	checker, err := check.New(check.Options{})
@@ -161,9 +163,8 @@ func serviceOn(t *testing.T, n *cluster.Node) (s *authz.Service, asked chan stru
 	}}), asked
 }
 
-// TestRetry_ThroughANodeThatLags: a write that was acknowledged is repeated under
-// its request id through a member that has not heard of it, nor of the schemas
-// since. It must neither happen twice nor be told to be invalid.
+// An acknowledged write is repeated with its request ID through a node that has seen neither the write nor
+// the recent schemas. The write must not be applied twice, and must not be refused as invalid.
 func TestRetry_ThroughANodeThatLags(t *testing.T) {
 	const (
 		bare = "definition user {}\ndefinition doc { relation viewer: user }"
@@ -171,7 +172,8 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 	)
 	c := newThreeNodes(t)
 	by := authz.Caller{Name: "ann"}
-	for name, schemas := range map[string][3]string{ // before, at the first try, after
+	// Each case has the schemas before the first attempt, during it, and after it.
+	for name, schemas := range map[string][3]string{
 		"the node knows only a schema that forbids the write": {bare, wide, wide},
 		"the schema in force forbids the write":               {wide, wide, bare},
 		"the schema allows it all along":                      {wide, wide, wide},
@@ -216,7 +218,7 @@ func TestRetry_ThroughANodeThatLags(t *testing.T) {
 			told := make(chan string, 1)
 			go func() {
 				var again string
-				err := retryValue(testContext(t), func() error {
+				err := retryContext(testContext(t), func() error {
 					result, err := there.Write(testContext(t), by, try)
 					again = result.Token
 					return err

@@ -55,7 +55,8 @@ func TestLimits_ReachEveryCopy(t *testing.T) {
 		return r
 	}
 	early := open()
-	const writes, perWrite = 9, 30 // almost 2 MiB each, and together more than a client takes in one message
+	// Each write has almost 2 MiB. Together they are larger than a message that a client accepts.
+	const writes, perWrite = 9, 30
 	var want []string
 	var last tuple.Tuple
 	var token string
@@ -74,7 +75,8 @@ func TestLimits_ReachEveryCopy(t *testing.T) {
 		}
 		token = result.Token
 	}
-	for _, r := range []*replica.Replica{early, open()} { // through changes, and through a snapshot
+	// The first replica receives the tuples as changes, and the second one in a snapshot.
+	for _, r := range []*replica.Replica{early, open()} {
 		for r.Status().Local == 0 {
 			a, err := r.Check(ctx, client.CheckRequest{Object: last.Object, Permission: "viewer", Subject: last.Subject, Consistency: client.AtLeast(token)})
 			if err != nil || !a.Allowed() {

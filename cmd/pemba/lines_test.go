@@ -16,7 +16,7 @@ func TestLines_NamesTheLineThatIsTooLong(t *testing.T) {
 	}
 }
 
-// A last line without a newline may be cut off: user:bob may have been user:bobby.
+// A last line without a newline may be truncated, so that user:bobby has become user:bob.
 func TestLines_TheLastHasANewline(t *testing.T) {
 	_, addr := serveFaulty(t, &faultyServer{write: func(context.Context) error { t.Error("written"); return nil }})
 	const file = "schema: definition doc {}\nrelationships: |-\n  doc:a#viewer@user:bob"
@@ -33,7 +33,7 @@ func TestLines_TheLastHasANewline(t *testing.T) {
 			t.Errorf("%s: status %d, %s%s", c.command, code, out, stderr)
 		}
 	}
-	// A comment grants nothing.
+	// A comment needs no newline, because a truncated comment grants nothing.
 	if code, out, stderr := pemba("// nothing", "tuple", "write", "-", "--addr", addr); code != cli.ExitOK {
 		t.Errorf("status %d, %s%s", code, out, stderr)
 	}

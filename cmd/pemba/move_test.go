@@ -31,13 +31,15 @@ definition doc {
 }
 `
 
-// moving is a source, which is a second pemba, and a target.
+// A moving holds the two servers of a move. A second pemba plays the part of the source.
 type moving struct {
 	t              *testing.T
 	source, target string // addresses
 
-	onRead func(total int) // called with the bytes that a connection to the source has read; may be nil
-	cuts   atomic.Int64    // a connection to the source breaks when this changes
+	// onRead, if it is not nil, is called with the number of bytes that a connection to the source has read.
+	onRead func(total int)
+	// Changing cuts breaks the open connections to the source.
+	cuts atomic.Int64
 }
 
 func newMoving(t *testing.T, tuples int) *moving {
@@ -84,7 +86,7 @@ func (m *moving) checkEqual() {
 	}
 }
 
-// sourceConn is a connection to the source that a test can break.
+// A sourceConn is a connection to the source that a test can break.
 type sourceConn struct {
 	net.Conn
 	moving *moving
@@ -94,7 +96,8 @@ type sourceConn struct {
 
 func (c *sourceConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if c.total += n; c.moving.onRead != nil {
+	c.total += n
+	if c.moving.onRead != nil {
 		c.moving.onRead(c.total)
 	}
 	if c.moving.cuts.Load() != c.cuts {
@@ -103,9 +106,10 @@ func (c *sourceConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// moveRun is a running "pemba import --from-spicedb".
+// A moveRun is a running "pemba import --from-spicedb".
 type moveRun struct {
-	following chan struct{} // closed when it has begun to follow, or has ended
+	// following is closed when the command begins to follow changes, or when it ends.
+	following chan struct{}
 	begin     sync.Once
 	status    chan int
 
@@ -144,7 +148,7 @@ func (m *moving) start(ctx context.Context, args ...string) *moveRun {
 	return r
 }
 
-// expect waits for the end of the command.
+// expect waits for the command to end, and checks its exit status and its messages.
 func (r *moveRun) expect(t *testing.T, status int, said ...string) {
 	t.Helper()
 	got := <-r.status
@@ -158,7 +162,8 @@ func (r *moveRun) expect(t *testing.T, status int, said ...string) {
 }
 
 func TestMove_IsInterruptedWhileTuplesChange(t *testing.T) {
-	const tuples, cutAt = 6000, 700 << 10 // about half of the export
+	// cutAt is about half of the size of the export.
+	const tuples, cutAt = 6000, 700 << 10
 	m := newMoving(t, tuples)
 	first, interrupt := interruptible(t)
 	var cut sync.Once
@@ -169,7 +174,8 @@ func TestMove_IsInterruptedWhileTuplesChange(t *testing.T) {
 		}
 	}
 	m.start(first, "--timeout", "1m").expect(t, cli.ExitSignals+int(syscall.SIGINT), "repeat the command")
-	if status, _, stderr := pemba("", "check", "doc:a", "viewer", "user:ann", "--addr", m.target); status != cli.ExitError || !strings.Contains(stderr, "being restored") {
+	status, _, stderr := pemba("", "check", "doc:a", "viewer", "user:ann", "--addr", m.target)
+	if status != cli.ExitError || !strings.Contains(stderr, "being restored") {
 		t.Errorf("half a copy answers: status %d, %s", status, stderr)
 	}
 
@@ -190,13 +196,15 @@ func TestMove_IsInterruptedWhileTuplesChange(t *testing.T) {
 	<-r.following
 	cut.Do(func() { t.Error("the export was not cut") })
 	for i := range 12 {
-		if change(); i%4 == 0 {
+		change()
+		if i%4 == 0 {
 			m.cuts.Add(1)
 		}
 	}
 	m.run(m.source, moveSchema+"// Not a change.\n", "schema", "write", "-")
 	m.run(m.source, moveSchema, "schema", "write", "-")
-	m.run(m.source, "", "tuple", "delete", "--filter", "doc@user:ann", "--all", "--limit", "4000") // more than one write of the follower
+	// This change is too large for the command to copy in one write.
+	m.run(m.source, "", "tuple", "delete", "--filter", "doc@user:ann", "--all", "--limit", "4000")
 	interrupt()
 	r.expect(t, cli.ExitOK, "copied the schema and 6005 tuples", "equals the source")
 	m.checkEqual()

@@ -18,11 +18,12 @@ import (
 	"testing"
 )
 
-// oidcProvider is a server of the IAM beside the npm package oidc-provider.
+// An oidcProvider is a server of the IAM together with an identity provider, the npm package oidc-provider.
 type oidcProvider struct {
-	t                                  *testing.T
-	server                             iamServer
-	issuer, organization, owner, login string // owner and login are files
+	t      *testing.T
+	server iamServer
+	// owner and login are the names of files.
+	issuer, organization, owner, login string
 }
 
 func startOIDCProvider(t *testing.T) *oidcProvider {
@@ -37,7 +38,8 @@ func startOIDCProvider(t *testing.T) *oidcProvider {
 	}
 	cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "--eval", string(script))
 	log := &lockedBuffer{}
-	cmd.Dir, cmd.Stderr = filepath.Dir(modules), log // it imports the packages of its working directory
+	// Node.js looks for packages in its working directory.
+	cmd.Dir, cmd.Stderr = filepath.Dir(modules), log
 	if _, err := cmd.StdinPipe(); err != nil {
 		t.Fatal(err)
 	}
@@ -78,7 +80,7 @@ func (p *oidcProvider) federation(client string, flags ...string) string {
 		"--issuer", p.issuer, "--client-id", client, "--name-claim", "email", "--create-users"}, flags...)...)
 }
 
-// setAnn sets the claims of ann, as JSON; null disables her.
+// setAnn sets the claims of the user ann, given as JSON. The value null disables her.
 func (p *oidcProvider) setAnn(claims string) {
 	p.t.Helper()
 	reply, err := http.Post(p.issuer+"/people/ann", "application/json", strings.NewReader(claims))
@@ -94,8 +96,7 @@ var (
 	inputPattern = regexp.MustCompile(`<input[^>]*\sname="([^"]+)"(?:[^>]*\svalue="([^"]*)")?`)
 )
 
-// signIn runs "pemba iam login" and answers the provider's pages as ann. It returns what the
-// command has printed.
+// signIn runs "pemba iam login" and fills in the provider's pages as ann. It returns the command's output.
 func (p *oidcProvider) signIn(flags ...string) string {
 	p.t.Helper()
 	r, w := io.Pipe()
@@ -123,7 +124,8 @@ func (p *oidcProvider) mustSignIn(flags ...string) {
 	}
 }
 
-// browse opens a page in a new browser and submits forms. It returns the first page without one.
+// browse opens a page in a new browser session, and submits forms until it reaches a page without one. It
+// returns that page.
 func (p *oidcProvider) browse(address, userCode string) string {
 	p.t.Helper()
 	jar, _ := cookiejar.New(nil)
@@ -145,7 +147,8 @@ func (p *oidcProvider) browse(address, userCode string) string {
 		}
 		form := url.Values{}
 		for _, input := range inputPattern.FindAllStringSubmatch(string(page), -1) {
-			if form.Set(input[1], html.UnescapeString(input[2])); input[2] == "" {
+			form.Set(input[1], html.UnescapeString(input[2]))
+			if input[2] == "" {
 				form.Set(input[1], typed[input[1]])
 			}
 		}
@@ -153,13 +156,15 @@ func (p *oidcProvider) browse(address, userCode string) string {
 	}
 }
 
-// With its default settings, the provider has only sub in ID tokens, and the rest in UserInfo.
+// With its default settings, the provider puts only the claim sub into ID tokens. The other claims come
+// from its UserInfo endpoint.
 func TestOIDCProvider_SignsIn(t *testing.T) {
 	p := startOIDCProvider(t)
 	p.setAnn(`{"email": "ann@example.com", "email_verified": true}`)
 	public, confidential := p.federation("public"), p.federation("confidential")
 	p.mustSignIn("--federation", public)
-	p.mustSignIn("--federation", public) // perhaps in the same second
+	// A second login must succeed even if it happens within the same second.
+	p.mustSignIn("--federation", public)
 	p.mustSignIn("--federation", confidential, "--client-secret", "secret")
 	p.mustSignIn("--federation", confidential, "--client-secret", "secret", "--device")
 	iamOutput(t, p.server, "kinds", "--iam-login-file", p.login)
@@ -203,7 +208,8 @@ func TestOIDCProvider_ADisabledPersonKeepsOnlyTheRestOfALogin(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer reply.Body.Close()
-	if err := json.NewDecoder(reply.Body).Decode(&refreshed); err != nil || refreshed.RefreshToken != "" || refreshed.ExpiresIn == 0 || refreshed.ExpiresIn > 1800 {
+	err = json.NewDecoder(reply.Body).Decode(&refreshed)
+	if err != nil || refreshed.RefreshToken != "" || refreshed.ExpiresIn == 0 || refreshed.ExpiresIn > 1800 {
 		t.Errorf("the login must end within 30 minutes: %+v, %v", refreshed, err)
 	}
 }

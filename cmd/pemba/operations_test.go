@@ -60,7 +60,8 @@ func TestDocs_FlagsAndVariablesExist(t *testing.T) {
 			variables[cli.EnvName(f.Name)] = true
 		}
 	})
-	for _, page := range []string{operations, "../../docs/operations/backup.md", "../../deploy/helm/pemba/templates/statefulsets.yaml", "../../deploy/compose/compose.yaml"} {
+	for _, page := range []string{operations, "../../docs/operations/backup.md",
+		"../../deploy/helm/pemba/templates/statefulsets.yaml", "../../deploy/compose/compose.yaml"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)
@@ -86,7 +87,8 @@ func TestOperations_MetricsExist(t *testing.T) {
 	s := startServe(t, "--tls-cert", cert, "--tls-key", key, "--tls-client-ca", ca.File, "--keys-file", keys, "--backup-to", t.TempDir())
 	s.client("--tls-ca", ca.File, "--tls-cert", cert, "--tls-key", key, "--key", secret)
 	served := ""
-	for !strings.Contains(served, "pemba_backup_size_bytes") { // the first backup starts at once
+	// Wait for the first backup, which starts immediately.
+	for !strings.Contains(served, "pemba_backup_size_bytes") {
 		_, served = s.get(t, "/metrics")
 	}
 	for _, file := range []string{operations, runbook, alerts, "../../deploy/grafana/pemba.json"} {
@@ -102,7 +104,7 @@ func TestOperations_MetricsExist(t *testing.T) {
 	}
 }
 
-// Prometheus reads metrics each minute by default, and a rate needs two values.
+// Prometheus scrapes once a minute by default, and a rate needs at least two samples in its range.
 func TestOperations_RatesHaveSeveralValues(t *testing.T) {
 	for _, file := range []string{alerts, "../../deploy/grafana/pemba.json"} {
 		text, err := os.ReadFile(file)
@@ -133,7 +135,7 @@ func TestRunbook_HasASectionForEachAlert(t *testing.T) {
 	}
 }
 
-// A chart cannot read files outside its directory.
+// A Helm chart cannot read files outside its directory, so it has a copy of the alert rules.
 func TestChart_HasTheAlertRules(t *testing.T) {
 	const copied = "../../deploy/helm/pemba/files/pemba.rules.yml"
 	want, err := os.ReadFile(alerts)

@@ -22,9 +22,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestOracle_ChangesInStepsFailClosed runs writes, imports, deletions and their undo with one or two tuples
-// per write, on random schemas with exclusions. Unless a command warns, the oracle must find no revision that
-// allows what neither the state before nor the state after allows.
+// TestOracle_ChangesInStepsFailClosed runs writes, imports, deletions and their undo in steps of one or two
+// tuples, on random schemas with exclusions. Unless the command prints a warning, no intermediate revision
+// may allow anything that both the initial and the final state deny. The oracle decides what is allowed.
 func TestOracle_ChangesInStepsFailClosed(t *testing.T) {
 	seed, length := simulation(t)
 	t.Logf("PEMBA_SEED=%d", seed)
@@ -109,12 +109,13 @@ func TestCrash_AnInterruptedImportFailsClosed(t *testing.T) {
 	}
 }
 
-// steppedWorld is a tenant whose revisions the oracle judges.
+// A steppedWorld is a tenant whose revisions are checked by the oracle.
 type steppedWorld struct {
-	c        *crash
-	tenant   string
-	schema   *schema.Schema
-	question graph.Question // context and time
+	c      *crash
+	tenant string
+	schema *schema.Schema
+	// question supplies the context and the time for all checks.
+	question graph.Question
 }
 
 func newSteppedWorld(c *crash, round int) *steppedWorld {
@@ -137,7 +138,7 @@ func (w *steppedWorld) run(stdin string, args ...string) string {
 	return stderr
 }
 
-// century moves the expiries of random worlds, so that none passes while the test runs.
+// century is added to the expiries of random worlds, so that no tuple expires during the test.
 const century = int64(100 * 365 * 24 * time.Hour)
 
 func (w *steppedWorld) randomTuples() string {
@@ -214,8 +215,8 @@ func (w *steppedWorld) addAllowed(to map[string]bool, world *oracle.World, subje
 	}
 }
 
-// judge runs a command and checks all revisions that it has written. It returns 1 if there were several and
-// no warning, else 0.
+// judge runs a command and checks all revisions that it has written. It returns 1 if the command has written
+// several revisions without a warning, and otherwise 0, so that callers can count the meaningful runs.
 func (w *steppedWorld) judge(command func() (output string)) int {
 	from := w.token()
 	output := command()
@@ -246,14 +247,15 @@ func (w *steppedWorld) judge(command func() (output string)) int {
 	for i, state := range states[1 : len(states)-1] {
 		for access := range allowed(state) {
 			if !before[access] && !after[access] {
-				w.c.t.Fatalf("write %d allows %s\n%s\nbefore: %v\nthen: %v\nafter: %v\n%s", i+1, access, schema.Print(w.schema), states[0], state, states[len(states)-1], output)
+				w.c.t.Fatalf("write %d allows %s\n%s\nbefore: %v\nthen: %v\nafter: %v\n%s", i+1, access,
+					schema.Print(w.schema), states[0], state, states[len(states)-1], output)
 			}
 		}
 	}
 	return 1
 }
 
-// states returns the tuples at from, and after each later revision that has changed some, up to to.
+// states returns the tuples at the revision from, and at each later revision up to to that changes any.
 func (w *steppedWorld) states(from, to string) []map[tuple.Key]tuple.Tuple {
 	states, last := []map[tuple.Key]tuple.Tuple{w.state(from)}, w.state(to)
 	ctx, cancel := context.WithCancel(w.c.t.Context())

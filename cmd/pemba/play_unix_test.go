@@ -38,7 +38,8 @@ func TestPlay_EndsWithCtrlC(t *testing.T) {
 	}
 	watchdog := time.AfterFunc(time.Minute, func() {
 		_ = cmd.Process.Kill()
-		_ = os.WriteFile(opened, nil, 0o600) // ends the wait for the browser
+		// Creating the file ends the wait for the browser.
+		_ = os.WriteFile(opened, nil, 0o600)
 	})
 	defer watchdog.Stop()
 	line, err := bufio.NewReader(out).ReadString('\n')

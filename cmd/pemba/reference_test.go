@@ -66,7 +66,8 @@ func tableCell(text string) string { return markdown(strings.Join(strings.Fields
 // commandReference returns the help of cmd and of the commands below it.
 func commandReference(cmd *cobra.Command) string {
 	usage, settings := cmd.UsageString(), ""
-	if cmd.Flags().Lookup("history-retention") != nil && cmd.Flags().Lookup("config") != nil { // it has the flags of a node
+	// These two flags identify the commands that have all flags of a node.
+	if cmd.Flags().Lookup("history-retention") != nil && cmd.Flags().Lookup("config") != nil {
 		usage, settings = "Usage:\n  "+cmd.UseLine(), "Its flags are the [settings](settings.md) of a node.\n\n"
 		if cmd.HasExample() {
 			usage += "\n\nExamples:\n" + cmd.Example
@@ -88,7 +89,8 @@ func settingReference(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	tables := map[int]string{} // by the position of the group
+	// tables maps the position of each group to its table.
+	tables := map[int]string{}
 	serve.Flags().VisitAll(func(f *pflag.Flag) {
 		if f.Name == "config" {
 			return
@@ -103,7 +105,8 @@ func settingReference(t *testing.T) string {
 		}
 		value, usage := pflag.UnquoteUsage(f)
 		variable, byDefault := cli.EnvName(f.Name), ""
-		if _, isList := cli.ListOf(f); f.DefValue != "" && !(isList && f.DefValue == "0") { // "0" marks an empty list
+		// The default "0" marks an empty list.
+		if _, isList := cli.ListOf(f); f.DefValue != "" && !(isList && f.DefValue == "0") {
 			byDefault = "`" + f.DefValue + "`"
 		}
 		tables[position] += fmt.Sprintf("| `--%s` | `%s` | `%s` | %s | %s |\n", strings.TrimSpace(f.Name+" "+markdown(value)), variable, f.Name,
@@ -117,20 +120,21 @@ func settingReference(t *testing.T) string {
 	return text
 }
 
-// stringValues are the strings that names of a Go file were last declared as.
+// stringValues maps the names in a Go file to the strings of their latest declaration.
 type stringValues map[string][]string
 
-// of returns one string for each expression, or for each element of a composite one; "" = not a constant.
-func (v stringValues) of(exprs ...ast.Expr) (out []string) {
+// evaluate returns one string for each expression, or for each element of a composite literal. The string is empty
+// if the value is not a constant.
+func (v stringValues) evaluate(exprs ...ast.Expr) (out []string) {
 	for _, e := range exprs {
 		values := []string{""}
 		switch e := e.(type) {
 		case *ast.BasicLit:
 			values[0], _ = strconv.Unquote(e.Value)
 		case *ast.CompositeLit:
-			values = v.of(e.Elts...)
+			values = v.evaluate(e.Elts...)
 		case *ast.KeyValueExpr:
-			values = v.of(e.Value)
+			values = v.evaluate(e.Value)
 		case *ast.Ident:
 			if v[e.Name] != nil {
 				values = v[e.Name]
@@ -141,10 +145,12 @@ func (v stringValues) of(exprs ...ast.Expr) (out []string) {
 	return out
 }
 
-// metricReference reads the source, because the metrics that a node serves depend on its configuration and its traffic.
+// metricReference returns the page of metrics. It reads the source code, because a running node serves only
+// the metrics that its configuration and its traffic produce.
 func metricReference(t *testing.T) string {
 	rows, values := map[string]string{}, stringValues{}
-	add := func(kind string, args []string) { // name, help, and names of labels among empty strings
+	// args holds the metric's name, its help, and the names of its labels, mixed with empty strings.
+	add := func(kind string, args []string) {
 		if len(args) >= 2 && metricWord.MatchString(args[0]) {
 			labels := strings.Fields(strings.Join(args[2:], " "))
 			rows[args[0]] = fmt.Sprintf("| `%s` | %s | %s | %s |\n", args[0], kind, strings.Join(labels, ", "), tableCell(args[1]))
@@ -154,17 +160,18 @@ func metricReference(t *testing.T) string {
 		switch n := n.(type) {
 		case *ast.ValueSpec:
 			for i, value := range n.Values {
-				values[n.Names[i].Name] = values.of(value)
+				values[n.Names[i].Name] = values.evaluate(value)
 			}
 		case *ast.AssignStmt:
 			if name, ok := n.Lhs[0].(*ast.Ident); ok && n.Tok == token.DEFINE {
-				values[name.Name] = values.of(n.Rhs[0])
+				values[name.Name] = values.evaluate(n.Rhs[0])
 			}
 		case *ast.CallExpr:
 			if fun, ok := n.Fun.(*ast.SelectorExpr); ok {
-				switch args := values.of(n.Args...); fun.Sel.Name {
+				switch args := values.evaluate(n.Args...); fun.Sel.Name {
 				case "gauge", "counter":
-					for i := 2; i < len(args); i += 2 { // the values of the metric and its labels
+					// Blank out the values of the metric and of its labels.
+					for i := 2; i < len(args); i += 2 {
 						args[i] = ""
 					}
 					add(fun.Sel.Name, args)

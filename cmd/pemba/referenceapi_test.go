@@ -21,8 +21,11 @@ type protoBlock struct {
 // A protoMember is a method, a field or a value of an enum.
 type protoMember struct {
 	name, comment string
-	label         string   // "repeated", "optional" or "one of NAME"
-	types         []string // of a field; of a method's request and response, perhaps after "stream "
+	// label is "repeated", "optional" or "one of NAME".
+	label string
+	// types holds the type of a field, or the request and response types of a method. These may begin
+	// with "stream ".
+	types []string
 }
 
 var (
@@ -32,8 +35,8 @@ var (
 	protoOther  = regexp.MustCompile(`^$|^(syntax|package|import|option|reserved) `)
 )
 
-// parseProtos returns the blocks of a directory below proto/ by name, such as "Outer.Inner". The compiled descriptors
-// have no comments, so it reads the lines that "buf format" writes.
+// parseProtos returns the blocks in a directory below proto/ by their names, such as "Outer.Inner". It parses
+// the lines as "buf format" writes them, because the compiled descriptors have no comments.
 func parseProtos(t *testing.T, dir string) map[string]*protoBlock {
 	files, err := filepath.Glob("../../proto/" + dir + "/*.proto")
 	if err != nil || len(files) == 0 {
@@ -81,7 +84,7 @@ func parseProtos(t *testing.T, dir string) map[string]*protoBlock {
 	return blocks
 }
 
-// typeLink returns a type that the block with the name scope uses, as a link if it is ours.
+// typeLink formats the name of a type that is used in the block called scope. It links to pemba's own types.
 func typeLink(blocks map[string]*protoBlock, scope, name string) string {
 	if rest, ok := strings.CutPrefix(name, "stream "); ok {
 		return "a stream of " + typeLink(blocks, scope, rest)
@@ -99,7 +102,8 @@ func typeLink(blocks map[string]*protoBlock, scope, name string) string {
 	return "`" + name + "`"
 }
 
-// methodScopes returns what a method requires of its caller. A test of package server compares the file with the rules of a node.
+// methodScopes returns the scopes that a method requires of its caller. It reads them from a file that a test
+// of package server compares with the rules of a node.
 func methodScopes(t *testing.T, method string) string {
 	const file = "server/testdata/scopes.txt"
 	m := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(method) + `(?: +(\S*))?$`).FindStringSubmatch(readSource(t, "../../"+file))
@@ -148,6 +152,7 @@ func apiReference(t *testing.T, pkg string, blocks map[string]*protoBlock) strin
 			fmt.Fprintf(&types, "| `%s` |%s %s |\n", m.name, kind, meaning)
 		}
 	}
-	return "See also [scopes](../operations/keys.md#restrictions), [errors](errors.md), [JSON over HTTP](../getting-started/http.md) and [OpenAPI](../../internal/api/native/openapi.json).\n\n" +
+	return "See also [scopes](../operations/keys.md#restrictions), [errors](errors.md), " +
+		"[JSON over HTTP](../getting-started/http.md) and [OpenAPI](../../internal/api/native/openapi.json).\n\n" +
 		index.String() + "- [Messages and enums](#messages-and-enums)\n" + services.String() + "\n## Messages and enums\n" + types.String()
 }

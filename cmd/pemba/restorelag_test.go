@@ -9,8 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestTenantRestore_NoNodeAnswersFromAPart restores a tenant whose last tuple is a ban. One
-// node lags and has only the others, and the leader changes in between.
+// TestTenantRestore_NoNodeAnswersFromAPart restores a tenant whose last tuple is a ban. One node lags, so it
+// has all tuples but the ban, and the leader changes during the restore.
 func TestTenantRestore_NoNodeAnswersFromAPart(t *testing.T) {
 	const schema = `definition user {}
 definition doc {
@@ -51,7 +51,8 @@ definition doc {
 		t.Helper()
 		a, err := there.Check(testContext(t), view)
 		var e *authz.Error
-		if !errors.As(err, &e) || e.Reason != "TENANT_RESTORING" && e.Reason != "STALE" { // it has no contact to the leader
+		// The node may also refuse because it has no contact with the leader.
+		if !errors.As(err, &e) || e.Reason != "TENANT_RESTORING" && e.Reason != "STALE" {
 			t.Errorf("the lagging node: %v, %v", a.Decision, err)
 		}
 	}
@@ -62,7 +63,8 @@ definition doc {
 	retry(t, load(1, "doc:a#viewer@user:ben"))
 	retry(t, func() error { return c.nodes[lagging].Wait(testContext(t), leader.Store().Revision()) })
 	refused()
-	for name, n := range c.nodes { // the third node takes over
+	// Make the third node the leader.
+	for name, n := range c.nodes {
 		if n != leader && name != lagging {
 			retry(t, func() error { _, err := here.TransferLeadership(testContext(t), name); return err })
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A cluster is restored at the address of the old one. Replicas inside services must not answer
-// from the old one's data for more than 5 seconds.
+// A cluster is restored at the address of the old cluster. Replicas inside services must stop answering from
+// the old cluster's data within 5 seconds.
 func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 	t.Parallel()
 	c := &crash{t: t, dir: t.TempDir()}
@@ -72,7 +72,8 @@ func TestRestore_ReplicasForgetTheOldCluster(t *testing.T) {
 		switch {
 		case err == nil && a.Allowed() && took > 5*time.Second:
 			t.Fatalf("allowed by the old cluster's data after %v: %+v", took, r.Status())
-		case err == nil && !a.Allowed() && r.Status().Local > local: // by the copy of the new cluster
+		case err == nil && !a.Allowed() && r.Status().Local > local:
+			// The replica has answered from its copy of the new cluster.
 			t.Logf("after %v", took)
 			local, request.Consistency = r.Status().Local, client.AtLeast(strings.TrimSpace(string(stored)))
 			if _, err := r.Check(testContext(t), request); err != nil || r.Status().Local == local {

@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-// TestCrash_ImportAndWatchResume kills a node with -9 while one client imports a
-// file and another watches. Both must go on by themselves: the import writes
-// everything, the watch prints each tuple exactly once.
+// TestCrash_ImportAndWatchResume kills a node with SIGKILL while one client imports a file and another one
+// watches. Both must resume on their own. The import must write everything, and the watch must print each
+// tuple exactly once.
 func TestCrash_ImportAndWatchResume(t *testing.T) {
 	const tuples, kills = 6000, 3
 	seed, _ := simulation(t)
@@ -29,21 +29,22 @@ func TestCrash_ImportAndWatchResume(t *testing.T) {
 	watch := c.client("tuple", "watch", "--tokens")
 	watched := bufio.NewScanner(watch.out)
 	if !watched.Scan() || !strings.HasPrefix(watched.Text(), "token ") {
-		t.Fatalf("the watch began with %q, %s", watched.Text(), watch.said)
+		t.Fatalf("the watch began with %q, %s", watched.Text(), watch.stderr)
 	}
 	transfer := c.client("import", file, "--batch", "20")
 	imported := make(chan error, 1)
 	go func() {
 		err := transfer.cmd.Wait()
 		if err != nil {
-			watch.cmd.Process.Kill() // which would wait for ever
+			// Otherwise the watch would wait forever.
+			watch.cmd.Process.Kill()
 		}
 		imported <- err
 	}()
 	seen, next := make(map[string]int), 0
 	for done := 0; len(seen) < tuples; {
 		if !watched.Scan() {
-			t.Fatalf("the watch ended after %d tuples; the import: %s", len(seen), transfer.said)
+			t.Fatalf("the watch ended after %d tuples; the import: %s", len(seen), transfer.stderr)
 		}
 		if text, ok := strings.CutPrefix(watched.Text(), "+ "); ok {
 			seen[text]++
@@ -56,7 +57,7 @@ func TestCrash_ImportAndWatchResume(t *testing.T) {
 		}
 	}
 	if err := <-imported; err != nil {
-		t.Errorf("the import ended with %v: %s", err, transfer.said)
+		t.Errorf("the import ended with %v: %s", err, transfer.stderr)
 	}
 	if err := watch.cmd.Process.Signal(os.Interrupt); err != nil {
 		t.Fatal(err)
@@ -67,8 +68,8 @@ func TestCrash_ImportAndWatchResume(t *testing.T) {
 		}
 	}
 	_ = watch.cmd.Wait()
-	if !strings.Contains(watch.said.String(), "\nresume with --from pt1_") {
-		t.Errorf("the watch said %q", watch.said)
+	if !strings.Contains(watch.stderr.String(), "\nresume with --from pt1_") {
+		t.Errorf("the watch said %q", watch.stderr)
 	}
 	for i := range tuples {
 		if text := numberedTuple(i); seen[text] != 1 {
@@ -88,22 +89,24 @@ func numberedTuples(n int) string {
 	return text.String()
 }
 
-// clientProcess is a client that runs on its own.
+// A clientProcess is a client command that runs as a separate process.
 type clientProcess struct {
-	cmd  *exec.Cmd
-	out  *os.File      // what it prints
-	said *bytes.Buffer // on standard error; whole once it has ended
+	cmd *exec.Cmd
+	// out is the process's standard output.
+	out *os.File
+	// stderr is complete only after the process has ended.
+	stderr *bytes.Buffer
 }
 
-// client starts a client of c's node, which may be away for a while.
+// client starts a client of c's node. The client tolerates that the node is down for a while.
 func (c *crash) client(args ...string) *clientProcess {
 	c.t.Helper()
 	out, end, err := os.Pipe()
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	p := &clientProcess{cmd: exec.Command("pemba", append(args, "--addr", c.addr, "--timeout", "1m")...), out: out, said: &bytes.Buffer{}}
-	p.cmd.Stdout, p.cmd.Stderr = end, p.said
+	p := &clientProcess{cmd: exec.Command("pemba", append(args, "--addr", c.addr, "--timeout", "1m")...), out: out, stderr: &bytes.Buffer{}}
+	p.cmd.Stdout, p.cmd.Stderr = end, p.stderr
 	if err := p.cmd.Start(); err != nil {
 		c.t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 )
 
-// TestMain lets the test binary be the program that scripts and tests start.
+// TestMain lets the test binary act as pemba when scripts and tests start it.
 func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"pemba": func() {
 		for _, variable := range os.Environ() {
@@ -35,8 +35,8 @@ func TestMain(m *testing.M) {
 // unsetValue marks a variable that the program must not see, because testscript cannot remove one.
 const unsetValue = "(unset)"
 
-// TestScripts runs testdata/script, which doubles as the manual. Beside
-// testscript's own commands:
+// TestScripts runs the scripts in testdata/script, which also serve as examples of every command. In
+// addition to testscript's own commands, they can use these:
 //
 //	await FILE            wait until a server has written its address to FILE; set PEMBA_ADDR to it
 //	exits STATUS PROGRAM ARGS...   run a program that ends with this exit status
@@ -59,7 +59,8 @@ func TestScripts(t *testing.T) {
 		Dir: "testdata/script",
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("EXAMPLES", examples)
-			env.Setenv("FIXED_ADDR", freeport.Addr()) // for servers that restart at the same address
+			// Servers that must restart at the same address use this variable.
+			env.Setenv("FIXED_ADDR", freeport.Addr())
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
@@ -83,7 +84,7 @@ func await(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv("PEMBA_ADDR", addr)
 }
 
-// awaitFile returns what a file says as soon as there is one.
+// awaitFile waits until a file exists, and returns its content.
 func awaitFile(name string) (string, error) {
 	end := time.After(time.Minute)
 	tick := time.NewTicker(5 * time.Millisecond)

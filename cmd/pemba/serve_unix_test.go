@@ -24,8 +24,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/freeport"
 )
 
-// startsForever is a data directory with which a node never finishes its start: the
-// description of a snapshot is a pipe without a writer. It returns once reached is closed.
+// startsForever returns a data directory with which a node never finishes starting, because the metadata file
+// of a snapshot is a pipe to which nothing is written. reached is closed once the node has opened the pipe.
 func startsForever(t *testing.T) (dir string, reached <-chan struct{}) {
 	t.Helper()
 	dir = filepath.Join(t.TempDir(), "data")
@@ -41,7 +41,7 @@ func startsForever(t *testing.T) (dir string, reached <-chan struct{}) {
 	opened := make(chan struct{})
 	go func() {
 		defer close(opened)
-		// Opening it waits for the reader.
+		// Opening the pipe for writing blocks until the node opens it for reading.
 		pipe, err := os.OpenFile(filepath.Join(snapshot, "meta.json"), os.O_WRONLY, 0)
 		if err != nil {
 			t.Error(err)
@@ -52,8 +52,8 @@ func startsForever(t *testing.T) (dir string, reached <-chan struct{}) {
 	return dir, opened
 }
 
-// A node that is still starting tells clients at once that it does not serve,
-// and ends at the first signal.
+// A node that is still starting tells clients immediately that it does not serve yet, and stops at the first
+// signal.
 func TestServe_WhileItStarts(t *testing.T) {
 	for sig, want := range map[syscall.Signal]int{syscall.SIGINT: 130, syscall.SIGTERM: 143} {
 		t.Run(sig.String(), func(t *testing.T) {
@@ -72,14 +72,15 @@ func TestServe_WhileItStarts(t *testing.T) {
 			if err := cmd.Process.Signal(sig); err != nil {
 				t.Fatal(err)
 			}
-			if cmd.Wait(); cmd.ProcessState.ExitCode() != want {
+			_ = cmd.Wait()
+			if cmd.ProcessState.ExitCode() != want {
 				t.Errorf("%v, want status %d", cmd.ProcessState, want)
 			}
 		})
 	}
 }
 
-// A node that waits for others already serves, so it ends as one that is ready does.
+// A node that waits for other nodes is already serving, so it stops in the same way as a node that is ready.
 func TestServe_WhileItWaitsForOthers(t *testing.T) {
 	addr := freeport.Addr()
 	cmd := exec.Command("pemba", "serve", "--data-dir", t.TempDir(), "--listen", addr, "--admin-addr", "off",

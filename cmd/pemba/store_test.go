@@ -22,7 +22,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Two models of a store. Only the older one has the type asset-category, editors and a condition.
+// These are two models of one store. Only the older has the type asset-category, editors and a condition.
 const (
 	olderModel = `{"schema_version":"1.1","type_definitions":[{"type":"user"},
 		{"type":"asset-category","relations":{"viewer":{"this":{}}},"metadata":{"relations":{"viewer":{"directly_related_user_types":[{"type":"user"}]}}}},
@@ -34,7 +34,7 @@ const (
 		{"type":"doc","relations":{"viewer":{"this":{}}},"metadata":{"relations":{"viewer":{"directly_related_user_types":[{"type":"user"}]}}}}]}`
 )
 
-// fgaStore is a store that a test uses through the HTTP API.
+// An fgaStore is an OpenFGA store that a test uses through the HTTP API.
 type fgaStore struct {
 	t        *testing.T
 	addr, id string
@@ -49,7 +49,8 @@ func openServer(t *testing.T) (addr string) {
 	return s.Addr()
 }
 
-// try sends a request below /stores, and returns its status, 0 if there was no answer. reply may be nil.
+// try sends a request to a path below /stores. It returns the HTTP status, or 0 if there was no answer. reply
+// may be nil.
 func (s fgaStore) try(method, path, body string, reply proto.Message) (status int, err error) {
 	url := strings.TrimSuffix("http://"+s.addr+"/stores/"+s.id+path, "/")
 	request, err := http.NewRequestWithContext(testContext(s.t), method, url, strings.NewReader(body))
@@ -104,7 +105,7 @@ func (s fgaStore) model(text string) (id string) {
 	return reply.GetAuthorizationModelId()
 }
 
-// keyJSON converts "OBJECT RELATION USER", which further fields may follow.
+// keyJSON converts "OBJECT RELATION USER" to a tuple key in JSON. Further JSON fields may follow in text.
 func keyJSON(text string) string {
 	f := append(strings.Split(text, " "), "")
 	return fmt.Sprintf(`{"object":"%s","relation":"%s","user":"%s"%s}`, f[0], f[1], f[2], f[3])
@@ -128,7 +129,8 @@ func (s fgaStore) assert(model, text string) {
 	s.call("PUT", "/assertions/"+model, fmt.Sprintf(`{"assertions":[{"tuple_key":%s,"expectation":true}]}`, keyJSON(text)), nil)
 }
 
-// withTwoModels fills the store. Ann is a viewer of doc:a in both models, the others only in the older one.
+// withTwoModels writes both models and their tuples. Ann is a viewer of doc:a in both models. The other users
+// are viewers only in the older model.
 func (s fgaStore) withTwoModels() (older, newer string) {
 	older = s.model(olderModel)
 	s.write("writes", "", "doc:a viewer user:ann", "doc:a editor user:bob", "asset-category:a viewer user:no\u00a0break\u00a0",
@@ -137,7 +139,7 @@ func (s fgaStore) withTwoModels() (older, newer string) {
 	return older, s.model(newerModel)
 }
 
-// content returns all that clients can read of a store, except the times of tuples.
+// content returns everything that clients can read from a store, except the times of tuples.
 func (s fgaStore) content() string {
 	st, models := &fga.GetStoreResponse{}, &fga.ReadAuthorizationModelsResponse{}
 	s.call("GET", "", "", st)
@@ -159,7 +161,7 @@ func (s fgaStore) content() string {
 	}
 }
 
-// viewers returns who of three users is a viewer of doc:a.
+// viewers returns which of three users are viewers of doc:a.
 func (s fgaStore) viewers(model string) string {
 	return strings.Join(slices.DeleteFunc([]string{"ann", "bob", "cat"}, func(user string) bool {
 		reply := &fga.CheckResponse{}
@@ -214,7 +216,8 @@ func TestStore_ToolsUseTheNewestModel(t *testing.T) {
 		if err = cmp.Or(err, r.Wait(testContext(t))); err != nil {
 			t.Fatal(err)
 		}
-		for request.Consistency = client.AtLeast(latest.Token); ; { // the replica asks the cluster while it lags
+		// Repeat until the replica answers locally. While it lags, it forwards checks to the cluster.
+		for request.Consistency = client.AtLeast(latest.Token); ; {
 			local := r.Status().Local
 			if a, err := r.Check(ctx, request); err != nil || ctx.Err() != nil {
 				t.Fatal(err, r.Status())

@@ -43,8 +43,8 @@ func (c *threeProcesses) await(i int) {
 	}
 }
 
-// Each node is killed once, so the leader is, too. Writers and a reader of changes use all nodes. Status 200
-// must mean that a write happened, and every other status but 409 that it did not.
+// Each node is killed once, which includes the leader. Several writers and a reader of changes use all nodes.
+// Status 200 must mean that a write took effect. Any other status except 409 must mean that it did not.
 func TestStore_ChangesSurviveKills(t *testing.T) {
 	t.Parallel()
 	seed, length := simulation(t)
@@ -67,9 +67,10 @@ func TestStore_ChangesSurviveKills(t *testing.T) {
 	})
 
 	var (
-		workers      sync.WaitGroup
-		stop         atomic.Bool
-		outcomes     sync.Map // "+OBJECT" or "-OBJECT" -> status
+		workers sync.WaitGroup
+		stop    atomic.Bool
+		// outcomes maps "+OBJECT" and "-OBJECT" to the HTTP status of that write.
+		outcomes     sync.Map
 		acknowledged = make(chan struct{})
 		seen         []string
 		token        string
@@ -82,12 +83,14 @@ func TestStore_ChangesSurviveKills(t *testing.T) {
 				object := fmt.Sprintf("doc:%d-%d", w, n)
 				for i, change := range [][2]string{{"writes", "+"}, {"deletes", "-"}}[:1+n%2] {
 					status, _ := s.at(c.addr[(n+i)%3]).try("POST", "/write", writeJSON(change[0], "", object+" viewer user:ann"), nil)
-					if outcomes.Store(change[1]+object, status); status != http.StatusOK {
+					outcomes.Store(change[1]+object, status)
+					if status != http.StatusOK {
 						break
 					}
 					select {
 					case acknowledged <- struct{}{}:
-					case <-time.After(20 * time.Millisecond): // fewer writes while a node starts
+					case <-time.After(20 * time.Millisecond):
+						// Nobody receives while a node starts, so this slows the writers down.
 					}
 				}
 			}
@@ -96,7 +99,8 @@ func TestStore_ChangesSurviveKills(t *testing.T) {
 	workers.Go(func() {
 		for n := 0; !stop.Load(); n++ {
 			var page []string
-			if page, token, _ = s.at(c.addr[n%3]).nextChanges(token); len(page) == 0 {
+			page, token, _ = s.at(c.addr[n%3]).nextChanges(token)
+			if len(page) == 0 {
 				<-time.After(10 * time.Millisecond)
 			}
 			seen = append(seen, page...)
@@ -152,7 +156,7 @@ func TestStore_ChangesSurviveKills(t *testing.T) {
 	}
 }
 
-// untilOK repeats a step, because a busy machine can cause an election at any time.
+// untilOK repeats a step until it succeeds, because a busy machine can cause an election at any time.
 func untilOK(t *testing.T, step func() error) {
 	t.Helper()
 	for limit := testContext(t); ; <-time.After(20 * time.Millisecond) {

@@ -9,7 +9,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A node that has not heard of a store or model must not say that there is none, also at consistency "any".
+// A node that has not received a store or a model yet must not answer that it does not exist, not even at the
+// consistency "any".
 func TestStore_WorksAtOnceOnANodeThatLags(t *testing.T) {
 	t.Parallel()
 	c, by, ctx := newThreeNodes(t), authz.Caller{Name: "ann"}, testContext(t)

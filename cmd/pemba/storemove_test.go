@@ -33,7 +33,8 @@ func startStoreMove(ctx context.Context, source, target string, args ...string) 
 	return r
 }
 
-// proxyTo returns the URL of a proxy that first calls intercept, which reports whether it has answered.
+// proxyTo returns the URL of a proxy to addr. The proxy first calls intercept, and forwards the request only if
+// intercept returns false.
 func proxyTo(t *testing.T, addr string, intercept func(http.ResponseWriter, *http.Request) bool) string {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr})
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
@@ -46,7 +47,8 @@ func proxyTo(t *testing.T, addr string, intercept func(http.ResponseWriter, *htt
 	return s.URL
 }
 
-// openFGASource returns the address of a second pemba, or that of an empty OpenFGA in $PEMBA_OPENFGA_ADDR.
+// openFGASource returns the address in $PEMBA_OPENFGA_ADDR, where an empty OpenFGA must run. If the variable is
+// not set, it starts a second pemba.
 func openFGASource(t *testing.T) string {
 	if addr := os.Getenv("PEMBA_OPENFGA_ADDR"); addr != "" {
 		return addr
@@ -82,13 +84,15 @@ func TestStoreMove_FollowsAllStores(t *testing.T) {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return true
 		}
-		if r.URL.Path == "/stores/"+shop.id+"/read" && reads.Add(1) == 2 { // tuples change on both sides of the reader
+		// Between two pages, change tuples both before and after the reader's position.
+		if r.URL.Path == "/stores/"+shop.id+"/read" && reads.Add(1) == 2 {
 			shop.write("deletes", "", "doc:0 editor user:ann", "doc:1 editor user:ann", "doc:299 editor user:ann")
 			shop.write("writes", older, "doc:1 editor user:ann")
 			body, _ := io.ReadAll(r.Body)
 			page := &fga.ReadResponse{}
 			shop.call("POST", "/read", string(body), page)
-			page.Tuples = slices.Delete(page.Tuples, 0, 2) // as if pages were found by their offset
+			// Skip two tuples, as a server would that finds pages by their offset.
+			page.Tuples = slices.Delete(page.Tuples, 0, 2)
 			fmt.Fprint(w, protojson.Format(page))
 			return true
 		}
@@ -96,7 +100,8 @@ func TestStoreMove_FollowsAllStores(t *testing.T) {
 	})
 	ctx, interrupt := interruptible(t)
 	r := startStoreMove(ctx, proxy, target, "--follow")
-	<-r.following // not before all stores are copied
+	// The command begins to follow only after it has copied all stores.
+	<-r.following
 	checkMoved(t, target, shop, empty, wiki)
 
 	shop.write("writes", older, "asset-category:b viewer user:ann", "doc:0 editor user:ann")
@@ -128,7 +133,8 @@ func TestStoreMove_CopiesOneStore(t *testing.T) {
 			w.WriteHeader(http.StatusUnauthorized)
 			return true
 		}
-		if r.Header.Del("Authorization"); strings.HasSuffix(r.URL.Path, "/read") {
+		r.Header.Del("Authorization")
+		if strings.HasSuffix(r.URL.Path, "/read") {
 			interrupt()
 		}
 		return false
@@ -149,7 +155,7 @@ func TestStoreMove_CopiesOneStore(t *testing.T) {
 	}
 }
 
-// OpenFGA keeps models of schema version 1.0 for ever, although it no longer evaluates them.
+// OpenFGA keeps models of schema version 1.0 forever, although it no longer evaluates them.
 func TestStoreMove_ReportsOldModelsThatItOmits(t *testing.T) {
 	source, target := openFGASource(t), openServer(t)
 	shop := newFGAStore(t, source, "shop")

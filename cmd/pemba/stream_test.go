@@ -23,8 +23,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// streamServer answers streaming methods by a script: each call sends the messages
-// of the next act.
+// A streamServer answers streaming methods from a list of scripts. Each call plays the next script.
 type streamServer struct {
 	pb.UnimplementedTupleServiceServer
 	pb.UnimplementedPermissionServiceServer
@@ -33,11 +32,13 @@ type streamServer struct {
 	asked []proto.Message
 }
 
-// streamScript is what one call does: messages, then an end.
+// A streamScript describes one call, which sends some messages and then ends.
 type streamScript struct {
 	messages []proto.Message
-	end      error // nil = the stream is complete
-	hang     bool  // there is no end
+	// end is the error with which the stream ends. If it is nil, the stream is complete.
+	end error
+	// hang keeps the stream open after the messages.
+	hang bool
 }
 
 func play[R any](s *streamServer, asked proto.Message, stream grpc.ServerStreamingServer[R]) error {
@@ -97,7 +98,7 @@ func serveStreams(t *testing.T, acts ...streamScript) (s *streamServer, addr str
 	return s, l.Addr().String()
 }
 
-// refused is an error as a server of pemba gives it.
+// refused returns an error in the form that pemba's servers use.
 func refused(code codes.Code, reason string) error {
 	st, err := status.New(code, "no").WithDetails(&errdetails.ErrorInfo{Reason: reason})
 	if err != nil {
@@ -118,7 +119,7 @@ func tuples(texts ...string) []*pb.Tuple {
 	return out
 }
 
-// objects are messages of a list, each with one object; the last has no cursor.
+// objects returns messages of a list, each with one object. If complete is set, the last has no cursor.
 func objects(first, last int, complete bool) []proto.Message {
 	var out []proto.Message
 	for i := first; i <= last; i++ {
@@ -192,7 +193,8 @@ func TestStream_LeavesAServerThatHangsInTheMiddle(t *testing.T) {
 
 func TestStream_EndsWhenNothingComesWithinTheTimeout(t *testing.T) {
 	testserver.InVirtualTime(t, func(t *testing.T) {
-		_, addr := serveStreams(t, streamScript{messages: objects(1, 1, false), hang: true}, streamScript{hang: true}, streamScript{hang: true}, streamScript{hang: true})
+		_, addr := serveStreams(t, streamScript{messages: objects(1, 1, false), hang: true},
+			streamScript{hang: true}, streamScript{hang: true}, streamScript{hang: true})
 		code, _, stderr := pemba("", "list", "objects", "doc", "view", "user:ann", "--addr", addr, "--timeout", "100ms")
 		if code != cli.ExitError || !strings.HasPrefix(stderr, "pemba: no answer from "+addr+" before the timeout") {
 			t.Errorf("status %d, %s", code, stderr)
@@ -308,7 +310,8 @@ func TestExport_LeavesNoFileWhenItFails(t *testing.T) {
 func TestDeleteMatching_ResumesUntilNothingIsLeft(t *testing.T) {
 	s, addr := serveStreams(t,
 		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 2, Token: "t2"}}, end: errGone},
-		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 3, Token: "t5"}}}, // the server's own limit
+		// The server has stopped at its own limit.
+		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 3, Token: "t5"}}},
 		streamScript{messages: []proto.Message{&pb.DeleteMatchingResponse{Deleted: 1, Complete: true, Token: "t6"}}})
 	code, out, stderr := pemba("", "tuple", "delete", "--filter", "doc", "--all", "--addr", addr)
 	if code != cli.ExitOK || out != "t6\n" || !strings.HasPrefix(stderr, "deleted 6 tuples\nnote: this deletion was not atomic") || len(s.asked) != 3 {
@@ -393,7 +396,7 @@ func TestWatch_SaysWhereToResumeWhenItIsInterrupted(t *testing.T) {
 	}
 }
 
-// signalWriter calls then when want is written.
+// A signalWriter calls its function then whenever the text want is written to it.
 type signalWriter struct {
 	want string
 	then func()

@@ -22,7 +22,7 @@ func allCommands(cmd *cobra.Command) []*cobra.Command {
 }
 
 func TestStrict_EveryFlagRefusesAnEmptyValue(t *testing.T) {
-	// These clear a field.
+	// These flags may be empty, because that clears a field.
 	mayBeEmpty := []string{"--description", "--title", "pemba iam resource update --account", "pemba iam resource update --node-account"}
 	for _, cmd := range allCommands(newRoot(&cli.Env{IO: &cli.IO{}})) {
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
@@ -67,7 +67,7 @@ func TestStrict_EveryVariableRefusesAnEmptyValue(t *testing.T) {
 			if err == nil {
 				t.Errorf("%s ignores an empty $%s", cmd.CommandPath(), name)
 			}
-			// Some commands miss a required flag first.
+			// Some commands fail earlier, because a required flag is missing.
 			refused[name] = refused[name] || err != nil && strings.Contains(err.Error(), "$"+name+" is set but empty")
 		})
 	}

@@ -53,8 +53,8 @@ type batchCheck struct {
 	servers    *cli.Servers
 	contextual []*pb.Tuple
 
-	// at is the consistency of the next batch. After the first batch, it names exactly the revision
-	// of that batch, and pinned is set.
+	// The field at holds the consistency of the next batch. After the first batch, it names exactly
+	// the revision of that batch, and pinned is set.
 	at     *pb.Consistency
 	pinned bool
 
