@@ -18,13 +18,11 @@ import (
 
 	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/internal/system/descriptors"
-	"github.com/pemba-authz/pemba/store"
 )
 
-// port is the single port for connections between members. Inside TLS, if
-// enabled, a connection begins with the protocol version and a byte that selects Raft or the
-// service of package internal/api/node. So the
-// address in Raft's configuration is sufficient to reach both.
+// port is the single port for connections between members. A connection begins with the protocol
+// version and a byte that selects Raft or the service of package internal/api/node, so the address
+// in Raft's configuration is sufficient to reach both. If TLS is enabled, it protects these bytes, too.
 type port struct {
 	net.Listener
 	advertised string
@@ -192,7 +190,7 @@ func (p *port) acceptProtocol(conn net.Conn) error {
 	case version > maxProtocol:
 		return fmt.Errorf("the connection begins with %q, which is no protocol version", first[0])
 	}
-	err := store.CheckFormat(version, member.Protocol)
+	err := member.CheckProtocol(version)
 	if err == nil {
 		return nil
 	}
@@ -255,7 +253,7 @@ func (p *port) sendHandshake(conn net.Conn, kind byte) error {
 	case answer[0] == helloAccepted:
 		return nil
 	case version <= maxProtocol && version != member.Protocol:
-		return fmt.Errorf("the other node's answer cannot be used: %w", store.CheckFormat(version, member.Protocol))
+		return member.CheckProtocol(version)
 	}
 	return errOtherLineage
 }

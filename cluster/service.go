@@ -3,6 +3,8 @@ package cluster
 import (
 	"context"
 	"slices"
+
+	"github.com/pemba-authz/pemba/cluster/member"
 )
 
 // Service answers other members; see Peers.Serve. Its methods may be called
@@ -54,6 +56,7 @@ func (n *Node) Info() NodeInfo {
 	s := NodeInfo{
 		NodeID: id.NodeID, DiskID: id.DiskID, Addr: n.addr(), Stage: stageOf(id, n.hasLog()), ClusterID: id.cluster(),
 		Expect: n.cfg.BootstrapExpect, Level: n.cfg.level, Generation: id.Generation, Starting: voteStatus(n.voteStatus.Load()) == unverified, Process: n.process,
+		Protocol: member.Protocol,
 	}
 	if s.ClusterID == "" && s.Stage == InCluster {
 		s.ClusterID, _ = n.store.Cluster()

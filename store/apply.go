@@ -235,7 +235,7 @@ func (a *applier) change(g *generation, c *Command) Outcome {
 	for _, r := range counted {
 		a.record(g, r)
 	}
-	return Outcome{Revision: a.rev, Detail: n.detail()}
+	return Outcome{Revision: a.rev, Counts: n}
 }
 
 // conflict returns why the stored tuple with u's key, or its absence, does not allow u.

@@ -57,8 +57,11 @@ type Outcome struct {
 	Code     Code
 	Revision uint64 // at which it took effect or failed; for a replay, that of the first time
 	Index    int    // the update, precondition or shape that Code refers to
-	Detail   string // the cause, for people; for OK, see Counts
+	Detail   string // the cause, for people
 	Replayed bool   // answered from the stored outcome of the request ID
+
+	// Counts says what a successful write did to tuples. It is zero for all other outcomes.
+	Counts WriteCounts
 }
 
 // Err returns nil for OK and an *OutcomeError otherwise.

@@ -14,12 +14,10 @@ import (
 )
 
 // Format of the snapshot file: a line with snapshotPrefix and snapshotFormat, then sections.
-// Each section starts
-// with its kind, its compressed and uncompressed length, and a CRC-32C of these
-// and the compressed payload (deflate). Sections are decompressed and decoded
-// in parallel, and then resolved in order. A tenant's tuples are in the order
-// of their creation; an object's name is in the section that first uses it. The
-// last section contains the number of sections.
+// Each section starts with its kind, its compressed and uncompressed length, and a CRC-32C of
+// these and the compressed payload (deflate). Sections are decompressed and decoded in parallel,
+// and then resolved in order. A tenant's tuples are in the order of their creation. An object's
+// name is in the section that first uses it. The last section contains the number of sections.
 const (
 	snapshotPrefix = "pemba snapshot "
 	snapshotFormat = 4
@@ -249,6 +247,10 @@ func (q *request) append(b []byte) []byte {
 	b = append(b, byte(q.outcome.Code))
 	b = binary.AppendUvarint(b, q.outcome.Revision)
 	b = binary.AppendUvarint(b, uint64(q.outcome.Index))
+	counts := q.outcome.Counts
+	for _, n := range [...]int{counts.Created, counts.Changed, counts.Deleted, counts.Unchanged} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
 	return appendString(b, q.outcome.Detail)
 }
 
@@ -257,7 +259,9 @@ func (r *reader) request() request {
 	for i := range q.body {
 		q.body[i] = r.byte()
 	}
-	q.outcome = Outcome{Code: Code(r.byte()), Revision: r.uvarint(), Index: int(r.uvarint()), Detail: r.string()}
+	q.outcome = Outcome{Code: Code(r.byte()), Revision: r.uvarint(), Index: int(r.uvarint())}
+	q.outcome.Counts = WriteCounts{Created: int(r.uvarint()), Changed: int(r.uvarint()), Deleted: int(r.uvarint()), Unchanged: int(r.uvarint())}
+	q.outcome.Detail = r.string()
 	created, err := requestTime(q.key.id)
 	if err != nil {
 		r.fail(err)

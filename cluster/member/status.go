@@ -94,10 +94,6 @@ type StateHash struct {
 // String returns the hash in hexadecimal.
 func (h StateHash) String() string { return hex.EncodeToString(h.Sum[:]) }
 
-// Protocol is the version of the messages between nodes. Nodes of different protocols refuse each
-// other. Raise it whenever these messages, log entries or snapshots change without a feature level.
-const Protocol = 2
-
 // NodeInfo is how a node describes itself to anyone who asks.
 type NodeInfo struct {
 	NodeID string
@@ -114,6 +110,10 @@ type NodeInfo struct {
 	Generation uint64 // of the cluster; increases with each recovery
 	Starting   bool   // it has not checked yet whether it may vote
 	Process    string // changes with each start
+
+	// Protocol is the version of the messages that the node exchanges with other nodes. It is set
+	// only in the description that a node gives of itself, because other versions are refused.
+	Protocol int
 }
 
 // Stage is the progress of a node on its way into a cluster. It determines

@@ -264,7 +264,7 @@ func (i *Import) awaitOutcome(ctx context.Context, b *importBatch) (rev uint64, 
 		case err != nil:
 			return 0, inBatch(proposeError(err))
 		case out.Code == store.OK:
-			i.counts.Add(out.Counts())
+			i.counts.Add(out.Counts)
 			return out.Revision, nil
 		case out.Code == store.CodePrecondition:
 			return 0, &Error{Reason: apierr.ImportConflict, Field: "import_id", Value: strings.TrimPrefix(i.key, importKey),

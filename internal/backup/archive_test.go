@@ -151,6 +151,17 @@ func TestArchive_RefusesEveryChange(t *testing.T) {
 	}
 }
 
+// An archive of another format is not damaged, and the error says which version can read it.
+func TestOpen_RefusesOtherFormats(t *testing.T) {
+	rest := bytes.TrimPrefix(archived(t), []byte(magic))
+	for line, want := range map[string]error{"pemba backup 1\n": store.ErrOlderVersion, "pemba backup 100\n": store.ErrNewerVersion} {
+		_, err := Open(t.Context(), write(t, append([]byte(line), rest...)), Options{})
+		if !errors.Is(err, want) || errors.Is(err, ErrDamaged) {
+			t.Errorf("%q: got %v, want %v", line, err, want)
+		}
+	}
+}
+
 // Two valid halves of different archives, with a valid checksum, are refused, too.
 func TestArchive_RefusesAMixture(t *testing.T) {
 	_, m := example(t)

@@ -36,7 +36,7 @@ func findUnknown(b []byte, d protoreflect.MessageDescriptor) error {
 		number, kind, n := protowire.ConsumeTag(b)
 		f, value := fields.ByNumber(number), b[n:]
 		b = value[protowire.ConsumeFieldValue(number, kind, value):]
-		if f == nil && !d.ReservedRanges().Has(number) { // those are of earlier versions
+		if f == nil {
 			return &UnknownFieldError{d.FullName(), number}
 		}
 		if f != nil && kind == protowire.BytesType && f.Message() != nil {

@@ -16,7 +16,7 @@ func (s *clusterServer) Discover(context.Context, *pembav1.DiscoverRequest) (*pe
 	return &pembav1.DiscoverResponse{
 		NodeId: info.NodeID, DiskId: info.DiskID, Address: info.Addr, Stage: string(info.Stage), ClusterId: info.ClusterID,
 		Expect: clampInt32(info.Expect), Level: clampInt32(info.Level), LeaderAddress: info.Leader, ProposerId: info.Proposer,
-		Generation: info.Generation, Starting: info.Starting, ProcessId: info.Process,
+		Generation: info.Generation, Starting: info.Starting, ProcessId: info.Process, Protocol: clampInt32(info.Protocol),
 	}, nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/cluster/member"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
@@ -110,6 +111,9 @@ func discoverAt(ctx context.Context, at, name string, secure credentials.Transpo
 	reply, err := pembav1.NewClusterServiceClient(c).Discover(ctx, &pembav1.DiscoverRequest{})
 	if err != nil {
 		return cluster.NodeInfo{}, fmt.Errorf("%s: %s", at, reasonOf(status.Convert(err).Message()))
+	}
+	if err := member.CheckProtocol(int(reply.GetProtocol())); err != nil {
+		return cluster.NodeInfo{}, fmt.Errorf("%s: %w", at, err)
 	}
 	return nodeInfoIn(reply), nil
 }

@@ -13,16 +13,19 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
+	"github.com/pemba-authz/pemba/store"
 )
 
 // impostor answers Discover like a node.
 type impostor struct {
 	pembav1.UnimplementedClusterServiceServer
+	protocol int32
 }
 
-func (impostor) Discover(context.Context, *pembav1.DiscoverRequest) (*pembav1.DiscoverResponse, error) {
-	return &pembav1.DiscoverResponse{NodeId: "n7"}, nil
+func (i impostor) Discover(context.Context, *pembav1.DiscoverRequest) (*pembav1.DiscoverResponse, error) {
+	return &pembav1.DiscoverResponse{NodeId: "n7", Protocol: i.protocol}, nil
 }
 
 // An answer counts only if the certificate is valid for the requested host and
@@ -45,7 +48,7 @@ func TestDiscovery_VerifiesCertificates(t *testing.T) {
 			lis := listenClients(t)
 			conf := &tls.Config{Certificates: c.of.tls(c.on).Server.Certificates, ClientAuth: tls.RequireAnyClientCert}
 			s := grpc.NewServer(grpc.Creds(credentials.NewTLS(conf)))
-			pembav1.RegisterClusterServiceServer(s, impostor{})
+			pembav1.RegisterClusterServiceServer(s, impostor{protocol: member.Protocol})
 			go s.Serve(lis)
 			t.Cleanup(s.Stop)
 			_, port, _ := net.SplitHostPort(lis.Addr().String())
@@ -84,7 +87,7 @@ func TestDiscovery_FailsWithoutAuthorities(t *testing.T) {
 func TestDiscovery_ReportsUnreachableAddresses(t *testing.T) {
 	lis := listenClients(t)
 	s := grpc.NewServer()
-	pembav1.RegisterClusterServiceServer(s, impostor{})
+	pembav1.RegisterClusterServiceServer(s, impostor{protocol: member.Protocol})
 	go s.Serve(lis)
 	t.Cleanup(s.Stop)
 	_, port, _ := net.SplitHostPort(lis.Addr().String())
@@ -102,6 +105,20 @@ func TestDiscovery_ReportsUnreachableAddresses(t *testing.T) {
 		found, err := discoverAll(deadline(t), c.ips, port, "nodes:"+port, insecure.NewCredentials())
 		if len(found) != c.found || (err == nil) != c.all {
 			t.Errorf("%v: found %v: %v", c.ips, found, err)
+		}
+	}
+}
+
+// A node must neither join a cluster of another protocol nor create one with such nodes.
+func TestDiscovery_RefusesNodesOfAnotherProtocol(t *testing.T) {
+	for protocol, want := range map[int32]error{0: store.ErrOlderVersion, member.Protocol + 1: store.ErrNewerVersion} {
+		lis := listenClients(t)
+		s := grpc.NewServer()
+		pembav1.RegisterClusterServiceServer(s, impostor{protocol: protocol})
+		go s.Serve(lis)
+		t.Cleanup(s.Stop)
+		if found, err := NewDiscovery(nil).Discover(deadline(t), lis.Addr().String()); len(found) > 0 || !errors.Is(err, want) {
+			t.Errorf("protocol %d: got %v, %v; want no node and %v", protocol, found, err, want)
 		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/cluster/member"
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 	"github.com/pemba-authz/pemba/store"
 	"github.com/pemba-authz/pemba/tuple"
@@ -34,14 +35,15 @@ type discoverable struct {
 func (d *discoverable) Discover(context.Context, *pembav1.DiscoverRequest) (*pembav1.DiscoverResponse, error) {
 	s := d.node.Info()
 	return &pembav1.DiscoverResponse{
-		NodeId: s.NodeID, DiskId: s.DiskID, Address: s.Addr, Stage: string(s.Stage), ClusterId: s.ClusterID,
+		Protocol: member.Protocol,
+		NodeId:   s.NodeID, DiskId: s.DiskID, Address: s.Addr, Stage: string(s.Stage), ClusterId: s.ClusterID,
 		Expect: int32(s.Expect), Level: int32(s.Level), LeaderAddress: s.Leader, ProposerId: s.Proposer,
 		Generation: s.Generation, Starting: s.Starting, ProcessId: s.Process,
 	}, nil
 }
 
-// member is a node with its client port.
-type member struct {
+// testMember is a node with its client port.
+type testMember struct {
 	*cluster.Node
 	cfg cluster.Config
 }
@@ -64,7 +66,7 @@ func config(t *testing.T, id string) cluster.Config {
 }
 
 // start starts a node with the client port l.
-func start(t *testing.T, cfg cluster.Config, l net.Listener) *member {
+func start(t *testing.T, cfg cluster.Config, l net.Listener) *testMember {
 	t.Helper()
 	cfg.ClientAddr = l.Addr().String()
 	cfg.Peers = New(cfg.Logger)
@@ -78,11 +80,11 @@ func start(t *testing.T, cfg cluster.Config, l net.Listener) *member {
 	pembav1.RegisterClusterServiceServer(s, &discoverable{node: n})
 	go s.Serve(l)
 	t.Cleanup(s.Stop)
-	return &member{n, cfg}
+	return &testMember{n, cfg}
 }
 
 // bootstrapped starts three nodes that create a cluster.
-func bootstrapped(t *testing.T, change func(*cluster.Config)) []*member {
+func bootstrapped(t *testing.T, change func(*cluster.Config)) []*testMember {
 	t.Helper()
 	ports := make([]net.Listener, 3)
 	var join []string
@@ -90,7 +92,7 @@ func bootstrapped(t *testing.T, change func(*cluster.Config)) []*member {
 		ports[i] = listenClients(t)
 		join = append(join, ports[i].Addr().String())
 	}
-	members := make([]*member, 3)
+	members := make([]*testMember, 3)
 	for i := range members {
 		cfg := config(t, fmt.Sprintf("n%d", i+1))
 		cfg.Join, cfg.BootstrapExpect = join, 3
@@ -105,7 +107,7 @@ func bootstrapped(t *testing.T, change func(*cluster.Config)) []*member {
 	return members
 }
 
-func ready(t *testing.T, m *member) {
+func ready(t *testing.T, m *testMember) {
 	t.Helper()
 	if err := m.AwaitReady(deadline(t)); err != nil {
 		t.Fatal(err)
@@ -119,7 +121,7 @@ func deadline(t *testing.T) context.Context {
 }
 
 // leader returns the leader and the other members.
-func leader(t *testing.T, members []*member) (*member, []*member) {
+func leader(t *testing.T, members []*testMember) (*testMember, []*testMember) {
 	t.Helper()
 	for ctx := deadline(t); ctx.Err() == nil; <-time.After(50 * time.Millisecond) {
 		for i, m := range members {
@@ -145,7 +147,7 @@ func write(i int) store.Command {
 
 // propose writes c. It repeats the write while there is no leader, as clients do: on a busy
 // machine, that can happen at any time.
-func (m *member) propose(t *testing.T, c store.Command) (store.Outcome, error) {
+func (m *testMember) propose(t *testing.T, c store.Command) (store.Outcome, error) {
 	for ctx := deadline(t); ; <-time.After(10 * time.Millisecond) {
 		out, err := m.Propose(ctx, c)
 		if isLost := errors.Is(err, cluster.ErrNotProposed) || errors.Is(err, cluster.ErrUnknownOutcome); !isLost || ctx.Err() != nil {
@@ -155,7 +157,7 @@ func (m *member) propose(t *testing.T, c store.Command) (store.Outcome, error) {
 }
 
 // readIndex repeats ReadIndex like propose.
-func (m *member) readIndex(t *testing.T) (uint64, error) {
+func (m *testMember) readIndex(t *testing.T) (uint64, error) {
 	for ctx := deadline(t); ; <-time.After(10 * time.Millisecond) {
 		rev, err := m.ReadIndex(ctx)
 		if !errors.Is(err, cluster.ErrNotLeader) || ctx.Err() != nil {
@@ -166,7 +168,7 @@ func (m *member) readIndex(t *testing.T) (uint64, error) {
 
 // sameState checks that all members have the same state at the first one's read index or
 // later: the leader may still write something of its own, such as the feature level.
-func sameState(t *testing.T, members []*member) {
+func sameState(t *testing.T, members []*testMember) {
 	t.Helper()
 	rev, err := members[0].readIndex(t)
 	if err != nil {

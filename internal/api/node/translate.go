@@ -21,7 +21,10 @@ func resultOut(r cluster.Result) *nodev1.Result {
 		return &nodev1.Result{Failure: failureOut(cluster.FailureOf(r.Err))}
 	}
 	o := r.Outcome
-	return &nodev1.Result{Code: uint32(o.Code), Revision: o.Revision, Index: int64(o.Index), Detail: o.Detail, Replayed: o.Replayed}
+	return &nodev1.Result{
+		Code: uint32(o.Code), Revision: o.Revision, Index: int64(o.Index), Detail: o.Detail, Replayed: o.Replayed,
+		Created: int64(o.Counts.Created), Changed: int64(o.Counts.Changed), Deleted: int64(o.Counts.Deleted), Unchanged: int64(o.Counts.Unchanged),
+	}
 }
 
 func resultIn(r *nodev1.Result) cluster.Result {
@@ -30,6 +33,9 @@ func resultIn(r *nodev1.Result) cluster.Result {
 	}
 	return cluster.Result{Outcome: store.Outcome{
 		Code: store.Code(r.GetCode()), Revision: r.GetRevision(), Index: int(r.GetIndex()), Detail: r.GetDetail(), Replayed: r.GetReplayed(),
+		Counts: store.WriteCounts{
+			Created: int(r.GetCreated()), Changed: int(r.GetChanged()), Deleted: int(r.GetDeleted()), Unchanged: int(r.GetUnchanged()),
+		},
 	}}
 }
 

@@ -36,7 +36,7 @@ var plan = []row{
 	{"internal/api/spicedb", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard"}},
 	{"internal/api/openfga", 7, []string{"internal/authz", "tuple", "proto", "schema", "internal/api/guard"}},
 	{"internal/api/authzen", 7, []string{"internal/authz", "tuple", "internal/api/guard", "internal/api/openfga"}}, // it has the same errors
-	{"internal/api/node", 7, []string{"internal/audit", "cluster", "store", "proto"}},                              // what members say to each other, not to clients
+	{"internal/api/node", 7, []string{"internal/audit", "cluster", "cluster/member", "store", "proto"}},            // what members say to each other, not to clients
 	{"internal/api/console", 7, []string{"internal/authz", "internal/validationfile", "internal/api/guard"}},
 	{"internal/api", 7, []string{"internal/audit", "internal/authz", "internal/backup", "internal/iam", "tuple", "proto", "internal/telemetry", "internal/api/guard"}},
 	{"internal/restore", 6, []string{"internal/iam", "internal/backup", "cluster", "store"}},

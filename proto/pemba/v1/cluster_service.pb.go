@@ -186,7 +186,7 @@ type StatusResponse struct {
 	// Memory that the node may use, in bytes; 0 = no limit. While a voter uses 65 %
 	// of it or more, writes that add data are refused with STORE_FULL.
 	MemoryLimitBytes int64 `protobuf:"varint,20,opt,name=memory_limit_bytes,json=memoryLimitBytes,proto3" json:"memory_limit_bytes,omitempty"`
-	// The cluster's feature level; 0 = the server's version does not report it.
+	// The cluster's feature level.
 	Level int32 `protobuf:"varint,21,opt,name=level,proto3" json:"level,omitempty"`
 	// True while HoldLevel keeps the level as it is.
 	LevelHeld bool `protobuf:"varint,22,opt,name=level_held,json=levelHeld,proto3" json:"level_held,omitempty"`
@@ -800,7 +800,10 @@ type DiscoverResponse struct {
 	Starting bool `protobuf:"varint,11,opt,name=starting,proto3" json:"starting,omitempty"`
 	// ID of its process: two processes with one disk_id use copies of one
 	// data directory.
-	ProcessId     string `protobuf:"bytes,12,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
+	ProcessId string `protobuf:"bytes,12,opt,name=process_id,json=processId,proto3" json:"process_id,omitempty"`
+	// The version of the protocol that it speaks with other nodes. Nodes with different
+	// protocols cannot be in one cluster.
+	Protocol      int32 `protobuf:"varint,13,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -917,6 +920,13 @@ func (x *DiscoverResponse) GetProcessId() string {
 		return x.ProcessId
 	}
 	return ""
+}
+
+func (x *DiscoverResponse) GetProtocol() int32 {
+	if x != nil {
+		return x.Protocol
+	}
+	return 0
 }
 
 // AddNodeRequest selects a new node.
@@ -1613,7 +1623,7 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x14\n" +
 	"\x05voter\x18\x03 \x01(\bR\x05voter\"\x11\n" +
-	"\x0fDiscoverRequest\"\xe4\x02\n" +
+	"\x0fDiscoverRequest\"\x80\x03\n" +
 	"\x10DiscoverResponse\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x17\n" +
 	"\adisk_id\x18\x02 \x01(\tR\x06diskId\x12\x18\n" +
@@ -1632,7 +1642,8 @@ const file_pemba_v1_cluster_service_proto_rawDesc = "" +
 	"generation\x12\x1a\n" +
 	"\bstarting\x18\v \x01(\bR\bstarting\x12\x1d\n" +
 	"\n" +
-	"process_id\x18\f \x01(\tR\tprocessId\"7\n" +
+	"process_id\x18\f \x01(\tR\tprocessId\x12\x1a\n" +
+	"\bprotocol\x18\r \x01(\x05R\bprotocol\"7\n" +
 	"\x0eAddNodeRequest\x12%\n" +
 	"\x0eclient_address\x18\x01 \x01(\tR\rclientAddress\"!\n" +
 	"\x0fAddNodeResponse\x12\x0e\n" +

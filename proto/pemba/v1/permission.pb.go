@@ -3662,19 +3662,19 @@ var File_pemba_v1_permission_proto protoreflect.FileDescriptor
 
 const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\n" +
-	"\x19pemba/v1/permission.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x14pemba/v1/error.proto\x1a\x14pemba/v1/tuple.proto\"\xa2\x01\n" +
+	"\x19pemba/v1/permission.proto\x12\bpemba.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1apemba/v1/consistency.proto\x1a\x14pemba/v1/error.proto\x1a\x14pemba/v1/tuple.proto\"\x95\x01\n" +
 	"\x12StreamCheckRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12.\n" +
 	"\x05check\x18\x02 \x01(\v2\x16.pemba.v1.CheckRequestH\x00R\x05check\x123\n" +
 	"\x05batch\x18\x03 \x01(\v2\x1b.pemba.v1.BatchCheckRequestH\x00R\x05batchB\n" +
 	"\n" +
-	"\bquestionJ\x04\b\x04\x10\x05R\x05frame\"\xcc\x01\n" +
+	"\bquestion\"\xbf\x01\n" +
 	"\x13StreamCheckResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12/\n" +
 	"\x05check\x18\x02 \x01(\v2\x17.pemba.v1.CheckResponseH\x00R\x05check\x124\n" +
 	"\x05batch\x18\x03 \x01(\v2\x1c.pemba.v1.BatchCheckResponseH\x00R\x05batch\x12'\n" +
 	"\x05error\x18\x04 \x01(\v2\x0f.pemba.v1.ErrorH\x00R\x05errorB\b\n" +
-	"\x06answerJ\x04\b\x05\x10\x06R\x05frame\"\xab\x03\n" +
+	"\x06answer\"\xab\x03\n" +
 	"\x12ListObjectsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
 	"\x04type\x18\x02 \x01(\tR\x04type\x12\x1e\n" +
@@ -3853,7 +3853,7 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\n" +
 	"lost_count\x18\x03 \x01(\x03R\tlostCount\x12\x12\n" +
 	"\x04lost\x18\x04 \x03(\tR\x04lost\x12\x1c\n" +
-	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"\x92\x03\n" +
+	"\ttruncated\x18\x05 \x01(\bR\ttruncated\"\xf3\x02\n" +
 	"\x10PermissionImpact\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x1e\n" +
 	"\n" +
@@ -3868,7 +3868,7 @@ const file_pemba_v1_permission_proto_rawDesc = "" +
 	"\tuncertain\x18\n" +
 	" \x03(\v2\x16.pemba.v1.AccessChangeR\tuncertain\x12\x1a\n" +
 	"\bcomplete\x18\v \x01(\bR\bcomplete\x12\x12\n" +
-	"\x04text\x18\f \x01(\tR\x04textJ\x04\b\x03\x10\x04J\x04\b\x04\x10\x05R\bcomparedR\aobjects\"\xbb\x01\n" +
+	"\x04text\x18\f \x01(\tR\x04text\"\xbb\x01\n" +
 	"\fAccessChange\x12(\n" +
 	"\x06object\x18\x01 \x01(\v2\x10.pemba.v1.ObjectR\x06object\x12+\n" +
 	"\asubject\x18\x02 \x01(\v2\x11.pemba.v1.SubjectR\asubject\x12*\n" +

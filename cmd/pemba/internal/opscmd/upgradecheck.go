@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/pemba-authz/pemba/cluster/member"
 	"github.com/pemba-authz/pemba/cmd/pemba/internal/cli"
 	"github.com/pemba-authz/pemba/internal/backup"
 	pb "github.com/pemba-authz/pemba/proto/pemba/v1"
@@ -56,6 +57,15 @@ upgrade would fail.`,
 }
 
 func (u *upgradeCheck) run(ctx context.Context, s *cli.Servers, _ []string) error {
+	node, err := cli.Call(ctx, s.Retrying, pb.NewClusterServiceClient, pb.ClusterServiceClient.Discover, &pb.DiscoverRequest{})
+	if err != nil {
+		return err
+	}
+	if err := member.CheckProtocol(int(node.GetProtocol())); err != nil {
+		// The feature levels of different protocols cannot be compared, so the other checks would mislead.
+		u.fail("format", "%v", err)
+		return u.print()
+	}
 	status, err := clusterStatus(ctx, s, &pb.StatusRequest{Nodes: true})
 	if err != nil {
 		return err

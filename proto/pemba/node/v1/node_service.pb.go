@@ -210,7 +210,15 @@ type Result struct {
 	// What stood in the way, for people.
 	Detail string `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
 	// True if it is the outcome of an earlier command with the same request id.
-	Replayed      bool `protobuf:"varint,6,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	Replayed bool `protobuf:"varint,6,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	// The number of tuples that a successful write created.
+	Created int64 `protobuf:"varint,7,opt,name=created,proto3" json:"created,omitempty"`
+	// The number of tuples whose caveat, context or expiry it changed.
+	Changed int64 `protobuf:"varint,8,opt,name=changed,proto3" json:"changed,omitempty"`
+	// The number of tuples that it deleted.
+	Deleted int64 `protobuf:"varint,9,opt,name=deleted,proto3" json:"deleted,omitempty"`
+	// The number of its updates that had no effect.
+	Unchanged     int64 `protobuf:"varint,10,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -285,6 +293,34 @@ func (x *Result) GetReplayed() bool {
 		return x.Replayed
 	}
 	return false
+}
+
+func (x *Result) GetCreated() int64 {
+	if x != nil {
+		return x.Created
+	}
+	return 0
+}
+
+func (x *Result) GetChanged() int64 {
+	if x != nil {
+		return x.Changed
+	}
+	return 0
+}
+
+func (x *Result) GetDeleted() int64 {
+	if x != nil {
+		return x.Deleted
+	}
+	return 0
+}
+
+func (x *Result) GetUnchanged() int64 {
+	if x != nil {
+		return x.Unchanged
+	}
+	return 0
 }
 
 // TermReport says that a node was in a Raft term when it made the report.
@@ -1868,14 +1904,19 @@ const file_pemba_node_v1_node_service_proto_rawDesc = "" +
 	"\x05entry\x18\x01 \x01(\fR\x05entry\x12\x1a\n" +
 	"\breserved\x18\x02 \x03(\rR\breserved\"B\n" +
 	"\x0fProposeResponse\x12/\n" +
-	"\aresults\x18\x01 \x03(\v2\x15.pemba.node.v1.ResultR\aresults\"\xb4\x01\n" +
+	"\aresults\x18\x01 \x03(\v2\x15.pemba.node.v1.ResultR\aresults\"\xa0\x02\n" +
 	"\x06Result\x120\n" +
 	"\afailure\x18\x01 \x01(\v2\x16.pemba.node.v1.FailureR\afailure\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\rR\x04code\x12\x1a\n" +
 	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x14\n" +
 	"\x05index\x18\x04 \x01(\x03R\x05index\x12\x16\n" +
 	"\x06detail\x18\x05 \x01(\tR\x06detail\x12\x1a\n" +
-	"\breplayed\x18\x06 \x01(\bR\breplayed\"x\n" +
+	"\breplayed\x18\x06 \x01(\bR\breplayed\x12\x18\n" +
+	"\acreated\x18\a \x01(\x03R\acreated\x12\x18\n" +
+	"\achanged\x18\b \x01(\x03R\achanged\x12\x18\n" +
+	"\adeleted\x18\t \x01(\x03R\adeleted\x12\x1c\n" +
+	"\tunchanged\x18\n" +
+	" \x01(\x03R\tunchanged\"x\n" +
 	"\n" +
 	"TermReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x1d\n" +

@@ -47,7 +47,7 @@ type NodeServiceClient interface {
 	// the call; only a leader answers.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
 	// Term returns the asked node's current Raft term, with which a leader
-	// confirms that it still leads. Requires feature level 5.
+	// confirms that it still leads.
 	Term(ctx context.Context, in *TermRequest, opts ...grpc.CallOption) (*TermResponse, error)
 	// Discover tells who the asked node is.
 	Discover(ctx context.Context, in *DiscoverRequest, opts ...grpc.CallOption) (*DiscoverResponse, error)
@@ -214,7 +214,7 @@ type NodeServiceServer interface {
 	// the call; only a leader answers.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
 	// Term returns the asked node's current Raft term, with which a leader
-	// confirms that it still leads. Requires feature level 5.
+	// confirms that it still leads.
 	Term(context.Context, *TermRequest) (*TermResponse, error)
 	// Discover tells who the asked node is.
 	Discover(context.Context, *DiscoverRequest) (*DiscoverResponse, error)

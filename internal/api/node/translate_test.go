@@ -1,0 +1,18 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/pemba-authz/pemba/cluster"
+	"github.com/pemba-authz/pemba/store"
+)
+
+func TestResult_KeepsEveryFieldOfAnOutcome(t *testing.T) {
+	want := store.Outcome{
+		Code: store.CodePrecondition, Revision: 7, Index: 5, Detail: "why", Replayed: true,
+		Counts: store.WriteCounts{Created: 1, Changed: 2, Deleted: 3, Unchanged: 4},
+	}
+	if got := resultIn(resultOut(cluster.Result{Outcome: want})); got.Err != nil || got.Outcome != want {
+		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
