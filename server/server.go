@@ -134,6 +134,9 @@ func (s *Server) run(ctx context.Context, restore bool) (err error) {
 	if err := checkDataDir(s.config.DataDir); err != nil {
 		return err
 	}
+	if err := guard.ProbeGRPC(); err != nil {
+		return err
+	}
 	defer s.jobs.stop()
 	if err := s.load(); err != nil {
 		return err

@@ -55,7 +55,7 @@ var sections = []Section{
 		{"GRPC_ONLY", CodeInvalidArgument,
 			"The client of this method sends a stream, which is not possible with JSON. Use a gRPC client."},
 		{"WRONG_PROTOCOL", CodeInvalidArgument,
-			"A gRPC request arrived over HTTP/1.1, or another request arrived over HTTP/2. Check the configuration of the client and of any proxy."},
+			"A gRPC request arrived over HTTP/1.1. Check the configuration of the client and of any proxy."},
 		{"WRONG_METHOD", CodeInvalidArgument,
 			"The path does not support this HTTP method. Use a method from the Allow header."},
 		{"UNKNOWN_PATH", CodeNotFound,

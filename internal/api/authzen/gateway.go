@@ -1,10 +1,8 @@
 package authzen
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"io"
 	"mime"
 	"net/http"
 	"strings"
@@ -14,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/pemba-authz/pemba/internal/api/guard"
 	"github.com/pemba-authz/pemba/internal/api/openfga"
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
@@ -73,11 +72,10 @@ func checkBody(r *http.Request) *authz.Error {
 	if mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type")); mediaType != "application/json" {
 		return malformed("the content type is not application/json")
 	}
-	body, err := io.ReadAll(r.Body)
-	if err != nil || !json.Valid(body) { // the gateway would ignore what follows the first value
+	body := guard.Body(r.Context())
+	if !json.Valid(body) { // the gateway would ignore what follows the first value
 		return malformed("the body is not one JSON value")
 	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
 	if !strings.HasSuffix(r.URL.Path, "/evaluations") {
 		return nil
 	}

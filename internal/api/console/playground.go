@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"sync"
@@ -69,7 +68,7 @@ func (p *Playground) Register(to *guard.Server, service *authz.Service) {
 			w.Header().Set("Content-Type", "application/json")
 			_, _ = w.Write(p.files) // fails only if the client is gone
 		})},
-		guard.Handler{Pattern: "POST " + playPath, Rule: playRule, Handler: withSecurityHeaders(p.serve)},
+		guard.Handler{Pattern: "POST " + playPath, Rule: playRule, Body: guard.BodyOther, Handler: withSecurityHeaders(p.serve)},
 	)
 }
 
@@ -98,11 +97,7 @@ type question struct {
 }
 
 func (p *Playground) serve(w http.ResponseWriter, r *http.Request) {
-	text, err := io.ReadAll(r.Body)
-	var o *result
-	if err == nil {
-		o, err = p.load(r.Context(), text)
-	}
+	o, err := p.load(r.Context(), guard.Body(r.Context()))
 	if err != nil {
 		guard.WriteError(w, asDomainError(err))
 		return
@@ -114,9 +109,6 @@ func (p *Playground) serve(w http.ResponseWriter, r *http.Request) {
 func asDomainError(err error) *authz.Error {
 	if e := (*authz.Error)(nil); errors.As(err, &e) {
 		return e
-	}
-	if tooLong := (*http.MaxBytesError)(nil); errors.As(err, &tooLong) {
-		return &authz.Error{Reason: apierr.TooLong, Message: "the text is too long", Fix: fmt.Sprintf("the limit is %d bytes", tooLong.Limit)}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return &authz.Error{Reason: apierr.DeadlineExceeded, Message: fmt.Sprintf("the assertions take more than %s", maxPlayTime), Fix: "remove some of them"}

@@ -42,7 +42,7 @@ func (c *call) authorize() (err error) {
 		s.unauthenticated.add(c.conn.address, m.Name, DomainError(err))
 		return err
 	}
-	if m.isTranscoder { // the method that it calls counts the request
+	if m.isBridge { // the inner call checks the scopes and counts the request
 		return c.client.Rights.WithinLimits()
 	}
 	if err := c.client.Rights.Require(m.Scopes, m.Name); err != nil {

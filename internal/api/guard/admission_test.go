@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/pemba-authz/pemba/internal/telemetry"
 	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
@@ -26,15 +27,37 @@ func withKey(ctx context.Context, value string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, "authorization", value)
 }
 
-// directCheck returns a function that calls a guarded method of KindCheck without a network.
-func directCheck(c Config) func() {
+// idleTransport is the stream of a gRPC call that has no network. Only the methods that the guard
+// calls for a handler that reads nothing are implemented.
+type idleTransport struct {
+	grpc.ServerTransportStream
+	transportStream
+}
+
+func (idleTransport) Context() context.Context { return context.Background() }
+func (idleTransport) RecvCompress() string     { return "" }
+
+// directCheck returns a function that makes a gRPC call of KindCheck through the guard, without a network.
+func directCheck(t testing.TB, c Config) func() {
+	response := &emptypb.Empty{}
 	service := Service{Rules: Rules{"Do": {Kind: KindCheck}}, Desc: &grpc.ServiceDesc{ServiceName: "a.Service", Methods: []grpc.MethodDesc{
-		{MethodName: "Do", Handler: func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) { return nil, nil }},
+		{MethodName: "Do", Handler: func(any, context.Context, func(any) error, grpc.UnaryServerInterceptor) (any, error) {
+			return response, nil
+		}},
 	}}}
 	handler, from := New(c).wrapService(service).Methods[0].Handler, &conn{}
 	from.owner.Store(&other)
-	ctx := metadata.NewIncomingContext(peer.NewContext(context.Background(), &peer.Peer{AuthInfo: from}), metadata.Pairs("authorization", "Bearer right"))
-	return func() { _, _ = handler(nil, ctx, nil, nil) }
+	ctx := peer.NewContext(context.Background(), &peer.Peer{AuthInfo: from})
+	ctx = metadata.NewIncomingContext(ctx, metadata.Pairs("authorization", "Bearer right"))
+	ctx = grpc.NewContextWithServerTransportStream(ctx, idleTransport{})
+	return func() {
+		encoded, err := handler(nil, ctx, nil, nil)
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		encoded.(*outgoing).Free() // as gRPC does when it has sent the response
+	}
 }
 
 func TestAdmission_AllocatesLittleForChecks(t *testing.T) {
@@ -46,7 +69,7 @@ func TestAdmission_AllocatesLittleForChecks(t *testing.T) {
 		"measured":  {Config{Meter: &telemetry.Meter{}, Tracer: tracer}, 3},
 		"with keys": {Config{Clients: Keys(findKey)}, 4}, // gRPC copies the header's values
 	} {
-		if n := allocations.PerRun(1000, c.limit, directCheck(c.config)); n > c.limit {
+		if n := allocations.PerRun(1000, c.limit, directCheck(t, c.config)); n > c.limit {
 			t.Errorf("%s: a call allocates %v times, want %v", name, n, c.limit)
 		}
 	}

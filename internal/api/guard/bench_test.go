@@ -20,7 +20,7 @@ func BenchmarkGuard(b *testing.B) {
 		{"measured and sampled", Config{Meter: &telemetry.Meter{}, Tracer: tracer}},
 		{"with keys", Config{Clients: Keys(findKey)}},
 	} {
-		check := directCheck(c.config)
+		check := directCheck(b, c.config)
 		b.Run(c.name, func(b *testing.B) {
 			b.ReportAllocs()
 			b.RunParallel(func(pb *testing.PB) {

@@ -2,104 +2,154 @@ package guard
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"encoding/binary"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
+	"strings"
+	"time"
 
 	"github.com/pemba-authz/pemba/internal/apierr"
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// tooLarge is the error for a request of n bytes to a service or handler that takes at most most.
+// A BodyFormat says how the body of an HTTP request is encoded, and so which limits apply to it.
+type BodyFormat uint8
+
+const (
+	// BodyNone means that the handler takes no body. It does not get one that a client sends.
+	BodyNone BodyFormat = iota
+	// BodyJSON is JSON. The guard limits its size and the number of its objects.
+	BodyJSON
+	// BodyOther is any other format, such as a form or binary protobuf. The guard limits its size.
+	BodyOther
+
+	// bodyFrames is a sequence of binary messages in the framing of gRPC-Web and of Connect's streams.
+	bodyFrames
+	// bodyJSONFrames is a sequence of JSON messages in that framing.
+	bodyJSONFrames
+)
+
+// Body returns the body of the HTTP request that ctx belongs to. The guard has read it and checked
+// its limits. Unlike reading Request.Body, Body makes no copy, so the caller must not change the bytes.
+func Body(ctx context.Context) []byte { return callOf(ctx).http.body }
+
+// readBody reads the whole body of an HTTP request and applies every limit to it. No other function
+// reads a body from the network. The bytes count against the caller's share before they arrive, and
+// until the request ends.
+func (c *call) readBody(r *http.Request, format BodyFormat) ([]byte, error) {
+	source, size := c.measureBody(r)
+	if _, err := c.holdRequest(size, false); err != nil {
+		return nil, err
+	}
+	// A stream reads even a body that it does not need, because net/http notices that the client
+	// is gone only after the end of the body.
+	if format == BodyNone && !c.method.IsStream {
+		return nil, nil
+	}
+	maxBytes := c.method.MaxRequestBytes
+	limit := maxObjectsIn(maxBytes)
+	source = io.LimitReader(source, int64(maxBytes)+1)
+	// Each object takes at least one byte, so a short body needs no counting.
+	if format == BodyJSON && size > limit {
+		source = io.TeeReader(source, &jsonCounter{limit: limit})
+	}
+	body, err := io.ReadAll(source)
+	if err != nil {
+		return nil, cmp.Or(findDomainError(err), malformed("the body is incomplete"))
+	}
+	if len(body) > maxBytes {
+		return nil, bodyTooLong(maxBytes)
+	}
+	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && !strings.EqualFold(encoding, "identity") {
+		return nil, malformed("compressed requests are not supported")
+	}
+	if format == bodyFrames || format == bodyJSONFrames {
+		if err := checkFrames(body, format, limit); err != nil {
+			return nil, err
+		}
+	}
+	// The deadline for reading would otherwise end the context of a longer call.
+	_ = http.NewResponseController(c.http).SetReadDeadline(time.Time{}) // fails only if the client is gone
+	return body, nil
+}
+
+// measureBody returns a reader of the whole body, and the size in bytes that the body counts as. If
+// the client has not announced a length, measureBody reads the beginning. A body that ends there
+// counts as its real size, and a longer one as the largest size that the method allows.
+func (c *call) measureBody(r *http.Request) (body io.Reader, size int) {
+	if r.ContentLength >= 0 {
+		return r.Body, int(min(r.ContentLength, math.MaxInt))
+	}
+	head := make([]byte, smallMessage)
+	n, err := io.ReadFull(r.Body, head)
+	body = io.MultiReader(bytes.NewReader(head[:n]), r.Body)
+	if err != nil {
+		// If the body has failed rather than ended, reading it again repeats the error.
+		return body, n
+	}
+	return body, c.method.MaxRequestBytes
+}
+
+// frameHeaderBytes is the size of a frame's header: one byte of flags, and four for the length of
+// the message that follows.
+const frameHeaderBytes = 5
+
+// checkFrames returns an error if a frame is incomplete, because vanguard would allocate the size
+// that the frame announces, up to 4 GiB. For bodyJSONFrames, it also limits the objects of all
+// messages together. It skips the headers, in which a byte of the length can look like a quote.
+func checkFrames(body []byte, format BodyFormat, limit int) error {
+	counter := jsonCounter{limit: limit}
+	for len(body) > 0 {
+		if len(body) < frameHeaderBytes {
+			return malformed("the body is incomplete")
+		}
+		end := frameHeaderBytes + int64(binary.BigEndian.Uint32(body[1:]))
+		if end > int64(len(body)) {
+			return malformed("the body is incomplete")
+		}
+		if format == bodyJSONFrames {
+			counter.beginMessage()
+			if _, err := counter.Write(body[frameHeaderBytes:end]); err != nil {
+				return err
+			}
+		}
+		body = body[end:]
+	}
+	return nil
+}
+
+// A bodyReader is the Request.Body that a handler gets. It reads what readBody has returned.
+type bodyReader struct{ bytes.Reader }
+
+func (*bodyReader) Close() error { return nil }
+
+// tooLarge returns the error for a request of n bytes to a method that allows only limit bytes.
 func tooLarge(n, limit int) *authz.Error {
 	return &authz.Error{Reason: apierr.TooLong,
 		Message: fmt.Sprintf("the request has %d bytes", n), Fix: fmt.Sprintf("the limit is %d", limit)}
 }
 
-func bodyTooLong(e *http.MaxBytesError) *authz.Error {
-	return &authz.Error{Reason: apierr.TooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", e.Limit)}
+// bodyTooLong returns the error for a body of unannounced length that has exceeded limit bytes.
+func bodyTooLong(limit int) *authz.Error {
+	return &authz.Error{Reason: apierr.TooLong, Message: "the request is too long", Fix: fmt.Sprintf("the limit is %d bytes", limit)}
 }
 
-// maxObjects bounds the objects in one request: 20 for each of 10,000 tuples. Otherwise, a request of
-// 16 MiB could become 1 GiB in memory.
+// maxObjects limits the objects in one request. It allows 20 for each of 10,000 tuples. Without it,
+// a request of 16 MiB could take 1 GiB of memory once it is decoded.
 const maxObjects = 200_000
 
-// maxObjectsIn returns how many objects a request of up to maxBytes may have. Smaller requests may
-// have fewer: anybody can send those that are read before the caller is known.
+// maxObjectsIn returns how many objects a request may have if its method allows maxBytes. Methods
+// that anybody may call have a small maxBytes, and so they also allow fewer objects.
 func maxObjectsIn(maxBytes int) int {
-	const size = 80 // bytes for each object
-	return min(maxObjects, maxBytes/size)
+	const bytesPerObject = 80
+	return min(maxObjects, maxBytes/bytesPerObject)
 }
 
 func tooManyObjects(limit int) *authz.Error {
 	return &authz.Error{Reason: apierr.TooMany,
 		Message: fmt.Sprintf("the request has more than %d objects", limit), Fix: "split it"}
-}
-
-// hasMoreObjects reports whether JSON has more than limit objects, more than limit arrays, or more than twice
-// as many commas. In a google.protobuf.Struct, each value becomes a message.
-func hasMoreObjects(text []byte, limit int) bool {
-	if len(text) <= limit {
-		return false
-	}
-	var count [256]int // of the bytes outside strings
-	for i, inString := 0, false; i < len(text); i++ {
-		switch c := text[i]; {
-		case c == '"':
-			inString = !inString
-		case !inString:
-			count[c]++
-		case c == '\\':
-			i++
-		}
-	}
-	return max(count['{'], count['['], count[',']/2) > limit
-}
-
-// jsonBody is a body with JSON that has a limited number of objects.
-type jsonBody struct {
-	io.ReadCloser
-	limit, found int
-}
-
-func (j *jsonBody) Read(p []byte) (int, error) {
-	n, err := j.ReadCloser.Read(p)
-	if j.found += bytes.Count(p[:n], []byte("{")); j.found > j.limit {
-		return 0, tooManyObjects(j.limit)
-	}
-	return n, err
-}
-
-// A framedBody is a body of frames: flags in one byte, the length of the message in four, the message.
-// vanguard allocates what a frame announces, up to 4 GiB, so it gets only complete frames.
-type framedBody struct {
-	io.ReadCloser
-	frames io.Reader // nil = nothing has been read
-}
-
-func (f *framedBody) Read(p []byte) (int, error) {
-	if f.frames == nil {
-		all, err := io.ReadAll(f.ReadCloser) // the guard limits it
-		if err == nil && !areComplete(all) {
-			err = io.ErrUnexpectedEOF
-		}
-		if err != nil {
-			return 0, err
-		}
-		f.frames = bytes.NewReader(all)
-	}
-	return f.frames.Read(p)
-}
-
-func areComplete(frames []byte) bool {
-	const head = 5
-	for len(frames) >= head {
-		n := int64(binary.BigEndian.Uint32(frames[1:]))
-		if n > int64(len(frames)-head) {
-			return false
-		}
-		frames = frames[head+n:]
-	}
-	return len(frames) == 0
 }

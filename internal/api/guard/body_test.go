@@ -1,10 +1,14 @@
 package guard
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
+	"fmt"
 	"io"
 	"net/http"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -45,6 +49,62 @@ func TestTranscode_DoesNotAllocateAnnouncedSizes(t *testing.T) {
 			}
 			if took := after.TotalAlloc - before.TotalAlloc; took > 64<<20 {
 				t.Errorf("%s %q: took %d bytes of memory", c.media, c.body, took)
+			}
+		}
+	})
+}
+
+// A byte in the length of a frame can be a quote. It must not hide the objects that follow it.
+func TestCheckFrames_CountsEachMessageOnItsOwn(t *testing.T) {
+	frame := func(text string) string {
+		return string(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(text)))) + text
+	}
+	const limit = 10
+	eleven := strings.Repeat("{}", limit+1)
+	for _, c := range []struct {
+		name, body string
+		format     BodyFormat
+		isRefused  bool
+	}{
+		{"the length is a quote", frame(fmt.Sprintf("%*s", '"', eleven)), bodyJSONFrames, true},
+		{"the length is a brace", frame(fmt.Sprintf("%*s", '{', eleven[2:])), bodyJSONFrames, false},
+		{"the previous message ends in a string", frame(`"\`) + frame(eleven), bodyJSONFrames, true},
+		{"only the sum is too large", frame(eleven[:12]) + frame(eleven[12:]), bodyJSONFrames, true},
+		{"the messages are binary", frame(eleven), bodyFrames, false},
+	} {
+		if err := checkFrames([]byte(c.body), c.format, limit); (err != nil) != c.isRefused {
+			t.Errorf("%s: got %v, want refused = %v", c.name, err, c.isRefused)
+		}
+	}
+}
+
+func TestHandler_GetsTheBodyThatItDeclares(t *testing.T) {
+	const maxBytes = 800 // allows 10 objects
+	objects := "[" + strings.Repeat("{},", 10) + "{}]"
+	withAndWithoutTLS(t, Config{MaxRequestBytes: maxBytes}, func(s *Server) {
+		// The handler returns the body as the message of an error, which post reports.
+		echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			read, err := io.ReadAll(r.Body)
+			if err != nil || !bytes.Equal(read, Body(r.Context())) {
+				t.Errorf("read %q, %v, want %q", read, err, Body(r.Context()))
+			}
+			w.WriteHeader(http.StatusTeapot)
+			fmt.Fprintf(w, `{"message":%q}`, "got "+string(read))
+		})
+		for path, format := range map[string]BodyFormat{"/none": BodyNone, "/json": BodyJSON, "/other": BodyOther} {
+			s.Handle(Handler{Pattern: path, Rule: writeRule, Body: format, Handler: echo})
+		}
+	}, func(t *testing.T, s *fixture) {
+		for _, c := range []struct{ path, body, want string }{
+			{"/none", "{}", "got "},
+			{"/json", "{}", "got {}"},
+			{"/json", objects, "TOO_MANY"},
+			{"/json", strconv.Quote(objects), "got " + strconv.Quote(objects)},
+			{"/other", objects, "got " + objects},
+			{"/other", strings.Repeat("x", maxBytes+1), "TOO_LONG"},
+		} {
+			if got := post(t, s, c.path, []byte(c.body), nil); got != c.want {
+				t.Errorf("%s with %.40q: got %q, want %q", c.path, c.body, got, c.want)
 			}
 		}
 	})

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
 	"github.com/pemba-authz/pemba/internal/audit"
@@ -13,16 +12,44 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry"
 )
 
-// A call is one request in any protocol, from its headers until its handler has returned and its
-// responses have left memory. It is also the context from which the handler's is derived.
+// A protocol says how a call has reached the guard.
+//
+// A bridge is an HTTP route that leads to gRPC methods (see Transcoding and Gateway). A request to a
+// bridge makes two calls. The outer call is the HTTP request, and it holds the open request and the
+// bytes of the body. The inner call applies the rule of the gRPC method.
+type protocol uint8
+
+const (
+	// protocolGRPC is a call from a gRPC client.
+	protocolGRPC protocol = iota + 1
+	// protocolHTTP is an HTTP/1.1 request, to a Handler or to a bridge.
+	protocolHTTP
+	// protocolTranscoded is an inner call that vanguard has translated and passed to the gRPC server.
+	protocolTranscoded
+	// protocolDirect is an inner call whose messages are passed as Go values, without gRPC's transport.
+	protocolDirect
+)
+
+// isInner reports whether a bridge makes the call on behalf of an HTTP request.
+func (p protocol) isInner() bool { return p == protocolTranscoded || p == protocolDirect }
+
+// hasTransport reports whether the call's messages pass through a stream of the gRPC server.
+func (p protocol) hasTransport() bool { return p == protocolGRPC || p == protocolTranscoded }
+
+// A call is one request in any protocol. It lasts from the request's headers until the handler has
+// returned and the responses have left memory. It is also the parent of the handler's context.
 type call struct {
 	lazyDeadline
-	server    *Server
-	method    *method
-	conn      *conn
-	transport transportStream // nil = it is not a call of gRPC
-	http      *response       // nil = it did not arrive over HTTP/1.1
-	outer     *call           // the HTTP request that was transcoded to this call; it holds the request
+	server   *Server
+	method   *method
+	conn     *conn
+	protocol protocol
+	// transport is gRPC's stream. It is set if protocol.hasTransport.
+	transport transportStream
+	// http is the HTTP request and its response. It is set in every protocol but protocolGRPC.
+	http *exchange
+	// outer is the call of the HTTP request. It is set if protocol.isInner.
+	outer *call
 
 	client Client
 	pool   *pool // nil = not admitted
@@ -37,7 +64,7 @@ type call struct {
 	aborted     atomic.Pointer[authz.Error]
 	resumeToken atomic.Pointer[string]
 	sends       atomic.Uint64 // odd during a send
-	frameHeader [5]byte
+	frameHeader [frameHeaderBytes]byte
 	response    outgoing // of a unary call
 
 	previous, next *call // in conn.lingering; guarded by conn.mu
@@ -66,16 +93,19 @@ func callOf(ctx context.Context) *call {
 	return c
 }
 
-// newCall returns a call that has not been admitted yet. The caller must call end.
-func (s *Server) newCall(ctx context.Context, m *method) *call {
-	c := &call{server: s, method: m, conn: connOf(ctx)}
-	if c.conn == nil || c.conn.isHTTP && !m.IsRoute {
+// newCall returns a call that has not been admitted yet. The caller must call dispatch.
+func (s *Server) newCall(ctx context.Context, m *method, p protocol) *call {
+	c := &call{server: s, method: m, protocol: p}
+	if p.isInner() {
 		c.outer = callOf(ctx)
-		c.conn, c.http = c.outer.conn, c.outer.http
+		c.conn = c.outer.conn
+		c.http = c.outer.http
+	} else {
+		c.conn = connOf(ctx)
 	}
-	c.transport, _ = grpc.ServerTransportStreamFromContext(ctx).(transportStream)
 	switch {
-	case m.isTranscoder:
+	case m.isBridge:
+		// The inner call has the deadline.
 	case m.IsStream: // it takes as long as its client does; only its waits for the cluster are limited
 		if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 			ctx = authz.WithMaxWait(ctx, m.maxWait)
@@ -88,9 +118,13 @@ func (s *Server) newCall(ctx context.Context, m *method) *call {
 	return c
 }
 
-// begin admits the call and starts to measure it. It returns the handler's context, also with an error.
+// begin admits the call and starts to measure it. It returns the handler's context, even with an
+// error. A bridge leaves metrics, traces and the log of slow requests to its inner call.
 func (c *call) begin() (context.Context, error) {
 	m := c.method
+	if m.isBridge {
+		return c.admit()
+	}
 	c.measured = m.meter.Begin()
 	ctx, err := c.admit()
 	if err != nil || m.isBare {
@@ -114,7 +148,7 @@ func (c *call) admit() (ctx context.Context, err error) {
 	if c.method.Kind != KindCheck || c.method.Auth != AuthKey { // checks are spared two allocations
 		ctx = audit.WithCall(ctx)
 	}
-	if c.method.IsRoute {
+	if c.protocol == protocolHTTP {
 		if err := c.server.checkOrigin(c.http.request); err != nil {
 			return ctx, err
 		}
@@ -131,7 +165,7 @@ func (c *call) admit() (ctx context.Context, err error) {
 // acquire takes what the call holds from the start.
 func (c *call) acquire() error {
 	m := c.method
-	if c.outer != nil {
+	if c.protocol.isInner() {
 		c.pool, c.id = c.outer.pool, c.outer.id
 	} else {
 		c.pool, c.id = c.findShare()
@@ -170,7 +204,7 @@ func (c *call) end(ctx context.Context, code codes.Code, err *authz.Error) {
 		c.span.Failed(code.String())
 	}
 	if c.span.Traced() {
-		if c.method.IsRoute {
+		if c.protocol == protocolHTTP {
 			c.span.Text("rpc.system", httpService)
 			c.span.Int("http.response.status_code", int64(c.http.status))
 		} else {
@@ -184,7 +218,7 @@ func (c *call) end(ctx context.Context, code codes.Code, err *authz.Error) {
 
 // release returns what the handler has held. What its responses hold lingers until gRPC frees them.
 func (c *call) release() {
-	if c.cancel != nil {
+	if c.method.IsStream {
 		c.cancel(nil)
 	}
 	if c.pool == nil {

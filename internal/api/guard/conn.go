@@ -23,7 +23,6 @@ type conn struct {
 	net.Conn          // plaintext or TLS
 	raw      net.Conn // below TLS
 	table    *connTable
-	isHTTP   bool
 	head     []byte        // already read from Conn; Read returns it first
 	served   chan struct{} // closed when the HTTP server has finished with the connection
 
@@ -43,11 +42,12 @@ type conn struct {
 // AuthType implements credentials.AuthInfo.
 func (c *conn) AuthType() string { return "pemba" }
 
-// connOf returns nil for a call that gRPC serves through ServeHTTP.
+// connOf returns the connection of a gRPC client's call or of an HTTP request.
 func connOf(ctx context.Context) *conn {
+	// Neither step can fail, because port.ServerHandshake and http.Server.ConnContext make every
+	// connection the AuthInfo of its peer.
 	p, _ := peer.FromContext(ctx)
-	c, _ := p.AuthInfo.(*conn)
-	return c
+	return p.AuthInfo.(*conn)
 }
 
 func (c *conn) Read(b []byte) (int, error) {

@@ -8,46 +8,86 @@ import (
 	"sync"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
 
-// directConn calls the guarded handlers for the requests of a Gateway, without gRPC's transport.
+// A directConn is the client connection that a Gateway's generated code uses. It passes calls to the
+// guard as Go values, without gRPC's transport.
 type directConn struct{ server *Server }
 
-func (d directConn) Invoke(ctx context.Context, path string, request, reply any, _ ...grpc.CallOption) error {
-	g, m := ctx.Value(gatewayKey{}).(*gatewayRequest), d.server.unary[path]
-	g.isCalled = true
-	response, err := m.call(ctx, g.header, request.(proto.Message))
-	if err == nil {
-		proto.Merge(reply.(proto.Message), response)
+// forward returns the method with the given path, and notes that the HTTP request has reached it.
+func (d directConn) forward(ctx context.Context, path string) (*method, *exchange, error) {
+	m := d.server.methodAt(path)
+	if m == nil {
+		return nil, nil, status.Errorf(codes.Unimplemented, "%s is not implemented", path)
 	}
-	return err
+	x := callOf(ctx).http
+	x.isForwarded = true
+	return m, x, nil
 }
 
-// A streamMethod is a guarded method with a stream in at least one direction.
-type streamMethod struct {
-	handler grpc.StreamHandler
-	impl    any
+func (d directConn) Invoke(ctx context.Context, path string, request, reply any, _ ...grpc.CallOption) error {
+	m, _, err := d.forward(ctx, path)
+	if err != nil {
+		return err
+	}
+	response, err := d.server.callDirect(ctx, m, request)
+	if err != nil {
+		return err
+	}
+	proto.Merge(asMessage(reply), response)
+	return nil
+}
+
+// asMessage converts a request or a response. The assertion cannot fail, because only generated
+// code and the handlers of protobuf services supply these values.
+func asMessage(v any) proto.Message { return v.(proto.Message) }
+
+// callDirect calls a unary method on behalf of the HTTP request that ctx belongs to. Headers that
+// the method sets become headers of the HTTP response. The error is a gRPC status.
+func (s *Server) callDirect(ctx context.Context, m *method, request any) (proto.Message, error) {
+	headers := responseHeaders{m.path, callOf(ctx).http.Header()}
+	c := s.newCall(grpc.NewContextWithServerTransportStream(ctx, headers), m, protocolDirect)
+	var response any
+	err := c.dispatch(func(ctx context.Context) (err error) {
+		response, err = c.callUnary(ctx, func(into any) error {
+			proto.Merge(asMessage(into), asMessage(request))
+			c.noteTenant(into)
+			return nil
+		})
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return asMessage(response), nil
 }
 
 func (d directConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, path string, _ ...grpc.CallOption) (grpc.ClientStream, error) {
-	g, m := ctx.Value(gatewayKey{}).(*gatewayRequest), d.server.streams[path]
-	g.isCalled = true
+	m, x, err := d.forward(ctx, path)
+	if err != nil {
+		return nil, err
+	}
 	p := &pipe{
-		ctx: ctx, httpHeader: g.header, headers: responseHeaders{path, http.Header{}},
+		ctx: ctx, httpHeader: x.Header(), headers: responseHeaders{path, http.Header{}},
 		requests: make(chan proto.Message), targets: make(chan proto.Message), filled: make(chan struct{}),
 		started: make(chan struct{}), done: make(chan struct{}),
 	}
-	p.closeSend, p.start = sync.OnceFunc(func() { close(p.requests) }), sync.OnceFunc(func() {
+	p.closeSend = sync.OnceFunc(func() { close(p.requests) })
+	p.start = sync.OnceFunc(func() {
 		p.sentHeader = p.headers.header.Clone()
 		close(p.started)
 	})
-	g.streams.Go(func() {
+	x.streams.Go(func() {
 		defer close(p.done)
 		defer p.start()
-		p.err = m.handler(m.impl, &pipeServer{pipe: p, ctx: grpc.NewContextWithServerTransportStream(ctx, p.headers)})
+		c := d.server.newCall(grpc.NewContextWithServerTransportStream(ctx, p.headers), m, protocolDirect)
+		p.err = c.dispatch(func(ctx context.Context) error {
+			return m.streamHandler(m.impl, &pipeServer{pipe: p, ctx: ctx, call: c})
+		})
 	})
 	return p, nil
 }
@@ -90,7 +130,7 @@ func (p *pipe) CloseSend() error {
 
 func (p *pipe) SendMsg(m any) error {
 	select {
-	case p.requests <- m.(proto.Message):
+	case p.requests <- asMessage(m):
 		return nil
 	case <-p.started: // the handler has answered or failed, which RecvMsg reports
 		return nil
@@ -99,7 +139,7 @@ func (p *pipe) SendMsg(m any) error {
 
 func (p *pipe) RecvMsg(into any) error {
 	select {
-	case p.targets <- into.(proto.Message):
+	case p.targets <- asMessage(into):
 		<-p.filled
 		return nil
 	case <-p.done:
@@ -110,7 +150,7 @@ func (p *pipe) RecvMsg(into any) error {
 	}
 }
 
-// A pipeServer is the handler's end of a pipe. wrapStream sets its call and its final context.
+// A pipeServer is the handler's end of a pipe.
 type pipeServer struct {
 	pipe *pipe
 	ctx  context.Context
@@ -132,7 +172,7 @@ func (s *pipeServer) RecvMsg(into any) error {
 		if !ok {
 			return io.EOF
 		}
-		proto.Merge(into.(proto.Message), request)
+		proto.Merge(asMessage(into), request)
 		s.call.noteTenant(into)
 		return nil
 	case <-s.ctx.Done():
@@ -154,7 +194,7 @@ func (s *pipeServer) SendMsg(m any) error {
 	defer c.sends.Add(1)
 	select {
 	case into := <-s.pipe.targets: // so the previous response has been written
-		proto.Merge(into, m.(proto.Message))
+		proto.Merge(into, asMessage(m))
 		s.pipe.filled <- struct{}{}
 		c.releaseTranscoded(s.held)
 		s.held = held

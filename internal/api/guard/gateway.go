@@ -1,21 +1,13 @@
 package guard
 
 import (
-	"bytes"
-	"cmp"
-	"context"
-	"errors"
-	"io"
+	"fmt"
 	"net/http"
-	"strings"
-	"sync"
-	"time"
 
 	"google.golang.org/genproto/googleapis/api/annotations"
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
-	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 )
@@ -45,23 +37,28 @@ type Gateway struct {
 // Gateway adds the routes of a gateway. Like http.ServeMux, it panics if they are invalid.
 func (s *Server) Gateway(g Gateway) {
 	handler := g.Handler(directConn{s})
+	serve := func(x *exchange, r *http.Request) error {
+		defer x.streams.Wait() // the gateway cancels them when it returns
+		handler.ServeHTTP(x, r)
+		return nil
+	}
 	add := func(pattern string, m Method) {
-		route := s.completeMethod(&method{Method: m, service: httpService, shortName: pattern, isTranscoder: true})
-		s.paths.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			s.newHTTPCall(w, r, route).serveGateway(handler, g.Refuse)
+		s.paths.Handle(pattern, &route{
+			server: s, method: s.completeMethod(&method{Method: m, service: httpService, shortName: pattern, isBridge: true}),
+			prepare: func(*http.Request) BodyFormat { return BodyJSON }, serve: serve, refuse: g.Refuse,
 		})
 	}
 	for pattern, auth := range g.Patterns {
 		add(pattern, Method{Rule: Rule{Kind: KindWrite, Auth: auth, MaxRequestBytes: g.MaxRequestBytes}, Name: pattern, IsRoute: true})
 	}
 	for _, service := range g.Services {
-		found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service))
+		methods, err := methodsOf(service)
 		if err != nil {
-			panic(err)
+			panic(fmt.Errorf("guard: add a gateway for %s: %w", service, err))
 		}
-		for methods, i := found.(protoreflect.ServiceDescriptor).Methods(), 0; i < methods.Len(); i++ {
+		for i := range methods.Len() {
 			m := s.methods[service+"/"+string(methods.Get(i).Name())]
-			if m == nil { // the front door leaves it out
+			if m == nil { // the front door has not registered it
 				continue
 			}
 			if m.Route = routeOf(methods.Get(i)); m.Route == "" {
@@ -86,61 +83,4 @@ func routeOf(m protoreflect.MethodDescriptor) string {
 		}
 	}
 	return ""
-}
-
-// A gatewayRequest is the state of an HTTP request that directConn needs.
-type gatewayRequest struct {
-	header   http.Header // of the response
-	isCalled bool        // a method has got the request
-	streams  sync.WaitGroup
-}
-
-type gatewayKey struct{}
-
-// serveGateway guards a request and holds its bytes. Only requests that reach no method count as
-// HTTP requests in metrics.
-func (c *call) serveGateway(handler http.Handler, refuse func(http.ResponseWriter, *http.Request, *authz.Error)) {
-	r, g := c.http.request, &gatewayRequest{header: c.http.Header()}
-	defer c.release()
-	defer func() {
-		if !g.isCalled {
-			measured := c.method.meter.Begin()
-			measured.End(uint32(c.http.code()))
-		}
-	}()
-	ctx, err := c.admit()
-	if err == nil {
-		var unread error
-		err = c.serveHTTP(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if unread = c.readJSON(r); unread == nil {
-				defer g.streams.Wait() // the gateway cancels them when it returns
-				handler.ServeHTTP(w, r)
-			}
-		}), c.http, r.WithContext(context.WithValue(ctx, gatewayKey{}, g)))
-		err = cmp.Or(err, unread)
-	}
-	if err != nil {
-		c.record(ctx, DomainError(err))
-		c.refuseHTTP(err, func(w http.ResponseWriter, e *authz.Error) { refuse(w, r, e) })
-	}
-}
-
-// readJSON replaces the body of r with a copy in memory, unless it is above a limit.
-func (c *call) readJSON(r *http.Request) error {
-	body, err := io.ReadAll(r.Body)
-	if tooLong, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return bodyTooLong(tooLong)
-	} else if err != nil {
-		return malformed("the body is incomplete")
-	}
-	if encoding := r.Header.Get("Content-Encoding"); encoding != "" && !strings.EqualFold(encoding, "identity") {
-		return malformed("compressed requests are not supported")
-	}
-	if limit := maxObjectsIn(c.method.MaxRequestBytes); hasMoreObjects(body, limit) {
-		return tooManyObjects(limit)
-	}
-	r.Body = io.NopCloser(bytes.NewReader(body))
-	// The limit for the body would end the context of a longer call.
-	_ = http.NewResponseController(c.http).SetReadDeadline(time.Time{}) // fails only if the client is gone
-	return nil
 }

@@ -2,7 +2,6 @@ package guard
 
 import (
 	"context"
-	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -16,7 +15,7 @@ const maxHeaderBytes = 16 << 10
 // limitAnonymousHeaders applies maxHeaderBytes to gRPC methods that the guard does not
 // authenticate. Anybody can keep such calls open; all others end unless their token is valid.
 func (s *Server) limitAnonymousHeaders(ctx context.Context, call *tap.Info) (context.Context, error) {
-	if m := s.methods[strings.TrimPrefix(call.FullMethodName, "/")]; m != nil && m.Auth == AuthKey {
+	if m := s.methodAt(call.FullMethodName); m != nil && m.Auth == AuthKey {
 		return ctx, nil
 	}
 	size := 0

@@ -1,15 +1,15 @@
 package guard
 
 import (
-	"bytes"
 	"cmp"
-	"io"
+	"context"
 	"math"
 	"net"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,17 +22,24 @@ import (
 	"github.com/pemba-authz/pemba/internal/system"
 )
 
-// A Handler answers HTTP requests for a front door. The context of a request is like that
-// of a gRPC call: it has the headers as incoming metadata, the client as peer, and Caller.
+// A Handler answers HTTP requests for a front door. The context of a request works like that of a
+// gRPC call: the headers are its incoming metadata, the client is its peer, and the functions of
+// this package find the caller in it.
 type Handler struct {
-	Pattern string // of http.ServeMux
+	// Pattern selects the requests, in the syntax of http.ServeMux.
+	Pattern string
 	Handler http.Handler
 	Rule    Rule
 
-	// Refuse writes a refusal of the guard in the front door's format; nil = WriteError.
+	// Body is the format of the request's body. The guard reads the body and checks its limits before
+	// it calls Handler. By default, Handler gets no body.
+	Body BodyFormat
+
+	// Refuse writes a refusal by the guard in the front door's format. The default is WriteError.
 	Refuse func(http.ResponseWriter, *authz.Error)
 
-	// Subject verifies callers of a route with AuthFrontDoor. nil = all count as anonymous.
+	// Subject verifies the callers of a route with AuthFrontDoor. If it is nil, all callers count as
+	// anonymous.
 	Subject SubjectFunc
 }
 
@@ -42,8 +49,23 @@ var PublicRoute = Rule{Kind: KindCheck, Auth: AuthNone}
 // httpService is the service of HTTP requests in metrics and traces.
 const httpService = "http"
 
-// wrapHandler returns h guarded.
-func (s *Server) wrapHandler(h Handler) http.Handler {
+// A route is an HTTP path with what serveHTTP needs to know about it. Handle, Transcode and Gateway
+// differ only in the routes that they make.
+type route struct {
+	server *Server
+	method *method
+
+	// prepare may change the guard's copy of the request. It returns the format of the body.
+	prepare func(*http.Request) BodyFormat
+	// serve answers an admitted request whose body has been read. If it returns an error, it
+	// has written nothing.
+	serve func(*exchange, *http.Request) error
+	// refuse writes an error in the front door's format. It gets the request as the client sent it.
+	refuse func(http.ResponseWriter, *http.Request, *authz.Error)
+}
+
+// handlerRoute registers the rule of h and returns its route.
+func (s *Server) handlerRoute(h Handler) *route {
 	m := s.addMethod(&method{
 		Method:  Method{Rule: h.Rule, Name: h.Pattern, IsRoute: true, IsStream: h.Rule.Kind == KindLongStream || h.Rule.Interruptible},
 		service: httpService, shortName: h.Pattern, subject: h.Subject,
@@ -51,88 +73,54 @@ func (s *Server) wrapHandler(h Handler) http.Handler {
 	if h.Refuse == nil {
 		h.Refuse = WriteError
 	}
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := s.newHTTPCall(w, r, m)
-		ctx, err := c.begin()
-		defer func() { c.end(ctx, c.http.code(), c.http.err) }()
-		if m.Tenant != "" {
-			c.slow.SetTenant(r.PathValue(m.Tenant))
-		}
-		if err == nil {
-			err = c.serveHTTP(h.Handler, c.http, r.WithContext(ctx))
-		}
-		if aborted := c.aborted.Load(); aborted != nil {
-			err = aborted
-		}
-		if err != nil {
-			c.refuseHTTP(err, h.Refuse)
-		}
-	})
-}
-
-func (s *Server) newHTTPCall(w http.ResponseWriter, r *http.Request, m *method) *call {
-	c := s.newCall(metadata.NewIncomingContext(r.Context(), headersOf(r)), m)
-	c.http = &response{ResponseWriter: w, call: c, request: r, begun: time.Now()}
-	return c
-}
-
-// serveHTTP calls a handler with the bytes of the request's body counted. It returns why it
-// does not, or the handler's panic.
-func (c *call) serveHTTP(h http.Handler, w http.ResponseWriter, r *http.Request) (err error) {
-	defer recoverPanic(&err)
-	size := int(r.ContentLength)
-	if size < 0 { // unknown; small ones must not count as the largest
-		head := make([]byte, smallMessage)
-		if size, err = io.ReadFull(r.Body, head); err == nil {
-			size = c.method.MaxRequestBytes
-		}
-		r.Body = struct {
-			io.Reader
-			io.Closer
-		}{io.MultiReader(bytes.NewReader(head[:min(size, len(head))]), r.Body), r.Body}
+	return &route{
+		server: s, method: m,
+		prepare: func(*http.Request) BodyFormat { return h.Body },
+		serve: func(x *exchange, r *http.Request) error {
+			h.Handler.ServeHTTP(x, r)
+			return nil
+		},
+		refuse: func(w http.ResponseWriter, _ *http.Request, e *authz.Error) { h.Refuse(w, e) },
 	}
-	if _, err := c.holdRequest(size, false); err != nil {
+}
+
+// ServeHTTP guards and answers a request. Every HTTP route is served here.
+func (rt *route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	c := rt.server.newCall(metadata.NewIncomingContext(r.Context(), headersOf(r)), rt.method, protocolHTTP)
+	c.http = &exchange{ResponseWriter: w, call: c, route: rt, request: r, begun: time.Now()}
+	_ = c.dispatch(c.serveHTTP) // writes the error itself
+}
+
+// serveHTTP reads the body of an admitted request and passes the request to its route.
+func (c *call) serveHTTP(ctx context.Context) error {
+	x := c.http
+	// Only a copy of the request may change. net/http uses the original's Body to decide whether
+	// another request can follow on the connection.
+	r := x.request.WithContext(ctx)
+	if wildcard := c.method.Tenant; wildcard != "" {
+		c.slow.SetTenant(r.PathValue(wildcard))
+	}
+	format := x.route.prepare(r)
+	body, err := c.readBody(r, format)
+	if err != nil {
 		return err
 	}
-	r.Body = http.MaxBytesReader(c.http, r.Body, int64(c.method.MaxRequestBytes))
+	if format != BodyNone {
+		x.body = body
+	}
+	x.bodyReader.Reset(x.body)
+	r.Body = &x.bodyReader
 	if c.method.IsStream {
-		// net/http notices that the client is gone only after the end of the body.
-		body, err := io.ReadAll(r.Body)
-		if err != nil {
-			return malformed("the body is incomplete or too long")
-		}
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		disableBuffering(w)
+		disableBuffering(x)
 		defer c.startWatchdog()()
 	}
-	h.ServeHTTP(w, r)
-	return nil
+	return x.route.serve(x, r)
 }
 
 // noBufferingHeader, with the value "no", tells proxies to pass on each message of a stream at once.
 const noBufferingHeader = "X-Accel-Buffering"
 
 func disableBuffering(w http.ResponseWriter) { w.Header().Set(noBufferingHeader, "no") }
-
-// recoverPanic sets err to a handler's panic. Functions defer it.
-func recoverPanic(err *error) {
-	if p := recover(); p == http.ErrAbortHandler {
-		panic(p)
-	} else if p != nil {
-		*err = PanicError(p)
-	}
-}
-
-// refuseHTTP writes err, unless the handler has begun to answer. Then it closes the connection, so
-// that the client does not take the response for a complete one.
-func (c *call) refuseHTTP(err error, write func(http.ResponseWriter, *authz.Error)) {
-	LogInternal(c.server.Log, err, "method", c.method.Name)
-	c.http.err = DomainError(err)
-	if c.http.status != 0 {
-		panic(http.ErrAbortHandler)
-	}
-	write(c.http, c.http.err)
-}
 
 func headersOf(r *http.Request) metadata.MD {
 	headers := make(metadata.MD, len(r.Header))
@@ -169,34 +157,53 @@ func isLoopback(a net.Addr) bool {
 	return err == nil && system.IsLoopback(host)
 }
 
-// A response remembers its status, and limits the time of each write.
-type response struct {
+// An exchange is an HTTP request with its response. As an http.ResponseWriter, it remembers the
+// status and limits the time that each write may take.
+type exchange struct {
 	http.ResponseWriter
-	call    *call
+	call  *call
+	route *route
+	// request is the request as the client sent it.
 	request *http.Request
 	begun   time.Time
-	status  int          // 0 = nothing has been written
-	err     *authz.Error // see Failed
-	retry   atomic.Int64 // Error.Retry of a transcoded call
+
+	body       []byte
+	bodyReader bodyReader
+
+	// status is the status of the response. It is 0 until the response has begun.
+	status int
+	// err is the reason why the request has failed. See SetError.
+	err *authz.Error
+
+	// The following fields are for bridges.
+
+	// isForwarded is true once a gRPC method has been called.
+	isForwarded bool
+	// retry is the Error.Retry of the inner call, for the Retry-After header.
+	retry atomic.Int64
+	// translation is the state of a Transcoding's request.
+	translation translation
+	// streams counts the stream handlers that a Gateway has started.
+	streams sync.WaitGroup
 }
 
 // SetError tells the audit trail and the metrics why a handler refuses a request. WriteError calls it;
 // handlers that write errors in another way call it themselves.
 func SetError(w http.ResponseWriter, err *authz.Error) {
-	if r, ok := w.(*response); ok {
-		r.err = err
+	if x, ok := w.(*exchange); ok {
+		x.err = err
 	}
 }
 
 // code returns the gRPC code of the error, or else of the status.
-func (w *response) code() codes.Code {
+func (w *exchange) code() codes.Code {
 	if w.err != nil {
 		return GRPCCode(w.err.Code())
 	}
 	return codeOf(w.status)
 }
 
-func (w *response) WriteHeader(status int) {
+func (w *exchange) WriteHeader(status int) {
 	if w.err != nil && w.err.Reason == apierr.WrongMethod { // the Connect protocol has no code for it
 		status = http.StatusMethodNotAllowed
 	}
@@ -213,7 +220,7 @@ func (w *response) WriteHeader(status int) {
 	w.ResponseWriter.WriteHeader(status)
 }
 
-func (w *response) Write(b []byte) (int, error) {
+func (w *exchange) Write(b []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
 	}
@@ -229,7 +236,7 @@ func (w *response) Write(b []byte) (int, error) {
 }
 
 // FlushError is for http.ResponseController.
-func (w *response) FlushError() error {
+func (w *exchange) FlushError() error {
 	w.status = cmp.Or(w.status, http.StatusOK)
 	w.call.sends.Add(1)
 	defer w.call.sends.Add(1)
@@ -237,4 +244,4 @@ func (w *response) FlushError() error {
 }
 
 // Unwrap is for http.ResponseController.
-func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w *exchange) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -54,7 +54,6 @@ func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 	keepOpen := context.AfterFunc(p.stopping, func() { raw.Close() })
 	c := p.conns.add(raw)
 	isHTTP, err := p.handshake(c)
-	isDirect := err == nil && !isHTTP && hasNoSettings(c.Conn)
 	keepOpen()
 	if err == nil && isHTTP {
 		err = raw.SetDeadline(time.Time{}) // the HTTP server sets its own
@@ -63,12 +62,12 @@ func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, er
 		c.Close()
 		return nil, nil, err
 	}
-	c.isHTTP = isHTTP
-	if isDirect {
-		return raw, c, nil // gRPC reads from a socket faster and with less memory
+	if !isHTTP && p.tls == nil && len(c.head) == 0 {
+		// gRPC reads faster and with less memory from the socket itself.
+		return raw, c, nil
 	}
 	if !isHTTP {
-		return p.checkFirstRequest(c), c, nil
+		return c, c, nil
 	}
 	select {
 	case p.http <- c:

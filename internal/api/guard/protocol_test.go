@@ -11,7 +11,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 )
 
-func TestPort_WrongProtocolNamesTheSetting(t *testing.T) {
+func TestPort_RefusesRequestsOnTheWrongProtocol(t *testing.T) {
 	withAndWithoutTLS(t, Config{Clients: Keys(findKey)}, nil, func(t *testing.T, s *fixture) {
 		for _, c := range []struct {
 			isHTTP2         bool
@@ -21,8 +21,8 @@ func TestPort_WrongProtocolNamesTheSetting(t *testing.T) {
 			{false, "application/grpc", "trailers", "grpc_pass"},
 			{false, "application/grpc+proto", "", "grpc_pass"},
 			{false, "application/grpc-web", "", "UNKNOWN_PATH"},
-			{true, "application/json", "", "proxy_pass"},
-			{true, "", "", "proxy_pass"},
+			{true, "application/json", "", "invalid gRPC request content-type"},
+			{true, "", "", "invalid gRPC request content-type"},
 			{true, "application/grpc", "trailers", "unknown service"},
 		} {
 			transport := &http.Transport{TLSClientConfig: s.tls.Clone(), Protocols: new(http.Protocols)}

@@ -20,18 +20,6 @@ import (
 	"github.com/pemba-authz/pemba/proto/codec"
 )
 
-// transportStream has methods that all streams of gRPC have, although grpc.ServerTransportStream
-// does not list them. The guard reads messages itself, because gRPC would buffer and decompress
-// each one completely before anybody could count it.
-type transportStream interface {
-	Context() context.Context
-	ReadMessageHeader(header []byte) error
-	Read(n int) (mem.BufferSlice, error)
-	RecvCompress() string
-	SetSendCompress(name string) error
-	WriteStatus(*status.Status) error
-}
-
 var errArrivalTimeout = &authz.Error{Reason: apierr.DeadlineExceeded, Message: "the request did not arrive in time",
 	Fix: "send the whole request without pauses"}
 
@@ -124,7 +112,7 @@ func transportError(err error) error {
 // holdRequest counts a message or body before it is read.
 func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 	switch m := c.method; {
-	case size > c.server.MaxRequestBytes && !m.IsRoute:
+	case size > c.server.MaxRequestBytes && c.protocol != protocolHTTP:
 		e := tooLarge(size, m.MaxRequestBytes)
 		// This reason has the status code that clients expect of any gRPC server.
 		e.Reason = apierr.MessageTooLarge
@@ -134,7 +122,8 @@ func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 		return 0, tooLarge(size, m.MaxRequestBytes)
 	}
 	bytes := c.pool.requestBytes(c.method)
-	if held = bytes.weight(size); held == 0 || c.outer != nil {
+	held = bytes.weight(size)
+	if held == 0 || c.protocol.isInner() { // the outer call holds the bytes of an inner one
 		return 0, nil
 	}
 	if mayWait { // flow control stops the client

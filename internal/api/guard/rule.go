@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -110,8 +111,41 @@ type method struct {
 	status             func(*authz.Error) error
 	isBare             bool              // see Service.Bare
 	isUpload           bool              // the client sends a stream, and gets one response
-	isTranscoder       bool              // it guards an HTTP request until that has become a call of gRPC
+	isBridge           bool              // it is an HTTP route that leads to gRPC methods
 	meter              *telemetry.Method // nil = not measured
+
+	// The following fields are set only for gRPC methods.
+
+	// path is "/SERVICE/METHOD".
+	path string
+	// impl is the first argument of the handler.
+	impl any
+	// unaryHandler and streamHandler are the front door's handler. IsStream says which is set.
+	unaryHandler  grpc.MethodHandler
+	streamHandler grpc.StreamHandler
+	// requestType is set if a Transcoding serves this unary method.
+	requestType protoreflect.MessageType
+}
+
+// methodAt returns the gRPC method with the path "/SERVICE/METHOD", or nil if there is none.
+func (s *Server) methodAt(path string) *method {
+	if m := s.methods[strings.TrimPrefix(path, "/")]; m != nil && !m.IsRoute {
+		return m
+	}
+	return nil
+}
+
+// methodsOf returns the protobuf descriptors of the methods of a service, given its full name.
+func methodsOf(service string) (protoreflect.MethodDescriptors, error) {
+	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service))
+	if err != nil {
+		return nil, err
+	}
+	d, ok := found.(protoreflect.ServiceDescriptor)
+	if !ok {
+		return nil, fmt.Errorf("%s is not a service", service)
+	}
+	return d.Methods(), nil
 }
 
 // addMethod completes m and adds it to the table. It panics if its rule is missing or invalid.
@@ -156,7 +190,11 @@ func findField(method, path string) (fields []protoreflect.FieldDescriptor, err 
 	if err != nil {
 		return nil, err
 	}
-	message := d.(protoreflect.MethodDescriptor).Input()
+	rpc, ok := d.(protoreflect.MethodDescriptor)
+	if !ok {
+		return nil, fmt.Errorf("%s is not a method", method)
+	}
+	message := rpc.Input()
 	for name := range strings.SplitSeq(path, ".") {
 		if message == nil || message.Fields().ByTextName(name) == nil {
 			return nil, fmt.Errorf("its request has no field %s for the tenant", path)

@@ -101,7 +101,9 @@ func withAllProtocols(t *testing.T, c Config, do func(context.Context), test fun
 	t.Helper()
 	withAndWithoutTLS(t, c, func(s *Server) {
 		s.Register(serviceWith("a.Service", func(ctx context.Context) error { do(ctx); return nil }))
-		s.Handle(Handler{Pattern: "POST /do", Rule: writeRule, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { do(r.Context()) })})
+		s.Handle(Handler{Pattern: "POST /do", Rule: writeRule, Body: BodyOther, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			do(r.Context())
+		})})
 		s.Transcode(testTranscoding)
 	}, func(t *testing.T, s *fixture) {
 		for name, ask := range protocols {
@@ -164,16 +166,12 @@ func TestRules_Bytes(t *testing.T) {
 // use up the bytes of those who have a key.
 func TestHTTP_AnonymousCallersDoNotBlockOthers(t *testing.T) {
 	const limit = 64 << 10
-	reading := make(chan bool)
 	withAndWithoutTLS(t, Config{Clients: Keys(findKey), MaxBytes: limit}, func(s *Server) {
 		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
-		s.Handle(Handler{Pattern: "POST /open", Rule: PublicRoute, Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-			reading <- true
-			_, _ = io.Copy(io.Discard, r.Body)
-		})})
+		s.Handle(Handler{Pattern: "POST /open", Rule: PublicRoute, Body: BodyOther, Handler: http.NotFoundHandler()})
 	}, func(t *testing.T, s *fixture) {
 		write(t, s.connect(t, "http/1.1"), fmt.Sprintf("POST /open HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", limit))
-		<-reading
+		eventually(t, "the announced body counts", func() bool { return s.pools.anonymous.questionBytes.usage().Used > 0 })
 		if got := protocols["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer right"}, bytes: 10 << 10}); got != "" {
 			t.Errorf("a call with a key: got %q", got)
 		}

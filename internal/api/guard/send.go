@@ -2,6 +2,7 @@ package guard
 
 import (
 	"errors"
+	"fmt"
 	"sync/atomic"
 
 	"google.golang.org/grpc/mem"
@@ -31,7 +32,13 @@ type outgoing struct {
 // outgoingCodec passes an outgoing to gRPC.
 type outgoingCodec struct{ codec.Codec }
 
-func (outgoingCodec) Marshal(v any) (mem.BufferSlice, error) { return v.(*outgoing).data, nil }
+func (outgoingCodec) Marshal(v any) (mem.BufferSlice, error) {
+	o, ok := v.(*outgoing)
+	if !ok {
+		return nil, fmt.Errorf("a response of type %T has bypassed the guard", v)
+	}
+	return o.data, nil
+}
 
 // encode encodes and counts a response. The caller must pass it to gRPC.
 func (c *call) encode(response any) (*outgoing, error) {

@@ -54,8 +54,6 @@ type Server struct {
 	grpc           *grpc.Server
 	http           *http.Server
 	paths          *http.ServeMux
-	unary          map[string]*unaryMethod // by path
-	streams        map[string]streamMethod // by path
 	health         *health.Server
 	healthServices []string // of the services that health knows, "" included
 
@@ -67,7 +65,7 @@ type Server struct {
 // New makes a Server. Its health is NOT_SERVING until SetReady(true).
 func New(c Config) *Server {
 	c = c.withDefaults()
-	s := &Server{Config: c, health: health.NewServer(), paths: http.NewServeMux(), unary: map[string]*unaryMethod{}, streams: map[string]streamMethod{}}
+	s := &Server{Config: c, health: health.NewServer(), paths: http.NewServeMux()}
 	s.stopping, s.stop = context.WithCancel(context.Background())
 	s.methods, s.pools = map[string]*method{}, newPools(c)
 	s.unauthenticated = newRefusalLog(c.Log, "refused requests without a valid key")
@@ -100,6 +98,7 @@ func New(c Config) *Server {
 		IdleTimeout:       keepaliveTime,
 		MaxHeaderBytes:    maxHeaderBytes + c.MaxTokenBytes - 4<<10, // net/http reads 4 to 8 KiB more
 		ErrorLog:          slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
+		// Both assertions hold because the server's only listener is s.port.
 		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
 			return peer.NewContext(ctx, &peer.Peer{Addr: c.RemoteAddr(), LocalAddr: c.LocalAddr(), AuthInfo: c.(*conn)})
 		},
@@ -110,7 +109,8 @@ func New(c Config) *Server {
 		},
 	}
 	s.allowOrigins(c.AllowOrigins)
-	s.grpc.RegisterService(s.wrapService(Service{Desc: &healthpb.Health_ServiceDesc, Rules: healthRules, Bare: true, MaxRequestBytes: 1 << 10}), s.health)
+	healthService := Service{Desc: &healthpb.Health_ServiceDesc, Impl: s.health, Rules: healthRules, Bare: true, MaxRequestBytes: 1 << 10}
+	s.grpc.RegisterService(s.wrapService(healthService), s.health)
 	s.addHealthService("")
 	s.Handle(unknownPath)
 	return s
@@ -140,15 +140,7 @@ func (s *Server) ServeHealth(w http.ResponseWriter, r *http.Request) {
 // Register adds gRPC services. It panics if a method has no valid rule.
 func (s *Server) Register(services ...Service) {
 	for _, service := range services {
-		guarded := s.wrapService(service)
-		s.grpc.RegisterService(guarded, service.Impl)
-		for _, m := range guarded.Methods {
-			path := "/" + guarded.ServiceName + "/" + m.MethodName
-			s.unary[path] = &unaryMethod{path: path, handler: m.Handler, impl: service.Impl}
-		}
-		for _, m := range guarded.Streams {
-			s.streams["/"+guarded.ServiceName+"/"+m.StreamName] = streamMethod{m.Handler, service.Impl}
-		}
+		s.grpc.RegisterService(s.wrapService(service), service.Impl)
 		s.addHealthService(service.Desc.ServiceName)
 	}
 }
@@ -159,7 +151,7 @@ func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return s.grpc.Ge
 // Handle adds routes for HTTP/1.1. It panics if one has no valid rule.
 func (s *Server) Handle(handlers ...Handler) {
 	for _, h := range handlers {
-		s.paths.Handle(h.Pattern, s.wrapHandler(h))
+		s.paths.Handle(h.Pattern, s.handlerRoute(h))
 	}
 }
 

@@ -8,9 +8,7 @@ import (
 	"slices"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/encoding"
-	"google.golang.org/grpc/status"
 
 	"github.com/pemba-authz/pemba/internal/authz"
 )
@@ -50,16 +48,20 @@ func (s *Server) wrapService(service Service) *grpc.ServiceDesc {
 		return s.addMethod(&method{
 			Method:  Method{Rule: rule, Name: desc.ServiceName + "/" + name, IsStream: isStream, ClientStreams: clientStreams},
 			service: desc.ServiceName, shortName: name, subject: service.Subject, status: service.Status, isBare: service.Bare,
+			path: "/" + desc.ServiceName + "/" + name, impl: service.Impl,
 		})
 	}
 	desc.Methods, desc.Streams = slices.Clone(desc.Methods), slices.Clone(desc.Streams)
-	for i, m := range desc.Methods {
-		desc.Methods[i].Handler = s.wrapUnary(add(m.MethodName, false, false), m.Handler)
+	for i, d := range desc.Methods {
+		m := add(d.MethodName, false, false)
+		m.unaryHandler = d.Handler
+		desc.Methods[i].Handler = s.guardUnary(m)
 	}
-	for i, m := range desc.Streams {
-		stream := add(m.StreamName, true, m.ClientStreams)
-		stream.isUpload = !m.ServerStreams
-		desc.Streams[i].Handler = s.wrapStream(stream, m.Handler)
+	for i, d := range desc.Streams {
+		m := add(d.StreamName, true, d.ClientStreams)
+		m.streamHandler = d.Handler
+		m.isUpload = !d.ServerStreams
+		desc.Streams[i].Handler = s.guardStream(m)
 	}
 	for name := range unused {
 		panic(fmt.Errorf("guard: register %s: there is a rule for %s, but no such method", desc.ServiceName, name))
@@ -67,100 +69,73 @@ func (s *Server) wrapService(service Service) *grpc.ServiceDesc {
 	return &desc
 }
 
-func (s *Server) wrapUnary(m *method, handler grpc.MethodHandler) grpc.MethodHandler {
-	return func(srv any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (response any, err error) {
-		c := s.newCall(ctx, m)
-		defer func() {
-			if p := recover(); p != nil {
-				err = PanicError(p)
-			}
-			if err = c.endRPC(ctx, err); err != nil {
-				if o, ok := response.(*outgoing); ok {
-					o.Free()
-				}
-				response = nil
-			}
-		}()
-		if ctx, err = c.beginRPC(); err != nil {
-			return nil, err
-		}
-		receive := c.receiveOnly
-		if c.transport == nil { // plain JSON, which is decoded already
-			receive = func(into any) error {
-				defer c.noteTenant(into)
-				return decode(into)
-			}
-		}
-		if response, err = handler(srv, ctx, receive, nil); err != nil {
-			return nil, err
-		}
-		if c.outer != nil {
-			_, err = c.holdTranscoded(response)
-		}
-		if err != nil || c.transport == nil {
-			return response, err
-		}
-		o, err := c.encode(response)
+// guardUnary returns the handler that the gRPC server calls for a unary method.
+func (s *Server) guardUnary(m *method) grpc.MethodHandler {
+	return func(_ any, ctx context.Context, _ func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+		c, err := s.newTransportCall(ctx, m)
 		if err != nil {
 			return nil, err
 		}
-		return o, nil
+		var encoded *outgoing
+		err = c.dispatch(func(ctx context.Context) error {
+			response, err := c.callUnary(ctx, c.receiveOnly)
+			if err != nil {
+				return err
+			}
+			encoded, err = c.encode(response)
+			return err
+		})
+		if err != nil {
+			if encoded != nil { // the call was aborted while the handler succeeded
+				encoded.Free()
+			}
+			return nil, err
+		}
+		return encoded, nil
 	}
 }
 
-func (s *Server) wrapStream(m *method, handler grpc.StreamHandler) grpc.StreamHandler {
-	return func(srv any, stream grpc.ServerStream) (err error) {
-		ctx := stream.Context()
-		c := s.newCall(ctx, m)
-		defer func() {
-			if p := recover(); p != nil {
-				err = PanicError(p)
-			}
-			err = c.endRPC(ctx, err)
-		}()
-		if ctx, err = c.beginRPC(); err != nil {
+// callUnary calls the front door's unary handler, which gets its request from receive. The response
+// of an inner call counts against the caller until the HTTP request ends.
+func (c *call) callUnary(ctx context.Context, receive func(into any) error) (response any, err error) {
+	response, err = c.method.unaryHandler(c.method.impl, ctx, receive, nil)
+	if err == nil && c.protocol.isInner() {
+		_, err = c.holdTranscoded(response)
+	}
+	return response, err
+}
+
+// guardStream returns the handler that the gRPC server calls for a method with a stream.
+func (s *Server) guardStream(m *method) grpc.StreamHandler {
+	return func(_ any, stream grpc.ServerStream) error {
+		c, err := s.newTransportCall(stream.Context(), m)
+		if err != nil {
 			return err
 		}
-		defer c.startWatchdog()()
-		if p, ok := stream.(*pipeServer); ok {
-			p.ctx, p.call = ctx, c
-			return handler(srv, p)
-		}
-		return handler(srv, &serverStream{ServerStream: stream, ctx: ctx, call: c})
+		return c.dispatch(func(ctx context.Context) error {
+			return m.streamHandler(m.impl, &serverStream{ServerStream: stream, ctx: ctx, call: c})
+		})
 	}
 }
 
-func (c *call) beginRPC() (context.Context, error) {
-	// gRPC would compress responses, too, and keep copies that cannot be counted.
-	if c.transport != nil && c.transport.RecvCompress() != "" {
-		_ = c.transport.SetSendCompress(encoding.Identity) // fails only if the client is gone
+// newTransportCall returns the call for a request that the gRPC server has passed to a handler.
+// Its error is a gRPC status. It fails only with a version of gRPC that ProbeGRPC rejects.
+func (s *Server) newTransportCall(ctx context.Context, m *method) (*call, error) {
+	transport, err := transportOf(ctx)
+	if err != nil {
+		LogInternal(s.Log, err, "method", m.Name)
+		return nil, m.status(DomainError(err))
 	}
-	return c.begin()
-}
-
-// endRPC ends a call of gRPC, and returns the status for the client.
-func (c *call) endRPC(ctx context.Context, err error) error {
-	if aborted := c.aborted.Load(); aborted != nil {
-		err = aborted
+	// gRPC would answer a compressed request with compressed responses, and the guard could not
+	// count those copies.
+	if transport.RecvCompress() != "" {
+		_ = transport.SetSendCompress(encoding.Identity) // fails only if the client is gone
 	}
-	if err == nil {
-		c.end(ctx, codes.OK, nil)
-		return nil
+	p := protocolGRPC
+	if callOf(ctx) != nil { // the context comes from an outer call
+		p = protocolTranscoded
 	}
-	e := findDomainError(err)
-	_, isOwnStatus := err.(interface{ GRPCStatus() *status.Status })
-	if st, hasStatus := status.FromError(err); hasStatus && e == nil { // of gRPC itself
-		c.end(ctx, st.Code(), nil)
-		return err
-	}
-	e = DomainError(err)
-	if c.http != nil {
-		c.http.retry.Store(int64(e.Retry))
-	}
-	c.end(ctx, GRPCCode(e.Code()), e)
-	if isOwnStatus {
-		return err
-	}
-	LogInternal(c.server.Log, err, "method", c.method.Name)
-	return c.method.status(c.withResumeToken(e))
+	c := s.newCall(ctx, m, p)
+	c.transport = transport
+	return c, nil
 }

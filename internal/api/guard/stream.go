@@ -158,18 +158,18 @@ func (c *call) abort(err *authz.Error) {
 	if !c.aborted.CompareAndSwap(nil, err) {
 		return
 	}
-	if c.cancel != nil {
+	if c.method.IsStream {
 		c.cancel(err)
 	}
 	// gRPC releases a handler that is blocked in Send or Recv only when the stream has a status.
 	time.AfterFunc(abortGrace, func() {
 		c.mu.Lock()
 		hasEnded := c.hasEnded
-		if !hasEnded && c.http != nil && c.sends.Load()%2 == 1 {
+		if !hasEnded && c.protocol != protocolGRPC && c.sends.Load()%2 == 1 {
 			_ = http.NewResponseController(c.http).SetWriteDeadline(time.Now()) // fails only if the client is gone
 		}
 		c.mu.Unlock()
-		if !hasEnded && c.transport != nil {
+		if !hasEnded && c.protocol.hasTransport() {
 			_ = c.transport.WriteStatus(status.Convert(c.method.status(c.withResumeToken(err)))) // the same
 		}
 	})

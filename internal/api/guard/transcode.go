@@ -3,14 +3,12 @@ package guard
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"regexp"
 	"strings"
-	"time"
 
 	"connectrpc.com/connect"
 	"connectrpc.com/vanguard"
@@ -31,9 +29,13 @@ type Transcoding struct {
 	// request is read. After that, the rule of its method applies.
 	Patterns map[string]Auth
 
-	// Adapt wraps the handler that translates requests, to change them before and the
-	// responses after it. Required.
-	Adapt func(http.Handler) http.Handler
+	// Prepare may change the headers and the URL of a request before its body is read. Afterwards,
+	// the Content-Type must say how the body is encoded. Optional.
+	Prepare func(*http.Request)
+
+	// Wrap wraps the handler that translates requests, for example to change the format of responses.
+	// The guard has read the body by then. Optional.
+	Wrap func(http.Handler) http.Handler
 
 	// Refuse writes why a request reaches no service, in the front door's format. It gets the
 	// request as the client has sent it. Required.
@@ -52,8 +54,8 @@ type Transcoding struct {
 func (s *Server) Transcode(t Transcoding) {
 	var services []*vanguard.Service
 	for _, name := range t.Services {
-		services = append(services, vanguard.NewService(name, http.HandlerFunc(s.call)))
-		if err := s.transcodeUnary(name); err != nil {
+		services = append(services, vanguard.NewService(name, http.HandlerFunc(s.callTranscoded)))
+		if err := s.enablePlainJSON(name); err != nil {
 			panic(fmt.Errorf("guard: transcode %s: %w", name, err))
 		}
 	}
@@ -66,26 +68,18 @@ func (s *Server) Transcode(t Transcoding) {
 	if err != nil {
 		panic(fmt.Errorf("guard: transcode %v: %w", t.Patterns, err))
 	}
-	answer := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if t.NoQuery && r.Method == http.MethodPost && r.URL.RawQuery != "" {
-			r.Context().Value(translationKey{}).(*translation).err = errQuery
-			return
+	var handler http.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if m := s.plainJSONMethod(r); m != nil {
+			s.servePlainJSON(translationOf(r), r, m)
+		} else {
+			translator.ServeHTTP(w, r)
 		}
-		media := r.Header.Get("Content-Type") // as Adapt has left it
-		if strings.Contains(media, "json") {  // gRPC's codec counts the objects of others
-			r.Body = &jsonBody{ReadCloser: r.Body, limit: maxObjectsIn(cmp.Or(t.MaxRequestBytes, s.MaxRequestBytes))}
-		}
-		if strings.HasPrefix(media, "application/connect+") || strings.HasPrefix(media, "application/grpc") {
-			r.Body = &framedBody{ReadCloser: r.Body}
-		}
-		if m := s.unaryFor(r); m != nil {
-			m.serve(r.Context().Value(translationKey{}).(*translation), r)
-			return
-		}
-		translator.ServeHTTP(w, r)
 	})
+	if t.Wrap != nil {
+		handler = t.Wrap(handler)
+	}
 	for pattern := range t.Patterns {
-		s.paths.Handle(pattern, s.wrapTranscoder(t, pattern, t.Adapt(answer)))
+		s.paths.Handle(pattern, s.transcodingRoutes(t, pattern, handler))
 	}
 }
 
@@ -108,7 +102,7 @@ func (c jsonCodec) MarshalAppend(base []byte, m proto.Message) ([]byte, error) {
 	return append(text, '\n'), err
 }
 
-// uncompressed rejects compressed requests: vanguard does not limit what they become.
+// uncompressed rejects compressed frames, because vanguard does not limit their expanded size.
 type uncompressed struct{}
 
 func (uncompressed) Reset(io.Reader) error {
@@ -117,81 +111,95 @@ func (uncompressed) Reset(io.Reader) error {
 func (uncompressed) Read([]byte) (int, error) { return 0, io.EOF }
 func (uncompressed) Close() error             { return nil }
 
-// wrapTranscoder guards a request until it has become a call of gRPC, and holds its bytes. Only
-// requests that reach no service count as HTTP requests in metrics.
-func (s *Server) wrapTranscoder(t Transcoding, pattern string, translator http.Handler) http.Handler {
-	// The method that is called has the deadline and the slots.
-	route := s.completeMethod(&method{
-		Method:  Method{Rule: Rule{Kind: KindWrite, Auth: t.Patterns[pattern], MaxRequestBytes: t.MaxRequestBytes}, Name: pattern, IsRoute: true},
-		service: httpService, shortName: pattern, subject: t.Subject, isTranscoder: true,
-	})
-	// Where the path names the method, its name and its budget apply from the start.
-	byPath := map[string]*method{}
-	for name, m := range s.methods {
-		if strings.HasPrefix("/"+name, pattern) && !m.IsRoute {
-			named := *route
-			named.Name, named.maxStall = name, m.maxStall
-			if m.isQuestion() {
-				named.Kind = KindCheck
+// transcodingRoutes returns the handler for one of the patterns of t.
+func (s *Server) transcodingRoutes(t Transcoding, pattern string, translator http.Handler) http.Handler {
+	// The inner call has the deadline and takes the slots. Here, the kind only selects the budget
+	// for the body.
+	rule := Rule{Kind: KindWrite, Auth: t.Patterns[pattern], MaxRequestBytes: t.MaxRequestBytes}
+	general := &route{
+		server: s, prepare: t.prepare, refuse: t.Refuse,
+		method: s.completeMethod(&method{
+			Method:  Method{Rule: rule, Name: pattern, IsRoute: true},
+			service: httpService, shortName: pattern, subject: t.Subject, isBridge: true,
+		}),
+		serve: func(x *exchange, r *http.Request) error {
+			if t.NoQuery && r.Method == http.MethodPost && r.URL.RawQuery != "" {
+				return errQuery
 			}
-			byPath["/"+name] = &named
+			x.translation.exchange = x
+			translator.ServeHTTP(&x.translation, r)
+			return x.translation.refusal()
+		},
+	}
+	// If the path names a gRPC method, the request has that method's name and budget from the start.
+	byPath := map[string]*route{}
+	for _, m := range s.methods {
+		if m.IsRoute || !strings.HasPrefix(m.path, pattern) {
+			continue
 		}
+		named := *general
+		named.method = new(*general.method)
+		named.method.Name = m.Name
+		named.method.maxStall = m.maxStall
+		if m.isQuestion() {
+			named.method.Kind = KindCheck
+		}
+		byPath[m.path] = &named
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := s.newHTTPCall(w, r, cmp.Or(byPath[r.URL.Path], route))
-		defer c.release()
-		ctx, err := c.admit()
-		if err == nil {
-			err = c.translate(ctx, translator, r)
-		}
-		if err != nil {
-			measured := route.meter.Begin()
-			defer func() { measured.End(uint32(c.http.code())) }()
-			c.record(ctx, DomainError(err))
-			c.refuseHTTP(err, func(w http.ResponseWriter, e *authz.Error) { t.Refuse(w, r, e) })
-		}
+		cmp.Or(byPath[r.URL.Path], general).ServeHTTP(w, r)
 	})
 }
 
-// translate calls the service, or returns why it does not.
-func (c *call) translate(ctx context.Context, translator http.Handler, r *http.Request) error {
-	t := &translation{response: c.http}
-	// r must keep its body: net/http looks there whether the next request begins after this one.
-	changed := r.WithContext(context.WithValue(ctx, translationKey{}, t))
-	changed.Header, changed.URL = r.Header.Clone(), new(*r.URL)
-	if err := c.serveHTTP(translator, t, changed); err != nil {
-		return err
+// prepare lets the front door change the request, and returns the format of the body. Every content
+// type that is not known to be binary counts as JSON, so that no type avoids the limit of objects.
+func (t Transcoding) prepare(r *http.Request) BodyFormat {
+	// The front door and vanguard change these, but Refuse gets the original request.
+	r.Header = r.Header.Clone()
+	r.URL = new(*r.URL)
+	if t.Prepare != nil {
+		t.Prepare(r)
 	}
-	return t.refusal(r)
+	switch media := r.Header.Get("Content-Type"); {
+	case media == "application/proto":
+		return BodyOther
+	case media == "application/connect+proto", media == "application/grpc-web", media == "application/grpc-web+proto":
+		return bodyFrames
+	case strings.HasPrefix(media, "application/connect+"), strings.HasPrefix(media, "application/grpc"):
+		return bodyJSONFrames
+	}
+	return BodyJSON
 }
 
-// A translation is the response to a request that vanguard translates. Until the service is
-// called, it keeps what vanguard writes: that is why the request cannot be translated.
+// A translation is the http.ResponseWriter that vanguard gets. Whatever vanguard writes before a
+// method has been called is an error. The translation keeps that error from the client, so that the
+// front door can write it in its own format.
 type translation struct {
-	*response
+	*exchange
 
-	called bool // the service has the request
-	status int  // of vanguard's refusal, 0 = none
-	text   bytes.Buffer
-	err    error // of reading the body
+	// errorStatus and errorBody are vanguard's error response. errorStatus is 0 if there is none.
+	errorStatus int
+	errorBody   bytes.Buffer
+	// readErr is the error that vanguard has returned for the translated body.
+	readErr error
 }
 
-type translationKey struct{}
+func translationOf(r *http.Request) *translation { return &callOf(r.Context()).http.translation }
 
 func (t *translation) WriteHeader(status int) {
-	if t.called {
+	if t.isForwarded {
 		delete(t.Header(), "Date") // gRPC suppresses it
-		t.response.WriteHeader(status)
+		t.exchange.WriteHeader(status)
 		return
 	}
-	t.status = cmp.Or(t.status, status)
+	t.errorStatus = cmp.Or(t.errorStatus, status)
 }
 
 func (t *translation) Write(b []byte) (int, error) {
-	if !t.called {
-		return t.text.Write(b)
+	if !t.isForwarded {
+		return t.errorBody.Write(b)
 	}
-	return t.response.Write(b)
+	return t.exchange.Write(b)
 }
 
 // Flush is for vanguard, which would otherwise unwrap the response.
@@ -199,59 +207,48 @@ func (t *translation) Flush() { _ = t.FlushError() } // fails only if the client
 
 // FlushError is for http.ResponseController.
 func (t *translation) FlushError() error {
-	if !t.called {
+	if !t.isForwarded {
 		return nil
 	}
-	return t.response.FlushError()
+	return t.exchange.FlushError()
 }
 
 // refuse says why the request cannot be translated.
 func (t *translation) refuse(err error) {
-	t.status = http.StatusBadRequest
-	t.text.WriteString(err.Error())
+	t.errorStatus = http.StatusBadRequest
+	t.errorBody.WriteString(err.Error())
 }
 
-// begin says that the service gets the request.
-func (t *translation) begin() {
-	t.called = true
-	// The limit for the request's body would end the context of a longer call.
-	_ = http.NewResponseController(t.response).SetReadDeadline(time.Time{}) // fails only if the client is gone
-}
-
-// call calls a gRPC service with a request that vanguard translates while it is read. It is
-// read here, because gRPC reads while it writes, and both would change the response.
-func (s *Server) call(w http.ResponseWriter, r *http.Request) {
-	t := r.Context().Value(translationKey{}).(*translation)
+// callTranscoded passes a request that vanguard has translated to the gRPC server. vanguard translates
+// the body while it is read, and may write an error meanwhile. gRPC would read in one goroutine and
+// write in another, so callTranscoded reads the whole body first.
+func (s *Server) callTranscoded(w http.ResponseWriter, r *http.Request) {
+	t := translationOf(r)
 	message, err := io.ReadAll(r.Body)
 	_ = r.Body.Close() // returns vanguard's buffers
-	if err != nil || t.status != 0 {
-		t.err = err
+	if err != nil || t.errorStatus != 0 {
+		t.readErr = err
 		return
 	}
 	if len(message) == 0 {
-		message = make([]byte, 5) // the frame of an empty message
+		message = make([]byte, frameHeaderBytes) // the frame of an empty message
 	}
-	if m := s.methods[strings.TrimPrefix(r.URL.Path, "/")]; m != nil && m.IsStream {
+	if m := s.methodAt(r.URL.Path); m != nil && m.IsStream {
 		disableBuffering(t)
 	}
-	t.begin()
+	t.isForwarded = true
 	r.Body = io.NopCloser(bytes.NewReader(message))
 	r.Header.Del("Grpc-Encoding") // the client's; gRPC would compress the response
 	s.grpc.ServeHTTP(w, r)
 }
 
-// refusal says why no service was called, nil = one was.
-func (t *translation) refusal(r *http.Request) error {
-	if t.called {
+// refusal returns the reason why no method was called, or nil if one was.
+func (t *translation) refusal() error {
+	if t.isForwarded {
 		return nil
 	}
-	if tooLong := (*http.MaxBytesError)(nil); errors.As(t.err, &tooLong) {
-		return bodyTooLong(tooLong)
-	}
-	if e := (*authz.Error)(nil); errors.As(t.err, &e) {
-		return e
-	}
-	switch t.status {
+	r := t.request
+	switch t.errorStatus {
 	case http.StatusNotFound:
 		return unknownPathError(r)
 	case http.StatusHTTPVersionNotSupported:
@@ -260,7 +257,7 @@ func (t *translation) refusal(r *http.Request) error {
 		return &authz.Error{Reason: apierr.WrongMethod, Message: "this path does not support the HTTP method " + r.Method, Fix: "use " + t.Header().Get("Allow")}
 	}
 	e := malformed(t.errorText())
-	e.Err = t.err
+	e.Err = t.readErr
 	return e
 }
 
@@ -270,7 +267,7 @@ var safeErrorText = regexp.MustCompile(`(?:\(line \d+:\d+\): )?(?:unknown field 
 	`|(?:\(line \d+:\d+\): )?invalid value for \w+ field \w+|\(line \d+:\d+\)|compressed requests are not supported|request should have no body`)
 
 func (t *translation) errorText() string {
-	found := strings.ReplaceAll(safeErrorText.FindString(t.text.String()), `\`, "")
+	found := strings.ReplaceAll(safeErrorText.FindString(t.errorBody.String()), `\`, "")
 	if strings.HasSuffix(found, ")") { // only a position: protojson quotes what it did not expect there
 		found += ": not valid JSON, or not what the API expects here"
 	}

@@ -27,7 +27,6 @@ import (
 // testTranscoding leads to a.Service, whose method Do takes any request, and Wait a duration.
 var testTranscoding = Transcoding{
 	Services: []string{"a.Service"}, Patterns: map[string]Auth{"/json/": AuthKey},
-	Adapt:  func(next http.Handler) http.Handler { return next },
 	Refuse: func(w http.ResponseWriter, _ *http.Request, e *authz.Error) { WriteError(w, e) },
 }
 
@@ -177,12 +176,7 @@ func TestTranscode_PassesHeaders(t *testing.T) {
 func TestTranscode_AnswersPlainJSONLikeOthers(t *testing.T) {
 	toMethod := testTranscoding
 	toMethod.Patterns = map[string]Auth{"/a.Service/": AuthKey}
-	toMethod.Adapt = func(next http.Handler) http.Handler {
-		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			r.Header.Set("Connect-Protocol-Version", "1")
-			next.ServeHTTP(w, r)
-		})
-	}
+	toMethod.Prepare = func(r *http.Request) { r.Header.Set("Connect-Protocol-Version", "1") }
 	withAndWithoutTLS(t, Config{}, func(s *Server) {
 		s.Register(serviceWith("a.Service", func(ctx context.Context) error {
 			host := metadata.ValueFromIncomingContext(ctx, "x-question")[0]

@@ -1,53 +1,42 @@
 package guard
 
 import (
-	"context"
 	"errors"
-	"io"
 	"net/http"
 	"strconv"
 
 	"connectrpc.com/connect"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 )
 
-// A unaryMethod is a guarded method that clients call with JSON in the Connect protocol. It needs
-// neither vanguard nor gRPC's transport, with which a call takes a fifth longer.
-type unaryMethod struct {
-	path    string // /SERVICE/METHOD
-	handler grpc.MethodHandler
-	impl    any
-	request protoreflect.MessageType // nil = the service is not transcoded
-}
-
-// transcodeUnary makes the methods of a service available to HTTP clients.
-func (s *Server) transcodeUnary(service string) error {
-	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(service))
+// enablePlainJSON lets plainJSONMethod find the unary methods of a service.
+func (s *Server) enablePlainJSON(service string) error {
+	methods, err := methodsOf(service)
 	if err != nil {
 		return err
 	}
-	methods := found.(protoreflect.ServiceDescriptor).Methods()
 	for i := range methods.Len() {
-		if m := s.unary["/"+service+"/"+string(methods.Get(i).Name())]; m != nil {
-			if m.request, err = protoregistry.GlobalTypes.FindMessageByName(methods.Get(i).Input().FullName()); err != nil {
-				return err
-			}
+		m := s.methods[service+"/"+string(methods.Get(i).Name())]
+		if m == nil || m.IsStream {
+			continue
+		}
+		m.requestType, err = protoregistry.GlobalTypes.FindMessageByName(methods.Get(i).Input().FullName())
+		if err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// unaryFor returns the method that a request with plain JSON calls. With nil, vanguard translates
-// the request or refuses it; it also understands deadlines.
-func (s *Server) unaryFor(r *http.Request) *unaryMethod {
-	m, h := s.unary[r.URL.Path], r.Header
-	if m == nil || m.request == nil || r.Method != http.MethodPost || h.Get("Content-Type") != "application/json" ||
-		h.Get("Content-Encoding") != "" || h.Get("Connect-Timeout-Ms") != "" || h.Get("Grpc-Timeout") != "" {
+// plainJSONMethod returns the unary method that a request calls with plain JSON. The guard calls such
+// a method directly, because the way through vanguard and gRPC's transport takes a fifth longer.
+// It returns nil for all other requests, including those with a timeout, which only vanguard understands.
+func (s *Server) plainJSONMethod(r *http.Request) *method {
+	m, h := s.methodAt(r.URL.Path), r.Header
+	if m == nil || m.requestType == nil || r.Method != http.MethodPost || h.Get("Content-Type") != "application/json" ||
+		h.Get("Connect-Timeout-Ms") != "" || h.Get("Grpc-Timeout") != "" {
 		return nil
 	}
 	return m
@@ -55,23 +44,21 @@ func (s *Server) unaryFor(r *http.Request) *unaryMethod {
 
 var unaryJSON = strictJSON(protoregistry.GlobalTypes)
 
-// serve calls the method, unless the request cannot be read.
-func (m *unaryMethod) serve(t *translation, r *http.Request) {
-	request := m.request.New().Interface()
-	text, err := io.ReadAll(r.Body)
-	if err != nil {
-		t.err = err
-		return
-	}
+// servePlainJSON decodes the request, calls the method directly, and writes its response in the
+// Connect protocol.
+func (s *Server) servePlainJSON(t *translation, r *http.Request, m *method) {
+	request := m.requestType.New().Interface()
+	text := t.body
 	if len(text) > 0 {
 		if err := unaryJSON.Unmarshal(text, request); err != nil {
 			t.refuse(err)
 			return
 		}
 	}
-	t.begin()
-	reply, err := m.call(r.Context(), t.Header(), request)
+	t.isForwarded = true
+	reply, err := s.callDirect(r.Context(), m, request)
 	if err == nil {
+		// The request has been decoded, so the response can reuse its buffer.
 		text, err = unaryJSON.MarshalAppend(text[:0], reply)
 	}
 	if err != nil {
@@ -81,18 +68,6 @@ func (m *unaryMethod) serve(t *translation, r *http.Request) {
 	t.Header().Set("Content-Type", "application/json")
 	t.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	_, _ = t.Write(text) // fails only if the client is gone
-}
-
-// call calls the method for an HTTP request whose response has the given header.
-func (m *unaryMethod) call(ctx context.Context, header http.Header, request proto.Message) (proto.Message, error) {
-	reply, err := m.handler(m.impl, grpc.NewContextWithServerTransportStream(ctx, responseHeaders{m.path, header}), func(into any) error {
-		proto.Merge(into.(proto.Message), request)
-		return nil
-	}, nil)
-	if err != nil {
-		return nil, err
-	}
-	return reply.(proto.Message), nil
 }
 
 // responseHeaders takes the headers that a method sets with gRPC's functions.

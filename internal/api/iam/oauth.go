@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -68,7 +67,7 @@ func TokenHandler(c Config) guard.Handler {
 	c = c.withDefaults()
 	d := &door{iam: c.Service, log: c.Log, rejections: &authz.Rights{Rate: authz.NewLimit(maxLoggedRejections)}}
 	return guard.Handler{
-		Pattern: "POST /oauth/token", Handler: http.HandlerFunc(d.serveToken), Refuse: refuseToken,
+		Pattern: "POST /oauth/token", Handler: http.HandlerFunc(d.serveToken), Body: guard.BodyOther, Refuse: refuseToken,
 		Rule: guard.Rule{Kind: guard.KindWrite, Auth: guard.AuthLogin, MaxRequestBytes: maxTokenRequest},
 	}
 }
@@ -171,14 +170,7 @@ func (d *door) token(r *http.Request, call *core.Call) (*tokenReply, error) {
 
 // tokenForm reads the parameters of a request. Those without a value count as omitted.
 func tokenForm(r *http.Request) (url.Values, error) {
-	body, err := io.ReadAll(r.Body) // the guard limits it
-	if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
-		return nil, badRequest(invalidRequest, fmt.Sprintf("the body has more than %d bytes", tooLarge.Limit))
-	}
-	if err != nil {
-		return nil, badRequest(invalidRequest, "the body ends too early")
-	}
-	form, err := url.ParseQuery(string(body))
+	form, err := url.ParseQuery(string(guard.Body(r.Context())))
 	if err != nil {
 		return nil, badRequest(invalidRequest, "the body is not application/x-www-form-urlencoded")
 	}

@@ -18,21 +18,17 @@ func JSON(service Mounted) guard.Transcoding {
 	return guard.Transcoding{
 		Services: []string{name}, Patterns: map[string]guard.Auth{"/" + name + "/": auth},
 		NoQuery: true, Subject: service.Subject, MaxRequestBytes: service.MaxRequestBytes,
-		Adapt: func(next http.Handler) http.Handler {
-			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				adaptJSON(r)
-				next.ServeHTTP(w, r)
-			})
-		},
+		Prepare: prepareJSON,
 		Refuse: func(w http.ResponseWriter, r *http.Request, e *authz.Error) {
-			adaptJSON(r)
+			prepareJSON(r)
 			guard.WriteConnectError(w, r, service.Status(e))
 		},
 	}
 }
 
-// adaptJSON makes a request with the content type of no protocol, such as curl sends, one of Connect.
-func adaptJSON(r *http.Request) {
+// prepareJSON turns a request into one of the Connect protocol. Unless its content type is that of
+// binary protobuf or of gRPC-Web, the body counts as JSON, whatever type curl has sent.
+func prepareJSON(r *http.Request) {
 	r.Header.Set("Connect-Protocol-Version", "1")
 	if media := r.Header.Get("Content-Type"); media != "application/proto" && !strings.HasPrefix(media, "application/grpc") {
 		r.Header.Set("Content-Type", "application/json")

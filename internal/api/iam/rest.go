@@ -23,7 +23,7 @@ func REST(c Config, vendor []Mounted) guard.Transcoding {
 	d := &door{iam: c.Service, log: c.Log}
 	t := guard.Transcoding{
 		Patterns: map[string]guard.Auth{"/iam/v1/tokens": guard.AuthLogin, "/iam/v1/tokens:revoke": guard.AuthLogin},
-		Adapt:    adaptREST, Refuse: d.refuse, Subject: d.subject, MaxRequestBytes: maxRequest,
+		Prepare:  prepareREST, Refuse: d.refuse, Subject: d.subject, MaxRequestBytes: maxRequest,
 	}
 	for _, path := range restPaths {
 		t.Patterns[path] = guard.AuthFrontDoor
@@ -41,15 +41,12 @@ func isGuarded(service string) bool {
 	return slices.ContainsFunc(guardedKinds, func(k guardedKind) bool { return "yandex.cloud."+k.service == service })
 }
 
-// adaptREST makes vanguard treat requests as REST with JSON. Like the vendor's server, it ignores the
-// content type: scripts send what curl sets.
-func adaptREST(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		r.Header.Set("Content-Type", "application/json")
-		r.Header.Del("Connect-Protocol-Version")
-		r.URL.Path = r.URL.EscapedPath() // vanguard decodes it
-		next.ServeHTTP(w, r)
-	})
+// prepareREST makes vanguard treat a request as REST with JSON. Like the vendor's server, it ignores
+// the content type, because scripts send whatever type curl sets.
+func prepareREST(r *http.Request) {
+	r.Header.Set("Content-Type", "application/json")
+	r.Header.Del("Connect-Protocol-Version")
+	r.URL.Path = r.URL.EscapedPath() // vanguard decodes it
 }
 
 // refuse writes an error of a request that reaches no method as google.rpc.Status, like those

@@ -39,7 +39,7 @@ var streamResponses = func() map[string]protoreflect.MessageDescriptor {
 
 // transcoding serves jsonServices over HTTP/1.1.
 func transcoding() guard.Transcoding {
-	t := guard.Transcoding{Adapt: adaptJSON, NoQuery: true, Refuse: refuse, Patterns: map[string]guard.Auth{}}
+	t := guard.Transcoding{Prepare: prepareJSON, Wrap: wrapJSONStreams, NoQuery: true, Refuse: refuse, Patterns: map[string]guard.Auth{}}
 	for _, s := range jsonServices {
 		t.Services = append(t.Services, s.ServiceName)
 		t.Patterns["/"+s.ServiceName+"/"] = guard.AuthKey
@@ -54,18 +54,21 @@ func isPlain(r *http.Request) bool {
 	return media != "application/proto" && !strings.HasPrefix(media, "application/connect+") && !strings.HasPrefix(media, "application/grpc")
 }
 
-// adaptJSON makes plain JSON a request of the Connect protocol. Without its header, vanguard
-// would look for a REST path.
-func adaptJSON(next http.Handler) http.Handler {
+// prepareJSON turns plain JSON into a request of the Connect protocol. Without Connect's header,
+// vanguard would look for a REST path.
+func prepareJSON(r *http.Request) {
+	r.Header.Set("Connect-Protocol-Version", "1")
+	if isPlain(r) {
+		r.Header.Set("Content-Type", "application/json")
+	}
+}
+
+// wrapJSONStreams passes plain JSON for methods that return a stream to serveJSONStream.
+func wrapJSONStreams(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		plain := isPlain(r)
-		r.Header.Set("Connect-Protocol-Version", "1")
-		if response := streamResponses[r.URL.Path]; plain && response != nil {
+		if response := streamResponses[r.URL.Path]; response != nil && isPlain(r) {
 			serveJSONStream(next, w, r, response)
 			return
-		}
-		if plain {
-			r.Header.Set("Content-Type", "application/json")
 		}
 		next.ServeHTTP(w, r)
 	})

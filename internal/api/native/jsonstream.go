@@ -33,7 +33,7 @@ func serveJSONStream(next http.Handler, w http.ResponseWriter, r *http.Request, 
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	s := &jsonStream{ResponseWriter: w, ctx: ctx, cancel: cancel}
-	request, err := io.ReadAll(r.Body) // the guard limits it
+	request := guard.Body(ctx)
 	if len(request) == 0 {
 		request = []byte("{}")
 	}
@@ -45,12 +45,8 @@ func serveJSONStream(next http.Handler, w http.ResponseWriter, r *http.Request, 
 	}
 	r = r.WithContext(ctx)
 	r.Header.Set("Content-Type", "application/connect+json")
-	if err != nil {
-		r.Body = failedBody{r.Body, err}
-	} else {
-		head := binary.BigEndian.AppendUint32([]byte{0}, uint32(len(request)))
-		r.Body = io.NopCloser(io.MultiReader(bytes.NewReader(head), bytes.NewReader(request)))
-	}
+	head := binary.BigEndian.AppendUint32([]byte{0}, uint32(len(request)))
+	r.Body = io.NopCloser(io.MultiReader(bytes.NewReader(head), bytes.NewReader(request)))
 	next.ServeHTTP(s, r)
 }
 
@@ -76,14 +72,6 @@ func isEndless(path string, request []byte) bool {
 	return path == pembav1.TupleService_Watch_FullMethodName ||
 		path == pembav1.AuditService_ReadAuditTrail_FullMethodName && json.Unmarshal(request, &audit) == nil && audit.Follow
 }
-
-// A failedBody could not be read.
-type failedBody struct {
-	io.Closer
-	err error
-}
-
-func (b failedBody) Read([]byte) (int, error) { return 0, b.err }
 
 // frameHead is the length of what is before each message of a Connect stream: flags and length.
 const frameHead = 5

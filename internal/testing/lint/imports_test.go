@@ -99,7 +99,6 @@ var homes = []home{
 	{"github.com/dgraph-io/ristretto", []string{"check"}},
 	{"connectrpc.com/vanguard", []string{"internal/api/guard"}},                                             // gRPC services as REST and JSON, from their .proto files
 	{"connectrpc.com/connect", []string{"internal/api/guard", "internal/api/native"}},                       // errors in the client's protocol
-	{"golang.org/x/net/http2", []string{"internal/api/guard"}},                                              // frames, to answer requests that gRPC refuses without a body
 	{"github.com/rs/cors", []string{"internal/api/guard"}},                                                  // what browsers ask before they send requests of other origins
 	{"github.com/grpc-ecosystem/grpc-gateway", []string{"internal/api"}},                                    // the runtime of the HTTP gateways that other protocols publish
 	{"github.com/authzed/authzed-go", []string{"internal/api/spicedb", "cmd", "bench", "internal/testing"}}, // the definitions of SpiceDB's API, and its client

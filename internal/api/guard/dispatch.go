@@ -1,0 +1,92 @@
+package guard
+
+import (
+	"context"
+	"net/http"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// dispatch is the only way to a handler, in every protocol. It admits the call, runs the handler,
+// recovers from its panic, and ends the call.
+//
+// For a gRPC method, dispatch returns the status for the client. For an HTTP request, it writes
+// the error to the response and returns nil.
+func (c *call) dispatch(handler func(context.Context) error) (err error) {
+	ctx := context.Context(c)
+	defer func() {
+		p := recover()
+		if p == http.ErrAbortHandler && c.protocol == protocolHTTP {
+			// The handler wants net/http to close the connection.
+			c.endHTTP(ctx, nil)
+			panic(p)
+		}
+		if p != nil {
+			err = PanicError(p)
+		}
+		if aborted := c.aborted.Load(); aborted != nil {
+			err = aborted
+		}
+		if c.protocol == protocolHTTP {
+			c.endHTTP(ctx, err)
+			err = nil
+		} else {
+			err = c.endRPC(ctx, err)
+		}
+	}()
+	ctx, err = c.begin()
+	if err != nil {
+		return err
+	}
+	if c.method.IsStream && c.protocol != protocolHTTP { // serveHTTP reads the body first
+		defer c.startWatchdog()()
+	}
+	return handler(ctx)
+}
+
+// endRPC ends the call of a gRPC method. It returns the status for the client.
+func (c *call) endRPC(ctx context.Context, err error) error {
+	if err == nil {
+		c.end(ctx, codes.OK, nil)
+		return nil
+	}
+	e := findDomainError(err)
+	_, isOwnStatus := err.(interface{ GRPCStatus() *status.Status })
+	if st, hasStatus := status.FromError(err); hasStatus && e == nil {
+		// The error comes from gRPC itself.
+		c.end(ctx, st.Code(), nil)
+		return err
+	}
+	e = DomainError(err)
+	if c.protocol.isInner() {
+		c.http.retry.Store(int64(e.Retry))
+	}
+	c.end(ctx, GRPCCode(e.Code()), e)
+	if isOwnStatus {
+		return err
+	}
+	LogInternal(c.server.Log, err, "method", c.method.Name)
+	return c.method.status(c.withResumeToken(e))
+}
+
+// endHTTP writes err, if there is one, and ends an HTTP request. If the response has already begun,
+// endHTTP closes the connection instead, so that the client cannot mistake the response for a
+// complete one.
+func (c *call) endHTTP(ctx context.Context, err error) {
+	x := c.http
+	// Metrics count each request once. A bridge leaves that to the method, if it has called one.
+	if c.method.isBridge && (!x.isForwarded || err != nil) {
+		c.measured = c.method.meter.Begin()
+	}
+	defer func() { c.end(ctx, x.code(), x.err) }()
+	if err == nil {
+		return
+	}
+	LogInternal(c.server.Log, err, "method", c.method.Name)
+	x.err = DomainError(err)
+	if x.status != 0 {
+		panic(http.ErrAbortHandler)
+	}
+	x.route.refuse(x, x.request, x.err)
+}

@@ -1,0 +1,51 @@
+package guard
+
+// A jsonCounter limits the number of values in JSON text before the text is decoded. It counts
+// objects, arrays and commas, but not the same characters inside strings. Arrays and commas count
+// because each value in a google.protobuf.Struct becomes a message.
+//
+// The counter does not validate the text. Its counts are exact up to the first syntax error, and
+// a decoder stops there.
+type jsonCounter struct {
+	// limit is the largest allowed number of objects, and also of arrays. Twice as many commas
+	// are allowed.
+	limit int
+
+	objects, arrays, commas int
+
+	inString bool
+	// isEscaped is true after a backslash in a string. The next byte cannot end the string.
+	isEscaped bool
+}
+
+// Write counts the next part of the text, which may end anywhere. It returns an *authz.Error if
+// the text so far is above the limit.
+func (c *jsonCounter) Write(text []byte) (int, error) {
+	for _, b := range text {
+		switch {
+		case c.isEscaped:
+			c.isEscaped = false
+		case b == '"':
+			c.inString = !c.inString
+		case c.inString:
+			c.isEscaped = b == '\\'
+		case b == '{':
+			c.objects++
+		case b == '[':
+			c.arrays++
+		case b == ',':
+			c.commas++
+		}
+	}
+	if max(c.objects, c.arrays, c.commas/2) > c.limit {
+		return len(text), tooManyObjects(c.limit)
+	}
+	return len(text), nil
+}
+
+// beginMessage prepares the counter for another JSON text. The counts continue, but a string that
+// the previous text has left open does not.
+func (c *jsonCounter) beginMessage() {
+	c.inString = false
+	c.isEscaped = false
+}

@@ -1,0 +1,83 @@
+package guard
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+	"google.golang.org/protobuf/types/known/emptypb"
+)
+
+// supportedGRPC is the minor version of google.golang.org/grpc that the guard is tested with.
+const supportedGRPC = "1.85"
+
+// transportStream lists methods of gRPC's internal stream type that grpc.ServerTransportStream
+// leaves out. The guard needs them to read messages itself, because gRPC would buffer and decompress
+// a whole message before the guard could count it. gRPC may change these methods in any release, so
+// ProbeGRPC looks for them at startup.
+type transportStream interface {
+	Context() context.Context
+	ReadMessageHeader(header []byte) error
+	Read(n int) (mem.BufferSlice, error)
+	RecvCompress() string
+	SetSendCompress(name string) error
+	WriteStatus(*status.Status) error
+}
+
+// transportOf returns the stream of a call that gRPC has passed to a handler.
+func transportOf(ctx context.Context) (transportStream, error) {
+	stream := grpc.ServerTransportStreamFromContext(ctx)
+	transport, ok := stream.(transportStream)
+	if !ok {
+		return nil, fmt.Errorf("this program links google.golang.org/grpc v%s, whose stream type %T lacks methods that pemba needs; "+
+			"pemba supports v%s.x, so select that version in go.mod", grpc.Version, stream, supportedGRPC)
+	}
+	return transport, nil
+}
+
+// ProbeGRPC returns an error if the guard cannot work with the version of gRPC that the program
+// links. The error names that version and the supported one. A program that embeds a node may select
+// any version, so the node calls ProbeGRPC before it starts. Without the probe, every gRPC call would
+// fail with an internal error.
+func ProbeGRPC() error {
+	return probe(func(ctx context.Context) error {
+		_, err := transportOf(ctx)
+		return err
+	})
+}
+
+// probe makes one gRPC call in memory, and returns what inspect says about the handler's context.
+// A call is the only way to get a value of gRPC's internal stream type.
+func probe(inspect func(context.Context) error) error {
+	result := make(chan error, 1)
+	server := grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		result <- inspect(stream.Context())
+		return nil
+	}))
+	defer server.Stop()
+	listener := bufconn.Listen(4 << 10)
+	go func() { _ = server.Serve(listener) }() // ends with Stop
+
+	dial := func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }
+	client, err := grpc.NewClient("passthrough:///probe", grpc.WithContextDialer(dial), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	if err != nil {
+		return fmt.Errorf("probe gRPC v%s: %w", grpc.Version, err)
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	// The handler sends no response, so the call always fails.
+	err = client.Invoke(ctx, "/probe/Probe", &emptypb.Empty{}, &emptypb.Empty{})
+	select {
+	case err := <-result:
+		return err
+	default:
+		return fmt.Errorf("probe gRPC v%s: %w", grpc.Version, err)
+	}
+}
