@@ -54,7 +54,7 @@ func (c *callers) reload(isPeriodic bool, record func(change string)) {
 }
 
 // clients returns find; nil = clients need no key.
-func (c *callers) clients() guard.Clients {
+func (c *callers) clients() guard.Authenticator {
 	if c == nil {
 		return nil
 	}
@@ -70,10 +70,10 @@ var (
 		Fix: `IAM tokens are for the IAM's API; for all others, "pemba key create" creates a key`}
 )
 
-// find is the server's guard.Clients.
-func (c *callers) find(ctx context.Context, token, certificate string) (guard.Client, error) {
+// find is the server's guard.Authenticator.
+func (c *callers) find(ctx context.Context, token, certificate string) (guard.Caller, error) {
 	table := c.table.current()
-	client, ok := guard.Client{}, false
+	client, ok := guard.Caller{}, false
 	switch {
 	case token != "":
 		if client, ok = table.verify(token); !ok {
@@ -85,7 +85,7 @@ func (c *callers) find(ctx context.Context, token, certificate string) (guard.Cl
 	case certificate == "" || len(table.certificates) == 0:
 		return client, guard.ErrNoKey
 	default:
-		client = guard.Client{Name: certificate, Credential: guard.CredentialCertificate}
+		client = guard.Caller{Name: certificate, Credential: guard.CredentialCertificate}
 		if client.Rights, ok = table.certificates[certificate]; !ok {
 			return client, unlistedCallerError("the certificate", certificate, "cert:"+escapeName(certificate))
 		}
@@ -98,21 +98,21 @@ func (c *callers) find(ctx context.Context, token, certificate string) (guard.Cl
 
 // ofToken returns the client with an ID token. IAM tokens, which begin with "t1.", are none: JSON
 // in base64 begins with "ey".
-func (c *callers) ofToken(ctx context.Context, table *callerTable, token string) (guard.Client, error) {
+func (c *callers) ofToken(ctx context.Context, table *callerTable, token string) (guard.Caller, error) {
 	switch {
 	case strings.HasPrefix(token, "t1."):
-		return guard.Client{}, errIAMToken
+		return guard.Caller{}, errIAMToken
 	case c.tokens == nil || !strings.HasPrefix(token, "ey"):
-		return guard.Client{}, guard.ErrWrongKey
+		return guard.Caller{}, guard.ErrWrongKey
 	}
 	claims, err := c.tokens.verify(ctx, token)
 	if err != nil {
-		return guard.Client{}, err
+		return guard.Caller{}, err
 	}
 	if len(claims.Subject) > maxSubject || strings.ContainsFunc(claims.Subject, func(r rune) bool { return !unicode.IsPrint(r) }) {
-		return guard.Client{}, invalidIDToken(errors.New("its subject is not a name of up to 255 printable characters"))
+		return guard.Caller{}, invalidIDToken(errors.New("its subject is not a name of up to 255 printable characters"))
 	}
-	client := guard.Client{Name: "oidc:" + claims.Subject, Credential: guard.CredentialIDToken, Expires: claims.Expiry}
+	client := guard.Caller{Name: "oidc:" + claims.Subject, Credential: guard.CredentialIDToken, Expires: claims.Expiry}
 	// The first line that matches decides, also if it refuses the token: a later one may allow more.
 	var line callerLine
 	var unverified error

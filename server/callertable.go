@@ -77,7 +77,7 @@ func newCallerTable(lines []callerLine, previous *callerTable) *callerTable {
 		switch l.kind {
 		case guard.CredentialKey:
 			t.hashes, t.lastUse = append(t.hashes, words(l.hash)), append(t.lastUse, l.lastUse)
-			t.clients = append(t.clients, guard.Client{Name: l.name, Credential: l.kind, Rights: l.rights})
+			t.clients = append(t.clients, guard.Caller{Name: l.name, Credential: l.kind, Rights: l.rights})
 		case guard.CredentialCertificate:
 			t.certificates[l.name] = l.rights
 		default:

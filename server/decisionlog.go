@@ -59,5 +59,5 @@ func (c *DecisionLogConfig) open(log *slog.Logger) (*decisionlog.Log, error) {
 
 // originOf is the function for authz.Options.Origin.
 func originOf(ctx context.Context) (caller, traceID string) {
-	return guard.Caller(ctx).Name, telemetry.TraceID(ctx)
+	return guard.AuditCaller(ctx).Name, telemetry.TraceID(ctx)
 }

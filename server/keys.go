@@ -72,7 +72,7 @@ func checkKeyName(name string) error {
 // so they need no slow hash.
 type keyTable struct {
 	hashes  [][4]uint64
-	clients []guard.Client  // of hashes; a client may have several keys
+	clients []guard.Caller  // of hashes; a client may have several keys
 	lastUse []*atomic.Int64 // of hashes, as Unix time
 }
 
@@ -85,9 +85,9 @@ func words(sum [sha256.Size]byte) (w [4]uint64) {
 
 // verify returns the client that has this key, and notes the use. It compares all hashes without
 // branches, so that its duration says nothing about other keys.
-func (t *keyTable) verify(key string) (guard.Client, bool) {
+func (t *keyTable) verify(key string) (guard.Caller, bool) {
 	if len(key) > maxKeyLen {
-		return guard.Client{}, false
+		return guard.Caller{}, false
 	}
 	var text [maxKeyLen]byte // keeps the conversion off the heap
 	asked := words(sha256.Sum256(text[:copy(text[:], key)]))
@@ -99,7 +99,7 @@ func (t *keyTable) verify(key string) (guard.Client, bool) {
 		found |= -equal & uint64(i+1)
 	}
 	if found == 0 {
-		return guard.Client{}, false
+		return guard.Caller{}, false
 	}
 	if now, last := time.Now().Unix(), t.lastUse[found-1]; last.Load() != now { // processors rarely write to the same cache line
 		last.Store(now)

@@ -288,7 +288,7 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	defer context.AfterFunc(ctx, func() { time.AfterFunc(c.ShutdownTimeout/2, endRetries) })()
 	service := authz.New(node, checker, authz.Options{
 		StartSpan: m.part(node), SchemaCache: c.SchemaCacheSize, Limits: graph.Limits{Depth: c.MaxDepth},
-		Caller: guard.CallerOf, MaxStaleness: c.MaxStaleness, ReportAge: guard.ReportAge,
+		Caller: guard.SchedulingCaller, MaxStaleness: c.MaxStaleness, ReportAge: guard.ReportAge,
 		MinReplicaVersion: c.MinReplicaVersion, ForeignTokensLatest: c.ForeignTokens == "latest",
 		DecisionLog: s.decisions, Origin: originOf, Retries: retries,
 	})
@@ -304,11 +304,11 @@ func (s *Server) serve(ctx context.Context, node *cluster.Node, m *monitor, list
 	s.addr = listener.Addr().String()
 	iamLayer := s.openIAM(node, service)
 	guardConfig := guard.Config{
-		Log: s.log, TLS: tlsConfig(s.tls), ClientCAs: clientCAs(s.tls), Clients: s.callers.clients(), Meter: m.meter, Tracer: m.tracer,
+		Log: s.log, TLS: tlsConfig(s.tls), ClientCAs: clientCAs(s.tls), Authenticator: s.callers.clients(), Meter: m.meter, Tracer: m.tracer,
 		Refused: node.Refused, AllowOrigins: c.AllowOrigins, PublicURL: c.publicURL(), LogSlow: c.LogSlow, MaxTokenBytes: c.OIDC.maxTokenBytes(),
 	}.WithMemory(c.MemoryLimit)
 	if c.Testing {
-		guardConfig.Clients = (&testTenants{service: service}).find
+		guardConfig.Authenticator = (&testTenants{service: service}).find
 	}
 	guardConfig.MaxConnections = min(guardConfig.MaxConnections, descriptors.MaxClients())
 	guardServer := c.newGuard(guardConfig)

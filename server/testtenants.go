@@ -15,25 +15,25 @@ import (
 // testTenants gives each bearer key its own tenant: see Config.Testing.
 type testTenants struct {
 	service *authz.Service
-	clients sync.Map // guard.Client by the name of its tenant, once that exists
+	clients sync.Map // guard.Caller by the name of its tenant, once that exists
 }
 
-// find is the server's guard.Clients.
-func (t *testTenants) find(ctx context.Context, key, _ string) (guard.Client, error) {
+// find is the server's guard.Authenticator.
+func (t *testTenants) find(ctx context.Context, key, _ string) (guard.Caller, error) {
 	if key == "" {
-		return guard.Client{}, nil
+		return guard.Caller{}, nil
 	}
 	sum := sha256.Sum256([]byte(key))
 	name := "test-" + hex.EncodeToString(sum[:16])
 	if client, ok := t.clients.Load(name); ok {
-		return client.(guard.Client), nil
+		return client.(guard.Caller), nil
 	}
-	_, err := t.service.CreateTenant(ctx, authz.Caller{Name: name, Address: guard.Caller(ctx).Address}, name)
+	_, err := t.service.CreateTenant(ctx, authz.Caller{Name: name, Address: guard.AuditCaller(ctx).Address}, name)
 	if e, ok := errors.AsType[*authz.Error](err); err != nil && (!ok || e.Code() != apierr.CodeAlreadyExists) {
-		return guard.Client{}, err
+		return guard.Caller{}, err
 	}
-	client, _ := t.clients.LoadOrStore(name, guard.Client{
+	client, _ := t.clients.LoadOrStore(name, guard.Caller{
 		Name: name, Credential: guard.CredentialKey, Rights: &authz.Rights{Scopes: authz.AllScopes &^ authz.ClusterScopes, Tenants: []string{name}},
 	})
-	return client.(guard.Client), nil
+	return client.(guard.Caller), nil
 }

@@ -18,7 +18,7 @@ func serve(t *testing.T, isClosed bool) string {
 	t.Helper()
 	c := guard.Config{Log: slog.New(slog.DiscardHandler)}
 	if isClosed {
-		c.Clients = guard.Keys(func(string) (string, bool) { return "", false })
+		c.Authenticator = guard.Keys(func(string) (string, bool) { return "", false })
 	}
 	s := guard.New(c)
 	Register(s)

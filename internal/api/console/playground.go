@@ -149,7 +149,7 @@ func (p *Playground) load(ctx context.Context, text []byte) (*result, error) {
 // its data for an hour.
 func (p *Playground) replace(ctx context.Context, schema string, r *validationfile.Result) error {
 	ctx = context.WithoutCancel(ctx) // a client that is gone must not leave an empty tenant
-	by := guard.Caller(ctx)
+	by := guard.AuditCaller(ctx)
 	err := p.service.DeleteTenant(ctx, by, authz.DefaultTenant)
 	if e := (*authz.Error)(nil); err != nil && (!errors.As(err, &e) || e.Code() != apierr.CodeNotFound) {
 		return err

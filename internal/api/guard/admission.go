@@ -10,52 +10,52 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// Clients authenticates the sender of a request by a bearer token, which is a key or an ID token, or
+// Authenticator authenticates the sender of a request by a bearer token, which is a key or an ID token, or
 // without one by the name of its certificate; "" = none. Errors are *authz.Error, such as ErrNoKey.
 // The time that it takes must not reveal which part of a key is right. It must be safe for concurrent
 // use, and return the same Rights for a client until they change.
-type Clients func(ctx context.Context, token, certificate string) (Client, error)
+type Authenticator func(ctx context.Context, token, certificate string) (Caller, error)
 
 // Keys returns Clients that need a key and may do everything. find returns the name that a key
 // belongs to, and false for an unknown key.
-func Keys(find func(key string) (name string, ok bool)) Clients {
-	return func(_ context.Context, key, _ string) (Client, error) {
+func Keys(find func(key string) (name string, ok bool)) Authenticator {
+	return func(_ context.Context, key, _ string) (Caller, error) {
 		if key == "" {
-			return Client{}, ErrNoKey
+			return Caller{}, ErrNoKey
 		}
 		name, ok := find(key)
 		if !ok {
-			return Client{}, ErrWrongKey
+			return Caller{}, ErrWrongKey
 		}
-		return Client{Name: name, Credential: CredentialKey}, nil
+		return Caller{Name: name, Credential: CredentialKey}, nil
 	}
 }
 
 // authorize authenticates the caller, and refuses it if it lacks a scope or is above its rate.
 func (c *call) authorize() (err error) {
 	s, m := c.server, c.method
-	if m.Auth != AuthKey || s.Clients == nil {
-		c.client = c.conn.certificate
+	if m.Auth != AuthKey || s.Authenticator == nil {
+		c.caller = c.conn.certificate
 		return nil
 	}
-	if c.client, err = c.authenticate(); err != nil {
+	if c.caller, err = c.authenticate(); err != nil {
 		s.unauthenticated.add(c.conn.address, m.Name, DomainError(err))
 		return err
 	}
 	if m.isBridge { // the inner call checks the scopes and counts the request
-		return c.client.Rights.WithinLimits()
+		return c.caller.Rights.WithinLimits()
 	}
-	if err := c.client.Rights.Require(m.Scopes, m.Name); err != nil {
+	if err := c.caller.Rights.Require(m.Scopes, m.Name); err != nil {
 		return err
 	}
-	return c.client.Rights.Admit()
+	return c.caller.Rights.Admit()
 }
 
 // reauthorize returns an error if the credentials of an open stream have been revoked, or if its
 // rights have changed.
 func (c *call) reauthorize() error {
 	client, err := c.authenticate()
-	if err != nil || client.Rights == c.client.Rights {
+	if err != nil || client.Rights == c.caller.Rights {
 		return err
 	}
 	if err := client.Rights.Require(c.method.Scopes, c.method.Name); err != nil {
@@ -69,7 +69,7 @@ func (c *call) findShare() (*pool, callerID) {
 	s, m := c.server, c.method
 	switch {
 	case m.Auth == AuthKey:
-		return s.pools.clients, c.conn.idOf(c.client.Credential, c.client.Name)
+		return s.pools.clients, c.conn.idOf(c.caller.Credential, c.caller.Name)
 	case m.Auth == AuthFrontDoor && m.subject != nil:
 		if subject, group := m.subject(c); subject != "" {
 			return s.pools.clients, c.conn.idIn(group, "subject", subject)
@@ -78,8 +78,8 @@ func (c *call) findShare() (*pool, callerID) {
 		return s.pools.logins, c.conn.idOf("", "")
 	case m.Auth == AuthProbe:
 		// Many clients behind one proxy may watch health.
-		if m.IsStream && s.Clients == nil {
-			return s.pools.clients, c.conn.idOf(c.client.Credential, c.client.Name)
+		if m.IsStream && s.Authenticator == nil {
+			return s.pools.clients, c.conn.idOf(c.caller.Credential, c.caller.Name)
 		} else if m.IsStream {
 			if client, err := c.authenticate(); err == nil {
 				return s.pools.clients, c.conn.idOf(client.Credential, client.Name)
@@ -102,20 +102,20 @@ var (
 		Fix: "open the stream again"}
 )
 
-func (c *call) authenticate() (Client, error) {
+func (c *call) authenticate() (Caller, error) {
 	values := metadata.ValueFromIncomingContext(c, "authorization")
 	if len(values) == 0 {
-		client, err := c.server.Clients(c, "", c.conn.certificate.Name)
+		client, err := c.server.Authenticator(c, "", c.conn.certificate.Name)
 		client.Expires = c.conn.certificate.Expires
 		return client, err
 	}
 	const scheme = "Bearer "
 	switch text := values[0]; {
 	case len(values) > 1 || len(text) < len(scheme) || !strings.EqualFold(text[:len(scheme)], scheme):
-		return Client{}, ErrNoKey
+		return Caller{}, ErrNoKey
 	case len(text) == len(scheme):
-		return Client{}, ErrWrongKey // not ErrNoKey: the certificate counts only without this header
+		return Caller{}, ErrWrongKey // not ErrNoKey: the certificate counts only without this header
 	default:
-		return c.server.Clients(c, text[len(scheme):], "")
+		return c.server.Authenticator(c, text[len(scheme):], "")
 	}
 }

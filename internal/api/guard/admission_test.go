@@ -46,7 +46,7 @@ func directCheck(t testing.TB, c Config) func() {
 		}},
 	}}}
 	handler, from := New(c).wrapService(service).Methods[0].Handler, &conn{}
-	from.owner.Store(&other)
+	from.owner.Store(&otherCaller)
 	ctx := peer.NewContext(context.Background(), &peer.Peer{AuthInfo: from})
 	ctx = metadata.NewIncomingContext(ctx, metadata.Pairs("authorization", "Bearer right"))
 	ctx = grpc.NewContextWithServerTransportStream(ctx, idleTransport{})
@@ -67,7 +67,7 @@ func TestAdmission_AllocatesLittleForChecks(t *testing.T) {
 		limit  float64
 	}{
 		"measured":  {Config{Meter: &telemetry.Meter{}, Tracer: tracer}, 3},
-		"with keys": {Config{Clients: Keys(findKey)}, 4}, // gRPC copies the header's values
+		"with keys": {Config{Authenticator: Keys(findKey)}, 4}, // gRPC copies the header's values
 	} {
 		if n := allocations.PerRun(1000, c.limit, directCheck(t, c.config)); n > c.limit {
 			t.Errorf("%s: a call allocates %v times, want %v", name, n, c.limit)
@@ -80,7 +80,7 @@ func TestAdmission_FindsTheShare(t *testing.T) {
 		return strings.Join(metadata.ValueFromIncomingContext(ctx, "subject"), ""), "acme/"
 	}
 	for _, c := range []struct {
-		clients       Clients
+		clients       Authenticator
 		auth          Auth
 		header, value string
 		want          string
@@ -94,14 +94,14 @@ func TestAdmission_FindsTheShare(t *testing.T) {
 		{Keys(findKey), AuthProbe, "a", "b", "probes: 127.0.0.1: probes"},
 	} {
 		service := withAuth(c.auth, serviceWith("a.Service", func(ctx context.Context) error {
-			name, _ := CallerOf(ctx)
+			name, _ := SchedulingCaller(ctx)
 			if got := fmt.Sprintf("%s: %s: %s", callOf(ctx).pool.name, callOf(ctx).id.Value().group+callOf(ctx).id.Value().name, name); got != c.want {
 				t.Errorf("pool, caller and queue for processors are %q, want %q", got, c.want)
 			}
 			return nil
 		}))
 		service.Subject = subject
-		s := New(Config{Clients: c.clients})
+		s := New(Config{Authenticator: c.clients})
 		s.Register(service)
 		if err := invoke(metadata.AppendToOutgoingContext(deadline(t), c.header, c.value), client(t, s), "a.Service"); err != nil {
 			t.Error(err)
@@ -120,11 +120,11 @@ func TestCertificateClient_RequiresAVerifiedCertificate(t *testing.T) {
 		"spiffe://example/billing": {DNSNames: []string{"dns"}, URIs: []*url.URL{spiffe}},
 	} {
 		chain := tls.ConnectionState{PeerCertificates: []*x509.Certificate{c}}
-		if got := certificateClient(&chain).Name; got != "" {
+		if got := certificateCaller(&chain).Name; got != "" {
 			t.Errorf("%s: %q is the name of one that is not verified", want, got)
 		}
 		chain.VerifiedChains = [][]*x509.Certificate{{c}}
-		if got := certificateClient(&chain).Name; got != want {
+		if got := certificateCaller(&chain).Name; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

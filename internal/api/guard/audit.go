@@ -16,7 +16,7 @@ func (c *call) record(ctx context.Context, e *authz.Error) {
 		c.server.overLimit.add(c.callerName(), c.method.Name, e)
 	}
 	r := audit.Refusal{Call: audit.CallOf(ctx), Method: c.method.Name, Reason: string(e.Reason), Message: e.Message}
-	switch tenant := c.client.Rights.ForeignTenant(e); {
+	switch tenant := c.caller.Rights.ForeignTenant(e); {
 	case c.server.Refused == nil:
 		return
 	case tenant != "": // the caller is told that it does not exist
@@ -29,7 +29,7 @@ func (c *call) record(ctx context.Context, e *authz.Error) {
 	default:
 		return
 	}
-	caller := c.caller()
+	caller := c.auditCaller()
 	r.Caller, r.Address = cmp.Or(r.Caller, caller.Name), caller.Address
 	c.server.Refused(r)
 }

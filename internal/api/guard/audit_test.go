@@ -18,7 +18,7 @@ import (
 // Refused calls are recorded once, by the guard and by front doors, over gRPC and HTTP.
 func TestAudit_RecordsRefusedCalls(t *testing.T) {
 	var got []audit.Refusal
-	s := New(Config{Clients: Keys(findKey), Refused: func(r audit.Refusal) { got = append(got, r) }})
+	s := New(Config{Authenticator: Keys(findKey), Refused: func(r audit.Refusal) { got = append(got, r) }})
 	denied := &authz.Error{Reason: "MISSING_SCOPE", Message: "no"}
 	self := echo("a.Self")
 	self = withAuth(AuthFrontDoor, self)

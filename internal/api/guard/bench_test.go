@@ -18,7 +18,7 @@ func BenchmarkGuard(b *testing.B) {
 		{"bare", Config{}},
 		{"measured", Config{Meter: &telemetry.Meter{}}},
 		{"measured and sampled", Config{Meter: &telemetry.Meter{}, Tracer: tracer}},
-		{"with keys", Config{Clients: Keys(findKey)}},
+		{"with keys", Config{Authenticator: Keys(findKey)}},
 	} {
 		check := directCheck(b, c.config)
 		b.Run(c.name, func(b *testing.B) {

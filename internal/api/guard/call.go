@@ -51,7 +51,7 @@ type call struct {
 	// outer is the call of the HTTP request. It is set if protocol.isInner.
 	outer *call
 
-	client Client
+	caller Caller
 	pool   *pool // nil = not admitted
 	id     callerID
 	slots  *limiter // in which it holds one; nil = none
@@ -133,7 +133,7 @@ func (c *call) begin() (context.Context, error) {
 	// The questions in a stream of checks have their own traces.
 	if m.Kind != KindLongStream || !m.isQuestion() {
 		if ctx, c.span = c.server.Tracer.Request(ctx, m.service, m.shortName); c.span.Traced() {
-			c.span.Text("pemba.caller", c.client.Name)
+			c.span.Text("pemba.caller", c.caller.Name)
 		}
 	}
 	if m.Kind != KindLongStream {
@@ -156,8 +156,8 @@ func (c *call) admit() (ctx context.Context, err error) {
 	if err := c.authorize(); err != nil {
 		return ctx, err
 	}
-	if c.client.Rights != nil {
-		ctx = authz.WithRights(ctx, c.client.Rights)
+	if c.caller.Rights != nil {
+		ctx = authz.WithRights(ctx, c.caller.Rights)
 	}
 	return ctx, c.acquire()
 }

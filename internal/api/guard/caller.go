@@ -17,8 +17,8 @@ import (
 // cheapOnlyHeader is the header of requests that must end instead of becoming expensive.
 const cheapOnlyHeader = "pemba-cheap-only"
 
-// A Client is who has sent a request, as far as its credentials prove that.
-type Client struct {
+// A Caller is who has sent a request, as far as its credentials prove that.
+type Caller struct {
 	Name       string        // for the audit trail; "" = it has no credentials
 	Credential string        // CredentialKey, CredentialCertificate or CredentialIDToken
 	Expires    time.Time     // of the certificate or ID token; zero = it is a key
@@ -33,9 +33,9 @@ const (
 )
 
 // A callerID says who holds a share. It is interned, because each call looks it up in maps.
-type callerID = unique.Handle[holder]
+type callerID = unique.Handle[callerIdentity]
 
-type holder struct {
+type callerIdentity struct {
 	name  string // "KIND NAME" by its credential, or an address
 	group string // see SubjectFunc
 }
@@ -57,30 +57,30 @@ func (c *conn) idIn(group, kind, name string) callerID {
 	if name != "" {
 		text = kind + " " + name
 	}
-	id := unique.Make(holder{text, group})
+	id := unique.Make(callerIdentity{text, group})
 	c.lastCaller.Store(&cachedID{kind, name, id})
 	return id
 }
 
-// ClientOf returns the client that has sent the request of a context.
-func ClientOf(ctx context.Context) Client {
+// CallerOf returns the client that has sent the request of a context.
+func CallerOf(ctx context.Context) Caller {
 	if c := callOf(ctx); c != nil {
-		return c.client
+		return c.caller
 	}
-	return Client{}
+	return Caller{}
 }
 
-// Caller describes the caller for the audit trail: the name of its key or else of its certificate,
+// AuditCaller describes the caller for the audit trail: the name of its key or else of its certificate,
 // and its address.
-func Caller(ctx context.Context) authz.Caller {
+func AuditCaller(ctx context.Context) authz.Caller {
 	if c := callOf(ctx); c != nil {
-		return c.caller()
+		return c.auditCaller()
 	}
 	return authz.Caller{Name: audit.Anonymous}
 }
 
-func (c *call) caller() authz.Caller {
-	return authz.Caller{Name: cmp.Or(c.client.Name, c.conn.certificate.Name, audit.Anonymous), Address: c.conn.address}
+func (c *call) auditCaller() authz.Caller {
+	return authz.Caller{Name: cmp.Or(c.caller.Name, c.conn.certificate.Name, audit.Anonymous), Address: c.conn.address}
 }
 
 // callerName names the caller in the log.
@@ -88,12 +88,12 @@ func (c *call) callerName() string {
 	if c.pool != nil {
 		return c.id.Value().name
 	}
-	return c.conn.idOf(c.client.Credential, c.client.Name).Value().name
+	return c.conn.idOf(c.caller.Credential, c.caller.Name).Value().name
 }
 
-// CallerOf is the function for authz.Options.Caller, which divides processor time. Callers without
+// SchedulingCaller is the function for authz.Options.Caller, which divides processor time. Callers without
 // verified credentials count as one, unless the server requires none.
-func CallerOf(ctx context.Context) (name string, isCheapOnly bool) {
+func SchedulingCaller(ctx context.Context) (name string, isCheapOnly bool) {
 	switch c := callOf(ctx); {
 	case c == nil || c.pool == nil:
 	case c.pool == c.server.pools.clients:
@@ -104,14 +104,14 @@ func CallerOf(ctx context.Context) (name string, isCheapOnly bool) {
 	return name, len(metadata.ValueFromIncomingContext(ctx, cheapOnlyHeader)) > 0
 }
 
-// certificateClient returns the client by the first name of the certificate that it has proven to
+// certificateCaller returns the client by the first name of the certificate that it has proven to
 // have; zero = none.
-func certificateClient(state *tls.ConnectionState) Client {
+func certificateCaller(state *tls.ConnectionState) Caller {
 	if len(state.VerifiedChains) == 0 {
-		return Client{}
+		return Caller{}
 	}
 	c := state.VerifiedChains[0][0]
-	return Client{Name: nameOf(c), Credential: CredentialCertificate, Expires: c.NotAfter}
+	return Caller{Name: nameOf(c), Credential: CredentialCertificate, Expires: c.NotAfter}
 }
 
 func nameOf(c *x509.Certificate) string {

@@ -26,8 +26,8 @@ type Config struct {
 	// connection can stay open longer than its certificate is valid.
 	ClientCAs func() *x509.CertPool
 
-	// Clients authenticates callers. nil = all callers may do everything. It applies to methods with AuthKey.
-	Clients Clients
+	// Authenticator authenticates callers. nil = all callers may do everything. It applies to methods with AuthKey.
+	Authenticator Authenticator
 
 	// MaxTokenBytes is the room for a long bearer token, beyond the 16 KiB that the headers of any
 	// request may have. 0 = none.

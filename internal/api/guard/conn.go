@@ -28,7 +28,7 @@ type conn struct {
 
 	address     string // of the client, without the port
 	network     string // the address, or its /64 prefix: one machine has that many in IPv6
-	certificate Client // that the client has proven to have; zero = none
+	certificate Caller // that the client has proven to have; zero = none
 	stop        func() // ends the goroutine that verifies the certificate again; nil = there is none
 
 	lastCaller atomic.Pointer[cachedID] // most connections have one caller

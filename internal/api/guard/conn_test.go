@@ -13,7 +13,7 @@ import (
 )
 
 func TestConnections_WithoutCredentialsMakeRoomForNewOnes(t *testing.T) {
-	withAndWithoutTLS(t, Config{Clients: Keys(findKey), MaxConnections: 16}, func(s *Server) { s.Register(echo("a.Service")) }, func(t *testing.T, s *fixture) {
+	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey), MaxConnections: 16}, func(s *Server) { s.Register(echo("a.Service")) }, func(t *testing.T, s *fixture) {
 		key := request{headers: map[string]string{"authorization": "Bearer right"}}
 		if got := protocols["gRPC"](t, s, key); got != "" {
 			t.Fatal(got)
@@ -40,7 +40,7 @@ func TestConnections_WithoutCredentialsMakeRoomForNewOnes(t *testing.T) {
 }
 
 func TestConnections_CountAgainstTheirCaller(t *testing.T) {
-	s := New(Config{Log: discard, MaxConnections: 16, Clients: Keys(func(key string) (string, bool) { return key, true })})
+	s := New(Config{Log: discard, MaxConnections: 16, Authenticator: Keys(func(key string) (string, bool) { return key, true })})
 	s.Register(echo("a.Service"))
 	addr := serve(t, s)
 	connect := func(key string) (*grpc.ClientConn, error) {

@@ -186,7 +186,7 @@ func (s *pipeServer) SendMsg(m any) error {
 		return err
 	}
 	s.pipe.start()
-	held, err := c.holdTranscoded(m)
+	held, err := c.holdInnerResponse(m)
 	if err != nil {
 		return err
 	}
@@ -196,7 +196,7 @@ func (s *pipeServer) SendMsg(m any) error {
 	case into := <-s.pipe.targets: // so the previous response has been written
 		proto.Merge(into, asMessage(m))
 		s.pipe.filled <- struct{}{}
-		c.releaseTranscoded(s.held)
+		c.releaseInnerResponse(s.held)
 		s.held = held
 		return nil
 	case <-s.ctx.Done():

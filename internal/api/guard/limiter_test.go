@@ -12,8 +12,8 @@ import (
 	"unique"
 )
 
-// other is a caller that no test client is.
-var other = unique.Make(holder{name: "other"})
+// otherCaller is a caller that no test client is.
+var otherCaller = unique.Make(callerIdentity{name: "other"})
 
 func newTestLimiter(limit int) *limiter {
 	return newLimiter(resource{"things", "TOO_MANY", "things"}, "tests", limit, clientShare)
@@ -35,7 +35,7 @@ func awaitWaiters(t *testing.T, l *limiter, want int) {
 func TestLimiter_EachCallerLeavesSomeForTheNext(t *testing.T) {
 	l := newTestLimiter(64)
 	for i, want := range []int{48, 12, 3, 1, 0} {
-		id, got := unique.Make(holder{name: fmt.Sprint(i)}), 0
+		id, got := unique.Make(callerIdentity{name: fmt.Sprint(i)}), 0
 		for l.acquire(id, 1) == nil {
 			got++
 		}
@@ -50,7 +50,7 @@ func TestLimiter_AGroupHasTheShareOfOneCaller(t *testing.T) {
 	for range 2 {
 		held := map[callerID]int64{}
 		for i, want := range []int64{36, 9, 2, 1, 0, 9} {
-			id := unique.Make(holder{fmt.Sprint(i), fmt.Sprint("group ", i/5)})
+			id := unique.Make(callerIdentity{fmt.Sprint(i), fmt.Sprint("group ", i/5)})
 			for l.acquire(id, 1) == nil {
 				held[id]++
 			}
@@ -70,7 +70,7 @@ func TestLimiter_NeverExceedsItsLimit(t *testing.T) {
 	t.Log("seed", seed)
 	var wg sync.WaitGroup
 	for i := range 8 {
-		r, id := rand.New(rand.NewPCG(seed, uint64(i))), unique.Make(holder{name: fmt.Sprint(i / 2)})
+		r, id := rand.New(rand.NewPCG(seed, uint64(i))), unique.Make(callerIdentity{name: fmt.Sprint(i / 2)})
 		wg.Go(func() {
 			for range 2000 {
 				n := l.weight(r.IntN(150 << 10))
@@ -96,7 +96,7 @@ func TestLimiter_NeverExceedsItsLimit(t *testing.T) {
 }
 
 func TestLimiter_Waiters(t *testing.T) {
-	l, id := newTestLimiter(100), unique.Make(holder{name: "a"})
+	l, id := newTestLimiter(100), unique.Make(callerIdentity{name: "a"})
 	l.force(id, 50)
 	large, cancel := context.WithCancel(t.Context())
 	canceled, served := make(chan error), make(chan error)
@@ -107,7 +107,7 @@ func TestLimiter_Waiters(t *testing.T) {
 	if err := l.await(t.Context(), id, 10, 50, time.Hour); DomainError(err).Reason != "TOO_MANY" {
 		t.Errorf("with a full queue: %v", err)
 	}
-	if err := l.await(t.Context(), other, 5, 50, time.Minute); err != nil {
+	if err := l.await(t.Context(), otherCaller, 5, 50, time.Minute); err != nil {
 		t.Errorf("another caller: %v", err)
 	}
 	cancel()

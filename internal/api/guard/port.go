@@ -86,7 +86,7 @@ func (p *port) handshake(c *conn) (isHTTP bool, err error) {
 			return false, err
 		}
 		state := secure.ConnectionState()
-		c.Conn, c.certificate = secure, certificateClient(&state)
+		c.Conn, c.certificate = secure, certificateCaller(&state)
 		if chain := state.PeerCertificates; len(chain) > 0 && p.authorities != nil {
 			ctx, stop := context.WithCancel(context.Background())
 			c.stop = stop

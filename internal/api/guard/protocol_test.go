@@ -12,7 +12,7 @@ import (
 )
 
 func TestPort_RefusesRequestsOnTheWrongProtocol(t *testing.T) {
-	withAndWithoutTLS(t, Config{Clients: Keys(findKey)}, nil, func(t *testing.T, s *fixture) {
+	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey)}, nil, func(t *testing.T, s *fixture) {
 		for _, c := range []struct {
 			isHTTP2         bool
 			contentType, te string

@@ -23,11 +23,11 @@ import (
 var errArrivalTimeout = &authz.Error{Reason: apierr.DeadlineExceeded, Message: "the request did not arrive in time",
 	Fix: "send the whole request without pauses"}
 
-// receiveOnly reads the request of a method that takes one. Its bytes count until the handler returns.
-func (c *call) receiveOnly(into any) error {
+// receiveSingle reads the request of a method that takes one. Its bytes count until the handler returns.
+func (c *call) receiveSingle(into any) error {
 	// Small requests of known callers get no timer. They hold nothing but an open request.
 	if c.slots != nil || c.pool != c.server.pools.clients {
-		defer c.abortUnlessStopped().Stop()
+		defer c.startArrivalTimer().Stop()
 	}
 	_, err := c.receive(into)
 	if errors.Is(err, io.EOF) {
@@ -36,7 +36,7 @@ func (c *call) receiveOnly(into any) error {
 	return err
 }
 
-func (c *call) abortUnlessStopped() *time.Timer {
+func (c *call) startArrivalTimer() *time.Timer {
 	return time.AfterFunc(c.method.maxStall, func() { c.abort(errArrivalTimeout) })
 }
 
@@ -80,7 +80,7 @@ func (c *call) receive(into any) (held int64, err error) {
 // readMessage reads the bytes of a message, and the end of the request if no others may follow.
 func (c *call) readMessage(size int) (mem.BufferSlice, error) {
 	if size > smallMessage {
-		defer c.abortUnlessStopped().Stop()
+		defer c.startArrivalTimer().Stop()
 	}
 	data, err := c.transport.Read(size)
 	if errors.Is(err, io.EOF) {

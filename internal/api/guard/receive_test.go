@@ -25,7 +25,7 @@ import (
 func TestReceive_UnfinishedAnonymousRequestsTimeOut(t *testing.T) {
 	own := serviceWith("a.Own", func(context.Context) error { return nil })
 	own = withAuth(AuthFrontDoor, own)
-	s := New(Config{Clients: Keys(findKey), Log: discard, MaxStall: 50 * time.Millisecond})
+	s := New(Config{Authenticator: Keys(findKey), Log: discard, MaxStall: 50 * time.Millisecond})
 	s.Register(own)
 	addr := serve(t, s)
 	transport := &http.Transport{Protocols: new(http.Protocols)}

@@ -37,7 +37,7 @@ func TestRefusals_NameTheSenderAtABoundedRate(t *testing.T) {
 
 func TestRefusals_AreLogged(t *testing.T) {
 	var out bytes.Buffer
-	s := New(Config{Clients: Keys(findKey), Log: slog.New(slog.NewTextHandler(&out, nil))})
+	s := New(Config{Authenticator: Keys(findKey), Log: slog.New(slog.NewTextHandler(&out, nil))})
 	s.Register(echo("a.Plain"))
 	if err := client(t, s).Invoke(withKey(deadline(t), "Bearer wrong"), "/a.Plain/Do", &emptypb.Empty{}, &emptypb.Empty{}); err == nil {
 		t.Fatal("it is admitted")

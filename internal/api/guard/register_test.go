@@ -66,7 +66,7 @@ func invoke(ctx context.Context, c *grpc.ClientConn, name string) error {
 func TestRegister_RequiresKeysUnlessTheServiceAuthenticates(t *testing.T) {
 	plain, bare, own := echo("a.Plain"), echo("a.Bare"), withAuth(AuthFrontDoor, echo("a.Own"))
 	bare.Bare = true
-	s := New(Config{Clients: Keys(findKey), Log: discard})
+	s := New(Config{Authenticator: Keys(findKey), Log: discard})
 	s.Register(plain, bare, own)
 	c := client(t, s)
 	for _, name := range []string{"a.Plain", "a.Bare"} {
@@ -150,7 +150,7 @@ func TestStream_WaitsForBytes(t *testing.T) {
 			s := New(Config{Log: discard, MaxBytes: limit, MaxStall: maxStall})
 			s.Register(echo("a.Plain"))
 			changes := s.pools.clients.writeBytes
-			changes.force(other, limit)
+			changes.force(otherCaller, limit)
 			stream, err := client(t, s).NewStream(deadline(t), &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, "/a.Plain/Echo")
 			if err != nil {
 				t.Fatal(err)
@@ -160,7 +160,7 @@ func TestStream_WaitsForBytes(t *testing.T) {
 			}
 			if name == "continues" {
 				awaitWaiters(t, changes, 1)
-				changes.release(other, limit)
+				changes.release(otherCaller, limit)
 			}
 			err = stream.RecvMsg(&emptypb.Empty{})
 			switch {

@@ -116,7 +116,7 @@ func noop(context.Context) {}
 
 func TestRules_Keys(t *testing.T) {
 	var caller authz.Caller
-	withAllProtocols(t, Config{Clients: Keys(findKey)}, func(ctx context.Context) { caller = Caller(ctx) }, func(t *testing.T, _ *fixture, ask func(request) string) {
+	withAllProtocols(t, Config{Authenticator: Keys(findKey)}, func(ctx context.Context) { caller = AuditCaller(ctx) }, func(t *testing.T, _ *fixture, ask func(request) string) {
 		for key, want := range map[string]string{"": "NO_KEY", "Basic right": "NO_KEY", "Bearer wrong": "WRONG_KEY", "Bearer right": ""} {
 			r := request{headers: map[string]string{"authorization": key}}
 			if got := ask(r); got != want {
@@ -131,7 +131,7 @@ func TestRules_Keys(t *testing.T) {
 
 func TestRules_CertificatesNameTheCaller(t *testing.T) {
 	var caller authz.Caller
-	withAllProtocols(t, Config{}, func(ctx context.Context) { caller = Caller(ctx) }, func(t *testing.T, s *fixture, ask func(request) string) {
+	withAllProtocols(t, Config{}, func(ctx context.Context) { caller = AuditCaller(ctx) }, func(t *testing.T, s *fixture, ask func(request) string) {
 		want := "anonymous"
 		if s.tls != nil {
 			want = "billing"
@@ -148,14 +148,14 @@ func TestRules_Bytes(t *testing.T) {
 		if got := ask(request{bytes: 200 << 10}); got == "" {
 			t.Error("a request above the limit is served")
 		}
-		s.pools.clients.writeBytes.force(other, limit)
+		s.pools.clients.writeBytes.force(otherCaller, limit)
 		if got := ask(request{bytes: 10 << 10}); got != "TOO_MANY_BYTES" {
 			t.Errorf("beside other large requests: got %q", got)
 		}
 		if got := ask(request{bytes: 100}); got != "" {
 			t.Errorf("a small request: got %q", got)
 		}
-		s.pools.clients.writeBytes.release(other, limit)
+		s.pools.clients.writeBytes.release(otherCaller, limit)
 		if got := ask(request{bytes: 90 << 10}); got != "" {
 			t.Errorf("a large request, alone: got %q", got)
 		}
@@ -166,7 +166,7 @@ func TestRules_Bytes(t *testing.T) {
 // use up the bytes of those who have a key.
 func TestHTTP_AnonymousCallersDoNotBlockOthers(t *testing.T) {
 	const limit = 64 << 10
-	withAndWithoutTLS(t, Config{Clients: Keys(findKey), MaxBytes: limit}, func(s *Server) {
+	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey), MaxBytes: limit}, func(s *Server) {
 		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
 		s.Handle(Handler{Pattern: "POST /open", Rule: PublicRoute, Body: BodyOther, Handler: http.NotFoundHandler()})
 	}, func(t *testing.T, s *fixture) {
@@ -182,13 +182,13 @@ func TestHTTP_AnonymousCallersDoNotBlockOthers(t *testing.T) {
 func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 	const limit = 1 << 20 // net/http reads up to 256 KiB of a body before it writes a refusal
 	greedy := &authz.Rights{Scopes: authz.AllScopes}
-	find := func(_ context.Context, key, _ string) (Client, error) {
+	find := func(_ context.Context, key, _ string) (Caller, error) {
 		if key == "greedy" {
-			return Client{Name: key, Rights: greedy}, nil
+			return Caller{Name: key, Rights: greedy}, nil
 		}
-		return Client{Name: key}, nil
+		return Caller{Name: key}, nil
 	}
-	withAndWithoutTLS(t, Config{Clients: find, MaxBytes: limit}, func(s *Server) {
+	withAndWithoutTLS(t, Config{Authenticator: find, MaxBytes: limit}, func(s *Server) {
 		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
 		s.Transcode(testTranscoding)
 	}, func(t *testing.T, s *fixture) {
@@ -238,7 +238,7 @@ func TestRules_PanicsMetricsAndTraces(t *testing.T) {
 // Requests of foreign web pages. gRPC is not within a browser's reach.
 func TestHTTP_ForeignPages(t *testing.T) {
 	for _, c := range []struct {
-		clients      Clients
+		clients      Authenticator
 		host, origin string
 		want         string
 	}{
@@ -252,7 +252,7 @@ func TestHTTP_ForeignPages(t *testing.T) {
 		{Keys(findKey), "pemba.example", "https://pemba.example", ""},
 		{Keys(findKey), "pemba.example", "https://evil.example", "FOREIGN_ORIGIN"},
 	} {
-		withAndWithoutTLS(t, Config{Clients: c.clients, PublicURL: &url.URL{Scheme: "https", Host: "public.example"}}, func(s *Server) {
+		withAndWithoutTLS(t, Config{Authenticator: c.clients, PublicURL: &url.URL{Scheme: "https", Host: "public.example"}}, func(s *Server) {
 			s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
 		}, func(t *testing.T, s *fixture) {
 			r, err := http.NewRequest("POST", s.url+"/do", nil)
@@ -280,7 +280,7 @@ func TestHTTP_ForeignPages(t *testing.T) {
 
 // Browsers ask before they send what a page of another origin wants to.
 func TestHTTP_AllowedOrigins(t *testing.T) {
-	withAndWithoutTLS(t, Config{Clients: Keys(findKey), AllowOrigins: []string{"https://app.example"}}, func(s *Server) {
+	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey), AllowOrigins: []string{"https://app.example"}}, func(s *Server) {
 		s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
 	}, func(t *testing.T, s *fixture) {
 		for _, c := range []struct {
@@ -318,7 +318,7 @@ func TestHTTP_AllowedOrigins(t *testing.T) {
 }
 
 func TestHTTP_BadRequests(t *testing.T) {
-	withAndWithoutTLS(t, Config{Clients: Keys(findKey)}, nil, func(t *testing.T, s *fixture) {
+	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey)}, nil, func(t *testing.T, s *fixture) {
 		get := func(header int) *http.Response {
 			t.Helper()
 			r, err := http.NewRequest("GET", s.url+"/none", nil)
@@ -365,7 +365,7 @@ func TestHTTP_PanicInTheMiddleBreaksTheAnswer(t *testing.T) {
 }
 
 func TestHTTP_FrontDoorWritesRefusals(t *testing.T) {
-	withAndWithoutTLS(t, Config{Clients: Keys(findKey)}, func(s *Server) {
+	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey)}, func(s *Server) {
 		s.Handle(Handler{Pattern: "/own", Rule: writeRule, Handler: http.NotFoundHandler(), Refuse: func(w http.ResponseWriter, e *authz.Error) {
 			http.Error(w, string(e.Reason), http.StatusTeapot)
 		}})

@@ -91,8 +91,8 @@ func (c *call) acquireResponse(size int) (held int64, err error) {
 	return held, err
 }
 
-// holdTranscoded counts a response for an HTTP client until the request ends, or until releaseTranscoded.
-func (c *call) holdTranscoded(response any) (held int64, err error) {
+// holdInnerResponse counts a response for an HTTP client until the request ends, or until releaseTranscoded.
+func (c *call) holdInnerResponse(response any) (held int64, err error) {
 	const copies = 3 // the message, and its longer JSON
 	m, _ := response.(proto.Message)
 	held, err = c.acquireResponse(copies * proto.Size(m))
@@ -106,8 +106,8 @@ func (c *call) holdTranscoded(response any) (held int64, err error) {
 	return held, err
 }
 
-// releaseTranscoded returns the bytes of a response while the HTTP request is open.
-func (c *call) releaseTranscoded(held int64) {
+// releaseInnerResponse returns the bytes of a response while the HTTP request is open.
+func (c *call) releaseInnerResponse(held int64) {
 	c.outer.mu.Lock()
 	defer c.outer.mu.Unlock()
 	c.outer.responseBytes -= held

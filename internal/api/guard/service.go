@@ -78,7 +78,7 @@ func (s *Server) guardUnary(m *method) grpc.MethodHandler {
 		}
 		var encoded *outgoing
 		err = c.dispatch(func(ctx context.Context) error {
-			response, err := c.callUnary(ctx, c.receiveOnly)
+			response, err := c.callUnary(ctx, c.receiveSingle)
 			if err != nil {
 				return err
 			}
@@ -100,7 +100,7 @@ func (s *Server) guardUnary(m *method) grpc.MethodHandler {
 func (c *call) callUnary(ctx context.Context, receive func(into any) error) (response any, err error) {
 	response, err = c.method.unaryHandler(c.method.impl, ctx, receive, nil)
 	if err == nil && c.protocol.isInner() {
-		_, err = c.holdTranscoded(response)
+		_, err = c.holdInnerResponse(response)
 	}
 	return response, err
 }

@@ -71,7 +71,7 @@ func (c *SlowCall) End(ctx context.Context, method string, code codes.Code) {
 	if took < c.log.limit {
 		return
 	}
-	omitted, ok := c.log.mayWrite(time.Now())
+	omitted, ok := c.log.allowLine(time.Now())
 	if !ok {
 		return
 	}
@@ -94,9 +94,9 @@ func (c *SlowCall) End(ctx context.Context, method string, code codes.Code) {
 	c.log.log.Warn("slow request", fields...)
 }
 
-// mayWrite reports whether there may be another line, and how many requests had none since the
+// allowLine reports whether there may be another line, and how many requests had none since the
 // last one.
-func (l *SlowLog) mayWrite(now time.Time) (omitted int, ok bool) {
+func (l *SlowLog) allowLine(now time.Time) (omitted int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Sub(l.since) >= slowPeriod {

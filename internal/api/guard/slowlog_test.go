@@ -25,7 +25,7 @@ func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
 	c.SetTenant("shop")
 	c.SetTenant("other")
 	c.begun = c.begun.Add(-time.Second)
-	c.End(&call{pool: &pool{}, id: unique.Make(holder{name: "key shop"}), lazyDeadline: lazyDeadline{Context: t.Context()}}, "a.Service/Do", codes.NotFound)
+	c.End(&call{pool: &pool{}, id: unique.Make(callerIdentity{name: "key shop"}), lazyDeadline: lazyDeadline{Context: t.Context()}}, "a.Service/Do", codes.NotFound)
 	ctx, c := l.Begin(audit.WithCall(t.Context()))
 	audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam"})
 	c.SetTenant("")
@@ -77,14 +77,14 @@ func TestSlowLog_IsBounded(t *testing.T) {
 	l, _ := newTestSlowLog(1)
 	now := time.Now()
 	for i := range 3 * slowLines {
-		if omitted, ok := l.mayWrite(now); ok != (i < slowLines) || omitted != 0 {
+		if omitted, ok := l.allowLine(now); ok != (i < slowLines) || omitted != 0 {
 			t.Fatalf("line %d: %v, %d omitted", i, ok, omitted)
 		}
 	}
-	if omitted, ok := l.mayWrite(now.Add(slowPeriod)); !ok || omitted != 2*slowLines {
+	if omitted, ok := l.allowLine(now.Add(slowPeriod)); !ok || omitted != 2*slowLines {
 		t.Errorf("in the next period: %v, %d omitted", ok, omitted)
 	}
-	if omitted, ok := l.mayWrite(now.Add(slowPeriod)); !ok || omitted != 0 {
+	if omitted, ok := l.allowLine(now.Add(slowPeriod)); !ok || omitted != 0 {
 		t.Errorf("after that: %v, %d omitted", ok, omitted)
 	}
 }

@@ -41,7 +41,7 @@ func (s *serverStream) Context() context.Context { return s.ctx }
 func (s *serverStream) RecvMsg(m any) error {
 	c := s.call
 	if !c.method.ClientStreams {
-		return c.receiveOnly(m)
+		return c.receiveSingle(m)
 	}
 	if c.method.isUpload { // the handler has used the previous message
 		c.releaseRequest(s.uploaded)
@@ -61,7 +61,7 @@ func (s *serverStream) RecvMsg(m any) error {
 		s.mu.Unlock()
 	}
 	if c.method.isBare {
-		return c.client.Rights.Admit()
+		return c.caller.Rights.Admit()
 	}
 	return nil
 }
@@ -104,7 +104,7 @@ var errShuttingDown = &authz.Error{Reason: apierr.ShuttingDown, Message: "this n
 func (c *call) startWatchdog() (stop func()) {
 	s, m := c.server, c.method
 	interval := m.maxStall / 4
-	needsKey := m.Auth == AuthKey && s.Clients != nil
+	needsKey := m.Auth == AuthKey && s.Authenticator != nil
 	if needsKey {
 		interval = min(interval, s.Recheck)
 	}

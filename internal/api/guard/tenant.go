@@ -24,7 +24,7 @@ func Tenant(ctx context.Context) string {
 	if len(values) > 0 {
 		return cmp.Or(strings.Join(values, ","), "(empty)") // no tenant has such a name, or one with a comma
 	}
-	if r := ClientOf(ctx).Rights; r != nil && len(r.Tenants) == 1 && !strings.HasSuffix(r.Tenants[0], "*") {
+	if r := CallerOf(ctx).Rights; r != nil && len(r.Tenants) == 1 && !strings.HasSuffix(r.Tenants[0], "*") {
 		return r.Tenants[0]
 	}
 	return authz.DefaultTenant

@@ -130,7 +130,7 @@ func TestTranscode_RefusesMalformedRequests(t *testing.T) {
 func TestTranscode_RefusesAboveTheLimitUnread(t *testing.T) {
 	busy := &authz.Rights{Scopes: authz.AllScopes, Rate: authz.NewLimit(1)}
 	authz.CountChecks(authz.WithRights(t.Context(), busy), 3600) // refused for an hour
-	withAndWithoutTLS(t, Config{Clients: func(context.Context, string, string) (Client, error) { return Client{Rights: busy}, nil }}, func(s *Server) {
+	withAndWithoutTLS(t, Config{Authenticator: func(context.Context, string, string) (Caller, error) { return Caller{Rights: busy}, nil }}, func(s *Server) {
 		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
 		s.Transcode(testTranscoding)
 	}, func(t *testing.T, s *fixture) {

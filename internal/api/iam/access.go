@@ -21,13 +21,13 @@ const (
 // admitted by the server's keys.
 type accessServer struct {
 	pb.UnimplementedAccessServiceServer
-	door *door
+	interceptor *interceptor
 }
 
 var accessRule = guard.Rule{Kind: guard.KindCheck, Scopes: authz.ScopeCheck}
 
-func (d *door) accessService() Mounted {
-	return Mounted{Desc: &pb.AccessService_ServiceDesc, Impl: &accessServer{door: d}, Status: d.status, Rules: guard.Rules{
+func (ic *interceptor) accessService() Mounted {
+	return Mounted{Desc: &pb.AccessService_ServiceDesc, Impl: &accessServer{interceptor: ic}, Status: ic.status, Rules: guard.Rules{
 		"Authenticate":  accessRule,
 		"Authorize":     accessRule,
 		"BulkAuthorize": accessRule,
@@ -63,15 +63,15 @@ func (s *accessServer) authentication(r *pb.AuthenticateRequest) (func(context.C
 	case signature != nil:
 		g, err := signatureOf(signature)
 		return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
-			return s.door.iam.AuthenticateSignature(ctx, g, at)
+			return s.interceptor.iam.AuthenticateSignature(ctx, g, at)
 		}, err
 	case apiKey != "":
 		return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
-			return s.door.iam.AuthenticateAPIKey(ctx, apiKey, at)
+			return s.interceptor.iam.AuthenticateAPIKey(ctx, apiKey, at)
 		}, checkAPIKey(apiKey)
 	}
 	return func(ctx context.Context, at authz.Consistency) (*core.Caller, error) {
-		return s.door.iam.Authenticate(ctx, token, at)
+		return s.interceptor.iam.Authenticate(ctx, token, at)
 	}, checkToken(token)
 }
 
@@ -81,7 +81,7 @@ func (s *accessServer) Authorize(ctx context.Context, r *pb.AuthorizeRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	answer, err := s.door.iam.Authorize(ctx, ask)
+	answer, err := s.interceptor.iam.Authorize(ctx, ask)
 	if err != nil {
 		return nil, accessError(err, ask.Consistency)
 	}
@@ -135,7 +135,7 @@ func (s *accessServer) BulkAuthorize(ctx context.Context, r *pb.BulkAuthorizeReq
 	if err != nil {
 		return nil, err
 	}
-	answer, err := s.door.iam.BulkAuthorize(ctx, ask)
+	answer, err := s.interceptor.iam.BulkAuthorize(ctx, ask)
 	if err != nil {
 		return nil, accessError(err, ask.Consistency)
 	}

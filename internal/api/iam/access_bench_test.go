@@ -74,7 +74,7 @@ func BenchmarkAuthorize(b *testing.B) {
 	})
 	b.Run("wire", func(b *testing.B) {
 		b.ReportAllocs()
-		server := &accessServer{door: &door{iam: a.iam}}
+		server := &accessServer{interceptor: &interceptor{iam: a.iam}}
 		handler := pb.AccessService_ServiceDesc.Methods[slices.IndexFunc(pb.AccessService_ServiceDesc.Methods, func(m grpc.MethodDesc) bool { return m.MethodName == "Authorize" })].Handler
 		receive := func(into any) error { return codec.Codec{}.Unmarshal(a.wire, into) }
 		for b.Loop() {

@@ -11,7 +11,7 @@ import (
 )
 
 // accessKeyService serves iam.v1.awscompatibility.AccessKeyService.
-type accessKeyService struct{ *door }
+type accessKeyService struct{ *interceptor }
 
 func (s accessKeyService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.awscompatibility.AccessKeyService", "yandex/cloud/iam/v1/awscompatibility/access_key_service.proto",
@@ -64,7 +64,7 @@ func protoAccessKey(k *core.AccessKey) *awscompatibility.AccessKey {
 }
 
 // temporaryKeyService serves iam.v1.awscompatibility.TemporaryAccessKeyService.
-type temporaryKeyService struct{ *door }
+type temporaryKeyService struct{ *interceptor }
 
 func (s temporaryKeyService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.awscompatibility.TemporaryAccessKeyService", "yandex/cloud/iam/v1/awscompatibility/temporary_access_key_service.proto",

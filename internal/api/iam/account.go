@@ -10,7 +10,7 @@ import (
 )
 
 // accountService serves iam.v1.ServiceAccountService.
-type accountService struct{ *door }
+type accountService struct{ *interceptor }
 
 func (s accountService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.ServiceAccountService", "yandex/cloud/iam/v1/service_account_service.proto",

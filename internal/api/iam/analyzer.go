@@ -9,10 +9,10 @@ import (
 )
 
 // analyzer serves iam.v1.AccessAnalyzerService.
-func (d *door) analyzer() Mounted {
-	return d.service("yandex.cloud.iam.v1.AccessAnalyzerService", "yandex/cloud/iam/v1/access_analyzer_service.proto",
+func (ic *interceptor) analyzer() Mounted {
+	return ic.service("yandex.cloud.iam.v1.AccessAnalyzerService", "yandex/cloud/iam/v1/access_analyzer_service.proto",
 		rpc("ListSubjectAccessBindings", func(ctx context.Context, call *core.Call, r *iamv1.ListSubjectAccessBindingsRequest) (*iamv1.ListSubjectAccessBindingsResponse, error) {
-			found, next, err := d.iam.SubjectBindings(ctx, call, r.GetSubjectId(), r.GetOrganizationId(), pageIn(r))
+			found, next, err := ic.iam.SubjectBindings(ctx, call, r.GetSubjectId(), r.GetOrganizationId(), pageIn(r))
 			return &iamv1.ListSubjectAccessBindingsResponse{SubjectAccessBindings: all(found, protoBindingAt), NextPageToken: next}, err
 		}))
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // apiKeyService serves iam.v1.ApiKeyService.
-type apiKeyService struct{ *door }
+type apiKeyService struct{ *interceptor }
 
 func (s apiKeyService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.ApiKeyService", "yandex/cloud/iam/v1/api_key_service.proto",

@@ -11,19 +11,19 @@ import (
 
 // bindings returns the three methods for access bindings, which all services have whose resources
 // can have them.
-func (d *door) bindings(kind string) []method {
+func (ic *interceptor) bindings(kind string) []method {
 	on := func(id string) core.Resource { return core.Resource{Kind: kind, ID: id} }
 	return []method{
 		rpc("ListAccessBindings", func(ctx context.Context, call *core.Call, r *access.ListAccessBindingsRequest) (*access.ListAccessBindingsResponse, error) {
-			found, next, err := d.iam.Bindings(ctx, call, on(r.GetResourceId()), pageIn(r))
+			found, next, err := ic.iam.Bindings(ctx, call, on(r.GetResourceId()), pageIn(r))
 			return &access.ListAccessBindingsResponse{AccessBindings: all(found, protoBinding), NextPageToken: next}, err
 		}),
 		rpc(setBindings, func(ctx context.Context, call *core.Call, r *access.SetAccessBindingsRequest) (*operation.Operation, error) {
-			op, err := d.iam.SetBindings(ctx, call, on(r.GetResourceId()), all(r.GetAccessBindings(), bindingOf))
+			op, err := ic.iam.SetBindings(ctx, call, on(r.GetResourceId()), all(r.GetAccessBindings(), bindingOf))
 			return operationOf(call, op, err)
 		}),
 		rpc(updateBindings, func(ctx context.Context, call *core.Call, r *access.UpdateAccessBindingsRequest) (*operation.Operation, error) {
-			op, err := d.iam.UpdateBindings(ctx, call, on(r.GetResourceId()), all(r.GetAccessBindingDeltas(), deltaOf))
+			op, err := ic.iam.UpdateBindings(ctx, call, on(r.GetResourceId()), all(r.GetAccessBindingDeltas(), deltaOf))
 			return operationOf(call, op, err)
 		}),
 	}
@@ -31,8 +31,8 @@ func (d *door) bindings(kind string) []method {
 
 // guarded serves only the access bindings of a resource kind. Another server has the kind's own
 // service.
-func (d *door) guarded(k guardedKind) Mounted {
-	return d.service("yandex.cloud."+k.service, "yandex/cloud/"+k.file, d.bindings(k.kind)...)
+func (ic *interceptor) guarded(k guardedKind) Mounted {
+	return ic.service("yandex.cloud."+k.service, "yandex/cloud/"+k.file, ic.bindings(k.kind)...)
 }
 
 func bindingOf(b *access.AccessBinding) core.Binding {

@@ -15,7 +15,7 @@ const noPolicies = "access policies are not supported; an action is denied unles
 var policyMethods = []string{"ListAccessPolicyBindings", "BindAccessPolicy", "UnbindAccessPolicy", "UpdateAccessPolicyBindingParameters"}
 
 // cloudService serves resourcemanager.v1.CloudService.
-type cloudService struct{ *door }
+type cloudService struct{ *interceptor }
 
 func (s cloudService) mounted() Mounted {
 	methods := append(s.bindings(core.CloudKind),

@@ -18,9 +18,9 @@ import (
 
 // endpoints serves endpoint.ApiEndpointService. It returns the same address for every service of
 // which the node serves at least a part; see Config.Address.
-func (d *door) endpoints(public string) Mounted {
+func (ic *interceptor) endpoints(public string) Mounted {
 	ids := endpointIDs()
-	return d.service("yandex.cloud.endpoint.ApiEndpointService", "yandex/cloud/endpoint/api_endpoint_service.proto",
+	return ic.service("yandex.cloud.endpoint.ApiEndpointService", "yandex/cloud/endpoint/api_endpoint_service.proto",
 		opened(rpc("Get", func(ctx context.Context, _ *core.Call, r *endpoint.GetApiEndpointRequest) (*endpoint.ApiEndpoint, error) {
 			id := r.GetApiEndpointId()
 			if !slices.Contains(ids, id) {

@@ -32,12 +32,12 @@ func (f *failure) Unwrap() error              { return f.cause }
 // failed turns any error into a gRPC status. An error that the table does not have is logged
 // and becomes INTERNAL without its text. The details contain the request ID, to find it in the
 // log.
-func (d *door) failed(method, requestID string, err error) error {
+func (ic *interceptor) failed(method, requestID string, err error) error {
 	request := &errdetails.RequestInfo{RequestId: requestID}
 	if own, ok := err.(interface{ GRPCStatus() *status.Status }); ok { // of gRPC, or unimplemented
 		return &failure{withDetails(own.GRPCStatus(), request), err}
 	}
-	guard.LogInternal(d.log, err, "method", method, "request", requestID)
+	guard.LogInternal(ic.log, err, "method", method, "request", requestID)
 	return &failure{statusOf(err, request), err}
 }
 
@@ -57,7 +57,7 @@ func statusOf(err error, details ...protoadapt.MessageV1) *status.Status {
 
 // status converts errors outside of serve: refusals of the guard, and errors of services that are not
 // made of methods.
-func (d *door) status(e *authz.Error) error {
+func (ic *interceptor) status(e *authz.Error) error {
 	return statusOf(e, &errdetails.RequestInfo{RequestId: newRequestID()}).Err()
 }
 

@@ -21,8 +21,8 @@ import (
 // failing turns an error into a status and returns what was logged.
 func failing(err error) (*status.Status, string) {
 	var log bytes.Buffer
-	d := &door{log: slog.New(slog.NewTextHandler(&log, nil))}
-	return status.Convert(d.failed("/s/M", "request-1", err)), log.String()
+	ic := &interceptor{log: slog.New(slog.NewTextHandler(&log, nil))}
+	return status.Convert(ic.failed("/s/M", "request-1", err)), log.String()
 }
 
 // detail returns the detail of a type.
@@ -94,9 +94,9 @@ func TestErrors_InternalOnesLeakNothing(t *testing.T) {
 }
 
 func TestErrors_KeepTheirCauseForTraces(t *testing.T) {
-	d := &door{log: discard}
+	ic := &interceptor{log: discard}
 	var e *authz.Error
-	if err := d.failed("/s/M", "r", &authz.Error{Reason: "RESOURCE_NOT_FOUND"}); !errors.As(err, &e) || e.Reason != "RESOURCE_NOT_FOUND" {
+	if err := ic.failed("/s/M", "r", &authz.Error{Reason: "RESOURCE_NOT_FOUND"}); !errors.As(err, &e) || e.Reason != "RESOURCE_NOT_FOUND" {
 		t.Errorf("got %v", err)
 	}
 }

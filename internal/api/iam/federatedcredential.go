@@ -10,7 +10,7 @@ import (
 )
 
 // federatedCredentialService serves iam.v1.workload.FederatedCredentialService.
-type federatedCredentialService struct{ *door }
+type federatedCredentialService struct{ *interceptor }
 
 func (s federatedCredentialService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.workload.FederatedCredentialService", "yandex/cloud/iam/v1/workload/federated_credential_service.proto",

@@ -17,7 +17,7 @@ const noDomains = "domains of federations are not supported"
 
 // federationService serves organizationmanager.v1.saml.FederationService. Its SAML settings
 // are stored, but users sign in with OpenID Connect: see AdminService.SetIdentityProvider.
-type federationService struct{ *door }
+type federationService struct{ *interceptor }
 
 func (s federationService) mounted() Mounted {
 	methods := []method{

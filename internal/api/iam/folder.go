@@ -11,7 +11,7 @@ import (
 )
 
 // folderService serves resourcemanager.v1.FolderService.
-type folderService struct{ *door }
+type folderService struct{ *interceptor }
 
 func (s folderService) mounted() Mounted {
 	methods := append(s.bindings(core.FolderKind),

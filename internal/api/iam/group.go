@@ -18,7 +18,7 @@ const (
 )
 
 // groupService serves organizationmanager.v1.GroupService.
-type groupService struct{ *door }
+type groupService struct{ *interceptor }
 
 func (s groupService) mounted() Mounted {
 	methods := append(s.bindings(core.GroupKind),

@@ -12,7 +12,7 @@ import (
 )
 
 // groupMappingService serves organizationmanager.v1.GroupMappingService.
-type groupMappingService struct{ *door }
+type groupMappingService struct{ *interceptor }
 
 func (s groupMappingService) mounted() Mounted {
 	return s.service("yandex.cloud.organizationmanager.v1.GroupMappingService", "yandex/cloud/organizationmanager/v1/group_mapping_service.proto",
@@ -76,8 +76,8 @@ func (s groupMappingService) updateItems(ctx context.Context, call *core.Call, r
 	return operationOf(call, op, err)
 }
 
-func (o own) listMappedMembers(ctx context.Context, call *core.Call, r *pb.ListMappedMembersRequest) (*pb.ListMappedMembersResponse, error) {
-	found, next, err := o.iam.MappedMembers(ctx, call, r.GetGroupId(), pageOf(r.GetPageSize(), r.GetPageToken()))
+func (admin adminServer) listMappedMembers(ctx context.Context, call *core.Call, r *pb.ListMappedMembersRequest) (*pb.ListMappedMembersResponse, error) {
+	found, next, err := admin.iam.MappedMembers(ctx, call, r.GetGroupId(), pageOf(r.GetPageSize(), r.GetPageToken()))
 	return &pb.ListMappedMembersResponse{UserIds: all(found, func(s core.Subject) string { return s.ID }), NextPageToken: next}, err
 }
 

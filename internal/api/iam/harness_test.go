@@ -120,7 +120,7 @@ func keyFile(id, account, private string) *credential.KeyFile {
 // themselves, and returns its address.
 func serve(t *testing.T, engine *authz.Service, layer *core.Service, recorded func(audit.Refusal)) string {
 	t.Helper()
-	server := guard.New(guard.Config{Log: discard, Clients: guard.Keys(func(string) (string, bool) { return "", false }), Refused: recorded})
+	server := guard.New(guard.Config{Log: discard, Authenticator: guard.Keys(func(string) (string, bool) { return "", false }), Refused: recorded})
 	native.Register(server, native.Config{Service: engine})
 	c := Config{Service: layer, Address: here, Log: discard}
 	vendor := Vendor(c)

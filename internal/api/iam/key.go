@@ -10,7 +10,7 @@ import (
 )
 
 // keyService serves iam.v1.KeyService.
-type keyService struct{ *door }
+type keyService struct{ *interceptor }
 
 func (s keyService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.KeyService", "yandex/cloud/iam/v1/key_service.proto",

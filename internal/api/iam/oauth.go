@@ -65,29 +65,29 @@ const (
 // tokens and authorization codes for IAM tokens. Callers need no other authentication.
 func TokenHandler(c Config) guard.Handler {
 	c = c.withDefaults()
-	d := &door{iam: c.Service, log: c.Log, rejections: &authz.Rights{Rate: authz.NewLimit(maxLoggedRejections)}}
+	ic := &interceptor{iam: c.Service, log: c.Log, rejections: &authz.Rights{Rate: authz.NewLimit(maxLoggedRejections)}}
 	return guard.Handler{
-		Pattern: "POST /oauth/token", Handler: http.HandlerFunc(d.serveToken), Body: guard.BodyOther, Refuse: refuseToken,
+		Pattern: "POST /oauth/token", Handler: http.HandlerFunc(ic.serveToken), Body: guard.BodyOther, Refuse: refuseToken,
 		Rule: guard.Rule{Kind: guard.KindWrite, Auth: guard.AuthLogin, MaxRequestBytes: maxTokenRequest},
 	}
 }
 
-func (d *door) serveToken(w http.ResponseWriter, r *http.Request) {
+func (ic *interceptor) serveToken(w http.ResponseWriter, r *http.Request) {
 	ctx := r.Context()
 	call := readMetadata(ctx).call
 	call.Token, call.Stale = "", false
-	reply, err := d.token(r, &call)
+	reply, err := ic.token(r, &call)
 	w.Header().Set(requestIDHeader, call.RequestID)
 	if err != nil {
 		e := tokenError(err)
 		if refused := refusedLogin(err, e); refused != nil {
-			d.iam.DescribeRefusal(ctx, &call, refused)
+			ic.iam.DescribeRefusal(ctx, &call, refused)
 			guard.SetError(w, refused)
 		}
 		if e.status == http.StatusInternalServerError {
-			d.log.Error("request failed", "method", r.URL.Path, "request", call.RequestID, "error", err, "cause", guard.RootCause(err))
-		} else if d.rejections.Admit() == nil {
-			d.log.Info("token request rejected", "request", call.RequestID, "address", call.Address,
+			ic.log.Error("request failed", "method", r.URL.Path, "request", call.RequestID, "error", err, "cause", guard.RootCause(err))
+		} else if ic.rejections.Admit() == nil {
+			ic.log.Info("token request rejected", "request", call.RequestID, "address", call.Address,
 				"error", guard.Truncate(err.Error(), maxLogged), "cause", guard.Truncate(guard.RootCause(err).Error(), maxLogged))
 		}
 		writeToken(w, e.status, e)
@@ -128,7 +128,7 @@ func refuseToken(w http.ResponseWriter, err *authz.Error) {
 	writeToken(w, e.status, e)
 }
 
-func (d *door) token(r *http.Request, call *core.Call) (*tokenReply, error) {
+func (ic *interceptor) token(r *http.Request, call *core.Call) (*tokenReply, error) {
 	form, err := tokenForm(r)
 	if err != nil {
 		return nil, err
@@ -141,12 +141,12 @@ func (d *door) token(r *http.Request, call *core.Call) (*tokenReply, error) {
 			return nil, err
 		}
 		reply.IssuedTokenType, call.AccessToken = typeAccess, form.Get("access_token")
-		session, err = d.iam.Exchange(r.Context(), call, form.Get("audience"), form.Get("subject_token"))
+		session, err = ic.iam.Exchange(r.Context(), call, form.Get("audience"), form.Get("subject_token"))
 	case grantRefresh:
 		if !form.Has("refresh_token") {
 			return nil, badRequest(invalidRequest, "refresh_token is missing")
 		}
-		if session, err = d.iam.Refresh(r.Context(), call, form.Get("refresh_token")); isUnauthenticated(err) {
+		if session, err = ic.iam.Refresh(r.Context(), call, form.Get("refresh_token")); isUnauthenticated(err) {
 			return nil, &grantError{err}
 		}
 	case grantCode:
@@ -154,7 +154,7 @@ func (d *door) token(r *http.Request, call *core.Call) (*tokenReply, error) {
 		if err := checkCode(code); err != nil {
 			return nil, err
 		}
-		session, err = d.iam.Redeem(r.Context(), call, form.Get("audience"), code)
+		session, err = ic.iam.Redeem(r.Context(), call, form.Get("audience"), code)
 	case "":
 		return nil, badRequest(invalidRequest, "grant_type is missing")
 	default:

@@ -16,14 +16,14 @@ import (
 )
 
 // operations serves operation.OperationService.
-func (d *door) operations() Mounted {
-	return d.service("yandex.cloud.operation.OperationService", "yandex/cloud/operation/operation_service.proto",
+func (ic *interceptor) operations() Mounted {
+	return ic.service("yandex.cloud.operation.OperationService", "yandex/cloud/operation/operation_service.proto",
 		rpc("Get", func(ctx context.Context, call *core.Call, r *operation.GetOperationRequest) (*operation.Operation, error) {
-			op, err := d.iam.Operation(ctx, call, r.GetOperationId())
+			op, err := ic.iam.Operation(ctx, call, r.GetOperationId())
 			return operationOf(call, op, err)
 		}),
 		rpc("Cancel", func(ctx context.Context, call *core.Call, r *operation.CancelOperationRequest) (*operation.Operation, error) {
-			op, err := d.iam.CancelOperation(ctx, call, r.GetOperationId())
+			op, err := ic.iam.CancelOperation(ctx, call, r.GetOperationId())
 			return operationOf(call, op, err)
 		}),
 	)
@@ -69,8 +69,8 @@ func protoOperations(ops []*core.Operation) ([]*operation.Operation, error) {
 }
 
 // operationsOn answers a request for a resource's operations.
-func (d *door) operationsOn(ctx context.Context, call *core.Call, kind, id string, r paged) ([]*operation.Operation, string, error) {
-	ops, next, err := d.iam.Operations(ctx, call, core.Resource{Kind: kind, ID: id}, pageIn(r))
+func (ic *interceptor) operationsOn(ctx context.Context, call *core.Call, kind, id string, r paged) ([]*operation.Operation, string, error) {
+	ops, next, err := ic.iam.Operations(ctx, call, core.Resource{Kind: kind, ID: id}, pageIn(r))
 	if err != nil {
 		return nil, "", err
 	}

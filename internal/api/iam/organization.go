@@ -10,7 +10,7 @@ import (
 )
 
 // organizationService serves organizationmanager.v1.OrganizationService.
-type organizationService struct{ *door }
+type organizationService struct{ *interceptor }
 
 func (s organizationService) mounted() Mounted {
 	methods := append(s.bindings(core.OrganizationKind),

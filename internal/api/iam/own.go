@@ -14,10 +14,10 @@ import (
 // SetupService.
 func Own(c Config) []Mounted {
 	c = c.withDefaults()
-	d := &door{iam: c.Service, log: c.Log}
-	admin := d.adminService()
+	ic := &interceptor{iam: c.Service, log: c.Log}
+	admin := ic.adminService()
 	admin.MaxRequestBytes = maxAdminRequest
-	return []Mounted{d.accessService(), d.setupService(), admin}
+	return []Mounted{ic.accessService(), ic.setupService(), admin}
 }
 
 // maxAdminRequest bounds requests of AdminService, which are read before it is known
@@ -28,37 +28,37 @@ const maxAdminRequest = 4<<20 + 64<<10
 // the node lacks.
 func OwnWithout(c Config) []Mounted {
 	c = c.withDefaults()
-	d := &door{log: c.Log}
-	return []Mounted{d.setupService()}
+	ic := &interceptor{log: c.Log}
+	return []Mounted{ic.setupService()}
 }
 
-func (d *door) adminService() Mounted {
-	o := own{d.iam}
-	return d.service(pb.AdminService_ServiceDesc.ServiceName, "pemba/iam/v1/admin_service.proto",
-		rpc("CreateOrganization", o.createOrganization), rpc("DeleteOrganization", o.deleteOrganization),
-		rpc("AddUser", o.addUser), rpc("GetUser", o.getUser), rpc("ListUsers", o.listUsers), rpc("RemoveUser", o.removeUser),
-		rpc("ListMappedMembers", o.listMappedMembers),
-		opened(rpc("GetIdentityProvider", o.getIdentityProvider)), rpc("SetIdentityProvider", o.setIdentityProvider),
-		rpc("CreateRole", o.createRole), rpc("UpdateRole", o.updateRole), rpc("DeleteRole", o.deleteRole),
-		rpc("GetRole", o.getRole), rpc("ListRoles", o.listRoles),
-		rpc("ListKinds", o.listKinds),
-		rpc("RegisterResource", o.registerResource), rpc("UpdateResource", o.updateResource), rpc("UnregisterResource", o.unregisterResource),
-		rpc("GetResource", o.getResource), rpc("ListResources", o.listResources),
-		rpc("AddRegistrar", o.addRegistrar), rpc("RemoveRegistrar", o.removeRegistrar), rpc("ListRegistrars", o.listRegistrars),
-		rpc("SetQuotaLimit", o.setQuotaLimit),
-		rpc("ListAccessBindings", o.listAccessBindings), rpc("SetAccessBindings", o.setAccessBindings),
-		rpc("UpdateAccessBindings", o.updateAccessBindings),
-		rpc("AddKey", o.addKey), rpc("RotateSigningKey", o.rotateSigningKey),
-		rpc("GetCatalogue", o.getCatalogue), rpc("SetCatalogue", o.setCatalogue),
-		rpc("ListAuditEvents", o.listAuditEvents),
-		rpc("Why", o.why), rpc("Who", o.who), rpc("What", o.what),
-		rpc("GetCaller", o.getCaller), rpc("ListCallerGrants", o.listCallerGrants), rpc("ListCallerPermissions", o.listCallerPermissions),
-		rpc("ListGrants", o.listGrants), rpc("SearchSubjects", o.searchSubjects),
+func (ic *interceptor) adminService() Mounted {
+	admin := adminServer{ic.iam}
+	return ic.service(pb.AdminService_ServiceDesc.ServiceName, "pemba/iam/v1/admin_service.proto",
+		rpc("CreateOrganization", admin.createOrganization), rpc("DeleteOrganization", admin.deleteOrganization),
+		rpc("AddUser", admin.addUser), rpc("GetUser", admin.getUser), rpc("ListUsers", admin.listUsers), rpc("RemoveUser", admin.removeUser),
+		rpc("ListMappedMembers", admin.listMappedMembers),
+		opened(rpc("GetIdentityProvider", admin.getIdentityProvider)), rpc("SetIdentityProvider", admin.setIdentityProvider),
+		rpc("CreateRole", admin.createRole), rpc("UpdateRole", admin.updateRole), rpc("DeleteRole", admin.deleteRole),
+		rpc("GetRole", admin.getRole), rpc("ListRoles", admin.listRoles),
+		rpc("ListKinds", admin.listKinds),
+		rpc("RegisterResource", admin.registerResource), rpc("UpdateResource", admin.updateResource), rpc("UnregisterResource", admin.unregisterResource),
+		rpc("GetResource", admin.getResource), rpc("ListResources", admin.listResources),
+		rpc("AddRegistrar", admin.addRegistrar), rpc("RemoveRegistrar", admin.removeRegistrar), rpc("ListRegistrars", admin.listRegistrars),
+		rpc("SetQuotaLimit", admin.setQuotaLimit),
+		rpc("ListAccessBindings", admin.listAccessBindings), rpc("SetAccessBindings", admin.setAccessBindings),
+		rpc("UpdateAccessBindings", admin.updateAccessBindings),
+		rpc("AddKey", admin.addKey), rpc("RotateSigningKey", admin.rotateSigningKey),
+		rpc("GetCatalogue", admin.getCatalogue), rpc("SetCatalogue", admin.setCatalogue),
+		rpc("ListAuditEvents", admin.listAuditEvents),
+		rpc("Why", admin.why), rpc("Who", admin.who), rpc("What", admin.what),
+		rpc("GetCaller", admin.getCaller), rpc("ListCallerGrants", admin.listCallerGrants), rpc("ListCallerPermissions", admin.listCallerPermissions),
+		rpc("ListGrants", admin.listGrants), rpc("SearchSubjects", admin.searchSubjects),
 	)
 }
 
-// own implements pemba.iam.v1.AdminService.
-type own struct{ iam *core.Service }
+// adminServer implements pemba.iam.v1.AdminService.
+type adminServer struct{ iam *core.Service }
 
 // responseOf returns the reply to a change, which fill makes of the operation.
 func responseOf[A proto.Message](op *core.Operation, err error, fill func(op *core.Operation) A) (A, error) {

@@ -20,7 +20,7 @@ import (
 )
 
 func TestAdmin_ServesEveryMethodOfItsProto(t *testing.T) {
-	mounted := (&door{}).adminService()
+	mounted := (&interceptor{}).adminService()
 	got, want := methods(*mounted.Desc), methods(pb.AdminService_ServiceDesc)
 	slices.Sort(got)
 	slices.Sort(want)

@@ -17,7 +17,7 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-func (o own) listAuditEvents(ctx context.Context, call *core.Call, r *pb.ListAuditEventsRequest) (*pb.ListAuditEventsResponse, error) {
+func (admin adminServer) listAuditEvents(ctx context.Context, call *core.Call, r *pb.ListAuditEventsRequest) (*pb.ListAuditEventsResponse, error) {
 	q := core.EventQuery{Page: pageOf(r.GetPageSize(), r.GetPageToken()), Since: instant(r.GetSince()), Until: instant(r.GetUntil())}
 	q.NewestFirst, q.SubjectID = r.GetNewestFirst(), r.GetSubjectId()
 	if r.GetResource() != nil {
@@ -26,7 +26,7 @@ func (o own) listAuditEvents(ctx context.Context, call *core.Call, r *pb.ListAud
 			return nil, err
 		}
 	}
-	page, err := o.iam.Events(ctx, call, q)
+	page, err := admin.iam.Events(ctx, call, q)
 	if err != nil {
 		return nil, err
 	}

@@ -36,30 +36,30 @@ func ownDeltas(deltas []*pb.AccessBindingDelta) ([]core.BindingDelta, error) {
 	return out, nil
 }
 
-func (o own) listAccessBindings(ctx context.Context, call *core.Call, r *pb.ListAccessBindingsRequest) (*pb.ListAccessBindingsResponse, error) {
+func (admin adminServer) listAccessBindings(ctx context.Context, call *core.Call, r *pb.ListAccessBindingsRequest) (*pb.ListAccessBindingsResponse, error) {
 	on, err := givenResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	bindings, next, err := o.iam.Bindings(ctx, call, on, pageOf(r.GetPageSize(), r.GetPageToken()))
+	bindings, next, err := admin.iam.Bindings(ctx, call, on, pageOf(r.GetPageSize(), r.GetPageToken()))
 	if err != nil {
 		return nil, err
 	}
 	return &pb.ListAccessBindingsResponse{AccessBindings: list(bindings, pbBinding), NextPageToken: next}, nil
 }
 
-func (o own) setAccessBindings(ctx context.Context, call *core.Call, r *pb.SetAccessBindingsRequest) (*pb.SetAccessBindingsResponse, error) {
+func (admin adminServer) setAccessBindings(ctx context.Context, call *core.Call, r *pb.SetAccessBindingsRequest) (*pb.SetAccessBindingsResponse, error) {
 	on, err := givenResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	op, err := o.iam.SetBindings(ctx, call, on, list(r.GetAccessBindings(), ownBinding))
+	op, err := admin.iam.SetBindings(ctx, call, on, list(r.GetAccessBindings(), ownBinding))
 	return responseOf(op, err, func(op *core.Operation) *pb.SetAccessBindingsResponse {
 		return &pb.SetAccessBindingsResponse{EffectiveDeltas: list(op.Deltas, pbDelta), OperationId: op.ID}
 	})
 }
 
-func (o own) updateAccessBindings(ctx context.Context, call *core.Call, r *pb.UpdateAccessBindingsRequest) (*pb.UpdateAccessBindingsResponse, error) {
+func (admin adminServer) updateAccessBindings(ctx context.Context, call *core.Call, r *pb.UpdateAccessBindingsRequest) (*pb.UpdateAccessBindingsResponse, error) {
 	on, err := givenResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
@@ -68,7 +68,7 @@ func (o own) updateAccessBindings(ctx context.Context, call *core.Call, r *pb.Up
 	if err != nil {
 		return nil, err
 	}
-	op, err := o.iam.UpdateBindings(ctx, call, on, deltas)
+	op, err := admin.iam.UpdateBindings(ctx, call, on, deltas)
 	return responseOf(op, err, func(op *core.Operation) *pb.UpdateAccessBindingsResponse {
 		return &pb.UpdateAccessBindingsResponse{EffectiveDeltas: list(op.Deltas, pbDelta), OperationId: op.ID}
 	})

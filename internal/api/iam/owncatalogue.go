@@ -16,24 +16,24 @@ var accountUses = map[catalogue.AccountUse]pb.AccountUse{
 	catalogue.OptionalAccount: pb.AccountUse_ACCOUNT_USE_OPTIONAL, catalogue.RequiredAccount: pb.AccountUse_ACCOUNT_USE_REQUIRED,
 }
 
-func (o own) listKinds(ctx context.Context, call *core.Call, _ *pb.ListKindsRequest) (*pb.ListKindsResponse, error) {
-	kinds, err := o.iam.Kinds(ctx, call)
+func (admin adminServer) listKinds(ctx context.Context, call *core.Call, _ *pb.ListKindsRequest) (*pb.ListKindsResponse, error) {
+	kinds, err := admin.iam.Kinds(ctx, call)
 	if err != nil {
 		return nil, err
 	}
 	return &pb.ListKindsResponse{Kinds: list(kinds, pbKind)}, nil
 }
 
-func (o own) getCatalogue(ctx context.Context, call *core.Call, _ *pb.GetCatalogueRequest) (*pb.GetCatalogueResponse, error) {
-	source, err := o.iam.Catalogue(ctx, call)
+func (admin adminServer) getCatalogue(ctx context.Context, call *core.Call, _ *pb.GetCatalogueRequest) (*pb.GetCatalogueResponse, error) {
+	source, err := admin.iam.Catalogue(ctx, call)
 	if err != nil {
 		return nil, err
 	}
 	return &pb.GetCatalogueResponse{Source: source}, nil
 }
 
-func (o own) setCatalogue(ctx context.Context, call *core.Call, r *pb.SetCatalogueRequest) (*pb.SetCatalogueResponse, error) {
-	op, err := o.iam.SetCatalogue(ctx, call, r.GetSource())
+func (admin adminServer) setCatalogue(ctx context.Context, call *core.Call, r *pb.SetCatalogueRequest) (*pb.SetCatalogueResponse, error) {
+	op, err := admin.iam.SetCatalogue(ctx, call, r.GetSource())
 	return responseOf(op, err, func(op *core.Operation) *pb.SetCatalogueResponse {
 		return &pb.SetCatalogueResponse{OperationId: op.ID}
 	})

@@ -7,39 +7,39 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-func (o own) getCaller(ctx context.Context, call *core.Call, _ *pb.GetCallerRequest) (*pb.GetCallerResponse, error) {
-	self, err := o.iam.Self(ctx, call)
+func (admin adminServer) getCaller(ctx context.Context, call *core.Call, _ *pb.GetCallerRequest) (*pb.GetCallerResponse, error) {
+	self, err := admin.iam.Self(ctx, call)
 	if err != nil {
 		return nil, err
 	}
 	return &pb.GetCallerResponse{Caller: pbCaller(self.Caller), Name: self.Name, Organizations: list(self.Organizations, pbNamedResource)}, nil
 }
 
-func (o own) listCallerGrants(ctx context.Context, call *core.Call, r *pb.ListCallerGrantsRequest) (*pb.ListCallerGrantsResponse, error) {
-	grants, next, err := o.iam.CallerGrants(ctx, call, pageIn(r))
+func (admin adminServer) listCallerGrants(ctx context.Context, call *core.Call, r *pb.ListCallerGrantsRequest) (*pb.ListCallerGrantsResponse, error) {
+	grants, next, err := admin.iam.CallerGrants(ctx, call, pageIn(r))
 	return &pb.ListCallerGrantsResponse{Grants: list(grants, pbNamedGrant), NextPageToken: next}, err
 }
 
-func (o own) listCallerPermissions(ctx context.Context, call *core.Call, r *pb.ListCallerPermissionsRequest) (*pb.ListCallerPermissionsResponse, error) {
+func (admin adminServer) listCallerPermissions(ctx context.Context, call *core.Call, r *pb.ListCallerPermissionsRequest) (*pb.ListCallerPermissionsResponse, error) {
 	on, err := givenResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	permissions, next, err := o.iam.CallerPermissions(ctx, call, on, r.GetPrefix(), pageIn(r))
+	permissions, next, err := admin.iam.CallerPermissions(ctx, call, on, r.GetPrefix(), pageIn(r))
 	return &pb.ListCallerPermissionsResponse{Permissions: permissions, NextPageToken: next}, err
 }
 
-func (o own) listGrants(ctx context.Context, call *core.Call, r *pb.ListGrantsRequest) (*pb.ListGrantsResponse, error) {
+func (admin adminServer) listGrants(ctx context.Context, call *core.Call, r *pb.ListGrantsRequest) (*pb.ListGrantsResponse, error) {
 	on, err := givenResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	grants, next, err := o.iam.Grants(ctx, call, on, pageIn(r))
+	grants, next, err := admin.iam.Grants(ctx, call, on, pageIn(r))
 	return &pb.ListGrantsResponse{Grants: list(grants, pbNamedGrant), NextPageToken: next}, err
 }
 
-func (o own) searchSubjects(ctx context.Context, call *core.Call, r *pb.SearchSubjectsRequest) (*pb.SearchSubjectsResponse, error) {
-	subjects, next, err := o.iam.SearchSubjects(ctx, call, r.GetOrganizationId(), r.GetQuery(), pageIn(r))
+func (admin adminServer) searchSubjects(ctx context.Context, call *core.Call, r *pb.SearchSubjectsRequest) (*pb.SearchSubjectsResponse, error) {
+	subjects, next, err := admin.iam.SearchSubjects(ctx, call, r.GetOrganizationId(), r.GetQuery(), pageIn(r))
 	return &pb.SearchSubjectsResponse{Subjects: list(subjects, pbNamedSubject), NextPageToken: next}, err
 }
 

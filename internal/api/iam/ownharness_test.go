@@ -28,9 +28,9 @@ const limitedKey = "key-of-another-shop"
 
 var limited = &authz.Rights{Scopes: authz.AllScopes, Tenants: []string{"other"}}
 
-func ownClients(ctx context.Context, key, certificate string) (guard.Client, error) {
+func ownClients(ctx context.Context, key, certificate string) (guard.Caller, error) {
 	if key == limitedKey {
-		return guard.Client{Name: "limited", Credential: guard.CredentialKey, Rights: limited}, nil
+		return guard.Caller{Name: "limited", Credential: guard.CredentialKey, Rights: limited}, nil
 	}
 	return guard.Keys(func(key string) (string, bool) { return "shop", key == serviceKey })(ctx, key, certificate)
 }
@@ -88,7 +88,7 @@ func newEngine(t testing.TB) *authz.Service {
 // refused calls.
 func serveOwn(t testing.TB, engine *authz.Service, mounted []Mounted, recorded ...func(audit.Refusal)) string {
 	t.Helper()
-	c := guard.Config{Log: discard, Clients: ownClients}
+	c := guard.Config{Log: discard, Authenticator: ownClients}
 	for _, c.Refused = range recorded {
 	}
 	server := guard.New(c)

@@ -8,8 +8,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-func (o own) addKey(ctx context.Context, call *core.Call, r *pb.AddKeyRequest) (*pb.AddKeyResponse, error) {
-	k, err := o.iam.AddKey(ctx, call, r.GetServiceAccountId(), r.GetDescription(), r.GetPublicKey())
+func (admin adminServer) addKey(ctx context.Context, call *core.Call, r *pb.AddKeyRequest) (*pb.AddKeyResponse, error) {
+	k, err := admin.iam.AddKey(ctx, call, r.GetServiceAccountId(), r.GetDescription(), r.GetPublicKey())
 	if err != nil {
 		return nil, err
 	}
@@ -18,8 +18,8 @@ func (o own) addKey(ctx context.Context, call *core.Call, r *pb.AddKeyRequest) (
 	}, nil
 }
 
-func (o own) rotateSigningKey(ctx context.Context, call *core.Call, _ *pb.RotateSigningKeyRequest) (*pb.RotateSigningKeyResponse, error) {
-	op, err := o.iam.RotateSigningKey(ctx, call)
+func (admin adminServer) rotateSigningKey(ctx context.Context, call *core.Call, _ *pb.RotateSigningKeyRequest) (*pb.RotateSigningKeyResponse, error) {
+	op, err := admin.iam.RotateSigningKey(ctx, call)
 	return responseOf(op, err, func(op *core.Operation) *pb.RotateSigningKeyResponse {
 		return &pb.RotateSigningKeyResponse{OperationId: op.ID}
 	})

@@ -7,11 +7,11 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-func (o own) createOrganization(ctx context.Context, call *core.Call, r *pb.CreateOrganizationRequest) (*pb.CreateOrganizationResponse, error) {
+func (admin adminServer) createOrganization(ctx context.Context, call *core.Call, r *pb.CreateOrganizationRequest) (*pb.CreateOrganizationResponse, error) {
 	if r.GetName() == "" {
 		return nil, invalid("name", "it is missing", "set it to the name of the new organization")
 	}
-	op, err := o.iam.CreateOrganization(ctx, call, core.InitializeRequest{
+	op, err := admin.iam.CreateOrganization(ctx, call, core.InitializeRequest{
 		OrganizationName: r.GetName(), CloudName: r.GetCloudName(), FolderName: r.GetFolderName(),
 		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(),
 	})
@@ -23,8 +23,8 @@ func (o own) createOrganization(ctx context.Context, call *core.Call, r *pb.Crea
 	})
 }
 
-func (o own) deleteOrganization(ctx context.Context, call *core.Call, r *pb.DeleteOrganizationRequest) (*pb.DeleteOrganizationResponse, error) {
-	op, err := o.iam.DeleteOrganization(ctx, call, r.GetOrganizationId(), deletionOf(r.GetDeleteAfter()))
+func (admin adminServer) deleteOrganization(ctx context.Context, call *core.Call, r *pb.DeleteOrganizationRequest) (*pb.DeleteOrganizationResponse, error) {
+	op, err := admin.iam.DeleteOrganization(ctx, call, r.GetOrganizationId(), deletionOf(r.GetDeleteAfter()))
 	return responseOf(op, err, func(op *core.Operation) *pb.DeleteOrganizationResponse {
 		return &pb.DeleteOrganizationResponse{OperationId: op.ID}
 	})

@@ -9,8 +9,8 @@ import (
 	pb "github.com/pemba-authz/pemba/proto/pemba/iam/v1"
 )
 
-func (o own) getIdentityProvider(ctx context.Context, call *core.Call, r *pb.GetIdentityProviderRequest) (*pb.GetIdentityProviderResponse, error) {
-	p, err := o.iam.Provider(ctx, call, r.GetFederationId())
+func (admin adminServer) getIdentityProvider(ctx context.Context, call *core.Call, r *pb.GetIdentityProviderRequest) (*pb.GetIdentityProviderResponse, error) {
+	p, err := admin.iam.Provider(ctx, call, r.GetFederationId())
 	if err != nil {
 		return nil, err
 	}
@@ -21,7 +21,7 @@ func (o own) getIdentityProvider(ctx context.Context, call *core.Call, r *pb.Get
 	}
 	reply := &pb.GetIdentityProviderResponse{IdentityProvider: out, HasConsoleClientSecret: p.SealedSecret != nil}
 	if r.GetConsoleSignIn() {
-		in, err := o.iam.ConsoleSignIn(ctx, p)
+		in, err := admin.iam.ConsoleSignIn(ctx, p)
 		if err != nil {
 			return nil, err
 		}
@@ -30,9 +30,9 @@ func (o own) getIdentityProvider(ctx context.Context, call *core.Call, r *pb.Get
 	return reply, nil
 }
 
-func (o own) setIdentityProvider(ctx context.Context, call *core.Call, r *pb.SetIdentityProviderRequest) (*pb.SetIdentityProviderResponse, error) {
+func (admin adminServer) setIdentityProvider(ctx context.Context, call *core.Call, r *pb.SetIdentityProviderRequest) (*pb.SetIdentityProviderResponse, error) {
 	p := r.GetIdentityProvider()
-	op, err := o.iam.SetProvider(ctx, call, r.GetFederationId(), core.Provider{
+	op, err := admin.iam.SetProvider(ctx, call, r.GetFederationId(), core.Provider{
 		Issuer: p.GetIssuer(), ClientIDs: p.GetClientIds(), NameClaim: p.GetNameClaim(), GroupsClaim: p.GetGroupsClaim(),
 		TrustEmail: p.GetTrustEmail(), MaxLoginAge: p.GetMaxLoginAge().AsDuration(),
 		ConsoleClientID: p.GetConsoleClientId(), ConsoleSecret: r.ConsoleClientSecret,

@@ -11,22 +11,22 @@ func ownRegistrar(r *pb.Registrar) core.Registrar {
 	return core.Registrar{Service: r.GetService(), AccountID: r.GetServiceAccountId()}
 }
 
-func (o own) addRegistrar(ctx context.Context, call *core.Call, r *pb.AddRegistrarRequest) (*pb.AddRegistrarResponse, error) {
-	op, err := o.iam.AddRegistrar(ctx, call, ownRegistrar(r.GetRegistrar()))
+func (admin adminServer) addRegistrar(ctx context.Context, call *core.Call, r *pb.AddRegistrarRequest) (*pb.AddRegistrarResponse, error) {
+	op, err := admin.iam.AddRegistrar(ctx, call, ownRegistrar(r.GetRegistrar()))
 	return responseOf(op, err, func(op *core.Operation) *pb.AddRegistrarResponse {
 		return &pb.AddRegistrarResponse{OperationId: op.ID}
 	})
 }
 
-func (o own) removeRegistrar(ctx context.Context, call *core.Call, r *pb.RemoveRegistrarRequest) (*pb.RemoveRegistrarResponse, error) {
-	op, err := o.iam.RemoveRegistrar(ctx, call, ownRegistrar(r.GetRegistrar()))
+func (admin adminServer) removeRegistrar(ctx context.Context, call *core.Call, r *pb.RemoveRegistrarRequest) (*pb.RemoveRegistrarResponse, error) {
+	op, err := admin.iam.RemoveRegistrar(ctx, call, ownRegistrar(r.GetRegistrar()))
 	return responseOf(op, err, func(op *core.Operation) *pb.RemoveRegistrarResponse {
 		return &pb.RemoveRegistrarResponse{OperationId: op.ID}
 	})
 }
 
-func (o own) listRegistrars(ctx context.Context, call *core.Call, _ *pb.ListRegistrarsRequest) (*pb.ListRegistrarsResponse, error) {
-	all, err := o.iam.Registrars(ctx, call)
+func (admin adminServer) listRegistrars(ctx context.Context, call *core.Call, _ *pb.ListRegistrarsRequest) (*pb.ListRegistrarsResponse, error) {
+	all, err := admin.iam.Registrars(ctx, call)
 	if err != nil {
 		return nil, err
 	}

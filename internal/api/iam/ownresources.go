@@ -11,7 +11,7 @@ func pbPlaced(r *core.Registered) *pb.PlacedResource {
 	return &pb.PlacedResource{Resource: pbResource(r.Resource), Parent: pbResource(r.Parent), ServiceAccountId: r.AccountID, NodeServiceAccountId: r.NodeAccountID}
 }
 
-func (o own) registerResource(ctx context.Context, call *core.Call, r *pb.RegisterResourceRequest) (*pb.RegisterResourceResponse, error) {
+func (admin adminServer) registerResource(ctx context.Context, call *core.Call, r *pb.RegisterResourceRequest) (*pb.RegisterResourceResponse, error) {
 	on, err := givenResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
@@ -23,7 +23,7 @@ func (o own) registerResource(ctx context.Context, call *core.Call, r *pb.Regist
 	if err := actFor(call, r.GetUserIamToken()); err != nil {
 		return nil, err
 	}
-	op, err := o.iam.Register(ctx, call, on, parent, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()})
+	op, err := admin.iam.Register(ctx, call, on, parent, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()})
 	return responseOf(op, err, func(op *core.Operation) *pb.RegisterResourceResponse {
 		return &pb.RegisterResourceResponse{OperationId: op.ID}
 	})
@@ -38,7 +38,7 @@ func actFor(call *core.Call, userToken string) error {
 	return nil
 }
 
-func (o own) updateResource(ctx context.Context, call *core.Call, r *pb.UpdateResourceRequest) (*pb.UpdateResourceResponse, error) {
+func (admin adminServer) updateResource(ctx context.Context, call *core.Call, r *pb.UpdateResourceRequest) (*pb.UpdateResourceResponse, error) {
 	on, err := givenResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
@@ -55,41 +55,41 @@ func (o own) updateResource(ctx context.Context, call *core.Call, r *pb.UpdateRe
 	if err := actFor(call, r.GetUserIamToken()); err != nil {
 		return nil, err
 	}
-	op, err := o.iam.UpdateResource(ctx, call, on, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()}, fields)
+	op, err := admin.iam.UpdateResource(ctx, call, on, core.RunsAs{AccountID: r.GetServiceAccountId(), NodeAccountID: r.GetNodeServiceAccountId()}, fields)
 	return responseOf(op, err, func(op *core.Operation) *pb.UpdateResourceResponse {
 		return &pb.UpdateResourceResponse{OperationId: op.ID}
 	})
 }
 
-func (o own) unregisterResource(ctx context.Context, call *core.Call, r *pb.UnregisterResourceRequest) (*pb.UnregisterResourceResponse, error) {
+func (admin adminServer) unregisterResource(ctx context.Context, call *core.Call, r *pb.UnregisterResourceRequest) (*pb.UnregisterResourceResponse, error) {
 	on, err := givenResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	op, err := o.iam.Unregister(ctx, call, on)
+	op, err := admin.iam.Unregister(ctx, call, on)
 	return responseOf(op, err, func(op *core.Operation) *pb.UnregisterResourceResponse {
 		return &pb.UnregisterResourceResponse{OperationId: op.ID}
 	})
 }
 
-func (o own) getResource(ctx context.Context, call *core.Call, r *pb.GetResourceRequest) (*pb.GetResourceResponse, error) {
+func (admin adminServer) getResource(ctx context.Context, call *core.Call, r *pb.GetResourceRequest) (*pb.GetResourceResponse, error) {
 	on, err := givenResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	placed, err := o.iam.Resource(ctx, call, on)
+	placed, err := admin.iam.Resource(ctx, call, on)
 	if err != nil {
 		return nil, err
 	}
 	return &pb.GetResourceResponse{Resource: pbPlaced(placed)}, nil
 }
 
-func (o own) listResources(ctx context.Context, call *core.Call, r *pb.ListResourcesRequest) (*pb.ListResourcesResponse, error) {
+func (admin adminServer) listResources(ctx context.Context, call *core.Call, r *pb.ListResourcesRequest) (*pb.ListResourcesResponse, error) {
 	parent, err := givenResource("parent", r.GetParent())
 	if err != nil {
 		return nil, err
 	}
-	placed, next, err := o.iam.Resources(ctx, call, parent, r.GetKind(), pageOf(r.GetPageSize(), r.GetPageToken()))
+	placed, next, err := admin.iam.Resources(ctx, call, parent, r.GetKind(), pageOf(r.GetPageSize(), r.GetPageToken()))
 	if err != nil {
 		return nil, err
 	}

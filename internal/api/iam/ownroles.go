@@ -21,14 +21,14 @@ func listedRole(r *core.Role) *pb.Role {
 	return m
 }
 
-func (o own) createRole(ctx context.Context, call *core.Call, r *pb.CreateRoleRequest) (*pb.CreateRoleResponse, error) {
-	op, err := o.iam.CreateRole(ctx, call, r.GetOrganizationId(), r.GetName(), r.GetDescription(), r.GetPermissions())
+func (admin adminServer) createRole(ctx context.Context, call *core.Call, r *pb.CreateRoleRequest) (*pb.CreateRoleResponse, error) {
+	op, err := admin.iam.CreateRole(ctx, call, r.GetOrganizationId(), r.GetName(), r.GetDescription(), r.GetPermissions())
 	return responseOf(op, err, func(op *core.Operation) *pb.CreateRoleResponse {
 		return &pb.CreateRoleResponse{Role: pbRole(op.Role), OperationId: op.ID}
 	})
 }
 
-func (o own) updateRole(ctx context.Context, call *core.Call, r *pb.UpdateRoleRequest) (*pb.UpdateRoleResponse, error) {
+func (admin adminServer) updateRole(ctx context.Context, call *core.Call, r *pb.UpdateRoleRequest) (*pb.UpdateRoleResponse, error) {
 	fields := r.GetFields()
 	for _, f := range fields {
 		switch f {
@@ -40,7 +40,7 @@ func (o own) updateRole(ctx context.Context, call *core.Call, r *pb.UpdateRoleRe
 	if len(fields) == 0 {
 		return nil, invalid("fields", "the list is empty", "name the fields to update")
 	}
-	op, err := o.iam.UpdateRole(ctx, call, core.RoleUpdate{
+	op, err := admin.iam.UpdateRole(ctx, call, core.RoleUpdate{
 		ID: r.GetRoleId(), Name: r.GetName(), Description: r.GetDescription(), Permissions: r.GetPermissions(), Fields: fields,
 	})
 	return responseOf(op, err, func(op *core.Operation) *pb.UpdateRoleResponse {
@@ -48,27 +48,27 @@ func (o own) updateRole(ctx context.Context, call *core.Call, r *pb.UpdateRoleRe
 	})
 }
 
-func (o own) deleteRole(ctx context.Context, call *core.Call, r *pb.DeleteRoleRequest) (*pb.DeleteRoleResponse, error) {
-	op, err := o.iam.DeleteRole(ctx, call, r.GetRoleId())
+func (admin adminServer) deleteRole(ctx context.Context, call *core.Call, r *pb.DeleteRoleRequest) (*pb.DeleteRoleResponse, error) {
+	op, err := admin.iam.DeleteRole(ctx, call, r.GetRoleId())
 	return responseOf(op, err, func(op *core.Operation) *pb.DeleteRoleResponse {
 		return &pb.DeleteRoleResponse{OperationId: op.ID}
 	})
 }
 
-func (o own) getRole(ctx context.Context, call *core.Call, r *pb.GetRoleRequest) (*pb.GetRoleResponse, error) {
-	role, err := o.iam.Role(ctx, call, r.GetRoleId())
+func (admin adminServer) getRole(ctx context.Context, call *core.Call, r *pb.GetRoleRequest) (*pb.GetRoleResponse, error) {
+	role, err := admin.iam.Role(ctx, call, r.GetRoleId())
 	if err != nil {
 		return nil, err
 	}
 	return &pb.GetRoleResponse{Role: pbRole(role)}, nil
 }
 
-func (o own) listRoles(ctx context.Context, call *core.Call, r *pb.ListRolesRequest) (*pb.ListRolesResponse, error) {
+func (admin adminServer) listRoles(ctx context.Context, call *core.Call, r *pb.ListRolesRequest) (*pb.ListRolesResponse, error) {
 	if r.GetShipped() && r.GetOrganizationId() != "" {
 		return nil, invalid("shipped", "predefined roles belong to no organization", "set only one of shipped and organization_id")
 	}
 	filter := core.RoleFilter{OrganizationID: r.GetOrganizationId(), Shipped: r.GetShipped()}
-	roles, next, err := o.iam.Roles(ctx, call, filter, pageOf(r.GetPageSize(), r.GetPageToken()))
+	roles, next, err := admin.iam.Roles(ctx, call, filter, pageOf(r.GetPageSize(), r.GetPageToken()))
 	if err != nil {
 		return nil, err
 	}

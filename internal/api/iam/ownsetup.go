@@ -15,22 +15,22 @@ import (
 // server's keys.
 type setupServer struct {
 	pb.UnimplementedSetupServiceServer
-	door *door
+	interceptor *interceptor
 }
 
-func (d *door) setupService() Mounted {
-	return Mounted{Desc: &pb.SetupService_ServiceDesc, Impl: &setupServer{door: d}, Status: d.status, Rules: guard.Rules{
+func (ic *interceptor) setupService() Mounted {
+	return Mounted{Desc: &pb.SetupService_ServiceDesc, Impl: &setupServer{interceptor: ic}, Status: ic.status, Rules: guard.Rules{
 		"Initialize": {Kind: guard.KindWrite, Scopes: authz.ScopeCluster}, // creates the first owner of everything
 	}}
 }
 
 // Initialize creates the first organization with everything that it needs.
 func (s *setupServer) Initialize(ctx context.Context, r *pb.InitializeRequest) (*pb.InitializeResponse, error) {
-	if s.door.iam == nil {
+	if s.interceptor.iam == nil {
 		return nil, &authz.Error{Reason: apierr.NoMasterKey, Message: "this node does not serve the IAM because it has no master key",
 			Fix: `create one with "pemba iam master-key" and start every node with --iam-master-key-file`}
 	}
-	f, err := s.door.iam.Initialize(ctx, authz.Caller{Name: "setup", Address: addressOf(ctx)}, core.InitializeRequest{
+	f, err := s.interceptor.iam.Initialize(ctx, authz.Caller{Name: "setup", Address: addressOf(ctx)}, core.InitializeRequest{
 		OrganizationName: r.GetOrganizationName(), CloudName: r.GetCloudName(), FolderName: r.GetFolderName(),
 		AccountName: r.GetServiceAccountName(), PublicPEM: r.GetPublicKey(),
 	})

@@ -15,8 +15,8 @@ func pbUser(u *core.User) *pb.User {
 	}
 }
 
-func (o own) addUser(ctx context.Context, call *core.Call, r *pb.AddUserRequest) (*pb.AddUserResponse, error) {
-	op, err := o.iam.AddUser(ctx, call, r.GetOrganizationId(), core.User{
+func (admin adminServer) addUser(ctx context.Context, call *core.Call, r *pb.AddUserRequest) (*pb.AddUserResponse, error) {
+	op, err := admin.iam.AddUser(ctx, call, r.GetOrganizationId(), core.User{
 		Type:  cmp.Or(core.SubjectType(r.GetType()), core.UserAccount),
 		Login: r.GetLogin(), Email: r.GetEmail(), FederationID: r.GetFederationId(),
 	})
@@ -25,24 +25,24 @@ func (o own) addUser(ctx context.Context, call *core.Call, r *pb.AddUserRequest)
 	})
 }
 
-func (o own) getUser(ctx context.Context, call *core.Call, r *pb.GetUserRequest) (*pb.GetUserResponse, error) {
-	u, err := o.iam.User(ctx, call, r.GetUserId())
+func (admin adminServer) getUser(ctx context.Context, call *core.Call, r *pb.GetUserRequest) (*pb.GetUserResponse, error) {
+	u, err := admin.iam.User(ctx, call, r.GetUserId())
 	if err != nil {
 		return nil, err
 	}
 	return &pb.GetUserResponse{User: pbUser(u)}, nil
 }
 
-func (o own) listUsers(ctx context.Context, call *core.Call, r *pb.ListUsersRequest) (*pb.ListUsersResponse, error) {
-	users, next, err := o.iam.Users(ctx, call, r.GetOrganizationId(), pageOf(r.GetPageSize(), r.GetPageToken()))
+func (admin adminServer) listUsers(ctx context.Context, call *core.Call, r *pb.ListUsersRequest) (*pb.ListUsersResponse, error) {
+	users, next, err := admin.iam.Users(ctx, call, r.GetOrganizationId(), pageOf(r.GetPageSize(), r.GetPageToken()))
 	if err != nil {
 		return nil, err
 	}
 	return &pb.ListUsersResponse{Users: list(users, pbUser), NextPageToken: next}, nil
 }
 
-func (o own) removeUser(ctx context.Context, call *core.Call, r *pb.RemoveUserRequest) (*pb.RemoveUserResponse, error) {
-	op, err := o.iam.RemoveUser(ctx, call, r.GetOrganizationId(), r.GetUserId())
+func (admin adminServer) removeUser(ctx context.Context, call *core.Call, r *pb.RemoveUserRequest) (*pb.RemoveUserResponse, error) {
+	op, err := admin.iam.RemoveUser(ctx, call, r.GetOrganizationId(), r.GetUserId())
 	return responseOf(op, err, func(op *core.Operation) *pb.RemoveUserResponse {
 		return &pb.RemoveUserResponse{OperationId: op.ID}
 	})

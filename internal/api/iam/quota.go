@@ -12,7 +12,7 @@ import (
 )
 
 // quotaService serves quotamanager.v1.QuotaLimitService.
-type quotaService struct{ *door }
+type quotaService struct{ *interceptor }
 
 func (s quotaService) mounted() Mounted {
 	return s.service("yandex.cloud.quotamanager.v1.QuotaLimitService", "yandex/cloud/quotamanager/v1/quota_limit_service.proto",
@@ -63,12 +63,12 @@ func quotaFailure(e *core.LimitError) *quota.QuotaFailure {
 	return &quota.QuotaFailure{Violations: []*quota.QuotaFailure_Violation{{Metric: metric, Required: e.Required}}}
 }
 
-func (o own) setQuotaLimit(ctx context.Context, call *core.Call, r *pb.SetQuotaLimitRequest) (*pb.SetQuotaLimitResponse, error) {
+func (admin adminServer) setQuotaLimit(ctx context.Context, call *core.Call, r *pb.SetQuotaLimitRequest) (*pb.SetQuotaLimitResponse, error) {
 	on, err := givenResource("resource", r.GetResource())
 	if err != nil {
 		return nil, err
 	}
-	op, err := o.iam.SetQuotaLimit(ctx, call, on, r.GetQuotaId(), r.Limit)
+	op, err := admin.iam.SetQuotaLimit(ctx, call, on, r.GetQuotaId(), r.Limit)
 	return responseOf(op, err, func(op *core.Operation) *pb.SetQuotaLimitResponse {
 		return &pb.SetQuotaLimitResponse{OperationId: op.ID}
 	})

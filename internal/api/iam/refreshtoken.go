@@ -11,7 +11,7 @@ import (
 
 // refreshTokenService serves iam.v1.RefreshTokenService. A login has one refresh token at a
 // time, so the ID of the login is that of its token.
-type refreshTokenService struct{ *door }
+type refreshTokenService struct{ *interceptor }
 
 func (s refreshTokenService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.RefreshTokenService", "yandex/cloud/iam/v1/refresh_token_service.proto",

@@ -20,10 +20,10 @@ var restPaths = []string{
 // bindings are served.
 func REST(c Config, vendor []Mounted) guard.Transcoding {
 	c = c.withDefaults()
-	d := &door{iam: c.Service, log: c.Log}
+	ic := &interceptor{iam: c.Service, log: c.Log}
 	t := guard.Transcoding{
 		Patterns: map[string]guard.Auth{"/iam/v1/tokens": guard.AuthLogin, "/iam/v1/tokens:revoke": guard.AuthLogin},
-		Prepare:  prepareREST, Refuse: d.refuse, Subject: d.subject, MaxRequestBytes: maxRequest,
+		Prepare:  prepareREST, Refuse: ic.refuse, Subject: ic.subject, MaxRequestBytes: maxRequest,
 	}
 	for _, path := range restPaths {
 		t.Patterns[path] = guard.AuthFrontDoor
@@ -51,11 +51,11 @@ func prepareREST(r *http.Request) {
 
 // refuse writes an error of a request that reaches no method as google.rpc.Status, like those
 // of methods.
-func (d *door) refuse(w http.ResponseWriter, _ *http.Request, e *authz.Error) {
+func (ic *interceptor) refuse(w http.ResponseWriter, _ *http.Request, e *authz.Error) {
 	id := newRequestID()
 	body, err := protojson.Marshal(statusOf(e, &errdetails.RequestInfo{RequestId: id}).Proto())
 	if err != nil {
-		d.log.Error("cannot encode an error", "request", id, "error", err)
+		ic.log.Error("cannot encode an error", "request", id, "error", err)
 	}
 	w.Header().Set(requestIDHeader, id)
 	guard.WriteHeader(w, e)

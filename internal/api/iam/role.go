@@ -10,7 +10,7 @@ import (
 
 // roleService serves iam.v1.RoleService, whose roles have no names. A filter by name selects the
 // role with this ID and custom roles with this name.
-type roleService struct{ *door }
+type roleService struct{ *interceptor }
 
 func (s roleService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.RoleService", "yandex/cloud/iam/v1/role_service.proto", rpc("Get", s.get), rpc("List", s.list))

@@ -14,20 +14,20 @@ const maxRequest = 1 << 20
 // whole or their access bindings only.
 func Vendor(c Config) []Mounted {
 	c = c.withDefaults()
-	d := &door{iam: c.Service, log: c.Log}
+	ic := &interceptor{iam: c.Service, log: c.Log}
 	services := []Mounted{
-		d.endpoints(c.Address), d.operations(), d.analyzer(),
-		tokenService{d}.mounted(), accountService{d}.mounted(), keyService{d}.mounted(), roleService{d}.mounted(),
-		apiKeyService{d}.mounted(),
-		accessKeyService{d}.mounted(), temporaryKeyService{d}.mounted(),
-		cloudService{d}.mounted(), folderService{d}.mounted(), organizationService{d}.mounted(), groupService{d}.mounted(),
+		ic.endpoints(c.Address), ic.operations(), ic.analyzer(),
+		tokenService{ic}.mounted(), accountService{ic}.mounted(), keyService{ic}.mounted(), roleService{ic}.mounted(),
+		apiKeyService{ic}.mounted(),
+		accessKeyService{ic}.mounted(), temporaryKeyService{ic}.mounted(),
+		cloudService{ic}.mounted(), folderService{ic}.mounted(), organizationService{ic}.mounted(), groupService{ic}.mounted(),
 	}
-	services = append(services, userService{d}.mounted()...)
-	services = append(services, workloadFederationService{d}.mounted(), federatedCredentialService{d}.mounted())
-	services = append(services, federationService{d}.mounted(), groupMappingService{d}.mounted(), refreshTokenService{d}.mounted())
-	services = append(services, quotaService{d}.mounted())
+	services = append(services, userService{ic}.mounted()...)
+	services = append(services, workloadFederationService{ic}.mounted(), federatedCredentialService{ic}.mounted())
+	services = append(services, federationService{ic}.mounted(), groupMappingService{ic}.mounted(), refreshTokenService{ic}.mounted())
+	services = append(services, quotaService{ic}.mounted())
 	for _, k := range guardedKinds {
-		services = append(services, d.guarded(k))
+		services = append(services, ic.guarded(k))
 	}
 	for i := range services {
 		services[i].MaxRequestBytes = maxRequest

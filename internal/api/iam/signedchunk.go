@@ -32,7 +32,7 @@ func (s *accessServer) VerifyChunks(ctx context.Context, r *pb.VerifyChunksReque
 		}
 		chunks = append(chunks, core.SignedChunk{SHA256: c.GetSha256(), Signature: c.GetSignature(), IsTrailer: c.GetTrailer()})
 	}
-	if err := s.door.iam.VerifyChunks(ctx, g, r.GetPreviousSignature(), chunks); err != nil {
+	if err := s.interceptor.iam.VerifyChunks(ctx, g, r.GetPreviousSignature(), chunks); err != nil {
 		return nil, err
 	}
 	return &pb.VerifyChunksResponse{}, nil

@@ -11,7 +11,7 @@ import (
 )
 
 // tokenService serves iam.v1.IamTokenService.
-type tokenService struct{ *door }
+type tokenService struct{ *interceptor }
 
 func (s tokenService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.IamTokenService", "yandex/cloud/iam/v1/iam_token_service.proto",

@@ -14,7 +14,7 @@ import (
 // userService serves the three services that show users: iam.v1's
 // UserAccountService and YandexPassportUserAccountService, and
 // organizationmanager.v1.UserService.
-type userService struct{ *door }
+type userService struct{ *interceptor }
 
 func (s userService) mounted() []Mounted {
 	return []Mounted{

@@ -10,7 +10,7 @@ import (
 )
 
 // workloadFederationService serves iam.v1.workload.oidc.FederationService.
-type workloadFederationService struct{ *door }
+type workloadFederationService struct{ *interceptor }
 
 func (s workloadFederationService) mounted() Mounted {
 	return s.service("yandex.cloud.iam.v1.workload.oidc.FederationService", "yandex/cloud/iam/v1/workload/oidc/federation_service.proto",

@@ -29,7 +29,7 @@ func withKey(ctx context.Context, value string) context.Context {
 }
 
 func TestAdmission_RequiresAValidKey(t *testing.T) {
-	conn := start(t, newServer(guard.Config{Clients: guard.Keys(findKey)}, Config{}))
+	conn := start(t, newServer(guard.Config{Authenticator: guard.Keys(findKey)}, Config{}))
 	for value, want := range map[string]failure{
 		"":             {codes.Unauthenticated, "NO_KEY", "", true},
 		"right":        {codes.Unauthenticated, "NO_KEY", "", true},
@@ -57,7 +57,7 @@ func TestAdmission_RequiresAValidKey(t *testing.T) {
 // Every method refuses anonymous callers, except health and those that are listed here:
 // a new one cannot be forgotten.
 func TestAdmission_AppliesToEveryMethod(t *testing.T) {
-	s := newServer(guard.Config{Clients: guard.Keys(findKey)}, Config{})
+	s := newServer(guard.Config{Authenticator: guard.Keys(findKey)}, Config{})
 	conn := start(t, s)
 	for service, info := range s.GetServiceInfo() {
 		if service == healthpb.Health_ServiceDesc.ServiceName {
@@ -83,7 +83,7 @@ func TestAdmission_AppliesToEveryMethod(t *testing.T) {
 }
 
 func TestAdmission_AllowsReflectionAndEchoWithAKey(t *testing.T) {
-	conn := start(t, newServer(guard.Config{Clients: guard.Keys(findKey)}, Config{}))
+	conn := start(t, newServer(guard.Config{Authenticator: guard.Keys(findKey)}, Config{}))
 	ctx := withKey(deadline(t), "Bearer right")
 	if _, err := pembav1.NewBenchServiceClient(conn).Echo(ctx, &pembav1.CheckRequest{}); err != nil {
 		t.Errorf("echo: %v", err)
@@ -115,7 +115,7 @@ func (r *keyring) admit(key string) (string, bool) {
 // a new one cannot be forgotten, and leaves its handler waiting in Recv.
 func TestAdmission_EveryStreamEndsWithItsKey(t *testing.T) {
 	var keys keyring
-	s := newServer(guard.Config{Clients: guard.Keys(keys.admit), Recheck: 10 * time.Millisecond}, Config{})
+	s := newServer(guard.Config{Authenticator: guard.Keys(keys.admit), Recheck: 10 * time.Millisecond}, Config{})
 	conn := start(t, s)
 	open := map[string]grpc.ClientStream{}
 	for service, info := range s.GetServiceInfo() {
@@ -151,7 +151,7 @@ func TestAdmission_EveryStreamEndsWithItsKey(t *testing.T) {
 // client that reads nothing.
 func TestAdmission_ActiveStreamsEndWithTheirKey(t *testing.T) {
 	var keys keyring
-	f, s := serverWith(t, t.TempDir(), guard.Config{Clients: guard.Keys(keys.admit), Recheck: 10 * time.Millisecond},
+	f, s := serverWith(t, t.TempDir(), guard.Config{Authenticator: guard.Keys(keys.admit), Recheck: 10 * time.Millisecond},
 		func(*Config) {}, authz.Options{})
 	ctx := withKey(deadline(t), "Bearer right")
 	if _, err := f.schemas.WriteSchema(ctx, &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {

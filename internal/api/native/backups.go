@@ -15,7 +15,7 @@ const backupPart = 256 << 10 // bytes in a message
 // Backup streams an archive.
 func (s *clusterServer) Backup(_ *pembav1.BackupRequest, stream grpc.ServerStreamingServer[pembav1.BackupResponse]) error {
 	ctx := stream.Context()
-	b, err := s.service.Backup(ctx, guard.Caller(ctx))
+	b, err := s.service.Backup(ctx, guard.AuditCaller(ctx))
 	if err != nil {
 		return err
 	}

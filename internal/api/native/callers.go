@@ -17,7 +17,7 @@ type callerServer struct {
 
 // WhoAmI describes the caller.
 func (callerServer) WhoAmI(ctx context.Context, _ *pembav1.WhoAmIRequest) (*pembav1.WhoAmIResponse, error) {
-	c := guard.ClientOf(ctx)
+	c := guard.CallerOf(ctx)
 	out := &pembav1.WhoAmIResponse{Name: c.Name, Credential: c.Credential, Scopes: authz.AllScopes.Names()}
 	expires := c.Expires
 	if r := c.Rights; r != nil {

@@ -35,7 +35,7 @@ definition doc { relation viewer: user | user with loops }`
 // With the header pemba-cheap-only, an expensive question ends immediately; in a batch
 // only that one does.
 func TestCheapOnly_RefusesExpensiveQuestions(t *testing.T) {
-	f := withExpensive(t, guard.CallerOf)
+	f := withExpensive(t, guard.SchedulingCaller)
 	if got := f.ask(t, expensive, nil); got.GetDecision() != allowed {
 		t.Fatalf("without the header: %v", got)
 	}

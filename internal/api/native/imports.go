@@ -56,7 +56,7 @@ func (s *tupleServer) startImport(ctx context.Context, stream importStream) (*au
 	if start == nil {
 		return nil, missing("start", "the first message of an import must be a start")
 	}
-	run, err := s.service.Import(ctx, guard.Caller(ctx), authz.ImportRequest{Tenant: start.GetTenant(), ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring()})
+	run, err := s.service.Import(ctx, guard.AuditCaller(ctx), authz.ImportRequest{Tenant: start.GetTenant(), ID: start.GetImportId(), Resume: start.GetResume(), Restoring: start.GetRestoring()})
 	if err != nil {
 		return nil, withFieldPrefix("start", err)
 	}

@@ -282,7 +282,7 @@ func serveJSON(t *testing.T, g guard.Config) (f *fixture, url string) {
 	t.Helper()
 	g.MaxReads = 64
 	f, _ = serverWith(t, t.TempDir(), g, func(*Config) {}, authz.Options{})
-	if g.Clients == nil {
+	if g.Authenticator == nil {
 		if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 			t.Fatal(err)
 		}
@@ -368,7 +368,7 @@ func TestJSON_WatchIsAStreamOfLines(t *testing.T) {
 }
 
 func TestJSON_RefusesBadInput(t *testing.T) {
-	_, url := serveJSON(t, guard.Config{Clients: guard.Keys(func(key string) (string, bool) { return "app", key == "right" })})
+	_, url := serveJSON(t, guard.Config{Authenticator: guard.Keys(func(key string) (string, bool) { return "app", key == "right" })})
 	for _, c := range []struct {
 		method, path, body, key string
 		status                  int

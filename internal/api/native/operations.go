@@ -51,7 +51,7 @@ func (s *clusterServer) RemoveNode(ctx context.Context, r *pembav1.RemoveNodeReq
 	if r.GetId() == "" {
 		return nil, missingID()
 	}
-	return &pembav1.RemoveNodeResponse{}, s.service.RemoveNode(ctx, guard.Caller(ctx), r.GetId(), r.GetForce())
+	return &pembav1.RemoveNodeResponse{}, s.service.RemoveNode(ctx, guard.AuditCaller(ctx), r.GetId(), r.GetForce())
 }
 
 // PromoteNode gives a nonvoter a vote.
@@ -59,7 +59,7 @@ func (s *clusterServer) PromoteNode(ctx context.Context, r *pembav1.PromoteNodeR
 	if r.GetId() == "" {
 		return nil, missingID()
 	}
-	return &pembav1.PromoteNodeResponse{}, s.service.PromoteNode(ctx, guard.Caller(ctx), r.GetId())
+	return &pembav1.PromoteNodeResponse{}, s.service.PromoteNode(ctx, guard.AuditCaller(ctx), r.GetId())
 }
 
 // DemoteNode takes a voter's vote.
@@ -67,7 +67,7 @@ func (s *clusterServer) DemoteNode(ctx context.Context, r *pembav1.DemoteNodeReq
 	if r.GetId() == "" {
 		return nil, missingID()
 	}
-	return &pembav1.DemoteNodeResponse{}, s.service.DemoteNode(ctx, guard.Caller(ctx), r.GetId(), r.GetForce())
+	return &pembav1.DemoteNodeResponse{}, s.service.DemoteNode(ctx, guard.AuditCaller(ctx), r.GetId(), r.GetForce())
 }
 
 // TransferLeadership makes another voter lead.
@@ -81,7 +81,7 @@ func (s *clusterServer) TransferLeadership(ctx context.Context, r *pembav1.Trans
 
 // HoldLevel keeps the feature level as it is, or releases it.
 func (s *clusterServer) HoldLevel(ctx context.Context, r *pembav1.HoldLevelRequest) (*pembav1.HoldLevelResponse, error) {
-	level, err := s.service.HoldLevel(ctx, guard.Caller(ctx), !r.GetRelease())
+	level, err := s.service.HoldLevel(ctx, guard.AuditCaller(ctx), !r.GetRelease())
 	if err != nil {
 		return nil, err
 	}

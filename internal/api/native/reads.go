@@ -67,7 +67,7 @@ func (s *tupleServer) Export(r *pembav1.ExportRequest, stream grpc.ServerStreami
 		return err
 	}
 	ctx := stream.Context()
-	reading, err := s.service.Export(ctx, guard.Caller(ctx), authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor})
+	reading, err := s.service.Export(ctx, guard.AuditCaller(ctx), authz.ReadRequest{Tenant: r.GetTenant(), Filter: filter, Consistency: consistency, Cursor: cursor})
 	if err != nil {
 		return atConsistency(err, consistency)
 	}
@@ -114,7 +114,7 @@ func (s *tupleServer) DeleteMatching(r *pembav1.DeleteMatchingRequest, stream gr
 		Tenant: r.GetTenant(), Filter: filter, Limit: r.GetLimit(), All: r.GetAll(), Expired: r.GetExpiredOnly(), Metadata: r.GetMetadataJson(),
 	}
 	ctx := stream.Context()
-	return s.service.DeleteMatching(ctx, guard.Caller(ctx), request, func(d authz.Deletion) error {
+	return s.service.DeleteMatching(ctx, guard.AuditCaller(ctx), request, func(d authz.Deletion) error {
 		return stream.Send(&pembav1.DeleteMatchingResponse{
 			Deleted: d.Deleted, Complete: d.Complete, Atomic: d.Atomic, Token: d.Token, StartToken: d.Start, UnsafeRelations: d.Unsafe,
 		})

@@ -37,7 +37,7 @@ func (s *tupleServer) Replicate(stream grpc.BidiStreamingServer[pembav1.Replicat
 	if err != nil {
 		return err
 	}
-	c, err := s.service.OpenReplica(ctx, guard.Caller(ctx), request)
+	c, err := s.service.OpenReplica(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return err
 	}

@@ -19,15 +19,15 @@ import (
 // A mutableClient client has other rights from one moment to the next.
 type mutableClient struct{ rights atomic.Pointer[authz.Rights] }
 
-func (c *mutableClient) find(context.Context, string, string) (guard.Client, error) {
-	return guard.Client{Name: "app", Credential: guard.CredentialKey, Rights: c.rights.Load()}, nil
+func (c *mutableClient) find(context.Context, string, string) (guard.Caller, error) {
+	return guard.Caller{Name: "app", Credential: guard.CredentialKey, Rights: c.rights.Load()}, nil
 }
 
 // serveLimited returns a server whose client has these rights once there is a schema with a tuple.
 func serveLimited(t *testing.T, r *authz.Rights) (*fixture, *mutableClient) {
 	t.Helper()
 	c := &mutableClient{}
-	f, _ := serverWith(t, t.TempDir(), guard.Config{Clients: c.find, Recheck: 10 * time.Millisecond}, func(*Config) {}, authz.Options{})
+	f, _ := serverWith(t, t.TempDir(), guard.Config{Authenticator: c.find, Recheck: 10 * time.Millisecond}, func(*Config) {}, authz.Options{})
 	if _, err := f.schemas.WriteSchema(deadline(t), &pembav1.WriteSchemaRequest{Schema: testSchema}); err != nil {
 		t.Fatal(err)
 	}
@@ -131,10 +131,10 @@ func TestRights_MessagesOfBareStreamsCount(t *testing.T) {
 // A caller that keeps its streams open leaves slots for others.
 func TestRights_OneCallerDoesNotGetAllSlots(t *testing.T) {
 	callers := map[string]*authz.Rights{"greedy": {Scopes: authz.AllScopes}, "other": {Scopes: authz.AllScopes}}
-	find := func(_ context.Context, key, _ string) (guard.Client, error) {
-		return guard.Client{Name: key, Credential: guard.CredentialKey, Rights: callers[key]}, nil
+	find := func(_ context.Context, key, _ string) (guard.Caller, error) {
+		return guard.Caller{Name: key, Credential: guard.CredentialKey, Rights: callers[key]}, nil
 	}
-	f, _ := serverWith(t, t.TempDir(), guard.Config{Clients: find, MaxStreams: 4}, func(*Config) {}, authz.Options{})
+	f, _ := serverWith(t, t.TempDir(), guard.Config{Authenticator: find, MaxStreams: 4}, func(*Config) {}, authz.Options{})
 	watch := func(key string) error {
 		stream, err := f.tuples.Watch(metadata.AppendToOutgoingContext(deadline(t), "authorization", "Bearer "+key), &pembav1.WatchRequest{})
 		if err == nil {

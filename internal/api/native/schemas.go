@@ -26,7 +26,7 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *pembav1.WriteSchemaRe
 	if len(since) > maxTokenBytes {
 		return nil, tooLong("if_unchanged_since", len(since), maxTokenBytes)
 	}
-	token, warnings, err := s.service.WriteSchema(ctx, guard.Caller(ctx), authz.WriteSchemaRequest{
+	token, warnings, err := s.service.WriteSchema(ctx, guard.AuditCaller(ctx), authz.WriteSchemaRequest{
 		Tenant:           r.GetTenant(),
 		Source:           r.GetSchema(),
 		IfUnchangedSince: since,

@@ -58,7 +58,7 @@ func TestMeter_CountsByMethodAndCode(t *testing.T) {
 
 func TestMeter_CountsUnauthenticatedCallsAndPanics(t *testing.T) {
 	meter := newMeter()
-	conn := start(t, newServer(guard.Config{Clients: guard.Keys(findKey), Meter: meter, Log: discard}, Config{}))
+	conn := start(t, newServer(guard.Config{Authenticator: guard.Keys(findKey), Meter: meter, Log: discard}, Config{}))
 	client := pembav1.NewPermissionServiceClient(conn)
 	_, _ = client.Check(deadline(t), &pembav1.CheckRequest{})
 	_, _ = client.Check(withKey(deadline(t), "Bearer right"), checkRequest(t, "doc:a#view@user:b")) // panics without a service

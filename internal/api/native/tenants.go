@@ -21,7 +21,7 @@ type tenantServer struct {
 
 // CreateTenant creates a tenant.
 func (s *tenantServer) CreateTenant(ctx context.Context, r *pembav1.CreateTenantRequest) (*pembav1.CreateTenantResponse, error) {
-	token, err := s.service.CreateTenant(ctx, guard.Caller(ctx), r.GetName())
+	token, err := s.service.CreateTenant(ctx, guard.AuditCaller(ctx), r.GetName())
 	if err != nil {
 		return nil, renamed(err, "tenant", "name")
 	}
@@ -57,7 +57,7 @@ func (s *tenantServer) ListTenants(ctx context.Context, r *pembav1.ListTenantsRe
 
 // DeleteTenant deletes a tenant with all that it holds.
 func (s *tenantServer) DeleteTenant(ctx context.Context, r *pembav1.DeleteTenantRequest) (*pembav1.DeleteTenantResponse, error) {
-	if err := s.service.DeleteTenant(ctx, guard.Caller(ctx), r.GetName()); err != nil {
+	if err := s.service.DeleteTenant(ctx, guard.AuditCaller(ctx), r.GetName()); err != nil {
 		return nil, renamed(err, "tenant", "name")
 	}
 	return &pembav1.DeleteTenantResponse{}, nil
@@ -89,7 +89,7 @@ func (s *tenantServer) SetTenantLimit(ctx context.Context, r *pembav1.SetTenantL
 	case !isSize:
 		return nil, missing("limit", "set max_size_bytes, unlimited or use_default")
 	}
-	limit, err := s.service.SetTenantLimit(ctx, guard.Caller(ctx), r.GetTenant(), maxSize)
+	limit, err := s.service.SetTenantLimit(ctx, guard.AuditCaller(ctx), r.GetTenant(), maxSize)
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ func (s *tupleServer) Write(ctx context.Context, r *pembav1.WriteRequest) (*pemb
 	if err != nil {
 		return nil, err
 	}
-	result, err := s.service.Write(ctx, guard.Caller(ctx), request)
+	result, err := s.service.Write(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return nil, atPreconditions(err, r.GetPreconditions())
 	}

@@ -39,7 +39,7 @@ func (s *server) WriteAuthorizationModel(ctx context.Context, r *fga.WriteAuthor
 	if err != nil {
 		return nil, modelError(err.Error())
 	}
-	id, err := s.service.WriteModel(ctx, guard.Caller(ctx), r.GetStoreId(), authz.Model{Original: original, Schema: text})
+	id, err := s.service.WriteModel(ctx, guard.AuditCaller(ctx), r.GetStoreId(), authz.Model{Original: original, Schema: text})
 	if e, ok := errors.AsType[*schema.Error](err); ok { // its position is in a text that the caller has not seen
 		return nil, modelError(e.Message)
 	}
@@ -111,7 +111,7 @@ func (s *server) WriteAssertions(ctx context.Context, r *fga.WriteAssertionsRequ
 	if err != nil {
 		return nil, fmt.Errorf("encode assertions: %w", err)
 	}
-	return &fga.WriteAssertionsResponse{}, s.service.WriteAssertions(ctx, guard.Caller(ctx), r.GetStoreId(), p.Model, data)
+	return &fga.WriteAssertionsResponse{}, s.service.WriteAssertions(ctx, guard.AuditCaller(ctx), r.GetStoreId(), p.Model, data)
 }
 
 func checkAssertion(p *authz.Evaluator, a *fga.Assertion) *authz.Error {

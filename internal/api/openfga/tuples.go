@@ -21,7 +21,7 @@ func (s *server) Write(ctx context.Context, r *fga.WriteRequest) (*fga.WriteResp
 	if e != nil {
 		return nil, e
 	}
-	model, err := s.service.WriteStore(ctx, guard.Caller(ctx), w)
+	model, err := s.service.WriteStore(ctx, guard.AuditCaller(ctx), w)
 	if model != "" {
 		setHeader(ctx, ModelHeader, model)
 	}

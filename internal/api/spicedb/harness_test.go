@@ -72,8 +72,8 @@ func open(t *testing.T, now func() int64, limits guard.Config) *fixture {
 	t.Cleanup(func() { f.node.Close() })
 	checker := must(check.New(check.Options{}))
 	t.Cleanup(checker.Close)
-	f.service = authz.New(f.node, checker, authz.Options{Now: now, Caller: guard.CallerOf})
-	limits.Log, limits.Clients = quiet, newClients()
+	f.service = authz.New(f.node, checker, authz.Options{Now: now, Caller: guard.SchedulingCaller})
+	limits.Log, limits.Authenticator = quiet, newClients()
 	f.guard = guard.New(limits)
 	Register(f.guard, Config{Service: f.service, Version: "v1.2.3+dirty", Checkpoints: 20 * time.Millisecond})
 	listener, served := must(net.Listen("tcp", "127.0.0.1:0")), make(chan error, 1)
@@ -89,7 +89,7 @@ func open(t *testing.T, now func() int64, limits guard.Config) *fixture {
 	return f
 }
 
-func newClients() guard.Clients {
+func newClients() guard.Authenticator {
 	rights := map[string]*authz.Rights{
 		"all":        nil,
 		"slow":       {Scopes: authz.AllScopes, Rate: authz.NewLimit(1)},
@@ -98,15 +98,15 @@ func newClients() guard.Clients {
 		"check":      {Scopes: authz.ScopeCheck},
 		"schema":     {Scopes: authz.ScopeSchema},
 	}
-	return func(_ context.Context, key, _ string) (guard.Client, error) {
+	return func(_ context.Context, key, _ string) (guard.Caller, error) {
 		if r, ok := rights[key]; ok {
-			return guard.Client{Name: key, Credential: guard.CredentialKey, Rights: r}, nil
+			return guard.Caller{Name: key, Credential: guard.CredentialKey, Rights: r}, nil
 		} else if key == "changing" {
-			return guard.Client{Name: key, Credential: guard.CredentialKey, Rights: &authz.Rights{Scopes: authz.AllScopes}}, nil
+			return guard.Caller{Name: key, Credential: guard.CredentialKey, Rights: &authz.Rights{Scopes: authz.AllScopes}}, nil
 		} else if key == "" {
-			return guard.Client{}, guard.ErrNoKey
+			return guard.Caller{}, guard.ErrNoKey
 		}
-		return guard.Client{}, guard.ErrWrongKey
+		return guard.Caller{}, guard.ErrWrongKey
 	}
 }
 

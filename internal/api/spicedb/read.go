@@ -95,5 +95,5 @@ func (s *permissionServer) openExport(r exportMessage, stream grpc.ServerStream)
 	if request.Consistency, request.Cursor, err = startOf(r.GetConsistency(), r.GetOptionalCursor()); err != nil {
 		return nil, err
 	}
-	return s.service.Export(ctx, guard.Caller(ctx), request)
+	return s.service.Export(ctx, guard.AuditCaller(ctx), request)
 }

@@ -41,7 +41,7 @@ func (s *schemaServer) WriteSchema(ctx context.Context, r *v1.WriteSchemaRequest
 	if strings.TrimSpace(request.Source) == "" {
 		return nil, invalid("schema", "the schema is empty", "write at least one definition")
 	}
-	token, _, err := s.service.WriteSchema(ctx, guard.Caller(ctx), request)
+	token, _, err := s.service.WriteSchema(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return nil, err
 	}

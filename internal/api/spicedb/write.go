@@ -32,7 +32,7 @@ func (s *permissionServer) WriteRelationships(ctx context.Context, r *v1.WriteRe
 	if request.Preconditions, err = preconditionsOf(r.GetOptionalPreconditions()); err != nil {
 		return nil, err
 	}
-	result, err := s.service.Write(ctx, guard.Caller(ctx), request)
+	result, err := s.service.Write(ctx, guard.AuditCaller(ctx), request)
 	if err != nil {
 		return nil, withPrecondition(err, request.Preconditions)
 	}
@@ -140,7 +140,7 @@ func (s *permissionServer) DeleteRelationships(ctx context.Context, r *v1.Delete
 		return nil, err
 	}
 	var last authz.Deletion
-	err = s.service.DeleteMatching(ctx, guard.Caller(ctx), request, func(d authz.Deletion) error {
+	err = s.service.DeleteMatching(ctx, guard.AuditCaller(ctx), request, func(d authz.Deletion) error {
 		last = d
 		return nil
 	})
@@ -173,7 +173,7 @@ func (s *permissionServer) ImportBulkRelationships(stream grpc.ClientStreamingSe
 
 // createAll creates the relationships that receive returns until io.EOF.
 func (s *permissionServer) createAll(ctx context.Context, receive func() ([]*v1.Relationship, error)) (created uint64, err error) {
-	created, err = s.service.CreateAll(ctx, guard.Caller(ctx), s.begin(ctx), func(yield func(tuple.Tuple, error) bool) {
+	created, err = s.service.CreateAll(ctx, guard.AuditCaller(ctx), s.begin(ctx), func(yield func(tuple.Tuple, error) bool) {
 		for i := 0; ; {
 			batch, err := receive()
 			if err != nil {

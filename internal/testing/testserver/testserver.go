@@ -41,7 +41,7 @@ func Open(t testing.TB) *Node {
 		t.Fatal(err)
 	}
 	t.Cleanup(checker.Close)
-	return &Node{authz.New(node, checker, authz.Options{Caller: guard.CallerOf}), t}
+	return &Node{authz.New(node, checker, authz.Options{Caller: guard.SchedulingCaller}), t}
 }
 
 // WriteSchema writes the schema of the default tenant.
@@ -82,7 +82,7 @@ func (n *Node) ServeOn(addr string, c Config) *Server {
 	}
 	config := guard.Config{Log: slog.New(slog.DiscardHandler)}
 	if c.Keys != nil {
-		config.Clients = guard.Keys(c.Keys)
+		config.Authenticator = guard.Keys(c.Keys)
 	}
 	server := guard.New(config)
 	native.Register(server, native.Config{Service: n.service, Heartbeat: c.Heartbeat})

@@ -16,9 +16,9 @@ import (
 	core "github.com/pemba-authz/pemba/internal/iam"
 )
 
-// A door surrounds every method of the vendor's API: it reads the metadata of the request, checks
+// An interceptor surrounds every method of the vendor's API: it reads the metadata of the request, checks
 // the message against the rules of its .proto file, and sets the headers of the answer.
-type door struct {
+type interceptor struct {
 	iam *core.Service
 	log *slog.Logger
 
@@ -81,7 +81,7 @@ func lacking(why string, names ...string) []method {
 }
 
 // service returns a gRPC service with these methods. file is the path of its .proto file.
-func (d *door) service(name, file string, methods ...method) Mounted {
+func (ic *interceptor) service(name, file string, methods ...method) Mounted {
 	desc := &grpc.ServiceDesc{ServiceName: name, HandlerType: (*any)(nil), Metadata: file}
 	rules := guard.Rules{}
 	for _, m := range methods {
@@ -91,44 +91,44 @@ func (d *door) service(name, file string, methods ...method) Mounted {
 			MethodName: m.name,
 			// The server has no interceptors for unary calls.
 			Handler: func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-				return d.serve(ctx, full, &m, decode)
+				return ic.serve(ctx, full, &m, decode)
 			},
 		})
 	}
-	return Mounted{Desc: desc, Impl: d, Rules: rules, Status: d.status, Subject: d.subject}
+	return Mounted{Desc: desc, Impl: ic, Rules: rules, Status: ic.status, Subject: ic.subject}
 }
 
 // subject is the guard.SubjectFunc for IAM tokens.
-func (d *door) subject(ctx context.Context) (subject, group string) {
+func (ic *interceptor) subject(ctx context.Context) (subject, group string) {
 	token, _ := bearer(metadata.ValueFromIncomingContext(ctx, "authorization")) // serve reports the error
 	if token == "" {
 		return "", ""
 	}
-	return d.iam.TokenSubject(ctx, token)
+	return ic.iam.TokenSubject(ctx, token)
 }
 
 // serve answers one request.
-func (d *door) serve(ctx context.Context, full string, m *method, decode func(any) error) (any, error) {
+func (ic *interceptor) serve(ctx context.Context, full string, m *method, decode func(any) error) (any, error) {
 	in := readMetadata(ctx)
-	answer, err := d.answer(ctx, full, m, &in, decode)
+	answer, err := ic.answer(ctx, full, m, &in, decode)
 	headers := metadata.Pairs(requestIDHeader, in.call.RequestID)
 	if in.call.Seen != "" {
 		headers.Set(tokenHeader, in.call.Seen)
 	}
 	// If the request was too large, gRPC has already answered.
 	if headerErr := grpc.SetHeader(ctx, headers); headerErr != nil && err == nil {
-		d.log.Warn("cannot send headers", "method", full, "error", headerErr)
+		ic.log.Warn("cannot send headers", "method", full, "error", headerErr)
 	}
 	if err != nil {
-		if d.iam != nil {
-			d.iam.DescribeRefusal(ctx, &in.call, err)
+		if ic.iam != nil {
+			ic.iam.DescribeRefusal(ctx, &in.call, err)
 		}
-		return nil, d.failed(full, in.call.RequestID, err)
+		return nil, ic.failed(full, in.call.RequestID, err)
 	}
 	return answer, nil
 }
 
-func (d *door) answer(ctx context.Context, full string, m *method, in *incoming, decode func(any) error) (proto.Message, error) {
+func (ic *interceptor) answer(ctx context.Context, full string, m *method, in *incoming, decode func(any) error) (proto.Message, error) {
 	if m.lacks != "" {
 		return nil, unimplemented(m.lacks)
 	}

@@ -159,7 +159,7 @@ func TestOperations_AreFoundAndDone(t *testing.T) {
 
 func TestEndpoints_AreTheHostOfTheRequest(t *testing.T) {
 	server := guard.New(guard.Config{Log: discard})
-	server.Register((&door{log: discard}).endpoints(""))
+	server.Register((&interceptor{log: discard}).endpoints(""))
 	addr := listen(t, server)
 	for host, want := range map[string]string{"pemba.test:8443": "pemba.test:8443", "pemba.test": "pemba.test:443", "[::1]:80": "[::1]:80", "unix:@socket": ""} {
 		conn := must(grpc.NewClient(addr, grpc.WithAuthority(host), grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
@@ -195,8 +195,8 @@ func TestEndpoints_AreThePublicAddress(t *testing.T) {
 }
 
 func TestDoor_UnimplementedMethodsSayWhy(t *testing.T) {
-	d := &door{log: discard}
-	_, err := d.serve(context.Background(), "/s/M", &lacking("not here", "M")[0], nil)
+	ic := &interceptor{log: discard}
+	_, err := ic.serve(context.Background(), "/s/M", &lacking("not here", "M")[0], nil)
 	if status.Convert(err).Message() != "not here" {
 		t.Errorf("got %v", err)
 	}
