@@ -76,8 +76,8 @@ const (
 	// ReasonGRPCOnly has the code INVALID_ARGUMENT. The client of this method sends a stream, which
 	// is not possible with JSON. Use a gRPC client.
 	ReasonGRPCOnly Reason = "GRPC_ONLY"
-	// ReasonWrongProtocol has the code INVALID_ARGUMENT. A gRPC request arrived over HTTP/1.1, or
-	// another request arrived over HTTP/2. Check the configuration of the client and of any proxy.
+	// ReasonWrongProtocol has the code INVALID_ARGUMENT. A gRPC request arrived over HTTP/1.1. Check
+	// the configuration of the client and of any proxy.
 	ReasonWrongProtocol Reason = "WRONG_PROTOCOL"
 	// ReasonWrongMethod has the code INVALID_ARGUMENT. The path does not support this HTTP method.
 	// Use a method from the Allow header.

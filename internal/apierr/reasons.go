@@ -76,8 +76,8 @@ const (
 	// GRPCOnly has the code INVALID_ARGUMENT. The client of this method sends a stream, which is
 	// not possible with JSON. Use a gRPC client.
 	GRPCOnly Reason = "GRPC_ONLY"
-	// WrongProtocol has the code INVALID_ARGUMENT. A gRPC request arrived over HTTP/1.1, or another
-	// request arrived over HTTP/2. Check the configuration of the client and of any proxy.
+	// WrongProtocol has the code INVALID_ARGUMENT. A gRPC request arrived over HTTP/1.1. Check the
+	// configuration of the client and of any proxy.
 	WrongProtocol Reason = "WRONG_PROTOCOL"
 	// WrongMethod has the code INVALID_ARGUMENT. The path does not support this HTTP method. Use a
 	// method from the Allow header.
