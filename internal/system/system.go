@@ -1,5 +1,5 @@
-// Package system has small helpers for files and sockets: atomic writes, certificates and keys,
-// loopback addresses, and short errors.
+// Package system has small helpers for files and sockets. They write files atomically, buffer input,
+// parse certificates, recognize loopback addresses, and shorten errors.
 package system
 
 import (
@@ -11,7 +11,8 @@ import (
 	"os"
 )
 
-// RootCause strips the operation and address that the caller names itself.
+// RootCause returns the cause of a file or network error, without the operation and the path or
+// address. It is for callers that name these in their own message.
 func RootCause(err error) error {
 	var op *net.OpError
 	var sys *os.SyscallError
@@ -27,7 +28,7 @@ func RootCause(err error) error {
 	return err
 }
 
-// ReadFile reads a file that the user has named.
+// ReadFile is os.ReadFile with an error for users, of the form "read FILE: cause".
 func ReadFile(file string) ([]byte, error) {
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -36,8 +37,8 @@ func ReadFile(file string) ([]byte, error) {
 	return data, nil
 }
 
-// ParseCertificate reads a certificate with its chain, and its key, from the contents of two
-// files.
+// ParseCertificate parses a certificate chain and its private key, both in PEM format. The names
+// certFile and keyFile are used only in errors.
 func ParseCertificate(cert, key []byte, certFile, keyFile string) (tls.Certificate, error) {
 	pair, err := tls.X509KeyPair(cert, key)
 	if err != nil {
@@ -46,7 +47,8 @@ func ParseCertificate(cert, key []byte, certFile, keyFile string) (tls.Certifica
 	return pair, nil
 }
 
-// ParseAuthorities reads the certificates of authorities from the content of a file.
+// ParseAuthorities parses the certificates of authorities in PEM format. The name file is used only
+// in errors.
 func ParseAuthorities(pem []byte, file string) (*x509.CertPool, error) {
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
@@ -55,8 +57,8 @@ func ParseAuthorities(pem []byte, file string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// IsLoopback reports whether host is this machine only. A name other than localhost may
-// resolve to anything.
+// IsLoopback reports whether host is "localhost" or a loopback IP address. It does not resolve other
+// names, because they may resolve to anything.
 func IsLoopback(host string) bool {
 	if host == "localhost" {
 		return true

@@ -1,4 +1,4 @@
-// Package telemetry measures and traces requests in the front doors: counts,
-// durations, results, and spans. No other package depends on it. A nil Meter or
-// Tracer disables a feature at the cost of a comparison.
+// Package telemetry counts, times and traces the requests of the front doors. The code that makes
+// decisions does not depend on it. A nil Meter or Tracer turns its feature off, and then costs only a
+// comparison.
 package telemetry

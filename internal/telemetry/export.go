@@ -17,14 +17,20 @@ import (
 
 // ExportConfig configures the export of spans.
 type ExportConfig struct {
-	Endpoint string  // OTLP over gRPC: http://HOST:PORT for plaintext, https://HOST:PORT for TLS
-	Ratio    float64 // share of traced requests among those whose callers do not decide, 0 to 1
-	Version  string  // of the program
-	NodeID   string
-	Log      *slog.Logger // receives export errors
+	// Endpoint receives the spans as OTLP over gRPC. It is http://HOST:PORT for plaintext, or
+	// https://HOST:PORT for TLS.
+	Endpoint string
+	// Ratio is the fraction of requests that are traced, from 0 to 1. It applies only to requests whose
+	// callers have not decided that in a traceparent header.
+	Ratio float64
+	// Version and NodeID identify the program and the node in every span.
+	Version string
+	NodeID  string
+	// Log receives the errors of the export.
+	Log *slog.Logger
 }
 
-// CheckEndpoint returns an error if an endpoint is invalid.
+// CheckEndpoint returns an error if endpoint is not valid as ExportConfig.Endpoint.
 func CheckEndpoint(endpoint string) error {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Path != "" {
@@ -36,9 +42,9 @@ func CheckEndpoint(endpoint string) error {
 	return nil
 }
 
-// Export returns a Tracer that sends its spans in the background, and a function
-// that flushes the remaining spans and stops. If the endpoint does not accept spans,
-// they are dropped; requests never wait.
+// Export returns a Tracer that sends its spans in the background, and a function that flushes the
+// remaining spans and stops the export. If the endpoint does not accept spans, they are dropped, so
+// requests never wait.
 func Export(ctx context.Context, c ExportConfig) (*Tracer, func(context.Context) error, error) {
 	if err := CheckEndpoint(c.Endpoint); err != nil {
 		return nil, nil, err

@@ -6,16 +6,22 @@ import (
 )
 
 const (
-	minExponent = 2                               // exponent of the lowest bound: 4 us
-	maxExponent = 24                              // exponent of the highest bound: 16.8 s
-	bounds      = 2*(maxExponent-minExponent) + 1 // two per power of two
-	buckets     = bounds + 1                      // the last one counts everything above the highest bound
-	padding     = 128 - (buckets+2)*8%128         // fills cache lines, so that stripes share none
-	nanos       = 1000                            // in a microsecond
+	// The lowest bound is 2^minExponent microseconds (4 µs), and the highest is 2^maxExponent
+	// microseconds (16.8 s).
+	minExponent = 2
+	maxExponent = 24
+	// bounds is the number of upper bounds. There are two for each power of two.
+	bounds = 2*(maxExponent-minExponent) + 1
+	// buckets is the number of buckets. The last bucket counts durations above the highest bound.
+	buckets = bounds + 1
+	// padding rounds a stripe up to a multiple of 128 bytes, so that stripes share no cache line.
+	padding = 128 - (buckets+2)*8%128
+
+	nanosPerMicro = 1000
 )
 
-// Bounds returns the upper bounds of all buckets in seconds: alternately 2^n and 1.5
-// * 2^n microseconds.
+// Bounds returns the upper bounds of a Histogram's buckets, in seconds. They alternate between 2^n and
+// 1.5 * 2^n microseconds.
 func Bounds() []float64 {
 	out := make([]float64, 0, bounds)
 	for b := minExponent; b < maxExponent; b++ {
@@ -24,9 +30,9 @@ func Bounds() []float64 {
 	return append(out, float64(uint64(1)<<maxExponent)/1e6)
 }
 
-// bucketOf returns the index of the first bucket whose bound is at least a duration.
+// bucketOf returns the index of the first bucket whose bound is not below the given duration.
 func bucketOf(nanoseconds int64) int {
-	us := uint64(max(nanoseconds, 0)+nanos-1) / nanos
+	us := uint64(max(nanoseconds, 0)+nanosPerMicro-1) / nanosPerMicro
 	if us <= 1<<minExponent {
 		return 0
 	}
@@ -45,14 +51,20 @@ func bucketOf(nanoseconds int64) int {
 // stripes, so that they rarely write to the same cache line.
 type stripe struct {
 	started atomic.Uint64
-	sum     atomic.Int64 // total duration of completed requests, nanoseconds
-	ended   [buckets]atomic.Uint64
-	_       [padding]byte
+	// sum is the total duration of completed requests, in nanoseconds.
+	sum atomic.Int64
+	// ended counts completed requests by the bucket of their duration.
+	ended [buckets]atomic.Uint64
+	_     [padding]byte
 }
 
+// A Histogram is a distribution of durations.
 type Histogram struct {
-	Counts [buckets]uint64 // per bucket, not cumulative; the last one is above all Bounds
-	Sum    float64         // seconds
+	// Counts has the number of durations in each bucket. The counts are not cumulative. The last bucket
+	// is for durations above all Bounds.
+	Counts [buckets]uint64
+	// Sum is the total of all durations, in seconds.
+	Sum float64
 }
 
 // Count returns the number of durations in h.

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A Meter counts requests by method. Safe for concurrent use.
+// A Meter counts requests by method. The zero value is ready to use. It is safe for concurrent use.
 type Meter struct {
 	mu      sync.Mutex
 	methods []*Method // guarded by mu
@@ -17,16 +17,18 @@ type Meter struct {
 // codes is the number of gRPC's status codes.
 const codes = 17
 
-// A Method counts the requests of one method. Safe for concurrent use.
+// A Method counts the requests of one method. It is safe for concurrent use.
 type Method struct {
 	service, name string
 	stream        bool
-	stripes       []stripe             // length is a power of two
-	failed        [codes]atomic.Uint64 // by gRPC code, without OK
+	// stripes holds the counters that every request changes. Its length is a power of two.
+	stripes []stripe
+	// failed counts failed requests by their gRPC code. The entry for OK stays 0.
+	failed [codes]atomic.Uint64
 }
 
-// Method returns the counters of a method. A nil Meter returns a nil Method,
-// which counts nothing.
+// Method adds a method to the meter and returns its counters. Call it once for each method. A nil Meter
+// returns a nil Method, which counts nothing.
 func (m *Meter) Method(service, name string, stream bool) *Method {
 	if m == nil {
 		return nil
@@ -42,15 +44,16 @@ func (m *Meter) Method(service, name string, stream bool) *Method {
 	return method
 }
 
-// A Call is a request in progress.
+// A Call is a request in progress. The zero value counts nothing.
 type Call struct {
 	method *Method
 	stripe *stripe
-	begin  time.Duration // since origin
+	// begin is the time from origin to the start of the request.
+	begin time.Duration
 }
 
-// origin is the zero of all times here, so that one monotonic clock reading
-// suffices.
+// origin is the point from which calls measure time. time.Since(origin) reads only the monotonic
+// clock, and so it is cheaper than time.Now.
 var origin = time.Now()
 
 // Begin counts the start of a request. The caller must call End.
@@ -63,7 +66,7 @@ func (m *Method) Begin() Call {
 	return Call{m, s, time.Since(origin)}
 }
 
-// End counts the result of the request by its gRPC code.
+// End counts the end of the request, with its duration and its gRPC code.
 func (c Call) End(code uint32) {
 	if c.method == nil {
 		return
@@ -81,12 +84,14 @@ type MethodStats struct {
 	Service, Method string
 	Stream          bool
 	InFlight        uint64
-	Codes           [codes]uint64 // completed requests by gRPC code
-	Latency         Histogram     // of completed requests
+	// Codes counts completed requests by their gRPC code.
+	Codes [codes]uint64
+	// Latency has the durations of completed requests.
+	Latency Histogram
 }
 
-// Stats returns the counters of every method that was called. Each counter is exact,
-// but they are not read at the same time.
+// Stats returns the counters of every method that has been called. Each counter is exact, but the
+// counters are not read at the same instant.
 func (m *Meter) Stats() []MethodStats {
 	m.mu.Lock()
 	methods := m.methods

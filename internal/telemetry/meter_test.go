@@ -21,14 +21,14 @@ func TestBucketOf_IsTheFirstBoundThatIsNotBelow(t *testing.T) {
 		times = append(times, random.Int64N(1<<(10+random.IntN(30))))
 	}
 	for _, ns := range times {
-		want, found := slices.BinarySearch(all, float64((max(ns, 0)+999)/1000)/1e6)
-		if _ = found; bucketOf(ns) != want {
+		want, _ := slices.BinarySearch(all, float64((max(ns, 0)+999)/1000)/1e6)
+		if bucketOf(ns) != want {
 			t.Fatalf("%d ns: bucket %d, want %d", ns, bucketOf(ns), want)
 		}
 	}
 }
 
-func TestMeter_CountsWhatBeganAndHowItEnded(t *testing.T) {
+func TestMeter_CountsOpenAndCompletedRequests(t *testing.T) {
 	m := &Meter{}
 	a, _ := m.Method("s", "a", false), m.Method("s", "never", false)
 	calls := []Call{a.Begin(), a.Begin(), a.Begin(), a.Begin()}
@@ -41,13 +41,13 @@ func TestMeter_CountsWhatBeganAndHowItEnded(t *testing.T) {
 	}
 	s := all[0]
 	if s.Service != "s" || s.Method != "a" || s.InFlight != 1 || s.Latency.Count() != 3 {
-		t.Errorf("got %+v", s)
+		t.Errorf("got %+v, want the method s/a with 1 open and 3 completed requests", s)
 	}
 	if s.Codes[0] != 1 || s.Codes[14] != 1 || s.Codes[16] != 1 {
-		t.Errorf("got codes %v", s.Codes)
+		t.Errorf("got the codes %v, want one each of 0, 14 and 16", s.Codes)
 	}
 	if s.Latency.Sum <= 0 || s.Latency.Sum > time.Minute.Seconds() {
-		t.Errorf("got a sum of %v s", s.Latency.Sum)
+		t.Errorf("got a sum of %v s, want more than 0 and less than a minute", s.Latency.Sum)
 	}
 }
 
@@ -78,7 +78,7 @@ func TestMeter_IsNeverNegativeWhileCounting(t *testing.T) {
 		}
 	}
 	if s := m.Stats()[0]; s.Codes[0] != n*each/2 || s.Codes[1] != n*each/2 || s.InFlight != 0 {
-		t.Errorf("got %+v", s)
+		t.Errorf("got %+v, want %d each of the codes 0 and 1, and no open request", s, n*each/2)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestMeter_NilCountsNothing(t *testing.T) {
 func TestMeter_AllocatesNothing(t *testing.T) {
 	method := (&Meter{}).Method("s", "a", false)
 	if n := allocations.PerRun(1000, 0, func() { method.Begin().End(0) }); n != 0 {
-		t.Errorf("a call allocates %v times", n)
+		t.Errorf("a call allocates %v times, want 0", n)
 	}
 }
 

@@ -12,15 +12,17 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// A Tracer selects requests for tracing and starts their spans. A nil Tracer traces
-// nothing. Safe for concurrent use.
+// A Tracer selects requests for tracing and starts their spans. A nil Tracer traces nothing. It is safe
+// for concurrent use.
 type Tracer struct {
-	tracer    trace.Tracer
-	threshold uint64 // threshold for a random number: smaller ones are traced
+	tracer trace.Tracer
+	// threshold is the sampling ratio, scaled to the range of uint64. A request is traced if a random
+	// number does not exceed it.
+	threshold uint64
 }
 
-// NewTracer returns a tracer that follows the caller's decision, and samples this
-// ratio of the requests whose callers made none.
+// NewTracer returns a tracer. If a request has a traceparent header, the header decides whether the
+// request is traced. Of all other requests, the tracer samples the given ratio.
 func NewTracer(provider trace.TracerProvider, ratio float64) *Tracer {
 	threshold := uint64(math.MaxUint64)
 	if ratio < 1 {
@@ -29,8 +31,9 @@ func NewTracer(provider trace.TracerProvider, ratio float64) *Tracer {
 	return &Tracer{tracer: provider.Tracer("github.com/pemba-authz/pemba"), threshold: threshold}
 }
 
-// Request starts the span of a request that arrived with ctx over gRPC. Untraced
-// requests allocate nothing, unless the caller sent a trace.
+// Request starts the span of a request, if the request is selected for tracing. It finds the caller's
+// trace in the incoming metadata of ctx. An untraced request allocates nothing, unless it has a
+// traceparent header.
 func (t *Tracer) Request(ctx context.Context, service, method string) (context.Context, Span) {
 	if t == nil {
 		return ctx, Span{}
@@ -48,8 +51,8 @@ func (t *Tracer) Request(ctx context.Context, service, method string) (context.C
 	return t.Sample(ctx, service, method)
 }
 
-// Sample starts a new trace for a randomly selected request. ctx may belong to the
-// stream of the request; its trace is ignored.
+// Sample decides at random whether to trace a request, and if so starts a new trace. It ignores any
+// trace in ctx, so each request within a stream can have a trace of its own.
 func (t *Tracer) Sample(ctx context.Context, service, method string) (context.Context, Span) {
 	if t == nil || t.threshold == 0 || rand.Uint64() > t.threshold {
 		return ctx, Span{}
@@ -69,7 +72,7 @@ func (t *Tracer) Traces(ctx context.Context) bool {
 	return t != nil && trace.SpanFromContext(ctx).IsRecording()
 }
 
-// Part starts a child span, if the request of ctx is traced.
+// Part starts a child span for a part of a request, if the request of ctx is traced.
 func (t *Tracer) Part(ctx context.Context, name string) (context.Context, Span) {
 	if !t.Traces(ctx) {
 		return ctx, Span{}
@@ -78,8 +81,8 @@ func (t *Tracer) Part(ctx context.Context, name string) (context.Context, Span) 
 	return ctx, Span{span}
 }
 
-// TraceID returns the ID of the trace that the request of ctx belongs to, "" = none. That of the caller
-// is found without a Tracer, too.
+// TraceID returns the ID of the trace that the request of ctx belongs to, or "" if there is none. It
+// finds the ID in a traceparent header even if the node does not trace.
 func TraceID(ctx context.Context) string {
 	at := trace.SpanContextFromContext(ctx)
 	if !at.IsValid() {
@@ -93,8 +96,8 @@ func TraceID(ctx context.Context) string {
 	return at.TraceID().String()
 }
 
-// A Span is a traced request or a part of one. The zero value is an untraced one,
-// whose methods do nothing.
+// A Span is a traced request or a part of one. The zero value stands for an untraced request, and its
+// methods do nothing.
 type Span struct{ span trace.Span }
 
 // Traced reports whether the span is recorded.
@@ -129,7 +132,8 @@ func (s Span) End() {
 	}
 }
 
-// header is the part of a request's metadata that identifies its trace.
+// header holds the values of a request's traceparent and tracestate headers. It implements
+// propagation.TextMapCarrier.
 type header struct{ parent, state []string }
 
 func (h header) Get(key string) string {

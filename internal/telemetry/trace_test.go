@@ -33,7 +33,7 @@ func TestTracer_FollowsTheCaller(t *testing.T) {
 	span.End()
 	ended := recorder.Ended()
 	if len(ended) != 2 {
-		t.Fatalf("got %d spans", len(ended))
+		t.Fatalf("got %d spans, want 2", len(ended))
 	}
 	child, parent := ended[0], ended[1]
 	if parent.Name() != "s/M" || parent.SpanContext().TraceID().String() != trace1 || parent.Parent().SpanID().String() != "00f067aa0ba902b7" {
@@ -44,18 +44,18 @@ func TestTracer_FollowsTheCaller(t *testing.T) {
 	}
 }
 
-func TestTracer_DoesNotTraceWhatTheCallerDoesNot(t *testing.T) {
+func TestTracer_FollowsTheCallersDecisionNotToTrace(t *testing.T) {
 	tracer, recorder := record(1)
 	ctx, span := tracer.Request(incoming("00-"+trace1+"-00f067aa0ba902b7-00"), "s", "M")
 	_, part := tracer.Part(ctx, "part")
 	part.End()
 	span.End()
 	if n := len(recorder.Started()); n != 0 {
-		t.Errorf("got %d spans", n)
+		t.Errorf("got %d spans, want none", n)
 	}
 }
 
-func TestTracer_SamplesTheRest(t *testing.T) {
+func TestTracer_SamplesRequestsWithoutAValidTrace(t *testing.T) {
 	for _, c := range []struct {
 		ratio     float64
 		low, high int
@@ -66,7 +66,7 @@ func TestTracer_SamplesTheRest(t *testing.T) {
 			span.End()
 		}
 		if n := len(recorder.Ended()); n < c.low || n > c.high {
-			t.Errorf("ratio %v: %d of 1,000 are traced", c.ratio, n)
+			t.Errorf("ratio %v: %d of 1,000 are traced, want %d to %d", c.ratio, n, c.low, c.high)
 		}
 	}
 }
@@ -83,18 +83,18 @@ func TestTracer_UntracedAllocatesNothing(t *testing.T) {
 			span.End()
 		})
 		if n != 0 {
-			t.Errorf("%s: a request allocates %v times", name, n)
+			t.Errorf("%s: a request allocates %v times, want 0", name, n)
 		}
 	}
 }
 
-func TestCheckEndpoint_NamesTheForm(t *testing.T) {
-	for endpoint, fine := range map[string]bool{
+func TestCheckEndpoint_RequiresSchemeHostAndPort(t *testing.T) {
+	for endpoint, isValid := range map[string]bool{
 		"http://127.0.0.1:4317": true, "https://otel.example:4317": true, "http://[::1]:4317": true,
 		"127.0.0.1:4317": false, "otel": false, "http://otel": false, "ftp://otel:1": false, "http://otel:4317/v1/traces": false, "": false,
 	} {
-		if err := CheckEndpoint(endpoint); (err == nil) != fine {
-			t.Errorf("%q: %v", endpoint, err)
+		if err := CheckEndpoint(endpoint); (err == nil) != isValid {
+			t.Errorf("%q: got %v, want valid = %v", endpoint, err, isValid)
 		}
 	}
 }

@@ -4,6 +4,6 @@ package descriptors
 
 import "math"
 
-// openLimit returns no limit, because descriptors are not numbered consecutively on
-// these systems.
+// openLimit reports that there is no limit. These systems do not number descriptors consecutively,
+// so inUse could not count them.
 func openLimit() uint64 { return math.MaxUint64 }

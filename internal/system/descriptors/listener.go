@@ -15,15 +15,16 @@ import (
 type Use int
 
 const (
-	// Clients leave a quarter of the descriptors free, at most 1,024.
+	// Clients is for connections of clients. They leave a quarter of the descriptors free, but no
+	// more than 1,024.
 	Clients Use = iota
-	// Peers are other nodes and operators. They leave half as many free, so that
-	// they can connect when clients no longer can.
+	// Peers is for connections of other nodes and of operators. They leave only half as many
+	// descriptors free as clients do, so they can still connect when clients cannot.
 	Peers
 )
 
-// allowed returns the maximum number of descriptors in use, including a new
-// connection.
+// allowed returns how many descriptors may be in use, including that of a new connection, if the
+// process may open limit descriptors.
 func (u Use) allowed(limit uint64) uint64 {
 	reserve := min(limit/4, 1024)
 	if u == Peers {
@@ -32,7 +33,8 @@ func (u Use) allowed(limit uint64) uint64 {
 	return limit - reserve
 }
 
-// MaxClients returns how many connections of clients fit, beside the files of a node.
+// MaxClients returns how many client connections a node can keep open. Of the descriptors that
+// clients may use, it leaves an eighth for the node's files.
 func MaxClients() int { return int(min(Clients.allowed(openLimit())/8*7, math.MaxInt32)) }
 
 // Limit returns a listener that closes new connections immediately while too few
@@ -46,8 +48,10 @@ type listener struct {
 	use Use
 	log *slog.Logger
 
-	mu     sync.Mutex // guards the fields below
-	closed int        // connections closed since the last log line
+	mu sync.Mutex
+	// closed counts the connections that were closed since the last log line. Guarded by mu.
+	closed int
+	// logged is the time of the last log line. Guarded by mu.
 	logged time.Time
 }
 
@@ -78,7 +82,7 @@ func inUse(conn net.Conn) (n uint64) {
 	return n
 }
 
-// report counts a closed connection and logs it.
+// report counts a closed connection, and logs the count at most once a minute.
 func (l *listener) report(limit uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -88,5 +92,6 @@ func (l *listener) report(limit uint64) {
 	}
 	l.log.Warn("closing new connections because the process is running out of file descriptors; increase its limit (LimitNOFILE, ulimit -n)",
 		"addr", l.Addr(), "limit", limit, "closed", l.closed)
-	l.closed, l.logged = 0, time.Now()
+	l.closed = 0
+	l.logged = time.Now()
 }

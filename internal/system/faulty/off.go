@@ -5,7 +5,7 @@ package faulty
 // On reports whether faults are compiled in.
 const On = false
 
-// The bugs. See on.go.
+// Without the build tag "faults", every bug is off. The file on.go describes the bugs.
 const (
 	StaleRead         = false
 	MinorityRead      = false
@@ -27,5 +27,5 @@ func Control(string) (string, bool) { return "", false }
 // Setting always returns "".
 func Setting(string) string { return "" }
 
-// Clock returns now.
+// Clock returns the function now unchanged.
 func Clock(now func() int64) func() int64 { return now }

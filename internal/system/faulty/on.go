@@ -14,33 +14,32 @@ import (
 // On reports whether faults are compiled in.
 const On = true
 
-// The bugs.
+// Each variable reports whether PEMBA_FAULT has activated a bug.
 var (
-	// StaleRead: a read index is the node's own commit index, without confirming
-	// that it is still the leader.
+	// StaleRead makes a node use its own commit index as the read index, without confirming that it
+	// is still the leader.
 	StaleRead = bug("stale-read")
-	// MinorityRead: one voter less than a majority confirms a leader for a read.
+	// MinorityRead lets one voter less than a majority confirm a leader for a read.
 	MinorityRead = bug("minority-read")
-	// EarlyAck: the log reports entries as durable before it has written them.
+	// EarlyAck makes the log report entries as durable before it has written them.
 	EarlyAck = bug("early-ack")
-	// NoSync: the log reports entries as durable after writing them, without a sync.
+	// NoSync makes the log report entries as durable after writing them, without a sync.
 	NoSync = bug("no-sync")
-	// CacheForEver: cached answers are used at every revision and time.
+	// CacheForEver makes cached answers valid at every revision and time.
 	CacheForEver = bug("cache-for-ever")
-	// SnapshotDrops: snapshots omit the newest tuple.
+	// SnapshotDrops makes snapshots omit the newest tuple.
 	SnapshotDrops = bug("snapshot-drops")
-	// HeartbeatFastPath: heartbeats bypass Raft's main loop (hashicorp/raft #695).
+	// HeartbeatFastPath lets heartbeats bypass Raft's main loop (hashicorp/raft #695).
 	HeartbeatFastPath = bug("heartbeat-fast-path")
-	// LocalHorizon: each node advances its horizon by its own clock.
+	// LocalHorizon makes each node decide by its own clock how much history it keeps.
 	LocalHorizon = bug("local-horizon")
-	// NoWait: a node evaluates tokens and questions without waiting for their
-	// revision.
+	// NoWait makes a node answer a request without waiting for the revision that it needs.
 	NoWait = bug("no-wait")
-	// StaleAny: a node ignores how long it has had no contact with a leader.
+	// StaleAny makes a node ignore how long it has had no contact with a leader.
 	StaleAny = bug("stale-any")
-	// SearchDenies: the shortcut for unions denies one question in 10,000.
+	// SearchDenies makes the shortcut for unions deny one check in 10,000.
 	SearchDenies = bug("search-denies")
-	// ReplicaLoses: replicas lack one change in 10,000.
+	// ReplicaLoses makes replicas miss one change in 10,000.
 	ReplicaLoses = bug("replica-loses")
 )
 
@@ -58,20 +57,20 @@ func Control(name string) (string, bool) {
 	return strings.TrimSpace(string(text)), err == nil
 }
 
-// Setting returns a setting without a flag, such as PEMBA_FAULT_SNAPSHOT_BYTES.
+// Setting returns the environment variable PEMBA_FAULT_ followed by name. The harness uses it for
+// settings that have no flag, such as SNAPSHOT_BYTES.
 func Setting(name string) string { return os.Getenv("PEMBA_FAULT_" + name) }
 
-// lookAgain is the interval for reading the control file of the clock, in
-// nanoseconds.
-const lookAgain = int64(10 * time.Millisecond)
+// clockPollInterval is how often Clock reads its control file, in nanoseconds.
+const clockPollInterval = int64(10 * time.Millisecond)
 
-// Clock returns now plus the duration in the control file "clock". It is safe for
-// concurrent use if now is.
+// Clock returns a clock that adds the duration in the control file "clock" to the result of now.
+// Times are in nanoseconds. The clock is safe for concurrent use if now is.
 func Clock(now func() int64) func() int64 {
 	var seen, offset atomic.Int64
 	return func() int64 {
 		t := now()
-		if last := seen.Load(); (t < last || t-last > lookAgain) && seen.CompareAndSwap(last, t) {
+		if last := seen.Load(); (t < last || t-last > clockPollInterval) && seen.CompareAndSwap(last, t) {
 			text, _ := Control("clock")
 			d, _ := time.ParseDuration(text) // 0 if there is no valid duration
 			offset.Store(int64(d))

@@ -1,7 +1,13 @@
-// Package gc sets Go's garbage collector for a process that holds many tuples. Garbage may
-// take 64 MiB, and up to 512 MiB when that fills more than ten times a second. After three
-// seconds without load, free memory goes back to the system; who measures memory waits for
-// that. GOGC switches the package off.
+// Package gc tunes Go's garbage collector for a process that holds many tuples.
+//
+// By default, Go lets garbage grow as large as the live heap. That wastes memory here, because tuples
+// and indexes contain no pointers, so the collector does not scan them and a large heap is cheap to
+// collect. Instead, this package gives garbage a headroom of 64 MiB. The headroom grows to 512 MiB if
+// it fills more than ten times a second, because such frequent collections take processors from
+// requests.
+//
+// After three seconds without load, the package returns free memory to the system. Wait that long
+// before you measure the memory of a node. Setting GOGC turns off everything but the memory limit.
 package gc
 
 import (
@@ -14,109 +20,127 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// Tuples, nodes and indexes hold no pointers: the collector frees them but does
-// not look into them. So what a collection costs has little to do with how much
-// is live, and garbage need not be allowed as much room as all that, which is
-// Go's default. How much room it gets depends on how often it fills up: under
-// load, many collections a second would take processors from requests.
 const (
-	minHeadroom = 64 << 20  // bytes of garbage before it is collected
-	liveShare   = 16        // or what lives, divided by this: a collection has to mark and sweep that, if not to look into it
-	maxHeadroom = 512 << 20 // the same, when it comes fast
-	tooOften    = 100 * time.Millisecond
-	rarely      = 250 * time.Millisecond
-	minLive     = 4 << 20 // below it, Go does not collect
+	// minHeadroom and maxHeadroom bound the bytes of garbage that may pile up between collections.
+	minHeadroom = 64 << 20
+	maxHeadroom = 512 << 20
+	// The headroom is at least the live heap divided by liveDivisor. Even without scanning it, each
+	// collection has to mark and sweep the live heap.
+	liveDivisor = 16
 
-	limitShare    = 32 // or the memory limit divided by this, if that is less
-	limitHeadroom = 64 // the limit divided by this: the least room, if need be above the limit
+	// The headroom doubles if two collections are less than growInterval apart, and halves if they are
+	// more than shrinkInterval apart.
+	growInterval   = 100 * time.Millisecond
+	shrinkInterval = 250 * time.Millisecond
 
-	idleTicks = 3       // without load before memory is given back
-	idleBytes = 1 << 20 // allocated between two ticks: less is no load
-	spare     = 8 << 20 // bytes that are not worth giving back
+	// minLive is the heap size in bytes below which Go does not collect.
+	minLive = 4 << 20
+
+	// The headroom is at most the memory limit divided by maxHeadroomDivisor.
+	maxHeadroomDivisor = 32
+	// Garbage always gets the memory limit divided by minHeadroomDivisor, even if the process then
+	// exceeds the limit.
+	minHeadroomDivisor = 64
+
+	// idleTicks is the number of ticks without load after which memory is returned to the system.
+	idleTicks = 3
+	// idleBytes is the most that the process may allocate in a tick that counts as without load.
+	idleBytes = 1 << 20
+	// minReleaseBytes is the smallest amount of free memory that is worth returning.
+	minReleaseBytes = 8 << 20
 )
 
-// collector sets how much garbage may pile up. Its methods are called from one
-// goroutine at a time.
+// A collector decides how much garbage may pile up. It is not safe for concurrent use.
 type collector struct {
-	limit    uint64 // of the process's memory
-	raised   uint64 // what Go takes for it
+	// limit is the memory that the process may use, in bytes.
+	limit uint64
+	// runtimeLimit is the limit that the runtime has been given. See raisedLimit.
+	runtimeLimit uint64
+	// headroom is the garbage that may pile up before the next collection, in bytes.
 	headroom uint64
-	percent  int
-	last     time.Time // the end of the last collection
+	// percent is the GOGC value that the runtime has been given.
+	percent int
+	// last is when the last collection ended.
+	last time.Time
 }
 
-// Tune takes over from Go's default for the rest of the process, which may
-// use limit bytes. If GOGC is set, the percentage stays as it is.
+// Tune controls the garbage collector for the rest of the life of the process, which may use limit
+// bytes of memory. If GOGC is set, Tune only sets the memory limit.
 func Tune(limit uint64) {
 	debug.SetMemoryLimit(int64(limit))
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	c := &collector{last: time.Now(), limit: limit, raised: limit}
+	c := &collector{last: time.Now(), limit: limit, runtimeLimit: limit}
 	c.adjust(time.Now(), readMemory())
 	afterCollection(func() { c.adjust(time.Now(), readMemory()) })
 	go releaseWhenIdle(time.NewTicker(time.Second).C)
 }
 
-// adjust is called after each collection.
+// adjust sets the runtime's percentage and memory limit after a collection.
 func (c *collector) adjust(now time.Time, m memory) {
-	c.headroom = min(nextHeadroom(c.headroom, now.Sub(c.last), m), c.limit/limitShare)
+	c.headroom = min(nextHeadroom(c.headroom, now.Sub(c.last), m), c.limit/maxHeadroomDivisor)
 	c.last = now
-	// Setting it stops the world for a moment, so small changes are not worth it.
+	// Setting the percentage stops the world for a moment, so changes of under 10 % are skipped.
 	if p := collectorPercent(c.headroom, m.live); p < c.percent*9/10 || p > c.percent*11/10 {
 		c.percent = p
 		debug.SetGCPercent(p)
 	}
-	if l := raisedLimit(c.limit, m.live); l != c.raised {
-		c.raised = l
+	if l := raisedLimit(c.limit, m.live); l != c.runtimeLimit {
+		c.runtimeLimit = l
 		debug.SetMemoryLimit(int64(l))
 	}
 }
 
-// raisedLimit is the memory limit, or as much more as it takes to leave some room for
-// garbage: Go would collect without end to keep a limit that it cannot keep.
+// raisedLimit returns the memory limit for the runtime. It is higher than limit if the live heap
+// leaves too little room for garbage, because Go would otherwise collect without pause.
 func raisedLimit(limit, live uint64) uint64 {
-	minLimit := live + limit/limitHeadroom
-	return max(limit, minLimit+minLimit/32) // which Go itself needs
+	minLimit := live + limit/minHeadroomDivisor
+	// The runtime needs about a 32nd for itself.
+	return max(limit, minLimit+minLimit/32)
 }
 
-// MemoryLimit is what a process may use by default: most of the memory of the container and
-// the machine, and at most GOMEMLIMIT.
+// MemoryLimit returns the bytes that a process may use by default. That is 90 % of the memory of its
+// container or of the machine, whichever is less, and at most GOMEMLIMIT.
 func MemoryLimit() uint64 {
 	limit := uint64(debug.SetMemoryLimit(-1))
-	for _, of := range []memlimit.Provider{memlimit.FromCgroup, memlimit.FromSystem} {
-		if n, err := of(); err == nil {
+	for _, provider := range []memlimit.Provider{memlimit.FromCgroup, memlimit.FromSystem} {
+		if n, err := provider(); err == nil {
 			limit = min(limit, n/10*9)
 		}
 	}
 	return limit
 }
 
-// nextHeadroom returns the room for garbage after a collection that came so long
-// after the one before it. It is never less than the part of the heap that a
-// collection looks into, which is then read once a heap full at most.
+// nextHeadroom returns the new headroom, given the time between the last two collections. The result
+// is at least the size of the scanned heap, so the collector scans at most one byte for each byte
+// that is allocated.
 func nextHeadroom(headroom uint64, since time.Duration, m memory) uint64 {
 	switch {
-	case since < tooOften:
+	case since < growInterval:
 		headroom *= 2
-	case since > rarely:
+	case since > shrinkInterval:
 		headroom /= 2
 	}
-	return max(min(max(headroom, minHeadroom, m.live/liveShare), maxHeadroom), m.scanned)
+	return max(min(max(headroom, minHeadroom, m.live/liveDivisor), maxHeadroom), m.scanned)
 }
 
-// collectorPercent is the least GOGC value that gives garbage that much room.
+// collectorPercent returns the smallest GOGC value that allows headroom bytes of garbage.
 func collectorPercent(headroom, live uint64) int {
 	live = max(live, minLive)
 	return int((headroom*100 + live - 1) / live)
 }
 
-// memory is what the runtime says about the heap, in bytes.
+// memory holds the runtime's statistics about the heap, in bytes.
 type memory struct {
-	live      uint64 // by the last collection
-	scanned   uint64 // the part of it that has pointers
-	allocated uint64 // since the process began
-	resident  uint64 // taken from the system and not given back
+	// live is the heap that survived the last collection.
+	live uint64
+	// scanned is the part of the heap that contains pointers.
+	scanned uint64
+	// allocated is the sum of all allocations since the process began.
+	allocated uint64
+	// resident is the heap memory that has not been returned to the system.
+	resident uint64
 }
 
 func readMemory() (m memory) {
@@ -134,35 +158,38 @@ func readMemory() (m memory) {
 	return memory{live: value(0), scanned: value(1), allocated: value(2), resident: value(3) + value(4) + value(5)}
 }
 
-// releaseWhenIdle gives garbage and free memory back to the system when there
-// has been no load for a few ticks, a second apart: by itself, no collection
-// would come for two minutes.
+// releaseWhenIdle collects garbage and returns free memory to the system after a few ticks without
+// load. Left to itself, an idle runtime would not collect for two minutes.
 func releaseWhenIdle(ticks <-chan time.Time) {
 	var idle idleness
 	for range ticks {
-		if idle.mayRelease(readMemory()) {
+		if idle.tick(readMemory()) {
 			debug.FreeOSMemory()
 		}
 	}
 }
 
-// idleness decides when memory is given back: once after each time of load.
+// idleness decides when to return memory to the system. It does so once after each period of load.
 type idleness struct {
-	allocated uint64 // at the last tick
-	ticks     int    // without load
+	// allocated is the value of memory.allocated at the last tick.
+	allocated uint64
+	// ticks counts the consecutive ticks without load.
+	ticks int
 }
 
-func (i *idleness) mayRelease(m memory) bool {
+// tick records a tick, and reports whether memory should be returned now.
+func (i *idleness) tick(m memory) (release bool) {
 	grown := m.allocated - i.allocated
 	i.allocated = m.allocated
-	if i.ticks++; grown > idleBytes {
+	i.ticks++
+	if grown > idleBytes {
 		i.ticks = 0
 	}
-	return i.ticks == idleTicks && m.resident > m.live+m.live/16+spare
+	return i.ticks == idleTicks && m.resident > m.live+m.live/16+minReleaseBytes
 }
 
-// afterCollection calls f on the finalizer goroutine after each collection. Each
-// collection finds an unreachable object, which is then replaced.
+// afterCollection calls f after each collection, one call at a time. It attaches a cleanup to an
+// unreachable object, and the cleanup creates the next such object.
 func afterCollection(f func()) {
 	type sentinel struct{ _ [16]byte }
 	runtime.AddCleanup(new(sentinel), func(f func()) {

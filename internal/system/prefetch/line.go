@@ -11,7 +11,7 @@ import "unsafe"
 //go:noescape
 func Line(p unsafe.Pointer)
 
-// Lines prefetches all cache lines of the n bytes at p, at least one.
+// Lines prefetches every cache line that holds one of the n bytes at p.
 //
 //go:noescape
 func Lines(p unsafe.Pointer, n int)

@@ -5,8 +5,7 @@ import (
 	"unsafe"
 )
 
-// Prefetching has no visible effect, at any position, including the end of the
-// address space.
+// Prefetching changes nothing, wherever in a buffer it begins and ends.
 func TestLines_LeaveMemoryAlone(t *testing.T) {
 	words := make([]byte, 4096)
 	for i := range words {
@@ -21,7 +20,7 @@ func TestLines_LeaveMemoryAlone(t *testing.T) {
 	}
 	for i := range words {
 		if words[i] != byte(i) {
-			t.Fatalf("byte %d is %d", i, words[i])
+			t.Fatalf("byte %d is %d, want %d", i, words[i], byte(i))
 		}
 	}
 }

@@ -12,10 +12,11 @@ func TestIndex_SpreadsGoroutines(t *testing.T) {
 	for range 64 {
 		all.Go(func() {
 			ready.Done()
-			ready.Wait() // all stacks are in use
+			// Wait until all goroutines exist, so that none reuses the stack of another.
+			ready.Wait()
 			i := Index(8)
 			if i >= 8 {
-				t.Errorf("got %d", i)
+				t.Errorf("got the index %d, want one below 8", i)
 			}
 			seen.Store(i, true)
 		})
@@ -24,6 +25,6 @@ func TestIndex_SpreadsGoroutines(t *testing.T) {
 	n := 0
 	seen.Range(func(_, _ any) bool { n++; return true })
 	if n < 4 {
-		t.Errorf("64 goroutines use %d of 8 indexes", n)
+		t.Errorf("64 goroutines use %d of 8 indexes, want at least 4", n)
 	}
 }

@@ -8,22 +8,28 @@ import (
 	"time"
 )
 
-// A Throttle makes a goroutine work in short slices and sleep in between. runtime.Gosched is not
-// enough: while one goroutine is always ready and the others wait for the disk, Go looks for
-// network data only every 10 ms. The zero value is ready to use.
+// A Throttle makes a goroutine work in short slices of time and sleep in between. runtime.Gosched is
+// not enough, because Go polls the network only every 10 ms while one goroutine is always ready and the
+// others wait for the disk. The zero value is ready to use. A Throttle is not safe for concurrent use.
 type Throttle struct {
-	start   time.Time     // when the current slice began
-	slice   time.Duration // length of the current slice; its last step may take longer
+	// start is when the current slice began.
+	start time.Time
+	// slice is the length of the current slice. The last step of work may run past its end.
+	slice   time.Duration
 	samples []metrics.Sample
 }
 
 const (
-	sleepTime   = time.Millisecond // between two slices
-	maxSlice    = time.Millisecond // of work
-	sliceGrowth = maxSlice / 10    // from one slice to the next, while the node is idle
+	// sleepTime is the pause between two slices.
+	sleepTime = time.Millisecond
+	// maxSlice is the length of the longest slice.
+	maxSlice = time.Millisecond
+	// sliceGrowth is how much longer each slice is than the previous one, while the node is idle.
+	sliceGrowth = maxSlice / 10
 )
 
-// Yield is called after each 0.2 ms of work or less. While the node is busy, a slice is a single step.
+// Yield sleeps if the current slice is over. Call it after each step of work, which should take at most
+// 0.2 ms. While the node is busy, Yield sleeps after every step.
 func (t *Throttle) Yield() {
 	if time.Since(t.start) < t.slice {
 		return
@@ -45,7 +51,7 @@ func (t *Throttle) isBusy() bool {
 	return t.samples[0].Value.Uint64()+t.samples[1].Value.Uint64() >= uint64(max(runtime.GOMAXPROCS(0), 2))
 }
 
-// Write discards b and yields.
+// Write discards b and calls Yield. In an io.MultiWriter, it throttles the other writers.
 func (t *Throttle) Write(b []byte) (int, error) {
 	t.Yield()
 	return len(b), nil

@@ -21,8 +21,10 @@ func TestThrottle_WorksLessOnABusyNode(t *testing.T) {
 	}
 	run(1)
 	p := Throttle{}
-	for range 1000 { // others may run for a moment
-		if p.Yield(); p.slice > 0 {
+	// Goroutines of the runtime may make the node busy for a moment, so try many times.
+	for range 1000 {
+		p.Yield()
+		if p.slice > 0 {
 			break
 		}
 	}
@@ -30,8 +32,9 @@ func TestThrottle_WorksLessOnABusyNode(t *testing.T) {
 		t.Error("every slice is a single step, although processors are free")
 	}
 	run(3)
-	p.slice = time.Nanosecond // has passed
-	if p.Yield(); p.slice != 0 {
+	p.slice = time.Nanosecond // so the slice is over
+	p.Yield()
+	if p.slice != 0 {
 		t.Errorf("the next slice takes %s while all processors are in use, want one step", p.slice)
 	}
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry"
 )
 
-// Spans holds ended spans. Safe for concurrent use.
+// Spans holds the spans that have ended. It is safe for concurrent use.
 type Spans struct{ recorder *tracetest.SpanRecorder }
 
-// New returns a tracer and its recorded spans.
+// New returns a tracer that samples the given ratio of requests, and the spans that it records.
 func New(ratio float64) (*telemetry.Tracer, Spans) {
 	recorder := tracetest.NewSpanRecorder()
 	provider := sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder))
@@ -21,8 +21,8 @@ func New(ratio float64) (*telemetry.Tracer, Spans) {
 // Tree maps the names of a span's children to their own trees.
 type Tree map[string]Tree
 
-// Below returns the tree under the span with this hexadecimal ID. It merges spans
-// with equal names.
+// Below returns the descendants of the span with the given hexadecimal ID. Of several children with
+// the same name, only the last one is kept.
 func (s Spans) Below(id string) Tree {
 	tree := Tree{}
 	for _, span := range s.recorder.Ended() {
@@ -33,8 +33,8 @@ func (s Spans) Below(id string) Tree {
 	return tree
 }
 
-// Attribute returns the value of key in the last span with a name, as text; "" = not
-// set.
+// Attribute returns the value of an attribute as text, from the last span that has the given name and
+// that attribute. It returns "" if there is no such span.
 func (s Spans) Attribute(name, key string) string {
 	text := ""
 	for _, span := range s.recorder.Ended() {
@@ -47,7 +47,7 @@ func (s Spans) Attribute(name, key string) string {
 	return text
 }
 
-// Failure returns the error of the last span with a name, "" = none.
+// Failure returns the error of the last span with the given name, or "" if that span has not failed.
 func (s Spans) Failure(name string) string {
 	text := ""
 	for _, span := range s.recorder.Ended() {
