@@ -10,14 +10,16 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// Authenticator authenticates the sender of a request by a bearer token, which is a key or an ID token, or
-// without one by the name of its certificate; "" = none. Errors are *authz.Error, such as ErrNoKey.
+// An Authenticator identifies the sender of a request. It gets either a bearer token, which is a key or
+// an ID token, or the name in the client's certificate. The other argument is "", and both are "" if
+// the request has no credentials. Its errors are of type *authz.Error, such as ErrNoKey.
+//
 // The time that it takes must not reveal which part of a key is right. It must be safe for concurrent
-// use, and return the same Rights for a client until they change.
+// use. It must return the same Rights pointer for a caller until that caller's rights change.
 type Authenticator func(ctx context.Context, token, certificate string) (Caller, error)
 
-// Keys returns Clients that need a key and may do everything. find returns the name that a key
-// belongs to, and false for an unknown key.
+// Keys returns an Authenticator that requires a key, and allows everything to callers that have one.
+// find returns the name that a key belongs to, or false if the key is unknown.
 func Keys(find func(key string) (name string, ok bool)) Authenticator {
 	return func(_ context.Context, key, _ string) (Caller, error) {
 		if key == "" {
@@ -31,14 +33,16 @@ func Keys(find func(key string) (name string, ok bool)) Authenticator {
 	}
 }
 
-// authorize authenticates the caller, and refuses it if it lacks a scope or is above its rate.
+// authorize authenticates the caller. It returns an error if the caller lacks a scope or exceeds its
+// rate limit.
 func (c *call) authorize() (err error) {
 	s, m := c.server, c.method
 	if m.Auth != AuthKey || s.Authenticator == nil {
 		c.caller = c.conn.certificate
 		return nil
 	}
-	if c.caller, err = c.authenticate(); err != nil {
+	c.caller, err = c.authenticate()
+	if err != nil {
 		s.unauthenticated.add(c.conn.address, m.Name, DomainError(err))
 		return err
 	}
@@ -64,7 +68,7 @@ func (c *call) reauthorize() error {
 	return errRightsChanged
 }
 
-// findShare returns the pool and the caller that a call counts against.
+// findShare returns the pool that a call counts against, and the caller whose share it uses.
 func (c *call) findShare() (*pool, callerID) {
 	s, m := c.server, c.method
 	switch {
@@ -77,7 +81,8 @@ func (c *call) findShare() (*pool, callerID) {
 	case m.Auth == AuthLogin:
 		return s.pools.logins, c.conn.idOf("", "")
 	case m.Auth == AuthProbe:
-		// Many clients behind one proxy may watch health.
+		// Many clients behind one proxy may watch health. That would exhaust the share of their address,
+		// so a stream counts against its caller if the caller is known.
 		if m.IsStream && s.Authenticator == nil {
 			return s.pools.clients, c.conn.idOf(c.caller.Credential, c.caller.Name)
 		} else if m.IsStream {
@@ -91,10 +96,10 @@ func (c *call) findShare() (*pool, callerID) {
 }
 
 var (
-	// ErrNoKey is the error of Clients for a caller without credentials.
+	// ErrNoKey is the error of an Authenticator for a request without credentials.
 	ErrNoKey = &authz.Error{Reason: apierr.NoKey, Message: "this server requires a key",
 		Fix: `send "authorization: Bearer KEY"; the pemba command reads the key from --key-file, --key or PEMBA_KEY`}
-	// ErrWrongKey is the error of Clients for an unknown key.
+	// ErrWrongKey is the error of an Authenticator for an unknown key.
 	ErrWrongKey = &authz.Error{Reason: apierr.WrongKey, Message: "the key is not valid on this server",
 		Fix: `use a key from the server's keys file; "pemba key create" creates one`}
 
@@ -102,6 +107,8 @@ var (
 		Fix: "open the stream again"}
 )
 
+// authenticate passes the request's bearer token to the Authenticator. Only if the request has no
+// authorization header does it pass the name in the client's certificate instead.
 func (c *call) authenticate() (Caller, error) {
 	values := metadata.ValueFromIncomingContext(c, "authorization")
 	if len(values) == 0 {
@@ -114,7 +121,8 @@ func (c *call) authenticate() (Caller, error) {
 	case len(values) > 1 || len(text) < len(scheme) || !strings.EqualFold(text[:len(scheme)], scheme):
 		return Caller{}, ErrNoKey
 	case len(text) == len(scheme):
-		return Caller{}, ErrWrongKey // not ErrNoKey: the certificate counts only without this header
+		// The Authenticator would take an empty token for a missing one.
+		return Caller{}, ErrWrongKey
 	default:
 		return c.server.Authenticator(c, text[len(scheme):], "")
 	}

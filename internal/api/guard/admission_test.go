@@ -20,7 +20,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/allocations"
 )
 
-// findKey admits one key, whose name is "app".
+// findKey knows one key, "right", which belongs to the caller "app".
 func findKey(key string) (string, bool) { return "app", key == "right" }
 
 func withKey(ctx context.Context, value string) context.Context {
@@ -56,7 +56,8 @@ func directCheck(t testing.TB, c Config) func() {
 			t.Error(err)
 			return
 		}
-		encoded.(*outgoing).Free() // as gRPC does when it has sent the response
+		// gRPC frees a response when it has sent it.
+		encoded.(*outgoing).Free()
 	}
 }
 

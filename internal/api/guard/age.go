@@ -10,13 +10,13 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// dataAgeHeader is the header of responses that come from data older than usual: its age in
-// seconds, rounded up.
+// dataAgeHeader marks a response that comes from unusually old data. Its value is the age of the data
+// in seconds, rounded up.
 const dataAgeHeader = "pemba-data-age"
 
-// ReportAge is the function for authz.Options.ReportAge. It adds a header to the response of
-// a gRPC call, which HTTP clients get as well. It fails if the header has already been sent,
-// and for contexts of other requests.
+// ReportAge implements authz.Options.ReportAge. It adds the header pemba-data-age to the response of a
+// gRPC method, also if the client uses HTTP. It reports false if the headers have already been sent, or
+// if ctx does not belong to a call of a gRPC method.
 func ReportAge(ctx context.Context, age time.Duration) bool {
 	return grpc.SetHeader(ctx, metadata.Pairs(dataAgeHeader, fmt.Sprint(int64(math.Ceil(age.Seconds()))))) == nil
 }

@@ -9,8 +9,9 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// record logs and counts a call that a limit has refused, and adds a call that the caller may not
-// make to the audit trail. It ignores other errors. A denied Check is an answer, not an error.
+// record reports a failed call. If a limit has refused the call, record logs and counts it. If the
+// caller was not allowed to make the call, record adds it to the audit trail. It ignores other errors.
+// A Check that answers "denied" has not failed.
 func (c *call) record(ctx context.Context, e *authz.Error) {
 	if e.Code() == apierr.CodeResourceExhausted || e.Reason == apierr.TooLong || e.Reason == apierr.TooMany || e == errArrivalTimeout {
 		c.server.overLimit.add(c.callerName(), c.method.Name, e)
@@ -19,7 +20,8 @@ func (c *call) record(ctx context.Context, e *authz.Error) {
 	switch tenant := c.caller.Rights.ForeignTenant(e); {
 	case c.server.Refused == nil:
 		return
-	case tenant != "": // the caller is told that it does not exist
+	case tenant != "":
+		// The caller was told that the tenant does not exist, but the audit trail gets the true reason.
 		r.Tenant = tenant
 		r.Code = apierr.CodePermissionDenied.String()
 		r.Reason = string(apierr.TenantOutOfScope)
@@ -30,9 +32,11 @@ func (c *call) record(ctx context.Context, e *authz.Error) {
 		return
 	}
 	caller := c.auditCaller()
-	r.Caller, r.Address = cmp.Or(r.Caller, caller.Name), caller.Address
+	r.Caller = cmp.Or(r.Caller, caller.Name)
+	r.Address = caller.Address
 	c.server.Refused(r)
 }
 
-// RecordItem records the error of one message of a stream that continues, like that of a call.
+// RecordItem reports that one message of a stream has failed while the stream continues. As for a
+// failed call, the error goes to the log of limits or to the audit trail if it belongs there.
 func RecordItem(ctx context.Context, err error) { callOf(ctx).record(ctx, DomainError(err)) }

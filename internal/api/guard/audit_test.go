@@ -15,7 +15,7 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// Refused calls are recorded once, by the guard and by front doors, over gRPC and HTTP.
+// Each refused call is recorded once, whether the guard or a front door refuses it, and in every protocol.
 func TestAudit_RecordsRefusedCalls(t *testing.T) {
 	var got []audit.Refusal
 	s := New(Config{Authenticator: Keys(findKey), Refused: func(r audit.Refusal) { got = append(got, r) }})
@@ -52,7 +52,10 @@ func TestAudit_RecordsRefusedCalls(t *testing.T) {
 	}
 	want := []audit.Refusal{
 		{Method: "a.Plain/Do", Code: "UNAUTHENTICATED", Reason: "WRONG_KEY", Message: ErrWrongKey.Message},
-		{Method: "a.Self/Do", Code: "PERMISSION_DENIED", Reason: "MISSING_SCOPE", Message: "no", Call: audit.Call{Caller: "user:ann", Tenant: "_iam", Event: []byte("e")}},
+		{
+			Method: "a.Self/Do", Code: "PERMISSION_DENIED", Reason: "MISSING_SCOPE", Message: "no",
+			Call: audit.Call{Caller: "user:ann", Tenant: "_iam", Event: []byte("e")},
+		},
 		{Method: "/keyed", Code: "UNAUTHENTICATED", Reason: "NO_KEY", Message: ErrNoKey.Message},
 		{Method: "/self", Code: "PERMISSION_DENIED", Reason: "MISSING_SCOPE", Message: "no"},
 		{Method: "/json/", Code: "UNAUTHENTICATED", Reason: "NO_KEY", Message: ErrNoKey.Message},

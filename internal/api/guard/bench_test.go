@@ -7,8 +7,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry/recorded"
 )
 
-// BenchmarkGuard is what the guard costs a call. A unary call over loopback
-// costs two processors some 30 us.
+// BenchmarkGuard measures the guard's cost for one call. For comparison, a whole unary call over loopback
+// takes about 30 µs on two processors.
 func BenchmarkGuard(b *testing.B) {
 	tracer, _ := recorded.New(0)
 	for _, c := range []struct {

@@ -13,8 +13,8 @@ import (
 	"testing"
 )
 
-// A request of a few bytes can announce a message of up to 4 GiB, which never comes. It must not
-// take that memory.
+// A request of a few bytes can announce a message of up to 4 GiB and never send it. The server must not
+// allocate that memory.
 func TestTranscode_DoesNotAllocateAnnouncedSizes(t *testing.T) {
 	toMethod := testTranscoding
 	toMethod.Patterns = map[string]Auth{"/a.Service/": AuthKey}
@@ -48,7 +48,7 @@ func TestTranscode_DoesNotAllocateAnnouncedSizes(t *testing.T) {
 				t.Errorf("%s %q: got %d %q, %v, want %q", c.media, c.body, got.StatusCode, text, err, c.want)
 			}
 			if took := after.TotalAlloc - before.TotalAlloc; took > 64<<20 {
-				t.Errorf("%s %q: took %d bytes of memory", c.media, c.body, took)
+				t.Errorf("%s %q: allocated %d bytes, want at most 64 MiB", c.media, c.body, took)
 			}
 		}
 	})

@@ -11,9 +11,9 @@ import (
 // maxBufferedResponse is the size in bytes of the largest response that a handler may collect.
 const maxBufferedResponse = 16 << 20
 
-// BufferResponse counts n more bytes that the handler of an HTTP request keeps for its response,
-// until the request ends. It refuses them if the response is too large, with the given fix, or if the
-// caller's share is used up.
+// BufferResponse counts n more bytes that the handler of an HTTP request is collecting for its
+// response. They count until the request ends. BufferResponse returns an error if the caller's share
+// is used up, or if the response becomes too large. In the second case, fix is the error's advice.
 func BufferResponse(ctx context.Context, n int, fix string) *authz.Error {
 	c := callOf(ctx)
 	c.mu.Lock()
@@ -23,7 +23,8 @@ func BufferResponse(ctx context.Context, n int, fix string) *authz.Error {
 	if c.responseBytes+int64(n) > limit {
 		return &authz.Error{Reason: apierr.ResponseTooLarge, Message: fmt.Sprintf("the response has more than %d bytes", limit), Fix: fix}
 	}
-	// Leave room for the messages that fill the buffers, or these would wait for each other.
+	// Require free room beyond the n bytes. The messages that fill a buffer count against the same
+	// share, so without room, the requests of one caller would wait for each other.
 	if err := bytes.acquire(c.id, int64(n)+limit); err != nil {
 		return DomainError(err)
 	}

@@ -52,30 +52,44 @@ type call struct {
 	outer *call
 
 	caller Caller
-	pool   *pool // nil = not admitted
-	id     callerID
-	slots  *limiter // in which it holds one; nil = none
+	// pool and id say whose share the call uses. pool is nil until the caller has been authorized.
+	pool *pool
+	id   callerID
+	// slots is the limiter of reads or of streams in which the call holds a slot, if it holds one.
+	slots *limiter
 
 	measured telemetry.Call
 	span     telemetry.Span
 	slow     *SlowCall
 
-	cancel      context.CancelCauseFunc // nil = it is not a stream
+	// cancel ends the context of a stream. It is nil for other calls.
+	cancel context.CancelCauseFunc
+	// aborted is the error that abort has ended the call with.
 	aborted     atomic.Pointer[authz.Error]
 	resumeToken atomic.Pointer[string]
-	sends       atomic.Uint64 // odd during a send
+	// sends is incremented before and after each send, so it is odd while a send is in progress.
+	sends atomic.Uint64
+	// frameHeader and response are part of the call so that a unary call need not allocate them.
 	frameHeader [frameHeaderBytes]byte
-	response    outgoing // of a unary call
+	response    outgoing
 
-	previous, next *call // in conn.lingering; guarded by conn.mu
+	// previous and next link the list conn.lingering. They are guarded by conn.mu.
+	previous, next *call
 
-	mu            sync.Mutex
-	hasEnded      bool  // guarded by mu; the handler has returned
-	hasRequest    bool  // guarded by mu; it holds one of pool.requests
-	requestBytes  int64 // guarded by mu
-	responseBytes int64 // guarded by mu
-	unsent        int   // guarded by mu; responses that gRPC holds
-	isLingering   bool  // guarded by mu; it is in conn.lingering
+	// mu guards the fields below.
+	mu sync.Mutex
+	// hasEnded is true once the handler has returned.
+	hasEnded bool
+	// hasRequest is true while the call counts as an open request in pool.requests.
+	hasRequest bool
+	// requestBytes and responseBytes are what the call holds of the pool's byte budgets.
+	requestBytes  int64
+	responseBytes int64
+	// unsent is the number of responses that gRPC has queued and not yet freed.
+	unsent int
+	// isLingering is true while the handler has returned but responses are still unsent. The call is
+	// then in the list conn.lingering.
+	isLingering bool
 }
 
 type callKey struct{}
@@ -87,7 +101,7 @@ func (c *call) Value(key any) any {
 	return c.lazyDeadline.Value(key)
 }
 
-// callOf returns nil for contexts that are not of a request.
+// callOf returns the innermost call of a context, or nil if the context belongs to no request.
 func callOf(ctx context.Context) *call {
 	c, _ := ctx.Value(callKey{}).(*call)
 	return c
@@ -106,7 +120,8 @@ func (s *Server) newCall(ctx context.Context, m *method, p protocol) *call {
 	switch {
 	case m.isBridge:
 		// The inner call has the deadline.
-	case m.IsStream: // it takes as long as its client does; only its waits for the cluster are limited
+	case m.IsStream:
+		// A stream lasts as long as its client wants. Only its waits for the cluster are limited.
 		if _, hasDeadline := ctx.Deadline(); !hasDeadline {
 			ctx = authz.WithMaxWait(ctx, m.maxWait)
 		}
@@ -130,9 +145,10 @@ func (c *call) begin() (context.Context, error) {
 	if err != nil || m.isBare {
 		return ctx, err
 	}
-	// The questions in a stream of checks have their own traces.
+	// A stream of checks gets no span, because each of its checks has a trace of its own.
 	if m.Kind != KindLongStream || !m.isQuestion() {
-		if ctx, c.span = c.server.Tracer.Request(ctx, m.service, m.shortName); c.span.Traced() {
+		ctx, c.span = c.server.Tracer.Request(ctx, m.service, m.shortName)
+		if c.span.Traced() {
 			c.span.Text("pemba.caller", c.caller.Name)
 		}
 	}
@@ -145,7 +161,8 @@ func (c *call) begin() (context.Context, error) {
 // admit authenticates and authorizes the caller, and counts the call against its share.
 func (c *call) admit() (ctx context.Context, err error) {
 	ctx = c
-	if c.method.Kind != KindCheck || c.method.Auth != AuthKey { // checks are spared two allocations
+	// Ordinary checks never describe themselves to the audit trail, so they skip these two allocations.
+	if c.method.Kind != KindCheck || c.method.Auth != AuthKey {
 		ctx = audit.WithCall(ctx)
 	}
 	if c.protocol == protocolHTTP {
@@ -162,11 +179,13 @@ func (c *call) admit() (ctx context.Context, err error) {
 	return ctx, c.acquire()
 }
 
-// acquire takes what the call holds from the start.
+// acquire takes the resources that the call needs before its request is read. These are the
+// connection, an open request and, for some kinds, a slot.
 func (c *call) acquire() error {
 	m := c.method
 	if c.protocol.isInner() {
-		c.pool, c.id = c.outer.pool, c.outer.id
+		c.pool = c.outer.pool
+		c.id = c.outer.id
 	} else {
 		c.pool, c.id = c.findShare()
 		if c.pool == c.server.pools.clients {
@@ -179,7 +198,9 @@ func (c *call) acquire() error {
 		}
 		c.hasRequest = true
 	}
-	if m.Kind != KindCheck { // their responses may be forced
+	// Responses to writes are never refused, so they can push a caller above its share. Such a caller
+	// may only make checks until it has read them.
+	if m.Kind != KindCheck {
 		if err := c.pool.responseBytes.acquire(c.id, 0); err != nil {
 			return err
 		}
@@ -193,8 +214,9 @@ func (c *call) acquire() error {
 	return nil
 }
 
-// end is called when the handler has returned with err, nil = none. It records the outcome by the
-// domain error, before the front door translates it.
+// end releases the call and records its outcome in the audit trail, the trace, the log and the metrics.
+// err is the error before the front door has translated it. It is nil if the call has succeeded, or if
+// only its code is known.
 func (c *call) end(ctx context.Context, code codes.Code, err *authz.Error) {
 	c.release()
 	if err != nil {
@@ -216,7 +238,8 @@ func (c *call) end(ctx context.Context, code codes.Code, err *authz.Error) {
 	c.measured.End(uint32(code))
 }
 
-// release returns what the handler has held. What its responses hold lingers until gRPC frees them.
+// release returns the resources that the handler has held. If responses are unsent, the call lingers:
+// it keeps their bytes and its open request until gRPC frees them.
 func (c *call) release() {
 	if c.method.IsStream {
 		c.cancel(nil)
@@ -236,12 +259,14 @@ func (c *call) release() {
 		c.pool.responseBytes.force(c.id, streamWindow)
 		c.responseBytes += streamWindow
 	}
-	if c.isLingering = c.unsent > 0 && c.conn.addLingering(c); !c.isLingering {
+	c.isLingering = c.unsent > 0 && c.conn.addLingering(c)
+	if !c.isLingering {
 		c.releaseResponsesLocked()
 	}
 }
 
-// releaseResponsesLocked returns the rest of what the call holds. It may be repeated.
+// releaseResponsesLocked returns the bytes of the responses and the open request. Calling it again
+// does no harm.
 func (c *call) releaseResponsesLocked() {
 	if c.hasRequest {
 		c.pool.requests.release(c.id, 1)
@@ -250,11 +275,13 @@ func (c *call) releaseResponsesLocked() {
 	if c.isLingering {
 		c.conn.removeLingering(c)
 	}
-	c.hasRequest, c.responseBytes, c.isLingering = false, 0, false
+	c.hasRequest = false
+	c.responseBytes = 0
+	c.isLingering = false
 }
 
-// AcquireRequest counts a goroutine that a stream's handler starts as an open request of its caller,
-// until release is called. It returns nil if the caller's share is used up.
+// AcquireRequest counts one more open request against the caller, until release is called. The handler
+// of a stream calls it for each goroutine that it starts. It returns nil if the caller's share is used up.
 func AcquireRequest(ctx context.Context) (release func()) {
 	c := callOf(ctx)
 	if c.pool.requests.acquire(c.id, 1) != nil {

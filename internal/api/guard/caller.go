@@ -14,41 +14,51 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// cheapOnlyHeader is the header of requests that must end instead of becoming expensive.
+// cheapOnlyHeader marks a request that must fail instead of doing expensive work.
 const cheapOnlyHeader = "pemba-cheap-only"
 
-// A Caller is who has sent a request, as far as its credentials prove that.
+// A Caller is the sender of a request, as far as its credentials identify it.
 type Caller struct {
-	Name       string        // for the audit trail; "" = it has no credentials
-	Credential string        // CredentialKey, CredentialCertificate or CredentialIDToken
-	Expires    time.Time     // of the certificate or ID token; zero = it is a key
-	Rights     *authz.Rights // nil = everything
+	// Name identifies the caller in the audit trail. It is empty if the caller has no credentials.
+	Name string
+	// Credential is CredentialKey, CredentialCertificate or CredentialIDToken.
+	Credential string
+	// Expires is when the certificate or the ID token expires. It is zero for a key.
+	Expires time.Time
+	// Rights says what the caller may do. If it is nil, the caller may do everything.
+	Rights *authz.Rights
 }
 
-// Kinds of credentials.
+// These are the values of Caller.Credential.
 const (
 	CredentialKey         = "key"
 	CredentialCertificate = "certificate"
 	CredentialIDToken     = "ID token"
 )
 
-// A callerID says who holds a share. It is interned, because each call looks it up in maps.
+// A callerID identifies the owner of a share. It is interned, because every call looks it up in maps.
 type callerID = unique.Handle[callerIdentity]
 
 type callerIdentity struct {
-	name  string // "KIND NAME" by its credential, or an address
-	group string // see SubjectFunc
+	// name is the kind of the caller's credential and its name, such as "key billing". For a caller
+	// without a name, it is the network address.
+	name string
+	// group is the group whose share the caller divides with others, or "". See SubjectFunc.
+	group string
 }
 
+// A cachedID remembers the arguments from which a callerID was made.
 type cachedID struct {
 	kind, name string
 	id         callerID
 }
 
-// idOf returns the ID of a caller on this connection. Without a name, the caller is its address.
+// idOf returns the ID of a caller on this connection, given the kind of its credential and its name.
+// A caller without a name is identified by its address.
 func (c *conn) idOf(kind, name string) callerID { return c.idIn("", kind, name) }
 
-// idIn is idOf for a caller in a group.
+// idIn returns the ID of a caller on this connection that belongs to a group. It avoids interning if
+// the previous call on the connection had the same caller.
 func (c *conn) idIn(group, kind, name string) callerID {
 	if last := c.lastCaller.Load(); last != nil && last.kind == kind && last.name == name && last.id.Value().group == group {
 		return last.id
@@ -62,7 +72,8 @@ func (c *conn) idIn(group, kind, name string) callerID {
 	return id
 }
 
-// CallerOf returns the client that has sent the request of a context.
+// CallerOf returns the authenticated sender of the request that ctx belongs to. It returns the zero
+// Caller if ctx belongs to no request.
 func CallerOf(ctx context.Context) Caller {
 	if c := callOf(ctx); c != nil {
 		return c.caller
@@ -70,8 +81,8 @@ func CallerOf(ctx context.Context) Caller {
 	return Caller{}
 }
 
-// AuditCaller describes the caller for the audit trail: the name of its key or else of its certificate,
-// and its address.
+// AuditCaller returns the name and the address that the audit trail records for the request of ctx.
+// The name is that of the caller's key or ID token, or else that of its certificate.
 func AuditCaller(ctx context.Context) authz.Caller {
 	if c := callOf(ctx); c != nil {
 		return c.auditCaller()
@@ -83,7 +94,7 @@ func (c *call) auditCaller() authz.Caller {
 	return authz.Caller{Name: cmp.Or(c.caller.Name, c.conn.certificate.Name, audit.Anonymous), Address: c.conn.address}
 }
 
-// callerName names the caller in the log.
+// callerName returns the name of the caller for the log.
 func (c *call) callerName() string {
 	if c.pool != nil {
 		return c.id.Value().name
@@ -91,8 +102,9 @@ func (c *call) callerName() string {
 	return c.conn.idOf(c.caller.Credential, c.caller.Name).Value().name
 }
 
-// SchedulingCaller is the function for authz.Options.Caller, which divides processor time. Callers without
-// verified credentials count as one, unless the server requires none.
+// SchedulingCaller implements authz.Options.Caller. It returns the name under which the request of ctx
+// gets processor time, and whether the request has asked not to do expensive work. All callers without
+// verified credentials share the name of their pool, unless the server requires no credentials.
 func SchedulingCaller(ctx context.Context) (name string, isCheapOnly bool) {
 	switch c := callOf(ctx); {
 	case c == nil || c.pool == nil:
@@ -104,8 +116,8 @@ func SchedulingCaller(ctx context.Context) (name string, isCheapOnly bool) {
 	return name, len(metadata.ValueFromIncomingContext(ctx, cheapOnlyHeader)) > 0
 }
 
-// certificateCaller returns the client by the first name of the certificate that it has proven to
-// have; zero = none.
+// certificateCaller returns the caller that a connection's verified certificate identifies. It returns
+// the zero Caller if there is no such certificate.
 func certificateCaller(state *tls.ConnectionState) Caller {
 	if len(state.VerifiedChains) == 0 {
 		return Caller{}
@@ -114,6 +126,7 @@ func certificateCaller(state *tls.ConnectionState) Caller {
 	return Caller{Name: nameOf(c), Credential: CredentialCertificate, Expires: c.NotAfter}
 }
 
+// nameOf returns the first URI of a certificate, or else its first DNS name, or else its common name.
 func nameOf(c *x509.Certificate) string {
 	switch {
 	case len(c.URIs) > 0:

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// watchCertificate closes conn when a new handshake would refuse the certificates that its client
-// has sent, its own first: one has expired, or its authority was removed. The client then
-// connects again with the certificate that it has by now. It ends with ctx.
+// watchCertificate closes conn as soon as a new handshake would refuse the client's certificates,
+// because one has expired or its authority has been removed. The client can then connect again with
+// its current certificate. chain begins with the client's own certificate. The watch ends with ctx.
 func (p *port) watchCertificate(ctx context.Context, conn net.Conn, chain []*x509.Certificate) {
 	tick := time.NewTicker(p.recheck)
 	defer tick.Stop()
@@ -27,7 +27,7 @@ func (p *port) watchCertificate(ctx context.Context, conn net.Conn, chain []*x50
 	}
 }
 
-// verifyClient verifies certificates as the TLS handshake does, in some 30 µs.
+// verifyClient verifies a client's certificates as the TLS handshake does. It takes about 30 µs.
 func verifyClient(chain []*x509.Certificate, authorities *x509.CertPool) error {
 	intermediates := x509.NewCertPool()
 	for _, c := range chain[1:] {

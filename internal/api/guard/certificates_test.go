@@ -35,11 +35,12 @@ func selfSigned(t *testing.T) *x509.Certificate {
 	return c
 }
 
-// A connection ends when its client's certificate expires, and when the certificate's
-// authority is removed, but not when the authorities are only read again.
+// A connection ends when its client's certificate expires, or when the certificate's authority is removed.
+// It does not end merely because the authorities are loaded again.
 func TestWatchCertificate_ClosesWhenItExpires(t *testing.T) {
 	for name, c := range map[string]struct {
-		removed time.Duration // when the authority is; 0 = never
+		// removed is the time until the authority is removed. If it is 0, the authority stays.
+		removed time.Duration
 		want    time.Duration
 	}{
 		"expired": {0, time.Hour + time.Second},
@@ -59,7 +60,7 @@ func TestWatchCertificate_ClosesWhenItExpires(t *testing.T) {
 				follower := &port{authorities: authorities, recheck: time.Second, log: discard}
 				go follower.watchCertificate(context.Background(), server, []*x509.Certificate{certificate})
 				if _, err := client.Read(make([]byte, 1)); err == nil || time.Since(began) != c.want {
-					t.Errorf("it ended after %v: %v", time.Since(began), err)
+					t.Errorf("the connection ended after %v with %v, want an error after %v", time.Since(began), err, c.want)
 				}
 			})
 		})

@@ -12,89 +12,92 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry"
 )
 
-// Config configures a Server. Limits of 0 mean their defaults.
+// Config configures a Server. The zero value is valid, and a limit of 0 selects its default.
 type Config struct {
-	// Log gets errors that clients must not see, such as panics. nil = slog.Default().
+	// Log gets the errors that clients must not see, such as panics. The default is slog.Default().
 	Log *slog.Logger
 
-	// TLS secures connections; nil = plaintext. NextProtos must be Protocols, also in the
-	// configurations that GetConfigForClient returns.
+	// TLS secures connections. If it is nil, they are plaintext. NextProtos must be Protocols, also in
+	// the configurations that GetConfigForClient returns.
 	TLS *tls.Config
 
-	// ClientCAs returns the current authorities of clients' certificates. A connection is closed
-	// when its client's certificate has expired or is no longer signed by one of them. nil = a
-	// connection can stay open longer than its certificate is valid.
+	// ClientCAs returns the authorities that currently sign clients' certificates. A connection is
+	// closed when its client's certificate expires or is no longer signed by one of them. If ClientCAs
+	// is nil, a connection can stay open longer than its certificate is valid.
 	ClientCAs func() *x509.CertPool
 
-	// Authenticator authenticates callers. nil = all callers may do everything. It applies to methods with AuthKey.
+	// Authenticator identifies the callers of methods with AuthKey. If it is nil, everybody may call
+	// these methods and do everything.
 	Authenticator Authenticator
 
-	// MaxTokenBytes is the room for a long bearer token, beyond the 16 KiB that the headers of any
-	// request may have. 0 = none.
+	// MaxTokenBytes is extra room in the headers for a long bearer token. Without it, the headers of a
+	// request may have 16 KiB.
 	MaxTokenBytes int
 
-	// Refused records calls in the audit trail that end with UNAUTHENTICATED or PERMISSION_DENIED
-	// or exceed a limit of the caller's key. nil = they are not recorded.
+	// Refused adds a call to the audit trail. It is called for calls that end with UNAUTHENTICATED or
+	// PERMISSION_DENIED, or that exceed a limit of the caller's key. It may be nil.
 	Refused func(audit.Refusal)
 
-	// AllowOrigins are the origins of web pages that may send requests from browsers, besides
-	// those of this server: see CheckOrigin. nil = none.
+	// AllowOrigins lists the origins of other web pages that may send requests from browsers. Each must
+	// pass CheckOrigin. The server's own pages are always allowed.
 	AllowOrigins []string
 
 	// PublicURL is where clients reach the server through a proxy. Its origin and its host count as the
-	// server's own. nil = none.
+	// server's own. It may be nil.
 	PublicURL *url.URL
 
-	// Recheck is how often the key of each open stream is checked again, and the
-	// certificate of each connection. A stream whose key was revoked ends with
-	// UNAUTHENTICATED; one whose client may do less or more than before, with UNAVAILABLE.
-	// Default 1 s.
+	// Recheck is how often the guard verifies the credentials of open streams and the certificates of
+	// connections again. A stream ends with UNAUTHENTICATED if its key has been revoked, and with
+	// UNAVAILABLE if its caller's rights have changed but still allow it. The default is 1 s.
 	Recheck time.Duration
 
-	// LogSlow is the duration from which requests are logged. 0 = none are.
+	// LogSlow is the duration from which a request is logged as slow. If it is 0, no request is.
 	LogSlow time.Duration
 
-	// Meter counts requests; nil = they are not counted.
+	// Meter counts requests. It may be nil.
 	Meter *telemetry.Meter
 
-	// Tracer traces requests; nil = they are not traced.
+	// Tracer traces requests. It may be nil.
 	Tracer *telemetry.Tracer
 
-	// MaxRequestBytes is the maximum size of a request message, also after decompression. It is
-	// greater than the limits of the fields require, so that most errors about the size can name a
-	// field. Default 16 MiB.
+	// MaxRequestBytes limits the size of a request message, also after decompression. The default is
+	// 16 MiB. That is more than the limits of the fields add up to, so that most errors about size can
+	// name a field.
 	MaxRequestBytes int
 
-	// The following limits are divided among callers: see limiter. They apply to callers with
-	// credentials. Anonymous callers, logins and probes each have another eighth.
+	// The next four limits are divided among the callers with credentials, as limiter describes. In
+	// addition, anonymous callers, logins and health probes each have a pool with an eighth of each limit.
 
-	// MaxRequests limits open requests, from their headers until their responses are sent. Default 65,536.
+	// MaxRequests limits open requests. A request is open from its headers until its responses have
+	// been sent. The default is 65,536.
 	MaxRequests int
 
-	// MaxReads limits open calls of KindRead. Default 96.
+	// MaxReads limits open calls of KindRead. The default is 96.
 	MaxReads int
 
-	// MaxStreams limits open calls of KindLongStream. Default 4,096.
+	// MaxStreams limits open calls of KindLongStream. The default is 4,096.
 	MaxStreams int
 
-	// MaxBytes limits the encoded size of messages above 4 KiB, separately for questions, for other
-	// requests, and for responses. A unary call above it is refused; a stream waits for up to
-	// MaxStall first. A write takes about ten times its size in memory. Default 64 MiB.
+	// MaxBytes limits the total encoded size of the messages in memory that are larger than 4 KiB. There
+	// are three budgets of this size: for checks and reads, for all other requests, and for responses.
+	// If a budget is used up, a unary call is refused at once, and a stream after waiting for MaxStall.
+	// A write takes about ten times its encoded size in memory. The default is 64 MiB.
 	MaxBytes int
 
-	// MaxConnections limits all connections. A quarter is for those without credentials. Default 65,536.
+	// MaxConnections limits all connections. A quarter of them is for clients that have not yet shown
+	// credentials. The default is 65,536.
 	MaxConnections int
 
-	// MaxWait is the deadline of unary calls that have none. In streams, it limits each wait for
-	// other nodes. Default 30 s.
+	// MaxWait is the timeout of unary calls that have no deadline. In a stream, it limits each wait for
+	// other nodes. The default is 30 s.
 	MaxWait time.Duration
 
-	// MaxStall is how long a client may take to send or receive one message, and how long a stream
-	// waits because of MaxBytes. Default 30 s.
+	// MaxStall is how long a client may take to send or to receive one message. It is also how long a
+	// stream waits for room under MaxBytes. The default is 30 s.
 	MaxStall time.Duration
 }
 
-// WithMemory returns c with limits that suit a process with this much memory, in bytes.
+// WithMemory returns a copy of c whose limits suit a process that may use limit bytes of memory.
 func (c Config) WithMemory(limit int64) Config {
 	fit := func(cost, floor, ceiling int64) int { return int(min(max(limit/cost, floor), ceiling)) }
 	c.MaxRequests = fit(memoryPerRequest, 2048, defaultRequests)
@@ -124,7 +127,7 @@ const (
 	memoryPerConnection = 256 << 10
 )
 
-// withDefaults returns c with every limit set.
+// withDefaults returns a copy of c in which defaults replace the zero values.
 func (c Config) withDefaults() Config {
 	c.Log = cmp.Or(c.Log, slog.Default())
 	c.Recheck = cmp.Or(c.Recheck, time.Second)

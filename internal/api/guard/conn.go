@@ -18,25 +18,40 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// A conn is the connection of a client. It is the AuthInfo of its requests' peer.
+// A conn is the connection of a client. Requests find it in their context, as the AuthInfo of their peer.
 type conn struct {
-	net.Conn          // plaintext or TLS
-	raw      net.Conn // below TLS
-	table    *connTable
-	head     []byte        // already read from Conn; Read returns it first
-	served   chan struct{} // closed when the HTTP server has finished with the connection
+	// Conn is the TLS connection, or the socket if there is no TLS.
+	net.Conn
+	// raw is the socket.
+	raw   net.Conn
+	table *connTable
+	// head holds bytes that were read from Conn to detect the protocol. Read returns them first.
+	head []byte
+	// served is closed when the HTTP server has finished with the connection.
+	served chan struct{}
 
-	address     string // of the client, without the port
-	network     string // the address, or its /64 prefix: one machine has that many in IPv6
-	certificate Caller // that the client has proven to have; zero = none
-	stop        func() // ends the goroutine that verifies the certificate again; nil = there is none
+	// address is the client's IP address, without the port.
+	address string
+	// network identifies a client without credentials. For IPv4, it is the address. For IPv6, it is the
+	// /64 prefix, because one machine can use all of its addresses.
+	network string
+	// certificate is the caller that the client's verified certificate identifies. It is zero if the
+	// client has none.
+	certificate Caller
+	// stop ends the goroutine of watchCertificate. It is nil if there is no such goroutine.
+	stop func()
 
-	lastCaller atomic.Pointer[cachedID] // most connections have one caller
-	owner      atomic.Pointer[callerID] // the first verified caller; nil = none yet
+	// lastCaller caches the ID of the most recent caller. Most connections have only one.
+	lastCaller atomic.Pointer[cachedID]
+	// owner is the caller that the connection counts against, which is the first verified one. It is nil
+	// while the connection is anonymous.
+	owner atomic.Pointer[callerID]
 
-	mu        sync.Mutex
-	isClosed  bool  // guarded by mu
-	lingering *call // guarded by mu; a list of the calls that have ended, with responses in gRPC's queue
+	mu       sync.Mutex
+	isClosed bool // guarded by mu
+	// lingering is the first in a list of calls whose handlers have returned, but whose responses are
+	// still in gRPC's queue. Guarded by mu.
+	lingering *call
 }
 
 // AuthType implements credentials.AuthInfo.
@@ -67,8 +82,8 @@ func (c *conn) Close() error {
 	return c.Conn.Close()
 }
 
-// CloseWrite lets the client read the last response, for example that its headers are too
-// large, while it is still sending.
+// CloseWrite shuts down only the sending side. net/http uses it so that a client that is still sending
+// can read the last response, such as an error about its headers.
 func (c *conn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -76,12 +91,14 @@ func (c *conn) CloseWrite() error {
 	return nil
 }
 
-// addLingering reports false if the connection is closed.
+// addLingering adds a call to the list c.lingering. If the connection is closed, it adds nothing and
+// reports false.
 func (c *conn) addLingering(call *call) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.isClosed {
-		if call.next = c.lingering; call.next != nil {
+		call.next = c.lingering
+		if call.next != nil {
 			call.next.previous = call
 		}
 		c.lingering = call
@@ -103,7 +120,8 @@ func (c *conn) removeLingering(call *call) {
 	call.previous, call.next = nil, nil
 }
 
-// releaseLingering is for a closed connection, whose responses gRPC drops without freeing them.
+// releaseLingering marks the connection as closed and releases its lingering calls. gRPC drops the
+// responses of a closed connection without freeing them, so nothing else would release these calls.
 func (c *conn) releaseLingering() {
 	c.mu.Lock()
 	c.isClosed = true
@@ -119,22 +137,27 @@ func (c *conn) releaseLingering() {
 	}
 }
 
-// sweepInterval is how long a closed connection may still count.
+// sweepInterval is how often sweep runs, and so how long a closed connection may still be counted.
 const sweepInterval = 250 * time.Millisecond
 
-// A connTable counts connections. Each is anonymous until a verified caller uses it. Above the limits
-// of anonymous connections, old ones are closed: refusing new ones would lock out callers with
-// credentials, too.
+// A connTable counts and limits connections. A connection is anonymous until a verified caller uses it.
+// If there are too many anonymous connections, the table closes an old one. Refusing the new one would
+// also lock out callers that are about to show credentials.
 type connTable struct {
-	clients      *limiter
-	maxAnonymous int // one address may have half
+	// clients divides the connections that have an owner among their owners.
+	clients *limiter
+	// maxAnonymous limits anonymous connections. One network may have half of them.
+	maxAnonymous int
 	refusals     *refusalLog
 
-	mu         sync.Mutex
-	open       map[*conn]struct{} // guarded by mu
-	anonymous  map[string][]*conn // guarded by mu; by network, oldest first, without empty lists
-	nAnonymous int                // guarded by mu
-	isSweeping bool               // guarded by mu; a timer will call sweep
+	// mu guards the fields below.
+	mu   sync.Mutex
+	open map[*conn]struct{}
+	// anonymous lists the anonymous connections of each network, oldest first. It has no empty lists.
+	anonymous  map[string][]*conn
+	nAnonymous int
+	// isSweeping is true while a timer is set to call sweep.
+	isSweeping bool
 }
 
 var connections = resource{"connections", apierr.TooManyConnections, "connections"}
@@ -147,7 +170,7 @@ func newConnTable(limit int, refusals *refusalLog) *connTable {
 	}
 }
 
-// add counts a new connection.
+// add counts a new connection as anonymous. If that exceeds a limit, add closes an older one.
 func (t *connTable) add(raw net.Conn) *conn {
 	c := &conn{Conn: raw, raw: raw, table: t, served: make(chan struct{})}
 	c.address, c.network = splitAddress(raw.RemoteAddr())
@@ -160,6 +183,7 @@ func (t *connTable) add(raw net.Conn) *conn {
 	return c
 }
 
+// splitAddress returns the values of conn.address and conn.network for a client's address.
 func splitAddress(a net.Addr) (address, network string) {
 	parsed, err := netip.ParseAddrPort(a.String())
 	if err != nil {
@@ -172,12 +196,14 @@ func splitAddress(a net.Addr) (address, network string) {
 	return ip.String(), netip.PrefixFrom(ip, 64).Masked().String()
 }
 
-// insert returns the connection that must make room for c, nil = none.
+// insert adds c to the table. If another connection must make room, insert removes and returns it. That
+// is the oldest of c's network if this network is at its limit, or else the oldest of the network that
+// has the most.
 func (t *connTable) insert(c *conn) (victim *conn) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if own := t.anonymous[c.network]; len(own) >= t.maxAnonymous/2 {
-		victim = own[0]
+	if sameNetwork := t.anonymous[c.network]; len(sameNetwork) >= t.maxAnonymous/2 {
+		victim = sameNetwork[0]
 	} else if t.nAnonymous >= t.maxAnonymous {
 		victim = slices.MaxFunc(slices.Collect(maps.Values(t.anonymous)), func(a, b []*conn) int { return len(a) - len(b) })[0]
 	}
@@ -194,7 +220,8 @@ func (t *connTable) insert(c *conn) (victim *conn) {
 	return victim
 }
 
-// assign counts a connection against a verified caller, unless it has an owner.
+// assign makes a verified caller the owner of a connection, unless the connection has an owner. It
+// returns an error if the caller's share of connections is used up.
 func (t *connTable) assign(c *conn, id callerID) error {
 	if c.owner.Load() != nil {
 		return nil
@@ -212,7 +239,7 @@ func (t *connTable) assign(c *conn, id callerID) error {
 	return nil
 }
 
-// remove returns what a closed connection holds. It may be repeated.
+// remove releases everything that a closed connection holds. Calling it again does no harm.
 func (t *connTable) remove(c *conn) {
 	t.mu.Lock()
 	t.removeLocked(c)
@@ -240,11 +267,13 @@ func (t *connTable) removeAnonymousLocked(c *conn) {
 	}
 }
 
-// sweep finds the connections that gRPC has closed directly: in plaintext, it gets the socket itself.
+// sweep removes the connections that have been closed without conn.Close. That happens in plaintext,
+// where gRPC gets the socket itself.
 func (t *connTable) sweep() {
 	t.mu.Lock()
 	open := slices.Collect(maps.Keys(t.open))
-	if t.isSweeping = len(open) > 0; t.isSweeping {
+	t.isSweeping = len(open) > 0
+	if t.isSweeping {
 		time.AfterFunc(sweepInterval, t.sweep)
 	}
 	t.mu.Unlock()

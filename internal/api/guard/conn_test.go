@@ -13,7 +13,8 @@ import (
 )
 
 func TestConnections_WithoutCredentialsMakeRoomForNewOnes(t *testing.T) {
-	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey), MaxConnections: 16}, func(s *Server) { s.Register(echo("a.Service")) }, func(t *testing.T, s *fixture) {
+	config := Config{Authenticator: Keys(findKey), MaxConnections: 16}
+	withAndWithoutTLS(t, config, func(s *Server) { s.Register(echo("a.Service")) }, func(t *testing.T, s *fixture) {
 		key := request{headers: map[string]string{"authorization": "Bearer right"}}
 		if got := protocols["gRPC"](t, s, key); got != "" {
 			t.Fatal(got)
@@ -50,8 +51,9 @@ func TestConnections_CountAgainstTheirCaller(t *testing.T) {
 	var conns []*grpc.ClientConn
 	for i := range 10 {
 		c, err := connect("greedy")
-		if (err == nil) != (i < 9) { // three quarters of those for callers with credentials
-			t.Fatalf("connection %d: %v", i, err)
+		// Callers with credentials have 12 of the 16 connections, and one caller gets three quarters of them.
+		if (err == nil) != (i < 9) {
+			t.Fatalf("connection %d: got %v, want only the first 9 to succeed", i, err)
 		}
 		conns = append(conns, c)
 	}

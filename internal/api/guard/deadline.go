@@ -6,17 +6,21 @@ import (
 	"time"
 )
 
-// A lazyDeadline is a context with a timeout that starts when the handler first waits, or has asked
-// several times whether it should stop. So a check that is answered from local data needs neither
-// timer nor clock. The parent must end with the request, which stops the timer.
+// A lazyDeadline is a context whose timeout starts only when it is needed. The timer starts at the first
+// call of Done or Deadline, or after several calls of Err. So a check that is answered from local data
+// needs neither a timer nor the clock. The parent context must end with the request, because that is
+// what stops the timer.
 type lazyDeadline struct {
 	context.Context
-	timeout time.Duration // 0 = none; it does not apply if the parent has a deadline
-	timed   atomic.Pointer[context.Context]
-	polls   atomic.Int32 // calls of Err before the timer has started
+	// timeout does not apply if it is 0, or if the parent has a deadline.
+	timeout time.Duration
+	// timed is the context with the timer. It is nil until the timer has started.
+	timed atomic.Pointer[context.Context]
+	// polls counts the calls of Err before the timer has started.
+	polls atomic.Int32
 }
 
-// freePolls is more than the number of times that a cheap check calls Err.
+// freePolls is how often Err can be called without starting the timer. A cheap check calls it less often.
 const freePolls = 8
 
 func (c *lazyDeadline) Deadline() (time.Time, bool) { return c.startTimer().Deadline() }
@@ -30,7 +34,7 @@ func (c *lazyDeadline) Err() error {
 	return c.startTimer().Err()
 }
 
-// Value also serves context.Cause.
+// Value asks the timed context once that exists, so that context.Cause finds the timeout.
 func (c *lazyDeadline) Value(key any) any { return c.current().Value(key) }
 
 func (c *lazyDeadline) current() context.Context {

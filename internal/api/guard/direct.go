@@ -95,17 +95,28 @@ func (d directConn) NewStream(ctx context.Context, _ *grpc.StreamDesc, path stri
 // A pipe is the gateway's end of a stream whose handler runs in another goroutine. It buffers nothing,
 // so a slow HTTP client stops the handler.
 type pipe struct {
-	ctx        context.Context
-	httpHeader http.Header     // only for the gateway's goroutine
-	headers    responseHeaders // only for the handler's
-	sentHeader http.Header     // valid when started is closed
+	ctx context.Context
+	// httpHeader is the header of the HTTP response. Only the gateway's goroutine uses it.
+	httpHeader http.Header
+	// headers collects the headers that the handler sets. Only the handler's goroutine uses it.
+	headers responseHeaders
+	// sentHeader is a copy of headers. It is set before started is closed.
+	sentHeader http.Header
 
-	requests  chan proto.Message // closed after the last one
-	targets   chan proto.Message // the gateway waits for the handler to fill this response
-	filled    chan struct{}
-	started   chan struct{} // closed when the headers are final
-	done      chan struct{} // closed when the handler has returned
-	err       error         // of the handler; valid when done is closed
+	// requests carries the requests to the handler. It is closed after the last one.
+	requests chan proto.Message
+	// targets carries an empty response from the gateway to the handler. The handler fills it, and then
+	// sends on filled.
+	targets chan proto.Message
+	filled  chan struct{}
+	// started is closed when the headers are final.
+	started chan struct{}
+	// done is closed when the handler has returned.
+	done chan struct{}
+	// err is the handler's error. It is set before done is closed.
+	err error
+
+	// closeSend closes requests, and start closes started. Both may be called more than once.
 	closeSend func()
 	start     func()
 }
@@ -114,7 +125,8 @@ func (p *pipe) Context() context.Context { return p.ctx }
 
 func (p *pipe) Trailer() metadata.MD { return nil }
 
-// Header waits for the first response or the end, and sets the headers of the HTTP response.
+// Header waits until the handler sends its first response or returns. Then it copies the handler's
+// headers to the HTTP response.
 func (p *pipe) Header() (metadata.MD, error) {
 	<-p.started
 	maps.Copy(p.httpHeader, p.sentHeader)
@@ -122,7 +134,7 @@ func (p *pipe) Header() (metadata.MD, error) {
 	return nil, nil
 }
 
-// CloseSend may be repeated.
+// CloseSend tells the handler that no more requests follow. Calling it again does no harm.
 func (p *pipe) CloseSend() error {
 	p.closeSend()
 	return nil
@@ -132,7 +144,8 @@ func (p *pipe) SendMsg(m any) error {
 	select {
 	case p.requests <- asMessage(m):
 		return nil
-	case <-p.started: // the handler has answered or failed, which RecvMsg reports
+	case <-p.started:
+		// The handler has already answered or failed, and RecvMsg will report that.
 		return nil
 	}
 }
@@ -155,7 +168,8 @@ type pipeServer struct {
 	pipe *pipe
 	ctx  context.Context
 	call *call
-	held int64 // for the response that the gateway is writing
+	// held is what the call holds of the byte budget for the response that the gateway is writing.
+	held int64
 }
 
 func (s *pipeServer) Context() context.Context { return s.ctx }
@@ -193,7 +207,8 @@ func (s *pipeServer) SendMsg(m any) error {
 	c.sends.Add(1)
 	defer c.sends.Add(1)
 	select {
-	case into := <-s.pipe.targets: // so the previous response has been written
+	case into := <-s.pipe.targets:
+		// The gateway asks for the next response only after it has written the previous one.
 		proto.Merge(into, asMessage(m))
 		s.pipe.filled <- struct{}{}
 		c.releaseInnerResponse(s.held)

@@ -39,7 +39,8 @@ func (c *call) dispatch(handler func(context.Context) error) (err error) {
 	if err != nil {
 		return err
 	}
-	if c.method.IsStream && c.protocol != protocolHTTP { // serveHTTP reads the body first
+	// For an HTTP request, serveHTTP starts the watchdog after it has read the body.
+	if c.method.IsStream && c.protocol != protocolHTTP {
 		defer c.startWatchdog()()
 	}
 	return handler(ctx)
@@ -52,8 +53,8 @@ func (c *call) endRPC(ctx context.Context, err error) error {
 		return nil
 	}
 	e := findDomainError(err)
-	_, isOwnStatus := err.(interface{ GRPCStatus() *status.Status })
-	if st, hasStatus := status.FromError(err); hasStatus && e == nil {
+	_, isStatus := err.(interface{ GRPCStatus() *status.Status })
+	if st, ok := status.FromError(err); ok && e == nil {
 		// The error comes from gRPC itself.
 		c.end(ctx, st.Code(), nil)
 		return err
@@ -63,7 +64,7 @@ func (c *call) endRPC(ctx context.Context, err error) error {
 		c.http.retry.Store(int64(e.Retry))
 	}
 	c.end(ctx, GRPCCode(e.Code()), e)
-	if isOwnStatus {
+	if isStatus {
 		return err
 	}
 	LogInternal(c.server.Log, err, "method", c.method.Name)

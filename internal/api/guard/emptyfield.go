@@ -10,15 +10,16 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// selectors are the fields of the native API that select more, or something else, if they are omitted.
-// So do all fields of filters.
+// Some fields of the native API select more data, or other data, if they are omitted. selectors names
+// such fields, and filters names the messages in which all fields are like that.
 var (
 	selectors = []protoreflect.Name{"tenant", "new_tenant", "if_unchanged_since", "from", "caller", "id_prefix"}
 	filters   = []protoreflect.Name{"TupleFilter", "SubjectFilter"}
 )
 
-// Unmarshal also refuses a selector that is given but empty, as after "$unset" in a script. Protobuf's
-// binary format cannot tell that from an omitted one, but JSON can.
+// Unmarshal decodes a message. It refuses a selector that is present but empty, which is what a script
+// sends if a variable is unset. Protobuf's binary format cannot tell an empty field from an omitted
+// one, but JSON can.
 func (c jsonCodec) Unmarshal(text []byte, m proto.Message) error {
 	if err := c.JSONCodec.Unmarshal(text, m); err != nil {
 		return err
@@ -36,7 +37,8 @@ func (c jsonCodec) Unmarshal(text []byte, m proto.Message) error {
 	return findEmptySelector(value, d)
 }
 
-// findEmptySelector searches a valid JSON value for one or more messages of type d.
+// findEmptySelector returns an error if value has an empty selector. value is decoded JSON that holds
+// a message of type d, or a list of such messages.
 func findEmptySelector(value any, d protoreflect.MessageDescriptor) error {
 	items, _ := value.([]any)
 	for _, item := range items {
@@ -51,7 +53,7 @@ func findEmptySelector(value any, d protoreflect.MessageDescriptor) error {
 			f = d.Fields().ByTextName(name)
 		}
 		switch {
-		case f == nil: // a key of a map
+		case f == nil: // name is a key of a map, not a field
 		case f.Message() != nil:
 			if err := findEmptySelector(value, f.Message()); err != nil {
 				return err

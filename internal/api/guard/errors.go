@@ -23,13 +23,16 @@ import (
 )
 
 type errorRow struct {
-	code  apierr.Code
-	http  int
-	retry time.Duration // 0 = the same request will not succeed later
+	code apierr.Code
+	http int
+	// retry is how long a client should wait before it repeats the request. It is 0 if repeating the
+	// request does not help.
+	retry time.Duration
 }
 
-// errorTable is the default translation of domain errors. HTTP statuses are those of google.rpc.Code.
-// Metrics count a response that has only an HTTP status by the first row with that status.
+// errorTable has the default translation of each error code. The HTTP statuses are those that
+// google.rpc.Code documents. If only the HTTP status of a response is known, metrics count it under
+// the first code with that status.
 var errorTable = []errorRow{
 	{apierr.CodeInvalidArgument, http.StatusBadRequest, 0},
 	{apierr.CodeFailedPrecondition, http.StatusBadRequest, 0},
@@ -42,7 +45,8 @@ var errorTable = []errorRow{
 	{apierr.CodeResourceExhausted, http.StatusTooManyRequests, 100 * time.Millisecond},
 	{apierr.CodeCanceled, 499, 0}, // nginx's "client closed request"
 	{apierr.CodeInternal, http.StatusInternalServerError, 0},
-	{apierr.CodeUnknownOutcome, http.StatusInternalServerError, 0}, // clients repeat UNAVAILABLE automatically
+	// An unknown outcome is not "unavailable", because clients repeat such requests automatically.
+	{apierr.CodeUnknownOutcome, http.StatusInternalServerError, 0},
 	{apierr.CodeUnavailable, http.StatusServiceUnavailable, time.Second},
 	{apierr.CodeDeadlineExceeded, http.StatusGatewayTimeout, 0},
 }
@@ -59,8 +63,8 @@ func rowOf(code apierr.Code) errorRow {
 // GRPCCode converts a code to the gRPC code with the same number.
 func GRPCCode(code apierr.Code) codes.Code { return codes.Code(code) }
 
-// RetryDelay returns when a client may repeat a request, 0 = that does not help. A negative
-// Error.Retry overrides the default of its code with 0.
+// RetryDelay returns how long a client should wait before it repeats a request, or 0 if repeating it
+// does not help. e.Retry overrides the default of the error's code, and a negative value means 0.
 func RetryDelay(e *authz.Error) time.Duration { return max(cmp.Or(e.Retry, rowOf(e.Code()).retry), 0) }
 
 var errCanceled = &authz.Error{Reason: apierr.Canceled, Message: "the client canceled the request"}
@@ -70,7 +74,8 @@ func findDomainError(err error) *authz.Error {
 	return e
 }
 
-// DomainError returns err as clients may see it. Internal and unknown errors lose their text.
+// DomainError returns err in the form that clients may see. Internal errors and errors of unknown types
+// get a general message, because their text may reveal secrets.
 func DomainError(err error) *authz.Error {
 	switch e := findDomainError(err); {
 	case e != nil && e.Code() != apierr.CodeInternal:
@@ -84,12 +89,14 @@ func DomainError(err error) *authz.Error {
 	return &authz.Error{Reason: apierr.Internal, Message: "internal error; see the server's log for details", Err: err}
 }
 
-// PanicError returns the error of a handler that has panicked with p. Its cause has the stack.
+// PanicError returns the error for a handler that has panicked with p. The error's cause contains the
+// stack of the calling goroutine.
 func PanicError(p any) *authz.Error {
 	return DomainError(fmt.Errorf("panic: %v\n%s", p, debug.Stack()))
 }
 
-// RootCause returns what the text of a domain error leaves out, for the log.
+// RootCause returns the innermost cause of a chain of *authz.Error values, for the log. The messages of
+// these errors leave their causes out.
 func RootCause(err error) error {
 	for e := findDomainError(err); e != nil && e.Err != nil; e = findDomainError(err) {
 		err = e.Err
@@ -97,18 +104,18 @@ func RootCause(err error) error {
 	return err
 }
 
-// LogInternal logs err with attrs if DomainError hides its text.
+// LogInternal logs err with attrs if it is an internal error, whose text DomainError hides from clients.
 func LogInternal(log *slog.Logger, err error, attrs ...any) {
 	if DomainError(err).Code() == apierr.CodeInternal {
 		log.Error("request failed", append(attrs, "error", err, "cause", RootCause(err))...)
 	}
 }
 
-// Domain is the default domain of google.rpc.ErrorInfo, which defines the reasons.
+// Domain is the default value of google.rpc.ErrorInfo.domain. It says who has defined the error's reason.
 const Domain = "pemba.v1"
 
-// NewStatus returns the gRPC status of an error of DomainError. Its details are the given ones,
-// ErrorInfo, and BadRequest and RetryInfo where they apply.
+// NewStatus returns the gRPC status for an error that DomainError has returned. The status has the
+// given details, followed by an ErrorInfo, and by a BadRequest and a RetryInfo if they apply.
 func NewStatus(e *authz.Error, domain string, details ...protoadapt.MessageV1) *status.Status {
 	return NewForeignStatus(e, GRPCCode(e.Code()), string(e.Reason), domain, details...)
 }
@@ -138,21 +145,23 @@ func NewForeignStatus(e *authz.Error, code codes.Code, reason, domain string, de
 	return st
 }
 
-// Shorten returns a copy of e whose message and metadata have at most limit bytes each, and whose fix has
-// half of that. Errors travel in headers, of which some clients accept only 8 KiB.
+// Shorten returns a copy of e in which the message and each metadata value have at most limit bytes, and
+// the fix at most half as many. gRPC sends errors in headers, and some clients accept only 8 KiB of those.
 func Shorten(e *authz.Error, limit int) *authz.Error {
 	out := *e
-	out.Message, out.Fix, out.Metadata = Truncate(e.Message, limit), Truncate(e.Fix, limit/2), maps.Clone(e.Metadata)
+	out.Message = Truncate(e.Message, limit)
+	out.Fix = Truncate(e.Fix, limit/2)
+	out.Metadata = maps.Clone(e.Metadata)
 	for key, value := range out.Metadata {
 		out.Metadata[key] = Truncate(value, limit)
 	}
 	return &out
 }
 
-// MaxQuoted limits a value that an error quotes, in bytes.
+// MaxQuoted is the most bytes of a request's value that an error quotes.
 const MaxQuoted = 128
 
-// Truncate returns s as valid UTF-8 of at most limit bytes.
+// Truncate returns s as valid UTF-8 of at most limit bytes. If s is too long, the result ends in "...".
 func Truncate(s string, limit int) string {
 	s = strings.ToValidUTF8(s, "?")
 	if len(s) <= limit {

@@ -12,25 +12,28 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// A Gateway serves gRPC services to HTTP clients through code that grpc-gateway has generated. That
-// code calls the guarded handlers directly, so a request counts once and keeps its caller.
+// A Gateway serves gRPC services to HTTP clients through code that grpc-gateway has generated. That code
+// calls the methods through the guard without a network, so each request counts once and keeps its caller.
 type Gateway struct {
-	// Services are the full names of registered services. Their methods' google.api.http options are
-	// the routes.
+	// Services lists the full names of registered services. The google.api.http options of their methods
+	// define the routes.
 	Services []string
 
-	// Patterns are further paths of Handler, for http.ServeMux, with the credentials that they need.
+	// Patterns lists further paths that lead to Handler, in the syntax of http.ServeMux, and the
+	// credentials that each one needs.
 	Patterns map[string]Auth
 
-	// Handler returns the gateway's multiplexer. It gets authenticated requests whose bodies have been
-	// read. conn serves only their contexts. The headers of a request are the method's incoming
-	// metadata, and headers that the method sets become those of the response. Required.
+	// Handler returns the gateway's multiplexer, which gets authenticated requests whose JSON bodies have
+	// been read. Calls on conn must use the context of such a request. The request's headers become the
+	// method's incoming metadata, and headers that the method sets go into the response. Required.
 	Handler func(conn grpc.ClientConnInterface) http.Handler
 
-	// Refuse writes why a request does not reach Handler, in the front door's format. Required.
+	// Refuse writes the error for a request that does not reach Handler, in the front door's format.
+	// Required.
 	Refuse func(http.ResponseWriter, *http.Request, *authz.Error)
 
-	// MaxRequestBytes limits the bodies of Patterns. A route has the limit of its method.
+	// MaxRequestBytes limits the bodies of requests to Patterns. The route of a method has that method's
+	// limit.
 	MaxRequestBytes int
 }
 
@@ -38,7 +41,8 @@ type Gateway struct {
 func (s *Server) Gateway(g Gateway) {
 	handler := g.Handler(directConn{s})
 	serve := func(x *exchange, r *http.Request) error {
-		defer x.streams.Wait() // the gateway cancels them when it returns
+		// The gateway cancels the stream handlers when it returns. The request must outlast them.
+		defer x.streams.Wait()
 		handler.ServeHTTP(x, r)
 		return nil
 	}
@@ -61,10 +65,12 @@ func (s *Server) Gateway(g Gateway) {
 			if m == nil { // the front door has not registered it
 				continue
 			}
-			if m.Route = routeOf(methods.Get(i)); m.Route == "" {
+			m.Route = routeOf(methods.Get(i))
+			if m.Route == "" {
 				continue
 			}
-			// The method has the deadline and the slots. The kind selects the budget for the body.
+			// The inner call has the deadline and takes the slots. Here, the kind only selects the budget
+			// for the body.
 			rule := Rule{Kind: KindWrite, Auth: m.Auth, MaxRequestBytes: m.MaxRequestBytes, TimeoutFactor: m.TimeoutFactor}
 			if m.isQuestion() {
 				rule.Kind = KindCheck
@@ -74,10 +80,12 @@ func (s *Server) Gateway(g Gateway) {
 	}
 }
 
-// routeOf returns a method's option google.api.http as a pattern of http.ServeMux, "" = it has none.
+// routeOf returns the google.api.http option of a method as a pattern of http.ServeMux, or "" if the
+// method has no such option.
 func routeOf(m protoreflect.MethodDescriptor) string {
 	rule, _ := proto.GetExtension(m.Options(), annotations.E_Http).(*annotations.HttpRule)
-	for verb, path := range map[string]string{"GET": rule.GetGet(), "PUT": rule.GetPut(), "POST": rule.GetPost(), "DELETE": rule.GetDelete(), "PATCH": rule.GetPatch()} {
+	paths := map[string]string{"GET": rule.GetGet(), "PUT": rule.GetPut(), "POST": rule.GetPost(), "DELETE": rule.GetDelete(), "PATCH": rule.GetPatch()}
+	for verb, path := range paths {
 		if path != "" {
 			return verb + " " + path
 		}

@@ -15,7 +15,7 @@ import (
 
 var discard = slog.New(slog.DiscardHandler)
 
-// deadline returns a context that bounds a test's request.
+// deadline returns a context with a generous timeout, so that a request cannot hang a test.
 func deadline(t testing.TB) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)

@@ -8,12 +8,13 @@ import (
 	"google.golang.org/grpc/tap"
 )
 
-// maxHeaderBytes limits the headers of one request, in addition to Config.MaxTokenBytes. HTTP/2
-// compresses them, and all open requests of a connection keep theirs.
+// maxHeaderBytes limits the headers of one request. Config.MaxTokenBytes adds to it. The limit is low
+// because HTTP/2 makes large headers cheap to send, and every open request keeps its headers in memory.
 const maxHeaderBytes = 16 << 10
 
-// limitAnonymousHeaders applies maxHeaderBytes to gRPC methods that the guard does not
-// authenticate. Anybody can keep such calls open; all others end unless their token is valid.
+// limitAnonymousHeaders denies the extra room of Config.MaxTokenBytes to gRPC methods that the guard does
+// not authenticate, because anybody can keep such calls open. Calls of other methods end at once unless
+// their token is valid.
 func (s *Server) limitAnonymousHeaders(ctx context.Context, call *tap.Info) (context.Context, error) {
 	if m := s.methodAt(call.FullMethodName); m != nil && m.Auth == AuthKey {
 		return ctx, nil
@@ -25,7 +26,8 @@ func (s *Server) limitAnonymousHeaders(ctx context.Context, call *tap.Info) (con
 		}
 	}
 	if size > maxHeaderBytes {
-		return nil, status.Errorf(codes.InvalidArgument, "the headers have %d bytes, and the limit of this method is %d; it needs no ID token", size, maxHeaderBytes)
+		return nil, status.Errorf(codes.InvalidArgument,
+			"the headers have %d bytes, and the limit of this method is %d; it needs no ID token", size, maxHeaderBytes)
 	}
 	return ctx, nil
 }

@@ -43,10 +43,10 @@ type Handler struct {
 	Subject SubjectFunc
 }
 
-// PublicRoute is the rule of pages that everybody may read.
+// PublicRoute is the rule for pages that everybody may read.
 var PublicRoute = Rule{Kind: KindCheck, Auth: AuthNone}
 
-// httpService is the service of HTTP requests in metrics and traces.
+// httpService is the service name under which HTTP requests appear in metrics and traces.
 const httpService = "http"
 
 // A route is an HTTP path with what serveHTTP needs to know about it. Handle, Transcode and Gateway
@@ -130,9 +130,9 @@ func headersOf(r *http.Request) metadata.MD {
 	return headers
 }
 
-// checkOrigin refuses requests of web pages from other origins: any page can send requests to its
-// visitor's machine. Without keys, it also refuses foreign names in the Host header, because a page
-// could make its own name resolve to loopback (DNS rebinding).
+// checkOrigin refuses requests from web pages of other origins, because any page can send requests to
+// its visitor's machine. A server without authentication on a loopback address also refuses foreign
+// names in the Host header, because a page could make its own name resolve to loopback (DNS rebinding).
 func (s *Server) checkOrigin(r *http.Request) error {
 	if err := s.origins.Check(r); err != nil {
 		return &authz.Error{Reason: apierr.ForeignOrigin, Message: "the request comes from a web page of another origin",
@@ -149,7 +149,8 @@ func (s *Server) checkOrigin(r *http.Request) error {
 		return nil
 	}
 	return &authz.Error{Reason: apierr.ForeignHost, Message: "the Host header does not name this machine",
-		Fix: "without keys, a loopback address answers only as localhost or by its IP address; start the server with --public-url or --keys-file to use other names"}
+		Fix: "without keys, a loopback address answers only as localhost or by its IP address; " +
+			"start the server with --public-url or --keys-file to use other names"}
 }
 
 func isLoopback(a net.Addr) bool {
@@ -187,15 +188,15 @@ type exchange struct {
 	streams sync.WaitGroup
 }
 
-// SetError tells the audit trail and the metrics why a handler refuses a request. WriteError calls it;
-// handlers that write errors in another way call it themselves.
+// SetError tells the audit trail and the metrics why a handler has refused a request. WriteError calls
+// it. A handler that writes errors in another way must call it, with the writer that it was given.
 func SetError(w http.ResponseWriter, err *authz.Error) {
 	if x, ok := w.(*exchange); ok {
 		x.err = err
 	}
 }
 
-// code returns the gRPC code of the error, or else of the status.
+// code returns the gRPC code under which metrics count the response.
 func (w *exchange) code() codes.Code {
 	if w.err != nil {
 		return GRPCCode(w.err.Code())
@@ -204,7 +205,8 @@ func (w *exchange) code() codes.Code {
 }
 
 func (w *exchange) WriteHeader(status int) {
-	if w.err != nil && w.err.Reason == apierr.WrongMethod { // the Connect protocol has no code for it
+	// The Connect protocol has no code for a wrong method, so its writer has chosen another status.
+	if w.err != nil && w.err.Reason == apierr.WrongMethod {
 		status = http.StatusMethodNotAllowed
 	}
 	if status == http.StatusTooManyRequests && w.Header().Get("Retry-After") == "" {
@@ -224,7 +226,8 @@ func (w *exchange) Write(b []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
 	}
-	// Streams may take longer than net/http's limit for a response, which is twice MaxStall.
+	// net/http allows twice MaxStall for a whole response. A stream may take longer, so each late write
+	// gets a new deadline.
 	if now := time.Now(); now.Sub(w.begun) > w.call.server.MaxStall {
 		if err := http.NewResponseController(w).SetWriteDeadline(now.Add(w.call.method.maxStall)); err != nil {
 			return 0, err
@@ -235,7 +238,7 @@ func (w *exchange) Write(b []byte) (int, error) {
 	return w.ResponseWriter.Write(b)
 }
 
-// FlushError is for http.ResponseController.
+// FlushError sends buffered data to the client. http.ResponseController calls it.
 func (w *exchange) FlushError() error {
 	w.status = cmp.Or(w.status, http.StatusOK)
 	w.call.sends.Add(1)
@@ -243,5 +246,5 @@ func (w *exchange) FlushError() error {
 	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap lets http.ResponseController reach the underlying writer.
 func (w *exchange) Unwrap() http.ResponseWriter { return w.ResponseWriter }

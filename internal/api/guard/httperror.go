@@ -23,7 +23,7 @@ func HTTPStatus(code codes.Code) int {
 	return http.StatusInternalServerError
 }
 
-// codeOf returns the gRPC code that a response counts as.
+// codeOf returns the gRPC code under which metrics count a response with the given HTTP status.
 func codeOf(status int) codes.Code {
 	for _, row := range errorTable {
 		if row.http == status {
@@ -50,7 +50,7 @@ func statusOf(e *authz.Error) int {
 	return rowOf(e.Code()).http
 }
 
-// WriteHeader writes the status of an error, for a body with JSON.
+// WriteHeader writes the status and the headers of an error response whose body will be JSON.
 func WriteHeader(w http.ResponseWriter, e *authz.Error) {
 	status := statusOf(e)
 	if status == http.StatusUnauthorized {
@@ -60,7 +60,7 @@ func WriteHeader(w http.ResponseWriter, e *authz.Error) {
 	w.WriteHeader(status)
 }
 
-// WriteError writes an error as JSON, with the names of pemba.v1.Error.
+// WriteError writes an error as JSON, with the field names of pemba.v1.Error.
 func WriteError(w http.ResponseWriter, e *authz.Error) {
 	SetError(w, e)
 	WriteHeader(w, e)

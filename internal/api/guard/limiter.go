@@ -11,46 +11,56 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// A limiter divides a resource among callers. A caller may hold a fixed fraction of what the others
-// leave, so it never gets all that is left, and shares shrink as more callers compete (Choudhury and
-// Hahne, "Dynamic queue length thresholds", 1998). The callers of a group divide its share in the
-// same way. Safe for concurrent use.
+// A limiter divides a resource among callers. A caller may hold a fixed fraction of what the other
+// callers leave free. So one caller cannot take everything, and shares shrink as more callers compete
+// (Choudhury and Hahne, "Dynamic queue length thresholds", 1998). A group gets the share of one caller,
+// and its members divide that share in the same way. A limiter is safe for concurrent use.
 type limiter struct {
 	resource
-	pool    string
-	max     int64
-	eighths int64 // the fraction
+	pool string
+	max  int64
+	// eighths is the fraction that a caller may hold, in eighths.
+	eighths int64
 
-	mu      sync.Mutex
-	used    int64                  // guarded by mu
-	usedBy  map[callerID]int64     // guarded by mu; without zeros
-	usedIn  map[string]int64       // guarded by mu; by group, without zeros
-	waiters map[callerID][]*waiter // guarded by mu; oldest first, without empty lists
+	// mu guards the fields below. The maps have no entries that are zero or empty.
+	mu     sync.Mutex
+	used   int64
+	usedBy map[callerID]int64
+	// usedByGroup has the total of each group's callers.
+	usedByGroup map[string]int64
+	// waiters has a queue for each caller, oldest first.
+	waiters map[callerID][]*waiter
 }
 
 // A resource names what a limiter divides.
 type resource struct {
-	name   string // in metrics
+	// name identifies the resource in metrics.
+	name string
+	// reason is the reason of the error for a caller above its share.
 	reason apierr.Reason
-	unit   string // in their messages
+	// unit names the resource in the message of that error, such as "open requests".
+	unit string
 }
 
+// A waiter waits for n units of a resource.
 type waiter struct {
-	n       int64
-	granted chan struct{} // closed when the waiter holds n
+	n int64
+	// granted is closed when the waiter holds the units.
+	granted chan struct{}
 }
 
 func newLimiter(r resource, pool string, limit int, eighths int64) *limiter {
 	return &limiter{resource: r, pool: pool, max: int64(max(limit, 1)), eighths: eighths,
-		usedBy: map[callerID]int64{}, usedIn: map[string]int64{}, waiters: map[callerID][]*waiter{}}
+		usedBy: map[callerID]int64{}, usedByGroup: map[string]int64{}, waiters: map[callerID][]*waiter{}}
 }
 
-// smallMessage is the size up to which a message is covered by the limit of open requests. A check
-// without context has a few hundred bytes.
+// smallMessage is the size in bytes up to which a message does not count against a byte budget. The
+// limit on open requests bounds the memory of such messages. A check without context has a few hundred
+// bytes.
 const smallMessage = 4 << 10
 
-// weight returns what a message of n bytes counts as: at most half a share, so that a message of
-// any size can be served.
+// weight returns how many bytes a message of n bytes counts as. The weight is at most half of the largest
+// share, so that a message of any allowed size can be served.
 func (l *limiter) weight(n int) int64 {
 	if n <= smallMessage {
 		return 0
@@ -58,24 +68,25 @@ func (l *limiter) weight(n int) int64 {
 	return min(int64(n), l.max*l.eighths/16)
 }
 
-// shareLocked returns how much a caller may hold now. It holds own.
-func (l *limiter) shareLocked(id callerID, own int64) int64 {
+// shareLocked returns how much a caller may hold in total, given how much it holds now.
+func (l *limiter) shareLocked(id callerID, held int64) int64 {
 	if group := id.Value().group; group != "" {
-		ofGroup := l.usedIn[group]
-		return l.fraction(l.fraction(l.max-(l.used-ofGroup)) - (ofGroup - own))
+		heldByGroup := l.usedByGroup[group]
+		return l.fraction(l.fraction(l.max-(l.used-heldByGroup)) - (heldByGroup - held))
 	}
-	return l.fraction(l.max - (l.used - own))
+	return l.fraction(l.max - (l.used - held))
 }
 
-// fraction returns a caller's part of what others leave. The last unit goes to one that has none.
-func (l *limiter) fraction(left int64) int64 { return max(left*l.eighths/8, min(left, 1), 0) }
+// fraction returns a caller's share of the amount that the others leave free. It is at least 1 if
+// anything is free, so that the last unit can be used.
+func (l *limiter) fraction(free int64) int64 { return max(free*l.eighths/8, min(free, 1), 0) }
 
-// addLocked changes what a caller holds from own by n.
-func (l *limiter) addLocked(id callerID, own, n int64) {
+// addLocked adds n, which may be negative, to the amount that a caller holds. held is the amount before.
+func (l *limiter) addLocked(id callerID, held, n int64) {
 	l.used += n
-	setCount(l.usedBy, id, own+n)
+	setCount(l.usedBy, id, held+n)
 	if group := id.Value().group; group != "" {
-		setCount(l.usedIn, group, l.usedIn[group]+n)
+		setCount(l.usedByGroup, group, l.usedByGroup[group]+n)
 	}
 }
 
@@ -88,17 +99,18 @@ func setCount[K comparable](counts map[K]int64, key K, n int64) {
 }
 
 func (l *limiter) tryLocked(id callerID, n int64) bool {
-	own := l.usedBy[id]
-	if own+n > l.shareLocked(id, own) {
+	held := l.usedBy[id]
+	if held+n > l.shareLocked(id, held) {
 		return false
 	}
 	if n > 0 {
-		l.addLocked(id, own, n)
+		l.addLocked(id, held, n)
 	}
 	return true
 }
 
-// acquire takes n for a caller, or returns the refusal. With 0, it refuses callers above their share.
+// acquire takes n units for a caller, or returns an error if that would exceed the caller's share. If n
+// is 0, acquire only checks that the caller is not already above its share.
 func (l *limiter) acquire(id callerID, n int64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -108,14 +120,14 @@ func (l *limiter) acquire(id callerID, n int64) error {
 	return nil
 }
 
-// force takes n even if that exceeds the caller's share.
+// force takes n units even if that exceeds the caller's share.
 func (l *limiter) force(id callerID, n int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.addLocked(id, l.usedBy[id], n)
 }
 
-// release returns n that a caller has taken.
+// release returns n units that a caller has taken.
 func (l *limiter) release(id callerID, n int64) {
 	if n == 0 {
 		return
@@ -128,21 +140,22 @@ func (l *limiter) release(id callerID, n int64) {
 	}
 }
 
-// grantLocked serves the waiters of each caller in order, until one does not fit.
+// grantLocked serves each caller's waiters in order, and stops at the first one that does not fit.
 func (l *limiter) grantLocked() {
 	for id, queue := range l.waiters {
 		for len(queue) > 0 && l.tryLocked(id, queue[0].n) {
 			close(queue[0].granted)
 			queue = queue[1:]
 		}
-		if l.waiters[id] = queue; len(queue) == 0 {
+		l.waiters[id] = queue
+		if len(queue) == 0 {
 			delete(l.waiters, id)
 		}
 	}
 }
 
-// await is acquire, but waits for up to timeout. It refuses immediately if the caller's waiters
-// would need more than maxQueued together.
+// await takes n units for a caller. If they do not fit into its share, await waits until they do, for
+// at most timeout. It fails at once if the caller's waiters would need more than maxQueued units together.
 func (l *limiter) await(ctx context.Context, id callerID, n, maxQueued int64, timeout time.Duration) error {
 	w, err := l.enqueue(id, n, maxQueued)
 	if w == nil {
@@ -160,17 +173,19 @@ func (l *limiter) await(ctx context.Context, id callerID, n, maxQueued int64, ti
 	defer l.mu.Unlock()
 	i := slices.Index(l.waiters[id], w)
 	if i < 0 {
-		return nil // granted at the same moment
+		return nil // the units were granted just as the wait ended
 	}
 	l.waiters[id] = slices.Delete(l.waiters[id], i, i+1)
-	l.grantLocked() // those behind it may need less
+	// The waiters behind this one may need less, and fit now.
+	l.grantLocked()
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	return l.refusalLocked(id)
 }
 
-// enqueue returns no waiter if it has taken or refused n.
+// enqueue takes n units if they fit and no earlier waiter of the caller is queued. Otherwise it returns
+// a new waiter, or an error if the queue is full.
 func (l *limiter) enqueue(id callerID, n, maxQueued int64) (*waiter, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -190,10 +205,10 @@ func (l *limiter) enqueue(id callerID, n, maxQueued int64) (*waiter, error) {
 }
 
 func (l *limiter) refusalLocked(id callerID) *authz.Error {
-	own := l.usedBy[id]
+	held := l.usedBy[id]
 	return &authz.Error{Reason: l.reason,
 		Message: fmt.Sprintf("the caller has %d %s, and its share is %d of this node's limit of %d for %s",
-			own, l.unit, l.shareLocked(id, own), l.max, l.pool),
+			held, l.unit, l.shareLocked(id, held), l.max, l.pool),
 		Fix: "try again later, with fewer at a time", Metadata: map[string]string{"limit": l.name, "pool": l.pool}}
 }
 

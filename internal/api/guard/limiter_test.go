@@ -12,7 +12,7 @@ import (
 	"unique"
 )
 
-// otherCaller is a caller that no test client is.
+// otherCaller is a caller that differs from every client in the tests.
 var otherCaller = unique.Make(callerIdentity{name: "other"})
 
 func newTestLimiter(limit int) *limiter {
@@ -83,7 +83,7 @@ func TestLimiter_NeverExceedsItsLimit(t *testing.T) {
 					continue
 				}
 				if u := l.usage(); u.Used > u.Max {
-					t.Errorf("%+v", u)
+					t.Errorf("%d units are used, want at most %d", u.Used, u.Max)
 				}
 				l.release(id, n)
 			}
@@ -91,7 +91,7 @@ func TestLimiter_NeverExceedsItsLimit(t *testing.T) {
 	}
 	wg.Wait()
 	if l.used != 0 || len(l.usedBy)+len(l.waiters) != 0 {
-		t.Errorf("%d are used by %v; %v wait", l.used, l.usedBy, l.waiters)
+		t.Errorf("%d units are used by %v, and %v wait; want none", l.used, l.usedBy, l.waiters)
 	}
 }
 
@@ -105,19 +105,19 @@ func TestLimiter_Waiters(t *testing.T) {
 	go func() { served <- l.await(t.Context(), id, 10, 50, time.Minute) }()
 	awaitWaiters(t, l, 2)
 	if err := l.await(t.Context(), id, 10, 50, time.Hour); DomainError(err).Reason != "TOO_MANY" {
-		t.Errorf("with a full queue: %v", err)
+		t.Errorf("with a full queue: got %v, want TOO_MANY", err)
 	}
 	if err := l.await(t.Context(), otherCaller, 5, 50, time.Minute); err != nil {
 		t.Errorf("another caller: %v", err)
 	}
 	cancel()
 	if err := <-canceled; !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want context.Canceled", err)
 	}
 	if err := <-served; err != nil || l.usage().Used != 65 {
-		t.Errorf("behind a canceled waiter: %v, %+v", err, l.usage())
+		t.Errorf("behind a canceled waiter: got %v and %+v, want no error and 65 units in use", err, l.usage())
 	}
 	if err := l.await(t.Context(), id, 35, 50, time.Millisecond); DomainError(err).Reason != "TOO_MANY" {
-		t.Errorf("after the timeout: %v", err)
+		t.Errorf("after the timeout: got %v, want TOO_MANY", err)
 	}
 }

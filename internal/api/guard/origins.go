@@ -8,7 +8,7 @@ import (
 	"github.com/rs/cors"
 )
 
-// CheckOrigin returns an error if Config.AllowOrigins may not contain origin.
+// CheckOrigin returns an error if origin is not valid in Config.AllowOrigins.
 func CheckOrigin(origin string) error {
 	err := new(http.CrossOriginProtection).AddTrustedOrigin(origin)
 	if err != nil || strings.Contains(origin, "*") {
@@ -17,25 +17,30 @@ func CheckOrigin(origin string) error {
 	return nil
 }
 
-// allowOrigins lets the guard and browsers accept requests of web pages with these origins.
+// allowOrigins makes the guard accept requests from web pages with the given origins, and sends the CORS
+// headers that browsers need for them. It panics if an origin or the public URL is invalid.
 func (s *Server) allowOrigins(origins []string) {
 	s.origins = new(http.CrossOriginProtection)
-	if u := s.PublicURL; u != nil { // a proxy may change the Host header
+	// A proxy may change the Host header, so the public origin is not recognized as the server's own.
+	if u := s.PublicURL; u != nil {
 		if err := s.origins.AddTrustedOrigin(u.Scheme + "://" + u.Host); err != nil {
-			panic(err) // see Config
+			panic(err)
 		}
 	}
 	if len(origins) == 0 {
-		return // without CORS headers
+		return
 	}
 	for _, origin := range origins {
 		if err := s.origins.AddTrustedOrigin(origin); err != nil {
-			panic(err) // see Config
+			panic(err)
 		}
 	}
 	s.http.Handler = cors.New(cors.Options{
 		AllowedOrigins: origins, AllowedMethods: []string{"GET", "POST", "PUT", "PATCH", "DELETE"}, AllowedHeaders: []string{"*"},
-		ExposedHeaders: []string{"Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin", "X-Request-Id", "Pemba-Consistency-Token", "Pemba-Truncated", "Openfga-Authorization-Model-Id", "Retry-After"},
-		MaxAge:         3600, // seconds
+		ExposedHeaders: []string{
+			"Grpc-Status", "Grpc-Message", "Grpc-Status-Details-Bin", "X-Request-Id", "Pemba-Consistency-Token", "Pemba-Truncated",
+			"Openfga-Authorization-Model-Id", "Retry-After",
+		},
+		MaxAge: 3600, // seconds
 	}).Handler(s.http.Handler)
 }

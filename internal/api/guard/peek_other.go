@@ -4,5 +4,5 @@ package guard
 
 import "net"
 
-// peek reports that it is not implemented on these systems.
+// peek always reports false, because it is implemented only on Unix.
 func peek(net.Conn, []byte) (ok bool, err error) { return false, nil }

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// peek waits for the first len(b) bytes of a TCP connection and leaves them there. It
-// reports false for other connections.
+// peek waits for the first len(b) bytes of a TCP connection and copies them to b without consuming them.
+// If c is not a TCP connection, peek does nothing and reports false.
 func peek(c net.Conn, b []byte) (ok bool, err error) {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {
@@ -20,19 +20,19 @@ func peek(c net.Conn, b []byte) (ok bool, err error) {
 		return true, err
 	}
 	var n int
-	var failed error
+	var recvErr error
 	err = raw.Read(func(fd uintptr) (done bool) {
-		n, _, failed = syscall.Recvfrom(int(fd), b, syscall.MSG_PEEK)
-		if failed == syscall.EAGAIN {
+		n, _, recvErr = syscall.Recvfrom(int(fd), b, syscall.MSG_PEEK)
+		if recvErr == syscall.EAGAIN {
 			return false
 		}
-		return failed != nil || n == 0 || n == len(b)
+		return recvErr != nil || n == 0 || n == len(b)
 	})
 	switch {
 	case err != nil:
 		return true, err
-	case failed != nil:
-		return true, failed
+	case recvErr != nil:
+		return true, recvErr
 	case n == 0:
 		return true, io.EOF
 	}

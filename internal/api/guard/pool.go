@@ -2,27 +2,31 @@ package guard
 
 import "github.com/pemba-authz/pemba/internal/apierr"
 
-// A pool has the resources of one class of callers, who cannot use those of another.
+// A pool has the limiters for one class of callers. Callers cannot use the resources of another pool.
 type pool struct {
-	name                      string
-	requests, reads, streams  *limiter
-	questionBytes, writeBytes *limiter // of requests
+	name                     string
+	requests, reads, streams *limiter
+	// questionBytes and writeBytes are the two budgets for requests. See method.isQuestion.
+	questionBytes, writeBytes *limiter
 	responseBytes             *limiter
 }
 
-// pools are all pools of a server.
+// pools holds the four pools of a server.
 type pools struct {
-	clients   *pool // callers with verified credentials; without authentication, addresses
-	anonymous *pool // this and the following are divided by address
+	// clients is for callers with verified credentials. On a server without authentication, each address
+	// counts as such a caller.
+	clients *pool
+	// In the other pools, each address has a share.
+	anonymous *pool
 	logins    *pool
 	probes    *pool
 }
 
-// The fraction that one caller may hold of what others leave, in eighths. Addresses are easier to
-// get than credentials.
+// These constants say which fraction of the free resources one caller may hold, in eighths. An address
+// gets less than a caller with credentials, because addresses are easier to obtain.
 const clientShare, addressShare = 6, 1
 
-// Names of limits in a Usage.
+// These are values of Usage.Limit.
 const (
 	LimitReads   = "reads"
 	LimitStreams = "streams"
@@ -33,7 +37,10 @@ const ClientPool = "clients"
 
 func newPools(c Config) pools {
 	small := c
-	small.MaxRequests, small.MaxReads, small.MaxStreams, small.MaxBytes = c.MaxRequests/8, c.MaxReads/8, c.MaxStreams/8, c.MaxBytes/8
+	small.MaxRequests /= 8
+	small.MaxReads /= 8
+	small.MaxStreams /= 8
+	small.MaxBytes /= 8
 	return pools{
 		clients:   newPool(ClientPool, c, clientShare),
 		anonymous: newPool("anonymous", small, addressShare),
@@ -54,7 +61,7 @@ func newPool(name string, c Config, share int64) *pool {
 	}
 }
 
-// slots returns the limiter of a method's kind, nil = it has none.
+// slots returns the limiter in which a call of m needs a slot, or nil if it needs none.
 func (p *pool) slots(m *method) *limiter {
 	switch {
 	case m.Kind == KindRead:

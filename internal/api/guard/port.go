@@ -13,27 +13,31 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// Protocols is what the port offers in ALPN, best first. Browsers and HTTP libraries
-// offer both and get HTTP/1.1; gRPC clients offer h2 only.
+// Protocols lists the protocols that the port offers in TLS's ALPN, in order of preference. Browsers and
+// HTTP libraries offer both and get HTTP/1.1. gRPC clients offer only h2.
 var Protocols = []string{"http/1.1", "h2"}
 
-// http2Method is how the HTTP/2 preface begins. No HTTP/1.1 request does (RFC 9113, 11.6).
+// http2Method is the beginning of the HTTP/2 preface. No HTTP/1.1 request begins like this (RFC 9113, 11.6).
 const http2Method = "PRI"
 
-// A port tells gRPC and HTTP connections apart. gRPC accepts all connections and calls
-// ServerHandshake for each, in a goroutine of its own. A port passes those of HTTP on to
-// the HTTP server, whose listener it is.
+// A port tells gRPC connections from HTTP connections. The gRPC server accepts all connections, and uses
+// the port as its transport credentials, so it calls ServerHandshake in a new goroutine for each. The port
+// passes HTTP connections on to the HTTP server, which uses the port as its listener.
 type port struct {
-	credentials.TransportCredentials // the rest of the interface, for clients
+	// TransportCredentials supplies the other methods of the interface.
+	credentials.TransportCredentials
 
-	tls      *tls.Config // nil = plaintext
+	// tls is nil if connections are plaintext.
+	tls      *tls.Config
 	conns    *connTable
 	http     chan net.Conn
 	stopping context.Context
 
 	wrongProtocol *refusalLog
 
-	authorities func() *x509.CertPool // of clients, now; nil = certificates are not checked again
+	// authorities returns the current authorities for clients' certificates. If it is nil, certificates are
+	// verified only during the handshake.
+	authorities func() *x509.CertPool
 	recheck     time.Duration
 	log         *slog.Logger
 }
@@ -46,11 +50,11 @@ func newPort(c Config, conns *connTable, stopping context.Context) *port {
 	}
 }
 
-// ServerHandshake returns the connection of a gRPC client. For an
-// HTTP client it returns when the HTTP server has finished with the connection: only
-// then may gRPC change the deadline of raw, and gRPC's shutdown waits for HTTP requests.
+// ServerHandshake returns the connection if its client speaks gRPC. For an HTTP client, it returns only
+// when the HTTP server has finished with the connection. This keeps gRPC from changing the deadline of raw
+// meanwhile, and it makes gRPC's shutdown wait for HTTP requests.
 func (p *port) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	// Shutdown does not wait for clients that have asked nothing.
+	// Close the connection if shutdown begins during the handshake, so that a silent client cannot delay it.
 	keepOpen := context.AfterFunc(p.stopping, func() { raw.Close() })
 	c := p.conns.add(raw)
 	isHTTP, err := p.handshake(c)
@@ -86,7 +90,8 @@ func (p *port) handshake(c *conn) (isHTTP bool, err error) {
 			return false, err
 		}
 		state := secure.ConnectionState()
-		c.Conn, c.certificate = secure, certificateCaller(&state)
+		c.Conn = secure
+		c.certificate = certificateCaller(&state)
 		if chain := state.PeerCertificates; len(chain) > 0 && p.authorities != nil {
 			ctx, stop := context.WithCancel(context.Background())
 			c.stop = stop
@@ -115,8 +120,8 @@ func (p *port) Accept() (net.Conn, error) {
 	}
 }
 
-// Close does nothing: gRPC closes the listener.
+// Close does nothing, because gRPC closes the real listener.
 func (p *port) Close() error { return nil }
 
-// Addr returns no address: a port may have several.
+// Addr returns an empty address, because a port may serve several listeners.
 func (p *port) Addr() net.Addr { return &net.TCPAddr{} }

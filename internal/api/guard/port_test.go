@@ -24,18 +24,19 @@ import (
 	"github.com/pemba-authz/pemba/internal/testing/testcerts"
 )
 
-// A fixture is a port with a client of each protocol.
+// A fixture is a running Server with a gRPC client and an HTTP client.
 type fixture struct {
 	*Server
 	addr string
 	url  string
-	tls  *tls.Config // of clients; nil = plaintext
+	// tls is the clients' configuration. It is nil in plaintext.
+	tls  *tls.Config
 	grpc *grpc.ClientConn
 	http *http.Client
 }
 
-// withAndWithoutTLS runs a test on a port in plaintext and on one with TLS. prepare, if not nil,
-// registers what the test needs.
+// withAndWithoutTLS runs a test twice, on a server in plaintext and on a server with TLS. If prepare is not
+// nil, it is called before each server starts, to register what the test needs.
 func withAndWithoutTLS(t *testing.T, c Config, prepare func(*Server), test func(t *testing.T, s *fixture)) {
 	t.Helper()
 	c.Log = discard
@@ -97,7 +98,8 @@ func (s *fixture) connect(t *testing.T, protocols ...string) net.Conn {
 }
 
 const (
-	http2Start = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00" // with empty settings
+	// http2Start is the preface of HTTP/2, followed by an empty SETTINGS frame.
+	http2Start = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 	getPath    = "GET /none HTTP/1.1\r\nHost: localhost\r\n\r\n"
 )
 
@@ -113,9 +115,9 @@ func TestPort_DetectsTheProtocol(t *testing.T) {
 		if _, err := healthpb.NewHealthClient(s.grpc).Check(deadline(t), &healthpb.HealthCheckRequest{}); err != nil {
 			t.Errorf("gRPC: %v", err)
 		}
-		// This client prefers HTTP/2 where the server does not.
+		// This client offers HTTP/2, but the server prefers HTTP/1.1.
 		if r, err := s.http.Get(s.url + "/none"); err != nil || r.StatusCode != http.StatusNotFound || r.ProtoMajor != 1 {
-			t.Errorf("HTTP: %v, %v", r, err)
+			t.Errorf("HTTP: got %v, %v, want status 404 over HTTP/1", r, err)
 		}
 		// Without ALPN, the first bytes decide, even if they arrive one by one.
 		for start, want := range map[string]string{getPath: "HTTP/1.1 404", http2Start: "\x00\x00"} {
@@ -125,7 +127,7 @@ func TestPort_DetectsTheProtocol(t *testing.T) {
 			write(t, c, start[2:])
 			reply := make([]byte, len(want))
 			if _, err := io.ReadFull(c, reply); err != nil || string(reply) != want {
-				t.Errorf("%.10q: got %q, %v", start, reply, err)
+				t.Errorf("%.10q: got %q, %v, want %q", start, reply, err, want)
 			}
 		}
 	})
@@ -155,7 +157,7 @@ func (p *pipeListener) connect() net.Conn {
 	return client
 }
 
-// Clients that send nothing, or headers slowly, are cut off and hold up no other.
+// Clients that send nothing, or that send their headers slowly, are disconnected. They do not delay others.
 func TestPort_SlowClientsAreCutOff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, lis := New(Config{Log: discard}), &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}
@@ -175,12 +177,12 @@ func TestPort_SlowClientsAreCutOff(t *testing.T) {
 		quick := lis.connect()
 		write(t, quick, getPath)
 		if r, err := http.ReadResponse(bufio.NewReader(quick), nil); err != nil || r.StatusCode != http.StatusNotFound || time.Since(began) != 0 {
-			t.Errorf("beside slow clients: %v, %v after %v", r, err, time.Since(began))
+			t.Errorf("beside slow clients: got %v, %v after %v, want status 404 at once", r, err, time.Since(began))
 		}
 		quick.Close()
 		for start, ended := range slow {
 			if err := <-ended; err != nil || time.Since(began) < connectTimeout || time.Since(began) > connectTimeout+time.Second {
-				t.Errorf("%q: it ended after %v: %v", start, time.Since(began), err)
+				t.Errorf("%q: the connection ended after %v with %v, want no error after %v", start, time.Since(began), err, connectTimeout)
 			}
 		}
 		if err := errors.Join(s.Shutdown(t.Context()), <-served); err != nil {
@@ -218,8 +220,8 @@ func TestPort_ConnectionsEndWithTheirCertificate(t *testing.T) {
 	})
 }
 
-// Shutdown closes connections that have asked nothing, waits for requests under way, and
-// cuts them when its context ends. It never returns before their handlers have.
+// Shutdown closes connections that have sent nothing, and waits for requests in progress. When its context
+// ends, it cancels these requests. In either case, it returns only after their handlers have returned.
 func TestShutdown_WaitsForRequests(t *testing.T) {
 	for _, cut := range []bool{false, true} {
 		var begun, finish chan struct{}
@@ -275,11 +277,11 @@ func TestShutdown_WaitsForRequests(t *testing.T) {
 			}
 			for range 3 {
 				if err := <-answers; (err != nil) != cut {
-					t.Errorf("cut %v: got %v", cut, err)
+					t.Errorf("a request: got %v, want failure = %v", err, cut)
 				}
 			}
 			if err := <-ended; (err != nil) != cut {
-				t.Errorf("shut down: %v", err)
+				t.Errorf("Shutdown: got %v, want failure = %v", err, cut)
 			}
 			cancel()
 		})

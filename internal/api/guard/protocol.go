@@ -29,8 +29,11 @@ func (p *port) refuseGRPC(next http.Handler) http.Handler {
 		}
 		e, h := errGRPCOverHTTP1, w.Header()
 		p.wrongProtocol.add(connOf(r.Context()).address, "", e)
-		h.Set("Connection", "close")          // or net/http would wait for the end of a client's stream
-		if r.Header.Get("Te") != "trailers" { // such a proxy would not pass a status on; clients quote a body
+		// Unless the connection closes, net/http would wait for the end of a client's stream.
+		h.Set("Connection", "close")
+		// A proxy that drops this header would not pass on a gRPC status either. But clients quote the body
+		// of an HTTP error.
+		if r.Header.Get("Te") != "trailers" {
 			WriteError(w, e)
 			return
 		}

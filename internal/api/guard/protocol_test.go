@@ -16,7 +16,8 @@ func TestPort_RefusesRequestsOnTheWrongProtocol(t *testing.T) {
 		for _, c := range []struct {
 			isHTTP2         bool
 			contentType, te string
-			want            string // in the body or in gRPC's status
+			// want is part of the body or of gRPC's status message.
+			want string
 		}{
 			{false, "application/grpc", "trailers", "grpc_pass"},
 			{false, "application/grpc+proto", "", "grpc_pass"},
@@ -45,14 +46,15 @@ func TestPort_RefusesRequestsOnTheWrongProtocol(t *testing.T) {
 			}
 			body, err := io.ReadAll(got.Body)
 			if text := string(body) + got.Header.Get("Grpc-Message"); err != nil || !strings.Contains(text, c.want) {
-				t.Errorf("%+v: %s, %q, %v", c, got.Status, text, err)
+				t.Errorf("%+v: got %s, %q, %v", c, got.Status, text, err)
 			}
 		}
 	})
 }
 
 func TestPort_ServesGRPCClientsThatSendSettings(t *testing.T) {
-	conn, err := grpc.NewClient(serve(t, New(Config{Log: discard})), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithInitialWindowSize(1<<20))
+	conn, err := grpc.NewClient(serve(t, New(Config{Log: discard})),
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithInitialWindowSize(1<<20))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,9 +23,11 @@ import (
 var errArrivalTimeout = &authz.Error{Reason: apierr.DeadlineExceeded, Message: "the request did not arrive in time",
 	Fix: "send the whole request without pauses"}
 
-// receiveSingle reads the request of a method that takes one. Its bytes count until the handler returns.
+// receiveSingle reads the request of a method that takes only one. The request's bytes count until the
+// handler returns.
 func (c *call) receiveSingle(into any) error {
-	// Small requests of known callers get no timer. They hold nothing but an open request.
+	// A timer is expensive, so a known caller without a slot gets none here. Until a large message is
+	// announced, such a call holds only an open request.
 	if c.slots != nil || c.pool != c.server.pools.clients {
 		defer c.startArrivalTimer().Stop()
 	}
@@ -36,17 +38,21 @@ func (c *call) receiveSingle(into any) error {
 	return err
 }
 
+// startArrivalTimer starts a timer that aborts the call. The caller stops it when the message has arrived.
+
 func (c *call) startArrivalTimer() *time.Timer {
 	return time.AfterFunc(c.method.maxStall, func() { c.abort(errArrivalTimeout) })
 }
 
-// receive reads the next message, or returns io.EOF. It returns the bytes that the call holds for it.
+// receive reads the next message, or returns io.EOF. held is what the call now holds of the byte budget
+// for this message.
 func (c *call) receive(into any) (held int64, err error) {
 	if err := c.transport.ReadMessageHeader(c.frameHeader[:]); err != nil {
 		return 0, transportError(err)
 	}
 	isCompressed, size := c.frameHeader[0] != 0, int(min(binary.BigEndian.Uint32(c.frameHeader[1:]), math.MaxInt32))
-	if held, err = c.holdRequest(size, c.method.IsStream); err != nil {
+	held, err = c.holdRequest(size, c.method.IsStream)
+	if err != nil {
 		return 0, err
 	}
 	data, err := c.readMessage(size)
@@ -60,13 +66,16 @@ func (c *call) receive(into any) (held int64, err error) {
 	if c.transport.RecvCompress() != gzip.Name {
 		return held, malformed("the message is compressed, but the header grpc-encoding is not gzip")
 	}
-	if size, err = expandedSize(data); err != nil {
+	size, err = expandedSize(data)
+	if err != nil {
 		return held, err
 	}
 	if size > data.Len() {
 		c.releaseRequest(held)
-		// It may wait only if nothing large is in memory.
-		if held, err = c.holdRequest(size, c.method.IsStream && held == 0); err != nil {
+		// The compressed message is in memory but no longer counted, so the call may wait only if that
+		// message is small.
+		held, err = c.holdRequest(size, c.method.IsStream && held == 0)
+		if err != nil {
 			return 0, err
 		}
 	}
@@ -77,7 +86,8 @@ func (c *call) receive(into any) (held int64, err error) {
 	return held, c.decode(mem.BufferSlice{mem.SliceBuffer(expanded)}, into)
 }
 
-// readMessage reads the bytes of a message, and the end of the request if no others may follow.
+// readMessage reads the size bytes of a message. If the method takes only one message, readMessage also
+// makes sure that no other follows.
 func (c *call) readMessage(size int) (mem.BufferSlice, error) {
 	if size > smallMessage {
 		defer c.startArrivalTimer().Stop()
@@ -89,7 +99,8 @@ func (c *call) readMessage(size int) (mem.BufferSlice, error) {
 	if err != nil || c.method.ClientStreams {
 		return data, transportError(err)
 	}
-	if err = c.transport.ReadMessageHeader(c.frameHeader[:]); errors.Is(err, io.EOF) {
+	err = c.transport.ReadMessageHeader(c.frameHeader[:])
+	if errors.Is(err, io.EOF) {
 		return data, nil
 	}
 	data.Free()
@@ -109,7 +120,8 @@ func transportError(err error) error {
 	return status.Error(codes.Canceled, err.Error()) // the connection is closed
 }
 
-// holdRequest counts a message or body before it is read.
+// holdRequest counts a message or a body of size bytes against the caller's share, before it is read.
+// If mayWait is true, it waits for room instead of failing. It returns the amount that it has counted.
 func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 	switch m := c.method; {
 	case size > c.server.MaxRequestBytes && c.protocol != protocolHTTP:
@@ -126,7 +138,8 @@ func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 	if held == 0 || c.protocol.isInner() { // the outer call holds the bytes of an inner one
 		return 0, nil
 	}
-	if mayWait { // flow control stops the client
+	if mayWait {
+		// Meanwhile, flow control stops the client from sending more.
 		err = bytes.await(c, c.id, held, math.MaxInt64, c.method.maxStall)
 	} else {
 		err = bytes.acquire(c.id, held)
@@ -144,7 +157,7 @@ func (c *call) holdRequest(size int, mayWait bool) (held int64, err error) {
 	return held, nil
 }
 
-// releaseRequest returns the bytes of a message before the handler returns.
+// releaseRequest returns what holdRequest has counted for a message, without waiting for the call to end.
 func (c *call) releaseRequest(held int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -164,7 +177,8 @@ func (c *call) decode(data mem.BufferSlice, into any) error {
 		return &authz.Error{Reason: apierr.UnknownField, Message: unknown.Error(), Fix: "omit the field, or upgrade the server"}
 	}
 	if err != nil {
-		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err) // as gRPC specifies
+		// gRPC's specification prescribes this code.
+		return status.Errorf(codes.Internal, "grpc: failed to unmarshal the received message: %v", err)
 	}
 	c.noteTenant(into)
 	return nil
@@ -182,11 +196,11 @@ func (c *call) noteTenant(request any) {
 
 // expandedSize returns the size that the last four bytes of a gzip stream declare (RFC 1952, 2.3.1).
 func expandedSize(data mem.BufferSlice) (int, error) {
-	const maxRatio = 1032 // of deflate
+	const maxRatio = 1032 // deflate cannot expand data more than this
 	var last [4]byte
 	r := data.Reader()
 	defer r.Close()
-	_, _ = r.Discard(max(data.Len()-len(last), 0)) // they exist
+	_, _ = r.Discard(max(data.Len()-len(last), 0)) // cannot fail, because data is that long
 	_, err := io.ReadFull(r, last[:])
 	size := int64(binary.LittleEndian.Uint32(last[:]))
 	if err != nil || size > int64(data.Len())*maxRatio {
@@ -197,7 +211,7 @@ func expandedSize(data mem.BufferSlice) (int, error) {
 
 var errBadGzip = malformed("the message is not one valid gzip stream")
 
-// gunzip expands data, which must become exactly size bytes.
+// gunzip decompresses data. It returns an error unless the result has exactly size bytes.
 func gunzip(data mem.BufferSlice, size int) ([]byte, error) {
 	compressed := data.Reader()
 	defer compressed.Close()
@@ -212,7 +226,8 @@ func gunzip(data mem.BufferSlice, size int) ([]byte, error) {
 	if _, err := io.ReadFull(r, expanded[:size]); err != nil {
 		return nil, errBadGzip
 	}
-	if n, err := r.Read(expanded[size:]); n > 0 || !errors.Is(err, io.EOF) { // this verifies the checksum
+	// Reading to the end verifies the checksum.
+	if n, err := r.Read(expanded[size:]); n > 0 || !errors.Is(err, io.EOF) {
 		return nil, errBadGzip
 	}
 	return expanded[:size], nil

@@ -21,12 +21,11 @@ import (
 	"github.com/pemba-authz/pemba/internal/apierr"
 )
 
-// A request that never ends must not hold memory. Anonymous callers can send as many as they like.
+// A request that never ends must not hold memory for long, because anybody can send such requests.
 func TestReceive_UnfinishedAnonymousRequestsTimeOut(t *testing.T) {
-	own := serviceWith("a.Own", func(context.Context) error { return nil })
-	own = withAuth(AuthFrontDoor, own)
+	service := withAuth(AuthFrontDoor, serviceWith("a.Own", func(context.Context) error { return nil }))
 	s := New(Config{Authenticator: Keys(findKey), Log: discard, MaxStall: 50 * time.Millisecond})
-	s.Register(own)
+	s.Register(service)
 	addr := serve(t, s)
 	transport := &http.Transport{Protocols: new(http.Protocols)}
 	transport.Protocols.SetUnencryptedHTTP2(true)
@@ -46,7 +45,7 @@ func TestReceive_UnfinishedAnonymousRequestsTimeOut(t *testing.T) {
 		}
 		got.Body.Close()
 		if got.Header.Get("Grpc-Status") != "4" {
-			t.Errorf("%s: %v", method, got.Header)
+			t.Errorf("%s: got %v, want DEADLINE_EXCEEDED (4)", method, got.Header)
 		}
 	}
 }
@@ -68,11 +67,11 @@ func TestReceive_Gzip(t *testing.T) {
 	}
 }
 
-// The size that a gzip stream declares is what is counted, so it must be true.
+// The guard counts the size that a gzip stream declares, so gunzip must reject any other size.
 func FuzzGunzip(f *testing.F) {
 	var valid bytes.Buffer
 	z := gzip.NewWriter(&valid)
-	_, _ = z.Write(make([]byte, 1000)) // into memory
+	_, _ = z.Write(make([]byte, 1000)) // a bytes.Buffer does not fail
 	_ = z.Close()
 	f.Add(valid.Bytes())
 	f.Add(bytes.Repeat(valid.Bytes(), 2))

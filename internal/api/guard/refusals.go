@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	refusalInterval  = 10 * time.Second // between two lines of a refusalLog
-	maxLoggedCallers = 10               // in one line
+	// refusalInterval is the shortest time between two lines of a refusalLog.
+	refusalInterval = 10 * time.Second
+	// maxLoggedCallers limits the callers that one line names.
+	maxLoggedCallers = 10
 )
 
 // A refusalLog counts refused requests, and logs them at a bounded rate. Each line covers all
@@ -22,11 +24,15 @@ type refusalLog struct {
 	log     *slog.Logger
 	message string
 
-	mu       sync.Mutex
-	last     time.Time                // guarded by mu; of a line
-	requests int                      // guarded by mu; refused since then
-	from     []string                 // guarded by mu; the first callers of these
-	byReason map[apierr.Reason]uint64 // guarded by mu; since the start
+	// mu guards the fields below.
+	mu sync.Mutex
+	// last is when the last line was logged.
+	last time.Time
+	// requests counts the refusals since the last line, and from lists their first callers.
+	requests int
+	from     []string
+	// byReason counts all refusals since the server started.
+	byReason map[apierr.Reason]uint64
 }
 
 func newRefusalLog(log *slog.Logger, message string) *refusalLog {
@@ -43,7 +49,9 @@ func (r *refusalLog) add(caller, method string, err *authz.Error) {
 	}
 	if now := time.Now(); now.Sub(r.last) >= refusalInterval {
 		r.log.Warn(r.message, "requests", r.requests, "from", r.from, "method", method, "reason", string(err.Reason), "err", err)
-		r.last, r.requests, r.from = now, 0, nil
+		r.last = now
+		r.requests = 0
+		r.from = nil
 	}
 }
 
@@ -51,7 +59,9 @@ func (r *refusalLog) add(caller, method string, err *authz.Error) {
 func (s *Server) Refusals() map[apierr.Reason]uint64 {
 	s.overLimit.mu.Lock()
 	defer s.overLimit.mu.Unlock()
-	counts := map[apierr.Reason]uint64{ // a rate misses the first refusals of a counter that does not start at 0
+	// Report these reasons even before they occur. Prometheus misses the first increase of a counter that
+	// does not start at 0.
+	counts := map[apierr.Reason]uint64{
 		apierr.TooManyConnections: 0, apierr.TooManyRequests: 0, apierr.TooManyReads: 0, apierr.TooManyStreams: 0, apierr.TooManyBytes: 0,
 	}
 	maps.Copy(counts, s.overLimit.byReason)

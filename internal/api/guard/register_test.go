@@ -19,10 +19,10 @@ import (
 	pembav1 "github.com/pemba-authz/pemba/proto/pemba/v1"
 )
 
-// reasonStatus is a front door's Status.
+// reasonStatus is a Service.Status whose message is only the error's reason.
 func reasonStatus(e *authz.Error) error { return status.Error(GRPCCode(e.Code()), string(e.Reason)) }
 
-// withAuth returns s with other credentials for all methods.
+// withAuth replaces the Auth of all methods of s, and drops their scopes.
 func withAuth(auth Auth, s Service) Service {
 	for name, rule := range s.Rules {
 		s.Rules[name] = Rule{Kind: rule.Kind, Auth: auth}
@@ -42,7 +42,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// echo is a service with a method that does nothing and a stream that answers each message.
+// echo returns a service with two methods. Do does nothing, and the stream Echo answers each message.
 func echo(name string) Service {
 	s := serviceWith(name, func(context.Context) error { return nil })
 	s.Rules["Echo"] = Rule{Kind: KindLongStream}
@@ -64,10 +64,10 @@ func invoke(ctx context.Context, c *grpc.ClientConn, name string) error {
 }
 
 func TestRegister_RequiresKeysUnlessTheServiceAuthenticates(t *testing.T) {
-	plain, bare, own := echo("a.Plain"), echo("a.Bare"), withAuth(AuthFrontDoor, echo("a.Own"))
+	plain, bare, frontDoor := echo("a.Plain"), echo("a.Bare"), withAuth(AuthFrontDoor, echo("a.Own"))
 	bare.Bare = true
 	s := New(Config{Authenticator: Keys(findKey), Log: discard})
-	s.Register(plain, bare, own)
+	s.Register(plain, bare, frontDoor)
 	c := client(t, s)
 	for _, name := range []string{"a.Plain", "a.Bare"} {
 		if err := invoke(deadline(t), c, name); status.Code(err) != codes.Unauthenticated {
@@ -91,8 +91,9 @@ func TestRegister_EnforcesMaxRequestBytes(t *testing.T) {
 	send := func(n int) codes.Code {
 		return status.Code(c.Invoke(deadline(t), "/a.Small/Do", wrapperspb.Bytes(make([]byte, n)), &emptypb.Empty{}))
 	}
-	if got := send(98); got != codes.OK { // and two bytes before them
-		t.Errorf("100 bytes: got %v", got)
+	// The field's tag and length take two more bytes.
+	if got := send(98); got != codes.OK {
+		t.Errorf("100 bytes: got %v, want OK", got)
 	}
 	if got := send(99); got != codes.InvalidArgument {
 		t.Errorf("101 bytes: got %v, want INVALID_ARGUMENT", got)
@@ -138,7 +139,7 @@ func TestRegister_AddsServicesToHealth(t *testing.T) {
 	s.Register(echo("a.Plain"))
 	got, err := healthpb.NewHealthClient(client(t, s)).Check(deadline(t), &healthpb.HealthCheckRequest{Service: "a.Plain"})
 	if err != nil || got.GetStatus() != healthpb.HealthCheckResponse_NOT_SERVING {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("got %v, %v, want NOT_SERVING", got, err)
 	}
 }
 
@@ -167,13 +168,13 @@ func TestStream_WaitsForBytes(t *testing.T) {
 			case name == "continues" && err != nil:
 				t.Error(err)
 			case name == "ends" && (status.Code(err) != codes.ResourceExhausted || !strings.Contains(err.Error(), "TOO_MANY_BYTES")):
-				t.Errorf("without bytes for long: %v", err)
+				t.Errorf("got %v, want RESOURCE_EXHAUSTED with TOO_MANY_BYTES", err)
 			}
 		})
 	}
 }
 
-// Each open stream keeps its headers in memory, and watching health needs no key.
+// Headers need a limit, because each open stream keeps them in memory and watching health needs no key.
 func TestRegister_HeadersAreBounded(t *testing.T) {
 	c := healthpb.NewHealthClient(client(t, New(Config{Log: discard})))
 	for size, want := range map[int]codes.Code{12 << 10: codes.OK, 16 << 10: codes.Internal} {

@@ -24,37 +24,42 @@ type Rule struct {
 	Kind Kind
 	Auth Auth
 
-	// Scopes are those that a caller needs, all of them. They require AuthKey.
+	// Scopes lists the scopes that a caller must all have. Only a rule with AuthKey can have scopes.
 	Scopes authz.Scopes
 
-	// Tenant says where a request names its tenant: the path of a field of the first message, such
-	// as "start.tenant", or a wildcard of the route's pattern, or CallerTenant. "" = it has none.
+	// Tenant says where a request names its tenant. For a gRPC method, it is the path of a field in the
+	// first message, such as "start.tenant", or CallerTenant. For a route, it is the name of a wildcard in
+	// the pattern. It is empty if requests have no tenant.
 	Tenant string
 
-	// MaxRequestBytes limits a message or body. 0 = the limit of the Service, else of the Config.
+	// MaxRequestBytes limits a message or a body. The default is the limit of the Service, or else that of
+	// the Config.
 	MaxRequestBytes int
 
-	// TimeoutFactor multiplies Config.MaxWait and Config.MaxStall. 0 = 1.
+	// TimeoutFactor multiplies Config.MaxWait and Config.MaxStall. The default is 1.
 	TimeoutFactor int
 
-	// Interruptible ends a stream when shutdown begins, as KindLongStream does. Others may finish.
+	// Interruptible makes a stream end when shutdown begins. Streams of KindLongStream always do, and all
+	// other calls are allowed to finish.
 	Interruptible bool
 }
 
-// Rules has a row for each method of a service, by its name without the service.
+// Rules has the rule of each method of a service. The keys are method names without the service.
 type Rules map[string]Rule
 
 // A Kind selects the limits of a method.
 type Kind uint8
 
 const (
-	// KindCheck answers quickly and changes nothing.
+	// KindCheck is for methods that answer quickly and change nothing.
 	KindCheck Kind = iota + 1
-	// KindRead keeps a view or an upload in memory while it runs, and takes one of Config.MaxReads.
+	// KindRead is for methods that keep a view or an upload in memory while they run. Config.MaxReads
+	// limits their calls.
 	KindRead
-	// KindWrite changes something. Its response is never refused.
+	// KindWrite is for methods that change something. Their responses are never refused.
 	KindWrite
-	// KindLongStream lasts as long as its client wants, and takes one of Config.MaxStreams.
+	// KindLongStream is for streams that last as long as their client wants. Config.MaxStreams limits
+	// their calls.
 	KindLongStream
 )
 
@@ -62,37 +67,43 @@ const (
 type Auth uint8
 
 const (
-	// AuthKey needs a key, certificate or ID token, if the server has Config.Clients.
+	// AuthKey requires a key, a certificate or an ID token, if the server has a Config.Authenticator.
 	AuthKey Auth = iota
 	// AuthFrontDoor leaves authentication to the handler. Callers count as anonymous unless the
 	// front door's Subject function verifies them.
 	AuthFrontDoor
 	// AuthNone needs no credentials.
 	AuthNone
-	// AuthLogin exchanges credentials in the request for a token. Logins have their own share.
+	// AuthLogin is for methods that exchange credentials in the request for a token. Logins have their
+	// own pool.
 	AuthLogin
-	// AuthProbe is for health checks, which need no credentials and have their own share.
+	// AuthProbe is for health checks, which need no credentials and have their own pool.
 	AuthProbe
 )
 
-// A SubjectFunc returns the subject whose credentials the headers of a request prove, "" = none. It
-// is called before the request is read, and must not wait for other nodes.
+// A SubjectFunc verifies the credentials in a request's headers and returns their subject, or "" if there
+// are no valid ones. It is called before the request is read, and must not wait for other nodes.
 //
-// Subjects that one party can create at will have the same group, "" = none. Together they get
-// the share of one caller.
+// If one party can create any number of subjects, the function returns the same group for all of them.
+// A group gets the share of one caller. The group is "" for a subject that belongs to none.
 type SubjectFunc func(context.Context) (subject, group string)
 
 // A Method is a registered gRPC method or HTTP route.
 type Method struct {
 	Rule
-	Name          string // SERVICE/METHOD, or the pattern of a route
-	Route         string // the pattern at which a Gateway serves a gRPC method, "" = none
-	IsRoute       bool
-	IsStream      bool // in at least one direction
+	// Name is "SERVICE/METHOD" for a gRPC method, and the pattern for a route.
+	Name string
+	// Route is the pattern at which a Gateway also serves a gRPC method. It is empty if there is none.
+	Route string
+	// IsRoute is true for an HTTP route.
+	IsRoute bool
+	// IsStream is true if the client or the server sends a stream.
+	IsStream bool
+	// ClientStreams is true if the client sends a stream.
 	ClientStreams bool
 }
 
-// Methods returns everything that is registered, by name.
+// Methods returns all registered methods and routes, sorted by name.
 func (s *Server) Methods() []Method {
 	var all []Method
 	for _, name := range slices.Sorted(maps.Keys(s.methods)) {
@@ -101,7 +112,7 @@ func (s *Server) Methods() []Method {
 	return all
 }
 
-// A method is a Method with what its calls need.
+// A method is a Method together with everything that the guard needs to serve it.
 type method struct {
 	Method
 	service, shortName string
@@ -109,10 +120,14 @@ type method struct {
 	tenantPath         []protoreflect.FieldDescriptor
 	subject            SubjectFunc
 	status             func(*authz.Error) error
-	isBare             bool              // see Service.Bare
-	isUpload           bool              // the client sends a stream, and gets one response
-	isBridge           bool              // it is an HTTP route that leads to gRPC methods
-	meter              *telemetry.Method // nil = not measured
+	// isBare is the value of Service.Bare.
+	isBare bool
+	// isUpload is true if the client sends a stream and gets one response.
+	isUpload bool
+	// isBridge is true for an HTTP route that leads to gRPC methods. See protocol.
+	isBridge bool
+	// meter is nil if calls are not measured.
+	meter *telemetry.Method
 
 	// The following fields are set only for gRPC methods.
 
@@ -148,7 +163,7 @@ func methodsOf(service string) (protoreflect.MethodDescriptors, error) {
 	return d.Methods(), nil
 }
 
-// addMethod completes m and adds it to the table. It panics if its rule is missing or invalid.
+// addMethod completes m and adds it to s.methods. It panics if the rule of m is missing or invalid.
 func (s *Server) addMethod(m *method) *method {
 	if err := m.validate(); err != nil {
 		panic(fmt.Errorf("guard: register %s: %w", m.Name, err))
@@ -157,9 +172,11 @@ func (s *Server) addMethod(m *method) *method {
 	return m
 }
 
+// completeMethod derives the timeouts, the size limit and the meter of m from the configuration.
 func (s *Server) completeMethod(m *method) *method {
 	factor := time.Duration(max(m.TimeoutFactor, 1))
-	m.maxWait, m.maxStall = factor*s.MaxWait, factor*s.MaxStall
+	m.maxWait = factor * s.MaxWait
+	m.maxStall = factor * s.MaxStall
 	m.MaxRequestBytes = min(cmp.Or(m.MaxRequestBytes, s.MaxRequestBytes), s.MaxRequestBytes)
 	if !m.isBare {
 		m.meter = s.Meter.Method(m.service, m.shortName, m.IsStream)
@@ -200,7 +217,8 @@ func findField(method, path string) (fields []protoreflect.FieldDescriptor, err 
 			return nil, fmt.Errorf("its request has no field %s for the tenant", path)
 		}
 		field := message.Fields().ByTextName(name)
-		fields, message = append(fields, field), field.Message()
+		fields = append(fields, field)
+		message = field.Message()
 	}
 	if last := fields[len(fields)-1]; last.Kind() != protoreflect.StringKind || last.IsList() {
 		return nil, fmt.Errorf("the field %s for the tenant is not a string", path)
@@ -208,7 +226,7 @@ func findField(method, path string) (fields []protoreflect.FieldDescriptor, err 
 	return fields, nil
 }
 
-// tenantOf returns the tenant that a request names, "" = the method has none.
+// tenantOf returns the tenant that a request names, or "" if the method has no field for it.
 func (m *method) tenantOf(request any) string {
 	message, ok := request.(proto.Message)
 	if !ok || m.tenantPath == nil {
@@ -221,8 +239,8 @@ func (m *method) tenantOf(request any) string {
 	return cmp.Or(value.String(), authz.DefaultTenant)
 }
 
-// isQuestion reports whether requests count against the memory for questions, which imports and
-// other writes cannot use up.
+// isQuestion reports whether the method only asks about data, as checks, reads and streams of checks do.
+// Its requests then have their own byte budget, which imports and other writes cannot use up.
 func (m *method) isQuestion() bool {
 	return m.Kind == KindCheck || m.Kind == KindRead && !m.isUpload || m.Kind == KindLongStream && m.Scopes == authz.ScopeCheck
 }

@@ -30,26 +30,28 @@ import (
 
 var writeRule = Rule{Kind: KindWrite, Scopes: authz.ScopeCheck}
 
-// serviceWith is a service that does something.
+// serviceWith returns a service whose only method, Do, calls do.
 func serviceWith(name string, do func(context.Context) error) Service {
+	handler := func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+		if err := decode(&emptypb.Empty{}); err != nil {
+			return nil, err
+		}
+		return &emptypb.Empty{}, do(ctx)
+	}
 	return Service{Status: reasonStatus, Rules: Rules{"Do": writeRule}, Desc: &grpc.ServiceDesc{
-		ServiceName: name, HandlerType: (*any)(nil),
-		Methods: []grpc.MethodDesc{{MethodName: "Do", Handler: func(_ any, ctx context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
-			if err := decode(&emptypb.Empty{}); err != nil {
-				return nil, err
-			}
-			return &emptypb.Empty{}, do(ctx)
-		}}},
+		ServiceName: name, HandlerType: (*any)(nil), Methods: []grpc.MethodDesc{{MethodName: "Do", Handler: handler}},
 	}}
 }
 
-// A request is sent in all protocols.
+// A request describes a call that can be sent in any protocol.
 type request struct {
 	headers map[string]string
-	bytes   int // of the body
+	// bytes is the size of the payload.
+	bytes int
 }
 
-// protocols are the protocols. They return the reason of a refusal, "" = there is none.
+// protocols has a function for each protocol that sends a request. The function returns the reason why the
+// request was refused, or "" if it succeeded.
 var protocols = map[string]func(*testing.T, *fixture, request) string{
 	"gRPC": func(t *testing.T, s *fixture, r request) string {
 		ctx := deadline(t)
@@ -70,7 +72,7 @@ var protocols = map[string]func(*testing.T, *fixture, request) string{
 	},
 }
 
-// post sends a request and returns the reason of a refusal, by the guard or by a gRPC service.
+// post sends an HTTP request. It returns the reason or the message of the error, or "" if there is none.
 func post(t *testing.T, s *fixture, path string, body []byte, headers map[string]string) string {
 	t.Helper()
 	sent, err := http.NewRequest("POST", s.url+path, bytes.NewReader(body))
@@ -96,7 +98,7 @@ func post(t *testing.T, s *fixture, path string, body []byte, headers map[string
 	return reason
 }
 
-// withAllProtocols runs a test with all protocols, in plaintext and with TLS. do is what the handlers do.
+// withAllProtocols runs a test in every protocol, both in plaintext and with TLS. Each handler calls do.
 func withAllProtocols(t *testing.T, c Config, do func(context.Context), test func(t *testing.T, s *fixture, ask func(request) string)) {
 	t.Helper()
 	withAndWithoutTLS(t, c, func(s *Server) {
@@ -116,7 +118,8 @@ func noop(context.Context) {}
 
 func TestRules_Keys(t *testing.T) {
 	var caller authz.Caller
-	withAllProtocols(t, Config{Authenticator: Keys(findKey)}, func(ctx context.Context) { caller = AuditCaller(ctx) }, func(t *testing.T, _ *fixture, ask func(request) string) {
+	noteCaller := func(ctx context.Context) { caller = AuditCaller(ctx) }
+	withAllProtocols(t, Config{Authenticator: Keys(findKey)}, noteCaller, func(t *testing.T, _ *fixture, ask func(request) string) {
 		for key, want := range map[string]string{"": "NO_KEY", "Basic right": "NO_KEY", "Bearer wrong": "WRONG_KEY", "Bearer right": ""} {
 			r := request{headers: map[string]string{"authorization": key}}
 			if got := ask(r); got != want {
@@ -124,7 +127,7 @@ func TestRules_Keys(t *testing.T) {
 			}
 		}
 		if want := (authz.Caller{Name: "app", Address: "127.0.0.1"}); caller != want {
-			t.Errorf("the caller is %+v", caller)
+			t.Errorf("the caller is %+v, want %+v", caller, want)
 		}
 	})
 }
@@ -150,20 +153,20 @@ func TestRules_Bytes(t *testing.T) {
 		}
 		s.pools.clients.writeBytes.force(otherCaller, limit)
 		if got := ask(request{bytes: 10 << 10}); got != "TOO_MANY_BYTES" {
-			t.Errorf("beside other large requests: got %q", got)
+			t.Errorf("beside other large requests: got %q, want TOO_MANY_BYTES", got)
 		}
 		if got := ask(request{bytes: 100}); got != "" {
-			t.Errorf("a small request: got %q", got)
+			t.Errorf("a small request: got %q, want success", got)
 		}
 		s.pools.clients.writeBytes.release(otherCaller, limit)
 		if got := ask(request{bytes: 90 << 10}); got != "" {
-			t.Errorf("a large request, alone: got %q", got)
+			t.Errorf("a large request, alone: got %q, want success", got)
 		}
 	})
 }
 
-// A body counts before it arrives. Anonymous callers who announce large ones and send nothing must not
-// use up the bytes of those who have a key.
+// A body counts before it arrives. Anonymous callers who announce large bodies and send nothing must not
+// use up the byte budget of callers with a key.
 func TestHTTP_AnonymousCallersDoNotBlockOthers(t *testing.T) {
 	const limit = 64 << 10
 	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey), MaxBytes: limit}, func(s *Server) {
@@ -173,12 +176,12 @@ func TestHTTP_AnonymousCallersDoNotBlockOthers(t *testing.T) {
 		write(t, s.connect(t, "http/1.1"), fmt.Sprintf("POST /open HTTP/1.1\r\nHost: localhost\r\nContent-Length: %d\r\n\r\n", limit))
 		eventually(t, "the announced body counts", func() bool { return s.pools.anonymous.questionBytes.usage().Used > 0 })
 		if got := protocols["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer right"}, bytes: 10 << 10}); got != "" {
-			t.Errorf("a call with a key: got %q", got)
+			t.Errorf("a call with a key: got %q, want success", got)
 		}
 	})
 }
 
-// The same goes for a caller with restrictions: its announcements leave bytes for others.
+// A caller with a key who announces large bodies and sends nothing must leave bytes for other callers.
 func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 	const limit = 1 << 20 // net/http reads up to 256 KiB of a body before it writes a refusal
 	greedy := &authz.Rights{Scopes: authz.AllScopes}
@@ -206,20 +209,21 @@ func TestHTTP_OneCallerLeavesBytesForOthers(t *testing.T) {
 		}
 		defer got.Body.Close()
 		if got.StatusCode != http.StatusTooManyRequests {
-			t.Errorf("more than its share: status %d", got.StatusCode)
+			t.Errorf("above the caller's share: got status %d, want 429", got.StatusCode)
 		}
 		if got := protocols["gRPC"](t, s, request{headers: map[string]string{"authorization": "Bearer other"}, bytes: 150 << 10}); got != "" {
-			t.Errorf("another caller: got %q", got)
+			t.Errorf("another caller: got %q, want success", got)
 		}
 	})
 }
 
 func TestRules_PanicsMetricsAndTraces(t *testing.T) {
 	tracer, spans := recorded.New(0)
-	withAllProtocols(t, Config{Meter: &telemetry.Meter{}, Tracer: tracer}, func(context.Context) { panic("secret detail") }, func(t *testing.T, s *fixture, ask func(request) string) {
+	panics := func(context.Context) { panic("secret detail") }
+	withAllProtocols(t, Config{Meter: &telemetry.Meter{}, Tracer: tracer}, panics, func(t *testing.T, s *fixture, ask func(request) string) {
 		const parent = "00f067aa0ba902b7"
 		if got := ask(request{headers: map[string]string{"traceparent": "00-4bf92f3577b34da6a3ce929d0e0e4736-" + parent + "-01"}}); got != "INTERNAL" {
-			t.Errorf("got %q", got)
+			t.Errorf("got %q, want INTERNAL", got)
 		}
 		method, name := "Do", "a.Service/Do"
 		if strings.HasSuffix(t.Name(), "/HTTP") {
@@ -227,15 +231,15 @@ func TestRules_PanicsMetricsAndTraces(t *testing.T) {
 		}
 		i := slices.IndexFunc(s.Meter.Stats(), func(m telemetry.MethodStats) bool { return m.Method == method })
 		if i < 0 || s.Meter.Stats()[i].Codes[codes.Internal] == 0 {
-			t.Errorf("it was not counted: %+v", s.Meter.Stats())
+			t.Errorf("got %+v, want an internal error counted for %s", s.Meter.Stats(), method)
 		}
 		if _, traced := spans.Below(parent)[name]; !traced || spans.Failure(name) != "INTERNAL" {
-			t.Errorf("got spans %v, failure %q", spans.Below(parent), spans.Failure(name))
+			t.Errorf("got the spans %v with the failure %q, want %s with INTERNAL", spans.Below(parent), spans.Failure(name), name)
 		}
 	})
 }
 
-// Requests of foreign web pages. gRPC is not within a browser's reach.
+// Requests from web pages of other origins are refused. Only HTTP is tested, because browsers cannot send gRPC.
 func TestHTTP_ForeignPages(t *testing.T) {
 	for _, c := range []struct {
 		clients      Authenticator
@@ -270,15 +274,15 @@ func TestHTTP_ForeignPages(t *testing.T) {
 			}
 			defer got.Body.Close()
 			var refusal struct{ Reason string }
-			_ = json.NewDecoder(got.Body).Decode(&refusal) // an answer has no body
+			_ = json.NewDecoder(got.Body).Decode(&refusal) // fails for a successful response, which has no body
 			if refusal.Reason != c.want || len(got.Header.Values("Access-Control-Allow-Origin")) != 0 {
-				t.Errorf("%+v: got %d, %q", c, got.StatusCode, refusal.Reason)
+				t.Errorf("%+v: got %d with the reason %q, want %q and no CORS header", c, got.StatusCode, refusal.Reason, c.want)
 			}
 		})
 	}
 }
 
-// Browsers ask before they send what a page of another origin wants to.
+// Before a browser sends a request for a page of another origin, it asks for permission with OPTIONS.
 func TestHTTP_AllowedOrigins(t *testing.T) {
 	withAndWithoutTLS(t, Config{Authenticator: Keys(findKey), AllowOrigins: []string{"https://app.example"}}, func(s *Server) {
 		s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})})
@@ -311,7 +315,7 @@ func TestHTTP_AllowedOrigins(t *testing.T) {
 			got.Body.Close()
 			if allowed := got.Header.Get("Access-Control-Allow-Origin"); got.StatusCode != c.status || allowed != c.allowed ||
 				c.method == "OPTIONS" && (got.Header.Get("Access-Control-Allow-Headers") != "") != (c.allowed != "") {
-				t.Errorf("%s from %q: got %d, %v", c.method, c.origin, got.StatusCode, got.Header)
+				t.Errorf("%s from %q: got %d, %v, want %d and the allowed origin %q", c.method, c.origin, got.StatusCode, got.Header, c.status, c.allowed)
 			}
 		}
 	})
@@ -337,15 +341,15 @@ func TestHTTP_BadRequests(t *testing.T) {
 		var refusal struct{ Reason, Message, Fix string }
 		if err := json.NewDecoder(got.Body).Decode(&refusal); err != nil || got.StatusCode != http.StatusNotFound ||
 			got.Header.Get("Content-Type") != "application/json" || refusal.Reason != "UNKNOWN_PATH" || refusal.Fix == "" {
-			t.Errorf("an unknown path: %d, %+v, %v", got.StatusCode, refusal, err)
+			t.Errorf("an unknown path: got %d, %+v, %v, want 404 with UNKNOWN_PATH and a fix", got.StatusCode, refusal, err)
 		}
 		if got := get(21 << 10); got.StatusCode != http.StatusRequestHeaderFieldsTooLarge {
-			t.Errorf("headers of 21 KiB: %d", got.StatusCode)
+			t.Errorf("headers of 21 KiB: got status %d, want 431", got.StatusCode)
 		}
 	})
 }
 
-// A panic after the beginning of the answer must not pass for its end.
+// If a handler panics after its response has begun, the client must not take the response for a complete one.
 func TestHTTP_PanicInTheMiddleBreaksTheAnswer(t *testing.T) {
 	withAndWithoutTLS(t, Config{}, func(s *Server) {
 		s.Handle(Handler{Pattern: "/do", Rule: writeRule, Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -359,7 +363,7 @@ func TestHTTP_PanicInTheMiddleBreaksTheAnswer(t *testing.T) {
 			_, err = io.ReadAll(r.Body)
 		}
 		if err == nil {
-			t.Error("the answer is complete")
+			t.Error("the client read a complete response, want an error")
 		}
 	})
 }
@@ -376,7 +380,7 @@ func TestHTTP_FrontDoorWritesRefusals(t *testing.T) {
 		}
 		defer r.Body.Close()
 		if r.StatusCode != http.StatusTeapot {
-			t.Errorf("got %d", r.StatusCode)
+			t.Errorf("got status %d, want 418", r.StatusCode)
 		}
 	})
 }

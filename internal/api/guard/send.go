@@ -13,23 +13,28 @@ import (
 	"github.com/pemba-authz/pemba/proto/codec"
 )
 
-// maxUncountedResponses is the number of unread responses that a finished call may leave behind. With
-// more, it counts as all that gRPC queues for a stream, because small messages are not counted singly.
+// maxUncountedResponses is the number of unread responses that a finished call may leave behind for
+// free. Small responses are not counted one by one. So a call that leaves more is charged streamWindow
+// bytes, which is about the most that gRPC queues for a stream.
 const maxUncountedResponses = 4
 
-// An outgoing is an encoded response. gRPC keeps it until the client's flow control lets it pass,
-// which may be never, and then frees it. Until then, it counts against its call.
+// An outgoing is an encoded response that counts against its call until gRPC frees it. gRPC keeps it
+// until the client's flow control lets it pass, which may be never. To learn when that happens, an
+// outgoing wraps the response's buffer and follows its reference count.
 type outgoing struct {
 	mem.Buffer
-	call       *call
-	data       mem.BufferSlice // contains only this
-	held       int64
-	refs       atomic.Int32
-	wasFreed   atomic.Bool // at least once
+	call *call
+	// data is what gRPC gets from the codec. Its only element is this outgoing.
+	data mem.BufferSlice
+	// held is what the call holds of the byte budget for this response.
+	held int64
+	refs atomic.Int32
+	// wasFreed is true once Free has been called.
+	wasFreed   atomic.Bool
 	isReleased atomic.Bool
 }
 
-// outgoingCodec passes an outgoing to gRPC.
+// outgoingCodec is the gRPC server's codec. Responses reach it already encoded, as values of *outgoing.
 type outgoingCodec struct{ codec.Codec }
 
 func (outgoingCodec) Marshal(v any) (mem.BufferSlice, error) {
@@ -40,9 +45,10 @@ func (outgoingCodec) Marshal(v any) (mem.BufferSlice, error) {
 	return o.data, nil
 }
 
-// encode encodes and counts a response. The caller must pass it to gRPC.
+// encode encodes a response and counts it against the caller's share. The result must be passed to gRPC
+// or freed.
 func (c *call) encode(response any) (*outgoing, error) {
-	data, err := codec.Codec{}.Marshal(response) // one buffer
+	data, err := codec.Codec{}.Marshal(response) // returns exactly one buffer
 	if err != nil {
 		return nil, err
 	}
@@ -68,22 +74,31 @@ func (c *call) encode(response any) (*outgoing, error) {
 	if c.method.IsStream {
 		o = new(outgoing)
 	}
-	o.Buffer, o.call, o.data, o.held = data[0], c, data, held
+	o.Buffer = data[0]
+	o.call = c
+	o.data = data
+	o.held = held
 	o.refs.Store(1)
 	data[0] = o
 	return o, nil
 }
 
+// acquireResponse counts a response of size bytes against the caller's share, and returns the amount that
+// it has counted. If the share is used up, a stream waits, a write proceeds, and other calls fail.
 func (c *call) acquireResponse(size int) (held int64, err error) {
 	bytes := c.pool.responseBytes
-	switch held = bytes.weight(size); {
+	held = bytes.weight(size)
+	switch {
 	case held == 0:
-	case c.method.IsStream: // a response that waits is in memory, too
+	case c.method.IsStream:
+		// A response that waits is already in memory, so the queue is limited, too.
 		err = bytes.await(c, c.id, held, bytes.max/2, c.method.maxStall)
 		if e := (*authz.Error)(nil); errors.As(err, &e) && e.Reason == bytes.reason {
-			e.Reason, e.Fix = apierr.SlowReader, "read faster or request less"
+			e.Reason = apierr.SlowReader
+			e.Fix = "read faster or request less"
 		}
-	case c.method.Kind == KindWrite: // the change has happened
+	case c.method.Kind == KindWrite:
+		// The change has happened, so the client must learn about it.
 		bytes.force(c.id, held)
 	default:
 		err = bytes.acquire(c.id, held)
@@ -91,22 +106,24 @@ func (c *call) acquireResponse(size int) (held int64, err error) {
 	return held, err
 }
 
-// holdInnerResponse counts a response for an HTTP client until the request ends, or until releaseTranscoded.
+// holdInnerResponse counts the response of an inner call against the outer call. It counts until the HTTP
+// request ends, or until releaseInnerResponse is called.
 func (c *call) holdInnerResponse(response any) (held int64, err error) {
-	const copies = 3 // the message, and its longer JSON
+	const copies = 3 // one for the message, and two for its JSON, which is longer
 	m, _ := response.(proto.Message)
 	held, err = c.acquireResponse(copies * proto.Size(m))
 	if err == nil && held > 0 {
 		c.outer.mu.Lock()
 		defer c.outer.mu.Unlock()
-		if c.outer.responseBytes += held; c.outer.hasEnded { // the client is gone
+		c.outer.responseBytes += held
+		if c.outer.hasEnded { // the client is gone
 			c.outer.releaseResponsesLocked()
 		}
 	}
 	return held, err
 }
 
-// releaseInnerResponse returns the bytes of a response while the HTTP request is open.
+// releaseInnerResponse returns what holdInnerResponse has counted, while the HTTP request is still open.
 func (c *call) releaseInnerResponse(held int64) {
 	c.outer.mu.Lock()
 	defer c.outer.mu.Unlock()
@@ -119,8 +136,9 @@ func (o *outgoing) Ref() {
 	o.Buffer.Ref()
 }
 
-// Free is first called when gRPC has queued the message. If the stream has ended by then, gRPC may
-// drop the message without another call.
+// Free drops a reference, and releases the response with the last one. gRPC calls Free for the first time
+// when it has queued the message. If the stream has already ended by then, gRPC may drop the message
+// without calling Free again, so in that case the first call releases it.
 func (o *outgoing) Free() {
 	isDropped := !o.wasFreed.Swap(true) && o.call.transport.Context().Err() != nil
 	o.Buffer.Free()
@@ -132,12 +150,13 @@ func (o *outgoing) Free() {
 func (c *call) releaseResponse(held int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.hasEnded && !c.isLingering { // its connection is closed
+	if c.hasEnded && !c.isLingering { // everything was released when the connection closed
 		return
 	}
 	c.responseBytes -= held
 	c.pool.responseBytes.release(c.id, held)
-	if c.unsent--; c.unsent == 0 && c.hasEnded {
+	c.unsent--
+	if c.unsent == 0 && c.hasEnded {
 		c.releaseResponsesLocked()
 	}
 }

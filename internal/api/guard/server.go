@@ -1,5 +1,8 @@
-// Package guard serves the client port: gRPC and HTTP/1.1 on one address. Front doors
-// provide gRPC services and HTTP handlers; the guard puts the same rules around both.
+// Package guard serves the client port, which speaks gRPC and HTTP/1.1 on one address.
+//
+// Each API is a package called a front door, which registers gRPC services and HTTP handlers here, with
+// a Rule for each method. The guard applies authentication, limits, deadlines, metrics, traces, auditing
+// and shutdown to all of them in the same way, so no protocol is a way around a rule.
 package guard
 
 import (
@@ -19,55 +22,70 @@ import (
 )
 
 const (
-	connectTimeout   = 10 * time.Second // for the handshakes of a new connection, and for the headers of an HTTP request
-	keepaliveTime    = 2 * time.Minute  // an idle gRPC connection is probed after this; one of HTTP is closed
-	keepaliveTimeout = 20 * time.Second // a connection is closed when a probe is not answered
-	keepaliveMinimum = 10 * time.Second // connections of clients that probe more often are closed
-	maxConnStreams   = 1024             // requests in progress on one gRPC connection; more wait in the client
+	// connectTimeout limits the handshakes of a new connection, and the time for an HTTP request's headers.
+	connectTimeout = 10 * time.Second
+	// After keepaliveTime without traffic, a gRPC connection is pinged and an HTTP connection is closed.
+	keepaliveTime = 2 * time.Minute
+	// keepaliveTimeout is how long a client has to answer a ping before its connection is closed.
+	keepaliveTimeout = 20 * time.Second
+	// keepaliveMinimum is the shortest allowed time between a client's pings. If a client pings more often,
+	// its connection is closed.
+	keepaliveMinimum = 10 * time.Second
+	// maxConnStreams limits the open requests on one gRPC connection. Further requests wait in the client.
+	maxConnStreams = 1024
 
-	// streamWindow is what a client may send on a stream before its handler reads, and about what gRPC
-	// queues for a client that does not read. By default, gRPC would raise the first to 16 MiB.
+	// streamWindow is how many bytes a client may send on a stream before the handler reads them. By
+	// default, gRPC would raise this to 16 MiB. It is also about what gRPC queues for a client that does
+	// not read.
 	streamWindow = 64 << 10
-	connWindow   = 16 << 20 // holds no memory: gRPC renews it when data arrives
+	// connWindow is the flow control window of a connection. A large one costs no memory, because gRPC
+	// renews it as soon as data arrives, whether or not a handler reads the data.
+	connWindow = 16 << 20
 
-	// streamWorkers is the number of permanent goroutines that handle requests. Their stacks are
-	// already large enough for a walk; growing those of new goroutines took 17 % of the process's
-	// time. If there are more requests at the same time, the others get new goroutines.
+	// streamWorkers is the number of permanent goroutines that handle requests. Their stacks have already
+	// grown large enough for a check. Growing the stacks of new goroutines took 17 % of the process's time.
+	// If all workers are busy, a request gets a new goroutine.
 	streamWorkers = 128
 )
 
-// A Server serves what front doors register, and gRPC health, on any number of
-// listeners. Register and Handle come before Serve; the other methods may be called
-// from any goroutine.
+// A Server serves the methods that front doors register, and gRPC's health service, on any number of
+// listeners. Register, Handle, Transcode and Gateway must be called before Serve. The other methods are
+// safe for concurrent use.
 type Server struct {
-	Config // with defaults; front doors use its Log, Meter and Tracer
+	// Config is the configuration with its defaults filled in. Front doors use its Log, Meter and Tracer.
+	Config
 
-	SlowLog *SlowLog // for requests that the guard cannot see; nil = off
+	// SlowLog logs slow requests. Front doors use it for the requests within a stream, which the guard
+	// cannot time. It is nil if Config.LogSlow is 0.
+	SlowLog *SlowLog
 
-	methods                    map[string]*method // the table of rules, by name
+	// methods has all registered methods and routes, by Method.Name.
+	methods                    map[string]*method
 	pools                      pools
 	conns                      *connTable
 	unauthenticated, overLimit *refusalLog
 	origins                    *http.CrossOriginProtection
 
-	port           *port
-	grpc           *grpc.Server
-	http           *http.Server
-	paths          *http.ServeMux
-	health         *health.Server
-	healthServices []string // of the services that health knows, "" included
+	port   *port
+	grpc   *grpc.Server
+	http   *http.Server
+	paths  *http.ServeMux
+	health *health.Server
+	// healthServices lists the names that the health service knows, including "" for the whole server.
+	healthServices []string
 
-	// stopping is cancelled when Shutdown begins; it ends what has no end of its own.
+	// stopping is canceled when Shutdown begins. That ends long streams and unfinished handshakes.
 	stopping context.Context
 	stop     context.CancelFunc
 }
 
-// New makes a Server. Its health is NOT_SERVING until SetReady(true).
+// New returns a Server. Its health is NOT_SERVING until SetReady(true) is called.
 func New(c Config) *Server {
 	c = c.withDefaults()
 	s := &Server{Config: c, health: health.NewServer(), paths: http.NewServeMux()}
 	s.stopping, s.stop = context.WithCancel(context.Background())
-	s.methods, s.pools = map[string]*method{}, newPools(c)
+	s.methods = map[string]*method{}
+	s.pools = newPools(c)
 	s.unauthenticated = newRefusalLog(c.Log, "refused requests without a valid key")
 	s.overLimit = newRefusalLog(c.Log, "refused requests above a limit")
 	s.conns = newConnTable(c.MaxConnections, s.overLimit)
@@ -94,7 +112,7 @@ func New(c Config) *Server {
 		Handler:           s.port.refuseGRPC(s.paths),
 		ReadHeaderTimeout: connectTimeout,
 		ReadTimeout:       c.MaxStall,
-		WriteTimeout:      2 * c.MaxStall, // from the end of the headers, so with the time for the answer
+		WriteTimeout:      2 * c.MaxStall, // includes the time to read the body and to compute the answer
 		IdleTimeout:       keepaliveTime,
 		MaxHeaderBytes:    maxHeaderBytes + c.MaxTokenBytes - 4<<10, // net/http reads 4 to 8 KiB more
 		ErrorLog:          slog.NewLogLogger(c.Log.Handler(), slog.LevelDebug),
@@ -127,9 +145,10 @@ func (s *Server) addHealthService(name string) {
 	s.health.SetServingStatus(name, healthpb.HealthCheckResponse_NOT_SERVING)
 }
 
-// ServeHealth answers an HTTP request with the state of gRPC health: status 200 or 503.
+// ServeHealth answers an HTTP request with the state of gRPC's health service. The status is 200 if the
+// server is serving, and 503 otherwise.
 func (s *Server) ServeHealth(w http.ResponseWriter, r *http.Request) {
-	state, _ := s.health.Check(r.Context(), &healthpb.HealthCheckRequest{}) // "" is a known service
+	state, _ := s.health.Check(r.Context(), &healthpb.HealthCheckRequest{}) // fails only for unknown services
 	w.Header().Set("Content-Type", "application/json")
 	if state.GetStatus() != healthpb.HealthCheckResponse_SERVING {
 		w.WriteHeader(http.StatusServiceUnavailable)
@@ -145,7 +164,7 @@ func (s *Server) Register(services ...Service) {
 	}
 }
 
-// GetServiceInfo describes the gRPC services, for reflection.
+// GetServiceInfo describes the registered gRPC services. gRPC's reflection service calls it.
 func (s *Server) GetServiceInfo() map[string]grpc.ServiceInfo { return s.grpc.GetServiceInfo() }
 
 // Handle adds routes for HTTP/1.1. It panics if one has no valid rule.
@@ -155,8 +174,8 @@ func (s *Server) Handle(handlers ...Handler) {
 	}
 }
 
-// Serve accepts connections until Shutdown, and then returns nil, or until lis
-// fails. It closes lis.
+// Serve accepts connections on lis, and closes lis before it returns. It returns nil after Shutdown, or an
+// error if lis fails.
 func (s *Server) Serve(lis net.Listener) error {
 	go func() { _ = s.http.Serve(s.port) }() // ends with Shutdown
 	if err := s.grpc.Serve(lis); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
@@ -165,8 +184,8 @@ func (s *Server) Serve(lis net.Listener) error {
 	return nil
 }
 
-// SetReady tells gRPC health, for every service, whether this node answers.
-// Requests are not refused by it: a node that is not ready refuses them itself.
+// SetReady sets the health of every service. It does not make the guard refuse requests, because a node
+// that is not ready refuses them itself.
 func (s *Server) SetReady(ready bool) {
 	state := healthpb.HealthCheckResponse_NOT_SERVING
 	if ready {
@@ -185,7 +204,7 @@ func (s *Server) Shutdown(ctx context.Context) error {
 	go func() { _ = s.http.Shutdown(ctx) }()
 	done := make(chan struct{})
 	go func() {
-		s.grpc.GracefulStop() // waits for HTTP connections, too: see port
+		s.grpc.GracefulStop() // also waits for HTTP connections; see port.ServerHandshake
 		close(done)
 	}()
 	select {

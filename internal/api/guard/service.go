@@ -19,22 +19,25 @@ type Service struct {
 	Impl  any
 	Rules Rules
 
-	// Status converts an error of a handler or of the guard to a gRPC status in the front door's
-	// format. nil = the default, see NewStatus. Errors that are a status already do not pass here.
+	// Status converts an error of a handler or of the guard to a gRPC status in the front door's format.
+	// It does not get errors that already are a status. The default is NewStatus with Domain.
 	Status func(*authz.Error) error
 
-	// Subject verifies callers of methods with AuthFrontDoor. nil = all count as anonymous.
+	// Subject verifies the callers of methods with AuthFrontDoor. If it is nil, all callers count as
+	// anonymous.
 	Subject SubjectFunc
 
-	// Bare means that calls are not measured, traced or logged, and that each message of a stream
-	// counts as a request: for health, reflection and the baseline of benchmarks.
+	// Bare turns off metrics, traces and the log of slow requests for this service. It also makes each
+	// message of a stream count against the caller's rate limit. It is meant for health, reflection and
+	// the baseline of benchmarks.
 	Bare bool
 
-	// MaxRequestBytes limits a request message. 0 = Config.MaxRequestBytes.
+	// MaxRequestBytes limits a request message. The default is Config.MaxRequestBytes.
 	MaxRequestBytes int
 }
 
-// wrapService returns the description of a service with each handler guarded.
+// wrapService registers the rules of a service. It returns a copy of the service's description whose
+// handlers pass through the guard.
 func (s *Server) wrapService(service Service) *grpc.ServiceDesc {
 	desc := *service.Desc
 	if service.Status == nil {
@@ -51,7 +54,8 @@ func (s *Server) wrapService(service Service) *grpc.ServiceDesc {
 			path: "/" + desc.ServiceName + "/" + name, impl: service.Impl,
 		})
 	}
-	desc.Methods, desc.Streams = slices.Clone(desc.Methods), slices.Clone(desc.Streams)
+	desc.Methods = slices.Clone(desc.Methods)
+	desc.Streams = slices.Clone(desc.Streams)
 	for i, d := range desc.Methods {
 		m := add(d.MethodName, false, false)
 		m.unaryHandler = d.Handler

@@ -20,11 +20,13 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry"
 )
 
-// serveFailing serves a method and a stream that fail as fail does.
+// serveFailing serves a unary method, Do, and a stream, Watch. Both return the result of fail.
 func serveFailing(t *testing.T, c Config, fail func(context.Context) error) *grpc.ClientConn {
 	service := serviceWith("a.Service", fail)
-	service.Status, service.Rules["Watch"] = nil, Rule{Kind: KindLongStream}
-	service.Desc.Streams = []grpc.StreamDesc{{StreamName: "Watch", ServerStreams: true, Handler: func(_ any, s grpc.ServerStream) error { return fail(s.Context()) }}}
+	service.Status = nil
+	service.Rules["Watch"] = Rule{Kind: KindLongStream}
+	watch := func(_ any, s grpc.ServerStream) error { return fail(s.Context()) }
+	service.Desc.Streams = []grpc.StreamDesc{{StreamName: "Watch", ServerStreams: true, Handler: watch}}
 	s := New(c)
 	s.Register(service)
 	return client(t, s)
@@ -50,7 +52,7 @@ func TestService_HidesAndLogsInternalErrors(t *testing.T) {
 		}
 		for _, m := range meter.Stats() {
 			if m.Codes[codes.Internal] != 1 || m.InFlight != 0 {
-				t.Errorf("counted %+v", m)
+				t.Errorf("counted %+v, want one internal error and no open request", m)
 			}
 		}
 	}
@@ -73,7 +75,7 @@ func TestService_CallsWithoutDeadlineGetTheDefault(t *testing.T) {
 			return context.Cause(ctx)
 		})
 		if err := invoke(t.Context(), conn, "a.Service"); status.Code(err) != codes.DeadlineExceeded {
-			t.Errorf("%s: got %v", name, err)
+			t.Errorf("%s: got %v, want DEADLINE_EXCEEDED", name, err)
 		}
 	}
 }

@@ -19,18 +19,22 @@ const (
 	slowPeriod = 10 * time.Second
 )
 
-// A SlowLog logs requests that take long. nil logs none.
+// A SlowLog logs slow requests. A nil SlowLog logs nothing. It is safe for concurrent use.
 type SlowLog struct {
 	log   *slog.Logger
 	limit time.Duration
 
-	mu      sync.Mutex
-	since   time.Time // guarded by mu; when the period began
-	lines   int       // guarded by mu; in this period
-	omitted int       // guarded by mu; requests without a line since the last one
+	// mu guards the fields below.
+	mu sync.Mutex
+	// since is when the current period began.
+	since time.Time
+	// lines counts the lines of the current period.
+	lines int
+	// omitted counts the slow requests that were not logged since the last line.
+	omitted int
 }
 
-// newSlowLog returns nil if limit is 0.
+// newSlowLog returns a log of the requests that take at least limit. It returns nil if limit is 0.
 func newSlowLog(log *slog.Logger, limit time.Duration) *SlowLog {
 	if limit <= 0 {
 		return nil
@@ -38,15 +42,17 @@ func newSlowLog(log *slog.Logger, limit time.Duration) *SlowLog {
 	return &SlowLog{log: log, limit: limit}
 }
 
-// A SlowCall is a request that is logged if it takes long. nil is none. Safe for concurrent use.
+// A SlowCall times one request for a SlowLog. A nil SlowCall does nothing. It is safe for concurrent use.
 type SlowCall struct {
-	log    *SlowLog
-	begun  time.Time
-	usage  authz.Usage
-	tenant atomic.Pointer[string] // nil = SetTenant was not called
+	log   *SlowLog
+	begun time.Time
+	usage authz.Usage
+	// tenant is nil until SetTenant is called.
+	tenant atomic.Pointer[string]
 }
 
-// Begin returns a context in which the request must be answered. The caller must call End.
+// Begin starts to time a request. The request must be answered with the returned context, which counts
+// the tuples that it reads. The caller must call End.
 func (l *SlowLog) Begin(ctx context.Context) (context.Context, *SlowCall) {
 	if l == nil {
 		return ctx, nil
@@ -55,14 +61,14 @@ func (l *SlowLog) Begin(ctx context.Context) (context.Context, *SlowCall) {
 	return authz.WithUsage(ctx, &c.usage), c
 }
 
-// SetTenant notes the tenant of the request, "" = none. Only the first call counts.
+// SetTenant notes the tenant of the request, which is "" if it has none. Only the first call has an effect.
 func (c *SlowCall) SetTenant(tenant string) {
 	if c != nil && c.tenant.Load() == nil {
 		c.tenant.Store(new(tenant))
 	}
 }
 
-// End logs the request if it has taken long.
+// End logs the request if it was slow.
 func (c *SlowCall) End(ctx context.Context, method string, code codes.Code) {
 	if c == nil {
 		return
@@ -94,19 +100,21 @@ func (c *SlowCall) End(ctx context.Context, method string, code codes.Code) {
 	c.log.log.Warn("slow request", fields...)
 }
 
-// allowLine reports whether there may be another line, and how many requests had none since the
-// last one.
+// allowLine reports whether the current period has room for another line. If so, it also returns how many
+// slow requests were omitted since the last line.
 func (l *SlowLog) allowLine(now time.Time) (omitted int, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if now.Sub(l.since) >= slowPeriod {
-		l.since, l.lines = now, 0
+		l.since = now
+		l.lines = 0
 	}
 	if l.lines == slowLines {
 		l.omitted++
 		return 0, false
 	}
 	l.lines++
-	omitted, l.omitted = l.omitted, 0
+	omitted = l.omitted
+	l.omitted = 0
 	return omitted, true
 }

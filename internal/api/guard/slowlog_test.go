@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"log/slog"
+	"slices"
 	"testing"
 	"time"
 	"unique"
@@ -25,14 +26,15 @@ func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
 	c.SetTenant("shop")
 	c.SetTenant("other")
 	c.begun = c.begun.Add(-time.Second)
-	c.End(&call{pool: &pool{}, id: unique.Make(callerIdentity{name: "key shop"}), lazyDeadline: lazyDeadline{Context: t.Context()}}, "a.Service/Do", codes.NotFound)
+	byKey := &call{pool: &pool{}, id: unique.Make(callerIdentity{name: "key shop"}), lazyDeadline: lazyDeadline{Context: t.Context()}}
+	c.End(byKey, "a.Service/Do", codes.NotFound)
 	ctx, c := l.Begin(audit.WithCall(t.Context()))
 	audit.Describe(ctx, audit.Call{Caller: "user:ann", Tenant: "_iam"})
 	c.SetTenant("")
 	c.begun = c.begun.Add(-time.Second)
 	c.End(ctx, "a.Service/Do", codes.OK)
 	if n := bytes.Count(out.Bytes(), []byte("\n")); n != 2 {
-		t.Errorf("%d lines", n)
+		t.Errorf("got %d lines, want 2", n)
 	}
 	for lines := json.NewDecoder(out); lines.More(); {
 		var got struct {
@@ -43,8 +45,9 @@ func TestSlowLog_LogsCallerMethodAndTenant(t *testing.T) {
 		if err := lines.Decode(&got); err != nil {
 			t.Fatal(err)
 		}
-		if got.Method != "a.Service/Do" || got.Took <= 0 || got.Caller+" "+got.Tenant+" "+got.Code != "key shop shop NotFound" && got.Caller+" "+got.Tenant+" "+got.Code != "user:ann _iam OK" {
-			t.Errorf("got %+v", got)
+		want := []string{"key shop shop NotFound", "user:ann _iam OK"}
+		if got.Method != "a.Service/Do" || got.Took <= 0 || !slices.Contains(want, got.Caller+" "+got.Tenant+" "+got.Code) {
+			t.Errorf("got %+v, want the method, a duration, and one of %q as caller, tenant and code", got, want)
 		}
 	}
 }
@@ -69,7 +72,7 @@ func TestSlowLog_OmitsFastRequests(t *testing.T) {
 		t.Error(out)
 	}
 	if off, _ := newTestSlowLog(0); off != nil {
-		t.Error("0 logs")
+		t.Error("a limit of 0 makes a log, want nil")
 	}
 }
 
@@ -78,13 +81,13 @@ func TestSlowLog_IsBounded(t *testing.T) {
 	now := time.Now()
 	for i := range 3 * slowLines {
 		if omitted, ok := l.allowLine(now); ok != (i < slowLines) || omitted != 0 {
-			t.Fatalf("line %d: %v, %d omitted", i, ok, omitted)
+			t.Fatalf("line %d: got %v with %d omitted, want %v with 0", i, ok, omitted, i < slowLines)
 		}
 	}
 	if omitted, ok := l.allowLine(now.Add(slowPeriod)); !ok || omitted != 2*slowLines {
-		t.Errorf("in the next period: %v, %d omitted", ok, omitted)
+		t.Errorf("first line of the next period: got %v with %d omitted, want true with %d", ok, omitted, 2*slowLines)
 	}
 	if omitted, ok := l.allowLine(now.Add(slowPeriod)); !ok || omitted != 0 {
-		t.Errorf("after that: %v, %d omitted", ok, omitted)
+		t.Errorf("second line of the next period: got %v with %d omitted, want true with 0", ok, omitted)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// The rest of a refused request's body must not be served as the next request. Behind a proxy, its
-// answer would go to another client.
+// The rest of a refused request's body must not be served as the next request. Behind a proxy, the response
+// to that request would go to another client.
 func TestTranscode_DoesNotServeTheBodyOfARefusedRequest(t *testing.T) {
 	withAndWithoutTLS(t, Config{}, func(s *Server) {
 		s.Register(serviceWith("a.Service", func(context.Context) error { return nil }))
@@ -26,7 +26,7 @@ func TestTranscode_DoesNotServeTheBodyOfARefusedRequest(t *testing.T) {
 			t.Fatal(err)
 		}
 		if text, err := io.ReadAll(refused.Body); err != nil || !strings.Contains(string(text), "more than 200000 objects") {
-			t.Errorf("%s, %v", text, err)
+			t.Errorf("got %s, %v, want an error about too many objects", text, err)
 		}
 		_, _ = io.WriteString(c, getPath) // fails if the server has closed the connection
 		if next, err := http.ReadResponse(answers, nil); err == nil {

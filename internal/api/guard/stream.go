@@ -16,23 +16,30 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// A serverStream counts the messages of a stream. A request counts until a response has been sent
-// for it, so requests do not pile up even if a client does not wait for responses or does not read them.
+// A serverStream is the stream that a handler gets from the gRPC server. It counts the bytes of messages.
+// A request counts until a response has been sent for it. So requests cannot pile up, even if the client
+// does not wait for responses or does not read them.
 type serverStream struct {
 	grpc.ServerStream
-	ctx      context.Context
-	call     *call
+	ctx  context.Context
+	call *call
+	// received counts requests, and answered counts the responses to them. answered never exceeds received.
 	received atomic.Int64
-	answered atomic.Int64 // never more than received
-	uploaded int64        // bytes of the last message of an upload
+	answered atomic.Int64
+	// uploaded is what the call holds of the byte budget for the latest message of an upload.
+	uploaded int64
 
-	hasLarge atomic.Bool // large is not empty
+	// hasLarge is true if large is not empty. It lets SendMsg skip the lock.
+	hasLarge atomic.Bool
 	mu       sync.Mutex
-	large    []largeRequest // guarded by mu; received and not answered, in order
+	// large lists the unanswered requests that count against the byte budget, oldest first. Guarded by mu.
+	large []largeRequest
 }
 
+// A largeRequest is a request of a stream that counts against the byte budget.
 type largeRequest struct {
-	number int64 // from 1
+	// number is the position of the request in its stream, starting at 1.
+	number int64
 	bytes  int64
 }
 
@@ -43,7 +50,8 @@ func (s *serverStream) RecvMsg(m any) error {
 	if !c.method.ClientStreams {
 		return c.receiveSingle(m)
 	}
-	if c.method.isUpload { // the handler has used the previous message
+	if c.method.isUpload {
+		// The handler asks for the next message, so it has finished with the previous one.
 		c.releaseRequest(s.uploaded)
 		var err error
 		s.uploaded, err = c.receive(m)
@@ -53,7 +61,8 @@ func (s *serverStream) RecvMsg(m any) error {
 	if err != nil {
 		return err
 	}
-	// The first message of an import or a replica describes the stream, and its handler keeps it.
+	// The first message of an import or of a replica's stream describes the stream, and the handler keeps
+	// it. So that message counts until the call ends.
 	if number := s.received.Add(1); held > 0 && (number > 1 || c.method.isQuestion()) {
 		s.mu.Lock()
 		s.large = append(s.large, largeRequest{number, held})
@@ -68,7 +77,8 @@ func (s *serverStream) RecvMsg(m any) error {
 
 func (s *serverStream) SendMsg(m any) error {
 	c := s.call
-	if err := c.aborted.Load(); err != nil && err != errShuttingDown { // health says NOT_SERVING first
+	// Sending is still allowed at shutdown, so that the health service can report NOT_SERVING.
+	if err := c.aborted.Load(); err != nil && err != errShuttingDown {
 		return err
 	}
 	response, err := c.encode(m)
@@ -99,8 +109,9 @@ func (s *serverStream) releaseAnswered() {
 
 var errShuttingDown = &authz.Error{Reason: apierr.ShuttingDown, Message: "this node is shutting down", Fix: "try another node"}
 
-// startWatchdog aborts a stream when its client stops reading, its credentials change, or the server
-// shuts down. It uses no goroutine between two looks.
+// startWatchdog starts to check a stream periodically, until stop is called. It aborts the stream if the
+// client stops reading or its credentials change. It also aborts a long or interruptible stream when
+// shutdown begins. Between two checks, the watchdog is only a timer and needs no goroutine.
 func (c *call) startWatchdog() (stop func()) {
 	s, m := c.server, c.method
 	interval := m.maxStall / 4
@@ -109,8 +120,8 @@ func (c *call) startWatchdog() (stop func()) {
 		interval = min(interval, s.Recheck)
 	}
 	var (
-		mu       sync.Mutex  // guards the following
-		timer    *time.Timer // nil = stopped
+		mu       sync.Mutex  // guards the variables below
+		timer    *time.Timer // nil after stop
 		lastSend uint64
 		stalled  time.Duration
 	)
@@ -124,9 +135,15 @@ func (c *call) startWatchdog() (stop func()) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if send := c.sends.Load(); send%2 == 0 || send != lastSend {
-			lastSend, stalled = send, 0
-		} else if stalled += interval; stalled >= m.maxStall {
+		// The client is stalled if the same send was already in progress at the previous check.
+		send := c.sends.Load()
+		if send%2 == 1 && send == lastSend {
+			stalled += interval
+		} else {
+			lastSend = send
+			stalled = 0
+		}
+		if stalled >= m.maxStall {
 			c.abort(&authz.Error{Reason: apierr.SlowReader,
 				Message: fmt.Sprintf("the client received nothing for %v", m.maxStall), Fix: "read faster or request less"})
 		}
@@ -147,12 +164,14 @@ func (c *call) startWatchdog() (stop func()) {
 	}
 }
 
-// abortGrace is the time for a handler to return after its context has ended.
+// abortGrace is how long the handler of an aborted call has to return by itself. After that, abort
+// interrupts its sending or receiving.
 const abortGrace = 50 * time.Millisecond
 
 // abort ends a call with err, regardless of what its handler returns.
 func (c *call) abort(err *authz.Error) {
-	if c.method.isUpload && err.Code() == apierr.CodeUnavailable { // which would say that nothing was written
+	// UNAVAILABLE would tell the client that nothing was written, but part of an upload may have been.
+	if c.method.isUpload && err.Code() == apierr.CodeUnavailable {
 		err = &authz.Error{Reason: apierr.UnknownOutcome, Message: "the outcome of the write is unknown, because " + err.Message}
 	}
 	if !c.aborted.CompareAndSwap(nil, err) {
@@ -170,13 +189,13 @@ func (c *call) abort(err *authz.Error) {
 		}
 		c.mu.Unlock()
 		if !hasEnded && c.protocol.hasTransport() {
-			_ = c.transport.WriteStatus(status.Convert(c.method.status(c.withResumeToken(err)))) // the same
+			_ = c.transport.WriteStatus(status.Convert(c.method.status(c.withResumeToken(err)))) // fails only if the client is gone
 		}
 	})
 }
 
-// SetResumeToken notes the token up to which the stream of ctx has sent everything. Errors after which
-// the client should resume have it in their metadata.
+// SetResumeToken notes that the stream of ctx has sent everything up to token. If the stream then ends
+// with an error after which the client should resume, the error's metadata contains the token.
 func SetResumeToken(ctx context.Context, token string) { callOf(ctx).resumeToken.Store(&token) }
 
 func (c *call) withResumeToken(err *authz.Error) *authz.Error {
@@ -185,14 +204,16 @@ func (c *call) withResumeToken(err *authz.Error) *authz.Error {
 		return err
 	}
 	e := *err
-	e.Metadata, e.Fix = map[string]string{}, "watch again from the token in the metadata"
+	e.Fix = "watch again from the token in the metadata"
+	e.Metadata = map[string]string{}
 	maps.Copy(e.Metadata, err.Metadata)
 	e.Metadata["token"] = *token
 	return &e
 }
 
-// SendReleasingSlot sends a response of an expensive question. If the client is slow, it calls
-// release, which gives the question's processor slot to others.
+// SendReleasingSlot sends a response of an expensive request, which holds a slot of the scheduler in
+// package authz. If sending takes more than a millisecond, SendReleasingSlot calls release, so that a slow
+// client does not keep other requests from a processor.
 func SendReleasingSlot(stream grpc.ServerStream, response any, release func()) error {
 	released := make(chan struct{})
 	timer := time.AfterFunc(time.Millisecond, func() {

@@ -13,16 +13,18 @@ import (
 // TenantHeader names the tenant in protocols whose requests have no field for it.
 const TenantHeader = "pemba-tenant"
 
-// CallerTenant is the Rule.Tenant of methods that use Tenant.
+// CallerTenant is the value of Rule.Tenant for methods that find their tenant with the function Tenant.
 const CallerTenant = "(caller)"
 
-// Tenant returns the tenant of a request that has no field for it: that of TenantHeader, else the
-// only one that the caller may use, else the default tenant. authz applies the caller's rights.
+// Tenant returns the tenant of a request that has no field for it. That is the value of TenantHeader, if
+// the request has the header. Otherwise, it is the only tenant that the caller may use, or the default
+// tenant if there are several. Package authz checks whether the caller may use the result.
 func Tenant(ctx context.Context) string {
-	// HTTP clients of gateways often send metadata with a prefix.
+	// HTTP clients of gateways often put a prefix before the names of metadata.
 	values := append(metadata.ValueFromIncomingContext(ctx, TenantHeader), metadata.ValueFromIncomingContext(ctx, "grpc-metadata-"+TenantHeader)...)
 	if len(values) > 0 {
-		return cmp.Or(strings.Join(values, ","), "(empty)") // no tenant has such a name, or one with a comma
+		// An empty or repeated header becomes a name that no tenant can have.
+		return cmp.Or(strings.Join(values, ","), "(empty)")
 	}
 	if r := CallerOf(ctx).Rights; r != nil && len(r.Tenants) == 1 && !strings.HasSuffix(r.Tenants[0], "*") {
 		return r.Tenants[0]

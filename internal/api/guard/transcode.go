@@ -19,14 +19,16 @@ import (
 	"github.com/pemba-authz/pemba/internal/authz"
 )
 
-// A Transcoding also serves gRPC services to HTTP clients. A request with JSON becomes a call of the
-// registered service in this process, which passes the service's guard.
+// A Transcoding serves registered gRPC services to HTTP clients, as JSON or REST and in the protocols
+// Connect and gRPC-Web. The library vanguard translates each request into a call within this process,
+// and that call passes through the guard like any other.
 type Transcoding struct {
-	// Services are the full names of registered services. Their definitions are linked.
+	// Services lists the full names of registered services. Their protobuf descriptors must be linked into
+	// the program.
 	Services []string
 
-	// Patterns are the services' paths, for http.ServeMux, with the credentials that count while a
-	// request is read. After that, the rule of its method applies.
+	// Patterns lists the paths of the services, in the syntax of http.ServeMux. Each has the credentials
+	// that a request needs before its body is read. After that, the rule of the method applies.
 	Patterns map[string]Auth
 
 	// Prepare may change the headers and the URL of a request before its body is read. Afterwards,
@@ -37,14 +39,14 @@ type Transcoding struct {
 	// The guard has read the body by then. Optional.
 	Wrap func(http.Handler) http.Handler
 
-	// Refuse writes why a request reaches no service, in the front door's format. It gets the
-	// request as the client has sent it. Required.
+	// Refuse writes the error for a request that reaches no method, in the front door's format. It gets
+	// the request as the client sent it. Required.
 	Refuse func(http.ResponseWriter, *http.Request, *authz.Error)
 
 	// NoQuery refuses POST requests with query parameters, which the services would ignore.
 	NoQuery bool
 
-	// Subject and MaxRequestBytes are those of the services.
+	// Subject and MaxRequestBytes should be the same as in the Service values of the services.
 	Subject         SubjectFunc
 	MaxRequestBytes int
 }
@@ -85,8 +87,8 @@ func (s *Server) Transcode(t Transcoding) {
 
 var errQuery = &authz.Error{Reason: apierr.MalformedRequest, Message: "this path takes no query parameters", Fix: "send all fields in the body"}
 
-// strictJSON rejects unknown fields, since a misspelled one would be ignored, and writes fields
-// with default values, which scripts look for.
+// strictJSON returns the JSON codec of transcoded services. It rejects unknown fields, because a misspelled
+// field would otherwise be ignored. It writes fields with default values, because scripts look for them.
 func strictJSON(types vanguard.TypeResolver) vanguard.Codec {
 	return jsonCodec{vanguard.JSONCodec{
 		MarshalOptions:   protojson.MarshalOptions{Resolver: types, EmitDefaultValues: true},
@@ -94,7 +96,8 @@ func strictJSON(types vanguard.TypeResolver) vanguard.Codec {
 	}}
 }
 
-// jsonCodec ends messages with a newline, for terminals.
+// jsonCodec ends each message with a newline, so that responses look right in a terminal. It also refuses
+// some empty fields. See Unmarshal.
 type jsonCodec struct{ vanguard.JSONCodec }
 
 func (c jsonCodec) MarshalAppend(base []byte, m proto.Message) ([]byte, error) {
@@ -188,7 +191,8 @@ func translationOf(r *http.Request) *translation { return &callOf(r.Context()).h
 
 func (t *translation) WriteHeader(status int) {
 	if t.isForwarded {
-		delete(t.Header(), "Date") // gRPC suppresses it
+		// gRPC sets this header to nil, which would keep net/http from adding it.
+		delete(t.Header(), "Date")
 		t.exchange.WriteHeader(status)
 		return
 	}
@@ -202,10 +206,10 @@ func (t *translation) Write(b []byte) (int, error) {
 	return t.exchange.Write(b)
 }
 
-// Flush is for vanguard, which would otherwise unwrap the response.
+// Flush implements http.Flusher. Without it, vanguard would unwrap the writer and flush past the translation.
 func (t *translation) Flush() { _ = t.FlushError() } // fails only if the client is gone
 
-// FlushError is for http.ResponseController.
+// FlushError sends buffered data to the client, but only once a method has been called.
 func (t *translation) FlushError() error {
 	if !t.isForwarded {
 		return nil
@@ -213,7 +217,7 @@ func (t *translation) FlushError() error {
 	return t.exchange.FlushError()
 }
 
-// refuse says why the request cannot be translated.
+// refuse records that the request cannot be decoded, in the same way as an error that vanguard writes.
 func (t *translation) refuse(err error) {
 	t.errorStatus = http.StatusBadRequest
 	t.errorBody.WriteString(err.Error())
@@ -238,7 +242,8 @@ func (s *Server) callTranscoded(w http.ResponseWriter, r *http.Request) {
 	}
 	t.isForwarded = true
 	r.Body = io.NopCloser(bytes.NewReader(message))
-	r.Header.Del("Grpc-Encoding") // the client's; gRPC would compress the response
+	// If the client's header reached gRPC, gRPC would compress the response.
+	r.Header.Del("Grpc-Encoding")
 	s.grpc.ServeHTTP(w, r)
 }
 
@@ -252,23 +257,28 @@ func (t *translation) refusal() error {
 	case http.StatusNotFound:
 		return unknownPathError(r)
 	case http.StatusHTTPVersionNotSupported:
-		return &authz.Error{Reason: apierr.GRPCOnly, Message: "clients of this method send a stream, which is possible only over gRPC", Fix: "use a gRPC client"}
+		return &authz.Error{Reason: apierr.GRPCOnly, Message: "clients of this method send a stream, which is possible only over gRPC",
+			Fix: "use a gRPC client"}
 	case http.StatusMethodNotAllowed:
-		return &authz.Error{Reason: apierr.WrongMethod, Message: "this path does not support the HTTP method " + r.Method, Fix: "use " + t.Header().Get("Allow")}
+		return &authz.Error{Reason: apierr.WrongMethod, Message: "this path does not support the HTTP method " + r.Method,
+			Fix: "use " + t.Header().Get("Allow")}
 	}
 	e := malformed(t.errorText())
 	e.Err = t.readErr
 	return e
 }
 
-// safeErrorText finds what vanguard and protojson say about a request, without the values that
-// they quote, which may be secrets. The quotes are escaped in JSON.
-var safeErrorText = regexp.MustCompile(`(?:\(line \d+:\d+\): )?(?:unknown field in field path|unknown field|duplicate field|empty field|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
+// safeErrorText matches the parts of vanguard's and protojson's errors that clients may see. It leaves out
+// the values that these errors quote, which may be secrets. Quotes may be escaped, because vanguard writes
+// its errors as JSON.
+var safeErrorText = regexp.MustCompile(`(?:\(line \d+:\d+\): )?` +
+	`(?:unknown field in field path|unknown field|duplicate field|empty field|invalid parameter) \\?"[^"\\]{1,100}\\?"` +
 	`|(?:\(line \d+:\d+\): )?invalid value for \w+ field \w+|\(line \d+:\d+\)|compressed requests are not supported|request should have no body`)
 
 func (t *translation) errorText() string {
 	found := strings.ReplaceAll(safeErrorText.FindString(t.errorBody.String()), `\`, "")
-	if strings.HasSuffix(found, ")") { // only a position: protojson quotes what it did not expect there
+	// Only a position is left if protojson has quoted the text that it did not expect there.
+	if strings.HasSuffix(found, ")") {
 		found += ": not valid JSON, or not what the API expects here"
 	}
 	if strings.HasPrefix(found, "empty field") {

@@ -24,13 +24,13 @@ import (
 	"github.com/pemba-authz/pemba/internal/telemetry"
 )
 
-// testTranscoding leads to a.Service, whose method Do takes any request, and Wait a duration.
+// testTranscoding serves a.Service over HTTP. Its method Do takes an empty message, and Wait takes a duration.
 var testTranscoding = Transcoding{
 	Services: []string{"a.Service"}, Patterns: map[string]Auth{"/json/": AuthKey},
 	Refuse: func(w http.ResponseWriter, _ *http.Request, e *authz.Error) { WriteError(w, e) },
 }
 
-// The definition of a.Service.
+// init registers the protobuf descriptor of a.Service, which vanguard needs.
 func init() {
 	method := func(name, input string, rule *annotations.HttpRule) *descriptorpb.MethodDescriptorProto {
 		options := &descriptorpb.MethodOptions{}
@@ -61,7 +61,7 @@ func TestTranscode_RefusesMalformedRequests(t *testing.T) {
 	}, func(t *testing.T, s *fixture) {
 		var zipped bytes.Buffer
 		z := gzip.NewWriter(&zipped)
-		_, _ = io.WriteString(z, "{}") // into memory
+		_, _ = io.WriteString(z, "{}") // a bytes.Buffer does not fail
 		_ = z.Close()
 		for _, c := range []struct {
 			method, path, body, encoding string
@@ -84,7 +84,8 @@ func TestTranscode_RefusesMalformedRequests(t *testing.T) {
 			{"GET", "/json/wait/secret", "", "", 400, `invalid parameter \"seconds\"`},
 			{"GET", "/json/wait/1", "{}", "", 400, "no body"},
 		} {
-			for _, known := range []bool{true, false} { // whether the length of the body is known in advance
+			// Send each body with and without a Content-Length.
+			for _, known := range []bool{true, false} {
 				body := io.Reader(strings.NewReader(c.body))
 				if !known {
 					body = io.MultiReader(body)
@@ -105,7 +106,7 @@ func TestTranscode_RefusesMalformedRequests(t *testing.T) {
 					t.Errorf("%s %s %.20q: got %d %s, %v, want %d with %s", c.method, c.path, c.body, got.StatusCode, text, err, c.status, c.want)
 				}
 				if c.method != "HEAD" && !json.Valid(text) || got.Header.Get("Content-Type") != "application/json" || got.Header.Get("Date") == "" {
-					t.Errorf("%s %s %.20q: headers %v, body %s", c.method, c.path, c.body, got.Header, text)
+					t.Errorf("%s %s %.20q: got the headers %v and the body %s, want JSON and a date", c.method, c.path, c.body, got.Header, text)
 				}
 				if c.status != 200 {
 					refused++
@@ -113,7 +114,7 @@ func TestTranscode_RefusesMalformedRequests(t *testing.T) {
 			}
 		}
 		if s.pools.clients.writeBytes.usage().Used != 0 {
-			t.Error("bytes were not given back")
+			t.Error("bytes are still counted after all requests have ended")
 		}
 		// Each request counts once.
 		counted := map[string]uint64{}
@@ -142,12 +143,12 @@ func TestTranscode_RefusesAboveTheLimitUnread(t *testing.T) {
 		}
 		defer got.Body.Close()
 		if got.StatusCode != http.StatusTooManyRequests || got.Header.Get("Retry-After") == "" {
-			t.Errorf("got %d, %v", got.StatusCode, got.Header)
+			t.Errorf("got %d, %v, want 429 with Retry-After", got.StatusCode, got.Header)
 		}
 	})
 }
 
-// The method gets the headers, and the client gets those of the method.
+// The method gets the client's headers, and the client gets the method's headers.
 func TestTranscode_PassesHeaders(t *testing.T) {
 	withAndWithoutTLS(t, Config{}, func(s *Server) {
 		s.Register(serviceWith("a.Service", func(ctx context.Context) error {
@@ -160,19 +161,19 @@ func TestTranscode_PassesHeaders(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.Header.Set("X-Question", "why")
-		r.Header.Set("Grpc-Encoding", "gzip") // means nothing here
+		r.Header.Set("Grpc-Encoding", "gzip") // must be ignored in a JSON request
 		got, err := s.http.Do(r)
 		if err != nil {
 			t.Fatal(err)
 		}
 		got.Body.Close()
 		if got.StatusCode != http.StatusOK || got.Header.Get("X-Answer") != "why!" || len(got.Trailer) != 0 {
-			t.Errorf("got %d, %v, trailer %v", got.StatusCode, got.Header, got.Trailer)
+			t.Errorf("got %d, %v and the trailer %v, want 200 with X-Answer and no trailer", got.StatusCode, got.Header, got.Trailer)
 		}
 	})
 }
 
-// Plain JSON takes a shorter way than other requests of the Connect protocol, with the same answer.
+// Plain JSON bypasses vanguard, but it must get the same response as if vanguard had translated it.
 func TestTranscode_AnswersPlainJSONLikeOthers(t *testing.T) {
 	toMethod := testTranscoding
 	toMethod.Patterns = map[string]Auth{"/a.Service/": AuthKey}
@@ -189,7 +190,8 @@ func TestTranscode_AnswersPlainJSONLikeOthers(t *testing.T) {
 	}, func(t *testing.T, s *fixture) {
 		for question, status := range map[string]int{"why": http.StatusOK, "who": http.StatusNotFound} {
 			var texts []string
-			for _, timeout := range []string{"", "20000"} { // with one, vanguard translates
+			// A request with a timeout goes through vanguard.
+			for _, timeout := range []string{"", "20000"} {
 				r, err := http.NewRequest("POST", s.url+"/a.Service/Do", strings.NewReader("{}"))
 				if err != nil {
 					t.Fatal(err)
@@ -202,12 +204,12 @@ func TestTranscode_AnswersPlainJSONLikeOthers(t *testing.T) {
 				text, err := io.ReadAll(got.Body)
 				got.Body.Close()
 				if err != nil || got.StatusCode != status || got.Header.Get("X-Answer") != question+"!" || got.Header.Get("Content-Type") != "application/json" {
-					t.Errorf("%s, timeout %q: %d %s, %v, headers %v", question, timeout, got.StatusCode, text, err, got.Header)
+					t.Errorf("%s, timeout %q: got %d %s, %v, headers %v, want %d", question, timeout, got.StatusCode, text, err, got.Header, status)
 				}
 				texts = append(texts, string(text))
 			}
 			if texts[0] != texts[1] {
-				t.Errorf("%s: %q and %q", question, texts[0], texts[1])
+				t.Errorf("%s: got %q directly, but %q through vanguard", question, texts[0], texts[1])
 			}
 		}
 	})

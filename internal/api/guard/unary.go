@@ -70,7 +70,8 @@ func (s *Server) servePlainJSON(t *translation, r *http.Request, m *method) {
 	_, _ = t.Write(text) // fails only if the client is gone
 }
 
-// responseHeaders takes the headers that a method sets with gRPC's functions.
+// responseHeaders implements grpc.ServerTransportStream for direct calls. It adds the headers that a method
+// sets with grpc.SetHeader to an HTTP header.
 type responseHeaders struct {
 	path   string
 	header http.Header
@@ -95,8 +96,7 @@ func (h responseHeaders) SetTrailer(metadata.MD) error {
 
 var connectErrors = connect.NewErrorWriter()
 
-// WriteConnectError writes the error of a gRPC method in the client's protocol: Connect or
-// gRPC-Web.
+// WriteConnectError writes the error of a gRPC method in the protocol of r, which is Connect or gRPC-Web.
 func WriteConnectError(w http.ResponseWriter, r *http.Request, err error) {
 	st, ok := status.FromError(err)
 	if !ok {
