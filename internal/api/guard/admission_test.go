@@ -61,14 +61,15 @@ func directCheck(t testing.TB, c Config) func() {
 	}
 }
 
+// A check allocates its call, the function that receives its request, and two values for the encoded response.
 func TestAdmission_AllocatesLittleForChecks(t *testing.T) {
 	tracer, _ := recorded.New(0.000001)
 	for name, c := range map[string]struct {
 		config Config
 		limit  float64
 	}{
-		"measured":  {Config{Meter: &telemetry.Meter{}, Tracer: tracer}, 3},
-		"with keys": {Config{Authenticator: Keys(findKey)}, 4}, // gRPC copies the header's values
+		"measured":  {Config{Meter: &telemetry.Meter{}, Tracer: tracer}, 4},
+		"with keys": {Config{Authenticator: Keys(findKey)}, 5}, // gRPC copies the header's values
 	} {
 		if n := allocations.PerRun(1000, c.limit, directCheck(t, c.config)); n > c.limit {
 			t.Errorf("%s: a call allocates %v times, want %v", name, n, c.limit)
