@@ -113,13 +113,13 @@ func (s *Service) addWritten(ctx context.Context, v store.View, t *task, e *Expl
 }
 
 // Record adds to the audit trail a call about the reserved tenant that changed nothing.
-func (l *ReservedTenant) Record(r audit.Refusal) {
-	r.Tenant = l.tenant
-	l.node.Refused(r)
+func (rt *ReservedTenant) Record(r audit.Refusal) {
+	r.Tenant = rt.tenant
+	rt.node.Refused(r)
 }
 
 // Audit reads the tenant's part of the audit trail.
-func (l *ReservedTenant) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
-	q.Tenant = l.tenant
-	return l.Service.Audit(ctx, q)
+func (rt *ReservedTenant) Audit(ctx context.Context, q audit.Query) (*audit.Page, error) {
+	q.Tenant = rt.tenant
+	return rt.Service.Audit(ctx, q)
 }

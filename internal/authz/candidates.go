@@ -44,19 +44,19 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 			Message: fmt.Sprintf("%d relations are more than the limit of %d", len(through), maxThrough), Fix: "name only relations that arrows use"}
 	}
 	entry := r.entry("candidates")
-	var p Evaluator
-	if err := p.open(ctx, s, r.Tenant, ModelSelector{}, r.Consistency); err != nil {
-		p.recordList(ctx, &entry, err)
+	var ev Evaluator
+	if err := ev.open(ctx, s, r.Tenant, ModelSelector{}, r.Consistency); err != nil {
+		ev.recordList(ctx, &entry, err)
 		return nil, err
 	}
 	t := task{scheduler: s.scheduler}
 	defer t.release()
 	q := graph.ObjectsQuestion{
 		Type: r.Type, Permission: r.Permission, Subjects: append([]tuple.Subject{r.Subject}, r.Implied...),
-		Context: r.Context, Contextual: r.Contextual, Now: p.Time, Limits: s.opts.Limits, Scheduler: &t, Prefix: r.Prefix,
+		Context: r.Context, Contextual: r.Contextual, Now: ev.Time, Limits: s.opts.Limits, Scheduler: &t, Prefix: r.Prefix,
 	}
-	found := &Candidates{Token: p.Token, Time: p.Time}
-	cost, err := p.graph.ListCandidates(ctx, p.view, &q, through, func(c Candidate) bool {
+	found := &Candidates{Token: ev.Token, Time: ev.Time}
+	cost, err := ev.graph.ListCandidates(ctx, ev.view, &q, through, func(c Candidate) bool {
 		found.All = append(found.All, c)
 		if len(found.All) > cmp.Or(r.Limit, defaultCandidates) {
 			found.All, found.TooMany = nil, true
@@ -68,6 +68,6 @@ func (s *Service) ListCandidates(ctx context.Context, r ListObjectsRequest, thro
 	if err != nil {
 		found, err = nil, listError(err)
 	}
-	p.recordList(ctx, &entry, err)
+	ev.recordList(ctx, &entry, err)
 	return found, err
 }

@@ -62,16 +62,16 @@ type CheckAnswer struct {
 // Check chooses a view and answers one question. It counts and logs the decision or the failure.
 // Errors have type *Error.
 func (s *Service) Check(ctx context.Context, r CheckRequest) (CheckAnswer, error) {
-	var p Evaluator
-	if err := p.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
-		p.recordCheck(ctx, &r.Question, r.Contextual, &Answer{}, err)
+	var ev Evaluator
+	if err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+		ev.recordCheck(ctx, &r.Question, r.Contextual, &Answer{}, err)
 		return CheckAnswer{}, err
 	}
-	a, err := p.check(ctx, &r.Question, r.Contextual)
+	a, err := ev.check(ctx, &r.Question, r.Contextual)
 	if err != nil {
 		return CheckAnswer{}, err
 	}
-	return CheckAnswer{Answer: a, Token: p.Token, Revision: p.Revision(), Time: p.Time}, nil
+	return CheckAnswer{Answer: a, Token: ev.Token, Revision: ev.Revision(), Time: ev.Time}, nil
 }
 
 // timeOf returns the time at which questions at v are evaluated: the node's clock or
@@ -124,21 +124,21 @@ type BatchAnswer struct {
 //
 // The batch is scheduled as a whole. If it gets no slot, its cheap questions are still answered.
 func (s *Service) BatchCheck(ctx context.Context, r BatchRequest) (BatchAnswer, error) {
-	var p Evaluator
-	if err := p.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
-		p.recordFailures(ctx, &r, 0, err)
+	var ev Evaluator
+	if err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+		ev.recordFailures(ctx, &r, 0, err)
 		return BatchAnswer{}, err
 	}
-	out := p.newBatchAnswer(&r)
-	p.decideAll(ctx, &r, out.Results)
-	p.recordChecks(ctx, &r, out.Results)
+	out := ev.newBatchAnswer(&r)
+	ev.decideAll(ctx, &r, out.Results)
+	ev.recordChecks(ctx, &r, out.Results)
 	return out, nil
 }
 
 // newBatchAnswer returns an answer to r whose results the caller must fill in.
-func (p *Evaluator) newBatchAnswer(r *BatchRequest) BatchAnswer {
+func (ev *Evaluator) newBatchAnswer(r *BatchRequest) BatchAnswer {
 	n := len(r.Questions)
-	return BatchAnswer{Results: slices.Grow(r.Buffer[:0], n)[:n], Token: p.Token, Revision: p.Revision(), Time: p.Time}
+	return BatchAnswer{Results: slices.Grow(r.Buffer[:0], n)[:n], Token: ev.Token, Revision: ev.Revision(), Time: ev.Time}
 }
 
 // A Trace shows how one question of a batch was decided.
@@ -156,31 +156,31 @@ type Trace struct {
 // use with the trace of each question that has no error. Traces show tuples, so the caller needs
 // ScopeRead.
 func (s *Service) TraceBatch(ctx context.Context, r BatchRequest, use func(Trace)) (BatchAnswer, error) {
-	var p Evaluator
-	if err := p.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
-		p.recordFailures(ctx, &r, 0, err)
+	var ev Evaluator
+	if err := ev.open(ctx, s, r.Tenant, r.Model, r.Consistency); err != nil {
+		ev.recordFailures(ctx, &r, 0, err)
 		return BatchAnswer{}, err
 	}
 	if err := RightsOf(ctx).Require(ScopeRead, "the trace of a check"); err != nil {
 		return BatchAnswer{}, err
 	}
 	CountChecks(ctx, len(r.Questions))
-	out := p.newBatchAnswer(&r)
-	text, _, _ := p.view.Record(store.SchemaRecord)
+	out := ev.newBatchAnswer(&r)
+	text, _, _ := ev.view.Record(store.SchemaRecord)
 	source := string(text)
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
 	for i := range r.Questions {
 		if err := t.Pause(ctx); err != nil {
 			err = contextError(err)
-			p.recordFailures(ctx, &r, i, err)
+			ev.recordFailures(ctx, &r, i, err)
 			return BatchAnswer{}, err
 		}
-		a, root, err := p.trace(ctx, t, &r.Questions[i], r.contextualOf(i))
-		p.recordCheck(ctx, &r.Questions[i], r.contextualOf(i), &a, err)
+		a, root, err := ev.trace(ctx, t, &r.Questions[i], r.contextualOf(i))
+		ev.recordCheck(ctx, &r.Questions[i], r.contextualOf(i), &a, err)
 		out.Results[i] = BatchResult{Answer: a, Err: err}
 		if err == nil {
-			use(Trace{Index: i, Answer: a, Root: root, Schema: p.Schema(), Source: source})
+			use(Trace{Index: i, Answer: a, Root: root, Schema: ev.Schema(), Source: source})
 		}
 	}
 	return out, nil

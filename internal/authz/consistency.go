@@ -86,7 +86,7 @@ func (s *Service) checkFresh() error {
 // contact with a leader.
 func (s *Service) checkAge(ctx context.Context) error {
 	err := s.checkFresh()
-	if err == nil || s.own != "" || s.opts.MaxStaleness <= DefaultMaxStaleness || !s.node.Ready() {
+	if err == nil || s.reservedName != "" || s.opts.MaxStaleness <= DefaultMaxStaleness || !s.node.Ready() {
 		return err
 	}
 	age := s.node.LastContact()

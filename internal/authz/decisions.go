@@ -36,8 +36,8 @@ func (s *Service) Checks() map[string]uint64 {
 }
 
 var (
-	outcomes   = [...]decisionlog.Outcome{Denied: decisionlog.Denied, Conditional: decisionlog.Conditional, Allowed: decisionlog.Allowed}
-	levelNames = [...]string{Any: "any", AtLeast: "at_least", Exactly: "exactly", Latest: "latest", AfterForeign: "latest"}
+	outcomes  = [...]decisionlog.Outcome{Denied: decisionlog.Denied, Conditional: decisionlog.Conditional, Allowed: decisionlog.Allowed}
+	modeNames = [...]string{Any: "any", AtLeast: "at_least", Exactly: "exactly", Latest: "latest", AfterForeign: "latest"}
 )
 
 func checkOutcome(d Decision, err error) decisionlog.Outcome {
@@ -51,31 +51,31 @@ func checkOutcome(d Decision, err error) decisionlog.Outcome {
 // tenants are internal, and are not recorded. A Reader records only if it has a decision log. It
 // never records failures, because the replica then asks the cluster, which records the question.
 func (s *Service) isRecorded(hasFailed bool) bool {
-	return s.own == "" && (!s.isReader || s.opts.DecisionLog != nil && !hasFailed)
+	return s.reservedName == "" && (!s.isReader || s.opts.DecisionLog != nil && !hasFailed)
 }
 
 // recordCheck counts and logs one check.
-func (p *Evaluator) recordCheck(ctx context.Context, q *Question, contextual []tuple.Tuple, a *Answer, err error) {
-	s, o := p.service, checkOutcome(a.Decision, err)
+func (ev *Evaluator) recordCheck(ctx context.Context, q *Question, contextual []tuple.Tuple, a *Answer, err error) {
+	s, o := ev.service, checkOutcome(a.Decision, err)
 	if !s.isRecorded(err != nil) {
 		return
 	}
 	s.checks.add(o, 1)
 	if s.opts.DecisionLog.Samples(o) {
-		lines := p.beginLines(ctx)
+		lines := ev.beginLines(ctx)
 		addCheck(lines, q, contextual, a, err)
 		lines.End()
 	}
 }
 
 // recordChecks counts and logs the checks of a batch.
-func (p *Evaluator) recordChecks(ctx context.Context, batch *BatchRequest, results []BatchResult) {
+func (ev *Evaluator) recordChecks(ctx context.Context, batch *BatchRequest, results []BatchResult) {
 	qs := batch.Questions
 	var counts [decisionlog.Listed]int
 	for i := range qs {
 		counts[checkOutcome(results[i].Decision, results[i].Err)]++
 	}
-	s := p.service
+	s := ev.service
 	if !s.isRecorded(counts[decisionlog.Failed] > 0) {
 		return
 	}
@@ -86,7 +86,7 @@ func (p *Evaluator) recordChecks(ctx context.Context, batch *BatchRequest, resul
 	for i := 0; i < len(qs) && s.opts.DecisionLog != nil; i++ {
 		if r := &results[i]; s.opts.DecisionLog.Samples(checkOutcome(r.Decision, r.Err)) {
 			if lines == nil {
-				lines = p.beginLines(ctx)
+				lines = ev.beginLines(ctx)
 			}
 			addCheck(lines, &qs[i], batch.contextualOf(i), &r.Answer, r.Err)
 		}
@@ -97,22 +97,22 @@ func (p *Evaluator) recordChecks(ctx context.Context, batch *BatchRequest, resul
 }
 
 // recordFailures counts and logs the questions of r, from index first on, as failed with err.
-func (p *Evaluator) recordFailures(ctx context.Context, r *BatchRequest, first int, err error) {
+func (ev *Evaluator) recordFailures(ctx context.Context, r *BatchRequest, first int, err error) {
 	for i := first; i < len(r.Questions); i++ {
-		p.recordCheck(ctx, &r.Questions[i], r.contextualOf(i), &Answer{}, err)
+		ev.recordCheck(ctx, &r.Questions[i], r.contextualOf(i), &Answer{}, err)
 	}
 }
 
 // recordList logs a list that has ended with err. The caller has set the question, the count and
 // the reads in e.
-func (p *Evaluator) recordList(ctx context.Context, e *decisionlog.Entry, err error) {
+func (ev *Evaluator) recordList(ctx context.Context, e *decisionlog.Entry, err error) {
 	e.Outcome = decisionlog.Listed
 	if err != nil {
 		e.Outcome, e.Error = decisionlog.Failed, string(contextError(err).Reason)
 	}
-	if p.service.isRecorded(err != nil) && p.service.opts.DecisionLog.Samples(e.Outcome) {
+	if ev.service.isRecorded(err != nil) && ev.service.opts.DecisionLog.Samples(e.Outcome) {
 		e.Subject = loggedSubject(e.Subject)
-		lines := p.beginLines(ctx)
+		lines := ev.beginLines(ctx)
 		lines.Add(e)
 		lines.End()
 	}
@@ -129,15 +129,15 @@ type ReservedQuestion struct {
 // RecordCheck counts and logs a check that the owner of the tenant has answered for a client. v
 // points to the zero value if the check failed before it had a view. RecordCheck calls describe only
 // if it logs the check.
-func (l *ReservedTenant) RecordCheck(
+func (rt *ReservedTenant) RecordCheck(
 	ctx context.Context, v *ReservedView, mode ConsistencyMode, isAllowed bool, err error, describe func() ReservedQuestion,
 ) {
 	o := checkOutcome(Denied, err)
 	if isAllowed && err == nil {
 		o = decisionlog.Allowed
 	}
-	l.checks.add(o, 1)
-	if !l.opts.DecisionLog.Samples(o) {
+	rt.checks.add(o, 1)
+	if !rt.opts.DecisionLog.Samples(o) {
 		return
 	}
 	q := describe()
@@ -145,21 +145,21 @@ func (l *ReservedTenant) RecordCheck(
 	if err != nil {
 		e.Error = string(contextError(err).Reason)
 	}
-	p := Evaluator{service: l.Service, tenant: l.tenant, mode: mode, Token: v.Token, Time: v.Time}
-	lines := p.beginLines(ctx)
+	ev := Evaluator{service: rt.Service, tenant: rt.tenant, mode: mode, Token: v.Token, Time: v.Time}
+	lines := ev.beginLines(ctx)
 	lines.Add(&e)
 	lines.End()
 }
 
 // beginLines starts the lines of one request in the decision log. The caller must call End.
-func (p *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
-	o := &p.service.opts
-	r := decisionlog.Request{Time: p.Time, Tenant: cmp.Or(p.tenant, DefaultTenant), Token: p.Token, Consistency: levelNames[p.mode]}
-	if p.Token == "" {
+func (ev *Evaluator) beginLines(ctx context.Context) *decisionlog.Batch {
+	o := &ev.service.opts
+	r := decisionlog.Request{Time: ev.Time, Tenant: cmp.Or(ev.tenant, DefaultTenant), Token: ev.Token, Consistency: modeNames[ev.mode]}
+	if ev.Token == "" {
 		// The request failed before it had a view.
 		r.Time, r.Tenant = o.Now(), strings.TrimPrefix(r.Tenant, hiddenPrefix)
-	} else if p.Model != "" && p.Model != modelIndexAt(p.view).newest {
-		r.Model = p.Model
+	} else if ev.Model != "" && ev.Model != modelIndexAt(ev.view).newest {
+		r.Model = ev.Model
 	}
 	if o.Origin != nil {
 		r.Caller, r.TraceID = o.Origin(ctx)

@@ -42,7 +42,7 @@ type ChecksDiff struct {
 // DiffChecks decides questions with the schema in force and with another one, at one view and time.
 // It does not use the cache, and its decisions are not recorded.
 func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksDiff, error) {
-	p, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
+	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
@@ -52,7 +52,7 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 	}
 	t := &task{scheduler: s.scheduler}
 	defer t.release()
-	out, reads, end := &ChecksDiff{Token: p.Token}, 0, time.Now().Add(beforeDeadline(ctx, r.Time))
+	out, reads, end := &ChecksDiff{Token: ev.Token}, 0, time.Now().Add(beforeDeadline(ctx, r.Time))
 	defer func() {
 		CountChecks(ctx, out.Compared)
 		spendReads(ctx, reads)
@@ -65,10 +65,10 @@ func (s *Service) DiffChecks(ctx context.Context, r DiffChecksRequest) (*ChecksD
 			q.Subject.ID = UnnamedID
 		}
 		var results [2]BatchResult
-		for j, g := range [...]*graph.Graph{p.graph, next} {
-			results[j].Answer, err = g.Check(ctx, p.view, &graph.Question{
+		for j, g := range [...]*graph.Graph{ev.graph, next} {
+			results[j].Answer, err = g.Check(ctx, ev.view, &graph.Question{
 				Object: q.Object, Permission: q.Permission, Subjects: []tuple.Subject{q.Subject},
-				Context: q.Context, Contextual: r.Contextual[i], Now: p.Time, Limits: s.opts.Limits, Scheduler: t,
+				Context: q.Context, Contextual: r.Contextual[i], Now: ev.Time, Limits: s.opts.Limits, Scheduler: t,
 			})
 			reads += results[j].Reads
 			if err != nil {

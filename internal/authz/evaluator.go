@@ -47,19 +47,19 @@ type ModelSelector struct {
 // Evaluator returns an Evaluator for a view of the tenant that satisfies c. Errors have type *Error.
 // To answer checks, call Check or BatchCheck instead.
 func (s *Service) Evaluator(ctx context.Context, tenant string, m ModelSelector, c Consistency) (Evaluator, error) {
-	var p Evaluator
-	if err := p.open(ctx, s, tenant, m, c); err != nil {
+	var ev Evaluator
+	if err := ev.open(ctx, s, tenant, m, c); err != nil {
 		return Evaluator{}, err
 	}
-	return p, nil
+	return ev, nil
 }
 
-// open chooses the view, schema and time of p, which must be the zero value. It first stores what
-// the decision log needs to know about the request, so that p can also record open's own failure.
-func (p *Evaluator) open(ctx context.Context, s *Service, tenant string, m ModelSelector, c Consistency) error {
-	p.service, p.tenant, p.mode = s, tenant, c.Mode
+// open chooses the view, schema and time of ev, which must be the zero value. It first stores what
+// the decision log needs to know about the request, so that ev can also record open's own failure.
+func (ev *Evaluator) open(ctx context.Context, s *Service, tenant string, m ModelSelector, c Consistency) error {
+	ev.service, ev.tenant, ev.mode = s, tenant, c.Mode
 	if m.RequireStore || m.ID != "" {
-		return p.openModel(ctx, m)
+		return ev.openModel(ctx, m)
 	}
 	if newest := s.newest.Load(); newest != nil && c.Mode == Any && tenant == newest.view.Tenant() {
 		// Check the age before the revision, so that the view is at least as new as the age says.
@@ -67,7 +67,7 @@ func (p *Evaluator) open(ctx context.Context, s *Service, tenant string, m Model
 			return err
 		}
 		if newest.Revision() == s.node.Store().Revision() {
-			p.use(newest.view, newest.graph, newest.Token)
+			ev.use(newest.view, newest.graph, newest.Token)
 			return nil
 		}
 	}
@@ -79,64 +79,64 @@ func (p *Evaluator) open(ctx context.Context, s *Service, tenant string, m Model
 	if err != nil {
 		return err
 	}
-	p.use(v, g, s.token(v))
+	ev.use(v, g, s.token(v))
 	return nil
 }
 
-// use makes p answer from view v with graph g, at the current time.
-func (p *Evaluator) use(v store.View, g *graph.Graph, token string) {
-	p.view, p.graph, p.Token = v, g, token
-	p.Time = p.service.timeOf(v)
+// use makes ev answer from view v with graph g, at the current time.
+func (ev *Evaluator) use(v store.View, g *graph.Graph, token string) {
+	ev.view, ev.graph, ev.Token = v, g, token
+	ev.Time = ev.service.timeOf(v)
 }
 
 // taskOr returns the task that all questions share, or fallback if there is none.
-func (p *Evaluator) taskOr(fallback *task) *task {
-	if p.task != nil {
-		return p.task
+func (ev *Evaluator) taskOr(fallback *task) *task {
+	if ev.task != nil {
+		return ev.task
 	}
 	return fallback
 }
 
 // Revision returns the revision of the view.
-func (p *Evaluator) Revision() uint64 { return p.view.Revision() }
+func (ev *Evaluator) Revision() uint64 { return ev.view.Revision() }
 
 // Schema returns the schema in force, which callers must not change.
-func (p *Evaluator) Schema() *schema.Schema { return p.graph.Schema() }
+func (ev *Evaluator) Schema() *schema.Schema { return ev.graph.Schema() }
 
 // Validate checks that the schema allows the question and the contextual tuples. If not, it returns
 // the error that Service.Check would return.
-func (p *Evaluator) Validate(q *Question, contextual []tuple.Tuple) error {
-	buffer := newQuestionBuffer(p)
+func (ev *Evaluator) Validate(q *Question, contextual []tuple.Tuple) error {
+	buffer := newQuestionBuffer(ev)
 	defer buffer.release(1)
-	if _, err := p.graph.Resolve(p.view, buffer.put(0, p, q, contextual)); err != nil {
+	if _, err := ev.graph.Resolve(ev.view, buffer.put(0, ev, q, contextual)); err != nil {
 		return questionError(err)
 	}
 	return nil
 }
 
 // check answers one question, and counts and logs the result.
-func (p *Evaluator) check(ctx context.Context, q *Question, contextual []tuple.Tuple) (Answer, error) {
-	buffer := newQuestionBuffer(p)
+func (ev *Evaluator) check(ctx context.Context, q *Question, contextual []tuple.Tuple) (Answer, error) {
+	buffer := newQuestionBuffer(ev)
 	defer buffer.release(1)
-	a, err := p.service.checker.Check(ctx, p.graph, p.view, buffer.put(0, p, q, contextual))
+	a, err := ev.service.checker.Check(ctx, ev.graph, ev.view, buffer.put(0, ev, q, contextual))
 	spendReads(ctx, a.Reads)
 	if err != nil {
 		err = questionError(err)
-		p.recordCheck(ctx, q, contextual, &a, err)
+		ev.recordCheck(ctx, q, contextual, &a, err)
 		return Answer{}, err
 	}
-	p.recordCheck(ctx, q, contextual, &a, nil)
+	ev.recordCheck(ctx, q, contextual, &a, nil)
 	return a, nil
 }
 
 // decideAll answers the questions of r and stores the results in out, which has the same length.
 // It records nothing.
-func (p *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []BatchResult) {
+func (ev *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []BatchResult) {
 	qs := r.Questions
 	if len(qs) == 0 {
 		return
 	}
-	buffer := newQuestionBuffer(p)
+	buffer := newQuestionBuffer(ev)
 	defer buffer.release(min(len(qs), checkBatchSize))
 	CountChecks(ctx, len(qs))
 	reads := 0
@@ -144,9 +144,9 @@ func (p *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []BatchR
 		n := min(len(qs), checkBatchSize)
 		buffer.subjects = buffer.subjects[:0]
 		for i := range n {
-			buffer.put(i, p, &qs[i], r.contextualOf(first+i))
+			buffer.put(i, ev, &qs[i], r.contextualOf(first+i))
 		}
-		p.service.checker.Batch(ctx, p.graph, p.view, buffer.questions[:n], buffer.results[:n])
+		ev.service.checker.Batch(ctx, ev.graph, ev.view, buffer.questions[:n], buffer.results[:n])
 		for i := range n {
 			out[i] = BatchResult{Answer: buffer.results[i].Answer}
 			if buffer.results[i].Err != nil {
@@ -165,10 +165,10 @@ func (p *Evaluator) decideAll(ctx context.Context, r *BatchRequest, out []BatchR
 }
 
 // trace answers one question without the cache, and also returns the steps of its evaluation.
-func (p *Evaluator) trace(ctx context.Context, t *task, q *Question, contextual []tuple.Tuple) (Answer, *Step, error) {
-	e, err := p.graph.Explain(ctx, p.view, &graph.Question{
+func (ev *Evaluator) trace(ctx context.Context, t *task, q *Question, contextual []tuple.Tuple) (Answer, *Step, error) {
+	e, err := ev.graph.Explain(ctx, ev.view, &graph.Question{
 		Object: q.Object, Permission: q.Permission, Subjects: append([]tuple.Subject{q.Subject}, q.Implied...),
-		Context: q.Context, Contextual: contextual, Now: p.Time, Limits: p.service.opts.Limits, Scheduler: t,
+		Context: q.Context, Contextual: contextual, Now: ev.Time, Limits: ev.service.opts.Limits, Scheduler: t,
 	})
 	spendReads(ctx, e.TotalReads)
 	if err != nil {

@@ -42,21 +42,21 @@ type Expansion struct {
 // question keeps its scheduler slot while use runs, because converting a large tree takes as long
 // as computing it.
 func (s *Service) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
-	p, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
+	ev, err := s.Evaluator(ctx, r.Tenant, ModelSelector{}, r.Consistency)
 	if err != nil {
 		return err
 	}
-	return p.Expand(ctx, r, use)
+	return ev.Expand(ctx, r, use)
 }
 
 // Expand computes the tree of a permission at the Evaluator's view, and passes it to use as
 // Service.Expand does. It ignores the request's tenant and consistency.
-func (p *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
-	t := &task{scheduler: p.service.scheduler}
+func (ev *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expansion) error) error {
+	t := &task{scheduler: ev.service.scheduler}
 	defer t.release()
-	tree, cost, err := p.graph.Expand(ctx, p.view, &graph.ExpandQuestion{
+	tree, cost, err := ev.graph.Expand(ctx, ev.view, &graph.ExpandQuestion{
 		Object: r.Object, Permission: r.Permission, Context: r.Context, Contextual: r.Contextual,
-		Now: p.Time, Limits: p.service.opts.Limits, Scheduler: t, Depth: r.Depth, MaxNodes: r.MaxNodes, Shallow: r.Shallow, KeepUsersets: r.KeepUsersets,
+		Now: ev.Time, Limits: ev.service.opts.Limits, Scheduler: t, Depth: r.Depth, MaxNodes: r.MaxNodes, Shallow: r.Shallow, KeepUsersets: r.KeepUsersets,
 	})
 	spendReads(ctx, cost.Reads)
 	if err == nil {
@@ -65,7 +65,7 @@ func (p *Evaluator) Expand(ctx context.Context, r ExpandRequest, use func(*Expan
 	if err != nil {
 		return questionError(err)
 	}
-	return use(&Expansion{Tree: tree, Cost: cost, Token: p.Token, Revision: p.Revision(), Time: p.Time})
+	return use(&Expansion{Tree: tree, Cost: cost, Token: ev.Token, Revision: ev.Revision(), Time: ev.Time})
 }
 
 // These aliases let front doors read expansions and explanations without importing package graph.

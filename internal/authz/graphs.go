@@ -136,13 +136,13 @@ func (s *Service) isCurrentSchema(v store.View, source []byte) bool {
 }
 
 // compileAt compiles the schema whose record in v is source, and also returns the length of its
-// text. l is nil unless the tenant is reserved, in which case l generates the text.
-func compileAt(v store.View, l *ReservedTenant, source []byte) (*graph.Graph, int, error) {
-	if l == nil {
+// text. rt is nil unless the tenant is reserved, in which case rt generates the text.
+func compileAt(v store.View, rt *ReservedTenant, source []byte) (*graph.Graph, int, error) {
+	if rt == nil {
 		g, err := compile(string(source), schema.MaxSource, v.Symbols(), schema.ValidateStored)
 		return g, len(source), err
 	}
-	text, err := l.schema(l.at(v))
+	text, err := rt.schema(rt.at(v))
 	if err != nil {
 		return nil, 0, err
 	}

@@ -88,7 +88,7 @@ func (s *Service) Import(ctx context.Context, by Caller, r ImportRequest) (*Impo
 	}
 	if r.Restoring && !strings.HasPrefix(name, hiddenPrefix) {
 		s = s.restoring(name)
-		name = s.own
+		name = s.reservedName
 	}
 	v, err := s.view(ctx, name, Consistency{Mode: Latest})
 	if err != nil {
@@ -197,7 +197,7 @@ func (i *Import) submit(ctx context.Context, b *importBatch) error {
 	c, err := i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates})
 	if err != nil {
 		var retry bool
-		if retry, err = i.service.mayRevalidate(ctx, seen, err); retry {
+		if retry, err = i.service.shouldRevalidate(ctx, seen, err); retry {
 			c, err = i.service.writeCommand(ctx, i.tenant, i.by, WriteRequest{Updates: b.updates})
 		}
 	}

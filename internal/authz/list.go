@@ -109,7 +109,7 @@ func (r *ListObjectsRequest) entry(list string) decisionlog.Entry {
 
 // ListObjects returns the objects for which Check would not answer "denied" at the Evaluator's view.
 // It ignores the request's tenant, model, consistency and cursor.
-func (p *Evaluator) ListObjects(r ListObjectsRequest) *List { return p.list().ofObjects(r) }
+func (ev *Evaluator) ListObjects(r ListObjectsRequest) *List { return ev.list().ofObjects(r) }
 
 // ofObjects makes l answer r, and returns l.
 func (l *List) ofObjects(r ListObjectsRequest) *List {
@@ -149,7 +149,7 @@ func (r *ListSubjectsRequest) entry() decisionlog.Entry {
 
 // ListSubjects returns the subjects for which Check would not answer "denied" at the Evaluator's
 // view. It ignores the request's tenant, model, consistency and cursor.
-func (p *Evaluator) ListSubjects(r ListSubjectsRequest) *List { return p.list().ofSubjects(r) }
+func (ev *Evaluator) ListSubjects(r ListSubjectsRequest) *List { return ev.list().ofSubjects(r) }
 
 // ofSubjects makes l answer r, and returns l.
 func (l *List) ofSubjects(r ListSubjectsRequest) *List {
@@ -165,9 +165,9 @@ func (l *List) ofSubjects(r ListSubjectsRequest) *List {
 	return l
 }
 
-func (p *Evaluator) list() *List {
-	first := &page{service: p.service, view: p.view, graph: p.graph, now: p.Time}
-	return &List{Token: p.Token, Revision: p.Revision(), Time: p.Time, page: first, origin: *p, task: &task{scheduler: p.service.scheduler}}
+func (ev *Evaluator) list() *List {
+	first := &page{service: ev.service, view: ev.view, graph: ev.graph, now: ev.Time}
+	return &List{Token: ev.Token, Revision: ev.Revision(), Time: ev.Time, page: first, origin: *ev, task: &task{scheduler: ev.service.scheduler}}
 }
 
 // list chooses the view and the position of a list, to which the caller then adds the question.

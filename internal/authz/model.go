@@ -191,22 +191,22 @@ func (s *Service) Assertions(ctx context.Context, storeID, model string) ([]byte
 
 // openModel is the part of open that selects a view of a store and one of its models. At Any, a
 // node that lacks the store or the model catches up and tries again.
-func (p *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
-	s := p.service
-	v, err := s.storeView(ctx, p.tenant, p.mode)
+func (ev *Evaluator) openModel(ctx context.Context, m ModelSelector) error {
+	s := ev.service
+	v, err := s.storeView(ctx, ev.tenant, ev.mode)
 	if err != nil {
 		return err
 	}
 	g, id, err := s.modelGraph(ctx, v, m.ID)
 	if err != nil {
-		if p.mode == Any && (hasReason(err, apierr.UnknownModel) || hasReason(err, apierr.NoModel)) {
-			p.mode = Latest
-			return p.openModel(ctx, m)
+		if ev.mode == Any && (hasReason(err, apierr.UnknownModel) || hasReason(err, apierr.NoModel)) {
+			ev.mode = Latest
+			return ev.openModel(ctx, m)
 		}
 		return err
 	}
-	p.Model = id
-	p.use(v, g, s.token(v))
+	ev.Model = id
+	ev.use(v, g, s.token(v))
 	if m.OnSelect != nil {
 		m.OnSelect(ctx, id)
 	}

@@ -25,18 +25,18 @@ type PermissionsAnswer struct {
 // ListPermissions answers r for every permission of the object's type, or for every relation if
 // it has no permissions. r.Permission is ignored.
 func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*PermissionsAnswer, error) {
-	p, err := s.Evaluator(ctx, r.Tenant, r.Model, r.Consistency)
+	ev, err := s.Evaluator(ctx, r.Tenant, r.Model, r.Consistency)
 	if err != nil {
 		return nil, err
 	}
-	out := &PermissionsAnswer{Token: p.Token, Time: p.Time}
-	definition := p.graph.Schema().Definition(r.Object.Type)
+	out := &PermissionsAnswer{Token: ev.Token, Time: ev.Time}
+	definition := ev.graph.Schema().Definition(r.Object.Type)
 	if definition == nil {
 		// Validate returns the error for the unknown type.
-		return nil, p.Validate(&r.Question, r.Contextual)
+		return nil, ev.Validate(&r.Question, r.Contextual)
 	}
 	names := definition.Permissions()
-	results := p.CheckPermissions(ctx, r.Question, names, r.Contextual)
+	results := ev.CheckPermissions(ctx, r.Question, names, r.Contextual)
 	isValid := func(r BatchResult) bool { return r.Err == nil || r.Err.(*Error).Code() != apierr.CodeInvalidArgument }
 	if len(results) > 0 && !slices.ContainsFunc(results, isValid) {
 		// Every permission fails as invalid, so the fault is in the request.
@@ -52,12 +52,12 @@ func (s *Service) ListPermissions(ctx context.Context, r CheckRequest) (*Permiss
 
 // CheckPermissions answers q once for each of the permissions. The decision log gets one line for
 // the whole list, and the answers are not counted as checks.
-func (p *Evaluator) CheckPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple) []BatchResult {
+func (ev *Evaluator) CheckPermissions(ctx context.Context, q Question, permissions []string, contextual []tuple.Tuple) []BatchResult {
 	questions, results := slices.Repeat([]Question{q}, len(permissions)), make([]BatchResult, len(permissions))
 	for i, name := range permissions {
 		questions[i].Permission = name
 	}
-	p.decideAll(ctx, &BatchRequest{Questions: questions, Contextual: contextual}, results)
+	ev.decideAll(ctx, &BatchRequest{Questions: questions, Contextual: contextual}, results)
 	e := decisionlog.Entry{List: "permissions", Object: q.Object, Subject: q.Subject, Context: q.Context, Contextual: contextual}
 	var err error
 	for _, r := range results {
@@ -68,6 +68,6 @@ func (p *Evaluator) CheckPermissions(ctx context.Context, q Question, permission
 			e.Count++
 		}
 	}
-	p.recordList(ctx, &e, err)
+	ev.recordList(ctx, &e, err)
 	return results
 }

@@ -24,34 +24,34 @@ type questionBuffer struct {
 
 var questionBuffers = sync.Pool{New: func() any { return new(questionBuffer) }}
 
-// newQuestionBuffer returns an empty buffer for questions at p. The caller must release it.
-func newQuestionBuffer(p *Evaluator) *questionBuffer {
-	a := questionBuffers.Get().(*questionBuffer)
-	a.task.scheduler = p.service.scheduler
-	return a
+// newQuestionBuffer returns an empty buffer for questions at ev. The caller must release it.
+func newQuestionBuffer(ev *Evaluator) *questionBuffer {
+	buf := questionBuffers.Get().(*questionBuffer)
+	buf.task.scheduler = ev.service.scheduler
+	return buf
 }
 
 // put converts q to a question for the graph, stores that at index i, and returns it.
-func (a *questionBuffer) put(i int, p *Evaluator, q *Question, contextual []tuple.Tuple) *graph.Question {
-	first := len(a.subjects)
-	a.subjects = append(append(a.subjects, q.Subject), q.Implied...)
-	subjects := a.subjects[first:]
-	a.questions[i] = graph.Question{
+func (buf *questionBuffer) put(i int, ev *Evaluator, q *Question, contextual []tuple.Tuple) *graph.Question {
+	first := len(buf.subjects)
+	buf.subjects = append(append(buf.subjects, q.Subject), q.Implied...)
+	subjects := buf.subjects[first:]
+	buf.questions[i] = graph.Question{
 		Object: q.Object, Permission: q.Permission, Subjects: subjects,
-		Context: q.Context, Contextual: contextual, Now: p.Time, Limits: p.service.opts.Limits, Scheduler: p.taskOr(&a.task),
+		Context: q.Context, Contextual: contextual, Now: ev.Time, Limits: ev.service.opts.Limits, Scheduler: ev.taskOr(&buf.task),
 	}
-	return &a.questions[i]
+	return &buf.questions[i]
 }
 
 // release clears the first n questions and returns the buffer to the pool.
-func (a *questionBuffer) release(n int) {
-	if a.task.firstPause != 0 {
-		a.task.release()
-		a.task = task{}
+func (buf *questionBuffer) release(n int) {
+	if buf.task.firstPause != 0 {
+		buf.task.release()
+		buf.task = task{}
 	}
-	clear(a.questions[:n])
-	clear(a.subjects[:cap(a.subjects)])
-	a.subjects = a.subjects[:0]
-	clear(a.results[:n])
-	questionBuffers.Put(a)
+	clear(buf.questions[:n])
+	clear(buf.subjects[:cap(buf.subjects)])
+	buf.subjects = buf.subjects[:0]
+	clear(buf.results[:n])
+	questionBuffers.Put(buf)
 }

@@ -115,19 +115,19 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 	if err := s.checkFresh(); err != nil {
 		return nil, err
 	}
-	c := &ReplicaStream{service: s, tenant: name, permissions: r.Permissions, needsSnapshot: r.From == "", pinged: make(chan struct{}, 1)}
-	c.caller, _ = s.scheduler.caller(ctx)
-	_, c.clusterIncarnation = s.clusterIncarnation()
+	rs := &ReplicaStream{service: s, tenant: name, permissions: r.Permissions, needsSnapshot: r.From == "", pinged: make(chan struct{}, 1)}
+	rs.caller, _ = s.scheduler.caller(ctx)
+	_, rs.clusterIncarnation = s.clusterIncarnation()
 	if r.From != "" {
-		if c.at, err = s.since(ctx, name, r.From, "from"); err != nil {
+		if rs.at, err = s.since(ctx, name, r.From, "from"); err != nil {
 			return nil, err
 		}
 	}
-	v, err := s.node.Store().View(name, c.at)
+	v, err := s.node.Store().View(name, rs.at)
 	if err != nil {
 		return nil, s.watchError(err)
 	}
-	c.incarnation = v.Incarnation()
+	rs.incarnation = v.Incarnation()
 	needed, unknown, err := s.replicaTypes(ctx, v, r.Permissions)
 	switch {
 	case err != nil:
@@ -135,16 +135,16 @@ func (s *Service) OpenReplica(ctx context.Context, by Caller, r ReplicaRequest) 
 	case unknown != nil && r.From == "":
 		return nil, unknown
 	case r.From != "" && needed != nil:
-		c.types = append([]string{}, r.Types...)
-		c.needsSnapshot = !c.hasTypes(needed)
+		rs.types = append([]string{}, r.Types...)
+		rs.needsSnapshot = !rs.hasTypes(needed)
 	}
 	s.recordCall(audit.Replica, by, name, "pemba.v1.TupleService/Replicate")
-	c.complete.Store(time.Now().UnixNano())
-	s.replicas.add(c)
-	if !c.needsSnapshot {
-		s.replicas.subscribe(c)
+	rs.complete.Store(time.Now().UnixNano())
+	s.replicas.add(rs)
+	if !rs.needsSnapshot {
+		s.replicas.subscribe(rs)
 	}
-	return c, nil
+	return rs, nil
 }
 
 // replicaTypes returns the object types that the permissions depend on at v, or nil if there are no
@@ -172,72 +172,72 @@ func (s *Service) replicaTypes(ctx context.Context, v store.View, permissions []
 }
 
 // hasTypes reports whether the replica contains the tuples of these types.
-func (c *ReplicaStream) hasTypes(types []string) bool {
-	return c.types == nil || !slices.ContainsFunc(types, func(t string) bool { return !slices.Contains(c.types, t) })
+func (rs *ReplicaStream) hasTypes(types []string) bool {
+	return rs.types == nil || !slices.ContainsFunc(types, func(t string) bool { return !slices.Contains(rs.types, t) })
 }
 
 // Close ends the stream and releases its resources.
-func (c *ReplicaStream) Close() {
-	c.endSnapshot()
-	c.service.replicas.remove(c)
+func (rs *ReplicaStream) Close() {
+	rs.endSnapshot()
+	rs.service.replicas.remove(rs)
 }
 
 // Ping asks the stream to announce when it has sent everything that the node has now. n must increase
 // with each call.
-func (c *ReplicaStream) Ping(n uint64) {
-	node := c.service.node
+func (rs *ReplicaStream) Ping(n uint64) {
+	node := rs.service.node
 	// Read the age before the revision, so that the revision is at least as new as the age says.
 	p := &replicaPing{number: n, age: node.LastContact()}
-	p.revision, p.time = node.Store().Revision(), max(c.service.opts.Now(), node.Store().Time())
-	c.ping.Store(p)
+	p.revision, p.time = node.Store().Revision(), max(rs.service.opts.Now(), node.Store().Time())
+	rs.ping.Store(p)
 	select {
-	case c.pinged <- struct{}{}:
+	case rs.pinged <- struct{}{}:
 	default:
 	}
 }
 
 // Next waits for the next message. It fails with the reason STALE if the node's data is no longer
 // fresh.
-func (c *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
+func (rs *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 	for {
-		if err := c.service.checkFresh(); err != nil {
+		if err := rs.service.checkFresh(); err != nil {
 			return ReplicaPart{}, err
 		}
-		if c.needsSnapshot || c.snapshot != nil {
-			return c.nextOfSnapshot(ctx)
+		if rs.needsSnapshot || rs.snapshot != nil {
+			return rs.nextOfSnapshot(ctx)
 		}
-		ping := c.ping.Load()
-		changes, changed, err := c.feed.next(c.at)
+		ping := rs.ping.Load()
+		changes, changed, err := rs.feed.next(rs.at)
 		// Check for a restore only now, so that neither the changes nor the ping can be from after one.
-		if _, current := c.service.clusterIncarnation(); current != c.clusterIncarnation {
+		if _, current := rs.service.clusterIncarnation(); current != rs.clusterIncarnation {
 			return ReplicaPart{}, &Error{Reason: apierr.OldIncarnation, Field: "from", Message: "this cluster was restored", Fix: "start again without a token"}
 		}
 		if err != nil {
 			return ReplicaPart{}, err
 		}
 		if changes != nil {
-			if c.needsSnapshot, err = c.needsMoreTypes(ctx, changes); err != nil {
+			if rs.needsSnapshot, err = rs.needsMoreTypes(ctx, changes); err != nil {
 				return ReplicaPart{}, err
 			}
-			if c.needsSnapshot {
+			if rs.needsSnapshot {
 				continue
 			}
-			c.at = changes.until
+			rs.at = changes.until
 			if changes.Counted {
-				c.counted = time.Now()
+				rs.counted = time.Now()
 			}
 			return ReplicaPart{Changes: changes}, nil
 		}
-		c.complete.Store(time.Now().UnixNano())
-		if ping != nil && ping.revision <= c.at {
-			c.ping.CompareAndSwap(ping, nil)
-			part := ReplicaPart{Token: c.token(), Ping: ping.number, Age: ping.age, Time: ping.time}
-			c.count(&part)
+		rs.complete.Store(time.Now().UnixNano())
+		if ping != nil && ping.revision <= rs.at {
+			rs.ping.CompareAndSwap(ping, nil)
+			part := ReplicaPart{Token: rs.token(), Ping: ping.number, Age: ping.age, Time: ping.time}
+			rs.count(&part)
 			return part, nil
 		}
 		select {
 		case <-changed:
-		case <-c.pinged:
+		case <-rs.pinged:
 		case <-ctx.Done():
 			return ReplicaPart{}, contextError(context.Cause(ctx))
 		}
@@ -246,15 +246,15 @@ func (c *ReplicaStream) Next(ctx context.Context) (ReplicaPart, error) {
 
 // count adds the number of tuples to part, if it is due. The feed adds the number only to messages
 // with changes, so in an idle tenant a replica would otherwise never notice that it has lost a change.
-func (c *ReplicaStream) count(part *ReplicaPart) {
-	if time.Since(c.counted) < countInterval {
+func (rs *ReplicaStream) count(part *ReplicaPart) {
+	if time.Since(rs.counted) < countInterval {
 		return
 	}
-	n, rev, err := c.service.node.Store().CountTuples(c.tenant, c.incarnation, c.types)
+	n, rev, err := rs.service.node.Store().CountTuples(rs.tenant, rs.incarnation, rs.types)
 	// If the store has moved on, a later message carries the number.
-	if err == nil && rev == c.at {
+	if err == nil && rev == rs.at {
 		part.Counted, part.Tuples = true, n
-		c.counted = time.Now()
+		rs.counted = time.Now()
 	}
 }
 
@@ -275,8 +275,8 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 // token returns the token of the revision up to which everything has been sent.
-func (c *ReplicaStream) token() string {
-	return c.service.replicaToken(snapshotKey{cluster: c.clusterIncarnation, incarnation: c.incarnation}, c.at)
+func (rs *ReplicaStream) token() string {
+	return rs.service.replicaToken(snapshotKey{cluster: rs.clusterIncarnation, incarnation: rs.incarnation}, rs.at)
 }
 
 // replicaToken returns the token of revision at. It uses the cluster incarnation in key, not the
@@ -288,17 +288,17 @@ func (s *Service) replicaToken(key snapshotKey, at uint64) string {
 
 // needsMoreTypes reports whether the changes contain a schema with which the permissions depend on
 // object types that the replica lacks.
-func (c *ReplicaStream) needsMoreTypes(ctx context.Context, changes *ReplicaChanges) (bool, error) {
+func (rs *ReplicaStream) needsMoreTypes(ctx context.Context, changes *ReplicaChanges) (bool, error) {
 	for _, r := range changes.Revisions {
-		if c.types == nil || !r.hasSchema {
+		if rs.types == nil || !r.hasSchema {
 			continue
 		}
-		v, err := c.service.node.Store().View(c.tenant, r.Revision)
+		v, err := rs.service.node.Store().View(rs.tenant, r.Revision)
 		if err != nil {
-			return false, c.service.watchError(err)
+			return false, rs.service.watchError(err)
 		}
-		needed, _, err := c.service.replicaTypes(ctx, v, c.permissions)
-		if err != nil || !c.hasTypes(needed) {
+		needed, _, err := rs.service.replicaTypes(ctx, v, rs.permissions)
+		if err != nil || !rs.hasTypes(needed) {
 			return err == nil, err
 		}
 	}

@@ -25,10 +25,10 @@ func (w *world) openReplica(r ReplicaRequest) *ReplicaStream {
 }
 
 // next returns the next message that f accepts.
-func (c *ReplicaStream) next(t *testing.T, f func(ReplicaPart) bool) ReplicaPart {
+func (rs *ReplicaStream) next(t *testing.T, f func(ReplicaPart) bool) ReplicaPart {
 	t.Helper()
 	for {
-		part, err := c.Next(t.Context())
+		part, err := rs.Next(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,10 +39,10 @@ func (c *ReplicaStream) next(t *testing.T, f func(ReplicaPart) bool) ReplicaPart
 }
 
 // load restores the snapshot of a replica.
-func (c *ReplicaStream) load(t *testing.T) (*store.Store, ReplicaPart) {
+func (rs *ReplicaStream) load(t *testing.T) (*store.Store, ReplicaPart) {
 	t.Helper()
 	var data bytes.Buffer
-	last := c.next(t, func(p ReplicaPart) bool {
+	last := rs.next(t, func(p ReplicaPart) bool {
 		data.Write(p.Snapshot)
 		return p.Token != ""
 	})

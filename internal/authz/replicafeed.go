@@ -95,12 +95,12 @@ func (c *ReplicaChanges) Encoded(encode func() any) any {
 }
 
 // subscribe connects stream to the feed for its object types, and starts that feed if necessary.
-func (c *replicas) subscribe(stream *ReplicaStream) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.leave(stream)
+func (reg *replicas) subscribe(stream *ReplicaStream) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	reg.leave(stream)
 	key := snapshotKey{tenant: stream.tenant, cluster: stream.clusterIncarnation, incarnation: stream.incarnation, types: typesKey(stream.types)}
-	f := c.feeds[key]
+	f := reg.feeds[key]
 	if f == nil {
 		// The feed runs until its last replica leaves.
 		ctx, stop := context.WithCancel(context.Background())
@@ -108,13 +108,13 @@ func (c *replicas) subscribe(stream *ReplicaStream) {
 			service: stream.service, key: key, types: stream.types, stop: stop,
 			until: stream.service.node.Store().Revision(), changed: make(chan struct{}),
 		}
-		c.feeds[key] = f
+		reg.feeds[key] = f
 		go func() {
 			err := f.run(ctx)
-			c.mu.Lock()
-			defer c.mu.Unlock()
-			if c.feeds[key] == f {
-				delete(c.feeds, key)
+			reg.mu.Lock()
+			defer reg.mu.Unlock()
+			if reg.feeds[key] == f {
+				delete(reg.feeds, key)
 			}
 			f.publish(nil, err)
 		}()
@@ -124,8 +124,8 @@ func (c *replicas) subscribe(stream *ReplicaStream) {
 }
 
 // leave disconnects stream from its feed, and stops the feed if that was its last replica. The caller
-// holds c.mu.
-func (c *replicas) leave(stream *ReplicaStream) {
+// holds reg.mu.
+func (reg *replicas) leave(stream *ReplicaStream) {
 	f := stream.feed
 	if f == nil {
 		return
@@ -134,8 +134,8 @@ func (c *replicas) leave(stream *ReplicaStream) {
 	f.replicas--
 	if f.replicas == 0 {
 		f.stop()
-		if c.feeds[f.key] == f {
-			delete(c.feeds, f.key)
+		if reg.feeds[f.key] == f {
+			delete(reg.feeds, f.key)
 		}
 	}
 }

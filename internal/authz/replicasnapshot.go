@@ -56,29 +56,29 @@ type replicas struct {
 	recent []*replicaSnapshot
 }
 
-func (c *replicas) add(stream *ReplicaStream) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.open[stream] = struct{}{}
+func (reg *replicas) add(stream *ReplicaStream) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	reg.open[stream] = struct{}{}
 }
 
-func (c *replicas) remove(stream *ReplicaStream) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	delete(c.open, stream)
-	c.leave(stream)
+func (reg *replicas) remove(stream *ReplicaStream) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	delete(reg.open, stream)
+	reg.leave(stream)
 }
 
 // throttle returns how long to wait before the next n bytes of a snapshot.
-func (c *replicas) throttle(n int) time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (reg *replicas) throttle(n int) time.Duration {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
 	now := time.Now()
-	if c.nextSendAt.Before(now) {
-		c.nextSendAt = now
+	if reg.nextSendAt.Before(now) {
+		reg.nextSendAt = now
 	}
-	wait := c.nextSendAt.Sub(now)
-	c.nextSendAt = c.nextSendAt.Add(time.Second * time.Duration(n) / snapshotRate)
+	wait := reg.nextSendAt.Sub(now)
+	reg.nextSendAt = reg.nextSendAt.Add(time.Second * time.Duration(n) / snapshotRate)
 	return wait
 }
 
@@ -136,31 +136,31 @@ func typesKey(types []string) string {
 
 var errAbandoned = errors.New("no replica reads this snapshot any more")
 
-// beginSnapshot chooses the snapshot that c sends next, and sets c's object types to match it.
-func (c *ReplicaStream) beginSnapshot(ctx context.Context) error {
-	s := c.service
+// beginSnapshot chooses the snapshot that rs sends next, and sets the stream's object types to match it.
+func (rs *ReplicaStream) beginSnapshot(ctx context.Context) error {
+	s := rs.service
 	for range snapshotAttempts {
-		v, err := s.node.Store().View(c.tenant, 0)
+		v, err := s.node.Store().View(rs.tenant, 0)
 		if err != nil {
 			return s.watchError(err)
 		}
-		if v.Incarnation() != c.incarnation {
-			return unknownTenant(c.tenant)
+		if v.Incarnation() != rs.incarnation {
+			return unknownTenant(rs.tenant)
 		}
-		types, _, err := s.replicaTypes(ctx, v, c.permissions)
+		types, _, err := s.replicaTypes(ctx, v, rs.permissions)
 		if err != nil {
 			return err
 		}
 		_, schema, _ := v.Record(store.SchemaRecord)
-		key := snapshotKey{tenant: c.tenant, cluster: c.clusterIncarnation, incarnation: c.incarnation, schema: schema, types: typesKey(types)}
+		key := snapshotKey{tenant: rs.tenant, cluster: rs.clusterIncarnation, incarnation: rs.incarnation, schema: schema, types: typesKey(types)}
 		found, err := s.replicas.snapshot(s.node.Store(), key, types)
 		if err != nil {
 			return s.watchError(err)
 		}
 		if found != nil {
-			c.snapshot, c.types = found, types
-			c.part, c.readTime = 0, 0
-			c.needsSnapshot = false
+			rs.snapshot, rs.types = found, types
+			rs.part, rs.readTime = 0, 0
+			rs.needsSnapshot = false
 			return nil
 		}
 	}
@@ -169,10 +169,10 @@ func (c *ReplicaStream) beginSnapshot(ctx context.Context) error {
 
 // snapshot returns a recent snapshot with this key, or starts a new one, and adds the caller to its
 // readers. It returns nil if the schema is no longer the one in key.
-func (c *replicas) snapshot(from *store.Store, key snapshotKey, types []string) (*replicaSnapshot, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, s := range c.recent {
+func (reg *replicas) snapshot(from *store.Store, key snapshotKey, types []string) (*replicaSnapshot, error) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	for _, s := range reg.recent {
 		// A snapshot from before the horizon is useless, because the changes that follow it are gone.
 		if s.key == key && s.revision >= from.Horizon() && s.join() {
 			return s, nil
@@ -198,27 +198,27 @@ func (c *replicas) snapshot(from *store.Store, key snapshotKey, types []string) 
 		key: key, revision: capture.Revision(), tuples: tuples, isCounted: counted == capture.Revision(),
 		readers: 1, changed: make(chan struct{}),
 	}
-	if len(c.recent) == maxSnapshots {
-		c.recent = c.recent[1:]
+	if len(reg.recent) == maxSnapshots {
+		reg.recent = reg.recent[1:]
 	}
-	c.recent = append(c.recent, s)
-	go c.write(s, capture)
+	reg.recent = append(reg.recent, s)
+	go reg.write(s, capture)
 	return s, nil
 }
 
 // write fills a snapshot and schedules its eviction. snapshotTTL counts from the end, because writing
 // may take longer than that.
-func (c *replicas) write(s *replicaSnapshot, from io.WriterTo) {
+func (reg *replicas) write(s *replicaSnapshot, from io.WriterTo) {
 	_, err := from.WriteTo(s)
 	s.end(err)
-	time.AfterFunc(snapshotTTL, func() { c.evict(s) })
+	time.AfterFunc(snapshotTTL, func() { reg.evict(s) })
 }
 
 // evict stops the reuse of a snapshot. Its memory is freed once its readers have finished.
-func (c *replicas) evict(s *replicaSnapshot) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.recent = slices.DeleteFunc(c.recent, func(other *replicaSnapshot) bool { return other == s })
+func (reg *replicas) evict(s *replicaSnapshot) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	reg.recent = slices.DeleteFunc(reg.recent, func(other *replicaSnapshot) bool { return other == s })
 }
 
 // join adds a reader. It returns false if the snapshot has failed, or is about to because it has lost
@@ -296,13 +296,13 @@ func (s *replicaSnapshot) read(ctx context.Context, i int) (part []byte, isLast 
 
 // acquireSlot waits up to heartbeatInterval for a slot in which stream may send a snapshot. If it
 // acquires one, the caller must call releaseSlot later.
-func (c *replicas) acquireSlot(ctx context.Context, stream *ReplicaStream) (acquired bool, err error) {
-	c.waiting.Add(1)
-	defer c.waiting.Add(-1)
+func (reg *replicas) acquireSlot(ctx context.Context, stream *ReplicaStream) (acquired bool, err error) {
+	reg.waiting.Add(1)
+	defer reg.waiting.Add(-1)
 	heartbeat := time.NewTimer(heartbeatInterval)
 	defer heartbeat.Stop()
 	for {
-		acquired, freed := c.trySlot(stream)
+		acquired, freed := reg.trySlot(stream)
 		if acquired {
 			return true, nil
 		}
@@ -318,11 +318,11 @@ func (c *replicas) acquireSlot(ctx context.Context, stream *ReplicaStream) (acqu
 
 // trySlot takes a slot, or returns a channel that is closed when a slot is freed. Clients can stall,
 // so a tenant gets at most half of the slots, and the last slot goes only to a caller that has none.
-func (c *replicas) trySlot(stream *ReplicaStream) (acquired bool, freed <-chan struct{}) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+func (reg *replicas) trySlot(stream *ReplicaStream) (acquired bool, freed <-chan struct{}) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
 	available, ofTenant := maxSnapshots, 0
-	for _, other := range c.sending {
+	for _, other := range reg.sending {
 		if other.caller == stream.caller {
 			available = maxSnapshots - 1
 		}
@@ -330,19 +330,19 @@ func (c *replicas) trySlot(stream *ReplicaStream) (acquired bool, freed <-chan s
 			ofTenant++
 		}
 	}
-	if len(c.sending) >= available || ofTenant >= maxSnapshots/2 {
-		return false, c.slotFreed
+	if len(reg.sending) >= available || ofTenant >= maxSnapshots/2 {
+		return false, reg.slotFreed
 	}
-	c.sending = append(c.sending, stream)
+	reg.sending = append(reg.sending, stream)
 	return true, nil
 }
 
-func (c *replicas) releaseSlot(stream *ReplicaStream) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.sending = slices.DeleteFunc(c.sending, func(other *ReplicaStream) bool { return other == stream })
-	close(c.slotFreed)
-	c.slotFreed = make(chan struct{})
+func (reg *replicas) releaseSlot(stream *ReplicaStream) {
+	reg.mu.Lock()
+	defer reg.mu.Unlock()
+	reg.sending = slices.DeleteFunc(reg.sending, func(other *ReplicaStream) bool { return other == stream })
+	close(reg.slotFreed)
+	reg.slotFreed = make(chan struct{})
 }
 
 var errSlowReplica = &Error{Reason: apierr.SlowReader,
@@ -350,55 +350,55 @@ var errSlowReplica = &Error{Reason: apierr.SlowReader,
 	Fix:     "read faster, or replicate fewer permissions"}
 
 // isSlow reports whether other replicas are waiting while this client reads its snapshot too slowly.
-func (c *ReplicaStream) isSlow() bool {
-	return c.service.replicas.waiting.Load() > 0 && c.readTime > readGracePeriod+time.Duration(c.part*snapshotPartBytes)*time.Second/minReadRate
+func (rs *ReplicaStream) isSlow() bool {
+	return rs.service.replicas.waiting.Load() > 0 && rs.readTime > readGracePeriod+time.Duration(rs.part*snapshotPartBytes)*time.Second/minReadRate
 }
 
 // nextOfSnapshot returns the next part of the snapshot. While it waits for a slot or for the part to be
 // written, it returns an empty message every heartbeatInterval.
-func (c *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error) {
-	if c.snapshot == nil {
-		if acquired, err := c.service.replicas.acquireSlot(ctx, c); !acquired {
+func (rs *ReplicaStream) nextOfSnapshot(ctx context.Context) (ReplicaPart, error) {
+	if rs.snapshot == nil {
+		if acquired, err := rs.service.replicas.acquireSlot(ctx, rs); !acquired {
 			return ReplicaPart{}, err
 		}
-		if err := c.beginSnapshot(ctx); err != nil {
-			c.service.replicas.releaseSlot(c)
+		if err := rs.beginSnapshot(ctx); err != nil {
+			rs.service.replicas.releaseSlot(rs)
 			return ReplicaPart{}, err
 		}
 	} else {
-		c.readTime += time.Since(c.lastPartAt)
-		if c.isSlow() {
+		rs.readTime += time.Since(rs.lastPartAt)
+		if rs.isSlow() {
 			return ReplicaPart{}, errSlowReplica
 		}
 	}
-	defer func() { c.lastPartAt = time.Now() }()
-	data, isLast, err := c.snapshot.read(ctx, c.part)
+	defer func() { rs.lastPartAt = time.Now() }()
+	data, isLast, err := rs.snapshot.read(ctx, rs.part)
 	if err != nil || data == nil {
 		return ReplicaPart{}, err
 	}
-	if err := sleep(ctx, c.service.replicas.throttle(len(data))); err != nil {
+	if err := sleep(ctx, rs.service.replicas.throttle(len(data))); err != nil {
 		return ReplicaPart{}, err
 	}
 	part := ReplicaPart{Snapshot: data}
-	if c.part == 0 {
-		part.First, part.Types, part.Tuples = true, c.types, c.snapshot.tuples
-		spendReads(ctx, int(c.snapshot.tuples))
+	if rs.part == 0 {
+		part.First, part.Types, part.Tuples = true, rs.types, rs.snapshot.tuples
+		spendReads(ctx, int(rs.snapshot.tuples))
 	}
-	c.part++
+	rs.part++
 	if isLast {
-		c.at = c.snapshot.revision
-		part.Token, part.Counted, part.Tuples = c.token(), c.snapshot.isCounted, c.snapshot.tuples
-		c.endSnapshot()
-		c.service.replicas.subscribe(c)
+		rs.at = rs.snapshot.revision
+		part.Token, part.Counted, part.Tuples = rs.token(), rs.snapshot.isCounted, rs.snapshot.tuples
+		rs.endSnapshot()
+		rs.service.replicas.subscribe(rs)
 	}
 	return part, nil
 }
 
 // endSnapshot leaves the snapshot that is being sent, if any, and releases its slot.
-func (c *ReplicaStream) endSnapshot() {
-	if c.snapshot != nil {
-		c.snapshot.leave()
-		c.snapshot = nil
-		c.service.replicas.releaseSlot(c)
+func (rs *ReplicaStream) endSnapshot() {
+	if rs.snapshot != nil {
+		rs.snapshot.leave()
+		rs.snapshot = nil
+		rs.service.replicas.releaseSlot(rs)
 	}
 }

@@ -29,22 +29,22 @@ type compiledView struct {
 //
 // During a compilation, questions at Any are answered from the last view before the schema change, as
 // long as that view is fresh enough. All other questions wait for the compilation.
-func (l *ReservedTenant) Follow(ctx context.Context) {
-	defer l.compiled.Store(nil)
+func (rt *ReservedTenant) Follow(ctx context.Context) {
+	defer rt.compiled.Store(nil)
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {
-		now, lag, upTo := time.Now(), l.node.LastContact(), l.node.Store().Revision()
-		if v, err := l.node.Store().View(l.tenant, 0); err == nil {
-			ready := l.isReady(v)
+		now, lag, upTo := time.Now(), rt.node.LastContact(), rt.node.Store().Revision()
+		if v, err := rt.node.Store().View(rt.tenant, 0); err == nil {
+			ready := rt.isReady(v)
 			if !ready {
 				// An error is not reported here, because every request that needs the schema gets it.
-				_, _, err = l.graphOf(ctx, v)
-				now, lag = time.Now(), l.node.LastContact()
-				ready = err == nil && l.node.Store().Revision() == v.Revision()
+				_, _, err = rt.graphOf(ctx, v)
+				now, lag = time.Now(), rt.node.LastContact()
+				ready = err == nil && rt.node.Store().Revision() == v.Revision()
 			}
 			if ready {
-				l.compiled.Store(&compiledView{v.Incarnation(), v.Revision(), now, lag})
+				rt.compiled.Store(&compiledView{v.Incarnation(), v.Revision(), now, lag})
 			}
 		}
 		select {
@@ -54,7 +54,7 @@ func (l *ReservedTenant) Follow(ctx context.Context) {
 		}
 		pause.Reset(minFollowInterval)
 		waitCtx, cancel := context.WithTimeout(ctx, maxFollowInterval)
-		err := l.node.Wait(waitCtx, upTo+1)
+		err := rt.node.Wait(waitCtx, upTo+1)
 		cancel()
 		if err != nil && !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
 			return
@@ -63,28 +63,28 @@ func (l *ReservedTenant) Follow(ctx context.Context) {
 }
 
 // isReady reports whether the schema at v is compiled.
-func (l *ReservedTenant) isReady(v store.View) bool {
+func (rt *ReservedTenant) isReady(v store.View) bool {
 	source, _, ok := v.Record(store.SchemaRecord)
-	return ok && l.graphs.find(source) != nil
+	return ok && rt.graphs.find(source) != nil
 }
 
 // viewBefore returns the last view before v's schema was written, as a substitute for v. It does so
 // only if v's schema is not compiled yet, the previous schema is, and the older view is fresh enough
 // for Any.
 //
-// At the moment that l.compiled records, this node did not have v's schema yet. So the older view is
+// At the moment that rt.compiled records, this node did not have v's schema yet. So the older view is
 // no staler than the node's data was then, plus the time that has passed since.
-func (l *ReservedTenant) viewBefore(v store.View) (before store.View, ok bool) {
-	if l.isReady(v) {
+func (rt *ReservedTenant) viewBefore(v store.View) (before store.View, ok bool) {
+	if rt.isReady(v) {
 		return v, false
 	}
-	m := l.compiled.Load()
+	m := rt.compiled.Load()
 	_, rev, written := v.Record(store.SchemaRecord)
-	if m == nil || !written || m.incarnation != v.Incarnation() || m.revision >= rev || m.lag+time.Since(m.seen) > l.freshLimit() {
+	if m == nil || !written || m.incarnation != v.Incarnation() || m.revision >= rev || m.lag+time.Since(m.seen) > rt.freshLimit() {
 		return v, false
 	}
-	before, err := l.node.Store().View(l.tenant, rev-1)
-	if err != nil || before.Incarnation() != m.incarnation || !l.isReady(before) {
+	before, err := rt.node.Store().View(rt.tenant, rev-1)
+	if err != nil || before.Incarnation() != m.incarnation || !rt.isReady(before) {
 		return v, false
 	}
 	return before, true

@@ -44,9 +44,9 @@ func followed(t *testing.T) (*world, *ReservedTenant, slowSchema) {
 	return w, l, slow
 }
 
-func (l *ReservedTenant) writeRoles(t *testing.T, roles string) {
+func (rt *ReservedTenant) writeRoles(t *testing.T, roles string) {
 	t.Helper()
-	commit(t, l, ReservedWrite{At: reservedView(t, l), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte(roles)}}})
+	commit(t, rt, ReservedWrite{At: reservedView(t, rt), WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte(roles)}}})
 }
 
 func TestFollow_CompilesBeforeTheFirstQuestion(t *testing.T) {

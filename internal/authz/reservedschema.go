@@ -41,8 +41,8 @@ func compileGenerated(text string, syms *store.Symbols) (*graph.Graph, error) {
 // a write that may produce an invalid schema, because a tenant with an invalid
 // schema cannot be read at all. It takes as long as compiling: half a second for a
 // large schema.
-func (l *ReservedTenant) CheckSchema(ctx context.Context, text string) error {
-	_, _, err := l.compileStandalone(ctx, text, maxReservedSchema)
+func (rt *ReservedTenant) CheckSchema(ctx context.Context, text string) error {
+	_, _, err := rt.compileStandalone(ctx, text, maxReservedSchema)
 	return err
 }
 

@@ -42,18 +42,18 @@ func reservedSchema(v ReservedView) (string, error) {
 	return b.String(), nil
 }
 
-func reservedView(t testing.TB, l *ReservedTenant) *ReservedView {
+func reservedView(t testing.TB, rt *ReservedTenant) *ReservedView {
 	t.Helper()
-	at, err := l.View(t.Context(), Consistency{})
+	at, err := rt.View(t.Context(), Consistency{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return &at
 }
 
-func commit(t testing.TB, l *ReservedTenant, write ReservedWrite) string {
+func commit(t testing.TB, rt *ReservedTenant, write ReservedWrite) string {
 	t.Helper()
-	token, err := l.Commit(t.Context(), ann, write)
+	token, err := rt.Commit(t.Context(), ann, write)
 	if err != nil {
 		t.Fatal(err)
 	}

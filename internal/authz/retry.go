@@ -26,7 +26,9 @@ const (
 // and repeats the write while its outcome is unknown, until the context ends or 30 seconds have passed.
 // Only then does it report an unknown outcome. After any other error, the write has not taken effect
 // and never will. It also repeats the creation and deletion of stores, but not of other tenants.
-func (s *Service) Retrying() *Service { return &Service{core: s.core, own: s.own, retries: true} }
+func (s *Service) Retrying() *Service {
+	return &Service{core: s.core, reservedName: s.reservedName, retries: true}
+}
 
 // replicate proposes c and returns its outcome. In a Retrying service, it repeats a write whose outcome
 // is unknown.

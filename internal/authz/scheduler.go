@@ -11,37 +11,47 @@ import (
 )
 
 const (
-	maxWorkWithoutSlot = time.Millisecond      // how long a question runs without a slot, counted from its first pause
-	timeSlice          = 10 * time.Millisecond // how long a question keeps a slot while others wait
-	maxWaiting         = 256                   // maximum number of questions that wait for a slot
+	// maxWorkWithoutSlot is how long a question may run without a slot, counted from its first pause.
+	maxWorkWithoutSlot = time.Millisecond
+	// timeSlice is how long a question keeps its slot while others wait.
+	timeSlice = 10 * time.Millisecond
+	// maxWaiting limits the questions that wait for a slot.
+	maxWaiting = 256
 )
 
-// scheduler schedules expensive questions, so that they never take all processors. A
-// question starts without a slot and needs one after maxWorkWithoutSlot. There are half as many
-// slots as processors. While questions wait, callers take turns. In a caller's turn,
-// a question that has had no turn yet comes first, then the oldest. So short questions
-// do not wait for long ones, and few long ones hold memory at the same time.
+// A scheduler keeps expensive questions from taking all processors. It hands out slots, of which there
+// are half as many as processors. A question starts without a slot, and needs one after
+// maxWorkWithoutSlot.
 //
-// A holder of a slot must not wait for something that needs a slot: that is a deadlock.
+// While questions wait, their callers take turns. Among the questions of one caller, those that have
+// not had a slot yet come first, and then the oldest. So short questions do not wait for long ones,
+// and few long ones hold memory at the same time.
+//
+// The holder of a slot must not wait for anything that needs a slot, or it may deadlock.
 type scheduler struct {
 	caller func(context.Context) (name string, cheapOnly bool)
-	start  time.Time // the clock's zero, before the first pause
+	// start is the zero of the scheduler's clock. It lies before every pause.
+	start time.Time
 
-	mu      sync.Mutex
-	free    int      // guarded by mu: slots; 0 while a question waits
-	queue   []*queue // guarded by mu: one for each caller with a waiting question; the first has the next turn
-	waiting int      // guarded by mu: questions in all queues
-	refused uint64   // guarded by mu
+	// mu guards the fields below.
+	mu sync.Mutex
+	// free is the number of unused slots. It is zero whenever a question waits.
+	free int
+	// queue has one element for each caller with a waiting question. The first has the next turn.
+	queue []*queue
+	// waiting is the number of questions in all queues.
+	waiting int
+	refused uint64
 }
 
-// A queue holds the waiting questions of one caller, at least one.
+// A queue holds the waiting questions of one caller. It is never empty.
 type queue struct {
 	caller    string
 	questions []*task
 }
 
-// newScheduler returns the scheduler for a number of processors. A nil caller means that
-// all questions come from one caller.
+// newScheduler returns a scheduler for a number of processors. If caller is nil, all questions count
+// as coming from one caller.
 func newScheduler(processors int, caller func(context.Context) (name string, cheapOnly bool)) *scheduler {
 	if caller == nil {
 		caller = func(context.Context) (string, bool) { return "", false }
@@ -49,18 +59,25 @@ func newScheduler(processors int, caller func(context.Context) (name string, che
 	return &scheduler{caller: caller, start: time.Now().Add(-1), free: max(processors/2, 1)}
 }
 
-// A task is the state of one question, and its graph.Scheduler. One goroutine uses it at a
-// time and calls release at the end. All fields but scheduler start as zero.
+// A task is the scheduling state of one question. It implements graph.Scheduler. Only one goroutine
+// may use it at a time, and must call release at the end. A new task needs only the scheduler field.
 type task struct {
-	scheduler  *scheduler
-	firstPause time.Duration // the first pause, by the scheduler's clock; 0 = there was none
-	until      time.Duration // when its turn ends; 0 = it has had none
-	hasSlot    bool          // it has a slot; while it waits, guarded by scheduler.mu
-	err        error         // why it was refused; while it waits, guarded by scheduler.mu
+	scheduler *scheduler
+	// firstPause is the time of the first pause by the scheduler's clock, or zero before that.
+	firstPause time.Duration
+	// until is the end of the task's current or last time slice, or zero if it has had none.
+	until time.Duration
+	// hasSlot reports that the task holds a slot, and err says why it was refused one. While the task
+	// waits, both are guarded by scheduler.mu.
+	hasSlot bool
+	err     error
 
-	hasCaller bool          // caller is set
-	caller    string        // found when the first slot is needed, so that cheap questions do not pay for it
-	ready     chan struct{} // closed when the wait is over: hasSlot or err is set
+	// caller is valid if hasCaller is set. It is looked up when the task first needs a slot, so that
+	// cheap questions do not pay for the lookup.
+	hasCaller bool
+	caller    string
+	// ready is closed when a wait ends, after hasSlot or err has been set.
+	ready chan struct{}
 }
 
 var (
@@ -70,13 +87,14 @@ var (
 		Fix: "send the request without the header pemba-cheap-only"}
 )
 
-// Pause waits for a slot if the question needs one, or if its turn is over.
+// Pause waits for a slot if the question has run too long without one, or if its time slice is over.
 func (t *task) Pause(ctx context.Context) error { return t.pause(ctx, maxWorkWithoutSlot) }
 
 // Acquire waits until the question has a slot.
 func (t *task) Acquire(ctx context.Context) error { return t.pause(ctx, 0) }
 
-// pause is Pause with free instead of maxWorkWithoutSlot.
+// pause waits for a slot if the time slice is over, or if the task has no slot and its first pause was
+// at least free ago.
 func (t *task) pause(ctx context.Context, free time.Duration) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -94,12 +112,13 @@ func (t *task) pause(ctx context.Context, free time.Duration) error {
 	return t.await(ctx)
 }
 
-// await gets a slot for the next timeSlice.
+// await acquires a slot for the next time slice.
 func (t *task) await(ctx context.Context) error {
 	s := t.scheduler
 	if !t.hasCaller {
 		var cheapOnly bool
-		if t.caller, cheapOnly = s.caller(ctx); cheapOnly {
+		t.caller, cheapOnly = s.caller(ctx)
+		if cheapOnly {
 			t.err = errExpensive
 			return t.err
 		}
@@ -117,7 +136,7 @@ func (t *task) await(ctx context.Context) error {
 	return t.err
 }
 
-// acquireSlot waits for a slot, for work that cannot pause. The caller releases it.
+// acquireSlot waits for a slot, for work that cannot pause. The caller must release the task.
 func (s *Service) acquireSlot(ctx context.Context) (*task, error) {
 	t := &task{scheduler: s.scheduler}
 	if err := t.Acquire(ctx); err != nil {
@@ -126,8 +145,8 @@ func (s *Service) acquireSlot(ctx context.Context) (*task, error) {
 	return t, nil
 }
 
-// release returns the slot, if there is one. The question can continue: it gets
-// another slot at its next pause.
+// release gives up the task's slot, if it has one. The question may continue, and acquires another
+// slot at its next pause.
 func (t *task) release() {
 	if !t.hasSlot {
 		return
@@ -138,7 +157,8 @@ func (t *task) release() {
 	s.handOverLocked(t)
 }
 
-// acquire gives t a slot or refuses it, or reports that it must wait for t.ready.
+// acquire gives t a slot, refuses it by setting t.err, or queues it. It reports whether t was queued
+// and must wait for t.ready.
 func (s *scheduler) acquire(t *task) (waits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -166,7 +186,7 @@ func (s *scheduler) acquire(t *task) (waits bool) {
 	return true
 }
 
-// queueLocked returns a caller's queue, nil if it has none.
+// queueLocked returns a caller's queue, or nil if the caller has no waiting question.
 func (s *scheduler) queueLocked(caller string) *queue {
 	i := slices.IndexFunc(s.queue, func(q *queue) bool { return q.caller == caller })
 	if i < 0 {
@@ -185,15 +205,16 @@ func (s *scheduler) handOverLocked(t *task) {
 	q := s.queue[0]
 	next := slices.MinFunc(q.questions, compareTasks)
 	s.removeLocked(next)
-	if len(q.questions) > 0 { // the next turn is another caller's
+	if len(q.questions) > 0 {
+		// Move the caller to the back, so that another caller has the next turn.
 		s.queue = append(s.queue[1:], q)
 	}
 	next.hasSlot = true
 	close(next.ready)
 }
 
-// compareTasks orders a caller's questions: new ones before those that have had a
-// turn, each by age.
+// compareTasks orders the questions of one caller. Those that have not had a slot come first. Within
+// each group, older questions come first.
 func compareTasks(a, b *task) int {
 	switch isNew := a.until == 0; {
 	case isNew == (b.until == 0):
@@ -215,29 +236,30 @@ func (s *scheduler) removeLocked(t *task) {
 		return
 	}
 	q.questions = slices.Delete(q.questions, i, i+1)
-	if s.waiting--; len(q.questions) == 0 {
+	s.waiting--
+	if len(q.questions) == 0 {
 		s.queue = slices.DeleteFunc(s.queue, func(o *queue) bool { return o == q })
 	}
 }
 
-// cancelWait ends the wait of t because its context has ended. t may have received a slot
-// just before; release returns it.
+// cancelWait ends the wait of t because its context has ended. If t has just received a slot, release
+// gives that up later.
 func (s *scheduler) cancelWait(t *task) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removeLocked(t)
 }
 
-// shedLocked refuses one question of the caller with the most waiting questions,
-// counting t: the newest one. It reports false if that is t.
+// shedLocked makes room for t when too many questions wait. It refuses the newest question of the
+// caller who has the most, counting t. It returns false if the refused question is t itself.
 func (s *scheduler) shedLocked(t *task) bool {
 	s.refused++
 	busiest := slices.MaxFunc(s.queue, func(a, b *queue) int { return cmp.Compare(len(a.questions), len(b.questions)) })
-	own := 1
+	ofCaller := 1
 	if q := s.queueLocked(t.caller); q != nil {
-		own += len(q.questions)
+		ofCaller += len(q.questions)
 	}
-	if own >= len(busiest.questions) {
+	if ofCaller >= len(busiest.questions) {
 		t.err = errOverloaded
 		return false
 	}
@@ -250,8 +272,10 @@ func (s *scheduler) shedLocked(t *task) bool {
 
 // Load says how busy the node is with expensive questions.
 type Load struct {
-	Waiting int    // questions that wait for a slot
-	Refused uint64 // with OVERLOADED, since the start
+	// Waiting is the number of questions that wait for a slot.
+	Waiting int
+	// Refused is the number of questions that have been refused with the reason OVERLOADED.
+	Refused uint64
 }
 
 // Load returns how busy the node is with expensive questions.

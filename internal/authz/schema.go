@@ -11,21 +11,22 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// WriteSchemaRequest replaces a tenant's schema.
+// A WriteSchemaRequest replaces a tenant's schema.
 type WriteSchemaRequest struct {
 	Tenant string
 	Source string // text in the schema language
-	// IfUnchangedSince is a token. The write fails if the schema has changed after
-	// it. "" = no condition.
+	// IfUnchangedSince is an optional consistency token. The write fails if the schema has changed
+	// after its revision.
 	IfUnchangedSince string
-	// SkipUnchanged writes nothing if the schema in force has this text. It is for programs that
-	// write their schema at each start.
+	// SkipUnchanged skips the write if the schema in force has the same text. It is meant for programs
+	// that write their schema whenever they start.
 	SkipUnchanged bool
 }
 
-// Warning is a possible mistake in a valid schema.
+// A Warning is a possible mistake in a valid schema.
 type Warning struct {
-	Name         string // identifier of the kind of warning, stable
+	// Name identifies the kind of warning. It is stable, so programs may depend on it.
+	Name         string
 	Message      string
 	Line, Column int
 }
@@ -42,8 +43,8 @@ func warningsOf(found []schema.Warning) []Warning {
 	return out
 }
 
-// WriteSchema replaces the schema. It fails if the new schema does not allow all
-// stored tuples and their contexts. It deletes expired tuples that it does not allow.
+// WriteSchema replaces a tenant's schema. It fails if the new schema does not allow a stored tuple or
+// its context, unless that tuple has expired. Such expired tuples are deleted.
 func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaRequest) (token string, warnings []Warning, err error) {
 	name, err := s.tenantName(ctx, r.Tenant)
 	if err != nil {
@@ -71,7 +72,7 @@ func (s *Service) WriteSchema(ctx context.Context, by Caller, r WriteSchemaReque
 			if caughtUp {
 				return "", nil, err
 			}
-			if caughtUp, err = s.mayRevalidate(ctx, seen, err); caughtUp {
+			if caughtUp, err = s.shouldRevalidate(ctx, seen, err); caughtUp {
 				continue
 			}
 			return "", nil, err
@@ -112,11 +113,11 @@ func isRace(o store.Outcome, c *store.Command) bool {
 		(o.Code == store.CodePrecondition || o.Code == store.CodeHorizon) && c.Preconditions[o.Index].Kind == store.PreParamsUnwritten
 }
 
-// errDeletedExpired says that schemaCommand must be called again.
+// errDeletedExpired says that schemaCommand has deleted expired tuples, and must be called again.
 var errDeletedExpired = errors.New("expired tuples were deleted")
 
-// schemaCommand returns a command that replaces this node's current schema, on the
-// condition that no tuples are stored that the new one does not allow.
+// schemaCommand returns a command that replaces the schema that this node has now. The command fails
+// if tuples that the new schema does not allow are written before it.
 func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r *WriteSchemaRequest, next *graph.Graph) (store.Command, error) {
 	c := store.Command{
 		Kind: store.KindWrite, Tenant: tenant, Actor: by.Name, Address: by.Address,
@@ -140,7 +141,8 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 			return c, err
 		}
 	}
-	if !written || r.IfUnchangedSince != "" { // concurrent writes of the first schema must not overwrite each other
+	// The first schema always has a precondition, so that concurrent writers do not overwrite each other.
+	if !written || r.IfUnchangedSince != "" {
 		c.Preconditions = []store.Precondition{{Kind: store.PreRecordUnchanged, Record: store.SchemaRecord, Since: since}}
 	}
 	if !written {
@@ -150,8 +152,10 @@ func (s *Service) schemaCommand(ctx context.Context, tenant string, by Caller, r
 	if err != nil {
 		return c, err
 	}
-	if c.SchemaRevision = rev; rev > since {
-		return c, nil // the precondition fails, and the caller must hear of that first
+	c.SchemaRevision = rev
+	if rev > since {
+		// The precondition will fail. Report that rather than any orphans.
+		return c, nil
 	}
 	change := schemaChangeOf(old, next)
 	change.require(&c, v.Revision())

@@ -21,42 +21,41 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Options configures a Service. Zero fields mean defaults.
+// Options configures a Service. The zero value of each field selects its default.
 type Options struct {
-	// MaxStaleness is how long after its last contact with a leader a node answers
-	// with consistency Any or AtLeast. Default DefaultMaxStaleness. Reserved tenants and watches
-	// never use more than the default.
+	// MaxStaleness is how long a node keeps answering at Any and AtLeast after its last contact with a
+	// leader. The default is DefaultMaxStaleness. A longer time does not apply to reserved tenants and
+	// watches.
 	MaxStaleness time.Duration
-	// ReportAge tells the caller of a question that the answer comes from data of this
-	// age, and reports whether it could. It is called only for data older than
-	// DefaultMaxStaleness. nil = such questions are refused.
+	// ReportAge tells the caller of a question how old the data behind the answer is, and reports
+	// whether it could. It is called only for data that is older than DefaultMaxStaleness. If it is
+	// nil, such questions are refused.
 	ReportAge func(ctx context.Context, age time.Duration) bool
-	// ForeignTokensLatest makes AtLeast read with Latest, instead of failing, if its token is of a
-	// lost write or of another cluster.
+	// ForeignTokensLatest changes AtLeast for tokens of lost writes and of other clusters. Instead of
+	// failing, such requests are answered at Latest.
 	ForeignTokensLatest bool
-	// Limits bound the work of one question. Zero fields mean the defaults of
-	// package graph.
+	// Limits bounds the work of one question. Zero fields have the defaults of package graph.
 	Limits graph.Limits
-	// SchemaCache is the maximum memory for compiled schemas, in bytes, estimated
-	// from their texts. Default 256 MiB.
+	// SchemaCache limits the memory for compiled schemas, in bytes, as estimated from their texts. The
+	// default is DefaultSchemaCache.
 	SchemaCache int64
-	// Now is the node's clock, Unix nanoseconds. Default time.Now.
+	// Now is the node's clock, in Unix nanoseconds. The default is the system clock.
 	Now func() int64
-	// Caller returns the caller of a question, such as the name of an API key, and
-	// whether the question must fail instead of becoming expensive. It is called
-	// only for expensive questions. nil = all questions have the same caller.
+	// Caller identifies the caller of a question, for example by the name of an API key. cheapOnly
+	// makes the question fail instead of becoming expensive. Caller is called only for expensive
+	// questions. If it is nil, all questions have the same caller.
 	Caller func(ctx context.Context) (name string, cheapOnly bool)
-	// MinReplicaVersion is the oldest version of pemba, such as v1.2.3, that a replica may have. ""
-	// = any version.
+	// MinReplicaVersion is the oldest version of pemba that a replica may have, such as v1.2.3. By
+	// default every version is accepted.
 	MinReplicaVersion string
-	// Retries ends when Retrying must give up, so that callers learn of an unknown outcome before their
-	// connections close. nil = never.
+	// Retries, if set, stops the retries of a Retrying service when it ends. During a shutdown,
+	// callers then learn of an unknown outcome before their connections close.
 	Retries context.Context
-	// StartSpan starts tracing spans. nil = no tracing.
+	// StartSpan, if set, starts tracing spans.
 	StartSpan StartSpan
-	// DecisionLog gets a line for each check and list. nil = there is no log.
+	// DecisionLog, if set, gets a line for each check and list.
 	DecisionLog *decisionlog.Log
-	// Origin returns the caller and the trace of a request, for DecisionLog. nil = they are unknown.
+	// Origin, if set, returns the caller and the trace ID of a request for the decision log.
 	Origin func(ctx context.Context) (caller, traceID string)
 }
 
@@ -66,14 +65,18 @@ const DefaultMaxStaleness = 10 * time.Second
 // DefaultSchemaCache is the default of Options.SchemaCache.
 const DefaultSchemaCache = 256 << 20
 
-// Service answers questions and takes writes. It is safe for concurrent use.
+// A Service answers questions and accepts writes. It is safe for concurrent use.
 type Service struct {
 	*core
-	own     string // the reserved tenant that it serves, "" = none
-	retries bool   // see Retrying
+	// reservedName is the name of the reserved tenant that this Service may use. It is empty in the
+	// Service that front doors call.
+	reservedName string
+	// retries is set in the result of Retrying.
+	retries bool
 }
 
-// core is the part of a Service that it shares with its reserved tenants.
+// core is the state that a Service shares with the services derived from it, such as those of reserved
+// tenants.
 type core struct {
 	node        Node
 	checker     *check.Checker
@@ -86,18 +89,23 @@ type core struct {
 	cluster     atomic.Pointer[clusterName]
 	pausedWalks pausedWalks
 	checks      *checkCounts
-	isReader    bool                            // see Reader
-	issued      [64]atomic.Pointer[issuedToken] // by tenant incarnation
+	// isReader reports that the service belongs to a Reader.
+	isReader bool
+	// issued caches recent tokens. The index is the tenant's incarnation modulo the length.
+	issued [64]atomic.Pointer[issuedToken]
 
-	newest     atomic.Pointer[Evaluator] // without Time; see Reader.Refresh; nil = none is prepared
-	watchSlots chan struct{}             // holds one element for each watch that reads changes
+	// newest is the view that Reader.Refresh has prepared, if any. Its Time is not set.
+	newest atomic.Pointer[Evaluator]
+	// watchSlots is a semaphore that limits the watches that read changes at the same time.
+	watchSlots chan struct{}
 
+	// reservedMu guards reserved, which maps names to the reserved tenants that are open.
 	reservedMu sync.RWMutex
-	reserved   map[string]*ReservedTenant // by tenant
+	reserved   map[string]*ReservedTenant
 }
 
-// New returns a service for an open node. The caller closes node and checker after
-// the last call has returned.
+// New returns a service for an open node. The caller must close node and checker after the last call
+// of the service has returned.
 func New(node Node, checker *check.Checker, opts Options) *Service {
 	opts.MaxStaleness = cmp.Or(opts.MaxStaleness, DefaultMaxStaleness)
 	opts.SchemaCache = cmp.Or(opts.SchemaCache, DefaultSchemaCache)
@@ -131,8 +139,8 @@ func (s *Service) clusterIncarnation() (digest [16]byte, incarnation uint64) {
 	return name.digest, incarnation
 }
 
-// Caller identifies the client of a write, for the audit log and as the scope of
-// request IDs.
+// A Caller identifies the client of a write. The audit trail records it, and each caller has its own
+// set of request IDs.
 type Caller struct {
 	Name, Address string
 }
@@ -140,15 +148,15 @@ type Caller struct {
 // DefaultTenant is the tenant of requests that do not name one.
 const DefaultTenant = member.DefaultTenant
 
-// tenantName validates the tenant of a request and applies the default. It refuses
-// names that begin with "_", which are reserved. Every request for a tenant passes here, so
-// it is where the caller's rights apply: see unreachable.
+// tenantName validates the tenant of a request, and applies the default. It refuses reserved names,
+// which begin with "_". Every request for a tenant calls it, so it also enforces the caller's rights:
+// if the caller may not use the tenant, it returns the name with hiddenPrefix.
 func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
 	if name == "" {
-		name = cmp.Or(s.own, DefaultTenant)
+		name = cmp.Or(s.reservedName, DefaultTenant)
 	}
 	switch {
-	case name == s.own, strings.HasPrefix(name, hiddenPrefix):
+	case name == s.reservedName, strings.HasPrefix(name, hiddenPrefix):
 	case strings.HasPrefix(name, "_"):
 		return "", &Error{Reason: apierr.ReservedTenant, Field: "tenant", Value: name,
 			Message: "tenants whose names begin with \"_\" are reserved", Fix: "use another name"}
@@ -164,7 +172,8 @@ func (s *Service) tenantName(ctx context.Context, name string) (string, error) {
 // Status describes a node.
 type Status struct {
 	member.Status
-	LastContact time.Duration // time since the last contact with a leader; 0 on the leader
+	// LastContact is the time since the last contact with a leader. It is zero on the leader.
+	LastContact time.Duration
 }
 
 // Member is one node of the cluster.
@@ -178,7 +187,7 @@ func (s *Service) Status() Status {
 // Ready reports whether the node has caught up after its start.
 func (s *Service) Ready() bool { return s.node.Ready() }
 
-// Serving reports whether clients should prefer this node: it is ready and had recent
-// contact with a leader. With a longer Options.MaxStaleness, it still answers questions
-// with consistency Any and AtLeast if this is false.
+// Serving reports whether clients should prefer this node, because it is ready and has had recent
+// contact with a leader. If Options.MaxStaleness is longer than the default, a node that is not
+// serving may still answer at Any and AtLeast.
 func (s *Service) Serving() bool { return s.checkFresh() == nil }

@@ -11,35 +11,38 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// A Source is what questions are answered from: a node of the cluster, or a replica of its
-// data in another program.
+// A Source supplies the data from which questions are answered. It is a node of the cluster, or a
+// replica in another program.
 type Source interface {
 	// Store returns the data, which callers must not change.
 	Store() *store.Store
 	// Ready reports whether the data is complete.
 	Ready() bool
-	// LastContact is an upper bound for the age of the data.
+	// LastContact returns an upper bound for the age of the data.
 	LastContact() time.Duration
 	// Wait returns once the store has applied a revision.
 	Wait(ctx context.Context, rev uint64) error
-	// CheckAhead returns an error if a revision that the store has not applied yet may not
-	// exist.
+	// CheckAhead is called before a wait for rev. It returns an error if the cluster has not committed
+	// that revision.
 	CheckAhead(ctx context.Context, rev uint64) error
 	// ReadIndex returns a revision that includes every write acknowledged before the call.
 	ReadIndex(ctx context.Context) (uint64, error)
 }
 
-// A Node is a Source that takes writes and the requests of operators. It is a *cluster.Node.
+// A Node is a Source that also accepts writes and the requests of operators. *cluster.Node implements it.
 type Node interface {
 	Source
 	operator
 }
 
+// operator holds the methods of a Node that a replica lacks. See cluster.Node for their meaning.
 type operator interface {
 	IsLeader() bool
 	FeatureLevel() int
-	Now() time.Time           // the cluster's time
-	Retention() time.Duration // of the history; negative = for ever
+	// Now returns the cluster's time.
+	Now() time.Time
+	// Retention returns the history retention. It is negative if the history is kept forever.
+	Retention() time.Duration
 	Propose(ctx context.Context, c store.Command) (store.Outcome, error)
 	ProposeReserved(ctx context.Context, c store.Command) (store.Outcome, error)
 	Submit(ctx context.Context, c store.Command) (member.Pending, error)
@@ -51,22 +54,26 @@ type operator interface {
 	Operate(ctx context.Context, o member.Operation) (string, error)
 	HoldLevel(ctx context.Context, hold bool, caller, address string) (level int, err error)
 	Audit(ctx context.Context, q audit.Query) (*audit.Page, error)
-	Written(ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool) ([]*audit.Record, time.Time, error)
+	Written(
+		ctx context.Context, tenant string, incarnation, revision uint64, tuples []tuple.Tuple, shouldContinue func() bool,
+	) ([]*audit.Record, time.Time, error)
 	AuditedWrites(ctx context.Context, tenant string, after, until uint64) (records []audit.Record, next uint64, err error)
 	Refused(r audit.Refusal)
 }
 
-// A Reader answers questions from a Source exactly as a Service does, and takes no writes. It
-// is safe for concurrent use, apart from Refresh.
+// A Reader answers questions from a Source exactly as a Service does, but accepts no writes. It is
+// safe for concurrent use, except that calls of Refresh must not overlap.
 type Reader struct {
 	service *Service
-	refused []byte // the last schema that Refresh could not compile, because of err
+	// refused is the last schema record that Refresh could not compile, and err is the cause.
+	refused []byte
 	err     error
 }
 
-// NewReader returns a Reader. The caller closes the checker after the last call has returned.
+// NewReader returns a Reader. The caller must close checker after the last call of the Reader has returned.
 func NewReader(from Source, checker *check.Checker, opts Options) *Reader {
-	s := New(struct { // the methods of a Reader need no operator
+	// The operator stays nil, because no method of a Reader uses it.
+	s := New(struct {
 		Source
 		operator
 	}{Source: from}, checker, opts)
@@ -74,9 +81,9 @@ func NewReader(from Source, checker *check.Checker, opts Options) *Reader {
 	return &Reader{service: s}
 }
 
-// Refresh prepares the newest view of a tenant and compiles its schema, so that questions need not do so.
-// It fails if there is no schema, but not because of the age of the data. Call it after each change, and
-// now and then, because the view stays in memory until the next call.
+// Refresh prepares the newest view of a tenant and compiles its schema, so that questions need not do
+// that. It fails if there is no usable schema, but does not check the age of the data. Call it after
+// each change, and also periodically, because the view stays in memory until the next call.
 func (r *Reader) Refresh(ctx context.Context, tenant string) error {
 	s := r.service
 	s.newest.Store(nil)
@@ -86,7 +93,8 @@ func (r *Reader) Refresh(ctx context.Context, tenant string) error {
 	}
 	source, _, _ := v.Record(store.SchemaRecord)
 	if source != nil && recordID(source) == recordID(r.refused) {
-		return r.err // it would take milliseconds after each change
+		// Do not spend milliseconds on the same failure after every change.
+		return r.err
 	}
 	g, _, err := s.graphOf(ctx, v)
 	if err == nil {
@@ -99,11 +107,11 @@ func (r *Reader) Refresh(ctx context.Context, tenant string) error {
 
 // Token returns the consistency token of the view from which a question at c would be answered.
 func (r *Reader) Token(ctx context.Context, tenant string, c Consistency) (string, error) {
-	p, err := r.service.Evaluator(ctx, tenant, ModelSelector{}, c)
+	ev, err := r.service.Evaluator(ctx, tenant, ModelSelector{}, c)
 	if err != nil {
 		return "", err
 	}
-	return p.Token, nil
+	return ev.Token, nil
 }
 
 // Check answers one question. See Service.Check.
@@ -111,22 +119,24 @@ func (r *Reader) Check(ctx context.Context, q CheckRequest) (CheckAnswer, error)
 	return r.service.Check(ctx, q)
 }
 
-// BatchCheck is Service.BatchCheck.
+// BatchCheck answers several questions at one view. See Service.BatchCheck.
 func (r *Reader) BatchCheck(ctx context.Context, q BatchRequest) (BatchAnswer, error) {
 	return r.service.BatchCheck(ctx, q)
 }
 
-// ListObjects is Service.ListObjects, without cursors.
+// ListObjects lists the objects on which a subject has a permission. See Service.ListObjects. A Reader
+// does not support cursors.
 func (r *Reader) ListObjects(ctx context.Context, q ListObjectsRequest) (*List, error) {
 	return r.service.ListObjects(ctx, q)
 }
 
-// ListCandidates is Service.ListCandidates.
+// ListCandidates returns the candidates for a list of objects. See Service.ListCandidates.
 func (r *Reader) ListCandidates(ctx context.Context, q ListObjectsRequest, through []string) (*Candidates, error) {
 	return r.service.ListCandidates(ctx, q, through)
 }
 
-// ListSubjects is Service.ListSubjects, without cursors.
+// ListSubjects lists the subjects that have a permission on an object. See Service.ListSubjects. A
+// Reader does not support cursors.
 func (r *Reader) ListSubjects(ctx context.Context, q ListSubjectsRequest) (*List, error) {
 	return r.service.ListSubjects(ctx, q)
 }

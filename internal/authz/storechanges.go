@@ -13,37 +13,47 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// renewAfter is the age from which a token of an idle store is replaced, so that its revision stays
-// readable. With a short history retention, it is a quarter of that.
+// renewAfter is the age at which the token of an idle store is replaced, so that its revision stays
+// readable. If a quarter of the history retention is shorter, that applies instead.
 const renewAfter = time.Minute
 
 // StoreChanges asks for a page of the changes of a store.
 type StoreChanges struct {
 	Store string
-	Type  string    // of the objects; "" = all
-	Token string    // next of an earlier call
-	Start time.Time // only changes of that second or later; zero = none; ignored with Token
-	Limit int       // at least 1
+	// Type, if set, selects the changes of one object type.
+	Type string
+	// Token continues an earlier call, which has returned it as next.
+	Token string
+	// Start, if set, selects the changes from that second on. It is ignored if Token is set.
+	Start time.Time
+	// Limit is the maximum number of changes. It must be at least 1.
+	Limit int
 }
 
-// changeReader is the state of one call of ReadStoreChanges. Its position is a revision and either the
-// last tuple that was read at that revision, or a number of changes of the next one.
+// A changeReader holds the state of one call of ReadStoreChanges. It may first read the tuples that
+// exist at a revision, and then reads the changes after that revision.
 type changeReader struct {
 	service *Service
 	latest  store.View
 	typ     string
 	out     timedPage
 
-	page      page   // its view is at revision; its position is the last tuple
-	revision  uint64 // all changes up to it have been read
-	isInitial bool   // the tuples at revision have not all been read
-	skip      uint64 // changes of revision+1 that have been read
+	// page is the position among the initial tuples. Its view is at revision.
+	page page
+	// revision is the revision up to which all changes have been read.
+	revision uint64
+	// isInitial reports that some of the tuples at revision remain to be read.
+	isInitial bool
+	// skip is the number of changes of revision+1 that have been read.
+	skip uint64
 }
 
-// ReadStoreChanges returns changes of tuples, oldest first, up to the latest revision. Without a token
-// and a start, it begins with the tuples that existed half the history retention ago, as writes. If
-// changes are no longer known, it fails. next continues after the last change; if there is none, it is
-// r.Token, unless that is getting old.
+// ReadStoreChanges returns changes of tuples, oldest first, up to the latest revision. If the request
+// has neither a token nor a start time, the result begins with the tuples that existed half the history
+// retention ago, presented as writes. The call fails if some of the changes are no longer known.
+//
+// next continues after the last change. If there are no changes, next is r.Token, unless that token is
+// old enough to need renewal.
 func (s *Service) ReadStoreChanges(ctx context.Context, r StoreChanges) (changes []TimedTuple, next string, err error) {
 	v, err := s.storeView(ctx, r.Store, Latest)
 	if err != nil {
@@ -102,7 +112,8 @@ func changesTooOld(r StoreChanges) *Error {
 		Message: "some of the requested changes are older than the history retention", Fix: "start again without a token and a start time"}
 	switch {
 	case r.Token != "":
-	case r.Start.IsZero(): // the retention has just been shortened
+	case r.Start.IsZero():
+		// The history retention has just been shortened.
 		e.Reason, e.Field, e.Fix = apierr.HistoryMoved, "", "try again"
 	default:
 		e.Reason, e.Field, e.Value = apierr.StartTooOld, "start_time", r.Start.UTC().Format(time.RFC3339)
@@ -110,13 +121,14 @@ func changesTooOld(r StoreChanges) *Error {
 	return e
 }
 
-// typePrefix begins the position of a token.
+// typePrefix returns the bytes with which the position in a token begins. They bind the token to c.typ.
 func (c *changeReader) typePrefix() []byte {
 	sum := newDigest(c.typ).sum()
 	return sum[:8:8]
 }
 
-// token returns the token of c's position. The last tuple follows the number of changes.
+// token returns the token for c's position. The position consists of typePrefix, c.skip and, while
+// initial tuples remain, the key of the last one that was read.
 func (c *changeReader) token(now time.Time) string {
 	_, incarnation := c.service.clusterIncarnation()
 	token := cursor{
@@ -126,7 +138,7 @@ func (c *changeReader) token(now time.Time) string {
 	return token.text(newMAC(c.service.node.Store().Secret()))
 }
 
-// resume is the inverse of token.
+// resume sets c's position from r.Token.
 func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
 	if err := c.service.resume(ctx, r.Store, r.Token, &c.page); err != nil {
 		return err
@@ -139,17 +151,20 @@ func (c *changeReader) resume(ctx context.Context, r StoreChanges) error {
 	if n <= 0 {
 		return internal(fmt.Errorf("token of changes has position %x", position))
 	}
-	c.revision, c.skip, c.page.position, c.isInitial = c.page.view.Revision(), skip, position[n:], n < len(position)
+	c.revision, c.skip = c.page.view.Revision(), skip
+	c.page.position = position[n:]
+	c.isInitial = n < len(position)
 	return nil
 }
 
-// readChanges fills the page with changes. It stops right before the first change that does not fit, or
-// at the latest revision, so that the token stays valid as long as possible.
+// readChanges fills the page with changes. It advances to just before the first change that does not
+// fit, or to the latest revision, so that the token stays valid as long as possible.
 func (c *changeReader) readChanges(ctx context.Context) error {
 	t := task{scheduler: c.service.scheduler}
 	defer t.release()
 	for until := c.latest.Revision(); c.revision < until; {
-		revisions, next, err := c.service.node.Store().AllChanges(c.latest.Tenant(), c.latest.Incarnation(), c.revision, min(until, c.revision+watchStep), c.out.limit+1)
+		stepEnd := min(until, c.revision+watchStep)
+		revisions, next, err := c.service.node.Store().AllChanges(c.latest.Tenant(), c.latest.Incarnation(), c.revision, stepEnd, c.out.limit+1)
 		if err != nil {
 			return c.service.viewError(err)
 		}
@@ -167,7 +182,7 @@ func (c *changeReader) readChanges(ctx context.Context) error {
 	return nil
 }
 
-// readRevision adds the changes of a revision, and reports whether one did not fit.
+// readRevision adds the changes of a revision to the page, and reports whether any did not fit.
 func (c *changeReader) readRevision(r store.Revision) (isFull bool, err error) {
 	at, ok := c.latest.ChangedAt(r.Revision)
 	if !ok {

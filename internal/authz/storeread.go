@@ -7,47 +7,56 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// storePageBytes ends a page of tuples early: gRPC clients refuse messages over 4 MiB, and a context
-// can be several times as long in protobuf as in JSON.
+// storePageBytes limits the size of the contexts in a page of tuples. gRPC clients refuse messages over
+// 4 MiB, and a context can be several times as long in protobuf as in JSON.
 const storePageBytes = 512 << 10
 
-// TimedTuple is a tuple of a store, or a change of one.
+// A TimedTuple is a tuple of a store, or a change of one, with the time at which it was written.
 type TimedTuple struct {
-	Tuple   tuple.Tuple
-	Time    time.Time // to the second within the history retention, to the hour before it
-	Deleted bool      // only in changes
+	Tuple tuple.Tuple
+	// Time is exact to the second within the history retention, and to the hour before that.
+	Time time.Time
+	// Deleted marks a change that deletes the tuple.
+	Deleted bool
 }
 
-// timedPage collects the results of one call.
+// A timedPage collects the results of one call.
 type timedPage struct {
 	tuples []TimedTuple
 	limit  int
-	bytes  int // of contexts
+	// bytes is the total size of the tuples' contexts.
+	bytes int
 }
 
 func (p *timedPage) add(t TimedTuple) {
-	p.tuples, p.bytes = append(p.tuples, t), p.bytes+len(t.Tuple.Context)
+	p.tuples = append(p.tuples, t)
+	p.bytes += len(t.Tuple.Context)
 }
 
 func (p *timedPage) isFull() bool { return len(p.tuples) >= p.limit || p.bytes >= storePageBytes }
 
 // StoreRead asks for a page of the tuples of a store.
 type StoreRead struct {
-	Store  string
-	Filter tuple.Filter    // zero = all
-	Level  ConsistencyMode // Any or Latest; of the first page, at whose view the others are read
-	Token  string          // next of an earlier call
-	Limit  int             // at least 1
+	Store string
+	// Filter selects the tuples. The zero value selects all of them.
+	Filter tuple.Filter
+	// Mode is Any or Latest. It chooses the view of the first page, from which all later pages are read.
+	Mode ConsistencyMode
+	// Token continues an earlier call, which has returned it as next.
+	Token string
+	// Limit is the maximum number of tuples. It must be at least 1.
+	Limit int
 }
 
-// ReadStore returns stored tuples, whether a model allows them or not. next is "" at the end.
+// ReadStore returns a page of stored tuples, whether or not a model allows them. After the last page,
+// next is empty.
 func (s *Service) ReadStore(ctx context.Context, r StoreRead) (tuples []TimedTuple, next string, err error) {
 	if r.Filter != (tuple.Filter{}) {
 		if err := r.Filter.Validate(); err != nil {
 			return nil, "", questionError(err)
 		}
 	}
-	v, err := s.storeView(ctx, r.Store, r.Level)
+	v, err := s.storeView(ctx, r.Store, r.Mode)
 	if err != nil {
 		return nil, "", err
 	}
@@ -68,8 +77,8 @@ func (s *Service) ReadStore(ctx context.Context, r StoreRead) (tuples []TimedTup
 	return out.tuples, p.cursor(position), nil
 }
 
-// readPage fills out, which is empty, with the tuples that f selects from p's position on. It returns
-// the position after them, nil if there are no more.
+// readPage fills the empty page out with the tuples that f selects, starting at p's position. It returns
+// the position after them, or nil if there are no more tuples.
 func (s *Service) readPage(ctx context.Context, p *page, f tuple.Filter, out *timedPage) (position []byte, err error) {
 	reading, err := s.readingOf(p, f, 0)
 	if err != nil {

@@ -14,28 +14,35 @@ import (
 
 // StoreWrite changes the tuples of a store atomically.
 type StoreWrite struct {
-	Store   string
-	Model   string // that must allow Writes; "" = the newest
-	Writes  []tuple.Tuple
-	Deletes []tuple.Key // need no model
+	Store string
+	// Model is the ID of the model that must allow Writes. The default is the newest model.
+	Model  string
+	Writes []tuple.Tuple
+	// Deletes are not checked against a model.
+	Deletes []tuple.Key
 
-	IgnoreExisting bool // a tuple of Writes may exist, with the same caveat and context
-	IgnoreMissing  bool // a tuple of Deletes need not exist
+	// IgnoreExisting accepts a write of a tuple that exists with the same caveat and context.
+	IgnoreExisting bool
+	// IgnoreMissing accepts a deletion of a tuple that does not exist.
+	IgnoreMissing bool
 }
 
-// WriteStore is like Write, and returns the ID of the model in use, "" if the store has none.
-// Whether a tuple exists is decided when the write is applied.
+// WriteStore changes the tuples of a store, and returns when the change is durable. It returns the ID
+// of the model that it has used, or "" if the store has none. Whether a tuple exists is decided when
+// the write is applied.
 func (s *Service) WriteStore(ctx context.Context, by Caller, r StoreWrite) (model string, err error) {
 	updates := updatesOf(r.Deletes, r.Writes, Create)
 	_, err = s.writeToStore(ctx, by, r.Store, updates, func(v store.View, c *store.Command) error {
 		c.AcceptEqual, c.RefuseAbsent = r.IgnoreExisting, !r.IgnoreMissing
 		g, id, err := s.modelGraph(ctx, v, r.Model)
-		switch model = id; {
+		model = id
+		switch {
 		case len(r.Writes) == 0 && hasReason(err, apierr.NoModel):
 		case err != nil:
 			return err
 		case len(r.Writes) > 0:
-			if c.Revokes = onlyRevokes(g, v, updates); r.Model == "" {
+			c.Revokes = onlyRevokes(g, v, updates)
+			if r.Model == "" {
 				_, c.SchemaRevision, _ = v.Record(store.SchemaRecord)
 			}
 		}
@@ -58,8 +65,11 @@ func updatesOf(deletes []tuple.Key, writes []tuple.Tuple, write Op) []Update {
 	return updates
 }
 
-// writeToStore writes updates. validate checks them at this node's newest view, and completes the command.
-func (s *Service) writeToStore(ctx context.Context, by Caller, id string, updates []Update, validate func(store.View, *store.Command) error) (WriteResult, error) {
+// writeToStore writes updates to a store. validate checks them at this node's newest view, and completes
+// the command.
+func (s *Service) writeToStore(
+	ctx context.Context, by Caller, id string, updates []Update, validate func(store.View, *store.Command) error,
+) (WriteResult, error) {
 	if id == "" {
 		return WriteResult{}, missingTenant()
 	}
@@ -83,7 +93,8 @@ func (s *Service) writeToStore(ctx context.Context, by Caller, id string, update
 	}, 0)
 }
 
-// inStoreWrite converts an error about an update to one about the deletes or writes of a StoreWrite.
+// inStoreWrite changes the field of an error about an update, so that it names an element of a
+// StoreWrite. deletes is the number of deletions, which come first among the updates.
 func inStoreWrite(err error, deletes int) error {
 	var e *Error
 	var i int
@@ -108,8 +119,8 @@ func inStoreWrite(err error, deletes int) error {
 	return &moved
 }
 
-// checkStoreUpdate is checkUpdate for a store. It may have tuples that only another model allows,
-// so a deletion needs none.
+// checkStoreUpdate validates an update of a store. A deletion is not checked against the model, because
+// the store may have tuples that only another model allows.
 func checkStoreUpdate(g *graph.Graph, u *Update) error {
 	if u.Op == Delete {
 		return u.Tuple.Key().Validate()
@@ -117,7 +128,8 @@ func checkStoreUpdate(g *graph.Graph, u *Update) error {
 	return checkUpdate(g, u)
 }
 
-// checkImported checks an update that copies a store, which may have tuples that no model allows.
+// checkImported validates an update that copies a store. It ignores the models, because the original may
+// have tuples that none of them allows.
 func checkImported(_ *graph.Graph, u *Update) error {
 	switch {
 	case u.Op == Delete:
@@ -130,17 +142,21 @@ func checkImported(_ *graph.Graph, u *Update) error {
 
 // StoreImport adds data from a backup or from another server to a store.
 type StoreImport struct {
-	Tenant    string
-	Restoring bool // Tenant is being restored; see BeginRestore
+	Tenant string
+	// Restoring says that Tenant is being restored. See BeginRestore.
+	Restoring bool
 
-	Model      *Model        // keeps its ID; models must come oldest first, and may come again. nil = none
-	Assertions []byte        // of Model
-	Writes     []tuple.Tuple // replace those with the same keys
-	Deletes    []tuple.Key
+	// Model, if set, is added under its existing ID, together with Assertions. Models must be imported
+	// oldest first, and may be imported again.
+	Model      *Model
+	Assertions []byte
+	// Writes replace any stored tuples with the same keys.
+	Writes  []tuple.Tuple
+	Deletes []tuple.Key
 }
 
-// ImportStore writes the model, and then the tuples, which no model need allow. It returns their token,
-// "" if there are none. It may be repeated.
+// ImportStore writes the model and then the tuples, which need not fit any model. It returns the token
+// of the tuples' write, or "" if the request has no tuples. Repeating a call is harmless.
 func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) (token string, err error) {
 	name, err := s.newTenantName(ctx, r.Tenant)
 	if err != nil {
@@ -148,7 +164,7 @@ func (s *Service) ImportStore(ctx context.Context, by Caller, r StoreImport) (to
 	}
 	if r.Restoring {
 		s = s.restoring(name)
-		name = s.own
+		name = s.reservedName
 	}
 	if r.Model != nil {
 		if err := s.importModel(ctx, by, name, *r.Model, r.Assertions); err != nil {

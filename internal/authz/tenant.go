@@ -15,7 +15,8 @@ import (
 // with the same name.
 type Tenant struct {
 	store.TenantInfo
-	StoreName string // "" = it is no store
+	// StoreName is the name of the OpenFGA store, or "" if the tenant is not a store.
+	StoreName string
 }
 
 // CreateTenant creates an empty tenant and returns the token of its first view. It fails while a
@@ -37,7 +38,7 @@ func (s *Service) CreateTenant(ctx context.Context, by Caller, name string) (tok
 	return s.tokenAt(out.Revision, out.Revision), nil
 }
 
-// DeleteTenant deletes a tenant with all its data, also one that is being restored.
+// DeleteTenant deletes a tenant with all its data, even if the tenant is being restored.
 func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) error {
 	if name == "" {
 		return missingTenant()
@@ -59,8 +60,8 @@ func (s *Service) DeleteTenant(ctx context.Context, by Caller, name string) erro
 	return unknownTenant(name)
 }
 
-// noTenant is a reserved name that no tenant has, for commands that must take as long as those
-// for a tenant that does not exist.
+// noTenant is a reserved name that no tenant has. A request to delete a tenant that the caller may not
+// use proposes this name, so that it takes as long as a request for a tenant that does not exist.
 const noTenant = "_none"
 
 // LoadTenant writes the first schema of a tenant together with its tuples, in one
@@ -89,14 +90,16 @@ func (s *Service) LoadTenant(ctx context.Context, by Caller, name, source string
 	}
 	c := store.Command{
 		Kind: store.KindWrite, Tenant: name, Incarnation: v.Incarnation(), Actor: by.Name, Address: by.Address, Updates: updates,
-		Records:       []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(source)}},
-		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: store.SchemaRecord}}, // there is none
+		Records: []store.RecordUpdate{{Key: store.SchemaRecord, Value: []byte(source)}},
+		// Without a value, this precondition requires that the record does not exist.
+		Preconditions: []store.Precondition{{Kind: store.PreRecordEquals, Record: store.SchemaRecord}},
 	}
 	out, err := s.replicate(ctx, c)
 	switch {
 	case err != nil:
 		return false, proposeError(err)
-	case out.Code == store.CodePrecondition: // another node was faster
+	case out.Code == store.CodePrecondition:
+		// Another node has loaded the tenant first.
 		return false, nil
 	case out.Code != store.OK:
 		return false, outcomeError(out, &c)
@@ -130,16 +133,17 @@ func (s *Service) newTenantName(ctx context.Context, name string) (string, error
 	case !store.ValidTenant(name):
 		return "", &Error{Reason: apierr.InvalidField, Field: "tenant", Value: name,
 			Message: "invalid tenant name", Fix: "use 1 to 64 letters, digits, '-', '_' and '.', a letter or digit first"}
-	case !RightsOf(ctx).Reaches(name): // whether it exists or not
+	case !RightsOf(ctx).Reaches(name):
+		// The error is the same whether or not the tenant exists.
 		return "", &Error{Reason: apierr.TenantOutOfScope, Field: "tenant", Value: name,
 			Message: fmt.Sprintf("the caller may not create a tenant %q", name), Fix: "use a name that \"pemba whoami\" shows, or another key"}
 	}
 	return name, nil
 }
 
-// Tenants returns up to most tenants after the name after, sorted by name, and
-// whether there are more. It reads local data and omits reserved tenants, and those that the
-// caller may not use.
+// Tenants returns up to limit tenants whose names sort after the given name, in that order, and reports
+// whether there are more. It reads local data. It omits reserved tenants and those that the caller may
+// not use.
 func (s *Service) Tenants(ctx context.Context, after string, limit int) (tenants []Tenant, more bool, err error) {
 	if err := s.checkFresh(); err != nil {
 		return nil, false, err

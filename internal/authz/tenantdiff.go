@@ -8,33 +8,40 @@ import (
 )
 
 const (
-	diffBatch = 256     // differences that Next returns at most
-	diffBytes = 1 << 20 // their size, which the last one may exceed
-	diffStep  = 200_000 // tuples that Next reads at most: a fraction of a second
+	// diffBatch limits the differences that one call of Next returns.
+	diffBatch = 256
+	// diffBytes limits their total size. The last difference may exceed it.
+	diffBytes = 1 << 20
+	// diffStep limits the tuples that one call of Next reads. They take a fraction of a second.
+	diffStep = 200_000
 )
 
-// DiffTenantsRequest compares two tenants.
+// A DiffTenantsRequest names two tenants to compare.
 type DiffTenantsRequest struct {
 	Old, New string
-	Cursor   string // of an earlier answer to the same request
+	// Cursor continues an earlier answer to the same request.
+	Cursor string
 }
 
-// Difference is a tuple that only one of two tenants or revisions has, or that has another caveat
-// or expiry in each of them.
+// A Difference is a tuple that only one of two tenants or revisions has, or whose caveat or expiry
+// differs between them.
 type Difference struct {
-	Old, New *tuple.Tuple // nil = it does not exist there
+	// Old and New are the two versions of the tuple. The side that lacks the tuple is nil.
+	Old, New *tuple.Tuple
 }
 
-// TenantDiff is a streamed comparison of two tenants at one revision. It looks up each tuple
-// of one tenant in the other, first those of the old one. Not safe for concurrent use.
+// A TenantDiff streams the differences between two tenants at one revision. It first looks up each
+// tuple of the old tenant in the new one, and then the reverse. It is not safe for concurrent use.
 type TenantDiff struct {
-	page  *page      // of the old tenant
-	sides [2]Reading // of the old and the new tenant
-	at    int        // the side being read; len(sides) = the end
+	// page is the page of the old tenant, which also issues the cursors.
+	page *page
+	// sides reads the old tenant and the new tenant.
+	sides [2]Reading
+	// at is the index of the side that is being read, or len(sides) at the end.
+	at int
 }
 
-// DiffTenants compares the tuples of two tenants at the latest revision. Expired ones do not
-// count.
+// DiffTenants compares the tuples of two tenants at the latest revision. It ignores expired tuples.
 func (s *Service) DiffTenants(ctx context.Context, r DiffTenantsRequest) (*TenantDiff, error) {
 	name, err := s.tenantName(ctx, r.New)
 	if err != nil {
@@ -66,7 +73,7 @@ func asNewTenant(err error) error {
 	return err
 }
 
-// position returns where the comparison continues: the side and its last tuple.
+// position encodes where the comparison continues, as the side and the last tuple read from it.
 func (d *TenantDiff) position() []byte {
 	position := []byte{byte(d.at)}
 	if side := &d.sides[d.at]; side.hasLast {
@@ -75,7 +82,7 @@ func (d *TenantDiff) position() []byte {
 	return position
 }
 
-// resume is the inverse of place.
+// resume continues the comparison at a value that position has returned.
 func (d *TenantDiff) resume(position []byte) error {
 	if len(position) == 0 {
 		return nil
@@ -92,8 +99,8 @@ func (d *TenantDiff) resume(position []byte) error {
 	return nil
 }
 
-// Next returns the next differences. There may be none although more follow: Cursor is "" at
-// the end.
+// Next returns the next differences. The result may be empty although more differences follow. The
+// comparison has ended when Cursor returns "".
 func (d *TenantDiff) Next(ctx context.Context) ([]Difference, error) {
 	var out []Difference
 	for read, size := 0, 0; d.at < len(d.sides); d.at++ {
@@ -102,7 +109,8 @@ func (d *TenantDiff) Next(ctx context.Context) ([]Difference, error) {
 			read++
 			same, ok := other.stored(t.Key())
 			switch {
-			case ok && (same == t || d.at == 1): // equal, or among the differences of the old side
+			case ok && (same == t || d.at == 1):
+				// The tuples are equal, or the pass over the old tenant has already reported them.
 				return read < diffStep
 			case d.at == 1:
 				out = append(out, Difference{New: &t})
@@ -127,7 +135,7 @@ func (r *Reading) stored(k tuple.Key) (tuple.Tuple, bool) {
 	return t, ok && (t.Expires == 0 || t.Expires > r.page.now)
 }
 
-// Cursor returns a cursor that continues after the last result of Next, "" at the end.
+// Cursor returns a cursor that continues after the last result of Next, or "" at the end.
 func (d *TenantDiff) Cursor() string {
 	if d.at == len(d.sides) {
 		return ""

@@ -11,13 +11,16 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// Limits are records of a reserved tenant, by the tenant's name. So backups contain them, and a caller
-// cannot shed one by deleting its tenant and creating it again.
 const (
-	limitsTenant    = "_limits"
-	maxSizeKey      = "max-size/" // + the name of a tenant, "" = the default; a decimal number of bytes
-	minTenantLimit  = 64 << 10
-	minLimitReserve = 1 << 20 // see checkTenantLimit
+	// limitsTenant is the reserved tenant whose records hold the limits of all tenants. So backups
+	// contain the limits, and a caller cannot escape one by deleting its tenant and creating it again.
+	limitsTenant = "_limits"
+	// maxSizeKey is followed by the name of a tenant, or by nothing for the default limit. The value is
+	// a decimal number of bytes.
+	maxSizeKey     = "max-size/"
+	minTenantLimit = 64 << 10
+	// minLimitReserve is the smallest reserve for revocations. See checkTenantLimit.
+	minLimitReserve = 1 << 20
 )
 
 // Special values of a tenant's limit.
@@ -26,32 +29,38 @@ const (
 	DefaultLimit = 0 // the tenant has no limit of its own
 )
 
-// TenantLimit is how much memory a tenant takes and may take.
+// A TenantLimit says how much memory a tenant uses, and how much it may use.
 type TenantLimit struct {
-	Size      int64 // bytes; see store.Store.TenantSize
-	MaxSize   int64 // bytes, or NoLimit
-	IsDefault bool  // MaxSize is that of all tenants without their own
+	// Size is the tenant's size in bytes, as store.Store.TenantSize counts it.
+	Size int64
+	// MaxSize is the limit in bytes, or NoLimit.
+	MaxSize int64
+	// IsDefault reports that the tenant has no limit of its own, so MaxSize is the default limit.
+	IsDefault bool
 }
 
-// SetTenantLimit sets the maximum size of a tenant, or for the name "" that of all tenants without their own.
-// maxSize is in bytes, NoLimit or DefaultLimit. It returns the limit that applies then.
+// SetTenantLimit sets the maximum size of a tenant or, if tenant is empty, the default for all tenants.
+// maxSize is a number of bytes, NoLimit or DefaultLimit. It returns the limit that applies afterwards.
 func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, maxSize int64) (TenantLimit, error) {
 	if maxSize < NoLimit || maxSize > DefaultLimit && maxSize < minTenantLimit {
 		return TenantLimit{}, &Error{Reason: apierr.InvalidField, Field: "max_size_bytes",
 			Message: "the limit is in bytes and too small", Fix: "use at least 64 KiB"}
 	}
-	if _, err := s.TenantLimit(ctx, tenant); err != nil { // a misspelled name must not look like success
+	// Check that the tenant exists, so that a misspelled name does not look like success.
+	if _, err := s.TenantLimit(ctx, tenant); err != nil {
 		return TenantLimit{}, err
 	}
 	c := store.Command{Kind: store.KindCreateTenant, Tenant: limitsTenant, Actor: by.Name, Address: by.Address}
 	if _, exists := s.node.Store().Tenant(limitsTenant); !exists {
-		if _, err := s.replicateReserved(ctx, c); err != nil { // it may exist by now
+		// The outcome does not matter, because another node may have created the tenant by now.
+		if _, err := s.replicateReserved(ctx, c); err != nil {
 			return TenantLimit{}, proposeError(err)
 		}
 	}
 	c.Kind = store.KindWrite
 	c.Records = []store.RecordUpdate{{Key: maxSizeKey + tenant, Value: strconv.AppendInt(nil, maxSize, 10), Delete: maxSize == DefaultLimit}}
-	out, err := s.replicateReserved(ctx, c) // a full store is when operators need it
+	// Use the store's reserve, because operators need to set limits most when the store is full.
+	out, err := s.replicateReserved(ctx, c)
 	if err != nil {
 		return TenantLimit{}, proposeError(err)
 	}
@@ -61,7 +70,8 @@ func (s *Service) SetTenantLimit(ctx context.Context, by Caller, tenant string, 
 	return s.TenantLimit(ctx, tenant)
 }
 
-// TenantLimit returns the size and the latest limit of a tenant, or for the name "" the default limit.
+// TenantLimit returns the size and the limit of a tenant, from the latest data. If tenant is empty, it
+// returns the default limit.
 func (s *Service) TenantLimit(ctx context.Context, tenant string) (TenantLimit, error) {
 	if tenant == "" {
 		err := s.catchUp(ctx)
@@ -81,11 +91,13 @@ func (s *Service) limitOf(tenant string) TenantLimit {
 	if _, exists := s.node.Store().Tenant(limitsTenant); exists {
 		v, err := s.node.Store().View(limitsTenant, 0)
 		for _, name := range [...]string{tenant, ""} {
-			if err != nil { // the node is loading a snapshot, and takes no writes
+			if err != nil {
+				// The node is loading a snapshot, and accepts no writes anyway.
 				break
 			}
 			if value, _, ok := v.Record(maxSizeKey + name); ok {
-				size, _ := strconv.ParseInt(string(value), 10, 64) // SetTenantLimit has written it
+				// SetTenantLimit has written the value, so it is a valid number.
+				size, _ := strconv.ParseInt(string(value), 10, 64)
 				return TenantLimit{MaxSize: size, IsDefault: name == ""}
 			}
 		}
@@ -93,14 +105,18 @@ func (s *Service) limitOf(tenant string) TenantLimit {
 	return TenantLimit{MaxSize: NoLimit, IsDefault: true}
 }
 
-// reserveStarts holds, for tenants that are at their limit, the size from which this node counts their reserve.
-// That is above the limit if an operator has lowered it.
-type reserveStarts struct{ byTenant sync.Map } // name -> int64
+// reserveStarts remembers, for each tenant that is at its limit, the size from which this node counts
+// the tenant's reserve. That size is above the limit if an operator has lowered the limit.
+type reserveStarts struct {
+	// byTenant maps the name of a tenant to an int64.
+	byTenant sync.Map
+}
 
-// checkTenantLimit refuses a command that would make its tenant larger than its limit. Deletions are always
-// accepted. Revocations, including schemas, have a reserve of an eighth more. Concurrent writes are
-// checked against the same size, so together they can exceed the limit.
-func (s *Service) checkTenantLimit(c *store.Command, mayRevoke bool) error {
+// checkTenantLimit refuses a command that would make its tenant larger than its limit. It always accepts
+// deletions. A command that may take access away, such as a ban or a new schema, sets canUseReserve and
+// may exceed the limit by an eighth, or by minLimitReserve if that is more. Concurrent writes are checked
+// against the same size, so together they can exceed the limit.
+func (s *Service) checkTenantLimit(c *store.Command, canUseReserve bool) error {
 	name := strings.TrimPrefix(c.Tenant, store.RestoringPrefix)
 	limit := s.limitOf(name).MaxSize
 	if limit == NoLimit || strings.HasPrefix(name, "_") {
@@ -113,7 +129,7 @@ func (s *Service) checkTenantLimit(c *store.Command, mayRevoke bool) error {
 	if growth == 0 || size+growth <= limit {
 		return nil
 	}
-	if mayRevoke {
+	if canUseReserve {
 		start, _ := s.reserves.byTenant.LoadOrStore(name, max(size, limit))
 		if size+growth <= max(start.(int64), limit)+max(limit/8, minLimitReserve) {
 			return nil

@@ -27,7 +27,7 @@ func WithMaxWait(ctx context.Context, d time.Duration) context.Context {
 	return context.WithValue(ctx, maxWaitKey{}, d)
 }
 
-// limitWait applies WithMaxWait to one wait.
+// limitWait returns the context for one wait, with the timeout that WithMaxWait has set, if any.
 func limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
 	if d, ok := ctx.Value(maxWaitKey{}).(time.Duration); ok {
 		return context.WithTimeout(ctx, d)
@@ -35,7 +35,7 @@ func limitWait(ctx context.Context) (context.Context, context.CancelFunc) {
 	return ctx, func() {}
 }
 
-// replicateOnce calls the node's Propose.
+// replicateOnce proposes c within a tracing span, and does not retry.
 func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Outcome, error) {
 	ctx, cancel := limitWait(ctx)
 	defer cancel()
@@ -45,7 +45,7 @@ func (s *Service) replicateOnce(ctx context.Context, c store.Command) (store.Out
 	return out, err
 }
 
-// replicateReserved calls the node's ProposeReserved.
+// replicateReserved proposes c within a tracing span, and lets it use the memory reserve of a full store.
 func (s *Service) replicateReserved(ctx context.Context, c store.Command) (store.Outcome, error) {
 	ctx, cancel := limitWait(ctx)
 	defer cancel()

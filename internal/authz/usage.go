@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// A Usage counts what one request uses. Safe for concurrent use.
+// A Usage counts the resources that one request uses. It is safe for concurrent use.
 type Usage struct{ reads atomic.Int64 }
 
 // Reads returns the number of tuples that the request has read.
@@ -18,8 +18,8 @@ func WithUsage(ctx context.Context, u *Usage) context.Context {
 	return context.WithValue(ctx, usageKey{}, u)
 }
 
-// spendReads counts the tuples that a question has read, for its request and for the limit of
-// its caller. Every question ends with it.
+// spendReads charges n tuple reads to the request's Usage and to the caller's limit. Every question
+// must call it when it ends.
 func spendReads(ctx context.Context, n int) {
 	if r := RightsOf(ctx); r != nil && r.Reads != nil {
 		r.Reads.forceTake(sinceStart(), n)

@@ -11,44 +11,52 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// WatchRequest subscribes to changes.
+// A WatchRequest subscribes to the changes of a tenant.
 type WatchRequest struct {
 	Tenant string
-	From   string       // a token: only changes after its revision; "" = only new changes
-	Types  []string     // object types; empty = all
-	Filter tuple.Filter // selects changed tuples; zero = all
+	// From is a consistency token. The watch starts after its revision. By default it starts now.
+	From string
+	// Types, unless it is empty, selects the changes of these object types.
+	Types []string
+	// Filter selects the changed tuples. The zero value selects all of them.
+	Filter tuple.Filter
 
-	// AnyOf also selects changed tuples: those that one of these filters selects; empty = all. The
-	// schema must have their names when the watch starts.
+	// AnyOf, unless it is empty, further restricts the changes to tuples that at least one of its
+	// filters selects. The schema must have the names in these filters when the watch starts.
 	AnyOf []tuple.Filter
 }
 
-// TupleChange is a created, changed or deleted tuple.
+// A TupleChange is a created, changed or deleted tuple.
 type TupleChange = store.TupleChange
 
-// WatchedRevision holds the changes of one revision. Without changes, it reports
-// progress: all changes up to the token have been delivered.
+// A WatchedRevision holds the changes of one revision. If it has no changes, it only reports that all
+// changes up to Token have been delivered.
 type WatchedRevision struct {
-	Token    string
-	Tuples   []TupleChange
-	Schema   bool   // the schema changed
-	Metadata string // see WriteRequest
+	Token  string
+	Tuples []TupleChange
+	// Schema reports that the schema changed.
+	Schema bool
+	// Metadata is the metadata of the write. See WriteRequest.Metadata.
+	Metadata string
 }
 
-// Watch is a stream of revisions. Not safe for concurrent use.
+// A Watch is a stream of revisions. It is not safe for concurrent use.
 type Watch struct {
 	service            *Service
 	tenant             string
 	incarnation        uint64
-	clusterIncarnation uint64 // incarnation of the cluster
+	clusterIncarnation uint64
 	types              []string
 	filter             tuple.Filter
 	anyOf              []tuple.Filter
-	at                 uint64 // all revisions up to this one have been delivered
-	ready              []store.Revision
-	next               uint64 // the value of at after ready has been delivered
+	// at is the revision up to which all changes have been delivered.
+	at uint64
+	// ready holds revisions that have been read but not delivered. Once they are, at becomes next.
+	ready []store.Revision
+	next  uint64
 
-	signal     *store.Signal // of the first change after signalFrom; nil = none is requested yet
+	// signal announces the tenant's first change after signalFrom. It is nil until wait requests it.
+	signal     *store.Signal
 	signalFrom uint64
 }
 
@@ -56,9 +64,8 @@ type Watch struct {
 // revision has more.
 const maxWatched = 4096
 
-// watchStep is the number of revisions that are read between two checks of the
-// context.
-var watchStep = uint64(4096) // a variable for tests
+// watchStep is the number of revisions that are read between two checks of the context. Tests lower it.
+var watchStep = uint64(4096)
 
 // Watch starts a watch of a tenant.
 func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
@@ -86,12 +93,12 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 	_, w.clusterIncarnation = s.clusterIncarnation()
 	w.next = w.at
 	if len(r.AnyOf) > 0 {
-		p, err := s.Evaluator(ctx, name, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
+		ev, err := s.Evaluator(ctx, name, ModelSelector{}, Consistency{Mode: Exactly, Token: w.Token()})
 		if err != nil {
 			return nil, err
 		}
 		for _, f := range r.AnyOf {
-			if err := checkFilter(p.graph, f); err != nil {
+			if err := checkFilter(ev.graph, f); err != nil {
 				return nil, err
 			}
 		}
@@ -102,9 +109,9 @@ func (s *Service) Watch(ctx context.Context, r WatchRequest) (*Watch, error) {
 // Token returns the token up to which all changes have been delivered.
 func (w *Watch) Token() string { return w.service.tokenAt(w.incarnation, w.at) }
 
-// Next returns the next revision with requested changes, or one without changes
-// after timeout has passed. It fails with the reason STALE when a check with
-// consistency Any would: this node may be missing changes.
+// Next returns the next revision that has requested changes. If none arrives within timeout, it returns
+// a revision without changes. It fails with the reason STALE if the node's data is no longer fresh,
+// because the node may then be missing changes.
 func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevision, error) {
 	if err := w.service.checkFresh(); err != nil {
 		return WatchedRevision{}, err
@@ -114,7 +121,8 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 	for first := true; ; first = false {
 		for len(w.ready) > 0 {
 			r := w.ready[0]
-			w.ready, w.at = w.ready[1:], r.Revision
+			w.ready = w.ready[1:]
+			w.at = r.Revision
 			if r := w.requested(r); r.Schema || len(r.Tuples) > 0 {
 				r.Token = w.Token()
 				return r, nil
@@ -140,8 +148,8 @@ func (w *Watch) Next(ctx context.Context, timeout time.Duration) (WatchedRevisio
 	}
 }
 
-// wait returns true when there may be changes after w.at, and false if ctx ends first. It advances w.at past
-// revisions of other tenants, which do not wake it.
+// wait returns true when there may be changes after w.at, and false if ctx ends first. Writes to other
+// tenants do not wake it, but it advances w.at past their revisions.
 func (w *Watch) wait(ctx context.Context) bool {
 	if w.signal == nil {
 		w.signal, w.signalFrom = w.service.node.Store().NextChange(w.tenant)
@@ -162,7 +170,7 @@ func (w *Watch) wait(ctx context.Context) bool {
 	return isDone
 }
 
-// requested removes the changes that were not requested.
+// requested returns the changes of r that the watch has asked for.
 func (w *Watch) requested(r store.Revision) WatchedRevision {
 	return WatchedRevision{Schema: r.Schema, Metadata: string(r.Metadata), Tuples: slices.DeleteFunc(r.Tuples, func(c TupleChange) bool {
 		return len(w.types) > 0 && !slices.Contains(w.types, c.Tuple.Object.Type) || !w.filter.Matches(c.Tuple) ||
@@ -170,8 +178,8 @@ func (w *Watch) requested(r store.Revision) WatchedRevision {
 	})}
 }
 
-// read reads newly applied revisions, up to the buffer's limit. Only some watches read at a time: if a
-// write woke thousands at once, checks would have to wait for all of them.
+// read reads newly applied revisions into w.ready. Only a few watches read at a time. Otherwise a write
+// could wake thousands of them at once, and checks would have to wait for all of them.
 func (w *Watch) read() error {
 	s := w.service
 	s.watchSlots <- struct{}{}

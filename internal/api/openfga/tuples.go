@@ -88,7 +88,7 @@ func (s *server) Read(ctx context.Context, r *fga.ReadRequest) (*fga.ReadRespons
 		return nil, err
 	}
 	tuples, next, err := s.service.ReadStore(ctx, authz.StoreRead{
-		Store: r.GetStoreId(), Filter: filter, Level: level, Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize()),
+		Store: r.GetStoreId(), Filter: filter, Mode: level, Token: r.GetContinuationToken(), Limit: pageSizeOf(r.GetPageSize()),
 	})
 	if err != nil {
 		return nil, err
