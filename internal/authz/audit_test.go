@@ -8,8 +8,8 @@ import (
 	"github.com/pemba-authz/pemba/internal/audit"
 )
 
-// A package with a reserved tenant sees the events of its own changes, and of calls that
-// were refused at its front door.
+// A package that owns a reserved tenant sees the events of its own changes, and the calls that its
+// front door has refused.
 func TestAudit_ShowsAReservedTenantItsEvents(t *testing.T) {
 	w := newWorld(t)
 	l := newReservedTenant(t, w)
@@ -29,7 +29,8 @@ func TestAudit_ShowsAReservedTenantItsEvents(t *testing.T) {
 			for _, r := range page.Records {
 				out = append(out, fmt.Sprintf("%s %s", r.Kind, r.Event))
 			}
-			if q.From = page.Next; page.End {
+			q.From = page.Next
+			if page.End {
 				return strings.Join(out, ", ")
 			}
 		}
@@ -45,7 +46,7 @@ func TestAudit_ShowsAReservedTenantItsEvents(t *testing.T) {
 	}
 }
 
-// A reason says who wrote its tuples as they are, not who wrote them first.
+// An explanation names who wrote the current version of each tuple, not who wrote the first.
 func TestExplain_SaysWhoWroteTheTuples(t *testing.T) {
 	w := newWorld(t)
 	const renewed = "doc:a#viewer@user:ann[expiration:2100-01-01T00:00:00Z]"

@@ -36,7 +36,7 @@ definition doc {
 
 var ann = Caller{Name: "ann", Address: "127.0.0.1:1"}
 
-// world is a service over a real node with the docs schema.
+// A world is a service on a real node, with the docs schema.
 type world struct {
 	*Service
 	t testing.TB
@@ -44,7 +44,7 @@ type world struct {
 
 func newWorld(t testing.TB) *world { return newWorldOf(t, cluster.Config{}) }
 
-// newWorldOf is like newWorld, with further settings of the node.
+// newWorldOf returns a world whose node has the configuration c.
 func newWorldOf(t testing.TB, c cluster.Config) *world {
 	t.Helper()
 	c.DataDir, c.MinFreeDisk, c.Logger = t.TempDir(), -1, slog.New(slog.NewTextHandler(io.Discard, nil))
@@ -116,7 +116,7 @@ func (w *world) decide(r CheckRequest) string {
 	return a.Decision.String()
 }
 
-// reasonOf returns the reason of a domain error that says what to do.
+// reasonOf returns the reason of err, which must be an *Error that says what to do.
 func reasonOf(t testing.TB, err error) string {
 	t.Helper()
 	var e *Error
@@ -216,7 +216,8 @@ func TestTokens_EachMisuseIsNamed(t *testing.T) {
 	if got := w.decide(r); got != "TOKEN_TOO_OLD" {
 		t.Error(got)
 	}
-	r.Consistency.Mode = AtLeast // an old token is a weak demand, not an error
+	// At AtLeast, an old token is easy to satisfy. It is not an error.
+	r.Consistency.Mode = AtLeast
 	if got := w.decide(r); got != "allowed" {
 		t.Error(got)
 	}
@@ -282,7 +283,8 @@ func TestWrite_ErrorsAreNamed(t *testing.T) {
 		{"NOT_IN_SCHEMA", "updates[0].tuple.relation", WriteRequest{Updates: updates(t, Delete, "doc:b#viewed@user:x")}},
 		{"PRECONDITION_FAILED", "preconditions[0]", pre(Precondition{Kind: TuplesMatch, Filter: filter("doc:zzz")})},
 		{"PRECONDITION_FAILED", "preconditions[0]", pre(Precondition{Kind: TuplesAbsent, Filter: filter("doc:a#viewer@user:ann")})},
-		{"PRECONDITION_FAILED", "preconditions[0]", pre(Precondition{Kind: RowUnchanged, Object: tuple.Object{Type: "doc", ID: "a"}, Relation: "viewer", Since: token})},
+		{"PRECONDITION_FAILED", "preconditions[0]",
+			pre(Precondition{Kind: RowUnchanged, Object: tuple.Object{Type: "doc", ID: "a"}, Relation: "viewer", Since: token})},
 		{"UNKNOWN_TYPE", "preconditions[0].filter.type", pre(Precondition{Kind: TuplesMatch, Filter: filter("dok")})},
 		{"MALFORMED_TOKEN", "preconditions[0].since", pre(Precondition{Kind: SchemaUnchanged, Since: "x"})},
 		{"REQUEST_ID_REUSED", "request_id", WriteRequest{RequestID: id, Updates: updates(t, Touch, "doc:d#viewer@user:ann")}},
@@ -335,7 +337,7 @@ func TestWrite_ReplacesNoMoreThanACommandHolds(t *testing.T) {
 	}
 }
 
-// TestWrite_PassedExpiryEndsAnOlderGrant: refusing it would leave the grant.
+// A write with an expiry in the past must be accepted, or the older grant would stay in force.
 func TestWrite_PassedExpiryEndsAnOlderGrant(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
@@ -409,8 +411,8 @@ func TestWriteSchema_ReportsThePosition(t *testing.T) {
 	}
 }
 
-// TestWrites_RaceWithSchemas lets tuple writes and schema writes run against
-// each other: in the end, the schema in force allows every stored tuple.
+// Writes of tuples race with writes of schemas. In the end, the schema in force must allow every
+// stored tuple.
 func TestWrites_RaceWithSchemas(t *testing.T) {
 	w := newWorld(t)
 	narrower := strings.Replace(docs, "user:* |", "", 1)
@@ -469,8 +471,7 @@ func TestWrite_RetryAfterASchemaChangeLearnsTheOutcome(t *testing.T) {
 	}
 }
 
-// TestWrite_IsBoundToTheSchemaItWasValidatedAgainst lets the schema change
-// between validation and proposal.
+// The schema changes between the validation of a write and its proposal.
 func TestWrite_IsBoundToTheSchemaItWasValidatedAgainst(t *testing.T) {
 	w := newWorld(t)
 	c, err := w.writeCommand(t.Context(), DefaultTenant, ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:*")})

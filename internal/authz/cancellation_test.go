@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// fill writes the tuples doc:0#viewer@user:ann, doc:1..., in large batches.
+// fill writes n tuples of the form doc:N#viewer@user:ann, in large batches.
 func (w *world) fill(n int) {
 	w.t.Helper()
 	const most = 5000
@@ -23,7 +23,7 @@ func (w *world) fill(n int) {
 	}
 }
 
-// TestRead_EndsWithItsContext, even if its filter selects nothing for a long time.
+// A read must end with its context, even while its filter selects nothing for a long time.
 func TestRead_EndsWithItsContext(t *testing.T) {
 	w := newWorld(t)
 	w.fill(10_000)
@@ -65,7 +65,7 @@ func TestDeleteMatching_EndsWithItsContext(t *testing.T) {
 	}
 }
 
-// TestWatch_ReadsALongHistoryInPieces without losing a revision.
+// A watch that reads a long history in several steps must not lose a revision.
 func TestWatch_ReadsALongHistoryInPieces(t *testing.T) {
 	defer func(n uint64) { watchStep = n }(watchStep)
 	watchStep = 3

@@ -55,7 +55,7 @@ func TestReadChanges_AreTheSameInHistoryAndAuditTrail(t *testing.T) {
 	}
 }
 
-// lateTrail is a node whose audit trail begins after a revision.
+// A lateTrail is a node whose audit trail lacks the earlier revisions.
 type lateTrail struct {
 	Node
 	trail *audit.Trail
@@ -97,7 +97,8 @@ func TestAudit_OmitsLargeDeletedContexts(t *testing.T) {
 		t.Fatal(err)
 	}
 	var tuples []string
-	for i := range 20 { // each byte takes six in the trail
+	// The audit trail escapes each "<" as six bytes, which makes these contexts too large for it.
+	for i := range 20 {
 		tuples = append(tuples, fmt.Sprintf(`doc:a#viewer@user:%d[noted:{"note":%q}]`, i, strings.Repeat("<", 65_000)))
 	}
 	from := w.touch(tuples...)

@@ -17,8 +17,10 @@ func TestCreateAll_IsAtomicUpToOneCommand(t *testing.T) {
 	w.touch("doc:old#viewer@user:ann")
 	stored := uint64(1)
 	for i, c := range []struct {
-		n, idLen int    // of the first tuples
-		last     string // ID of one more; "" = the source fails
+		// The source yields n tuples whose IDs have idLen bytes, and then one with the ID last. If last is
+		// empty, the source fails instead.
+		n, idLen int
+		last     string
 		created  uint64
 		want     string
 	}{

@@ -10,8 +10,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// checkCursors checks that the cursor after each result continues with exactly the later ones,
-// although the data changes. list returns results and their cursors.
+// checkCursors checks that the cursor after each result continues with exactly the later results, even
+// though the data changes. list returns the results that follow a cursor, and the cursor after each.
 func checkCursors(w *world, list func(cursor string) (results, cursors []string)) []string {
 	w.t.Helper()
 	whole, cursors := list("")
@@ -36,7 +36,8 @@ func TestCursorAfter_ContinuesAfterEveryResult(t *testing.T) {
 		w.touch(fmt.Sprintf("doc:a%d#viewer@user:ann", i), fmt.Sprintf("doc:b%d#banned@user:eve", i), fmt.Sprintf("group:a%d#member@user:ann", i),
 			fmt.Sprintf("doc:c%d#viewer@group:a%d#member", i, i))
 	}
-	latest := Consistency{Mode: Latest} // is ignored with a cursor
+	// A request with a cursor must ignore this consistency.
+	latest := Consistency{Mode: Latest}
 	for f, want := range map[tuple.Filter]int{
 		{}: 12, {Relation: "viewer"}: 6, {ID: "a1"}: 2, {IDPrefix: "a"}: 6, {Type: "doc", IDPrefix: "a"}: 3, {IDPrefix: "z"}: 0,
 		{SubjectType: "user"}: 9, {SubjectID: "eve"}: 3, {SubjectRelation: "member"}: 3, {SubjectRelation: tuple.Plain}: 9,
@@ -46,7 +47,8 @@ func TestCursorAfter_ContinuesAfterEveryResult(t *testing.T) {
 			reading, err := w.Export(t.Context(), ann, ReadRequest{Filter: f, Cursor: cursor, Consistency: latest})
 			if err == nil {
 				err = reading.Each(t.Context(), func(tp tuple.Tuple) bool {
-					results, cursors = append(results, tp.String()), append(cursors, reading.CursorAfter())
+					results = append(results, tp.String())
+					cursors = append(cursors, reading.CursorAfter())
 					return true
 				})
 			}
@@ -65,7 +67,8 @@ func TestCursorAfter_ContinuesAfterEveryResult(t *testing.T) {
 		l, err := w.ListObjects(t.Context(), r)
 		if err == nil {
 			err = l.Each(t.Context(), func(x Listed) bool {
-				results, cursors = append(results, x.ID), append(cursors, l.CursorAfter())
+				results = append(results, x.ID)
+				cursors = append(cursors, l.CursorAfter())
 				return true
 			})
 		}

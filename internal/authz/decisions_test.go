@@ -24,7 +24,8 @@ func newRandom(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 0))
 }
 
-// randomUpdate writes or deletes a tuple of the docs schema. Expiries are soon after now.
+// randomUpdate returns an update that writes or deletes a tuple of the docs schema. Its expiry, if it
+// has one, is shortly after now.
 func randomUpdate(t *testing.T, r *rand.Rand, now int64) []Update {
 	doc, user, group := fmt.Sprint("doc:", r.IntN(3)), fmt.Sprint("user:", r.IntN(4)), fmt.Sprint("group:", r.IntN(2))
 	texts := []string{
@@ -48,7 +49,8 @@ func allQuestions() (qs []Question) {
 func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 	w, r := newWorld(t), newRandom(t)
 	var out strings.Builder
-	var now atomic.Int64 // each reading takes a nanosecond, so tuples expire between checks
+	// Each reading advances the clock by a nanosecond, so that tuples expire between checks.
+	var now atomic.Int64
 	now.Store(time.Now().Add(time.Hour).UnixNano())
 	log := decisionlog.New(&out, decisionlog.Config{Context: true})
 	w.Service = New(w.node, w.checker, Options{DecisionLog: log, Now: func() int64 { return now.Add(1) }})
@@ -84,7 +86,9 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 			t.Fatal(err)
 		}
 		values, _ := tuple.DecodeContext([]byte(cmp.Or(l.Context, "{}")))
-		table := oracle.Solve(reference, &graph.Question{Object: l.Object, Permission: l.Permission, Subjects: []tuple.Subject{l.Subject}, Context: values, Now: l.Time.UnixNano()})
+		table := oracle.Solve(reference, &graph.Question{
+			Object: l.Object, Permission: l.Permission, Subjects: []tuple.Subject{l.Subject}, Context: values, Now: l.Time.UnixNano(),
+		})
 		e, err := w.Explain(t.Context(), ExplainRequest{Time: l.Time.UnixNano(),
 			CheckRequest: CheckRequest{Question: Question{Object: l.Object, Permission: l.Permission, Subject: l.Subject, Context: values}, Consistency: at}})
 		if err != nil {
@@ -97,7 +101,8 @@ func TestDecisionLog_LinesAgreeWithTheOracleAndWithExplain(t *testing.T) {
 	}
 	total := uint64(0)
 	for decision, n := range w.Checks() {
-		if total += n; n != lines[decision] {
+		total += n
+		if n != lines[decision] {
 			t.Errorf("%s: counted %d, logged %d", decision, n, lines[decision])
 		}
 	}
@@ -154,8 +159,11 @@ func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 	other.schema(draft)
 	qs := append(allQuestions(), ask("doc:0", "read", "user:0").Question, ask("doc:0", "unknown", "user:0").Question)
 	diff := func(source string) (indexes []int) {
-		for first := 0; first < len(qs); { // without time, each call compares one
-			d, err := w.DiffChecks(t.Context(), DiffChecksRequest{Source: source, Questions: qs[first:], Contextual: make([][]tuple.Tuple, len(qs)), Time: time.Duration(first) * time.Minute})
+		// The first call gets no time, so it compares only one question and the loop must continue it.
+		for first := 0; first < len(qs); {
+			d, err := w.DiffChecks(t.Context(), DiffChecksRequest{
+				Source: source, Questions: qs[first:], Contextual: make([][]tuple.Tuple, len(qs)), Time: time.Duration(first) * time.Minute,
+			})
 			if err != nil {
 				t.Error(err)
 				return nil
@@ -179,7 +187,8 @@ func TestDiffChecks_EqualsTheDifferencesOfTwoTenants(t *testing.T) {
 		for i, w := range []*world{w, other} {
 			_, writeErr := w.Write(t.Context(), ann, WriteRequest{Updates: update})
 			a, err := w.BatchCheck(t.Context(), BatchRequest{Questions: qs, Consistency: Consistency{Mode: Latest}})
-			if results[i] = a.Results; cmp.Or(writeErr, err) != nil {
+			results[i] = a.Results
+			if cmp.Or(writeErr, err) != nil {
 				t.Fatal(writeErr, err)
 			}
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// deleteBy returns the last progress of a deletion, and the reason of its error.
+// deleteBy runs a deletion, and returns its last progress report and the reason of its error.
 func deleteBy(t *testing.T, s *Service, r DeleteMatchingRequest) (last Deletion, reason string) {
 	t.Helper()
 	r.All = true
@@ -55,7 +55,8 @@ func TestDeleteMatching_WithLimitAndPreconditions(t *testing.T) {
 
 func TestDeleteMatching_LeavesNoMatchAtItsRevision(t *testing.T) {
 	for _, c := range []struct {
-		races         int // writes between the deletion's view and its command
+		// races is the number of writes that get between the deletion's view and its command.
+		races         int
 		preconditions []Precondition
 		reason        string
 		left          int
@@ -104,7 +105,9 @@ func TestWatch_ReturnsMetadata(t *testing.T) {
 	if !cmp.Equal(got, []string{longest, longest, "", `{"why":"cleanup"}`}) {
 		t.Errorf("%.30q", got)
 	}
-	for metadata, want := range map[string]string{longest + " ": "TOO_LONG", "[]": "INVALID_FIELD", `{"a":1e999}`: "INVALID_FIELD", "{\"a\":\"\xff\"}": "INVALID_FIELD"} {
+	for metadata, want := range map[string]string{
+		longest + " ": "TOO_LONG", "[]": "INVALID_FIELD", `{"a":1e999}`: "INVALID_FIELD", "{\"a\":\"\xff\"}": "INVALID_FIELD",
+	} {
 		_, err := w.Write(t.Context(), ann, WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:ann"), Metadata: metadata})
 		if err == nil || reasonOf(t, err) != want {
 			t.Errorf("%.30q: %v", metadata, err)

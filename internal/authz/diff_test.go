@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestDiffSchema_ShowsWhoGainsAndLosesAccess, as if the orphaned tuples were deleted.
+// The impact of a schema is computed as if its orphans had been deleted.
 func TestDiffSchema_ShowsWhoGainsAndLosesAccess(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann", "doc:a#banned@user:ann", "doc:a#viewer@group:eng#member", "group:eng#member@user:bob",
@@ -29,7 +29,8 @@ doc#share: gained 2 times
 	if diff := cmp.Diff(want, d.Impact.String()); diff != "" {
 		t.Error(diff)
 	}
-	request.Impact = time.Nanosecond // not enough for any object
+	// This is too little time to compare any object.
+	request.Impact = time.Nanosecond
 	if d, err = w.DiffSchema(t.Context(), request); err != nil {
 		t.Fatal(err)
 	}

@@ -35,8 +35,8 @@ func TestNodeError_HasACode(t *testing.T) {
 	}
 }
 
-// A front door that stops ends its contexts with a specific error. Requests that
-// wait in the node return that error, not an internal one.
+// A front door that shuts down ends its contexts with a specific error. Requests that are waiting in
+// the node must return that error, not an internal one.
 func TestWatch_ReportsWhyItsContextEnded(t *testing.T) {
 	w := newWorld(t)
 	going := &Error{Reason: "SHUTTING_DOWN", Message: "this node is shutting down"}

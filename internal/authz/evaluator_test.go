@@ -11,9 +11,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestBatchCheck_AnswersTogetherAsOneByOne asks more questions than fit into one call
-// of the checker, including invalid ones, ones with several subjects and ones with
-// context.
+// The batch has more questions than fit into one call of the checker. Some are invalid, some have
+// several subjects, and some have a context.
 func TestBatchCheck_AnswersTogetherAsOneByOne(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@group:g#member", "group:g#member@user:bob", "doc:a#banned@user:bob", "doc:b#viewer@user:*",
@@ -25,7 +24,10 @@ func TestBatchCheck_AnswersTogetherAsOneByOne(t *testing.T) {
 	}
 	qs := make([]Question, 5*checkBatchSize+3)
 	for i := range qs {
-		qs[i] = Question{Object: tuple.Object{Type: pick("doc", "doc", "doc", "dok"), ID: pick("a", "b", "c", "new", "")}, Permission: pick("view", "viewer", "none"), Subject: subject()}
+		qs[i] = Question{
+			Object:     tuple.Object{Type: pick("doc", "doc", "doc", "dok"), ID: pick("a", "b", "c", "new", "")},
+			Permission: pick("view", "viewer", "none"), Subject: subject(),
+		}
 		for range r.IntN(8) / 6 {
 			qs[i].Implied = append(qs[i].Implied, subject())
 		}
@@ -57,7 +59,7 @@ func TestBatchCheck_AnswersTogetherAsOneByOne(t *testing.T) {
 	}
 }
 
-// A sourceOf calls asked when it is asked for the age of its data.
+// A sourceOf is a Source that calls asked whenever it is asked for the age of its data.
 type sourceOf struct {
 	Source
 	asked func()
@@ -68,8 +70,8 @@ func (s sourceOf) LastContact() time.Duration {
 	return s.Source.LastContact()
 }
 
-// A question that stops for a while, as in a suspended program, must not get a view of before that is
-// older than its data.
+// A question may be paused for a long time, for example in a suspended program. If it then finds that
+// the data is fresh, it must not use a view that it had chosen before the pause.
 func TestRefresh_ViewsAreNotOlderThanTheAgeThatWasChecked(t *testing.T) {
 	w := newWorld(t)
 	asked := func() {}

@@ -10,8 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestDeleteMatching_DeletesExpiredTuples: expired tuples are stored, but reads do not
-// show them, so callers could not delete them one by one.
+// Expired tuples are still stored, but reads do not show them. So callers could not delete them one by one.
 func TestDeleteMatching_DeletesExpiredTuples(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:old[expiration:2001-01-01T00:00:00Z]", "doc:b#viewer@user:ann")
@@ -23,8 +22,7 @@ func TestDeleteMatching_DeletesExpiredTuples(t *testing.T) {
 	}
 }
 
-// TestDeleteMatching_OfExpiredKeepsTheOthers, including a tuple that is renewed
-// during the deletion.
+// A deletion of expired tuples keeps all others, including a tuple that is renewed while it runs.
 func TestDeleteMatching_OfExpiredKeepsTheOthers(t *testing.T) {
 	const old = "[expiration:2001-01-01T00:00:00Z]"
 	w := newWorld(t)
@@ -38,9 +36,11 @@ func TestDeleteMatching_OfExpiredKeepsTheOthers(t *testing.T) {
 	var done Deletion
 	r := DeleteMatchingRequest{Filter: tuple.Filter{Type: "doc"}, All: true, Expired: true}
 	err := w.DeleteMatching(t.Context(), ann, r, func(d Deletion) error {
-		if done = d; first {
+		done = d
+		if first {
 			first = false
-			w.touch(fmt.Sprintf("doc:%d#viewer@user:old[expiration:2100-01-01T00:00:00Z]", n-10), fmt.Sprintf("doc:%d#viewer@user:old%s", n-9, strings.Replace(old, "2001", "2002", 1)))
+			w.touch(fmt.Sprintf("doc:%d#viewer@user:old[expiration:2100-01-01T00:00:00Z]", n-10),
+				fmt.Sprintf("doc:%d#viewer@user:old%s", n-9, strings.Replace(old, "2001", "2002", 1)))
 		}
 		return nil
 	})

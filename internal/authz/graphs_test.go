@@ -43,7 +43,7 @@ func TestGraphs_BelongToOneHistory(t *testing.T) {
 	}
 }
 
-// restore replaces the data of w with that of from.
+// restore replaces the data of w with the data of the world from.
 func (w *world) restore(from *world) {
 	w.t.Helper()
 	var snapshot bytes.Buffer
@@ -89,10 +89,9 @@ func TestGraphs_TenantsShareACompiledText(t *testing.T) {
 	}
 }
 
-// TestGraphs_TenantsShareNoAnswers gives tenants the same schema and names, but
-// different members and viewers, so that equal IDs mean different objects. While
-// tuples change, each tenant must answer like a twin with the same tuples and an
-// unshared schema text.
+// The tenants have the same schema and the same names, but different members and viewers, so that equal
+// internal IDs stand for different objects. While tuples change, each tenant must answer like a twin
+// that has the same tuples and does not share its schema.
 func TestGraphs_TenantsShareNoAnswers(t *testing.T) {
 	const tenants, users, groups = 4, 5, 5
 	w := newWorld(t)
@@ -127,7 +126,9 @@ func TestGraphs_TenantsShareNoAnswers(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seed, 0))
 	decide := func(tenant string, user int) Decision {
 		t.Helper()
-		q := graph.Question{Object: tuple.Object{Type: "doc", ID: "d"}, Permission: "view", Subjects: []tuple.Subject{{Type: "user", ID: fmt.Sprint("u", user)}}, Now: w.opts.Now()}
+		q := graph.Question{
+			Object: tuple.Object{Type: "doc", ID: "d"}, Permission: "view", Subjects: []tuple.Subject{{Type: "user", ID: fmt.Sprint("u", user)}}, Now: w.opts.Now(),
+		}
 		if user == 0 {
 			q.Subjects = append(q.Subjects, tuple.Subject{Type: "user", ID: "u1"})
 		}
@@ -197,7 +198,7 @@ func TestGraphs_AreBoundedAndFoundAgain(t *testing.T) {
 	w.graphs.check(t, 4)
 }
 
-// check verifies the accounting of a cache with this many schemas.
+// check verifies the size accounting of the cache, which must hold the given number of schemas.
 func (g *graphs) check(t *testing.T, schemas int) {
 	t.Helper()
 	var size int64
@@ -237,7 +238,8 @@ func TestGraphs_ATextIsCompiledOnceForAllWhoWait(t *testing.T) {
 			return made, 1, nil
 		}
 		var all sync.WaitGroup
-		for i := range 8 { // by two tenants
+		// Eight callers ask for the same text, on behalf of two tenants.
+		for i := range 8 {
 			record := [][]byte{[]byte("one"), []byte("two")}[i%2]
 			all.Go(func() {
 				if got, err := g.get(t.Context(), record, textKey{}, compile); got == nil || err != nil {
@@ -246,8 +248,10 @@ func TestGraphs_ATextIsCompiledOnceForAllWhoWait(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		// Another text is not blocked.
-		if got, err := g.get(t.Context(), []byte("three"), textKey{digest: [32]byte{1}}, func() (*graph.Graph, int, error) { return new(graph.Graph), 1, nil }); got == nil || err != nil {
+		// The compilation of another text does not wait for the first.
+		if got, err := g.get(t.Context(), []byte("three"), textKey{digest: [32]byte{1}}, func() (*graph.Graph, int, error) {
+			return new(graph.Graph), 1, nil
+		}); got == nil || err != nil {
 			t.Error(got, err)
 		}
 		close(open)
@@ -258,7 +262,7 @@ func TestGraphs_ATextIsCompiledOnceForAllWhoWait(t *testing.T) {
 	})
 }
 
-// Callers may stop waiting; all others get the result.
+// If one caller stops waiting for a compilation, the others still get its result.
 func TestGraphs_CancelingOneWaiterKeepsTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, record := newGraphs(), []byte("schema")
@@ -296,14 +300,15 @@ func TestGraphs_AnErrorIsForThoseWhoWaitedOnly(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if got, err := g.get(t.Context(), []byte("schema"), textKey{}, func() (*graph.Graph, int, error) { return new(graph.Graph), 1, nil }); got == nil || err != nil {
+	if got, err := g.get(t.Context(), []byte("schema"), textKey{}, func() (*graph.Graph, int, error) {
+		return new(graph.Graph), 1, nil
+	}); got == nil || err != nil {
 		t.Error(got, err)
 	}
 	g.check(t, 1)
 }
 
-// TestGraphs_AccountForWhatTheyHold adds and removes tenants with shared and
-// unshared texts concurrently.
+// Tenants with shared and unshared texts are added and evicted concurrently.
 func TestGraphs_AccountForWhatTheyHold(t *testing.T) {
 	g := newGraphs()
 	var all sync.WaitGroup
@@ -326,15 +331,18 @@ func TestGraphs_AccountForWhatTheyHold(t *testing.T) {
 	}
 }
 
-// Memory is bounded, but two schemas always stay: the current one and the previous
-// one, which running questions may still use.
+// Whatever the memory limit, the cache keeps two schemas. Running questions may still use the previous
+// schema beside the current one.
 func TestGraphs_KeepTwo(t *testing.T) {
 	g := newGraphs()
 	for i := range 10 {
 		made := 0
 		record := []byte{byte(i)}
 		for range 2 {
-			if _, err := g.get(t.Context(), record, textKey{digest: [32]byte{byte(i)}}, func() (*graph.Graph, int, error) { made++; return new(graph.Graph), 1 << 20, nil }); err != nil {
+			if _, err := g.get(t.Context(), record, textKey{digest: [32]byte{byte(i)}}, func() (*graph.Graph, int, error) {
+				made++
+				return new(graph.Graph), 1 << 20, nil
+			}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -349,7 +357,10 @@ func TestGraphs_KeepTwo(t *testing.T) {
 func TestGraphs_EvictTheLeastRecentlyUsed(t *testing.T) {
 	g := newGraphs()
 	get := func(record []byte) (made bool) {
-		if _, err := g.get(t.Context(), record, textKey{digest: [32]byte{record[0]}}, func() (*graph.Graph, int, error) { made = true; return new(graph.Graph), 1, nil }); err != nil {
+		if _, err := g.get(t.Context(), record, textKey{digest: [32]byte{record[0]}}, func() (*graph.Graph, int, error) {
+			made = true
+			return new(graph.Graph), 1, nil
+		}); err != nil {
 			t.Fatal(err)
 		}
 		return made

@@ -31,8 +31,8 @@ func batchTexts(n, k int) []string {
 	return texts
 }
 
-// feed adds the batches from..to with 5 tuples each and sequence numbers 5, 10, ...,
-// and waits for them.
+// feed adds the batches numbered from through to, and waits until they are durable. Each has 5 tuples,
+// and the sequence numbers are 5, 10 and so on.
 func feed(ctx context.Context, t testing.TB, i *Import, from, to int) error {
 	t.Helper()
 	added := make(chan error, 1)
@@ -80,8 +80,7 @@ func wantBatches(from, to int) []string {
 	return out
 }
 
-// TestImport_KilledAtEveryBoundaryResumes abandons an import after each number of
-// batches, like a killed client, and resumes it.
+// An import is abandoned after each possible number of batches, as by a killed client, and then resumed.
 func TestImport_KilledAtEveryBoundaryResumes(t *testing.T) {
 	const batches = 8
 	for cut := range batches + 1 {
@@ -137,8 +136,7 @@ func TestImport_LaterRunEndsTheEarlier(t *testing.T) {
 	}
 }
 
-// TestImport_KeepsItsOrderWhileTheSchemaChanges: a schema change makes batches in
-// flight fail. They are submitted again in order.
+// A change of the schema makes the batches in flight fail. They must be submitted again in order.
 func TestImport_KeepsItsOrderWhileTheSchemaChanges(t *testing.T) {
 	for _, id := range []string{"", "load"} {
 		w := newWorld(t)
@@ -151,7 +149,8 @@ func TestImport_KeepsItsOrderWhileTheSchemaChanges(t *testing.T) {
 		const rounds, changes = 50, 5
 		var changed atomic.Int32
 		settled, done := make(chan struct{}), make(chan struct{})
-		go func() { // changes the schema, at most once per settled batch
+		// Change the schema at most once for each batch that has become durable.
+		go func() {
 			defer close(done)
 			for range settled {
 				if _, _, err := w.WriteSchema(ctx, ann, WriteSchemaRequest{Source: fmt.Sprintf("%s\n// %d", docs, changed.Load())}); err == nil {
@@ -162,8 +161,7 @@ func TestImport_KeepsItsOrderWhileTheSchemaChanges(t *testing.T) {
 		added, last := make(chan error, 1), 0
 		go func() {
 			defer i.Close()
-			// Write the same tuple until the schema has changed often enough; the
-			// last version must win.
+			// Write the same tuple until the schema has changed often enough. The last version must win.
 			for n := 0; n < rounds || changed.Load() < changes; n++ {
 				last = n
 				tp := updates(t, Touch, fmt.Sprintf(`doc:a#viewer@user:ann[near:{"most":%d}]`, n))[0].Tuple

@@ -33,14 +33,13 @@ func (w *world) begin(r ImportRequest) *Import {
 	return i
 }
 
-// ago returns w's service with a clock that is d behind.
+// ago returns a world on the same node whose clock is behind by d.
 func (w *world) ago(d time.Duration) *world {
 	back := func() int64 { return time.Now().Add(-d).UnixNano() }
 	return &world{New(w.node, w.checker, Options{Now: back}), w.t}
 }
 
-// TestImport_ExpiresUnlessResumed after importTTL, but not if another run
-// has continued it.
+// The record of an import is deleted after importTTL, unless another run has continued the import.
 func TestImport_ExpiresUnlessResumed(t *testing.T) {
 	w := newWorld(t)
 	old := w.ago(importTTL + time.Minute)
@@ -62,8 +61,7 @@ func TestImport_ExpiresUnlessResumed(t *testing.T) {
 	}
 }
 
-// TestImport_BatchesRenewItsTTL: the age counts from the last batch, not from the
-// start.
+// The age of an import counts from its last batch, not from its start.
 func TestImport_BatchesRenewItsTTL(t *testing.T) {
 	w := newWorld(t)
 	now := time.Now().Add(-2 * importTTL)
@@ -100,7 +98,8 @@ func TestImport_UnfinishedOnesAreBounded(t *testing.T) {
 	w.begin(ImportRequest{ID: "7", Resume: true})
 	w.begin(ImportRequest{}).Abandon(t.Context())
 	fill(time.Now().Add(-2 * importTTL))
-	for i := range 3 { // each start deletes some of them
+	// Each new import deletes some of the abandoned records.
+	for i := range 3 {
 		w.begin(ImportRequest{ID: fmt.Sprintf("more%d", i)})
 	}
 	if n := len(w.imports()); n != maxImports-3*maxDeletedImports+3 {

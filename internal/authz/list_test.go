@@ -31,7 +31,8 @@ func (w *world) objects(r ListObjectsRequest) (ids []string, pages int) {
 			w.t.Fatalf("a page of %d, at most %d", len(ids)-before, r.Limit)
 		}
 		pages++
-		if r.Cursor = l.Cursor(); r.Cursor == "" {
+		r.Cursor = l.Cursor()
+		if r.Cursor == "" {
 			return ids, pages
 		}
 		r.Consistency = Consistency{}
@@ -62,7 +63,8 @@ func TestListObjects_PagesAreOneList(t *testing.T) {
 	if err := first.Each(t.Context(), func(Listed) bool { return true }); err != nil {
 		t.Fatal(err)
 	}
-	w.touch("doc:new#viewer@user:ann") // written after the first page, so not in its view
+	// This tuple is written after the first page, so the list's view does not have it.
+	w.touch("doc:new#viewer@user:ann")
 	next := r
 	next.Cursor, next.Consistency = first.Cursor(), Consistency{}
 	rest, pages := w.objects(next)
@@ -159,7 +161,8 @@ func TestRead_PagesAreOneRead(t *testing.T) {
 				if err := reading.Each(t.Context(), func(tp tuple.Tuple) bool { out = append(out, tp.String()); return true }); err != nil {
 					t.Fatal(err)
 				}
-				if r.Cursor = reading.Cursor(); r.Cursor == "" {
+				r.Cursor = reading.Cursor()
+				if r.Cursor == "" {
 					return out
 				}
 			}
@@ -180,8 +183,8 @@ func deleteAtOnce(t *testing.T, n int) {
 	maxAtomicDeletes = n
 }
 
-// TestDeleteMatching_OfASubject deletes all tuples of a subject, on objects of all
-// types. They fit into one command, so they disappear at one revision.
+// The filter selects all tuples of a subject, on objects of all types. They fit into one command, so
+// they must disappear at one revision.
 func TestDeleteMatching_OfASubject(t *testing.T) {
 	w := newWorld(t)
 	long := strings.Repeat("x", 1000)
@@ -257,7 +260,7 @@ func TestDeleteMatching_StopsAtItsLimit(t *testing.T) {
 	}
 }
 
-// TestCount_IsThatOfTheList: for the whole list, with a prefix, and in pages.
+// The count must match the results of the whole list, of a list with a prefix, and of each page.
 func TestCount_IsThatOfTheList(t *testing.T) {
 	w := newWorld(t)
 	var texts []string
@@ -305,8 +308,7 @@ func TestCount_ReportsExceptionsFromWildcards(t *testing.T) {
 	}
 }
 
-// TestCount_PastItsLimitIsNoNumber: exceeding a limit is an error, not a partial
-// count.
+// A count that exceeds a limit must fail rather than return a partial number.
 func TestCount_PastItsLimitIsNoNumber(t *testing.T) {
 	w := newWorld(t)
 	w.opts.Limits.List = 50

@@ -46,12 +46,15 @@ func TestListObjects_LatePagesDoNotRepeatWork(t *testing.T) {
 	}
 	_, early := page("", 0, 100)
 	first, _ := page("", 0, 7000)
-	w.touch("doc:new#viewer@user:ann", "doc:1#banned@user:ann") // not in the list's view
+	// The list's view does not have these tuples.
+	w.touch("doc:new#viewer@user:ann", "doc:1#banned@user:ann")
 	second, resumed := page(first, 7000, 100)
-	_, repeated := page(first, 7000, 100) // no walk is before this page
+	// No paused walk is at or before this page any more, so it starts a new walk.
+	_, repeated := page(first, 7000, 100)
 	third, _ := page(second, 7100, 100)
 	page(third, 7200, 100)
-	last, skipped := page(third, 7200, 100) // the walk of the repeated page is 100 results behind
+	// This page resumes the walk of the repeated page, which is 100 results behind.
+	last, skipped := page(third, 7200, 100)
 	if resumed > 2*early || skipped > 3*early || repeated < 10*early {
 		t.Errorf("reads: %d early, %d resumed, %d after skipping a page, %d repeated", early, resumed, skipped, repeated)
 	}

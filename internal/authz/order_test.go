@@ -44,7 +44,8 @@ func TestWrite_UpdatesUnchangedSeesOnlyItsOwnTuples(t *testing.T) {
 }
 
 func TestWrite_AFullTenantAcceptsRevocations(t *testing.T) {
-	const versions = 640 // of which 10 are the reserve
+	// The store keeps 10 of these versions as its reserve.
+	const versions = 640
 	w := newWorldOf(t, cluster.Config{Store: store.Options{MaxVersions: versions}})
 	var grants []string
 	for i := range versions - 10 {
@@ -106,7 +107,7 @@ func TestDeleteMatching_WarnsBeforeItsFirstWrite(t *testing.T) {
 	}
 }
 
-// A batch that is refused must stop those behind it, which may grant what it was to restrict.
+// A refused batch must stop the batches after it, because they may grant access that it was to restrict.
 func TestImport_WithoutAnIDStopsAtARefusedBatch(t *testing.T) {
 	w := newWorldOf(t, cluster.Config{Store: store.Options{MaxVersions: 64}})
 	run, err := w.Import(t.Context(), ann, ImportRequest{})
@@ -125,7 +126,8 @@ func TestImport_WithoutAnIDStopsAtARefusedBatch(t *testing.T) {
 	if _, err := run.Next(t.Context()); reasonOf(t, err) != "STORE_FULL" {
 		t.Fatal(err)
 	}
-	run.Abandon(t.Context()) // is applied after the second batch
+	// The command of Abandon is applied after the second batch.
+	run.Abandon(t.Context())
 	v, _ := w.latestView(DefaultTenant)
 	for key := range v.Records(importKey) {
 		t.Errorf("record %s is left", key)

@@ -64,7 +64,7 @@ func TestWriteSchema_KeepsStoredValues(t *testing.T) {
 	}
 }
 
-// racingNode runs a function before it proposes the next command.
+// A racingNode runs a function just before it proposes the next command.
 type racingNode struct {
 	Node
 	before func()
@@ -98,7 +98,7 @@ func TestWriteSchema_IgnoresRacingWritesThatFit(t *testing.T) {
 	}
 }
 
-// TestCheck_FailsForValuesThatDoNotFit writes the schema without checking the stored tuples.
+// The test bypasses the search for orphans, to get a schema that a stored context does not fit.
 func TestCheck_FailsForValuesThatDoNotFit(t *testing.T) {
 	for _, caveat := range []string{renamedNear, "caveat near(distance int, most string) { string(distance) <= most }"} {
 		w := newWorld(t)
@@ -115,8 +115,9 @@ func TestCheck_FailsForValuesThatDoNotFit(t *testing.T) {
 		if got := w.decide(ask("doc:b", "view", "user:ann")); got != "allowed" {
 			t.Errorf("a decision that does not depend on the tuple: %s", got)
 		}
-		w.schema(withCaveat(caveat) + "\ndefinition other {}") // such data blocks neither other changes
-		w.schema(docs)                                         // nor the repair
+		// Such a tuple blocks neither an unrelated change of the schema nor the repair.
+		w.schema(withCaveat(caveat) + "\ndefinition other {}")
+		w.schema(docs)
 		if got := w.decide(r); got != "denied" {
 			t.Errorf("after the repair: %s", got)
 		}

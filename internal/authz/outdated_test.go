@@ -6,8 +6,8 @@ import (
 	"github.com/pemba-authz/pemba/cluster"
 )
 
-// A node that cannot determine whether it lags must not refuse a request
-// permanently: the tenant or the schema may have been created since.
+// A node that cannot tell whether it lags must not refuse a request with a permanent error, because
+// the tenant or the schema may have been created in the meantime.
 func TestWrite_ErrorsAreRetryableWithoutALeader(t *testing.T) {
 	w := newWorld(t)
 	request := WriteRequest{Tenant: "shop", Updates: updates(t, Touch, "doc:a#viewer@user:ann")}

@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// archive returns what a backup of w contains.
+// archive returns the data that a backup of w would contain.
 func (w *world) archive() []byte {
 	w.t.Helper()
 	var b bytes.Buffer
@@ -21,8 +21,8 @@ func (w *world) archive() []byte {
 	return b.Bytes()
 }
 
-// restored returns a new cluster with the data of an archive. Its revision has passed those of all
-// other worlds.
+// restored returns a new cluster with the data of an archive. Its revision is higher than that of every
+// other world in the test.
 func (w *world) restored(archive []byte, o Options) *world {
 	w.t.Helper()
 	c := cluster.Config{DataDir: w.t.TempDir(), MinFreeDisk: -1, Logger: slog.New(slog.NewTextHandler(io.Discard, nil))}
@@ -63,7 +63,8 @@ func (w *world) restoreTenant(archive []byte, name string) {
 	}
 }
 
-// wantAtLeast checks the outcome of a question with a token: "denied" means that it is accepted.
+// wantAtLeast asks a question at AtLeast with a token, and checks the outcome. The outcome "denied" means
+// that the token was accepted.
 func (w *world) wantAtLeast(tenant, token, want string) {
 	w.t.Helper()
 	r := ask("doc:none", "view", "user:ann")
@@ -135,7 +136,8 @@ func TestPredecessors_Tenants(t *testing.T) {
 	b.wantAtLeast("shop", lostOfB, "OLD_INCARNATION")
 	c := b.restored(b.archive(), Options{})
 	c.wantAtLeast("shop", ofB, "denied")
-	c.wantAtLeast("shop", lostOfB, "FOREIGN_TOKEN") // although the cluster contains it
+	// The restored tenant lacks this write, although the rest of the cluster contains it.
+	c.wantAtLeast("shop", lostOfB, "FOREIGN_TOKEN")
 	c.wantAtLeast("", lostOfB, "denied")
 
 	remove()

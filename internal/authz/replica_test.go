@@ -13,7 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// openReplica starts a replica that ends with the test.
+// openReplica opens a replica stream that is closed at the end of the test.
 func (w *world) openReplica(r ReplicaRequest) *ReplicaStream {
 	w.t.Helper()
 	c, err := w.OpenReplica(w.t.Context(), ann, r)
@@ -38,7 +38,7 @@ func (rs *ReplicaStream) next(t *testing.T, f func(ReplicaPart) bool) ReplicaPar
 	}
 }
 
-// load restores the snapshot of a replica.
+// load reads the stream's snapshot into a new store. It also returns the last message.
 func (rs *ReplicaStream) load(t *testing.T) (*store.Store, ReplicaPart) {
 	t.Helper()
 	var data bytes.Buffer
@@ -53,7 +53,7 @@ func (rs *ReplicaStream) load(t *testing.T) (*store.Store, ReplicaPart) {
 	return s, last
 }
 
-// isChange accepts messages with changes, or only with a position.
+// isChange accepts the messages of a feed, including those that only advance the revision.
 func isChange(p ReplicaPart) bool { return p.Changes != nil }
 
 func TestReplica_SendsASnapshotAndThenChanges(t *testing.T) {
@@ -61,7 +61,8 @@ func TestReplica_SendsASnapshotAndThenChanges(t *testing.T) {
 	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:bob")
 	c := w.openReplica(ReplicaRequest{})
 	s, last := c.load(t)
-	if n, rev, err := s.CountTuples(DefaultTenant, 0, nil); n != 2 || err != nil || last.Token != w.tokenAt(c.incarnation, rev) || !last.Counted || last.Tuples != 2 {
+	if n, rev, err := s.CountTuples(DefaultTenant, 0, nil); n != 2 || err != nil || last.Token != w.tokenAt(c.incarnation, rev) ||
+		!last.Counted || last.Tuples != 2 {
 		t.Fatalf("%d tuples at revision %d, %v; the last message is %+v", n, rev, err, last)
 	}
 	if len(s.Secret()) > 0 || s.Horizon() != s.Revision() || len(s.Tenants()) != 1 {
@@ -83,7 +84,7 @@ func TestReplica_SendsASnapshotAndThenChanges(t *testing.T) {
 	if text, _, _ := v.Record(store.SchemaRecord); err != nil || !strings.Contains(string(text), "robot") {
 		t.Errorf("the schema after its change: %s, %v", text, err)
 	}
-	// Another tenant's change moves only the position.
+	// A write to another tenant only advances the revision.
 	if _, err := w.CreateTenant(t.Context(), ann, "other"); err != nil {
 		t.Fatal(err)
 	}
@@ -108,7 +109,7 @@ func apply(t *testing.T, s *store.Store, part ReplicaPart) {
 	}
 }
 
-// The answer to a ping promises that the client has everything that the node had.
+// The answer to a ping promises that the client has everything that the node had when the ping arrived.
 func TestReplica_AnswersPingsAfterTheChanges(t *testing.T) {
 	w := newWorld(t)
 	c := w.openReplica(ReplicaRequest{})
@@ -117,7 +118,8 @@ func TestReplica_AnswersPingsAfterTheChanges(t *testing.T) {
 		w.touch(fmt.Sprintf("doc:a#viewer@user:u%d", n))
 		needed := w.node.Store().Revision()
 		c.Ping(n + 1)
-		if c.next(t, func(p ReplicaPart) bool { return p.Ping == n+1 }); c.at < needed {
+		c.next(t, func(p ReplicaPart) bool { return p.Ping == n+1 })
+		if c.at < needed {
 			t.Fatalf("ping %d was answered at revision %d, before %d", n+1, c.at, needed)
 		}
 	}
@@ -141,7 +143,7 @@ func TestReplica_Resumes(t *testing.T) {
 	if e, err := store.DecodeEntry(part.Changes.Revisions[0].Entry); err != nil || len(e.Commands[0].Updates) != 1 {
 		t.Errorf("after the token: %+v, %v", e, err)
 	}
-	// A replica without the types that it needs starts again.
+	// A replica that lacks some of the types it needs gets a new snapshot.
 	again = w.openReplica(ReplicaRequest{Permissions: []string{"doc#viewer"}, From: token, Types: first.Types})
 	if part := again.next(t, func(p ReplicaPart) bool { return p.Changes != nil || p.First }); !part.First {
 		t.Errorf("with other types: %+v", part)
@@ -149,7 +151,8 @@ func TestReplica_Resumes(t *testing.T) {
 	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{From: "nonsense"}); reasonOf(t, err) != "MALFORMED_TOKEN" {
 		t.Errorf("with a malformed token: %v", err)
 	}
-	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{Permissions: []string{"doc#viewr"}}); reasonOf(t, err) != "UNKNOWN_RELATION" || !strings.Contains(err.Error(), "viewer") {
+	if _, err := w.OpenReplica(t.Context(), ann, ReplicaRequest{Permissions: []string{"doc#viewr"}}); reasonOf(t, err) != "UNKNOWN_RELATION" ||
+		!strings.Contains(err.Error(), "viewer") {
 		t.Errorf("with an unknown permission: %v", err)
 	}
 }
@@ -254,7 +257,8 @@ func TestReplicaFeed_HasEveryRevisionOnce(t *testing.T) {
 	for i := range 3 * maxFeed {
 		w.touch(fmt.Sprintf("doc:d%d#viewer@user:ann", i))
 		want = append(want, w.node.Store().Revision())
-		read(readers[0], want[i]) // so that each change is in a message of its own
+		// One replica keeps up, so that each change gets its own message.
+		read(readers[0], want[i])
 		if r := readers[1]; random.IntN(5) == 0 {
 			read(r, want[random.IntN(len(want))])
 		}

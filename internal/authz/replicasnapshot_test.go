@@ -10,7 +10,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// A storeNode is a node with other data.
+// A storeNode is a node that serves the data of another store.
 type storeNode struct {
 	Node
 	data *store.Store
@@ -72,8 +72,8 @@ func TestReplica_NeverSendsASnapshotWithoutItsChanges(t *testing.T) {
 	c.next(t, func(p ReplicaPart) bool { return p.Ping == 1 })
 }
 
-// Clients try another server if there is no message for a few seconds. A snapshot of few tuples
-// of a very large tenant has no data for a longer time.
+// Clients switch to another server if they get no message for a few seconds. A snapshot that selects few
+// tuples of a very large tenant may produce no data for longer than that.
 func TestReplicaSnapshot_DoesNotKeepClientsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &replicaSnapshot{readers: 1, changed: make(chan struct{})}
@@ -87,8 +87,8 @@ type writerTo func(w io.Writer) (int64, error)
 
 func (f writerTo) WriteTo(w io.Writer) (int64, error) { return f(w) }
 
-// A busy node takes minutes to write a snapshot of a large tenant. Otherwise, every few clients would
-// get a new one.
+// A busy node takes minutes to write the snapshot of a large tenant. If its time to live counted from
+// the start, the node would write a new snapshot for every few clients.
 func TestReplicaSnapshot_IsSharedAfterItIsComplete(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &replicaSnapshot{readers: 1, changed: make(chan struct{})}
@@ -145,7 +145,7 @@ func TestReplica_SnapshotCountsAsReads(t *testing.T) {
 	}
 }
 
-// A client that reads slowly must not keep others from their snapshots for ever.
+// A client that reads slowly must not keep the others waiting for their snapshots forever.
 func TestReplica_CutsOffSlowReadersWhileOthersWait(t *testing.T) {
 	w := newWorld(t)
 	slow := func() error {
@@ -191,7 +191,7 @@ func TestReplica_DoesNotResumeAfterARestore(t *testing.T) {
 	}
 }
 
-// A replica that is open while the cluster is restored must end before it has changes of the restored data.
+// A stream that is open while the cluster is restored must end before it sends any change of the restored data.
 func TestReplica_EndsWithARestore(t *testing.T) {
 	w := newWorld(t)
 	data := store.New(store.Options{})
@@ -217,8 +217,9 @@ func TestReplica_EndsWithARestore(t *testing.T) {
 	}
 }
 
-// A client adds the time since its ping to the node's time. With the time of the answer, which may
-// have waited for a long snapshot, its clock would be ahead, and a ban that expires would end early.
+// A client estimates the node's time by adding the time since its ping. The answer may be delayed by a
+// long snapshot. If it carried the time at which it was sent, the client's clock would be ahead, and a
+// ban with an expiry would end early.
 func TestReplica_ReportsTheTimeOfThePing(t *testing.T) {
 	w := newWorld(t)
 	now := time.Now().Add(time.Hour).UnixNano()

@@ -9,7 +9,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// slowSchema is reservedSchema, but compiling a schema with the role "slow" blocks.
+// A slowSchema generates the same schemas as reservedSchema, but blocks on one that has the role "slow".
 type slowSchema struct {
 	begun, release chan struct{}
 }
@@ -23,8 +23,8 @@ func (s slowSchema) schema(v ReservedView) (string, error) {
 	return text, err
 }
 
-// followed returns a layer with the roles viewer and editor, and runs Follow, which has seen
-// them.
+// followed returns a reserved tenant with the roles viewer and editor. Follow is running, and has
+// compiled that schema.
 func followed(t *testing.T) (*world, *ReservedTenant, slowSchema) {
 	t.Helper()
 	w, slow := newWorld(t), slowSchema{make(chan struct{}), make(chan struct{})}
@@ -100,7 +100,8 @@ func TestFollow_AnyWaitsWhereTheViewBeforeIsTooOld(t *testing.T) {
 	slow.release <- struct{}{}
 }
 
-// If two schemas arrive together, the first must not be used for answers.
+// The older view is no substitute if its own schema is not compiled either, as when two schemas
+// arrive together.
 func TestViewBefore_IsOfASchemaThatIsReady(t *testing.T) {
 	_, l, slow := followed(t)
 	l.writeRoles(t, "viewer slow")
@@ -120,7 +121,7 @@ func TestViewBefore_IsOfASchemaThatIsReady(t *testing.T) {
 	slow.release <- struct{}{}
 }
 
-// The mark must be older than the schema.
+// viewBefore may return an older view only if Follow's last observation is from before the new schema.
 func TestViewBefore_IsNotOlderThanTheMark(t *testing.T) {
 	w := newWorld(t)
 	l := newReservedTenant(t, w)
@@ -150,8 +151,7 @@ func TestViewBefore_IsNotOlderThanTheMark(t *testing.T) {
 			t.Errorf("%s: %v", name, ok)
 		}
 	}
-	// The new schema may already have been used, although another tenant was asked
-	// since.
+	// Once the new schema is compiled, the older view is not needed, even if it was used more recently.
 	l.compiled.Store(&compiledView{v.Incarnation(), old.Revision(), time.Now(), 0})
 	for _, view := range []store.View{v, old} {
 		if _, _, err := l.graphOf(t.Context(), view); err != nil {

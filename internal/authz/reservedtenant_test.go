@@ -203,7 +203,9 @@ func TestReserved_WriteIsBoundToTheSchemaItWasDecidedAt(t *testing.T) {
 	w := newWorld(t)
 	l := newReservedTenant(t, w)
 	old := reservedView(t, l)
-	commit(t, l, ReservedWrite{At: old, WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("editor")}}, Unbound: []Relation{{"thing", "r.viewer"}}})
+	commit(t, l, ReservedWrite{
+		At: old, WriteSchema: true, Records: []RecordUpdate{{Key: "roles", Value: []byte("editor")}}, Unbound: []Relation{{"thing", "r.viewer"}},
+	})
 	_, err := l.Commit(t.Context(), ann, ReservedWrite{At: old, Updates: updates(t, Create, "thing:a#r.viewer@user:ann")})
 	if err == nil || reasonOf(t, err) != "REQUIREMENT_FAILED" {
 		t.Errorf("got %v", err)
@@ -246,7 +248,8 @@ func TestReserved_OfRacingWritesOneWins(t *testing.T) {
 	w := newWorld(t)
 	l := newReservedTenant(t, w)
 	commit(t, l, ReservedWrite{At: reservedView(t, l), Updates: updates(t, Create, "thing:a#r.editor@user:u0", "thing:a#r.editor@user:u1")})
-	at := reservedView(t, l) // each write requires that the other tuple remains
+	// Each of the two racing writes requires that the other's tuple remains.
+	at := reservedView(t, l)
 	errs := make([]error, 2)
 	var racing sync.WaitGroup
 	for i := range errs {
@@ -272,7 +275,7 @@ func TestReserved_OfRacingWritesOneWins(t *testing.T) {
 	}
 }
 
-// Service refuses all requests for a reserved tenant.
+// The ordinary Service refuses all requests for a reserved tenant.
 func TestReserved_IsClosedToOthers(t *testing.T) {
 	w := newWorld(t)
 	l := newReservedTenant(t, w)

@@ -12,8 +12,8 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// restored are tuples of a restored tenant. One has expired, one is a ban, and the last one was written
-// when the caveat had another parameter.
+// restored holds the tuples of a tenant to restore. One has expired, one is a ban, and the last was
+// written when its caveat had a different parameter.
 var restored = []string{
 	"doc:a#viewer@user:*", "doc:a#viewer@user:ann[expiration:2020-01-02T15:04:05Z]", "doc:a#banned@user:ben",
 	`doc:b#viewer@user:ann[near:{"most":5}]`, `doc:b#viewer@user:ben[near:{"floor":2}]`,
@@ -26,7 +26,7 @@ func (w *world) beginRestore(source string) {
 	}
 }
 
-// load imports the first n tuples of restored.
+// loadRestored imports the first n tuples of restored.
 func (w *world) loadRestored(n int) {
 	w.t.Helper()
 	i, err := w.Import(w.t.Context(), ann, ImportRequest{Tenant: "old", ID: "s1", Resume: true, Restoring: true})
@@ -59,7 +59,7 @@ func (w *world) finishRestore(source string, tuples int) (token, reason string) 
 	return token, ""
 }
 
-// questions calls everything that reads or writes a tenant, and returns the reasons of the errors.
+// questions calls every method that reads or writes a tenant, and returns the reason of each error.
 func (w *world) questions(tenant string) map[string]string {
 	ctx, token := w.t.Context(), w.tokenAt(1, w.node.Store().Revision())
 	check := ask("doc:a", "view", "user:ben")
@@ -121,8 +121,8 @@ func (w *world) questions(tenant string) map[string]string {
 	return reasons
 }
 
-// A tenant without its bans must not answer anything, by neither of its names. The restore is
-// interrupted after each step and continued.
+// A tenant that may still lack its bans must not answer anything, under either of its names. The restore
+// is interrupted after each step and then continued.
 func TestRestore_AnswersNothingUntilComplete(t *testing.T) {
 	w := newWorld(t)
 	closed := func() {
@@ -167,7 +167,8 @@ func TestRestore_AnswersNothingUntilComplete(t *testing.T) {
 	if got := w.decide(r); got != "denied" {
 		t.Errorf("the banned user: %s", got)
 	}
-	if r.Subject.ID = "ann"; w.decide(r) != "allowed" {
+	r.Subject.ID = "ann"
+	if w.decide(r) != "allowed" {
 		t.Error("nobody else may view")
 	}
 	v, err := w.node.Store().View("old", 0)
@@ -244,7 +245,7 @@ func TestRestore_CanBeDeleted(t *testing.T) {
 	}
 }
 
-// A key with tenants= can restore one of these, and no other.
+// A caller that is limited to some tenants can restore one of them, but no other tenant.
 func TestRestore_ByACallerWithSomeTenants(t *testing.T) {
 	w := newWorld(t)
 	w.beginRestore("s1")

@@ -12,8 +12,8 @@ import (
 
 func newID() string { return uuid.Must(uuid.NewV7()).String() }
 
-// TestWrite_RetryLearnsTheFirstOutcome, for successful and refused writes, even if a
-// later schema does not allow the write or its preconditions.
+// A repeated write gets the outcome of the first attempt, whether that succeeded or was refused. This
+// holds even if a later schema no longer allows the write or its preconditions.
 func TestWrite_RetryLearnsTheFirstOutcome(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#banned@user:eve")
@@ -41,9 +41,8 @@ func TestWrite_RetryLearnsTheFirstOutcome(t *testing.T) {
 	}
 }
 
-// TestWrite_IsNotRefusedByALaggingNode: without contact to the cluster, a node
-// cannot know whether a newer schema allows a write or whether the first attempt has
-// succeeded.
+// Without contact with the cluster, a node cannot know whether a newer schema allows a write, or whether
+// the first attempt has succeeded.
 func TestWrite_IsNotRefusedByALaggingNode(t *testing.T) {
 	w := newWorld(t)
 	alone := &world{New(w.node, w.checker, Options{StartSpan: func(ctx context.Context, name string) (context.Context, func(error)) {

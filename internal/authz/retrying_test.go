@@ -11,7 +11,7 @@ import (
 	"github.com/pemba-authz/pemba/store"
 )
 
-// hookedNode passes proposals to a function, which may call the real node.
+// A hookedNode passes proposals to a function, which may call the real node.
 type hookedNode struct {
 	Node
 	hook func(ctx context.Context, c store.Command) (store.Outcome, error)
@@ -21,7 +21,7 @@ func (n *hookedNode) Propose(ctx context.Context, c store.Command) (store.Outcom
 	return n.hook(ctx, c)
 }
 
-// hooked returns a second service on w's node. hook gets the number of each proposal, from 1.
+// hooked returns a second service on w's node that passes each proposal to hook. Attempts count from 1.
 func (w *world) hooked(hook func(attempt int, propose func() (store.Outcome, error)) (store.Outcome, error)) *Service {
 	attempt := 0
 	return New(&hookedNode{w.node, func(ctx context.Context, c store.Command) (store.Outcome, error) {
@@ -39,7 +39,8 @@ func TestRetrying_WritesOnce(t *testing.T) {
 		s := w.hooked(func(attempt int, propose func() (store.Outcome, error)) (store.Outcome, error) {
 			switch attempt {
 			case 1:
-				if delayed = propose; when == "before the error" {
+				delayed = propose
+				if when == "before the error" {
 					_, _ = propose()
 				}
 				return store.Outcome{}, member.ErrUnknownOutcome
@@ -62,7 +63,8 @@ func TestRetrying_EndsBeforeTheServerDoes(t *testing.T) {
 	retries, end := context.WithCancel(t.Context())
 	defer end()
 	s := newWorld(t).hooked(func(attempt int, propose func() (store.Outcome, error)) (store.Outcome, error) {
-		if end(); attempt == 100 {
+		end()
+		if attempt == 100 {
 			return propose()
 		}
 		return store.Outcome{}, member.ErrUnknownOutcome

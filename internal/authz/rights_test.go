@@ -44,7 +44,7 @@ func TestRights_Reaches(t *testing.T) {
 	}
 }
 
-// A tenant that the caller may not use is for every method like one that does not exist.
+// Every method treats a tenant that the caller may not use like a tenant that does not exist.
 func TestRights_ForeignTenantsDoNotExist(t *testing.T) {
 	w := newWorld(t)
 	token := w.touch("doc:a#viewer@user:ann")
@@ -94,7 +94,9 @@ func TestRights_ForeignTenantsDoNotExist(t *testing.T) {
 			return err
 		},
 		"continue a list": func(ctx context.Context, tenant string) error {
-			_, err := w.ListObjects(ctx, ListObjectsRequest{Tenant: tenant, Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}, Cursor: cursor})
+			_, err := w.ListObjects(ctx, ListObjectsRequest{
+				Tenant: tenant, Type: "doc", Permission: "view", Subject: tuple.Subject{Type: "user", ID: "ann"}, Cursor: cursor,
+			})
 			return err
 		},
 		"delete": func(ctx context.Context, tenant string) error { return w.DeleteTenant(ctx, ann, tenant) },
@@ -130,7 +132,7 @@ func TestRights_ForeignTenantsDoNotExist(t *testing.T) {
 	}
 }
 
-// A key for some tenants can restore those, and sees no others that are being restored.
+// A caller that is limited to some tenants can restore them, and does not see the restores of others.
 func TestRights_RestoredTenants(t *testing.T) {
 	w := newWorld(t)
 	limited := WithRights(t.Context(), &Rights{Scopes: AllScopes, Tenants: []string{"shop-*"}})
@@ -155,7 +157,7 @@ func TestRights_RestoredTenants(t *testing.T) {
 	}
 }
 
-// text returns all that a client sees of an error.
+// text returns everything that a client can see of an error.
 func text(t *testing.T, err error) string {
 	t.Helper()
 	reasonOf(t, err)
@@ -168,7 +170,7 @@ func text(t *testing.T, err error) string {
 	return string(data)
 }
 
-// Who wrote the tuples of an explanation is part of the audit trail.
+// An explanation that names who wrote its tuples reveals the audit trail, so it needs that scope.
 func TestRights_ExplanationsNeedTheScopeOfWhatTheyShow(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")
@@ -191,7 +193,8 @@ func TestRights_AuditShowsOnlyTheCallersTenants(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w.node.Refused(audit.Refusal{Method: "a method of the cluster"}) // of no tenant
+	// This record belongs to no tenant.
+	w.node.Refused(audit.Refusal{Method: "a method of the cluster"})
 	for tenants, want := range map[string][]string{"shop": {"shop"}, "*": {"default", "shop", "acme"}} {
 		page, err := w.Audit(WithRights(t.Context(), &Rights{Tenants: []string{tenants}}), audit.Query{})
 		if err != nil {
@@ -274,7 +277,8 @@ func TestLimit(t *testing.T) {
 		if r.Admit() != nil {
 			t.Error("an unused limit does not admit")
 		}
-		CountChecks(ctx, 200) // a batch of that many checks, more than one second's
+		// A batch of this size overdraws the allowance of one second.
+		CountChecks(ctx, 200)
 		if err := r.Admit().(*Error); err.Retry != 1010*time.Millisecond {
 			t.Errorf("after a batch: %+v", err)
 		}
@@ -286,7 +290,8 @@ func TestLimit(t *testing.T) {
 		<-time.After(2 * time.Second)
 		expect("when they are paid", admitted(), 100)
 		begun := time.Now()
-		for range 10 { // as the batches of an import do
+		// Wait for the limit, as an import does for each batch.
+		for range 10 {
 			if err := r.await(ctx); err != nil {
 				t.Error(err)
 			}
@@ -305,7 +310,7 @@ func TestLimit(t *testing.T) {
 	}
 }
 
-// What questions say that they read counts, also if they end with an error.
+// The reads that a question reports are charged to its caller, even if the question fails.
 func TestLimit_CountsTheReadsOfQuestions(t *testing.T) {
 	w := newWorld(t)
 	var members []string
@@ -317,14 +322,16 @@ func TestLimit_CountsTheReadsOfQuestions(t *testing.T) {
 	spent := func(question func(ctx context.Context)) int {
 		r := &Rights{Reads: NewLimit(limit)}
 		now := sinceStart()
-		r.Reads.full.Store(now + int64(time.Hour)) // so that time adds nothing
+		// Overdraw the bucket, so that the passing time does not affect the measurement.
+		r.Reads.full.Store(now + int64(time.Hour))
 		question(WithRights(t.Context(), r))
 		return int(time.Duration(r.Reads.full.Load()-now-int64(time.Hour)) * limit / time.Second)
 	}
 	var reads int
 	if n := spent(func(ctx context.Context) {
 		a, err := w.Check(ctx, ask("doc:a", "view", "user:h"))
-		if reads = a.Reads; err != nil {
+		reads = a.Reads
+		if err != nil {
 			t.Error(err)
 		}
 	}); n != reads || n == 0 {
@@ -333,7 +340,8 @@ func TestLimit_CountsTheReadsOfQuestions(t *testing.T) {
 	if n := spent(func(ctx context.Context) {
 		r := ask("doc:a", "view", "user:h")
 		a, err := w.BatchCheck(ctx, BatchRequest{Questions: []Question{r.Question, r.Question}})
-		if reads = a.Results[0].Reads + a.Results[1].Reads; err != nil {
+		reads = a.Results[0].Reads + a.Results[1].Reads
+		if err != nil {
 			t.Error(err)
 		}
 	}); n != reads || n == 0 {

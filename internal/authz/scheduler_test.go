@@ -13,7 +13,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// asker is the key of the caller's name in a test's context.
+// asker is the context key under which tests store the caller's name.
 type asker struct{}
 
 func by(ctx context.Context, caller string) context.Context {
@@ -146,7 +146,7 @@ func TestScheduler_ShedsTheBusiestCaller(t *testing.T) {
 		got := s.load()
 		cancel()
 		all.Wait()
-		// two callers share 256 places with a third one, who needs one
+		// Two callers compete for the 256 places in the queue, and a third caller needs one place.
 		if refused["third"] != 0 || refused["busy"] < 137 || refused["busy"] > 140 || got.Waiting != maxWaiting ||
 			got.Refused != uint64(refused["busy"]+refused["other"]) || refused["other"]+refused["busy"] != 211 {
 			t.Errorf("%+v, refused: %v", got, refused)
@@ -167,7 +167,7 @@ func TestScheduler_CheapOnlyCallersDoNotWait(t *testing.T) {
 	})
 }
 
-// A list returns its slot while its reader is slow, and however the list ends.
+// A list gives up its slot while its reader is slow, and when it ends for any reason.
 func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
@@ -188,7 +188,8 @@ func TestList_WaitsAndEndsWithoutASlot(t *testing.T) {
 				if err := l.task.Acquire(t.Context()); err != nil || w.scheduler.free != slots-1 {
 					t.Errorf("%s: %d slots are free, %v", name, w.scheduler.free, err)
 				}
-				if at(l); name == "rest" && w.scheduler.free != slots {
+				at(l)
+				if name == "rest" && w.scheduler.free != slots {
 					t.Errorf("%d slots are free while the list rests", w.scheduler.free)
 				}
 				return true

@@ -16,10 +16,9 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// TestToken_AheadOfTheNodeIsNotAnUnknownTenant: a token may name a tenant or
-// incarnation that a lagging node does not know yet. The node must wait for the
-// token's revision before it refuses the token. In this test the revision is not
-// committed, which the error says.
+// A token may name a tenant or an incarnation that a lagging node does not know yet. So the node must
+// wait for the token's revision before it refuses the token. In this test the revision has not been
+// committed, and the error must say so.
 func TestToken_AheadOfTheNodeIsNotAnUnknownTenant(t *testing.T) {
 	w := newWorld(t)
 	digest, current := w.clusterIncarnation()
@@ -66,8 +65,8 @@ func (nobody) Discover(context.Context, string) ([]cluster.NodeInfo, error) {
 	return nil, errors.New("nobody answers")
 }
 
-// TestNotReady_IsNotTheCallersMistake: a node that has not started yet knows neither
-// the cluster's ID nor its secret, so it must not reject tokens or cursors.
+// A node that has not started yet knows neither the cluster's ID nor its secret, so it must not reject
+// tokens or cursors as invalid.
 func TestNotReady_IsNotTheCallersMistake(t *testing.T) {
 	w := newWorld(t)
 	token := w.touch("doc:a#viewer@user:ann", "doc:b#viewer@user:ann")
@@ -103,7 +102,7 @@ func TestNotReady_IsNotTheCallersMistake(t *testing.T) {
 	}
 }
 
-// A node that is cut off does not learn what was revoked. An old token must not make it answer.
+// A node that is cut off does not learn of revocations. It must not answer just because a token is old.
 func TestAtLeast_IsNoStalerThanAny(t *testing.T) {
 	w := newWorld(t)
 	r := ask("doc:a", "view", "user:ann")
@@ -111,14 +110,14 @@ func TestAtLeast_IsNoStalerThanAny(t *testing.T) {
 	if got := w.decide(r); got != "allowed" {
 		t.Errorf("with a leader: %s", got)
 	}
-	lost := &world{New(w.node, w.checker, Options{MaxStaleness: -time.Second}), t} // as if its last contact was long ago
+	// A negative MaxStaleness makes the node behave as if it had lost its leader long ago.
+	lost := &world{New(w.node, w.checker, Options{MaxStaleness: -time.Second}), t}
 	if got := lost.decide(r); got != "STALE" {
 		t.Errorf("without a leader: %s", got)
 	}
 }
 
-// TestDeleteMatching_KeepsATenantCreatedAgain: deleting tuples of a deleted tenant
-// must not affect a new tenant with the same name.
+// A deletion by filter whose tenant is deleted must not affect a new tenant with the same name.
 func TestDeleteMatching_KeepsATenantCreatedAgain(t *testing.T) {
 	w := newWorld(t)
 	deleteAtOnce(t, 10)
@@ -169,8 +168,7 @@ func TestDeleteMatching_KeepsATenantCreatedAgain(t *testing.T) {
 	}
 }
 
-// TestWrite_RefusedByTheCommandsBounds: a write that only exceeds the limits of a
-// command is an error of the caller, not a panic.
+// A write that is valid but exceeds the limits of a command must fail as the caller's error, not panic.
 func TestWrite_RefusedByTheCommandsBounds(t *testing.T) {
 	w := newWorld(t)
 	r := WriteRequest{Updates: updates(t, Touch, "doc:a#viewer@user:ann")}
@@ -185,8 +183,7 @@ func TestWrite_RefusedByTheCommandsBounds(t *testing.T) {
 	}
 }
 
-// TestSchema_NotInForceLeavesNoNames: comparing or refusing a schema must not add
-// its names to the store's symbol table, which never shrinks.
+// Comparing or refusing a schema must not add its names to the store's symbol table, which never shrinks.
 func TestSchema_NotInForceLeavesNoNames(t *testing.T) {
 	w := newWorld(t)
 	w.touch("doc:a#viewer@user:ann")

@@ -19,7 +19,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// Two models of one store. Only the first allows editors and wildcards, and their caveats differ.
+// These are two models of one store. Only the first allows editors and wildcards, and their caveats differ.
 const (
 	firstModel = `
 definition user {}
@@ -38,7 +38,7 @@ definition doc {
 }`
 )
 
-// storeWorld is a world with a store and a clock that stands still.
+// A storeWorld is a world with a store, and with a clock that only the test advances.
 type storeWorld struct {
 	*world
 	id    string
@@ -69,7 +69,8 @@ func (w *storeWorld) model(text string) string {
 	return must[string](w.t)(w.WriteModel(w.t.Context(), ann, w.id, modelOf(text)))
 }
 
-// change writes tuples, and deletes those that begin with "-". It returns "ok" or the reason and field of the error.
+// change writes the tuples in texts, and deletes those that begin with "-". It returns "ok", or the reason
+// and the field of the error.
 func (w *storeWorld) change(r StoreWrite, texts ...string) string {
 	w.t.Helper()
 	r.Store = w.id
@@ -128,7 +129,8 @@ func TestStores_AreListedByNameAndRights(t *testing.T) {
 	for i := range 12 {
 		all = append(all, must[FGAStore](t)(w.CreateStore(ctx, ann, fmt.Sprint("name ", i/10))).ID)
 	}
-	const plain = "01ARZ3NDEKTSV4RRFFQ69G5FAV" // a tenant that only looks like a store
+	// This tenant's name is a ULID, but the tenant is not a store.
+	const plain = "01ARZ3NDEKTSV4RRFFQ69G5FAV"
 	must[string](t)(w.CreateTenant(ctx, ann, plain))
 	list := func(ctx context.Context, name string, limit int) (ids []string) {
 		for from := ""; ; {
@@ -139,7 +141,8 @@ func TestStores_AreListedByNameAndRights(t *testing.T) {
 			for _, st := range stores {
 				ids = append(ids, st.ID)
 			}
-			if from = next; next == "" {
+			from = next
+			if next == "" {
 				return ids
 			}
 		}
@@ -169,7 +172,8 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	w, ctx := newStoreWorld(t), t.Context()
 	w.want("no model", "NO_MODEL", w.decideBy("", "doc:a", "user:ann", ""))
 	future := modelOf(secondModel)
-	future.ID = "0AAAAAAAAAZZZZZZZZZZZZZZZZ" // from a server whose clock is ahead
+	// The model comes from a server whose clock is ahead.
+	future.ID = "0AAAAAAAAAZZZZZZZZZZZZZZZZ"
 	importFuture := func() string {
 		_, err := w.ImportStore(ctx, ann, StoreImport{Tenant: w.id, Model: &future})
 		return outcomeOf(t, err)
@@ -196,7 +200,8 @@ func TestWriteModel_IDsGrowAndContentIsStoredOnce(t *testing.T) {
 	pages := 0
 	for from := ""; pages == 0 || from != ""; pages++ {
 		models, next, err := w.Models(ctx, w.id, from, 100)
-		if from = next; err != nil {
+		from = next
+		if err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range models {
@@ -271,7 +276,8 @@ func TestModelSelector_ModelsAndContextsShareNoAnswers(t *testing.T) {
 	w.want("unknown", "UNKNOWN_MODEL", w.decideBy(w.id, "doc:a", "user:ann", ""))
 }
 
-// If only "distance" counted, the first two models would allow the tuple.
+// The stored value of "most" does not fit the first two models, so the tuple is invisible to them. If
+// only "distance" were checked, they would allow it.
 func TestModelSelector_ContextsThatDoNotFitAreInvisible(t *testing.T) {
 	w := newStoreWorld(t)
 	model := func(params string) string {

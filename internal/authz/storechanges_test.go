@@ -21,7 +21,7 @@ func timedTexts(tuples []TimedTuple) (texts []string) {
 	return texts
 }
 
-// changes reads pages until the token stays the same, as the CLI of OpenFGA does.
+// changes reads pages until the token stays the same, as OpenFGA's command line does.
 func (w *storeWorld) changes(r StoreChanges) (texts []string, token string) {
 	w.t.Helper()
 	for r.Store = w.id; ; r.Token = token {
@@ -29,7 +29,9 @@ func (w *storeWorld) changes(r StoreChanges) (texts []string, token string) {
 		if err != nil || len(changes) > r.Limit {
 			return append(texts, outcomeOf(w.t, err)), ""
 		}
-		if texts, token = append(texts, timedTexts(changes)...), next; token == r.Token {
+		texts = append(texts, timedTexts(changes)...)
+		token = next
+		if token == r.Token {
 			return texts, token
 		}
 	}
@@ -43,7 +45,9 @@ func TestReadStore_HasTimesAndNeedsNoModel(t *testing.T) {
 			if err != nil || len(tuples) > limit {
 				t.Fatal(tuples, err)
 			}
-			if texts, r.Token = append(texts, timedTexts(tuples)...), next; next == "" {
+			texts = append(texts, timedTexts(tuples)...)
+			r.Token = next
+			if next == "" {
 				return texts
 			}
 		}
@@ -53,7 +57,8 @@ func TestReadStore_HasTimesAndNeedsNoModel(t *testing.T) {
 	w.pass(90*time.Minute + 1500*time.Millisecond)
 	w.put("doc:a#editor@user:ann", "doc:a#editor@user:bob")
 	w.model(secondModel)
-	w.want("by relation", []string{"01:30:01 doc:a#editor@user:bob", "01:30:01 doc:a#editor@user:ann"}, read(tuple.Filter{Type: "doc", ID: "a", Relation: "editor"}, 1))
+	w.want("by relation", []string{"01:30:01 doc:a#editor@user:bob", "01:30:01 doc:a#editor@user:ann"},
+		read(tuple.Filter{Type: "doc", ID: "a", Relation: "editor"}, 1))
 	w.forget()
 	w.pass(time.Second)
 	w.put("doc:b#viewer@user:ann")

@@ -32,7 +32,7 @@ func TestLoadTenant_WritesOnlyTheFirstSchema(t *testing.T) {
 			t.Errorf("%v, want %s", err, c.reason)
 		}
 	}
-	// What was refused has left nothing. Schema and tuples are there at the same revision.
+	// The refused attempts have left nothing behind. Schema and tuples appear at the same revision.
 	if loaded, err := w.LoadTenant(ctx, ann, "fresh", docs, one); !loaded || err != nil {
 		t.Fatalf("%v, %v", loaded, err)
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// differences compares two tenants, and starts again with the cursor after each answer.
+// differences compares two tenants. After each page it starts a new comparison from the cursor.
 func (w *world) differences(older, newer string) (out []string) {
 	w.t.Helper()
 	for r := (DiffTenantsRequest{Old: older, New: newer}); ; {
@@ -30,7 +30,8 @@ func (w *world) differences(older, newer string) (out []string) {
 				out = append(out, "changed "+x.Old.String()+" to "+x.New.String())
 			}
 		}
-		if r.Cursor = d.Cursor(); r.Cursor == "" {
+		r.Cursor = d.Cursor()
+		if r.Cursor == "" {
 			return out
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/pemba-authz/pemba/tuple"
 )
 
-// fillToLimit writes tuples of about a kilobyte until the tenant refuses them, and returns how many it has accepted.
+// fillToLimit writes tuples of about a kilobyte until the tenant is full, and returns how many were accepted.
 func (w *world) fillToLimit(relation string) int {
 	w.t.Helper()
 	for n := 0; n < 10_000; n += 50 {
@@ -40,7 +40,8 @@ func TestTenantLimit_RefusesDataButNotRevocations(t *testing.T) {
 	if n := w.fillToLimit("viewer"); n < 2000 || n > 3100 {
 		t.Errorf("%d tuples fit into 3 MiB", n)
 	}
-	w.setLimit(DefaultTenant, 100<<10) // far below its size
+	// The new limit is far below the tenant's size.
+	w.setLimit(DefaultTenant, 100<<10)
 	if n := w.fillToLimit("banned"); n < 700 || n > 1100 {
 		t.Errorf("%d bans fit into the reserve", n)
 	}
