@@ -56,9 +56,13 @@ vulncheck: $(TOOLS)/govulncheck
 # 10 minutes is too low for a slow or busy machine.
 GOTEST := test -vet=off -timeout 30m
 
+# Many tests wait for timers or for the disk. Testing two more packages at a time than there are
+# cores keeps the cores busy.
+BUSY = -p $(shell echo $$(( $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 2 )))
+
 .PHONY: test
 test: ## Run the short tests, which need only Go
-	$(GO) $(GOTEST) -short ./...
+	$(GO) $(GOTEST) $(BUSY) -short ./...
 
 .PHONY: ci
 ci: lint test-all integration race ## Run the linters, all tests, the integration tests and the race detector; .ci/run installs what they need

@@ -80,7 +80,11 @@ func own(c *Client, request CheckRequest) error {
 
 func TestCheck_AllocatesLittleMoreThanAPlainStub(t *testing.T) {
 	stub, c, request := plainStub(t), benchClient(t), ask(t, "doc:a#view@user:ann")
-	const calls, capacity = 2000, 2.5
+	const capacity = 2.5
+	calls := 2000
+	if testing.Short() {
+		calls = 400
+	}
 	before := allocations.PerRun(calls, 0, func() { _ = plain(stub) })
 	after := allocations.PerRun(calls, before+capacity, func() { _ = own(c, request) })
 	if after > before+capacity {

@@ -133,7 +133,11 @@ func TestCompare_ClaimsHoldForAllValues(t *testing.T) {
 	const seed = 1
 	r := rand.New(rand.NewPCG(seed, 0))
 	count := map[direction]int{}
-	for i := range 4000 {
+	pairs := 4000
+	if testing.Short() {
+		pairs = 800
+	}
+	for i := range pairs {
 		f := &formBuilder{forms: newForms(), relations: map[string]*Relation{}}
 		f.isAcyclic = func(string) bool { return true }
 		old := randomPart(r, 3)
@@ -155,7 +159,7 @@ func TestCompare_ClaimsHoldForAllValues(t *testing.T) {
 		}
 	}
 	for d := range direction(4) {
-		if count[d] < 100 {
+		if count[d] < pairs/40 {
 			t.Errorf("%d pairs of direction %d", count[d], d)
 		}
 	}

@@ -92,6 +92,9 @@ func TestParse_RefusesWhatIsNotText(t *testing.T) {
 // Parsing hostile input takes milliseconds. With quadratic time, it would take
 // minutes.
 func TestParse_BoundsHostileInput(t *testing.T) {
+	if testing.Short() {
+		t.Skip("parses many schemas of the maximum size")
+	}
 	fill := func(before, s, after string) string {
 		return before + strings.Repeat(s, (MaxSource-len(before)-len(after))/len(s)) + after
 	}

@@ -59,6 +59,9 @@ func TestPartials_AreBounded(t *testing.T) {
 
 // Parsing hostile schemas with newer language features takes bounded time.
 func TestValidate_BoundsHostilePartialsAndTypes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("validates many schemas of the maximum size")
+	}
 	many := func(n int, format string) string {
 		var b strings.Builder
 		for i := range n {

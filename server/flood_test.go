@@ -192,6 +192,9 @@ func (n *conformanceNode) iamToken() string {
 }
 
 func TestConformance_Floods(t *testing.T) {
+	if testing.Short() {
+		t.Skip("floods every method in eight ways")
+	}
 	const calls = 16
 	n := openConformance(t, func(c *guard.Config) {
 		c.MaxRequests, c.MaxReads, c.MaxStreams, c.MaxBytes, c.MaxStall = calls, 8, 8, 1<<20, time.Hour

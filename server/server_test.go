@@ -75,6 +75,7 @@ func (h *hanging) StoreLogs(logs []*raft.Log) error {
 
 // After the disk has failed neither requests nor the node are waited for.
 func TestServer_EndsAtOnceWhenTheNodeFails(t *testing.T) {
+	t.Parallel()
 	mem := raft.NewInmemStore()
 	log := &hanging{hang: make(chan struct{}), done: make(chan struct{})}
 	node, err := cluster.Open(t.Context(), cluster.Config{

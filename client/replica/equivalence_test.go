@@ -39,7 +39,10 @@ func TestReplica_AnswersLikeItsClient(t *testing.T) {
 		for _, config := range []Config{{}, {Permissions: []string{"document#view", "group#member"}}} {
 			c.replicas = append(c.replicas, world.open(config))
 		}
-		const requests = 300
+		requests := 300
+		if testing.Short() {
+			requests = 60
+		}
 		for i := range requests {
 			if c.writes && i%5 == 0 {
 				text := tuples[c.rand.IntN(len(tuples))]
@@ -54,7 +57,7 @@ func TestReplica_AnswersLikeItsClient(t *testing.T) {
 			}
 		}
 		for _, r := range c.replicas {
-			if s := r.Status(); s.Local < requests/2 {
+			if s := r.Status(); int(s.Local) < requests/2 {
 				t.Errorf("few local answers: %+v", s)
 			}
 		}

@@ -55,6 +55,9 @@ func serve(addr string) error {
 // A service is stopped for longer than MaxStaleness, and cannot reach the server when it resumes.
 // Its first answer must not be from before.
 func TestCheck_AfterAPauseOfTheService(t *testing.T) {
+	if testing.Short() {
+		t.Skip("stops and continues a real process")
+	}
 	t.Parallel()
 	w := newWorld(t, "document:a#viewer@user:ann")
 	g := newGate(t, w.server.Addr())

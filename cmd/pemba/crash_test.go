@@ -96,8 +96,12 @@ type crash struct {
 }
 
 // start starts the node on the existing data directory, and waits until it is ready.
+// It skips the test in a short run.
 func (c *crash) start() {
 	c.t.Helper()
+	if testing.Short() {
+		c.t.Skip("starts and kills real processes")
+	}
 	addrFile := filepath.Join(c.dir, "addr")
 	if err := os.Remove(addrFile); err != nil && !os.IsNotExist(err) {
 		c.t.Fatal(err)

@@ -86,6 +86,9 @@ func fill(t *testing.T, addr, hello string) {
 
 // Anybody can open connections without a key, so connections must not use up a node's file descriptors.
 func TestServe_ConnectionsLeaveDescriptorsFree(t *testing.T) {
+	if testing.Short() {
+		t.Skip("floods a real process with connections")
+	}
 	t.Parallel()
 	dir, nodePort, adminPort := t.TempDir(), freeport.Addr(), freeport.Addr()
 	s, _ := startLimited(t, "64", filepath.Join(dir, "n1"), "--raft-addr", nodePort, "--admin-addr", adminPort)

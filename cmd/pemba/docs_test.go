@@ -138,6 +138,9 @@ func TestDocs_CommandsPrintWhatThePagesSay(t *testing.T) {
 			continue
 		}
 		t.Run(strings.ReplaceAll(strings.TrimPrefix(page, "../../docs/"), "/", "-"), func(t *testing.T) {
+			if testing.Short() && (len(commands) > 10 || runsProgram(commands, "pemba bench")) {
+				t.Skip("starts many processes, or runs a benchmark")
+			}
 			t.Parallel()
 			for _, program := range []string{"curl", "openssl", "python3"} {
 				if runsProgram(commands, program) && isMissing(program) {

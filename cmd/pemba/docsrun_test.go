@@ -40,7 +40,8 @@ func runAll(t *testing.T, commands []docCommand, addr string) []string {
 		t.Fatal(err)
 	}
 	var script strings.Builder
-	fmt.Fprintf(&script, "go() (cd '%s' && command go \"$@\")\n", module)
+	// Without -vet=off, "go test" would spend a minute on analyzing all dependencies.
+	fmt.Fprintf(&script, `go() (cd '%s' && GOFLAGS="$(command go env GOFLAGS) -vet=off" command go "$@")`+"\n", module)
 	if runsProgram(commands, "pemba config init") {
 		// The variable would override the addresses in the configuration files.
 		script.WriteString("unset PEMBA_LISTEN\n")

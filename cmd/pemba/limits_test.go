@@ -19,6 +19,9 @@ import (
 // Values at the limits reach watches, replicas and the audit trail, and survive a backup and the
 // restore of their tenant.
 func TestLimits_ReachEveryCopy(t *testing.T) {
+	if testing.Short() {
+		t.Skip("copies 18 MiB of the largest tuples")
+	}
 	t.Parallel()
 	ctx, dir := testContext(t), t.TempDir()
 	s, err := server.Open(ctx, server.Config{DataDir: filepath.Join(dir, "data"), Log: slog.New(slog.DiscardHandler)})

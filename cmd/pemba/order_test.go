@@ -38,7 +38,10 @@ func TestOracle_ChangesInStepsFailClosed(t *testing.T) {
 		batch := fmt.Sprint(1 + c.rand.IntN(2))
 		from := w.token()
 		validated += w.judge(func() string {
-			return w.run(w.randomTuples(), "tuple", []string{"write", "import"}[round%2], "-", "--batch", batch)
+			if round%2 == 0 {
+				return w.run(w.randomTuples(), "tuple", "write", "-", "--batch", batch)
+			}
+			return w.run(w.randomTuples(), "import", "-", "--batch", batch)
 		})
 		validated += w.judge(func() string { return w.run(w.someStored(), "tuple", "delete", "-", "--batch", batch) })
 		to := w.token()

@@ -35,6 +35,10 @@ func TestMain(m *testing.M) {
 // unsetValue marks a variable that the program must not see, because testscript cannot remove one.
 const unsetValue = "(unset)"
 
+// shortScripts are the scripts of a short run. Each command of a script starts a process, so all
+// scripts together take minutes.
+var shortScripts = []string{"completion.txt", "format.txt", "iamroles.txt", "quickstart.txt", "validate.txt", "why.txt"}
+
 // TestScripts runs the scripts in testdata/script, which also serve as examples of every command. In
 // addition to testscript's own commands, they can use these:
 //
@@ -55,8 +59,16 @@ func TestScripts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	dir, files := "testdata/script", []string(nil)
+	if testing.Short() {
+		for _, name := range shortScripts {
+			files = append(files, filepath.Join(dir, name))
+		}
+		dir = ""
+	}
 	testscript.Run(t, testscript.Params{
-		Dir: "testdata/script",
+		Dir:   dir,
+		Files: files,
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("EXAMPLES", examples)
 			// Servers that must restart at the same address use this variable.

@@ -92,6 +92,9 @@ func compileText(t *testing.T, text string, symbols *store.Symbols) *graph.Graph
 }
 
 func TestCompany(t *testing.T) {
+	if testing.Short() {
+		t.Skip("analyzes a company of realistic size")
+	}
 	c := newCompany(t)
 	t.Run("schemas", c.testSchemas)
 	t.Run("remedies", c.testRemedies)

@@ -21,7 +21,7 @@ import (
 const tenant = "default"
 
 // worlds calls f with consecutive seeds: n times, or for the duration PEMBA_SIM.
-// A short run has a quarter of the seeds. PEMBA_SEED sets the first seed.
+// A short run has a twelfth of the seeds. PEMBA_SEED sets the first seed.
 func worlds(t *testing.T, n int, f func(seed uint64)) {
 	t.Helper()
 	first, err := strconv.ParseUint(cmp.Or(os.Getenv("PEMBA_SEED"), "1"), 10, 64)
@@ -29,7 +29,7 @@ func worlds(t *testing.T, n int, f func(seed uint64)) {
 		t.Fatalf("PEMBA_SEED: %v", err)
 	}
 	if testing.Short() {
-		n = (n + 3) / 4
+		n = (n + 11) / 12
 	}
 	done := func(i int) bool { return i >= n }
 	if text := os.Getenv("PEMBA_SIM"); text != "" {
@@ -54,7 +54,7 @@ func worlds(t *testing.T, n int, f func(seed uint64)) {
 // a full run. A short run has fewer worlds, so its counts are lower and vary more.
 func minCases(full int) int {
 	if testing.Short() {
-		return max(1, full/10)
+		return full / 50
 	}
 	return full
 }

@@ -75,6 +75,7 @@ func TestPeers_ExplainsAMissingNodePort(t *testing.T) {
 }
 
 func TestPeers_WritesResumeWhenTheLeaderStops(t *testing.T) {
+	t.Parallel()
 	members := bootstrapped(t, nil)
 	old, rest := leader(t, members)
 	if _, err := rest[0].propose(t, write(1)); err != nil {
@@ -98,6 +99,7 @@ func TestPeers_WritesResumeWhenTheLeaderStops(t *testing.T) {
 }
 
 func TestPort_MutualTLSWithAllowList(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t)
 	members := bootstrapped(t, func(c *cluster.Config) { c.NodeTLS = ca.tls(c.NodeID, "n1", "n2", "n3", "n4") })
 	_, rest := leader(t, members)
@@ -122,6 +124,7 @@ func TestPort_MutualTLSWithAllowList(t *testing.T) {
 // A member that joins late gets a snapshot, through the port and TLS, while
 // writes continue.
 func TestPort_CarriesSnapshots(t *testing.T) {
+	t.Parallel()
 	ca := newAuthority(t)
 	change := func(c *cluster.Config) {
 		c.NodeTLS = ca.tls(c.NodeID, "n1", "n2", "n3", "n4")

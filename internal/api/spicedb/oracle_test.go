@@ -30,7 +30,11 @@ func TestOracle_AgreesOnRandomSchemas(t *testing.T) {
 	first, _ := strconv.ParseUint(os.Getenv("PEMBA_SEED"), 10, 64)
 	duration, _ := time.ParseDuration(os.Getenv("PEMBA_SIM"))
 	seen := map[string]int{}
-	for seed, start := first, time.Now(); seed < first+40 || time.Since(start) < duration; seed++ {
+	seeds := uint64(40)
+	if testing.Short() {
+		seeds = 15
+	}
+	for seed, start := first, time.Now(); seed < first+seeds || time.Since(start) < duration; seed++ {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			r, tenant := rand.New(rand.NewPCG(seed, 0)), fmt.Sprint("t", seed)
 			w := &world{fixture: *f, now: now, seen: seen}

@@ -14,6 +14,9 @@ import (
 // TestScenarios_Replicas runs every file over gRPC and repeats each check in a complete copy
 // and in one for the first permission that the file asks about.
 func TestScenarios_Replicas(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a node for each scenario; the short run does that for the native API only")
+	}
 	var local uint64
 	rerun(t, func(t *testing.T) Engine {
 		a := &replicatedAPI{api: openAPI(t), t: t}

@@ -24,6 +24,9 @@ import (
 
 // TestScenarios_SpiceDBAPI runs every file with SpiceDB's client.
 func TestScenarios_SpiceDBAPI(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a node for each scenario; the short run does that for the native API only")
+	}
 	rerun(t, func(t *testing.T) Engine {
 		a := openAPI(t)
 		client, err := authzed.NewClient(a.addr, grpc.WithTransportCredentials(insecure.NewCredentials()))
